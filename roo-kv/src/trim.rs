@@ -14,7 +14,7 @@ use crate::snapshot::LogMeter;
 const PAUSE: Duration = Duration::from_millis(250);
 const STEP_PAUSE: Duration = Duration::from_millis(50);
 
-/// What is older leaves the log, even if there is room for it: within twice this time.
+/// What is older leaves the log, even if there is room for it: within twice this time, unless a node catches up.
 const AGE_MAX: Duration = Duration::from_hours(24);
 
 /// Runs until the node stops.
@@ -35,8 +35,7 @@ pub(crate) async fn run(node: Arc<Node>, meter: Arc<LogMeter>) {
         drop(state);
         pause = PAUSE;
         if let Some(snapshot) = snapshot
-            && let by_size = meter.purgeable(snapshot, state_bytes, is_anybody_before(&node, snapshot))
-            && let Some(upto) = by_size.max(old.filter(|old| *old <= snapshot))
+            && let Some(upto) = meter.purgeable(snapshot, state_bytes, old, is_anybody_before(&node, snapshot))
             && purged < Some(upto)
         {
             (purged, pause) = (Some(upto), STEP_PAUSE);

@@ -1,4 +1,4 @@
-//! When a snapshot is due and how much of the log may go afterwards: pure decisions by size.
+//! When a snapshot is due and how much of the log may go afterwards: pure decisions by size and age.
 
 use std::collections::VecDeque;
 use std::sync::{Mutex, PoisonError};
@@ -65,20 +65,22 @@ impl LogMeter {
         entries > 0 && (bytes >= DUE_BYTES_MIN.max(state_bytes / DUE_SHARE) || entries >= DUE_ENTRIES)
     }
 
-    /// The last entry that need not be kept once there is a snapshot; `None`: all are kept. If that is much, each call
-    /// goes a step further.
+    /// The last entry that need not be kept once there is a snapshot, by the size of the log or because all up to `old`
+    /// are too old; `None`: all are kept. If that is much, each call goes a step further.
     ///
-    /// While a node `catches_up`, as much is kept as the state is large. It may be getting an older snapshot, and without the log
-    /// behind that one it would need the next, and so on for ever.
-    pub(crate) fn purgeable(&self, snapshot: u64, state_bytes: u64, catches_up: bool) -> Option<u64> {
+    /// While a node `catches_up`, as much is kept as the state is large, however old. It may be getting an older snapshot,
+    /// and without the log behind that one it would need the next, and so on for ever.
+    pub(crate) fn purgeable(&self, snapshot: u64, state_bytes: u64, old: Option<u64>, catches_up: bool) -> Option<u64> {
         let mut meter = self.lock();
         let kept = if catches_up { state_bytes } else { state_bytes / KEPT_SHARE };
         let goal = meter.bytes_at(snapshot).saturating_sub(KEPT_BYTES_MIN.max(kept));
-        let goal = goal.min(meter.marks.front().map_or(0, |mark| mark.bytes) + PURGED_BYTES_MAX);
-        // The first place from which on little enough is left.
-        let first = meter.marks.partition_point(|mark| mark.bytes < goal);
-        let purgeable = meter.marks.get(first).map_or(snapshot, |mark| mark.index.min(snapshot));
-        meter.marks.drain(..first);
+        let by_size = meter.index_at(goal).unwrap_or(snapshot);
+        let by_age = old.filter(|_| !catches_up).unwrap_or(0);
+        let step = meter.index_at(meter.marks.front().map_or(0, |mark| mark.bytes) + PURGED_BYTES_MAX);
+        let purgeable = by_size.max(by_age).min(step.unwrap_or(snapshot)).min(snapshot);
+        // The last of them stays: the next step counts from it.
+        let passed = meter.marks.partition_point(|mark| mark.index <= purgeable);
+        meter.marks.drain(..passed.saturating_sub(1));
         (purgeable > 0).then_some(purgeable)
     }
 
@@ -88,6 +90,11 @@ impl LogMeter {
 }
 
 impl Meter {
+    /// The first marked place up to which the log has so many bytes.
+    fn index_at(&self, bytes: u64) -> Option<u64> {
+        self.marks.get(self.marks.partition_point(|mark| mark.bytes < bytes)).map(|mark| mark.index)
+    }
+
     fn bytes_at(&self, index: u64) -> u64 {
         let behind = self.marks.partition_point(|mark| mark.index <= index);
         behind.checked_sub(1).and_then(|at| self.marks.get(at)).map_or(0, |mark| mark.bytes)
@@ -120,13 +127,31 @@ mod tests {
 
     #[test]
     fn a_bounded_part_of_the_log_is_kept_before_the_snapshot() {
-        assert_eq!(filled(8, MIB).purgeable(8, 0, false), None);
-        assert_eq!(filled(100, MIB).purgeable(30, 0, false), Some(22));
-        assert_eq!(filled(100, MIB).purgeable(70, 400 * MIB, false), Some(20));
-        assert_eq!(filled(100, MIB).purgeable(100, 80 * MIB, true), Some(20), "more for who catches up");
+        assert_eq!(filled(8, MIB).purgeable(8, 0, None, false), None);
+        assert_eq!(filled(100, MIB).purgeable(30, 0, None, false), Some(22));
+        assert_eq!(filled(100, MIB).purgeable(70, 400 * MIB, None, false), Some(20));
+        assert_eq!(filled(100, MIB).purgeable(100, 80 * MIB, None, true), Some(20), "more for who catches up");
         let meter = filled(100, MIB);
-        assert_eq!([50; 3].map(|snapshot| meter.purgeable(snapshot, 0, false)), [32, 42, 42].map(Some), "in steps");
-        assert_eq!([100; 3].map(|snapshot| meter.purgeable(snapshot, 0, false)), [74, 92, 92].map(Some), "it goes on");
+        assert_eq!(
+            [50; 3].map(|snapshot| meter.purgeable(snapshot, 0, None, false)),
+            [32, 42, 42].map(Some),
+            "in steps"
+        );
+        assert_eq!(
+            [100; 3].map(|snapshot| meter.purgeable(snapshot, 0, None, false)),
+            [74, 92, 92].map(Some),
+            "it goes on"
+        );
+    }
+
+    #[test]
+    fn what_is_too_old_goes_by_the_same_rule() {
+        assert_eq!(filled(9, 10).purgeable(7, 0, Some(5), false), Some(5), "however little it is");
+        assert_eq!(filled(9, 10).purgeable(7, 0, Some(8), false), Some(7), "only what a snapshot holds");
+        let meter = filled(100, MIB);
+        let purgeable = |catches_up| meter.purgeable(100, 800 * MIB, Some(70), catches_up);
+        assert_eq!(purgeable(true), None, "it is kept for who catches up");
+        assert_eq!([false; 4].map(purgeable), [32, 64, 70, 70].map(Some), "in steps");
     }
 
     #[test]
@@ -135,8 +160,8 @@ mod tests {
         meter.applied(1001, 10);
         assert!(meter.is_due(None, 0));
         assert!(!meter.is_due(Some(1001), 0));
-        assert_eq!(meter.purgeable(1001, 0, false), Some(1000));
+        assert_eq!(meter.purgeable(1001, 0, None, false), Some(1000));
         let meter = LogMeter::new(1000, MIB);
-        assert_eq!(meter.purgeable(1000, 0, false), None);
+        assert_eq!(meter.purgeable(1000, 0, None, false), None);
     }
 }
