@@ -43,7 +43,7 @@ use crate::reset;
 use crate::room;
 use crate::rounds::Rounds;
 use crate::runtime::random;
-use crate::snapshot::{LogMeter, Shelf};
+use crate::snapshot::{LogMeter, Shelf, mend};
 use crate::state::{Meta, Tree};
 use crate::status::{Phase, Role, Status};
 use crate::trim;
@@ -163,7 +163,7 @@ pub(crate) async fn assemble(mut opened: Opened, around: Around) -> Result<Arc<N
     finished.map_err(|source| io_fault(&around.data_dir, source))?;
     let meter = Arc::new(opened.meter);
     let machine = Machine::new(Arc::clone(&opened.view), Arc::clone(&opened.shelf), Arc::clone(&meter));
-    let network = Network { links: Arc::clone(&links), node: node_id };
+    let network = Network { links: Arc::clone(&links), shelf: Arc::clone(&opened.shelf), node: node_id };
     let raft = Raft::new(node_id.0, Arc::new(config), network, opened.log.clone(), machine)
         .await
         .map_err(|e| StartError::Raft { reason: e.to_string() })?;
@@ -206,6 +206,7 @@ pub(crate) async fn assemble(mut opened: Opened, around: Around) -> Result<Arc<N
     tracker.spawn(Former::new(Arc::clone(&node), peers, start_delay, around.is_negligible).run());
     tracker.spawn(controller::run(Arc::clone(&node)));
     tracker.spawn(trim::run(Arc::clone(&node), meter));
+    tracker.spawn(mend::run(Arc::clone(&node)));
     tracker.spawn(room::watch(Arc::clone(&node)));
     tracker.spawn(history_age::run(Arc::clone(&node)));
     tracker.spawn(reader::run(Arc::clone(&node), readers));

@@ -27,7 +27,7 @@ use super::server::{framed, framed_message, messages};
 use crate::id::NodeId;
 use crate::raft::{EntryForm, LogId, LogIdForm, Peer, Snapshot, Types, Vote, VoteForm};
 use crate::runtime::blocking;
-use crate::snapshot::{Chunk, SnapshotFile, SnapshotId};
+use crate::snapshot::{Chunk, Shelf, SnapshotFile, SnapshotId};
 
 /// Attempts in a row in which nothing of a snapshot arrived; then openraft may choose another one.
 const SNAPSHOT_FAULTS_MAX: usize = 10;
@@ -46,6 +46,7 @@ const COMMIT_PAUSE: Duration = Duration::from_millis(2);
 /// Makes a [`Target`] for each node that openraft talks to.
 pub(crate) struct Network {
     pub(crate) links: Arc<Links>,
+    pub(crate) shelf: Arc<Shelf>,
     pub(crate) node: NodeId,
 }
 
@@ -53,13 +54,20 @@ impl RaftNetworkFactory<Types> for Network {
     type Network = Target;
 
     async fn new_client(&mut self, target: u64, peer: &Peer) -> Target {
-        Target { links: Arc::clone(&self.links), own: self.node, node: NodeId(target), hint: peer.address.clone() }
+        Target {
+            links: Arc::clone(&self.links),
+            shelf: Arc::clone(&self.shelf),
+            own: self.node,
+            node: NodeId(target),
+            hint: peer.address.clone(),
+        }
     }
 }
 
 /// One node as openraft sees it.
 pub(crate) struct Target {
     links: Arc<Links>,
+    shelf: Arc<Shelf>,
     own: NodeId,
     node: NodeId,
     hint: String,
@@ -228,7 +236,8 @@ impl Target {
     ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
         let fault = |error| StreamingError::from(self.fault(error, RPCTypes::InstallSnapshot));
         let known = file.clone();
-        let id = blocking(move || known.id()).await.map_err(|e| fault(LinkError::Lost(e.to_string())))?;
+        let id = blocking(move || known.id()).await.inspect_err(|_| self.shelf.doubt());
+        let id = id.map_err(|e| fault(LinkError::Lost(e.to_string())))?;
         let (mut faults, mut arrived) = (0, 0);
         loop {
             let attempt = async {
@@ -236,10 +245,12 @@ impl Target {
                 if offset > arrived {
                     (faults, arrived) = (0, offset);
                 }
-                self.send_rest(&vote, &file, &id, offset, patience).await
+                self.send_rest(&vote, &file, &id, offset, patience).await.inspect_err(|_| self.shelf.doubt())
             };
             match attempt.await {
                 Ok(vote) => return Ok(SnapshotResponse::new(vote)),
+                // The file may be at fault: openraft tries again with the newest.
+                Err(error @ LinkError::Refused(_)) => return Err(fault(error)),
                 Err(error) if faults >= SNAPSHOT_FAULTS_MAX => return Err(fault(error)),
                 Err(error) => {
                     tracing::debug!(peer = %self.node, %error, arrived, "a snapshot has to be taken up again");

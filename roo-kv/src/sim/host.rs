@@ -62,6 +62,8 @@ pub(super) struct Host {
     pub(super) frozen: bool,
     /// A call of its disk has failed since the program started, or will.
     pub(super) disk_fails: bool,
+    /// It takes snapshots and purges its log every few seconds.
+    pub(super) trims_often: bool,
     /// What a sabotaged disk comes back as.
     image: Option<SimulatedDisk>,
 }
@@ -83,6 +85,7 @@ impl Host {
             paused_ms: 0,
             frozen: false,
             disk_fails: false,
+            trims_often: true,
             image: None,
         }
     }
@@ -143,7 +146,7 @@ impl Host {
             stop: CancellationToken::new(),
         };
         let (place, network, number) = (Arc::clone(&self.node), network.clone(), self.number);
-        let (address, handle) = (self.address.clone(), runtime.handle().clone());
+        let (address, handle, trims_often) = (self.address.clone(), runtime.handle().clone(), self.trims_often);
         runtime.spawn(async move {
             let node = assemble(opened, around).await.expect("a node starts on what it wrote");
             let id = node.id();
@@ -152,7 +155,9 @@ impl Host {
             network.listen(&address, Port { host: number, node: id, handler, runtime: handle });
             *place.lock().unwrap_or_else(PoisonError::into_inner) = Some(Arc::clone(&node));
             tokio::spawn(save_now_and_then(persister));
-            tokio::spawn(trim_now_and_then(Arc::clone(&node)));
+            if trims_often {
+                tokio::spawn(trim_now_and_then(Arc::clone(&node)));
+            }
             client(Store::of(node, keyring)).start();
         });
         self.runtime = Some(runtime);
@@ -248,6 +253,12 @@ impl Host {
         self.image = Some(self.disk.settled());
     }
 
+    /// Has it take a snapshot and purge the log before it.
+    pub(super) fn trim(&self) {
+        let (Some(runtime), Some(node)) = (&self.runtime, self.node()) else { return };
+        runtime.spawn(trim(node));
+    }
+
     /// Has its whole log purged.
     pub(super) fn purge_everything(&self) {
         let (Some(runtime), Some(node)) = (&self.runtime, self.node()) else { return };
@@ -288,12 +299,16 @@ async fn save_now_and_then(mut persister: Persister) {
 async fn trim_now_and_then(node: Arc<Node>) {
     loop {
         tokio::time::sleep(Duration::from_millis(fastrand::u64(200..3000))).await;
-        // They fail while the node stops.
-        drop(node.raft.trigger().snapshot().await);
-        tokio::time::sleep(Duration::from_millis(100)).await;
-        let snapshot = node.raft.metrics().borrow_watched().snapshot.as_ref().map(|id| id.index);
-        if let Some(upto) = snapshot.and_then(|index| index.checked_sub(fastrand::u64(..20))) {
-            drop(node.raft.trigger().purge_log(upto).await);
-        }
+        trim(Arc::clone(&node)).await;
+    }
+}
+
+async fn trim(node: Arc<Node>) {
+    // They fail while the node stops.
+    drop(node.raft.trigger().snapshot().await);
+    tokio::time::sleep(Duration::from_millis(100)).await;
+    let snapshot = node.raft.metrics().borrow_watched().snapshot.as_ref().map(|id| id.index);
+    if let Some(upto) = snapshot.and_then(|index| index.checked_sub(fastrand::u64(..20))) {
+        drop(node.raft.trigger().purge_log(upto).await);
     }
 }

@@ -17,6 +17,7 @@ mod invariants;
 mod line;
 mod network;
 mod sabotage;
+mod scenes;
 mod trace;
 mod world;
 

@@ -122,7 +122,7 @@ pub(super) fn run(setup: Setup) -> Result<Ran, String> {
 }
 
 impl World {
-    fn new(setup: Setup) -> Self {
+    pub(super) fn new(setup: Setup) -> Self {
         let hosts: Vec<Host> = (0..setup.hosts).map(|number| Host::new(number, setup.sabotage)).collect();
         let peers = Peers::List(hosts.iter().map(|host| host.address.clone()).collect());
         Self { setup, now: 0, hosts, network: Network::default(), history: Arc::default(), peers, before: None }
@@ -169,7 +169,7 @@ impl World {
         self.hosts[number].crash(&self.network, crash);
     }
 
-    fn step(&mut self, observer: &mut Observer) -> Result<(), String> {
+    pub(super) fn step(&mut self, observer: &mut Observer) -> Result<(), String> {
         self.now += 1;
         self.network.advance_to(self.now);
         let count = self.hosts.len();
@@ -258,7 +258,7 @@ impl World {
         self.hosts[number].node().map(|node| node.id())
     }
 
-    fn describe(&self) -> String {
+    pub(super) fn describe(&self) -> String {
         let states = self.hosts.iter().map(|host| match host.node() {
             Some(node) => format!("\nhost {}: {:?}", host.number, *node.status.borrow()),
             None => format!("\nhost {} is {}", host.number, if host.is_up() { "starting" } else { "down" }),
@@ -266,7 +266,7 @@ impl World {
         states.collect()
     }
 
-    fn end(mut self) {
+    pub(super) fn end(mut self) {
         for number in 0..self.hosts.len() {
             self.crash(number, Crash::Kill);
         }

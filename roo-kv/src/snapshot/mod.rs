@@ -2,6 +2,7 @@
 
 mod arrival;
 mod file;
+pub(crate) mod mend;
 mod meter;
 mod shelf;
 

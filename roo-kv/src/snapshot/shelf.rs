@@ -5,6 +5,8 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use tokio::sync::Notify;
+
 use super::file::{KIND, SnapshotFile, SnapshotHeader};
 use crate::disk::{Disk, File};
 use crate::raft::LogIdForm;
@@ -22,6 +24,7 @@ pub(crate) struct Shelf {
     dir: PathBuf,
     newest: Mutex<Option<(SnapshotHeader, SnapshotFile)>>,
     closed: Mutex<bool>,
+    doubt: Notify,
 }
 
 /// Unfinished files of this process so far: another one may write beside it until it sees that its shelf is closed.
@@ -47,12 +50,28 @@ impl Shelf {
                 None
             }
         });
-        Ok(Self { disk, dir: dir.to_owned(), newest: Mutex::new(newest), closed: Mutex::new(false) })
+        Ok(Self {
+            disk,
+            dir: dir.to_owned(),
+            newest: Mutex::new(newest),
+            closed: Mutex::new(false),
+            doubt: Notify::new(),
+        })
     }
 
     /// The newest snapshot.
     pub(crate) fn newest(&self) -> Option<(SnapshotHeader, SnapshotFile)> {
         self.newest.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// Has the newest snapshot checked: something failed that would if it were damaged.
+    pub(crate) fn doubt(&self) {
+        self.doubt.notify_one();
+    }
+
+    /// Returns once there was a [`doubt`](Self::doubt) since it last did.
+    pub(super) async fn doubted(&self) {
+        self.doubt.notified().await;
     }
 
     /// Leaves the directory to whoever opens it next: what is still being written does not get there any more. Blocking.

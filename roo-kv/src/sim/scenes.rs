@@ -1,0 +1,95 @@
+//! Single faults that last, and what the cluster must do about them by itself.
+#![allow(clippy::unwrap_used)]
+
+use std::time::Duration;
+
+use super::host::Crash;
+use super::invariants::Observer;
+use super::world::{Setup, World};
+use crate::node::Node;
+use crate::runtime::simulate;
+use crate::status::{Role, Status};
+
+const DEAD_AFTER_MS: u64 = 8000;
+
+/// What has not happened after so much simulated time never will.
+const PATIENCE_MS: u64 = 120_000;
+
+/// Three voters and a learner, with their clients.
+struct Scene {
+    world: World,
+    observer: Observer,
+}
+
+/// Plays a scene in a thread of its own; it is given the hosts of the leader and of another voter.
+fn play(scene: impl FnOnce(&mut Scene, usize, usize) + Send + 'static) {
+    let playing = std::thread::spawn(|| {
+        let mut begun = Scene::begin();
+        let [leader, follower] = [Role::Leader, Role::Follower].map(|role| begun.host_with(role));
+        scene(&mut begun, leader, follower);
+        begun.world.end();
+    });
+    playing.join().unwrap();
+}
+
+impl Scene {
+    fn begin() -> Self {
+        let dead_after = Duration::from_millis(DEAD_AFTER_MS);
+        let setup = Setup { hosts: 4, dead_after, ..Setup::honest(0) };
+        simulate(setup.seed);
+        let mut scene = Self { world: World::new(setup), observer: Observer::new(None) };
+        for host in 0..setup.hosts {
+            scene.world.hosts[host].trims_often = false;
+            scene.world.start(host);
+        }
+        scene.until("all are ready", |scene| scene.world.is_whole());
+        scene.pass(2000);
+        scene
+    }
+
+    fn pass(&mut self, ms: u64) {
+        (0..ms).for_each(|_| self.world.step(&mut self.observer).unwrap());
+    }
+
+    fn until(&mut self, what: &str, holds: impl Fn(&Self) -> bool) {
+        let deadline = self.world.now + PATIENCE_MS;
+        while !holds(self) {
+            assert!(self.world.now < deadline, "waited in vain until {what}: {}", self.world.describe());
+            self.pass(100);
+        }
+    }
+
+    fn ask<T>(&self, host: usize, ask: impl FnOnce(&Node) -> T) -> T {
+        self.world.hosts[host].ask(ask).unwrap()
+    }
+
+    fn status(&self, host: usize) -> Status {
+        self.ask(host, |node| node.status.borrow().clone())
+    }
+
+    fn host_with(&self, role: Role) -> usize {
+        (0..self.world.hosts.len()).find(|host| self.status(*host).role == role).unwrap()
+    }
+}
+
+#[test]
+fn a_damaged_snapshot_is_written_anew_for_who_needs_it() {
+    // Damage to the header is met by who sends it, damage to the records by who gets it.
+    for in_header in [true, false] {
+        play(move |scene, leader, follower| {
+            let stored = scene.ask(follower, |node| node.log.bounds().1);
+            scene.world.crash(follower, Crash::Kill);
+            scene.pass(1000);
+            scene.world.hosts[leader].trim();
+            scene.until("the log is purged", |scene| scene.ask(leader, |node| node.log.bounds().0) > stored);
+
+            let (_, file) = scene.ask(leader, |node| node.shelf.newest()).unwrap();
+            let offset = if in_header { 20 } else { file.bytes().unwrap() / 2 };
+            scene.world.hosts[leader].disk.damage(file.path(), offset, |byte| byte ^ 1);
+            assert_eq!(file.id().is_err(), in_header);
+            scene.world.start(follower);
+            scene.until("all are ready", |scene| scene.world.is_whole());
+            scene.until("it has a snapshot", |scene| scene.status(follower).snapshot.is_some());
+        });
+    }
+}
