@@ -49,6 +49,10 @@ pub(crate) async fn run(node: Arc<Node>) {
                 node.leases.step_down();
             }
         }
+        if reign.is_none() {
+            // That others get no further may be this node's fault.
+            node.stalls.forget(|_| true);
+        }
     }
 }
 

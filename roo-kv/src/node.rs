@@ -24,6 +24,7 @@ use crate::formation::{Clearance, OwnAddress};
 use crate::id::NodeId;
 use crate::identity::{Identity, Standing};
 use crate::lease::LeaseClock;
+use crate::membership::Stalls;
 use crate::peer::{Links, Proposed, ReadAnswer};
 use crate::persister::Persisting;
 use crate::raft::{LogStore, Peer, Raft, Room};
@@ -72,6 +73,7 @@ pub(crate) struct Node {
     pub(crate) voters_max: VotersMax,
     /// Held while the membership changes.
     pub(crate) changing: tokio::sync::Mutex<()>,
+    pub(crate) stalls: Arc<Stalls>,
     pub(crate) encounters: Encounters,
     pub(crate) callers: Callers,
     /// The leader said that this node is no member.

@@ -33,7 +33,7 @@ use crate::id::{NodeId, Revision};
 use crate::identity::{Errand, Identity, Standing};
 use crate::keyring::Keyring;
 use crate::lease::LeaseClock;
-use crate::membership::rescue;
+use crate::membership::{Stalls, rescue};
 use crate::node::Node;
 use crate::peer::{Credentials, Dial, Links, Network, Spawner, Strangers, TlsDialer, serve};
 use crate::persister::{self, Persister, Persisting, Tally};
@@ -163,7 +163,13 @@ pub(crate) async fn assemble(mut opened: Opened, around: Around) -> Result<Arc<N
     finished.map_err(|source| io_fault(&around.data_dir, source))?;
     let meter = Arc::new(opened.meter);
     let machine = Machine::new(Arc::clone(&opened.view), Arc::clone(&opened.shelf), Arc::clone(&meter));
-    let network = Network { links: Arc::clone(&links), shelf: Arc::clone(&opened.shelf), node: node_id };
+    let stalls = Arc::<Stalls>::default();
+    let network = Network {
+        links: Arc::clone(&links),
+        shelf: Arc::clone(&opened.shelf),
+        stalls: Arc::clone(&stalls),
+        node: node_id,
+    };
     let raft = Raft::new(node_id.0, Arc::new(config), network, opened.log.clone(), machine)
         .await
         .map_err(|e| StartError::Raft { reason: e.to_string() })?;
@@ -191,6 +197,7 @@ pub(crate) async fn assemble(mut opened: Opened, around: Around) -> Result<Arc<N
         dead_after: Some(around.dead_after).filter(|time| !time.is_zero()),
         voters_max: around.voters_max,
         changing: tokio::sync::Mutex::default(),
+        stalls,
         encounters: Encounters::default(),
         callers: Callers::default(),
         excluded: AtomicBool::default(),

@@ -88,7 +88,8 @@ async fn confirm(node: &Node, facts: &Facts, step: &Step) -> Result<(), ChangeEr
     }
     let voters = step.voters_after(facts);
     let mut others = node.members();
-    others.retain(|id, _| *id != node.id() && voters.contains(id));
+    let stalls = |id: &NodeId| facts.members.get(id).is_some_and(|member| member.stall.is_some());
+    others.retain(|id, _| *id != node.id() && voters.contains(id) && !stalls(id));
     let asked = stream::iter(others).map(|(id, peer)| async move {
         node.links.ask(id, Some(&peer.address), Ask::LastLog, CONFIRM_PATIENCE).await.is_ok()
     });

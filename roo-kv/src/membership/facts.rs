@@ -29,6 +29,8 @@ pub(super) struct MemberFacts {
     /// Entries that it has yet to store; `None`: not known.
     pub(super) behind: Option<u64>,
     pub(super) silence: Silence,
+    /// It answers and lacks entries, but has got no further for this long.
+    pub(super) stall: Option<Duration>,
     /// Another node, which answers, has its address, so it can't be there any more.
     pub(super) displaced: bool,
 }
@@ -48,12 +50,21 @@ impl MemberFacts {
         self.silence == Silence::None
     }
 
+    /// It helps to commit: it answers, and stores what it is sent.
+    pub(super) fn takes_part(&self) -> bool {
+        self.answers() && self.stall.is_none()
+    }
+
+    pub(super) fn has_stalled_for(&self, time: Duration) -> bool {
+        self.stall.is_some_and(|stall| stall >= time)
+    }
+
     pub(super) fn is_silent_for(&self, time: Duration) -> bool {
         matches!(self.silence, Silence::For(silent) if silent >= time)
     }
 
     pub(super) fn has_caught_up(&self) -> bool {
-        self.behind.is_some_and(|behind| behind <= LAG_MAX)
+        self.stall.is_none() && self.behind.is_some_and(|behind| behind <= LAG_MAX)
     }
 
     /// It could vote at once.
@@ -71,19 +82,19 @@ impl Facts {
         self.members.iter().filter(|(_, member)| member.is_spare()).map(|(id, _)| *id)
     }
 
-    /// How many of these nodes answer.
-    pub(super) fn answering(&self, nodes: &BTreeSet<NodeId>) -> usize {
-        nodes.iter().filter(|id| self.members.get(id).is_some_and(MemberFacts::answers)).count()
+    /// How many of these nodes take part.
+    pub(super) fn taking_part(&self, nodes: &BTreeSet<NodeId>) -> usize {
+        nodes.iter().filter(|id| self.members.get(id).is_some_and(MemberFacts::takes_part)).count()
     }
 
     /// Whether these nodes could commit something now.
     pub(super) fn is_quorate(&self, voters: &BTreeSet<NodeId>) -> bool {
-        self.answering(voters) > voters.len() / 2
+        self.taking_part(voters) > voters.len() / 2
     }
 
     /// The voter that would take the leadership over with the least delay.
     pub(super) fn heir(&self) -> Option<NodeId> {
-        let able = self.members.iter().filter(|(id, m)| **id != self.own && m.voter && m.answers());
+        let able = self.members.iter().filter(|(id, m)| **id != self.own && m.voter && m.takes_part());
         able.filter_map(|(id, m)| Some((m.behind?, *id))).min().map(|(_, id)| id)
     }
 
@@ -95,15 +106,18 @@ impl Facts {
         let last = metrics.last_log_index.unwrap_or(0);
         let replication = metrics.replication.as_ref()?;
         let own = node.id();
+        node.stalls.forget(|id| !replication.contains_key(&id.0));
         let of_member = |id: NodeId, held: bool, address: &str| {
             let stored = replication.get(&id.0).and_then(|at| at.as_ref()).map(|at| at.index);
             let answers = id == own || node.book.is_reachable(id);
             let heard = node.book.last_heard(id).map_or(since, |heard| heard.max(since));
+            let behind = if id == own { Some(0) } else { stored.map(|stored| last.saturating_sub(stored)) };
             MemberFacts {
                 voter: voters.contains(&id.0),
                 held,
-                behind: if id == own { Some(0) } else { stored.map(|stored| last.saturating_sub(stored)) },
+                behind,
                 silence: if answers { Silence::None } else { Silence::For(heard.elapsed()) },
+                stall: node.stalls.look(id, stored, answers && behind != Some(0), Instant::now()),
                 displaced: !answers && (node.own_address.current() == address || node.book.is_taken(address, id)),
             }
         };
@@ -117,11 +131,13 @@ impl Facts {
 }
 
 /// Members from text, the first one leads. `v` is a voter, `l` a learner that has caught up, `b` one that is behind, `h`
-/// one that is held; then for how many seconds it is silent, or `x`: another node has its address.
+/// one that is held; then for how many seconds it is silent, or `x`: another node has its address, or `!` and for
+/// how many seconds it has stalled.
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 pub(super) fn facts(text: &str) -> Facts {
     let members = text.split_whitespace().zip(1..).map(|(word, id)| {
+        let (word, stall) = word.split_once('!').unwrap_or((word, ""));
         let (kind, silence) = word.split_at(1);
         let member = MemberFacts {
             voter: kind == "v",
@@ -132,6 +148,7 @@ pub(super) fn facts(text: &str) -> Facts {
                 "x" => Silence::For(Duration::from_secs(6)),
                 seconds => Silence::For(Duration::from_secs(seconds.parse().unwrap())),
             },
+            stall: stall.parse().ok().map(Duration::from_secs),
             displaced: silence == "x",
         };
         (NodeId(id), member)

@@ -5,7 +5,7 @@
 //!   while another is on its way.
 //! - Every change of the voters is a joint consensus (Ongaro, *Consensus*, 4.3): a majority of the voters before and
 //!   of those after must store it. A step is only taken if a majority of the voters after it answers now, so that it
-//!   can't end in a membership that is unable to commit.
+//!   can't end in a membership that is unable to commit. One that answers but stores nothing ([`Stalls`]) does not count.
 //! - Only a leader that a quorum acknowledges judges who is gone, and a new leader counts anew: silence before its
 //!   time may have been its own. So a grace may take longer than set, never less.
 //! - To remove a member that lives is harmless: its data stays on its disk, it learns that it is none, and joins again.
@@ -16,8 +16,10 @@ mod facts;
 mod plan;
 mod policy;
 pub(crate) mod rescue;
+mod stalls;
 
 pub(crate) use belonging::{Belonging, Words};
 pub(crate) use driver::tend;
 pub(crate) use plan::ChangeAnswer;
 pub use plan::{ChangeError, MemberChange};
+pub(crate) use stalls::Stalls;

@@ -49,13 +49,13 @@ pub enum ChangeError {
     },
     /// The voters that would be left could not commit anything.
     #[error(
-        "that would leave {voters} voters of which {answering} answer, too few to write anything; \
+        "that would leave {voters} voters of which {answering} answer and store entries, too few to write anything; \
          bring those that are away back first, or remove them before this one"
     )]
     QuorumAtRisk {
         /// Voters afterwards.
         voters: usize,
-        /// How many of them answer.
+        /// How many of them answer and store entries.
         answering: usize,
     },
     /// Nobody would be left.
@@ -218,7 +218,7 @@ fn quorate(node: NodeId, step: Step, facts: &Facts) -> Result<Step, ChangeError>
         return Err(ChangeError::LastVoter { node });
     }
     if !facts.is_quorate(&after) {
-        return Err(ChangeError::QuorumAtRisk { voters: after.len(), answering: facts.answering(&after) });
+        return Err(ChangeError::QuorumAtRisk { voters: after.len(), answering: facts.taking_part(&after) });
     }
     Ok(step)
 }
@@ -234,7 +234,7 @@ fn promote(node: NodeId, facts: &Facts, most: VotersMax) -> Result<Option<Step>,
     if voters.len() < voter_target(voters.len() + spares.len(), most) {
         return Ok(Some(Step::Promote { nodes: BTreeSet::from([node]) }));
     }
-    let away = facts.members.iter().find(|(_, member)| member.voter && !member.answers());
+    let away = facts.members.iter().find(|(_, member)| member.voter && !member.takes_part());
     match away {
         Some((gone, _)) => quorate(*gone, Step::Replace { gone: *gone, by: node, keep: true }, facts).map(Some),
         None => Err(ChangeError::EnoughVoters { voters: voters.len() }),
@@ -287,6 +287,7 @@ mod tests {
             (3, false, "v v v9", "remove 3"),
             (3, false, "v v v", "StillUp"),
             (3, true, "v v v", "remove 3"),
+            (2, true, "v v v!9", "QuorumAtRisk"),
             (2, true, "v v v9", "QuorumAtRisk"),
             (3, false, "v v v9 l", "remove 3 for 4"),
             (2, true, "v v v9 l", "remove 2 for 4"),
@@ -313,6 +314,8 @@ mod tests {
             (promote(4), "v v v h", "EnoughVoters"),
             (promote(4), "v v v9 h", "replace 3 by 4"),
             (promote(4), "v v v h l", "promote 4"),
+            (promote(4), "v v v!9 h", "replace 3 by 4"),
+            (promote(3), "v v l!9", "Behind"),
             (promote(3), "v v b", "Behind"),
             (promote(3), "v v l9", "Silent"),
             (promote(4), "v v v", "NotAMember"),
@@ -341,6 +344,7 @@ mod tests {
         for (change, members, expected) in [
             (to(None), "v v v", "hand over to 2"),
             (to(None), "v v9 v", "hand over to 3"),
+            (to(None), "v v!9 v", "hand over to 3"),
             (to(None), "v l", "NoHeir"),
             (to(Some(3)), "v v v", "hand over to 3"),
             (to(Some(1)), "v v v", "-"),

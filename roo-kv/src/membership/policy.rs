@@ -9,7 +9,7 @@ use super::plan::Step;
 use crate::config::VotersMax;
 use crate::id::NodeId;
 
-/// A voter that was silent for this long gives its vote to a learner, if there is one that has caught up.
+/// A voter that was silent or has stalled for this long gives its vote to a learner, if there is one that has caught up.
 const REPLACE_AFTER: Duration = Duration::from_secs(30);
 
 /// Fewer voters than these are never left behind by a removal that nobody asked for. Of three of which one is dead any two
@@ -29,7 +29,8 @@ impl Grace {
     }
 
     fn is_gone(self, member: &MemberFacts) -> bool {
-        member.displaced || member.is_silent_for(self.replace_after())
+        let grace = self.replace_after();
+        member.displaced || member.is_silent_for(grace) || member.has_stalled_for(grace)
     }
 
     fn is_dead(self, member: &MemberFacts) -> bool {
@@ -59,7 +60,7 @@ pub(super) fn next_step(facts: &Facts, grace: Grace, most: VotersMax) -> Option<
 /// A learner votes in the place of a voter that is gone. Their number stays, so this needs no long grace.
 fn replacement(facts: &Facts, grace: Grace) -> Option<Step> {
     let by = facts.spares().next()?;
-    let gone = silent(facts, |member| member.voter && grace.is_gone(member))?;
+    let gone = first_other(facts, |member| member.voter && grace.is_gone(member))?;
     let mut after = facts.voters();
     after.remove(&gone);
     after.insert(by);
@@ -69,7 +70,7 @@ fn replacement(facts: &Facts, grace: Grace) -> Option<Step> {
 /// A member that is dead leaves, if enough vote without it, and those can commit.
 fn removal(facts: &Facts, grace: Grace) -> Option<Step> {
     let can_spare_voter = facts.voters().len() > VOTERS_LEFT_MIN;
-    let node = silent(facts, |member| grace.is_dead(member) && (can_spare_voter || !member.voter))?;
+    let node = first_other(facts, |member| grace.is_dead(member) && (can_spare_voter || !member.voter))?;
     let mut after = facts.voters();
     after.remove(&node);
     facts.is_quorate(&after).then_some(Step::Remove { node })
@@ -87,17 +88,17 @@ fn resizing(facts: &Facts, most: VotersMax) -> Option<Step> {
     if voters.len() == target {
         return None;
     }
-    // Who is away is missed least.
+    // Who is away or stalls is missed least.
     let surplus = voters.iter().filter(|id| **id != facts.own);
-    let node = *surplus.min_by_key(|id| (facts.members.get(id).is_some_and(MemberFacts::answers), Reverse(**id)))?;
+    let node = *surplus.min_by_key(|id| (facts.members.get(id).is_some_and(MemberFacts::takes_part), Reverse(**id)))?;
     let mut after = voters.clone();
     after.remove(&node);
     facts.is_quorate(&after).then_some(Step::Demote { node, hold: false })
 }
 
 /// The first other member of which this holds, voters first.
-fn silent(facts: &Facts, holds: impl Fn(&MemberFacts) -> bool) -> Option<NodeId> {
-    let matching = facts.members.iter().filter(|(id, member)| **id != facts.own && !member.answers() && holds(member));
+fn first_other(facts: &Facts, holds: impl Fn(&MemberFacts) -> bool) -> Option<NodeId> {
+    let matching = facts.members.iter().filter(|(id, member)| **id != facts.own && holds(member));
     matching.min_by_key(|(id, member)| (!member.voter, **id)).map(|(id, _)| *id)
 }
 

@@ -92,6 +92,24 @@ fn the_leader_heals_the_membership_and_risks_no_quorum() {
 }
 
 #[test]
+fn a_voter_that_stores_nothing_loses_its_vote_but_not_its_place() {
+    for (members, expected) in [
+        ("v v v!29 l", "-"),
+        ("v v v!30 l", "replace 3 by 4"),
+        ("v v v v v!700", "-"),
+        ("v v v l!700", "-"),
+        // It gets no vote, however little it lacks.
+        ("v v l!6", "-"),
+        ("v v v!30 l!6", "-"),
+        // Nor is it counted on.
+        ("v v!6 v v", "demote 2"),
+        ("v v!6 v30 l", "-"),
+    ] {
+        assert_eq!(step(members, GRACE), expected, "{members}");
+    }
+}
+
+#[test]
 fn without_a_grace_nobody_is_removed_but_votes_still_move() {
     assert_eq!(step("v v v9999", NEVER), "-");
     assert_eq!(step("v v vx", NEVER), "-");
@@ -107,7 +125,7 @@ fn a_short_grace_shortens_the_time_until_a_vote_moves() {
 
 #[test]
 fn whatever_the_leader_does_leaves_a_quorum_that_answers() {
-    let kinds = ["v", "v6", "v30", "v600", "vx", "l", "l600", "b", "h"];
+    let kinds = ["v", "v6", "v30", "v600", "vx", "v!6", "v!30", "l", "l!6", "l600", "b", "h"];
     let mut rng = fastrand::Rng::with_seed(7);
     for _ in 0..20_000 {
         let others: Vec<&str> = (0..rng.usize(0..9)).map(|_| kinds[rng.usize(0..kinds.len())]).collect();

@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{self, BoxStream};
-use futures_util::{Stream, StreamExt};
+use futures_util::{Stream, StreamExt, TryStreamExt};
 use http_body_util::BodyExt;
 use openraft::OptionalSend;
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable};
@@ -18,6 +18,7 @@ use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendError, StreamAppendResult,
     TransferLeaderError, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
 };
+use tokio::time::Instant;
 
 use super::links::{LinkError, Links};
 use super::message::{
@@ -25,6 +26,7 @@ use super::message::{
 };
 use super::server::{framed, framed_message, messages};
 use crate::id::NodeId;
+use crate::membership::Stalls;
 use crate::raft::{EntryForm, LogId, LogIdForm, Peer, Snapshot, Types, Vote, VoteForm};
 use crate::runtime::blocking;
 use crate::snapshot::{Chunk, Shelf, SnapshotFile, SnapshotId};
@@ -47,6 +49,7 @@ const COMMIT_PAUSE: Duration = Duration::from_millis(2);
 pub(crate) struct Network {
     pub(crate) links: Arc<Links>,
     pub(crate) shelf: Arc<Shelf>,
+    pub(crate) stalls: Arc<Stalls>,
     pub(crate) node: NodeId,
 }
 
@@ -57,6 +60,7 @@ impl RaftNetworkFactory<Types> for Network {
         Target {
             links: Arc::clone(&self.links),
             shelf: Arc::clone(&self.shelf),
+            stalls: Arc::clone(&self.stalls),
             own: self.node,
             node: NodeId(target),
             hint: peer.address.clone(),
@@ -68,6 +72,7 @@ impl RaftNetworkFactory<Types> for Network {
 pub(crate) struct Target {
     links: Arc<Links>,
     shelf: Arc<Shelf>,
+    stalls: Arc<Stalls>,
     own: NodeId,
     node: NodeId,
     hint: String,
@@ -280,7 +285,13 @@ impl Target {
         let lost = |e: io::Error| LinkError::Lost(e.to_string());
         let head = SnapshotHead { vote: VoteForm::from(vote), id: id.clone(), offset };
         let head = framed_message(&head).map_err(lost)?;
-        let frames = stream::once(async move { Ok(head) }).chain(chunks(file.clone(), offset));
+        let (stalls, node, snapshot) = (Arc::clone(&self.stalls), self.node, id.applied.map(|id| id.index));
+        // The link asks for chunks only as fast as the peer takes them.
+        let rest = chunks(file.clone(), offset).map_ok(move |(frame, end)| {
+            stalls.sent(node, snapshot, end, Instant::now());
+            frame
+        });
+        let frames = stream::once(async move { Ok(head) }).chain(rest);
         let exchange = async {
             let opened = self.links.open_stream(self.node, Some(&self.hint), "/snapshot", frames, patience).await?;
             let body = opened.collect().await.map_err(|e| LinkError::Lost(e.to_string()))?;
@@ -295,7 +306,8 @@ impl Target {
     }
 }
 
-fn chunks(file: SnapshotFile, offset: u64) -> impl Stream<Item = io::Result<Bytes>> + Send {
+/// The frames of a file from `offset` on, each with where in the file it ends.
+fn chunks(file: SnapshotFile, offset: u64) -> impl Stream<Item = io::Result<(Bytes, u64)>> + Send {
     stream::unfold(Some((file, offset)), |state| async move {
         let (file, offset) = state?;
         let read = blocking(move || {
@@ -304,7 +316,10 @@ fn chunks(file: SnapshotFile, offset: u64) -> impl Stream<Item = io::Result<Byte
         });
         match read.await {
             Ok((_, None)) => None,
-            Ok((file, Some(chunk))) => Some((Ok(framed(&chunk.encode())), Some((file, offset + chunk.len())))),
+            Ok((file, Some(chunk))) => {
+                let end = offset + chunk.len();
+                Some((Ok((framed(&chunk.encode()), end)), Some((file, end))))
+            }
             Err(error) => Some((Err(error), None)),
         }
     })

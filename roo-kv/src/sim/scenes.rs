@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use super::host::Crash;
+use super::host::{Crash, Host};
 use super::invariants::Observer;
 use super::world::{Setup, World};
 use crate::node::Node;
@@ -92,4 +92,29 @@ fn a_damaged_snapshot_is_written_anew_for_who_needs_it() {
             scene.until("it has a snapshot", |scene| scene.status(follower).snapshot.is_some());
         });
     }
+}
+
+fn loses_its_vote_and_stays(fault: fn(&mut Host)) {
+    play(move |scene, leader, follower| {
+        let (id, learner) = (scene.status(follower).node_id, scene.host_with(Role::Learner));
+        let member = |scene: &Scene| scene.status(leader).members.into_iter().find(|member| member.id == id).unwrap();
+        fault(&mut scene.world.hosts[follower]);
+        scene.until("it has no vote", |scene| !member(scene).voter);
+        for _ in 0..2 * DEAD_AFTER_MS / 100 {
+            let member = member(scene);
+            assert!(member.reachable && !member.voter, "{member:?}");
+            scene.pass(100);
+        }
+        assert_eq!(scene.status(learner).role, Role::Follower);
+    });
+}
+
+#[test]
+fn a_voter_whose_disk_is_full_gives_its_vote_to_a_learner() {
+    loses_its_vote_and_stays(|host| host.disk.set_capacity(Some(0)));
+}
+
+#[test]
+fn a_voter_whose_disk_hangs_gives_its_vote_to_a_learner() {
+    loses_its_vote_and_stays(|host| host.disk_ms = 1000 * PATIENCE_MS);
 }
