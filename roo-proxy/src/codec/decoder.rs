@@ -12,7 +12,7 @@ pub(crate) struct Decoder {
     state: State,
     /// Bytes of content so far.
     content: u64,
-    /// Bytes of chunk extensions so far.
+    /// Bytes of chunk extensions that no content has made up for.
     extensions: usize,
     trailers: Option<Box<HeaderMap>>,
 }
@@ -64,7 +64,7 @@ pub(crate) enum Step {
     End,
 }
 
-/// Chunk extensions are dropped, so there may be few of them: floods of them have cost others much.
+/// Chunk extensions are dropped, so there may be little more of them than of content: floods of them have cost others much.
 const EXTENSIONS_BYTES_MAX: usize = 4 * 1024;
 
 /// Bytes of a trailer section.
@@ -130,6 +130,7 @@ impl Decoder {
 
     /// So many bytes of the content were taken from the front.
     pub(crate) fn took(&mut self, bytes: usize) {
+        self.extensions = self.extensions.saturating_sub(bytes);
         let bytes = bytes as u64;
         self.content += bytes;
         match &mut self.state {
@@ -166,7 +167,7 @@ impl Decoder {
     fn framing(&mut self, byte: u8) -> Result<(), Malformed> {
         self.state = match (&self.state, byte) {
             (State::Line(line), _) => {
-                if line.part != LinePart::Size {
+                if !matches!(line.part, LinePart::Size | LinePart::Lf) {
                     self.extensions += 1;
                 }
                 if self.extensions > EXTENSIONS_BYTES_MAX {
@@ -289,6 +290,15 @@ mod tests {
     }
 
     #[test]
+    fn there_may_be_any_number_of_chunks() {
+        for (chunk, bytes) in [("1\r\nx\r\n", 1), ("a;sum=12\r\n0123456789\r\n", 10)] {
+            let wire = chunk.repeat(20_000) + "0\r\n\r\n";
+            let (content, decoder, _) = decode(Framing::Chunked, wire.as_bytes(), 1_000).unwrap();
+            assert_eq!((content.len(), decoder.is_end()), (20_000 * bytes, true));
+        }
+    }
+
+    #[test]
     fn broken_chunks_are_refused() {
         for bad in [
             "\r\n",
@@ -316,7 +326,7 @@ mod tests {
         ] {
             assert!(decode(Framing::Chunked, bad.as_bytes(), 3).is_err(), "{bad:?}");
         }
-        let flood = "1;a\r\nx\r\n".repeat(EXTENSIONS_BYTES_MAX);
+        let flood = "1;a\r\nx\r\n".repeat(2 * EXTENSIONS_BYTES_MAX);
         assert!(decode(Framing::Chunked, flood.as_bytes(), 100).is_err());
         let long = format!("0\r\nA: {}", "b".repeat(TRAILERS_BYTES_MAX));
         assert!(decode(Framing::Chunked, long.as_bytes(), 100).is_err());

@@ -27,6 +27,7 @@ mod proxy_protocol;
 mod replacement;
 mod routing;
 mod services;
+mod streams;
 mod trace;
 mod upgrades;
 mod uploads;
