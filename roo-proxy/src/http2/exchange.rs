@@ -104,6 +104,8 @@ fn frame(request: &codec::Request<'_>, body: &RecvStream, is_websocket: bool) ->
             return Err(Failure::BadRequest { why: "a request to upgrade must not have a body" });
         }
         None if is_websocket => Framing::None,
+        // Only chunks have a place for trailers. That the length is kept to, the library checks.
+        Some(_) if !body.is_end_stream() && fields.iter().any(|field| field.name == b"trailer") => Framing::Chunked,
         Some(length) => Framing::Length(length),
         None if body.is_end_stream() => Framing::None,
         None => Framing::Chunked,
@@ -217,8 +219,10 @@ impl Exchange<'_> {
         let worker = &self.client.worker;
         let Some(bytes) = answered.whole(framing) else {
             consume(&mut answered.connection.input, length);
-            let Ok(stream) = self.begin(head, false) else { return Ok(Begun::Whole) };
-            return Ok(Begun::Relay(Box::new(Relay::new(worker.clone(), answered, framing, stream, reusable))));
+            let Ok(stream) = self.begin(head, ends) else { return Ok(Begun::Whole) };
+            let mut relay = Box::new(Relay::new(worker.clone(), answered, framing, stream, reusable));
+            relay.is_ended = ends;
+            return Ok(Begun::Relay(relay));
         };
         let Answered { mut connection, upload, answered: at, .. } = answered;
         let body = Bytes::copy_from_slice(&connection.input[length..length + bytes]);

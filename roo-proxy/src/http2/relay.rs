@@ -25,6 +25,8 @@ pub(super) struct Relay {
     towards: SendStream<Bytes>,
     /// Whether the upstream would take another request.
     reusable: bool,
+    /// Whether the response has ended with its head, and only the request goes on.
+    pub(super) is_ended: bool,
 }
 
 /// Whether a response goes on.
@@ -43,7 +45,7 @@ impl Relay {
         reusable: bool,
     ) -> Relay {
         let Answered { connection, upload, .. } = answered;
-        Relay { worker, connection, upload, body: Decoder::new(framing), towards, reusable }
+        Relay { worker, connection, upload, body: Decoder::new(framing), towards, reusable, is_ended: false }
     }
 
     /// Moves bytes until the response is sent whole, or can't be: how it ended.
@@ -105,6 +107,7 @@ impl Relay {
                 next.map_err(|_| End::Broken)?;
                 Poll::Ready(Ok(if ends { Sent::All } else { Sent::Some }))
             }
+            Step::End if self.is_ended => Poll::Ready(Ok(Sent::All)),
             Step::End => Poll::Ready(self.end()),
             Step::More => {
                 let room = self.worker.buffers.room(self.body.expects());

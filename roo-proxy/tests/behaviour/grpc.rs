@@ -189,3 +189,14 @@ async fn our_own_answers_have_a_status_of_grpc() {
         assert!(http_body::Body::is_end_stream(response.body()));
     }
 }
+
+#[tokio::test]
+async fn a_call_that_is_still_open_is_refused_by_a_head_alone() {
+    let (bench, upstream) = (Bench::start(), service().await);
+    bench.routes(&[("grpc.test:https", upstream.h2c())]);
+    let (response, _open) = bench.h2("grpc.test").await.send_request(call("Refuse").map(drop), false).unwrap();
+    let mut response = response.await.unwrap();
+    assert_eq!(response.headers()["grpc-status"], "7");
+    // Behind a frame of content, be it empty, clients look for the status in vain.
+    assert!(response.body_mut().data().await.is_none());
+}

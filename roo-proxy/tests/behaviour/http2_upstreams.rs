@@ -704,3 +704,22 @@ async fn an_upstream_that_takes_no_request_is_not_asked_for_connections_without_
     assert_eq!(status(&raw(bench.http, "GET / HTTP/1.1\r\nHost: shop.test\r\nConnection: close\r\n\r\n").await), 502);
     assert!(upstream.connections() <= 3, "{}", upstream.connections());
 }
+
+#[tokio::test]
+async fn announced_trailers_pass_beside_a_length() {
+    let upstream = Upstream::streams(100, |request, mut respond| async move {
+        let (content, trailers) = whole(request.into_body()).await;
+        let head = Response::builder().header("content-length", "2").header("trailer", "x-sum").body(()).unwrap();
+        let mut stream = respond.send_response(head, false).unwrap();
+        stream.send_data(content.into(), false).unwrap();
+        stream.send_trailers(trailers.unwrap()).unwrap();
+    })
+    .await;
+    let bench = bench(upstream.h2c());
+    let request = Request::put("https://shop.test/").header("content-length", "2").header("trailer", "x-sum");
+    let (response, mut body) = bench.h2("shop.test").await.send_request(request.body(()).unwrap(), false).unwrap();
+    let sum = HeaderMap::from_iter([("x-sum".parse().unwrap(), "7".parse().unwrap())]);
+    body.send_data("hi".into(), false).unwrap();
+    body.send_trailers(sum.clone()).unwrap();
+    assert_eq!(whole(response.await.unwrap().into_body()).await, (b"hi".to_vec(), Some(sum)));
+}

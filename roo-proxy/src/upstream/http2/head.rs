@@ -74,8 +74,8 @@ fn fields(head: &Request<'_>, is_websocket: bool) -> Result<HeaderMap, Malformed
 pub(super) fn coding(head: &response::Parts, is_end: bool) -> Framing {
     match head.headers.get(http::header::CONTENT_LENGTH) {
         _ if is_end => Framing::None,
-        // The status of a call comes behind its body, and only the chunked coding has a place for it.
-        Some(_) if !is_call(&head.headers) => Framing::UntilClose,
+        // Only the chunked coding has a place for trailers. A call has them without saying so.
+        Some(_) if !is_call(&head.headers) && !head.headers.contains_key(http::header::TRAILER) => Framing::UntilClose,
         _ => Framing::Chunked,
     }
 }
