@@ -10,6 +10,7 @@ use futures_util::future::LocalBoxFuture;
 use h2::server::{Builder, Connection as Frames};
 use tokio::io::{AsyncRead, AsyncWrite};
 
+use super::batch::{Batch, SMALL_FRAMES_BYTES};
 use super::crew::{Bell, Crew, Part};
 use super::metered::Metered;
 use super::uploads::{Place, Uploads};
@@ -20,6 +21,7 @@ use crate::crowd::Crowd;
 pub(super) struct Connection<S> {
     client: Rc<Client>,
     frames: Frames<Metered<S>, Bytes>,
+    batch: Rc<Batch>,
     exchanges: Crew,
     /// Told by the exchanges.
     uploads: Rc<Uploads>,
@@ -64,8 +66,10 @@ where
             Crowd::Few => Room::Much { _place: None },
             Crowd::Many | Crowd::Thousands => Room::Little,
         };
+        let batch = Rc::<Batch>::default();
+        let metered = Metered::new(stream, client.clone(), batch.clone());
         let frames = tokio::select! {
-            frames = builder(client, &room).handshake(Metered::new(stream, client.clone())) => frames.ok()?,
+            frames = builder(client, &room).handshake(metered) => frames.ok()?,
             () = client.activity.expired() => return None,
             () = drained(client) => return None,
         };
@@ -74,6 +78,7 @@ where
         let mut connection = Connection {
             client: client.clone(),
             frames,
+            batch,
             exchanges: Crew::new(bell.clone()),
             uploads: Rc::default(),
             room,
@@ -106,8 +111,12 @@ where
             if calls.has(Part::CONNECTION) && self.poll_frames().is_ready() {
                 return Poll::Ready(());
             }
-            if calls.has(Part::CREW) {
+            if calls.has(Part::CREW) || self.batch.is_full() {
                 self.exchanges.poll();
+            }
+            if self.batch.is_full() {
+                self.batch.clear();
+                self.wakers[0].wake_by_ref();
             }
             if calls.has(Part::PINGS) {
                 let gone = self.pings.as_mut().poll(&mut Context::from_waker(&self.wakers[1]));
@@ -173,6 +182,7 @@ fn builder(client: &Client, room: &Room) -> Builder {
     builder
         .initial_window_size(body)
         .initial_connection_window_size(all)
+        .data_frame_budget(SMALL_FRAMES_BYTES)
         .max_send_buffer_size(SEND_BUFFER_BYTES)
         .max_concurrent_streams(limits.streams.max(1))
         .max_header_list_size(header_bytes)

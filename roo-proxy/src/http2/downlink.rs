@@ -8,6 +8,7 @@ use h2::server::SendResponse;
 use h2::{RecvStream, SendStream};
 use http::Response;
 
+use super::inflow::Inflow;
 use super::uploads::Uploads;
 use crate::codec::{self, Encoder, Framing, only_passable};
 use crate::failure::Failure;
@@ -15,15 +16,13 @@ use crate::forward::{Downstream, More, header_map};
 
 /// The client's side of a stream. Dropped before the response has ended, it is reset.
 pub(super) struct Downlink {
-    body: RecvStream,
+    body: Inflow,
     respond: SendResponse<Bytes>,
     /// The body's coding towards the upstream.
     encoder: Encoder,
     /// Bytes of content so far.
     content: u64,
     uploads: Rc<Uploads>,
-    /// Whether all data of the body has come.
-    has_data: bool,
     /// Whether the stream ended before the body.
     is_lost: bool,
 }
@@ -35,7 +34,14 @@ impl Downlink {
         framing: Framing,
         uploads: Rc<Uploads>,
     ) -> Downlink {
-        Downlink { body, respond, encoder: Encoder::new(framing), content: 0, uploads, has_data: false, is_lost: false }
+        Downlink {
+            body: Inflow::new(body),
+            respond,
+            encoder: Encoder::new(framing),
+            content: 0,
+            uploads,
+            is_lost: false,
+        }
     }
 
     /// Bytes of the request's body that have come.
@@ -58,7 +64,7 @@ impl Downlink {
     }
 
     /// What comes on the stream, for whoever takes it as it is.
-    pub(super) fn body(&mut self) -> &mut RecvStream {
+    pub(super) fn body(&mut self) -> &mut Inflow {
         &mut self.body
     }
 }
@@ -66,6 +72,9 @@ impl Downlink {
 impl Downstream for Downlink {
     /// A body that breaks off has no client any more that could be told: that it has gone is said where that is asked.
     fn poll_body(&mut self, context: &mut Context<'_>, out: &mut BytesMut) -> Poll<Result<More, Failure>> {
+        if self.is_lost {
+            return Poll::Pending;
+        }
         match ready!(self.poll_more(context, out)) {
             Ok(more) => Poll::Ready(Ok(more)),
             Err(_) => {
@@ -76,6 +85,7 @@ impl Downstream for Downlink {
     }
 
     fn poll_gone(&mut self, context: &mut Context<'_>) -> Poll<()> {
+        self.body.gather(context);
         if self.is_lost { Poll::Ready(()) } else { self.respond.poll_reset(context).map(|_| ()) }
     }
 
@@ -91,17 +101,12 @@ impl Downstream for Downlink {
 
 impl Downlink {
     fn poll_more(&mut self, context: &mut Context<'_>, out: &mut BytesMut) -> Poll<Result<More, h2::Error>> {
-        if !self.has_data {
-            if let Some(data) = ready!(self.body.poll_data(context)).transpose()? {
-                // It is on its way; what is not asked for holds the client up.
-                self.body.flow_control().release_capacity(data.len())?;
-                self.content += data.len() as u64;
-                self.uploads.took(self.content);
-                self.encoder.content(out, &data);
-                // What has a length, or comes with its end, needs no word of its own to end it.
-                return Poll::Ready(Ok(if self.body.is_end_stream() { self.end(out, None) } else { More::Yes }));
-            }
-            self.has_data = true;
+        if let Some(data) = ready!(self.body.poll_data(context))? {
+            self.content += data.len() as u64;
+            self.uploads.took(self.content);
+            self.encoder.content(out, &data);
+            // What has a length, or comes with its end, needs no word of its own to end it.
+            return Poll::Ready(Ok(if self.body.is_end() { self.end(out, None) } else { More::Yes }));
         }
         let mut trailers = ready!(self.body.poll_trailers(context))?;
         trailers.iter_mut().for_each(only_passable);

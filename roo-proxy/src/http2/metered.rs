@@ -7,6 +7,7 @@ use std::task::{Context, Poll, ready};
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
+use super::batch::Batch;
 use super::budget::Budget;
 use super::frames::{Frame, Frames};
 use crate::connection::Client;
@@ -18,6 +19,7 @@ pub(super) struct Metered<S> {
     received: Frames,
     sent: Frames,
     budget: Budget,
+    batch: Rc<Batch>,
 }
 
 /// What a client sends before its first frame (RFC 9113 §3.4).
@@ -27,10 +29,10 @@ const PREFACE_BYTES: u32 = 24;
 const CALM: [u8; 17] = [0, 0, 8, 7, 0, 0, 0, 0, 0, 0x7f, 0xff, 0xff, 0xff, 0, 0, 0, 0xb];
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Metered<S> {
-    pub(super) fn new(stream: S, client: Rc<Client>) -> Metered<S> {
+    pub(super) fn new(stream: S, client: Rc<Client>, batch: Rc<Batch>) -> Metered<S> {
         let (received, sent) = (Frames::after(PREFACE_BYTES), Frames::after(0));
         let budget = Budget::new(client.worker.shared.config.limits.header_bytes);
-        Metered { stream, client, received, sent, budget }
+        Metered { stream, client, received, sent, budget, batch }
     }
 
     fn wrote(&mut self, mut bytes: usize, slices: &[io::IoSlice<'_>]) {
@@ -70,11 +72,16 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for Metered<S> {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
+        if self.batch.is_full() {
+            // Who clears it asks again.
+            return Poll::Pending;
+        }
         let before = buffer.filled().len();
         let this = &mut *self;
         ready!(Pin::new(&mut this.stream).poll_read(context, buffer))?;
         this.received.pass(&buffer.filled()[before..], |frame| {
             this.budget.received(frame);
+            this.batch.add(frame);
             tell(&this.client, frame);
         });
         if this.budget.is_spent() {

@@ -1,11 +1,13 @@
 //! HTTP/2 towards clients.
 
+mod batch;
 mod budget;
 mod connection;
 mod crew;
 mod downlink;
 mod exchange;
 mod frames;
+mod inflow;
 mod metered;
 mod pings;
 mod relay;

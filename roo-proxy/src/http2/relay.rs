@@ -64,6 +64,7 @@ impl Relay {
                 Poll::Pending => break,
             }
         }
+        client.body().gather(context);
         if client.is_lost() || self.towards.poll_reset(context).is_ready() {
             return Poll::Ready(End::Left);
         }
@@ -85,6 +86,7 @@ impl Relay {
         if self.upload.poll_rest(context, client, &mut self.connection).is_ready() || client.is_lost() {
             return Poll::Ready(());
         }
+        client.body().gather(context);
         self.towards.poll_reset(context).map(|_| ())
     }
 

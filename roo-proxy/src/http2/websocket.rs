@@ -1,5 +1,7 @@
 //! WebSockets over HTTP/2 (RFC 8441): towards the upstream they begin as over HTTP/1.
 
+use std::cell::RefCell;
+use std::future::poll_fn;
 use std::io;
 use std::pin::Pin;
 use std::rc::Rc;
@@ -7,10 +9,11 @@ use std::task::{Context, Poll, ready};
 
 use bytes::{Buf, Bytes};
 use h2::ext::Protocol;
-use h2::{Reason, RecvStream, SendStream};
+use h2::{RecvStream, SendStream};
 use http::{Method, Request};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
+use super::inflow::Inflow;
 use crate::codec::{Kind, Response};
 use crate::connection::Client;
 use crate::failure::Failure;
@@ -44,57 +47,56 @@ pub(super) fn is_agreed(head: &Response<'_>, key: &str) -> Result<bool, Failure>
 }
 
 /// Runs the tunnel beside the other streams.
-pub(super) async fn tunnel(
-    client: &Rc<Client>,
-    from: &mut RecvStream,
-    to: SendStream<Bytes>,
-    upstream: Box<Connection>,
-) {
-    let mut stream = Duplex { from, to, input: Bytes::new() };
-    tunnel_stream(client, &mut stream, upstream).await;
+pub(super) async fn tunnel(client: &Rc<Client>, from: &mut Inflow, to: SendStream<Bytes>, upstream: Box<Connection>) {
+    let (from, to) = (RefCell::new(from), RefCell::new(to));
+    let mut stream = Duplex { from: &from, to: &to, input: Bytes::new() };
+    // Also while the upstream takes nothing, and the stream is not looked at otherwise.
+    let reset = poll_fn(|context| {
+        from.borrow_mut().gather(context);
+        to.borrow_mut().poll_reset(context)
+    });
+    tokio::select! {
+        // What came before a reset is still passed on, if that can be at once.
+        biased;
+        () = tunnel_stream(client, &mut stream, upstream) => {}
+        _ = reset => {}
+    }
 }
 
 /// A stream of HTTP/2 as one of bytes. Dropped before both directions have ended, it is reset.
-struct Duplex<'a> {
-    from: &'a mut RecvStream,
-    to: SendStream<Bytes>,
+struct Duplex<'a, 'b> {
+    from: &'a RefCell<&'b mut Inflow>,
+    to: &'a RefCell<SendStream<Bytes>>,
     /// What has come and was not read yet.
     input: Bytes,
 }
 
-impl AsyncRead for Duplex<'_> {
+impl AsyncRead for Duplex<'_, '_> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         while self.input.is_empty() {
-            match ready!(self.from.poll_data(context)) {
-                Some(Ok(data)) => self.input = data,
-                None => return Poll::Ready(Ok(())),
-                // Clients end a tunnel by this as well.
-                Some(Err(fault)) if matches!(fault.reason(), Some(Reason::NO_ERROR | Reason::CANCEL)) => {
-                    return Poll::Ready(Ok(()));
-                }
-                Some(Err(fault)) => return Poll::Ready(Err(io::Error::other(fault))),
-            }
+            let data = ready!(self.from.borrow_mut().poll_data(context)).map_err(io::Error::other)?;
+            let Some(data) = data else { return Poll::Ready(Ok(())) };
+            self.input = data;
         }
         let bytes = self.input.len().min(buffer.remaining());
         buffer.put_slice(&self.input[..bytes]);
         self.input.advance(bytes);
-        // What is not read holds the client up.
-        Poll::Ready(self.from.flow_control().release_capacity(bytes).map_err(io::Error::other))
+        Poll::Ready(Ok(()))
     }
 }
 
-impl AsyncWrite for Duplex<'_> {
-    fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+impl AsyncWrite for Duplex<'_, '_> {
+    fn poll_write(self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         if bytes.is_empty() {
             return Poll::Ready(Ok(0));
         }
-        let room = ready!(poll_room(&mut self.to, context, bytes.len())).map_err(io::Error::other)?;
+        let room = ready!(poll_room(&mut self.to.borrow_mut(), context, bytes.len())).map_err(io::Error::other)?;
         let taken = &bytes[..bytes.len().min(room)];
-        self.to.send_data(Bytes::copy_from_slice(taken), false).map_err(io::Error::other)?;
+        self.to.borrow_mut().send_data(Bytes::copy_from_slice(taken), false).map_err(io::Error::other)?;
         Poll::Ready(Ok(taken.len()))
     }
 
@@ -102,7 +104,7 @@ impl AsyncWrite for Duplex<'_> {
         Poll::Ready(Ok(()))
     }
 
-    fn poll_shutdown(mut self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Poll::Ready(self.to.send_data(Bytes::new(), true).map_err(io::Error::other))
+    fn poll_shutdown(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(self.to.borrow_mut().send_data(Bytes::new(), true).map_err(io::Error::other))
     }
 }

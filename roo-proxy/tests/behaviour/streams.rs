@@ -1,9 +1,14 @@
 //! Bodies that last: of very many pieces, or taken slowly. No bound against floods may end them.
 
-use tokio::io::AsyncWriteExt;
+use std::sync::Arc;
 
-use crate::bench::Bench;
+use http::Request;
+use tokio::io::AsyncWriteExt;
+use tokio::sync::Notify;
+
+use crate::bench::{Bench, until};
 use crate::client::{request1, request2, text};
+use crate::http2_upstreams::{say, whole};
 use crate::upstream::{Upstream, read_head};
 
 /// More than any bound counts to.
@@ -24,4 +29,34 @@ async fn a_response_may_have_any_number_of_chunks() {
     assert_eq!(text(one).await.len(), 256 * PIECES);
     let two = bench.https2("shop.test").await.send_request(request2("GET", "shop.test", "/")).await.unwrap();
     assert_eq!(text(two).await.len(), 256 * PIECES);
+}
+
+#[tokio::test]
+async fn small_messages_wait_for_a_busy_upstream() {
+    let free = Arc::new(Notify::new());
+    let is_free = free.clone();
+    let upstream = Upstream::streams(100, move |request, respond| {
+        let is_free = is_free.clone();
+        async move {
+            if request.method() == "POST" {
+                is_free.notified().await;
+            }
+            say(respond, whole(request.into_body()).await.0.len().to_string());
+        }
+    })
+    .await;
+    let bench = Bench::start();
+    bench.routes(&[("shop.test:https", upstream.h2c())]);
+    let mut client = bench.h2("shop.test").await;
+    let request = |method| Request::builder().method(method).uri("https://shop.test/").body(()).unwrap();
+    let (response, mut body) = client.send_request(request("POST"), false).unwrap();
+    (0..PIECES).for_each(|_| body.send_data("a message of 21 bytes".into(), false).unwrap());
+    // There is room for more once all of that has left.
+    body.reserve_capacity(1 << 20);
+    until("all is sent", || body.capacity() >= 400 << 10).await;
+    // And it has arrived when what was sent behind it is answered.
+    client.ready().await.unwrap().send_request(request("GET"), true).unwrap().0.await.unwrap();
+    body.send_data("".into(), true).unwrap();
+    free.notify_one();
+    assert_eq!(whole(response.await.unwrap().into_body()).await.0, (21 * PIECES).to_string().as_bytes());
 }

@@ -269,3 +269,23 @@ async fn a_route_may_allow_a_longer_silence_in_tunnels() {
     assert_eq!(exchange(&mut one, "still here").await, "still here");
     assert_eq!(exchange(&mut two, "still here").await, "still here");
 }
+
+#[tokio::test]
+async fn a_websocket_that_is_reset_lets_a_silent_upstream_go() {
+    let upstream = Upstream::listen(|socket| async move {
+        let _held = accept_async(socket).await;
+        std::future::pending().await
+    })
+    .await;
+    let bench = Bench::start();
+    bench.routes(&[("shop.test:https", upstream.url())]);
+    let mut client = bench.h2("shop.test").await;
+    until("it is known what the proxy takes", || client.is_extended_connect_protocol_enabled()).await;
+    let request = Request::connect("https://shop.test/chat").header("sec-websocket-version", "13");
+    let request = request.extension(h2::ext::Protocol::from_static("websocket")).body(()).unwrap();
+    let (response, mut stream) = client.send_request(request, false).unwrap();
+    let _response = response.await.unwrap();
+    until("it is open", || bench.control.stats().tunnels == 1).await;
+    stream.send_reset(h2::Reason::CANCEL);
+    until("it is gone", || bench.control.stats().tunnels == 0).await;
+}
