@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use http::Request;
+use http::{Request, Response};
 use tokio::io::AsyncWriteExt;
 use tokio::sync::Notify;
 
@@ -59,4 +59,30 @@ async fn small_messages_wait_for_a_busy_upstream() {
     body.send_data("".into(), true).unwrap();
     free.notify_one();
     assert_eq!(whole(response.await.unwrap().into_body()).await.0, (21 * PIECES).to_string().as_bytes());
+}
+
+#[tokio::test]
+async fn small_messages_that_wait_for_some_clients_cost_no_other_its_connection() {
+    let upstream = Upstream::streams(100, |request, mut respond| async move {
+        let mut stream = respond.send_response(Response::new(()), false).unwrap();
+        let piece = if request.uri().path() == "/events" { "sixteen bytes ..".into() } else { "x".repeat(256) };
+        for at in 1..=12_000 {
+            stream.send_data(piece.clone().into(), at == 12_000).unwrap();
+        }
+    })
+    .await;
+    let bench = Bench::start();
+    bench.routes(&[("shop.test:http", upstream.h2c()), ("shop.test:https", upstream.h2c())]);
+    let stream = bench.tls("shop.test", &[b"h2"]).await.unwrap();
+    let deaf = h2::client::Builder::new().initial_window_size(16).handshake::<_, &[u8]>(stream);
+    let (mut deaf, connection) = deaf.await.unwrap();
+    tokio::spawn(connection);
+    let mut waiting = Vec::new();
+    for _ in 0..6 {
+        let request = Request::get("https://shop.test/events").body(()).unwrap();
+        waiting.push(deaf.send_request(request, true).unwrap().0.await.unwrap());
+    }
+    // The upstream's streams take turns: when this one is through, the windows of the others are full.
+    let other = bench.http1().await.send_request(request1("GET", "shop.test", "/")).await.unwrap();
+    assert_eq!((text(other).await.len(), upstream.connections()), (256 * 12_000, 1));
 }

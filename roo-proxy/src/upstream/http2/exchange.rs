@@ -122,7 +122,7 @@ impl Exchange {
 
     /// The connection has not kept a deadline.
     pub(crate) fn doubt(&self) {
-        self.turn.link().doubt();
+        self.turn.link().late();
     }
 
     /// Reads more into `input`; `false` at the end.

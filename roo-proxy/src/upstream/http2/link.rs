@@ -25,6 +25,10 @@ const STREAM_WINDOW_BYTES: u32 = 128 * 1024;
 /// What one exchange may have on its way out before the upstream has taken it.
 const SEND_BUFFER_BYTES: usize = 64 * 1024;
 
+/// What small frames may take while they wait for their clients, at 256 bytes each, before the library ends the
+/// connection: enough for all windows to be full of messages of 16 bytes.
+const SMALL_FRAMES_BYTES: usize = STREAM_WINDOW_BYTES as usize * EXCHANGES_MAX * (256 / 16);
+
 /// As in HTTP/1.
 const HEAD_BYTES_MAX: u32 = 128 * 1024;
 
@@ -49,6 +53,8 @@ struct State {
     /// Requests sent, and how often anything of a response has come.
     sent: Cell<u64>,
     heard: Cell<u64>,
+    /// What `heard` was when a response was late the last time.
+    late_at: Cell<Option<u64>>,
     silence: RefCell<Silence>,
     ping_wanted: Notify,
     answered: Notify,
@@ -70,6 +76,10 @@ impl Link {
             .initial_window_size(STREAM_WINDOW_BYTES)
             .initial_connection_window_size(STREAM_WINDOW_BYTES * EXCHANGES_MAX as u32)
             .initial_max_send_streams(EXCHANGES_MAX)
+            .data_frame_budget(SMALL_FRAMES_BYTES)
+            // What is still on its way for clients that have left is no fault of the upstream, however often that is.
+            .max_local_error_reset_streams(None)
+            .max_concurrent_reset_streams(10 * EXCHANGES_MAX)
             .max_header_list_size(HEAD_BYTES_MAX)
             .max_send_buffer_size(SEND_BUFFER_BYTES);
         let (sender, connection) = builder.handshake(stream).await?;
@@ -153,8 +163,15 @@ impl Link {
         }
     }
 
+    /// A response has not come in its time. If that is so again and nothing was heard in between, the connection is left to
+    /// those who have it, unasked: upstreams of gRPC would end it for one more ping.
+    pub(super) fn late(&self) {
+        let heard = Some(self.state.heard.get());
+        if self.state.late_at.replace(heard) == heard { self.state.is_doubted.set(true) } else { self.doubt() }
+    }
+
     /// Lets nothing new go here until the upstream has shown that it is still there.
-    pub(crate) fn doubt(&self) {
+    fn doubt(&self) {
         self.state.is_doubted.set(true);
         self.state.ping_wanted.notify_one();
     }
