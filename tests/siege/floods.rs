@@ -127,6 +127,8 @@ const KINDS: &[Kind] = &[
             [frame(WINDOW_UPDATE, 0, 1, [0, 0, 0, 1]), frame(WINDOW_UPDATE, 0, 0, [0, 0, 0, 1])].concat()
         },
     },
+    Kind { name: "no room on 100 streams", deaf: false, more: |round| hoard(round, 0) },
+    Kind { name: "a byte of room on 100 streams", deaf: false, more: |round| hoard(round, 1) },
     Kind {
         name: "HPACK bomb of small fields",
         deaf: false,
@@ -161,23 +163,26 @@ async fn floods_end_their_connection_and_disturb_nobody() -> Result<()> {
     Ok(())
 }
 
-/// Many responses that a client has room for, but takes a byte of each at most: what is held for it is bounded.
+/// Many responses of which a client takes a KiB each, which is no flood: what is held for it is bounded.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_client_that_takes_little_is_held_little_for() -> Result<()> {
     let front = Front::start().await?;
-    for (name, room) in [("no room on 100 streams", 0), ("a byte of room on 100 streams", 1)] {
-        let flood = Flood::connect(&front).await?;
-        let meter = Meter::of(front.pid()?)?;
-        let ask = |round| match round {
-            0 => [frame(SETTINGS, 0, 0, [0, 4, 0, 0, 0, room]), streams(0, 100, |id| get(id, "/large"))].concat(),
-            _ => Vec::new(),
-        };
-        let ended = flood.run(ask, false, HELD_FOR).await;
-        let cost = meter.read()?;
-        println!("{name:42} {} {cost}", if ended.closed { "closed" } else { "open  " });
-        ensure!(!is_dear(&cost), "{name}: {cost}");
-    }
+    let flood = Flood::connect(&front).await?;
+    let meter = Meter::of(front.pid()?)?;
+    let ended = flood.run(|round| hoard(round, 1_024), false, HELD_FOR).await;
+    let cost = meter.read()?;
+    println!("a KiB of room on 100 streams: {cost}");
+    ensure!(!ended.closed && !is_dear(&cost), "{ended:?}, {cost}");
     Ok(())
+}
+
+/// Asks for 100 large responses, with so much room for each, and says no more.
+fn hoard(round: u32, room: u16) -> Vec<u8> {
+    let [high, low] = room.to_be_bytes();
+    match round {
+        0 => [frame(SETTINGS, 0, 0, [0, 4, 0, 0, high, low]), streams(0, 100, |id| get(id, "/large"))].concat(),
+        _ => Vec::new(),
+    }
 }
 
 /// Whether a flood costs more than it may.

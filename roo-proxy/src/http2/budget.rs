@@ -14,14 +14,36 @@ pub(super) struct Budget {
     left: i64,
     /// What `left` is at most.
     max: i64,
-    /// Streams whose fields have cost more than their frames, and how much. Their own answers pay it back.
-    fields: VecDeque<(u32, i64)>,
+    /// Streams whose fields have cost more than their frames. Their own answers pay it back.
+    fields: VecDeque<Debt>,
     /// Bytes of content sent that have paid nothing yet.
     content: u32,
     /// Responses that have paid.
     responses: u64,
     /// Up to when the time has paid back.
     paid: Instant,
+}
+
+/// What the fields of one stream have cost.
+#[derive(Debug, Default)]
+struct Debt {
+    stream: u32,
+    frames: i64,
+    /// Whether its response has begun: what ends it then is no refusal, however short. So is the status of a gRPC call.
+    is_answered: bool,
+}
+
+/// Of what its fields have cost, so much does not count while a request is served.
+const CREDIT_PER_REQUEST: i64 = 64;
+
+/// A client that gives each response less room than this holds upstreams and takes nothing: it may have so many requests
+/// under way.
+const NARROW_WINDOW_BYTES: u32 = 256;
+const NARROW_REQUESTS_MAX: u32 = 32;
+
+/// Whether a client with this window has more requests under way than it may.
+pub(super) fn is_hoarding(window: Option<u32>, requests: u32) -> bool {
+    requests > NARROW_REQUESTS_MAX && window.is_some_and(|bytes| bytes < NARROW_WINDOW_BYTES)
 }
 
 /// Frames at once, at least: what a browser sends to a page of many parts is far below.
@@ -78,11 +100,15 @@ impl Budget {
     /// pays nothing.
     pub(super) fn sent(&mut self, frame: Frame, requests: u64) {
         if frame.ends_stream() || frame.kind == Frame::RST_STREAM {
-            let fields = self.forget(frame.stream);
-            if frame.ends_answer() && self.responses < requests {
+            let debt = self.forget(frame.stream);
+            if (frame.ends_answer() || frame.ends_stream() && debt.is_answered) && self.responses < requests {
                 self.responses += 1;
-                self.pay(FRAMES_PER_RESPONSE + fields);
+                self.pay(FRAMES_PER_RESPONSE + debt.frames);
             }
+        } else if frame.has_fields()
+            && let Some(debt) = self.debt(frame.stream)
+        {
+            debt.is_answered = true;
         }
         if frame.kind == Frame::DATA {
             if frame.length >= MESSAGE_BYTES {
@@ -94,25 +120,29 @@ impl Budget {
         }
     }
 
-    fn remember(&mut self, stream: u32, fields: i64) {
-        if let Some((_, sum)) = self.fields.iter_mut().find(|(own, _)| *own == stream) {
-            *sum += fields;
+    fn debt(&mut self, stream: u32) -> Option<&mut Debt> {
+        self.fields.iter_mut().find(|debt| debt.stream == stream)
+    }
+
+    fn remember(&mut self, stream: u32, frames: i64) {
+        if let Some(debt) = self.debt(stream) {
+            debt.frames += frames;
             return;
         }
         if self.fields.len() >= STREAMS_MAX {
             self.fields.pop_front();
         }
-        self.fields.push_back((stream, fields));
+        self.fields.push_back(Debt { stream, frames, is_answered: false });
     }
 
     /// What the fields of a stream have cost that has come to its end.
-    fn forget(&mut self, stream: u32) -> i64 {
-        let at = self.fields.iter().position(|(own, _)| *own == stream);
-        at.and_then(|at| self.fields.remove(at)).map_or(0, |(_, fields)| fields)
+    fn forget(&mut self, stream: u32) -> Debt {
+        let at = self.fields.iter().position(|debt| debt.stream == stream);
+        at.and_then(|at| self.fields.remove(at)).unwrap_or_default()
     }
 
-    /// Whether the client has sent more than it may.
-    pub(super) fn is_spent(&mut self) -> bool {
+    /// Whether the client has sent more than it may, while so many of its requests are served.
+    pub(super) fn is_spent(&mut self, served: u32) -> bool {
         if self.left >= 0 {
             return false;
         }
@@ -123,7 +153,8 @@ impl Budget {
             self.paid = now;
             self.pay(frames);
         }
-        self.left < 0
+        let owed: i64 = self.fields.iter().map(|debt| debt.frames).sum();
+        self.left + owed.min(CREDIT_PER_REQUEST * i64::from(served)) < 0
     }
 
     fn pay(&mut self, frames: i64) {
@@ -156,7 +187,7 @@ mod tests {
         let mut budget = Budget::new(64 << 10);
         (0..max).find(|_| {
             round(&mut budget);
-            budget.is_spent()
+            budget.is_spent(0)
         })
     }
 
@@ -234,7 +265,7 @@ mod tests {
             let mut budget = Budget::new(header_bytes);
             for _ in 0..1_000 {
                 (0..header_bytes >> 14).for_each(|_| budget.received(Frame { kind: 9, length: 16 << 10, ..REQUEST }));
-                assert!(!budget.is_spent(), "{header_bytes}");
+                assert!(!budget.is_spent(0), "{header_bytes}");
                 budget.sent(data(200, 1), u64::MAX);
             }
         }
@@ -260,6 +291,13 @@ mod tests {
             budget.sent(EMPTY_ANSWER, u64::MAX);
         });
         assert_eq!(cookies, None, "many fields and answers without content");
+        let calls = rounds(100_000, |budget| {
+            budget.received(Frame { length: 8_192, ..REQUEST });
+            budget.sent(Frame { flags: 4, ..EMPTY_ANSWER }, u64::MAX);
+            budget.sent(data(5, 0), u64::MAX);
+            budget.sent(Frame { length: 1, ..EMPTY_ANSWER }, u64::MAX);
+        });
+        assert_eq!(calls, None, "calls with a large token, and trailers of one byte");
         let uploads = rounds(100_000, |budget| budget.received(data(5, 0)));
         assert_eq!(uploads, None, "small messages");
         let downloads = rounds(100_000, |budget| {
@@ -292,7 +330,7 @@ mod tests {
         for _ in 0..3_600 {
             tokio::time::advance(Duration::from_secs(1)).await;
             (0..FRAMES_PER_SECOND).for_each(|_| budget.received(PING));
-            assert!(!budget.is_spent());
+            assert!(!budget.is_spent(0));
         }
     }
 }

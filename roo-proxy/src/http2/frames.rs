@@ -15,6 +15,7 @@ impl Frame {
     pub(super) const DATA: u8 = 0;
     pub(super) const HEADERS: u8 = 1;
     pub(super) const RST_STREAM: u8 = 3;
+    const SETTINGS: u8 = 4;
     const CONTINUATION: u8 = 9;
     const END_STREAM: u8 = 1;
     const PADDED: u8 = 8;
@@ -44,6 +45,10 @@ impl Frame {
 
 const HEAD_BYTES: usize = 9;
 
+/// A setting: two bytes that name it, four of value (RFC 9113 §6.5.1).
+const SETTING_BYTES: u32 = 6;
+const INITIAL_WINDOW_SIZE: u16 = 4;
+
 /// Where the bytes of a direction are: within a head, or within a payload.
 #[derive(Debug)]
 pub(super) struct Frames {
@@ -52,12 +57,16 @@ pub(super) struct Frames {
     head: [u8; HEAD_BYTES],
     /// Bytes of the head so far.
     have: usize,
+    /// The last bytes of the payload, if that is of settings.
+    setting: Option<u64>,
+    /// The room that the sender gives to each new stream, if it has said.
+    pub(super) window: Option<u32>,
 }
 
 impl Frames {
     /// A direction that begins with so many bytes which are no frame.
     pub(super) fn after(bytes: u32) -> Frames {
-        Frames { left: bytes, head: [0; HEAD_BYTES], have: 0 }
+        Frames { left: bytes, head: [0; HEAD_BYTES], have: 0, setting: None, window: None }
     }
 
     /// Whether the bytes so far end where a frame ends.
@@ -65,11 +74,23 @@ impl Frames {
         self.left == 0 && self.have == 0
     }
 
+    /// Looks for the window in the next part of a payload.
+    fn read_settings(&mut self, part: &[u8]) {
+        let Some(setting) = &mut self.setting else { return };
+        for (byte, left) in part.iter().zip((0..self.left).rev()) {
+            *setting = *setting << 8 | u64::from(*byte);
+            if left.is_multiple_of(SETTING_BYTES) && (*setting >> 32) as u16 == INITIAL_WINDOW_SIZE {
+                self.window = Some(*setting as u32);
+            }
+        }
+    }
+
     /// Moves on by `bytes` and tells of every frame that begins in them.
     pub(super) fn pass(&mut self, mut bytes: &[u8], mut begun: impl FnMut(Frame)) {
         while !bytes.is_empty() {
             if self.left > 0 {
                 let passed = bytes.len().min(usize::try_from(self.left).unwrap_or(usize::MAX));
+                self.read_settings(&bytes[..passed]);
                 // No more than `left`, which is a u32.
                 self.left -= passed as u32;
                 bytes = &bytes[passed..];
@@ -83,6 +104,7 @@ impl Frames {
                 let [a, b, c, kind, flags, id @ ..] = self.head;
                 self.left = u32::from_be_bytes([0, a, b, c]);
                 self.have = 0;
+                self.setting = (kind == Frame::SETTINGS).then_some(0);
                 // The first bit is reserved (RFC 9113 §4.1).
                 let stream = u32::from_be_bytes(id) & !(1 << 31);
                 begun(Frame { kind, flags, stream, length: self.left });
@@ -138,6 +160,16 @@ mod tests {
             let sent: Vec<_> = payloads.iter().zip(0_u8..).map(|(size, kind)| (kind, kind, *size)).collect();
             prop_assert_eq!(seen, sent);
             prop_assert!(frames.is_between());
+        }
+    }
+
+    #[test]
+    fn the_window_is_found_among_the_settings() {
+        let bytes = [0, 0, 18, 4, 0, 0, 0, 0, 0, 0, 3, 0, 0, 0, 9, 0, 4, 0, 0, 1, 2, 0, 1, 0, 4, 0, 4];
+        for size in 1..=bytes.len() {
+            let mut frames = Frames::after(0);
+            bytes.chunks(size).for_each(|piece| frames.pass(piece, drop));
+            assert_eq!(frames.window, Some(258));
         }
     }
 }

@@ -8,7 +8,7 @@ use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::batch::Batch;
-use super::budget::Budget;
+use super::budget::{Budget, is_hoarding};
 use super::frames::{Frame, Frames};
 use crate::connection::Client;
 
@@ -72,6 +72,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for Metered<S> {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
+        let served = self.client.activity.exchanges();
+        if is_hoarding(self.received.window, served) {
+            return Poll::Ready(Err(self.flooded(context)));
+        }
         if self.batch.is_full() {
             // Who clears it asks again.
             return Poll::Pending;
@@ -84,7 +88,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for Metered<S> {
             this.batch.add(frame);
             tell(&this.client, frame);
         });
-        if this.budget.is_spent() {
+        if this.budget.is_spent(served) {
             return Poll::Ready(Err(this.flooded(context)));
         }
         Poll::Ready(Ok(()))

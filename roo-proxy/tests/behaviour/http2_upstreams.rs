@@ -723,3 +723,24 @@ async fn announced_trailers_pass_beside_a_length() {
     body.send_trailers(sum.clone()).unwrap();
     assert_eq!(whole(response.await.unwrap().into_body()).await, (b"hi".to_vec(), Some(sum)));
 }
+
+#[tokio::test]
+async fn many_requests_with_large_tokens_are_no_flood() {
+    let all = Arc::new(tokio::sync::Barrier::new(100));
+    let upstream = Upstream::streams(100, move |_, respond| {
+        let all = all.clone();
+        async move {
+            all.wait().await;
+            say(respond, "all are here");
+        }
+    })
+    .await;
+    let bench = bench(upstream.h2c());
+    let two = bench.https2("shop.test").await;
+    let requests = (0..100).map(async |_| {
+        let mut request = request2("GET", "shop.test", "/");
+        request.headers_mut().insert("authorization", "X".repeat(24_000).parse().unwrap());
+        assert_eq!(text(two.clone().send_request(request).await.unwrap()).await, "all are here");
+    });
+    tokio::time::timeout(SOON, futures_util::future::join_all(requests)).await.unwrap();
+}
