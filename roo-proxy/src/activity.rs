@@ -169,6 +169,11 @@ impl Activity {
         self.patience.set(Some(others.map_or(patience, |others| others.or(patience))));
     }
 
+    /// How long the bodies under way may stand still; no time if there are none.
+    pub(crate) fn pause_max(&self) -> Duration {
+        self.patience.get().filter(|_| self.exchanges() > 0).map_or(Duration::ZERO, |patience| patience.body)
+    }
+
     /// A response head is due within `limit` of the last byte that goes out.
     pub(crate) fn await_response(&self, limit: Duration) {
         self.response.set(u64::try_from(limit.as_millis()).unwrap_or(u64::MAX));

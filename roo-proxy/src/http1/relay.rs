@@ -166,6 +166,7 @@ impl Relay {
         };
         consume(input, taken);
         self.body.took(taken);
+        self.connection.activity.moved();
         if !client.output.is_empty() && !self.body.is_end() {
             // More is at hand, or is waited for: in both cases this may go.
             if client.output.len() >= BUFFER_BYTES || self.connection.input.is_empty() {

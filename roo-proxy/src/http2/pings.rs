@@ -18,7 +18,7 @@ const PONG_WITHIN: Duration = Duration::from_secs(20);
 const CONTROL_BYTES_MAX: u64 = 512;
 
 /// Ends when a client has neither answered a ping nor said or taken anything else in its time. Pings wait behind what a slow
-/// client has yet to take.
+/// client has yet to take: so it may be silent for as long as its bodies may pause.
 pub(super) async fn unanswered(mut pings: PingPong, activity: Rc<Activity>) {
     let mut known = activity.bytes();
     let mut is_there = || {
@@ -32,8 +32,11 @@ pub(super) async fn unanswered(mut pings: PingPong, activity: Rc<Activity>) {
         }
         // Only one may be under way, however late its answer is.
         let mut answer = pin!(pings.ping(Ping::opaque()));
-        while !matches!(tokio::time::timeout(PONG_WITHIN, &mut answer).await, Ok(Ok(_))) {
-            if !is_there() {
+        let mut silent_for = PING_EVERY;
+        // A ping fails only with its connection.
+        while tokio::time::timeout(PONG_WITHIN, &mut answer).await.is_err() {
+            silent_for = if is_there() { Duration::ZERO } else { silent_for + PONG_WITHIN };
+            if silent_for >= activity.pause_max().max(PONG_WITHIN) {
                 return;
             }
         }
@@ -105,5 +108,15 @@ mod tests {
         assert_eq!(given_up(|far, activity| silent(far, activity, 100)).await, None);
         // The answer to a ping that had to wait is as good as any.
         assert_eq!(given_up(|far, activity| answering(far, activity, 100)).await, None);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_body_may_pause_for_as_long_as_its_route_allows() {
+        let pausing = async |far, activity: Rc<Activity>| {
+            let _exchanging = activity.exchange();
+            activity.allow(crate::patience::Patience { body: Duration::from_secs(300), tunnel: Duration::MAX });
+            silent(far, activity, 0).await;
+        };
+        assert_eq!(given_up(pausing).await, Some(300));
     }
 }

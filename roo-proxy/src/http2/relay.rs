@@ -98,6 +98,7 @@ impl Relay {
                 let room = ready!(poll_room(&mut self.towards, context, bytes)).map_err(|_| End::Left)?;
                 let data = take(input, bytes.min(room));
                 self.body.took(data.len());
+                self.connection.activity.moved();
                 // What ends with these bytes ends in their frame. What is wrong behind them is the end of all as well.
                 let next = self.body.step(input);
                 let trailers = self.body.take_trailers();

@@ -1,6 +1,7 @@
 //! Bodies that last: of very many pieces, or taken slowly. No bound against floods may end them.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use http::{Request, Response};
 use tokio::io::AsyncWriteExt;
@@ -85,4 +86,26 @@ async fn small_messages_that_wait_for_some_clients_cost_no_other_its_connection(
     // The upstream's streams take turns: when this one is through, the windows of the others are full.
     let other = bench.http1().await.send_request(request1("GET", "shop.test", "/")).await.unwrap();
     assert_eq!((text(other).await.len(), upstream.connections()), (256 * 12_000, 1));
+}
+
+#[tokio::test]
+async fn a_response_lives_while_its_client_takes_what_has_long_come() {
+    let upstream = Upstream::listen(|mut socket| async move {
+        read_head(&mut socket).await;
+        let response = format!("HTTP/1.1 200 OK\r\nContent-Length: 15000\r\n\r\n{}", "x".repeat(15_000));
+        socket.write_all(response.as_bytes()).await.unwrap();
+    })
+    .await;
+    let bench = Bench::start();
+    bench.routes(&[("shop.test:https", format!(r#"{{"to":"{}","body_timeout":"3s"}}"#, upstream.url()))]);
+    let stream = bench.tls("shop.test", &[b"h2"]).await.unwrap();
+    let slow = h2::client::Builder::new().initial_window_size(300).handshake::<_, &[u8]>(stream);
+    let (mut slow, connection) = slow.await.unwrap();
+    tokio::spawn(connection);
+    let (response, _) = slow.send_request(Request::get("https://shop.test/").body(()).unwrap(), true).unwrap();
+    let mut body = response.await.unwrap().into_body();
+    while let Some(data) = body.data().await {
+        tokio::time::sleep(Duration::from_millis(120)).await;
+        body.flow_control().release_capacity(data.unwrap().len()).unwrap();
+    }
 }
