@@ -13,6 +13,7 @@ use crate::connection::Client;
 use crate::failure::Failure;
 use crate::forward::upgrade_wanted;
 use crate::origin::Scheme;
+use crate::path::climbs;
 use crate::request_id::RequestId;
 use crate::table::Entry;
 use crate::target::Target;
@@ -45,6 +46,9 @@ pub(crate) fn judge(client: &Client, request: &Request<'_>, id: &RequestId) -> R
     unambiguous(client, request)?;
     let target = Target::of(request, &client.recent)?;
     match route(client, &target, request)? {
+        Found::Route(entry) if entry.upstreams.has_path && climbs(&request.path) => {
+            Err(Failure::BadRequest { why: "the path must not have .. as a segment" })
+        }
         // Policies of a route (who may, how often) are to be asked here, before anything is sent.
         Found::Route(entry) => Ok(Verdict::Forward { entry, target }),
         Found::Redirect(location) => Ok(Verdict::Answer(answer::redirect(location, form(request), id))),

@@ -50,6 +50,7 @@ mod http2;
 
 mod codec;
 mod exchange;
+mod path;
 mod target;
 mod websocket;
 

@@ -40,6 +40,8 @@ pub(crate) const TRIES: usize = 3;
 /// The destinations of one route, made ready for requests.
 pub(crate) struct Upstreams {
     pub(crate) list: Vec<Arc<Upstream>>,
+    /// Whether any of them puts a path in front of the request's.
+    pub(crate) has_path: bool,
     /// What the route is for.
     origin: Arc<str>,
     /// Who wrote the route, in lower case.
@@ -102,6 +104,7 @@ impl Upstreams {
     pub(crate) fn new(route: &Route, origin: Arc<str>) -> Upstreams {
         Upstreams {
             list: (0..route.to.len()).map(|place| Arc::new(Upstream::new(route, place))).collect(),
+            has_path: route.to.iter().any(|to| !to.destination.path.is_empty()),
             origin,
             source: route.source.as_deref().map(|source| source.to_ascii_lowercase().into()),
             balance: route.balance,

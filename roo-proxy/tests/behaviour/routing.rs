@@ -252,3 +252,18 @@ async fn names_are_resolved() {
         assert_eq!(status(&get(bench.http, "shop.test").await), 200);
     }
 }
+
+#[tokio::test]
+async fn no_request_climbs_out_of_the_path_of_its_destination() {
+    let (bench, upstream) = (Bench::start(), Upstream::echo("a").await);
+    bench.routes(&[("part.test:http", format!("{}/public", upstream.url())), ("all.test:http", upstream.url())]);
+    let ask = async |host, path| {
+        status(&raw(bench.http, &format!("GET {path} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n")).await)
+    };
+    for path in ["/../admin", "/a/../..", "/%2e%2E/admin", "/..%2fadmin", "/..%5cadmin", "/..;x/admin", "/..?a"] {
+        assert_eq!((ask("part.test", path).await, ask("all.test", path).await), (400, 200), "{path}");
+    }
+    for path in ["/a..b", "/.../", "/./a", "/a?back=/../"] {
+        assert_eq!(ask("part.test", path).await, 200, "{path}");
+    }
+}
