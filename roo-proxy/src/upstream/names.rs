@@ -202,6 +202,10 @@ enum Answer {
     Failed,
 }
 
+/// For a spelling of our own, a lost question included. Outside of a swarm it goes to servers that may never answer, and a
+/// request must have time left for the name itself.
+const GUESS_WITHIN: Duration = Duration::from_millis(2_500);
+
 async fn look_up(resolver: &TokioResolver, text: &str) -> Answer {
     if is_localhost(text) {
         return Answer::Addresses(vec![Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()]);
@@ -211,7 +215,12 @@ async fn look_up(resolver: &TokioResolver, text: &str) -> Answer {
         let Ok(name) = DnsName::from_ascii(&spelling) else {
             continue;
         };
-        match resolver.lookup_ip(name).await {
+        let within = if spelling == text { Duration::MAX } else { GUESS_WITHIN };
+        let Ok(answer) = tokio::time::timeout(within, resolver.lookup_ip(name)).await else {
+            failed = true;
+            continue;
+        };
+        match answer {
             Ok(found) => {
                 let mut addresses: Vec<IpAddr> = found.iter().collect();
                 addresses.sort_unstable();

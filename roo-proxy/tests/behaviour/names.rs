@@ -179,3 +179,14 @@ async fn a_denied_name_is_503_at_once() {
     let response = get(bench.http, "shop.test").await;
     assert_eq!((status(&response), field(&response, "roo-error")), (503, Some("upstream-unresolved")));
 }
+
+#[tokio::test]
+async fn silence_about_tasks_leaves_time_for_the_name_itself() {
+    let (dns, upstream) = (Dns::start().await, Upstream::echo("a").await);
+    dns.set("web.", &[[127, 0, 0, 1]]);
+    dns.silence("tasks.web.");
+    let timeouts = Timeouts { connect: Duration::from_secs(8), ..Timeouts::default() };
+    let bench = Bench::with(Config { resolver: Some(dns.address), timeouts, ..Config::default() });
+    bench.routes(&[("shop.test:http", format!("http://web:{}", upstream.address.port()))]);
+    assert_eq!(who(&bench).await, "a");
+}
