@@ -249,9 +249,13 @@ async fn an_upgrade_refuses_nobody_and_loses_nothing() -> Result<()> {
     load.end().await
 }
 
-/// A node, and a WebSocket to a service behind it. Whoever stops the node cuts that at once.
-async fn with_websocket(context: &Context, service: &Upstream) -> Result<(Upgradable, WebSocketStream<TcpStream>)> {
-    let running = Upgradable::start_with(context, None, &["--drain-timeout", "1ms"]).await?;
+/// A node, and a WebSocket to a service behind it. Whoever stops the node cuts that after `drain`.
+async fn with_websocket(
+    context: &Context,
+    service: &Upstream,
+    drain: &str,
+) -> Result<(Upgradable, WebSocketStream<TcpStream>)> {
+    let running = Upgradable::start_with(context, None, &["--drain-timeout", drain]).await?;
     running.node.route("plain.localhost:http", &service.url()).await?;
     let open = until("the route is live", async || {
         let stream = TcpStream::connect(running.node.http).await?;
@@ -265,7 +269,7 @@ async fn with_websocket(context: &Context, service: &Upstream) -> Result<(Upgrad
 async fn what_is_under_way_outlives_an_upgrade() -> Result<()> {
     let context = Context::new();
     let service = Upstream::websocket().await?;
-    let (mut running, mut socket) = with_websocket(&context, &service).await?;
+    let (mut running, mut socket) = with_websocket(&context, &service, "1ms").await?;
     let (code, said) = running.roo("upgrade").await?;
     ensure!(code == Some(0), "{said}");
     until("the next process serves", async || {
@@ -355,7 +359,7 @@ async fn a_program_that_fails_with_the_store_is_replaced_by_the_one_before() -> 
 async fn a_node_that_nobody_can_take_over_from_ends_without_waiting_for_what_is_open() -> Result<()> {
     let context = Context::new();
     let service = Upstream::websocket().await?;
-    let (mut running, _open) = with_websocket(&context, &service).await?;
+    let (mut running, _open) = with_websocket(&context, &service, "1ms").await?;
     // It keeps to the steps until it is given the store, which it puts away: the program that runs can't go on either.
     let data = context.path("node");
     running.replace(&format!(
@@ -428,4 +432,24 @@ async fn a_supervisor_may_hold_the_sockets() -> Result<()> {
 
 fn read_log(path: &Path) -> String {
     std::fs::read_to_string(path).unwrap_or_default()
+}
+
+#[tokio::test]
+async fn a_stop_behind_an_upgrade_drains_as_any_other() -> Result<()> {
+    let context = Context::new();
+    let service = Upstream::websocket().await?;
+    let (mut running, mut socket) = with_websocket(&context, &service, "10m").await?;
+    let (code, said) = running.roo("upgrade").await?;
+    ensure!(code == Some(0), "{said}");
+    for line in ["the next process serves", "stopping: open requests get 600 s"] {
+        until(line, async || {
+            ensure!(running.node.process.output().contains(line), "not yet");
+            Ok(())
+        })
+        .await?;
+        socket.send(Message::text("here")).await?;
+        socket.next().await.context("it was cut")??;
+        running.node.process.signal("TERM").await?;
+    }
+    running.replaced().await
 }

@@ -101,9 +101,15 @@ impl Node {
         }
         // Where nobody serves, it is to be started again soon.
         let drain = if outcome.is_ok() { drain } else { drain_timeout };
+        // As at any stop: the first signal leaves open requests their time, the second does not.
+        let stopped = async {
+            stop.asked().await;
+            tracing::info!("stopping: open requests get {} s", drain_timeout.as_secs());
+            let _ = timeout(drain_timeout, stop.asked()).await;
+        };
         tokio::select! {
             () = proxy.shutdown(drain) => {}
-            () = stop.asked() => {}
+            () = stopped => {}
         }
         outcome.map(|_| Next::End).map_err(|reason| Failure::Failed(format!("{reason}; start the node again")))
     }
