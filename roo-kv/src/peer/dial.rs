@@ -82,6 +82,8 @@ impl TlsDialer {
             .timer(TokioTimer::new())
             .initial_stream_window_size(WINDOW_BYTES)
             .initial_connection_window_size(WINDOW_BYTES)
+            // Answers that come too late do not end the connection, however many they become.
+            .max_local_error_reset_streams(None)
             .keep_alive_interval(PING_EVERY)
             .keep_alive_timeout(PING_TIMEOUT)
             .handshake(TokioIo::new(stream))
