@@ -71,6 +71,7 @@ impl<'a> Field<'a> {
     }
 
     /// Appends the line.
+    #[inline(always)]
     pub(crate) fn write(&self, out: &mut BytesMut) {
         match self.line {
             Some(line) => out.extend_from_slice(line),
@@ -83,6 +84,8 @@ impl Kind {
     /// The kind of a name, in any case. Length and first letters tell nearly all names apart, at once.
     #[inline(always)]
     fn of(name: &[u8]) -> Kind {
+        // With the first eight, the last eight are all of a name of up to sixteen.
+        let ends = |last: &[u8; 8]| name.last_chunk::<8>().is_some_and(|own| letters(own) == letters(last));
         let rest_is = |rest: &[u8]| name[8..].eq_ignore_ascii_case(rest);
         match (name.len(), letters(name)) {
             (2, TE) => Kind::Te,
@@ -93,15 +96,15 @@ impl Kind {
             (6, COOKIE) => Kind::Cookie,
             (6, EXPECT) => Kind::Expect,
             (7, UPGRADE) => Kind::Upgrade,
-            (10, CONNECTION) if rest_is(b"on") => Kind::Connection,
-            (10, KEEP_ALIVE) if rest_is(b"ve") => Kind::KeepAlive,
-            (10, TRACE_STATE) if rest_is(b"te") => Kind::TraceState,
-            (11, TRACE_PARENT) if rest_is(b"ent") => Kind::TraceParent,
-            (14, CONTENT) if rest_is(b"length") => Kind::ContentLength,
-            (14, HTTP2_SETTINGS) if rest_is(b"ttings") => Kind::Hop,
+            (10, CONNECTION) if ends(b"nnection") => Kind::Connection,
+            (10, KEEP_ALIVE) if ends(b"ep-alive") => Kind::KeepAlive,
+            (10, TRACE_STATE) if ends(b"acestate") => Kind::TraceState,
+            (11, TRACE_PARENT) if ends(b"ceparent") => Kind::TraceParent,
+            (14, CONTENT) if ends(b"t-length") => Kind::ContentLength,
+            (14, HTTP2_SETTINGS) if ends(b"settings") => Kind::Hop,
             (17, TRANSFER_ENCODING) if rest_is(b"-encoding") => Kind::TransferEncoding,
             // Nobody's framing may be read differently behind us either.
-            (14, CONTENT_ALIAS) if rest_is(b"length") => Kind::Alias,
+            (14, CONTENT_ALIAS) if ends(b"t_length") => Kind::Alias,
             (17, TRANSFER_ENCODING) if rest_is(b"_encoding") => Kind::Alias,
             (6.., word) if word << 16 == PROXY_ANY << 16 => Kind::Hop,
             (9.., word) if matches!(word as u8, b'x' | b'f') => Kind::of_claim(name),
@@ -157,7 +160,7 @@ const PROXY_ANY: u64 = letters(b"proxy-");
 
 /// The first eight bytes of a token as a number, letters as small ones. Among tokens no other sign becomes a letter,
 /// a digit or a hyphen by this.
-#[inline]
+#[inline(always)]
 const fn letters(name: &[u8]) -> u64 {
     if let Some(word) = name.first_chunk::<8>() {
         return u64::from_le_bytes(*word) | SMALL;

@@ -16,41 +16,33 @@ pub(crate) struct Fields<'a> {
     /// Whether `Connection` names other fields.
     nominates: bool,
     /// How many options it has, empty ones too.
-    options: usize,
+    options: u8,
     has_alias: bool,
-    host: Once<'a>,
-    content_length: Once<'a>,
-    transfer_encoding: Once<'a>,
-    trace_parent: Once<'a>,
-    keep_alive_value: Option<&'a [u8]>,
+    host: Once,
+    content_length: Once,
+    transfer_encoding: Once,
+    trace_parent: Once,
+    has_keep_alive: bool,
 }
 
 /// Options of `Connection`: all are looked at for each field.
-const OPTIONS_MAX: usize = 64;
+const OPTIONS_MAX: u8 = 64;
 
 /// Fields of a head for which there is room at once.
 const USUAL_FIELDS: usize = 16;
 
-/// A field that may be there once.
+/// How often a field is there that may be there once.
 #[derive(Clone, Copy, Debug, Default)]
-enum Once<'a> {
+enum Once {
     #[default]
     Never,
-    One(&'a [u8]),
+    One,
     More,
 }
 
-impl<'a> Once<'a> {
-    fn add(&mut self, value: &'a [u8]) {
-        *self = if matches!(self, Once::Never) { Once::One(value) } else { Once::More };
-    }
-
-    fn get(self, twice: &'static str) -> Result<Option<&'a [u8]>, Malformed> {
-        match self {
-            Once::Never => Ok(None),
-            Once::One(value) => Ok(Some(value)),
-            Once::More => Err(Malformed(twice)),
-        }
+impl Once {
+    fn add(&mut self) {
+        *self = if matches!(self, Once::Never) { Once::One } else { Once::More };
     }
 }
 
@@ -68,44 +60,47 @@ impl<'a> Fields<'a> {
     ///
     /// # Errors
     ///
-    /// If a line is none, or there are more than there may be.
+    /// If a line is none, or there are more than `most`.
     #[inline(never)]
-    pub(super) fn read(lines: &mut Lines<'a>) -> Result<Fields<'a>, LineFault> {
+    pub(super) fn read(lines: &mut Lines<'a>, most: usize) -> Result<Fields<'a>, LineFault> {
         let mut fields = Fields { list: Vec::with_capacity(USUAL_FIELDS), ..Fields::default() };
-        while let Some(field) = lines.field()? {
-            if fields.list.len() >= FIELDS_MAX {
-                return Err(LineFault::Many);
+        let mut rest = *lines;
+        while !rest.is_last() {
+            if let Some(field) = rest.usual_field() {
+                fields.add(field);
+            } else {
+                let (field, behind) = rest.any_field()?;
+                fields.add(field);
+                rest = behind;
             }
-            fields.add(field);
-            if fields.options > OPTIONS_MAX {
+            if fields.list.len() > most {
                 return Err(LineFault::Many);
             }
         }
-        Ok(fields)
+        *lines = rest;
+        if fields.options > OPTIONS_MAX { Err(LineFault::Many) } else { Ok(fields) }
     }
 
     #[inline(always)]
     fn add(&mut self, field: Field<'a>) {
         match field.kind {
-            Kind::Host => self.host.add(field.value),
-            Kind::ContentLength => self.content_length.add(field.value),
-            Kind::TransferEncoding => self.transfer_encoding.add(field.value),
-            Kind::TraceParent => self.trace_parent.add(field.value),
+            Kind::Host => self.host.add(),
+            Kind::ContentLength => self.content_length.add(),
+            Kind::TransferEncoding => self.transfer_encoding.add(),
+            Kind::TraceParent => self.trace_parent.add(),
+            // What most have, and nothing besides.
+            Kind::Connection if field.value == b"keep-alive" => self.keep_alive = true,
             Kind::Connection => self.add_options(field.value),
             Kind::Alias => self.has_alias = true,
-            Kind::KeepAlive => self.keep_alive_value = Some(field.value),
+            Kind::KeepAlive => self.has_keep_alive = true,
             _ => {}
         }
         self.list.push(field);
     }
 
     fn add_options(&mut self, value: &[u8]) {
-        if value.eq_ignore_ascii_case(b"keep-alive") {
-            // What most have, and nothing besides.
-            self.keep_alive = true;
-            return;
-        }
-        self.options += 1 + value.iter().filter(|byte| **byte == b',').count();
+        let options = 1 + value.iter().filter(|byte| **byte == b',').count();
+        self.options = self.options.saturating_add(u8::try_from(options).unwrap_or(u8::MAX));
         for option in items(value) {
             if option.eq_ignore_ascii_case(b"close") {
                 self.close = true;
@@ -133,6 +128,15 @@ impl<'a> Fields<'a> {
         self.list.iter().filter(move |field| field.kind == kind).map(|field| field.value)
     }
 
+    #[inline(always)]
+    fn once(&self, count: Once, kind: Kind, twice: &'static str) -> Result<Option<&'a [u8]>, Malformed> {
+        match count {
+            Once::Never => Ok(None),
+            Once::One => Ok(self.of_kind(kind).next()),
+            Once::More => Err(Malformed(twice)),
+        }
+    }
+
     /// The bytes of all names and values.
     pub(crate) fn bytes(&self) -> usize {
         self.list.iter().map(|field| field.name.len() + field.value.len()).sum()
@@ -144,12 +148,12 @@ impl<'a> Fields<'a> {
     ///
     /// If it is there more than once.
     pub(crate) fn host(&self) -> Result<Option<&'a [u8]>, Malformed> {
-        self.host.get("there is more than one Host field")
+        self.once(self.host, Kind::Host, "there is more than one Host field")
     }
 
     /// The value of `traceparent`, if it is there once.
     pub(crate) fn trace_parent(&self) -> Option<&'a [u8]> {
-        self.trace_parent.get("").ok().flatten()
+        self.once(self.trace_parent, Kind::TraceParent, "").ok().flatten()
     }
 
     /// The value of `Content-Length` (RFC 9110 §8.6).
@@ -158,7 +162,11 @@ impl<'a> Fields<'a> {
     ///
     /// If it is there more than once or is anything but digits.
     pub(crate) fn content_length(&self) -> Result<Option<u64>, Malformed> {
-        let Some(value) = self.content_length.get("there is more than one Content-Length")? else { return Ok(None) };
+        let Some(value) =
+            self.once(self.content_length, Kind::ContentLength, "there is more than one Content-Length")?
+        else {
+            return Ok(None);
+        };
         if value.is_empty() || !value.iter().all(u8::is_ascii_digit) {
             return Err(Malformed("the Content-Length is no number"));
         }
@@ -173,7 +181,7 @@ impl<'a> Fields<'a> {
     ///
     /// If there is any other coding, more than one field, or the sender speaks HTTP/1.0.
     pub(crate) fn is_chunked(&self, is_http10: bool) -> Result<bool, Malformed> {
-        match self.transfer_encoding.get("there is more than one Transfer-Encoding")? {
+        match self.once(self.transfer_encoding, Kind::TransferEncoding, "there is more than one Transfer-Encoding")? {
             None => Ok(false),
             // RFC 9112 §6.1: from a sender of 1.0 the framing is to be taken for faulty.
             Some(_) if is_http10 => Err(Malformed("HTTP/1.0 has no Transfer-Encoding")),
@@ -190,11 +198,14 @@ impl<'a> Fields<'a> {
     /// For how many seconds the sender keeps the connection when it is idle, if it says so in `Keep-Alive` (RFC 2068
     /// §19.7.1.1; servers still send it).
     pub(crate) fn kept_for(&self) -> Option<u32> {
+        if !self.has_keep_alive {
+            return None;
+        }
         let timeout = |item: &[u8]| {
             let (name, value) = item.split_at_checked(8)?;
             name.eq_ignore_ascii_case(b"timeout=").then(|| std::str::from_utf8(value).ok()?.parse().ok())?
         };
-        items(self.keep_alive_value?).find_map(timeout)
+        items(self.of_kind(Kind::KeepAlive).next_back()?).find_map(timeout)
     }
 
     /// Whether `Connection` says that there is an `Upgrade`.

@@ -20,7 +20,11 @@ pub(crate) struct HeadEnd {
 
 impl HeadEnd {
     /// As [`HeadEnd::find`], for a head that is parsed then: where it comes whole its lines are not looked at twice.
+    #[inline]
     pub(crate) fn find_parsed(&mut self, bytes: &[u8]) -> Result<Option<usize>, Malformed> {
+        if bytes.is_empty() {
+            return Ok(None);
+        }
         // In pieces, each is looked at once.
         if self.seen == 0
             && let Some(end) = empty_line(bytes)
@@ -63,6 +67,7 @@ fn empty_line(bytes: &[u8]) -> Option<usize> {
 }
 
 /// Writes one field line.
+#[inline]
 pub(crate) fn write_field(out: &mut BytesMut, name: impl AsRef<[u8]>, value: &[u8]) {
     let name = name.as_ref();
     out.reserve(name.len() + value.len() + 4);
@@ -73,6 +78,7 @@ pub(crate) fn write_field(out: &mut BytesMut, name: impl AsRef<[u8]>, value: &[u
 }
 
 /// Writes one field line with a number.
+#[inline(always)]
 pub(crate) fn write_number(out: &mut BytesMut, name: &str, number: u64) {
     write_field(out, name, itoa::Buffer::new().format(number).as_bytes());
 }

@@ -2,9 +2,10 @@
 //! (RFC 9112 §2 to §5). Stricter than the RFC's leave for robustness: a line ends with CR LF and nothing else.
 
 use super::field::Field;
+use super::scan;
 
 /// The lines of a head, read from the front.
-#[derive(Debug)]
+#[derive(Clone, Copy, Debug)]
 pub(super) struct Lines<'a> {
     head: &'a [u8],
     /// Everything before this was read.
@@ -38,6 +39,7 @@ impl<'a> Lines<'a> {
     }
 
     /// The bytes up to a space, at least one, which is read as well. `allowed` says which they may be.
+    #[inline(always)]
     pub(super) fn word(&mut self, allowed: &[bool; 256]) -> Result<&'a [u8], LineFault> {
         let rest = self.rest();
         let length = run(rest, allowed);
@@ -52,6 +54,7 @@ impl<'a> Lines<'a> {
     }
 
     /// The version, and whether it is 1.0 rather than 1.1.
+    #[inline(always)]
     pub(super) fn is_http10(&mut self) -> Result<bool, LineFault> {
         let rest = self.rest();
         match rest.first_chunk() {
@@ -67,7 +70,12 @@ impl<'a> Lines<'a> {
     }
 
     /// The three digits of a status and the words behind it.
+    #[inline(always)]
     pub(super) fn status(&mut self) -> Result<(u16, &'a [u8]), LineFault> {
+        if self.rest().starts_with(b" 200 OK\r\n") {
+            self.at += 9;
+            return Ok((200, b"OK"));
+        }
         let &[b' ', a @ b'1'..=b'9', b @ b'0'..=b'9', c @ b'0'..=b'9', ref rest @ ..] = self.rest() else {
             return Err(if self.rest().len() < 4 { LineFault::Incomplete } else { LineFault::First });
         };
@@ -86,6 +94,7 @@ impl<'a> Lines<'a> {
     }
 
     /// The end of a line.
+    #[inline(always)]
     pub(super) fn end(&mut self) -> Result<(), LineFault> {
         match self.rest() {
             [b'\r', b'\n', ..] => self.at += 2,
@@ -95,52 +104,51 @@ impl<'a> Lines<'a> {
         Ok(())
     }
 
-    /// The next field line; nothing behind the last one, when the empty line is read as well.
+    /// Reads the empty line, if that is next.
     #[inline(always)]
-    pub(super) fn field(&mut self) -> Result<Option<Field<'a>>, LineFault> {
-        let line = self.rest();
-        let length = name(line);
-        match line.get(length) {
-            Some(b':') if length > 0 => {}
-            Some(b'\r') if length == 0 => return self.end().map(|()| None),
-            None => return Err(LineFault::Incomplete),
-            Some(b'\n') if length == 0 => return Err(LineFault::End),
-            Some(_) => return Err(LineFault::Name),
+    pub(super) fn is_last(&mut self) -> bool {
+        let is_last = self.rest().starts_with(b"\r\n");
+        self.at += if is_last { 2 } else { 0 };
+        is_last
+    }
+
+    /// The next field line if it is as we would write it, as nearly all are. Else nothing is read.
+    #[inline(always)]
+    pub(super) fn usual_field(&mut self) -> Option<Field<'a>> {
+        let colon = scan::sign(self.head, self.at)?;
+        let end = scan::control(self.head, colon)?;
+        let line = self.head.get(self.at..end + 2)?;
+        let (name, rest) = line.split_at_checked(colon - self.at)?;
+        let value = rest.strip_prefix(b": ")?.strip_suffix(b"\r\n")?;
+        if name.is_empty() || matches!(value, [] | [b' ', ..] | [.., b' ']) {
+            return None;
         }
-        let (name, colon) = (&line[..length], self.at + length);
-        self.at = colon + 1;
-        while let Some(b' ' | b'\t') = self.head.get(self.at) {
-            self.at += 1;
+        self.at = end + 2;
+        Some(Field::read(name, value, Some(line)))
+    }
+
+    /// The next field line, however it is written, and the lines behind it.
+    #[cold]
+    pub(super) fn any_field(mut self) -> Result<(Field<'a>, Lines<'a>), LineFault> {
+        let (name, rest) = self.rest().split_at(run(self.rest(), &TOKEN));
+        match (name, rest) {
+            ([_, ..], [b':', ..]) => self.at += name.len() + 1,
+            (_, []) | ([], [b'\r']) => return Err(LineFault::Incomplete),
+            ([], [b'\r' | b'\n', ..]) => return Err(LineFault::End),
+            _ => return Err(LineFault::Name),
         }
-        // Two behind the colon, it is as we would write it.
-        let is_plain = self.at == colon + 2 && line[length + 1] == b' ';
-        let text = self.text()?;
-        let value = match text {
-            [.., b' ' | b'\t'] => text.trim_ascii_end(),
-            text => text,
-        };
-        let whole = &line[..self.at - (colon - length)];
-        let line = if is_plain && value.len() == text.len() { Some(whole) } else { None };
-        Ok(Some(Field::read(name, value, line)))
+        let value = self.text()?.trim_ascii();
+        Ok((Field::new(name, value), self))
     }
 
     /// The rest of a line, its end read but not part of it: no control is in it but tabs.
-    #[inline(always)]
     fn text(&mut self) -> Result<&'a [u8], LineFault> {
-        let rest = self.rest();
-        let mut length = 0;
-        loop {
-            length = plain(rest, length);
-            match rest.get(length..) {
-                Some([b'\r', b'\n', ..]) => {
-                    self.at += length + 2;
-                    return Ok(&rest[..length]);
-                }
-                Some([b'\t', ..]) => length += 1,
-                None | Some([] | [b'\r']) => return Err(LineFault::Incomplete),
-                Some([b'\r' | b'\n', ..]) => return Err(LineFault::End),
-                Some([..]) => return Err(LineFault::Value),
-            }
+        let length = self.rest().iter().take_while(|byte| !byte.is_ascii_control() || **byte == b'\t').count();
+        let (text, rest) = self.rest().split_at(length);
+        self.at += length;
+        match rest {
+            [] | [b'\r' | b'\n', ..] => self.end().map(|()| text),
+            _ => Err(LineFault::Value),
         }
     }
 
@@ -184,60 +192,6 @@ fn run(bytes: &[u8], allowed: &[bool; 256]) -> usize {
     bytes.iter().position(|byte| !allowed[usize::from(*byte)]).unwrap_or(bytes.len())
 }
 
-/// The length of the name at the front. Nearly all are of letters and hyphens alone.
-#[inline]
-fn name(bytes: &[u8]) -> usize {
-    let mut length = 0;
-    while let Some(word) = bytes.get(length..).and_then(<[u8]>::first_chunk) {
-        let usual = usual(u64::from_le_bytes(*word));
-        length += usual;
-        match bytes.get(length) {
-            Some(b':') => return length,
-            Some(_) if usual == 8 => {}
-            _ => break,
-        }
-    }
-    length + run(&bytes[length..], &TOKEN)
-}
-
-/// How many bytes at the front, of eight, are letters or hyphens.
-#[inline]
-fn usual(word: u64) -> usize {
-    const EACH: u64 = u64::MAX / 0xff;
-    const HIGH: u64 = 0x80 * EACH;
-    // Of a byte below 0x80 the high bit tells each time; what one above does to those behind it is of no matter.
-    let small = word | (0x20 * EACH);
-    let letter = small.wrapping_add(0x1f * EACH) & !small.wrapping_add(0x05 * EACH);
-    let hyphen = !(word ^ (0x2d * EACH)).wrapping_add(0x7f * EACH);
-    let odd = (!(letter | hyphen) | word) & HIGH;
-    odd.trailing_zeros() as usize / 8
-}
-
-/// The index from `from` on of the first byte that is a control, or of the end.
-#[inline]
-fn plain(bytes: &[u8], from: usize) -> usize {
-    let mut index = from;
-    while let Some(word) = bytes.get(index..).and_then(<[u8]>::first_chunk) {
-        let found = controls(u64::from_le_bytes(*word));
-        index += found.trailing_zeros() as usize / 8;
-        if found != 0 {
-            return index;
-        }
-    }
-    let rest = bytes.get(index..).unwrap_or_default();
-    index + rest.iter().take_while(|byte| **byte >= b' ' && **byte != 0x7f).count()
-}
-
-/// The high bit of each byte that is a control, right up to the lowest that is one: eight bytes for the price of one.
-#[inline]
-fn controls(word: u64) -> u64 {
-    const EACH: u64 = u64::MAX / 0xff;
-    let low = word.wrapping_sub(0x20 * EACH) & !word;
-    let del = word ^ (0x7f * EACH);
-    let del = del.wrapping_sub(EACH) & !del;
-    (low | del) & (0x80 * EACH)
-}
-
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
@@ -246,27 +200,14 @@ mod tests {
 
     proptest! {
         #[test]
-        fn names_end_where_the_table_says(bytes in "[A-Za-z-]{0,20}[\u{0}-\u{ff}]{0,20}") {
-            let bytes: Vec<u8> = bytes.chars().map(|c| u8::try_from(u32::from(c)).unwrap_or(0)).collect();
-            prop_assert_eq!(name(&bytes), run(&bytes, &TOKEN));
-        }
-
-        #[test]
-        fn text_ends_at_the_first_control(bytes in proptest::collection::vec(any::<u8>(), 0..40), from in 0_usize..40) {
-            let from = from.min(bytes.len());
-            let control = bytes[from..].iter().position(u8::is_ascii_control);
-            prop_assert_eq!(plain(&bytes, from), control.map_or(bytes.len(), |at| from + at));
-        }
-    }
-
-    #[test]
-    fn every_byte_is_told_apart() {
-        for byte in 0..=255_u8 {
-            for at in 0..8 {
-                let mut word = *b"Aa-Zz-aZ";
-                word[at] = byte;
-                let odd = !byte.is_ascii_alphabetic() && byte != b'-';
-                assert_eq!(usual(u64::from_le_bytes(word)), if odd { at } else { 8 }, "{byte:#x} at {at}");
+        fn a_usual_line_is_read_as_any_other(
+            text in "[A-Za-z0-9-]{0,20}(|||_| ):( | | |\t|)[ -~\u{80}-\u{ff}]{0,40}(||||\t|\u{0}|\r|\u{7f})(\r\n|\r\n|\n).{0,20}",
+        ) {
+            let mut lines = Lines::new(text.as_bytes());
+            let any = lines.any_field().map(|(field, lines)| (field.name, field.value, lines.read()));
+            match lines.usual_field() {
+                Some(field) => prop_assert_eq!(Ok((field.name, field.value, lines.read())), any),
+                None => prop_assert_eq!(lines.read(), 0),
             }
         }
     }

@@ -13,6 +13,7 @@ mod head;
 mod lines;
 mod request;
 mod response;
+mod scan;
 mod trailers;
 
 pub(crate) use decoder::{Decoder, Step};

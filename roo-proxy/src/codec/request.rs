@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use http::Version;
 
 use super::lines::{LineFault, Lines, TARGET, TOKEN};
-use super::{Fields, Framing, Malformed};
+use super::{FIELDS_MAX, Fields, Framing, Malformed};
 
 /// What a request head says, whichever protocol it came by.
 #[derive(Debug)]
@@ -38,6 +38,7 @@ impl From<Malformed> for RequestFault {
 
 impl<'a> Request<'a> {
     /// Parses a head with nothing behind it. Errors as of [`Request::parse_front`].
+    #[cfg(test)]
     pub(crate) fn parse(head: &'a [u8]) -> Result<Request<'a>, RequestFault> {
         let (request, length) = Request::parse_front(head)?;
         if length == head.len() { Ok(request) } else { Err(INCOMPLETE.into()) }
@@ -49,13 +50,23 @@ impl<'a> Request<'a> {
     ///
     /// If it is none or not complete, or there is any doubt about where the message ends.
     pub(crate) fn parse_front(bytes: &'a [u8]) -> Result<(Request<'a>, usize), RequestFault> {
+        Request::read(bytes, FIELDS_MAX)
+    }
+
+    /// Parses a head that we have written, with more fields than its client may have had. Errors as of
+    /// [`Request::parse_front`].
+    pub(crate) fn parse_own(head: &'a [u8]) -> Result<Request<'a>, RequestFault> {
+        Request::read(head, usize::MAX).map(|(request, _)| request)
+    }
+
+    fn read(bytes: &'a [u8], fields_max: usize) -> Result<(Request<'a>, usize), RequestFault> {
         let mut lines = Lines::new(bytes);
         let method = lines.word(&TOKEN).and_then(text).map_err(fault)?;
         let target = lines.word(&TARGET).and_then(text).map_err(fault)?;
         let is_http10 = lines.is_http10().map_err(fault)?;
         lines.end().map_err(fault)?;
         let (scheme, authority, path) = parse_target(method, target)?;
-        let fields = Fields::read(&mut lines).map_err(fault)?;
+        let fields = Fields::read(&mut lines, fields_max).map_err(fault)?;
         let framing = Framing::of_request(&fields, is_http10)?;
         let version = if is_http10 { Version::HTTP_10 } else { Version::HTTP_11 };
         Ok((Request { method, version, scheme, authority, path, fields, framing }, lines.read()))

@@ -1,7 +1,7 @@
 //! Response heads.
 
 use super::lines::{LineFault, Lines};
-use super::{Fields, Malformed};
+use super::{FIELDS_MAX, Fields, Malformed};
 
 /// What a response head of HTTP/1 says.
 #[derive(Debug)]
@@ -29,7 +29,7 @@ impl<'a> Response<'a> {
         let is_http10 = lines.is_http10()?;
         let (status, reason) = lines.status()?;
         let reason = if reason.is_ascii() { reason } else { b"" };
-        let fields = Fields::read(lines)?;
+        let fields = Fields::read(lines, FIELDS_MAX)?;
         Ok(Response { status, reason, is_http10, fields })
     }
 

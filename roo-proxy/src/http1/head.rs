@@ -104,7 +104,7 @@ where
             if self.input.ends_with(b"\r\n\r\n") {
                 return Poll::Ready(Next::Head);
             }
-            if self.input[..] != b"\r"[..] {
+            if !matches!(self.input[..], [] | [b'\r']) {
                 match end.find(&self.input) {
                     Ok(Some(_)) => return Poll::Ready(Next::Head),
                     Ok(None) if self.input.len() > bytes_max => {

@@ -744,3 +744,11 @@ async fn many_requests_with_large_tokens_are_no_flood() {
     });
     tokio::time::timeout(SOON, futures_util::future::join_all(requests)).await.unwrap();
 }
+
+#[tokio::test]
+async fn as_many_fields_as_may_be_leave_room_for_ours() {
+    let upstream = Upstream::streams(100, |_, respond| async { say(respond, "fine") }).await;
+    let bench = bench(upstream.h2c());
+    let request = format!("GET / HTTP/1.1\r\nHost: shop.test\r\nConnection: close\r\n{}\r\n", "A: b\r\n".repeat(126));
+    assert_eq!(status(&raw(bench.http, &request).await), 200);
+}

@@ -1,0 +1,58 @@
+//! Looking through a head, sixteen bytes at a time.
+
+use wide::u8x16;
+
+/// The index of the first byte from `from` on that is a control.
+#[inline(always)]
+pub(super) fn control(bytes: &[u8], from: usize) -> Option<usize> {
+    first(bytes, from, |bytes| (within(bytes, 0, 0x1f) | bytes.simd_eq(u8x16::splat(0x7f))).to_bitmask())
+}
+
+/// The same of one that is no letter, digit or hyphen, which nearly all names are made of.
+#[inline(always)]
+pub(super) fn sign(bytes: &[u8], from: usize) -> Option<usize> {
+    first(bytes, from, |bytes| {
+        let letters = within(bytes | u8x16::splat(0x20), b'a', b'z');
+        (letters | within(bytes, b'0', b'9') | bytes.simd_eq(u8x16::splat(b'-'))).to_bitmask() ^ 0xffff
+    })
+}
+
+#[inline(always)]
+fn within(bytes: u8x16, low: u8, high: u8) -> u8x16 {
+    (bytes - u8x16::splat(low)).simd_le(u8x16::splat(high - low))
+}
+
+/// `marks` has a bit for each of sixteen bytes. Where there are fewer altogether, nothing is found.
+#[inline(always)]
+fn first(bytes: &[u8], from: usize, marks: impl Fn(u8x16) -> u32) -> Option<usize> {
+    let (mut at, last) = (from, bytes.len().checked_sub(16)?);
+    while at <= last {
+        match marks(u8x16::from_array(*bytes[at..].first_chunk()?)) {
+            0 => at += 16,
+            found => return Some(at + found.trailing_zeros() as usize),
+        }
+    }
+    // The last sixteen, but for those that lie before.
+    let found = marks(u8x16::from_array(*bytes.last_chunk()?)) >> (at - last).min(16);
+    (found != 0).then(|| at + found.trailing_zeros() as usize)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_byte_is_told_apart_at_every_place() {
+        let usual = *b"Aa-Zz-09-Aa-Zz-09-Aa-Zz-09-Aa-Zz-09-a";
+        for (byte, at) in (0..=255_u8).flat_map(|byte| (0..usual.len()).map(move |at| (byte, at))) {
+            let mut bytes = usual;
+            bytes[at] = byte;
+            let is_sign = !byte.is_ascii_alphanumeric() && byte != b'-';
+            for from in [0, at / 2, at, at + 1] {
+                let ahead = Some(at).filter(|at| *at >= from);
+                assert_eq!(control(&bytes, from), ahead.filter(|_| byte.is_ascii_control()), "{byte:#x} at {at}");
+                assert_eq!(sign(&bytes, from), ahead.filter(|_| is_sign), "{byte:#x} at {at}");
+            }
+        }
+    }
+}
