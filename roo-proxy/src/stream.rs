@@ -8,6 +8,8 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::{Buf, BytesMut};
+use rustix::io::Errno;
+use rustix::net::SendFlags;
 use socket2::SockRef;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
@@ -21,11 +23,32 @@ pub(crate) struct Stream<S: AsFd = TcpStream> {
     /// What was written and waits for more to go with it.
     held: BytesMut,
     holds: bool,
+    /// Whether the system did not take all that was written last.
+    is_full: bool,
+    /// Whether all that had come was read, and nobody has waited for more since.
+    is_drained: bool,
+}
+
+/// Bytes in both directions, which can tell cheaply that there is nothing to read.
+pub(crate) trait Wire: AsyncRead + AsyncWrite + Unpin {
+    /// Pending where a read would be, and the task is woken likewise. Ready says no more than that a read is worth trying.
+    fn poll_readable(&mut self, context: &mut Context<'_>) -> Poll<()>;
+}
+
+impl Wire for Stream {
+    #[inline]
+    fn poll_readable(&mut self, context: &mut Context<'_>) -> Poll<()> {
+        if std::mem::take(&mut self.is_drained) && self.held.is_empty() {
+            // The read will tell of a fault.
+            return self.socket.poll_read_ready(context).map(|_| ());
+        }
+        Poll::Ready(())
+    }
 }
 
 impl<S: AsFd> Stream<S> {
     pub(crate) fn new(socket: S, activity: Rc<Activity>) -> Stream<S> {
-        Stream { socket, activity, held: BytesMut::new(), holds: false }
+        Stream { socket, activity, held: BytesMut::new(), holds: false, is_full: false, is_drained: false }
     }
 
     /// Holds what is written back from now on, flushed or not, until there is nothing to read: of a handshake's last
@@ -73,6 +96,19 @@ impl<S: AsFd> Drop for Stream<S> {
 }
 
 impl<S: AsyncWrite + AsFd + Unpin> Stream<S> {
+    /// Asks the event loop whether there is room only once there was none.
+    #[inline(always)]
+    fn poll_send(&mut self, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        let sent =
+            if self.is_full { Err(Errno::AGAIN) } else { rustix::net::send(&self.socket, bytes, SendFlags::NOSIGNAL) };
+        let result = match sent {
+            Err(Errno::AGAIN) => Pin::new(&mut self.socket).poll_write(context, bytes),
+            sent => Poll::Ready(sent.map_err(io::Error::from)),
+        };
+        self.is_full = !matches!(result, Poll::Ready(Ok(sent)) if sent == bytes.len());
+        self.wrote(result)
+    }
+
     /// Sends what is held.
     fn poll_held(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         while !self.held.is_empty() {
@@ -98,8 +134,7 @@ impl<S: AsyncWrite + AsFd + Unpin> Stream<S> {
         if behind > 0 {
             return Poll::Ready(Ok(behind));
         }
-        let result = Pin::new(&mut self.socket).poll_write(context, bytes);
-        self.wrote(result)
+        self.poll_send(context, bytes)
     }
 }
 
@@ -120,6 +155,7 @@ impl<S: AsyncRead + AsyncWrite + AsFd + Unpin> AsyncRead for Stream<S> {
         };
         read?;
         let bytes = buffer.filled().len() - before;
+        self.is_drained = buffer.remaining() > 0;
         if bytes > 0 {
             self.activity.read(bytes);
         }
@@ -137,8 +173,7 @@ impl<S: AsyncWrite + AsFd + Unpin> AsyncWrite for Stream<S> {
         if !self.held.is_empty() {
             return self.poll_write_behind(context, bytes);
         }
-        let result = Pin::new(&mut self.socket).poll_write(context, bytes);
-        self.wrote(result)
+        self.poll_send(context, bytes)
     }
 
     fn poll_write_vectored(

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::{Buf, BytesMut};
 use http::Version;
-use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::io::AsyncWrite;
 use tokio::time::{Instant, Sleep, sleep};
 
 use super::Connection;
@@ -15,6 +15,7 @@ use crate::buffer::{BUFFER_BYTES, consume};
 use crate::codec::{Decoder, Encoder, Request, Response, Step};
 use crate::failure::Failure;
 use crate::forward::{Downstream, More, write_interim};
+use crate::stream::Wire;
 
 /// The client's side: the request's body comes from it, the response goes to it.
 pub(super) struct Downlink<'a, S> {
@@ -36,7 +37,7 @@ pub(super) struct Downlink<'a, S> {
 
 impl<'a, S> Downlink<'a, S>
 where
-    S: AsyncRead + AsyncWrite + Unpin,
+    S: Wire,
 {
     pub(super) fn new(connection: &'a mut Connection<S>, request: &Request<'_>) -> Downlink<'a, S> {
         Downlink {
@@ -135,7 +136,7 @@ where
 
 impl<S> Downstream for Downlink<'_, S>
 where
-    S: AsyncRead + AsyncWrite + Unpin,
+    S: Wire,
 {
     /// A body that breaks off has no client any more that could be told: that it has gone is said where that is asked.
     fn poll_body(&mut self, context: &mut Context<'_>, out: &mut BytesMut) -> Poll<Result<More, Failure>> {

@@ -5,7 +5,7 @@ use std::pin::pin;
 
 use bytes::{Buf, Bytes, BytesMut};
 use http::Response;
-use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
+use tokio::io::AsyncWriteExt;
 use tokio::time::Instant;
 
 use super::downlink::{Downlink, poll_send};
@@ -26,12 +26,13 @@ use crate::forward::{
 };
 use crate::record::Record;
 use crate::request_id::RequestId;
+use crate::stream::Wire;
 use crate::target::Target;
 use crate::upstream::connection::UpstreamStream;
 
 impl<S> Connection<S>
 where
-    S: AsyncRead + AsyncWrite + Unpin,
+    S: Wire,
 {
     /// Answers the request whose head is at the front of the input.
     pub(super) async fn exchange(&mut self) -> Fate {

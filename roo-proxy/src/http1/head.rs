@@ -2,11 +2,10 @@
 
 use std::future::poll_fn;
 use std::pin::pin;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::Buf;
-use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::Instant;
 
 use super::Connection;
@@ -15,6 +14,7 @@ use crate::buffer::{BUFFER_BYTES, poll_more};
 use crate::codec::HeadEnd;
 use crate::connection::apart;
 use crate::failure::Failure;
+use crate::stream::Wire;
 
 /// What comes next on a connection.
 pub(super) enum Next {
@@ -37,7 +37,7 @@ const LAST_REQUEST_WITHIN: Duration = Duration::from_secs(15);
 
 impl<S> Connection<S>
 where
-    S: AsyncRead + AsyncWrite + Unpin,
+    S: Wire,
 {
     /// Waits for a whole head, the end of the connection, or the end of its time.
     pub(super) async fn next(&mut self) -> Next {
@@ -133,6 +133,9 @@ where
     }
 
     pub(super) fn poll_read(&mut self, context: &mut Context<'_>) -> Poll<std::io::Result<usize>> {
+        if self.input.capacity() == 0 {
+            ready!(self.stream.poll_readable(context));
+        }
         if self.input.is_empty() {
             return self.client.worker.buffers.poll_read(context, &mut self.stream, &mut self.input);
         }

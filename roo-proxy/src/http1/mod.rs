@@ -9,13 +9,14 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::BytesMut;
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::activity::Phase;
 use crate::codec::Decoder;
 use crate::connection::{Client, apart};
 use crate::failure::Failure;
+use crate::stream::Wire;
 use head::Next;
 
 /// A client's connection.
@@ -44,7 +45,7 @@ enum Fate {
 /// Serves requests one after the other until the connection ends.
 pub(crate) async fn serve<S>(stream: S, client: Rc<Client>)
 where
-    S: AsyncRead + AsyncWrite + Unpin,
+    S: Wire,
 {
     let mut connection = Connection { client, stream, input: BytesMut::new(), unread: None, unsaid: BytesMut::new() };
     // Who was too slow before is not waited for again.
@@ -77,7 +78,7 @@ pub(crate) fn turned_away(failure: Failure) -> BytesMut {
 
 impl<S> Connection<S>
 where
-    S: AsyncRead + AsyncWrite + Unpin,
+    S: Wire,
 {
     /// Ends the connection so that the client sees the answer: a socket closed with unread bytes is reset, and what was
     /// sent last is lost with it (RFC 9112 §9.6).

@@ -4,7 +4,6 @@ use std::future::poll_fn;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
-use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::Instant;
 
 use super::downlink::Downlink;
@@ -12,6 +11,7 @@ use crate::access::End;
 use crate::buffer::{BUFFER_BYTES, Buffers, consume};
 use crate::codec::{Decoder, Encoder, Framing, Step};
 use crate::forward::{Answered, Downstream, Upload, UploadFault};
+use crate::stream::Wire;
 use crate::upstream::connection::Connection;
 use crate::worker::Worker;
 
@@ -76,7 +76,7 @@ impl Relay {
         client: &mut Downlink<'_, S>,
     ) -> Poll<Result<(), Broken>>
     where
-        S: AsyncRead + AsyncWrite + Unpin,
+        S: Wire,
     {
         match self.upload.poll(context, client, &mut self.connection.stream) {
             Poll::Ready(Err(UploadFault::Client(_))) => return Poll::Ready(Err(Broken::Client)),
@@ -115,7 +115,7 @@ impl Relay {
     /// Moves what is left of the request once the response, with this status, is sent whole. However that ends.
     pub(super) async fn rest<S>(&mut self, status: Option<u16>, client: &mut Downlink<'_, S>)
     where
-        S: AsyncRead + AsyncWrite + Unpin,
+        S: Wire,
     {
         if self.upload.has_rest(status) {
             // What is written now may never be read: the upstream may close the connection over it.
@@ -127,7 +127,7 @@ impl Relay {
 
     fn poll_rest<S>(&mut self, context: &mut Context<'_>, client: &mut Downlink<'_, S>) -> Poll<()>
     where
-        S: AsyncRead + AsyncWrite + Unpin,
+        S: Wire,
     {
         if self.upload.poll_rest(context, client, &mut self.connection).is_ready() || client.is_lost {
             return Poll::Ready(());
@@ -147,7 +147,7 @@ impl Relay {
         bytes: usize,
     ) -> Poll<Result<(), Broken>>
     where
-        S: AsyncRead + AsyncWrite + Unpin,
+        S: Wire,
     {
         if client.output.len() >= BUFFER_BYTES {
             ready!(client.poll_send(context)).map_err(|_| Broken::Client)?;
@@ -185,7 +185,7 @@ impl Relay {
     /// The upstream broke off. What came before is the client's all the same.
     fn broken<S>(&mut self, context: &mut Context<'_>, client: &mut Downlink<'_, S>) -> Broken
     where
-        S: AsyncRead + AsyncWrite + Unpin,
+        S: Wire,
     {
         // Whatever comes of it: there is nothing behind it.
         let _ = client.poll_flush(context);

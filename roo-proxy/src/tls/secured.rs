@@ -8,7 +8,7 @@ use rustls::ServerConnection;
 use tokio::io::{AsyncBufRead, AsyncRead, AsyncWrite, ReadBuf};
 use tokio_rustls::server::TlsStream;
 
-use crate::stream::Stream;
+use crate::stream::{Stream, Wire};
 
 /// A connection that gives what has been decrypted at once, and looks for more only when that is used up: most requests come
 /// in one piece, and a look in vain would send what is [held](Stream::hold).
@@ -22,6 +22,13 @@ impl Secured {
 
     pub(crate) fn session(&self) -> &ServerConnection {
         self.0.get_ref().1
+    }
+}
+
+impl Wire for Secured {
+    fn poll_readable(&mut self, context: &mut Context<'_>) -> Poll<()> {
+        let (stream, session) = self.0.get_mut();
+        if session.wants_read() { stream.poll_readable(context) } else { Poll::Ready(()) }
     }
 }
 

@@ -4,7 +4,7 @@ use std::cell::Cell;
 use std::io;
 use std::pin::Pin;
 use std::rc::Rc;
-use std::task::{Context, Poll, Waker};
+use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
 
 use bytes::BytesMut;
@@ -17,7 +17,7 @@ use super::instance::InFlight;
 use super::pool::Key;
 use crate::activity::Activity;
 use crate::buffer::{Buffers, poll_more};
-use crate::stream::Stream;
+use crate::stream::{Stream, Wire};
 
 /// A connection in use. Dropping it closes it; [`Pool::put`](super::pool::Pool::put) keeps it.
 pub(crate) struct Connection {
@@ -66,6 +66,10 @@ impl Connection {
         context: &mut Context<'_>,
         room: usize,
     ) -> Poll<io::Result<usize>> {
+        // A buffer that it has is given back by a read in vain.
+        if let (UpstreamStream::Plain(stream), 0) = (&mut self.stream, self.input.capacity()) {
+            ready!(stream.poll_readable(context));
+        }
         if self.input.is_empty() {
             return match room {
                 0..=crate::buffer::BUFFER_BYTES => buffers.poll_read(context, &mut self.stream, &mut self.input),
