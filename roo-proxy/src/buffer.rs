@@ -48,6 +48,7 @@ impl Buffers {
     }
 
     /// Takes a buffer back; what is in it is forgotten.
+    #[inline(always)]
     pub(crate) fn give(&self, mut buffer: BytesMut) {
         buffer.clear();
         // What was cut off at its front comes back by this, unless somebody else still holds a part of it.
@@ -63,6 +64,7 @@ impl Buffers {
     }
 
     /// Reads into a connection's buffer, which it gets from here and gives back here if nothing has come.
+    #[inline(always)]
     pub(crate) fn poll_read<S: AsyncRead + Unpin>(
         &self,
         context: &mut Context<'_>,

@@ -182,6 +182,7 @@ impl Client {
     }
 
     /// Who asks through this client, if that is a trusted proxy and says so.
+    #[inline(always)]
     pub(crate) fn behind(&self, request: &Request<'_>) -> Option<IpAddr> {
         let trusted = &self.worker.shared.config.trusted_proxies;
         self.peer.trusted.then(|| behind(&request.fields, trusted)).flatten()

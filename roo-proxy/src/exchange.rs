@@ -132,6 +132,7 @@ fn route(client: &Client, target: &Target, request: &Request<'_>) -> Result<Foun
     Err(Failure::UnknownHost)
 }
 
+#[inline(always)]
 fn found(client: &Client, target: &Target, entry: Arc<Entry>) -> Result<Found, Failure> {
     if !is_misdirected(client, target, &entry) {
         return Ok(Found::Route(entry));

@@ -1,30 +1,21 @@
 //! Numbers as hexadecimal digits.
 
+use wide::u8x16;
+
 /// All sixteen digits of a number.
+#[inline]
 pub(crate) fn sixteen(number: u64) -> [u8; 16] {
-    let mut digits = [0; 16];
-    digits[..8].copy_from_slice(&eight((number >> 32) as u32));
-    digits[8..].copy_from_slice(&eight(number as u32));
-    digits
+    let nibbles = |number: u64| u8x16::from_array(u128::from(number).to_le_bytes()) & u8x16::splat(15);
+    let number = number.swap_bytes();
+    let digits = nibbles(number >> 4).interleave_low(nibbles(number));
+    let letters = digits.simd_gt(u8x16::splat(9)) & u8x16::splat(b'a' - b'9' - 1);
+    (digits + letters + u8x16::splat(b'0')).to_array()
 }
 
 /// Both digits of a byte.
 pub(crate) fn two(number: u8) -> [u8; 2] {
-    let [.., high, low] = eight(number.into());
+    let [.., high, low] = sixteen(number.into());
     [high, low]
-}
-
-/// All of them at once: each has a byte of one number to itself.
-#[inline]
-fn eight(number: u32) -> [u8; 8] {
-    const EACH: u64 = u64::MAX / 0xff;
-    let number = u64::from(number);
-    let number = (number | number << 16) & 0x0000_ffff_0000_ffff;
-    let number = (number | number << 8) & 0x00ff_00ff_00ff_00ff;
-    let number = (number | number << 4) & 0x0f0f_0f0f_0f0f_0f0f;
-    // Ten and more carry into the fifth bit, and get the distance from the digits to the letters.
-    let letters = ((number + 6 * EACH) >> 4) & EACH;
-    (number + u64::from(b'0') * EACH + letters * u64::from(b'a' - b'9' - 1)).to_be_bytes()
 }
 
 #[cfg(test)]

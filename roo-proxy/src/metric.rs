@@ -81,6 +81,8 @@ impl RouteMeasures {
 /// building labels.
 pub(crate) struct Measures {
     requests: RefCell<Map<RequestKey, Requests>>,
+    /// The first since the sweep, which is likely of the commonest kind.
+    recent: RefCell<Option<(RequestKey, Counter)>>,
     unrouted_duration: Histogram,
     open: [Gauge; 2],
     handshakes: [Counter; 6],
@@ -98,7 +100,7 @@ pub(crate) struct Exchange<'a> {
     pub(crate) duration: Duration,
 }
 
-#[derive(PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
 struct RequestKey {
     /// Zero for requests without a route.
     entry: u64,
@@ -126,6 +128,7 @@ impl Measures {
         let handshake = |result: Handshake| metrics::counter!(HANDSHAKES, "result" => result.label());
         Measures {
             requests: RefCell::default(),
+            recent: RefCell::default(),
             unrouted_duration: metrics::histogram!(REQUEST_DURATION, "route" => UNROUTED),
             open: [open("http"), open("https")],
             handshakes: Handshake::ALL.map(handshake),
@@ -146,11 +149,21 @@ impl Measures {
             method: exchange.method,
             protocol: exchange.protocol,
         };
+        match &mut *self.recent.borrow_mut() {
+            Some((recent, counter)) if *recent == key => counter.increment(1),
+            recent => self.count(key, exchange, recent),
+        }
+    }
+
+    #[inline(never)]
+    fn count(&self, key: RequestKey, exchange: &Exchange<'_>, recent: &mut Option<(RequestKey, Counter)>) {
         let mut requests = self.requests.borrow_mut();
         if requests.len() >= REQUEST_KEYS_MAX {
             requests.clear();
         }
-        requests.entry(key).or_insert_with(|| Requests::of(exchange)).counter.increment(1);
+        let counter = &requests.entry(key).or_insert_with(|| Requests::of(exchange)).counter;
+        counter.increment(1);
+        recent.get_or_insert_with(|| (key, counter.clone()));
     }
 
     pub(crate) fn open(&self, scheme: Scheme) -> &Gauge {
@@ -171,6 +184,7 @@ impl Measures {
 
     /// Forgets the handles of routes that are gone.
     pub(crate) fn sweep(&self) {
+        self.recent.take();
         self.requests.borrow_mut().retain(|key, requests| key.entry == 0 || requests.entry.strong_count() > 0);
     }
 }

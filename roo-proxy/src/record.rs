@@ -46,6 +46,7 @@ pub(crate) struct Record {
 
 impl Record {
     /// Of a request, or of something that could not be read as one.
+    #[inline(always)]
     pub(crate) fn begin(client: Rc<Client>, request: Option<&Request<'_>>, id: &RequestId) -> Record {
         client.asked.set(client.asked.get() + 1);
         if let Some(visit) = client.activity.visit() {
@@ -72,6 +73,7 @@ impl Record {
     }
 
     /// It has a route.
+    #[inline(always)]
     pub(crate) fn routed(&mut self, entry: Arc<Entry>) {
         if let Some(visit) = self.client.activity.visit() {
             visit.routed(&entry);
@@ -108,6 +110,7 @@ impl Record {
     }
 }
 
+#[inline(always)]
 fn trace(client: &Client, request: &Request<'_>, id: &RequestId) -> Option<Trace> {
     match client.worker.shared.config.trace_context {
         TraceContext::AsIs => None,

@@ -29,6 +29,7 @@ const OURS: &[u8; 48] = b"x-request-id: 00000000000000000000000000000000\r\n";
 
 impl RequestId {
     /// The client's id if the client is trusted and the id sane, a new one otherwise.
+    #[inline(always)]
     pub(crate) fn of(fields: &Fields<'_>, trusted: bool) -> RequestId {
         let given = trusted.then(|| fields.of_kind(Kind::XRequestId).next()).flatten();
         match given.filter(|id| is_sane(id)).map(std::str::from_utf8) {
@@ -58,6 +59,7 @@ impl RequestId {
     }
 
     /// Appends the field line.
+    #[inline(always)]
     pub(crate) fn write(&self, out: &mut BytesMut) {
         match self {
             RequestId::Ours(digits) => {

@@ -110,6 +110,7 @@ impl<S: AsyncWrite + AsFd + Unpin> Stream<S> {
     }
 
     /// Sends what is held.
+    #[cold]
     fn poll_held(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         while !self.held.is_empty() {
             let result = Pin::new(&mut self.socket).poll_write(context, &self.held);
@@ -124,6 +125,7 @@ impl<S: AsyncWrite + AsFd + Unpin> Stream<S> {
     }
 
     /// Sends what is held and some of `bytes` behind it, together.
+    #[cold]
     fn poll_write_behind(&mut self, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         let slices = [io::IoSlice::new(&self.held), io::IoSlice::new(bytes)];
         let result = Pin::new(&mut self.socket).poll_write_vectored(context, &slices);
@@ -139,6 +141,7 @@ impl<S: AsyncWrite + AsFd + Unpin> Stream<S> {
 }
 
 impl<S: AsyncRead + AsyncWrite + AsFd + Unpin> AsyncRead for Stream<S> {
+    #[inline(always)]
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,

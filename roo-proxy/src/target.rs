@@ -102,6 +102,7 @@ impl Target {
 pub(crate) struct RecentHost(RefCell<Option<Rc<Target>>>);
 
 impl RecentHost {
+    #[inline(always)]
     fn target(&self, field: &[u8]) -> Result<Rc<Target>, Failure> {
         let mut known = self.0.borrow_mut();
         if let Some(target) = known.as_ref().filter(|target| *target.field == *field) {

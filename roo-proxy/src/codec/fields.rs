@@ -98,6 +98,7 @@ impl<'a> Fields<'a> {
         self.list.push(field);
     }
 
+    #[cold]
     fn add_options(&mut self, value: &[u8]) {
         let options = 1 + value.iter().filter(|byte| **byte == b',').count();
         self.options = self.options.saturating_add(u8::try_from(options).unwrap_or(u8::MAX));

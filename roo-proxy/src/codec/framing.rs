@@ -22,6 +22,7 @@ impl Framing {
     ///
     /// If it is not given exactly once in a form that all readers share: a length and a coding together, two lengths, a
     /// length that is no number, a coding other than `chunked`, a coding in HTTP/1.0.
+    #[inline(always)]
     pub(crate) fn of_request(fields: &Fields<'_>, is_http10: bool) -> Result<Framing, Malformed> {
         match (fields.content_length()?, fields.is_chunked(is_http10)?) {
             (Some(_), true) => Err(Malformed("Content-Length and Transfer-Encoding contradict each other")),

@@ -1,12 +1,10 @@
 //! Where a head ends, and how one is written.
 
-use std::sync::LazyLock;
-
 use bytes::{BufMut, BytesMut};
 use memchr::memchr;
-use memchr::memmem::Finder;
 
 use super::Malformed;
+use super::scan::empty_line;
 
 /// Most field lines of one head. Further ones make it too large.
 pub(crate) const FIELDS_MAX: usize = 128;
@@ -60,12 +58,6 @@ impl HeadEnd {
     }
 }
 
-/// The end of the first empty line behind another one.
-fn empty_line(bytes: &[u8]) -> Option<usize> {
-    static END: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(b"\r\n\r\n"));
-    END.find(bytes).map(|at| at + 4)
-}
-
 /// Writes one field line.
 #[inline]
 pub(crate) fn write_field(out: &mut BytesMut, name: impl AsRef<[u8]>, value: &[u8]) {
@@ -104,7 +96,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_whole_head_ends_at_its_first_empty_line(text in "[a\r\n]{0,40}(a{0,20}\r\n){0,4}\r\n[a\r\n]{0,20}") {
+        fn a_whole_head_ends_at_its_first_empty_line(text in "(a{1,40}\r\n){1,4}(\r\n[a\r\n]{0,20}|\r|)") {
             prop_assert_eq!(empty_line(text.as_bytes()), text.find("\r\n\r\n").map(|at| at + 4));
         }
 

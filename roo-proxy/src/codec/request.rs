@@ -49,6 +49,7 @@ impl<'a> Request<'a> {
     /// # Errors
     ///
     /// If it is none or not complete, or there is any doubt about where the message ends.
+    #[inline(always)]
     pub(crate) fn parse_front(bytes: &'a [u8]) -> Result<(Request<'a>, usize), RequestFault> {
         Request::read(bytes, FIELDS_MAX)
     }
@@ -59,6 +60,7 @@ impl<'a> Request<'a> {
         Request::read(head, usize::MAX).map(|(request, _)| request)
     }
 
+    #[inline(always)]
     fn read(bytes: &'a [u8], fields_max: usize) -> Result<(Request<'a>, usize), RequestFault> {
         let mut lines = Lines::new(bytes);
         let method = lines.word(&TOKEN).and_then(text).map_err(fault)?;
@@ -112,6 +114,7 @@ fn fault(fault: LineFault) -> RequestFault {
 type Target<'a> = (Option<&'a str>, Option<&'a str>, Cow<'a, str>);
 
 /// The forms of a target (RFC 9112 §3.2).
+#[inline(always)]
 fn parse_target<'a>(method: &str, target: &'a str) -> Result<Target<'a>, Malformed> {
     if target.starts_with('/') || target == "*" || method == "CONNECT" {
         return Ok((None, None, target.into()));

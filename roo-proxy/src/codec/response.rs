@@ -19,12 +19,14 @@ impl<'a> Response<'a> {
     /// # Errors
     ///
     /// If it is none.
+    #[inline(always)]
     pub(crate) fn parse(head: &'a [u8]) -> Result<Response<'a>, Malformed> {
         let mut lines = Lines::new(head);
         let response = Response::read(&mut lines).map_err(|_| INVALID)?;
         if lines.read() == head.len() { Ok(response) } else { Err(INVALID) }
     }
 
+    #[inline(always)]
     fn read(lines: &mut Lines<'a>) -> Result<Response<'a>, LineFault> {
         let is_http10 = lines.is_http10()?;
         let (status, reason) = lines.status()?;

@@ -17,6 +17,20 @@ pub(super) fn sign(bytes: &[u8], from: usize) -> Option<usize> {
     })
 }
 
+/// The end of the first empty line behind another one, as far as CR and LF stand where they should. Heads in which they
+/// do not are refused when they are parsed.
+pub(super) fn empty_line(bytes: &[u8]) -> Option<usize> {
+    let feeds = |bytes: &[u8; 16]| u8x16::from_array(*bytes).simd_eq(u8x16::splat(b'\n'));
+    let mut rest = bytes;
+    while let Some(window) = rest.first_chunk::<18>() {
+        match (feeds(window.first_chunk()?) & feeds(window.last_chunk()?)).to_bitmask() {
+            0 => rest = &rest[16..],
+            found => return Some(bytes.len() - rest.len() + found.trailing_zeros() as usize + 3),
+        }
+    }
+    rest.windows(3).position(|three| matches!(three, [b'\n', _, b'\n'])).map(|at| bytes.len() - rest.len() + at + 3)
+}
+
 #[inline(always)]
 fn within(bytes: u8x16, low: u8, high: u8) -> u8x16 {
     (bytes - u8x16::splat(low)).simd_le(u8x16::splat(high - low))

@@ -70,7 +70,7 @@ impl Outgoing<'_> {
         out.reserve(request.method.len() + prefix.len() + request.path.len() + 16);
         out.put_slice(request.method.as_bytes());
         out.put_u8(b' ');
-        if request.path != "*" {
+        if !prefix.is_empty() && request.path != "*" {
             out.put_slice(prefix.as_bytes());
         }
         out.put_slice(request.path.as_bytes());
@@ -206,6 +206,7 @@ impl Outgoing<'_> {
 }
 
 /// The protocol that the client wants to change to, if it asks and may (RFC 9110 §7.8).
+#[inline(always)]
 pub(crate) fn upgrade_wanted<'a>(request: &Request<'a>) -> Option<&'a [u8]> {
     if request.version != Version::HTTP_11 || !request.fields.names_upgrade() {
         return None;

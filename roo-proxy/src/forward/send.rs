@@ -5,7 +5,6 @@ mod http2;
 use std::future::poll_fn;
 use std::pin::pin;
 use std::rc::Rc;
-use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -29,6 +28,7 @@ use crate::upstream::connection::Connection;
 use crate::upstream::group::Tried;
 use crate::upstream::instance::{Cause, Chosen};
 use crate::upstream::pick::{self, Picked};
+use crate::upstream::pool::Key;
 use crate::upstream::{TRIES, Upstream};
 use crate::worker::Worker;
 
@@ -38,9 +38,7 @@ pub(crate) struct Answered {
     pub(crate) upload: Upload,
     /// The length of the head.
     pub(crate) head: usize,
-    /// Who answered, as events name it.
-    pub(crate) destination: Arc<str>,
-    /// Which of the route's destinations that is.
+    /// Which of the route's destinations has answered.
     pub(crate) place: usize,
     /// When the head was there.
     pub(crate) answered: Instant,
@@ -72,22 +70,24 @@ impl Answered {
     /// # Errors
     ///
     /// If it is not valid, its body has no one end, or it is one that another should follow.
+    #[inline(always)]
     pub(crate) fn read(&self, to_head: bool) -> Result<Final<'_>, Failure> {
-        let read = || {
-            let response = Response::parse(&self.connection.input[..self.head])?;
-            if response.is_interim() {
-                return Err(Malformed("the final response has the status of an interim one"));
-            }
-            let (fields, is_http10) = (&response.fields, response.is_http10);
-            let framing = Framing::of_response(fields, is_http10, response.status, to_head)?;
-            let reusable = fields.keeps(is_http10) && framing != Framing::UntilClose;
-            self.connection.kept_for.set(fields.kept_for().map(|seconds| Duration::from_secs(seconds.into())));
-            Ok(Final { response, framing, reusable })
-        };
-        read().map_err(|what| {
-            tracing::debug!(destination = %self.destination, %what, "an upstream's response was not valid");
-            Failure::Reset
-        })
+        let response = Response::parse(&self.connection.input[..self.head]).map_err(|what| self.invalid(what))?;
+        if response.is_interim() {
+            return Err(self.invalid(Malformed("the final response has the status of an interim one")));
+        }
+        let (fields, is_http10) = (&response.fields, response.is_http10);
+        let framing =
+            Framing::of_response(fields, is_http10, response.status, to_head).map_err(|what| self.invalid(what))?;
+        let reusable = fields.keeps(is_http10) && framing != Framing::UntilClose;
+        self.connection.kept_for.set(fields.kept_for().map(|seconds| Duration::from_secs(seconds.into())));
+        Ok(Final { response, framing, reusable })
+    }
+
+    #[cold]
+    fn invalid(&self, what: Malformed) -> Failure {
+        tracing::debug!(address = %self.connection.key.address, %what, "an upstream's response was not valid");
+        Failure::Reset
     }
 }
 
@@ -120,21 +120,13 @@ pub(crate) async fn send<D: Downstream>(
     note: Option<&mut Note>,
 ) -> Result<Answered, Unanswered> {
     let mut sending = Sending::new(worker, outgoing, entry, note);
-    // Pinned where they are made, here and below: what is awaited as it is, is moved twice before.
-    let first = pin!(attended(client, pick::first(worker, entry, || sending.connect_by()))).await?;
-    let mut picked = match first {
-        Ok(picked) if picked.chosen != Chosen::Panic => picked,
-        Ok(picked) => apart(|| sending.replacement(None, client)).await?.unwrap_or(picked),
-        Err(failure) => match apart(|| sending.replacement(Some(failure), client)).await? {
-            Some(picked) => picked,
-            None => {
-                sending.tell(entry.upstreams.list.first().map(AsRef::as_ref), failure);
-                return Err(failure.into());
-            }
-        },
+    let mut picked = match pick::first(worker, entry) {
+        Some(picked) if picked.chosen != Chosen::Panic => picked,
+        in_panic => apart(|| sending.awaited(in_panic, client)).await?,
     };
     let mut tried = Tried::default();
     loop {
+        // Pinned where they are made, here and below: what is awaited as it is, is moved twice before.
         let attempted = pin!(sending.attempt(&picked, client)).await;
         let failure = match attempted {
             Ok(mut answered) => {
@@ -213,6 +205,7 @@ struct Sending<'a> {
 }
 
 impl<'a> Sending<'a> {
+    #[inline(always)]
     fn new(
         worker: &'a Rc<Worker>,
         outgoing: &'a Outgoing<'a>,
@@ -234,6 +227,22 @@ impl<'a> Sending<'a> {
             body: Body::untouched(!request.framing.is_empty(), request.is_idempotent()),
             all_out: true,
             note,
+        }
+    }
+
+    /// The first instance to try where none is in: once its name is known, or a task has come, or one that is out.
+    async fn awaited<D: Downstream>(&mut self, in_panic: Option<Picked>, client: &mut D) -> Result<Picked, Unanswered> {
+        let first = match in_panic {
+            Some(picked) => Ok(picked),
+            None => attended(client, pick::awaited(self.worker, self.entry, || self.connect_by())).await?,
+        };
+        match first {
+            Ok(picked) if picked.chosen != Chosen::Panic => Ok(picked),
+            Ok(picked) => Ok(self.replacement(None, client).await?.unwrap_or(picked)),
+            Err(failure) => self.replacement(Some(failure), client).await?.ok_or_else(|| {
+                self.tell(self.entry.upstreams.list.first().map(AsRef::as_ref), failure);
+                failure.into()
+            }),
         }
     }
 
@@ -265,35 +274,47 @@ impl<'a> Sending<'a> {
             return apart(|| self.attempt_http2(key, picked, client)).await;
         }
         while let Some(connection) = self.worker.pool.take(&key) {
-            // A stale connection says nothing about the instance.
-            let exchanged = pin!(self.exchange(connection, picked, client, true)).await;
-            match exchanged {
-                Err(Missed::Unsent(_)) => {}
-                Err(Missed::Unheard(failure)) if !self.entry.upstreams.may_retry() => {
-                    return Err(Missed::Over(failure));
-                }
-                Err(Missed::Unheard(_)) => {
+            // As `converse`, but in place: nearly all requests go this way.
+            let mut attempt = self.begin(connection, self.head(picked));
+            let missed = match poll_fn(|context| attempt.poll(context, client)).await {
+                Ok(head) => return Ok(self.heard(attempt, head, picked)),
+                // A stale connection says nothing about the instance.
+                Err(lost) => self.missed(lost, attempt, picked, true),
+            };
+            match missed {
+                Missed::Unsent(_) => self.repeats(),
+                Missed::Unheard(failure) if !self.entry.upstreams.may_retry() => return Err(Missed::Over(failure)),
+                Missed::Unheard(_) => {
                     // The other ones may have ended with it, and it has few repeats: on a new one, or elsewhere.
                     self.repeats();
                     break;
                 }
-                done => return done,
+                missed => return Err(missed),
             }
-            self.repeats();
         }
+        apart(|| self.attempt_anew(key, picked, client)).await
+    }
+
+    /// One instance, by a new connection.
+    async fn attempt_anew<D: Downstream>(
+        &mut self,
+        key: Key,
+        picked: &Picked,
+        client: &mut D,
+    ) -> Result<Answered, Missed> {
         let mut deadline = share(Instant::now(), self.connect_by(), picked.left);
         if self.entry.upstreams.is_changing() {
             // It may be gone by now, and another one there.
             deadline = deadline.min(Instant::now() + CHANGING_CONNECT_WITHIN);
         }
-        let (upstream, ends) = (&instance.upstream, &self.outgoing.peer.ends);
+        let (upstream, ends) = (&picked.instance().upstream, &self.outgoing.peer.ends);
         let began = self.note.is_some().then(Instant::now);
-        // Most requests find a connection: what making one needs is not theirs.
+        // What making it needs is not held while the response is waited for.
         let connecting = apart(|| connect::connect(self.worker, upstream, ends, key, deadline));
         match attended(client, connecting).await {
             Ok(Ok(connection)) => {
                 self.note_connected(began);
-                self.exchange(connection, picked, client, false).await
+                self.converse(connection, self.head(picked), picked, client, false).await
             }
             Ok(Err(fault)) => Err(self.not_connected(picked, &fault)),
             Err(_) => Err(Missed::Gone),
@@ -386,20 +407,45 @@ impl<'a> Sending<'a> {
         Missed::Unsent(failure)
     }
 
-    /// One request on one connection.
-    async fn exchange<D: Downstream>(
-        &mut self,
-        connection: Box<Connection>,
-        picked: &Picked,
-        client: &mut D,
-        reused: bool,
-    ) -> Result<Answered, Missed> {
+    /// The request's head for this instance.
+    fn head(&self, picked: &Picked) -> BytesMut {
         let mut head = self.worker.buffers.take();
         self.outgoing.write(&mut head, &picked.instance().upstream);
-        pin!(self.converse(connection, head, picked, client, reused)).await
+        head
     }
 
-    /// Sends a head and the body that follows it, and waits for the response.
+    /// Begins to send a head and the body that follows it.
+    #[inline(always)]
+    fn begin(&mut self, connection: Box<Connection>, head: BytesMut) -> Attempt<'a> {
+        connection.activity.allow(Patience::of(&self.entry.route, &self.worker.shared.config.timeouts));
+        connection.activity.await_response(self.response_timeout);
+        Attempt {
+            buffers: &self.worker.buffers,
+            connection,
+            upload: Upload::new(head, std::mem::take(&mut self.body)),
+            end: HeadEnd::default(),
+            interims: 0,
+            needs_leave: self.outgoing.expects(),
+            // Without a wait in between it is still the moment at which the request came.
+            began: self.connect_by.map_or(self.outgoing.began, |_| Instant::now()),
+        }
+    }
+
+    /// What is left of an attempt whose response has a head of this length.
+    #[inline(always)]
+    fn heard(&self, mut attempt: Attempt<'_>, head: usize, picked: &Picked) -> Answered {
+        let now = Instant::now();
+        self.answered(picked, status(&attempt.connection.input), attempt.began, now);
+        attempt.upload.lacks_leave = Self::keeps_waiting(&attempt);
+        let Attempt { connection, mut upload, .. } = attempt;
+        connection.activity.enter(Phase::Exchange);
+        if upload.is_over() {
+            self.worker.buffers.give(upload.take_buffer());
+        }
+        Answered { connection, upload, head, place: picked.instance().upstream.place, answered: now }
+    }
+
+    /// One request on one connection, until the head of its response.
     async fn converse<D: Downstream>(
         &mut self,
         connection: Box<Connection>,
@@ -408,36 +454,14 @@ impl<'a> Sending<'a> {
         client: &mut D,
         reused: bool,
     ) -> Result<Answered, Missed> {
-        // Without a wait in between it is still the moment at which the request came.
-        let began = self.connect_by.map_or(self.outgoing.began, |_| Instant::now());
-        connection.activity.allow(Patience::of(&self.entry.route, &self.worker.shared.config.timeouts));
-        connection.activity.await_response(self.response_timeout);
-        let mut attempt = Attempt {
-            buffers: &self.worker.buffers,
-            connection,
-            upload: Upload::new(head, std::mem::take(&mut self.body)),
-            end: HeadEnd::default(),
-            interims: 0,
-            needs_leave: self.outgoing.expects(),
-        };
+        let mut attempt = self.begin(connection, head);
         match poll_fn(|context| attempt.poll(context, client)).await {
-            Ok(head) => {
-                let now = Instant::now();
-                self.answered(picked, status(&attempt.connection.input), began, now);
-                attempt.upload.lacks_leave = Self::keeps_waiting(&attempt);
-                let Attempt { connection, mut upload, .. } = attempt;
-                connection.activity.enter(Phase::Exchange);
-                if upload.is_over() {
-                    self.worker.buffers.give(upload.take_buffer());
-                }
-                let upstream = &picked.instance().upstream;
-                let (destination, place) = (upstream.url.clone(), upstream.place);
-                Ok(Answered { connection, upload, head, destination, place, answered: now })
-            }
+            Ok(head) => Ok(self.heard(attempt, head, picked)),
             Err(lost) => Err(self.missed(lost, attempt, picked, reused)),
         }
     }
 
+    #[cold]
     fn missed(&mut self, lost: Lost, mut attempt: Attempt<'_>, picked: &Picked, reused: bool) -> Missed {
         // There was a connection: the next one gets its whole time.
         self.connect_by = self.connect_by.map(|_| Instant::now() + self.connect_timeout);
@@ -473,6 +497,7 @@ impl<'a> Sending<'a> {
     }
 
     /// Accounts for an answer with this status.
+    #[inline(always)]
     fn answered(&self, picked: &Picked, status: Option<u16>, began: Instant, now: Instant) {
         let (instance, upstreams) = (picked.instance(), &self.entry.upstreams);
         let took = now.saturating_duration_since(began);
@@ -519,6 +544,7 @@ struct Attempt<'a> {
     interims: usize,
     /// The client sends its body once it is told to.
     needs_leave: bool,
+    began: Instant,
 }
 
 /// Why no response head came.
@@ -538,6 +564,7 @@ const INTERIMS_MAX: usize = 16;
 
 impl Attempt<'_> {
     /// Sends and reads until the final head is complete: its length.
+    #[inline(always)]
     fn poll<D: Downstream>(&mut self, context: &mut Context<'_>, client: &mut D) -> Poll<Result<usize, Lost>> {
         match self.upload.poll(context, client, &mut self.connection.stream) {
             Poll::Ready(Err(UploadFault::Client(failure))) => return Poll::Ready(Err(Lost::Client(failure))),

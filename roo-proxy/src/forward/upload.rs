@@ -87,9 +87,12 @@ pub(crate) enum UploadFault {
 
 impl Upload {
     /// Of a head and a body.
+    #[inline(always)]
     pub(crate) fn new(head: BytesMut, body: Body) -> Upload {
         let (length, mut out, begun) = (head.len(), head, !body.taken.is_empty());
-        out.extend_from_slice(&body.taken);
+        if begun {
+            out.extend_from_slice(&body.taken);
+        }
         Upload {
             out,
             head: length,
@@ -143,6 +146,7 @@ impl Upload {
     }
 
     /// Sends what there is. Ready once all is sent.
+    #[inline(always)]
     pub(crate) fn poll<D: Downstream>(
         &mut self,
         context: &mut Context<'_>,
@@ -150,7 +154,7 @@ impl Upload {
         upstream: &mut UpstreamStream,
     ) -> Poll<Result<(), UploadFault>> {
         while !self.is_over() {
-            let waits = self.fill(context, client)?;
+            let waits = self.more && self.fill(context, client)?;
             if !self.out.is_empty() {
                 self.starved = false;
                 match ready!(Pin::new(&mut *upstream).poll_write(context, &self.out)) {

@@ -100,6 +100,7 @@ impl Closed {
     }
 
     /// Ready once the client counts as gone; `sent` is what was sent to it until now.
+    #[inline(always)]
     fn poll_gone(&mut self, context: &mut Context<'_>, sent: u64) -> Poll<()> {
         loop {
             ready!(self.silence.as_mut().poll(context));
@@ -112,6 +113,7 @@ impl Closed {
 }
 
 /// Sends all of `output`, and sees to it that nothing lingers in between.
+#[inline(always)]
 pub(super) fn poll_send<S>(stream: &mut S, context: &mut Context<'_>, output: &mut BytesMut) -> Poll<io::Result<()>>
 where
     S: AsyncWrite + Unpin,

@@ -186,10 +186,10 @@ where
         record.received = body.content();
         let begun = answered.and_then(|answered| {
             record.answered(answered.place);
-            let blamed = answered.destination.clone();
+            let blamed = answered.place;
             let begun = self.begin(record, request, (id, upgrade), answered, &mut out);
             begun.map_err(|failure| {
-                client.worker.tell(&entry, &blamed, failure);
+                client.worker.tell(&entry, &entry.upstreams.list[blamed].url, failure);
                 failure.into()
             })
         });

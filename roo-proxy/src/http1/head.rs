@@ -51,7 +51,8 @@ where
             Poll::Ready(Next::Late) => Poll::Ready(Err(Duration::ZERO)),
             Poll::Ready(next) => Poll::Ready(Ok(next)),
             Poll::Pending if !self.input.is_empty() => Poll::Pending,
-            Poll::Pending => self.client.activity.poll_drain(context).map(|()| Err(QUIET_FOR)),
+            Poll::Pending if self.client.activity.is_draining() => Poll::Ready(Err(QUIET_FOR)),
+            Poll::Pending => Poll::Pending,
         });
         match next.await {
             Ok(next) => next,
@@ -89,6 +90,7 @@ where
         }
     }
 
+    #[inline(always)]
     fn poll_next(&mut self, context: &mut Context<'_>, end: &mut HeadEnd, skipped: &mut bool) -> Poll<Next> {
         // From the first look on, since a request may be there at once.
         self.client.activity.wake_later(context);
@@ -132,6 +134,7 @@ where
         }
     }
 
+    #[inline(always)]
     pub(super) fn poll_read(&mut self, context: &mut Context<'_>) -> Poll<std::io::Result<usize>> {
         if self.input.capacity() == 0 {
             ready!(self.stream.poll_readable(context));

@@ -182,9 +182,9 @@ impl Exchange<'_> {
         record.received = self.downlink.content();
         let answered = answered?;
         record.answered(answered.place);
-        let blamed = answered.destination.clone();
+        let blamed = answered.place;
         let begun = self.respond(record, answered, key);
-        match begun.inspect_err(|failure| client.worker.tell(&entry, &blamed, *failure))? {
+        match begun.inspect_err(|failure| client.worker.tell(&entry, &entry.upstreams.list[blamed].url, *failure))? {
             Begun::Whole => {}
             // Boxed: it is larger, and rarer.
             Begun::Relay(relay) => apart(|| self.relay(record, *relay)).await,

@@ -59,6 +59,7 @@ impl ConnectError {
 }
 
 /// What is pooled together for this upstream at this address.
+#[inline(always)]
 pub(crate) fn key(worker: &Worker, upstream: &Upstream, address: &Address, peer: &Peer) -> Key {
     let profile = upstream.tls.as_ref().map_or(0, |profile| profile.id(&worker.shared.client_certificates));
     let client = if upstream.send_proxy.is_some() { peer.id } else { 0 };

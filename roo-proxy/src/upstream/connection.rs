@@ -60,6 +60,7 @@ impl Connection {
     }
 
     /// Reads into `input`, with room for at least `room` more bytes.
+    #[inline(always)]
     pub(crate) fn poll_read(
         &mut self,
         buffers: &Buffers,
@@ -88,6 +89,7 @@ impl Connection {
     }
 
     /// Whether it can carry another request: open, not about to be closed, and the upstream has said nothing unasked.
+    #[inline(always)]
     pub(crate) fn is_quiet(&mut self) -> bool {
         if self.kept_for.get().is_some_and(|kept| self.is_unused_for(kept)) {
             return false;

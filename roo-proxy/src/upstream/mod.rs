@@ -146,6 +146,7 @@ impl Upstreams {
     }
 
     /// Who of the group is to be asked at this turn.
+    #[inline(always)]
     pub(crate) fn choose<'a>(
         &self,
         group: &'a Group,

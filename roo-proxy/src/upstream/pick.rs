@@ -30,31 +30,35 @@ impl Picked {
     }
 }
 
-/// The instance for the next request.
+/// The instance for the next request, if there is one at once.
+pub(crate) fn first(worker: &Rc<Worker>, entry: &Entry) -> Option<Picked> {
+    pick(worker, entry, entry.upstreams.next_turn(), NOBODY)
+}
+
+const NOBODY: &Tried = &[const { None }; TRIES];
+
+/// The instance for a request that found none at once.
 ///
-/// Waits, until the deadline, only if there is none and a name has yet to have its first answer.
+/// Waits, until the deadline, only if a name has yet to have its first answer.
 ///
 /// # Errors
 ///
 /// [`Failure::NoUpstream`] if the route leads nowhere or to services without an instance, [`Failure::Unresolved`] if
 /// no name has an address.
-pub(crate) async fn first(
+pub(crate) async fn awaited(
     worker: &Rc<Worker>,
     entry: &Entry,
     deadline: impl FnOnce() -> Instant,
 ) -> Result<Picked, Failure> {
-    let turn = entry.upstreams.next_turn();
-    let tried = Tried::default();
-    if let Some(picked) = pick(worker, entry, turn, &tried) {
-        return Ok(picked);
-    }
+    // The one that it has just had.
+    let turn = entry.upstreams.turn().wrapping_sub(1);
     let (unanswered, has_names) = match entry.upstreams.group().as_deref() {
         Some(group) => (group.unanswered(), group.has_names()),
         None => (Vec::new(), false),
     };
     if !unanswered.is_empty() {
         first_answers(unanswered, deadline()).await;
-        if let Some(picked) = pick(worker, entry, turn, &tried) {
+        if let Some(picked) = pick(worker, entry, turn, NOBODY) {
             return Ok(picked);
         }
     }
@@ -84,6 +88,7 @@ fn pick(worker: &Rc<Worker>, entry: &Entry, turn: usize, tried: &Tried) -> Optio
     picked(upstreams, upstreams.group().as_deref()?, turn, tried)
 }
 
+#[inline(always)]
 fn picked(upstreams: &Upstreams, group: &Group, turn: usize, tried: &Tried) -> Option<Picked> {
     let (instance, chosen) = upstreams.choose(group, turn, tried)?;
     let left = TRIES.min(group.members.len()).saturating_sub(tried.iter().flatten().count()).max(1);

@@ -36,6 +36,7 @@ impl Pool {
     }
 
     /// The connection used last, if one is still good.
+    #[inline(always)]
     pub(crate) fn take(&self, key: &Key) -> Option<Box<Connection>> {
         if key.client > 0 {
             return self.take_own(key);

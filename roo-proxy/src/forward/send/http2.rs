@@ -83,8 +83,7 @@ impl Sending<'_> {
     ) -> Result<Answered, Missed> {
         let upstream = &picked.instance().upstream;
         let websockets = turn.link().takes_websockets();
-        let mut head = self.worker.buffers.take();
-        self.outgoing.write(&mut head, upstream);
+        let mut head = self.head(picked);
         let activity = self.worker.sweep.activity();
         let begun = Exchange::begin(turn, &head, upstream.destination.scheme, websockets, activity.clone());
         head.clear();
