@@ -19,22 +19,19 @@ pub(crate) struct Buffers {
 /// Bytes of one buffer: a head and a small body, or a full record of TLS.
 pub(crate) const BUFFER_BYTES: usize = 16 * 1024;
 
-/// Bytes to read at once while a large body moves, unless too many may do so.
-const LARGE_READ_BYTES: usize = 64 * 1024;
-
 /// Buffers kept; further ones are freed.
 const KEPT_MAX: usize = 64;
 
 impl Default for Buffers {
     fn default() -> Buffers {
-        Buffers { kept: RefCell::default(), read_max: Cell::new(LARGE_READ_BYTES) }
+        Buffers { kept: RefCell::default(), read_max: Cell::new(BUFFER_BYTES) }
     }
 }
 
 impl Buffers {
-    /// Whether connections may read `much` at once, and hold it until it is taken from them.
-    pub(crate) fn allow(&self, much: bool) {
-        self.read_max.set(if much { LARGE_READ_BYTES } else { BUFFER_BYTES });
+    /// How much connections may read at once, and hold until it is taken from them: a buffer at least.
+    pub(crate) fn allow(&self, bytes: usize) {
+        self.read_max.set(bytes);
     }
 
     /// Room to read into where so many bytes are expected, within bounds.

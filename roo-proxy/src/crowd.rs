@@ -2,6 +2,7 @@
 
 use std::sync::atomic::Ordering;
 
+use crate::buffer::BUFFER_BYTES;
 use crate::worker::Worker;
 
 /// The number of clients, as far as it matters.
@@ -40,9 +41,14 @@ impl Crowd {
         }
     }
 
-    /// Whether a connection may read much at once.
-    pub(crate) fn reads_much(self) -> bool {
-        self != Crowd::Thousands
+    /// What is read of a large body at once, and encrypted at once. Larger pieces than the largest leave the processor's
+    /// cache, and cost more again.
+    pub(crate) fn read_bytes_max(self) -> usize {
+        match self {
+            Crowd::Few => 256 * 1024,
+            Crowd::Many => 64 * 1024,
+            Crowd::Thousands => BUFFER_BYTES,
+        }
     }
 
     /// What the kernel takes from an upstream before it is read, which waits for the client. Up to 6 MiB where there is

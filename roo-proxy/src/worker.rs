@@ -280,7 +280,7 @@ async fn sweep(worker: Rc<Worker>) {
     loop {
         worker.sweep.tick(timeouts);
         worker.date.replace(date());
-        worker.buffers.allow(Crowd::of(&worker).reads_much());
+        worker.buffers.allow(Crowd::of(&worker).read_bytes_max());
         worker.pool.sweep(timeouts.idle_upstream);
         worker.links.sweep(timeouts.idle_upstream, timeouts.connect);
         worker.names.sweep();

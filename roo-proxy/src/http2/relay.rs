@@ -113,7 +113,7 @@ impl Relay {
             Step::End if self.is_ended => Poll::Ready(Ok(Sent::All)),
             Step::End => Poll::Ready(self.end()),
             Step::More => {
-                let room = self.worker.buffers.room(self.body.expects());
+                let room = self.worker.buffers.room(self.body.expects().min(READ_BYTES_MAX));
                 match ready!(self.connection.poll_read(&self.worker.buffers, context, room)) {
                     // Only an orderly end ends a body that has no length.
                     Ok(0) if self.body.closed() => Poll::Ready(self.end()),
@@ -158,3 +158,6 @@ fn take(input: &mut BytesMut, bytes: usize) -> Bytes {
 }
 
 const COPIED_BYTES_MAX: usize = 4 * 1024;
+
+/// What one stream reads at once, and holds until it is taken: a client may have many.
+const READ_BYTES_MAX: u64 = 64 * 1024;

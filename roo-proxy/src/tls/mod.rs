@@ -18,8 +18,10 @@ use tokio::time::Instant;
 use tokio_rustls::LazyConfigAcceptor;
 use tokio_rustls::server::StartHandshake;
 
+use crate::buffer::BUFFER_BYTES;
 use crate::certificate::Served;
 use crate::connection::apart;
+use crate::crowd::Crowd;
 use crate::event::Event;
 use crate::metric::Handshake;
 use crate::name::HostName;
@@ -85,6 +87,8 @@ pub(crate) async fn accept(worker: &Rc<Worker>, stream: Stream, port: u16) -> Re
     };
     served.note_use();
     stream.get_mut().0.release();
+    // With room for the frame or the head that comes with a piece.
+    stream.get_mut().1.set_buffer_limit(Some(Crowd::of(worker).read_bytes_max() + BUFFER_BYTES / 4));
     let is_http2 = stream.get_ref().1.alpn_protocol() == Some(b"h2");
     Ok(Accepted { stream: Secured::new(stream), name, served, is_http2, asked: entry.asked.clone() })
 }
