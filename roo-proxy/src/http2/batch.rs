@@ -1,12 +1,19 @@
-//! How much is read of a connection before its exchanges have their turn.
+//! How a connection and its exchanges take turns.
 
 use std::cell::Cell;
+use std::future::poll_fn;
+use std::task::Poll;
 
 use super::frames::Frame;
 
-/// The frames that were read since then. Left to itself, the library reads on for as long as anything comes.
+/// What passes between them at once.
 #[derive(Debug, Default)]
-pub(super) struct Batch(Cell<u32>);
+pub(super) struct Batch {
+    /// Of the frames that were read. Left to itself, the library reads on for as long as anything comes.
+    weight: Cell<u32>,
+    /// Whether what the exchanges have said must not wait for more.
+    is_urgent: Cell<bool>,
+}
 
 /// Frames and KiB of them, added up.
 const WEIGHT_MAX: u32 = 256;
@@ -17,15 +24,35 @@ pub(super) const SMALL_FRAMES_BYTES: usize = 512 * 1024;
 
 impl Batch {
     pub(super) fn add(&self, frame: Frame) {
-        self.0.set(self.0.get().saturating_add(1 + frame.length / 1024));
+        self.weight.set(self.weight.get().saturating_add(1 + frame.length / 1024));
     }
 
     /// Whether nothing more is to be read for now.
     pub(super) fn is_full(&self) -> bool {
-        self.0.get() >= WEIGHT_MAX
+        self.weight.get() >= WEIGHT_MAX
     }
 
-    pub(super) fn clear(&self) {
-        self.0.set(0);
+    /// The exchanges have had their turn: whether the connection must have its own at once.
+    pub(super) fn end(&self) -> bool {
+        self.is_urgent.take() | (self.weight.take() >= WEIGHT_MAX)
     }
+
+    /// Lets the connection send what it has.
+    pub(super) async fn flush(&self) {
+        self.is_urgent.set(true);
+        next_turn().await;
+    }
+}
+
+/// Waits for the next turn of the exchanges.
+pub(super) async fn next_turn() {
+    let mut is_next = false;
+    poll_fn(|context| {
+        if std::mem::replace(&mut is_next, true) {
+            return Poll::Ready(());
+        }
+        context.waker().wake_by_ref();
+        Poll::Pending
+    })
+    .await;
 }

@@ -1,6 +1,7 @@
 //! A client's connection and the exchanges on it, which share its task: what several of them say goes out together.
 
 use std::future::poll_fn;
+use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
@@ -22,6 +23,8 @@ pub(super) struct Connection<S> {
     client: Rc<Client>,
     frames: Frames<Metered<S>, Bytes>,
     batch: Rc<Batch>,
+    /// Whether its frames have waited for more since they moved last.
+    has_lingered: bool,
     exchanges: Crew,
     /// Told by the exchanges.
     uploads: Rc<Uploads>,
@@ -79,6 +82,7 @@ where
             client: client.clone(),
             frames,
             batch,
+            has_lingered: false,
             exchanges: Crew::new(bell.clone()),
             uploads: Rc::default(),
             room,
@@ -106,17 +110,16 @@ where
 
     /// Ready at the end of the connection, whatever ended it.
     pub(super) fn poll(&mut self) -> Poll<()> {
+        let mut has_news = false;
         for _ in 0..ROUNDS_MAX {
             let calls = self.bell.calls();
-            if calls.has(Part::CONNECTION) && self.poll_frames().is_ready() {
-                return Poll::Ready(());
-            }
-            if calls.has(Part::CREW) || self.batch.is_full() {
+            if calls.has(Part::CREW) {
                 self.exchanges.poll();
+                has_news = true;
             }
-            if self.batch.is_full() {
-                self.batch.clear();
-                self.wakers[0].wake_by_ref();
+            let is_due = self.batch.end() || calls.has(Part::CONNECTION) && !self.lingers(has_news);
+            if is_due && self.poll_frames().is_ready() {
+                return Poll::Ready(());
             }
             if calls.has(Part::PINGS) {
                 let gone = self.pings.as_mut().poll(&mut Context::from_waker(&self.wakers[1]));
@@ -132,8 +135,19 @@ where
         Poll::Pending
     }
 
+    /// Whether frames wait for one more look of the event loop, in which other responses may have come that can share their
+    /// packet. Never for any time: a worker with nothing else to do is back at once.
+    fn lingers(&mut self, has_news: bool) -> bool {
+        if !has_news || self.has_lingered || !self.client.activity.waits_for_upstream() {
+            return false;
+        }
+        self.has_lingered = true;
+        pin!(tokio::task::yield_now()).poll(&mut Context::from_waker(&self.wakers[0])).is_pending()
+    }
+
     /// Moves frames in both directions, and begins the exchanges that are asked for.
     fn poll_frames(&mut self) -> Poll<()> {
+        self.has_lingered = false;
         if self.uploads.have_moved() && matches!(self.room, Room::Little) {
             self.widen();
         }
@@ -141,14 +155,18 @@ where
         loop {
             match self.frames.poll_accept(&mut context) {
                 Poll::Ready(Some(Ok((request, respond)))) => {
-                    let (client, uploads) = (self.client.clone(), self.uploads.clone());
-                    self.exchanges.join(apart(|| exchange::answer(client, request, respond, uploads)));
+                    let (client, uploads, batch) = (self.client.clone(), self.uploads.clone(), self.batch.clone());
+                    self.exchanges.join(apart(|| exchange::answer(client, request, respond, uploads, batch)));
                 }
                 // What ended it is the client's affair.
                 Poll::Ready(Some(Err(_)) | None) => return Poll::Ready(()),
-                Poll::Pending => return Poll::Pending,
+                Poll::Pending => break,
             }
         }
+        if self.batch.is_full() {
+            self.wakers[0].wake_by_ref();
+        }
+        Poll::Pending
     }
 
     /// Makes as much room for bodies as where few are connected, if there is a place for that.

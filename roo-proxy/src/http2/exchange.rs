@@ -3,7 +3,6 @@
 use std::future::poll_fn;
 use std::pin::pin;
 use std::rc::Rc;
-use std::task::Poll;
 
 use bytes::Bytes;
 use h2::server::SendResponse;
@@ -12,6 +11,7 @@ use http::header::{CONTENT_LENGTH, COOKIE, DATE};
 use http::{HeaderValue, Request, Response, StatusCode};
 use tokio::time::Instant;
 
+use super::batch::{Batch, next_turn};
 use super::downlink::Downlink;
 use super::relay::Relay;
 use super::uploads::Uploads;
@@ -36,6 +36,7 @@ pub(super) async fn answer(
     request: Request<RecvStream>,
     respond: SendResponse<Bytes>,
     uploads: Rc<Uploads>,
+    batch: Rc<Batch>,
 ) {
     let key = websocket::key_of(&request);
     let (parts, body) = request.into_parts();
@@ -68,11 +69,14 @@ pub(super) async fn answer(
         client: &client,
         request: &request,
         id: &id,
+        batch,
         downlink: Downlink::new(body, respond, request.framing, uploads),
     };
     let failure = match judged {
         Ok(Verdict::Forward { entry, target }) => {
             record.routed(entry);
+            // Requests that came together go out together, and so their responses tend to come back.
+            next_turn().await;
             let forwarded = pin!(exchange.forward(&mut record, &target, key.as_deref())).await;
             match forwarded {
                 // A stream that was reset has nobody who could be told.
@@ -116,6 +120,7 @@ struct Exchange<'a> {
     client: &'a Rc<Client>,
     request: &'a codec::Request<'a>,
     id: &'a RequestId,
+    batch: Rc<Batch>,
     downlink: Downlink,
 }
 
@@ -245,7 +250,7 @@ impl Exchange<'_> {
             record.received = self.downlink.content();
         } else {
             // A stream that is reset loses what is still queued for it, and that is the client's all the same.
-            next_turn().await;
+            self.batch.flush().await;
             relay.reset();
         }
         relay.release(record.end);
@@ -256,17 +261,4 @@ impl Exchange<'_> {
         record.end = End::Whole;
         websocket::tunnel(self.client, self.downlink.body(), stream, answered.connection).await;
     }
-}
-
-/// Lets the connection send what it has.
-async fn next_turn() {
-    let mut is_next = false;
-    poll_fn(|context| {
-        if std::mem::replace(&mut is_next, true) {
-            return Poll::Ready(());
-        }
-        context.waker().wake_by_ref();
-        Poll::Pending
-    })
-    .await;
 }

@@ -77,7 +77,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for Metered<S> {
             return Poll::Ready(Err(self.flooded(context)));
         }
         if self.batch.is_full() {
-            // Who clears it asks again.
+            // Who ends it asks again.
             return Poll::Pending;
         }
         let before = buffer.filled().len();
