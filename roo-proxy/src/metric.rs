@@ -1,7 +1,7 @@
 //! What is counted, through the `metrics` facade. Labels are bounded: origins as configured, known
 //! methods, protocol versions, status codes.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -16,6 +16,7 @@ use crate::upstream::Up;
 const REQUESTS: &str = "roo_requests_total";
 const REQUEST_DURATION: &str = "roo_request_duration_seconds";
 const OPEN_CONNECTIONS: &str = "roo_open_connections";
+const TASKS: &str = "roo_proxy_tasks";
 const HANDSHAKES: &str = "roo_tls_handshakes_total";
 const FLOODS: &str = "roo_http2_floods_total";
 const ROUTE_PORTS: &str = "roo_route_ports";
@@ -30,6 +31,7 @@ pub(crate) fn describe() {
     metrics::describe_counter!(REQUESTS, "Requests by route, service, status code, method and protocol version");
     metrics::describe_histogram!(REQUEST_DURATION, Unit::Seconds, "From request head to the end of the response");
     metrics::describe_gauge!(OPEN_CONNECTIONS, "Open client connections by listener");
+    metrics::describe_gauge!(TASKS, "Tasks of the proxy's threads");
     metrics::describe_counter!(HANDSHAKES, "TLS handshakes by result");
     metrics::describe_counter!(FLOODS, "HTTP/2 connections closed for frames that lead to nothing");
     metrics::describe_gauge!(ROUTE_PORTS, "Ports that routes name and no listener has, by what became of them");
@@ -87,6 +89,8 @@ pub(crate) struct Measures {
     open: [Gauge; 2],
     handshakes: [Counter; 6],
     floods: Counter,
+    /// Of all workers, and this one's part of it.
+    tasks: (Gauge, Cell<usize>),
 }
 
 /// One exchange that has ended.
@@ -133,6 +137,7 @@ impl Measures {
             open: [open("http"), open("https")],
             handshakes: Handshake::ALL.map(handshake),
             floods: metrics::counter!(FLOODS),
+            tasks: (metrics::gauge!(TASKS), Cell::new(0)),
         }
     }
 
@@ -180,6 +185,12 @@ impl Measures {
     /// A connection of HTTP/2 was closed for flooding.
     pub(crate) fn flood(&self) {
         self.floods.increment(1);
+    }
+
+    /// The worker has so many tasks now.
+    pub(crate) fn tasks(&self, count: usize) {
+        let (all, own) = &self.tasks;
+        all.increment(count as f64 - own.replace(count) as f64);
     }
 
     /// Forgets the handles of routes that are gone.

@@ -285,6 +285,7 @@ async fn sweep(worker: Rc<Worker>) {
         worker.links.sweep(timeouts.idle_upstream, timeouts.connect);
         worker.names.sweep();
         worker.measures.sweep();
+        worker.measures.tasks(tokio::runtime::Handle::current().metrics().num_alive_tasks());
         if let Some(journal) = &worker.journal {
             journal.tick();
         }

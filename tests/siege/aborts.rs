@@ -1,5 +1,5 @@
 //! Load of which a fifth is given up half way, for a while or for an hour. What it took must come back: memory,
-//! descriptors, and connections, each of which is a task.
+//! descriptors, and tasks.
 
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
@@ -12,10 +12,11 @@ use hyper_util::rt::{TokioExecutor, TokioIo};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
+use tokio_tungstenite::client_async;
 
 use crate::HOST;
 use crate::cost;
-use crate::front::Front;
+use crate::front::{Front, H2C_HOST, WEBSOCKET_HOST};
 use crate::options;
 use crate::support::api::{request, send};
 use crate::support::https::Https;
@@ -48,7 +49,8 @@ async fn what_load_and_aborted_requests_take_comes_back() -> Result<()> {
     let is_little = options::soak().is_none() && grown <= LITTLE;
     ensure!(growth <= growth_max || is_little, "memory has grown by {:.1} %", growth * 100.0);
     // Connections to the service are kept for a while, as many as there were clients at a time.
-    let kept = 2 * CLIENTS + 8;
+    let kept = if options::soak().is_some() { 2 } else { 2 * CLIENTS + 8 };
+    ensure!(after.tasks <= before.tasks + kept as f64, "{before:?} before, {after:?} after");
     ensure!(after.descriptors <= before.descriptors + kept, "{before:?} before, {after:?} after");
     Ok(())
 }
@@ -58,20 +60,27 @@ async fn what_load_and_aborted_requests_take_comes_back() -> Result<()> {
 struct Held {
     memory: u64,
     descriptors: usize,
+    tasks: f64,
 }
 
 /// Waits until the node knows of no client's connection any more.
 async fn settled(front: &Front) -> Result<Held> {
     until("no client's connection is left", async || {
-        let metrics = front.node.api.get("/metrics").await?.text();
-        let open: Vec<&str> = metrics.lines().filter(|line| line.starts_with("roo_open_connections{")).collect();
-        ensure!(!open.is_empty() && open.iter().all(|line| line.ends_with(" 0")), "{open:?}");
+        let (open, tasks) = (front.measured("roo_open_connections").await?, front.measured("roo_proxy_tasks").await?);
+        ensure!(open == 0.0 && tasks <= TASKS_KEPT_MAX, "{open} connections, {tasks} tasks");
         Ok(())
     })
     .await?;
-    let pid = front.pid()?;
-    Ok(Held { memory: cost::resident(pid)?, descriptors: cost::descriptors(pid)? })
+    if options::soak().is_some() {
+        // Nor of any to a service.
+        tokio::time::sleep(roo_proxy::Timeouts::default().idle_upstream + Duration::from_secs(5)).await;
+    }
+    let (pid, tasks) = (front.pid()?, front.measured("roo_proxy_tasks").await?);
+    Ok(Held { memory: cost::resident(pid)?, descriptors: cost::descriptors(pid)?, tasks })
 }
+
+/// The thread's own, and connections of HTTP/2 that are kept for the next requests.
+const TASKS_KEPT_MAX: f64 = 40.0;
 
 /// How many requests were answered, and how many given up.
 async fn load(front: &Front, time: Duration) -> Result<(usize, usize)> {
@@ -91,15 +100,17 @@ async fn load(front: &Front, time: Duration) -> Result<(usize, usize)> {
 async fn client(http: SocketAddr, https: SocketAddr, tls: Https, at: usize, until: Instant) -> Result<(usize, usize)> {
     let (mut asked, mut aborted) = (0, 0);
     while Instant::now() < until {
+        let host = if at.is_multiple_of(2) { HOST } else { H2C_HOST };
         for _ in 0..4 {
-            let answer = send(http, request(Method::POST, HOST, "/", "content")).await?;
+            let answer = send(http, request(Method::POST, host, "/", "content")).await?;
             ensure!(answer.status == StatusCode::OK, "{}", answer.status);
             asked += 1;
         }
-        match (at + aborted) % 4 {
-            0 => give_up(http, "POST / HTTP/1.1\r\nHost: {}\r\nContent-Length: 99\r\n\r\nhalf", 0).await?,
-            1 => give_up(http, "GET /never HTTP/1.1\r\nHost: {}\r\n\r\n", 0).await?,
-            2 => give_up(http, "GET /large HTTP/1.1\r\nHost: {}\r\n\r\n", 100_000).await?,
+        match (at + aborted) % 5 {
+            0 => give_up(http, host, "POST / HTTP/1.1\r\nHost: {}\r\nContent-Length: 99\r\n\r\nhalf", 0).await?,
+            1 => give_up(http, host, "GET /never HTTP/1.1\r\nHost: {}\r\n\r\n", 0).await?,
+            2 => give_up(http, host, "GET /large HTTP/1.1\r\nHost: {}\r\n\r\n", 100_000).await?,
+            3 => drop(client_async(format!("ws://{WEBSOCKET_HOST}/"), TcpStream::connect(http).await?).await?),
             _ => give_up_stream(&tls, https).await?,
         }
         aborted += 1;
@@ -108,9 +119,9 @@ async fn client(http: SocketAddr, https: SocketAddr, tls: Https, at: usize, unti
 }
 
 /// Asks, reads so much of the answer, and hangs up.
-async fn give_up(address: SocketAddr, text: &str, read: usize) -> Result<()> {
+async fn give_up(address: SocketAddr, host: &str, text: &str, read: usize) -> Result<()> {
     let mut stream = TcpStream::connect(address).await?;
-    stream.write_all(text.replace("{}", HOST).as_bytes()).await?;
+    stream.write_all(text.replace("{}", host).as_bytes()).await?;
     let mut answer = vec![0; read];
     stream.read_exact(&mut answer).await.context("the beginning of a response")?;
     Ok(())

@@ -14,13 +14,17 @@ use crate::support::https::Https;
 use crate::support::upstream::Upstream;
 use crate::support::wait::until;
 
-/// A node with one proxy thread and a route for [`HOST`].
+/// A node with one proxy thread and a route for [`HOST`], and plain ones for [`H2C_HOST`] and [`WEBSOCKET_HOST`].
 pub struct Front {
     pub node: Node,
     pub https: Https,
-    _service: Upstream,
+    _services: [Upstream; 3],
     _context: Context,
 }
+
+/// The same service by HTTP/2.
+pub const H2C_HOST: &str = "h2c.localhost";
+pub const WEBSOCKET_HOST: &str = "chat.localhost";
 
 /// What the service sends for `/large`.
 pub const LARGE_BYTES: usize = 16 << 20;
@@ -32,17 +36,27 @@ impl Front {
         let (context, service) = (Context::new(), Upstream::serve(serve).await?);
         let node = Start::new(&context, "roo").spawn().await?;
         node.ready().await?;
+        let (h2c, websocket) = (Upstream::speaking(true, serve).await?, Upstream::websocket().await?);
+        node.route(&format!("{H2C_HOST}:http"), &format!("h2c://{}", h2c.address)).await?;
+        node.route(&format!("{WEBSOCKET_HOST}:http"), &websocket.url()).await?;
         for scheme in ["http", "https"] {
             node.route(&format!("{HOST}:{scheme}"), &service.url()).await?;
         }
         let https = node.https_client().await?;
-        let front = Front { node, https, _service: service, _context: context };
+        let front = Front { node, https, _services: [service, h2c, websocket], _context: context };
         until("the route is live", async || {
             ensure!(front.https.get(front.node.https, HOST, "/").await?.status == StatusCode::OK);
             Ok(())
         })
         .await?;
         Ok(front)
+    }
+
+    /// The sum of all series of a metric.
+    pub async fn measured(&self, name: &str) -> Result<f64> {
+        let metrics = self.node.api.get("/metrics").await?.text();
+        let values = metrics.lines().filter_map(|line| line.strip_prefix(name)?.rsplit(' ').next()?.parse().ok());
+        values.reduce(|sum: f64, value| sum + value).with_context(|| format!("no {name} in {metrics}"))
     }
 
     pub fn pid(&self) -> Result<u32> {

@@ -184,11 +184,7 @@ async fn besiege(kinds: &[Kind], count: usize) -> Result<()> {
 async fn until_few(front: &Front, count: usize, patience: Duration) -> Result<()> {
     let deadline = Instant::now() + patience;
     loop {
-        let metrics = front.node.api.get("/metrics").await?.text();
-        let open = metrics.lines().filter_map(|line| line.strip_prefix("roo_open_connections{")?.split(' ').nth(1));
-        let open: Vec<f64> = open.filter_map(|count| count.parse().ok()).collect();
-        ensure!(!open.is_empty(), "the node does not tell how many connections are open: {metrics}");
-        let open: f64 = open.iter().sum();
+        let open = front.measured("roo_open_connections").await?;
         if open <= count as f64 {
             return Ok(());
         }

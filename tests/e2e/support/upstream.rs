@@ -11,7 +11,7 @@ use http::{Request, Response};
 use http_body_util::Full;
 use hyper::body::Incoming;
 use hyper::service::service_fn;
-use hyper_util::rt::TokioIo;
+use hyper_util::rt::{TokioExecutor, TokioIo};
 use tokio::net::{TcpListener, TcpSocket};
 use tokio::task::{JoinHandle, JoinSet};
 
@@ -26,7 +26,16 @@ impl Upstream {
     pub async fn serve<H, F>(handler: H) -> Result<Self>
     where
         H: Fn(Request<Incoming>) -> F + Clone + Send + Sync + 'static,
-        F: Future<Output = Response<Full<Bytes>>> + Send,
+        F: Future<Output = Response<Full<Bytes>>> + Send + 'static,
+    {
+        Self::speaking(false, handler).await
+    }
+
+    /// Serves HTTP/1.1, or HTTP/2 in the clear, with `handler`.
+    pub async fn speaking<H, F>(is_http2: bool, handler: H) -> Result<Self>
+    where
+        H: Fn(Request<Incoming>) -> F + Clone + Send + Sync + 'static,
+        F: Future<Output = Response<Full<Bytes>>> + Send + 'static,
     {
         let socket = TcpSocket::new_v4()?;
         // Else the kernel takes megabytes for each client that does not read, and thousands of those are short of memory.
@@ -49,6 +58,11 @@ impl Upstream {
                         let handler = handler.clone();
                         async move { Ok::<_, Infallible>(handler(request).await) }
                     });
+                    if is_http2 {
+                        let _ = stream.set_nodelay(true);
+                        let builder = hyper::server::conn::http2::Builder::new(TokioExecutor::new());
+                        return drop(builder.serve_connection(TokioIo::new(stream), service).await);
+                    }
                     let serve =
                         hyper::server::conn::http1::Builder::new().serve_connection(TokioIo::new(stream), service);
                     let _ = serve.with_upgrades().await;
