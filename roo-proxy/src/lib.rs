@@ -67,6 +67,7 @@ mod crowd;
 mod failure;
 mod grpc;
 mod hexadecimal;
+mod inflow;
 mod map;
 mod metric;
 mod record;

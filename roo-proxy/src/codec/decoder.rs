@@ -1,6 +1,6 @@
 //! Taking a body out of the bytes of a connection (RFC 9112 §6, §7.1).
 
-use bytes::{Buf, BytesMut};
+use bytes::{Buf, Bytes, BytesMut};
 use http::HeaderMap;
 
 use super::head::HeadEnd;
@@ -66,6 +66,9 @@ pub(crate) enum Step {
 
 /// Chunk extensions are dropped, so there may be little more of them than of content: floods of them have cost others much.
 const EXTENSIONS_BYTES_MAX: usize = 4 * 1024;
+
+/// Less content than this is copied, and joined with more.
+const COPIED_BYTES_MAX: usize = 4 * 1024;
 
 /// Bytes of a trailer section.
 const TRAILERS_BYTES_MAX: usize = 64 * 1024;
@@ -148,6 +151,32 @@ impl Decoder {
             }
             _ => {}
         }
+    }
+
+    /// Takes the `bytes` of content that are next, and where they are few what follows them at once: up to `most` in one
+    /// piece. Tells the step behind it as well.
+    pub(crate) fn take_joined(
+        &mut self,
+        input: &mut BytesMut,
+        bytes: usize,
+        most: usize,
+    ) -> (Bytes, Result<Step, Malformed>) {
+        if let bytes @ COPIED_BYTES_MAX.. = bytes.min(most) {
+            self.took(bytes);
+            return (input.split_to(bytes).freeze(), self.step(input));
+        }
+        // Copied, so that the buffer stays whole.
+        let (mut joined, mut next) = (Vec::new(), Ok(Step::Content(bytes)));
+        while let Ok(Step::Content(bytes)) = next
+            && joined.len() < most.min(COPIED_BYTES_MAX)
+        {
+            let bytes = bytes.min(most - joined.len());
+            joined.extend_from_slice(&input[..bytes]);
+            input.advance(bytes);
+            self.took(bytes);
+            next = self.step(input);
+        }
+        (joined.into(), next)
     }
 
     /// The connection was closed; whether that ends the body as it should.
@@ -354,5 +383,14 @@ mod tests {
             prop_assert_eq!(content, parts.concat());
             prop_assert!(decoder.is_end() && rest.is_empty());
         }
+    }
+
+    #[test]
+    fn small_chunks_are_joined_up_to_the_room_or_a_fault() {
+        let mut input = BytesMut::from("1\r\na\r\n1\r\nb\r\n2\r\ncd\r\n1\r\ne\r\nx\r\n1\r\nf\r\n");
+        let mut decoder = Decoder::new(Framing::Chunked);
+        assert_eq!(decoder.step(&mut input), Ok(Step::Content(1)));
+        assert_eq!(decoder.take_joined(&mut input, 1, 3), ("abc".into(), Ok(Step::Content(1))));
+        assert_eq!(decoder.take_joined(&mut input, 1, 9), ("de".into(), Err(INVALID)));
     }
 }

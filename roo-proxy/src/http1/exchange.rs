@@ -306,6 +306,7 @@ where
                 return polled;
             }
             record.ended = None;
+            relay.connection.gather(context);
             // A body that has stopped moving, on either side.
             if activity.poll_expired(context).is_ready() || relay.connection.activity.poll_expired(context).is_ready() {
                 return std::task::Poll::Ready(Err(Broken::Stuck));

@@ -18,9 +18,9 @@ pub(super) struct Batch {
 /// Frames and KiB of them, added up.
 const WEIGHT_MAX: u32 = 256;
 
-/// What the library may hold for small frames of content, at 256 bytes each: a batch, and the 1,638 that may come with
-/// the last one in a record of TLS.
-pub(super) const SMALL_FRAMES_BYTES: usize = 512 * 1024;
+/// What the library may count for small frames of content, at 256 bytes each. A batch needs a thirtieth of it; the rest is
+/// for frames that come behind a refusal, which it counts for ever and does not hold.
+pub(super) const SMALL_FRAMES_BYTES: usize = 16 << 20;
 
 impl Batch {
     pub(super) fn add(&self, frame: Frame) {

@@ -8,11 +8,11 @@ use h2::server::SendResponse;
 use h2::{RecvStream, SendStream};
 use http::Response;
 
-use super::inflow::Inflow;
 use super::uploads::Uploads;
 use crate::codec::{self, Encoder, Framing, only_passable};
 use crate::failure::Failure;
 use crate::forward::{Downstream, More, header_map};
+use crate::inflow::Inflow;
 
 /// The client's side of a stream. Dropped before the response has ended, it is reset.
 pub(super) struct Downlink {

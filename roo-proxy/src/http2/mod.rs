@@ -7,7 +7,6 @@ mod crew;
 mod downlink;
 mod exchange;
 mod frames;
-mod inflow;
 mod metered;
 mod pings;
 mod relay;

@@ -4,7 +4,7 @@ use std::future::poll_fn;
 use std::rc::Rc;
 use std::task::{Context, Poll, ready};
 
-use bytes::{Buf, Bytes, BytesMut};
+use bytes::Bytes;
 use h2::{Reason, SendStream};
 
 use super::downlink::Downlink;
@@ -65,6 +65,7 @@ impl Relay {
             }
         }
         client.body().gather(context);
+        self.connection.gather(context);
         if client.is_lost() || self.towards.poll_reset(context).is_ready() {
             return Poll::Ready(End::Left);
         }
@@ -95,12 +96,10 @@ impl Relay {
         let input = &mut self.connection.input;
         match self.body.step(input).map_err(|_| End::Broken)? {
             Step::Content(bytes) => {
-                let room = ready!(poll_room(&mut self.towards, context, bytes)).map_err(|_| End::Left)?;
-                let data = take(input, bytes.min(room));
-                self.body.took(data.len());
+                let room = ready!(poll_room(&mut self.towards, context, input.len())).map_err(|_| End::Left)?;
+                let (data, next) = self.body.take_joined(input, bytes, room);
                 self.connection.activity.moved();
                 // What ends with these bytes ends in their frame. What is wrong behind them is the end of all as well.
-                let next = self.body.step(input);
                 let trailers = self.body.take_trailers();
                 let ends = next == Ok(Step::End);
                 self.towards.send_data(data, ends && trailers.is_none()).map_err(|_| End::Left)?;
@@ -114,6 +113,8 @@ impl Relay {
             Step::End => Poll::Ready(self.end()),
             Step::More => {
                 let room = self.worker.buffers.room(self.body.expects().min(READ_BYTES_MAX));
+                // Room that was asked for and not needed is the other streams'.
+                self.towards.reserve_capacity(0);
                 match ready!(self.connection.poll_read(&self.worker.buffers, context, room)) {
                     // Only an orderly end ends a body that has no length.
                     Ok(0) if self.body.closed() => Poll::Ready(self.end()),
@@ -146,18 +147,6 @@ impl Relay {
         self.worker.release(self.connection, is_complete && self.reusable);
     }
 }
-
-/// Content in a form of its own: small pieces are copied, so that the buffer stays whole.
-fn take(input: &mut BytesMut, bytes: usize) -> Bytes {
-    if bytes > COPIED_BYTES_MAX {
-        return input.split_to(bytes).freeze();
-    }
-    let data = Bytes::copy_from_slice(&input[..bytes]);
-    input.advance(bytes);
-    data
-}
-
-const COPIED_BYTES_MAX: usize = 4 * 1024;
 
 /// What one stream reads at once, and holds until it is taken: a client may have many.
 const READ_BYTES_MAX: u64 = 64 * 1024;

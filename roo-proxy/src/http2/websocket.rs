@@ -13,11 +13,11 @@ use h2::{RecvStream, SendStream};
 use http::{Method, Request};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-use super::inflow::Inflow;
 use crate::codec::{Kind, Response};
 use crate::connection::Client;
 use crate::failure::Failure;
 use crate::forward::tunnel_stream;
+use crate::inflow::Inflow;
 use crate::upstream::connection::Connection;
 use crate::websocket::{ACCEPT, WEBSOCKET, accept, key};
 use crate::window::poll_room;

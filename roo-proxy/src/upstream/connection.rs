@@ -88,6 +88,13 @@ impl Connection {
         }
     }
 
+    /// To be called while the client is waited for: a connection that others share must not be held up by it.
+    pub(crate) fn gather(&mut self, context: &mut Context<'_>) {
+        if let Some(exchange) = self.http2() {
+            exchange.gather(context);
+        }
+    }
+
     /// Whether it can carry another request: open, not about to be closed, and the upstream has said nothing unasked.
     #[inline(always)]
     pub(crate) fn is_quiet(&mut self) -> bool {

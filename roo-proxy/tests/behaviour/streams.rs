@@ -104,8 +104,11 @@ async fn a_response_lives_while_its_client_takes_what_has_long_come() {
     tokio::spawn(connection);
     let (response, _) = slow.send_request(Request::get("https://shop.test/").body(()).unwrap(), true).unwrap();
     let mut body = response.await.unwrap().into_body();
-    while let Some(data) = body.data().await {
+    let mut left = 15_000;
+    while left > 0 {
+        let bytes = body.data().await.unwrap().unwrap().len();
         tokio::time::sleep(Duration::from_millis(120)).await;
-        body.flow_control().release_capacity(data.unwrap().len()).unwrap();
+        body.flow_control().release_capacity(bytes).unwrap();
+        left -= bytes;
     }
 }

@@ -116,7 +116,7 @@ impl Upstream {
             let handler = handler.clone();
             async move {
                 let mut builder = h2::server::Builder::new();
-                builder.max_concurrent_streams(streams_max).enable_connect_protocol().data_frame_budget(1 << 30);
+                builder.max_concurrent_streams(streams_max).enable_connect_protocol();
                 let Ok(mut connection) = builder.handshake(socket).await else { return };
                 while let Some(Ok((request, respond))) = connection.accept().await {
                     tokio::spawn(handler(request, respond));

@@ -9,7 +9,7 @@ use std::task::{Context, Poll, ready};
 use bytes::{Buf, Bytes, BytesMut};
 use h2::client::ResponseFuture;
 use h2::ext::Protocol;
-use h2::{Reason, RecvStream, SendStream};
+use h2::{Reason, SendStream};
 use http::HeaderMap;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
@@ -18,6 +18,7 @@ use super::head;
 use crate::activity::Activity;
 use crate::buffer::BUFFER_BYTES;
 use crate::codec::{Decoder, Encoder, Framing, Malformed, Request, Step};
+use crate::inflow::Inflow;
 use crate::origin::Scheme;
 use crate::websocket::WEBSOCKET;
 use crate::window::poll_room;
@@ -57,7 +58,7 @@ struct RequestSide {
 enum ResponseSide {
     /// With the key of a client that asks for a WebSocket.
     Head(ResponseFuture, Option<Vec<u8>>),
-    Body(RecvStream, Encoder),
+    Body(Inflow, Encoder),
     End,
 }
 
@@ -120,6 +121,13 @@ impl Exchange {
         self.request.stream.poll_reset(context).map(|_| ())
     }
 
+    /// See [`Inflow::gather`].
+    pub(crate) fn gather(&mut self, context: &mut Context<'_>) {
+        if let ResponseSide::Body(body, _) = &mut self.response {
+            body.gather(context);
+        }
+    }
+
     /// The connection has not kept a deadline.
     pub(crate) fn doubt(&self) {
         self.turn.link().late();
@@ -148,15 +156,17 @@ impl Exchange {
                     }
                 };
                 self.request.kept = None;
-                self.response = if is_end { ResponseSide::End } else { ResponseSide::Body(body, Encoder::new(coding)) };
+                self.response = if is_end {
+                    ResponseSide::End
+                } else {
+                    ResponseSide::Body(Inflow::new(body), Encoder::new(coding))
+                };
                 Poll::Ready(Ok(true))
             }
-            ResponseSide::Body(body, encoder) => match ready!(body.poll_data(context)).transpose()? {
+            ResponseSide::Body(body, encoder) => match ready!(body.poll_data(context))? {
                 Some(data) => {
                     self.activity.read(data.len());
                     encoder.content(&mut self.input, &data);
-                    // There is at most one frame in between: what is not read holds the upstream up.
-                    body.flow_control().release_capacity(data.len())?;
                     Poll::Ready(Ok(true))
                 }
                 None => {
@@ -191,11 +201,10 @@ impl RequestSide {
         while !self.is_ended {
             match self.body.step(&mut self.coded) {
                 Ok(Step::Content(bytes)) => {
-                    let room = ready!(poll_room(&mut self.stream, context, bytes))?;
-                    let data = self.coded.split_to(bytes.min(room)).freeze();
+                    let room = ready!(poll_room(&mut self.stream, context, self.coded.len()))?;
+                    let (data, next) = self.body.take_joined(&mut self.coded, bytes, room);
                     activity.wrote(data.len());
-                    self.body.took(data.len());
-                    let at_end = matches!(self.body.step(&mut self.coded), Ok(Step::End));
+                    let at_end = next == Ok(Step::End);
                     let trailers = if at_end { self.body.take_trailers() } else { None };
                     self.stream.send_data(data, at_end && trailers.is_none())?;
                     self.is_ended = at_end;
@@ -207,7 +216,11 @@ impl RequestSide {
                     let trailers = self.body.take_trailers();
                     self.end(trailers)?;
                 }
-                Ok(Step::More) => return Poll::Ready(Ok(())),
+                Ok(Step::More) => {
+                    // Room that was asked for and not needed is the other streams'.
+                    self.stream.reserve_capacity(0);
+                    break;
+                }
                 // We have coded it ourselves.
                 Err(_) => return Poll::Ready(Err(Reason::INTERNAL_ERROR.into())),
             }

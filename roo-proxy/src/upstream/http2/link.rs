@@ -25,7 +25,7 @@ const STREAM_WINDOW_BYTES: u32 = 128 * 1024;
 /// What one exchange may have on its way out before the upstream has taken it.
 const SEND_BUFFER_BYTES: usize = 64 * 1024;
 
-/// What small frames may take while they wait for their clients, at 256 bytes each, before the library ends the
+/// What small frames may take until their exchanges gather them, at 256 bytes each, before the library ends the
 /// connection: enough for all windows to be full of messages of 16 bytes.
 const SMALL_FRAMES_BYTES: usize = STREAM_WINDOW_BYTES as usize * EXCHANGES_MAX * (256 / 16);
 
