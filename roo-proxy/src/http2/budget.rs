@@ -18,6 +18,8 @@ pub(super) struct Budget {
     fields: VecDeque<Debt>,
     /// Bytes of content sent that have paid nothing yet.
     content: u32,
+    /// The most requests that were served at a time since nothing was owed: they pay only once their answers have left.
+    served: u32,
     /// Responses that have paid.
     responses: u64,
     /// Up to when the time has paid back.
@@ -77,7 +79,7 @@ impl Budget {
     pub(super) fn new(header_bytes: usize) -> Budget {
         let largest = i64::try_from(header_bytes).unwrap_or(i64::MAX) / i64::from(BYTES_OF_FIELDS);
         let max = largest.saturating_mul(LARGEST_REQUESTS).max(FRAMES_MIN);
-        Budget { left: max, max, fields: VecDeque::new(), content: 0, responses: 0, paid: Instant::now() }
+        Budget { left: max, max, fields: VecDeque::new(), content: 0, served: 0, responses: 0, paid: Instant::now() }
     }
 
     /// A frame came in.
@@ -143,6 +145,7 @@ impl Budget {
 
     /// Whether the client has sent more than it may, while so many of its requests are served.
     pub(super) fn is_spent(&mut self, served: u32) -> bool {
+        self.served = if self.fields.is_empty() { served } else { self.served.max(served) };
         if self.left >= 0 {
             return false;
         }
@@ -154,7 +157,7 @@ impl Budget {
             self.pay(frames);
         }
         let owed: i64 = self.fields.iter().map(|debt| debt.frames).sum();
-        self.left + owed.min(CREDIT_PER_REQUEST * i64::from(served)) < 0
+        self.left + owed.min(CREDIT_PER_REQUEST * i64::from(self.served)) < 0
     }
 
     fn pay(&mut self, frames: i64) {
@@ -332,5 +335,17 @@ mod tests {
             (0..FRAMES_PER_SECOND).for_each(|_| budget.received(PING));
             assert!(!budget.is_spent(0));
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn fields_have_credit_until_their_answers_have_left() {
+        let mut budget = Budget::new(64 << 10);
+        for served in 0..100 {
+            budget.received(Frame { stream: served * 2 + 1, length: 16 << 10, ..REQUEST });
+            assert!(!budget.is_spent(served));
+        }
+        assert!(!budget.is_spent(0));
+        (0..100).for_each(|at| budget.received(Frame { stream: at * 2 + 1, ..RESET }));
+        assert!(budget.is_spent(0));
     }
 }
