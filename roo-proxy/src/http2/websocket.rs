@@ -6,10 +6,11 @@ use std::io;
 use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use bytes::{Buf, Bytes};
 use h2::ext::Protocol;
-use h2::{RecvStream, SendStream};
+use h2::{Reason, RecvStream, SendStream};
 use http::{Method, Request};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
@@ -55,13 +56,20 @@ pub(super) async fn tunnel(client: &Rc<Client>, from: &mut Inflow, to: SendStrea
         from.borrow_mut().gather(context);
         to.borrow_mut().poll_reset(context)
     });
+    let left = async {
+        let _ = reset.await;
+        tokio::time::sleep(LAST_WORDS_WITHIN).await;
+    };
     tokio::select! {
-        // What came before a reset is still passed on, if that can be at once.
+        // Nothing is gathered that the tunnel waits for.
         biased;
         () = tunnel_stream(client, &mut stream, upstream) => {}
-        _ = reset => {}
+        () = left => {}
     }
 }
+
+/// For an upstream to take what came before a reset.
+const LAST_WORDS_WITHIN: Duration = Duration::from_secs(1);
 
 /// A stream of HTTP/2 as one of bytes. Dropped before both directions have ended, it is reset.
 struct Duplex<'a, 'b> {
@@ -78,9 +86,15 @@ impl AsyncRead for Duplex<'_, '_> {
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         while self.input.is_empty() {
-            let data = ready!(self.from.borrow_mut().poll_data(context)).map_err(io::Error::other)?;
-            let Some(data) = data else { return Poll::Ready(Ok(())) };
-            self.input = data;
+            match ready!(self.from.borrow_mut().poll_data(context)) {
+                Ok(Some(data)) => self.input = data,
+                Ok(None) => return Poll::Ready(Ok(())),
+                // Clients end a tunnel by this as well.
+                Err(fault) if matches!(fault.reason(), Some(Reason::NO_ERROR | Reason::CANCEL)) => {
+                    return Poll::Ready(Ok(()));
+                }
+                Err(fault) => return Poll::Ready(Err(io::Error::other(fault))),
+            }
         }
         let bytes = self.input.len().min(buffer.remaining());
         buffer.put_slice(&self.input[..bytes]);
