@@ -65,6 +65,10 @@ where
         if fate != Fate::Keep {
             break fate;
         }
+        if !connection.input.is_empty() {
+            // Requests that came together need no read, at which others would get their turn.
+            tokio::task::coop::consume_budget().await;
+        }
     };
     if fate == Fate::Close {
         apart(|| connection.close(goodbye)).await;

@@ -32,6 +32,9 @@ pub(super) struct Relay {
     pub(super) began: Instant,
 }
 
+/// What is passed on of one response before other connections have their turn.
+const TURN_BYTES: u64 = 1 << 20;
+
 /// Who kept the response from being passed on whole.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Broken {
@@ -84,6 +87,7 @@ impl Relay {
             Poll::Ready(Err(UploadFault::Upstream)) => self.upload.refuse(),
             Poll::Ready(Ok(())) | Poll::Pending => {}
         }
+        let turn_ends = self.body.content() + TURN_BYTES;
         loop {
             if self.ended {
                 return client.poll_flush(context).map_err(|_| Broken::Client);
@@ -91,6 +95,10 @@ impl Relay {
             match self.body.step(&mut self.connection.input).map_err(|_| Broken::Upstream)? {
                 Step::Content(bytes) => ready!(self.pass(context, client, bytes))?,
                 Step::End => self.end(client),
+                Step::More if self.body.content() >= turn_ends => {
+                    context.waker().wake_by_ref();
+                    return Poll::Pending;
+                }
                 Step::More => {
                     let room = buffers.room(self.body.expects());
                     match self.connection.poll_read(buffers, context, room) {
