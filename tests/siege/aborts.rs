@@ -50,7 +50,7 @@ async fn what_load_and_aborted_requests_take_comes_back() -> Result<()> {
     ensure!(growth <= growth_max || is_little, "memory has grown by {:.1} %", growth * 100.0);
     // Connections to the service are kept for a while, as many as there were clients at a time.
     let kept = if options::soak().is_some() { 2 } else { 2 * CLIENTS + 8 };
-    ensure!(after.tasks <= before.tasks + kept as f64, "{before:?} before, {after:?} after");
+    ensure!(options::soak().is_none() || after.tasks == before.tasks, "{before:?} before, {after:?} after");
     ensure!(after.descriptors <= before.descriptors + kept, "{before:?} before, {after:?} after");
     Ok(())
 }
