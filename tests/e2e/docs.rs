@@ -596,10 +596,10 @@ fn every_limit_of_the_proxy_is_documented_with_its_default() -> Result<()> {
         ("destinations of a route", "DESTINATIONS_MAX"),
         ("requests of a route that wait for another task", "WAITING_MAX"),
     ] {
-        let mark = format!("const {constant}: usize = ");
+        let mark = format!("const {constant}: ");
         let code = sources.iter().find(|code| code.contains(&mark)).with_context(|| format!("no {constant}"))?;
-        let factors: std::result::Result<Vec<u64>, _> =
-            between(code, &mark, ";")?.split(" * ").map(str::parse).collect();
+        let (_, value) = between(code, &mark, ";")?.split_once(" = ").context(constant)?;
+        let factors: std::result::Result<Vec<u64>, _> = value.split(" * ").map(str::parse).collect();
         limits.insert(name.to_owned(), factors.context(constant)?.iter().product::<u64>().to_string());
     }
     for (section, due) in [("## Limits", limits), ("## Timeouts", timeouts)] {
