@@ -11,6 +11,7 @@
 
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
+use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
@@ -257,4 +258,12 @@ pub fn step(what: &str) {
     let clock = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap_or(Duration::ZERO);
     let seconds = clock.as_secs();
     eprintln!("  {:02}:{:02}:{:02} {what}", seconds / 3600 % 24, seconds / 60 % 60, seconds % 60);
+    what.clone_into(&mut LAST_STEP.lock().unwrap_or_else(PoisonError::into_inner));
 }
+
+/// What was being done last. Of a long run often only the failure is seen.
+pub fn last_step() -> String {
+    LAST_STEP.lock().unwrap_or_else(PoisonError::into_inner).clone()
+}
+
+static LAST_STEP: Mutex<String> = Mutex::new(String::new());

@@ -268,5 +268,14 @@ async fn write(nodes: &[&Engine], value: &str) -> Result<()> {
 }
 
 async fn live_on(nodes: &[&Engine], host: &str) -> Result<()> {
-    try_join_all(nodes.iter().map(|node| answers(node, host))).await.map(drop)
+    let Err(error) = try_join_all(nodes.iter().map(|node| answers(node, host))).await else { return Ok(()) };
+    let mut told = format!("{host}: {error:#}");
+    let tasks = ["service", "ps", "--format", "{{.ID}} {{.DesiredState}} {{.CurrentState}} {{.Error}}", "shop"];
+    for node in nodes {
+        let explained = deploy::verb(node, &["route", "explain", &format!("http://{host}/")]).await;
+        for said in [explained, node.docker(&tasks).await] {
+            told += &format!("\nnode {}: {}", node.number, said.unwrap_or_else(|error| format!("{error:#}")));
+        }
+    }
+    bail!(told)
 }

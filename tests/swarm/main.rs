@@ -106,6 +106,8 @@ fn trial(name: &str, nodes: usize, test: impl AsyncFnOnce(&mut Fleet) -> Result<
             }
             ended
         });
-        ended.map(|()| Completion::Completed).map_err(|error| Failed::from(format!("{error:#}")))
+        ended
+            .map(|()| Completion::Completed)
+            .map_err(|error| Failed::from(format!("{}: {error:#}", fleet::last_step())))
     })
 }
