@@ -31,9 +31,9 @@ struct Way {
 
 /// With room for what processors differ by: the C library has other ways to copy on each.
 const WAYS: [Way; 3] = [
-    Way { name: "plain HTTP/1.1", scheme: "http", load: &["--h1", "-c8"], limit: 15_400.0 },
-    Way { name: "HTTP/1.1 over TLS", scheme: "https", load: &["--h1", "-c8"], limit: 23_800.0 },
-    Way { name: "HTTP/2 over TLS", scheme: "https", load: &["-c8", "-m4"], limit: 50_500.0 },
+    Way { name: "plain HTTP/1.1", scheme: "http", load: &["--h1", "-c8"], limit: 11_500.0 },
+    Way { name: "HTTP/1.1 over TLS", scheme: "https", load: &["--h1", "-c8"], limit: 18_000.0 },
+    Way { name: "HTTP/2 over TLS", scheme: "https", load: &["-c8", "-m4"], limit: 39_000.0 },
 ];
 
 /// Counts; gives a section in Markdown.
