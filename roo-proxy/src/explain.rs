@@ -240,7 +240,7 @@ fn state(upstreams: &Upstreams, member: &Member, chosen: Option<Chosen>, now: In
     if member.stopping && chosen.is_none() {
         return (InstanceState::Stopping, "it ends what it has begun".to_owned());
     }
-    if !member.takes() {
+    if !member.takes() && chosen.is_none() {
         return (InstanceState::NoWeight, "its destination has the weight 0".to_owned());
     }
     let out = instance.out(now).map(|out| {
@@ -252,7 +252,7 @@ fn state(upstreams: &Upstreams, member: &Member, chosen: Option<Chosen>, now: In
         }
     });
     match (chosen, out) {
-        (Some(_), _) if member.stopping => (InstanceState::Picked, "all are stopping".to_owned()),
+        (Some(_), _) if member.stopping => (InstanceState::Picked, "all are stopping or ejected".to_owned()),
         (Some(_), None) => {
             let why = match upstreams.balance {
                 Balance::RoundRobin => "it is its turn",

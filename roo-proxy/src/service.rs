@@ -71,8 +71,9 @@ impl ServiceTable {
 
     /// Adds the tasks of the orchestrator's services, by names such as `shop_web`. A destination's host `shop_web` or
     /// `tasks.shop_web` stands for these, at the destination's port, and is asked of the DNS only while there are none.
-    /// Where all of them are stopping they are asked all the same, for one may still answer, and if none does requests
-    /// wait for another one. One at the unspecified address is not there yet and is only waited for.
+    /// Those that are stopping are asked all the same where there are no others, or all others are ejected, for one may
+    /// still answer. If there are no others and none does, requests wait for another one.
+    /// One at the unspecified address is not there yet and is only waited for.
     #[must_use]
     pub fn with_tasks(self, tasks: impl IntoIterator<Item = (String, Vec<Endpoint>)>) -> ServiceTable {
         ServiceTable { tasks: by_name(tasks), ..self }

@@ -92,16 +92,22 @@ async fn whoever_writes_routes_is_cut_off(fleet: &Fleet) -> Result<()> {
     lost.cut()?;
     until("the label is written", async || label(others[0], "shop", "roo.host", "cut.test").await).await?;
     live_on(&others, "cut.test").await?;
-    until("the node serves the route that it knows", async || {
-        let (inside, url) = (format!("--net=/run/netns/{}", lost.namespace()), format!("http://{}/", lost.address));
-        let curl = ["curl", "-sS", "--fail", "--max-time", "10", "-H", "host: second.test", &url];
-        run("nsenter", &[&[&inside[..]], &curl[..]].concat()).await
-    })
-    .await?;
+    serves_within(lost, "second.test").await?;
     lost.heal()?;
     step("it is heard again");
     let nodes = whole(fleet).await?;
     live_on(&nodes, "cut.test").await
+}
+
+/// Waits until a node that is cut off answers a client on its own machine.
+async fn serves_within(lost: &Engine, host: &str) -> Result<()> {
+    until("the node serves the route that it knows", async || {
+        let (inside, url) = (format!("--net=/run/netns/{}", lost.namespace()), format!("http://{}/", lost.address));
+        let curl = ["curl", "-sS", "--fail", "--max-time", "10", "-H", &format!("host: {host}"), &url];
+        run("nsenter", &[&[&inside[..]], &curl[..]].concat()).await
+    })
+    .await
+    .map(drop)
 }
 
 /// The engine of the node that leads and writes routes is lost, and nothing else: Roo goes on there, another node reads
@@ -130,6 +136,7 @@ async fn the_engine_of_the_writer_dies(fleet: &mut Fleet) -> Result<()> {
     let began = Instant::now();
     live_on(&fleet.nodes().iter().collect::<Vec<_>>(), "alone.test").await?;
     step(&format!("a label is live on all nodes {} ms after Swarm took it", began.elapsed().as_millis()));
+    it_serves_when_it_is_given_up(fleet.node(number), others[0]).await?;
     // Nobody tells the node without an engine where another one has gone.
     let moved = others[1];
     step(&format!("Roo gets another address on node {}", moved.number));
@@ -140,6 +147,22 @@ async fn the_engine_of_the_writer_dies(fleet: &mut Fleet) -> Result<()> {
     fleet.node_mut(number).start().await?;
     let nodes = whole(fleet).await?;
     live_on(&nodes, "moved.test").await
+}
+
+/// Swarm wants the tasks of a node without an engine to stop, though nobody will stop them, and tasks elsewhere lose their way
+/// to that node: its own are all that it has.
+async fn it_serves_when_it_is_given_up(lost: &Engine, other: &Engine) -> Result<()> {
+    until("the task of the node is to stop", async || {
+        let explained = deploy::verb(other, &["route", "explain", "http://alone.test/"]).await?;
+        ensure!(explained.contains("stopping"), "{explained}");
+        Ok(())
+    })
+    .await?;
+    step(&format!("Swarm has given node {} up", lost.number));
+    // When they lose their way is a matter of chance.
+    lost.cut()?;
+    serves_within(lost, "alone.test").await?;
+    lost.heal()
 }
 
 /// The node that writes routes is lost with all on it; another one takes over.

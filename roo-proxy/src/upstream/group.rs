@@ -36,6 +36,8 @@ pub(crate) struct Member {
     pub(crate) stopping: bool,
     /// It is a task of the orchestrator's: one that stops is asked where there is no other.
     is_task: bool,
+    /// It is a task that has no share only because it stops.
+    is_spare: bool,
 }
 
 impl Member {
@@ -70,6 +72,7 @@ impl Group {
         for (member, share) in group.members.iter_mut().zip(shares) {
             let takes = !member.stopping || (member.is_task && !has_better);
             member.share = if takes { share } else { 0 };
+            member.is_spare = member.is_task && !takes && share > 0;
         }
         group.ring = Ring::of(group.shares(&|_: &Member| true));
         group
@@ -110,6 +113,14 @@ impl Group {
         self.members.iter().filter(|member| member.takes() && member.instance.is_out()).count()
     }
 
+    /// The tasks that stop, if all others are out and none of them is about to listen. A task may outlive the order to stop by
+    /// far: on a machine whose engine has died nobody stops it, and it is the only one that can be reached from there.
+    fn spares(&self) -> impl Iterator<Item = &Member> {
+        let is_any_in = self.members.iter().any(|member| member.takes() && !member.instance.is_out());
+        let are_needed = !is_any_in && !self.is_changing(Instant::now());
+        self.members.iter().filter(move |member| are_needed && member.is_spare)
+    }
+
     /// Who is to be asked at this turn, of those that were not tried. `out` says whether anybody may be out.
     pub(crate) fn choose(&self, balance: Balance, turn: usize, tried: &Tried, out: bool) -> Option<(&Member, Chosen)> {
         if let [only] = self.members.as_slice()
@@ -125,9 +136,9 @@ impl Group {
         // A request finds out about one at most: it has to get somewhere.
         if tried[0].is_none() {
             let now = Instant::now();
-            let is_due =
-                |member: &&Member| member.takes() && member.instance.is_out() && member.instance.try_probe(now);
-            if let Some(member) = self.members.iter().find(is_due) {
+            let is_due = |member: &&Member| member.instance.is_out() && member.instance.try_probe(now);
+            let taking = self.members.iter().filter(|member| member.takes());
+            if let Some(member) = taking.chain(self.spares()).find(is_due) {
                 return Some((member, Chosen::Probe));
             }
         }
@@ -142,10 +153,12 @@ impl Group {
         among: impl Fn(&Member) -> bool,
     ) -> Option<(&Member, Chosen)> {
         let is_in = |member: &Member| among(member) && !member.instance.is_out();
-        match self.balanced(balance, None, turn, is_in) {
-            Some(member) => Some((member, Chosen::Turn)),
-            None => self.balanced(balance, None, turn, &among).map(|member| (member, Chosen::Panic)),
+        if let Some(member) = self.balanced(balance, None, turn, is_in) {
+            return Some((member, Chosen::Turn));
         }
+        let spares = || self.spares().filter(|member| is_in(member));
+        let spare = turn.checked_rem(spares().count()).and_then(|place| spares().nth(place));
+        spare.or_else(|| self.balanced(balance, None, turn, &among)).map(|member| (member, Chosen::Panic))
     }
 
     /// `ring` is that of those among which is chosen, if it is known.
@@ -294,6 +307,6 @@ impl<'a, S: Sources> Found<'a, S> {
         let known = self.previous.members.iter().find(is_it).map(|known| known.instance.clone());
         let instance = known.unwrap_or_else(|| Arc::new(Instance::new(upstream.clone(), address, self.now)));
         let Standing { stopping, is_task } = standing;
-        self.group.members.push(Member { instance, share: 0, stopping, is_task });
+        self.group.members.push(Member { instance, share: 0, stopping, is_task, is_spare: false });
     }
 }

@@ -108,3 +108,26 @@ async fn waiting_has_an_end_and_the_gone_do_not_wait() {
     drop(client);
     until("nobody waits", || bench.control.stats().requests == 0).await;
 }
+
+#[tokio::test]
+async fn a_task_that_stops_is_asked_while_no_other_can_be_reached() {
+    let far = nobody().await;
+    let near = Upstream::echo_at(([127, 0, 0, 2], far.port()).into(), "near").await;
+    let bench = Bench::start();
+    let to = format!(r#"{{"to":"http://shop_web:{}","replacement_timeout":"100ms"}}"#, far.port());
+    bench.routes(&[("shop.test:http", to)]);
+    bench.tasks("shop_web", vec![endpoint(far, 1), stopping(near.address)]);
+    assert_eq!(status(&get(bench.http, "shop.test").await), 503, "the other one may be about to listen");
+    let began = Instant::now();
+    while status(&get(bench.http, "shop.test").await) != 200 {
+        assert!(began.elapsed() < Duration::from_secs(60), "it was never asked");
+    }
+    for _ in 0..50 {
+        assert_eq!(field(&get(bench.http, "shop.test").await, "x-upstream"), Some("near"));
+    }
+    let next = Upstream::echo_at(([127, 0, 0, 3], far.port()).into(), "next").await;
+    bench.tasks("shop_web", vec![endpoint(far, 1), stopping(near.address), endpoint(next.address, 1)]);
+    for _ in 0..50 {
+        assert_eq!(field(&get(bench.http, "shop.test").await, "x-upstream"), Some("next"));
+    }
+}
