@@ -63,9 +63,7 @@ pub(crate) struct ClientTls {
 pub(crate) async fn serve(worker: Rc<Worker>, open: Open, mut socket: TcpStream, peer: SocketAddr) {
     // Without it small responses would wait for acknowledgements; a socket that cannot is on its way out.
     let _ = socket.set_nodelay(true);
-    if let Some(bytes) = Crowd::of(&worker).unsent_bytes_max() {
-        let _ = SockRef::from(&socket).set_tcp_notsent_lowat(bytes);
-    }
+    let _ = SockRef::from(&socket).set_tcp_notsent_lowat(Crowd::of(&worker).unsent_bytes_max());
     let Ok(local) = socket.local_addr() else { return };
     let mut ends = Ends::new(peer, local);
     if contains(&worker.shared.config.proxy_protocol_from, ends.source.ip()) {

@@ -110,7 +110,7 @@ impl Control {
         let counts = &self.0.counts;
         Stats {
             connections: counts.connections.load(Ordering::Relaxed),
-            requests: counts.requests.iter().map(|count| count.0.load(Ordering::Relaxed)).sum(),
+            requests: counts.under_way(),
             tunnels: counts.tunnels.load(Ordering::Relaxed),
             certificate_waiters: counts.certificate_waiters.load(Ordering::Relaxed),
             tls_answer_waiters: self.0.tls_answers.receiver_count(),
@@ -184,6 +184,13 @@ pub(crate) struct Counts {
     pub(crate) requests: Vec<OwnLine>,
     pub(crate) tunnels: AtomicUsize,
     pub(crate) certificate_waiters: AtomicUsize,
+}
+
+impl Counts {
+    /// The requests of all workers.
+    pub(crate) fn under_way(&self) -> usize {
+        self.requests.iter().map(|count| count.0.load(Ordering::Relaxed)).sum()
+    }
 }
 
 impl Shared {

@@ -8,7 +8,7 @@ use crate::worker::Worker;
 /// The number of clients, as far as it matters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Crowd {
-    /// Among so few bounds are not needed, and large bodies take a twentieth less of the processor without them.
+    /// Among so few bounds may be wide, so that large bodies take a twentieth less of the processor.
     Few,
     Many,
     /// So many that what the kernel holds for those that do not read comes near to what it gives to all connections
@@ -18,26 +18,39 @@ pub(crate) enum Crowd {
 
 const FEW_MAX: usize = 256;
 const MANY_MAX: usize = 4_096;
+/// It is requests under way for which the kernel holds something: half a megabyte each, if their clients do not read.
+const MANY_REQUESTS_MAX: usize = 1_024;
 
 impl Crowd {
     /// The clients of all workers at the moment.
     pub(crate) fn of(worker: &Worker) -> Crowd {
-        let connected = worker.shared.counts.connections.load(Ordering::Relaxed);
+        let counts = &worker.shared.counts;
+        Crowd::by(counts.connections.load(Ordering::Relaxed), || counts.under_way())
+    }
+
+    /// Whether there are no [`Crowd::Thousands`], nor will be in a moment: requests come and go much faster than clients.
+    pub(crate) fn has_dispersed(worker: &Worker) -> bool {
+        let counts = &worker.shared.counts;
+        Crowd::by(counts.connections.load(Ordering::Relaxed), || 4 * counts.under_way()) != Crowd::Thousands
+    }
+
+    fn by(connected: usize, requests: impl FnOnce() -> usize) -> Crowd {
         if connected <= FEW_MAX {
             Crowd::Few
-        } else if connected <= MANY_MAX {
+        } else if connected <= MANY_MAX && requests() <= MANY_REQUESTS_MAX {
             Crowd::Many
         } else {
             Crowd::Thousands
         }
     }
 
-    /// What the kernel takes of a response before the client has room for it. Up to 4 MiB where there is no bound.
-    pub(crate) fn unsent_bytes_max(self) -> Option<u32> {
+    /// What the kernel takes of a response before the client has room for it. Without a bound it is 4 MiB, and the first
+    /// few of a crowd hold as much as thousands behind them.
+    pub(crate) fn unsent_bytes_max(self) -> u32 {
         match self {
-            Crowd::Few => None,
-            Crowd::Many => Some(32 * 1024),
-            Crowd::Thousands => Some(16 * 1024),
+            Crowd::Few => 1024 * 1024,
+            Crowd::Many => 32 * 1024,
+            Crowd::Thousands => 16 * 1024,
         }
     }
 
@@ -55,5 +68,17 @@ impl Crowd {
     /// no bound.
     pub(crate) fn unread_bytes_max(self) -> Option<u32> {
         (self == Crowd::Thousands).then_some(32 * 1024)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn busy_clients_are_a_crowd_sooner_than_idle_ones() {
+        assert_eq!(Crowd::by(2_000, || 10), Crowd::Many);
+        assert_eq!(Crowd::by(2_000, || 2_000), Crowd::Thousands);
+        assert_eq!(Crowd::by(5_000, || 10), Crowd::Thousands);
     }
 }

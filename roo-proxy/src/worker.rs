@@ -120,7 +120,7 @@ impl Worker {
         if connection.input.is_empty() {
             self.buffers.give(std::mem::take(&mut connection.input));
             // The newest are used first: one that was made for a crowd would slow down large responses long after it.
-            let is_outlived = connection.is_narrow && Crowd::of(self) != Crowd::Thousands;
+            let is_outlived = connection.is_narrow && Crowd::has_dispersed(self);
             if is_complete && !is_outlived {
                 self.pool.put(connection);
             }

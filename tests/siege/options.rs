@@ -15,6 +15,11 @@ pub fn soak() -> Option<Duration> {
     Some(Duration::from_secs(minutes * 60))
 }
 
+/// Whether a soak has this kind of slow clients: all, or those that `ROO_SIEGE_KINDS` names.
+pub fn wants(kind: &str) -> bool {
+    std::env::var("ROO_SIEGE_KINDS").ok().is_none_or(|kinds| kinds.contains(kind))
+}
+
 /// Descriptors that this process and what it starts may have: enough for ten thousand clients and their services, where that
 /// may be set, else as many as are allowed.
 pub fn descriptors() -> Result<usize> {

@@ -3,13 +3,14 @@
 
 use std::fmt;
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpSocket, TcpStream};
+use tokio::runtime::{Builder, Runtime};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
@@ -49,16 +50,6 @@ impl Kind {
             Kind::Idle => 75,
         })
     }
-
-    /// How much later it may be closed on a busy machine.
-    fn late_max(self) -> Duration {
-        match self {
-            // Thousands of them are sent more than the kernel has memory for, as clients and service are on the same machine.
-            // When the first are closed there is room for some more of what the others were to get, and their time begins anew.
-            Kind::SlowRead if options::soak().is_some() => LATE_MAX + self.deadline(),
-            _ => LATE_MAX,
-        }
-    }
 }
 
 impl fmt::Display for Kind {
@@ -78,6 +69,10 @@ impl fmt::Display for Kind {
 /// too late when its time began.
 const LATE_MAX: Duration = Duration::from_secs(20);
 
+/// Where the slow clients run. On the threads of the good ones, those would wait for them and not for the node.
+static ELSEWHERE: LazyLock<Runtime> =
+    LazyLock::new(|| Builder::new_multi_thread().worker_threads(1).enable_all().build().expect("a thread can be had"));
+
 /// When nothing else goes on.
 const QUIET: Duration = Duration::from_secs(5);
 
@@ -86,10 +81,11 @@ async fn slow_clients_are_closed_at_their_deadline_and_disturb_nobody() -> Resul
     match options::soak() {
         None => besiege(&KINDS, 500).await,
         Some(_) => {
-            for kind in KINDS {
-                besiege(&[kind], 10_000).await?;
+            let mut outcome = Ok(());
+            for kind in KINDS.into_iter().filter(|kind| options::wants(&kind.to_string())) {
+                outcome = outcome.and(besiege(&[kind], 10_000).await);
             }
-            Ok(())
+            outcome
         }
     }
 }
@@ -110,14 +106,15 @@ async fn besiege(kinds: &[Kind], count: usize) -> Result<()> {
         for kind in kinds.iter().copied() {
             let address = if matches!(kind, Kind::HalfHandshake | Kind::ZeroWindow) { https } else { http };
             let (tls, over, came) = (front.https.clone(), over.clone(), came.clone());
-            clients.spawn(async move {
+            let client = async move {
                 let stream = connect(kind, address, at).await;
                 came.fetch_add(1, Ordering::SeqCst);
                 match stream {
                     Ok(stream) => (kind, slow(kind, stream, (tls, over)).await),
                     Err(fault) => (kind, Err(fault)),
                 }
-            });
+            };
+            clients.spawn_on(client, ELSEWHERE.handle());
         }
         // Not all of them in one moment: that would be a flood, and the kernel's affair.
         tokio::time::sleep(Duration::from_micros(500)).await;
@@ -129,8 +126,7 @@ async fn besiege(kinds: &[Kind], count: usize) -> Result<()> {
     let due = kinds.iter().map(|kind| kind.deadline()).max().unwrap_or_default();
     // The node may know of the last of them a moment later; none may be gone before.
     tokio::time::sleep(due / 2).await;
-    let late = kinds.iter().map(|kind| kind.late_max()).max().unwrap_or_default();
-    let watched = until_few(&front, CLIENTS, due + late).await;
+    until_few(&front, CLIENTS, due + LATE_MAX).await?;
     println!("no more than {CLIENTS} connections {:.1?} after the last came, due at {due:?}", all_in.elapsed());
     // Those who did not read see now what there is.
     over.cancel();
@@ -161,11 +157,10 @@ async fn besiege(kinds: &[Kind], count: usize) -> Result<()> {
             kind.deadline()
         );
         let due = kind.deadline();
-        if first < due / 2 || last > due + kind.late_max() {
+        if first < due / 2 || last > due + LATE_MAX {
             faults.push(format!("{kind}: closed {first:?} to {last:?} after, due at {due:?}"));
         }
     }
-    faults.extend(watched.err().map(|fault| format!("{fault:#}")));
     faults.truncate(10);
     ensure!(faults.is_empty(), "{}", faults.join("\n"));
     // A busy machine is not the node's fault.
@@ -288,6 +283,8 @@ async fn header_drip(stream: &mut TcpStream) -> Result<Duration> {
 
 /// A client that begins to read when its time is over: what it gets then is what was on its way, not the whole.
 async fn unread(stream: &mut TcpStream, deadline: Duration) -> Result<Duration> {
+    // A reset is sent once, and may be lost where there was no room: who says something is sent another one.
+    let _ = stream.write_all(b"\r\n").await;
     let (mut bytes, mut part) = (0, vec![0; 64 << 10]);
     while let Ok(count @ 1..) = stream.read(&mut part).await {
         bytes += count;
