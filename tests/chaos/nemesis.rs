@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use http::Method;
+use tokio::sync::Mutex;
 use tokio::time::Instant;
 
 use crate::links::{Links, Way};
@@ -37,13 +38,15 @@ async fn insist(start: Instant, what: &str, mut done: impl AsyncFnMut() -> bool)
 pub struct Nemesis {
     members: Vec<Arc<Member>>,
     links: Arc<Links>,
+    /// Whose disk was emptied last.
+    emptied: Mutex<Option<usize>>,
     /// Changes of the membership that were made.
     pub changes: AtomicUsize,
 }
 
 impl Nemesis {
     pub fn new(members: Vec<Arc<Member>>, links: Arc<Links>) -> Self {
-        Self { members, links, changes: AtomicUsize::new(0) }
+        Self { members, links, emptied: Mutex::default(), changes: AtomicUsize::new(0) }
     }
 
     /// Carries out all steps, each at its time, several at once. Everything is whole when it returns.
@@ -153,10 +156,7 @@ impl Nemesis {
                 let member = self.member(victim).await;
                 member.leave_for(lasts, false, self.remove(member)).await
             }
-            Fault::Replace(victim) => {
-                let member = self.member(victim).await;
-                member.leave_for(lasts, true, self.remove(member)).await
-            }
+            Fault::Replace(victim) => self.replace(self.member(victim).await, lasts).await,
             Fault::Transfer(victim) => {
                 if let Some(id) = self.member(victim).await.id().await {
                     self.ask(Method::POST, &format!("/roo/v1/nodes/{id}/transfer")).await;
@@ -164,6 +164,23 @@ impl Nemesis {
                 Ok(())
             }
         }
+    }
+
+    /// Empties one disk at a time, and only removes a node while another is not back. A majority with empty disks can't tell
+    /// this from a first start, and founds a cluster if it finds none.
+    async fn replace(&self, member: &Member, lasts: Duration) -> Result<()> {
+        if let Ok(mut emptied) = self.emptied.try_lock() {
+            let is_back = match *emptied {
+                Some(last) => self.members[last].is_ready().await,
+                None => true,
+            };
+            if is_back {
+                *emptied = Some(member.number);
+                return member.leave_for(lasts, true, self.remove(member)).await;
+            }
+        }
+        println!("node {} keeps its disk: another one is being replaced", member.number);
+        member.leave_for(lasts, false, self.remove(member)).await
     }
 
     /// Whether the node was surely removed.
