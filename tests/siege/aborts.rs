@@ -103,7 +103,7 @@ async fn client(http: SocketAddr, https: SocketAddr, tls: Https, at: usize, unti
         let host = if at.is_multiple_of(2) { HOST } else { H2C_HOST };
         for _ in 0..4 {
             let answer = send(http, request(Method::POST, host, "/", "content")).await?;
-            ensure!(answer.status == StatusCode::OK, "{}", answer.status);
+            ensure!(answer.status == StatusCode::OK, "{host}: {} {}", answer.status, answer.text());
             asked += 1;
         }
         match (at + aborted) % 5 {

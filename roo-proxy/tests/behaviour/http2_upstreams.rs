@@ -142,6 +142,29 @@ async fn what_an_upstream_does_not_allow_at_once_goes_by_another_connection() {
     assert_eq!(upstream.connections(), 3);
 }
 
+/// Servers end a connection on which content keeps coming for streams that they are done with: those built on h2 after 1,024
+/// times, this one at once.
+#[tokio::test]
+async fn a_small_body_comes_with_its_head_to_an_upstream_that_answers_unread() {
+    let upstream = Upstream::listen(|socket| async move {
+        socket.set_nodelay(true).unwrap();
+        let mut builder = h2::server::Builder::new();
+        builder.max_concurrent_reset_streams(0).max_local_error_reset_streams(Some(0));
+        let mut connection = builder.handshake(socket).await.unwrap();
+        while let Some(Ok((_, respond))) = connection.accept().await {
+            say(respond, "unread");
+        }
+    })
+    .await;
+    let bench = bench(upstream.h2c());
+    for _ in 0..500 {
+        let request = "POST / HTTP/1.1\r\nHost: shop.test\r\nConnection: close\r\nContent-Length: 7\r\n\r\ncontent";
+        let answer = raw(bench.http, request).await;
+        assert_eq!(status(&answer), 200, "{answer}");
+    }
+    assert_eq!(upstream.connections(), 1);
+}
+
 #[tokio::test]
 async fn over_tls_it_is_agreed_on_in_the_handshake() {
     let bench = Bench::start();

@@ -52,6 +52,8 @@ struct RequestSide {
     coded: BytesMut,
     /// What was taken so far, as long as all of it is kept: should the upstream refuse the stream, another may get it.
     kept: Option<BytesMut>,
+    /// Whether any content was passed on.
+    has_begun: bool,
     is_ended: bool,
 }
 
@@ -90,6 +92,7 @@ impl Exchange {
             body: Decoder::new(if key.is_some() { Framing::UntilClose } else { head.framing }),
             coded: BytesMut::new(),
             kept: Some(BytesMut::new()),
+            has_begun: false,
             is_ended: is_end,
         };
         let response = ResponseSide::Head(response, key.map(<[u8]>::to_vec));
@@ -201,7 +204,7 @@ impl RequestSide {
         while !self.is_ended {
             match self.body.step(&mut self.coded) {
                 Ok(Step::Content(bytes)) => {
-                    let room = ready!(poll_room(&mut self.stream, context, self.coded.len()))?;
+                    let room = ready!(self.poll_room(context))?;
                     let (data, next) = self.body.take_joined(&mut self.coded, bytes, room);
                     activity.wrote(data.len());
                     let at_end = next == Ok(Step::End);
@@ -226,6 +229,16 @@ impl RequestSide {
             }
         }
         Poll::Ready(Ok(()))
+    }
+
+    /// How much content may be passed on. The first piece does not wait: a stream gets room only once its head has left,
+    /// and an upstream that answers to the head alone takes content behind it for a fault.
+    fn poll_room(&mut self, context: &mut Context<'_>) -> Poll<Result<usize, h2::Error>> {
+        if std::mem::replace(&mut self.has_begun, true) {
+            poll_room(&mut self.stream, context, self.coded.len())
+        } else {
+            Poll::Ready(Ok(self.coded.len()))
+        }
     }
 
     fn end(&mut self, trailers: Option<HeaderMap>) -> Result<(), h2::Error> {
