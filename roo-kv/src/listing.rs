@@ -61,7 +61,7 @@ impl Listings {
     /// The next page of what was under a prefix; `None`: the state was let go.
     pub(crate) fn next(&self, listing: &mut Listing, prefix: &str) -> io::Result<Option<Part>> {
         let Some(state) = listing.held.load_full() else { return Ok(None) };
-        let range = Scan { prefix: prefix.to_owned(), after: listing.after.take(), limit: ENTRIES_MAX };
+        let range = Scan { after: listing.after.take(), limit: ENTRIES_MAX, ..Scan::prefix(prefix) };
         let part = self.part(&state, range)?;
         listing.after = part.batch.events.last().map(|event| event.key().clone());
         Ok(Some(part))

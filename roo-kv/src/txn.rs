@@ -233,13 +233,28 @@ pub struct Scan {
     pub after: Option<Key>,
     /// At most this many entries, and never more than [`PAGE_ENTRIES_MAX`].
     pub limit: usize,
+    /// Keys must start with one of these as well. Others are not looked at, so that nothing in the page tells of them.
+    pub only: Option<Vec<String>>,
 }
 
 impl Scan {
     /// The first page of everything under a prefix.
     #[must_use]
     pub fn prefix(prefix: impl Into<String>) -> Self {
-        Self { prefix: prefix.into(), after: None, limit: PAGE_ENTRIES_MAX }
+        Self { prefix: prefix.into(), after: None, limit: PAGE_ENTRIES_MAX, only: None }
+    }
+
+    /// The prefixes under which all of its keys are, and no others: ascending, and none under another.
+    pub(crate) fn prefixes(&self) -> Vec<&str> {
+        let own = self.prefix.as_str();
+        let Some(only) = &self.only else { return vec![own] };
+        if only.iter().any(|prefix| own.starts_with(prefix.as_str())) {
+            return vec![own];
+        }
+        let mut under: Vec<&str> = only.iter().map(String::as_str).filter(|prefix| prefix.starts_with(own)).collect();
+        under.sort_unstable();
+        under.dedup_by(|later, earlier| later.starts_with(*earlier));
+        under
     }
 }
 

@@ -88,6 +88,30 @@ async fn a_token_opens_what_begins_with_its_prefixes_on_every_node() -> Result<(
 }
 
 #[tokio::test]
+async fn pages_of_a_list_name_no_key_that_may_not_be_read() -> Result<()> {
+    let context = Context::new();
+    let node = Start::new(&context, "node").secret()?.spawn().await?;
+    node.ready().await?;
+    for key in ["a/1", "b/1", "b/x/1", "c/1", "d/1", "e/1"] {
+        node.api.put(key, "x").await?;
+    }
+    let eyes = with(&node, &token(&node, json!({ "name": "eyes", "read": ["d/", "b/x/", "b/"] })).await?);
+    for (query, keys, cursor) in [
+        ("?limit=1", json!(["b/1"]), json!("b/1")),
+        ("?limit=1&cursor=b/1", json!(["b/x/1"]), json!("b/x/1")),
+        ("?limit=1&cursor=b/x/1", json!(["d/1"]), Value::Null),
+        ("b/x", json!(["b/x/1"]), Value::Null),
+        ("", json!(["b/1", "b/x/1", "d/1"]), Value::Null),
+        ("c?limit=1", json!([]), Value::Null),
+    ] {
+        let page = eyes.get(&format!("/roo/v1/kvs/{query}")).await?.json()?;
+        let listed: Vec<&String> = page["results"].as_object().context("results")?.keys().collect();
+        ensure!(json!(listed) == keys && page["cursor"] == cursor, "{query}: {page}");
+    }
+    Ok(())
+}
+
+#[tokio::test]
 async fn a_token_of_one_prefix_takes_no_lease_of_others() -> Result<()> {
     let context = Context::new();
     let node = Start::new(&context, "node").secret()?.spawn().await?;

@@ -35,16 +35,14 @@ pub(crate) fn entry(records: &Tree, key: &str) -> io::Result<Option<Entry>> {
 
 /// A page of entries; the one that passes `bytes_max` of values is the last. The caller fills in the revision.
 pub(crate) fn page(records: &Tree, range: &Scan, bytes_max: usize) -> io::Result<Page> {
-    let prefix = entry_prefix(&range.prefix);
-    let mut from = prefix.clone();
-    if let Some(after) = &range.after {
-        // No key holds a NUL, so this is the first possible key behind `after`.
-        from = from.max([entry_key(after.as_str()), vec![0]].concat());
-    }
+    // No key holds a NUL, so this is the first possible key behind `after`.
+    let behind = range.after.as_ref().map(|after| [entry_key(after.as_str()), vec![0]].concat()).unwrap_or_default();
+    let under =
+        |prefix: Vec<u8>| records.range((&prefix).max(&behind)).take_while(move |(key, _)| key.starts_with(&prefix));
     let limit = range.limit.min(PAGE_ENTRIES_MAX);
     let mut page = Page::default();
     let mut bytes = 0;
-    for (raw_key, raw_entry) in records.range(&from).take_while(|(key, _)| key.starts_with(&prefix)) {
+    for (raw_key, raw_entry) in range.prefixes().into_iter().map(entry_prefix).flat_map(under) {
         if page.entries.len() >= limit || bytes >= bytes_max {
             page.more = true;
             break;

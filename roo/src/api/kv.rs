@@ -245,19 +245,15 @@ async fn page(
         Some(limit) => limit,
     };
     let after = query.cursor.filter(|cursor| !cursor.is_empty()).map(Key::try_from).transpose()?;
-    let scan = Scan { prefix: prefix.clone(), after, limit };
+    let scan = Scan { prefix: prefix.clone(), after, limit, only: rights.read.prefixes() };
     let page = api.store.scan(scan, query.level.into()).await?;
     let cursor = page.entries.last().filter(|_| page.more).map(|(key, _)| key.to_string());
     let result = |key: &Key, entry: &Entry| match query.meta {
         true => facts(&api, key, entry),
         false => Value::String(STANDARD.encode(key::shown(&api, key, entry))),
     };
-    let results: Map<String, Value> = page
-        .entries
-        .iter()
-        .filter(|(key, _)| rights.may_read(key.as_str()))
-        .map(|(key, entry)| (key.to_string(), result(key, entry)))
-        .collect();
+    let results: Map<String, Value> =
+        page.entries.iter().map(|(key, entry)| (key.to_string(), result(key, entry))).collect();
     let mut body = json!({ "results": results, "query": prefix, "revision": page.revision });
     if let Some(cursor) = cursor {
         body["cursor"] = Value::String(cursor);

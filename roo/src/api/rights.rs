@@ -28,6 +28,14 @@ impl Scope {
         if prefixes.iter().any(String::is_empty) { Self::All } else { Self::Under(prefixes.into()) }
     }
 
+    /// Its prefixes, unless it holds every key.
+    pub(super) fn prefixes(&self) -> Option<Vec<String>> {
+        match self {
+            Self::All => None,
+            Self::Under(prefixes) => Some(prefixes.to_vec()),
+        }
+    }
+
     fn holds(&self, key: &str) -> bool {
         match self {
             Self::All => true,

@@ -119,21 +119,20 @@ pub(super) async fn run(
     }
     let outcome = api.store.txn(txn.clone()).await?;
     let ops = if outcome.succeeded { &txn.success } else { &txn.failure };
-    let results: Vec<Value> =
-        ops.iter().zip(&outcome.results).map(|(op, result)| shown(&api, &rights, op, result)).collect();
+    let results: Vec<Value> = ops.iter().zip(&outcome.results).map(|(op, result)| shown(&api, op, result)).collect();
     let answer = json!({ "succeeded": outcome.succeeded, "revision": outcome.revision, "results": results });
     let steps = Extension(Ops(txn.success.len().max(txn.failure.len())));
     Ok((steps, revision_header(outcome.revision), Json(answer)).into_response())
 }
 
-/// Whether the caller may do all of it, whichever branch will run. Of a range it is shown what it may read.
+/// Whether the caller may do all of it, whichever branch will run.
 fn check(rights: &Rights, txn: &Txn) -> Result<(), ApiError> {
     txn.compare.iter().try_for_each(|compare| rights.check_read(compare.key.as_str()))?;
     txn.success.iter().chain(&txn.failure).try_for_each(|op| match op {
         Op::Get { key } => rights.check_read(key.as_str()),
         Op::Put { key, .. } | Op::Delete { key } => rights.check_write(key.as_str()),
         Op::DeletePrefix { prefix } => rights.check_write(prefix),
-        Op::GetPrefix { .. } => Ok(()),
+        Op::GetPrefix { prefix, .. } => rights.check_read(prefix),
     })
 }
 
@@ -226,10 +225,9 @@ fn bytes(value: Option<String>, text: Option<String>) -> Result<Bytes, ApiError>
     }
 }
 
-fn shown(api: &Arc<Api>, rights: &Rights, op: &Op, result: &OpResult) -> Value {
+fn shown(api: &Arc<Api>, op: &Op, result: &OpResult) -> Value {
     let many = |entries: &[(roo_kv::Key, roo_kv::Entry)]| {
-        let readable = entries.iter().filter(|(key, _)| rights.may_read(key.as_str()));
-        readable.map(|(key, entry)| facts(api, key, entry)).collect::<Vec<_>>()
+        entries.iter().map(|(key, entry)| facts(api, key, entry)).collect::<Vec<_>>()
     };
     match (op, result) {
         (Op::Get { key }, OpResult::Get(entry)) => {
@@ -352,6 +350,8 @@ mod tests {
             (r#"{"compare": [{"key": "x", "exists": true}]}"#, false),
             (r#"{"failure": [{"op": "get", "key": "x"}]}"#, false),
             (r#"{"success": [{"op": "put", "key": "a/b/x", "text": ""}, {"op": "delete", "key": "a/b/y"}]}"#, true),
+            (r#"{"success": [{"op": "get-prefix", "prefix": "a/x"}]}"#, true),
+            (r#"{"success": [{"op": "get-prefix", "prefix": "a"}]}"#, false),
             (r#"{"failure": [{"op": "put", "key": "a/x", "text": ""}]}"#, false),
             (r#"{"success": [{"op": "delete-prefix", "prefix": "a/b/"}]}"#, true),
             (r#"{"success": [{"op": "delete-prefix", "prefix": "a/"}]}"#, false),
