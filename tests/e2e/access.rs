@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 use crate::support::api::{Answer, Api};
 use crate::support::cluster::{Cluster, Node, Start};
 use crate::support::context::Context;
+use crate::support::events::Events;
 use crate::support::wait::until;
 use crate::support::{Result, ensure};
 
@@ -169,6 +170,25 @@ async fn a_watch_tells_only_what_may_be_read() -> Result<()> {
     })
     .await?;
     ensure!(watch.output().contains("put seen/a") && !watch.output().contains("hidden"), "{}", watch.output());
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_watch_ends_with_its_token() -> Result<()> {
+    let context = Context::new();
+    let node = Start::new(&context, "node").secret()?.spawn().await?;
+    node.ready().await?;
+    let eyes = with(&node, &token(&node, json!({ "name": "eyes", "read": ["seen/"] })).await?);
+    let mut events = Events::open(&eyes, "/roo/v1/watch/seen/", &[]).await?;
+    ensure!(events.next_change().await?.name == "synced");
+    node.api.put("seen/before", "1").await?;
+    ensure!(events.next_change().await?.key() == "seen/before");
+    node.api.call(Method::DELETE, "/roo/v1/tokens/eyes", "").await?;
+    until("the token is forgotten", async || refused(&eyes.get("/roo/v1/status").await?, "wrong-token")).await?;
+    node.api.put("seen/after", "1").await?;
+    let last = events.next_change().await?;
+    ensure!(last.name == "denied", "{last:?}");
+    ensure!(events.next().await.is_err_and(|end| end.to_string().contains("has ended")), "the watch goes on");
     Ok(())
 }
 

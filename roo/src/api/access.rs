@@ -65,6 +65,11 @@ impl Policy {
 }
 
 impl Policy {
+    /// Whether a token that let somebody in would still do so.
+    pub(super) fn still_takes(&self, token: &str) -> bool {
+        self.is_root(token) || self.tokens.rights(token).is_some()
+    }
+
     fn is_root(&self, given: &str) -> bool {
         let is = |token: &str| verify_slices_are_equal(given.as_bytes(), token.as_bytes()).is_ok();
         match &self.token {
@@ -88,7 +93,7 @@ impl ApiError {
 }
 
 /// The token in `Authorization: Bearer <token>` (RFC 6750) or `Authorization: Token <token>`.
-fn bearer(headers: &HeaderMap) -> Option<&str> {
+pub(super) fn bearer(headers: &HeaderMap) -> Option<&str> {
     let (scheme, token) = headers.get(AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
     let known = scheme.eq_ignore_ascii_case("bearer") || scheme.eq_ignore_ascii_case("token");
     known.then(|| token.trim())

@@ -39,6 +39,7 @@ impl Form {
             Message::Progress(revision) => self.mark("progress", *revision),
             Message::Compacted { oldest } => self.alone("compacted", &json!({ "oldest": oldest })),
             Message::Behind { resume } => self.alone("behind", &json!({ "resume": resume })),
+            Message::Denied => self.alone("denied", &json!({ "code": "wrong-token" })),
         }
     }
 

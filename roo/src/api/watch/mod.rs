@@ -18,6 +18,7 @@ use roo_kv::{Revision, Since, WatchError};
 use serde::Deserialize;
 use serde_json::json;
 
+use super::access::bearer;
 use super::entry::revision_header;
 use super::query::flag;
 use super::{ApiError, Rights, Shared, key};
@@ -99,9 +100,10 @@ fn begin(
     // Of a prefix that the caller may not read as a whole it is sent what it may.
     let only = (!rights.may_read(prefix)).then_some(rights);
     let form = |socket| Form { socket, prev: query.prev, only };
+    let token = bearer(headers).map(str::to_owned);
     Ok(match upgrade {
-        Ok(upgrade) => socket::serve(upgrade, Reader::new(api, follow, form(true), progress, place)),
-        Err(_) => sse::serve(Reader::new(api, follow, form(false), progress, place), revision),
+        Ok(upgrade) => socket::serve(upgrade, Reader::new(api, follow, form(true), token, progress, place)),
+        Err(_) => sse::serve(Reader::new(api, follow, form(false), token, progress, place), revision),
     })
 }
 

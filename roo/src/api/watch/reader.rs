@@ -30,6 +30,8 @@ pub(super) enum Message {
     Compacted { oldest: Revision },
     /// The watcher was too slow and may come back from this revision. The last message.
     Behind { resume: Revision },
+    /// Its token was removed or has expired. The last message.
+    Denied,
 }
 
 /// A watcher.
@@ -37,6 +39,8 @@ pub(super) struct Reader {
     api: Arc<Api>,
     follow: Follow,
     form: Form,
+    /// What it was let in by, if it sent one.
+    token: Option<String>,
     /// Between progress marks while nothing happens.
     progress: Duration,
     due: VecDeque<Message>,
@@ -51,10 +55,11 @@ impl Reader {
         api: Arc<Api>,
         follow: Follow,
         form: Form,
+        token: Option<String>,
         progress: Duration,
         place: OwnedSemaphorePermit,
     ) -> Self {
-        Self { api, follow, form, progress, due: VecDeque::new(), synced: false, ended: false, _place: place }
+        Self { api, follow, form, token, progress, due: VecDeque::new(), synced: false, ended: false, _place: place }
     }
 
     /// What is to be sent next; `None`: no more. Nothing is lost if the future is dropped.
@@ -66,13 +71,22 @@ impl Reader {
                 () = self.gather() => {}
             }
         }
-        self.due.pop_front().map(|message| self.form.write(&self.api, &message))
+        let mut message = self.due.pop_front()?;
+        if !self.is_let_in() {
+            self.due.clear();
+            (self.ended, message) = (true, Message::Denied);
+        }
+        Some(self.form.write(&self.api, &message))
     }
 
     /// A progress mark, for a client that asks for one.
     pub(super) fn mark(&self) -> Option<Bytes> {
-        let revision = self.follow.caught_up().filter(|_| self.due.is_empty())?;
+        let revision = self.follow.caught_up().filter(|_| self.due.is_empty() && self.is_let_in())?;
         Some(self.form.write(&self.api, &Message::Progress(revision)))
+    }
+
+    fn is_let_in(&self) -> bool {
+        self.token.as_deref().is_none_or(|token| self.api.policy.still_takes(token))
     }
 
     async fn gather(&mut self) {
