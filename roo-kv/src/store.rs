@@ -151,7 +151,7 @@ impl Store {
         Ok(existed.then_some(outcome.revision))
     }
 
-    /// Runs a transaction.
+    /// Runs a transaction. One that only reads is a linearizable read: it does not go through the log.
     ///
     /// # Errors
     /// As [`put`](Self::put), except that conditions that do not hold are an outcome, not an error.
@@ -161,7 +161,13 @@ impl Store {
             // It can't fail, so nobody needs to be sent what would happen then.
             txn.failure.clear();
         }
-        match self.node.write(Command::Txn(txn)).await? {
+        let reply = if txn.only_reads() {
+            self.node.catch_up(ReadLevel::Linearizable).await?;
+            self.node.look(|view| view.read(&txn))?
+        } else {
+            self.node.write(Command::Txn(txn)).await?
+        };
+        match reply {
             Reply::Txn(outcome) => Ok(outcome),
             Reply::LeaseNotFound { id } => Err(Error::LeaseNotFound { id }),
             Reply::DeletesTooMany => Err(Error::TooManyDeletes { max: TXN_DELETES_MAX }),

@@ -342,3 +342,28 @@ async fn whether_a_store_can_be_started_is_seen_without_it() {
     std::fs::write(segment, vec![7; 8192]).unwrap();
     assert!(matches!(Store::check(dir.path()).await, Err(StartError::Damaged { .. })));
 }
+
+#[tokio::test]
+async fn a_transaction_that_only_reads_leaves_the_log_alone() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = start(dir.path(), Peers::Alone).await;
+    let revision = put(&store, "a").await;
+    let before = store.node.log.bounds();
+    let key: Key = "a".parse().unwrap();
+    for (expect, holds) in [(Expect::Present, true), (Expect::Absent, false)] {
+        let txn = Txn {
+            compare: expectation(&key, Some(expect)),
+            success: vec![Op::Get { key: key.clone() }],
+            failure: vec![Op::GetPrefix { prefix: String::new(), limit: 9 }],
+        };
+        let outcome = store.txn(txn).await.unwrap();
+        assert_eq!((outcome.succeeded, outcome.revision), (holds, revision));
+        match &outcome.results[..] {
+            [OpResult::Get(Some(entry))] if holds => assert_eq!(entry.mod_revision, revision),
+            [OpResult::GetPrefix { entries, more: false }] if !holds => assert_eq!(entries.len(), 1),
+            other => panic!("{other:?}"),
+        }
+    }
+    assert_eq!(store.node.log.bounds(), before);
+    store.shutdown().await;
+}

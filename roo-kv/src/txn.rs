@@ -270,6 +270,12 @@ pub struct Page {
 }
 
 impl Txn {
+    /// Whether it changes nothing, whichever branch runs.
+    #[must_use]
+    pub fn only_reads(&self) -> bool {
+        self.success.iter().chain(&self.failure).all(|op| matches!(op, Op::Get { .. } | Op::GetPrefix { .. }))
+    }
+
     /// Bytes of keys and values it carries.
     pub(crate) fn weight(&self) -> usize {
         let compared: usize = self.compare.iter().map(Compare::weight).sum();

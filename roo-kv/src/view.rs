@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 
+use crate::command::Reply;
 use crate::feed::Feeds;
 use crate::id::{LeaseId, Revision};
 use crate::key::Key;
@@ -17,8 +18,8 @@ use crate::leases::LeasePage;
 use crate::listing::Listings;
 use crate::persister::{Changed, Unsaved};
 use crate::runtime::watch;
-use crate::state::{self, Meta, Tree};
-use crate::txn::{Entry, PAGE_BYTES_MAX, Page, Scan};
+use crate::state::{self, Applier, Meta, Tree};
+use crate::txn::{Entry, PAGE_BYTES_MAX, Page, Scan, Txn};
 use crate::watch::Event;
 
 /// The whole state at one moment.
@@ -87,6 +88,12 @@ impl View {
     pub(crate) fn page(&self, range: &Scan) -> io::Result<Page> {
         let state = self.state();
         Ok(Page { revision: state.meta.revision, ..state::page(&state.records, range, PAGE_BYTES_MAX)? })
+    }
+
+    /// What a transaction that only reads finds at one revision.
+    pub(crate) fn read(&self, txn: &Txn) -> io::Result<Reply> {
+        let state = self.state();
+        Applier::new(&state.records, state.meta.clone()).read(txn)
     }
 
     /// The keys of a lease, and the revision of the state they were read from.

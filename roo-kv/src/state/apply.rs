@@ -66,6 +66,15 @@ impl Applier {
         Ok(applied)
     }
 
+    /// What a transaction that only reads would be told.
+    ///
+    /// # Errors
+    /// As [`apply`](Self::apply).
+    pub(crate) fn read(mut self, txn: &Txn) -> io::Result<Reply> {
+        debug_assert!(txn.only_reads(), "what it wrote would be lost");
+        Step::new(&mut self, 0, &mut Vec::new()).txn(txn)
+    }
+
     fn carry_out(&mut self, place: &LogIdForm, request: &Request, applied: &mut Applied) -> io::Result<Reply> {
         let known = applied.events.len();
         let reply = Step::new(self, place.term, &mut applied.events).run(&request.command)?;
