@@ -256,3 +256,38 @@ async fn callers_cannot_fill_the_memory() -> Result<()> {
     ensure!(node.api.call(Method::PUT, "/roo/v1/kv/small", "x").await?.status == 200);
     Ok(())
 }
+
+#[tokio::test]
+async fn answers_that_nobody_takes_cannot_fill_the_memory() -> Result<()> {
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    let context = Context::new();
+    // Room for 64 MiB on their way, and a list of 19.
+    let node = Start::new(&context, "node").args(["--store-bytes", "67108864"]).spawn().await?;
+    node.ready().await?;
+    for n in 0..14 {
+        node.api.put(&format!("large/{n}"), "x".repeat(1 << 20)).await?;
+    }
+    let mut holders = Vec::new();
+    loop {
+        let socket = tokio::net::TcpSocket::new_v4()?;
+        socket.set_recv_buffer_size(4096)?;
+        let mut stream = socket.connect(node.api.address).await?;
+        stream.write_all(b"GET /roo/v1/kvs/large/ HTTP/1.1\r\nhost: api\r\n\r\n").await?;
+        let mut status = [0; 12];
+        stream.read_exact(&mut status).await?;
+        if &status == b"HTTP/1.1 503" {
+            break;
+        }
+        holders.push(stream);
+        ensure!(&status == b"HTTP/1.1 200" && holders.len() <= 12, "{} answers are held", holders.len());
+    }
+    ensure!(holders.len() >= 3, "only {} answers had room", holders.len());
+    node.api.put("small", "x").await?;
+    ensure!(node.api.value("small").await?.as_deref() == Some("x"));
+    drop(holders);
+    crate::support::wait::until("there is room again", async || {
+        ensure!(node.api.get("/roo/v1/kvs/large/").await?.status == 200);
+        Ok(())
+    })
+    .await
+}

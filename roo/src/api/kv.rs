@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use axum::Json;
 use axum::body::{Body, Bytes};
 use axum::extract::rejection::{PathRejection, QueryRejection};
 use axum::extract::{Path, Query, Request, State};
@@ -9,10 +10,8 @@ use axum::http::header::{ALLOW, CONTENT_LENGTH, CONTENT_TYPE};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
-use axum::{BoxError, Json};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use http_body_util::{BodyExt, Collected, LengthLimitError, Limited};
 use roo_kv::{Entry, Key, Op, OpResult, Revision, Scan, Txn};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -117,7 +116,7 @@ async fn read(api: &Arc<Api>, rights: &Rights, head: &Parts) -> Result<Response,
 /// `PUT /roo/v1/kv/{key}`.
 async fn write(api: &Arc<Api>, rights: &Rights, head: &Parts, body: Body) -> Result<Response, ApiError> {
     // Before anything is refused: a connection ends with a body that nobody has read.
-    let body = Limited::new(body, roo_kv::VALUE_BYTES_MAX).collect().await.map(Collected::to_bytes);
+    let body = api.transit.receive(body, "a value", roo_kv::VALUE_BYTES_MAX).await;
     let key = key_of(head)?;
     rights.check_write(key.as_str())?;
     let query: WriteQuery = query_of(head)?;
@@ -126,8 +125,9 @@ async fn write(api: &Arc<Api>, rights: &Rights, head: &Parts, body: Body) -> Res
     }
     let condition = Condition::of(&head.headers)?.and_previous(query.prev_revision);
     let lease = query.lease.as_deref().map(super::lease::id).transpose()?;
-    // A copy: the log keeps it for long, and it would keep the whole buffer that it was read into.
-    let value = Bytes::copy_from_slice(&body.map_err(|error| bad_body(&error))?);
+    // A copy: the log keeps it for long, and the body has its room only for the time of the call.
+    let body = body?;
+    let value = Bytes::copy_from_slice(&body);
     key::accepts(rights, &key, &value)?;
     key::fits(api)?;
     if let Some(lease) = lease {
@@ -267,13 +267,4 @@ fn absent(key: &Key, revision: Revision) -> ApiError {
 
 fn bad_query(rejection: QueryRejection) -> ApiError {
     ApiError::bad_request("bad-query", rejection.body_text())
-}
-
-fn bad_body(error: &BoxError) -> ApiError {
-    if error.is::<LengthLimitError>() {
-        let max = roo_kv::VALUE_BYTES_MAX;
-        ApiError::new(StatusCode::PAYLOAD_TOO_LARGE, "too-large", format!("a value has at most {max} bytes (1 MiB)"))
-    } else {
-        ApiError::bad_request("bad-body", format!("the value can't be read: {error}"))
-    }
 }

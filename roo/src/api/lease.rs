@@ -17,6 +17,9 @@ use super::query::{LevelName, flag};
 use super::{Api, ApiError, Rights, Shared, key};
 use crate::keys::{self, Access};
 
+/// Of the body of a grant.
+pub(super) const BODY_BYTES_MAX: usize = 4 << 10;
+
 /// Leases on a page, where the caller sets no limit.
 const LIMIT_DEFAULT: usize = roo_kv::PAGE_ENTRIES_MAX;
 

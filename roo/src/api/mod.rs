@@ -34,6 +34,7 @@ mod status;
 mod swarm;
 mod tls;
 mod tokens;
+mod transit;
 mod txn;
 mod upgrade;
 mod watch;
@@ -55,6 +56,7 @@ use error::ApiError;
 use responder::Responder;
 pub(crate) use rights::{Rights, Scope};
 pub(crate) use tls::ApiTls;
+pub(crate) use transit::Transit;
 
 use crate::app::{
     CatalogBook, CertificateBook, ClientCertificateBook, Registrar, Rotation, RouteBook, SwarmBook, UpgradeRequest,
@@ -67,6 +69,7 @@ pub(crate) struct Api {
     pub(crate) store: roo_kv::Store,
     /// How far callers may fill it.
     pub(crate) store_bytes: usize,
+    pub(crate) transit: Transit,
     pub(crate) vault: Arc<Vault>,
     pub(crate) control: roo_proxy::Control,
     pub(crate) routes: RouteBook,
@@ -175,14 +178,12 @@ fn router(api: Arc<Api>) -> Router {
         .route("/roo/v1/services/{service}", get(services::instances))
         .route("/roo/v1/services/{service}/{instance}", instance)
         .layer((identified.clone(), DefaultBodyLimit::max(roo_discovery::RECORD_BYTES_MAX)));
-    let txn = Router::new()
-        .route("/roo/v1/txn", post(txn::run))
-        .layer((identified.clone(), DefaultBodyLimit::max(txn::BODY_BYTES_MAX)));
+    let txn = Router::new().route("/roo/v1/txn", post(txn::run)).layer(identified.clone());
     let leases = Router::new()
         .route("/roo/v1/leases", get(lease::list).post(lease::grant))
         .route("/roo/v1/leases/{id}", get(lease::show).delete(lease::revoke))
         .route("/roo/v1/leases/{id}/keepalive", post(lease::keep_alive))
-        .layer(identified);
+        .layer((identified, DefaultBodyLimit::max(lease::BODY_BYTES_MAX)));
     open.merge(reading)
         .merge(admin)
         .merge(exports)

@@ -3,10 +3,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use axum::body::Bytes;
+use axum::body::{Body, Bytes};
 use axum::extract::State;
-use axum::extract::rejection::BytesRejection;
-use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
 use base64::Engine;
@@ -20,7 +18,7 @@ use super::entry::{facts, revision_header};
 use super::{Api, ApiError, Rights, Shared, key, lease};
 
 /// Most bytes of a transaction as JSON: in base64 values take a third more than in the store.
-pub(super) const BODY_BYTES_MAX: usize = 2 * roo_kv::TXN_BYTES_MAX;
+const BODY_BYTES_MAX: usize = 2 * roo_kv::TXN_BYTES_MAX;
 
 /// Keys of a range, where the caller sets no limit.
 const LIMIT_DEFAULT: u32 = 1000;
@@ -90,19 +88,8 @@ enum OpForm {
 }
 
 /// `POST /roo/v1/txn`.
-pub(super) async fn run(
-    State(api): Shared,
-    rights: Rights,
-    body: Result<Bytes, BytesRejection>,
-) -> Result<Response, ApiError> {
-    let body = body.map_err(|rejection| match rejection.status() {
-        StatusCode::PAYLOAD_TOO_LARGE => ApiError::new(
-            StatusCode::PAYLOAD_TOO_LARGE,
-            "too-large",
-            format!("a transaction has at most {BODY_BYTES_MAX} bytes of JSON"),
-        ),
-        _ => ApiError::bad_request("bad-body", rejection.body_text()),
-    })?;
+pub(super) async fn run(State(api): Shared, rights: Rights, body: Body) -> Result<Response, ApiError> {
+    let body = api.transit.receive(body, "a transaction as JSON", BODY_BYTES_MAX).await?;
     let txn = parse(&rights, &body)?;
     check(&rights, &txn)?;
     let (mut puts, mut leases) = (false, BTreeSet::new());
@@ -122,7 +109,8 @@ pub(super) async fn run(
     let results: Vec<Value> = ops.iter().zip(&outcome.results).map(|(op, result)| shown(&api, op, result)).collect();
     let answer = json!({ "succeeded": outcome.succeeded, "revision": outcome.revision, "results": results });
     let steps = Extension(Ops(txn.success.len().max(txn.failure.len())));
-    Ok((steps, revision_header(outcome.revision), Json(answer)).into_response())
+    let response = (steps, revision_header(outcome.revision), Json(answer)).into_response();
+    Ok(if txn.only_reads() { api.transit.send(response).await } else { response })
 }
 
 /// Whether the caller may do all of it, whichever branch will run.

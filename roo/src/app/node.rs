@@ -217,6 +217,7 @@ impl Node {
                 Api {
                     store: store.clone(),
                     store_bytes: config.store_bytes,
+                    transit: api::Transit::beside(config.store_bytes),
                     vault: vault.clone(),
                     control: control.clone(),
                     routes,
