@@ -71,16 +71,16 @@ impl Store {
     pub async fn lease(&self, id: LeaseId) -> Result<Lease, Error> {
         let (ttl, left) = self.ask_for_lease(id, false).await?;
         self.node.catch_up(ReadLevel::Linearizable).await?;
-        let (keys, revision) = self.node.look(|view| view.keys_of_lease(id))?;
+        let (keys, revision) = self.node.look(|view| view.keys_of_lease(id, ""))?;
         Ok(Lease { ttl, left, keys, revision })
     }
 
-    /// The keys of a lease as this node knows them; none if it does not know the lease. Never waits.
+    /// The keys of a lease under a prefix, as this node knows them; none if it does not know the lease. Never waits.
     ///
     /// # Errors
     /// Only if the node has failed.
-    pub async fn lease_keys(&self, id: LeaseId) -> Result<Vec<Key>, Error> {
-        Ok(self.node.look(|view| view.keys_of_lease(id))?.0)
+    pub async fn lease_keys(&self, id: LeaseId, prefix: &str) -> Result<Vec<Key>, Error> {
+        Ok(self.node.look(|view| view.keys_of_lease(id, prefix))?.0)
     }
 
     /// The leases after one (`None`: from the first), at most `limit`.

@@ -96,10 +96,10 @@ impl View {
         Applier::new(&state.records, state.meta.clone()).read(txn)
     }
 
-    /// The keys of a lease, and the revision of the state they were read from.
-    pub(crate) fn keys_of_lease(&self, id: LeaseId) -> io::Result<(Vec<Key>, Revision)> {
+    /// The keys of a lease under a prefix, and the revision of the state they were read from.
+    pub(crate) fn keys_of_lease(&self, id: LeaseId, prefix: &str) -> io::Result<(Vec<Key>, Revision)> {
         let state = self.state.load();
-        Ok((state::keys_of_lease(&state.records, id)?, state.meta.revision))
+        Ok((state::keys_of_lease(&state.records, id, prefix)?, state.meta.revision))
     }
 
     /// A page of leases.

@@ -17,7 +17,7 @@ pub(crate) use history::{Past, history_bytes, oldest, past};
 #[cfg(test)]
 pub(crate) use layout::history_key;
 pub(crate) use layout::{
-    META_KEY, attached_of, attached_prefix, entry_key, entry_prefix, is_backed_up, lease_key, lease_of, lease_prefix,
+    META_KEY, attached_of, entry_key, entry_prefix, is_backed_up, lease_key, lease_of, lease_prefix,
 };
 pub(crate) use record::{LeaseRecord, Meta, decode, encode};
 pub(crate) use tree::Tree;
@@ -87,7 +87,7 @@ pub(crate) fn leases_after(
     leases.map(|(key, record)| Ok((lease_of(key)?, decode(record)?))).collect()
 }
 
-/// The keys that hang on a lease.
-pub(crate) fn keys_of_lease(records: &Tree, id: LeaseId) -> io::Result<Vec<Key>> {
-    records.prefix(&attached_prefix(id)).map(|(key, _)| attached_of(key)).collect()
+/// The keys under a prefix that hang on a lease.
+pub(crate) fn keys_of_lease(records: &Tree, id: LeaseId, prefix: &str) -> io::Result<Vec<Key>> {
+    records.prefix(&layout::attached_key(id, prefix)).map(|(key, _)| attached_of(key)).collect()
 }

@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 
 use super::entry::revision_header;
 use super::query::{LevelName, flag};
-use super::{Api, ApiError, Rights, Shared, key};
+use super::{Api, ApiError, Rights, Scope, Shared, key};
 use crate::keys::{self, Access};
 
 /// Of the body of a grant.
@@ -107,8 +107,7 @@ pub(super) async fn keep_alive(
     path: Result<Path<String>, PathRejection>,
 ) -> Result<Response, ApiError> {
     let id = in_path(path)?;
-    let keys = api.store.lease_keys(id).await?;
-    ours(&rights, id, &keys)?;
+    takes(&api, &rights, id).await?;
     let ttl = api.store.lease_keep_alive(id).await?;
     Ok(answer(&api, json!({ "id": id, "ttl": seconds(ttl) })))
 }
@@ -136,9 +135,11 @@ fn in_path(path: Result<Path<String>, PathRejection>) -> Result<LeaseId, ApiErro
     id(&text)
 }
 
-/// Whether callers may put another key on a lease: from then on, who keeps it needs the right to that one too.
+/// Whether callers may keep a lease alive, or put another key on it: from then on, who keeps it needs the right to that one too.
 pub(super) async fn takes(api: &Api, rights: &Rights, id: LeaseId) -> Result<(), ApiError> {
-    ours(rights, id, &api.store.lease_keys(id).await?)
+    // A lease may have many, and of who may write all only Roo's own can stand in the way.
+    let doubtful = if rights.write == Scope::All { keys::ROO_PREFIX } else { "" };
+    ours(rights, id, &api.store.lease_keys(id, doubtful).await?)
 }
 
 /// Who keeps or ends a lease decides about its keys. The leases of Roo's own keys are their holders' alone.
