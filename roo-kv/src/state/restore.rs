@@ -52,18 +52,18 @@ pub(super) fn end(
     if let Some(key) = used(records, emptiness)? {
         return Ok(RestoreReply::InUse { key });
     }
-    let mut found = Vec::new();
-    for key in &kept {
-        found.extend(records.read::<Part>(key)?);
-    }
+    // This costs nothing, whereas all parts read at once would be the backup once more.
+    let before = records.clone();
     // Also what people did not write, such as locks: it belongs to a state that is gone.
     for key in records.keys(&[]) {
         if !is_window(&key) {
             records.remove(&key);
         }
     }
-    for Part(part) in &found {
-        records_in(part).for_each(|(key, value)| records.insert(key, value));
+    for key in &kept {
+        if let Some(Part(part)) = before.read(key)? {
+            records_in(&part).for_each(|(key, value)| records.insert(key, value));
+        }
     }
     meta.revision = meta.revision.max(revision);
     meta.last_lease = meta.last_lease.max(last_lease);
