@@ -4,7 +4,7 @@
 //! nothing alive but the batch it is at. What it missed when the ring has moved on is in the history of the state.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use crate::id::Revision;
@@ -17,12 +17,24 @@ const RING_BATCHES_MAX: usize = 4096;
 /// Most bytes of events that a ring holds, except for its newest batch.
 const RING_BYTES_MAX: usize = 8 << 20;
 
+/// Most bytes that all rings hold, beyond [`RING_BYTES_MIN`] of each: they keep what all have read, too.
+const ALL_BYTES_MAX: usize = 64 << 20;
+const RING_BYTES_MIN: usize = 8 << 10;
+
+/// Of so many batches that found no room beside other rings, it is known where they are in the history.
+const CROWDED_OUT_MAX: usize = 1024;
+
+/// What a batch takes beside its events, roughly.
+const BATCH_BYTES: usize = 512;
+
 /// All rings of a node.
 #[derive(Default)]
 pub(crate) struct Feeds {
     registry: Mutex<Registry>,
     /// Everything up to this revision has been handed to the rings since the node runs.
     published: AtomicU64,
+    /// What all rings hold.
+    all_bytes: Arc<AtomicUsize>,
 }
 
 #[derive(Default)]
@@ -46,7 +58,7 @@ impl Feeds {
         if registry.feeds.len() >= registry.sweep_at {
             registry.sweep();
         }
-        let feed = Arc::new(Feed::new(prefix, registry.closed));
+        let feed = Arc::new(Feed::new(prefix, registry.closed, Arc::clone(&self.all_bytes)));
         if registry.feeds.insert(prefix.to_owned(), Arc::downgrade(&feed)).is_none() {
             *registry.lengths.entry(prefix.len()).or_default() += 1;
         }
@@ -121,18 +133,80 @@ pub(crate) struct Feed {
     end: watch::Sender<u64>,
 }
 
-#[derive(Default)]
 struct Ring {
     /// Number of the first batch that is held.
     first: u64,
     batches: VecDeque<Arc<SharedBatch>>,
     bytes: usize,
+    /// Has `bytes` in it, and those of all other rings.
+    all_bytes: Arc<AtomicUsize>,
+    /// At which revisions the batches right before the first began, if other rings have left no room for them.
+    crowded_out: VecDeque<Revision>,
     /// What comes before this number belongs to a state that was replaced.
     reset_at: u64,
     closed: bool,
 }
 
+impl Drop for Ring {
+    fn drop(&mut self) {
+        self.all_bytes.fetch_sub(self.bytes, Ordering::Relaxed);
+    }
+}
+
 impl Ring {
+    /// An empty one, whose next batch will have this number.
+    fn new(first: u64, closed: bool, all_bytes: Arc<AtomicUsize>) -> Self {
+        Self {
+            first,
+            batches: VecDeque::new(),
+            bytes: 0,
+            all_bytes,
+            crowded_out: VecDeque::new(),
+            reset_at: first,
+            closed,
+        }
+    }
+
+    fn push(&mut self, batch: Arc<SharedBatch>) {
+        let bytes = BATCH_BYTES + batch.weight();
+        self.bytes += bytes;
+        self.all_bytes.fetch_add(bytes, Ordering::Relaxed);
+        self.batches.push_back(batch);
+        while self.batches.len() > RING_BATCHES_MAX || self.holds_more_than(RING_BYTES_MAX) {
+            self.pop();
+            self.crowded_out.clear();
+        }
+        while self.all_bytes.load(Ordering::Relaxed) > ALL_BYTES_MAX && self.holds_more_than(RING_BYTES_MIN) {
+            let Some(began) = self.pop() else { break };
+            if self.crowded_out.len() == CROWDED_OUT_MAX {
+                self.crowded_out.pop_front();
+            }
+            self.crowded_out.push_back(began);
+        }
+    }
+
+    /// What was at a place before the first.
+    fn gone(&self, place: u64) -> Next {
+        let back = usize::try_from(self.first - place).unwrap_or(usize::MAX);
+        let at = self.crowded_out.len().checked_sub(back);
+        at.map_or(Next::Lost, |at| Next::CrowdedOut { from: self.crowded_out[at] })
+    }
+
+    /// The newest batch stays in any case.
+    fn holds_more_than(&self, bytes: usize) -> bool {
+        self.bytes > bytes && self.batches.len() > 1
+    }
+
+    /// Drops the oldest batch; says at which revision it began.
+    fn pop(&mut self) -> Option<Revision> {
+        let oldest = self.batches.pop_front()?;
+        let bytes = BATCH_BYTES + oldest.weight();
+        self.bytes -= bytes;
+        self.all_bytes.fetch_sub(bytes, Ordering::Relaxed);
+        self.first += 1;
+        Some(oldest.events.first().map_or(oldest.revision, Event::revision))
+    }
+
     /// The number that the next batch will have.
     fn end(&self) -> u64 {
         self.first + self.batches.len() as u64
@@ -146,16 +220,20 @@ pub(crate) enum Next {
     Nothing,
     /// The ring has moved on without the follower.
     Lost,
+    /// Other rings have left no room for it: it is in the history of the state, from this revision on.
+    CrowdedOut {
+        from: Revision,
+    },
     /// The state was replaced.
     Reset,
     Closed,
 }
 
 impl Feed {
-    fn new(prefix: &str, closed: bool) -> Self {
+    fn new(prefix: &str, closed: bool, all_bytes: Arc<AtomicUsize>) -> Self {
         Self {
             prefix: prefix.to_owned(),
-            ring: Mutex::new(Ring { closed, ..Ring::default() }),
+            ring: Mutex::new(Ring::new(0, closed, all_bytes)),
             end: watch::Sender::new(0),
         }
     }
@@ -172,7 +250,7 @@ impl Feed {
             return Next::Reset;
         }
         if place < ring.first {
-            return Next::Lost;
+            return ring.gone(place);
         }
         match ring.batches.get(usize::try_from(place - ring.first).unwrap_or(usize::MAX)) {
             Some(batch) => Next::Batch(Arc::clone(batch)),
@@ -183,13 +261,7 @@ impl Feed {
 
     fn push(&self, batch: Arc<SharedBatch>) {
         let mut ring = self.lock();
-        ring.bytes += batch.weight();
-        ring.batches.push_back(batch);
-        while ring.batches.len() > RING_BATCHES_MAX || (ring.bytes > RING_BYTES_MAX && ring.batches.len() > 1) {
-            let Some(oldest) = ring.batches.pop_front() else { break };
-            ring.bytes -= oldest.weight();
-            ring.first += 1;
-        }
+        ring.push(batch);
         let end = ring.end();
         drop(ring);
         self.end.send_replace(end);
@@ -199,7 +271,7 @@ impl Feed {
         let mut ring = self.lock();
         // One place is left out, so that also who was at the end notices.
         let place = ring.end() + 1;
-        *ring = Ring { first: place, reset_at: place, closed: ring.closed, ..Ring::default() };
+        *ring = Ring::new(place, ring.closed, Arc::clone(&ring.all_bytes));
         drop(ring);
         self.end.send_replace(place);
     }
@@ -274,5 +346,23 @@ mod tests {
         assert!(feeds.lock().feeds.len() < 100);
         feeds.publish(&[delete("kept", 1)], Revision(1));
         assert_eq!(keys(kept.at(0)), ["kept"]);
+    }
+
+    #[test]
+    fn many_rings_share_one_bound_and_send_their_followers_to_the_history() {
+        let feeds = Feeds::default();
+        let rings: Vec<_> = (10..50).map(|prefix| feeds.join(&prefix.to_string())).collect();
+        // 4.5 MiB for each.
+        for revision in 1..=1024 {
+            let events: Vec<_> = (10..50).map(|prefix| delete(&format!("{prefix}{:4000}", ""), revision)).collect();
+            feeds.publish(&events, Revision(revision));
+        }
+        assert!(feeds.all_bytes.load(Ordering::Relaxed) <= ALL_BYTES_MAX + rings.len() * RING_BYTES_MIN);
+        assert!(rings.iter().all(|ring| matches!(
+            (ring.at(6), ring.at(1023)),
+            (Next::CrowdedOut { from: Revision(7) }, Next::Batch(_))
+        )));
+        drop(rings);
+        assert_eq!(feeds.all_bytes.load(Ordering::Relaxed), 0);
     }
 }

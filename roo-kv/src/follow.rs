@@ -159,6 +159,12 @@ impl Follow {
                 }
                 Next::Nothing => Ok(None),
                 Next::Lost => Err(WatchError::Behind { resume: Revision(self.delivered.0 + 1) }),
+                Next::CrowdedOut { from } => {
+                    // Nothing has happened under the prefix in between, of which the history may know nothing any more.
+                    self.delivered = self.delivered.max(Revision(from.0 - 1));
+                    self.position = Position::Past;
+                    Ok(None)
+                }
                 Next::Reset => {
                     self.position = Position::Past;
                     Ok(None)

@@ -38,7 +38,10 @@ impl Writer {
     }
 
     fn put(&mut self, name: &str) -> Revision {
-        let value = Bytes::from(self.sequence.to_string());
+        self.put_value(name, Bytes::from(self.sequence.to_string()))
+    }
+
+    fn put_value(&mut self, name: &str, value: Bytes) -> Revision {
         let op = Op::Put { key: name.parse().unwrap(), value, lease: None };
         self.run(Command::Txn(Txn { success: vec![op], ..Txn::default() }))
     }
@@ -59,6 +62,25 @@ async fn revisions(follow: &mut Follow, last: Revision) -> Vec<u64> {
         seen.extend(next(follow).await.unwrap().events.iter().map(|event| event.revision().0));
     }
     seen
+}
+
+#[tokio::test]
+async fn a_quiet_prefix_loses_nothing_beside_busy_ones_that_take_all_room() {
+    let mut writer = Writer::new();
+    let mut quiet = writer.follow("quiet", Since::Now);
+    let long_ago = writer.put("quiet");
+    assert_eq!(revisions(&mut quiet, long_ago).await, [long_ago.0]);
+    let _busy = ["0", "1", "2", "3", "4", "5", "6", "7", "8", "9"].map(|prefix| {
+        let follow = writer.follow(prefix, Since::Now);
+        for n in 0..9 {
+            writer.put_value(&format!("{prefix}/{n}"), vec![0; 1_000_000].into());
+        }
+        follow
+    });
+    let written = [(); 3].map(|()| writer.put_value("quiet", vec![0; 1_000_000].into()).0);
+    assert!(matches!(quiet.feed.at(1), Next::CrowdedOut { .. }));
+    assert!(oldest(&writer.view.state()).unwrap().0 > long_ago.0 + 1);
+    assert_eq!(revisions(&mut quiet, Revision(written[2])).await, written);
 }
 
 #[tokio::test]
