@@ -70,9 +70,17 @@ impl Known {
     /// Applies changes. What a look has left out is not served again because it is stored again, and what has ended gives
     /// way to a wildcard that comes.
     fn take_in(&mut self, reset: bool, changes: Vec<Change>, wanted: &Names, now: Timestamp) {
+        let names: Vec<String> = changes.iter().map(|change| change.name.clone()).collect();
         self.apply(reset, changes);
-        if self.has_looked {
+        if !self.has_looked {
+            return;
+        }
+        // To look at all of 100,000 takes longer than one more may.
+        if reset || names.iter().any(|name| name.starts_with("*.")) {
             self.drop_ended(wanted, now);
+        } else {
+            let changed = names.iter().filter_map(|name| self.facts.get_key_value(name));
+            self.ended(changed, wanted, now).iter().for_each(|pattern| self.served.remove(pattern));
         }
     }
 
@@ -105,14 +113,22 @@ impl Known {
     /// come for it: that of a wildcard, of a name that is not wanted for itself, or of one that a wildcard's covers.
     fn drop_ended(&mut self, wanted: &Names, now: Timestamp) {
         self.has_looked = true;
+        self.ended(self.facts.iter(), wanted, now).iter().for_each(|pattern| self.served.remove(pattern));
+    }
+
+    /// Those of these certificates that [`drop_ended`](Self::drop_ended) is about.
+    fn ended<'a>(
+        &self,
+        among: impl Iterator<Item = (&'a String, &'a Facts)>,
+        wanted: &Names,
+        now: Timestamp,
+    ) -> Vec<HostPattern> {
         let is_served = |facts: &Facts| facts.is_served(now);
         let is_covered =
             |name: &str| wildcard_above(name).and_then(|above| self.facts.get(&above)).is_some_and(is_served);
         let is_left = |name: &str| name.starts_with("*.") || !wanted.contains_key(name) || is_covered(name);
-        let ended = self.facts.iter().filter(|(name, facts)| facts.not_after <= now && is_left(name));
-        for pattern in ended.filter_map(|(name, _)| name.parse().ok()) {
-            self.served.remove(&pattern);
-        }
+        let ended = among.filter(|(name, facts)| facts.not_after <= now && is_left(name));
+        ended.filter_map(|(name, _)| name.parse().ok()).collect()
     }
 
     fn remove(&mut self, name: &str) {
