@@ -17,7 +17,7 @@ pub(crate) struct Key {
     pub(crate) profile: u64,
     /// The id of an upstream that shares with no other; zero for all others.
     pub(crate) apart: u64,
-    /// The id of the client that the upstream was told of; zero if it was told of none.
+    /// The id of the client whose alone it is, as when the upstream was told of that one; zero if it is shared.
     pub(crate) client: u64,
 }
 

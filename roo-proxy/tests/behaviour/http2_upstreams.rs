@@ -775,3 +775,50 @@ async fn as_many_fields_as_may_be_leave_room_for_ours() {
     let request = format!("GET / HTTP/1.1\r\nHost: shop.test\r\nConnection: close\r\n{}\r\n", "A: b\r\n".repeat(126));
     assert_eq!(status(&raw(bench.http, &request).await), 200);
 }
+
+/// Answers `/wait` once a second request has come, whose path is `/go`, and tells of the first. Reads no body but that of `/go`.
+async fn one_that_waits(builder: h2::server::Builder) -> (Upstream, mpsc::UnboundedReceiver<()>) {
+    let (came, arrivals) = mpsc::unbounded_channel();
+    let go = Arc::new(watch::channel(false).0);
+    let upstream = Upstream::listen(move |socket| {
+        let (builder, came, go) = (builder.clone(), came.clone(), go.clone());
+        async move {
+            let Ok(mut connection) = builder.handshake(socket).await else { return };
+            while let Some(Ok((request, respond))) = connection.accept().await {
+                let (came, go) = (came.clone(), go.clone());
+                tokio::spawn(async move {
+                    match request.uri().path() {
+                        "/go" => {
+                            whole(request.into_body()).await;
+                            go.send_replace(true);
+                        }
+                        "/wait" => {
+                            came.send(()).unwrap();
+                            go.subscribe().wait_for(|go| *go).await.unwrap();
+                        }
+                        _ => {}
+                    }
+                    say(respond, "done");
+                });
+            }
+        }
+    })
+    .await;
+    (upstream, arrivals)
+}
+
+#[tokio::test]
+async fn a_head_that_is_too_large_for_the_upstream_ends_no_request_of_others() {
+    let mut builder = h2::server::Builder::new();
+    builder.max_header_list_size(4 << 10);
+    let (upstream, mut arrivals) = one_that_waits(builder).await;
+    let bench = bench(upstream.h2c());
+    let mut one = bench.http1().await;
+    let waiting = tokio::spawn(async move { one.send_request(request1("POST", "shop.test", "/wait")).await.unwrap() });
+    arrivals.recv().await.unwrap();
+    let large =
+        format!("GET / HTTP/1.1\r\nHost: shop.test\r\nConnection: close\r\nX-Large: {}\r\n\r\n", "~".repeat(40_000));
+    assert_ne!(status(&raw(bench.http, &large).await), 200);
+    bench.http1().await.send_request(request1("GET", "shop.test", "/go")).await.unwrap();
+    assert_eq!(waiting.await.unwrap().status(), 200);
+}

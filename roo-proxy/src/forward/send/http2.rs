@@ -5,6 +5,7 @@ use std::rc::Rc;
 use tokio::time::Instant;
 
 use super::{Answered, Attempt, Lost, Missed, Sending, attended, share};
+use crate::codec::Request;
 use crate::failure::Failure;
 use crate::forward::Downstream;
 use crate::upstream::connect::{self, ConnectError};
@@ -16,15 +17,27 @@ use crate::upstream::pool::Key;
 /// Connections that a request waits for at most.
 const CONNECTIONS_MAX: usize = 64;
 
+/// A request with a larger head goes by a connection of its client's own. Upstreams end a connection on which a head is
+/// far above their limit, which is 16 KiB for many, and with it the requests of all others.
+const SHARED_HEAD_BYTES_MAX: usize = 15 << 10;
+
+/// The size of a head as RFC 9113 §6.5.2 counts it, roughly.
+fn header_list_bytes(request: &Request<'_>) -> usize {
+    request.path.len() + request.fields.bytes() + 32 * request.fields.len()
+}
+
 impl Sending<'_> {
     /// One instance: a connection that others use as well, and once more a new one if the upstream has done nothing with
     /// the request (RFC 9113 §8.7).
     pub(super) async fn attempt_http2<D: Downstream>(
         &mut self,
-        key: Key,
+        mut key: Key,
         picked: &Picked,
         client: &mut D,
     ) -> Result<Answered, Missed> {
+        if header_list_bytes(self.outgoing.request) > SHARED_HEAD_BYTES_MAX {
+            key.client = self.outgoing.peer.id;
+        }
         if let Some(turn) = self.worker.links.turn(&key) {
             match self.exchange_http2(turn, &key, picked, client, true).await {
                 Err(Missed::Unsent(_)) => {}
