@@ -822,3 +822,22 @@ async fn a_head_that_is_too_large_for_the_upstream_ends_no_request_of_others() {
     bench.http1().await.send_request(request1("GET", "shop.test", "/go")).await.unwrap();
     assert_eq!(waiting.await.unwrap().status(), 200);
 }
+
+#[tokio::test]
+async fn an_upload_that_is_not_read_holds_up_no_bodies_of_others() {
+    // As with hyper, one stream may take all the room of a connection.
+    let (upstream, mut arrivals) = one_that_waits(h2::server::Builder::new()).await;
+    let bench = bench(upstream.h2c());
+    let posted = async |path, body: Vec<u8>| {
+        let mut request = request2("POST", "shop.test", path);
+        *request.body_mut() = full(body);
+        bench.https2("shop.test").await.send_request(request).await.map(|response| response.status())
+    };
+    let others = async {
+        arrivals.recv().await.unwrap();
+        // Who comes in the very moment in which the room is taken still has to wait.
+        while tokio::time::timeout(Duration::from_secs(1), posted("/go", vec![b'x'; 100_000])).await.is_err() {}
+    };
+    let both = async { tokio::join!(posted("/wait", vec![b'x'; 1 << 20]), others) };
+    tokio::time::timeout(SOON, both).await.unwrap().0.ok();
+}

@@ -32,6 +32,8 @@ pub(crate) struct Exchange {
     input: BytesMut,
     activity: Rc<Activity>,
     lost: Option<Lost>,
+    /// Whether the connection knows that the request's body waits for room.
+    waits: bool,
     /// Frees the place on the connection last.
     turn: Turn,
 }
@@ -96,7 +98,7 @@ impl Exchange {
             is_ended: is_end,
         };
         let response = ResponseSide::Head(response, key.map(<[u8]>::to_vec));
-        Ok(Some(Exchange { request, response, input: BytesMut::new(), activity, lost: None, turn }))
+        Ok(Some(Exchange { request, response, input: BytesMut::new(), activity, lost: None, waits: false, turn }))
     }
 
     /// How it was lost, if it was.
@@ -183,9 +185,21 @@ impl Exchange {
         }
     }
 
+    fn note_waiting(&mut self, waits: bool) {
+        if std::mem::replace(&mut self.waits, waits) != waits {
+            self.turn.link().waits(waits);
+        }
+    }
+
     fn lose(&mut self, fault: &h2::Error) -> io::Error {
         self.lost = Some(Lost::of(fault));
         io::Error::other(fault.to_string())
+    }
+}
+
+impl Drop for Exchange {
+    fn drop(&mut self) {
+        self.note_waiting(false);
     }
 }
 
@@ -294,8 +308,10 @@ impl AsyncWrite for Exchange {
 
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         let Exchange { request, activity, .. } = &mut *self;
+        let poured = request.poll_pour(context, activity);
+        self.note_waiting(poured.is_pending());
         // How the stream ended, if it did, the response's side tells.
-        request.poll_pour(context, activity).map_err(io::Error::other)
+        poured.map_err(io::Error::other)
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {

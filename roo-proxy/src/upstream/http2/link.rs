@@ -32,6 +32,10 @@ const SMALL_FRAMES_BYTES: usize = STREAM_WINDOW_BYTES as usize * EXCHANGES_MAX *
 /// As in HTTP/1.
 const HEAD_BYTES_MAX: u32 = 128 * 1024;
 
+/// A connection on which bodies have waited for room this long gets nothing new: one that the upstream does not read may
+/// have taken the room of all.
+const CLOGGED_AFTER: Duration = Duration::from_millis(100);
+
 /// A connection. Once all holders have dropped it and its exchanges are over, it ends.
 pub(crate) struct Link {
     sender: SendRequest<Bytes>,
@@ -58,6 +62,9 @@ struct State {
     silence: RefCell<Silence>,
     ping_wanted: Notify,
     answered: Notify,
+    /// Bodies that wait for room, and since when none has got any.
+    waiting: Cell<usize>,
+    waiting_since: Cell<Option<Instant>>,
     /// When the last exchange ended.
     idle_since: RefCell<Option<Instant>>,
 }
@@ -111,7 +118,8 @@ impl Link {
     /// Takes a turn for one exchange, if there is one.
     pub(super) fn turn(self: &Rc<Link>) -> Option<Turn> {
         let is_free = !self.state.is_doubted.get() && self.state.exchanges.get() < self.exchanges_max();
-        (is_free && self.is_open()).then(|| Turn::new(self.clone()))
+        let is_clogged = self.state.waiting_since.get().is_some_and(|since| since.elapsed() >= CLOGGED_AFTER);
+        (is_free && !is_clogged && self.is_open()).then(|| Turn::new(self.clone()))
     }
 
     /// Whether anything new may go here at all, now or later.
@@ -145,6 +153,14 @@ impl Link {
     /// Whether the upstream takes WebSockets (RFC 8441 §3).
     pub(crate) fn takes_websockets(&self) -> bool {
         self.sender.is_extended_connect_protocol_enabled()
+    }
+
+    /// A body begins to wait for room, or waits no more.
+    pub(super) fn waits(&self, begins: bool) {
+        let State { waiting, waiting_since, .. } = &*self.state;
+        waiting.set(if begins { waiting.get() + 1 } else { waiting.get() - 1 });
+        let since = waiting_since.get().filter(|_| begins);
+        waiting_since.set((waiting.get() > 0).then(|| since.unwrap_or_else(Instant::now)));
     }
 
     /// A part of a response has come.
