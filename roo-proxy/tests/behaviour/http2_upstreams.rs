@@ -841,3 +841,27 @@ async fn an_upload_that_is_not_read_holds_up_no_bodies_of_others() {
     let both = async { tokio::join!(posted("/wait", vec![b'x'; 1 << 20]), others) };
     tokio::time::timeout(SOON, both).await.unwrap().0.ok();
 }
+
+#[tokio::test]
+async fn a_request_that_is_given_up_at_once_is_not_reset_at_once() {
+    let (came, mut arrivals) = mpsc::unbounded_channel();
+    let (heard, mut resets) = mpsc::unbounded_channel();
+    let upstream = Upstream::streams(100, move |_, mut respond: SendResponse<Bytes>| {
+        let (came, heard) = (came.clone(), heard.clone());
+        async move {
+            came.send(()).unwrap();
+            heard.send(std::future::poll_fn(|context| respond.poll_reset(context)).await.unwrap()).unwrap();
+        }
+    })
+    .await;
+    let bench = bench(upstream.h2c());
+    let mut two = bench.https2("shop.test").await;
+    for _ in 0..3 {
+        let began = std::time::Instant::now();
+        let response = two.send_request(request2("GET", "shop.test", "/"));
+        tokio::time::timeout(SOON, arrivals.recv()).await.unwrap();
+        drop(response);
+        assert_eq!(tokio::time::timeout(SOON, resets.recv()).await.unwrap(), Some(Reason::CANCEL));
+        assert!(began.elapsed() >= Duration::from_millis(100), "{:?}", began.elapsed());
+    }
+}

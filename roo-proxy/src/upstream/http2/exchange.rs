@@ -12,9 +12,11 @@ use h2::ext::Protocol;
 use h2::{Reason, SendStream};
 use http::HeaderMap;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::time::Instant;
 
 use super::Turn;
 use super::head;
+use super::link::RESET_AFTER;
 use crate::activity::Activity;
 use crate::buffer::BUFFER_BYTES;
 use crate::codec::{Decoder, Encoder, Framing, Malformed, Request, Step};
@@ -24,7 +26,7 @@ use crate::websocket::WEBSOCKET;
 use crate::window::poll_room;
 
 /// A stream that takes what HTTP/1 would send behind a request's head, and gives what HTTP/1 would have answered.
-/// Dropped before its end it is reset, so that the upstream hears of it (`CANCEL`).
+/// Dropped before its end it is reset, so that the upstream hears of it (`CANCEL`), but not within [`RESET_AFTER`].
 pub(crate) struct Exchange {
     request: RequestSide,
     response: ResponseSide,
@@ -34,6 +36,7 @@ pub(crate) struct Exchange {
     lost: Option<Lost>,
     /// Whether the connection knows that the request's body waits for room.
     waits: bool,
+    began: Instant,
     /// Frees the place on the connection last.
     turn: Turn,
 }
@@ -98,7 +101,16 @@ impl Exchange {
             is_ended: is_end,
         };
         let response = ResponseSide::Head(response, key.map(<[u8]>::to_vec));
-        Ok(Some(Exchange { request, response, input: BytesMut::new(), activity, lost: None, waits: false, turn }))
+        Ok(Some(Exchange {
+            request,
+            response,
+            input: BytesMut::new(),
+            activity,
+            lost: None,
+            waits: false,
+            began: Instant::now(),
+            turn,
+        }))
     }
 
     /// How it was lost, if it was.
@@ -200,6 +212,12 @@ impl Exchange {
 impl Drop for Exchange {
     fn drop(&mut self) {
         self.note_waiting(false);
+        if let ResponseSide::Head(response, _) = std::mem::replace(&mut self.response, ResponseSide::End)
+            && self.lost.is_none()
+            && self.began.elapsed() < RESET_AFTER
+        {
+            self.turn.link().abandon(response);
+        }
     }
 }
 

@@ -36,6 +36,10 @@ const HEAD_BYTES_MAX: u32 = 128 * 1024;
 /// have taken the room of all.
 const CLOGGED_AFTER: Duration = Duration::from_millis(100);
 
+/// The least time between a request's head and its reset. Upstreams take resets of streams that they have yet to look at
+/// for an attack (CVE-2023-44487) and end the connection, those built on h2 at twenty.
+pub(super) const RESET_AFTER: Duration = Duration::from_millis(100);
+
 /// A connection. Once all holders have dropped it and its exchanges are over, it ends.
 pub(crate) struct Link {
     sender: SendRequest<Bytes>,
@@ -65,6 +69,9 @@ struct State {
     /// Bodies that wait for room, and since when none has got any.
     waiting: Cell<usize>,
     waiting_since: Cell<Option<Instant>>,
+    /// Streams that are to be reset, and count as exchanges until then.
+    abandoned: RefCell<Vec<ResponseFuture>>,
+    reset_wanted: Notify,
     /// When the last exchange ended.
     idle_since: RefCell<Option<Instant>>,
 }
@@ -117,7 +124,8 @@ impl Link {
 
     /// Takes a turn for one exchange, if there is one.
     pub(super) fn turn(self: &Rc<Link>) -> Option<Turn> {
-        let is_free = !self.state.is_doubted.get() && self.state.exchanges.get() < self.exchanges_max();
+        let streams = self.state.exchanges.get() + self.state.abandoned.borrow().len();
+        let is_free = !self.state.is_doubted.get() && streams < self.exchanges_max();
         let is_clogged = self.state.waiting_since.get().is_some_and(|since| since.elapsed() >= CLOGGED_AFTER);
         (is_free && !is_clogged && self.is_open()).then(|| Turn::new(self.clone()))
     }
@@ -161,6 +169,12 @@ impl Link {
         waiting.set(if begins { waiting.get() + 1 } else { waiting.get() - 1 });
         let since = waiting_since.get().filter(|_| begins);
         waiting_since.set((waiting.get() > 0).then(|| since.unwrap_or_else(Instant::now)));
+    }
+
+    /// Has a stream reset in a moment, of which this is the last handle.
+    pub(super) fn abandon(&self, response: ResponseFuture) {
+        self.state.abandoned.borrow_mut().push(response);
+        self.state.reset_wanted.notify_one();
     }
 
     /// A part of a response has come.
@@ -218,9 +232,20 @@ async fn drive(mut connection: Connection<UpstreamStream, Bytes>, state: Rc<Stat
             }
         }
         () = proving => tracing::debug!("an upstream's HTTP/2 connection does not answer"),
+        () = reset_abandoned(&state) => {}
     }
     state.is_over.set(true);
     state.answered.notify_waiters();
+}
+
+/// Never ends.
+async fn reset_abandoned(state: &State) {
+    loop {
+        state.reset_wanted.notified().await;
+        let due = state.abandoned.borrow().len();
+        tokio::time::sleep(RESET_AFTER).await;
+        state.abandoned.borrow_mut().drain(..due);
+    }
 }
 
 /// Ends when a ping is not answered.
