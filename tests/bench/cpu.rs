@@ -58,7 +58,7 @@ pub fn pin_thread(core: usize) -> Result<()> {
 }
 
 /// `roots` and their descendants.
-fn tree(roots: &[u32]) -> Result<Vec<u32>> {
+pub fn tree(roots: &[u32]) -> Result<Vec<u32>> {
     let mut parents = Vec::new();
     for entry in std::fs::read_dir("/proc")? {
         if let Some(pid) = entry?.file_name().to_str().and_then(|name| name.parse().ok())

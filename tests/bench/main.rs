@@ -19,6 +19,7 @@ mod disk;
 mod etcd;
 mod handshakes;
 mod haproxy;
+mod idle;
 mod instructions;
 mod issuing;
 mod keys;

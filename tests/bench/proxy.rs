@@ -20,7 +20,7 @@ use crate::support::context::Context;
 use crate::support::https::Https;
 use crate::support::wait::until;
 use crate::table::Table;
-use crate::{haproxy, latency, program, roo};
+use crate::{haproxy, idle, latency, program, roo};
 
 /// The name that clients ask for. The load generators look it up, and every system has it.
 pub const HOST: &str = "localhost";
@@ -112,6 +112,7 @@ pub async fn run(options: &Options, logs: Logs) -> Result<String> {
             .await
             .with_context(|| front.server.output())?;
     }
+    let idle = if logs == Logs::Off { idle::run(options, &fronts).await? } else { String::new() };
     let mut table = Table::new([
         "CPU ms per 1,000 requests",
         "Roo",
@@ -145,7 +146,7 @@ pub async fn run(options: &Options, logs: Logs) -> Result<String> {
         return section(&fronts, &table, logs);
     }
     let latency = latency::run(options, &context, &fronts).await?;
-    Ok(section(&fronts, &table, logs)? + &latency)
+    Ok(section(&fronts, &table, logs)? + &latency + &idle)
 }
 
 /// Checks that each proxy has written its log.
