@@ -140,7 +140,7 @@ enum Framing {
 }
 
 /// A request as it goes over the wire.
-fn written(request: &Request<Bytes>) -> Vec<u8> {
+pub fn written(request: &Request<Bytes>) -> Vec<u8> {
     let mut text = Vec::with_capacity(512);
     text.extend_from_slice(format!("{} {} HTTP/1.1\r\n", request.method(), request.uri()).as_bytes());
     for (name, value) in request.headers() {

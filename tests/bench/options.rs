@@ -125,7 +125,7 @@ impl Options {
         if self.wants(Part::Issuing) {
             programs.extend(["caddy", "pebble"]);
         }
-        if self.wants(Part::Store) || self.wants(Part::Keys) {
+        if [Part::Store, Part::Cluster, Part::Keys, Part::Watchers].into_iter().any(|part| self.wants(part)) {
             programs.extend(["etcd", "findmnt"]);
         }
         program::check(&programs)?;

@@ -27,6 +27,17 @@ impl Server {
         self.process.id().with_context(|| format!("the server has ended; it printed:\n{}", self.output()))
     }
 
+    /// Ends it at once, as a power cut would.
+    pub async fn kill(&mut self) -> Result<()> {
+        self.process.kill().await
+    }
+
+    /// Asks it to end, and waits until it has.
+    pub async fn stop(&mut self) -> Result<()> {
+        self.process.signal("TERM").await?;
+        self.process.wait().await.map(drop)
+    }
+
     /// Everything printed so far.
     pub fn output(&self) -> String {
         self.process.output()

@@ -68,6 +68,34 @@ impl Dialect {
         }
     }
 
+    /// A watch of what happens under a prefix that ends with a slash.
+    pub fn watch(&self, prefix: &str) -> Result<Request<Bytes>> {
+        match self {
+            Self::Roo { .. } => {
+                self.roo(Method::GET, &format!("/roo/v1/watch/{prefix}?from=now&progress=1h"), Bytes::new())
+            }
+            Self::Etcd => {
+                let range = json!({ "key": encoded(prefix), "range_end": encoded(prefix.replace('/', "0")) });
+                Ok(request(Method::POST, "etcd", "/v3/watch", json!({ "create_request": range }).to_string()))
+            }
+        }
+    }
+
+    /// What a watch is sent once it has begun, and with each write.
+    pub fn marks(&self) -> [&'static [u8]; 2] {
+        match self {
+            Self::Roo { .. } => [b"event: synced", b"event: put"],
+            Self::Etcd => [br#""created":true"#, br#""kv":{"#],
+        }
+    }
+
+    /// Writes a key by a connection of its own.
+    pub async fn put(&self, address: SocketAddr, key: &str) -> Result<()> {
+        let answer = send(address, self.write(key, b"x")?).await?;
+        ensure!(answer.status == 200, "{}: {}", answer.status, answer.text());
+        Ok(())
+    }
+
     /// Whether the answer to a read shows `value`.
     pub fn holds(&self, answer: &[u8], value: &[u8]) -> bool {
         match self {
