@@ -16,7 +16,7 @@ use tokio::time::Instant;
 
 use super::Turn;
 use super::head;
-use super::link::RESET_AFTER;
+use super::link::{RESET_AFTER, Wait};
 use crate::activity::Activity;
 use crate::buffer::BUFFER_BYTES;
 use crate::codec::{Decoder, Encoder, Framing, Malformed, Request, Step};
@@ -197,9 +197,10 @@ impl Exchange {
         }
     }
 
-    fn note_waiting(&mut self, waits: bool) {
+    fn note(&mut self, wait: Wait) {
+        let waits = wait == Wait::Begins;
         if std::mem::replace(&mut self.waits, waits) != waits {
-            self.turn.link().waits(waits);
+            self.turn.link().note(wait);
         }
     }
 
@@ -211,7 +212,7 @@ impl Exchange {
 
 impl Drop for Exchange {
     fn drop(&mut self) {
-        self.note_waiting(false);
+        self.note(Wait::GivenUp);
         if let ResponseSide::Head(response, _) = std::mem::replace(&mut self.response, ResponseSide::End)
             && self.lost.is_none()
             && self.began.elapsed() < RESET_AFTER
@@ -327,7 +328,7 @@ impl AsyncWrite for Exchange {
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         let Exchange { request, activity, .. } = &mut *self;
         let poured = request.poll_pour(context, activity);
-        self.note_waiting(poured.is_pending());
+        self.note(if poured.is_pending() { Wait::Begins } else { Wait::Served });
         // How the stream ended, if it did, the response's side tells.
         poured.map_err(io::Error::other)
     }

@@ -46,6 +46,14 @@ pub(crate) struct Link {
     state: Rc<State>,
 }
 
+/// What becomes of a body's wait for room.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Wait {
+    Begins,
+    Served,
+    GivenUp,
+}
+
 #[derive(Default)]
 struct State {
     /// Exchanges under way.
@@ -163,11 +171,11 @@ impl Link {
         self.sender.is_extended_connect_protocol_enabled()
     }
 
-    /// A body begins to wait for room, or waits no more.
-    pub(super) fn waits(&self, begins: bool) {
+    /// Takes note of a body that lacks room.
+    pub(super) fn note(&self, wait: Wait) {
         let State { waiting, waiting_since, .. } = &*self.state;
-        waiting.set(if begins { waiting.get() + 1 } else { waiting.get() - 1 });
-        let since = waiting_since.get().filter(|_| begins);
+        waiting.set(if wait == Wait::Begins { waiting.get() + 1 } else { waiting.get() - 1 });
+        let since = waiting_since.get().filter(|_| wait != Wait::Served);
         waiting_since.set((waiting.get() > 0).then(|| since.unwrap_or_else(Instant::now)));
     }
 
