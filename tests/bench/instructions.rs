@@ -45,7 +45,8 @@ pub async fn run() -> Result<String> {
     let context = Context::new();
     let service = Service::start(&context)?;
     let counts = context.path("counts");
-    let tool = ["valgrind", "--tool=callgrind", "--instr-atstart=no"].map(str::to_owned);
+    // It runs one thread at a time, and one of sled's that spins for another could keep its turn for ever.
+    let tool = ["valgrind", "--tool=callgrind", "--instr-atstart=no", "--fair-sched=yes"].map(str::to_owned);
     let start = Start::new(&context, "roo")
         .under(tool.into_iter().chain([format!("--callgrind-out-file={}", counts.display())]));
     let front = roo::start_by(start, service.address).await?;
