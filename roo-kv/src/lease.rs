@@ -144,7 +144,8 @@ impl LeaseClock {
         let mut clock = self.lock();
         if gone {
             clock.leases.remove(&id);
-        } else if let Some(running) = clock.leases.get_mut(&id) {
+        } else if let Some(running) = clock.leases.get_mut(&id).filter(|running| running.ending) {
+            // One that is not ending was taken over since, and may have been kept alive.
             running.unwritten = true;
         }
     }
@@ -209,5 +210,19 @@ mod tests {
         let ends = start + TTL * 6 + QUORUM_SILENCE_MAX;
         assert!(clock.ended(ends - Duration::from_millis(1)).is_empty());
         assert_eq!(clock.ended(ends), [ID]);
+    }
+
+    #[test]
+    fn an_end_that_a_former_leadership_could_not_write_ends_nothing() {
+        let (clock, now) = (LeaseClock::default(), Instant::now());
+        clock.begin(1);
+        clock.take_over(1, [(ID, TTL)], now);
+        let later = now + 2 * TTL;
+        assert_eq!(clock.ended(later), [ID]);
+        clock.begin(2);
+        clock.take_over(2, [(ID, TTL)], later);
+        assert_eq!(clock.keep_alive(ID, later), Some(Some((TTL, TTL))));
+        clock.finished(ID, false);
+        assert_eq!(clock.ended(later), []);
     }
 }
