@@ -3,15 +3,20 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::{StreamExt, stream};
 use tokio::time::Instant;
 
 use crate::command::{Command, Reply};
+use crate::id::LeaseId;
 use crate::membership;
 use crate::node::Node;
 use crate::state;
 
 /// Between looks.
 const PAUSE: Duration = Duration::from_millis(200);
+
+/// Of the leases that end together, so many are written at a time: other writes find their place between them.
+const TIME_OUTS_AT_ONCE: usize = 512;
 
 /// Runs until the node stops; acts only while the node leads.
 pub(crate) async fn run(node: Arc<Node>) {
@@ -60,14 +65,21 @@ async fn end_leases(node: &Arc<Node>, term: u64) {
     if !node.leases.leads(term) && !take_over_leases(node, term).await {
         return;
     }
-    for id in node.leases.ended(Instant::now()) {
-        let node = Arc::clone(node);
-        node.tracker.clone().spawn(async move {
-            let ended = node.write(Command::LeaseTimeOut { id, term }).await;
-            let gone = matches!(ended, Ok(Reply::LeaseEndedAt { .. } | Reply::LeaseNotFound { .. }));
-            node.leases.finished(id, gone);
-        });
+    let ended = node.leases.ended(Instant::now());
+    if !ended.is_empty() {
+        node.tracker.spawn(time_out(Arc::clone(node), term, ended));
     }
+}
+
+async fn time_out(node: Arc<Node>, term: u64, leases: Vec<LeaseId>) {
+    let node = &node;
+    let leads = |_: &LeaseId| std::future::ready(node.leases.leads(term) && !node.stop.is_cancelled());
+    let end = |id| async move {
+        let ended = node.write(Command::LeaseTimeOut { id, term }).await;
+        let gone = matches!(ended, Ok(Reply::LeaseEndedAt { .. } | Reply::LeaseNotFound { .. }));
+        node.leases.finished(id, gone);
+    };
+    stream::iter(leases).take_while(leads).for_each_concurrent(TIME_OUTS_AT_ONCE, end).await;
 }
 
 async fn take_over_leases(node: &Arc<Node>, term: u64) -> bool {

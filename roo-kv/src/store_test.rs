@@ -146,6 +146,20 @@ async fn the_log_is_trimmed_by_its_bytes_without_an_operator() {
     store.shutdown().await;
 }
 
+#[tokio::test]
+async fn thousands_of_leases_that_run_out_together_all_end() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = start(dir.path(), Peers::Alone).await;
+    let granted = futures_util::future::join_all((0..3_000).map(|_| store.lease_grant(Duration::from_secs(1)))).await;
+    assert!(granted.iter().all(Result::is_ok));
+    let began = Instant::now();
+    while !store.leases(None, 1, ReadLevel::Stale).await.unwrap().leases.is_empty() {
+        assert!(began.elapsed() < Duration::from_secs(60), "some live on");
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+    store.shutdown().await;
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_lease_ends_though_whoever_revoked_it_did_not_wait() {
     let dir = tempfile::tempdir().unwrap();
