@@ -34,10 +34,10 @@ pub(crate) struct SnapshotId {
 #[derive(Clone, Debug)]
 pub(crate) struct SnapshotFile {
     path: PathBuf,
-    file: Arc<dyn File>,
-    /// Of one that is not on the shelf yet.
+    /// Of one that is not on the shelf yet. Dropped before the file, whose room is then given back in the background.
     #[expect(dead_code, reason = "dropping it removes the file")]
     scrap: Option<Arc<Scrap>>,
+    file: Arc<dyn File>,
 }
 
 impl SnapshotFile {

@@ -148,10 +148,11 @@ impl Shelf {
 
 /// A file that grows. It is removed with its last handle, unless it was put on the shelf.
 pub(crate) struct Unfinished {
+    /// Dropped before the file: one that is removed while it is open gives its room back in the background.
+    scrap: Arc<Scrap>,
     file: Arc<dyn File>,
     length: AtomicU64,
     synced: AtomicU64,
-    scrap: Arc<Scrap>,
 }
 
 impl Unfinished {
