@@ -14,13 +14,16 @@ use crate::command::Replies;
 use crate::disk::is_full;
 use crate::runtime::blocking;
 use crate::snapshot::{LogMeter, Shelf, SnapshotFile, SnapshotHeader};
-use crate::state::{Applier, Tree};
+use crate::state::{Applier, Tree, effort};
 use crate::view::{State, View};
 
 /// Entries that are applied together, unless their requests are more than [`BATCH_REQUESTS_MAX`]. Both keep the time small in
 /// which a batch occupies a worker.
 const BATCH_ENTRIES_MAX: usize = 256;
 const BATCH_REQUESTS_MAX: usize = 1024;
+
+/// A batch of more [`effort`] is applied by another thread: heartbeats do not wait for it.
+const HERE_EFFORT_MAX: usize = 256 << 10;
 
 /// Between attempts at a snapshot on a disk that is full: at least so long, and so many times as long as the last one
 /// took, since each fills what room the log had left.
@@ -41,12 +44,17 @@ impl Machine {
         Self { view, shelf, meter }
     }
 
-    fn apply_batch(&self, batch: Vec<Work>) -> io::Result<()> {
+    async fn apply_batch(&self, batch: Vec<Work>) -> io::Result<()> {
         let (entries, responders): (Vec<_>, Vec<_>) = batch.into_iter().unzip();
         for entry in &entries {
             self.meter.applied(entry.log_id.index, weight(entry));
         }
-        let replies = apply_entries(&self.view, entries)?;
+        let replies = if takes_long(&self.view, &entries) {
+            let view = Arc::clone(&self.view);
+            blocking(move || apply_entries(&view, entries)).await?
+        } else {
+            apply_entries(&self.view, entries)?
+        };
         for (responder, replies) in responders.into_iter().zip(replies) {
             if let Some(responder) = responder {
                 responder.send(replies);
@@ -120,11 +128,11 @@ impl RaftStateMachine<Types> for Machine {
                     batch.push(work);
                 }
                 None if batch.is_empty() => return Ok(()),
-                None => self.apply_batch(std::mem::take(&mut batch))?,
+                None => self.apply_batch(std::mem::take(&mut batch)).await?,
             }
             if batch.len() >= BATCH_ENTRIES_MAX || requests >= BATCH_REQUESTS_MAX {
                 requests = 0;
-                self.apply_batch(std::mem::take(&mut batch))?;
+                self.apply_batch(std::mem::take(&mut batch)).await?;
                 tokio::task::yield_now().await;
             }
         }
@@ -156,6 +164,17 @@ impl RaftStateMachine<Types> for Machine {
     async fn get_current_snapshot(&mut self) -> io::Result<Option<Snapshot>> {
         self.shelf.newest().map(|(header, file)| announced(&header, file)).transpose()
     }
+}
+
+fn takes_long(view: &View, entries: &[LogEntry]) -> bool {
+    let state = view.state();
+    let mut requests = entries.iter().flat_map(|entry| match &entry.payload {
+        EntryPayload::Normal(requests) => &requests.0[..],
+        EntryPayload::Blank | EntryPayload::Membership(_) => &[],
+    });
+    let left =
+        requests.try_fold(HERE_EFFORT_MAX, |left, request| left.checked_sub(effort(&state.records, &request.command)));
+    left.is_none()
 }
 
 /// Roughly the bytes of an entry in the log.
@@ -301,10 +320,35 @@ mod tests {
     fn put(index: u64, key: &str) -> io::Result<EntryResponder<Types>> {
         let value = Bytes::from(vec![b'v'; 100_000]);
         let op = Op::Put { key: key.parse().unwrap(), value, lease: None };
-        let command = Command::Txn(Txn { success: vec![op], ..Txn::default() });
+        entry(index, Command::Txn(Txn { success: vec![op], ..Txn::default() }))
+    }
+
+    fn entry(index: u64, command: Command) -> io::Result<EntryResponder<Types>> {
         let request = Request { origin: 1, sequence: index, settled_below: index, command };
         let log_id = LogId::from(LogIdForm { term: 1, node: 1, index });
         Ok((LogEntry { log_id, payload: EntryPayload::Normal(Requests([request].into())) }, None))
+    }
+
+    #[tokio::test]
+    async fn what_may_take_long_leaves_the_thread_to_others() {
+        let dir = tempfile::tempdir().unwrap();
+        let shelf = Arc::new(Shelf::open(Arc::new(RealDisk), dir.path()).unwrap());
+        let view = View::new(Tree::default(), Meta::default());
+        let mut machine = Machine::new(Arc::clone(&view), shelf, Arc::new(LogMeter::new(0, 0)));
+        assert!(machine.apply(stream::iter([put(1, "small")])).now_or_never().is_some());
+        let sweeping = vec![entry(2, Command::LeaseRevoke { id: crate::LeaseId(1) })];
+        let get = Op::Get { key: "large".parse().unwrap() };
+        let reading = vec![entry(9, Command::Txn(Txn { success: vec![get; 3], ..Txn::default() }))];
+        for entries in [sweeping, (3..9).map(|n| put(n, "large")).collect(), reading] {
+            let mut applying = std::pin::pin!(machine.apply(stream::iter(entries)));
+            {
+                // It can't come to its end meanwhile.
+                let _at_rest = view.unsaved();
+                assert!(applying.as_mut().now_or_never().is_none());
+            }
+            applying.await.unwrap();
+        }
+        assert_eq!(view.progress().borrow().applied, Some(9));
     }
 
     #[tokio::test]

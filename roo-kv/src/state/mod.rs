@@ -2,6 +2,7 @@
 
 mod apply;
 mod condition;
+mod effort;
 mod history;
 mod keys;
 mod layout;
@@ -13,6 +14,7 @@ mod tree;
 mod window;
 
 pub(crate) use apply::Applier;
+pub(crate) use effort::effort;
 pub(crate) use history::{Past, history_bytes, oldest, past};
 #[cfg(test)]
 pub(crate) use layout::history_key;
