@@ -85,6 +85,7 @@ pub(crate) async fn start(config: Config) -> Result<(Arc<Node>, Arc<Keyring>), S
     let credentials = Credentials::new(Arc::clone(&keyring), opened.identity.node)?;
     let strangers = Arc::new(Strangers::default());
     let dialer = TlsDialer {
+        runtime: tokio::runtime::Handle::current(),
         credentials: credentials.clone(),
         strangers: Arc::clone(&strangers),
         tracker: tracker.clone(),
@@ -430,8 +431,8 @@ async fn keep_status(node: Arc<Node>) {
         // Outside of the watch's lock, which everybody who asks for the status takes; nobody else writes it.
         let before = node.status.borrow().clone();
         let now = node.describe(&before);
-        // A leader sends entries to others while its own disk is at work.
-        node.log.let_block(now.role != Role::Leader || now.members.len() == 1);
+        // Among others a node has more to do while its disk is at work, or hangs: it sends entries, or passes writes on.
+        node.log.let_block(now.members.len() == 1);
         if before != now {
             node.status.send_replace(now);
         }

@@ -66,6 +66,9 @@ impl Store {
     ///
     /// Returns as soon as the node runs, not only when a cluster is formed: see [`status`](Self::status).
     ///
+    /// Its tasks run on the runtime that calls this, whichever calls it later. One with a single thread that does nothing
+    /// else serves it best.
+    ///
     /// # Errors
     /// [`StartError`] says what to do.
     pub async fn start(config: Config) -> Result<Self, StartError> {

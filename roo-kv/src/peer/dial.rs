@@ -12,9 +12,10 @@ use hyper::client::conn::http2::SendRequest;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use rustls::CertificateError;
 use tokio::net::TcpStream;
+use tokio::runtime::Handle;
 use tokio_rustls::TlsConnector;
 use tokio_util::sync::CancellationToken;
-use tokio_util::task::TaskTracker;
+use tokio_util::task::{AbortOnDropHandle, TaskTracker};
 
 use super::server::Body;
 use super::strangers::Strangers;
@@ -47,7 +48,10 @@ pub(crate) trait Connection: Send + Sync {
 }
 
 /// HTTP/2 over mutual TLS.
+#[derive(Clone)]
 pub(crate) struct TlsDialer {
+    /// Where connections live, whoever is the first to need one: they carry heartbeats too.
+    pub(crate) runtime: Handle,
     pub(crate) credentials: Credentials,
     pub(crate) strangers: Arc<Strangers>,
     pub(crate) tracker: TaskTracker,
@@ -60,7 +64,9 @@ impl Dial for TlsDialer {
         address: &'a str,
         expected: Option<NodeId>,
     ) -> BoxFuture<'a, io::Result<(NodeId, Arc<dyn Connection>)>> {
-        self.connect(address, expected).boxed()
+        let (dialer, address) = (self.clone(), address.to_owned());
+        let connecting = self.runtime.spawn(async move { dialer.connect(&address, expected).await });
+        AbortOnDropHandle::new(connecting).map(|ended| ended.map_err(io::Error::other)?).boxed()
     }
 }
 

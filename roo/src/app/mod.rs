@@ -23,6 +23,7 @@ mod registrar;
 mod rotation;
 mod routes;
 mod signals;
+mod store_thread;
 mod supervisor;
 mod swarm;
 mod tickets;

@@ -111,7 +111,7 @@ impl Node {
         if let Some(waiting) = &mut waiting {
             waiting.store().await?;
         }
-        let store = Store::start(roo_kv::Config {
+        let store = super::store_thread::start(roo_kv::Config {
             data_dir: config.data_dir.clone(),
             listener: bound.raft,
             advertise: config.advertise,
@@ -124,8 +124,7 @@ impl Node {
             voters_max: config.voters_max,
             is_negligible: keys::is_made_anew,
         })
-        .await
-        .map_err(|error| Failure::Failed(error.to_string()))?;
+        .await?;
 
         let internal = config.authority == Authority::Internal;
         let vault = Arc::new(Vault::new(store.clone(), former.as_ref().map(trust::Former::sealer), internal));
