@@ -11,8 +11,8 @@ const DUE_BYTES_MIN: u64 = 16 << 20;
 /// Or once this many entries were applied since: looking for a place in a long log takes time and memory too.
 const DUE_ENTRIES: u64 = 200_000;
 
-/// What is left of the log before the snapshot, as a share of the state's size and at least: a node that was away for a
-/// moment catches up from it.
+/// How much of the log's end is kept though a snapshot has it, as a share of the state's size and at least: a node that was away
+/// for a moment catches up from it. Counted from the end, it is gone by the time that the next snapshot needs the room.
 const KEPT_SHARE: u64 = 8;
 const KEPT_BYTES_MIN: u64 = 8 << 20;
 
@@ -72,8 +72,11 @@ impl LogMeter {
     /// and without the log behind that one it would need the next, and so on for ever.
     pub(crate) fn purgeable(&self, snapshot: u64, state_bytes: u64, old: Option<u64>, catches_up: bool) -> Option<u64> {
         let mut meter = self.lock();
-        let kept = if catches_up { state_bytes } else { state_bytes / KEPT_SHARE };
-        let goal = meter.bytes_at(snapshot).saturating_sub(KEPT_BYTES_MIN.max(kept));
+        let (end, kept) = match catches_up {
+            true => (meter.bytes_at(snapshot), state_bytes),
+            false => (meter.last.bytes, state_bytes / KEPT_SHARE),
+        };
+        let goal = end.saturating_sub(KEPT_BYTES_MIN.max(kept));
         let by_size = meter.index_at(goal).unwrap_or(snapshot);
         let by_age = old.filter(|_| !catches_up).unwrap_or(0);
         let step = meter.index_at(meter.marks.front().map_or(0, |mark| mark.bytes) + PURGED_BYTES_MAX);
@@ -128,18 +131,20 @@ mod tests {
     #[test]
     fn a_bounded_part_of_the_log_is_kept_before_the_snapshot() {
         assert_eq!(filled(8, MIB).purgeable(8, 0, None, false), None);
-        assert_eq!(filled(100, MIB).purgeable(30, 0, None, false), Some(22));
-        assert_eq!(filled(100, MIB).purgeable(70, 400 * MIB, None, false), Some(20));
+        assert_eq!(filled(30, MIB).purgeable(30, 0, None, false), Some(22));
+        assert_eq!(filled(70, MIB).purgeable(70, 400 * MIB, None, false), Some(20));
+        assert_eq!(filled(35, MIB).purgeable(30, 0, None, false), Some(27), "what came since counts");
+        assert_eq!(filled(100, MIB).purgeable(30, 0, None, true), Some(22), "but not for who catches up");
         assert_eq!(filled(100, MIB).purgeable(100, 80 * MIB, None, true), Some(20), "more for who catches up");
         let meter = filled(100, MIB);
         assert_eq!(
             [50; 3].map(|snapshot| meter.purgeable(snapshot, 0, None, false)),
-            [32, 42, 42].map(Some),
+            [32, 50, 50].map(Some),
             "in steps"
         );
         assert_eq!(
             [100; 3].map(|snapshot| meter.purgeable(snapshot, 0, None, false)),
-            [74, 92, 92].map(Some),
+            [82, 92, 92].map(Some),
             "it goes on"
         );
     }
