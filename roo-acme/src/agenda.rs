@@ -12,12 +12,14 @@ pub(crate) struct Agenda {
     stale: bool,
     /// Not before: with many names a look takes its time.
     look_from: Option<Instant>,
+    /// How long the last look took.
+    took: Duration,
 }
 
 /// A look counts as this long at least: changes come in swarms.
 const LOOK_MIN: Duration = Duration::from_millis(1);
 
-/// Looks take no more than one part in so many of a processor's time.
+/// Looks that keep being long take no more than one part in so many of a processor's time.
 const LOOK_SHARE: u32 = 20;
 
 impl Agenda {
@@ -31,8 +33,10 @@ impl Agenda {
         let began = Instant::now();
         if self.look_from.is_none_or(|from| from <= began) {
             look();
-            let took = began.elapsed().max(LOOK_MIN);
-            *self = Agenda { stale: false, look_from: Some(began + took * LOOK_SHARE) };
+            let took = began.elapsed();
+            // One long look, such as the first, says nothing about the next, which takes in only what has changed.
+            let usual = took.min(self.took).max(LOOK_MIN);
+            *self = Agenda { stale: false, look_from: Some(began + usual * LOOK_SHARE), took };
         }
     }
 
@@ -53,9 +57,16 @@ mod tests {
     const LONGEST: Duration = Duration::from_secs(60);
 
     #[test]
-    fn long_looks_are_rare() {
+    fn long_looks_are_rare_once_they_repeat() {
         let mut agenda = Agenda::default();
-        agenda.look(|| std::thread::sleep(Duration::from_millis(20)));
+        let long = || std::thread::sleep(Duration::from_millis(50));
+        agenda.look(long);
+        let mut looked = false;
+        agenda.look(|| {
+            long();
+            looked = true;
+        });
+        assert!(looked, "a single long look holds up the next");
         agenda.touch();
         agenda.look(|| unreachable!("it is too soon"));
         let pause = agenda.pause(Timestamp::now(), None, LONGEST);
