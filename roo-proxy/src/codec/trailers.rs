@@ -12,7 +12,7 @@ const TRAILERS_MAX: usize = 128;
 ///
 /// # Errors
 ///
-/// If it is none, or has more than 32 fields.
+/// If it is none, or has more than [`TRAILERS_MAX`] fields.
 pub(super) fn parse(section: &[u8]) -> Result<HeaderMap, Malformed> {
     let wrong = Malformed("the trailer section is not valid");
     let mut lines = [httparse::EMPTY_HEADER; TRAILERS_MAX];

@@ -489,7 +489,9 @@ impl<'a> Sending<'a> {
         match missed {
             Missed::Unsent(_) | Missed::Unheard(_) if reused => {}
             Missed::Unsent(failure) | Missed::Unheard(failure) | Missed::Over(failure) => {
-                self.failed(picked, Cause::Unanswered(failure), Instant::now());
+                if attempt.connection.http2().is_none_or(|exchange| exchange.blames_instance()) {
+                    self.failed(picked, Cause::Unanswered(failure), Instant::now());
+                }
             }
             Missed::Gone => {}
         }

@@ -18,7 +18,7 @@ use crate::client::{Body, Raw, data, field, full, json, raw, request1, request2,
 use crate::upstream::{Upstream, nobody};
 
 /// A proxy with a route over both listeners.
-fn bench(route: impl AsRef<str>) -> Bench {
+pub(crate) fn bench(route: impl AsRef<str>) -> Bench {
     bench_with(Config::default(), route)
 }
 
@@ -140,29 +140,6 @@ async fn what_an_upstream_does_not_allow_at_once_goes_by_another_connection() {
     let answers = tokio::time::timeout(SOON, futures_util::future::join_all(requests)).await.unwrap();
     assert_eq!(answers, ["done", "done", "done"]);
     assert_eq!(upstream.connections(), 3);
-}
-
-/// Servers end a connection on which content keeps coming for streams that they are done with: those built on h2 after 1,024
-/// times, this one at once.
-#[tokio::test]
-async fn a_small_body_comes_with_its_head_to_an_upstream_that_answers_unread() {
-    let upstream = Upstream::listen(|socket| async move {
-        socket.set_nodelay(true).unwrap();
-        let mut builder = h2::server::Builder::new();
-        builder.max_concurrent_reset_streams(0).max_local_error_reset_streams(Some(0));
-        let mut connection = builder.handshake(socket).await.unwrap();
-        while let Some(Ok((_, respond))) = connection.accept().await {
-            say(respond, "unread");
-        }
-    })
-    .await;
-    let bench = bench(upstream.h2c());
-    for _ in 0..500 {
-        let request = "POST / HTTP/1.1\r\nHost: shop.test\r\nConnection: close\r\nContent-Length: 7\r\n\r\ncontent";
-        let answer = raw(bench.http, request).await;
-        assert_eq!(status(&answer), 200, "{answer}");
-    }
-    assert_eq!(upstream.connections(), 1);
 }
 
 #[tokio::test]
@@ -774,94 +751,4 @@ async fn as_many_fields_as_may_be_leave_room_for_ours() {
     let bench = bench(upstream.h2c());
     let request = format!("GET / HTTP/1.1\r\nHost: shop.test\r\nConnection: close\r\n{}\r\n", "A: b\r\n".repeat(126));
     assert_eq!(status(&raw(bench.http, &request).await), 200);
-}
-
-/// Answers `/wait` once a second request has come, whose path is `/go`, and tells of the first. Reads no body but that of `/go`.
-async fn one_that_waits(builder: h2::server::Builder) -> (Upstream, mpsc::UnboundedReceiver<()>) {
-    let (came, arrivals) = mpsc::unbounded_channel();
-    let go = Arc::new(watch::channel(false).0);
-    let upstream = Upstream::listen(move |socket| {
-        let (builder, came, go) = (builder.clone(), came.clone(), go.clone());
-        async move {
-            let Ok(mut connection) = builder.handshake(socket).await else { return };
-            while let Some(Ok((request, respond))) = connection.accept().await {
-                let (came, go) = (came.clone(), go.clone());
-                tokio::spawn(async move {
-                    match request.uri().path() {
-                        "/go" => {
-                            whole(request.into_body()).await;
-                            go.send_replace(true);
-                        }
-                        "/wait" => {
-                            came.send(()).unwrap();
-                            go.subscribe().wait_for(|go| *go).await.unwrap();
-                        }
-                        _ => {}
-                    }
-                    say(respond, "done");
-                });
-            }
-        }
-    })
-    .await;
-    (upstream, arrivals)
-}
-
-#[tokio::test]
-async fn a_head_that_is_too_large_for_the_upstream_ends_no_request_of_others() {
-    let mut builder = h2::server::Builder::new();
-    builder.max_header_list_size(4 << 10);
-    let (upstream, mut arrivals) = one_that_waits(builder).await;
-    let bench = bench(upstream.h2c());
-    let mut one = bench.http1().await;
-    let waiting = tokio::spawn(async move { one.send_request(request1("POST", "shop.test", "/wait")).await.unwrap() });
-    arrivals.recv().await.unwrap();
-    let large =
-        format!("GET / HTTP/1.1\r\nHost: shop.test\r\nConnection: close\r\nX-Large: {}\r\n\r\n", "~".repeat(40_000));
-    assert_ne!(status(&raw(bench.http, &large).await), 200);
-    bench.http1().await.send_request(request1("GET", "shop.test", "/go")).await.unwrap();
-    assert_eq!(waiting.await.unwrap().status(), 200);
-}
-
-#[tokio::test]
-async fn an_upload_that_is_not_read_holds_up_no_bodies_of_others() {
-    // As with hyper, one stream may take all the room of a connection.
-    let (upstream, mut arrivals) = one_that_waits(h2::server::Builder::new()).await;
-    let bench = bench(upstream.h2c());
-    let posted = async |path, body: Vec<u8>| {
-        let mut request = request2("POST", "shop.test", path);
-        *request.body_mut() = full(body);
-        bench.https2("shop.test").await.send_request(request).await.map(|response| response.status())
-    };
-    let others = async {
-        arrivals.recv().await.unwrap();
-        // Who comes in the very moment in which the room is taken still has to wait.
-        while tokio::time::timeout(Duration::from_secs(1), posted("/go", vec![b'x'; 100_000])).await.is_err() {}
-    };
-    let both = async { tokio::join!(posted("/wait", vec![b'x'; 1 << 20]), others) };
-    tokio::time::timeout(SOON, both).await.unwrap().0.ok();
-}
-
-#[tokio::test]
-async fn a_request_that_is_given_up_at_once_is_not_reset_at_once() {
-    let (came, mut arrivals) = mpsc::unbounded_channel();
-    let (heard, mut resets) = mpsc::unbounded_channel();
-    let upstream = Upstream::streams(100, move |_, mut respond: SendResponse<Bytes>| {
-        let (came, heard) = (came.clone(), heard.clone());
-        async move {
-            came.send(()).unwrap();
-            heard.send(std::future::poll_fn(|context| respond.poll_reset(context)).await.unwrap()).unwrap();
-        }
-    })
-    .await;
-    let bench = bench(upstream.h2c());
-    let mut two = bench.https2("shop.test").await;
-    for _ in 0..3 {
-        let began = std::time::Instant::now();
-        let response = two.send_request(request2("GET", "shop.test", "/"));
-        tokio::time::timeout(SOON, arrivals.recv()).await.unwrap();
-        drop(response);
-        assert_eq!(tokio::time::timeout(SOON, resets.recv()).await.unwrap(), Some(Reason::CANCEL));
-        assert!(began.elapsed() >= Duration::from_millis(100), "{:?}", began.elapsed());
-    }
 }

@@ -17,6 +17,7 @@ mod forwarding;
 mod grpc;
 mod handshake;
 mod hello;
+mod http2_sharing;
 mod http2_upstreams;
 mod instances;
 mod limits;

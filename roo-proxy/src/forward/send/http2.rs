@@ -10,20 +10,16 @@ use crate::failure::Failure;
 use crate::forward::Downstream;
 use crate::upstream::connect::{self, ConnectError};
 use crate::upstream::connection::{Connection, UpstreamStream};
-use crate::upstream::http2::{Exchange, Turn};
+use crate::upstream::http2::{Exchange, FIELD_BYTES, SHARED_FIELDS_BYTES_MAX, Turn};
 use crate::upstream::pick::Picked;
 use crate::upstream::pool::Key;
 
 /// Connections that a request waits for at most.
 const CONNECTIONS_MAX: usize = 64;
 
-/// A request with a larger head goes by a connection of its client's own. Upstreams end a connection on which a head is
-/// far above their limit, which is 16 KiB for many, and with it the requests of all others.
-const SHARED_HEAD_BYTES_MAX: usize = 15 << 10;
-
 /// The size of a head as RFC 9113 §6.5.2 counts it, roughly.
 fn header_list_bytes(request: &Request<'_>) -> usize {
-    request.path.len() + request.fields.bytes() + 32 * request.fields.len()
+    request.path.len() + request.fields.bytes() + FIELD_BYTES * request.fields.len()
 }
 
 impl Sending<'_> {
@@ -35,7 +31,7 @@ impl Sending<'_> {
         picked: &Picked,
         client: &mut D,
     ) -> Result<Answered, Missed> {
-        if header_list_bytes(self.outgoing.request) > SHARED_HEAD_BYTES_MAX {
+        if header_list_bytes(self.outgoing.request) > SHARED_FIELDS_BYTES_MAX {
             key.client = self.outgoing.peer.id;
         }
         if let Some(turn) = self.worker.links.turn(&key) {
@@ -120,6 +116,7 @@ impl Sending<'_> {
                 exchange.doubt();
                 None
             }
+            Lost::Closed if exchange.has_large_trailers() => Some(Missed::Over(Failure::HeaderTooLarge)),
             Lost::Closed => {
                 if exchange.lost().is_some_and(|lost| lost.unprocessed) {
                     // Whatever the method: nobody has seen it. The body must still be there as well.

@@ -14,9 +14,9 @@ use http::HeaderMap;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::Instant;
 
-use super::Turn;
-use super::head;
-use super::link::{RESET_AFTER, Wait};
+use super::abandoned::RESET_AFTER;
+use super::waits::Wait;
+use super::{FIELD_BYTES, SHARED_FIELDS_BYTES_MAX, Turn, head};
 use crate::activity::Activity;
 use crate::buffer::BUFFER_BYTES;
 use crate::codec::{Decoder, Encoder, Framing, Malformed, Request, Step};
@@ -48,6 +48,8 @@ pub(crate) struct Lost {
     pub(crate) unprocessed: bool,
     /// What the upstream said of it, if it did.
     pub(crate) reason: Option<Reason>,
+    /// Whether the whole connection went with it.
+    with_connection: bool,
 }
 
 struct RequestSide {
@@ -60,6 +62,10 @@ struct RequestSide {
     /// Whether any content was passed on.
     has_begun: bool,
     is_ended: bool,
+    /// Whether the head has left without the end.
+    is_late: bool,
+    /// They were not passed on, and the exchange is over.
+    has_large_trailers: bool,
 }
 
 enum ResponseSide {
@@ -71,6 +77,9 @@ enum ResponseSide {
 
 /// Bytes of a body that are kept until the response begins.
 const KEPT_BYTES_MAX: usize = 64 * 1024;
+
+/// How many frames are taken to be on their way when an exchange ends in the middle of its request.
+const FRAMES_UNDER_WAY: usize = 8;
 
 impl Exchange {
     /// Begins an exchange with a request whose head is given in HTTP/1. A WebSocket that it asks for is asked for here
@@ -99,6 +108,8 @@ impl Exchange {
             kept: Some(BytesMut::new()),
             has_begun: false,
             is_ended: is_end,
+            is_late: false,
+            has_large_trailers: false,
         };
         let response = ResponseSide::Head(response, key.map(<[u8]>::to_vec));
         Ok(Some(Exchange {
@@ -116,6 +127,19 @@ impl Exchange {
     /// How it was lost, if it was.
     pub(crate) fn lost(&self) -> Option<Lost> {
         self.lost
+    }
+
+    /// Whether it has failed since the request's trailers are more than a shared connection may carry.
+    pub(crate) fn has_large_trailers(&self) -> bool {
+        self.request.has_large_trailers
+    }
+
+    /// Whether its failure is to be held against the instance; to be asked once.
+    pub(crate) fn blames_instance(&self) -> bool {
+        match self.lost {
+            Some(Lost { with_connection: true, .. }) => self.turn.link().blame(),
+            _ => !self.has_large_trailers(),
+        }
     }
 
     /// The body as far as it was taken, if that is all still there and another upstream may have it.
@@ -200,7 +224,7 @@ impl Exchange {
     fn note(&mut self, wait: Wait) {
         let waits = wait == Wait::Begins;
         if std::mem::replace(&mut self.waits, waits) != waits {
-            self.turn.link().note(wait);
+            self.turn.link().waits().note(wait);
         }
     }
 
@@ -213,11 +237,14 @@ impl Exchange {
 impl Drop for Exchange {
     fn drop(&mut self) {
         self.note(Wait::GivenUp);
+        if self.request.is_late {
+            self.turn.link().wear(if self.request.is_ended { 1 } else { FRAMES_UNDER_WAY });
+        }
         if let ResponseSide::Head(response, _) = std::mem::replace(&mut self.response, ResponseSide::End)
             && self.lost.is_none()
             && self.began.elapsed() < RESET_AFTER
         {
-            self.turn.link().abandon(response);
+            self.turn.link().abandoned().add(response);
         }
     }
 }
@@ -227,13 +254,16 @@ impl Lost {
         let refused = fault.is_reset() && fault.reason() == Some(Reason::REFUSED_STREAM);
         let unprocessed = fault.is_remote() && (refused || fault.is_go_away());
         let reason = fault.reason().filter(|_| fault.is_remote() && fault.is_reset());
-        Lost { unprocessed, reason }
+        Lost { unprocessed, reason, with_connection: !fault.is_reset() }
     }
 }
 
 impl RequestSide {
     /// Passes on what has come of the body, as far as the upstream takes it. Ready once nothing is left.
     fn poll_pour(&mut self, context: &mut Context<'_>, activity: &Activity) -> Poll<Result<(), h2::Error>> {
+        if self.has_large_trailers {
+            return Poll::Ready(Err(Reason::CANCEL.into()));
+        }
         while !self.is_ended {
             match self.body.step(&mut self.coded) {
                 Ok(Step::Content(bytes)) => {
@@ -243,9 +273,9 @@ impl RequestSide {
                     let at_end = next == Ok(Step::End);
                     let trailers = if at_end { self.body.take_trailers() } else { None };
                     self.stream.send_data(data, at_end && trailers.is_none())?;
-                    self.is_ended = at_end;
-                    if let Some(trailers) = trailers {
-                        self.stream.send_trailers(trailers)?;
+                    match trailers {
+                        Some(_) => self.end(trailers)?,
+                        None => self.is_ended = at_end,
                     }
                 }
                 Ok(Step::End) => {
@@ -275,6 +305,11 @@ impl RequestSide {
     }
 
     fn end(&mut self, trailers: Option<HeaderMap>) -> Result<(), h2::Error> {
+        let bytes = trailers.iter().flatten().map(|(name, value)| name.as_str().len() + value.len() + FIELD_BYTES);
+        if bytes.sum::<usize>() > SHARED_FIELDS_BYTES_MAX {
+            self.has_large_trailers = true;
+            return Err(Reason::CANCEL.into());
+        }
         self.is_ended = true;
         match trailers {
             Some(trailers) => self.stream.send_trailers(trailers),
@@ -299,6 +334,10 @@ impl AsyncRead for Exchange {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
+        if self.has_large_trailers() {
+            return Poll::Ready(Err(io::ErrorKind::InvalidInput.into()));
+        }
+        self.request.is_late |= !self.request.is_ended;
         while self.input.is_empty() {
             match ready!(self.poll_input(context)) {
                 Ok(true) => self.turn.link().hears(),
@@ -329,6 +368,10 @@ impl AsyncWrite for Exchange {
         let Exchange { request, activity, .. } = &mut *self;
         let poured = request.poll_pour(context, activity);
         self.note(if poured.is_pending() { Wait::Begins } else { Wait::Served });
+        if self.has_large_trailers() {
+            // Whoever waits for the response is to hear of it.
+            context.waker().wake_by_ref();
+        }
         // How the stream ended, if it did, the response's side tells.
         poured.map_err(io::Error::other)
     }

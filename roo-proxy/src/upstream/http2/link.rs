@@ -11,8 +11,10 @@ use h2::{Ping, PingPong, Reason, SendStream};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
+use super::abandoned::Abandoned;
 use super::links::Turn;
 use super::silence::Silence;
+use super::waits::Waits;
 use crate::upstream::connection::UpstreamStream;
 
 /// Exchanges at a time on one connection. A connection's window has room for the windows of all of them, so that clients
@@ -32,26 +34,14 @@ const SMALL_FRAMES_BYTES: usize = STREAM_WINDOW_BYTES as usize * EXCHANGES_MAX *
 /// As in HTTP/1.
 const HEAD_BYTES_MAX: u32 = 128 * 1024;
 
-/// A connection on which bodies have waited for room this long gets nothing new: one that the upstream does not read may
-/// have taken the room of all.
-const CLOGGED_AFTER: Duration = Duration::from_millis(100);
-
-/// The least time between a request's head and its reset. Upstreams take resets of streams that they have yet to look at
-/// for an attack (CVE-2023-44487) and end the connection, those built on h2 at twenty.
-pub(super) const RESET_AFTER: Duration = Duration::from_millis(100);
+/// A connection is left to those who have it once it is so worn. Content that comes for a stream that an upstream is done with
+/// is a fault to it, and those built on h2 end the connection at the 1,024th.
+const WEAR_MAX: usize = 512;
 
 /// A connection. Once all holders have dropped it and its exchanges are over, it ends.
 pub(crate) struct Link {
     sender: SendRequest<Bytes>,
     state: Rc<State>,
-}
-
-/// What becomes of a body's wait for room.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Wait {
-    Begins,
-    Served,
-    GivenUp,
 }
 
 #[derive(Default)]
@@ -74,12 +64,12 @@ struct State {
     silence: RefCell<Silence>,
     ping_wanted: Notify,
     answered: Notify,
-    /// Bodies that wait for room, and since when none has got any.
-    waiting: Cell<usize>,
-    waiting_since: Cell<Option<Instant>>,
-    /// Streams that are to be reset, and count as exchanges until then.
-    abandoned: RefCell<Vec<ResponseFuture>>,
-    reset_wanted: Notify,
+    waits: Waits,
+    abandoned: Abandoned,
+    /// How much content may have come too late.
+    wear: Cell<usize>,
+    /// Whether its loss was held against its instance.
+    is_blamed: Cell<bool>,
     /// When the last exchange ended.
     idle_since: RefCell<Option<Instant>>,
 }
@@ -132,15 +122,14 @@ impl Link {
 
     /// Takes a turn for one exchange, if there is one.
     pub(super) fn turn(self: &Rc<Link>) -> Option<Turn> {
-        let streams = self.state.exchanges.get() + self.state.abandoned.borrow().len();
+        let streams = self.state.exchanges.get() + self.state.abandoned.len();
         let is_free = !self.state.is_doubted.get() && streams < self.exchanges_max();
-        let is_clogged = self.state.waiting_since.get().is_some_and(|since| since.elapsed() >= CLOGGED_AFTER);
-        (is_free && !is_clogged && self.is_open()).then(|| Turn::new(self.clone()))
+        (is_free && !self.state.waits.are_clogged() && self.is_open()).then(|| Turn::new(self.clone()))
     }
 
     /// Whether anything new may go here at all, now or later.
     pub(super) fn is_open(&self) -> bool {
-        !self.state.is_over.get() && !matches!(self.ready(), Poll::Ready(Err(_)))
+        !self.state.is_over.get() && self.state.wear.get() < WEAR_MAX && !matches!(self.ready(), Poll::Ready(Err(_)))
     }
 
     /// Whether it has had no exchange for so long.
@@ -171,18 +160,22 @@ impl Link {
         self.sender.is_extended_connect_protocol_enabled()
     }
 
-    /// Takes note of a body that lacks room.
-    pub(super) fn note(&self, wait: Wait) {
-        let State { waiting, waiting_since, .. } = &*self.state;
-        waiting.set(if wait == Wait::Begins { waiting.get() + 1 } else { waiting.get() - 1 });
-        let since = waiting_since.get().filter(|_| wait != Wait::Served);
-        waiting_since.set((waiting.get() > 0).then(|| since.unwrap_or_else(Instant::now)));
+    pub(super) fn waits(&self) -> &Waits {
+        &self.state.waits
     }
 
-    /// Has a stream reset in a moment, of which this is the last handle.
-    pub(super) fn abandon(&self, response: ResponseFuture) {
-        self.state.abandoned.borrow_mut().push(response);
-        self.state.reset_wanted.notify_one();
+    pub(super) fn abandoned(&self) -> &Abandoned {
+        &self.state.abandoned
+    }
+
+    /// So many frames may have come when the upstream was done with their stream.
+    pub(super) fn wear(&self, frames: usize) {
+        self.state.wear.set(self.state.wear.get() + frames);
+    }
+
+    /// True for the first who asks: a connection is lost once, however many exchanges it had.
+    pub(super) fn blame(&self) -> bool {
+        !self.state.is_blamed.replace(true)
     }
 
     /// A part of a response has come.
@@ -240,20 +233,10 @@ async fn drive(mut connection: Connection<UpstreamStream, Bytes>, state: Rc<Stat
             }
         }
         () = proving => tracing::debug!("an upstream's HTTP/2 connection does not answer"),
-        () = reset_abandoned(&state) => {}
+        () = state.abandoned.reset() => {}
     }
     state.is_over.set(true);
     state.answered.notify_waiters();
-}
-
-/// Never ends.
-async fn reset_abandoned(state: &State) {
-    loop {
-        state.reset_wanted.notified().await;
-        let due = state.abandoned.borrow().len();
-        tokio::time::sleep(RESET_AFTER).await;
-        state.abandoned.borrow_mut().drain(..due);
-    }
 }
 
 /// Ends when a ping is not answered.

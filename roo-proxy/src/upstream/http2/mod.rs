@@ -4,12 +4,21 @@
 //! (RFC 9113 §8.3.1), and so is the response's. Whatever lies between, deadlines, retries, bodies, tunnels, is the same
 //! for both protocols, and a route that speaks HTTP/1 pays nothing for it.
 
+mod abandoned;
 mod exchange;
 mod head;
 mod link;
 mod links;
 mod silence;
+mod waits;
 
 pub(crate) use exchange::Exchange;
 pub(crate) use link::Link;
 pub(crate) use links::{Links, Turn};
+
+/// The most that a head, or trailers, may have on a connection that others share, as RFC 9113 §6.5.2 counts it. Upstreams end a
+/// connection on which one is far above their limit, which is 16 KiB for many, and with it the requests of all others.
+pub(crate) const SHARED_FIELDS_BYTES_MAX: usize = 15 << 10;
+
+/// What each field counts beside its name and value.
+pub(crate) const FIELD_BYTES: usize = 32;
