@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::Context as _;
 use bytes::Bytes;
 use http::Method;
-use http_body_util::Empty;
+use http_body_util::{Empty, Full};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -102,6 +102,42 @@ async fn a_connection_whose_request_does_not_come_is_closed() -> Result<()> {
     // Others are served all the while.
     ensure!(node.api.call(Method::GET, "/roo/v1/status", "").await?.status == 200);
     Ok(())
+}
+
+#[tokio::test]
+async fn answers_to_writes_that_are_not_read_take_no_more_than_their_room() -> Result<()> {
+    let context = Context::new();
+    let node = Start::new(&context, "node").args(["--store-bytes", "100000000"]).spawn().await?;
+    node.ready().await?;
+    node.api.put("large", vec![b'x'; 1 << 20]).await?;
+    let stream = TokioIo::new(TcpStream::connect(node.api.address).await?);
+    let mut builder = hyper::client::conn::http2::Builder::new(TokioExecutor::new());
+    let (mut sender, connection) = builder.initial_stream_window_size(1024).handshake(stream).await?;
+    let connection = tokio::spawn(connection);
+    let txn = r#"{"success": [{"op": "put", "key": "small", "text": "x"}, {"op": "get", "key": "large"}]}"#;
+    let mut held = Vec::new();
+    // Each has 1.4 MB, and the room 64 MiB.
+    while held.last().is_none_or(|answer: &http::Response<_>| answer.status() == 200) {
+        ensure!(held.len() < 60, "all of them are held");
+        let request = http::Request::post("http://api/roo/v1/txn").body(Full::new(Bytes::from(txn)))?;
+        held.push(sender.send_request(request).await?);
+    }
+    let answer = node.api.call(Method::POST, "/roo/v1/txn", txn).await?;
+    ensure!(answer.status == 504 && answer.json()?["code"] == "answer-dropped", "{}", answer.status);
+    let written = node.api.get("/roo/v1/kv/small").await?;
+    ensure!(written.header("x-roo-mod-revision") == answer.header("x-roo-revision"), "{answer:?} {written:?}");
+    let swap = r#"{"compare": [{"key": "small", "exists": false}],
+        "success": [{"op": "put", "key": "small", "text": "y"}], "failure": [{"op": "get", "key": "large"}]}"#;
+    let answer = node.api.call(Method::POST, "/roo/v1/txn", swap).await?;
+    ensure!(answer.status == 503 && answer.json()?["code"] == "busy", "nothing was written: {}", answer.status);
+
+    connection.abort();
+    drop((held, sender));
+    until("there is room again", async || {
+        ensure!(node.api.call(Method::POST, "/roo/v1/txn", txn).await?.status == 200);
+        Ok(())
+    })
+    .await
 }
 
 /// What the node sends until it closes the connection.

@@ -135,7 +135,7 @@ async fn write(api: &Arc<Api>, rights: &Rights, head: &Parts, body: Body) -> Res
     }
     let put = Op::Put { key: key.clone(), value, lease };
     let done = conditionally(&api.store, &key, &condition, query.prev, put).await?;
-    Ok(done.told(api, &key, query.prev).with(written_headers(done.revision, done.revision)))
+    Ok(done.told(api, &key, query.prev).send(api, written_headers(done.revision, done.revision)).await)
 }
 
 /// `DELETE /roo/v1/kv/{key}`.
@@ -155,7 +155,7 @@ async fn delete(api: &Arc<Api>, rights: &Rights, head: &Parts) -> Result<Respons
     if done.result == (OpResult::Delete { existed: false }) {
         return Err(absent(&key, done.revision));
     }
-    Ok(done.told(api, &key, query.prev).with(revision_header(done.revision)))
+    Ok(done.told(api, &key, query.prev).send(api, revision_header(done.revision)).await)
 }
 
 /// What a single write did.
@@ -177,10 +177,11 @@ struct Told {
 }
 
 impl Told {
-    fn with(&self, headers: HeaderMap) -> Response {
+    async fn send(self, api: &Api, headers: HeaderMap) -> Response {
         // There is nothing in it that JSON can't say.
-        let json = serde_json::to_vec(self).unwrap_or_default();
-        response(headers, HeaderValue::from_static("application/json"), json.into())
+        let json = serde_json::to_vec(&self).unwrap_or_default();
+        let response = response(headers, HeaderValue::from_static("application/json"), json.into());
+        api.transit.send_written(response, self.revision, true).await
     }
 }
 

@@ -50,7 +50,7 @@ impl Responder {
     ) -> Result<Response, Infallible> {
         let caller = Caller::of(&api.policy, client, request.headers());
         let is_let_in = caller.is_let_in();
-        let is_read = *request.method() == Method::GET;
+        let is_get = *request.method() == Method::GET;
         let mut response = if kv::key_in(request.uri()).is_some() {
             // Most calls are these, and the way through the router costs more than they do. Boxed: watchers need none of it.
             let handler = |rights, request| kv::answer(api, rights, request);
@@ -59,7 +59,7 @@ impl Responder {
             request.extensions_mut().insert(caller);
             self.router.call(request).await?
         };
-        if is_read {
+        if is_get {
             response = api.transit.send(response).await;
         }
         // A node that can't answer may be behind all others.

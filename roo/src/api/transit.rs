@@ -8,9 +8,11 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use http_body_util::BodyExt;
 use hyper::body::Body as _;
+use roo_kv::Revision;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::ApiError;
+use super::entry::revision_header;
 
 /// Smaller bodies are not counted, so that they pass when there is no room: a call takes as much without any.
 const COUNTED_BYTES_MIN: usize = 4 << 10;
@@ -75,17 +77,33 @@ impl Transit {
     /// The answer to a call that has changed nothing, or a refusal if there is no room for it. One that is made while
     /// it is sent needs none.
     pub(super) async fn send(&self, response: Response) -> Response {
-        let length = response.body().size_hint().exact().and_then(|length| usize::try_from(length).ok());
-        let Some(length @ COUNTED_BYTES_MIN..) = length else { return response };
-        let (head, body) = response.into_parts();
-        let held = async {
-            let _place = self.place(length)?;
-            let whole = body.collect().await;
-            let whole = whole
-                .map_err(|error| ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, "internal", error.to_string()))?;
-            Ok::<_, ApiError>(Held { bytes: whole.to_bytes(), _place })
+        self.hold(response).await.into_response()
+    }
+
+    /// The answer to a call that has written at `revision`; if there is no room for it, one that says only that, and whether
+    /// its conditions have held.
+    pub(super) async fn send_written(&self, response: Response, revision: Revision, succeeded: bool) -> Response {
+        let dropped = |_| {
+            let text =
+                format!("the call was carried out at revision {revision}, but there is no room for what it has read");
+            ApiError::new(StatusCode::GATEWAY_TIMEOUT, "answer-dropped", text)
+                .hint("do not send it again; read what you need")
+                .headers(revision_header(revision))
+                .fact("revision", revision.0.into())
+                .fact("succeeded", succeeded.into())
         };
-        held.await.map(|held| Response::from_parts(head, Body::from(Bytes::from_owner(held)))).into_response()
+        self.hold(response).await.map_err(dropped).into_response()
+    }
+
+    async fn hold(&self, response: Response) -> Result<Response, ApiError> {
+        let length = response.body().size_hint().exact().and_then(|length| usize::try_from(length).ok());
+        let Some(length @ COUNTED_BYTES_MIN..) = length else { return Ok(response) };
+        let _place = self.place(length)?;
+        let (head, body) = response.into_parts();
+        let whole = body.collect().await;
+        let whole =
+            whole.map_err(|error| ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, "internal", error.to_string()))?;
+        Ok(Response::from_parts(head, Bytes::from_owner(Held { bytes: whole.to_bytes(), _place }).into()))
     }
 
     fn place(&self, bytes: usize) -> Result<OwnedSemaphorePermit, ApiError> {

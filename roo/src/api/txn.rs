@@ -109,8 +109,12 @@ pub(super) async fn run(State(api): Shared, rights: Rights, body: Body) -> Resul
     let results: Vec<Value> = ops.iter().zip(&outcome.results).map(|(op, result)| shown(&api, op, result)).collect();
     let answer = json!({ "succeeded": outcome.succeeded, "revision": outcome.revision, "results": results });
     let steps = Extension(Ops(txn.success.len().max(txn.failure.len())));
-    let response = (steps, revision_header(outcome.revision), Json(answer)).into_response();
-    Ok(if txn.only_reads() { api.transit.send(response).await } else { response })
+    let response = (revision_header(outcome.revision), Json(answer)).into_response();
+    let response = match ops.iter().all(|op| matches!(op, Op::Get { .. } | Op::GetPrefix { .. })) {
+        true => api.transit.send(response).await,
+        false => api.transit.send_written(response, outcome.revision, outcome.succeeded).await,
+    };
+    Ok((steps, response).into_response())
 }
 
 /// Whether the caller may do all of it, whichever branch will run.
