@@ -1,14 +1,17 @@
 //! Who may do what through the API, and what is noted of it.
 
 use anyhow::Context as _;
+use futures_util::StreamExt;
 use http::Method;
 use serde_json::{Value, json};
+use tokio_tungstenite::tungstenite::Message;
+use tokio_tungstenite::tungstenite::client::IntoClientRequest;
 
 use crate::support::api::{Answer, Api};
 use crate::support::cluster::{Cluster, Node, Start};
 use crate::support::context::Context;
 use crate::support::events::Events;
-use crate::support::wait::until;
+use crate::support::wait::{PATIENCE, until};
 use crate::support::{Result, ensure};
 
 /// The API of a node for somebody with another token.
@@ -189,6 +192,36 @@ async fn a_watch_ends_with_its_token() -> Result<()> {
     let last = events.next_change().await?;
     ensure!(last.name == "denied", "{last:?}");
     ensure!(events.next().await.is_err_and(|end| end.to_string().contains("has ended")), "the watch goes on");
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_watch_over_a_websocket_ends_when_its_token_expires() -> Result<()> {
+    let context = Context::new();
+    let node = Start::new(&context, "node").secret()?.spawn().await?;
+    node.ready().await?;
+    // On a busy machine a token may be over before it is used.
+    let mut tries = 0;
+    let mut socket = until("the watch has begun", async || {
+        tries += 1;
+        let wanted = json!({ "name": format!("eyes-{tries}"), "read": ["seen/"], "ttl": "3s" });
+        let made = node.api.call(Method::POST, "/roo/v1/tokens", wanted.to_string()).await?.json()?;
+        let bearer = format!("Bearer {}", made["token"].as_str().context("a token")?);
+        let mut request =
+            format!("ws://{}/roo/v1/watch/seen/?progress=100ms", node.api.address).into_client_request()?;
+        request.headers_mut().insert("authorization", bearer.parse()?);
+        Ok(tokio_tungstenite::connect_async(request).await?.0)
+    })
+    .await?;
+    let mut last = Value::Null;
+    let reading = async {
+        while let Some(Ok(Message::Text(text))) = socket.next().await {
+            last = serde_json::from_str(&text)?;
+        }
+        anyhow::Ok(())
+    };
+    tokio::time::timeout(PATIENCE, reading).await.context("the watch goes on")??;
+    ensure!(last["event"] == "denied", "{last}");
     Ok(())
 }
 

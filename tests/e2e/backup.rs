@@ -39,6 +39,9 @@ async fn a_backup_under_writes_is_restored_into_a_new_cluster() -> Result<()> {
     for n in 0..200 {
         old.nodes[n % 3].api.put(&format!("before/{n:03}"), vec![b'a' + (n % 26) as u8; 5000]).await?;
     }
+    let granted = old.nodes[0].api.call(Method::POST, "/roo/v1/leases", r#"{"ttl": "1h"}"#).await?.json()?;
+    let lease = granted["id"].as_str().unwrap_or_default();
+    old.nodes[0].api.put(&format!("leased?lease={lease}"), "x").await?;
     // Pairs are written one key after the other: a backup of one moment never shows the second without the first.
     let stop = Arc::new(AtomicBool::new(false));
     let writing: tokio::task::JoinHandle<Result<u32>> = tokio::spawn({
@@ -94,6 +97,13 @@ async fn a_backup_under_writes_is_restored_into_a_new_cluster() -> Result<()> {
             ensure!(pairs.contains_key(&key.replace("/2", "/1")), "{key} came without what was before it");
         }
     }
+    // A lease comes with its keys, and takes them along when it ends.
+    let api = &new.nodes[0].api;
+    ensure!(api.get("/roo/v1/kv/leased").await?.header("x-roo-lease") == lease);
+    let kept = api.call(Method::POST, &format!("/roo/v1/leases/{lease}/keepalive"), "").await?;
+    ensure!(kept.status == 200, "{kept:?}");
+    ensure!(api.call(Method::DELETE, &format!("/roo/v1/leases/{lease}"), "").await?.status == 200);
+    ensure!(api.value("leased").await?.is_none());
     // It goes on from there, and a second restore finds it in use.
     new.nodes[2].api.put("after", "1").await?;
     let again = roo(&new.nodes[0].api, &["restore", &name]).await?;

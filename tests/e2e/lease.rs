@@ -113,3 +113,23 @@ async fn a_lease_outlives_its_leader_but_not_its_time() -> Result<()> {
     ensure!(show(back, &kept).await?["keys"] == serde_json::json!(["kept"]));
     Ok(())
 }
+
+#[tokio::test]
+async fn a_lease_that_holds_a_key_of_roo_is_not_even_for_who_may_write_everything() -> Result<()> {
+    let context = Context::new();
+    let node = Start::new(&context, "node").secret()?.spawn().await?;
+    node.ready().await?;
+    let api = &node.api;
+    let instance = r#"{"address": "10.0.0.7:8080", "ttl": "1h"}"#;
+    ensure!(api.call(Method::PUT, "/roo/v1/services/shop/a", instance).await?.status == 200);
+    let lease = api.get("/roo/v1/kv/com.roo.service:shop:a").await?.header("x-roo-lease").to_owned();
+    for (method, path) in [
+        (Method::POST, format!("/roo/v1/leases/{lease}/keepalive")),
+        (Method::DELETE, format!("/roo/v1/leases/{lease}")),
+        (Method::PUT, format!("/roo/v1/kv/mine?lease={lease}")),
+    ] {
+        let answer = api.call(method, &path, "").await?;
+        ensure!(answer.status == 403 && answer.json()?["code"] == "reserved-key", "{path}: {answer:?}");
+    }
+    Ok(())
+}
