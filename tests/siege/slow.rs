@@ -123,9 +123,11 @@ async fn besiege(kinds: &[Kind], count: usize) -> Result<()> {
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     let all_in = Instant::now();
+    let coming = good.end().await?;
     let due = kinds.iter().map(|kind| kind.deadline()).max().unwrap_or_default();
     // The node may know of the last of them a moment later; none may be gone before.
-    tokio::time::sleep(due / 2).await;
+    let staying = Good::for_a_while(http, due / 2).await?;
+    let good = Good::start(http);
     until_few(&front, CLIENTS, due + LATE_MAX).await?;
     println!("no more than {CLIENTS} connections {:.1?} after the last came, due at {due:?}", all_in.elapsed());
     // Those who did not read see now what there is.
@@ -139,15 +141,12 @@ async fn besiege(kinds: &[Kind], count: usize) -> Result<()> {
         }
     }
     let cost = meter.read()?;
-    let during = good.end().await?;
+    let during = [("come", coming), ("all stay", staying), ("are closed", good.end().await?)];
     println!("{count} of each: {cost}");
-    println!(
-        "good clients: p99 {:.2?} of {} when quiet, {:.2?} of {} meanwhile",
-        quiet.p99(),
-        quiet.count(),
-        during.p99(),
-        during.count()
-    );
+    println!("good clients: p99 {:.2?} of {} when quiet", quiet.p99(), quiet.count());
+    for (phase, waits) in &during {
+        println!("good clients: p99 {:.2?} of {} while the slow ones {phase}", waits.p99(), waits.count());
+    }
     for kind in kinds {
         let of_kind = || ended.iter().filter(|(own, _)| own == kind).map(|(_, after)| *after);
         let (first, last) = (of_kind().min().unwrap_or_default(), of_kind().max().unwrap_or_default());
@@ -165,7 +164,10 @@ async fn besiege(kinds: &[Kind], count: usize) -> Result<()> {
     ensure!(faults.is_empty(), "{}", faults.join("\n"));
     // A busy machine is not the node's fault.
     let p99_max = (quiet.p99() * 2).max(Duration::from_millis(if options::soak().is_some() { 20 } else { 2_000 }));
-    ensure!(during.p99() <= p99_max, "good clients waited {:?}, {:?} when quiet", during.p99(), quiet.p99());
+    for (phase, waits) in &during {
+        let (p99, quiet) = (waits.p99(), quiet.p99());
+        ensure!(p99 <= p99_max, "good clients waited {p99:?} while the slow ones {phase}, {quiet:?} when quiet");
+    }
     let after = crate::support::wait::until("the descriptors are free again", async || {
         let after = descriptors(front.pid()?)?;
         ensure!(after <= before + 64, "{before} before, {after} now");
