@@ -56,7 +56,8 @@ pub async fn run(options: &Options) -> Result<String> {
     let learners = members.iter().filter(|member| member["role"] == "learner").count();
     let voters = members.len() - learners;
     let mut text = format!(
-        "\n### {voters} voters and {learners} learners\n\nAll on this machine; {CLIENTS} clients write to {FIRST} of them.\n\n"
+        "\n### {voters} voters and {learners} learners\n\nAll on this machine; {CLIENTS} clients write to {FIRST} of them. \
+         etcd 3.4 takes one learner at most.\n\n"
     );
     text += "| | median | highest |\n|---|--:|--:|\n";
     writeln!(text, "| writes/s with {FIRST} nodes | {:.0} | {:.0} |", alone.median(), alone.highest())?;
