@@ -182,3 +182,10 @@ impl Opener {
         self.shared.ports.store(Arc::new(Ports { open, failed, sockets }));
     }
 }
+
+impl Drop for Opener {
+    /// What it has published since the drain began would keep its ports open, with nobody to accept.
+    fn drop(&mut self) {
+        self.shared.ports.store(Arc::default());
+    }
+}
