@@ -66,9 +66,10 @@ impl Feeds {
     }
 
     /// Hands events on. The state shows them already, and the next ones wait until this is done.
-    pub(crate) fn publish(&self, events: &[Event], revision: Revision) {
+    pub(crate) fn publish(&self, events: &[Event], revision: Revision) -> Sleepers {
+        let mut sleepers = Sleepers::default();
         if events.is_empty() {
-            return;
+            return sleepers;
         }
         let mut of_prefix: BTreeMap<&str, (Arc<Feed>, Vec<Event>)> = BTreeMap::new();
         let registry = self.lock();
@@ -83,9 +84,11 @@ impl Feeds {
         }
         drop(registry);
         for (feed, events) in of_prefix.into_values() {
-            feed.push(Arc::new(SharedBatch::new(false, events, revision)));
+            feed.lock().push(Arc::new(SharedBatch::new(false, events, revision)));
+            sleepers.0.push(feed);
         }
         self.published.store(revision.0, Ordering::Release);
+        sleepers
     }
 
     /// A revision up to which everything has been handed to the rings.
@@ -122,6 +125,23 @@ impl Registry {
             *self.lengths.entry(prefix.len()).or_default() += 1;
         }
         self.sweep_at = 16 + 2 * self.feeds.len();
+    }
+}
+
+/// The followers of feeds that have something new. They are woken when this is dropped.
+#[derive(Default)]
+pub(crate) struct Sleepers(Vec<Arc<Feed>>);
+
+impl Sleepers {
+    pub(crate) fn count(&self) -> usize {
+        // Each follower holds its feed.
+        self.0.iter().map(|feed| Arc::strong_count(feed) - 1).sum()
+    }
+}
+
+impl Drop for Sleepers {
+    fn drop(&mut self) {
+        self.0.iter().for_each(|feed| feed.wake());
     }
 }
 
@@ -238,7 +258,7 @@ impl Feed {
         }
     }
 
-    /// To be told of changes; its value is the place behind the newest batch.
+    /// To be told of changes; its value is the place behind the newest batch that followers were woken for.
     pub(crate) fn end(&self) -> watch::Receiver<u64> {
         self.end.subscribe()
     }
@@ -259,11 +279,8 @@ impl Feed {
         }
     }
 
-    fn push(&self, batch: Arc<SharedBatch>) {
-        let mut ring = self.lock();
-        ring.push(batch);
-        let end = ring.end();
-        drop(ring);
+    fn wake(&self) {
+        let end = self.lock().end();
         self.end.send_replace(end);
     }
 

@@ -11,7 +11,7 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 
 use crate::command::Reply;
-use crate::feed::Feeds;
+use crate::feed::{Feeds, Sleepers};
 use crate::id::{LeaseId, Revision};
 use crate::key::Key;
 use crate::leases::LeasePage;
@@ -113,19 +113,24 @@ impl View {
     }
 
     /// Goes on to a copy of the records that was changed up to `meta`, and tells watchers; without events, that everything is different.
-    pub(crate) fn commit(&self, records: Tree, meta: Meta, events: Option<Vec<Event>>) {
+    /// Those that wait for events go on when what is returned is dropped.
+    pub(crate) fn commit(&self, records: Tree, meta: Meta, events: Option<Vec<Event>>) -> Sleepers {
         let mut unsaved = self.unsaved();
         let before = self.state.load();
         debug_assert!(before.meta.revision <= meta.revision, "the revision only grows");
         unsaved.add(records.written().saturating_sub(before.records.written()));
         let replaced = before.replaced + u64::from(events.is_none());
         self.publish(State { records, meta, replaced });
-        match events {
+        let sleepers = match events {
             // Behind the state: who begins to follow looks at the place in the feed first, then at the state.
             Some(events) => self.feeds.publish(&events, self.progress.borrow().revision),
-            None => self.feeds.reset(),
-        }
+            None => {
+                self.feeds.reset();
+                Sleepers::default()
+            }
+        };
         self.changed.tell(&unsaved);
+        sleepers
     }
 
     /// Commits writes (`Some`) and removals of records.

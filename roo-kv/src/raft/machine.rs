@@ -12,6 +12,7 @@ use super::form::{LogIdForm, StoredMembershipForm};
 use super::{LogEntry, LogId, Snapshot, SnapshotMeta, StoredMembership, Types};
 use crate::command::Replies;
 use crate::disk::is_full;
+use crate::feed::Sleepers;
 use crate::runtime::blocking;
 use crate::snapshot::{LogMeter, Shelf, SnapshotFile, SnapshotHeader};
 use crate::state::{Applier, Tree, effort};
@@ -24,6 +25,9 @@ const BATCH_REQUESTS_MAX: usize = 1024;
 
 /// A batch of more [`effort`] is applied by another thread: heartbeats do not wait for it.
 const HERE_EFFORT_MAX: usize = 256 << 10;
+
+/// More followers are woken only when the replies are on their way: a writer would wait in line behind all of them.
+const WOKEN_AT_ONCE_MAX: usize = 100;
 
 /// Between attempts at a snapshot on a disk that is full: at least so long, and so many times as long as the last one
 /// took, since each fills what room the log had left.
@@ -49,7 +53,7 @@ impl Machine {
         for entry in &entries {
             self.meter.applied(entry.log_id.index, weight(entry));
         }
-        let replies = if takes_long(&self.view, &entries) {
+        let (replies, sleepers) = if takes_long(&self.view, &entries) {
             let view = Arc::clone(&self.view);
             blocking(move || apply_entries(&view, entries)).await?
         } else {
@@ -60,11 +64,14 @@ impl Machine {
                 responder.send(replies);
             }
         }
+        if sleepers.count() > WOKEN_AT_ONCE_MAX {
+            tokio::task::yield_now().await;
+        }
         Ok(())
     }
 }
 
-fn apply_entries(view: &View, entries: Vec<LogEntry>) -> io::Result<Vec<Replies>> {
+fn apply_entries(view: &View, entries: Vec<LogEntry>) -> io::Result<(Vec<Replies>, Sleepers)> {
     let mut all_replies = Vec::with_capacity(entries.len());
     // Only this machine writes, one batch after the other, so what is read here cannot change before the commit.
     let state = view.state();
@@ -94,8 +101,7 @@ fn apply_entries(view: &View, entries: Vec<LogEntry>) -> io::Result<Vec<Replies>
         all_replies.push(replies);
     }
     let (records, meta) = applier.finish()?;
-    view.commit(records, meta, events);
-    Ok(all_replies)
+    Ok((all_replies, view.commit(records, meta, events)))
 }
 
 impl RaftStateMachine<Types> for Machine {
@@ -349,6 +355,20 @@ mod tests {
             applying.await.unwrap();
         }
         assert_eq!(view.progress().borrow().applied, Some(9));
+    }
+
+    #[tokio::test]
+    async fn a_crowd_of_followers_is_woken_after_others_had_their_turn() {
+        let dir = tempfile::tempdir().unwrap();
+        let shelf = Arc::new(Shelf::open(Arc::new(RealDisk), dir.path()).unwrap());
+        let view = View::new(Tree::default(), Meta::default());
+        let mut machine = Machine::new(Arc::clone(&view), shelf, Arc::new(LogMeter::new(0, 0)));
+        let crowd: Vec<_> = (0..=WOKEN_AT_ONCE_MAX).map(|_| view.feeds().join("")).collect();
+        let mut applying = std::pin::pin!(machine.apply(stream::iter([put(1, "a")])));
+        assert!(applying.as_mut().now_or_never().is_none());
+        assert_eq!((view.progress().borrow().applied, *crowd[0].end().borrow()), (Some(1), 0));
+        applying.await.unwrap();
+        assert_eq!(*crowd[0].end().borrow(), 1);
     }
 
     #[tokio::test]
