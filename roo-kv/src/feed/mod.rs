@@ -3,29 +3,17 @@
 //! A follower is a place in a ring, not a queue: ten thousand on one prefix cost one ring, and one that is slow keeps
 //! nothing alive but the batch it is at. What it missed when the ring has moved on is in the history of the state.
 
-use std::collections::{BTreeMap, VecDeque};
+mod ring;
+
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use crate::id::Revision;
 use crate::runtime::watch;
 use crate::watch::{Event, SharedBatch};
-
-/// Most batches that a ring holds.
-const RING_BATCHES_MAX: usize = 4096;
-
-/// Most bytes of events that a ring holds, except for its newest batch.
-const RING_BYTES_MAX: usize = 8 << 20;
-
-/// Most bytes that all rings hold, beyond [`RING_BYTES_MIN`] of each: they keep what all have read, too.
-const ALL_BYTES_MAX: usize = 64 << 20;
-const RING_BYTES_MIN: usize = 8 << 10;
-
-/// Of so many batches that found no room beside other rings, it is known where they are in the history.
-const CROWDED_OUT_MAX: usize = 1024;
-
-/// What a batch takes beside its events, roughly.
-const BATCH_BYTES: usize = 512;
+pub(crate) use ring::Next;
+use ring::Ring;
 
 /// All rings of a node.
 #[derive(Default)]
@@ -145,108 +133,12 @@ impl Drop for Sleepers {
     }
 }
 
-/// The newest batches of one prefix.
+/// What the followers of one prefix share.
 pub(crate) struct Feed {
     pub(crate) prefix: String,
     ring: Mutex<Ring>,
     /// The number that the next batch will have; changes wake those who wait.
     end: watch::Sender<u64>,
-}
-
-struct Ring {
-    /// Number of the first batch that is held.
-    first: u64,
-    batches: VecDeque<Arc<SharedBatch>>,
-    bytes: usize,
-    /// Has `bytes` in it, and those of all other rings.
-    all_bytes: Arc<AtomicUsize>,
-    /// At which revisions the batches right before the first began, if other rings have left no room for them.
-    crowded_out: VecDeque<Revision>,
-    /// What comes before this number belongs to a state that was replaced.
-    reset_at: u64,
-    closed: bool,
-}
-
-impl Drop for Ring {
-    fn drop(&mut self) {
-        self.all_bytes.fetch_sub(self.bytes, Ordering::Relaxed);
-    }
-}
-
-impl Ring {
-    /// An empty one, whose next batch will have this number.
-    fn new(first: u64, closed: bool, all_bytes: Arc<AtomicUsize>) -> Self {
-        Self {
-            first,
-            batches: VecDeque::new(),
-            bytes: 0,
-            all_bytes,
-            crowded_out: VecDeque::new(),
-            reset_at: first,
-            closed,
-        }
-    }
-
-    fn push(&mut self, batch: Arc<SharedBatch>) {
-        let bytes = BATCH_BYTES + batch.weight();
-        self.bytes += bytes;
-        self.all_bytes.fetch_add(bytes, Ordering::Relaxed);
-        self.batches.push_back(batch);
-        while self.batches.len() > RING_BATCHES_MAX || self.holds_more_than(RING_BYTES_MAX) {
-            self.pop();
-            self.crowded_out.clear();
-        }
-        while self.all_bytes.load(Ordering::Relaxed) > ALL_BYTES_MAX && self.holds_more_than(RING_BYTES_MIN) {
-            let Some(began) = self.pop() else { break };
-            if self.crowded_out.len() == CROWDED_OUT_MAX {
-                self.crowded_out.pop_front();
-            }
-            self.crowded_out.push_back(began);
-        }
-    }
-
-    /// What was at a place before the first.
-    fn gone(&self, place: u64) -> Next {
-        let back = usize::try_from(self.first - place).unwrap_or(usize::MAX);
-        let at = self.crowded_out.len().checked_sub(back);
-        at.map_or(Next::Lost, |at| Next::CrowdedOut { from: self.crowded_out[at] })
-    }
-
-    /// The newest batch stays in any case.
-    fn holds_more_than(&self, bytes: usize) -> bool {
-        self.bytes > bytes && self.batches.len() > 1
-    }
-
-    /// Drops the oldest batch; says at which revision it began.
-    fn pop(&mut self) -> Option<Revision> {
-        let oldest = self.batches.pop_front()?;
-        let bytes = BATCH_BYTES + oldest.weight();
-        self.bytes -= bytes;
-        self.all_bytes.fetch_sub(bytes, Ordering::Relaxed);
-        self.first += 1;
-        Some(oldest.events.first().map_or(oldest.revision, Event::revision))
-    }
-
-    /// The number that the next batch will have.
-    fn end(&self) -> u64 {
-        self.first + self.batches.len() as u64
-    }
-}
-
-/// What is at a place of a ring.
-pub(crate) enum Next {
-    Batch(Arc<SharedBatch>),
-    /// Nothing yet.
-    Nothing,
-    /// The ring has moved on without the follower.
-    Lost,
-    /// Other rings have left no room for it: it is in the history of the state, from this revision on.
-    CrowdedOut {
-        from: Revision,
-    },
-    /// The state was replaced.
-    Reset,
-    Closed,
 }
 
 impl Feed {
@@ -265,18 +157,7 @@ impl Feed {
 
     /// What is at a place.
     pub(crate) fn at(&self, place: u64) -> Next {
-        let ring = self.lock();
-        if place < ring.reset_at {
-            return Next::Reset;
-        }
-        if place < ring.first {
-            return ring.gone(place);
-        }
-        match ring.batches.get(usize::try_from(place - ring.first).unwrap_or(usize::MAX)) {
-            Some(batch) => Next::Batch(Arc::clone(batch)),
-            None if ring.closed => Next::Closed,
-            None => Next::Nothing,
-        }
+        self.lock().at(place)
     }
 
     fn wake(&self) {
@@ -285,20 +166,13 @@ impl Feed {
     }
 
     fn reset(&self) {
-        let mut ring = self.lock();
-        // One place is left out, so that also who was at the end notices.
-        let place = ring.end() + 1;
-        *ring = Ring::new(place, ring.closed, Arc::clone(&ring.all_bytes));
-        drop(ring);
-        self.end.send_replace(place);
+        let end = self.lock().reset();
+        self.end.send_replace(end);
     }
 
     fn close(&self) {
-        let mut ring = self.lock();
-        ring.closed = true;
-        let end = ring.end();
-        drop(ring);
-        self.end.send_replace(end);
+        self.lock().close();
+        self.wake();
     }
 
     fn lock(&self) -> MutexGuard<'_, Ring> {
@@ -309,6 +183,7 @@ impl Feed {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
+    use super::ring::{ALL_BYTES_MAX, RING_BATCHES_MAX, RING_BYTES_MIN};
     use super::*;
 
     fn delete(name: &str, revision: u64) -> Event {
