@@ -19,7 +19,7 @@ use crate::state::{Applier, Tree, effort};
 use crate::view::{State, View};
 
 /// Entries that are applied together, unless their requests are more than [`BATCH_REQUESTS_MAX`]. Both keep the time small in
-/// which a batch occupies a worker.
+/// which a batch occupies the store's thread.
 const BATCH_ENTRIES_MAX: usize = 256;
 const BATCH_REQUESTS_MAX: usize = 1024;
 
@@ -323,6 +323,12 @@ mod tests {
         }
     }
 
+    fn machine(disk: impl Disk, dir: &Path) -> (Machine, Arc<View>) {
+        let shelf = Arc::new(Shelf::open(Arc::new(disk), dir).unwrap());
+        let view = View::new(Tree::default(), Meta::default());
+        (Machine::new(Arc::clone(&view), shelf, Arc::new(LogMeter::new(0, 0))), view)
+    }
+
     fn put(index: u64, key: &str) -> io::Result<EntryResponder<Types>> {
         let value = Bytes::from(vec![b'v'; 100_000]);
         let op = Op::Put { key: key.parse().unwrap(), value, lease: None };
@@ -338,9 +344,7 @@ mod tests {
     #[tokio::test]
     async fn what_may_take_long_leaves_the_thread_to_others() {
         let dir = tempfile::tempdir().unwrap();
-        let shelf = Arc::new(Shelf::open(Arc::new(RealDisk), dir.path()).unwrap());
-        let view = View::new(Tree::default(), Meta::default());
-        let mut machine = Machine::new(Arc::clone(&view), shelf, Arc::new(LogMeter::new(0, 0)));
+        let (mut machine, view) = machine(RealDisk, dir.path());
         assert!(machine.apply(stream::iter([put(1, "small")])).now_or_never().is_some());
         let sweeping = vec![entry(2, Command::LeaseRevoke { id: crate::LeaseId(1) })];
         let get = Op::Get { key: "large".parse().unwrap() };
@@ -360,9 +364,7 @@ mod tests {
     #[tokio::test]
     async fn a_crowd_of_followers_is_woken_after_others_had_their_turn() {
         let dir = tempfile::tempdir().unwrap();
-        let shelf = Arc::new(Shelf::open(Arc::new(RealDisk), dir.path()).unwrap());
-        let view = View::new(Tree::default(), Meta::default());
-        let mut machine = Machine::new(Arc::clone(&view), shelf, Arc::new(LogMeter::new(0, 0)));
+        let (mut machine, view) = machine(RealDisk, dir.path());
         let crowd: Vec<_> = (0..=WOKEN_AT_ONCE_MAX).map(|_| view.feeds().join("")).collect();
         let mut applying = std::pin::pin!(machine.apply(stream::iter([put(1, "a")])));
         assert!(applying.as_mut().now_or_never().is_none());
@@ -375,9 +377,7 @@ mod tests {
     async fn entries_are_applied_and_read_while_a_snapshot_is_written() {
         let dir = tempfile::tempdir().unwrap();
         let gate = Arc::new(Gate::default());
-        let shelf = Arc::new(Shelf::open(Arc::new(Gated(Arc::clone(&gate))), dir.path()).unwrap());
-        let view = View::new(Tree::default(), Meta::default());
-        let mut machine = Machine::new(Arc::clone(&view), shelf, Arc::new(LogMeter::new(0, 0)));
+        let (mut machine, view) = machine(Gated(Arc::clone(&gate)), dir.path());
         machine.apply(stream::iter((1..100).map(|n| put(n, &format!("before/{n}"))))).await.unwrap();
 
         let mut builder = machine.get_snapshot_builder().await;
@@ -408,9 +408,7 @@ mod tests {
         let gate = Arc::new(Gate::default());
         *gate.open.lock().unwrap() = true;
         gate.full.store(true, Ordering::Relaxed);
-        let shelf = Arc::new(Shelf::open(Arc::new(Gated(Arc::clone(&gate))), dir.path()).unwrap());
-        let view = View::new(Tree::default(), Meta::default());
-        let mut machine = Machine::new(view, Arc::clone(&shelf), Arc::new(LogMeter::new(0, 0)));
+        let (mut machine, _) = machine(Gated(Arc::clone(&gate)), dir.path());
         machine.apply(stream::iter((1..10).map(|n| put(n, &format!("{n}"))))).await.unwrap();
 
         let mut builder = machine.get_snapshot_builder().await;
@@ -425,7 +423,7 @@ mod tests {
         // It might be a deletion, without which there never is any.
         machine.apply(stream::iter([put(10, "meanwhile")])).await.unwrap();
         refused_again().await;
-        assert!(!building.is_finished() && shelf.newest().is_none());
+        assert!(!building.is_finished() && machine.shelf.newest().is_none());
         gate.full.store(false, Ordering::Relaxed);
         let snapshot = building.await.unwrap().unwrap();
         assert_eq!(snapshot.meta.last_log_id.unwrap().index, 10);
