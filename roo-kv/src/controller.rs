@@ -1,5 +1,6 @@
 //! What the leader does on its own: caring for the membership and ending leases.
 
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,6 +18,9 @@ const PAUSE: Duration = Duration::from_millis(200);
 
 /// Of the leases that end together, so many are written at a time: other writes find their place between them.
 const TIME_OUTS_AT_ONCE: usize = 512;
+
+/// A new leader takes so many leases over at a time: its heartbeats go out between them.
+const TAKEN_AT_ONCE: usize = 1024;
 
 /// Runs until the node stops; acts only while the node leads.
 pub(crate) async fn run(node: Arc<Node>) {
@@ -87,15 +91,21 @@ async fn take_over_leases(node: &Arc<Node>, term: u64) -> bool {
     // Everything that was committed before this leadership must be applied, or a lease could be missed.
     let Ok((log_id, _)) = node.raft.get_read_log_id(openraft::ReadPolicy::ReadIndex).await else { return false };
     node.applied(Some(log_id.index())).await;
-    match state::leases(&node.view.state().records) {
-        Ok(leases) => {
-            let leases = leases.into_iter().map(|(id, record)| (id, Duration::from_millis(record.ttl_ms)));
+    gather_leases(node, term).await.inspect_err(|error| tracing::error!(%error, "cannot read the leases")).is_ok()
+}
+
+async fn gather_leases(node: &Node, term: u64) -> io::Result<()> {
+    let mut after = None;
+    loop {
+        // Of the present state each time: one that has ended meanwhile must not come back.
+        let page = state::leases_after(&node.view.state().records, after, TAKEN_AT_ONCE)?;
+        let leases = page.iter().map(|(id, record)| (*id, Duration::from_millis(record.ttl_ms)));
+        if page.len() < TAKEN_AT_ONCE {
             node.leases.take_over(term, leases, Instant::now());
-            true
+            return Ok(());
         }
-        Err(error) => {
-            tracing::error!(%error, "cannot read the leases");
-            false
-        }
+        node.leases.gather(term, leases, Instant::now());
+        after = page.last().map(|(id, _)| *id);
+        tokio::task::yield_now().await;
     }
 }

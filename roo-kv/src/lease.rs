@@ -61,17 +61,26 @@ impl LeaseClock {
         *self.lock() = Clock { term: Some(term), ..Clock::default() };
     }
 
-    /// Adds the leases from before: every one lives another whole TTL, and the time for which a leader that was
-    /// replaced may not know it and have kept some alive.
-    pub(crate) fn take_over(&self, term: u64, leases: impl IntoIterator<Item = (LeaseId, Duration)>, now: Instant) {
+    /// Adds leases from before. Their time begins with [`take_over`](Self::take_over).
+    pub(crate) fn gather(&self, term: u64, leases: impl IntoIterator<Item = (LeaseId, Duration)>, now: Instant) {
         let mut clock = self.lock();
         if clock.term != Some(term) {
             return;
         }
         for (id, ttl) in leases {
-            clock.leases.entry(id).or_insert_with(|| Running::new(ttl, now + QUORUM_SILENCE_MAX));
+            clock.leases.entry(id).or_insert_with(|| Running::new(ttl, now));
         }
-        clock.complete = true;
+    }
+
+    /// [Gathers](Self::gather) the last leases from before. From here on all can be kept alive; every one lives another whole TTL,
+    /// and the time for which a leader that was replaced may not know it and have kept some alive.
+    pub(crate) fn take_over(&self, term: u64, last: impl IntoIterator<Item = (LeaseId, Duration)>, now: Instant) {
+        self.gather(term, last, now);
+        let mut clock = self.lock();
+        if clock.term == Some(term) {
+            clock.leases.values_mut().for_each(|running| running.ends = now + QUORUM_SILENCE_MAX + running.ttl);
+            clock.complete = true;
+        }
     }
 
     /// Ends a leadership.
@@ -210,6 +219,17 @@ mod tests {
         let ends = start + TTL * 6 + QUORUM_SILENCE_MAX;
         assert!(clock.ended(ends - Duration::from_millis(1)).is_empty());
         assert_eq!(clock.ended(ends), [ID]);
+    }
+
+    #[test]
+    fn no_time_is_lost_while_leases_are_gathered() {
+        let (clock, start) = (LeaseClock::default(), Instant::now());
+        clock.begin(1);
+        clock.gather(1, [(ID, TTL)], start);
+        assert_eq!(clock.keep_alive(ID, start), None);
+        clock.take_over(1, [], start + TTL * 5);
+        assert_eq!(clock.ended(start + TTL * 6), []);
+        assert_eq!(clock.ended(start + TTL * 7), [ID]);
     }
 
     #[test]

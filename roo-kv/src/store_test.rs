@@ -161,6 +161,21 @@ async fn thousands_of_leases_that_run_out_together_all_end() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_new_leader_takes_over_thousands_of_leases() {
+    const TTL: Duration = Duration::from_secs(3600);
+    let dir = tempfile::tempdir().unwrap();
+    let store = start(dir.path(), Peers::Alone).await;
+    let granted = futures_util::future::try_join_all((0..2_500).map(|_| store.lease_grant(TTL))).await.unwrap();
+    store.shutdown().await;
+    drop(store);
+    let store = start(dir.path(), Peers::Alone).await;
+    for id in granted {
+        assert_eq!(store.lease_keep_alive(id).await.unwrap(), TTL);
+    }
+    store.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_lease_ends_though_whoever_revoked_it_did_not_wait() {
     let dir = tempfile::tempdir().unwrap();
     let store = start(dir.path(), Peers::Alone).await;

@@ -72,11 +72,6 @@ fn key_and_entry(raw_key: &[u8], raw_entry: &[u8]) -> io::Result<(Key, Entry)> {
     Ok((layout::key_of(raw_key)?, decode(raw_entry)?))
 }
 
-/// All leases and how long they live.
-pub(crate) fn leases(records: &Tree) -> io::Result<Vec<(LeaseId, LeaseRecord)>> {
-    leases_after(records, None, usize::MAX)
-}
-
 /// The first `limit` leases after one; `None`: from the first.
 pub(crate) fn leases_after(
     records: &Tree,
