@@ -273,7 +273,7 @@ impl Txn {
     /// Whether it changes nothing, whichever branch runs.
     #[must_use]
     pub fn only_reads(&self) -> bool {
-        self.success.iter().chain(&self.failure).all(|op| matches!(op, Op::Get { .. } | Op::GetPrefix { .. }))
+        self.success.iter().chain(&self.failure).all(Op::is_read)
     }
 
     /// Bytes of keys and values it carries.
@@ -294,6 +294,12 @@ impl Compare {
 }
 
 impl Op {
+    /// Whether it changes nothing.
+    #[must_use]
+    pub fn is_read(&self) -> bool {
+        matches!(self, Self::Get { .. } | Self::GetPrefix { .. })
+    }
+
     fn weight(&self) -> usize {
         match self {
             Self::Get { key } | Self::Delete { key } => key.as_str().len(),

@@ -312,6 +312,33 @@ async fn writes_are_noted_with_who_what_and_revision_but_never_the_value() -> Re
 }
 
 #[tokio::test]
+async fn a_transaction_is_noted_with_the_keys_that_it_writes() -> Result<()> {
+    let context = Context::new();
+    let node = Start::new(&context, "node").spawn().await?;
+    node.ready().await?;
+    let txn = json!({
+        "compare": [{ "key": "a", "exists": true }],
+        "success": [{ "op": "get", "key": "a" }, { "op": "delete", "key": "a" }, { "op": "delete-prefix", "prefix": "b/" }],
+        "failure": [{ "op": "put", "key": "a", "text": "nobodys-business" }],
+    });
+    for _ in 0..2 {
+        ensure!(node.api.call(Method::POST, "/roo/v1/txn", txn.to_string()).await?.status == 200);
+    }
+    let lines = until("both are noted", async || {
+        let output = node.process.output();
+        let lines = output.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
+        let lines: Vec<Value> = lines.filter(|line| line["path"] == "/roo/v1/txn").collect();
+        ensure!(lines.len() == 2 && !output.contains("nobodys-business"), "{output}");
+        Ok(lines)
+    });
+    let changes = json!(["delete a", "delete-prefix b/", "else put a"]);
+    for (line, succeeded) in lines.await?.iter().zip([false, true]) {
+        ensure!(line["ops"] == 3 && line["changes"] == changes && line["succeeded"] == succeeded, "{line}");
+    }
+    Ok(())
+}
+
+#[tokio::test]
 async fn without_a_setting_the_log_tells_of_writes() -> Result<()> {
     let context = Context::new();
     let node = Start::new(&context, "node").spawn().await?;

@@ -161,14 +161,14 @@ impl Caller {
     async fn admit<F: Future<Output = Response>>(
         self,
         api: &Api,
-        request: Request,
+        mut request: Request,
         audited: bool,
         demand: impl FnOnce(&Rights) -> Result<(), ApiError>,
         handler: impl FnOnce(Rights, Request) -> F,
     ) -> Response {
         let pending = audited.then(|| {
             let who = self.rights.as_ref().map_or_else(|_| "-".into(), |rights| Arc::clone(&rights.who));
-            api.audit.begin(&request, self.client.peer, who)
+            api.audit.begin(&mut request, self.client.peer, who)
         });
         let response = match self.rights.and_then(|rights| demand(&rights).map(|()| rights)) {
             Ok(rights) => body::in_time(request, |request| handler(rights, request)).await,

@@ -1,6 +1,8 @@
 //! The audit log: who wrote what through the API, from where, and what became of it. A line for each call that is not
 //! a read, also for those that were refused. Values, tokens and parameters are never in it.
 
+mod steps;
+
 use std::fs::OpenOptions;
 use std::io::{IsTerminal, Write as _};
 use std::net::SocketAddr;
@@ -21,6 +23,8 @@ use tracing::Level;
 use super::ApiError;
 use super::entry::REVISION;
 use crate::config::Audit;
+pub(crate) use steps::Steps;
+use steps::Told;
 
 /// Lines that wait to be written; whoever writes more waits with them, for a write that is not told is none.
 const LINES_MAX: usize = 4096;
@@ -39,10 +43,6 @@ struct Write {
     path: String,
 }
 
-/// How many operations a call asked for. A handler of several puts it into its answer.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Ops(pub(crate) usize);
-
 impl Write {
     fn of(request: &Request, remote: SocketAddr) -> Self {
         let path = request.uri().path();
@@ -56,7 +56,7 @@ struct Line {
     at: Timestamp,
     who: Arc<str>,
     write: Write,
-    ops: Option<usize>,
+    told: Told,
     status: u16,
     code: Option<&'static str>,
     revision: Option<u64>,
@@ -66,6 +66,7 @@ struct Line {
 pub(super) struct Pending<'a> {
     log: &'a AuditLog,
     call: Option<(Write, Arc<str>)>,
+    steps: Option<Steps>,
 }
 
 /// What is noted of a call whose caller did not wait: it may have been carried out.
@@ -74,13 +75,12 @@ const CALLER_LEFT: (u16, &str) = (499, "caller-left");
 impl Pending<'_> {
     /// Notes how it ended. What is returned waits only where more lines are to be kept than can be written.
     pub(super) fn end(mut self, response: &Response) -> impl Future<Output = ()> + Send + use<> {
-        let waiting = self.call.take().and_then(|(write, who)| {
+        let waiting = self.line().and_then(|line| {
             self.log.note(Line {
-                ops: response.extensions().get::<Ops>().map(|ops| ops.0),
                 status: response.status().as_u16(),
                 code: response.extensions().get::<ApiError>().map(|error| error.code),
                 revision: response.headers().get(REVISION).and_then(|value| value.to_str().ok()?.parse().ok()),
-                ..Line::of(write, who)
+                ..line
             })
         });
         async move {
@@ -89,19 +89,20 @@ impl Pending<'_> {
             }
         }
     }
+
+    /// Its line, without an ending; once.
+    fn line(&mut self) -> Option<Line> {
+        let (write, who) = self.call.take()?;
+        let told = self.steps.as_ref().map(Steps::take).unwrap_or_default();
+        Some(Line { at: Timestamp::now(), who, write, told, status: 0, code: None, revision: None })
+    }
 }
 
 impl Drop for Pending<'_> {
     fn drop(&mut self) {
-        let Some((write, who)) = self.call.take() else { return };
+        let Some(line) = self.line() else { return };
         let (status, code) = CALLER_LEFT;
-        drop(self.log.note(Line { status, code: Some(code), ..Line::of(write, who) }));
-    }
-}
-
-impl Line {
-    fn of(write: Write, who: Arc<str>) -> Self {
-        Self { at: Timestamp::now(), who, write, ops: None, status: 0, code: None, revision: None }
+        drop(self.log.note(Line { status, code: Some(code), ..line }));
     }
 }
 
@@ -118,9 +119,12 @@ impl AuditLog {
         Self(Some(sender))
     }
 
-    /// A call begins.
-    pub(super) fn begin(&self, request: &Request, remote: SocketAddr, who: Arc<str>) -> Pending<'_> {
-        Pending { log: self, call: self.0.is_some().then(|| (Write::of(request, remote), who)) }
+    /// A call begins. A `POST` gets [`Steps`], if lines are kept.
+    pub(super) fn begin(&self, request: &mut Request, remote: SocketAddr, who: Arc<str>) -> Pending<'_> {
+        let call = self.0.is_some().then(|| (Write::of(request, remote), who));
+        let has_steps = call.is_some() && request.method() == Method::POST;
+        let steps = has_steps.then(|| request.extensions_mut().get_or_insert_default::<Steps>().clone());
+        Pending { log: self, call, steps }
     }
 
     /// Hands a line on. If there is no room, a task waits for it, which goes on if nobody waits for that.
@@ -185,8 +189,11 @@ fn append(path: &Path, text: &[u8]) -> std::io::Result<()> {
 /// Puts lines into the log: for people as any others, for programs in the same form, but many at once.
 fn log(batch: &[Line]) {
     if std::io::stdout().is_terminal() {
-        for Line { who, write: Write { remote, method, path }, ops, status, code, revision, .. } in batch {
-            tracing::info!(target: "roo::audit", who = &**who, %remote, %method, path, ops, status, code, revision, "write");
+        for line in batch {
+            let InFile { who, remote, method, path, ops, changes, succeeded, status, code, revision, .. } =
+                InFile::of(line);
+            let changes = (!changes.is_empty()).then(|| tracing::field::debug(changes));
+            tracing::info!(target: "roo::audit", who, %remote, %method, path, ops, changes, succeeded, status, code, revision, "write");
         }
     } else {
         // Nobody may read it: then there is no log at all.
@@ -215,6 +222,10 @@ struct InFile<'a> {
     method: &'a str,
     path: &'a str,
     ops: Option<usize>,
+    #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    changes: &'a [String],
+    #[serde(skip_serializing_if = "Option::is_none")]
+    succeeded: Option<bool>,
     status: u16,
     code: Option<&'a str>,
     revision: Option<u64>,
@@ -222,10 +233,10 @@ struct InFile<'a> {
 
 impl<'a> InFile<'a> {
     fn of(line: &'a Line) -> Self {
-        let Line { at, who, write: Write { remote, method, path }, ops, status, code, revision } = line;
-        let method = method.as_str();
-        let (at, remote, ops, status, code, revision) = (*at, *remote, *ops, *status, *code, *revision);
-        Self { at, who, remote, method, path, ops, status, code, revision }
+        let Line { at, ref who, ref write, ref told, status, code, revision } = *line;
+        let (remote, method, path) = (write.remote, write.method.as_str(), &write.path);
+        let Told { ops, ref changes, succeeded } = *told;
+        Self { at, who, remote, method, path, ops, changes, succeeded, status, code, revision }
     }
 }
 
@@ -242,6 +253,10 @@ struct InLog<'a> {
     path: &'a str,
     #[serde(skip_serializing_if = "Option::is_none")]
     ops: Option<usize>,
+    #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    changes: &'a [String],
+    #[serde(skip_serializing_if = "Option::is_none")]
+    succeeded: Option<bool>,
     status: u16,
     #[serde(skip_serializing_if = "Option::is_none")]
     code: Option<&'a str>,
@@ -252,9 +267,25 @@ struct InLog<'a> {
 
 impl<'a> InLog<'a> {
     fn of(line: &'a Line) -> Self {
-        let InFile { at: timestamp, who, remote, method, path, ops, status, code, revision } = InFile::of(line);
+        let InFile { at: timestamp, who, remote, method, path, ops, changes, succeeded, status, code, revision } =
+            InFile::of(line);
         let (level, message, target) = ("INFO", "write", "roo::audit");
-        Self { timestamp, level, message, who, remote, method, path, ops, status, code, revision, target }
+        Self {
+            timestamp,
+            level,
+            message,
+            who,
+            remote,
+            method,
+            path,
+            ops,
+            changes,
+            succeeded,
+            status,
+            code,
+            revision,
+            target,
+        }
     }
 }
 
@@ -287,7 +318,7 @@ mod tests {
     async fn a_line_that_waits_for_room_is_not_lost_with_its_caller() {
         let (sender, mut lines) = mpsc::channel(1);
         let log = AuditLog(Some(sender));
-        let begin = |who: &str| log.begin(&put("/roo/v1/kv/a"), SocketAddr::from(([127, 0, 0, 1], 9)), who.into());
+        let begin = |who: &str| log.begin(&mut put("/roo/v1/kv/a"), SocketAddr::from(([127, 0, 0, 1], 9)), who.into());
         let response = Response::new(axum::body::Body::empty());
         begin("first").end(&response).await;
         drop(begin("second").end(&response));
@@ -298,13 +329,27 @@ mod tests {
         }
     }
 
+    #[test]
+    fn a_caller_that_leaves_does_not_hide_what_its_transaction_changes() {
+        let (sender, mut lines) = mpsc::channel(1);
+        let log = AuditLog(Some(sender));
+        let mut request = axum::http::Request::post("/roo/v1/txn").body(axum::body::Body::empty()).expect("a request");
+        let pending = log.begin(&mut request, SocketAddr::from(([127, 0, 0, 1], 9)), "ci".into());
+        let txn = roo_kv::Txn { success: vec![roo_kv::Op::DeletePrefix { prefix: "a/".into() }], ..Default::default() };
+        request.extensions().get::<Steps>().expect("a place").begin(&txn);
+        drop((request, pending));
+        let line = lines.try_recv().expect("a line");
+        assert_eq!((line.status, line.told.succeeded), (499, None));
+        assert_eq!(line.told.changes, ["delete-prefix a/"]);
+    }
+
     #[tokio::test]
     async fn a_file_that_is_moved_away_is_begun_anew() {
         let dir = tempfile::tempdir().expect("a directory");
         let path = dir.path().join("audit.log");
         let log = AuditLog::start(&Audit::File(path.clone()));
         let remote = SocketAddr::from(([127, 0, 0, 1], 9));
-        let begin = |who: &str| log.begin(&put("/roo/v1/kv/a?prev=1"), remote, who.into());
+        let begin = |who: &str| log.begin(&mut put("/roo/v1/kv/a?prev=1"), remote, who.into());
         let line = async || loop {
             match std::fs::read_to_string(&path) {
                 Ok(text) if text.ends_with('\n') => break text,

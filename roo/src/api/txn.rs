@@ -13,7 +13,7 @@ use roo_kv::{Compare, Expect, Fact, Op, OpResult, Operator, PAGE_ENTRIES_MAX, Re
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::audit::Ops;
+use super::audit::Steps;
 use super::entry::{facts, revision_header};
 use super::{Api, ApiError, Rights, Shared, key, lease};
 
@@ -88,7 +88,12 @@ enum OpForm {
 }
 
 /// `POST /roo/v1/txn`.
-pub(super) async fn run(State(api): Shared, rights: Rights, body: Body) -> Result<Response, ApiError> {
+pub(super) async fn run(
+    State(api): Shared,
+    rights: Rights,
+    steps: Option<Extension<Steps>>,
+    body: Body,
+) -> Result<Response, ApiError> {
     let body = api.transit.receive(body, "a transaction as JSON", BODY_BYTES_MAX).await?;
     let txn = parse(&rights, &body)?;
     check(&rights, &txn)?;
@@ -104,17 +109,17 @@ pub(super) async fn run(State(api): Shared, rights: Rights, body: Body) -> Resul
     for id in leases {
         lease::takes(&api, &rights, id).await?;
     }
+    steps.iter().for_each(|steps| steps.begin(&txn));
     let outcome = api.store.txn(txn.clone()).await?;
+    steps.iter().for_each(|steps| steps.end(outcome.succeeded));
     let ops = if outcome.succeeded { &txn.success } else { &txn.failure };
     let results: Vec<Value> = ops.iter().zip(&outcome.results).map(|(op, result)| shown(&api, op, result)).collect();
     let answer = json!({ "succeeded": outcome.succeeded, "revision": outcome.revision, "results": results });
-    let steps = Extension(Ops(txn.success.len().max(txn.failure.len())));
     let response = (revision_header(outcome.revision), Json(answer)).into_response();
-    let response = match ops.iter().all(|op| matches!(op, Op::Get { .. } | Op::GetPrefix { .. })) {
+    Ok(match ops.iter().all(Op::is_read) {
         true => api.transit.send(response).await,
         false => api.transit.send_written(response, outcome.revision, outcome.succeeded).await,
-    };
-    Ok((steps, response).into_response())
+    })
 }
 
 /// Whether the caller may do all of it, whichever branch will run.
