@@ -300,6 +300,25 @@ async fn being_asked_by_a_member_makes_no_member_of_one_that_waits_to_be_taken_i
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_of_another_cluster_is_refused_though_it_has_the_secret() {
+    use crate::peer::{LinkError, Refusal};
+    let dir = tempfile::tempdir().unwrap();
+    let (one, two) =
+        (start(&dir.path().join("one"), Peers::Alone).await, start(&dir.path().join("two"), Peers::Alone).await);
+    for ask in [Ask::LastLog, Ask::Join { node: one.node.id(), address: one.status().address }] {
+        let asked = one.node.links.ask_address(&two.status().address, ask, DEADLINE).await;
+        let own = two.status().cluster_id;
+        assert!(
+            matches!(asked, Err(LinkError::Refused(Refusal::OtherCluster { cluster })) if cluster == own),
+            "{asked:?}"
+        );
+    }
+    assert_eq!(two.node.members().len(), 1);
+    two.shutdown().await;
+    one.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_was_stopped_has_no_task_left() {
     let dir = tempfile::tempdir().unwrap();
     let one = start(&dir.path().join("one"), Peers::Alone).await;
@@ -355,6 +374,30 @@ async fn changes_that_are_too_old_are_dropped() {
     assert!(store.history_begins().unwrap() < kept);
     history_age::look(&store.node, &mut ages, began + history_age::AGE_MAX).await;
     assert_eq!(store.history_begins().unwrap(), kept);
+    store.shutdown().await;
+}
+
+#[tokio::test]
+async fn history_and_log_of_a_store_that_is_left_alone_go_with_the_days() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = start(dir.path(), Peers::Alone).await;
+    put(&store, "k").await;
+    let last = put(&store, "k").await;
+    let is_purged = || store.node.raft.metrics().borrow_watched().purged.is_some();
+    assert!(store.history_begins().unwrap() < last && !is_purged());
+    let began = std::time::Instant::now();
+    while store.history_begins().unwrap() < last || !is_purged() {
+        assert!(
+            began.elapsed() < DEADLINE,
+            "the history begins at {:?}; purged: {}",
+            store.history_begins(),
+            is_purged()
+        );
+        tokio::time::pause();
+        tokio::time::advance(Duration::from_hours(25)).await;
+        tokio::time::resume();
+        tokio::time::sleep(Duration::from_millis(300)).await;
+    }
     store.shutdown().await;
 }
 

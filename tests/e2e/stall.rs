@@ -110,6 +110,7 @@ async fn answers_to_writes_that_are_not_read_take_no_more_than_their_room() -> R
     let node = Start::new(&context, "node").args(["--store-bytes", "100000000"]).spawn().await?;
     node.ready().await?;
     node.api.put("large", vec![b'x'; 1 << 20]).await?;
+    node.api.put("other", vec![b'x'; 1 << 20]).await?;
     let stream = TokioIo::new(TcpStream::connect(node.api.address).await?);
     let mut builder = hyper::client::conn::http2::Builder::new(TokioExecutor::new());
     let (mut sender, connection) = builder.initial_stream_window_size(1024).handshake(stream).await?;
@@ -126,6 +127,8 @@ async fn answers_to_writes_that_are_not_read_take_no_more_than_their_room() -> R
     ensure!(answer.status == 504 && answer.json()?["code"] == "answer-dropped", "{}", answer.status);
     let written = node.api.get("/roo/v1/kv/small").await?;
     ensure!(written.header("x-roo-mod-revision") == answer.header("x-roo-revision"), "{answer:?} {written:?}");
+    let answer = node.api.call(Method::PUT, "/roo/v1/kv/other?prev=1", "y").await?;
+    ensure!(answer.status == 504 && answer.json()?["code"] == "answer-dropped", "?prev=1: {}", answer.status);
     let swap = r#"{"compare": [{"key": "small", "exists": false}],
         "success": [{"op": "put", "key": "small", "text": "y"}], "failure": [{"op": "get", "key": "large"}]}"#;
     let answer = node.api.call(Method::POST, "/roo/v1/txn", swap).await?;

@@ -307,6 +307,20 @@ mod tests {
         assert!(meet(&one, &two).await && meet(&two, &one).await);
     }
 
+    #[tokio::test(start_paused = true)]
+    async fn a_certificate_is_renewed_unasked_once_it_is_a_day_old() {
+        let dir = tempfile::tempdir().unwrap();
+        let (_, credentials) = credentials(dir.path(), 1);
+        tokio::spawn(credentials.clone().keep(CancellationToken::new()));
+        tokio::time::sleep(LOOK_EVERY / 2).await;
+        let before = credentials.server();
+        tokio::time::sleep(LOOK_EVERY).await;
+        assert!(Arc::ptr_eq(&before, &credentials.server()));
+        credentials.shown.send_modify(|shown| shown.made -= RENEW_AFTER);
+        tokio::time::sleep(LOOK_EVERY).await;
+        assert!(!Arc::ptr_eq(&before, &credentials.server()));
+    }
+
     #[tokio::test]
     async fn nodes_at_neighbouring_steps_of_a_change_let_each_other_in_and_others_do_not() {
         let dir = tempfile::tempdir().unwrap();

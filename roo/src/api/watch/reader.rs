@@ -102,11 +102,7 @@ impl Reader {
                 },
                 Err(error) => {
                     self.ended = true;
-                    self.due.extend(match error {
-                        WatchError::Compacted { oldest } => Some(Message::Compacted { oldest }),
-                        WatchError::Behind { resume } => Some(Message::Behind { resume }),
-                        _ => None,
-                    });
+                    self.due.extend(last_message(&error));
                 }
             }
         }
@@ -124,6 +120,15 @@ impl Reader {
             self.synced = true;
             self.due.push_back(Message::Synced(batch.revision));
         }
+    }
+}
+
+/// What tells a watcher why it gets no more, and how it can go on.
+fn last_message(error: &WatchError) -> Option<Message> {
+    match *error {
+        WatchError::Compacted { oldest } => Some(Message::Compacted { oldest }),
+        WatchError::Behind { resume } => Some(Message::Behind { resume }),
+        _ => None,
     }
 }
 
@@ -156,6 +161,14 @@ mod tests {
     use roo_kv::Key;
 
     use super::*;
+
+    #[test]
+    fn a_watch_that_is_overtaken_does_not_end_in_silence() {
+        let compacted = last_message(&WatchError::Compacted { oldest: Revision(7) });
+        assert!(matches!(compacted, Some(Message::Compacted { oldest: Revision(7) })));
+        let behind = last_message(&WatchError::Behind { resume: Revision(3) });
+        assert!(matches!(behind, Some(Message::Behind { resume: Revision(3) })));
+    }
 
     #[test]
     fn a_large_batch_goes_out_in_parts_that_fit_in_memory() {
