@@ -642,6 +642,25 @@ async fn a_connection_that_has_vanished_is_left_before_its_requests_time_is_over
 }
 
 #[tokio::test]
+async fn a_connection_that_takes_nothing_new_is_still_asked_whether_it_is_there() {
+    let upstream = Upstream::listen(|socket| async move {
+        let mut connection = h2::server::handshake(socket).await.unwrap();
+        let _unanswered = connection.accept().await;
+        connection.graceful_shutdown();
+        // Its GOAWAY goes out, and then it vanishes.
+        futures_util::FutureExt::now_or_never(connection.accept());
+        std::future::pending().await
+    })
+    .await;
+    // The time that a response may take is a minute.
+    let timeouts = Timeouts { connect: Duration::from_millis(500), ..Timeouts::default() };
+    let bench = bench_with(Config { timeouts, ..Config::default() }, upstream.h2c());
+    let mut two = bench.https2("shop.test").await;
+    let lost = tokio::time::timeout(SOON, two.send_request(request2("POST", "shop.test", "/"))).await.unwrap().unwrap();
+    assert_eq!(lost.status(), 502);
+}
+
+#[tokio::test]
 async fn a_connection_that_answers_nothing_gets_nothing_new() {
     let upstream = one_that_vanishes().await;
     let timeouts = Timeouts { response: Duration::from_secs(2), idle: Duration::from_secs(5), ..Timeouts::default() };

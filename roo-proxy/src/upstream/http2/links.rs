@@ -1,7 +1,7 @@
 //! The HTTP/2 connections of one worker.
 
 use std::cell::{Cell, RefCell};
-use std::rc::Rc;
+use std::rc::{Rc, Weak};
 use std::time::Duration;
 
 use futures_util::FutureExt;
@@ -17,6 +17,8 @@ use crate::upstream::pool::Key;
 #[derive(Default)]
 pub(crate) struct Links {
     open: RefCell<Map<Key, Vec<Rc<Link>>>>,
+    /// Those that take nothing new, for as long as exchanges keep them.
+    left: RefCell<Vec<Weak<Link>>>,
     connecting: RefCell<Map<Key, Connecting>>,
     /// Whether one was ever made for a single client.
     has_own: Cell<bool>,
@@ -33,7 +35,7 @@ impl Links {
     pub(crate) fn turn(&self, key: &Key) -> Option<Turn> {
         let mut open = self.open.borrow_mut();
         let links = open.get_mut(key)?;
-        links.retain(|link| link.is_open());
+        self.leave_closed(links);
         links.iter().find_map(|link| link.turn())
     }
 
@@ -81,10 +83,18 @@ impl Links {
     pub(crate) fn sweep(&self, age: Duration, patience: Duration) {
         let now = Instant::now();
         self.open.borrow_mut().retain(|_, links| {
-            links.retain(|link| link.is_open() && !link.is_idle(now, age));
+            self.leave_closed(links);
+            links.retain(|link| !link.is_idle(now, age));
             links.iter().for_each(|link| link.look(now, patience));
             !links.is_empty()
         });
+        self.left.borrow_mut().retain(|link| link.upgrade().inspect(|link| link.look(now, patience)).is_some());
+    }
+
+    fn leave_closed(&self, links: &mut Vec<Rc<Link>>) {
+        for link in links.extract_if(.., |link| !link.is_open()) {
+            self.left.borrow_mut().push(Rc::downgrade(&link));
+        }
     }
 }
 
