@@ -69,8 +69,8 @@ async fn one_that_waits(builder: h2::server::Builder) -> (Upstream, mpsc::Unboun
     (upstream, arrivals)
 }
 
-#[tokio::test]
-async fn a_head_that_is_too_large_for_the_upstream_ends_no_request_of_others() {
+/// The answer to a request, while that of another client waits at an upstream which takes 4 KiB of fields. That one must get through.
+async fn beside_another(request: &str) -> String {
     let mut builder = h2::server::Builder::new();
     builder.max_header_list_size(4 << 10);
     let (upstream, mut arrivals) = one_that_waits(builder).await;
@@ -78,11 +78,17 @@ async fn a_head_that_is_too_large_for_the_upstream_ends_no_request_of_others() {
     let mut one = bench.http1().await;
     let waiting = tokio::spawn(async move { one.send_request(request1("POST", "shop.test", "/wait")).await.unwrap() });
     arrivals.recv().await.unwrap();
-    let large =
-        format!("GET / HTTP/1.1\r\nHost: shop.test\r\nConnection: close\r\nX-Large: {}\r\n\r\n", "~".repeat(40_000));
-    assert_ne!(status(&raw(bench.http, &large).await), 200);
+    let answer = raw(bench.http, request).await;
     bench.http1().await.send_request(request1("GET", "shop.test", "/go")).await.unwrap();
     assert_eq!(waiting.await.unwrap().status(), 200);
+    answer
+}
+
+#[tokio::test]
+async fn a_head_that_is_too_large_for_the_upstream_ends_no_request_of_others() {
+    let large =
+        format!("GET / HTTP/1.1\r\nHost: shop.test\r\nConnection: close\r\nX-Large: {}\r\n\r\n", "~".repeat(40_000));
+    assert_ne!(status(&beside_another(&large).await), 200);
 }
 
 #[tokio::test]
@@ -130,18 +136,30 @@ async fn a_request_that_is_given_up_at_once_is_not_reset_at_once() {
 
 #[tokio::test]
 async fn trailers_that_are_too_large_for_the_upstream_end_no_request_of_others() {
-    let mut builder = h2::server::Builder::new();
-    builder.max_header_list_size(4 << 10);
-    let (upstream, mut arrivals) = one_that_waits(builder).await;
-    let bench = bench(upstream.h2c());
-    let mut one = bench.http1().await;
-    let waiting = tokio::spawn(async move { one.send_request(request1("POST", "shop.test", "/wait")).await.unwrap() });
-    arrivals.recv().await.unwrap();
     let head = "POST /wait HTTP/1.1\r\nHost: shop.test\r\nConnection: close\r\nTransfer-Encoding: chunked\r\n\r\n";
-    let answer = raw(bench.http, &format!("{head}1\r\nx\r\n0\r\nX-Large: {}\r\n\r\n", "~".repeat(60_000))).await;
+    let answer = beside_another(&format!("{head}1\r\nx\r\n0\r\nX-Large: {}\r\n\r\n", "~".repeat(60_000))).await;
     assert_eq!((status(&answer), field(&answer, "roo-error")), (431, Some("header-too-large")), "{answer}");
-    bench.http1().await.send_request(request1("GET", "shop.test", "/go")).await.unwrap();
-    assert_eq!(waiting.await.unwrap().status(), 200);
+}
+
+#[tokio::test]
+async fn trailers_that_are_too_large_cut_a_response_that_has_begun() {
+    let upstream = Upstream::streams(100, |request, mut respond: SendResponse<Bytes>| async move {
+        let mut response = respond.send_response(http::Response::new(()), false).unwrap();
+        response.send_data("begun".into(), false).unwrap();
+        let mut body = request.into_body();
+        while let Some(Ok(_)) = body.data().await {}
+        if body.trailers().await.is_ok() {
+            let _ = response.send_data("whole".into(), true);
+        }
+    })
+    .await;
+    let bench = bench(upstream.h2c());
+    let mut client = Raw::connect(bench.http).await;
+    client.send("POST / HTTP/1.1\r\nHost: shop.test\r\nTransfer-Encoding: chunked\r\n\r\n1\r\nx\r\n").await;
+    assert_eq!(status(&client.read_until("begun").await), 200);
+    client.send(&format!("0\r\nX-Large: {}\r\n\r\n", "~".repeat(20_000))).await;
+    let rest = client.rest().await;
+    assert!(!rest.contains("whole") && !rest.ends_with("0\r\n\r\n"), "{rest}");
 }
 
 #[tokio::test]
