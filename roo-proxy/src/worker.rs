@@ -210,7 +210,7 @@ async fn accept_all(worker: &Rc<Worker>, first: Vec<Door<TcpListener>>, mut more
 /// reset it.
 async fn accept(worker: &Rc<Worker>, door: Door<TcpListener>) {
     let Door { scheme, listener, closed } = door;
-    loop {
+    for place in (1..=ACCEPTED_AT_ONCE).cycle() {
         let accepted = tokio::select! {
             biased;
             () = worker.stop.drain.cancelled() => break,
@@ -225,6 +225,9 @@ async fn accept(worker: &Rc<Worker>, door: Door<TcpListener>) {
                 tokio::time::sleep(ACCEPT_AGAIN_AFTER).await;
             }
         }
+        if place == ACCEPTED_AT_ONCE {
+            tokio::task::yield_now().await;
+        }
     }
     // The task's budget would end it long before the queue does.
     for _ in 0..QUEUED_MAX {
@@ -232,6 +235,10 @@ async fn accept(worker: &Rc<Worker>, door: Door<TcpListener>) {
         start(worker, scheme, socket, peer);
     }
 }
+
+/// So many are accepted, then the event loop serves some dozen tasks and looks at its sockets. A crowd that comes faster than it is
+/// served thus waits in the kernel, and not in one line with the clients that are in.
+const ACCEPTED_AT_ONCE: usize = 4;
 
 /// Connections that are taken at the end: as many as wait for a socket. A copy of it elsewhere may take more.
 const QUEUED_MAX: usize = 4_096;

@@ -320,3 +320,20 @@ async fn bodies_that_nobody_takes_have_less_room_where_many_are_connected() {
     until("all are connected", || bench.control.stats().connections >= crowd.len()).await;
     assert_eq!(granted(&bench).await, 64 << 10);
 }
+
+/// Were all let in before the first is served, whoever is connected already would wait behind them all; and here there would be too many.
+#[tokio::test]
+async fn a_crowd_is_let_in_as_it_is_served() {
+    let limits = Limits { connections: 32, ..Limits::default() };
+    let bench = Bench::with(Config { limits, opens_later: true, ..Config::default() });
+    let mut crowd = Vec::new();
+    for _ in 0..100 {
+        let mut client = Raw::connect(bench.http).await;
+        client.0.shutdown().await.unwrap();
+        crowd.push(client);
+    }
+    bench.proxy.open();
+    for mut client in crowd {
+        assert_eq!(client.rest().await, "");
+    }
+}
