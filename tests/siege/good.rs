@@ -13,7 +13,9 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use crate::HOST;
+use crate::front::Front;
 use crate::support::api::request;
+use crate::support::https::Https;
 
 /// How many at a time.
 pub const CLIENTS: usize = 4;
@@ -39,6 +41,13 @@ impl Good {
         Good { stop, clients }
     }
 
+    /// One that makes a new connection with a full handshake for each request, and waits for all of that.
+    pub fn newcomer(front: &Front) -> Good {
+        let (stop, mut clients) = (CancellationToken::new(), JoinSet::new());
+        clients.spawn(newcomer(front.https.clone(), front.node.https, stop.clone()));
+        Good { stop, clients }
+    }
+
     /// # Errors
     /// If any request was not answered as it should be.
     pub async fn end(mut self) -> Result<Waits> {
@@ -50,13 +59,6 @@ impl Good {
         waits.sort();
         ensure!(!waits.is_empty(), "good clients did not ask");
         Ok(Waits(waits))
-    }
-
-    /// As [`Good::end`] after a time of nothing else.
-    pub async fn for_a_while(address: SocketAddr, time: Duration) -> Result<Waits> {
-        let good = Good::start(address);
-        tokio::time::sleep(time).await;
-        good.end().await
     }
 }
 
@@ -91,6 +93,18 @@ async fn client(address: SocketAddr, stop: CancellationToken) -> Result<Vec<Dura
             tokio::time::sleep(PAUSE).await;
         }
         connection.abort();
+    }
+    Ok(waits)
+}
+
+async fn newcomer(https: Https, address: SocketAddr, stop: CancellationToken) -> Result<Vec<Duration>> {
+    let mut waits = Vec::new();
+    while !stop.is_cancelled() {
+        let began = Instant::now();
+        let answer = https.get(address, HOST, "/").await.context("a good client is not let in over TLS")?;
+        waits.push(began.elapsed());
+        ensure!(answer.status == StatusCode::OK, "a good client was told {answer:?}");
+        tokio::time::sleep(CLIENTS as u32 * PAUSE).await;
     }
     Ok(waits)
 }

@@ -18,7 +18,7 @@ use crate::HOST;
 use crate::cost::{Meter, descriptors};
 use crate::frame::{SETTINGS, frame, preface, request};
 use crate::front::{Front, LARGE_BYTES};
-use crate::good::{CLIENTS, Good};
+use crate::good::{CLIENTS, Good, Waits};
 use crate::options;
 use crate::support::https::Https;
 
@@ -69,6 +69,31 @@ impl fmt::Display for Kind {
 /// too late when its time began.
 const LATE_MAX: Duration = Duration::from_secs(20);
 
+/// The same both ways in a soak, which has the machine to itself.
+const SOAK_OFF_MAX: Duration = Duration::from_secs(3);
+
+/// Good clients that keep their connections, and one that shakes hands each time.
+struct Bystanders([Good; 2]);
+
+impl Bystanders {
+    const NAMES: [&str; 2] = ["good clients", "good handshakes"];
+
+    fn start(front: &Front) -> Self {
+        Self([Good::start(front.node.http), Good::newcomer(front)])
+    }
+
+    async fn end(self) -> Result<[Waits; 2]> {
+        let [kept, new] = self.0;
+        Ok(tokio::try_join!(kept.end(), new.end())?.into())
+    }
+
+    async fn for_a_while(front: &Front, time: Duration) -> Result<[Waits; 2]> {
+        let good = Self::start(front);
+        tokio::time::sleep(time).await;
+        good.end().await
+    }
+}
+
 /// Where the slow clients run. On the threads of the good ones, those would wait for them and not for the node.
 static ELSEWHERE: LazyLock<Runtime> =
     LazyLock::new(|| Builder::new_multi_thread().worker_threads(1).enable_all().build().expect("a thread can be had"));
@@ -96,12 +121,12 @@ async fn besiege(kinds: &[Kind], count: usize) -> Result<()> {
     let count = count.min(options::descriptors()?.saturating_sub(1_000) / kinds.len() / 2).max(1);
     let front = Front::start().await?;
     let (http, https) = (front.node.http, front.node.https);
-    let quiet = Good::for_a_while(http, QUIET).await?;
+    let quiet = Bystanders::for_a_while(&front, QUIET).await?;
     let before = descriptors(front.pid()?)?;
 
-    let (meter, good) = (Meter::of(front.pid()?)?, Good::start(http));
+    let (meter, good) = (Meter::of(front.pid()?)?, Bystanders::start(&front));
     let (mut clients, over) = (JoinSet::new(), CancellationToken::new());
-    let came = Arc::new(AtomicUsize::new(0));
+    let (came, began) = (Arc::new(AtomicUsize::new(0)), Instant::now());
     for at in 0..count {
         for kind in kinds.iter().copied() {
             let address = if matches!(kind, Kind::HalfHandshake | Kind::ZeroWindow) { https } else { http };
@@ -126,10 +151,14 @@ async fn besiege(kinds: &[Kind], count: usize) -> Result<()> {
     let coming = good.end().await?;
     let due = kinds.iter().map(|kind| kind.deadline()).max().unwrap_or_default();
     // The node may know of the last of them a moment later; none may be gone before.
-    let staying = Good::for_a_while(http, due / 2).await?;
-    let good = Good::start(http);
+    let staying = Bystanders::for_a_while(&front, due / 2).await?;
+    // One that does not read can't tell by itself whether it was closed early.
+    let open = front.measured("roo_open_connections").await?;
+    let in_time = kinds.iter().filter(|kind| began.elapsed() < kind.deadline()).count() * count;
+    ensure!(open >= in_time as f64, "{open} connections are open, and the time of {in_time} is not over");
+    let good = Bystanders::start(&front);
     until_few(&front, CLIENTS, due + LATE_MAX).await?;
-    println!("no more than {CLIENTS} connections {:.1?} after the last came, due at {due:?}", all_in.elapsed());
+    println!("only good clients are left {:.1?} after the last came, due at {due:?}", all_in.elapsed());
     // Those who did not read see now what there is.
     over.cancel();
     let mut ended: Vec<(Kind, Duration)> = Vec::new();
@@ -143,9 +172,18 @@ async fn besiege(kinds: &[Kind], count: usize) -> Result<()> {
     let cost = meter.read()?;
     let during = [("come", coming), ("all stay", staying), ("are closed", good.end().await?)];
     println!("{count} of each: {cost}");
-    println!("good clients: p99 {:.2?} of {} when quiet", quiet.p99(), quiet.count());
-    for (phase, waits) in &during {
-        println!("good clients: p99 {:.2?} of {} while the slow ones {phase}", waits.p99(), waits.count());
+    for (at, name) in Bystanders::NAMES.into_iter().enumerate() {
+        println!("{name}: p99 {:.2?} of {} when quiet", quiet[at].p99(), quiet[at].count());
+        // A busy machine is not the node's fault.
+        let p99_max =
+            (quiet[at].p99() * 2).max(Duration::from_millis(if options::soak().is_some() { 20 } else { 2_000 }));
+        for (phase, waits) in &during {
+            let told =
+                format!("{name}: p99 {:.2?} of {} while the slow ones {phase}", waits[at].p99(), waits[at].count());
+            println!("{told}");
+            // Of fewer than a hundred it is merely the longest.
+            faults.extend((waits[at].count() >= 100 && waits[at].p99() > p99_max).then_some(told));
+        }
     }
     for kind in kinds {
         let of_kind = || ended.iter().filter(|(own, _)| own == kind).map(|(_, after)| *after);
@@ -156,18 +194,13 @@ async fn besiege(kinds: &[Kind], count: usize) -> Result<()> {
             kind.deadline()
         );
         let due = kind.deadline();
-        if first < due / 2 || last > due + LATE_MAX {
+        let (early_max, late_max) = options::soak().map_or((due / 2, LATE_MAX), |_| (SOAK_OFF_MAX, SOAK_OFF_MAX));
+        if first < due - early_max || last > due + late_max {
             faults.push(format!("{kind}: closed {first:?} to {last:?} after, due at {due:?}"));
         }
     }
     faults.truncate(10);
     ensure!(faults.is_empty(), "{}", faults.join("\n"));
-    // A busy machine is not the node's fault.
-    let p99_max = (quiet.p99() * 2).max(Duration::from_millis(if options::soak().is_some() { 20 } else { 2_000 }));
-    for (phase, waits) in &during {
-        let (p99, quiet) = (waits.p99(), quiet.p99());
-        ensure!(p99 <= p99_max, "good clients waited {p99:?} while the slow ones {phase}, {quiet:?} when quiet");
-    }
     let after = crate::support::wait::until("the descriptors are free again", async || {
         let after = descriptors(front.pid()?)?;
         ensure!(after <= before + 64, "{before} before, {after} now");
