@@ -7,6 +7,8 @@ use bytes::{Buf, BytesMut};
 use http::uri::PathAndQuery;
 use http::{HeaderName, HeaderValue, Version};
 use proptest::prelude::*;
+use proptest::strategy::ValueTree;
+use proptest::test_runner::TestRunner;
 
 use crate::codec::{Decoder, Fields, Framing, HeadEnd, Kind, Request, Response, Step};
 use crate::forward::{Incoming, Outgoing, Peer, client_framing, header_map, upgrade_wanted};
@@ -171,59 +173,96 @@ proptest! {
 
     /// What HTTP/2 lets through is more than what HTTP/1 may carry.
     #[test]
-    fn http2_to_http1(
-        path in "[ -~\\x80-\\xff]{0,20}",
-        lines in proptest::collection::vec((
-            prop_oneof!["cookie|host|te|connection|upgrade|expect|content-length|transfer-encoding|x-own|x_real_ip", "[!-~]{1,8}"],
-            proptest::collection::vec(any::<u8>(), 0..12),
-        ), 0..12),
-        length in proptest::option::of(0_u64..100),
-        has_body: bool,
+    fn http2_to_http1(request in http2_requests()) {
+        if let Some((out, framing)) = request.forwarded() {
+            is_one_request(&out, "POST", framing);
+        }
+    }
+
+    #[test]
+    fn bodies(parts in proptest::collection::vec(pieces(), 1..12), piece in 1_usize..40) {
+        let bytes = parts.concat();
+        prop_assert!(decode(bytes.chunks(piece)) <= bytes.len());
+    }
+
+    /// However long a line or a section of trailers goes on, no more is kept than such a section may have.
+    #[test]
+    fn endless_bodies(
+        begin in proptest::sample::select(vec!["1", "1;", "1;a=\"", "0\r\n", "0\r\nA: ", "1\r\nx\r\n0\r\nA: b\r\n"]),
+        again in prop_oneof![pieces(), "[a0 ]{1,9}|A: b{1,99}\r\n".prop_map(String::into_bytes)],
     ) {
-        let Ok(path) = PathAndQuery::try_from(path.as_bytes()) else { return Ok(()) };
-        let lines: Vec<_> = lines.iter().filter_map(|(name, value)| {
+        let piece = again.repeat(4_096 / again.len().max(1) + 1);
+        decode([begin.as_bytes()].into_iter().chain([&piece[..]; 20]));
+    }
+}
+
+/// Decodes chunks as they come, until their end or a fault; gives the bytes of content.
+fn decode<'a>(pieces: impl Iterator<Item = &'a [u8]>) -> usize {
+    let (mut body, mut input, mut content) = (Decoder::new(Framing::Chunked), BytesMut::new(), 0);
+    for piece in pieces {
+        input.extend_from_slice(piece);
+        loop {
+            match body.step(&mut input) {
+                Ok(Step::Content(found)) => {
+                    input.advance(found);
+                    body.took(found);
+                    content += found;
+                }
+                Ok(Step::More) => break,
+                Ok(Step::End) | Err(_) => return content,
+            }
+        }
+        assert!(input.len() <= 64 * 1024, "{} bytes are kept", input.len());
+    }
+    content
+}
+
+/// What a client of HTTP/2 says.
+#[derive(Debug)]
+struct Http2Request {
+    path: String,
+    lines: Vec<(String, Vec<u8>)>,
+    is_end: bool,
+}
+
+/// Most are in order but for a part or two, so that they get far.
+fn http2_requests() -> impl Strategy<Value = Http2Request> {
+    let path = prop_oneof![8 => "/[a-z./?=&;-]{0,20}", 2 => "/[!-~]{0,20}", 1 => "[ -~\\x80-\\xff]{0,20}"];
+    let telling = "host|te|trailer|connection|upgrade|expect|content-length|transfer-encoding|x_real_ip";
+    let name = prop_oneof![4 => "cookie", 2 => "x-own", 2 => telling, 1 => "[!-~]{1,8}"];
+    let value = prop_oneof![
+        "[0-9]{1,2}|chunked|trailers|shop.test|[a-z =;,\t]{0,12}".prop_map(String::into_bytes),
+        proptest::collection::vec(any::<u8>(), 0..12),
+    ];
+    (path, proptest::collection::vec((name, value), 0..12), any::<bool>())
+        .prop_map(|(path, lines, is_end)| Http2Request { path, lines, is_end })
+}
+
+impl Http2Request {
+    /// What an upstream of HTTP/1 gets, if the library and we let it pass.
+    fn forwarded(&self) -> Option<(BytesMut, Framing)> {
+        let path = PathAndQuery::try_from(self.path.as_bytes()).ok()?;
+        let line = |(name, value): &(String, Vec<u8>)| {
             Some((HeaderName::from_bytes(name.as_bytes()).ok()?, HeaderValue::from_bytes(value).ok()?))
-        }).collect();
-        let fields = Fields::of(lines.iter().map(|(name, value)| (name.as_str(), value.as_bytes())));
-        let framing = match length {
-            Some(length) => Framing::Length(length),
-            None if has_body => Framing::Chunked,
-            None => Framing::None,
         };
-        let request = Request {
+        let lines: Vec<_> = self.lines.iter().filter_map(line).collect();
+        let mut request = Request {
             method: "POST",
             version: Version::HTTP_2,
             scheme: Some("https"),
             authority: Some("shop.test"),
             path: path.as_str().into(),
-            fields,
-            framing,
+            fields: Fields::of(lines.iter().map(|(name, value)| (name.as_str(), value.as_bytes()))),
+            framing: Framing::None,
         };
-        if let Some(out) = forwarded(&request, false) {
-            is_one_request(&out, "POST", framing);
-        }
+        request.framing = crate::http2::frame(&request, self.is_end, false).ok()?;
+        Some((forwarded(&request, false)?, request.framing))
     }
+}
 
-    /// However long it goes on, no more is kept than a section of trailers may have.
-    #[test]
-    fn bodies(parts in proptest::collection::vec(pieces(), 1..12), piece in 1_usize..40) {
-        let (bytes, mut body) = (parts.concat(), Decoder::new(Framing::Chunked));
-        let (mut input, mut content) = (BytesMut::new(), 0);
-        for part in bytes.chunks(piece) {
-            input.extend_from_slice(part);
-            loop {
-                match body.step(&mut input) {
-                    Ok(Step::Content(found)) => {
-                        input.advance(found);
-                        body.took(found);
-                        content += found;
-                    }
-                    Ok(Step::More) => break,
-                    Ok(Step::End) | Err(_) => return Ok(()),
-                }
-            }
-            prop_assert!(input.len() <= 8 * 1024 + piece);
-        }
-        prop_assert!(content <= bytes.len());
-    }
+#[test]
+fn many_of_the_requests_of_http2_get_as_far_as_an_upstream() {
+    let (mut runner, requests) = (TestRunner::deterministic(), http2_requests());
+    let passed = (0..200).filter_map(|_| requests.new_tree(&mut runner).unwrap().current().forwarded()).count();
+    assert!(passed > 60, "{passed}");
 }

@@ -61,7 +61,7 @@ pub(super) async fn answer(
         fields,
     };
     let mut record = Record::begin(client.clone(), Some(&request), &id);
-    let judged = frame(&request, &body, key.is_some()).and_then(|framing| {
+    let judged = frame(&request, body.is_end_stream(), key.is_some()).and_then(|framing| {
         request.framing = framing;
         judge(&client, &request, &id)
     });
@@ -98,7 +98,7 @@ pub(super) async fn answer(
 /// Refuses more fields than HTTP/1 may have, where cookies are one, however many pieces they came in (RFC 9113 §8.2.3). The
 /// length that the client has given, none if there is no body, and otherwise the end of the stream. What follows a request
 /// for a WebSocket is no body.
-fn frame(request: &codec::Request<'_>, body: &RecvStream, is_websocket: bool) -> Result<Framing, Failure> {
+pub(crate) fn frame(request: &codec::Request<'_>, is_end: bool, is_websocket: bool) -> Result<Framing, Failure> {
     let fields = &request.fields;
     if fields.len() > FIELDS_MAX && fields.iter().filter(|field| field.kind != Kind::Cookie).count() > FIELDS_MAX {
         return Err(Failure::HeaderTooLarge);
@@ -109,9 +109,9 @@ fn frame(request: &codec::Request<'_>, body: &RecvStream, is_websocket: bool) ->
         }
         None if is_websocket => Framing::None,
         // Only chunks have a place for trailers. That the length is kept to, the library checks.
-        Some(_) if !body.is_end_stream() && fields.iter().any(|field| field.name == b"trailer") => Framing::Chunked,
+        Some(_) if !is_end && fields.iter().any(|field| field.name == b"trailer") => Framing::Chunked,
         Some(length) => Framing::Length(length),
-        None if body.is_end_stream() => Framing::None,
+        None if is_end => Framing::None,
         None => Framing::Chunked,
     })
 }

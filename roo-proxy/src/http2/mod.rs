@@ -23,6 +23,8 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use crate::activity::Phase;
 use crate::connection::Client;
 use connection::Connection;
+#[cfg(test)]
+pub(crate) use exchange::frame;
 
 /// Serves streams side by side until the connection ends, the worker drains, or its time is over.
 pub(crate) async fn serve<S>(stream: S, client: Rc<Client>)
