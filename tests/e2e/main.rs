@@ -28,6 +28,7 @@ mod lease;
 mod live;
 mod membership;
 mod migrates;
+mod neighbours;
 mod pebble;
 mod profile;
 mod proxy;
