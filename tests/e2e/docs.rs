@@ -592,6 +592,7 @@ fn every_limit_of_the_proxy_is_documented_with_its_default() -> Result<()> {
         ("interim responses to a request", "INTERIMS_MAX"),
         ("extensions of the chunks of a body", "EXTENSIONS_BYTES_MAX"),
         ("trailers of a body", "TRAILERS_BYTES_MAX"),
+        ("fields of the trailers of a body", "TRAILERS_MAX"),
         ("addresses tried for a request", "TRIES"),
         ("destinations of a route", "DESTINATIONS_MAX"),
         ("requests of a route that wait for another task", "WAITING_MAX"),
