@@ -8,7 +8,7 @@ use tokio::process::Command;
 
 use crate::nginx::Service;
 use crate::program;
-use crate::proxy::{Front, HOST};
+use crate::proxy::{Front, HOST, Logs};
 use crate::roo;
 use crate::support::cluster::Start;
 use crate::support::context::Context;
@@ -36,12 +36,26 @@ const WAYS: [Way; 3] = [
     Way { name: "HTTP/2 over TLS", scheme: "https", load: &["-c8", "-m4"], limit: 39_000.0 },
 ];
 
+/// The same with an access log.
+const LOGGED_WAYS: [Way; 1] =
+    [Way { name: "plain HTTP/1.1 with an access log", scheme: "http", load: &["--h1", "-c8"], limit: 15_000.0 }];
+
 /// Counts; gives a section in Markdown.
 ///
 /// # Errors
 ///
 /// If a way costs more than its limit, or callgrind can't be had.
 pub async fn run() -> Result<String> {
+    let mut table = Table::new(["user instructions per request", "Roo", "limit"]);
+    count_all(&WAYS, Logs::Off, &mut table).await?;
+    count_all(&LOGGED_WAYS, Logs::On, &mut table).await?;
+    Ok(format!(
+        "\n### Instructions of a request\n\nIn user space, by callgrind, of the whole process, everything on that is on \
+         by default; one proxy thread, the service as above.\n\n{table}"
+    ))
+}
+
+async fn count_all(ways: &[Way], logs: Logs, table: &mut Table) -> Result<()> {
     let context = Context::new();
     let service = Service::start(&context)?;
     let counts = context.path("counts");
@@ -49,7 +63,7 @@ pub async fn run() -> Result<String> {
     let tool = ["valgrind", "--tool=callgrind", "--instr-atstart=no", "--fair-sched=yes"].map(str::to_owned);
     let start = Start::new(&context, "roo")
         .under(tool.into_iter().chain([format!("--callgrind-out-file={}", counts.display())]));
-    let front = roo::start_by(start, service.address).await?;
+    let front = roo::start_by(roo::logging(start, &context, logs)?, service.address).await?;
     let https = Https::trusting(&front.roots)?;
     until("Roo serves", async || {
         ensure!(https.get(front.https, HOST, "/").await?.status == 200, "not yet");
@@ -57,17 +71,13 @@ pub async fn run() -> Result<String> {
     })
     .await?;
     let counter = Counter { pid: front.server.id()?.to_string(), file: counts };
-    let mut table = Table::new(["user instructions per request", "Roo", "limit"]);
-    for way in &WAYS {
+    for way in ways {
         let count = counter.per_request(way, &front).await?;
         eprintln!("{}: {count:.0} instructions", way.name);
         ensure!(count <= way.limit, "{} costs {count:.0} instructions, {:.0} are its limit", way.name, way.limit);
         table.row([way.name.to_owned(), format!("{count:.0}"), format!("{:.0}", way.limit)]);
     }
-    Ok(format!(
-        "\n### Instructions of a request\n\nIn user space, by callgrind, of the whole process, everything on that is on \
-         by default; one proxy thread, the service as above.\n\n{table}"
-    ))
+    Ok(())
 }
 
 /// A process under callgrind.

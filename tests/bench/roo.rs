@@ -13,13 +13,15 @@ use crate::support::wait::until;
 
 /// One node with one proxy thread in front of `service`, its route set by the API, its certificate from its own CA.
 pub async fn start(context: &Context, service: SocketAddr, logs: Logs) -> Result<Front> {
-    let start = Start::new(context, "roo");
-    let file = log_file(context, "roo");
-    let start = match logs {
+    start_by(logging(Start::new(context, "roo"), context, logs)?, service).await
+}
+
+/// The same start, with an access log if that is wanted.
+pub fn logging(start: Start, context: &Context, logs: Logs) -> Result<Start> {
+    Ok(match logs {
         Logs::Off => start,
-        Logs::On => start.args(["--access-log", file.to_str().context("a path")?]),
-    };
-    start_by(start, service).await
+        Logs::On => start.args(["--access-log", log_file(context, "roo").to_str().context("a path")?]),
+    })
 }
 
 /// As [`start`], in a way of its own.

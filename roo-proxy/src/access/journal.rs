@@ -62,7 +62,9 @@ impl Journal {
             }
             batch.lines += 1;
             if batch.text.len() >= BATCH_BYTES {
-                self.sender.send(std::mem::take(&mut *batch));
+                // The next will be as full: it need not grow, and be copied, a dozen times on the way.
+                let next = Batch { text: Vec::with_capacity(BATCH_BYTES + BATCH_BYTES / 16), lines: 0 };
+                self.sender.send(std::mem::replace(&mut *batch, next));
             }
         }
         note.clear();

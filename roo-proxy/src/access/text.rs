@@ -11,7 +11,8 @@ pub(super) fn quoted(out: &mut Vec<u8>, text: &[u8], format: AccessFormat) {
 
 /// Appends text for between quotes.
 pub(super) fn escaped(out: &mut Vec<u8>, text: &[u8], format: AccessFormat) {
-    if text.iter().all(|byte| is_plain(*byte)) {
+    // Without an early end, many bytes are looked at in one step.
+    if text.iter().fold(true, |all, byte| all & is_plain(*byte)) {
         return out.extend_from_slice(text);
     }
     match format {

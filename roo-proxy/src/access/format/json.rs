@@ -1,6 +1,7 @@
 //! A JSON object a line. What is not known is left out.
 
 use std::io::Write;
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use super::combined::version;
@@ -110,6 +111,7 @@ pub(crate) fn line(out: &mut Vec<u8>, note: &Note, summary: &Summary<'_>, clock:
     out.extend_from_slice(b"}\n");
 }
 
+#[inline(always)]
 fn key(out: &mut Vec<u8>, name: &str) {
     out.extend_from_slice(b",\"");
     out.extend_from_slice(name.as_bytes());
@@ -117,6 +119,7 @@ fn key(out: &mut Vec<u8>, name: &str) {
 }
 
 /// A text of our own, in which nothing needs to be escaped.
+#[inline(always)]
 fn known(out: &mut Vec<u8>, name: &str, text: &str) {
     key(out, name);
     out.push(b'"');
@@ -147,6 +150,16 @@ fn seconds(out: &mut Vec<u8>, name: &str, duration: Option<Duration>) {
 
 fn socket(out: &mut Vec<u8>, address: &Address) {
     match address {
+        // The usual case, at a fraction of what the formatter takes.
+        Address::Ip(SocketAddr::V4(address)) => {
+            for (mark, octet) in b"\"...".iter().zip(address.ip().octets()) {
+                out.push(*mark);
+                number(out, octet);
+            }
+            out.push(b':');
+            number(out, address.port());
+            out.push(b'"');
+        }
         // Writing into memory does not fail.
         Address::Ip(address) => drop(write!(out, "\"{address}\"")),
         Address::Unix(path) => quoted(out, path.as_bytes(), FORMAT),
