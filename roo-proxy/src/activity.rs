@@ -14,6 +14,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use crate::config::Timeouts;
+use crate::due::Due;
 use crate::patience::Patience;
 use crate::view::Visit;
 
@@ -258,18 +259,20 @@ impl Activity {
         self.noticed.set(None);
     }
 
-    fn sweep(&self, timeouts: &Timeouts) {
+    /// Whether its task is to be woken.
+    fn sweep(&self, timeouts: &Timeouts) -> bool {
         if self.waits.get() > 0 {
             // Whoever waits for an upstream looks now and then whether its client is still there.
-            return self.wake();
+            return true;
         }
         let now = self.worker.now.get();
         let noticed = self.noticed.get().unwrap_or(now);
         self.noticed.set(Some(noticed));
-        if self.limit(timeouts).is_some_and(|limit| now - noticed >= limit) {
+        let is_over = self.limit(timeouts).is_some_and(|limit| now - noticed >= limit);
+        if is_over {
             self.expired.set(true);
-            self.wake();
         }
+        is_over
     }
 
     /// How many milliseconds a connection may stay in its phase without a sign of life.
@@ -360,10 +363,16 @@ impl Sweep {
     }
 
     /// Moves the clock on, tells whose time is over, forgets who is gone.
-    pub(crate) fn tick(&self, timeouts: &Timeouts) {
+    pub(crate) fn tick(&self, timeouts: &Timeouts) -> Due {
         let now = Instant::now().duration_since(self.began).as_millis();
         self.worker.now.set(u64::try_from(now).unwrap_or(u64::MAX));
-        self.each(|activity| activity.sweep(timeouts));
+        let mut due = Due::default();
+        self.each(|activity| {
+            if activity.sweep(timeouts) {
+                due.add(activity.waker.borrow().as_ref());
+            }
+        });
+        due
     }
 
     /// From now on every connection knows that no new requests are to be taken.

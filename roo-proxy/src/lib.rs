@@ -20,6 +20,7 @@ mod certificate;
 mod config;
 mod control;
 mod destination;
+mod due;
 mod event;
 mod explain;
 mod listener;

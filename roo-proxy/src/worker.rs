@@ -285,7 +285,7 @@ fn date() -> String {
 async fn sweep(worker: Rc<Worker>) {
     let timeouts = &worker.shared.config.timeouts;
     loop {
-        worker.sweep.tick(timeouts);
+        let due = worker.sweep.tick(timeouts);
         worker.date.replace(date());
         worker.buffers.allow(Crowd::of(&worker).read_bytes_max());
         worker.pool.sweep(timeouts.idle_upstream);
@@ -296,6 +296,7 @@ async fn sweep(worker: Rc<Worker>) {
         if let Some(journal) = &worker.journal {
             journal.tick();
         }
+        due.wake_in_turns().await;
         // No interval: ticks that are a little closer than that would have deadlines wait for one more.
         tokio::time::sleep(activity::tick_interval(timeouts)).await;
     }
