@@ -123,6 +123,11 @@ where
         request.fields.keeps(request.is_http10())
     }
 
+    /// Whether the client has said that nothing follows this head, and nothing has.
+    fn is_last(&self, request: &Request<'_>) -> bool {
+        request.framing.is_empty() && self.input.is_empty() && !request.fields.keeps(request.is_http10())
+    }
+
     /// Whether the request's body has already come. It is dropped then.
     fn has_body(&mut self, request: &Request<'_>) -> bool {
         let mut body = self.unread.take().unwrap_or_else(|| Decoder::new(request.framing));
@@ -194,7 +199,10 @@ where
             })
         });
         match begun {
-            Ok(Begun::Whole(keeps)) => Ok(pin!(self.send(record, out, keeps)).await),
+            Ok(Begun::Whole(keeps)) => {
+                let fate = pin!(self.send(record, out, keeps)).await;
+                Ok(if fate == Fate::Close && self.is_last(request) { Fate::Done } else { fate })
+            }
             // Boxed: it is larger, and rarer.
             Ok(Begun::Relay(relay, keeps)) => {
                 Ok(apart(|| self.relay(record, request, *relay, (body, out), keeps)).await)

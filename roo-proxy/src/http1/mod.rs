@@ -9,6 +9,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::BytesMut;
+use futures_util::FutureExt;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::{Instant, timeout, timeout_at};
 
@@ -38,6 +39,8 @@ enum Fate {
     Keep,
     /// It ends here, and the client is to see all of the answer.
     Close,
+    /// The same, with a client that has said that it sends nothing more.
+    Done,
     /// The message could not be ended: that it broke off is all that can be said.
     Cut,
 }
@@ -70,8 +73,8 @@ where
             tokio::task::coop::consume_budget().await;
         }
     };
-    if fate == Fate::Close {
-        apart(|| connection.close(goodbye)).await;
+    if fate != Fate::Cut {
+        apart(|| connection.close(goodbye, fate == Fate::Done)).await;
     }
 }
 
@@ -85,14 +88,17 @@ where
     S: Wire,
 {
     /// Ends the connection so that the client sees the answer: a socket closed with unread bytes is reset, and what was
-    /// sent last is lost with it (RFC 9112 §9.6).
-    async fn close(&mut self, within: Duration) {
+    /// sent last is lost with it (RFC 9112 §9.6). A client that `is_done`, and has kept its word so far, is not waited for.
+    async fn close(&mut self, within: Duration, is_done: bool) {
         self.client.activity.enter(Phase::Untimed);
         let by = Instant::now() + within;
         // A lent one is large, so that an upload passes quickly.
         let mut unread = self.client.worker.buffers.take();
         // However it ends, the client has had its chance.
         let mut heard = timeout(SILENCE_MAX, self.stream.shutdown()).await.is_ok_and(|shut| shut.is_ok());
+        if heard && is_done {
+            heard = matches!(self.stream.read_buf(&mut unread).now_or_never(), Some(Ok(1..)));
+        }
         while heard {
             unread.clear();
             let read = timeout_at(by.min(Instant::now() + SILENCE_MAX), self.stream.read_buf(&mut unread)).await;

@@ -239,3 +239,18 @@ async fn who_goes_on_sending_still_gets_the_refusal() {
         );
     }
 }
+
+#[tokio::test]
+async fn a_client_that_has_said_its_last_is_not_waited_for() {
+    let (bench, upstream) = (Bench::start(), Upstream::echo("a").await);
+    bench.routes(&[("shop.test:http", upstream.url())]);
+    let head = "GET / HTTP/1.1\r\nHost: shop.test\r\nConnection: close\r\n\r\n";
+    let mut done = Raw::connect(bench.http).await;
+    done.send(head).await;
+    assert_eq!(status(&done.rest().await), 200);
+    // This one is, and the one worker has gone on since.
+    let mut talkative = Raw::connect(bench.http).await;
+    talkative.send(&head.repeat(2)).await;
+    assert_eq!(status(&talkative.rest().await), 200);
+    assert!(bench.control.stats().connections <= 1);
+}
