@@ -127,6 +127,9 @@ async fn besiege(kinds: &[Kind], count: usize) -> Result<()> {
     let (meter, good) = (Meter::of(front.pid()?)?, Bystanders::start(&front));
     let (mut clients, over) = (JoinSet::new(), CancellationToken::new());
     let (came, began) = (Arc::new(AtomicUsize::new(0)), Instant::now());
+    // Not all of them in one moment: that would be a flood, and the kernel's affair. But the first must still be there for long
+    // when the last has come.
+    let coming_for = kinds.iter().map(|kind| kind.deadline()).min().unwrap_or_default() / 3;
     for at in 0..count {
         for kind in kinds.iter().copied() {
             let address = if matches!(kind, Kind::HalfHandshake | Kind::ZeroWindow) { https } else { http };
@@ -141,8 +144,7 @@ async fn besiege(kinds: &[Kind], count: usize) -> Result<()> {
             };
             clients.spawn_on(client, ELSEWHERE.handle());
         }
-        // Not all of them in one moment: that would be a flood, and the kernel's affair.
-        tokio::time::sleep(Duration::from_micros(500)).await;
+        tokio::time::sleep_until((began + coming_for.mul_f64(at as f64 / count as f64)).into()).await;
     }
     while came.load(Ordering::SeqCst) < count * kinds.len() {
         tokio::time::sleep(Duration::from_millis(20)).await;
