@@ -2,8 +2,10 @@
 //! machine, so that a change for the worse shows, and ends the benchmark with an error.
 
 use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
+use futures_util::FutureExt as _;
 use tokio::process::Command;
 
 use crate::nginx::Service;
@@ -18,6 +20,9 @@ use crate::table::Table;
 
 /// Requests of the shorter of two counts; their difference is free of what there is once.
 const REQUESTS: usize = 2_000;
+
+/// How long a node is watched that is asked nothing.
+const AT_REST: Duration = Duration::from_secs(3);
 
 /// One way of a request through the proxy.
 struct Way {
@@ -50,7 +55,7 @@ pub async fn run() -> Result<String> {
     count_all(&WAYS, Logs::Off, &mut table).await?;
     count_all(&LOGGED_WAYS, Logs::On, &mut table).await?;
     Ok(format!(
-        "\n### Instructions of a request\n\nIn user space, by callgrind, of the whole process, everything on that is on \
+        "\n### Instructions of a request\n\nIn user space, by callgrind, of the whole process less what it does at rest, everything on that is on \
          by default; one proxy thread, the service as above.\n\n{table}"
     ))
 }
@@ -91,23 +96,28 @@ impl Counter {
     async fn per_request(&self, way: &Way, front: &Front) -> Result<f64> {
         load(way, front, REQUESTS / 4).await?;
         self.control(&["-i", "on"]).await?;
-        let fewer = self.count(way, front, REQUESTS).await?;
-        let more = self.count(way, front, 2 * REQUESTS).await?;
+        let (fewer, shorter) = self.count(load(way, front, REQUESTS)).await?;
+        let (more, longer) = self.count(load(way, front, 2 * REQUESTS)).await?;
+        let (at_rest, rested) = self.count(tokio::time::sleep(AT_REST).map(Ok)).await?;
         self.control(&["-i", "off"]).await?;
-        Ok((more - fewer) / REQUESTS as f64)
+        // The store's clocks tick on, however slow callgrind and the machine make the requests.
+        let anyway = at_rest / rested * (longer - shorter);
+        Ok((more - fewer - anyway) / REQUESTS as f64)
     }
 
-    /// Instructions while so many requests are answered.
-    async fn count(&self, way: &Way, front: &Front, requests: usize) -> Result<f64> {
+    /// Instructions and seconds of some work.
+    async fn count(&self, work: impl Future<Output = Result<()>>) -> Result<(f64, f64)> {
         let before = dumps(&self.file)?;
         self.control(&["-z"]).await?;
-        load(way, front, requests).await?;
+        let began = Instant::now();
+        work.await?;
         self.control(&["-d"]).await?;
+        let seconds = began.elapsed().as_secs_f64();
         let new =
             dumps(&self.file)?.into_iter().find(|dump| !before.contains(dump)).context("callgrind wrote no counts")?;
         let text = std::fs::read_to_string(new)?;
         let total = text.lines().rev().find_map(|line| line.strip_prefix("totals: ")).context("there is no total")?;
-        total.trim().parse().context("the total is no number")
+        Ok((total.trim().parse().context("the total is no number")?, seconds))
     }
 
     async fn control(&self, arguments: &[&str]) -> Result<()> {
