@@ -2,7 +2,9 @@
 
 use std::task::Waker;
 
-/// So many are woken in one turn of the event loop, or more if that would take over [`TURNS_MAX`]: the next sweep waits for them.
+use tokio::time::Instant;
+
+/// So many are woken in one turn of the event loop, or more if that would take over [`TURNS_MAX`].
 const AT_ONCE: usize = 16;
 const TURNS_MAX: usize = 256;
 
@@ -15,10 +17,11 @@ impl Due {
         self.0.extend(task.cloned());
     }
 
-    /// Wakes a few at a time, and lets the event loop serve others in between.
-    pub(crate) async fn wake_in_turns(mut self) {
+    /// Wakes a few at a time, and lets the event loop serve others in between; all that are left once it is `by`, for the
+    /// turns of a busy loop are long.
+    pub(crate) async fn wake_in_turns(mut self, by: Instant) {
         let at_once = AT_ONCE.max(self.0.len().div_ceil(TURNS_MAX));
-        while self.0.len() > at_once {
+        while self.0.len() > at_once && Instant::now() < by {
             self.0.drain(self.0.len() - at_once..).for_each(Waker::wake);
             tokio::task::yield_now().await;
         }
@@ -49,11 +52,12 @@ mod tests {
         }
     }
 
-    /// How many of so many are woken after each turn.
-    fn turns(tasks: usize) -> Vec<usize> {
+    /// How many of so many are woken after each turn, with so many seconds for it.
+    fn turns(tasks: usize, seconds: u64) -> Vec<usize> {
         let (woken, mut due) = (Arc::new(Woken(AtomicUsize::new(0))), Due::default());
         (0..tasks).for_each(|_| due.add(Some(&woken.clone().into())));
-        let (mut waking, mut turns) = (std::pin::pin!(due.wake_in_turns()), Vec::new());
+        let by = Instant::now() + std::time::Duration::from_secs(seconds);
+        let (mut waking, mut turns) = (std::pin::pin!(due.wake_in_turns(by)), Vec::new());
         loop {
             let is_over = waking.as_mut().now_or_never().is_some();
             turns.push(woken.0.load(Ordering::Relaxed));
@@ -65,9 +69,10 @@ mod tests {
 
     #[test]
     fn all_are_woken_a_few_at_a_time_and_in_a_bounded_number_of_turns() {
-        assert_eq!(turns(0), [0]);
-        assert_eq!(turns(40), [16, 32, 40]);
-        let many = turns(20_000);
+        assert_eq!(turns(0, 3_600), [0]);
+        assert_eq!(turns(40, 3_600), [16, 32, 40]);
+        assert_eq!(turns(40, 0), [40], "the next sweep does not wait");
+        let many = turns(20_000, 3_600);
         assert!(many.len() <= TURNS_MAX && many.last() == Some(&20_000), "{many:?}");
     }
 }

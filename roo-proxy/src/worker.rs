@@ -296,8 +296,9 @@ async fn sweep(worker: Rc<Worker>) {
         if let Some(journal) = &worker.journal {
             journal.tick();
         }
-        due.wake_in_turns().await;
         // No interval: ticks that are a little closer than that would have deadlines wait for one more.
-        tokio::time::sleep(activity::tick_interval(timeouts)).await;
+        let next = Instant::now() + activity::tick_interval(timeouts);
+        due.wake_in_turns(next).await;
+        tokio::time::sleep_until(next).await;
     }
 }

@@ -65,7 +65,7 @@ impl fmt::Display for Kind {
     }
 }
 
-/// A deadline is met by a sweep, up to a second late; the rest is for a machine that is busy. There a client may also know
+/// A deadline is met by a sweep, up to two seconds late; the rest is for a machine that is busy. There a client may also know
 /// too late when its time began.
 const LATE_MAX: Duration = Duration::from_secs(20);
 
