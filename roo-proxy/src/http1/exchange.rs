@@ -123,9 +123,11 @@ where
         request.fields.keeps(request.is_http10())
     }
 
-    /// Whether the client has said that nothing follows this head, and nothing has.
+    /// Whether the client has said that nothing follows this head, and nothing has. In a drain it is waited for all the same:
+    /// the network may end with the process, before the response has arrived.
     fn is_last(&self, request: &Request<'_>) -> bool {
-        request.framing.is_empty() && self.input.is_empty() && !request.fields.keeps(request.is_http10())
+        let says_so = request.framing.is_empty() && !request.fields.keeps(request.is_http10());
+        says_so && self.input.is_empty() && !self.client.activity.is_draining()
     }
 
     /// Whether the request's body has already come. It is dropped then.

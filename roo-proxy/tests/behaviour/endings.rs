@@ -249,8 +249,11 @@ async fn a_client_that_has_said_its_last_is_not_waited_for() {
     done.send(head).await;
     assert_eq!(status(&done.rest().await), 200);
     // This one is, and the one worker has gone on since.
+    let began = std::time::Instant::now();
     let mut talkative = Raw::connect(bench.http).await;
     talkative.send(&head.repeat(2)).await;
     assert_eq!(status(&talkative.rest().await), 200);
-    assert!(bench.control.stats().connections <= 1);
+    let open = bench.control.stats().connections;
+    // For a second.
+    assert!(open == 1 || open == 0 && began.elapsed() >= Duration::from_secs(1), "{open}");
 }
