@@ -319,6 +319,20 @@ async fn a_node_of_another_cluster_is_refused_though_it_has_the_secret() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_forgets_that_it_was_told_to_be_no_member() {
+    use std::sync::atomic::Ordering;
+    let dir = tempfile::tempdir().unwrap();
+    let store = start(dir.path(), Peers::Alone).await;
+    store.node.excluded.store(true, Ordering::Relaxed);
+    let began = Instant::now();
+    while store.node.excluded.load(Ordering::Relaxed) || !store.status().is_ready() {
+        assert!(began.elapsed() < DEADLINE, "{:?}", store.status());
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+    store.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_was_stopped_has_no_task_left() {
     let dir = tempfile::tempdir().unwrap();
     let one = start(&dir.path().join("one"), Peers::Alone).await;

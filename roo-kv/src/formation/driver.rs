@@ -268,6 +268,8 @@ impl Former {
         let node = Arc::clone(&self.node);
         if node.leads_surely() {
             self.words.hear(true, node.dead_after, Instant::now());
+            // It may have been taken in again and come to lead since it last asked.
+            node.excluded.store(false, Ordering::Relaxed);
             return;
         }
         let id = node.id();
