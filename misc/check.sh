@@ -12,6 +12,11 @@ done
 shellcheck --external-sources misc/{deb,image,isolate,parts,rootfs,soak,test}.sh misc/deb/{postinst,prerm}
 count=$((count + 1))
 
+ruff=$HOME/.cache/roo/tools/python/bin/ruff
+"$ruff" check --no-cache --quiet tests
+"$ruff" format --no-cache --quiet --check tests
+count=$((count + 2))
+
 for crate in ring openssl-sys native-tls; do
   if cargo tree --locked --workspace --edges normal,build -i "$crate" 2>/dev/null | grep -q .; then
     echo "$crate is in the dependency graph; rustls over aws-lc-rs is the only TLS stack" >&2

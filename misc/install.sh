@@ -3,13 +3,14 @@
 # Debian packages are installed when run as root; otherwise the one line to run is said, with exit code 1.
 set -euo pipefail
 task=${1:-}
+requirements=$(dirname "$0")/../tests/requirements.txt
 
 # Debian package and a program of it, a pair a line.
 needs() {
   case $1 in
     test) printf '%s\n' 'curl curl' 'openssl openssl' 'pebble pebble' 'caddy caddy' 'knot knotd' 'knot-dnsutils knsupdate' 'golang-go go' 'haproxy haproxy' 'binutils objcopy' 'gcc cc' \
       'iproute2 ip' 'systemd systemd-analyze' 'shellcheck shellcheck' 'nats-server nats-server' 'prometheus prometheus' \
-      'bind9-dnsutils dig' 'redis-server redis-server' 'apache2-utils htpasswd' ;;
+      'bind9-dnsutils dig' 'redis-server redis-server' 'apache2-utils htpasswd' 'chromium chromium' ;;
     bench) printf '%s\n' 'nginx-light nginx' 'haproxy haproxy' 'caddy caddy' 'etcd-server etcd' 'wrk wrk' 'nghttp2-client h2load' 'valgrind valgrind' ;;
     deny) ;;
     *) echo "usage: misc/install.sh test|bench|deny" >&2; exit 2 ;;
@@ -76,6 +77,14 @@ moto=$HOME/.cache/roo/tools/moto_server
 if [ "$task" = test ] && ! has moto_server && [ ! -x "$moto/bin/moto_server" ]; then
   /usr/bin/python3 -m venv "$moto"
   "$moto/bin/pip" install --quiet moto==5.2.7 flask==3.1.3 flask-cors==6.0.5
+fi
+
+# The tests' Python programs: a browser driver, an HTTP/3 client, validators and their linter.
+python=$HOME/.cache/roo/tools/python
+if [ "$task" = test ] && ! cmp -s "$requirements" "$python/requirements.txt"; then
+  /usr/bin/python3 -m venv "$python"
+  "$python/bin/pip" install --quiet --requirement "$requirements"
+  cp "$requirements" "$python/requirements.txt"
 fi
 
 if [ "$task" = deny ] && ! has cargo-deny; then

@@ -15,6 +15,12 @@ pub fn find_program(name: &str) -> Option<PathBuf> {
     directories.map(|directory| directory.join(name)).find(|program| program.is_file())
 }
 
+/// The Python interpreter that has the packages of `tests/requirements.txt`.
+#[allow(dead_code, reason = "not every suite that shares this module runs Python")]
+pub fn python() -> PathBuf {
+    std::env::home_dir().unwrap_or_default().join(".cache/roo/tools/python/bin/python")
+}
+
 /// A running program with its output in a file.
 pub struct Process {
     child: Child,
