@@ -5,19 +5,13 @@ use std::sync::OnceLock;
 
 use aws_lc_rs::digest::{SHA256, digest};
 use axum::body::Bytes;
-use axum::extract::Path;
-use axum::http::header::{
-    ACCEPT_ENCODING, CACHE_CONTROL, CONTENT_ENCODING, CONTENT_TYPE, ETAG, IF_NONE_MATCH, VARY, X_CONTENT_TYPE_OPTIONS,
-};
+use axum::http::header::{ACCEPT_ENCODING, CACHE_CONTROL, CONTENT_ENCODING, CONTENT_TYPE, ETAG, IF_NONE_MATCH, VARY};
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
-use axum::routing::get;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use flate2::Compression;
 use flate2::write::GzEncoder;
-
-use crate::api::{ApiError, Routes};
 
 macro_rules! assets {
     ($($path:literal),* $(,)?) => {
@@ -26,6 +20,7 @@ macro_rules! assets {
     };
 }
 
+// The page comes first.
 assets! {
     "index.html",
 }
@@ -38,25 +33,14 @@ struct Asset {
     gzipped: OnceLock<Option<Bytes>>,
 }
 
-/// `GET /roo/ui/{path}`. The files hold no data, so they need no token.
-pub(super) fn routes() -> Routes {
-    Routes::new().route("/roo/ui/{*path}", get(file))
-}
-
 /// The page that loads the dashboard, as the response to a request with these headers.
-pub(super) fn index(request: &HeaderMap) -> Response {
-    respond("index.html", request)
+pub(super) fn page(request: &HeaderMap) -> Response {
+    ASSETS[0].respond(request)
 }
 
-async fn file(Path(path): Path<String>, request: HeaderMap) -> Response {
-    respond(&path, &request)
-}
-
-fn respond(path: &str, request: &HeaderMap) -> Response {
-    match ASSETS.iter().find(|asset| asset.path == path) {
-        Some(asset) => asset.respond(request),
-        None => ApiError::not_found("the dashboard has no such file").hint("reload the page").into_response(),
-    }
+/// The file at `path` below `/roo/ui/`. Files hold no data, so they need no login.
+pub(super) fn asset(path: &str, request: &HeaderMap) -> Option<Response> {
+    ASSETS.iter().find(|asset| asset.path == path).map(|asset| asset.respond(request))
 }
 
 impl Asset {
@@ -74,7 +58,6 @@ impl Asset {
             // Browsers revalidate, so that an upgrade never mixes the files of two versions.
             (CACHE_CONTROL, "no-cache".to_owned()),
             (VARY, "accept-encoding".to_owned()),
-            (X_CONTENT_TYPE_OPTIONS, "nosniff".to_owned()),
         ];
         if items(request, &IF_NONE_MATCH).any(|tag| tag.trim_start_matches("W/") == etag) {
             return (StatusCode::NOT_MODIFIED, headers).into_response();
