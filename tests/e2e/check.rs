@@ -203,6 +203,32 @@ async fn a_route_to_the_published_port_is_a_warning() -> Result<()> {
 }
 
 #[tokio::test]
+async fn an_http_allow_list_beside_an_open_port_is_a_warning() -> Result<()> {
+    let project = Project::with(&[])?;
+    let native = "roo.host=shop.example, roo.port=80";
+    let traefik = "traefik.enable=true, traefik.http.routers.web.rule=Host(`shop.example`), \
+                   traefik.http.services.web.loadbalancer.server.port=80";
+    let router = "traefik.tcp.routers.db.rule=HostSNI(`*`), traefik.tcp.routers.db.entrypoints=db, \
+                  traefik.tcp.services.db.loadbalancer.server.port=5432";
+    for (http, port, fix) in [
+        (native, "roo.tcp.port=5432", Some("tcp://*:5432 is open to all clients: set roo.tcp.clients.allow")),
+        (native, "roo.routes.dns.udp.port=53", Some("set roo.routes.dns.udp.clients.allow")),
+        (native, "roo.tcp.port=5432, roo.tcp.clients.allow=0.0.0.0/0", None),
+        (traefik, "roo.tcp.port=5432", Some("set roo.tcp.clients.allow")),
+        (traefik, router, Some("set roo.routes.tcp-db.tcp.clients.allow")),
+    ] {
+        let labels = format!("[{http}, roo.clients.allow=10.0.0.0/8, {port}]");
+        project.write("a.yml", format!("services:\n  web:\n    network_mode: host\n    labels: {labels}\n"))?;
+        let args = "--strict --labels-from traefik --traefik-entrypoints db=tcp:5432 a.yml";
+        match fix {
+            Some(fix) => project.expect(args, 1, &["warning: service web: roo.clients.allow applies only", fix]).await?,
+            None => project.expect(args, 0, &["tcp://*:5432"]).await?,
+        };
+    }
+    Ok(())
+}
+
+#[tokio::test]
 async fn common_encodings_and_value_forms_are_read() -> Result<()> {
     let project = Project::with(&[
         ("duration.yml", &SHOP.replace("\"80\"", "\"80\", roo.timeout.response: 1m30s")),

@@ -131,6 +131,11 @@ pub(crate) enum Fault {
     )]
     NoHandshake,
     #[error(
+        "applies only to HTTP, so {origin} is open to all clients: set {label} too (to 0.0.0.0/0, ::/0 if that is \
+         intended)"
+    )]
+    PortStaysOpen { origin: String, label: String },
+    #[error(
         "asks for {origin}, which service '{owner}' already has, so this one is ignored: remove the host from one \
          of the two, give it another roo.path, or share the requests with roo.weight"
     )]
@@ -170,6 +175,7 @@ impl Fault {
             | Self::PrivateKey
             | Self::Unused { .. }
             | Self::NoHandshake
+            | Self::PortStaysOpen { .. }
             | Self::PortUnseen { .. }
             | Self::PortNotExposed { .. } => Severity::Warning,
             _ => Severity::Error,

@@ -26,7 +26,7 @@ mod reader;
 pub(crate) mod scale;
 mod settings;
 mod spelling;
-mod stream;
+pub(crate) mod stream;
 mod table;
 
 pub use destination::led_to;
@@ -87,6 +87,9 @@ pub(crate) fn read(
     for route in routes.iter().filter(|route| route.scheme != "udp") {
         let doubts = route.to.iter().filter_map(|target| ports.doubt(target.port_of(service)?));
         doubts.for_each(|fault| sheet.fault(route.to_label.clone(), fault));
+    }
+    if sheet.first_set(&[stream::HTTP_ALLOW_LIST]).is_some() {
+        stream::open_ports(&routes).for_each(|fault| sheet.fault(stream::HTTP_ALLOW_LIST, fault));
     }
     // Where nothing is asked for and something is wrong, the wrong label may be the one that asks.
     let unclear = sheet.is_unclear() || routes.is_empty() && faulty.is_empty() && sheet.has_faults();

@@ -21,6 +21,9 @@ const UDP_TARGET_PORT: &str = "roo.udp.target-port";
 const ANY_HOST: &str = "*";
 const TRANSPORTS: [&str; 2] = ["tcp", "udp"];
 
+/// The HTTP allow list, whose name suggests that it covers the whole service.
+pub(crate) const HTTP_ALLOW_LIST: &str = "roo.clients.allow";
+
 const BASIC: [Row; 6] = [
     row(TCP_PORT, "", "the port on which Roo accepts [TCP connections](../how-to/tcp-udp.md) for the service"),
     row(TCP_TARGET_PORT, "`roo.tcp.port`", "the TCP port the service listens on inside its container"),
@@ -62,6 +65,16 @@ pub(super) fn read(sheet: &mut Sheet, service: &str) -> Vec<LabelRoute> {
         sheet.names("roo.").iter().filter(is_stream).filter_map(|label| Group::of(label)).collect();
     let pairs = groups.iter().flat_map(|group| TRANSPORTS.map(|transport| (group, transport)));
     pairs.flat_map(|(group, transport)| read_one(sheet, group, transport, service).unwrap_or_default()).collect()
+}
+
+/// A warning for each TCP or UDP route that admits all clients, on a service that has [`HTTP_ALLOW_LIST`].
+pub(crate) fn open_ports(routes: &[LabelRoute]) -> impl Iterator<Item = Fault> {
+    let open = routes.iter().filter(|route| TRANSPORTS.contains(&route.scheme.as_str()) && !route.is_guarded());
+    open.map(|route| {
+        let group = Group::of(&route.label).unwrap_or_else(Group::first);
+        let label = group.label(&format!("roo.{}.clients.allow", route.scheme));
+        Fault::PortStaysOpen { origin: route.rule(), label }
+    })
 }
 
 fn read_one(sheet: &mut Sheet, group: &Group, transport: &str, service: &str) -> Option<Vec<LabelRoute>> {

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Draft, DraftRoute, Fields, Protocol, problem};
 use crate::labels::description::Description;
+use crate::labels::stream::{self, HTTP_ALLOW_LIST};
 use crate::labels::{self, native};
 use crate::snapshot::{LabelRoute, Problem, Severity};
 
@@ -12,7 +13,8 @@ use crate::snapshot::{LabelRoute, Problem, Severity};
 /// The service's own route replaces a translated one of the same name or rule. Its settings for a route without a host move
 /// into the translated routes: those of `roo.routes.<router>.` into that router's, and those of `roo.` into all of their protocol.
 pub(super) fn apply(service: &mut Description, draft: Draft, problems: &mut Vec<Problem>) -> BTreeMap<String, String> {
-    let own = labels::read(&service.name, &service.service_labels, &service.container_labels, &service.ports);
+    let own = read(service);
+    let has_allow_list = value(service, HTTP_ALLOW_LIST).is_some();
     let own_rules: BTreeSet<String> = own.routes.iter().chain(&own.faulty).map(LabelRoute::rule).collect();
     let routers: BTreeSet<(String, Protocol)> =
         draft.routes.iter().filter_map(|route| Some((route.router.clone(), route.protocol?))).collect();
@@ -52,7 +54,16 @@ pub(super) fn apply(service: &mut Description, draft: Draft, problems: &mut Vec<
             service.service_labels.insert(label.clone(), text.clone());
         }
     }
+    // Once the allow list has moved into the translated routes, reading the labels cannot warn about it.
+    if has_allow_list && value(service, HTTP_ALLOW_LIST).is_none() {
+        let routes = read(service).routes;
+        problems.extend(stream::open_ports(&routes).map(|fault| fault.problem(&service.name, HTTP_ALLOW_LIST.to_owned())));
+    }
     added
+}
+
+fn read(service: &Description) -> labels::Reading {
+    labels::read(&service.name, &service.service_labels, &service.container_labels, &service.ports)
 }
 
 fn prefix(route: &str) -> String {
