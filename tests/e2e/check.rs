@@ -229,6 +229,20 @@ async fn an_http_allow_list_beside_an_open_port_is_a_warning() -> Result<()> {
 }
 
 #[tokio::test]
+async fn basic_auth_together_with_jwt_is_a_warning() -> Result<()> {
+    let project = Project::with(&[])?;
+    let basic = "'roo.auth.basic=alice:{SHA}qUqP5cyxm6YcTAhz05Hph5gvu9M='";
+    let jwt = "roo.auth.jwt.key=0123456789abcdef0123456789abcdef, roo.auth.jwt.algorithms=HS256";
+    let warning = ["warning: service web:", "admits nobody", "remove auth.basic or auth.jwt"];
+    for (auth, code, parts) in [(format!("{basic}, {jwt}").as_str(), 1, &warning[..]), (basic, 0, &[]), (jwt, 0, &[])] {
+        let labels = format!("[roo.host=shop.example, roo.port=80, {auth}]");
+        project.write("a.yml", format!("services:\n  web:\n    network_mode: host\n    labels: {labels}\n"))?;
+        project.expect("--strict a.yml", code, parts).await?;
+    }
+    Ok(())
+}
+
+#[tokio::test]
 async fn common_encodings_and_value_forms_are_read() -> Result<()> {
     let project = Project::with(&[
         ("duration.yml", &SHOP.replace("\"80\"", "\"80\", roo.timeout.response: 1m30s")),

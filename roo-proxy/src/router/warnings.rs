@@ -1,22 +1,22 @@
-//! Reports open rules that take requests from protected ones.
+//! Reports open rules that take requests from protected ones, and rules that no request can pass.
 
 use super::rules::{Rule, Rules};
 use super::{HostRoutes, RouteTable};
 use crate::route::host::HostPattern;
 use crate::route::key::RuleKey;
 
-/// A rule that may be more open than intended.
+/// A rule that may be more open, or more closed, than intended.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct RuleWarning {
-    /// The open rule.
+    /// The rule.
     pub key: RuleKey,
-    /// What it exposes, and the fix.
+    /// What is wrong, and the fix.
     pub message: String,
 }
 
 impl RouteTable {
     /// The open rules of a host that lie below or beside a protected one, or that serve its paths over HTTP. A rule with
-    /// `"auth": "none"` is not reported.
+    /// `"auth": "none"` is not reported. Also the rules that require both basic auth and a JWT.
     pub fn warnings(&self, host: &HostPattern) -> Vec<RuleWarning> {
         self.host(host).into_iter().flat_map(of_host).chain(self.stream_warnings(Some(host))).collect()
     }
@@ -45,6 +45,11 @@ fn of_host(routes: &HostRoutes) -> Vec<RuleWarning> {
             let key = rule.key();
             let message = if is_excluded(rules, rule) {
                 format!("{key} gets no requests, because another rule of its weighted share restricts access: {FIX}")
+            } else if rule.settings().auth.as_ref().is_some_and(|auth| auth.basic.is_some() && auth.jwt.is_some()) {
+                format!(
+                    "{key} admits nobody, because basic auth and JWT both need the Authorization header: remove \
+                     auth.basic or auth.jwt, or give each a rule of its own"
+                )
             } else if !is_open(rule) {
                 continue;
             } else if let Some(other) = protected(rules).find(|other| precedes(rule, other)) {
