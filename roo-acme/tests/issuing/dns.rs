@@ -5,7 +5,7 @@ use std::net::{SocketAddr, TcpListener, UdpSocket};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::sync::atomic::{AtomicU16, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use roo_acme::{
@@ -198,7 +198,7 @@ async fn a_hook_writes_records_and_takes_them_back() {
 #[tokio::test]
 async fn an_account_at_acme_dns_is_registered_and_used_once_the_name_is_delegated() {
     let stage = Stage::set(&[("shop.example", "")]).await;
-    let api = Api::start(stage.knot.clone());
+    let api = Api::start(Arc::downgrade(&stage.knot));
     let writer =
         || DnsWriter::AcmeDns(AcmeDns { url: format!("http://{}", api.address), accounts: Default::default() });
     let node = Node::start(&stage.cluster, stage.authority(writer()));
@@ -210,6 +210,9 @@ async fn an_account_at_acme_dns_is_registered_and_used_once_the_name_is_delegate
     stage.issued("*.shop.example").await;
     node.stop().await;
     assert_eq!(api.calls(), ["register", "update"], "one account for ever");
+    let knot = stage.knot.address;
+    drop(stage);
+    assert!(std::net::TcpStream::connect(knot).is_err(), "knotd still runs");
 
     // An account from a file.
     let file = r#"{ "other.example": {
@@ -224,7 +227,8 @@ struct Api {
 }
 
 impl Api {
-    fn start(knot: Arc<Knot>) -> Self {
+    /// Its thread never ends, so a strong reference would keep knotd running after the test.
+    fn start(knot: Weak<Knot>) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let (address, calls) = (listener.local_addr().unwrap(), Arc::new(Mutex::new(Vec::new())));
         let noted = calls.clone();
@@ -232,7 +236,7 @@ impl Api {
             for stream in listener.incoming() {
                 let mut stream = stream.unwrap();
                 let request = read_request(&mut stream);
-                let (status, body) = answer(&knot, &request, &noted);
+                let (status, body) = answer(&knot.upgrade().unwrap(), &request, &noted);
                 let length = body.len();
                 let head = format!("HTTP/1.1 {status}\r\ncontent-length: {length}\r\nconnection: close\r\n\r\n");
                 stream.write_all(format!("{head}{body}").as_bytes()).unwrap();
