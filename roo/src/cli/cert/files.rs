@@ -29,7 +29,7 @@ pub(super) struct Import {
     /// Migrate this program's certificates; Roo renews them from then on
     #[arg(long, value_name = "PROGRAM", requires = "path")]
     from: Option<Tool>,
-    /// The program's acme.json or data directory
+    /// The program's acme.json (- for stdin) or data directory
     #[arg(value_name = "PATH", requires = "from")]
     path: Option<PathBuf>,
     /// List what would be imported and change nothing

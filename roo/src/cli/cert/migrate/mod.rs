@@ -175,8 +175,11 @@ fn pair_in(chain: &Path, key: &Path, source: Option<String>) -> Looked {
     Ok(Found { place, chain, key, source })
 }
 
-/// The text of another program's file.
+/// The text of another program's file. `-` is standard input.
 fn text(path: &Path) -> Result<String, String> {
+    if path == Path::new("-") {
+        return input::text::read_file_or_stdin(path, FILE_BYTES_MAX).map_err(|error| error.to_string());
+    }
     let bytes = input::text::read_bytes(path, FILE_BYTES_MAX).map_err(|error| error.to_string())?;
     Ok(input::text::decode_lossy(&bytes).into_owned())
 }
