@@ -191,6 +191,7 @@ services:
 
 networks:
   forenet:
+    name: "${ROO_NETWORK:-forenet}" # set it to use an existing network, such as Traefik's
     external: true
 
 volumes:

@@ -11,6 +11,7 @@ const OTHER_NAMES: &[&str] = &[
     "ROO_ADDR",
     "ROO_CA_FILE",
     "ROO_IMAGE",
+    "ROO_NETWORK",
     "ROO_PLACEMENT",
     "ROO_DOCKER_SOCKET",
     "ROO_PUBLISH_HTTP",
