@@ -79,7 +79,7 @@ pub async fn stack(manager: &Engine, trust: Trust, settings: &[(&str, &str)]) ->
 
 /// What the calling shell has set must not change what is tested.
 pub fn without_settings(command: &mut Command) {
-    for (name, _) in std::env::vars().filter(|(name, _)| name.starts_with("ROO_")) {
+    for (name, _) in std::env::vars().filter(|(name, _)| name.starts_with("ROO_") || name.starts_with("ROUTE53_")) {
         command.env_remove(name);
     }
 }

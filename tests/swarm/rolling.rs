@@ -37,23 +37,48 @@ pub async fn a_rolling_update_loses_no_request(fleet: &mut Fleet) -> Result<()> 
 
 /// Deploys a second stack, which no node runs, with every variable of the stack file set.
 async fn every_variable_is_passed_on(manager: &Engine) -> Result<()> {
-    let file = deploy::repository("roo-docker-compose.yml");
-    let text = std::fs::read_to_string(&file)?;
+    let text = std::fs::read_to_string(deploy::repository("roo-docker-compose.yml"))?;
     let names = text.lines().filter_map(|line| line.trim().split_once(':')).map(|(name, _)| name);
     // Docker fills in the name of the service.
     let names: Vec<&str> = names.filter(|name| name.starts_with("ROO_") && *name != "ROO_SERVICE").collect();
     ensure!(names.len() > 70, "{names:?}");
-    let variables: Vec<(&str, String)> = names.into_iter().zip(1000..).map(|(name, n)| (name, n.to_string())).collect();
-    let mut stack = manager.docker_command(&["stack", "deploy", "--resolve-image", "never", "-c"]);
-    deploy::without_settings(&mut stack);
-    stack.arg(&file).arg("unused").envs(variables.clone()).env("ROO_PLACEMENT", "node.hostname==none");
-    output(stack).await?;
-    let format = "{{json .Spec.TaskTemplate.ContainerSpec.Env}}";
-    let passed = manager.docker(&["service", "inspect", "--format", format, "unused_roo"]).await?;
+    let variables: Vec<_> = names.into_iter().zip(1000..).map(|(name, n)| (name.to_owned(), n.to_string())).collect();
+    let passed = passed_variables(manager, &variables).await?;
     for (name, value) in variables {
         ensure!(passed.contains(&format!("\"{name}={value}\"")), "{name} is not passed on: {passed}");
     }
+    aws_keys_come_only_from_route53_variables(manager).await?;
     manager.docker(&["service", "rm", "unused_roo"]).await.map(drop)
+}
+
+/// The deploying shell has AWS keys of its own, first without and then with keys for Route 53.
+async fn aws_keys_come_only_from_route53_variables(manager: &Engine) -> Result<()> {
+    for route53_key in [None, Some("for-route53")] {
+        let names = ["ACCESS_KEY_ID", "SECRET_ACCESS_KEY", "SESSION_TOKEN"];
+        let mut variables = Vec::new();
+        for name in names {
+            variables.push((format!("AWS_{name}"), "of-the-shell".to_owned()));
+            variables.extend(route53_key.map(|key| (format!("ROUTE53_{name}"), format!("{key}-{name}"))));
+        }
+        let passed = passed_variables(manager, &variables).await?;
+        ensure!(!passed.contains("of-the-shell"), "the shell's AWS keys are passed on: {passed}");
+        for name in names {
+            let value = route53_key.map_or(" ".to_owned(), |key| format!("{key}-{name}"));
+            ensure!(passed.contains(&format!("\"AWS_{name}={value}\"")), "AWS_{name} is not `{value}`: {passed}");
+        }
+    }
+    Ok(())
+}
+
+/// The environment, as JSON, of a stack that no node runs and that is deployed with these variables.
+async fn passed_variables(manager: &Engine, variables: &[(String, String)]) -> Result<String> {
+    let mut stack = manager.docker_command(&["stack", "deploy", "--resolve-image", "never", "-c"]);
+    deploy::without_settings(&mut stack);
+    stack.arg(deploy::repository("roo-docker-compose.yml")).arg("unused");
+    stack.envs(variables.iter().cloned()).env("ROO_PLACEMENT", "node.hostname==none");
+    output(stack).await?;
+    let format = "{{json .Spec.TaskTemplate.ContainerSpec.Env}}";
+    manager.docker(&["service", "inspect", "--format", format, "unused_roo"]).await
 }
 
 /// The origin answers with the path that it gets, which only the second service strips.

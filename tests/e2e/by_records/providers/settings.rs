@@ -16,12 +16,14 @@ const PROVIDERS: [(&str, &[&str]); 6] = [
     ("route53", &["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"]),
 ];
 
-/// A start that inherits no credentials from the test's environment.
+/// A start that inherits no credentials from the test's environment. The AWS keys are a blank, as the stack file leaves them.
 fn start(context: &Context, provider: &str) -> Start {
     let prefixes = ["AWS_", "CF_", "CLOUDFLARE_", "DESEC_", "DO_", "HETZNER_", "OVH_"];
     let inherited = std::env::vars().filter(|(name, _)| prefixes.iter().any(|prefix| name.starts_with(prefix)));
     let start = Start::new(context, provider).args(["--acme-dns", provider]);
-    inherited.fold(start, |start, (name, _)| start.environment(&name, ""))
+    let start = inherited.fold(start, |start, (name, _)| start.environment(&name, ""));
+    let keys = ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN"];
+    keys.into_iter().fold(start, |start, name| start.environment(name, " "))
 }
 
 #[tokio::test]
