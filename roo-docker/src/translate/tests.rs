@@ -140,6 +140,18 @@ fn service_options_and_limits_are_translated() {
 }
 
 #[test]
+fn the_port_scheme_and_network_of_a_service_are_translated() {
+    let sources = LabelSources { traefik: true, ..LabelSources::default() };
+    for network in ["traefik.docker.network=proxy", "traefik.swarm.network=proxy"] {
+        let lines = [SITE[0], "s.web.loadbalancer.server.port=8443", "s.web.loadbalancer.server.scheme=https", network];
+        let (services, problems) = super::read_labels(vec![service("web", &lines)], &sources);
+        assert_eq!(problems, []);
+        assert_eq!(services[0].routes[0].to[0].url, "https://tasks.web:8443");
+        assert_eq!(services[0].network.as_deref(), Some("proxy"));
+    }
+}
+
+#[test]
 fn a_shadowed_router_is_reported() {
     let api =
         service("api", &["r.api.rule=Host(`a.example`) && PathPrefix(`/api`)", "r.api.tls=true", "r.api.priority=1"]);
