@@ -221,7 +221,9 @@ async fn an_http_allow_list_beside_an_open_port_is_a_warning() -> Result<()> {
         project.write("a.yml", format!("services:\n  web:\n    network_mode: host\n    labels: {labels}\n"))?;
         let args = "--strict --labels-from traefik --traefik-entrypoints db=tcp:5432 a.yml";
         match fix {
-            Some(fix) => project.expect(args, 1, &["warning: service web: roo.clients.allow applies only", fix]).await?,
+            Some(fix) => {
+                project.expect(args, 1, &["warning: service web: roo.clients.allow applies only", fix]).await?
+            }
             None => project.expect(args, 0, &["tcp://*:5432"]).await?,
         };
     }

@@ -88,6 +88,11 @@ impl Fleet {
         &self.nodes
     }
 
+    /// Where the nodes reach this process.
+    pub fn own_address(&self) -> Ipv4Addr {
+        self.run.address(1)
+    }
+
     /// A node by its number, from 1.
     pub fn node(&self, number: usize) -> &Engine {
         &self.nodes[number - 1]

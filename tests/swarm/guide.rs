@@ -1,6 +1,7 @@
 //! Runs the manual's Swarm pages as written: from a daemon without a swarm to two nodes restored from a backup.
 
 use anyhow::{Context as _, Result, bail, ensure};
+use tokio::process::Command;
 
 use crate::deploy;
 use crate::engine::Engine;
@@ -12,7 +13,7 @@ use crate::support::wait::until;
 /// The page that has the file `roo-secret.yml`.
 const SECRET_PAGE: &str = "docs/how-to/swarm.md";
 /// The shell function that later blocks use.
-const FUNCTION: &str = "roo() {";
+pub const FUNCTION: &str = "roo() {";
 
 /// Runs every block on the first machine. A block that fails is retried, as a reader would wait for a task to start.
 pub async fn the_guide_holds(fleet: &mut Fleet) -> Result<()> {
@@ -64,18 +65,29 @@ fn copy_files(node: &Engine) -> Result<()> {
 
 async fn run(node: &Engine, function: &str, block: &Block) -> Result<String> {
     let printed = script(node, &format!("{function}{}", block.body)).await?;
+    check_output(block, &printed)?;
+    Ok(printed)
+}
+
+/// Fails if the page shows another output for the block.
+pub fn check_output(block: &Block, printed: &str) -> Result<()> {
     if let Some(prints) = &block.prints {
         let (expected, found): (Vec<_>, Vec<_>) = (prints.lines().collect(), printed.lines().collect());
         ensure!(same_lines(&expected, &found), "expected:\n{prints}\nprinted:\n{printed}");
     }
-    Ok(printed)
+    Ok(())
 }
 
 /// What a shell prints that runs on the machine of a node.
 async fn script(node: &Engine, text: &str) -> Result<String> {
+    output(shell(node, text)).await
+}
+
+/// A shell on the machine of a node.
+pub fn shell(node: &Engine, text: &str) -> Command {
     let inside = format!("--net=/run/netns/{}", node.namespace());
     let mut shell = command("nsenter", &[&inside, "bash", "-c", &format!("set -euo pipefail\n{text}")]);
     shell.current_dir(node.path("")).env("DOCKER_HOST", node.host()).env_remove("DOCKER_CONTEXT");
     deploy::without_settings(&mut shell);
-    output(shell).await
+    shell
 }

@@ -24,6 +24,7 @@ mod life;
 mod lines;
 mod linted;
 mod live;
+mod migrate;
 mod named;
 mod options;
 mod order;
@@ -68,6 +69,9 @@ fn main() -> ExitCode {
         trial("the_stack_file_alone_makes_one_cluster", 3, forms::the_stack_file_alone_makes_one_cluster),
         trial("a_stack_joins_a_node_outside_it", 1, forms::a_stack_joins_a_node_outside_it),
         trial("the_legacy_stack_file_works", 3, legacy::the_legacy_stack_file_works),
+        trial("the_migration_from_traefik_works", 1, migrate::traefik::the_page_works),
+        trial("the_migration_from_nginx_proxy_works", 1, migrate::nginx_proxy::the_page_works),
+        trial("the_migration_from_legacy_roo_works", 2, migrate::legacy::the_page_works),
         trial("the_cluster_follows_the_swarm", 3, life::the_cluster_follows_the_swarm),
         trial("services_and_containers_are_scaled", 2, scaling::services_and_containers_are_scaled),
         trial("no_request_fails", 3, rounds::no_request_fails),

@@ -57,7 +57,8 @@ pub(super) fn apply(service: &mut Description, draft: Draft, problems: &mut Vec<
     // Once the allow list has moved into the translated routes, reading the labels cannot warn about it.
     if has_allow_list && value(service, HTTP_ALLOW_LIST).is_none() {
         let routes = read(service).routes;
-        problems.extend(stream::open_ports(&routes).map(|fault| fault.problem(&service.name, HTTP_ALLOW_LIST.to_owned())));
+        problems
+            .extend(stream::open_ports(&routes).map(|fault| fault.problem(&service.name, HTTP_ALLOW_LIST.to_owned())));
     }
     added
 }

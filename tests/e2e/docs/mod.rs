@@ -8,7 +8,7 @@
 //! | `sh daemon` | a long-running Roo command is started; a `text` block after it is part of its output |
 //! | `sh stopped` | like `sh`, after the most recently started daemon was interrupted |
 //! | `sh make` | the Makefile has the targets; the one that starts Roo is started as a daemon |
-//! | `sh swarm` | run by `tests/swarm/guide.rs`, or a repetition of a command that it or `misc/swarm-test.sh` runs |
+//! | `sh swarm` | run by `tests/swarm/migrate/` or `tests/swarm/guide.rs`, or a repetition of a command that the latter or `misc/swarm-test.sh` runs |
 //! | `yaml` | its labels exist |
 //! | `console`, `ini`, `diagram` | not tested |
 //!
@@ -23,6 +23,7 @@ mod examples;
 mod isolation;
 mod labels;
 mod links;
+mod migration;
 mod proxy;
 mod repository;
 mod route_fields;

@@ -41,11 +41,7 @@ pub fn check_is_tested(line: &str) -> Result<()> {
     if line.starts_with("make") {
         return started_by_make(line).map(drop);
     }
-    let mut command = line;
-    while let Some((name, rest)) = command.split_once('=').filter(|(name, _)| name.starts_with("ROO_")) {
-        ensure!(stack_takes(&read("roo-docker-compose.yml")?, name), "the stack file does not take {name}");
-        command = rest.split_once(' ').map_or("", |(_, command)| command);
-    }
+    let command = without_stack_variables(line)?;
     let mut known = normal(&read("misc/swarm-test.sh")?);
     for page in SWARM_GUIDE {
         let executed = blocks(&read(page)?)?.into_iter().filter(|block| block.fence == "sh swarm");
@@ -53,6 +49,15 @@ pub fn check_is_tested(line: &str) -> Result<()> {
     }
     ensure!(known.contains(command), "`{command}` is neither in misc/swarm-test.sh nor in {SWARM_GUIDE:?}");
     Ok(())
+}
+
+/// A command without the `ROO_*` variables before it. Fails if the stack file does not take one of them.
+pub fn without_stack_variables(mut command: &str) -> Result<&str> {
+    while let Some((name, rest)) = command.split_once('=').filter(|(name, _)| name.starts_with("ROO_")) {
+        ensure!(stack_takes(&read("roo-docker-compose.yml")?, name), "the stack file does not take {name}");
+        command = rest.split_once(' ').map_or("", |(_, command)| command);
+    }
+    Ok(command)
 }
 
 /// Whether the stack file reads a variable of the deploying shell.

@@ -43,6 +43,13 @@ pub fn blocks(page: &str) -> Result<Vec<Block>> {
     Ok(blocks)
 }
 
+/// The `sh swarm` blocks of a page, each with the `##` heading that it is under.
+pub fn swarm_sections(page: &str) -> Result<Vec<(&str, Block)>> {
+    let heading = |block: &Block| page.lines().take(block.line).filter_map(|line| line.strip_prefix("## ")).last();
+    let swarm = blocks(page)?.into_iter().filter(|block| block.fence == "sh swarm");
+    Ok(swarm.map(|block| (heading(&block).unwrap_or_default(), block)).collect())
+}
+
 /// Whether lines are as expected; `…` alone stands for any number of them.
 pub fn same_lines(expected: &[&str], found: &[&str]) -> bool {
     match expected.split_first() {

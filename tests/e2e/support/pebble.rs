@@ -12,7 +12,7 @@ use super::context::Context;
 use super::counter::Counter;
 use super::dns::Dns;
 use super::https::Https;
-use super::ports::free_address;
+use super::ports::{free_address, free_port_at};
 use super::process::Process;
 use super::wait::until;
 
@@ -47,16 +47,35 @@ impl Pebble {
     /// As [`start`](Self::start), with ports for http and for https, and with what Pebble reads from the environment.
     pub async fn start_with(
         context: &Context,
+        ports: (u16, u16),
+        dns: Dns,
+        server: SocketAddr,
+        environment: &[(&str, &str)],
+    ) -> Result<Self> {
+        Self::spawn(context, Ipv4Addr::LOCALHOST, ports, dns, server, environment).await
+    }
+
+    /// Starts it for clients in other network namespaces, which reach it at `host`. It validates at ports 80 and 443 of `asked`.
+    #[allow(dead_code, reason = "only the swarm tests need it")]
+    pub async fn start_on(context: &Context, host: Ipv4Addr, asked: Ipv4Addr) -> Result<Self> {
+        let dns = Dns::start(vec![asked]).await?;
+        let (server, environment) = (dns.address, [("PEBBLE_VA_NOSLEEP", "1"), ("PEBBLE_WFE_NONCEREJECT", "0")]);
+        Self::spawn(context, host, (80, 443), dns, server, &environment).await
+    }
+
+    async fn spawn(
+        context: &Context,
+        host: Ipv4Addr,
         (http_port, tls_port): (u16, u16),
         dns: Dns,
         server: SocketAddr,
         environment: &[(&str, &str)],
     ) -> Result<Self> {
-        let made = rcgen::generate_simple_self_signed(vec!["127.0.0.1".to_owned(), "localhost".to_owned()])?;
+        let made = rcgen::generate_simple_self_signed(vec![host.to_string(), "localhost".to_owned()])?;
         let (ca_file, key_file) = (context.path("pebble-ca.pem"), context.path("pebble-key.pem"));
         std::fs::write(&ca_file, made.cert.pem())?;
         std::fs::write(&key_file, made.signing_key.serialize_pem())?;
-        let (acme, management) = (free_address()?, free_address()?);
+        let (acme, management) = (SocketAddr::from((host, free_port_at(&[host.into()])?)), free_address()?);
         let config = json!({ "pebble": {
             "listenAddress": acme.to_string(),
             "managementListenAddress": management.to_string(),
