@@ -267,7 +267,7 @@ impl Http2Request {
             fields: Fields::of(lines.iter().map(|(name, value)| (name.as_str(), value.as_bytes()))),
             framing: Framing::None,
         };
-        request.framing = crate::server::http2::frame(&request, self.is_end, false).ok()?;
+        request.framing = crate::server::multiplexed::frame(&request, self.is_end, false).ok()?;
         Some((forwarded(&request, false)?, request.framing))
     }
 }

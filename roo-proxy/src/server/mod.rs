@@ -5,6 +5,7 @@ pub(crate) mod connection;
 pub(crate) mod handshake;
 pub(crate) mod http1;
 pub(crate) mod http2;
+pub(crate) mod multiplexed;
 pub(crate) mod ports;
 pub(crate) mod stream;
 pub(crate) mod thread;

@@ -15,7 +15,7 @@ use super::batch::{Batch, SMALL_FRAMES_BYTES};
 use super::metered::Metered;
 use super::task_set::{Bell, Crew, Part};
 use super::uploads::{Place, Uploads};
-use super::{FIRST_REQUEST_WITHIN, exchange, pings};
+use super::{FIRST_REQUEST_WITHIN, pings, stream};
 use crate::worker::client::{Client, apart};
 use crate::worker::load::Crowd;
 
@@ -156,7 +156,7 @@ where
             match self.frames.poll_accept(&mut context) {
                 Poll::Ready(Some(Ok((request, respond)))) => {
                     let (client, uploads, batch) = (self.client.clone(), self.uploads.clone(), self.batch.clone());
-                    self.exchanges.join(apart(|| exchange::answer(client, request, respond, uploads, batch)));
+                    self.exchanges.join(apart(|| stream::answer(client, request, respond, uploads, batch)));
                 }
                 // What ended it is the client's affair.
                 Poll::Ready(Some(Err(_)) | None) => return Poll::Ready(()),

@@ -2,16 +2,13 @@
 
 mod batch;
 mod connection;
-mod downstream;
-mod exchange;
 mod flood_budget;
 mod frames;
 mod metered;
 mod pings;
-mod relay;
+mod stream;
 mod task_set;
 mod uploads;
-mod websocket;
 
 use std::future::poll_fn;
 use std::rc::Rc;
@@ -23,8 +20,6 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use crate::net::deadline::Phase;
 use crate::worker::client::Client;
 use connection::Connection;
-#[cfg(test)]
-pub(crate) use exchange::frame;
 
 /// Serves streams side by side until the connection ends, the worker drains, or its time is over.
 pub(crate) async fn serve<S>(stream: S, client: Rc<Client>)

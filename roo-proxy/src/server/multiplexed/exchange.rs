@@ -1,26 +1,23 @@
-//! One request of HTTP/2 and its response.
+//! One request of HTTP/2 or HTTP/3 and its response.
 
 use std::future::poll_fn;
 use std::pin::pin;
 use std::rc::Rc;
 
 use bytes::Bytes;
-use h2::server::SendResponse;
-use h2::{RecvStream, SendStream};
-use http::header::{CONTENT_LENGTH, COOKIE, DATE};
-use http::{HeaderValue, Request, Response, StatusCode};
+use http::header::{CONTENT_LENGTH, DATE};
+use http::{HeaderValue, Response, StatusCode};
 use tokio::time::Instant;
 
-use super::batch::{Batch, next_turn};
 use super::downstream::Downlink;
 use super::relay::Relay;
-use super::uploads::Uploads;
+use super::stream::{Head, Headers, RequestStream};
 use super::websocket;
-use crate::codec::{self, FIELDS_MAX, Fields, Framing, Kind};
-use crate::forward::{Answered, Final, Outgoing, Unanswered, header_map, send};
+use crate::codec::{self, FIELDS_MAX, Framing, Kind};
+use crate::forward::{Answered, Final, Outgoing, Unanswered, send};
 use crate::message::failure::Failure;
-use crate::message::request_id::{NAME, RequestId};
-use crate::message::websocket::{KEY, WEBSOCKET};
+use crate::message::request_id::RequestId;
+use crate::message::websocket::{ACCEPT, WEBSOCKET};
 use crate::net::buffer::consume;
 use crate::pipeline::{PolicyRun, Verdict, enter_route, failure_reply, judge};
 use crate::router::Entry;
@@ -29,72 +26,37 @@ use crate::telemetry::access_log::End;
 use crate::worker::client::{Client, apart};
 use crate::worker::request_record::Record;
 
-/// Answers one request. Dropping the future means that the client is gone; the upstream is let go.
-pub(super) async fn answer(
-    client: Rc<Client>,
-    request: Request<RecvStream>,
-    respond: SendResponse<Bytes>,
-    uploads: Rc<Uploads>,
-    batch: Rc<Batch>,
+/// Answers one request. `checked` is the result of the protocol's own checks, and `key` is set for a WebSocket.
+pub(crate) async fn answer<S: RequestStream>(
+    client: &Rc<Client>,
+    request: &codec::Request<'_>,
+    checked: Result<(), Failure>,
+    key: Option<&str>,
+    downlink: &mut Downlink<S>,
 ) {
-    let key = websocket::key_of(&request);
-    let (parts, body) = request.into_parts();
-    // One too many is enough to see that there are too many.
-    let mut others = 0;
-    let lines = parts.headers.iter().take_while(|(name, _)| {
-        others += usize::from(*name != COOKIE);
-        others <= FIELDS_MAX + 1
-    });
-    let lines = lines.filter(|(name, _)| key.is_none() || *name != KEY);
-    let lines = lines.map(|(name, value)| (name.as_str(), value.as_bytes()));
-    let fields = Fields::of(lines.chain(key.as_ref().map(|key| (KEY, key.as_bytes()))));
-    let mut id = RequestId::of(&fields, client.peer.trusted);
-    let mut request = codec::Request {
-        // What is an extended CONNECT here is a GET in HTTP/1 (RFC 8441 §5).
-        method: if key.is_some() { "GET" } else { parts.method.as_str() },
-        version: parts.version,
-        scheme: parts.uri.scheme_str(),
-        authority: parts.uri.authority().map(http::uri::Authority::as_str),
-        path: parts.uri.path_and_query().map_or("/", |path| path.as_str()).into(),
-        framing: Framing::None,
-        fields,
-    };
-    let mut record = Record::begin(client.clone(), Some(&request), &id);
-    let mut judged = frame(&request, body.is_end_stream(), key.is_some()).and_then(|framing| {
-        request.framing = framing;
-        judge(&client, &request, &id)
-    });
+    let mut id = RequestId::of(&request.fields, client.peer.trusted);
+    let mut record = Record::begin(client.clone(), Some(request), &id);
+    let mut judged = checked.and_then(|()| judge(client, request, &id));
     if let Ok(Verdict::Forward { entry, .. }) = &judged {
-        enter_route(&mut record, entry, &request, &mut id);
+        enter_route(&mut record, entry, request, &mut id);
     }
-    let mut exchange = Exchange {
-        client: &client,
-        request: &request,
-        id: &id,
-        batch,
-        downlink: Downlink::new(body, respond, request.framing, uploads),
-    };
+    let mut exchange = Exchange { client, request, id: &id, downlink };
     let mut began = record.began;
     let failure = loop {
         break match judged {
             Ok(Verdict::Forward { entry, target }) => {
                 // Requests that came together go out together, and so their responses tend to come back.
-                next_turn().await;
-                let mut run = PolicyRun::start(&client, &request, (&entry, &target), &id);
+                exchange.downlink.stream.batch().await;
+                let mut run = PolicyRun::start(client, request, (&entry, &target), &id);
                 let unanswered = 'forward: {
                     if let Some(run) = &mut run {
-                        match apart(|| run.on_request(&mut record, &mut exchange.downlink)).await {
+                        match apart(|| run.on_request(&mut record, exchange.downlink)).await {
                             Ok(rules) => exchange.downlink.body_rules = rules,
                             Err(unanswered) => break 'forward unanswered,
                         }
                     }
-                    let forwarded = pin!(exchange.forward(
-                        &mut record,
-                        (&entry, &target),
-                        (key.as_deref(), began),
-                        run.as_deref_mut()
-                    ))
-                    .await;
+                    let forwarded =
+                        pin!(exchange.forward(&mut record, (&entry, &target), (key, began), run.as_deref_mut())).await;
                     match forwarded {
                         Ok(()) => return,
                         Err(unanswered) => unanswered,
@@ -121,7 +83,7 @@ pub(super) async fn answer(
         };
     };
     record.failed(failure);
-    exchange.own(&mut record, failure_reply(failure, &request, &id));
+    exchange.own(&mut record, failure_reply(failure, request, &id));
 }
 
 /// Refuses more fields than HTTP/1 may have, where cookies are one, however many pieces they came in (RFC 9113 §8.2.3). The
@@ -137,7 +99,7 @@ pub(crate) fn frame(request: &codec::Request<'_>, is_end: bool, is_websocket: bo
             return Err(Failure::BadRequest { why: "an upgrade request must not have a body" });
         }
         None if is_websocket => Framing::None,
-        // Only chunks have a place for trailers. That the length is kept to, the library checks.
+        // Only chunks have a place for trailers. That the length is kept to, the stream checks.
         Some(_) if !is_end && fields.iter().any(|field| field.name == b"trailer") => Framing::Chunked,
         Some(length) => Framing::Length(length),
         None if is_end => Framing::None,
@@ -145,12 +107,11 @@ pub(crate) fn frame(request: &codec::Request<'_>, is_end: bool, is_websocket: bo
     })
 }
 
-struct Exchange<'a> {
+struct Exchange<'a, S> {
     client: &'a Rc<Client>,
     request: &'a codec::Request<'a>,
     id: &'a RequestId,
-    batch: Rc<Batch>,
-    downlink: Downlink,
+    downlink: &'a mut Downlink<S>,
 }
 
 /// What a response head leads to.
@@ -160,10 +121,10 @@ enum Begun {
     /// A body.
     Relay(Box<Relay>),
     /// A WebSocket.
-    Tunnel(Answered, SendStream<Bytes>),
+    Tunnel(Answered),
 }
 
-impl Exchange<'_> {
+impl<S: RequestStream> Exchange<'_, S> {
     /// Gives an answer of our own; for HEAD with the length of the body that it leaves out.
     fn own(&mut self, record: &mut Record, response: Response<Bytes>) {
         let (mut parts, mut body) = response.into_parts();
@@ -178,30 +139,17 @@ impl Exchange<'_> {
         }
         record.status = Some(parts.status.as_u16());
         let bytes = body.len();
-        let said = self.say(Response::from_parts(parts, ()), body);
-        record.said(bytes, said.is_ok());
+        let head = Head { status: parts.status, headers: Headers::Local(parts.headers), id: Some(self.id) };
+        let stream = &mut self.downlink.stream;
+        let said = stream.send_head(head, bytes == 0).is_ok() && (bytes == 0 || stream.send_data(body, true).is_ok());
+        record.said(bytes, said);
     }
 
     /// Sends the local reply to a request that has no upstream response, on a route with policies.
     async fn policy_reply(&mut self, run: &mut PolicyRun<'_>, record: &mut Record, unanswered: Unanswered) {
-        if let Some(response) = run.local_reply(unanswered, record, &mut self.downlink).await {
+        if let Some(response) = run.local_reply(unanswered, record, self.downlink).await {
             self.own(record, response);
         }
-    }
-
-    /// Sends a whole response.
-    fn say(&mut self, head: Response<()>, body: Bytes) -> Result<(), h2::Error> {
-        let is_end = body.is_empty();
-        let mut stream = self.begin(head, is_end)?;
-        if is_end { Ok(()) } else { stream.send_data(body, true) }
-    }
-
-    /// Sends a head, with the request's id.
-    fn begin(&mut self, mut head: Response<()>, is_end: bool) -> Result<SendStream<Bytes>, h2::Error> {
-        if let Some(id) = self.id.value() {
-            head.headers_mut().insert(NAME, id);
-        }
-        self.downlink.begin(head, is_end)
     }
 
     /// Has an upstream answer. `key` is that of a WebSocket, if one is asked for.
@@ -225,7 +173,7 @@ impl Exchange<'_> {
         let answered = {
             // Until the head is there, the upstream's timeouts are the client's as well.
             let _waiting = client.activity.wait();
-            pin!(send(&client.worker, &outgoing, entry, &mut self.downlink, record.note.as_deref_mut())).await
+            pin!(send(&client.worker, &outgoing, entry, self.downlink, record.note.as_deref_mut())).await
         };
         record.received = self.downlink.content();
         let answered = answered?;
@@ -236,7 +184,7 @@ impl Exchange<'_> {
             Begun::Whole => {}
             // Boxed: it is larger, and rarer.
             Begun::Relay(relay) => apart(|| self.relay(record, *relay)).await,
-            Begun::Tunnel(answered, stream) => apart(|| self.tunnel(record, answered, stream)).await,
+            Begun::Tunnel(answered) => apart(|| self.tunnel(record, answered)).await,
         }
         Ok(())
     }
@@ -277,21 +225,29 @@ impl Exchange<'_> {
             answered.discard(&self.client.worker, framing, reusable);
             return Err(Unanswered::Intercepted);
         };
-        let mut head = Response::new(());
-        *head.status_mut() = status;
-        *head.headers_mut() = header_map(&response, edited, Some(&self.client.worker.date.borrow()));
-        record.status = Some(status.as_u16());
         if is_agreed {
-            head.headers_mut().remove(crate::message::websocket::ACCEPT);
-            let stream = self.begin(head, false).map_err(|_| Failure::Reset)?;
-            consume(&mut answered.connection.input, length);
-            return Ok(Begun::Tunnel(answered, stream));
+            response.fields.retain(|field| !field.name.eq_ignore_ascii_case(ACCEPT.as_bytes()));
         }
-        let worker = &self.client.worker;
-        let Some(bytes) = answered.whole(edited) else {
+        record.status = Some(status.as_u16());
+        let (worker, stream) = (&self.client.worker, &mut self.downlink.stream);
+        let whole = if is_agreed { None } else { answered.whole(edited) };
+        let sent = {
+            let date = worker.date.borrow();
+            let headers = Headers::Upstream { response: &response, framing: edited, date: Some(&date) };
+            let is_end = whole.map_or(ends && !is_agreed, |bytes| bytes == 0);
+            stream.send_head(Head { status, headers, id: Some(self.id) }, is_end)
+        };
+        if is_agreed {
+            sent.map_err(|_| Failure::Reset)?;
             consume(&mut answered.connection.input, length);
-            let Ok(stream) = self.begin(head, ends) else { return Ok(Begun::Whole) };
-            let mut relay = Box::new(Relay::new(worker.clone(), answered, framing, stream, reusable));
+            return Ok(Begun::Tunnel(answered));
+        }
+        let Some(bytes) = whole else {
+            consume(&mut answered.connection.input, length);
+            if sent.is_err() {
+                return Ok(Begun::Whole);
+            }
+            let mut relay = Box::new(Relay::new(worker.clone(), answered, framing, reusable));
             relay.is_ended = ends;
             relay.transformed = run.and_then(PolicyRun::take_transform);
             return Ok(Begun::Relay(relay));
@@ -301,34 +257,31 @@ impl Exchange<'_> {
         consume(&mut connection.input, length + bytes);
         worker.release(connection, reusable && upload.is_complete());
         record.ended = Some(at);
-        let said = self.say(head, body);
-        record.said(bytes, said.is_ok());
+        record.said(bytes, sent.is_ok() && (bytes == 0 || stream.send_data(body, true).is_ok()));
         Ok(Begun::Whole)
     }
 
     /// Passes on the rest of both bodies.
     async fn relay(&mut self, record: &mut Record, mut relay: Relay) {
-        record.end = poll_fn(|context| relay.poll(context, &mut self.downlink)).await;
+        record.end = poll_fn(|context| relay.poll(context, self.downlink)).await;
         (record.received, record.sent) = (self.downlink.content(), relay.sent());
         if record.end == End::Whole {
             // The time of an exchange is that of its response.
             record.ended = Some(Instant::now());
-            relay.rest(record.status, &mut self.downlink).await;
+            relay.rest(record.status, self.downlink).await;
             record.received = self.downlink.content();
         } else {
             if let Some(malformed) = relay.invalid {
                 record.invalid_body(malformed);
             }
-            // A stream that is reset loses what is still queued for it, and that is the client's all the same.
-            self.batch.flush().await;
-            relay.reset();
+            self.downlink.stream.reset(relay.reset_reason()).await;
         }
         relay.release(record.end);
     }
 
     /// Changes the protocol, for as long as the stream lasts.
-    async fn tunnel(&mut self, record: &mut Record, answered: Answered, stream: SendStream<Bytes>) {
+    async fn tunnel(&mut self, record: &mut Record, answered: Answered) {
         record.end = End::Whole;
-        websocket::tunnel(self.client, self.downlink.body(), stream, answered.connection).await;
+        websocket::tunnel(self.client, &mut self.downlink.stream, answered.connection).await;
     }
 }

@@ -5,12 +5,11 @@ use std::rc::Rc;
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
-use h2::{Reason, SendStream};
 
 use super::downstream::Downlink;
+use super::stream::RequestStream;
 use crate::codec::{Decoder, Framing, Malformed, Step};
 use crate::forward::{Answered, More, Upload, UploadFault};
-use crate::net::h2_send::poll_room;
 use crate::pipeline::TransformedBody;
 use crate::telemetry::access_log::End;
 use crate::upstream::connection::Connection;
@@ -25,7 +24,6 @@ pub(super) struct Relay {
     body: Decoder,
     /// Set if a policy transforms it.
     pub(super) transformed: Option<Box<TransformedBody>>,
-    towards: SendStream<Bytes>,
     /// Whether the upstream would take another request.
     reusable: bool,
     /// Whether the response has ended with its head, and only the request goes on.
@@ -42,13 +40,7 @@ enum Sent {
 }
 
 impl Relay {
-    pub(super) fn new(
-        worker: Rc<Worker>,
-        answered: Answered,
-        framing: Framing,
-        towards: SendStream<Bytes>,
-        reusable: bool,
-    ) -> Relay {
+    pub(super) fn new(worker: Rc<Worker>, answered: Answered, framing: Framing, reusable: bool) -> Relay {
         let Answered { connection, upload, .. } = answered;
         Relay {
             worker,
@@ -56,7 +48,6 @@ impl Relay {
             upload,
             body: Decoder::tolerant(framing),
             transformed: None,
-            towards,
             reusable,
             is_ended: false,
             invalid: None,
@@ -69,7 +60,7 @@ impl Relay {
     }
 
     /// Moves bytes until the response is sent whole, or can't be: how it ended.
-    pub(super) fn poll(&mut self, context: &mut Context<'_>, client: &mut Downlink) -> Poll<End> {
+    pub(super) fn poll(&mut self, context: &mut Context<'_>, client: &mut Downlink<impl RequestStream>) -> Poll<End> {
         match self.upload.poll(context, client, &mut self.connection.stream) {
             Poll::Ready(Err(UploadFault::Client(_))) => return Poll::Ready(End::Left),
             // It has answered without the rest.
@@ -77,16 +68,16 @@ impl Relay {
             Poll::Ready(Ok(())) | Poll::Pending => {}
         }
         loop {
-            match self.advance(context) {
+            match self.advance(context, &mut client.stream) {
                 Poll::Ready(Ok(Sent::Some)) => {}
                 Poll::Ready(Ok(Sent::All)) => return Poll::Ready(End::Whole),
                 Poll::Ready(Err(end)) => return Poll::Ready(end),
                 Poll::Pending => break,
             }
         }
-        client.body().gather(context);
+        client.stream.gather(context);
         self.connection.gather(context);
-        if client.is_lost() || self.towards.poll_reset(context).is_ready() {
+        if client.is_lost() || client.stream.poll_reset(context).is_ready() {
             return Poll::Ready(End::Left);
         }
         // A body that has stopped moving, on either side: what one client does not take says nothing of its others.
@@ -94,7 +85,7 @@ impl Relay {
     }
 
     /// Moves what is left of the request once the response, with this status, is sent whole. However that ends.
-    pub(super) async fn rest(&mut self, status: Option<u16>, client: &mut Downlink) {
+    pub(super) async fn rest(&mut self, status: Option<u16>, client: &mut Downlink<impl RequestStream>) {
         if self.upload.has_rest(status) {
             // What is written now may never be read: the upstream may close the connection over it.
             self.reusable = false;
@@ -103,33 +94,33 @@ impl Relay {
         }
     }
 
-    fn poll_rest(&mut self, context: &mut Context<'_>, client: &mut Downlink) -> Poll<()> {
+    fn poll_rest(&mut self, context: &mut Context<'_>, client: &mut Downlink<impl RequestStream>) -> Poll<()> {
         if self.upload.poll_rest(context, client, &mut self.connection).is_ready() || client.is_lost() {
             return Poll::Ready(());
         }
-        client.body().gather(context);
-        self.towards.poll_reset(context).map(|_| ())
+        client.stream.gather(context);
+        client.stream.poll_reset(context)
     }
 
     /// Passes on what is there, or waits for more of it or for room.
-    fn advance(&mut self, context: &mut Context<'_>) -> Poll<Result<Sent, End>> {
+    fn advance(&mut self, context: &mut Context<'_>, towards: &mut impl RequestStream) -> Poll<Result<Sent, End>> {
         if let Some(transformed) = &mut self.transformed {
             let polled = transformed.poll_output(context, &self.worker.buffers, &mut self.body, &mut self.connection);
             return match polled {
                 Poll::Ready(Ok(More::Yes)) => {
-                    let room = ready!(poll_room(&mut self.towards, context, transformed.available()));
+                    let room = ready!(towards.poll_room(context, transformed.available()));
                     let data = transformed.take(room.map_err(|_| End::Left)?);
                     self.connection.activity.moved();
-                    Poll::Ready(self.towards.send_data(data, false).map(|()| Sent::Some).map_err(|_| End::Left))
+                    Poll::Ready(towards.send_data(data, false).map(|()| Sent::Some).map_err(|_| End::Left))
                 }
-                Poll::Ready(Ok(More::No)) => Poll::Ready(self.end()),
+                Poll::Ready(Ok(More::No)) => Poll::Ready(self.end(towards)),
                 Poll::Ready(Err(truncated)) => {
                     self.invalid = truncated.0;
                     Poll::Ready(Err(End::Broken))
                 }
                 Poll::Pending => {
                     // Leaves the connection's window to other streams.
-                    self.towards.reserve_capacity(0);
+                    towards.release_room();
                     Poll::Pending
                 }
             };
@@ -141,28 +132,28 @@ impl Relay {
         };
         match self.body.step(input).map_err(&mut invalid)? {
             Step::Content(bytes) => {
-                let room = ready!(poll_room(&mut self.towards, context, input.len())).map_err(|_| End::Left)?;
+                let room = ready!(towards.poll_room(context, input.len())).map_err(|_| End::Left)?;
                 let (data, next) = self.body.take_joined(input, bytes, room);
                 self.connection.activity.moved();
                 // What ends with these bytes ends in their frame. What is wrong behind them is the end of all as well.
                 let trailers = self.body.take_trailers();
                 let ends = next == Ok(Step::End);
-                self.towards.send_data(data, ends && trailers.is_none()).map_err(|_| End::Left)?;
+                towards.send_data(data, ends && trailers.is_none()).map_err(|_| End::Left)?;
                 if let Some(trailers) = trailers {
-                    self.towards.send_trailers(trailers).map_err(|_| End::Left)?;
+                    towards.send_trailers(trailers).map_err(|_| End::Left)?;
                 }
                 next.map_err(invalid)?;
                 Poll::Ready(Ok(if ends { Sent::All } else { Sent::Some }))
             }
             Step::End if self.is_ended => Poll::Ready(Ok(Sent::All)),
-            Step::End => Poll::Ready(self.end()),
+            Step::End => Poll::Ready(self.end(towards)),
             Step::More => {
                 let room = self.worker.buffers.room(self.body.expects().min(READ_BYTES_MAX));
                 // Room that was asked for and not needed is the other streams'.
-                self.towards.reserve_capacity(0);
+                towards.release_room();
                 match ready!(self.connection.poll_read(&self.worker.buffers, context, room)) {
                     // Only an orderly end ends a body that has no length.
-                    Ok(0) if self.body.closed() => Poll::Ready(self.end()),
+                    Ok(0) if self.body.closed() => Poll::Ready(self.end(towards)),
                     Ok(0) | Err(_) => Poll::Ready(Err(End::Broken)),
                     Ok(_) => Poll::Ready(Ok(Sent::Some)),
                 }
@@ -171,18 +162,17 @@ impl Relay {
     }
 
     /// Ends the response behind what was sent.
-    fn end(&mut self) -> Result<Sent, End> {
+    fn end(&mut self, towards: &mut impl RequestStream) -> Result<Sent, End> {
         let ended = match self.body.take_trailers() {
-            Some(trailers) => self.towards.send_trailers(trailers),
-            None => self.towards.send_data(Bytes::new(), true),
+            Some(trailers) => towards.send_trailers(trailers),
+            None => towards.send_data(Bytes::new(), true),
         };
         ended.map(|()| Sent::All).map_err(|_| End::Left)
     }
 
-    /// Tells the client that the response broke off, for the reason that the upstream gave, if it gave one.
-    pub(super) fn reset(&mut self) {
-        let reason = self.connection.http2().and_then(|exchange| exchange.reset());
-        self.towards.send_reset(reason.unwrap_or(Reason::INTERNAL_ERROR));
+    /// The reason with which an HTTP/2 upstream has reset its stream.
+    pub(super) fn reset_reason(&mut self) -> Option<h2::Reason> {
+        self.connection.http2().and_then(|exchange| exchange.reset())
     }
 
     /// Gives back what others can use.

@@ -1,50 +1,31 @@
-//! A client of HTTP/2 during one exchange: the request's body comes from it, the response goes to it.
+//! A client of HTTP/2 or HTTP/3 during one exchange: the request's body comes from it, the response goes to it.
 
 use std::rc::Rc;
 use std::task::{Context, Poll, ready};
 
-use bytes::{Bytes, BytesMut};
-use h2::server::SendResponse;
-use h2::{RecvStream, SendStream};
-use http::Response;
+use bytes::BytesMut;
 
-use super::uploads::Uploads;
+use super::stream::{Head, Headers, RequestStream, StreamError};
 use crate::codec::{self, Encoder, Framing, only_passable};
-use crate::forward::{BodyRules, Downstream, More, header_map};
+use crate::forward::{BodyRules, Downstream, More};
 use crate::message::failure::Failure;
-use crate::net::h2_recv::Inflow;
 
 /// The client's side of a stream. Dropped before the response has ended, it is reset.
-pub(super) struct Downlink {
-    body: Inflow,
-    respond: SendResponse<Bytes>,
+pub(crate) struct Downlink<S> {
+    pub(crate) stream: S,
     /// The body's coding towards the upstream.
     encoder: Encoder,
     /// Bytes of content so far.
     content: u64,
-    uploads: Rc<Uploads>,
     /// Whether the stream ended before the body.
     is_lost: bool,
     /// What policies enforce on the body.
     pub(super) body_rules: Option<Rc<BodyRules>>,
 }
 
-impl Downlink {
-    pub(super) fn new(
-        body: RecvStream,
-        respond: SendResponse<Bytes>,
-        framing: Framing,
-        uploads: Rc<Uploads>,
-    ) -> Downlink {
-        Downlink {
-            body: Inflow::new(body),
-            respond,
-            encoder: Encoder::new(framing),
-            content: 0,
-            uploads,
-            is_lost: false,
-            body_rules: None,
-        }
+impl<S: RequestStream> Downlink<S> {
+    pub(crate) fn new(stream: S, framing: Framing) -> Downlink<S> {
+        Downlink { stream, encoder: Encoder::new(framing), content: 0, is_lost: false, body_rules: None }
     }
 
     /// Bytes of the request's body that have come.
@@ -56,23 +37,9 @@ impl Downlink {
     pub(super) fn is_lost(&self) -> bool {
         self.is_lost
     }
-
-    /// Begins the response, and ends it too if nothing follows.
-    ///
-    /// # Errors
-    ///
-    /// If the client has left the stream.
-    pub(super) fn begin(&mut self, head: Response<()>, is_end: bool) -> Result<SendStream<Bytes>, h2::Error> {
-        self.respond.send_response(head, is_end)
-    }
-
-    /// What comes on the stream, for whoever takes it as it is.
-    pub(super) fn body(&mut self) -> &mut Inflow {
-        &mut self.body
-    }
 }
 
-impl Downstream for Downlink {
+impl<S: RequestStream> Downstream for Downlink<S> {
     /// A body that breaks off has no client any more that could be told: that it has gone is said where that is asked.
     fn poll_body(&mut self, context: &mut Context<'_>, out: &mut BytesMut) -> Poll<Result<More, Failure>> {
         if self.is_lost {
@@ -91,30 +58,27 @@ impl Downstream for Downlink {
     }
 
     fn poll_gone(&mut self, context: &mut Context<'_>) -> Poll<()> {
-        self.body.gather(context);
-        if self.is_lost { Poll::Ready(()) } else { self.respond.poll_reset(context).map(|_| ()) }
+        self.stream.gather(context);
+        if self.is_lost { Poll::Ready(()) } else { self.stream.poll_reset(context) }
     }
 
     fn interim(&mut self, response: &codec::Response<'_>) {
         let Ok(status) = http::StatusCode::from_u16(response.status) else { return };
-        let mut head = Response::new(());
-        *head.status_mut() = status;
-        *head.headers_mut() = header_map(response, Framing::None, None);
-        // A client that has left the stream is told apart elsewhere.
-        let _ = self.respond.send_informational(head);
+        let headers = Headers::Upstream { response, framing: Framing::None, date: None };
+        self.stream.send_interim(Head { status, headers, id: None });
     }
 }
 
-impl Downlink {
-    fn poll_more(&mut self, context: &mut Context<'_>, out: &mut BytesMut) -> Poll<Result<More, h2::Error>> {
-        if let Some(data) = ready!(self.body.poll_data(context))? {
+impl<S: RequestStream> Downlink<S> {
+    fn poll_more(&mut self, context: &mut Context<'_>, out: &mut BytesMut) -> Poll<Result<More, StreamError>> {
+        if let Some(data) = ready!(self.stream.poll_data(context))? {
             self.content += data.len() as u64;
-            self.uploads.took(self.content);
+            self.stream.note_upload(self.content);
             self.encoder.content(out, &data);
             // What has a length, or comes with its end, needs no word of its own to end it.
-            return Poll::Ready(Ok(if self.body.is_end() { self.end(out, None) } else { More::Yes }));
+            return Poll::Ready(Ok(if self.stream.is_end() { self.end(out, None) } else { More::Yes }));
         }
-        let mut trailers = ready!(self.body.poll_trailers(context))?;
+        let mut trailers = ready!(self.stream.poll_trailers(context))?;
         trailers.iter_mut().for_each(only_passable);
         if let (Some(rules), Some(trailers)) = (&self.body_rules, &mut trailers) {
             rules.filter_trailers(trailers);

@@ -1,4 +1,4 @@
-//! WebSockets over HTTP/2 (RFC 8441): towards the upstream they begin as over HTTP/1.
+//! WebSockets over HTTP/2 (RFC 8441) and HTTP/3 (RFC 9220): towards the upstream they begin as over HTTP/1.
 
 use std::cell::RefCell;
 use std::future::poll_fn;
@@ -9,28 +9,15 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
-use h2::ext::Protocol;
-use h2::{Reason, RecvStream, SendStream};
-use http::{Method, Request};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
+use super::stream::{RequestStream, StreamError};
 use crate::codec::{Kind, Response};
 use crate::forward::tunnel_stream;
 use crate::message::failure::Failure;
-use crate::message::websocket::{ACCEPT, WEBSOCKET, accept, key};
-use crate::net::h2_recv::Inflow;
-use crate::net::h2_send::poll_room;
+use crate::message::websocket::{ACCEPT, WEBSOCKET, accept};
 use crate::upstream::connection::Connection;
 use crate::worker::client::Client;
-
-/// A key towards the upstream, since the client sends none, if a WebSocket is what a request asks for.
-pub(super) fn key_of(request: &Request<RecvStream>) -> Option<String> {
-    if request.method() != Method::CONNECT {
-        return None;
-    }
-    let protocol = request.extensions().get::<Protocol>()?;
-    (protocol.as_str() == WEBSOCKET).then(key)
-}
 
 /// Whether the upstream has agreed, by its answer's head.
 ///
@@ -50,16 +37,16 @@ pub(super) fn is_agreed(head: &Response<'_>, key: &str) -> Result<bool, Failure>
 }
 
 /// Runs the tunnel beside the other streams.
-pub(super) async fn tunnel(client: &Rc<Client>, from: &mut Inflow, to: SendStream<Bytes>, upstream: Box<Connection>) {
-    let (from, to) = (RefCell::new(from), RefCell::new(to));
-    let mut stream = Duplex { from: &from, to: &to, input: Bytes::new() };
+pub(super) async fn tunnel(client: &Rc<Client>, stream: &mut impl RequestStream, upstream: Box<Connection>) {
+    let shared = RefCell::new(stream);
+    let mut stream = Duplex { stream: &shared, input: Bytes::new() };
     // Also while the upstream takes nothing, and the stream is not looked at otherwise.
     let reset = poll_fn(|context| {
-        from.borrow_mut().gather(context);
-        to.borrow_mut().poll_reset(context)
+        shared.borrow_mut().gather(context);
+        shared.borrow_mut().poll_reset(context)
     });
     let left = async {
-        let _ = reset.await;
+        reset.await;
         tokio::time::sleep(LAST_WORDS_WITHIN).await;
     };
     tokio::select! {
@@ -73,28 +60,25 @@ pub(super) async fn tunnel(client: &Rc<Client>, from: &mut Inflow, to: SendStrea
 /// For an upstream to take what came before a reset.
 const LAST_WORDS_WITHIN: Duration = Duration::from_secs(1);
 
-/// A stream of HTTP/2 as one of bytes. Dropped before both directions have ended, it is reset.
-struct Duplex<'a, 'b> {
-    from: &'a RefCell<&'b mut Inflow>,
-    to: &'a RefCell<SendStream<Bytes>>,
+/// A request's stream as one of bytes. Dropped before both directions have ended, it is reset.
+struct Duplex<'a, 'b, S> {
+    stream: &'a RefCell<&'b mut S>,
     /// What has come and was not read yet.
     input: Bytes,
 }
 
-impl AsyncRead for Duplex<'_, '_> {
+impl<S: RequestStream> AsyncRead for Duplex<'_, '_, S> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         while self.input.is_empty() {
-            match ready!(self.from.borrow_mut().poll_data(context)) {
+            match ready!(self.stream.borrow_mut().poll_data(context)) {
                 Ok(Some(data)) => self.input = data,
                 Ok(None) => return Poll::Ready(Ok(())),
                 // Clients end a tunnel by this as well.
-                Err(fault) if matches!(fault.reason(), Some(Reason::NO_ERROR | Reason::CANCEL)) => {
-                    return Poll::Ready(Ok(()));
-                }
+                Err(StreamError::Cancelled) => return Poll::Ready(Ok(())),
                 Err(fault) => return Poll::Ready(Err(io::Error::other(fault))),
             }
         }
@@ -105,22 +89,22 @@ impl AsyncRead for Duplex<'_, '_> {
     }
 }
 
-impl AsyncWrite for Duplex<'_, '_> {
+impl<S: RequestStream> AsyncWrite for Duplex<'_, '_, S> {
     fn poll_write(self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         if bytes.is_empty() {
             return Poll::Ready(Ok(0));
         }
-        let room = ready!(poll_room(&mut self.to.borrow_mut(), context, bytes.len())).map_err(io::Error::other)?;
+        let room = ready!(self.stream.borrow_mut().poll_room(context, bytes.len())).map_err(io::Error::other)?;
         let taken = &bytes[..bytes.len().min(room)];
-        self.to.borrow_mut().send_data(Bytes::copy_from_slice(taken), false).map_err(io::Error::other)?;
+        self.stream.borrow_mut().send_data(Bytes::copy_from_slice(taken), false).map_err(io::Error::other)?;
         Poll::Ready(Ok(taken.len()))
     }
 
-    fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Poll::Ready(Ok(()))
+    fn poll_flush(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.stream.borrow_mut().poll_flush(context).map_err(io::Error::other)
     }
 
     fn poll_shutdown(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Poll::Ready(self.to.borrow_mut().send_data(Bytes::new(), true).map_err(io::Error::other))
+        Poll::Ready(self.stream.borrow_mut().send_data(Bytes::new(), true).map_err(io::Error::other))
     }
 }

@@ -1,0 +1,181 @@
+//! One stream of HTTP/2, as the shared exchange uses it.
+
+use std::pin::pin;
+use std::rc::Rc;
+use std::task::{Context, Poll};
+
+use bytes::Bytes;
+use h2::ext::Protocol;
+use h2::server::SendResponse;
+use h2::{Reason, RecvStream, SendStream};
+use http::header::COOKIE;
+use http::{HeaderMap, Method, Request, Response};
+
+use super::batch::{Batch, next_turn};
+use super::uploads::Uploads;
+use crate::codec::{self, FIELDS_MAX, Fields, Framing};
+use crate::forward::header_map;
+use crate::message::request_id::{NAME, RequestId};
+use crate::message::websocket::{self, KEY, WEBSOCKET};
+use crate::net::h2_recv::Inflow;
+use crate::net::h2_send::poll_room;
+use crate::server::multiplexed::{self, Downlink, Head, Headers, RequestStream, StreamError, frame};
+use crate::worker::client::Client;
+
+/// Answers one request. Dropping the future means that the client is gone; the upstream is let go.
+pub(super) async fn answer(
+    client: Rc<Client>,
+    request: Request<RecvStream>,
+    respond: SendResponse<Bytes>,
+    uploads: Rc<Uploads>,
+    batch: Rc<Batch>,
+) {
+    let key = websocket_key(&request);
+    let (parts, body) = request.into_parts();
+    // One too many is enough to see that there are too many.
+    let mut others = 0;
+    let lines = parts.headers.iter().take_while(|(name, _)| {
+        others += usize::from(*name != COOKIE);
+        others <= FIELDS_MAX + 1
+    });
+    let lines = lines.filter(|(name, _)| key.is_none() || *name != KEY);
+    let lines = lines.map(|(name, value)| (name.as_str(), value.as_bytes()));
+    let mut request = codec::Request {
+        // What is an extended CONNECT here is a GET in HTTP/1 (RFC 8441 §5).
+        method: if key.is_some() { "GET" } else { parts.method.as_str() },
+        version: parts.version,
+        scheme: parts.uri.scheme_str(),
+        authority: parts.uri.authority().map(http::uri::Authority::as_str),
+        path: parts.uri.path_and_query().map_or("/", |path| path.as_str()).into(),
+        framing: Framing::None,
+        fields: Fields::of(lines.chain(key.as_ref().map(|key| (KEY, key.as_bytes())))),
+    };
+    let checked = frame(&request, body.is_end_stream(), key.is_some()).map(|framing| request.framing = framing);
+    let stream = Stream { body: Inflow::new(body), respond, sending: None, uploads, batch };
+    let mut downlink = Downlink::new(stream, request.framing);
+    pin!(multiplexed::answer(&client, &request, checked, key.as_deref(), &mut downlink)).await;
+}
+
+/// A key towards the upstream, since the client sends none, if a WebSocket is what a request asks for.
+fn websocket_key(request: &Request<RecvStream>) -> Option<String> {
+    if request.method() != Method::CONNECT {
+        return None;
+    }
+    let protocol = request.extensions().get::<Protocol>()?;
+    (protocol.as_str() == WEBSOCKET).then(websocket::key)
+}
+
+struct Stream {
+    body: Inflow,
+    respond: SendResponse<Bytes>,
+    /// Set once the response head is sent.
+    sending: Option<SendStream<Bytes>>,
+    uploads: Rc<Uploads>,
+    batch: Rc<Batch>,
+}
+
+impl Stream {
+    #[inline(always)]
+    fn sending(&mut self) -> Result<&mut SendStream<Bytes>, StreamError> {
+        self.sending.as_mut().ok_or(StreamError::Failed)
+    }
+}
+
+impl From<h2::Error> for StreamError {
+    #[cold]
+    fn from(error: h2::Error) -> StreamError {
+        match error.reason() {
+            Some(Reason::NO_ERROR | Reason::CANCEL) => StreamError::Cancelled,
+            _ => StreamError::Failed,
+        }
+    }
+}
+
+#[inline(always)]
+fn response(head: Head<'_>) -> Response<()> {
+    let mut headers = match head.headers {
+        Headers::Upstream { response, framing, date } => header_map(response, framing, date),
+        Headers::Local(headers) => headers,
+    };
+    if let Some(id) = head.id.and_then(RequestId::value) {
+        headers.insert(NAME, id);
+    }
+    let mut response = Response::new(());
+    *response.status_mut() = head.status;
+    *response.headers_mut() = headers;
+    response
+}
+
+impl RequestStream for Stream {
+    fn poll_data(&mut self, context: &mut Context<'_>) -> Poll<Result<Option<Bytes>, StreamError>> {
+        self.body.poll_data(context).map_err(Into::into)
+    }
+
+    fn poll_trailers(&mut self, context: &mut Context<'_>) -> Poll<Result<Option<HeaderMap>, StreamError>> {
+        self.body.poll_trailers(context).map_err(Into::into)
+    }
+
+    fn is_end(&self) -> bool {
+        self.body.is_end()
+    }
+
+    fn note_upload(&self, bytes: u64) {
+        self.uploads.took(bytes);
+    }
+
+    fn gather(&mut self, context: &mut Context<'_>) {
+        self.body.gather(context);
+    }
+
+    fn send_interim(&mut self, head: Head<'_>) {
+        // A client that has left the stream is told apart elsewhere.
+        let _ = self.respond.send_informational(response(head));
+    }
+
+    #[inline(always)]
+    fn send_head(&mut self, head: Head<'_>, is_end: bool) -> Result<(), StreamError> {
+        self.sending = Some(self.respond.send_response(response(head), is_end)?);
+        Ok(())
+    }
+
+    fn poll_room(&mut self, context: &mut Context<'_>, wanted: usize) -> Poll<Result<usize, StreamError>> {
+        poll_room(self.sending()?, context, wanted).map_err(Into::into)
+    }
+
+    fn release_room(&mut self) {
+        if let Some(sending) = &mut self.sending {
+            sending.reserve_capacity(0);
+        }
+    }
+
+    fn send_data(&mut self, data: Bytes, is_end: bool) -> Result<(), StreamError> {
+        Ok(self.sending()?.send_data(data, is_end)?)
+    }
+
+    fn send_trailers(&mut self, trailers: HeaderMap) -> Result<(), StreamError> {
+        Ok(self.sending()?.send_trailers(trailers)?)
+    }
+
+    fn poll_flush(&mut self, _: &mut Context<'_>) -> Poll<Result<(), StreamError>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn poll_reset(&mut self, context: &mut Context<'_>) -> Poll<()> {
+        match &mut self.sending {
+            Some(sending) => sending.poll_reset(context).map(|_| ()),
+            None => self.respond.poll_reset(context).map(|_| ()),
+        }
+    }
+
+    fn batch(&self) -> impl Future<Output = ()> {
+        next_turn()
+    }
+
+    async fn reset(&mut self, reason: Option<Reason>) {
+        // A stream that is reset loses what is still queued for it, and that is the client's all the same.
+        self.batch.flush().await;
+        if let Some(sending) = &mut self.sending {
+            sending.send_reset(reason.unwrap_or(Reason::INTERNAL_ERROR));
+        }
+    }
+}
