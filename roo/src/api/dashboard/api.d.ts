@@ -1,0 +1,194 @@
+// The API's responses, as far as the dashboard reads them. For the type checker only: this file is not served.
+
+declare namespace Api {
+  interface Session {
+    name: string;
+    login: boolean;
+    admin: boolean;
+    read: string[];
+    write: string[];
+  }
+
+  interface Member {
+    id: string;
+    address: string;
+    role: "leader" | "voter" | "learner";
+    state: "reachable" | "unreachable";
+    behind: number | null;
+    last_heard: number | null;
+    feature_level: number | null;
+    this: boolean;
+  }
+
+  interface Status {
+    version: string;
+    cluster: string | null;
+    term: number;
+    revision: number;
+    routes: number;
+    certificates: number;
+    connections: number;
+    disk: { log: number; snapshots: number; state: number };
+    addresses: { listener: string; address: string }[];
+  }
+
+  interface Finding {
+    check: string;
+    severity: "error" | "warning";
+    subject: string | null;
+    message: string;
+    fix: string;
+  }
+
+  interface Attention {
+    findings: Finding[];
+    omitted: number;
+  }
+
+  interface Doctor extends Attention {
+    checks: { check: string; status: string; summary: string }[];
+  }
+
+  interface Totals {
+    requests: number;
+    client_errors: number;
+    errors: number;
+    p50_ms: number | null;
+    p90_ms: number | null;
+    p99_ms: number | null;
+  }
+
+  interface Traffic {
+    start: number;
+    step: number;
+    now: number;
+    series: { [Name in keyof Totals]: Totals[Name][] };
+    recent: Totals;
+    recent_seconds: number;
+    complete: boolean;
+    nodes: { missing: { id: string; address: string }[] };
+  }
+
+  interface Health {
+    state: string;
+    healthy: number;
+    total: number;
+  }
+
+  interface Upstreams extends Health {
+    instances: { upstream: string; address: string; state: string; active: number; cause: string | null }[];
+  }
+
+  type RouteDocument = Record<string, unknown>;
+
+  interface Route {
+    rule: string;
+    revision: number;
+    to?: string[];
+    source?: string;
+    policies?: string[];
+    protected?: boolean;
+    paused?: { target: string; by: string; since: string } | null;
+    error?: string;
+    traffic?: Totals & { seconds: number; spark: number[] };
+    health?: Health;
+  }
+
+  interface RouteDetails extends Route {
+    route: RouteDocument | null;
+    effective?: RouteDocument | null;
+    warnings: string[];
+  }
+
+  interface Validation {
+    rule: string;
+    warnings: string[];
+  }
+
+  interface Version {
+    rule: string;
+    version: number;
+    time: string | null;
+    by: string | null;
+    via: string | null;
+    action: string;
+    fields: string[];
+    route: RouteDocument | null;
+  }
+
+  interface Explanation {
+    outcome: string;
+    status?: number | null;
+    why?: string | null;
+    location?: string;
+    upstream_path?: string | null;
+    route?: { origin: string; error: string | null };
+    rules?: { key: string; matched: boolean; why: string }[];
+    policies?: { policy: string; effect: string }[];
+    certificate?: { name?: string; state: string; note?: string } | null;
+    instances?: { destination: string; address: string | null; percent: number; state: string; why: string }[];
+    near?: { origin: string; why: string }[];
+    problems?: { service: string; label: string; message: string }[];
+    warnings?: string[];
+  }
+
+  interface Certificate {
+    name: string;
+    state: string;
+    note: string;
+    names?: string[];
+    issuer?: string;
+    managed?: string;
+    not_before?: string;
+    not_after?: string;
+    renew_at?: string | null;
+    serial?: string;
+    failures: number;
+    next_try: string | null;
+    last_error: string | null;
+    served_by: string | null;
+    key?: string;
+    fingerprint_sha256?: string;
+    routes?: string[];
+    waits?: { why?: string } | null;
+  }
+
+  interface Service {
+    service: string;
+    instances: number;
+    up: number;
+    nodes: string[];
+    sources: string[];
+    scale?: { state: string; why: string };
+  }
+
+  interface Instance {
+    id: string;
+    address: string;
+    node: string | null;
+    source: string;
+    state: string;
+    weight: number;
+    metadata: Record<string, string>;
+  }
+
+  interface Host {
+    hostname: string;
+    labels: string[] | null;
+    last_check: number;
+  }
+
+  interface Entry {
+    key: string;
+    value: string;
+    version: number;
+    create_revision: number;
+    mod_revision: number;
+    lease?: string;
+  }
+
+  interface Entries {
+    results: Record<string, Entry>;
+    cursor?: string;
+  }
+}

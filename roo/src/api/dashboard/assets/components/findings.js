@@ -1,0 +1,44 @@
+// Problems with their fixes, from the attention list or the doctor.
+
+import { h } from "../lib/dom.js";
+import { capitalized, count } from "../lib/format.js";
+import { use } from "../lib/resources.js";
+import { href } from "../lib/router.js";
+import { prose } from "./basics.js";
+import { icon } from "./icons.js";
+
+/** @returns {import("../lib/resources.js").Resource<Api.Attention>} */
+export function useAttention() {
+  return use("/roo/v1/attention", { every: 4 });
+}
+
+/** The page that shows a finding's subject. @param {Api.Finding} finding */
+export function pageOf({ check, subject }) {
+  if (["quorum", "node", "disk", "port"].includes(check)) return { section: "nodes", link: href("nodes") };
+  if (!subject) return undefined;
+  if (check === "route" || check === "instances") return { section: "routes", link: href("routes", subject) };
+  if (check === "pause") return { section: "routes", link: href("routes", "", { q: subject }) };
+  if (check === "certificate") return { section: "certificates", link: href("certificates", subject) };
+  if (check === "label" || check === "service") return { section: "services", link: href("services", subject) };
+  return undefined;
+}
+
+/** @param {Api.Finding[]} findings @param {number} omitted how many more there are */
+export function findingList(findings, omitted = 0) {
+  const item = (/** @type {Api.Finding} */ finding) => {
+    const link = pageOf(finding)?.link;
+    return h(
+      "li",
+      { class: finding.severity },
+      h("span", { role: "img", "aria-label": finding.severity }, icon(finding.severity)),
+      h("div", h("p", prose(sentence(finding))), h("p.hint", prose(capitalized(finding.fix)))),
+      link && link !== location.hash && h("a.button", { href: link }, "View"),
+    );
+  };
+  return h("ul.findings", findings.map(item), omitted > 0 && h("li.muted", `and ${count(omitted)} more`));
+}
+
+/** A name at the start of a message keeps its case. @param {Api.Finding} finding */
+function sentence({ message }) {
+  return /^[a-z]+ /.test(message) ? capitalized(message) : message;
+}

@@ -1,0 +1,110 @@
+// The modal dialog and the toast. There is at most one of each.
+
+import { ApiError } from "../lib/api.js";
+import { h, onSubmit, render } from "../lib/dom.js";
+import { refresh } from "../lib/resources.js";
+import { button, errorText, notice } from "./basics.js";
+import { icon } from "./icons.js";
+
+/** @import { Child } from "../lib/dom.js" */
+/** @import { Tone } from "./basics.js" */
+
+const TOAST_MS = 10_000;
+
+/** @type {{title: string, view: () => Child} | null} */
+let dialog = null;
+/** @type {{tone: Tone, message: Child, action?: [string, () => unknown]} | null} */
+let toast = null;
+let toastTimer = 0;
+
+/** @param {string} title @param {() => Child} view */
+export function openDialog(title, view) {
+  dialog = { title, view };
+  render();
+}
+
+export function closeDialog() {
+  // The browser then returns the focus to the control that opened it.
+  document.querySelector("dialog")?.close();
+  dialog = null;
+  render();
+}
+
+/**
+ * Opens a form. It stays open with the API's error if `submit` fails.
+ * @param {object} form
+ * @param {string} form.title
+ * @param {string} form.action the label of the submit button
+ * @param {boolean} [form.isDestructive]
+ * @param {() => Child} form.fields
+ * @param {() => Promise<unknown>} form.submit resolves to `false` to stay open
+ */
+export function openForm({ title, action, isDestructive, fields, submit }) {
+  /** @type {ApiError | null} */
+  let error = null;
+  let isBusy = false;
+  const onsubmit = onSubmit(async () => {
+    if (isBusy) return;
+    [isBusy, error] = [true, null];
+    const form = dialog;
+    try {
+      if ((await submit()) === false) return;
+      if (dialog === form) closeDialog();
+      refresh();
+    } catch (thrown) {
+      error = ApiError.from(thrown);
+    } finally {
+      isBusy = false;
+    }
+  });
+  const confirm = () => ({ class: isDestructive ? "danger" : "primary", "aria-busy": String(isBusy) });
+  openDialog(title, () =>
+    h(
+      "form",
+      { onsubmit },
+      h("div.fields", fields()),
+      error && notice("error", errorText(error)),
+      h("footer.actions", button("Cancel", closeDialog), h("button.button", confirm(), action)),
+    ),
+  );
+}
+
+/** @param {Tone} tone @param {Child} message @param {[string, () => unknown]} [action] */
+export function showToast(tone, message, action) {
+  toast = { tone, message, action };
+  clearTimeout(toastTimer);
+  toastTimer = setTimeout(hideToast, TOAST_MS);
+  render();
+}
+
+function hideToast() {
+  toast = null;
+  render();
+}
+
+/** Runs a write that needs no confirmation, and reports its outcome. @param {Promise<unknown>} write @param {string} done */
+export async function report(write, done) {
+  try {
+    await write;
+    showToast("ok", done);
+  } catch (error) {
+    showToast("error", errorText(ApiError.from(error)));
+  }
+  refresh();
+}
+
+export function overlays() {
+  const action = toast?.action && button(...toast.action);
+  return [
+    dialog && dialogView(dialog.title, dialog.view()),
+    h("div.toast", { "aria-live": "polite" }, toast && notice(toast.tone, toast.message, action)),
+  ];
+}
+
+/** @param {string} title @param {Child} body */
+function dialogView(title, body) {
+  const oncreate = (/** @type {HTMLDialogElement} */ element) => element.showModal();
+  const oncancel = () => closeDialog();
+  const close = button(icon("close"), closeDialog, { class: "quiet close", "aria-label": "Close" });
+  return h("dialog", { key: title, "aria-label": title, oncreate, oncancel }, h("h2", title), body, close);
+}

@@ -1,0 +1,86 @@
+// Tables and their paging. No table holds more than one page, whatever the size of the cluster.
+
+import { h } from "../lib/dom.js";
+import { count } from "../lib/format.js";
+import { param, setParams } from "../lib/router.js";
+import { button } from "./basics.js";
+
+/** @import { Child } from "../lib/dom.js" */
+
+export const PAGE_SIZE = 50;
+
+/**
+ * A title, the content of a row's cell, and classes: `number` aligns right, `wide` and `wider` hide the column on
+ * narrow screens, and `grow` takes the spare width and truncates.
+ * @template T
+ * @typedef {[title: string, cell: (row: T) => Child, classes?: string]} Column
+ */
+
+/**
+ * A click anywhere in a row follows its first link.
+ * @template T
+ * @param {T[]} rows
+ * @param {(row: T) => string} key
+ * @param {Column<T>[]} columns
+ */
+export function table(rows, key, columns) {
+  const titles = columns.map(([title, , classes]) => h("th", { scope: "col", class: classes }, title));
+  const cells = (/** @type {T} */ row) => columns.map(([, cell, classes]) => h("td", { class: classes }, cell(row)));
+  const body = rows.map((row) => h("tr", { key: key(row), onclick: followLink }, cells(row)));
+  return h("div.table", h("table", h("thead", h("tr", titles)), h("tbody", body)));
+}
+
+/** @param {{target: Element, currentTarget: Element}} event */
+function followLink({ target, currentTarget }) {
+  if (!target.closest("a, button") && getSelection()?.isCollapsed) currentTarget.querySelector("a")?.click();
+}
+
+/** For each cursor, that of the page before. @type {Map<string, string>} */
+const previousCursors = new Map();
+
+function pageNumber() {
+  return Math.max(0, Number.parseInt(param("page"), 10) || 0);
+}
+
+/**
+ * The footer of a list that the API pages by cursor.
+ * @param {number} shown rows on this page
+ * @param {string | null | undefined} next the cursor of the next page
+ * @param {number} [total]
+ */
+export function cursorPager(shown, next, total) {
+  const [cursor, page] = [param("cursor"), pageNumber()];
+  if (next) previousCursors.set(next, cursor);
+  const previous = previousCursors.get(cursor) ?? "";
+  const back = cursor ? { cursor: previous, page: previous && String(page - 1) } : null;
+  return pager(shown, total, back, next ? { cursor: next, page: String(page + 1) } : null);
+}
+
+/** The same, from a response's paging headers. @param {number} shown @param {Headers} [headers] */
+export function headerPager(shown, headers) {
+  return cursorPager(shown, headers?.get("X-Roo-Cursor"), Number(headers?.get("X-Roo-Total") ?? shown));
+}
+
+/** One page of a list that the API returns whole. @template T @param {T[]} rows @param {(page: T[]) => Child} view */
+export function paged(rows, view) {
+  const last = Math.max(0, Math.ceil(rows.length / PAGE_SIZE) - 1);
+  const page = Math.min(pageNumber(), last);
+  const shown = rows.slice(page * PAGE_SIZE, (page + 1) * PAGE_SIZE);
+  const [back, forward] = [page - 1, page + 1].map((to) => (to < 0 || to > last ? null : { page: String(to) }));
+  return h("div", view(shown), last > 0 && pager(shown.length, rows.length, back, forward, page));
+}
+
+/**
+ * @param {number} shown
+ * @param {number | undefined} total
+ * @param {Record<string, string> | null} back the parameters of the previous page
+ * @param {Record<string, string> | null} forward
+ */
+function pager(shown, total, back, forward, page = pageNumber()) {
+  if (!back && !forward) return null;
+  const first = page * PAGE_SIZE;
+  const range = `${count(first + 1)}–${count(first + shown)}${total === undefined ? "" : ` of ${count(total)}`}`;
+  const step = (/** @type {string} */ label, /** @type {Record<string, string> | null} */ params) =>
+    button(label, () => params && setParams(params), { disabled: !params });
+  return h("footer.pager", h("span.muted", shown > 0 && range), step("Previous", back), step("Next", forward));
+}

@@ -1,0 +1,53 @@
+// Calls to the API. The session cookie authenticates them; the token is never stored.
+
+export const ROUTE_PREFIX = "com.roo.host:";
+
+const TIMEOUT_MS = 20_000;
+
+/** The API's error, or `unreachable` if there was no response from it. */
+export class ApiError extends Error {
+  /** @param {number} status @param {string} code @param {string} message @param {string | null} [hint] */
+  constructor(status, code, message, hint) {
+    super(message);
+    this.status = status;
+    this.code = code;
+    this.hint = hint;
+  }
+
+  /** @param {unknown} error */
+  static from(error) {
+    return error instanceof ApiError ? error : new ApiError(0, "unreachable", "Roo does not respond");
+  }
+}
+
+/** A template tag that percent-encodes its values. @param {TemplateStringsArray} parts @param {unknown[]} values */
+export function url(parts, ...values) {
+  return String.raw(parts, ...values.map((value) => encodeURIComponent(String(value))));
+}
+
+/**
+ * @param {string} method
+ * @param {string} path
+ * @param {{body?: unknown, signal?: AbortSignal, timeout?: number}} [options] `body` is sent as JSON
+ * @returns {Promise<{data: any, headers: Headers}>} `data` is parsed if it is JSON
+ * @throws {ApiError}
+ */
+export async function call(method, path, { body, signal, timeout = TIMEOUT_MS } = {}) {
+  try {
+    const response = await fetch(path, {
+      method,
+      body: body === undefined ? null : JSON.stringify(body),
+      headers: { Accept: "application/json", "Content-Type": "application/json", "X-Roo-CSRF": "1" },
+      cache: "no-store",
+      signal: AbortSignal.any([AbortSignal.timeout(timeout), ...(signal ? [signal] : [])]),
+    });
+    const { status, headers } = response;
+    const data = await (headers.get("Content-Type")?.includes("json") ? response.json() : response.text());
+    if (response.ok) return { data, headers };
+    // A gateway error without a code is from a load balancer in front of the node.
+    const code = data.code ?? (status >= 502 ? "unreachable" : "unknown");
+    throw new ApiError(status, code, data.error ?? data.message ?? `the response has status ${status}`, data.hint);
+  } catch (error) {
+    throw ApiError.from(error);
+  }
+}

@@ -1,0 +1,98 @@
+// Numbers, times and rules as text.
+
+export const NONE = "–";
+
+const whole = new Intl.NumberFormat("en");
+const short = new Intl.NumberFormat("en", { notation: "compact", maximumSignificantDigits: 3 });
+const small = new Intl.NumberFormat("en", { maximumSignificantDigits: 2 });
+
+/** @param {number} value */
+export function count(value) {
+  return whole.format(value);
+}
+
+/** @param {number} value @param {string} noun */
+export function counted(value, noun) {
+  return `${count(value)} ${noun}${value === 1 ? "" : "s"}`;
+}
+
+/** Three significant digits at most. @param {number} value */
+export function compact(value) {
+  if (value > 0 && value < 0.01) return "<0.01";
+  return (value < 1 ? small : short).format(value);
+}
+
+/** @param {number} part @param {number} total */
+export function percent(part, total) {
+  return total ? `${compact((100 * part) / total)}%` : NONE;
+}
+
+/** @param {number | null | undefined} value */
+export function milliseconds(value) {
+  if (value === null || value === undefined) return NONE;
+  return value < 999.5 ? `${compact(value)} ms` : `${compact(value / 1000)} s`;
+}
+
+/** @param {number} value */
+export function bytes(value) {
+  const power = Math.min(4, Math.floor(Math.log2(Math.max(value, 1)) / 10));
+  return `${count(Number((value / 1024 ** power).toPrecision(power ? 3 : 4)))} ${["B", "KiB", "MiB", "GiB", "TiB"][power]}`;
+}
+
+/** Such as `3 min ago` or `in 60 days`. @param {string | number} time RFC 3339, or milliseconds since 1970 */
+export function relative(time) {
+  const seconds = (new Date(time).getTime() - Date.now()) / 1000;
+  const size = Math.abs(seconds);
+  if (size < 5) return "just now";
+  let text = `${count(Math.floor(size / 86_400))} days`;
+  if (size < 60) text = `${Math.floor(size)} s`;
+  else if (size < 3600) text = `${Math.floor(size / 60)} min`;
+  else if (size < 2 * 86_400) text = `${Math.floor(size / 3600)} h`;
+  return seconds > 0 ? `in ${text}` : `${text} ago`;
+}
+
+/** The local time of day. @param {number} time milliseconds since 1970 */
+export function clock(time, withSeconds = false) {
+  return new Date(time).toTimeString().slice(0, withSeconds ? 8 : 5);
+}
+
+const dates = new Intl.DateTimeFormat(undefined, { dateStyle: "medium", timeStyle: "long" });
+
+/** @param {string | number} time */
+export function date(time) {
+  return dates.format(new Date(time));
+}
+
+/** @param {string} text */
+export function capitalized(text) {
+  return text.charAt(0).toUpperCase() + text.slice(1);
+}
+
+/** Makes control characters and bidirectional overrides visible. @param {string} text */
+export function visible(text) {
+  return text.replace(/[\p{Cc}\p{Bidi_Control}]/gu, (character) =>
+    character === "\n" ? "\\n" : `\\u${character.charCodeAt(0).toString(16).padStart(4, "0")}`,
+  );
+}
+
+/** The parts of `host[:port]:scheme[/path/][;name]`. @param {string} rule */
+export function parseRule(rule) {
+  const [, authority = rule, scheme = "", path = "", name = ""] =
+    /^([^/;]*):(https?|tcp|udp)(\/[^;]*)?(?:;(.*))?$/.exec(rule) ?? [];
+  return { authority, host: authority.replace(/:\d+$/, ""), scheme, path, name, isHttp: scheme.startsWith("http") };
+}
+
+/** The Docker service or container whose labels wrote a route. @param {unknown} source */
+export function labelSource(source) {
+  return /^(?:docker|container):(.*)$/s.exec(String(source))?.[1];
+}
+
+/** A document as dotted field names with their values. @param {unknown} value @returns {[string, string][]} */
+export function flatten(value, name = "") {
+  if (Array.isArray(value) && value.length && value.every((item) => typeof item !== "object")) {
+    return [[name, value.join(", ")]];
+  }
+  const fields = value && typeof value === "object" && !Array.isArray(value) ? Object.entries(value) : [];
+  if (fields.length) return fields.flatMap(([field, inner]) => flatten(inner, name ? `${name}.${field}` : field));
+  return name ? [[name, typeof value === "string" ? value : JSON.stringify(value)]] : [];
+}

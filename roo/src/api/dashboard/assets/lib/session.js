@@ -1,0 +1,62 @@
+// Who is logged in, and what they may do. The API enforces the rights; this only decides which controls to offer.
+
+import { call, ROUTE_PREFIX } from "./api.js";
+import { refresh, use } from "./resources.js";
+
+const PATH = "/roo/v1/session";
+
+export const auth = {
+  /** @type {Api.Session | undefined} */
+  session: undefined,
+  /** Show the login form even if the node lets anybody read. */
+  wantsLogin: false,
+  /** The session ended without a logout. */
+  hasExpired: false,
+};
+
+/** Follows the session, and returns the error that keeps the dashboard from knowing it. */
+export function useSession() {
+  const { data, error } = use(PATH, { every: 3 });
+  const isRefused = error?.status === 401 || error?.status === 403;
+  if (data || isRefused) {
+    if (auth.session?.login && !data?.login) auth.hasExpired = true;
+    auth.session = data;
+    auth.wantsLogin ||= isRefused || auth.hasExpired;
+  }
+  return isRefused ? undefined : error;
+}
+
+/** @param {string} token */
+export async function logIn(token) {
+  await call("POST", PATH, { body: { token } });
+  await refresh();
+  dismissLogin();
+}
+
+export function dismissLogin() {
+  auth.wantsLogin = false;
+  auth.hasExpired = false;
+}
+
+export async function logOut() {
+  // The cookie is gone even if the call fails for lack of a quorum. A reload drops all data from memory.
+  await call("DELETE", PATH).catch(() => {});
+  location.reload();
+}
+
+export function isAdmin() {
+  return auth.session?.admin ?? false;
+}
+
+/** @param {string} rule */
+export function mayWriteRoute(rule) {
+  return auth.session?.write.some((prefix) => (ROUTE_PREFIX + rule).startsWith(prefix)) ?? false;
+}
+
+export function mayAddRoutes() {
+  return mayWriteRoute("") || (auth.session?.write.some((prefix) => prefix.startsWith(ROUTE_PREFIX)) ?? false);
+}
+
+export function mayReadAllRoutes() {
+  return auth.session?.read.some((prefix) => ROUTE_PREFIX.startsWith(prefix)) ?? false;
+}

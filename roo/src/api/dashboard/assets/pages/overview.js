@@ -1,0 +1,105 @@
+// The overview: is everything up, why not, and what changed.
+
+import { button, card, empty, loaded, segmented } from "../components/basics.js";
+import { rangePicker, trafficCharts } from "../components/charts.js";
+import { findingList, useAttention } from "../components/findings.js";
+import { changeList } from "../components/history.js";
+import { icon } from "../components/icons.js";
+import { routeTable } from "../components/route-table.js";
+import { url } from "../lib/api.js";
+import { h } from "../lib/dom.js";
+import { counted } from "../lib/format.js";
+import { connection, use } from "../lib/resources.js";
+import { href, param, setParams } from "../lib/router.js";
+import { mayReadAllRoutes } from "../lib/session.js";
+import { useNodes } from "./nodes.js";
+import { noRoutes } from "./routes.js";
+
+const FINDINGS_SHOWN = 5;
+const CHANGES_SHOWN = 6;
+const ROUTES_SHOWN = 8;
+/** The share of 5xx responses from which the headline mentions them. */
+const ERROR_SHARE_MAX = 0.05;
+
+export function overviewPage() {
+  const attention = useAttention();
+  const traffic = use("/roo/v1/traffic");
+  const changes = use("/roo/v1/history?limit=30", { stored: true });
+  const sort = param("sort") || "requests";
+  const routes = use(url`/roo/v1/routes?traffic=1&sort=${sort}&limit=${ROUTES_SHOWN}`, { slot: "top routes" });
+  const order = segmented("Order", "sort", [
+    ["", "Requests"],
+    ["errors", "Errors"],
+  ]);
+  const topRoutes = loaded(routes, (rows) => {
+    if (rows.length) return routeTable(rows, true);
+    const hasRoutes = Number(routes.headers?.get("X-Roo-Total")) > 0;
+    return hasRoutes ? empty(`No ${sort} in the last 5 minutes`, "The Routes page lists all routes.") : noRoutes();
+  });
+  const recentChanges = loaded(changes, (all) => changeList(all.slice(0, CHANGES_SHOWN)));
+  return [
+    h("header.page-header", headline(attention, traffic.data, routes.headers), rangePicker()),
+    attention.data && attentionCard(attention.data),
+    loaded(traffic, (data) => trafficCharts(data, changes.data)),
+    h("div.columns", card("Top routes", topRoutes, order), card("Recent changes", recentChanges)),
+  ];
+}
+
+/**
+ * @param {import("../lib/resources.js").Resource<Api.Attention>} attention
+ * @param {Api.Traffic | undefined} traffic
+ * @returns {[import("../components/basics.js").Tone, string]}
+ */
+function verdict({ data, error }, traffic) {
+  if (connection.isLost || error) return ["info", "Health is unknown"];
+  if (!data) return ["info", "Checking…"];
+  const { findings, omitted } = data;
+  if (findings.some(({ check, severity }) => check === "quorum" && severity === "error")) {
+    return ["error", "The cluster has no quorum"];
+  }
+  const total = findings.length + omitted;
+  if (total) return [findings[0].severity, `${counted(total, "problem")} ${total === 1 ? "needs" : "need"} attention`];
+  if (traffic && traffic.recent.errors > traffic.recent.requests * ERROR_SHARE_MAX) {
+    return ["warning", "Many requests fail"];
+  }
+  return ["ok", "Everything is healthy"];
+}
+
+/**
+ * @param {import("../lib/resources.js").Resource<Api.Attention>} attention
+ * @param {Api.Traffic | undefined} traffic
+ * @param {Headers | undefined} routes the headers of the route list
+ */
+function headline(attention, traffic, routes) {
+  const [tone, title] = verdict(attention, traffic);
+  const nodes = useNodes().data;
+  const certificates = use("/roo/v1/certs?limit=1", { every: 10 }).headers;
+  const total = (/** @type {Headers} */ headers) => Number(headers.get("X-Roo-Total"));
+  const link = (/** @type {string} */ section, /** @type {string} */ text) => h("a", { href: href(section) }, text);
+  const reachable = nodes?.filter((node) => node.state === "reachable").length;
+  const scope = mayReadAllRoutes() ? "" : " in your token's scope";
+  return h(
+    "div.verdict-line",
+    h("span.emblem", { class: tone }, icon(tone)),
+    h(
+      "div",
+      h("h1", title),
+      h(
+        "p.muted.separated",
+        nodes && link("nodes", `${reachable} of ${counted(nodes.length, "node")} up`),
+        routes && link("routes", counted(total(routes), "route") + scope),
+        certificates && link("certificates", counted(total(certificates), "certificate")),
+      ),
+    ),
+  );
+}
+
+/** @param {Api.Attention} attention */
+function attentionCard({ findings, omitted }) {
+  if (!findings.length) return null;
+  const isExpanded = param("findings") === "all";
+  const shown = isExpanded ? findings : findings.slice(0, FINDINGS_SHOWN);
+  const toggle = button(isExpanded ? "Show fewer" : "Show all", () => setParams({ findings: isExpanded ? "" : "all" }));
+  const list = findingList(shown, omitted + findings.length - shown.length);
+  return card("Needs attention", list, findings.length > FINDINGS_SHOWN && toggle);
+}
