@@ -1,10 +1,8 @@
 //! Profiles of the running process, under load, in the format of `go tool pprof`.
 
-use std::io::Read;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use prost::Message;
 use tokio::process::Command;
 
 use crate::support::cluster::Start;
@@ -14,33 +12,8 @@ use crate::support::wait::until;
 use crate::support::{Result, ensure};
 use anyhow::Context as _;
 
-/// The parts of profile.proto that are looked at.
-#[derive(Clone, PartialEq, Message)]
-struct Profile {
-    #[prost(message, repeated, tag = "2")]
-    samples: Vec<Sample>,
-    #[prost(string, repeated, tag = "6")]
-    strings: Vec<String>,
-}
-
-#[derive(Clone, PartialEq, Message)]
-struct Sample {
-    #[prost(uint64, repeated, tag = "1")]
-    locations: Vec<u64>,
-}
-
-fn decode(bytes: &[u8]) -> Result<Profile> {
-    let mut plain = Vec::new();
-    if bytes.starts_with(&[0x1f, 0x8b]) {
-        flate2::read::GzDecoder::new(bytes).read_to_end(&mut plain)?;
-    } else {
-        plain.extend_from_slice(bytes);
-    }
-    Ok(Profile::decode(plain.as_slice())?)
-}
-
 #[tokio::test]
-async fn both_profiles_name_our_functions_while_requests_go_on() -> Result<()> {
+async fn go_tool_pprof_names_our_functions_while_requests_go_on() -> Result<()> {
     let context = Context::new();
     let node = Start::new(&context, "node").args(["--debug"]).spawn().await?;
     node.ready().await?;
@@ -63,46 +36,96 @@ async fn both_profiles_name_our_functions_while_requests_go_on() -> Result<()> {
             Ok(count)
         }
     });
-    for (name, path) in [("cpu", "/debug/pprof/profile?seconds=3"), ("heap", "/debug/pprof/heap")] {
-        let answer = node.api.get(path).await?;
-        ensure!(answer.status == 200, "{name}: {} {}", answer.status, answer.text());
-        let profile = decode(&answer.body)?;
-        ensure!(!profile.samples.is_empty(), "{name}: no samples");
-        let ours = profile.strings.iter().any(|name| name.contains("roo_proxy") || name.contains("roo_kv"));
-        ensure!(ours, "{name}: none of our functions among {} names", profile.strings.len());
-        let file = context.path(&format!("{name}.pb"));
-        std::fs::write(&file, &answer.body)?;
-        go_tool_reads(&file).await.context(name)?;
+    for (path, sample_type) in [
+        ("profile?seconds=2", "cpu"),
+        ("heap?gc=1", "inuse_space"),
+        ("allocs", "alloc_space"),
+        ("allocs?seconds=1", "alloc_space"),
+    ] {
+        until(path, async || {
+            let top = go_tool_pprof(&context, &["-top", &format!("http://{}/debug/pprof/{path}", node.api.address)]).await?;
+            ensure!(top.contains(&format!("Type: {sample_type}\n")) && is_ours(&top), "{top}");
+            ensure!(!top.contains("prof_backtrace"), "the allocator's own frames are shown: {top}");
+            Ok(())
+        })
+        .await?;
     }
+    until("the CPU profile has folded stacks", async || {
+        let folded = node.api.get("/debug/pprof/profile?seconds=1&format=folded").await?.text();
+        let of_worker = |line: &str| line.starts_with("roo-") && line.contains(";roo_proxy::");
+        ensure!(folded_total(&folded)? > 0 && folded.lines().any(of_worker), "{folded}");
+        Ok(())
+    })
+    .await?;
     // Whichever comes first is served, the other is refused.
     until("one of two profiles at a time is refused", async || {
         let path = "/debug/pprof/profile?seconds=2";
         let (one, two) = tokio::join!(node.api.get(path), node.api.get(path));
-        let mut statuses = [one?.status.as_u16(), two?.status.as_u16()];
-        statuses.sort_unstable();
-        ensure!(statuses == [200, 409], "{statuses:?}");
+        let mut answers = [one?, two?];
+        answers.sort_by_key(|answer| answer.status);
+        ensure!(answers[0].status == 200 && answers[1].status == 409, "{answers:?}");
+        ensure!(answers[0].body.starts_with(&[0x1f, 0x8b]), "the profile is not gzipped");
         Ok(())
     })
     .await?;
     done.store(true, Ordering::Relaxed);
     let count = load.await??;
     ensure!(count > 0, "no request was answered");
-    ensure!(node.api.get("/debug/pprof/").await?.text().contains("heap"));
     Ok(())
 }
 
-/// What the profile is for: Go's tool reads it.
-async fn go_tool_reads(file: &std::path::Path) -> Result<()> {
+#[tokio::test]
+async fn allocs_counts_freed_memory_and_the_text_formats_agree() -> Result<()> {
+    const MIB: u64 = 1 << 20;
+    let context = Context::new();
+    let node = Start::new(&context, "node").args(["--debug"]).spawn().await?;
+    node.ready().await?;
+    let index = node.api.get("/debug/pprof/").await?.text();
+    ensure!(["allocs", "heap", "profile"].iter().all(|name| index.contains(&format!("/debug/pprof/{name}?"))), "{index}");
+    // The copies of a value on its way into the store are freed.
+    for _ in 0..8 {
+        node.api.put("large", vec![b'y'; MIB as usize / 2]).await?;
+    }
+    let total = async |name: &str| folded_total(&node.api.get(&format!("/debug/pprof/{name}?format=folded")).await?.text());
+    let (in_use, allocated) = (total("heap").await?, total("allocs").await?);
+    ensure!(in_use > 0 && allocated > in_use + 2 * MIB, "{allocated} bytes allocated, {in_use} in use");
+
+    let answer = node.api.get("/debug/pprof/heap?debug=1").await?;
+    let text = answer.text();
+    ensure!(answer.header("content-type").starts_with("text/plain") && is_ours(&text), "{text}");
+    let header = text.lines().next().and_then(|line| line.strip_prefix("heap profile: ")).context("no header")?;
+    let bytes = header.split(' ').nth(1).context("no total")?;
+    let file = context.path("heap.txt");
+    std::fs::write(&file, &text)?;
+    let top = go_tool_pprof(&context, &["-top", "-unit=B", "-symbolize=none", &file.to_string_lossy()]).await?;
+    ensure!(top.contains(&format!("of {bytes}B total")), "{header}\n{top}");
+
+    for query in ["heap?seconds=0", "allocs?seconds=301", "heap?format=svg", "heap?debug=yes"] {
+        let answer = node.api.get(&format!("/debug/pprof/{query}")).await?;
+        ensure!(answer.status == 400 && answer.json()?["code"] == "bad-query", "{query}: {answer:?}");
+    }
+    Ok(())
+}
+
+fn is_ours(text: &str) -> bool {
+    text.contains("roo_proxy::") || text.contains("roo_kv::")
+}
+
+fn folded_total(folded: &str) -> Result<u64> {
+    folded.lines().map(|line| Ok(line.rsplit_once(' ').context("no value")?.1.parse::<u64>()?)).sum()
+}
+
+async fn go_tool_pprof(context: &Context, arguments: &[&str]) -> Result<String> {
     let output = Command::new("go")
-        .args(["tool", "pprof", "-top", "-nodecount=40"])
-        .arg(file)
-        .env("HOME", file.parent().context("a folder")?)
+        .args(["tool", "pprof"])
+        .args(arguments)
+        .env("HOME", context.dir())
         .output()
         .await
         .context("`go` is missing; install it by: apt-get install golang-go")?;
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
     ensure!(output.status.success() && text.contains("flat%"), "{text}{}", String::from_utf8_lossy(&output.stderr));
-    Ok(())
+    Ok(text)
 }
 
 #[tokio::test]
@@ -112,7 +135,7 @@ async fn profiles_need_the_right_to_write() -> Result<()> {
     node.ready().await?;
     let mut stranger = node.api.clone();
     stranger.token = None;
-    for path in ["/debug/pprof/", "/debug/pprof/profile?seconds=1", "/debug/pprof/heap"] {
+    for path in ["/debug/pprof/", "/debug/pprof/profile?seconds=1", "/debug/pprof/heap", "/debug/pprof/allocs"] {
         ensure!(stranger.get(path).await?.status == 401, "{path}");
     }
     Ok(())

@@ -1,77 +1,113 @@
-//! `/debug/pprof/`: profiles in the format of `go tool pprof` (profile.proto, gzip).
+//! `/debug/pprof/`: CPU and heap profiles, at the paths and in the formats of Go's `net/http/pprof`.
 
 use std::time::Duration;
 
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
 use axum::http::StatusCode;
-use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
+use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS};
 use axum::response::{Html, IntoResponse, Response};
 use serde::Deserialize;
 
 use super::{Api, ApiError, Shared};
-use crate::process::profile;
+use crate::process::profile::{self, HeapView, Profile, ProfileError};
 
-/// A CPU profile is never longer than this.
+/// The limit and, for CPU profiles, the default of `?seconds=`.
 const SECONDS_MAX: u64 = 300;
+const SECONDS_DEFAULT: u64 = 30;
 
-/// `?seconds=N`.
+const INDEX: &str = r#"<!doctype html>
+<meta charset="utf-8">
+<title>/debug/pprof/</title>
+<h1>/debug/pprof/</h1>
+<ul>
+<li><a href="/debug/pprof/allocs?debug=1">allocs</a>: a sample of all allocations since the start.
+<li><a href="/debug/pprof/heap?debug=1">heap</a>: a sample of the allocations in use.
+<li><a href="/debug/pprof/profile?seconds=10">profile</a>: CPU time during the next <code>seconds</code> (default 30).
+</ul>
+<p>Without <code>debug=1</code>, a profile is for <code>go tool pprof URL</code>. With <code>seconds=N</code>, allocs and heap show
+the change during that time. <code>format=folded</code> returns folded stacks for flame graphs.
+"#;
+
+/// The query of a profile. Others of Go's parameters, such as `gc`, are ignored.
 #[derive(Debug, Deserialize)]
-pub(super) struct Seconds {
-    #[serde(default = "thirty")]
-    seconds: u64,
+pub(super) struct Parameters {
+    seconds: Option<u64>,
+    #[serde(default)]
+    debug: u8,
+    #[serde(default)]
+    format: Format,
 }
 
-fn thirty() -> u64 {
-    30
+#[derive(Debug, Default, Clone, Copy, Deserialize)]
+#[serde(rename_all = "lowercase")]
+enum Format {
+    #[default]
+    Pprof,
+    Folded,
+    #[serde(skip)]
+    HeapText,
 }
+
+type Parsed = Result<Query<Parameters>, QueryRejection>;
 
 /// `GET /debug/pprof/`.
 pub(super) async fn index(State(api): Shared) -> Result<Html<&'static str>, ApiError> {
-    asked_for(&api)?;
-    Ok(Html(
-        "<!doctype html><title>profiles</title><h1>Profiles</h1><ul>\
-         <li><a href=\"/debug/pprof/profile?seconds=10\">profile</a>: CPU time by function; \
-         <code>go tool pprof http://host:6299/debug/pprof/profile?seconds=10</code>\
-         <li><a href=\"/debug/pprof/heap\">heap</a>: memory in use by function; \
-         <code>go tool pprof http://host:6299/debug/pprof/heap</code></ul>\n",
-    ))
+    check_enabled(&api)?;
+    Ok(Html(INDEX))
 }
 
-/// `GET /debug/pprof/profile?seconds=N`.
-pub(super) async fn profile(
-    State(api): Shared,
-    query: Result<Query<Seconds>, QueryRejection>,
-) -> Result<Response, ApiError> {
-    asked_for(&api)?;
-    let Query(Seconds { seconds }) = query.map_err(|rejection| super::v1::query::refusal(&rejection))?;
-    if !(1..=SECONDS_MAX).contains(&seconds) {
-        return Err(ApiError::bad_request("bad-query", format!("`seconds` must be a number from 1 to {SECONDS_MAX}")));
-    }
-    answer("profile", profile::cpu(Duration::from_secs(seconds)).await)
+/// `GET /debug/pprof/profile`.
+pub(super) async fn profile(State(api): Shared, query: Parsed) -> Result<Response, ApiError> {
+    let Parameters { seconds, format, .. } = parameters(&api, query)?;
+    respond("profile", format, profile::cpu(Duration::from_secs(seconds.unwrap_or(SECONDS_DEFAULT))).await).await
 }
 
 /// `GET /debug/pprof/heap`.
-pub(super) async fn heap(State(api): Shared) -> Result<Response, ApiError> {
-    asked_for(&api)?;
-    answer("heap", profile::heap().await)
+pub(super) async fn heap(State(api): Shared, query: Parsed) -> Result<Response, ApiError> {
+    memory("heap", HeapView::InUse, parameters(&api, query)?).await
 }
 
-fn asked_for(api: &Api) -> Result<(), ApiError> {
+/// `GET /debug/pprof/allocs`.
+pub(super) async fn allocs(State(api): Shared, query: Parsed) -> Result<Response, ApiError> {
+    memory("allocs", HeapView::Allocated, parameters(&api, query)?).await
+}
+
+async fn memory(name: &str, view: HeapView, parameters: Parameters) -> Result<Response, ApiError> {
+    let format = if parameters.debug > 0 { Format::HeapText } else { parameters.format };
+    respond(name, format, profile::heap(view, parameters.seconds.map(Duration::from_secs)).await).await
+}
+
+fn parameters(api: &Api, query: Parsed) -> Result<Parameters, ApiError> {
+    check_enabled(api)?;
+    let Query(parameters) = query.map_err(|rejection| super::v1::query::refusal(&rejection))?;
+    if parameters.seconds.is_some_and(|seconds| !(1..=SECONDS_MAX).contains(&seconds)) {
+        return Err(ApiError::bad_request("bad-query", format!("`seconds` must be a number from 1 to {SECONDS_MAX}")));
+    }
+    Ok(parameters)
+}
+
+fn check_enabled(api: &Api) -> Result<(), ApiError> {
     if api.debug {
         return Ok(());
     }
     Err(ApiError::not_found("profiling is off on this node").hint("start it with --debug (ROO_DEBUG=true)"))
 }
 
-fn answer(name: &str, taken: Result<Vec<u8>, profile::ProfileError>) -> Result<Response, ApiError> {
-    let bytes = taken.map_err(|error| match error {
-        profile::ProfileError::Busy => ApiError::new(StatusCode::CONFLICT, "profile-running", error.to_string()),
-        profile::ProfileError::Failed { .. } => {
-            ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, "profile-failed", error.to_string())
-        }
+async fn respond(name: &str, format: Format, recorded: Result<Profile, ProfileError>) -> Result<Response, ApiError> {
+    let failed = |message: String| ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, "profile-failed", message);
+    let profile = recorded.map_err(|error| match error {
+        ProfileError::Busy => ApiError::new(StatusCode::CONFLICT, "profile-running", error.to_string()),
+        ProfileError::Failed { .. } => failed(error.to_string()),
     })?;
     let disposition = format!("attachment; filename=\"{name}.pb.gz\"");
-    Ok(([(CONTENT_TYPE, "application/octet-stream".to_owned()), (CONTENT_DISPOSITION, disposition)], bytes)
-        .into_response())
+    let render = move || match format {
+        Format::Pprof => {
+            let headers = [(CONTENT_TYPE, "application/octet-stream".to_owned()), (CONTENT_DISPOSITION, disposition)];
+            (headers, profile.gzipped()).into_response()
+        }
+        Format::Folded => ([(X_CONTENT_TYPE_OPTIONS, "nosniff")], profile.folded()).into_response(),
+        Format::HeapText => ([(X_CONTENT_TYPE_OPTIONS, "nosniff")], profile.heap_text()).into_response(),
+    };
+    tokio::task::spawn_blocking(render).await.map_err(|error| failed(error.to_string()))
 }

@@ -49,4 +49,5 @@ fn profiles() -> Routes {
         .route("/debug/pprof/", get(debug::index))
         .route("/debug/pprof/profile", get(debug::profile))
         .route("/debug/pprof/heap", get(debug::heap))
+        .route("/debug/pprof/allocs", get(debug::allocs))
 }

@@ -3,11 +3,16 @@
 //! Both are profile.proto, the format of <https://github.com/google/pprof>. Neither needs compiler flags or build
 //! variables, so both work after `cargo install`.
 
+mod format;
+mod heap;
+
 use std::time::Duration;
 
 use nix::sys::signal::{Signal, raise};
-use pprof::protos::Message;
 use tokio::sync::{Mutex, OnceCell};
+
+pub(crate) use format::Profile;
+pub(crate) use heap::{HeapView, heap};
 
 /// Samples per second and thread. Not a round number, so that it does not beat with timers.
 const FREQUENCY: i32 = 99;
@@ -18,7 +23,7 @@ const BLOCKLIST: &[&str] = &["libc", "libgcc", "pthread", "vdso"];
 // SAFETY: jemalloc declares `malloc_conf` as a weak `const char *`; this is a thin pointer to a NUL-terminated string.
 #[expect(unsafe_code, reason = "the only way to configure jemalloc that `cargo install` keeps")]
 #[unsafe(export_name = "malloc_conf")]
-static MALLOC_CONF: &[u8; 66] = b"prof:true,prof_active:false,lg_prof_sample:19,dirty_decay_ms:5000\0";
+static MALLOC_CONF: &[u8; 82] = b"prof:true,prof_active:false,prof_accum:true,lg_prof_sample:19,dirty_decay_ms:5000\0";
 
 /// Set once the unwinder has loaded its tables.
 static UNWINDER: OnceCell<()> = OnceCell::const_new();
@@ -40,7 +45,7 @@ fn failed(reason: impl std::fmt::Display) -> ProfileError {
 }
 
 /// Where processor time is spent during the next `time`. Dropping the future ends the sampling.
-pub(crate) async fn cpu(time: Duration) -> Result<Vec<u8>, ProfileError> {
+pub(crate) async fn cpu(time: Duration) -> Result<Profile, ProfileError> {
     let _one = RUNNING.try_lock().map_err(|_| ProfileError::Busy)?;
     UNWINDER.get_or_try_init(async || tokio::task::spawn_blocking(load_unwinder).await.map_err(failed)?).await?;
     let guard =
@@ -48,7 +53,7 @@ pub(crate) async fn cpu(time: Duration) -> Result<Vec<u8>, ProfileError> {
     tokio::time::sleep(time).await;
     tokio::task::spawn_blocking(move || {
         let report = guard.report().build().map_err(failed)?;
-        Ok(report.pprof().map_err(failed)?.encode_to_vec())
+        report.pprof().map(Profile::new).map_err(failed)
     })
     .await
     .map_err(failed)?
@@ -59,14 +64,6 @@ pub(crate) async fn cpu(time: Duration) -> Result<Vec<u8>, ProfileError> {
 fn load_unwinder() -> Result<(), ProfileError> {
     let _handler = pprof::ProfilerGuard::new(1).map_err(failed)?;
     raise(Signal::SIGPROF).map_err(failed)
-}
-
-/// What holds memory now, of what was allocated since [`start_heap`].
-pub(crate) async fn heap() -> Result<Vec<u8>, ProfileError> {
-    let control =
-        jemalloc_pprof::PROF_CTL.as_ref().ok_or_else(|| failed("the allocator was built without profiling"))?;
-    let mut control = control.clone().lock_owned().await;
-    tokio::task::spawn_blocking(move || control.dump_pprof().map_err(failed)).await.map_err(failed)?
 }
 
 /// Lets the allocator sample from now on, about once in 512 KiB.
