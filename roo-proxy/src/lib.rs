@@ -65,6 +65,7 @@ pub use route::{Balance, Ejection, RequestIdPolicy, Route, RouteError, TlsPolicy
 pub use router::{RouteTable, RuleWarning};
 pub use server::thread::StartError;
 pub use telemetry::event::{Event, Events};
+pub use telemetry::spans::{Sampler, Span, Spans};
 pub use tls::certificate::{CertificateError, Certificates, certified_key};
 pub use tls::{TICKET_LIFE_SECONDS, TicketKeys, TlsAnswer, TlsAnswers};
 pub use upstream::client_cert::ClientCertificates;

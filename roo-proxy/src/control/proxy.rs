@@ -133,7 +133,11 @@ impl Proxy {
         }
         let shared = self.shared.clone();
         // What is left of the access log, off this thread: it waits for the disk, within bounds.
-        let _ = tokio::task::spawn_blocking(move || shared.access.as_ref().map(Writer::end)).await;
+        let logged = tokio::task::spawn_blocking(move || shared.access.as_ref().map(Writer::end));
+        if let Some(spans) = self.shared.spans.get() {
+            spans.flush().await;
+        }
+        let _ = logged.await;
     }
 }
 

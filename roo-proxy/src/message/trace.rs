@@ -77,6 +77,22 @@ impl Trace {
         self.parent.is_some()
     }
 
+    /// Replaces the sampling decision by one that depends only on the trace ID, so that every node makes the same.
+    pub(crate) fn sample_by_id(&mut self, sampled: u32) {
+        // The last 56 bits are the random part of an ID.
+        let random = self.trace[18..].chunks(2).filter_map(number).fold(0, |sum, byte| (sum << 8) | u128::from(byte));
+        let is_sampled = (random * u128::from(MILLION)) >> 56 < u128::from(sampled);
+        self.flags = (self.flags & !SAMPLED) | if is_sampled { SAMPLED } else { 0 };
+    }
+
+    pub(crate) fn is_sampled(&self) -> bool {
+        self.flags & SAMPLED != 0
+    }
+
+    pub(crate) fn flags(&self) -> u8 {
+        self.flags
+    }
+
     /// Appends the field.
     pub(crate) fn write(&self, out: &mut BytesMut) {
         let mut line = *LINE;

@@ -176,6 +176,7 @@ async fn sweep(worker: Rc<Worker>) {
         if let Some(journal) = &worker.journal {
             journal.tick();
         }
+        worker.spans.enqueue();
         // No interval: ticks that are a little closer than that would have deadlines wait for one more.
         let next = Instant::now() + deadline::tick_interval(timeouts);
         due.wake_in_turns(next).await;

@@ -1,5 +1,6 @@
-//! Metrics, events and the access log.
+//! Metrics, events, spans and the access log.
 
 pub(crate) mod access_log;
 pub(crate) mod event;
 pub(crate) mod metrics;
+pub(crate) mod spans;

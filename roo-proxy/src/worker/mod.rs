@@ -26,6 +26,7 @@ use crate::router::Entry;
 use crate::telemetry::access_log::{Journal, Writer};
 use crate::telemetry::event::Event;
 use crate::telemetry::metrics::Measures;
+use crate::telemetry::spans;
 use crate::tls::Configs;
 use crate::upstream::connection::Connection;
 use crate::upstream::http2::Links;
@@ -54,6 +55,7 @@ pub(crate) struct Worker {
     pub(crate) measures: Measures,
     /// The access log, if there is one.
     pub(crate) journal: Option<Journal>,
+    pub(crate) spans: spans::Batch,
     /// Held once by each connection being turned away.
     pub(crate) turned_away: Rc<()>,
     /// Held once by each connection that has much room for large uploads although many are connected.
@@ -96,6 +98,7 @@ impl Worker {
             no_replies: Cell::new(None),
             measures: Measures::new(),
             journal: shared.access.as_ref().map(Writer::journal),
+            spans: spans::Batch::new(shared.spans.clone()),
             turned_away: Rc::new(()),
             upload_places: Rc::new(()),
             asked_last: Cell::new(None),

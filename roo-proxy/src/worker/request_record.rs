@@ -1,8 +1,9 @@
-//! The account of one exchange: its metrics and its line in the access log.
+//! The account of one exchange: its metrics, its span and its line in the access log.
 
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use http::Version;
 use tokio::time::Instant;
@@ -17,6 +18,7 @@ use crate::net::idle_timeouts::Patience;
 use crate::router::Entry;
 use crate::telemetry::access_log::{End, Note, Summary};
 use crate::telemetry::metrics::{self, MethodLabel, ProtocolLabel};
+use crate::telemetry::spans::{Sampler, Span};
 
 /// Accounts for one exchange: begun with the head, ended when dropped with the response's last byte.
 pub(crate) struct Record {
@@ -41,6 +43,8 @@ pub(crate) struct Record {
     pub(crate) trace: Option<Trace>,
     /// What the access log wants to know of it, if there is one.
     pub(crate) note: Option<Box<Note>>,
+    /// Set if the request is sampled and spans are exported.
+    span: Option<Box<Span>>,
     _exchanging: Exchanging,
 }
 
@@ -53,7 +57,7 @@ impl Record {
             visit.requests.set(visit.requests.get() + 1);
         }
         client.worker.requests().fetch_add(1, Ordering::Relaxed);
-        Record {
+        let mut record = Record {
             entry: None,
             destination: None,
             method: MethodLabel::of(request.map_or("", |request| request.method)),
@@ -71,9 +75,27 @@ impl Record {
                 .journal
                 .as_ref()
                 .map(|journal| journal.note(request.and_then(|request| client.behind(request)), request, id)),
+            span: None,
             _exchanging: client.activity.exchange(),
             client,
+        };
+        if let (Some(_), Some(request)) = (record.client.worker.spans.queue(), request) {
+            record.span = begin_span(&record.client, request, id, &mut record.trace);
+            if record.span.is_some() {
+                // The note collects what happens upstream, also without an access log.
+                record.note.get_or_insert_default();
+            }
         }
+        record
+    }
+
+    #[cold]
+    fn end_span(&self, mut span: Box<Span>, duration: Duration) {
+        span.route = self.entry.as_ref().map(|entry| (entry.origin.clone(), entry.prefix().as_str().to_owned()));
+        (span.status, span.error, span.duration) = (self.status, self.error, duration);
+        (span.received_bytes, span.sent_bytes) = (self.received, self.sent);
+        span.end(self.end, self.note.as_deref());
+        self.client.worker.spans.add(*span);
     }
 
     /// It has a route.
@@ -93,8 +115,12 @@ impl Record {
     pub(crate) fn keep_request_id(&mut self, request: &Request<'_>, id: &mut RequestId) {
         if let given @ RequestId::Given(_) = RequestId::of(&request.fields, true) {
             *id = given;
-            let journal = self.client.worker.journal.as_ref();
-            self.note = journal.map(|journal| journal.note(self.client.behind(request), Some(request), id));
+            if let Some(journal) = &self.client.worker.journal {
+                self.note = Some(journal.note(self.client.behind(request), Some(request), id));
+            }
+            if let Some(span) = &mut self.span {
+                span.request_id = id.to_string();
+            }
         }
     }
 
@@ -145,6 +171,19 @@ fn trace(client: &Client, request: &Request<'_>, id: &RequestId) -> Option<Trace
     }
 }
 
+/// Makes the sampling decision final, and begins the span if the request is to have one.
+#[cold]
+fn begin_span(client: &Client, request: &Request<'_>, id: &RequestId, trace: &mut Option<Trace>) -> Option<Box<Span>> {
+    let (queue, trace) = (client.worker.spans.queue()?, trace.as_mut()?);
+    if let (Sampler::TraceIdRatio, TraceContext::TakePart { sampled }) =
+        (queue.sampler, client.worker.shared.config.trace_context)
+    {
+        trace.sample_by_id(sampled);
+    }
+    let span = || Box::new(Span::begin(request, id, trace, &client.peer, client.behind(request)));
+    (trace.is_sampled() && queue.admit()).then(span)
+}
+
 impl Drop for Record {
     fn drop(&mut self) {
         let worker = &self.client.worker;
@@ -166,6 +205,9 @@ impl Drop for Record {
         });
         if let Some(reason) = self.error {
             worker.measures.refusal(self.entry.as_ref(), reason);
+        }
+        if let Some(span) = self.span.take() {
+            self.end_span(span, duration);
         }
         if let (Some(journal), Some(note)) = (&worker.journal, self.note.take()) {
             let summary = Summary {

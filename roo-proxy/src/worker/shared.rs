@@ -22,6 +22,7 @@ use crate::router::dispatch::Dispatch;
 use crate::router::{NamedPorts, RouteTable};
 use crate::telemetry::access_log::Writer;
 use crate::telemetry::event::EventSender;
+use crate::telemetry::spans::Queue;
 use crate::tls::{Common, Tickets, TlsAnswers};
 use crate::upstream::affinity::StickyKey;
 use crate::upstream::client_cert::ClientCertificates;
@@ -63,6 +64,8 @@ pub(crate) struct Shared {
     /// For `Config::daily_limit`.
     pub(crate) daily_limiter: Option<Limiter>,
     pub(crate) access: Option<Writer>,
+    /// Set if spans are exported.
+    pub(crate) spans: Arc<OnceLock<Queue>>,
     /// To each worker, for those who want to know what it does.
     pub(crate) inquiries: Vec<mpsc::Sender<Inquiry>>,
 }
@@ -133,6 +136,7 @@ impl Shared {
             },
             cluster_limiters: ClusterLimiters::default(),
             access,
+            spans: Arc::default(),
             inquiries,
         }
     }

@@ -15,6 +15,7 @@ mod legacy;
 mod lobby;
 mod memory_limit;
 mod nats;
+mod otlp;
 mod secret;
 mod setting;
 mod source;
@@ -43,6 +44,7 @@ pub(crate) use gossip::GossipConfig;
 pub(crate) use legacy::LegacyConfig;
 pub(crate) use lobby::{CallbackConfig, LobbyConfig};
 pub(crate) use nats::{NatsConfig, NatsCredentials};
+pub(crate) use otlp::OtlpConfig;
 pub(crate) use secret::{decoded_marker, secret_from_file_or_new};
 pub(crate) use setting::SETTINGS;
 use source::{Given, Sources};
@@ -138,6 +140,8 @@ pub(crate) struct Config {
     /// The log of requests, if there is to be one.
     pub(crate) access_log: Option<AccessLog>,
     pub(crate) trace: TraceContext,
+    /// Where spans are exported, if they are.
+    pub(crate) otlp: Option<OtlpConfig>,
     pub(crate) authority: Authority,
     /// Which keys new certificates have.
     pub(crate) keys: roo_acme::Keys,
@@ -216,6 +220,7 @@ impl Config {
         let dead_after = if is_original_stack { legacy::DEAD_AFTER } else { Duration::from_secs(600) };
         let secret = secret::read(reader);
         warnings.extend(secret.as_ref().and_then(|given| given.verbatim.clone()));
+        let (trace, otlp) = otlp::read(reader, &mut warnings);
         Self {
             data_dir: reader.read("data-dir", |text| Ok(PathBuf::from(text))).unwrap_or_else(|| "roo-data".into()),
             http,
@@ -252,7 +257,8 @@ impl Config {
             token: reader.read("token", token),
             audit: reader.read("audit", audit).unwrap_or(Audit::Log),
             access_log: access_log::read(reader),
-            trace: reader.read("trace", access_log::trace).unwrap_or_default(),
+            trace,
+            otlp,
             authority: authority::read(mode, reader, surroundings, resolver),
             keys: reader
                 .read("acme-key", |text| text.parse::<roo_acme::Keys>().map_err(|error| error.to_string()))

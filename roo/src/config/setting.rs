@@ -282,6 +282,10 @@ pub(crate) const SETTINGS: &[Setting] = &[
         .output().also(&["audit-log"]),
     LOGGING.setting("trace", "SHARE", "Sampling rate of the W3C traces that start here; `off` passes trace headers through unchanged [default: 100%]")
         .output(),
+    LOGGING.setting("otlp-endpoint", "URL", "Export spans to this OpenTelemetry collector over OTLP/HTTP, for example http://collector:4318; `env` takes OTEL_EXPORTER_OTLP_ENDPOINT [default: off]")
+        .output(),
+    LOGGING.setting("otlp-headers", "HEADERS", "Headers for the collector, as NAME=VALUE (comma-separated) [default: none]")
+        .list().secret(),
     LOGGING.setting("debug", "BOOL", "Serve CPU and heap profiles at /debug/pprof/").switch().original(&["Debug"]),
 
     SHUTDOWN.setting("stop-delay", "TIME", "After a stop signal, keep accepting connections this long while /readyz fails [default: 0s]"),

@@ -3,6 +3,7 @@
 //! Flags, configuration files, the API and the CLI all use these, so that a value means the same everywhere.
 
 pub(crate) mod address;
+pub(crate) mod ca_file;
 pub(crate) mod json;
 pub(crate) mod text;
 

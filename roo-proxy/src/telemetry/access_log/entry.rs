@@ -57,19 +57,19 @@ impl Note {
         self.first_byte = Some(began.elapsed());
     }
 
-    pub(super) fn upstream(&self) -> Option<&(Arc<str>, Address)> {
+    pub(crate) fn upstream(&self) -> Option<&(Arc<str>, Address)> {
         self.upstream.as_ref()
     }
 
-    pub(super) fn retries(&self) -> u32 {
+    pub(crate) fn retries(&self) -> u32 {
         self.retries
     }
 
-    pub(super) fn connect(&self) -> Option<Duration> {
+    pub(crate) fn connect(&self) -> Option<Duration> {
         self.connect
     }
 
-    pub(super) fn first_byte(&self) -> Option<Duration> {
+    pub(crate) fn first_byte(&self) -> Option<Duration> {
         self.first_byte
     }
 

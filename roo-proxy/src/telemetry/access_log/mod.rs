@@ -13,4 +13,5 @@ mod writer;
 
 pub(crate) use buffer::Journal;
 pub(crate) use entry::{End, Note, Summary};
+pub(crate) use redact::masked;
 pub(crate) use writer::Writer;

@@ -14,7 +14,7 @@ const TELLING: [&str; 10] =
 const NAMES: [&str; 6] = ["pass", "sig", "sid", "code", "otp", "pin"];
 
 /// Appends a URL, or the path and query of one, without user, password, and the values of parameters that are secrets.
-pub(super) fn masked(out: &mut Vec<u8>, url: &[u8], format: AccessFormat) {
+pub(crate) fn masked(out: &mut Vec<u8>, url: &[u8], format: AccessFormat) {
     // Most have no parameter at all.
     if !url.iter().any(|byte| matches!(byte, b'?' | b';' | b'@' | b'#')) {
         return escaped(out, url, format);

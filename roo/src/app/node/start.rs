@@ -24,7 +24,7 @@ use crate::process::{fd_limit, profile, signals};
 use crate::routes::{self, RouteBook};
 use crate::store::rotation::Rotation;
 use crate::store::vault::Vault;
-use crate::{certs, discovery, restore, store};
+use crate::{certs, discovery, otlp, restore, store};
 
 /// How long a process that takes over may load routes and certificates.
 const LOAD_TIMEOUT: Duration = Duration::from_secs(50);
@@ -51,6 +51,9 @@ impl Node {
         let (store, vault) = open_store(&config, bound.raft, waiting.as_mut()).await?;
         let (proxy, events) = proxy::start(&config, &store, bound.proxy, vec![bound.api_address, bound.raft_address])?;
         proxy.control().inherit_stream_sockets(stream_sockets);
+        if let Some(export) = &config.otlp {
+            otlp::start(export, store.status().node_id.to_string(), &proxy.control())?;
+        }
         let (stopping, shutdown) = (CancellationToken::new(), CancellationToken::new());
         let mut context = Context {
             config: &config,

@@ -1,19 +1,14 @@
 //! The connection to NATS: TLS, credentials and reconnects.
 
-use std::path::Path;
-use std::sync::Arc;
 use std::time::Duration;
 
 use async_nats::{Client, ConnectOptions, Event};
 use parking_lot::Mutex;
-use roo_proxy::parse::PemBundle;
-use roo_proxy::trust::{self, Roots};
-use rustls::ClientConfig;
 use tokio::sync::watch;
 
 use crate::config::{NatsConfig, NatsCredentials};
 use crate::error::Failure;
-use crate::input::text;
+use crate::input::ca_file;
 
 /// Two missed pings end a connection. That must happen before the other hosts' TTL does.
 const PING_INTERVAL: Duration = Duration::from_secs(5);
@@ -41,7 +36,7 @@ pub(super) fn options(config: &NatsConfig) -> Result<(ConnectOptions, watch::Rec
         None => options,
     };
     if let Some(path) = &config.ca_file {
-        let tls = tls(path).map_err(|error| Failure::Usage(format!("--nats-ca: {error}")))?;
+        let tls = ca_file::client_config(Some(path)).map_err(|error| Failure::Usage(format!("--nats-ca: {error}")))?;
         options = options.tls_client_config(tls);
     }
     Ok((options, is_connected))
@@ -65,16 +60,6 @@ fn log_once(servers: &str, error: String, last_error: &mut String) {
         tracing::warn!(servers, error, "NATS error; check the server, --nats-url and --nats-ca");
         *last_error = error;
     }
-}
-
-fn tls(ca_file: &Path) -> Result<ClientConfig, String> {
-    let invalid = |error: &dyn std::fmt::Display| format!("cannot use {}: {error}", ca_file.display());
-    let bytes = text::read_bytes(ca_file, PemBundle::BYTES_MAX).map_err(|error| error.to_string())?;
-    let bundle = PemBundle::parse(bytes).map_err(|error| invalid(&error))?;
-    let verifier = trust::server_verifier(&bundle.certificates, Roots::Listed).map_err(|error| invalid(&error))?;
-    let builder = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::aws_lc_rs::default_provider()));
-    let builder = builder.with_safe_default_protocol_versions().map_err(|error| error.to_string())?;
-    Ok(builder.dangerous().with_custom_certificate_verifier(verifier).with_no_client_auth())
 }
 
 struct Events {

@@ -1,0 +1,26 @@
+//! TLS client configurations from the CA files that settings name.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use roo_proxy::parse::PemBundle;
+use roo_proxy::trust::{self, Roots};
+use rustls::ClientConfig;
+
+use super::text;
+
+/// A configuration that trusts the certificates in `ca_file`, or the system's without one.
+pub(crate) fn client_config(ca_file: Option<&Path>) -> Result<ClientConfig, String> {
+    let verifier = match ca_file {
+        Some(path) => {
+            let invalid = |error: &dyn std::fmt::Display| format!("cannot use {}: {error}", path.display());
+            let bytes = text::read_bytes(path, PemBundle::BYTES_MAX).map_err(|error| error.to_string())?;
+            let bundle = PemBundle::parse(bytes).map_err(|error| invalid(&error))?;
+            trust::server_verifier(&bundle.certificates, Roots::Listed).map_err(|error| invalid(&error))?
+        }
+        None => trust::server_verifier(&[], Roots::ListedAndSystem).map_err(|error| error.to_string())?,
+    };
+    let builder = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::aws_lc_rs::default_provider()));
+    let builder = builder.with_safe_default_protocol_versions().map_err(|error| error.to_string())?;
+    Ok(builder.dangerous().with_custom_certificate_verifier(verifier).with_no_client_auth())
+}
