@@ -58,6 +58,7 @@ mod settings;
 mod shim;
 mod stall;
 mod tcp_udp;
+mod telemetry;
 mod tickets;
 mod traffic;
 mod txn;

@@ -43,7 +43,8 @@ async fn go_tool_pprof_names_our_functions_while_requests_go_on() -> Result<()> 
         ("allocs?seconds=1", "alloc_space"),
     ] {
         until(path, async || {
-            let top = go_tool_pprof(&context, &["-top", &format!("http://{}/debug/pprof/{path}", node.api.address)]).await?;
+            let top =
+                go_tool_pprof(&context, &["-top", &format!("http://{}/debug/pprof/{path}", node.api.address)]).await?;
             ensure!(top.contains(&format!("Type: {sample_type}\n")) && is_ours(&top), "{top}");
             ensure!(!top.contains("prof_backtrace"), "the allocator's own frames are shown: {top}");
             Ok(())
@@ -81,12 +82,16 @@ async fn allocs_counts_freed_memory_and_the_text_formats_agree() -> Result<()> {
     let node = Start::new(&context, "node").args(["--debug"]).spawn().await?;
     node.ready().await?;
     let index = node.api.get("/debug/pprof/").await?.text();
-    ensure!(["allocs", "heap", "profile"].iter().all(|name| index.contains(&format!("/debug/pprof/{name}?"))), "{index}");
+    ensure!(
+        ["allocs", "heap", "profile"].iter().all(|name| index.contains(&format!("/debug/pprof/{name}?"))),
+        "{index}"
+    );
     // The copies of a value on its way into the store are freed.
     for _ in 0..8 {
         node.api.put("large", vec![b'y'; MIB as usize / 2]).await?;
     }
-    let total = async |name: &str| folded_total(&node.api.get(&format!("/debug/pprof/{name}?format=folded")).await?.text());
+    let total =
+        async |name: &str| folded_total(&node.api.get(&format!("/debug/pprof/{name}?format=folded")).await?.text());
     let (in_use, allocated) = (total("heap").await?, total("allocs").await?);
     ensure!(in_use > 0 && allocated > in_use + 2 * MIB, "{allocated} bytes allocated, {in_use} in use");
 

@@ -92,9 +92,16 @@ pub struct Span {
 
 impl Span {
     /// The span of a request whose headers have been read. `client` is the address that a trusted proxy reports.
-    pub(crate) fn begin(request: &Request<'_>, id: &RequestId, trace: &Trace, peer: &Peer, client: Option<IpAddr>) -> Span {
+    pub(crate) fn begin(
+        request: &Request<'_>,
+        id: &RequestId,
+        trace: &Trace,
+        peer: &Peer,
+        client: Option<IpAddr>,
+    ) -> Span {
         let fields = &request.fields;
-        let authority = request.authority.map(str::as_bytes).or_else(|| fields.host().ok().flatten()).unwrap_or_default();
+        let authority =
+            request.authority.map(str::as_bytes).or_else(|| fields.host().ok().flatten()).unwrap_or_default();
         let authority = authority.rsplit(|byte| *byte == b'@').next().unwrap_or_default();
         let user_agent = fields.iter().find(|field| field.name.eq_ignore_ascii_case(b"user-agent"));
         let state = fields.of_kind(Kind::TraceState).filter(|_| trace.goes_on()).collect::<Vec<_>>().join(&b',');
@@ -181,7 +188,10 @@ impl Queue {
         let (sender, receiver) = mpsc::unbounded_channel();
         let spans = Spans { receiver, length: Arc::default(), closed: CancellationToken::new() };
         let dropped = metrics::counter!("roo_otlp_spans_dropped_total", "reason" => "queue-full");
-        (Queue { sampler, capacity, length: spans.length.clone(), sender, closed: spans.closed.clone(), dropped }, spans)
+        (
+            Queue { sampler, capacity, length: spans.length.clone(), sender, closed: spans.closed.clone(), dropped },
+            spans,
+        )
     }
 
     /// Whether a span is worth building. If the queue is full, this counts it as dropped.

@@ -92,7 +92,8 @@ fn endpoint(reader: &mut Reader<'_>) -> Option<Url> {
 
 fn is_disabled(reader: &mut Reader<'_>, warnings: &mut Vec<String>) -> bool {
     let mut switches = [("OTEL_SDK_DISABLED", "true"), ("OTEL_TRACES_EXPORTER", "none")].into_iter();
-    let set = switches.find(|(name, off)| variable(reader, name, |text| Ok(text.eq_ignore_ascii_case(off))) == Some(true));
+    let set =
+        switches.find(|(name, off)| variable(reader, name, |text| Ok(text.eq_ignore_ascii_case(off))) == Some(true));
     warnings.extend(set.map(|(name, off)| format!("--otlp-endpoint is ignored because {name} is {off}")));
     set.is_some()
 }
@@ -178,7 +179,8 @@ fn pairs(text: &str) -> Result<BTreeMap<String, String>, String> {
 fn parse_headers(text: &str) -> Result<HeaderMap, String> {
     let header = |(name, value): (String, String)| {
         let name = HeaderName::try_from(name).map_err(|_| "a header name is invalid; write NAME=VALUE".to_owned())?;
-        let value = HeaderValue::try_from(value).map_err(|_| format!("the value of `{name}` has a control character"))?;
+        let value =
+            HeaderValue::try_from(value).map_err(|_| format!("the value of `{name}` has a control character"))?;
         Ok((name, value))
     };
     pairs(text)?.into_iter().map(header).collect()

@@ -21,7 +21,8 @@ use roo_proxy::{Scheme, Span};
 use crate::config::OtlpConfig;
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
-const KNOWN_METHODS: [&str; 10] = ["GET", "HEAD", "POST", "PUT", "DELETE", "PATCH", "OPTIONS", "CONNECT", "TRACE", "QUERY"];
+const KNOWN_METHODS: [&str; 10] =
+    ["GET", "HEAD", "POST", "PUT", "DELETE", "PATCH", "OPTIONS", "CONNECT", "TRACE", "QUERY"];
 
 /// Builds the bodies of export requests.
 pub(super) struct Encoder {
@@ -48,7 +49,8 @@ impl Encoder {
         let scope = InstrumentationScope { name: "roo".to_owned(), version: VERSION.to_owned(), ..Default::default() };
         let spans = spans.into_iter().map(server_span).collect();
         let scope_spans = vec![ScopeSpans { scope: Some(scope), spans, ..Default::default() }];
-        let resource_spans = vec![ResourceSpans { resource: Some(self.resource.clone()), scope_spans, ..Default::default() }];
+        let resource_spans =
+            vec![ResourceSpans { resource: Some(self.resource.clone()), scope_spans, ..Default::default() }];
         let encoded = ExportTraceServiceRequest { resource_spans }.encode_to_vec();
         if !self.gzip {
             return encoded.into();
@@ -106,7 +108,8 @@ impl Attributes {
     fn request(&mut self, span: &Span) {
         let (path, query) = span.target.split_once('?').unwrap_or((&span.target, ""));
         let (scheme, default_port) = if span.scheme == Scheme::Https { ("https", 443) } else { ("http", 80) };
-        let with_port = span.authority.rsplit_once(':').and_then(|(host, port)| Some((host, port.parse::<u16>().ok()?)));
+        let with_port =
+            span.authority.rsplit_once(':').and_then(|(host, port)| Some((host, port.parse::<u16>().ok()?)));
         let (host, port) = with_port.unwrap_or((&span.authority, default_port));
         self.text("url.scheme", scheme);
         self.text("url.path", path);

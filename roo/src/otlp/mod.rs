@@ -102,7 +102,11 @@ impl Exporter {
         let collector = self.client.authority();
         match problem {
             Some(error) if !was_failing => {
-                tracing::warn!(collector, error, "cannot export spans; check --otlp-endpoint. Requests are not affected");
+                tracing::warn!(
+                    collector,
+                    error,
+                    "cannot export spans; check --otlp-endpoint. Requests are not affected"
+                );
             }
             None if was_failing => tracing::info!(collector, "exporting spans works again"),
             _ => {}

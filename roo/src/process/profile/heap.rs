@@ -94,7 +94,8 @@ impl Dump {
             sample.value = values.to_vec();
         }
         let strings = &mut profile.string_table;
-        let types = SAMPLE_TYPES.map(|(ty, unit)| ValueType { ty: add_string(strings, ty), unit: add_string(strings, unit) });
+        let types =
+            SAMPLE_TYPES.map(|(ty, unit)| ValueType { ty: add_string(strings, ty), unit: add_string(strings, unit) });
         profile.default_sample_type = types[view as usize].ty;
         profile.sample_type = types.to_vec();
         profile.period = self.period;
