@@ -22,6 +22,10 @@ services:
         published: ${ROO_PUBLISH_HTTPS:-443}
         protocol: tcp
         mode: host
+      - target: 443 # for ROO_HTTP3; remove it if another program needs this UDP port
+        published: ${ROO_PUBLISH_HTTPS:-443}
+        protocol: udp
+        mode: host
     volumes:
       - roo-data:/data # node identity, store and certificates
       - ${ROO_DOCKER_SOCKET:-/var/run/docker.sock}:/var/run/docker.sock:ro # to read services, labels and events
@@ -51,6 +55,7 @@ services:
       ROO_ACME_STAGING: "${ROO_ACME_STAGING:-}" # true uses Let's Encrypt's staging CA, for testing
       ROO_ACME_DIRECTORY: "${ROO_ACME_DIRECTORY:-}" # another ACME directory URL, internal (Roo's own CA) or off
       ROO_ACME_DNS: "${ROO_ACME_DNS:-}" # DNS-01 provider for wildcards, such as cloudflare, route53 or rfc2136:SERVER
+      ROO_HTTP3: "${ROO_HTTP3:-}" # true also serves HTTP/3; allow the HTTPS port for UDP in your firewall
       ROO_ACCESS_LOG: "${ROO_ACCESS_LOG:-}" # access log: stdout or a file; default off
       ROO_LOG: "${ROO_LOG:-}" # log level: warn, info or debug; default info
       ROO_TRUSTED_PROXIES: "${ROO_TRUSTED_PROXIES:-}" # trust X-Forwarded-* headers from these CIDRs

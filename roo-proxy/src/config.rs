@@ -89,7 +89,7 @@ pub struct Limits {
     pub connections: usize,
     /// Bytes of all header fields of one request, names and values. Default 64 KiB; more answers 431.
     pub header_bytes: usize,
-    /// Requests at the same time on one HTTP/2 connection. Default 128.
+    /// Requests at the same time on one HTTP/2 or HTTP/3 connection. Default 128.
     pub streams: u32,
     /// Handshakes that wait for a certificate at the same time. Default 1,024; one more is ended.
     /// One route has at most 64 of them.

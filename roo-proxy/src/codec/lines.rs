@@ -159,7 +159,7 @@ impl<'a> Lines<'a> {
 }
 
 /// What names and methods are made of (RFC 9110 §5.6.2).
-pub(super) static TOKEN: [bool; 256] = {
+pub(crate) static TOKEN: [bool; 256] = {
     let mut table = [false; 256];
     let mut byte = 0;
     while byte < 256 {
@@ -176,7 +176,7 @@ pub(super) static TOKEN: [bool; 256] = {
 };
 
 /// What a target is made of here: everything but blanks, controls, and the fragment's `#`.
-pub(super) static TARGET: [bool; 256] = {
+pub(crate) static TARGET: [bool; 256] = {
     let mut table = [false; 256];
     let mut byte = 0x21;
     while byte < 256 {

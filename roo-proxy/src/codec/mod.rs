@@ -28,6 +28,7 @@ pub(crate) use field::{Claim, Field, Kind};
 pub(crate) use fields::{Fields, items};
 pub(crate) use framing::Framing;
 pub(crate) use head::{FIELDS_MAX, HeadEnd, write_field, write_number};
+pub(crate) use lines::{TARGET, TOKEN};
 pub(crate) use repair::{may_be_response, repair_response};
 pub(crate) use request::{Request, RequestFault};
 pub(crate) use response::Response;

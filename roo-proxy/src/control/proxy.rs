@@ -2,7 +2,7 @@
 
 use std::fmt;
 use std::io;
-use std::net::TcpListener;
+use std::net::{TcpListener, UdpSocket};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -31,6 +31,7 @@ pub struct Proxy {
     stop: Stop,
     /// The listening sockets once more, to be given to another process.
     sockets: Vec<(Scheme, TcpListener)>,
+    pub(super) http3_sockets: Vec<UdpSocket>,
     /// Each resolves, with an error, once its worker's thread is at its end.
     workers: Vec<oneshot::Receiver<()>>,
 }
@@ -53,7 +54,10 @@ impl Proxy {
         let tls = Arc::new(tls);
         // Dropped on an early return, it stops the threads that were started.
         let sockets = copies(&listeners).map_err(|source| StartError::Socket { source })?;
-        let mut proxy = Proxy { shared: shared.clone(), stop: Stop::default(), sockets, workers: Vec::new() };
+        let http3_sockets = listeners.http3.iter().map(UdpSocket::try_clone).collect::<io::Result<_>>();
+        let http3_sockets = http3_sockets.map_err(|source| StartError::Socket { source })?;
+        let mut proxy =
+            Proxy { shared: shared.clone(), stop: Stop::default(), sockets, http3_sockets, workers: Vec::new() };
         let names = thread::start_names(shared.config.resolver, proxy.stop.cut.clone())?;
         let _ = shared.names.set(names.clone());
         let (opener, doors) = Opener::new(shared.clone(), listeners, &proxy.stop);
@@ -118,11 +122,12 @@ impl Proxy {
         self.stop.failed.cancelled().await;
     }
 
-    /// Drains: stops accepting, tells HTTP/2 clients to go away, closes HTTP/1.1 connections after their
+    /// Drains: stops accepting, tells HTTP/2 and HTTP/3 clients to go away, closes HTTP/1.1 connections after their
     /// response, waits up to `deadline`, then cuts what is left. Dropping the future cuts at once.
     pub async fn shutdown(mut self, deadline: Duration) {
         // A port is closed when the last copy of its sockets is.
         self.sockets.clear();
+        self.http3_sockets.clear();
         self.shared.ports.store(Arc::default());
         self.stop.drain.cancel();
         let mut ended = join_all(std::mem::take(&mut self.workers));

@@ -16,7 +16,9 @@ pub(crate) mod wake;
 
 pub(crate) use edits::{BodyRules, RequestEdits};
 pub(crate) use request::{Outgoing, upgrade_wanted};
-pub(crate) use response::{Incoming, client_framing, header_map, write_connection, write_interim, write_status};
+pub(crate) use response::{
+    Incoming, client_framing, each_header, header_map, write_connection, write_interim, write_status,
+};
 pub(crate) use send::{Answered, Final, Unanswered, attended, send};
 pub(crate) use tunnel::{tunnel, tunnel_stream};
 pub(crate) use upload::{Downstream, More, Upload, UploadFault};

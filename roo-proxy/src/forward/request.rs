@@ -75,7 +75,7 @@ impl<'a> Outgoing<'a> {
     pub(crate) fn write(&self, out: &mut BytesMut, upstream: &Upstream) {
         self.write_line(out, upstream);
         self.write_target(out);
-        let passed = self.write_fields(out, self.request.version == Version::HTTP_2 && !upstream.is_http2);
+        let passed = self.write_fields(out, self.request.version >= Version::HTTP_2 && !upstream.is_http2);
         match self.request.framing {
             // No digits but those that were understood.
             Framing::Length(length) => write_number(out, "Content-Length", length),

@@ -95,6 +95,27 @@ pub(crate) fn header_map(response: &Response<'_>, framing: Framing, date: Option
     headers
 }
 
+/// The same fields as [`header_map`], with their names as the upstream spelled them.
+pub(crate) fn each_header(
+    response: &Response<'_>,
+    framing: Framing,
+    mut date: Option<&str>,
+    mut write: impl FnMut(&[u8], &[u8]),
+) {
+    for field in passing(response) {
+        if field.kind == Kind::Date {
+            date = None;
+        }
+        write(field.name, field.value);
+    }
+    if let Some(length) = shown_length(response, framing) {
+        write(b"content-length", itoa::Buffer::new().format(length).as_bytes());
+    }
+    if let Some(date) = date {
+        write(b"date", date.as_bytes());
+    }
+}
+
 /// The fields that are for the client: not for this hop, not named by `Connection`, not about framing.
 fn passing<'a>(response: &'a Response<'a>) -> impl Iterator<Item = &'a Field<'a>> {
     let fields = &response.fields;

@@ -9,7 +9,7 @@ use super::hex;
 use crate::codec::{Fields, Kind, write_field};
 
 /// The name of the field that every request and every response carries.
-const X_REQUEST_ID: &str = "x-request-id";
+pub(crate) const X_REQUEST_ID: &str = "x-request-id";
 
 /// The name, as HTTP/2 has it.
 pub(crate) const NAME: HeaderName = HeaderName::from_static(X_REQUEST_ID);

@@ -1,7 +1,7 @@
 //! The bound sockets: one per worker and address, sharing each port by `SO_REUSEPORT`.
 
 use std::io;
-use std::net::{SocketAddr, TcpListener};
+use std::net::{SocketAddr, TcpListener, UdpSocket};
 
 use rustix::io::Errno;
 use socket2::{Domain, Protocol, SockRef, Socket, Type};
@@ -18,6 +18,8 @@ pub struct Listeners {
     /// Sockets for ports that routes may name.
     pub(crate) spare: Vec<Bound>,
     pub(crate) dispatch: Option<Bound>,
+    /// Empty if HTTP/3 is off.
+    pub(crate) http3: Vec<UdpSocket>,
 }
 
 /// A listening socket on its way from one process to another.
@@ -91,7 +93,7 @@ impl Listeners {
             }
         }
         bound.sort_by_key(|bound| bound.scheme);
-        Ok(Listeners { workers, bound, spare: group(spare, workers)?, dispatch: None })
+        Ok(Listeners { workers, bound, spare: group(spare, workers)?, dispatch: None, http3: Vec::new() })
     }
 
     /// Adds the dispatch listener, on which `/SERVICE/PATH` goes to an instance of that service, without any route.
@@ -113,7 +115,8 @@ impl Listeners {
     ///
     /// As [`Listeners::with_dispatch`].
     pub fn only_dispatch(listener: TcpListener) -> io::Result<Listeners> {
-        Listeners { workers: 1, bound: Vec::new(), spare: Vec::new(), dispatch: None }.with_dispatch(listener)
+        Listeners { workers: 1, bound: Vec::new(), spare: Vec::new(), dispatch: None, http3: Vec::new() }
+            .with_dispatch(listener)
     }
 
     /// The address of the dispatch listener, if there is one.

@@ -7,5 +7,6 @@ pub(crate) mod h2_send;
 pub(crate) mod idle_timeouts;
 pub(crate) mod listener;
 pub(crate) mod stream;
+mod udp_listener;
 pub(crate) mod visit;
 pub(crate) mod wake_queue;

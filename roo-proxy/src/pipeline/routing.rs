@@ -77,7 +77,7 @@ pub(crate) fn enter_route(record: &mut Record, entry: &Arc<Entry>, request: &Req
 
 /// The response to a failed request: a gRPC status for a gRPC call, else a body in the format that the client accepts.
 pub(crate) fn failure_reply(failure: Failure, request: &Request<'_>, id: &RequestId) -> Response<Bytes> {
-    if request.version == Version::HTTP_2 && grpc::is_call(&request.fields) {
+    if request.version >= Version::HTTP_2 && grpc::is_call(&request.fields) {
         return grpc::failure(failure);
     }
     local_reply::failure(failure, form(request), id)

@@ -1,6 +1,7 @@
 //! The loops of a worker: accepting connections, and the periodic sweep.
 
 use std::io;
+use std::net::UdpSocket;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -13,7 +14,7 @@ use tokio::task::coop::unconstrained;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::{connection, stream};
+use super::{connection, http3, stream};
 use crate::forward::health;
 use crate::net::deadline;
 use crate::route::origin::Scheme;
@@ -34,6 +35,7 @@ pub(crate) struct Door<L = std::net::TcpListener> {
 pub(crate) struct Doors {
     pub(crate) first: Vec<Door>,
     pub(crate) more: UnboundedReceiver<Door>,
+    pub(crate) http3: Vec<UdpSocket>,
 }
 
 /// Serves the sockets until drained or cut. Must run on a `LocalRuntime`.
@@ -41,6 +43,7 @@ pub(crate) async fn run(
     (worker, inquiries): (Rc<Worker>, mpsc::Receiver<Inquiry>),
     first: Vec<Door<TcpListener>>,
     more: UnboundedReceiver<Door>,
+    http3: Vec<UdpSocket>,
 ) {
     let sweeping = tokio::task::spawn_local(sweep(worker.clone()));
     let answering = tokio::task::spawn_local(inspect::answer(worker.clone(), inquiries));
@@ -50,7 +53,12 @@ pub(crate) async fn run(
             worker.stop.drain.cancelled().await;
             worker.sweep.drain();
         };
-        tokio::join!(accept_all(&worker, first, more), stream::listen(&worker), draining);
+        tokio::join!(
+            accept_all(&worker, first, more),
+            stream::listen(&worker),
+            http3::listen(&worker, http3),
+            draining
+        );
         worker.tracker.close();
         worker.tracker.wait().await;
     };

@@ -34,7 +34,8 @@ pub(crate) async fn serve(worker: Rc<Worker>, mut open: Open, mut socket: TcpStr
     let Ok(local) = socket.local_addr() else { return };
     let mut ends = Ends::new(peer, local);
     open.is_dispatch = worker.shared.dispatch.has_accepted(local);
-    if !open.is_dispatch && contains(&worker.shared.config.proxy_protocol_from, ends.source.ip()) {
+    let is_proxied = !open.is_dispatch && contains(&worker.shared.config.proxy_protocol_from, ends.source.ip());
+    if is_proxied {
         match apart(|| announced(&worker, &mut socket, ends)).await {
             Some(announced) => ends = announced,
             None => return,
@@ -48,7 +49,7 @@ pub(crate) async fn serve(worker: Rc<Worker>, mut open: Open, mut socket: TcpStr
     }
     match open.scheme {
         Scheme::Http => serve_plain(worker, open, socket, ends).await,
-        Scheme::Https => serve_tls(worker, open, socket, ends).await,
+        Scheme::Https => serve_tls(worker, open, socket, ends, is_proxied).await,
     }
 }
 
@@ -80,7 +81,7 @@ async fn serve_plain(worker: Rc<Worker>, open: Open, socket: TcpStream, ends: En
     apart(|| http1::serve(stream, Client::new(worker, open, peer, activity, None))).await;
 }
 
-async fn serve_tls(worker: Rc<Worker>, open: Open, socket: TcpStream, ends: Ends) {
+async fn serve_tls(worker: Rc<Worker>, open: Open, socket: TcpStream, ends: Ends, is_proxied: bool) {
     let activity = visit(&worker, Scheme::Https, ends.source);
     let accepted =
         apart(|| handshake::accept(&worker, Stream::new(socket, activity.clone()), ends.destination.port())).await;
@@ -95,7 +96,10 @@ async fn serve_tls(worker: Rc<Worker>, open: Open, socket: TcpStream, ends: Ends
     let cipher = session.negotiated_cipher_suite().and_then(|suite| suite.suite().as_str()).unwrap_or_default();
     let shown = session.peer_certificates().and_then(|chain| chain.first());
     let peer = peer(&worker, &open, ends).with_certificate(shown);
-    let tls = ClientTls { name, is_default, served, asked, version, cipher };
+    // HTTP/3 has neither client certificates nor a PROXY header.
+    let offers_http3 = !is_proxied && !asked.as_ref().is_some_and(|asked| asked.requests_certificate());
+    let alt_svc = offers_http3.then(|| worker.shared.alt_svc(ends.destination.port())).flatten();
+    let tls = ClientTls { name, is_default, served, asked, version, cipher, alt_svc };
     says(&activity, if is_http2 { "HTTP/2" } else { "HTTP/1.1" }, Some(version));
     let client = Client::new(worker, open, peer, activity, Some(tls));
     if is_http2 {
@@ -106,7 +110,7 @@ async fn serve_tls(worker: Rc<Worker>, open: Open, socket: TcpStream, ends: Ends
 }
 
 /// A client's connection as those see it who look at what is going on.
-fn visit(worker: &Worker, scheme: Scheme, peer: SocketAddr) -> Rc<Activity> {
+pub(super) fn visit(worker: &Worker, scheme: Scheme, peer: SocketAddr) -> Rc<Activity> {
     let activity = worker.sweep.activity();
     // A dual-stack socket shows IPv4 peers as mapped addresses.
     let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
@@ -115,13 +119,13 @@ fn visit(worker: &Worker, scheme: Scheme, peer: SocketAddr) -> Rc<Activity> {
 }
 
 /// Another client of this worker.
-fn peer(worker: &Worker, open: &Open, ends: Ends) -> Peer {
+pub(super) fn peer(worker: &Worker, open: &Open, ends: Ends) -> Peer {
     let trusted = contains(&worker.shared.config.trusted_proxies, ends.source.ip());
     Peer::new(worker.next_client(), ends, trusted, open.scheme)
 }
 
 /// The handshake has settled what is spoken.
-fn says(activity: &Activity, protocol: &'static str, tls: Option<&'static str>) {
+pub(super) fn says(activity: &Activity, protocol: &'static str, tls: Option<&'static str>) {
     if let Some(visit) = activity.visit() {
         visit.protocol.set(Some(protocol));
         visit.tls.set(tls);

@@ -1,10 +1,11 @@
-//! The client side: worker threads, accepting connections, TLS handshakes, HTTP/1 and HTTP/2.
+//! The client side: worker threads, accepting connections, TLS handshakes, HTTP/1, HTTP/2 and HTTP/3.
 
 pub(crate) mod accept;
 pub(crate) mod connection;
 pub(crate) mod handshake;
 pub(crate) mod http1;
 pub(crate) mod http2;
+mod http3;
 pub(crate) mod multiplexed;
 pub(crate) mod ports;
 pub(crate) mod stream;

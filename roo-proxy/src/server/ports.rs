@@ -46,13 +46,17 @@ impl Opener {
     pub(crate) fn new(shared: Arc<Shared>, listeners: Listeners, stop: &Stop) -> (Opener, Vec<Doors>) {
         let fixed = listeners.addresses().collect();
         let (workers, receivers): (Vec<_>, Vec<_>) = (0..listeners.workers()).map(|_| unbounded_channel()).unzip();
-        let mut doors: Vec<_> = receivers.into_iter().map(|more| Doors { first: Vec::new(), more }).collect();
+        let mut doors: Vec<_> =
+            receivers.into_iter().map(|more| Doors { first: Vec::new(), more, http3: Vec::new() }).collect();
         for bound in listeners.bound.into_iter().chain(listeners.dispatch) {
             for (index, listener) in bound.sockets.into_iter().enumerate() {
                 let closed = CancellationToken::new();
                 let count = doors.len();
                 doors[index % count].first.push(Door { scheme: bound.scheme, listener, closed });
             }
+        }
+        for (index, socket) in listeners.http3.into_iter().enumerate() {
+            doors[index % workers.len()].http3.push(socket);
         }
         let (stop, spare) = (stop.clone(), listeners.spare);
         let opener = Opener { shared, fixed, workers, stop, spare, open: BTreeMap::new(), failed: BTreeMap::new() };

@@ -28,7 +28,7 @@ pub(crate) fn start_worker(seed: Seed, doors: Doors) -> Result<oneshot::Receiver
             Err(fault) => return drop(started.send(Err(fault))),
         };
         let _ = started.send(Ok(()));
-        runtime.block_on(async { accept::run(Worker::new(seed), first, doors.more).await });
+        runtime.block_on(async { accept::run(Worker::new(seed), first, doors.more, doors.http3).await });
         // With its tasks the worker goes, and with it the last lines of its log: before anybody is told.
         drop(runtime);
     })?;

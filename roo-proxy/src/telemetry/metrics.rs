@@ -261,6 +261,7 @@ pub(crate) enum ProtocolLabel {
     Http10,
     Http11,
     Http2,
+    Http3,
 }
 
 impl ProtocolLabel {
@@ -268,6 +269,7 @@ impl ProtocolLabel {
         match version {
             Version::HTTP_10 => ProtocolLabel::Http10,
             Version::HTTP_2 => ProtocolLabel::Http2,
+            Version::HTTP_3 => ProtocolLabel::Http3,
             _ => ProtocolLabel::Http11,
         }
     }
@@ -277,6 +279,7 @@ impl ProtocolLabel {
             ProtocolLabel::Http10 => "1.0",
             ProtocolLabel::Http11 => "1.1",
             ProtocolLabel::Http2 => "2",
+            ProtocolLabel::Http3 => "3",
         }
     }
 }

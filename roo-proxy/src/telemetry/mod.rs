@@ -2,5 +2,6 @@
 
 pub(crate) mod access_log;
 pub(crate) mod event;
+pub(crate) mod http3;
 pub(crate) mod metrics;
 pub(crate) mod spans;

@@ -59,6 +59,11 @@ impl Configs {
         Ok(Configs { ours: Arc::new(config), theirs })
     }
 
+    /// A copy of the configuration for most clients.
+    pub(crate) fn default_config(&self) -> ServerConfig {
+        ServerConfig::clone(&self.ours)
+    }
+
     pub(crate) fn of(&self, hello: &ClientHello<'_>) -> Arc<ServerConfig> {
         // Clients of some browsers put a made-up suite first (RFC 8701).
         let likes_best = hello.cipher_suites().iter().find(|suite| !matches!(suite, CipherSuite::Unknown(_)));

@@ -19,6 +19,7 @@ pub(crate) use tickets::Tickets;
 pub use tickets::{TICKET_LIFE_SECONDS, TicketKeys};
 
 /// What the handshake settled.
+#[derive(Clone)]
 pub(crate) struct ClientTls {
     pub(crate) name: HostName,
     /// Whether `name` is the default SNI. The client has not asked for it, and may ask for any host.
@@ -28,5 +29,8 @@ pub(crate) struct ClientTls {
     pub(crate) asked: Option<Arc<Asked>>,
     /// As the access log names them.
     pub(crate) version: &'static str,
+    /// Empty for QUIC.
     pub(crate) cipher: &'static str,
+    /// The announcement of HTTP/3 for the responses on this connection.
+    pub(crate) alt_svc: Option<Box<http::HeaderValue>>,
 }

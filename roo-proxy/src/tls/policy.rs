@@ -34,6 +34,10 @@ impl Asked {
         (*policy != TlsPolicy::default()).then(asked)
     }
 
+    pub(crate) fn requests_certificate(&self) -> bool {
+        self.policy.ca.is_some()
+    }
+
     /// Whether a handshake under `other` has brought what is asked for here.
     pub(crate) fn was_asked(&self, other: Option<&Asked>) -> bool {
         other.is_some_and(|other| std::ptr::eq(self, other) || self.policy == other.policy)

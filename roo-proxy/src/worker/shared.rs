@@ -8,6 +8,7 @@ use arc_swap::ArcSwap;
 use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
 
+use super::http3::Http3;
 use super::inspect::Inquiry;
 use super::rate::Limiter;
 use super::rate::cluster::ClusterLimiters;
@@ -54,6 +55,7 @@ pub(crate) struct Shared {
     /// What became of them.
     pub(crate) ports: ArcSwap<Ports>,
     pub(crate) stream_ports: StreamPorts,
+    pub(crate) http3: Http3,
     /// Where this process listens itself, apart from those.
     pub(crate) listeners: Vec<SocketAddr>,
     /// The port of the https listener, and the one that clients and redirects name for it.
@@ -105,6 +107,7 @@ impl Shared {
             wanted_ports: watch::Sender::default(),
             ports: ArcSwap::default(),
             stream_ports: StreamPorts::new(listeners, config.https_port),
+            http3: Http3::new(listeners),
             listeners: own.chain(listeners.dispatch()).collect(),
             dispatch: Dispatch::new(listeners.dispatch()),
             daily_limiter: config.daily_limit.map(Limiter::per_day),

@@ -91,6 +91,7 @@ pub(crate) struct Config {
     pub(crate) http: Vec<SocketAddr>,
     /// At least one.
     pub(crate) https: Vec<SocketAddr>,
+    pub(crate) http3: bool,
     /// Whether ports that routes name are listened on.
     pub(crate) route_ports: bool,
     pub(crate) api: SocketAddr,
@@ -228,6 +229,7 @@ impl Config {
             api,
             api_tls: reader.read("api-tls", boolean).unwrap_or(false),
             raft,
+            http3: reader.read("http3", boolean).unwrap_or(false),
             route_ports: reader.read("route-ports", boolean).unwrap_or(true),
             proxy_protocol_from: reader.read("proxy-protocol-from", networks).unwrap_or_default(),
             trusted_proxies: reader.read("trusted-proxies", networks).unwrap_or_default(),

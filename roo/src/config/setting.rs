@@ -131,6 +131,7 @@ pub(crate) const SETTINGS: &[Setting] = &[
     LISTENERS.setting("http", "ADDRS", "HTTP listeners for routes, redirects and ACME challenges (comma-separated) [default: :80]")
         .list(),
     LISTENERS.setting("https", "ADDRS", "HTTPS listeners (comma-separated) [default: :443]").list(),
+    LISTENERS.setting("http3", "BOOL", "Also serve HTTP/3 on the HTTPS ports, over UDP [default: false]").switch(),
     LISTENERS.setting("route-ports", "BOOL", "Also listen on the ports that routes name [default: true]").switch(),
     LISTENERS.setting("api", "ADDR", "API listener [default: :6299]"),
     LISTENERS.setting("raft", "ADDR", "Raft listener for the other nodes [default: :6300]")

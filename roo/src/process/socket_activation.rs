@@ -1,5 +1,7 @@
 //! Sockets from a supervisor, as systemd hands them over (sd_listen_fds(3)).
 
+use std::os::fd::OwnedFd;
+
 use listenfd::ListenFd;
 
 use super::upgrade::{Handed, Name, Named};
@@ -21,10 +23,13 @@ pub(crate) fn handed() -> Result<Handed, Failure> {
     let names = parse(&names, sockets.len()).map_err(Failure::Usage)?;
     let mut all = Vec::new();
     for (index, name) in names.into_iter().enumerate() {
-        let taken = sockets.take_tcp_listener(index);
+        let taken = match name {
+            Name::Http3 => sockets.take_udp_socket(index).map(|socket| socket.map(OwnedFd::from)),
+            _ => sockets.take_tcp_listener(index).map(|listener| listener.map(OwnedFd::from)),
+        };
         let listener =
             taken.map_err(|error| Failure::Failed(format!("cannot use socket {index} of {COUNT}: {error}")))?;
-        all.extend(listener.map(|listener| Named { name, listener: listener.into() }));
+        all.extend(listener.map(|listener| Named { name, listener }));
     }
     Ok(all.into())
 }
@@ -34,13 +39,13 @@ fn parse(names: &str, count: usize) -> Result<Vec<Name>, String> {
     if names.len() != count {
         return Err(format!(
             "{COUNT} has {count} sockets, but {NAMES} has {} names; give each .socket unit a \
-             FileDescriptorName= of http, https, api or raft",
+             FileDescriptorName= of http, https, http3, api or raft",
             names.len()
         ));
     }
     let name = |text: &&str| match Name::parse(text) {
-        Some(name @ (Name::Api | Name::Raft | Name::Proxy { is_routes: false, .. })) => Ok(name),
-        _ => Err(format!("{NAMES} names a socket `{text}`; the names are http, https, api and raft")),
+        Some(name @ (Name::Http3 | Name::Api | Name::Raft | Name::Proxy { is_routes: false, .. })) => Ok(name),
+        _ => Err(format!("{NAMES} names a socket `{text}`; the names are http, https, http3, api and raft")),
     };
     names.iter().map(name).collect()
 }

@@ -27,6 +27,7 @@ use crate::tls::{Asked, Secured};
 use crate::worker::Worker;
 use crate::worker::client::apart;
 use crate::worker::load::Crowd;
+use crate::worker::shared::Shared;
 
 /// A connection whose handshake is done.
 pub(crate) struct Accepted {
@@ -58,7 +59,7 @@ pub(crate) async fn accept(worker: &Rc<Worker>, stream: Stream, port: u16) -> Re
     }
     let (name, entry, is_default) = match (routed_name(worker, &start, port), &worker.shared.config.default_sni) {
         (Some((name, entry)), _) => (name, Some(entry), false),
-        (None, Some(name)) => (name.clone(), route_of(worker, name, port), true),
+        (None, Some(name)) => (name.clone(), route_of(&worker.shared, name, port), true),
         (None, None) => {
             refuse(start.io).await;
             return Err(Handshake::UnknownName);
@@ -95,13 +96,13 @@ pub(crate) async fn accept(worker: &Rc<Worker>, stream: Stream, port: u16) -> Re
 fn routed_name(worker: &Worker, start: &StartHandshake<Stream>, port: u16) -> Option<(HostName, Arc<Entry>)> {
     let hello = start.client_hello();
     let name = HostName::parse(hello.server_name()?).ok()?;
-    let entry = route_of(worker, &name, port)?;
+    let entry = route_of(&worker.shared, &name, port)?;
     Some((name, entry))
 }
 
-fn route_of(worker: &Worker, name: &HostName, port: u16) -> Option<Arc<Entry>> {
-    let routes = worker.shared.routes.load();
-    let of_port = routes.find(name, Some(worker.shared.named_port(port)), Scheme::Https);
+pub(super) fn route_of(shared: &Shared, name: &HostName, port: u16) -> Option<Arc<Entry>> {
+    let routes = shared.routes.load();
+    let of_port = routes.find(name, Some(shared.named_port(port)), Scheme::Https);
     of_port.or_else(|| routes.entry_of(name, Scheme::Https)).cloned()
 }
 

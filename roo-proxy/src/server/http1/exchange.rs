@@ -4,7 +4,7 @@ use std::future::poll_fn;
 use std::pin::pin;
 
 use bytes::{Buf, Bytes, BytesMut};
-use http::Response;
+use http::{HeaderValue, Response};
 use tokio::io::AsyncWriteExt;
 use tokio::time::Instant;
 
@@ -67,7 +67,13 @@ where
         let response = local_reply::failure(failure, Form::Text, &id);
         record.status = Some(response.status().as_u16());
         let mut out = self.client.worker.buffers.take();
-        write_answer(&mut out, &response, &id, &How { is_http10: false, is_head: false, keeps: false }, &self.date());
+        write_answer(
+            &mut out,
+            &response,
+            &id,
+            &How { is_http10: false, is_head: false, keeps: false, alt_svc: None },
+            &self.date(),
+        );
         let fate = self.say(out, false).await;
         record.said(response.body().len(), fate != Fate::Cut);
         fate
@@ -138,7 +144,14 @@ where
         let is_http10 = request.is_http10();
         let keeps = may && self.keeps(request) && self.has_body(request);
         let mut out = std::mem::take(&mut self.unsaid);
-        write_answer(&mut out, response, id, &How { is_http10, is_head: request.is_head(), keeps }, &self.date());
+        let alt_svc = self.client.local_alt_svc(response);
+        write_answer(
+            &mut out,
+            response,
+            id,
+            &How { is_http10, is_head: request.is_head(), keeps, alt_svc },
+            &self.date(),
+        );
         let fate = self.say(out, keeps).await;
         record.said(if request.is_head() { 0 } else { response.body().len() }, fate != Fate::Cut);
         fate
@@ -301,6 +314,7 @@ where
             answered.upload.is_complete() && self.keeps(request)
         };
         let keeps = keeps && towards != Framing::UntilClose;
+        self.client.announce_http3(&mut response);
         let date = worker.date.borrow();
         Incoming { response: &response, id, framing: towards, is_http10, keeps, date: &date }.write(out);
         record.status = Some(status);
@@ -461,17 +475,21 @@ fn changes_to(response: &codec::Response<'_>, asked: &[u8]) -> bool {
 }
 
 /// How an answer is written.
-struct How {
+struct How<'a> {
     is_http10: bool,
     is_head: bool,
     keeps: bool,
+    alt_svc: Option<&'a HeaderValue>,
 }
 
 /// Appends an answer of our own; for HEAD with the length of the body that it leaves out.
-fn write_answer(out: &mut BytesMut, response: &Response<Bytes>, id: &RequestId, how: &How, date: &str) {
+fn write_answer(out: &mut BytesMut, response: &Response<Bytes>, id: &RequestId, how: &How<'_>, date: &str) {
     write_status(out, how.is_http10, response.status().as_u16(), b"");
     for (name, value) in response.headers() {
         write_field(out, name.as_str(), value.as_bytes());
+    }
+    if let Some(value) = how.alt_svc {
+        write_field(out, "alt-svc", value.as_bytes());
     }
     write_field(out, "date", date.as_bytes());
     id.write(out);
@@ -490,6 +508,12 @@ pub(super) fn unasked(failure: Failure) -> BytesMut {
     let (id, mut out) = (RequestId::new(), BytesMut::new());
     let response = local_reply::failure(failure, Form::Text, &id);
     let date = httpdate::fmt_http_date(std::time::SystemTime::now());
-    write_answer(&mut out, &response, &id, &How { is_http10: false, is_head: false, keeps: false }, &date);
+    write_answer(
+        &mut out,
+        &response,
+        &id,
+        &How { is_http10: false, is_head: false, keeps: false, alt_svc: None },
+        &date,
+    );
     out
 }

@@ -20,6 +20,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use crate::net::deadline::Phase;
 use crate::worker::client::Client;
 use connection::Connection;
+pub(super) use uploads::Place;
 
 /// Serves streams side by side until the connection ends, the worker drains, or its time is over.
 pub(crate) async fn serve<S>(stream: S, client: Rc<Client>)

@@ -27,13 +27,13 @@ impl Uploads {
 const PLACES_MAX: usize = 64;
 
 /// Held by a connection that has much room although many are connected.
-pub(super) struct Place {
+pub(crate) struct Place {
     _held: Rc<()>,
 }
 
 impl Place {
     /// One of a worker's `places`, if any is free. Each of the `workers` has as many.
-    pub(super) fn take(places: &Rc<()>, workers: usize) -> Option<Place> {
+    pub(crate) fn take(places: &Rc<()>, workers: usize) -> Option<Place> {
         let taken = Rc::strong_count(places) - 1;
         (taken < PLACES_MAX.div_ceil(workers)).then(|| Place { _held: places.clone() })
     }

@@ -5,7 +5,7 @@ use std::pin::pin;
 use std::rc::Rc;
 
 use bytes::Bytes;
-use http::header::{CONTENT_LENGTH, DATE};
+use http::header::{ALT_SVC, CONTENT_LENGTH, DATE};
 use http::{HeaderValue, Response, StatusCode};
 use tokio::time::Instant;
 
@@ -127,7 +127,9 @@ enum Begun {
 impl<S: RequestStream> Exchange<'_, S> {
     /// Gives an answer of our own; for HEAD with the length of the body that it leaves out.
     fn own(&mut self, record: &mut Record, response: Response<Bytes>) {
+        let alt_svc = self.client.local_alt_svc(&response);
         let (mut parts, mut body) = response.into_parts();
+        parts.headers.extend(alt_svc.map(|value| (ALT_SVC, value.clone())));
         if self.request.is_head() && !matches!(parts.status.as_u16(), 204 | 304) || !body.is_empty() {
             parts.headers.insert(CONTENT_LENGTH, body.len().into());
         }
@@ -225,6 +227,7 @@ impl<S: RequestStream> Exchange<'_, S> {
             answered.discard(&self.client.worker, framing, reusable);
             return Err(Unanswered::Intercepted);
         };
+        self.client.announce_http3(&mut response);
         if is_agreed {
             response.fields.retain(|field| !field.name.eq_ignore_ascii_case(ACCEPT.as_bytes()));
         }

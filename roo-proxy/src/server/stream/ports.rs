@@ -99,6 +99,9 @@ impl Opener {
         if !self.0.config.opens_ports {
             return Err(io::Error::other("routes may not open ports on this node; see --route-ports"));
         }
+        if transport == Transport::Udp && addresses.iter().any(|address| self.0.http3.ports.contains(&address.port())) {
+            return Err(io::Error::other("HTTP/3 uses this UDP port; give the route another port or remove --http3"));
+        }
         if open >= ROUTE_PORTS_MAX {
             return Err(io::Error::other(format!("TCP and UDP routes have opened {ROUTE_PORTS_MAX} ports already")));
         }

@@ -3,7 +3,7 @@
 use std::io;
 use std::net::{SocketAddr, TcpListener};
 
-use roo_proxy::Listeners;
+use roo_proxy::{BindError, Listeners};
 
 use crate::config::Config;
 use crate::discovery::dns::DnsSockets;
@@ -25,8 +25,16 @@ pub(super) struct Bound {
 impl Bound {
     /// Takes what was handed over, in place of the settings, and binds the rest.
     pub(super) fn bind(config: &Config, handed: Handed) -> Result<Self, Failure> {
-        let proxy = Listeners::take(handed.proxy, &config.http, &config.https, config.workers)
+        let mut proxy = Listeners::take(handed.proxy, &config.http, &config.https, config.workers)
             .map_err(|error| taken(error.address, error.scheme.as_str(), &error.source))?;
+        if config.http3 {
+            proxy = proxy.with_http3(handed.http3).map_err(|error| {
+                let BindError { address, source, .. } = error;
+                Failure::Failed(format!(
+                    "cannot listen on UDP {address} for HTTP/3: {source}; free the port or remove --http3"
+                ))
+            })?;
+        }
         let bind = |handed: Option<TcpListener>, address: SocketAddr, flag| match handed {
             Some(listener) => Ok(listener),
             None => TcpListener::bind(address).map_err(|error| taken(address, flag, &error)),
@@ -70,6 +78,7 @@ impl Bound {
     pub(super) fn addresses(&self) -> Vec<(&'static str, SocketAddr)> {
         let own = [("api", self.api_address), ("raft", self.raft_address)].into_iter();
         let own = own.chain(self.proxy.dispatch().map(|address| ("dispatch", address)));
+        let own = own.chain(self.proxy.http3().into_iter().map(|address| ("http3", address)));
         self.proxy.addresses().map(|(scheme, address)| (scheme.as_str(), address)).chain(own).collect()
     }
 }

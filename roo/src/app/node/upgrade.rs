@@ -12,7 +12,7 @@ use crate::config::Mode;
 use crate::error::Failure;
 use crate::process::sd_notify;
 use crate::process::signals::Stop;
-use crate::process::upgrade::{Giver, Named, Request, running_program};
+use crate::process::upgrade::{Giver, Name, Named, Request, running_program};
 
 /// How long the store may take to end. Nobody waits for it, since the proxy serves on, and who takes over can't begin
 /// before.
@@ -51,6 +51,8 @@ impl Node {
             .iter()
             .map(|Named { name, listener }| Ok(Named { name: *name, listener: listener.try_clone()? }));
         let streams = self.proxy.stream_sockets()?.into_iter().map(|socket| Ok(socket.into()));
+        let http3 = self.proxy.http3_sockets()?.into_iter();
+        let own = own.chain(http3.map(|socket| Ok(Named { name: Name::Http3, listener: socket.into() })));
         own.chain(streams).chain(self.proxy.sockets()?.into_iter().map(|socket| Ok(socket.into()))).collect()
     }
 
@@ -84,6 +86,7 @@ impl Node {
         drop(copies);
         match &outcome {
             Ok(next) => {
+                proxy.hand_over_http3();
                 sd_notify::tell(NotifyState::MainPid(*next));
                 tracing::info!(
                     process = next,

@@ -61,6 +61,7 @@ pub(crate) enum Name {
     },
     /// The port of a TCP or UDP route.
     Stream(Transport),
+    Http3,
     Api,
     Raft,
     DnsUdp,
@@ -69,11 +70,12 @@ pub(crate) enum Name {
 }
 
 impl Name {
-    const ALL: [(&'static str, Self); 11] = [
+    const ALL: [(&'static str, Self); 12] = [
         ("route-tcp", Self::Stream(Transport::Tcp)),
         ("route-udp", Self::Stream(Transport::Udp)),
         ("http", Self::Proxy { scheme: Scheme::Http, is_routes: false }),
         ("https", Self::Proxy { scheme: Scheme::Https, is_routes: false }),
+        ("http3", Self::Http3),
         ("api", Self::Api),
         ("raft", Self::Raft),
         ("dns-udp", Self::DnsUdp),
@@ -110,6 +112,7 @@ impl From<StreamSocket> for Named {
 pub(crate) struct Handed {
     pub(crate) proxy: Vec<ListeningSocket>,
     pub(crate) streams: Vec<StreamSocket>,
+    pub(crate) http3: Vec<UdpSocket>,
     pub(crate) api: Option<TcpListener>,
     pub(crate) raft: Option<TcpListener>,
     pub(crate) dns_udp: Option<UdpSocket>,
@@ -126,6 +129,7 @@ impl From<Vec<Named>> for Handed {
                     handed.proxy.push(ListeningSocket { scheme, is_routes, listener: listener.into() });
                 }
                 Name::Stream(transport) => handed.streams.push(StreamSocket { transport, socket: listener }),
+                Name::Http3 => handed.http3.push(listener.into()),
                 Name::Api => handed.api = Some(listener.into()),
                 Name::Raft => handed.raft = Some(listener.into()),
                 Name::DnsUdp => handed.dns_udp = Some(listener.into()),

@@ -166,7 +166,7 @@ impl Forward {
 fn refuse(context: &RequestContext<'_>, mut response: Response<Bytes>) -> LocalReply {
     let needs_login = response.status() == StatusCode::UNAUTHORIZED || response.status().is_redirection();
     let refusal = if needs_login { &REQUIRED } else { &DENIED };
-    if context.request.version == Version::HTTP_2 && grpc::is_call(&context.request.fields) {
+    if context.request.version >= Version::HTTP_2 && grpc::is_call(&context.request.fields) {
         return context.refuse(refusal);
     }
     response.headers_mut().insert(ROO_ERROR, HeaderValue::from_static(refusal.reason));

@@ -37,6 +37,7 @@ pub(super) fn version(request: &Request<'_>) -> &'static str {
     match request.version {
         http::Version::HTTP_10 => "HTTP/1.0",
         http::Version::HTTP_2 => "HTTP/2.0",
+        http::Version::HTTP_3 => "HTTP/3.0",
         _ => "HTTP/1.1",
     }
 }

@@ -110,7 +110,9 @@ pub(crate) fn line(out: &mut Vec<u8>, note: &Note, summary: &Summary<'_>, clock:
     }
     if let Some(tls) = summary.tls {
         known(out, "tls", tls.version);
-        known(out, "cipher", tls.cipher);
+        if !tls.cipher.is_empty() {
+            known(out, "cipher", tls.cipher);
+        }
     }
     out.extend_from_slice(b"}\n");
 }

@@ -1,0 +1,133 @@
+//! Unidirectional streams (RFC 9114 §6.2): the control stream of each side, and the client's QPACK streams.
+
+use std::cell::Cell;
+use std::future::poll_fn;
+use std::rc::Rc;
+
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
+use quinn::SendStream;
+
+use super::connection::Connection;
+use super::error::{
+    CLOSED_CRITICAL_STREAM, Error, MISSING_SETTINGS, QPACK_ENCODER_STREAM_ERROR, SETTINGS_ERROR, STREAM_CREATION_ERROR,
+};
+use super::frame::{self, CANCEL_PUSH, GOAWAY, MAX_PUSH_ID, Reader, SETTINGS, TRUNCATED, UNEXPECTED};
+
+const CONTROL_STREAM: u64 = 0x0;
+const PUSH_STREAM: u64 = 0x1;
+const QPACK_ENCODER_STREAM: u64 = 0x2;
+const QPACK_DECODER_STREAM: u64 = 0x3;
+
+const SETTINGS_MAX_FIELD_SECTION_SIZE: u64 = 0x6;
+const SETTINGS_ENABLE_CONNECT_PROTOCOL: u64 = 0x8;
+
+/// The only encoder instruction that is valid without a dynamic table: set its capacity to zero.
+const SET_CAPACITY_ZERO: u8 = 0x20;
+
+/// Roo's control stream. It must stay open until the connection is closed.
+pub(super) struct ControlStream(SendStream);
+
+impl ControlStream {
+    /// Opens it and sends the settings. `None` if the connection has ended.
+    pub(super) async fn open(connection: &Connection) -> Option<ControlStream> {
+        let mut settings = Vec::new();
+        let section_bytes = (connection.section_bytes_max as u64).min(u32::MAX.into());
+        for integer in [SETTINGS_MAX_FIELD_SECTION_SIZE, section_bytes, SETTINGS_ENABLE_CONNECT_PROTOCOL, 1] {
+            frame::write_varint(&mut settings, integer);
+        }
+        let mut out = vec![CONTROL_STREAM as u8];
+        frame::write_frame(&mut out, SETTINGS, &settings);
+        let mut stream = connection.quic.open_uni().await.ok()?;
+        stream.set_priority(1).ok()?;
+        stream.write_all(&out).await.ok()?;
+        Some(ControlStream(stream))
+    }
+
+    /// Tells the client that requests from this stream id on are not served.
+    pub(super) async fn go_away(&mut self, id: u64) {
+        let (mut payload, mut out) = (Vec::new(), Vec::new());
+        frame::write_varint(&mut payload, id);
+        frame::write_frame(&mut out, GOAWAY, &payload);
+        // Fails only if the client has stopped the stream or left.
+        let _ = self.0.write_all(&out).await;
+    }
+}
+
+/// Reads the client's unidirectional streams until one of them is invalid or the connection ends.
+pub(super) async fn read_streams(connection: &Rc<Connection>) -> Error {
+    let seen = Cell::new(0);
+    let mut streams = FuturesUnordered::new();
+    loop {
+        tokio::select! {
+            accepted = connection.quic.accept_uni() => match accepted {
+                Ok(stream) => streams.push(read_stream(Reader::new(connection.clone(), stream), &seen)),
+                Err(_) => return Error::Closed,
+            },
+            Some(read) = streams.next() => if let Err(error) = read {
+                return error;
+            },
+        }
+    }
+}
+
+/// `seen` has a bit for each type of critical stream that the client has opened.
+async fn read_stream(mut reader: Reader, seen: &Cell<u8>) -> Result<(), Error> {
+    reader.connection.budget.charge(0)?;
+    let Ok(Some(kind)) = poll_fn(|context| reader.poll_varint(context)).await else { return Ok(()) };
+    if kind > QPACK_DECODER_STREAM {
+        reader.stop(STREAM_CREATION_ERROR);
+        return Ok(());
+    }
+    if kind == PUSH_STREAM || seen.replace(seen.get() | 1 << kind) & 1 << kind != 0 {
+        return Err(Error::Connection(STREAM_CREATION_ERROR, "a stream of this type is not allowed or repeated"));
+    }
+    let read =
+        if kind == CONTROL_STREAM { read_control(&mut reader).await } else { read_qpack(&mut reader, kind).await };
+    match read {
+        Ok(()) | Err(Error::Closed) => Err(Error::Connection(CLOSED_CRITICAL_STREAM, "a critical stream was closed")),
+        Err(Error::TooLarge | Error::Stream(_)) => Err(Error::Connection(SETTINGS_ERROR, "SETTINGS is too large")),
+        Err(error) => Err(error),
+    }
+}
+
+async fn read_control(reader: &mut Reader) -> Result<(), Error> {
+    match poll_fn(|context| reader.poll_frame(context)).await? {
+        Some(SETTINGS) => check_settings(&poll_fn(|context| reader.poll_payload(context)).await?)?,
+        Some(_) => return Err(Error::Connection(MISSING_SETTINGS, "the control stream must begin with SETTINGS")),
+        None => return Ok(()),
+    }
+    while let Some(kind) = poll_fn(|context| reader.poll_frame(context)).await? {
+        // These three are about server push, which Roo does not use.
+        if frame::is_defined(kind) && !matches!(kind, CANCEL_PUSH | GOAWAY | MAX_PUSH_ID) {
+            return Err(UNEXPECTED);
+        }
+        reader.connection.budget.charge(reader.remaining())?;
+    }
+    Ok(())
+}
+
+/// No setting of a client changes what Roo sends.
+fn check_settings(mut payload: &[u8]) -> Result<(), Error> {
+    while !payload.is_empty() {
+        let id = frame::read_varint(&mut payload).ok_or(TRUNCATED)?;
+        frame::read_varint(&mut payload).ok_or(TRUNCATED)?;
+        if matches!(id, 0x0 | 0x2..=0x5) {
+            return Err(Error::Connection(SETTINGS_ERROR, "a setting of HTTP/2 is not allowed"));
+        }
+    }
+    Ok(())
+}
+
+async fn read_qpack(reader: &mut Reader, kind: u64) -> Result<(), Error> {
+    loop {
+        let bytes = poll_fn(|context| reader.poll_bytes(context)).await?;
+        if bytes.is_empty() {
+            return Ok(());
+        }
+        if kind == QPACK_ENCODER_STREAM && bytes.iter().any(|byte| *byte != SET_CAPACITY_ZERO) {
+            return Err(Error::Connection(QPACK_ENCODER_STREAM_ERROR, "the dynamic table has no capacity"));
+        }
+        reader.connection.budget.charge(bytes.len() as u64)?;
+    }
+}

@@ -1,0 +1,17 @@
+//! HTTP/3 towards clients (RFC 9114): Roo's own framing and QPACK on the streams of quinn.
+//!
+//! Each UDP socket belongs to one worker, which runs a QUIC endpoint on it. Requests continue in `multiplexed`.
+
+mod connection;
+mod control;
+mod endpoint;
+mod error;
+mod flood_budget;
+mod frame;
+mod handshake;
+mod qpack;
+mod request;
+mod socket;
+mod stream;
+
+pub(crate) use endpoint::listen;
