@@ -154,20 +154,22 @@ fn rule(origin: Option<&Origin>) -> Rule {
 
 /// The instances as a request would find them.
 async fn group(shared: &Shared, entry: &Entry, deadline: Instant) -> Arc<Group> {
-    let renewed = || {
-        let services = shared.services.load();
-        if let Some(up) = entry.upstreams.renew(&Known { shared, services: &services }) {
-            entry.measures().up(up);
-        }
-        entry.upstreams.group().clone().unwrap_or_default()
-    };
-    let group = renewed();
+    let group = renewed(shared, entry);
     let unanswered = group.unanswered();
     if unanswered.is_empty() {
         return group;
     }
     first_answers(unanswered, deadline).await;
-    renewed()
+    renewed(shared, entry)
+}
+
+/// The instances by what is known now. Starts to resolve names, and does not wait for them.
+pub(super) fn renewed(shared: &Shared, entry: &Entry) -> Arc<Group> {
+    let services = shared.services.load();
+    if let Some(up) = entry.upstreams.renew(&Known { shared, services: &services }) {
+        entry.measures().up(up);
+    }
+    entry.upstreams.group().clone().unwrap_or_default()
 }
 
 /// What the proxy knows of names and services.

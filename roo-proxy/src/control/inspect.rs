@@ -69,7 +69,7 @@ pub(crate) async fn all_upstreams(shared: &Shared, limit: usize) -> Vec<Upstream
     views
 }
 
-fn upstream(entry: &Entry, member: &Member, kept: &HashMap<Address, usize>, now: Instant) -> UpstreamView {
+pub(super) fn upstream(entry: &Entry, member: &Member, kept: &HashMap<Address, usize>, now: Instant) -> UpstreamView {
     let instance = &member.instance;
     let out = instance.out(now);
     let state = match out {

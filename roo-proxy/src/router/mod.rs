@@ -105,8 +105,12 @@ impl RouteTable {
 
     /// A rule as it is served: with its named policies merged in, or closed with the reason.
     pub fn rule(&self, key: &RuleKey) -> Option<&Route> {
+        self.entry(key).map(|entry| &entry.route)
+    }
+
+    pub(crate) fn entry(&self, key: &RuleKey) -> Option<&Arc<Entry>> {
         let rules = if key.transport.is_some() { self.streams.get(key) } else { self.rules_of(&key.origin) };
-        Some(&rules?.get(key)?.entry.route)
+        Some(&rules?.get(key)?.entry)
     }
 
     /// Adds or replaces a named policy, and applies it to the rules that use it.
