@@ -60,7 +60,7 @@ pub use config::transport::{Exchange, Transport};
 pub use directories::{LETS_ENCRYPT_PRODUCTION, LETS_ENCRYPT_STAGING};
 pub use dns::{
     AcmeDns, AcmeDnsAccount, DnsConfig, DnsHook, DnsProvider, DnsProviderKind, DnsUpdate, DnsVariables, DnsWriter,
-    TsigAlgorithm, leads_somewhere,
+    TsigAlgorithm, addresses_of, leads_somewhere,
 };
 pub use error::AuthorityError;
 pub use http_client::Verifier;

@@ -32,7 +32,7 @@ pub use engine::tls::{PemReader, Tls};
 pub use labels::conflicts::{Claim, Settled, read_labels, settle};
 pub use labels::description::{Description, is_proxy_variable};
 pub use labels::{Closed, is_secret_label, label_table, led_to};
-pub use peers::{Kin, KinError, KinNetwork, Placement, kin, meant, placement};
+pub use peers::{Kin, KinError, KinNetwork, Placement, PublishedPort, kin, meant, placement, published_ports};
 pub use snapshot::{
     Exposed, LabelRoute, LocalTask, Outage, OutageCause, Ports, Problem, Scale, ScaledContainer, Secret, Service,
     Setting, SettingValue, Severity, Snapshot, State, Target, Task, TaskState,

@@ -14,8 +14,15 @@ use super::{ALIASES_MAX, DnsError};
 /// Whether the DNS has an address for `name`: without one no CA finds us there. Asks `server`, or else the system's. Whatever
 /// it can't find out is a no. Takes some seconds at most; the future may be dropped.
 pub async fn leads_somewhere(server: Option<SocketAddr>, name: &str) -> bool {
-    let Ok(lookup) = Lookup::new(server) else { return false };
-    lookup.addresses(name).await.is_ok_and(|found| !found.is_empty())
+    addresses_of(server, name).await.is_ok_and(|found| !found.is_empty())
+}
+
+/// The A and AAAA records of `name`, from `server` or the system's resolver. Takes some seconds at most.
+///
+/// # Errors
+/// A message if no server answers. A name that does not exist has no addresses, which is not an error.
+pub async fn addresses_of(server: Option<SocketAddr>, name: &str) -> Result<Vec<IpAddr>, String> {
+    async { Lookup::new(server)?.addresses(name).await }.await.map_err(|error| error.to_string())
 }
 
 /// Asks a resolver. Nothing is kept between questions, and every question is bounded in time.

@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 
 pub use acme_dns::{AcmeDns, AcmeDnsAccount};
 pub use hook::DnsHook;
-pub use lookup::leads_somewhere;
+pub use lookup::{addresses_of, leads_somewhere};
 pub use provider::{DnsProvider, DnsProviderKind, DnsVariables};
 pub use update::{DnsUpdate, TsigAlgorithm};
 

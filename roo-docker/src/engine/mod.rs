@@ -106,6 +106,12 @@ impl Engine {
         Ok(listed.iter().filter_map(Description::of).collect())
     }
 
+    /// The entries of `EndpointSpec.Ports` of one service.
+    pub(crate) async fn service_ports(&self, id: &str) -> Result<Vec<Value>, EngineError> {
+        let service: Value = self.get("inspect a service", &format!("/services/{id}")).await?;
+        Ok(service["Spec"]["EndpointSpec"]["Ports"].as_array().cloned().unwrap_or_default())
+    }
+
     /// Tasks of the swarm. Bounded by [`CALL_TIMEOUT`]; may be dropped at any time.
     pub(crate) async fn tasks(&self, which: &Which<'_>) -> Result<Vec<Listed>, EngineError> {
         const CALL: &str = "list tasks";
