@@ -4,7 +4,7 @@
 //! it knows: `roo-kv`, `roo-proxy`, `roo-acme`, `roo-docker`, none of which knows another.
 //!
 //! Layers, lowest first: `error`, `input`, `metrics`, `config`, `process`, `otlp`, `store`, `context`, `routes`, `certs`,
-//! `discovery`, `restore`, `api`, `app`, `cli`.
+//! `discovery`, `restore`, `monitor`, `api`, `app`, `cli`.
 
 mod api;
 mod app;
@@ -16,6 +16,7 @@ mod discovery;
 mod error;
 mod input;
 mod metrics;
+mod monitor;
 mod otlp;
 mod process;
 mod restore;

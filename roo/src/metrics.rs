@@ -1,6 +1,8 @@
 //! What is measured, in the Prometheus text format. The registry is our own: an exporter keeps every sample of a histogram
 //! until somebody looks, of a busy proxy megabytes a minute, and every series for ever, also those of routes that are gone.
 
+pub(crate) mod sampler;
+
 use std::collections::{BTreeMap, HashMap};
 use std::fmt::Write as _;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -17,7 +19,8 @@ use metrics_exporter_prometheus::formatting::{
 use tokio::time::Instant;
 
 /// Upper bounds of the histograms, in seconds.
-const BOUNDS: [f64; 14] = [0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0];
+pub(crate) const BOUNDS: [f64; 14] =
+    [0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0];
 
 /// The label of series that end with what they tell of.
 const ROUTE: &str = "route";
@@ -36,6 +39,8 @@ struct Family {
     series: HashMap<Key, Series>,
     /// So many series are looked through for those that may go.
     swept_at: usize,
+    /// The series that the [`sampler`] has yet to take; `None` if it does not follow this family.
+    added: Option<Vec<(Key, Value)>>,
 }
 
 /// Below this a family is never looked through but to be read.
@@ -98,6 +103,9 @@ impl Metrics {
             family.swept_at = 2 * family.series.len();
         }
         let value = new();
+        if let Some(added) = &mut family.added {
+            added.push((key.clone(), value.clone()));
+        }
         family.series.insert(key.clone(), Series { value: value.clone(), left: None });
         value
     }

@@ -3,8 +3,8 @@
 pub(crate) mod explain;
 pub(crate) mod explain_policies;
 pub(crate) mod explain_request;
-mod http3;
 pub(crate) mod health;
+mod http3;
 pub(crate) mod inspect;
 pub(crate) mod latency;
 pub(crate) mod proxy;

@@ -39,6 +39,7 @@ use crate::context::Context;
 use crate::discovery::Discovery;
 use crate::error::Failure;
 use crate::metrics::Metrics;
+use crate::monitor::Monitor;
 use crate::process::upgrade;
 use crate::routes::RouteBook;
 use crate::store::rotation::Rotation;
@@ -53,6 +54,7 @@ pub(crate) struct Subsystems {
     pub(crate) discovery: Discovery,
     pub(crate) rotation: Rotation,
     pub(crate) metrics: Metrics,
+    pub(crate) monitor: Arc<Monitor>,
     /// The node's listeners, by name.
     pub(crate) listeners: Vec<(&'static str, SocketAddr)>,
     /// Asks for another process to take over.
@@ -78,7 +80,7 @@ pub(crate) fn start(
 
 fn state(context: &Context<'_>, subsystems: Subsystems) -> Api {
     let Context { config, store, vault, control, stopping, shutdown, .. } = context;
-    let Subsystems { routes, certs, discovery, rotation, metrics, listeners, upgrades } = subsystems;
+    let Subsystems { routes, certs, discovery, rotation, metrics, monitor, listeners, upgrades } = subsystems;
     let transit = Arc::new(Transit::beside(config.store_bytes));
     Api {
         store: store.clone(),
@@ -97,6 +99,7 @@ fn state(context: &Context<'_>, subsystems: Subsystems) -> Api {
         swarm: discovery.swarm,
         scaled: discovery.scaled,
         metrics,
+        monitor,
         policy: Policy {
             token: config.token.clone(),
             keyring: Arc::clone(store.keyring()),

@@ -17,6 +17,7 @@ use crate::discovery::catalog::CatalogBook;
 use crate::discovery::docker::SwarmBook;
 use crate::discovery::registrar::Registrar;
 use crate::metrics::Metrics;
+use crate::monitor::Monitor;
 use crate::process::upgrade;
 use crate::routes::RouteBook;
 use crate::store::rotation::Rotation;
@@ -42,6 +43,7 @@ pub(crate) struct Api {
     pub(crate) swarm: Option<SwarmBook>,
     pub(crate) scaled: crate::discovery::docker::scale::Board,
     pub(crate) metrics: Metrics,
+    pub(crate) monitor: Arc<Monitor>,
     pub(crate) policy: Policy,
     pub(crate) rotation: Rotation,
     pub(crate) audit: AuditLog,

@@ -1,5 +1,7 @@
 //! What this node knows about certificates, as it is told to people.
 
+mod selection;
+
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -12,11 +14,12 @@ use serde_json::{Value, json};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
+pub(crate) use self::selection::Problem;
 use super::directory::FirstImport;
 use crate::store::vault::Vault;
 
 /// Every state that a name can have, as in the documentation.
-const STATES: [&str; 6] = ["ready", "waiting", "failed", "expired", "revoked", "unused"];
+pub(crate) const STATES: [&str; 6] = ["ready", "waiting", "failed", "expired", "revoked", "unused"];
 
 /// Before its end a certificate that was brought in is told of.
 const ENDING: SignedDuration = SignedDuration::from_hours(14 * 24);
@@ -101,11 +104,11 @@ impl CertificateBook {
         failed
     }
 
-    /// One object per certificate and per name that waits for one.
-    pub(crate) async fn rows(&self, vault: &Vault) -> Vec<Value> {
+    /// One object per name.
+    pub(crate) async fn rows(&self, names: &[String], vault: &Vault) -> Vec<Value> {
         let mut rows = Vec::new();
-        for name in self.names() {
-            rows.push(self.standing(&name, vault).await.row(&name));
+        for name in names {
+            rows.push(self.standing(name, vault).await.row(name));
         }
         rows
     }

@@ -9,6 +9,7 @@ mod check;
 mod client;
 mod completion;
 mod connections;
+mod doctor;
 mod entry;
 mod explain;
 mod flags;
@@ -69,6 +70,8 @@ enum Command {
     },
     /// Show the state of a node and its cluster
     Status(ClientArgs),
+    /// Check the cluster for common faults, and say how to fix them
+    Doctor(doctor::Args),
     /// Read, write and watch keys
     Kv(WithClient<kv::Command>),
     /// Run a transaction: read and write several keys atomically
@@ -173,6 +176,7 @@ fn run(command: Command) -> Result<(), Failure> {
         Command::Man(args) => usage::manual::run(&args),
         Command::Token(args) => token::run(&args),
         Command::Status(args) => client::block_on(status::run(&args)),
+        Command::Doctor(args) => client::block_on(doctor::run(&args)),
         Command::Healthcheck(args) => client::block_on(healthcheck::run(&args)),
         Command::Kv(args) => client::block_on(kv::run(&args.client, &args.command)),
         Command::Txn(args) => client::block_on(txn::run(&args)),

@@ -21,7 +21,7 @@ pub(crate) fn raise(limits: &Limits, mode: Mode) {
     }
     // None means that there is no limit.
     let Some(allowed) = (if raised.is_ok() { maximum } else { current }) else { return };
-    let clients = allowed.saturating_sub(OF_THE_NODE) / OF_A_CLIENT;
+    let clients = clients_within(allowed);
     if mode == Mode::Run && clients < limits.connections as u64 {
         tracing::warn!(
             allowed,
@@ -30,4 +30,14 @@ pub(crate) fn raise(limits: &Limits, mode: Mode) {
             limits.connections
         );
     }
+}
+
+/// About how many concurrent clients a limit of `files` allows.
+pub(crate) fn clients_within(files: u64) -> u64 {
+    files.saturating_sub(OF_THE_NODE) / OF_A_CLIENT
+}
+
+/// The limit that so many concurrent clients need.
+pub(crate) fn needed_for(clients: u64) -> u64 {
+    clients.saturating_mul(OF_A_CLIENT).saturating_add(OF_THE_NODE)
 }

@@ -2,7 +2,8 @@
 
 use axum::Json;
 use axum::body::Body;
-use axum::extract::{Path, State};
+use axum::extract::rejection::QueryRejection;
+use axum::extract::{Path, Query, State};
 use axum::http::header::CACHE_CONTROL;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::IntoResponse;
@@ -13,12 +14,13 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::entry::revision_header;
+use super::routes::{CURSOR, TOTAL};
 use crate::api::{Api, ApiError, Shared};
 use crate::certs::import::{self, Import, NotImported};
 use crate::certs::on_demand;
 use crate::certs::requests::{self, WishError};
-use crate::certs::status::is_imported;
-use crate::input::json;
+use crate::certs::status::{STATES, is_imported};
+use crate::input::{json, quote};
 use crate::store::keys;
 
 /// `{"reason": "keyCompromise", "renew": true}`.
@@ -59,9 +61,41 @@ fn yes() -> bool {
     true
 }
 
-/// `GET /roo/v1/certs`.
-pub(super) async fn list(State(api): Shared) -> Json<Vec<Value>> {
-    Json(api.certificates.rows(&api.vault).await)
+/// `?search=&state=&limit=&cursor=`.
+#[derive(Debug, Default, PartialEq, Deserialize)]
+#[serde(default)]
+pub(super) struct ListQuery {
+    search: String,
+    state: String,
+    limit: Option<usize>,
+    cursor: String,
+}
+
+/// `GET /roo/v1/certs`. With any parameter the rows are sorted by name.
+pub(super) async fn list(
+    State(api): Shared,
+    query: Result<Query<ListQuery>, QueryRejection>,
+) -> Result<(HeaderMap, Json<Vec<Value>>), ApiError> {
+    let Query(query) = query.map_err(|rejection| super::query::refusal(&rejection))?;
+    if query.limit == Some(0) {
+        return Err(ApiError::bad_request("bad-query", "`limit` must be at least 1"));
+    }
+    let state = Some(query.state.as_str()).filter(|state| !state.is_empty());
+    if let Some(state) = state.filter(|state| !STATES.contains(state)) {
+        let message = format!("{} is not a certificate state; use one of {}", quote(state), STATES.join(", "));
+        return Err(ApiError::bad_request("bad-query", message));
+    }
+    let mut names = api.certificates.matching(&query.search.to_lowercase(), state, &api.vault).await;
+    if query != ListQuery::default() {
+        names.sort_unstable();
+    }
+    let mut headers = HeaderMap::from_iter([(TOTAL, names.len().into())]);
+    let rest = &names[names.partition_point(|name| *name <= query.cursor)..];
+    let page = &rest[..rest.len().min(query.limit.unwrap_or(usize::MAX))];
+    if let Some(Ok(next)) = page.last().filter(|_| page.len() < rest.len()).map(|last| last.parse()) {
+        headers.insert(CURSOR, next);
+    }
+    Ok((headers, Json(api.certificates.rows(page, &api.vault).await)))
 }
 
 /// `GET /roo/v1/certs/{name}`.

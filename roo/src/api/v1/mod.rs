@@ -18,6 +18,7 @@ pub(crate) mod kv;
 mod latency;
 mod lease;
 pub(crate) mod legacy;
+mod monitor;
 mod nodes;
 mod pauses;
 mod perm;
@@ -63,6 +64,10 @@ pub(super) fn scoped() -> Routes {
         .route("/roo/v1/history", get(history::recent))
         .route("/roo/v1/history/{*rule}", get(history::of_rule))
         .route("/roo/v1/rollback/{*rule}", post(history::rollback))
+        .route("/roo/v1/traffic", get(monitor::traffic))
+        .route("/roo/v1/traffic/{*rule}", get(monitor::traffic_of_rule))
+        .route("/roo/v1/instances/{*rule}", get(monitor::instances))
+        .route("/roo/v1/attention", get(monitor::attention))
         .route("/roo/v1/explain", get(explain::explain))
         .route("/roo/v1/certs", get(certs::list))
         .route("/roo/v1/certs/{name}", get(certs::show))
@@ -94,6 +99,7 @@ pub(super) fn admin() -> Routes {
     Router::new()
         .route("/roo/v1/swarm", get(swarm::show).post(swarm::rescan))
         .route("/roo/v1/access-log/reopen", post(access_log::reopen))
+        .route("/roo/v1/doctor", get(monitor::doctor))
         .route("/roo/v1/connections", get(connections::connections))
         .route("/roo/v1/upstreams", get(connections::upstreams))
         .route("/roo/v1/tokens", get(tokens::list).post(tokens::add))

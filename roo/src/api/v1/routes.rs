@@ -10,17 +10,17 @@ use roo_proxy::{RuleKey, Scheme};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::{key, query, route_write};
+use super::{key, monitor, query, route_write};
 use crate::api::{ApiError, Rights, Shared};
 use crate::routes::{Stored, secrets, value};
 use crate::store::keys;
 
 /// How many routes match the search, on all pages.
-const TOTAL: HeaderName = HeaderName::from_static("x-roo-total");
+pub(super) const TOTAL: HeaderName = HeaderName::from_static("x-roo-total");
 /// The `cursor` of the next page, if there is one.
-const CURSOR: HeaderName = HeaderName::from_static("x-roo-cursor");
+pub(super) const CURSOR: HeaderName = HeaderName::from_static("x-roo-cursor");
 
-/// `?search=&limit=&cursor=`.
+/// `?search=&limit=&cursor=&traffic=`.
 #[derive(Debug, Deserialize)]
 pub(super) struct ListQuery {
     #[serde(default)]
@@ -28,6 +28,8 @@ pub(super) struct ListQuery {
     limit: Option<usize>,
     #[serde(default)]
     cursor: String,
+    #[serde(default, deserialize_with = "query::flag")]
+    traffic: bool,
 }
 
 /// `GET /roo/v1/routes`: those that the caller may read.
@@ -36,10 +38,11 @@ pub(super) async fn list(
     rights: Rights,
     query: Result<Query<ListQuery>, QueryRejection>,
 ) -> Result<(HeaderMap, Json<Vec<Value>>), ApiError> {
-    let Query(ListQuery { search, limit, cursor }) = query.map_err(|rejection| query::refusal(&rejection))?;
+    let Query(ListQuery { search, limit, cursor, traffic }) = query.map_err(|rejection| query::refusal(&rejection))?;
     if limit == Some(0) {
         return Err(ApiError::bad_request("bad-query", "`limit` must be at least 1"));
     }
+    let limit = if traffic { Some(monitor::page_limit(limit)?) } else { limit };
     let (state, search) = (api.routes.state(), search.to_lowercase());
     let found: Vec<(&Key, &Stored)> = (state.routes.iter())
         .filter(|(key, stored)| rights.may_read(key.as_str()) && matches(&search, key, stored))
@@ -52,7 +55,11 @@ pub(super) async fn list(
     {
         headers.insert(CURSOR, next);
     }
-    Ok((headers, Json(page.iter().map(|(key, stored)| state.row(key, stored)).collect())))
+    let mut rows: Vec<Value> = page.iter().map(|(key, stored)| state.row(key, stored)).collect();
+    if traffic {
+        monitor::add_traffic(&api, &mut rows, &mut headers).await;
+    }
+    Ok((headers, Json(rows)))
 }
 
 /// Whether the rule, its source, a destination or the name of a policy contains `search`, which is in lower case.

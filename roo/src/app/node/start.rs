@@ -19,6 +19,7 @@ use crate::context::{Context, Tasks};
 use crate::discovery::catalog::CatalogBook;
 use crate::error::Failure;
 use crate::metrics::Metrics;
+use crate::monitor::Monitor;
 use crate::process::upgrade::Waiting;
 use crate::process::{fd_limit, profile, signals};
 use crate::routes::{self, RouteBook};
@@ -83,8 +84,9 @@ impl Node {
         };
         start_issuer(&mut context, issuer, caches.clone());
         let (upgrades, upgrade_requests) = upgrade::channel();
+        let monitor = Monitor::start(&mut context, &routes, &certs, &discovery, &metrics, &listeners);
         let subsystems =
-            Subsystems { routes, certs, discovery, rotation, metrics, listeners: listeners.clone(), upgrades };
+            Subsystems { routes, certs, discovery, rotation, metrics, monitor, listeners: listeners.clone(), upgrades };
         api::start(&mut context, bound.api, bound.api_address, subsystems)?;
         let is_upgrade = waiting.is_some();
         open_proxy(&proxy, &context.store, caches.clone(), waiting).await?;

@@ -75,6 +75,7 @@ pub(super) const EXAMPLES: &[(&str, &[&str])] = &[
     ("ca root", &["roo ca root > root.pem"]),
     ("ca api", &["roo ca api --data-dir /var/lib/roo > api-ca.pem"]),
     ("status", &["roo status", "roo status --addr 10.0.0.5 --json"]),
+    ("doctor", &["roo doctor", "roo doctor --strict --skip dns --json"]),
     ("upstream ls", &["roo upstream ls"]),
     ("connection ls", &["roo connection ls --limit 20"]),
     ("healthcheck", &["roo healthcheck --timeout 2s"]),

@@ -22,7 +22,7 @@ const GROUPS: [(&str, &[&str]); 8] = [
     ("Run Roo", &["run", "agent", "dev", "demo", "check"]),
     ("Route traffic", &["route", "policy", "service", "cert", "ca"]),
     ("Discover hosts", &["host", "label"]),
-    ("Inspect a node", &["status", "upstream", "connection", "healthcheck"]),
+    ("Inspect a node", &["status", "doctor", "upstream", "connection", "healthcheck"]),
     ("Manage the cluster", &["node", "backup", "restore", "rescue", "upgrade"]),
     ("Control API access", &["token", "secret"]),
     ("Use the key-value store", &["kv", "txn", "lease"]),

@@ -114,6 +114,15 @@ impl SwarmBook {
         summary
     }
 
+    /// Why this node's Docker daemon cannot be read, if it cannot.
+    pub(crate) fn error(&self) -> Option<String> {
+        let snapshot = self.snapshots.borrow();
+        match &snapshot.state {
+            State::Unreachable { error } => Some(error.clone()),
+            _ => snapshot.tasks_error.clone(),
+        }
+    }
+
     /// The labels that are not followed, or not as they stand, each behind its service: as often as there is something to tell.
     pub(crate) fn rejected(&self) -> Vec<(String, String)> {
         let (services, containers) = (self.snapshots.borrow().clone(), self.containers.borrow().clone());

@@ -18,9 +18,9 @@ const LIST_BYTES_MAX: usize = 200 * 1024;
 #[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Report {
-    pub(super) problems: Vec<Value>,
-    pub(super) conflicts: Vec<Value>,
-    pub(super) outages: Vec<Outage>,
+    pub(crate) problems: Vec<Value>,
+    pub(crate) conflicts: Vec<Value>,
+    pub(crate) outages: Vec<Outage>,
     /// Origins that get no route because of a label problem, each with its service.
     on_hold: Vec<(String, String)>,
 }

@@ -1,0 +1,105 @@
+//! `/roo/v1/traffic`, `/roo/v1/instances`, `/roo/v1/attention` and `/roo/v1/doctor`: views of the whole cluster.
+
+use axum::Json;
+use axum::extract::rejection::{PathRejection, QueryRejection};
+use axum::extract::{Path, Query, State};
+use axum::http::{HeaderMap, HeaderName};
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::routes::rule_in;
+use crate::api::{Api, ApiError, Rights, Shared};
+use crate::monitor::Selection;
+use crate::monitor::doctor::{self, Diagnosis};
+use crate::monitor::finding::Findings;
+use crate::store::keys;
+
+/// How many nodes are missing from the figures of a page of routes.
+const MISSING_NODES: HeaderName = HeaderName::from_static("x-roo-missing-nodes");
+/// The most routes on a page with traffic.
+const PAGE_MAX: usize = 200;
+
+/// `GET /roo/v1/traffic`: of the routes that the caller may read.
+pub(super) async fn traffic(State(api): Shared, rights: Rights) -> Json<Value> {
+    Json(api.monitor.traffic(Selection::readable(rights.read.prefixes())).await)
+}
+
+/// `GET /roo/v1/traffic/{rule}`.
+pub(super) async fn traffic_of_rule(
+    State(api): Shared,
+    rights: Rights,
+    path: Result<Path<String>, PathRejection>,
+) -> Result<Json<Value>, ApiError> {
+    Ok(Json(api.monitor.traffic(Selection::Rule(readable_rule(&api, &rights, path)?)).await))
+}
+
+/// `GET /roo/v1/instances/{rule}`.
+pub(super) async fn instances(
+    State(api): Shared,
+    rights: Rights,
+    path: Result<Path<String>, PathRejection>,
+) -> Result<Json<Value>, ApiError> {
+    let (mut health, nodes) = api.monitor.health(&[readable_rule(&api, &rights, path)?]).await;
+    let mut body = json!(health.pop());
+    body["nodes"] = nodes;
+    Ok(Json(body))
+}
+
+/// `GET /roo/v1/attention`.
+pub(super) async fn attention(State(api): Shared, rights: Rights) -> Json<Findings> {
+    Json(api.monitor.attention(&Selection::readable(rights.read.prefixes())).await.into())
+}
+
+/// `?skip=dns,api`.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct DoctorQuery {
+    #[serde(default)]
+    skip: String,
+}
+
+/// `GET /roo/v1/doctor`.
+pub(super) async fn doctor(
+    State(api): Shared,
+    query: Result<Query<DoctorQuery>, QueryRejection>,
+) -> Result<Json<Diagnosis>, ApiError> {
+    let Query(DoctorQuery { skip }) = query.map_err(|rejection| super::query::refusal(&rejection))?;
+    let skip: Result<Vec<_>, _> = skip.split(',').filter(|name| !name.is_empty()).map(doctor::check_named).collect();
+    Ok(Json(api.monitor.doctor(&skip.map_err(|error| ApiError::bad_request("bad-query", error))?).await))
+}
+
+/// The `limit` of a page of routes with traffic.
+pub(super) fn page_limit(limit: Option<usize>) -> Result<usize, ApiError> {
+    match limit.unwrap_or(PAGE_MAX) {
+        limit @ ..=PAGE_MAX => Ok(limit),
+        limit => Err(ApiError::bad_request(
+            "bad-query",
+            format!("`limit` is {limit}; with `traffic` it is at most {PAGE_MAX}"),
+        )),
+    }
+}
+
+/// Adds `traffic` and `health` to the rows of a page of routes.
+pub(super) async fn add_traffic(api: &Api, rows: &mut [Value], headers: &mut HeaderMap) {
+    let rules: Vec<String> = rows.iter().map(|row| row["rule"].as_str().unwrap_or_default().to_owned()).collect();
+    let ((traffic, missing), (health, _)) =
+        tokio::join!(api.monitor.recent_traffic(&rules), api.monitor.health(&rules));
+    for ((row, traffic), health) in rows.iter_mut().zip(traffic).zip(health) {
+        row["traffic"] = traffic;
+        row["health"] = json!(health.summary);
+    }
+    if missing > 0 {
+        headers.insert(MISSING_NODES, missing.into());
+    }
+}
+
+fn readable_rule(api: &Api, rights: &Rights, path: Result<Path<String>, PathRejection>) -> Result<String, ApiError> {
+    let rule = rule_in(path)?;
+    let key = keys::rule(&rule);
+    rights.check_read(key.as_str())?;
+    if api.routes.state().routes.contains_key(&key) {
+        Ok(rule.to_string())
+    } else {
+        Err(ApiError::not_found(format!("there is no route {rule}")))
+    }
+}

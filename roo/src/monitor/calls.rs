@@ -1,0 +1,124 @@
+//! Typed calls between nodes. Messages are in postcard: a change of their types needs a new topic.
+
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::join_all;
+use roo_kv::{CallError, NodeId, Status, Store};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+
+use super::Monitor;
+
+/// For calls that are answered from memory.
+pub(super) const TIMEOUT: Duration = Duration::from_secs(2);
+/// A node that is known to be unreachable gets this fraction of the timeout, so that it does not delay every response.
+const UNREACHABLE_DIVISOR: u32 = 4;
+
+/// A member of the cluster.
+#[derive(Debug, Clone, Serialize)]
+pub(crate) struct Node {
+    pub(super) id: NodeId,
+    pub(super) address: String,
+    #[serde(skip)]
+    pub(super) is_reachable: bool,
+}
+
+impl Node {
+    pub(super) fn own(status: &Status) -> Self {
+        Self { id: status.node_id, address: status.address.clone(), is_reachable: true }
+    }
+
+    /// All members, and this node even if it is not one yet.
+    pub(super) fn all(status: &Status) -> Vec<Self> {
+        let members = status.members.iter();
+        let mut nodes: Vec<Self> = members
+            .map(|member| Self { id: member.id, address: member.address.clone(), is_reachable: member.reachable })
+            .collect();
+        if !nodes.iter().any(|node| node.id == status.node_id) {
+            nodes.push(Self::own(status));
+        }
+        nodes
+    }
+}
+
+impl fmt::Display for Node {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "node {} ({})", self.id, self.address)
+    }
+}
+
+/// The results of a call to all nodes.
+pub(crate) struct Answers<T> {
+    pub(super) answered: Vec<(Node, T)>,
+    pub(super) missing: Vec<(Node, CallError)>,
+}
+
+impl<T> Answers<T> {
+    /// The `nodes` field of a response.
+    pub(super) fn coverage(&self) -> Value {
+        let missing: Vec<&Node> = self.missing.iter().map(|(node, _)| node).collect();
+        json!({ "answered": self.answered.len(), "missing": missing })
+    }
+}
+
+/// Answers the calls of `topic` with `handler`.
+pub(super) fn serve<Q, A, F>(monitor: &Arc<Monitor>, topic: &'static str, handler: fn(Arc<Monitor>, Q) -> F)
+where
+    Q: DeserializeOwned + Send + 'static,
+    A: Serialize,
+    F: Future<Output = A> + Send + 'static,
+{
+    // The store keeps its handlers, and the monitor keeps the store.
+    let weak = Arc::downgrade(monitor);
+    monitor.store.serve_calls(topic, move |_, request: Bytes| {
+        let monitor = weak.upgrade();
+        async move {
+            let monitor = monitor.ok_or("the node is stopping")?;
+            let question = postcard::from_bytes(&request).map_err(|error| format!("invalid request: {error}"))?;
+            let answer = handler(monitor, question).await;
+            postcard::to_stdvec(&answer).map(Bytes::from).map_err(|error| error.to_string())
+        }
+    });
+}
+
+pub(super) async fn ask<A: DeserializeOwned>(
+    store: &Store,
+    node: NodeId,
+    topic: &str,
+    question: &impl Serialize,
+    timeout: Duration,
+) -> Result<A, CallError> {
+    let invalid = |error: postcard::Error| CallError::Failed { reason: format!("invalid message: {error}") };
+    let request = postcard::to_stdvec(question).map_err(invalid)?;
+    postcard::from_bytes(&store.call(node, topic, request.into(), timeout).await?).map_err(invalid)
+}
+
+/// Calls all nodes at once, this one included.
+pub(super) async fn ask_all<A: DeserializeOwned>(
+    store: &Store,
+    topic: &str,
+    question: &impl Serialize,
+    timeout: Duration,
+) -> Answers<A> {
+    let nodes = Node::all(&store.status());
+    let timeout = |node: &Node| if node.is_reachable { timeout } else { timeout / UNREACHABLE_DIVISOR };
+    let calls: Vec<_> = nodes.iter().map(|node| ask(store, node.id, topic, question, timeout(node))).collect();
+    let results = join_all(calls).await;
+    let mut answers = Answers { answered: Vec::new(), missing: Vec::new() };
+    for (node, result) in nodes.into_iter().zip(results) {
+        match result {
+            Ok(answer) => answers.answered.push((node, answer)),
+            Err(error) => answers.missing.push((node, error)),
+        }
+    }
+    answers
+}
+
+/// Whether the node is up, but starting or on an older release.
+pub(super) fn is_unsupported(error: &CallError) -> bool {
+    matches!(error, CallError::Unsupported | CallError::UnknownTopic { .. })
+}

@@ -1,0 +1,229 @@
+//! The checks of `roo doctor`: everything that needs attention, and those that need probes or a node's settings.
+
+mod exposure;
+mod links;
+mod names;
+mod path;
+
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use roo_kv::{Peers, Status};
+use rustix::process::{Resource, getrlimit};
+use serde::{Deserialize, Serialize};
+
+use self::exposure::Exposure;
+use self::links::Link;
+use super::calls::{self, Node};
+use super::finding::{Finding, Findings, Severity};
+use super::{Monitor, Selection};
+use crate::config::{Config, DockerAt};
+use crate::input::quote;
+use crate::process::fd_limit;
+
+/// The question is whether to probe the links to other nodes, and the answer is a [`Report`].
+const TOPIC: &str = "doctor/1";
+/// Longer than the probes of a node take.
+const TIMEOUT: Duration = Duration::from_secs(12);
+
+/// All checks in the order of the output, each with its summary if it passes.
+const CHECKS: [(&str, &str); 20] = [
+    ("quorum", "the cluster has a leader"),
+    ("node", "all nodes answer and are up to date"),
+    ("peers", "every node reaches every other node"),
+    ("mtu", "full-size packets pass between the nodes"),
+    ("clock", "the clocks agree within a second"),
+    ("voters", "the number of voters is odd"),
+    ("disk", "all nodes have enough free space"),
+    ("store", "the store is below its quota"),
+    ("descriptors", "the open file limits allow --connections"),
+    ("api", "the API is not open to the network"),
+    ("ingress", "the ingress routing mesh hides no client addresses"),
+    ("dns", "the routed names resolve to this cluster"),
+    ("docker", "no node reports a Docker error"),
+    ("label", "no label is invalid"),
+    ("service", "no routed Docker service is down"),
+    ("port", "all ports of routes are open"),
+    ("route", "no route is closed or unintentionally open"),
+    ("instances", "no route is without a healthy instance"),
+    ("pause", "no route is paused"),
+    ("certificate", "no certificate fails or expires soon"),
+];
+
+/// What the checks need of this node's configuration.
+pub(super) struct Settings {
+    pub(super) data_dir: PathBuf,
+    pub(super) store_bytes: usize,
+    connections: usize,
+    peers: Peers,
+    /// The DNS server with the public view.
+    resolver: Option<SocketAddr>,
+    docker: Option<DockerAt>,
+    listeners: Vec<(&'static str, SocketAddr)>,
+    /// Whether a secret or a token is configured.
+    needs_token: bool,
+    api_tls: bool,
+    /// Whether a proxy in front of Roo is trusted to pass on client addresses.
+    trusts_proxies: bool,
+}
+
+impl Settings {
+    pub(super) fn new(config: &Config, listeners: &[(&'static str, SocketAddr)]) -> Self {
+        Self {
+            data_dir: config.data_dir.clone(),
+            store_bytes: config.store_bytes,
+            connections: config.limits.connections,
+            peers: config.peers.clone(),
+            resolver: config.acme_resolver,
+            docker: config.swarm.then(|| config.docker.clone()),
+            listeners: listeners.to_vec(),
+            needs_token: config.secret.is_some() || config.token.is_some(),
+            api_tls: config.api_tls,
+            trusts_proxies: !(config.trusted_proxies.is_empty() && config.proxy_protocol_from.is_empty()),
+        }
+    }
+
+    fn addresses_of(&self, listener: &str) -> Vec<SocketAddr> {
+        self.listeners.iter().filter(|(name, _)| *name == listener).map(|(_, address)| *address).collect()
+    }
+}
+
+/// The response of `/roo/v1/doctor`.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Diagnosis {
+    pub(crate) checks: Vec<Check>,
+    #[serde(flatten)]
+    pub(crate) found: Findings,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Check {
+    pub(crate) check: String,
+    /// `ok`, `warning`, `error` or `skipped`.
+    pub(crate) status: String,
+    pub(crate) summary: String,
+}
+
+impl Check {
+    /// The result of a check that has some of `findings`; `None` if it has none.
+    pub(crate) fn failed(check: &str, findings: &[Finding]) -> Option<Self> {
+        let own = || findings.iter().filter(|finding| finding.check == check);
+        let status = if own().map(|finding| finding.severity).min()? == Severity::Error { "error" } else { "warning" };
+        let summary = match own().count() {
+            1 => "1 finding".to_owned(),
+            count => format!("{count} findings"),
+        };
+        Some(Self { check: check.to_owned(), status: status.to_owned(), summary })
+    }
+}
+
+/// The results so far.
+#[derive(Default)]
+struct Results {
+    findings: Vec<Finding>,
+    /// The status and summary of checks that could not run, or only in part. A finding takes precedence.
+    notes: Vec<(&'static str, &'static str, String)>,
+}
+
+impl Results {
+    fn skip(&mut self, check: &'static str, reason: impl Into<String>) {
+        self.notes.push((check, "skipped", reason.into()));
+    }
+}
+
+/// What one node has found.
+#[derive(Serialize, Deserialize)]
+struct Report {
+    links: Vec<Link>,
+    exposure: Exposure,
+    descriptors: Option<Finding>,
+}
+
+/// The check that `name` stands for.
+pub(crate) fn check_named(name: &str) -> Result<&'static str, String> {
+    let names = CHECKS.map(|(check, _)| check);
+    let unknown = || format!("{} is not a check; use one of {}", quote(name), names.join(", "));
+    names.into_iter().find(|check| *check == name).ok_or_else(unknown)
+}
+
+pub(super) fn serve(monitor: &Arc<Monitor>) {
+    links::serve(monitor);
+    calls::serve(monitor, TOPIC, |monitor, probes_links: bool| async move {
+        let descriptors = descriptors(&Node::own(&monitor.store.status()), monitor.settings.connections as u64);
+        let links = async { if probes_links { links::probe_all(&monitor).await } else { Vec::new() } };
+        let (links, exposure) = tokio::join!(links, Exposure::read(&monitor.settings));
+        Report { links, exposure, descriptors }
+    });
+}
+
+impl Monitor {
+    /// Runs all checks but those to `skip`, on all nodes.
+    pub(crate) async fn doctor(&self, skip: &[&'static str]) -> Diagnosis {
+        let probes_links = links::CHECKS.iter().any(|check| !skip.contains(check));
+        let names = async { if skip.contains(&"dns") { Results::default() } else { names::check(self).await } };
+        let reports = calls::ask_all::<Report>(&self.store, TOPIC, &probes_links, TIMEOUT);
+        let (mut results, reports, attention) = tokio::join!(names, reports, self.attention(&Selection::All));
+        results.findings.extend(attention);
+        for (node, error) in &reports.missing {
+            let subject = Some(node.id.to_string());
+            if !results.findings.iter().any(|finding| finding.check == "node" && finding.subject == subject) {
+                let (message, fix) = (format!("{node} was not checked: {error}"), "run `roo doctor` on that node");
+                results.findings.push(Finding::new("node", Severity::Warning, message, fix).about(node.id));
+            }
+        }
+        let (status, reports) = (self.store.status(), reports.answered);
+        links::check(&status, &reports, &mut results);
+        exposure::check(&reports, &mut results);
+        results.findings.extend(voters(&status));
+        results.findings.extend(reports.into_iter().filter_map(|(_, report)| report.descriptors));
+
+        let Results { mut findings, mut notes } = results;
+        findings.retain(|finding| !skip.contains(&finding.check.as_str()));
+        notes.extend(skip.iter().map(|check| (*check, "skipped", "as requested".to_owned())));
+        let check = |(check, passed): (&str, &str)| {
+            let note = notes.iter().rfind(|(name, ..)| *name == check);
+            let (status, summary) = note.map_or(("ok", passed), |(_, status, summary)| (*status, summary.as_str()));
+            let passed = || Check { check: check.to_owned(), status: status.to_owned(), summary: summary.to_owned() };
+            Check::failed(check, &findings).unwrap_or_else(passed)
+        };
+        Diagnosis { checks: CHECKS.into_iter().map(check).collect(), found: findings.into() }
+    }
+}
+
+fn voters(status: &Status) -> Option<Finding> {
+    let voters = status.members.iter().filter(|member| member.voter).count();
+    (voters > 0 && voters % 2 == 0).then(|| {
+        let message = format!(
+            "the cluster has {voters} voters and needs {} of them for a quorum, so it survives no more failures than with {}",
+            voters / 2 + 1,
+            voters - 1
+        );
+        let fix = "add a node, or make a learner vote with `roo node promote`";
+        Finding::new("voters", Severity::Warning, message, fix)
+    })
+}
+
+fn descriptors(node: &Node, connections: u64) -> Option<Finding> {
+    let limit = getrlimit(Resource::Nofile).current?;
+    // Listing the directory takes a descriptor itself.
+    let open = match std::fs::read_dir("/proc/self/fd") {
+        Ok(entries) => entries.count() as u64,
+        Err(error) if error.raw_os_error() == Some(rustix::io::Errno::MFILE.raw_os_error()) => limit,
+        Err(_) => 0,
+    };
+    let (clients, is_exhausted) = (fd_limit::clients_within(limit), open >= limit / 10 * 9);
+    let message = if is_exhausted {
+        format!("{node} has {open} of {limit} file descriptors open")
+    } else if clients < connections {
+        format!("{node} may open {limit} files, enough for about {clients} of {connections} concurrent clients")
+    } else {
+        return None;
+    };
+    let fix = format!(
+        "raise the limit to {} (`ulimit -Hn`, systemd's LimitNOFILE=, `ulimits:` in a stack file), or lower --connections",
+        fd_limit::needed_for(connections).max(2 * open)
+    );
+    Some(Finding::new("descriptors", Severity::error_if(is_exhausted), message, fix).about(node.id))
+}

@@ -1,0 +1,64 @@
+//! A problem and its fix.
+
+use std::collections::HashMap;
+
+use serde::{Deserialize, Serialize};
+
+/// The most findings of one check in a response.
+pub(super) const PER_CHECK_MAX: usize = 20;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Severity {
+    /// Something does not work, or is unsafe.
+    Error,
+    /// Something is likely to fail, or may be intended.
+    Warning,
+}
+
+impl Severity {
+    pub(super) fn error_if(is_error: bool) -> Self {
+        if is_error { Self::Error } else { Self::Warning }
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Finding {
+    pub(crate) check: String,
+    pub(crate) severity: Severity,
+    /// The node ID, rule, name or service that it is about.
+    pub(crate) subject: Option<String>,
+    pub(crate) message: String,
+    pub(crate) fix: String,
+}
+
+impl Finding {
+    pub(crate) fn new(check: &str, severity: Severity, message: impl Into<String>, fix: impl Into<String>) -> Self {
+        Self { check: check.to_owned(), severity, subject: None, message: message.into(), fix: fix.into() }
+    }
+
+    pub(super) fn about(self, subject: impl ToString) -> Self {
+        Self { subject: Some(subject.to_string()), ..self }
+    }
+}
+
+/// A bounded list, errors first.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Findings {
+    pub(crate) findings: Vec<Finding>,
+    /// How many are left out.
+    pub(crate) omitted: usize,
+}
+
+impl From<Vec<Finding>> for Findings {
+    fn from(mut findings: Vec<Finding>) -> Self {
+        let (total, mut counts) = (findings.len(), HashMap::<String, usize>::new());
+        findings.sort_by_key(|finding| finding.severity);
+        findings.retain(|finding| {
+            let count = counts.entry(finding.check.clone()).or_default();
+            *count += 1;
+            *count <= PER_CHECK_MAX
+        });
+        Self { omitted: total - findings.len(), findings }
+    }
+}

@@ -1,0 +1,102 @@
+//! The state of the whole cluster, for the dashboard and `roo doctor`: traffic, instance health and problems.
+//!
+//! Each node keeps its own figures in memory. The node that is asked calls all others and merges their answers, so nothing
+//! here needs a quorum.
+
+pub(crate) mod attention;
+mod calls;
+pub(crate) mod doctor;
+pub(crate) mod finding;
+pub(crate) mod health;
+pub(crate) mod traffic;
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use roo_kv::Store;
+use roo_proxy::Control;
+use serde::{Deserialize, Serialize};
+
+use crate::certs::Certs;
+use crate::certs::status::CertificateBook;
+use crate::context::Context;
+use crate::discovery::Discovery;
+use crate::discovery::docker::SwarmBook;
+use crate::metrics::Metrics;
+use crate::routes::RouteBook;
+use crate::store::keys;
+use crate::store::vault::Vault;
+
+/// Answers the calls of other nodes, and asks them.
+pub(crate) struct Monitor {
+    store: Store,
+    vault: Arc<Vault>,
+    control: Control,
+    routes: RouteBook,
+    certificates: CertificateBook,
+    swarm: Option<SwarmBook>,
+    traffic: Mutex<traffic::Recorder>,
+    settings: doctor::Settings,
+}
+
+impl Monitor {
+    pub(crate) fn start(
+        context: &mut Context<'_>,
+        routes: &RouteBook,
+        certs: &Certs,
+        discovery: &Discovery,
+        metrics: &Metrics,
+        listeners: &[(&'static str, SocketAddr)],
+    ) -> Arc<Self> {
+        let monitor = Arc::new(Self {
+            store: context.store.clone(),
+            vault: context.vault.clone(),
+            control: context.control.clone(),
+            routes: routes.clone(),
+            certificates: certs.certificates.clone(),
+            swarm: discovery.swarm.clone(),
+            traffic: Mutex::new(traffic::Recorder::new(metrics.clone())),
+            settings: doctor::Settings::new(context.config, listeners),
+        });
+        traffic::serve(&monitor);
+        health::serve(&monitor);
+        attention::serve(&monitor);
+        doctor::serve(&monitor);
+        let (recording, shutdown) = (traffic::record(monitor.clone()), context.shutdown.clone());
+        context.tasks.spawn(async move {
+            shutdown.run_until_cancelled(recording).await;
+        });
+        monitor
+    }
+}
+
+/// The routes that a question is about.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Selection {
+    All,
+    /// The rules that start with one of these.
+    Prefixes(Vec<String>),
+    Rule(String),
+}
+
+impl Selection {
+    /// The routes that a token with these key prefixes may read; `None` stands for every key.
+    pub(crate) fn readable(key_prefixes: Option<Vec<String>>) -> Self {
+        match key_prefixes {
+            Some(prefixes) if !prefixes.iter().any(|prefix| keys::ROUTE_PREFIX.starts_with(prefix.as_str())) => {
+                let of_rules = prefixes.iter().filter_map(|prefix| prefix.strip_prefix(keys::ROUTE_PREFIX));
+                Self::Prefixes(of_rules.map(str::to_owned).collect())
+            }
+            _ => Self::All,
+        }
+    }
+
+    fn includes(&self, rule: &str) -> bool {
+        match self {
+            Self::All => true,
+            Self::Prefixes(prefixes) => prefixes.iter().any(|prefix| rule.starts_with(prefix.as_str())),
+            Self::Rule(own) => own == rule,
+        }
+    }
+}

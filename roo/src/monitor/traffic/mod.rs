@@ -1,0 +1,178 @@
+//! Requests, errors and latency of the last hour, summed over all nodes.
+
+mod history;
+mod totals;
+
+use std::sync::Arc;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use tokio::time::Instant;
+
+use self::history::{Batch, HOUR, History, ROUTE_STEP, TOTAL_STEP};
+use self::totals::{FIELDS, Totals};
+use super::calls::{self, Answers};
+use super::{Monitor, Selection};
+use crate::metrics::Metrics;
+use crate::metrics::sampler::Sampler;
+
+const TOPIC: &str = "traffic/1";
+
+/// The seconds that `recent` totals cover at most.
+const RECENT: u64 = 300;
+/// The seconds that the sparkline of a route covers.
+const SPARK: u64 = 900;
+/// A query samples the counters unless the last sample is younger than this.
+const MAX_AGE: Duration = Duration::from_secs(1);
+
+/// Samples this node's counters into its history.
+pub(super) struct Recorder {
+    sampler: Sampler,
+    history: History,
+    /// When the last sample was taken, and the same in seconds since 1970.
+    sampled: (Instant, u64),
+}
+
+#[derive(Serialize, Deserialize)]
+struct Question {
+    selections: Vec<Selection>,
+    /// [`TOTAL_STEP`] for [`Selection::All`], or [`ROUTE_STEP`].
+    step: u64,
+    seconds: u64,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Answer {
+    /// The node's clock.
+    now: u64,
+    is_complete: bool,
+    /// For each selection: the intervals with requests, by their start.
+    points: Vec<Vec<(u64, Totals)>>,
+}
+
+impl Recorder {
+    pub(super) fn new(metrics: Metrics) -> Self {
+        let sampled = (Instant::now(), now().as_secs());
+        Self { sampler: Sampler::new(metrics), history: History::default(), sampled }
+    }
+
+    /// Not inlined, so that profiles show the whole cost of collection under this name.
+    #[inline(never)]
+    fn sample(&mut self) {
+        let mut batch = Batch::default();
+        self.sampler.sample(|route, sample| batch.add(route, sample));
+        // Every interval starts with a sample, so these requests belong to the interval of the previous one.
+        let (_, previous) = std::mem::replace(&mut self.sampled, (Instant::now(), now().as_secs()));
+        self.history.record(previous, batch);
+    }
+
+    fn answer(&mut self, Question { selections, step, seconds }: &Question) -> Answer {
+        if self.sampled.0.elapsed() >= MAX_AGE {
+            self.sample();
+        }
+        let now = now().as_secs();
+        let points = |selection| self.history.points(selection, *step, now.saturating_sub(*seconds));
+        let is_complete = *step == TOTAL_STEP || self.history.is_complete();
+        Answer { now, is_complete, points: selections.iter().map(points).collect() }
+    }
+}
+
+pub(super) fn serve(monitor: &Arc<Monitor>) {
+    calls::serve(monitor, TOPIC, |monitor, question: Question| async move { monitor.traffic.lock().answer(&question) });
+}
+
+/// Samples at the start of every interval. Never returns.
+pub(super) async fn record(monitor: Arc<Monitor>) {
+    loop {
+        let now = now();
+        let next = Duration::from_secs((now.as_secs() / TOTAL_STEP + 1) * TOTAL_STEP);
+        tokio::time::sleep(next - now).await;
+        monitor.traffic.lock().sample();
+    }
+}
+
+fn now() -> Duration {
+    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
+}
+
+/// The intervals of a response. The last one contains `now`.
+struct Window {
+    now: u64,
+    step: u64,
+    len: usize,
+}
+
+impl Window {
+    fn start(&self) -> u64 {
+        (self.now / self.step + 1).saturating_sub(self.len as u64) * self.step
+    }
+
+    /// The sum of all nodes for the selection at `index`, for every interval.
+    fn merge(&self, answers: &Answers<Answer>, index: usize) -> Vec<Totals> {
+        let mut merged = vec![Totals::default(); self.len];
+        for (_, answer) in &answers.answered {
+            // Corrects the node's clock skew, in whole steps.
+            let shift = ((self.now as f64 - answer.now as f64) / self.step as f64).round() as i64;
+            for (start, totals) in answer.points.get(index).into_iter().flatten() {
+                let slot = (start / self.step).saturating_add_signed(shift).checked_sub(self.start() / self.step);
+                if let Some(slot) = slot.and_then(|slot| usize::try_from(slot).ok()) {
+                    merged[slot.min(self.len - 1)].add(&totals.0);
+                }
+            }
+        }
+        merged
+    }
+
+    /// The totals of the last [`RECENT`] seconds, and how many seconds they cover exactly.
+    fn recent(&self, merged: &[Totals]) -> (Totals, u64) {
+        let totals = Totals::sum(&merged[self.len - (RECENT / self.step) as usize..]);
+        (totals, RECENT - self.step + self.now % self.step + 1)
+    }
+}
+
+impl Monitor {
+    /// The response of `/roo/v1/traffic`.
+    pub(crate) async fn traffic(&self, selection: Selection) -> Value {
+        let step = if selection == Selection::All { TOTAL_STEP } else { ROUTE_STEP };
+        let (window, answers) = self.ask_traffic(Question { selections: vec![selection], step, seconds: HOUR }).await;
+        let merged = window.merge(&answers, 0);
+        let mut columns: [Vec<Value>; FIELDS.len()] = Default::default();
+        for totals in &merged {
+            columns.iter_mut().zip(totals.values()).for_each(|(column, value)| column.push(value));
+        }
+        let (recent, recent_seconds) = window.recent(&merged);
+        json!({
+            "start": window.start(),
+            "step": step,
+            "now": window.now,
+            "series": FIELDS.into_iter().zip(columns).collect::<Value>(),
+            "hour": Totals::sum(&merged).to_json(),
+            "recent": recent.to_json(),
+            "recent_seconds": recent_seconds,
+            "complete": answers.answered.iter().all(|(_, answer)| answer.is_complete),
+            "nodes": answers.coverage(),
+        })
+    }
+
+    /// The recent totals and a sparkline for each rule, and the number of nodes that did not answer.
+    pub(crate) async fn recent_traffic(&self, rules: &[String]) -> (Vec<Value>, usize) {
+        let selections = rules.iter().cloned().map(Selection::Rule).collect();
+        let (window, answers) = self.ask_traffic(Question { selections, step: ROUTE_STEP, seconds: SPARK }).await;
+        let row = |index| {
+            let merged = window.merge(&answers, index);
+            let (recent, seconds) = window.recent(&merged);
+            let mut row = recent.to_json();
+            row["seconds"] = seconds.into();
+            row["spark"] = merged.iter().map(Totals::requests).collect();
+            row
+        };
+        ((0..rules.len()).map(row).collect(), answers.missing.len())
+    }
+
+    async fn ask_traffic(&self, question: Question) -> (Window, Answers<Answer>) {
+        let answers = calls::ask_all(&self.store, TOPIC, &question, calls::TIMEOUT).await;
+        let Question { step, seconds, .. } = question;
+        (Window { now: now().as_secs(), step, len: (seconds / step) as usize }, answers)
+    }
+}

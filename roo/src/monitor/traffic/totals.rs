@@ -1,0 +1,73 @@
+//! Sums of samples, and their latency percentiles.
+
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use crate::metrics::BOUNDS;
+use crate::metrics::sampler::{BUCKETS, CLIENT_ERRORS, COLUMNS, ERRORS};
+
+/// The fields of the JSON form.
+pub(super) const FIELDS: [&str; 6] = ["requests", "client_errors", "errors", "p50_ms", "p90_ms", "p99_ms"];
+
+/// The columns of a sample, summed over time, routes or nodes.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Totals(pub(super) [u64; COLUMNS]);
+
+impl Totals {
+    pub(super) fn add<T: Copy + Into<u64>>(&mut self, counts: &[T; COLUMNS]) {
+        for (sum, count) in self.0.iter_mut().zip(counts) {
+            *sum = sum.saturating_add((*count).into());
+        }
+    }
+
+    pub(super) fn sum(all: &[Self]) -> Self {
+        let mut sum = Self::default();
+        all.iter().for_each(|totals| sum.add(&totals.0));
+        sum
+    }
+
+    pub(super) fn requests(&self) -> u64 {
+        self.0[..BUCKETS].iter().copied().fold(0, u64::saturating_add)
+    }
+
+    /// Interpolates within a bucket, as Prometheus's `histogram_quantile` does. Above the last bound it is that bound.
+    fn quantile_ms(&self, quantile: f64) -> Option<f64> {
+        let rank = quantile * Some(self.requests()).filter(|requests| *requests > 0)? as f64;
+        let (mut below, mut lower) = (0.0, 0.0);
+        for (count, upper) in self.0.iter().map(|count| *count as f64).zip(BOUNDS) {
+            if below + count >= rank {
+                lower += (upper - lower) * (rank - below) / count;
+                break;
+            }
+            (below, lower) = (below + count, upper);
+        }
+        Some((lower * 1e5).round() / 100.0)
+    }
+
+    /// The values of [`FIELDS`].
+    pub(super) fn values(&self) -> [Value; 6] {
+        let [p50, p90, p99] = [0.5, 0.9, 0.99].map(|quantile| json!(self.quantile_ms(quantile)));
+        [self.requests().into(), self.0[CLIENT_ERRORS].into(), self.0[ERRORS].into(), p50, p90, p99]
+    }
+
+    pub(super) fn to_json(self) -> Value {
+        FIELDS.into_iter().zip(self.values()).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn percentiles_are_interpolated_within_their_bucket() {
+        let mut totals = Totals::default();
+        assert_eq!(totals.quantile_ms(0.5), None);
+        // 80 up to 1 ms, 15 from 50 to 100 ms, 5 over 30 s.
+        (totals.0[0], totals.0[6], totals.0[BUCKETS - 1], totals.0[ERRORS]) = (80, 15, 5, 5);
+        let expected = json!({
+            "requests": 100, "client_errors": 0, "errors": 5, "p50_ms": 0.63, "p90_ms": 83.33, "p99_ms": 30_000.0,
+        });
+        assert_eq!(totals.to_json(), expected);
+    }
+}
