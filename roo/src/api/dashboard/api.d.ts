@@ -54,7 +54,6 @@ declare namespace Api {
     client_errors: number;
     errors: number;
     p50_ms: number | null;
-    p90_ms: number | null;
     p99_ms: number | null;
   }
 

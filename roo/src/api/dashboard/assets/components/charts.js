@@ -16,6 +16,11 @@ import { segmented } from "./basics.js";
  * @property {Line[]} lines
  */
 
+const POINTS_MAX = 120;
+const COUNTS = /** @type {const} */ (["requests", "errors", "client_errors"]);
+const PERCENTILES = /** @type {const} */ (["p50_ms", "p99_ms"]);
+const NO_TRAFFIC = { rate: 0, requests: 0, errors: 0, client_errors: 0, p50_ms: null, p99_ms: null };
+
 const share = (/** @type {number} */ part, /** @type {number} */ total) => (total ? (100 * part) / total : null);
 
 /** @type {Chart[]} */
@@ -61,12 +66,14 @@ export function rangePicker() {
 
 /** @param {Api.Traffic} traffic @param {Api.Version[]} changes */
 export function trafficCharts(traffic, changes = []) {
-  const points = toPoints(traffic).slice(-Math.round((param("range") === "15m" ? 900 : 3600) / traffic.step));
   const { recent, now } = traffic;
+  const range = param("range") === "15m" ? 900 : 3600;
+  const step = traffic.step * Math.ceil(range / POINTS_MAX / traffic.step);
+  const points = toPoints(traffic, step).slice(-Math.round(range / step));
   const summary = { ...recent, time: now, rate: recent.requests / Math.max(1, traffic.recent_seconds) };
   const markers = changes.flatMap((change) => {
     const at = Date.parse(change.time ?? "") / 1000;
-    const index = Math.min(points.length - 1, Math.floor((at - points[0].time) / traffic.step));
+    const index = Math.min(points.length - 1, Math.floor((at - points[0].time) / step));
     return index >= 0 ? [{ index, text: `${change.rule} ${change.action}` }] : [];
   });
   const { missing } = traffic.nodes;
@@ -78,24 +85,29 @@ export function trafficCharts(traffic, changes = []) {
   return h("div", h("div.charts", charts), gaps.length > 0 && h("p.footnote", gaps.join(" ")));
 }
 
-/** @param {Api.Traffic} traffic @returns {Point[]} */
-function toPoints({ series, start, step, now }) {
-  const last = series.requests.length - 1;
-  return series.requests.map((requests, index) => {
-    const time = start + index * step;
-    // The last step is still filling. Alone, its first moments would draw a drop or a spike.
-    const lastRate = () => (requests + (series.requests[index - 1] ?? 0)) / (step + Math.max(0, now - time));
-    return {
-      time,
-      requests,
-      rate: index === last ? lastRate() : requests / step,
-      errors: series.errors[index],
-      client_errors: series.client_errors[index],
-      p50_ms: series.p50_ms[index],
-      p90_ms: series.p90_ms[index],
-      p99_ms: series.p99_ms[index],
-    };
+/**
+ * Merges the API's steps into longer ones. Counts add up; of the percentiles the highest is kept.
+ * @param {Api.Traffic} traffic
+ * @param {number} step in seconds
+ */
+function toPoints({ series, start, step: sourceStep, now }, step) {
+  /** @type {Point[]} */
+  const points = [];
+  series.requests.forEach((_, index) => {
+    const time = Math.floor((start + index * sourceStep) / step) * step;
+    if (points.at(-1)?.time !== time) points.push({ time, ...NO_TRAFFIC });
+    const point = points[points.length - 1];
+    for (const name of COUNTS) point[name] += series[name][index];
+    for (const name of PERCENTILES) {
+      const value = series[name][index];
+      if (value !== null) point[name] = Math.max(value, point[name] ?? 0);
+    }
+    point.rate = point.requests / step;
   });
+  // The last step is still filling. Alone, its first moments would draw a drop or a spike.
+  const [previous, last] = points.slice(-2);
+  last.rate = (previous.requests + last.requests) / Math.max(step, now - previous.time);
+  return points;
 }
 
 /** @param {Chart} chart @param {Point[]} points @param {Point} summary @param {{index: number, text: string}[]} markers */
@@ -110,6 +122,7 @@ function chartView({ title, unit, format, floor, lines }, points, summary, marke
   const left = (/** @type {number} */ at) => ({ left: `${(100 * at) / (points.length - 1)}%` });
   const marked = markers.find((marker) => index >= 0 && Math.abs(marker.index - index) <= points.length / 100);
   const paths = lines.toReversed().flatMap((line) => linePaths(points.map(line.value), max, line));
+  const tick = (/** @type {number} */ level) => h("span", format(max * level));
   const label = `${title}: ${text(lines[0])} ${unit}. The arrow keys move through time.`;
   return h(
     "section.card.chart",
@@ -124,10 +137,10 @@ function chartView({ title, unit, format, floor, lines }, points, summary, marke
     h(
       "div.plot",
       { tabindex: 0, role: "img", "aria-label": label, ...cursorHandlers(points, index) },
-      [1, 0.5].map((level) => h("span.gridline", { style: { bottom: `${level * 100}%` } }, format(max * level))),
+      [1, 0.5].map((level) => h("span.gridline", { style: { bottom: `${level * 100}%` } }, tick(level))),
       h(
         "div",
-        markers.map((marker) => h("span.marker", { style: left(marker.index) })),
+        [...new Set(markers.map((marker) => marker.index))].map((at) => h("span.marker", { style: left(at) })),
       ),
       h("svg", { viewBox: "0 0 100 100", preserveAspectRatio: "none" }, paths),
       index >= 0 && h("span.cursor", { style: left(index) }),

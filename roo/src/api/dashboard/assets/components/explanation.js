@@ -53,13 +53,18 @@ function form(question) {
 }
 
 /** @param {Api.Explanation} explanation */
-function verdict({ outcome, why, location, upstream_path: path, route, instances = [] }) {
+function verdict({ outcome, why, location, upstream_path: path, route, instances = [], policies = [] }) {
   const reason = why ? `: ${why}` : "";
   if (route?.error) return notice("error", prose(`The route is closed: ${route.error}`));
+  // The outcome is that of routing. Policies tell only in words that they refuse the request.
+  const refusal = policies.find(({ effect }) => /answers 503$|(gets|all \w+ get) 40[13]$/.test(effect));
+  if (refusal) return notice("warning", ["Refused by ", h("code", refusal.policy), `: ${refusal.effect}`]);
   if (outcome === "redirect") return notice("ok", `Redirected${location ? ` to ${location}` : ""}${reason}`);
   if (outcome !== "forward") return notice("error", `${outcome === "refuse" ? "Refused" : "Not routed"}${reason}`);
   if (!instances.some(isServing)) return notice("warning", "A route matches, but no instance is ready.");
-  return notice("ok", ["Forwarded", path && [" as ", h("code", path)], reason, " if the policies admit it."].flat());
+  const isGuarded = policies.some(({ policy }) => /^auth\.|_clients$/.test(policy));
+  const target = path ? [" as ", h("code", path)] : [];
+  return notice("ok", ["Forwarded", ...target, reason, isGuarded && ", if its access policies admit it"]);
 }
 
 /** @param {{state: string}} instance */
@@ -75,8 +80,8 @@ function steps(explanation) {
   const line = (/** @type {Child} */ subject, /** @type {string | undefined} */ why) =>
     h("li", subject, " ", h("span.muted", prose(why ?? "")));
   const certificateLine = certificate && [
-    status(certificate.state === "ready" ? "ok" : "warning", capitalized(certificate.state)),
-    certificate.name && [" ", h("a", { href: href("certificates", certificate.name) }, certificate.name)],
+    status(certificate.state === "ready" ? "ok" : "warning", certificate.name ? "" : capitalized(certificate.state)),
+    certificate.name && h("a", { href: href("certificates", certificate.name) }, certificate.name),
   ];
   /** @type {[string, import("../lib/dom.js").VNode[]][]} */
   const all = [
@@ -87,7 +92,7 @@ function steps(explanation) {
       "Instances",
       instances.map((instance) => {
         const name = status(isServing(instance) ? "ok" : "error", instance.address ?? instance.destination);
-        return line(name, `${percent(instance.percent, 100)} · ${instance.why}`);
+        return line(name, [percent(instance.percent, 100), instance.why].filter(Boolean).join(" · "));
       }),
     ],
     ["Similar routes", near.map(({ origin, why }) => line(ruleLink(origin), why))],

@@ -14,7 +14,7 @@ export function useAttention() {
 
 /** The page that shows a finding's subject. @param {Api.Finding} finding */
 export function pageOf({ check, subject }) {
-  if (["quorum", "node", "disk", "port"].includes(check)) return { section: "nodes", link: href("nodes") };
+  if (["quorum", "node", "disk", "store", "port"].includes(check)) return { section: "nodes", link: href("nodes") };
   if (!subject) return undefined;
   if (check === "route" || check === "instances") return { section: "routes", link: href("routes", subject) };
   if (check === "pause") return { section: "routes", link: href("routes", "", { q: subject }) };

@@ -53,7 +53,9 @@ export function versionList(versions, current) {
 /** @param {Api.RouteDocument | null | undefined} before @param {Api.RouteDocument | null} after */
 function diff(before, after) {
   const [old, next] = [before, after].map((document) => new Map(flatten(document)));
-  const changed = [...new Set([...old.keys(), ...next.keys()])].filter((name) => old.get(name) !== next.get(name));
+  const changed = [...new Set(["to", ...old.keys(), ...next.keys()])].filter(
+    (name) => old.get(name) !== next.get(name),
+  );
   const lines = changed.flatMap((name) => [
     old.has(name) && h("del", `${name}: ${old.get(name)}`),
     next.has(name) && h("ins", `${name}: ${next.get(name)}`),

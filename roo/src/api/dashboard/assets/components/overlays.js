@@ -69,11 +69,11 @@ export function openForm({ title, action, isDestructive, fields, submit }) {
   );
 }
 
-/** @param {Tone} tone @param {Child} message @param {[string, () => unknown]} [action] */
+/** Errors and toasts with an action stay until they are dismissed. @param {Tone} tone @param {Child} message @param {[string, () => unknown]} [action] */
 export function showToast(tone, message, action) {
   toast = { tone, message, action };
   clearTimeout(toastTimer);
-  toastTimer = setTimeout(hideToast, TOAST_MS);
+  if (tone !== "error" && !action) toastTimer = setTimeout(hideToast, TOAST_MS);
   render();
 }
 
@@ -94,7 +94,8 @@ export async function report(write, done) {
 }
 
 export function overlays() {
-  const action = toast?.action && button(...toast.action);
+  const dismiss = button(icon("close"), hideToast, { class: "quiet", "aria-label": "Dismiss" });
+  const action = [toast?.action && button(...toast.action), dismiss];
   return [
     dialog && dialogView(dialog.title, dialog.view()),
     h("div.toast", { "aria-live": "polite" }, toast && notice(toast.tone, toast.message, action)),
@@ -104,7 +105,15 @@ export function overlays() {
 /** @param {string} title @param {Child} body */
 function dialogView(title, body) {
   const oncreate = (/** @type {HTMLDialogElement} */ element) => element.showModal();
-  const oncancel = () => closeDialog();
+  const own = dialog;
+  // Browsers may close a dialog without a `cancel` event, and `close` comes only later.
+  const onclose = () => dialog === own && closeDialog();
   const close = button(icon("close"), closeDialog, { class: "quiet close", "aria-label": "Close" });
-  return h("dialog", { key: title, "aria-label": title, oncreate, oncancel }, h("h2", title), body, close);
+  return h(
+    "dialog",
+    { key: title, "aria-label": title, oncreate, oncancel: onclose, onclose },
+    h("h2", title),
+    body,
+    close,
+  );
 }

@@ -9,6 +9,8 @@ import { openForm, showToast } from "./overlays.js";
 /** @typedef {"rule" | "to" | "settings"} Field */
 
 const TYPING_MS = 300;
+/** An indented JSON array without objects. Line breaks occur only outside strings. */
+const PLAIN_LIST = /\[\n(?: *["\d].*\n)+ *\]/g;
 
 /** Starting points for the settings that are used most. @type {Record<string, Api.RouteDocument>} */
 const EXAMPLES = {
@@ -171,6 +173,7 @@ class Editor {
       h("div.tags", { role: "group", "aria-label": "Add a setting" }, Object.keys(EXAMPLES).map(example)),
       h(
         "div.verdict",
+        !problem && !validation && notice("info", "Roo checks the route while you type."),
         problem?.field === null && notice("error", errorText(problem.error)),
         validation?.warnings.length === 0 && notice("ok", prose(`\`${validation.rule}\` is valid.`)),
         validation?.warnings.map((warning) => notice("warning", prose(warning))),
@@ -181,7 +184,9 @@ class Editor {
 
 /** @param {Api.RouteDocument} settings */
 function pretty(settings) {
-  return Object.keys(settings).length ? JSON.stringify(settings, null, 2) : "";
+  const onOneLine = (/** @type {string} */ list) =>
+    list.length > 120 ? list : list.replace(/(,?)\n */g, (_, comma) => comma && ", ");
+  return Object.keys(settings).length ? JSON.stringify(settings, null, 2).replace(PLAIN_LIST, onOneLine) : "";
 }
 
 /** @param {Api.RouteDetails} [route] the route to edit; without it, a new one is added */

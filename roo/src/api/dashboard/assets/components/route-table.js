@@ -9,6 +9,8 @@ import { table } from "./table.js";
 
 /** @typedef {import("./table.js").Column<Api.Route>} Column */
 
+const ERROR_SHARE_NOTABLE = 0.01;
+
 /** @param {Api.Route} route @param {Api.Health | undefined} health */
 export function routeStatus(route, health) {
   if (route.error) return status("error", "Closed");
@@ -60,7 +62,11 @@ export function routeTable(routes, isBrief = false) {
     ["Source", source, "wider limited"],
   ];
   const errors = (/** @type {Api.Totals} */ traffic) =>
-    h("span", { class: traffic.errors ? "bad" : "muted" }, percent(traffic.errors, traffic.requests));
+    h(
+      "span",
+      { class: traffic.errors >= traffic.requests * ERROR_SHARE_NOTABLE ? "bad" : "muted" },
+      percent(traffic.errors, traffic.requests),
+    );
   return table(routes, (route) => route.rule, [
     ["Route", name, "grow"],
     ["Status", (route) => routeStatus(route, route.health)],

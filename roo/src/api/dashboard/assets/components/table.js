@@ -79,7 +79,8 @@ export function paged(rows, view) {
 function pager(shown, total, back, forward, page = pageNumber()) {
   if (!back && !forward) return null;
   const first = page * PAGE_SIZE;
-  const range = `${count(first + 1)}–${count(first + shown)}${total === undefined ? "" : ` of ${count(total)}`}`;
+  const range =
+    total === undefined ? `Page ${page + 1}` : `${count(first + 1)}–${count(first + shown)} of ${count(total)}`;
   const step = (/** @type {string} */ label, /** @type {Record<string, string> | null} */ params) =>
     button(label, () => params && setParams(params), { disabled: !params });
   return h("footer.pager", h("span.muted", shown > 0 && range), step("Previous", back), step("Next", forward));

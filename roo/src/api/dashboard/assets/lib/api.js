@@ -14,9 +14,10 @@ export class ApiError extends Error {
     this.hint = hint;
   }
 
-  /** @param {unknown} error */
+  /** Narrows what a `catch` got. Any other error is a bug, and is thrown again. @param {unknown} error */
   static from(error) {
-    return error instanceof ApiError ? error : new ApiError(0, "unreachable", "Roo does not respond");
+    if (error instanceof ApiError) return error;
+    throw error;
   }
 }
 
@@ -48,6 +49,6 @@ export async function call(method, path, { body, signal, timeout = TIMEOUT_MS } 
     const code = data.code ?? (status >= 502 ? "unreachable" : "unknown");
     throw new ApiError(status, code, data.error ?? data.message ?? `the response has status ${status}`, data.hint);
   } catch (error) {
-    throw ApiError.from(error);
+    throw error instanceof ApiError ? error : new ApiError(0, "unreachable", "Roo does not respond");
   }
 }

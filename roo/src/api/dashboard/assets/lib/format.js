@@ -24,7 +24,9 @@ export function compact(value) {
 
 /** @param {number} part @param {number} total */
 export function percent(part, total) {
-  return total ? `${compact((100 * part) / total)}%` : NONE;
+  if (!total) return NONE;
+  const value = (100 * part) / total;
+  return `${compact(value >= 0.01 && value < 1 ? Number(value.toFixed(2)) : value)}%`;
 }
 
 /** @param {number | null | undefined} value */

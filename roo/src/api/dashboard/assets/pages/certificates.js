@@ -32,6 +32,12 @@ function state({ state, failures }) {
   return status(state === "waiting" || state === "unused" ? "info" : "error", capitalized(state));
 }
 
+/** The organization and common name of the issuer's distinguished name. @param {Api.Certificate} certificate */
+function issuerName({ issuer }) {
+  const parts = issuer?.split(", ").flatMap((part) => /^(?:O|CN)=(.*)/.exec(part)?.[1] ?? []);
+  return parts?.join(" ") || issuer;
+}
+
 /** The expiry, with a bar of the lifetime that is left. @param {Api.Certificate} certificate */
 function expiry({ not_before: from, not_after: until }) {
   if (!from || !until) return h("span.faint", NONE);
@@ -86,7 +92,7 @@ function certificateTable(rows) {
     ["Name", ({ name }) => h("a", { href: href("certificates", name) }, name), "grow"],
     ["State", state],
     ["Expires", expiry],
-    ["Issuer", (row) => h("span.muted", row.issuer ?? NONE), "wider limited"],
+    ["Issuer", (row) => h("span.muted", { title: row.issuer }, issuerName(row) ?? NONE), "wider limited"],
     ["Last error or note", note, "grow wide"],
     ["", renewButton, "number wide"],
   ]);
@@ -107,7 +113,7 @@ function mainFacts(certificate) {
     ["Served by", wildcard && h("a", { href: href("certificates", wildcard) }, wildcard)],
     ["Expires", certificate.not_after && expiry(certificate)],
     ["Renews", renewal && time(renewal)],
-    ["Issuer", certificate.issuer],
+    ["Issuer", issuerName(certificate)],
   ];
 }
 

@@ -1,40 +1,53 @@
 // The key browser. It reads this node's copy of the store, so it works without a quorum.
 
-import { card, empty, facts, loaded, pageHeader, searchField } from "../components/basics.js";
+import { card, empty, facts, loaded, pageHeader, searchField, segmented } from "../components/basics.js";
 import { cursorPager, PAGE_SIZE, table } from "../components/table.js";
-import { url } from "../lib/api.js";
+import { ROUTE_PREFIX, url } from "../lib/api.js";
 import { h } from "../lib/dom.js";
 import { bytes, count, visible } from "../lib/format.js";
 import { use } from "../lib/resources.js";
 import { param, withParams } from "../lib/router.js";
 
+/** @import { Resource } from "../lib/resources.js" */
+
+const RESERVED = "com.roo.";
+const LAST_CHARACTER = "\u{10ffff}";
 const PREVIEW_BYTES = 120;
 const TEXT_BYTES_MAX = 64 * 1024;
 const HEX_BYTES_MAX = 4096;
 
-/** @param {string} prefix */
-function listUrl(prefix) {
+/** @param {string} prefix @param {string} cursor @param {string} slot @returns {Resource<Api.Entries>} */
+function usePage(prefix, cursor, slot) {
   // A browser resolves `.` and `..` in a path, even if encoded. Start just before such keys instead.
   const isDots = prefix === "." || prefix === "..";
-  const cursor = param("cursor") || (isDots ? `${prefix.slice(1)}-\u{10ffff}` : "");
-  return url`/roo/v1/kvs/${isDots ? "" : prefix}?meta=1&level=stale&limit=${PAGE_SIZE}&cursor=${cursor}`;
+  const after = cursor || (isDots ? `${prefix.slice(1)}-${LAST_CHARACTER}` : "");
+  const path = url`/roo/v1/kvs/${isDots ? "" : prefix}?meta=1&level=stale&limit=${PAGE_SIZE}&cursor=${after}`;
+  return use(path, { slot, stored: true });
 }
 
 export function keysPage() {
   const prefix = param("prefix");
-  /** @type {import("../lib/resources.js").Resource<Api.Entries>} */
-  const page = use(listUrl(prefix), { slot: "keys", stored: true });
-  const entries = Object.values(page.data?.results ?? {}).filter(({ key }) => key.startsWith(prefix));
+  const first = usePage(prefix, param("cursor"), "keys");
+  // Without a prefix, Roo's own keys are skipped: there can be thousands among a few of the user's.
+  const isSkipping = !prefix && first.data?.cursor?.startsWith(RESERVED);
+  const last = isSkipping ? usePage("", RESERVED + LAST_CHARACTER, "keys after Roo's") : first;
+  const isListed = (/** @type {Api.Entry} */ { key }) => (prefix ? key.startsWith(prefix) : !key.startsWith(RESERVED));
+  const entries = Object.values({ ...first.data?.results, ...last.data?.results }).filter(isListed);
   // JavaScript puts the keys that look like integers first.
   entries.sort((one, other) => (one.key < other.key ? -1 : 1));
   const selected = entries.find(({ key }) => key === param("key"));
-  const list = loaded(page, ({ cursor }) => [
+  const list = loaded(last, ({ cursor }) => [
     entries.length ? entryTable(entries) : empty("No keys here", "Change the prefix, or run `roo kv put KEY VALUE`."),
     cursorPager(entries.length, cursor?.startsWith(prefix) ? cursor : null),
   ]);
+  const groups = segmented("Keys", "prefix", [
+    ["", "Yours"],
+    [ROUTE_PREFIX, "Routes"],
+    [RESERVED, "Internal"],
+  ]);
   return [
-    pageHeader("Keys", "The replicated store, as this node has it. Secrets are redacted."),
-    h("div.toolbar", searchField("Key prefix", "prefix")),
+    pageHeader("Keys", "The replicated store, as this node has it. Roo's own secrets are hidden."),
+    h("div.toolbar", searchField("Key prefix", "prefix"), groups),
     h("div", { class: selected && "columns with-details" }, h("div.card", list), selected && details(selected)),
   ];
 }
@@ -76,7 +89,7 @@ function entryTable(entries) {
 
 /** @param {Api.Entry} entry */
 function absence({ key }) {
-  return key.startsWith("com.roo.") ? "hidden" : "empty";
+  return key.startsWith(RESERVED) ? "hidden" : "empty";
 }
 
 /** @param {Api.Entry} entry */

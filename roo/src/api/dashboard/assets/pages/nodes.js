@@ -58,7 +58,8 @@ function nodeTable(nodes) {
         ];
   const lag = (/** @type {Api.Member} */ { behind }) =>
     behind === null ? NONE : `${count(behind)} ${behind === 1 ? "entry" : "entries"}`;
-  return table(nodes, (node) => node.id, [
+  const sorted = nodes.toSorted((one, other) => one.address.localeCompare(other.address, "en", { numeric: true }));
+  return table(sorted, (node) => node.id, [
     ["Address", (node) => [h("strong", node.address), " ", node.this && tag("this node")], "grow"],
     ["Role", ({ role }) => (role === "leader" ? tag("Leader", { class: "accent" }) : capitalized(role))],
     ["State", state],
