@@ -17,6 +17,16 @@ ruff=$HOME/.cache/roo/tools/python/bin/ruff
 "$ruff" format --no-cache --quiet --check tests
 count=$((count + 2))
 
+# Both come from conda-forge, which misc/install.sh uses only if micromamba is there.
+tools=$HOME/.cache/roo/tools
+export PATH=$tools/biome/bin:$tools/typescript/bin:$PATH
+if command -v biome >/dev/null && command -v tsc >/dev/null; then
+  (cd roo/src/api/dashboard && biome ci --error-on-warnings . && CONDA_PREFIX=$tools/typescript tsc --project .)
+  count=$((count + 2))
+else
+  echo "skipped: the dashboard's linter and type check need biome and tsc" >&2
+fi
+
 for crate in ring openssl-sys native-tls; do
   if cargo tree --locked --workspace --edges normal,build -i "$crate" 2>/dev/null | grep -q .; then
     echo "$crate is in the dependency graph; rustls over aws-lc-rs is the only TLS stack" >&2

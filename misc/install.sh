@@ -65,8 +65,8 @@ fi
 # Programs that Debian lacks come from conda-forge. Without micromamba, the tests that use them say what they left out.
 if [ "$task" != deny ] && has micromamba; then
   tools=$HOME/.cache/roo/tools
-  for package in oauth2-proxy traefik; do
-    has "$package" || [ -x "$tools/$package/bin/$package" ] ||
+  for package in oauth2-proxy traefik biome typescript; do
+    has "$package" || [ -x "$tools/$package/bin/${package/typescript/tsc}" ] ||
       micromamba create --yes --quiet --prefix "$tools/$package" --channel conda-forge "$package" >/dev/null ||
       echo "cannot install $package from conda-forge" >&2
   done
