@@ -1,7 +1,7 @@
 //! Nodes that follow a mock Docker daemon.
 
 mod addresses;
-mod daemon;
+pub(crate) mod daemon;
 mod dispatch;
 mod legacy;
 mod rules;

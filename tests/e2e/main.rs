@@ -10,6 +10,7 @@ mod access_log;
 mod api_tls;
 mod authentication;
 mod backup;
+mod browser;
 mod by_dns;
 mod by_records;
 mod ca_errors;

@@ -1,0 +1,60 @@
+//! The dashboard in Chromium. These tests start the nodes; the Python programs beside them drive the browser.
+
+use std::path::Path;
+
+use serde_json::{Value, json};
+use tokio::process::Command;
+
+use crate::docker::daemon::{Daemon, State, service};
+use crate::pebble::LOCAL_ONLY;
+use crate::support::cluster::{Cluster, Node, Start};
+use crate::support::context::Context;
+use crate::support::dns::Dns;
+use crate::support::process::python;
+use crate::support::upstream::Upstream;
+use crate::support::{Result, ensure};
+
+/// Markup that would run if a page parsed it.
+const HOSTILE: &str = "<img/src=x/onerror=alert(1)>\"'&amp;</td><script>alert(2)</script>";
+
+fn describe(node: &Node) -> Value {
+    json!({
+        "api": node.api.address, "http": node.http, "https": node.https, "raft": node.raft,
+        "token": node.api.token, "pid": node.process.id(),
+    })
+}
+
+async fn drive(program: &str, nodes: &[Node], upstream: &Upstream) -> Result<()> {
+    let nodes: Vec<Value> = nodes.iter().map(describe).collect();
+    let setup = json!({ "nodes": nodes, "upstream": upstream.url(), "hostile": HOSTILE });
+    let program = Path::new(env!("CARGO_MANIFEST_DIR")).join("e2e/browser").join(program);
+    let output = Command::new(python()).arg("-B").arg(program).arg(setup.to_string()).kill_on_drop(true).output().await?;
+    let printed = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+    ensure!(output.status.success(), "{printed}");
+    println!("{printed}");
+    Ok(())
+}
+
+#[tokio::test]
+async fn an_operator_runs_a_cluster_from_the_dashboard() -> Result<()> {
+    let (context, upstream) = (Context::new(), Upstream::saying("hello").await?);
+    let cluster = Cluster::start(&context, 3, &["--dashboard-host", "dashboard.localhost"]).await?;
+    drive("cluster.py", &cluster.nodes, &upstream).await
+}
+
+#[tokio::test]
+async fn one_node_shows_labels_failures_profiles_and_many_routes() -> Result<()> {
+    let (context, upstream) = (Context::new(), Upstream::saying("hello").await?);
+    let mut typo = service(HOSTILE, "typo.test", 1);
+    typo["ID"] = json!("typo");
+    typo["Spec"]["Labels"]["roo.port"] = json!(HOSTILE);
+    let services = vec![service("shop_web", "shop.test", 1), typo];
+    let daemon = Daemon::start(&context, "manager", State { services, ..State::default() })?;
+    let dns = Dns::start(Vec::new()).await?;
+    // The upstream does not speak TLS, so every order at this CA fails.
+    let broken_ca = format!("https://{}/directory", upstream.address);
+    let start = Start::new(&context, "node").without_authority().args(["--acme-directory", &broken_ca]).args(LOCAL_ONLY);
+    let node = start.args(daemon.args()).args(["--debug", "--resolver", &dns.address.to_string()]).spawn().await?;
+    node.ready().await?;
+    drive("single_node.py", &[node], &upstream).await
+}

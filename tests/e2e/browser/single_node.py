@@ -1,0 +1,112 @@
+"""One node without a secret. It follows a mock Docker daemon, its CA is broken, and profiling is on."""
+
+import re
+
+from harness import NODES, UPSTREAM, button, card, expect_text_only, go, row, run
+from playwright.sync_api import expect
+
+(NODE,) = NODES
+ASSET_BYTES_MAX = 300_000
+ROUTES = 10_000
+ROUTES_PER_TRANSACTION = 500
+ELEMENTS_MAX = 1_500
+
+
+def label_problems_are_listed_as_text(page):
+    page.goto(NODE.url)
+    expect_text_only(page, card(page, "Needs attention"))
+    expect(page.get_by_role("heading", level=1)).to_contain_text("attention")
+
+
+def assets_are_small_compressed_and_revalidated(page):
+    assets = page.evaluate("performance.getEntriesByType('resource').map(entry => entry.toJSON())")
+    assets = [asset for asset in assets if "/roo/ui/" in asset["name"]]
+    size, transferred = (sum(asset[name] for asset in assets) for name in ("decodedBodySize", "encodedBodySize"))
+    assert 0 < transferred < size / 2 and size < ASSET_BYTES_MAX, (transferred, size)
+    script = f"{NODE.url}roo/ui/app.js"
+    plain = page.request.get(script, headers={"Accept-Encoding": "gzip;q=0"})
+    assert "content-encoding" not in plain.headers and "import" in plain.text()
+    assert page.request.get(script, headers={"If-None-Match": plain.headers["etag"]}).status == 304
+    assert page.request.get(script, headers={"If-None-Match": '"older"'}).status == 200
+
+
+def a_route_from_labels_is_read_only_and_names_its_service(page):
+    go(page, "/routes")
+    row(page, "shop_web").get_by_role("link").click()
+    expect(page.get_by_role("status").filter(has_text="read-only")).to_contain_text("shop_web")
+    expect(button(page, "Pause")).to_be_visible()
+    expect(button(page, "Edit").or_(button(page, "Remove"))).to_have_count(0)
+    page.get_by_role("link", name="shop_web", exact=True).click()
+    expect(row(page, "shop.test")).to_be_visible()
+
+
+def a_failing_certificate_shows_its_error(page):
+    NODE.route("failing.example:https", UPSTREAM)
+    go(page, "/certificates?state=failed")
+    expect(row(page, "failing.example")).to_contain_text("Failed")
+    error = NODE.call("GET", "/roo/v1/certs/failing.example")["last_error"]
+    expect(row(page, "failing.example")).to_contain_text(error[:40])
+    go(page, "/routes/failing.example:https")
+    expect(card(page, "Certificate").get_by_role("alert")).to_contain_text("failed attempt")
+
+
+def the_doctor_reports(page):
+    go(page, "/nodes")
+    button(page, "Run checks").click()
+    expect(row(card(page, "Doctor"), "OK").first).to_be_visible()
+
+
+def ten_thousand_routes_are_paged_and_searched(page):
+    go(page, "/routes?q=site-")
+    for first in range(0, ROUTES, ROUTES_PER_TRANSACTION):
+        numbers = range(first, first + ROUTES_PER_TRANSACTION)
+        puts = [{"op": "put", "key": f"com.roo.host:site-{n:04}.test:http", "text": UPSTREAM} for n in numbers]
+        NODE.call("POST", "/roo/v1/txn", {"success": puts})
+    expect(page.get_by_text("1–50 of 10,000")).to_be_visible()
+    assert page.locator("*").count() < ELEMENTS_MAX
+    button(page, "Next").click()
+    expect(page.locator("tbody tr").first).to_contain_text("site-0050")
+    expect(page.get_by_text("51–100 of 10,000")).to_be_visible()
+    button(page, "Previous").click()
+    expect(page.locator("tbody tr").first).to_contain_text("site-0000")
+    page.get_by_role("searchbox").fill("SITE-9876")
+    expect(page.locator("tbody tr")).to_have_text([re.compile("site-9876")])
+
+
+def the_key_browser_skips_the_keys_of_routes(page):
+    for key in ("apple", "zebra"):
+        NODE.put(key, "fruit or animal")
+    go(page, "/keys")
+    expect(page.locator("tbody a")).to_have_text(["apple", "zebra"])
+    button(page, "Routes").click()
+    button(page, "Next").click()
+    expect(page.get_by_text("Page 2")).to_be_visible()
+    expect(row(page, "site-0050")).to_be_visible()
+
+
+def a_heap_profile_is_drawn_as_a_flame_graph(page):
+    go(page, "/profile?kind=heap")
+    button(page, "Record").click()
+    graph = page.get_by_role("application")
+    expect(graph).to_contain_text("roo")
+    expect(page.locator(".selection")).to_contain_text("100%all")
+    graph.press("ArrowDown")
+    expect(page.locator(".selection span")).not_to_have_text("all")
+    # Zooming in gives a narrow frame the full width.
+    narrowest = graph.locator("div").last
+    assert narrowest.bounding_box()["width"] < graph.bounding_box()["width"]
+    narrowest.dispatch_event("click")
+    assert graph.locator(".selected").bounding_box()["width"] == graph.bounding_box()["width"]
+    expect(card(page, "Top functions").locator("tbody tr").first).to_contain_text("iB")
+
+
+run(
+    label_problems_are_listed_as_text,
+    assets_are_small_compressed_and_revalidated,
+    a_route_from_labels_is_read_only_and_names_its_service,
+    a_failing_certificate_shows_its_error,
+    the_doctor_reports,
+    ten_thousand_routes_are_paged_and_searched,
+    the_key_browser_skips_the_keys_of_routes,
+    a_heap_profile_is_drawn_as_a_flame_graph,
+)
