@@ -4,7 +4,7 @@ CARGO ?= cargo
 BIN := target/release/roo
 IMAGE ?= roo:latest
 
-.PHONY: build run test soak fuzz corpus lint verify fix image deb swarm-test bench bench-proxy bench-kv clean
+.PHONY: build run test soak fuzz corpus lint verify fix image deb swarm-test bench bench-proxy bench-kv bench-dashboard clean
 
 build:
 	$(CARGO) build --release --locked -p roo
@@ -68,6 +68,11 @@ bench-proxy: build
 bench-kv: build
 	misc/install.sh bench
 	$(CARGO) bench --locked -p roo-tests --bench peers -- store cluster scale
+
+# The dashboard's load time in Chromium.
+bench-dashboard: build
+	misc/install.sh test
+	misc/isolate.sh ~/.cache/roo/tools/python/bin/python tests/bench/dashboard.py $(BIN)
 
 clean:
 	$(CARGO) clean

@@ -28,7 +28,8 @@ async fn drive(program: &str, nodes: &[Node], upstream: &Upstream) -> Result<()>
     let nodes: Vec<Value> = nodes.iter().map(describe).collect();
     let setup = json!({ "nodes": nodes, "upstream": upstream.url(), "hostile": HOSTILE });
     let program = Path::new(env!("CARGO_MANIFEST_DIR")).join("e2e/browser").join(program);
-    let output = Command::new(python()).arg("-B").arg(program).arg(setup.to_string()).kill_on_drop(true).output().await?;
+    let output =
+        Command::new(python()).arg("-B").arg(program).arg(setup.to_string()).kill_on_drop(true).output().await?;
     let printed = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
     ensure!(output.status.success(), "{printed}");
     println!("{printed}");
@@ -53,7 +54,8 @@ async fn one_node_shows_labels_failures_profiles_and_many_routes() -> Result<()>
     let dns = Dns::start(Vec::new()).await?;
     // The upstream does not speak TLS, so every order at this CA fails.
     let broken_ca = format!("https://{}/directory", upstream.address);
-    let start = Start::new(&context, "node").without_authority().args(["--acme-directory", &broken_ca]).args(LOCAL_ONLY);
+    let start =
+        Start::new(&context, "node").without_authority().args(["--acme-directory", &broken_ca]).args(LOCAL_ONLY);
     let node = start.args(daemon.args()).args(["--debug", "--resolver", &dns.address.to_string()]).spawn().await?;
     node.ready().await?;
     drive("single_node.py", &[node], &upstream).await
