@@ -16,13 +16,13 @@ use crate::support::{Result, ensure};
 const VALUE_BYTES: usize = 4000;
 
 /// A small file system, as long as this lives.
-struct Small {
+pub struct Small {
     dir: PathBuf,
 }
 
 impl Small {
     /// Mounts one; `None`, with the reason on standard error, if that may not be done here.
-    fn mount(dir: &Path) -> Result<Option<Self>> {
+    pub fn mount(dir: &Path) -> Result<Option<Self>> {
         std::fs::create_dir_all(dir)?;
         let options = "size=128m,mode=0700";
         let output = Command::new("mount").args(["-t", "tmpfs", "-o", options, "tmpfs"]).arg(dir).output();
@@ -44,7 +44,7 @@ impl Small {
     }
 
     /// Leaves no byte free.
-    fn fill(&self) -> Result<()> {
+    pub fn fill(&self) -> Result<()> {
         let mut file = File::create(self.ballast())?;
         let mut block = vec![1; 1 << 20];
         while !block.is_empty() {

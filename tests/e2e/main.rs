@@ -40,6 +40,7 @@ mod live;
 mod lobby;
 mod membership;
 mod migrates;
+mod monitor;
 mod neighbours;
 mod package;
 mod pebble;

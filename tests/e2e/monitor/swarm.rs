@@ -1,0 +1,64 @@
+//! `roo doctor` on a node that is a task of a Swarm service, by a mock Docker daemon.
+
+use std::net::{Ipv4Addr, SocketAddr};
+
+use serde_json::{Value, json};
+
+use super::{FEW_CONNECTIONS, advice, diagnosed, id, status};
+use crate::docker::daemon::{Daemon, State, isolated, service};
+use crate::support::cluster::Start;
+use crate::support::context::Context;
+use crate::support::{Result, ensure};
+
+fn publish(state: &mut State, ports: &[(u16, &str)]) {
+    let port = |(port, mode): &(u16, &str)| json!({ "Protocol": "tcp", "TargetPort": port, "PublishedPort": port, "PublishMode": mode });
+    state.services[0]["Spec"]["EndpointSpec"] = json!({ "Ports": ports.iter().map(port).collect::<Value>() });
+}
+
+#[tokio::test]
+async fn published_ports_label_problems_and_a_broken_daemon_are_found() -> Result<()> {
+    isolated(async {
+        let (context, container) = (Context::new(), "c0".repeat(32));
+        let labels = json!({ "com.docker.swarm.service.id": "roo", "com.docker.swarm.service.name": "roo" });
+        let state = State {
+            services: vec![json!({ "ID": "roo", "Spec": { "Name": "roo" } })],
+            containers: vec![json!({ "Id": container, "Names": ["/roo"], "Labels": labels, "State": "running" })],
+            ..State::default()
+        };
+        let daemon = Daemon::start(&context, "manager", state)?;
+        // A process finds its container's ID in the source of this mount.
+        let hosts = context.path(&container).join("hosts");
+        std::fs::create_dir(context.path(&container))?;
+        std::fs::write(&hosts, "")?;
+        let script = format!(r#"mount --bind '{}' /etc/hosts && exec "$0" "$@""#, hosts.display());
+        let node = Start::new(&context, "node").under(["unshare", "--mount", "sh", "-c", &script].map(str::to_owned));
+        let node = node.raft(SocketAddr::from((Ipv4Addr::UNSPECIFIED, 6300))).args(["--advertise", "127.0.0.1:6300"]);
+        let mut node = node.http(80).api(6299).secret()?.args(FEW_CONNECTIONS).args(daemon.args()).spawn().await?;
+        node.api.address.set_ip(Ipv4Addr::LOCALHOST.into());
+        node.ready().await?;
+        let skip = ["--skip", "dns"];
+
+        daemon.change(|state| publish(state, &[(80, "host")]));
+        assert_eq!(status(&diagnosed(&node, &skip, &[]).await?, "ingress"), "ok");
+        daemon.change(|state| publish(state, &[(80, "ingress"), (6299, "ingress")]));
+        let found = diagnosed(&node, &skip, &["warning ingress", "error api"]).await?;
+        ensure!(advice(&found, "ingress").contains("mode: host"), "{found}");
+        daemon.change(|state| publish(state, &[(80, "host"), (6299, "host")]));
+        diagnosed(&node, &skip, &[&format!("warning api {}", id(&node).await?)]).await?;
+
+        daemon.change(|state| {
+            publish(state, &[]);
+            state.services.extend([service("typo", "typo.test", 1), service("idle", "idle.test", 0)]);
+            state.services[1]["Spec"]["Labels"]["roo.port"] = json!("eighty");
+        });
+        let skip = ["--skip", "dns,instances"];
+        let found = diagnosed(&node, &skip, &["error label typo", "warning service idle"]).await?;
+        ensure!(advice(&found, "label").contains("eighty"), "{found}");
+
+        daemon.change(|state| state.is_broken = true);
+        let found = diagnosed(&node, &["--skip", "dns,instances,label,service"], &["warning docker"]).await?;
+        assert_eq!(status(&found, "ingress"), "skipped");
+        Ok(())
+    })
+    .await
+}
