@@ -59,10 +59,10 @@ bench: build
 	misc/install.sh bench
 	$(CARGO) bench --locked -p roo-tests --bench peers
 
-# The proxy alone, beside nginx and HAProxy.
+# The proxy alone, beside nginx, HAProxy, Traefik and Caddy.
 bench-proxy: build
 	misc/install.sh bench
-	$(CARGO) bench --locked -p roo-tests --bench peers -- proxy access-log instructions names
+	$(CARGO) bench --locked -p roo-tests --bench peers -- proxy http3 memory access-log instructions names
 
 # The store alone, beside etcd.
 bench-kv: build

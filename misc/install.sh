@@ -11,7 +11,8 @@ needs() {
     test) printf '%s\n' 'curl curl' 'openssl openssl' 'pebble pebble' 'caddy caddy' 'knot knotd' 'knot-dnsutils knsupdate' 'golang-go go' 'haproxy haproxy' 'binutils objcopy' 'gcc cc' \
       'iproute2 ip' 'systemd systemd-analyze' 'shellcheck shellcheck' 'nats-server nats-server' 'prometheus prometheus' \
       'bind9-dnsutils dig' 'redis-server redis-server' 'apache2-utils htpasswd' 'nginx-light nginx' 'jq jq' 'chromium chromium' ;;
-    bench) printf '%s\n' 'nginx-light nginx' 'haproxy haproxy' 'caddy caddy' 'etcd-server etcd' 'wrk wrk' 'nghttp2-client h2load' 'valgrind valgrind' ;;
+    bench) printf '%s\n' 'nginx-light nginx' 'haproxy haproxy' 'caddy caddy' 'etcd-server etcd' 'wrk wrk' 'nghttp2-client h2load' 'valgrind valgrind' \
+      'pebble pebble' 'iproute2 ss' ;;
     deny) ;;
     *) echo "usage: misc/install.sh test|bench|deny" >&2; exit 2 ;;
   esac
@@ -65,8 +66,16 @@ fi
 # Programs that Debian lacks come from conda-forge. Without micromamba, the tests that use them say what they left out.
 if [ "$task" != deny ] && has micromamba; then
   tools=$HOME/.cache/roo/tools
+<<<<<<< HEAD
   for package in oauth2-proxy traefik biome typescript; do
     has "$package" || [ -x "$tools/$package/bin/${package/typescript/tsc}" ] ||
+=======
+  packages=(oauth2-proxy traefik)
+  [ "$task" != bench ] || packages=(traefik caddy nginx)
+  for package in "${packages[@]}"; do
+    # The benchmarks take the newer of the system's copy and this one.
+    { [ "$task" != bench ] && has "$package"; } || [ -x "$tools/$package/bin/$package" ] ||
+>>>>>>> ce9b1e8 (bench: add current peers, HTTP/3, memory at rest and 50 learners)
       micromamba create --yes --quiet --prefix "$tools/$package" --channel conda-forge "$package" >/dev/null ||
       echo "cannot install $package from conda-forge" >&2
   done

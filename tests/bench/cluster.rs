@@ -15,7 +15,7 @@ use crate::server::Server;
 use crate::store::{Dialect, Store};
 use crate::support::Result;
 use crate::support::api::{request, send};
-use crate::support::cluster::Cluster;
+use crate::support::cluster::{Cluster, Node};
 use crate::support::context::Context;
 use crate::support::upstream::Upstream;
 use crate::table::Table;
@@ -42,7 +42,7 @@ pub async fn run(options: &Options) -> Result<String> {
         let upstream = Upstream::saying("live").await?;
         for k in 0..ROUTES_PER_ROUND {
             let host = format!("live-{round}-{k}.localhost");
-            live.push(route_live(&cluster, &host, &upstream.url()).await?);
+            live.push(route_live(&cluster.nodes, &host, &upstream.url()).await?);
         }
         handover.push(leader_stopped(&mut cluster).await?);
         for _ in 0..kills {
@@ -133,10 +133,10 @@ async fn longest_write<W: Future<Output = Result<()>>>(
 }
 
 /// Milliseconds from the begin of the write until every node serves the route.
-async fn route_live(cluster: &Cluster, host: &str, url: &str) -> Result<f64> {
+pub async fn route_live(nodes: &[Node], host: &str, url: &str) -> Result<f64> {
     let begin = Instant::now();
-    cluster.nodes[0].route(&format!("{host}:http"), url).await?;
-    for node in &cluster.nodes {
+    nodes[0].route(&format!("{host}:http"), url).await?;
+    for node in nodes {
         while !serves(node.http, host).await? {
             ensure!(begin.elapsed() < PATIENCE, "{host} is not live on {}", node.http);
         }
@@ -144,7 +144,7 @@ async fn route_live(cluster: &Cluster, host: &str, url: &str) -> Result<f64> {
     Ok(begin.elapsed().as_secs_f64() * 1000.0)
 }
 
-async fn serves(address: SocketAddr, host: &str) -> Result<bool> {
+pub async fn serves(address: SocketAddr, host: &str) -> Result<bool> {
     Ok(send(address, request(Method::GET, host, "/", "")).await?.status == 200)
 }
 

@@ -29,7 +29,12 @@ pub fn spent(roots: &[u32]) -> Result<Duration> {
 
 /// User and system time of this process alone.
 pub fn own() -> Result<Duration> {
-    Ok(duration(stat(std::process::id()).context("no /proc")?.own))
+    of(std::process::id())
+}
+
+/// User and system time of one process, without its descendants.
+pub fn of(pid: u32) -> Result<Duration> {
+    Ok(duration(stat(pid).with_context(|| format!("no process {pid}"))?.own))
 }
 
 fn duration(ticks: u64) -> Duration {

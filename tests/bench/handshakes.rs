@@ -4,28 +4,17 @@
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Result, ensure};
 use rustls::HandshakeKind;
 use tokio::task::JoinSet;
 
-use crate::cpu;
-use crate::load::{Answers, IN_FLIGHT};
-use crate::proxy::{Front, HOST, LOAD_CORE};
+use crate::load::{self, Answers, IN_FLIGHT};
+use crate::proxy::{Front, HOST};
 use crate::support::https::Https;
 
 /// Loads `front` for `duration` from a thread on the core of the load generators.
 pub async fn run(front: &Front, duration: Duration) -> Result<Answers> {
-    let (client, address) = (Https::trusting_by_x25519(&front.roots)?, front.https);
-    let (told, outcome) = tokio::sync::oneshot::channel();
-    std::thread::Builder::new().name("handshakes".to_owned()).spawn(move || {
-        let counted = cpu::pin_thread(LOAD_CORE).and_then(|()| {
-            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-            runtime.block_on(load(client, address, duration))
-        });
-        // Who no longer waits needs no answer.
-        drop(told.send(counted));
-    })?;
-    outcome.await.context("the load generator has panicked")?
+    load::on_load_core(load(Https::trusting_by_x25519(&front.roots)?, front.https, duration)).await
 }
 
 async fn load(client: Https, address: SocketAddr, duration: Duration) -> Result<Answers> {

@@ -16,18 +16,17 @@ const CONNECTIONS: usize = 2_000;
 const FIRST: usize = 100;
 
 /// Measures proxies that have had no load, which would leave them memory to use again; gives a part of a section in Markdown.
-pub async fn run(options: &Options, fronts: &[Front; 3]) -> Result<String> {
+pub async fn run(options: &Options, fronts: &[Front]) -> Result<String> {
     let count = if options.quick { FIRST } else { CONNECTIONS };
-    let mut cells = Vec::new();
+    let mut cells = vec![format!("each of {count} idle connections, HTTP/1.1 over TLS")];
     for front in fronts {
         let _first = open(front, FIRST).await?;
         let before = memory(front)?;
         let _counted = open(front, count).await?;
         cells.push(format!("{:.1}", memory(front)?.saturating_sub(before) as f64 / count as f64 / 1024.0));
     }
-    let mut table = Table::new(["KiB of resident memory", "Roo", "nginx", "HAProxy"]);
-    let name = format!("each of {count} idle connections, HTTP/1.1 over TLS");
-    table.row([&name, &cells[0], &cells[1], &cells[2]].map(String::clone));
+    let mut table = Table::new(["KiB of resident memory"].into_iter().chain(fronts.iter().map(|front| front.name)));
+    table.row(cells);
     Ok(format!("\n{table}"))
 }
 

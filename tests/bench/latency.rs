@@ -23,8 +23,14 @@ const CLIENTS: u32 = 32;
 /// The part of nginx's maximum that is asked for.
 const LOAD: f64 = 0.7;
 
-/// Measures proxies of which the second is nginx; gives a part of a section in Markdown.
-pub async fn run(options: &Options, context: &Context, fronts: &[Front; 3]) -> Result<String> {
+/// Measures Roo, nginx and HAProxy, if `fronts` begins with them; gives a part of a section in Markdown. The other peers
+/// cannot sustain this load.
+pub async fn run(options: &Options, context: &Context, fronts: &[Front]) -> Result<String> {
+    let Some(fronts) =
+        fronts.first_chunk::<3>().filter(|[_, second, third]| (second.name, third.name) == ("nginx", "HAProxy"))
+    else {
+        return Ok("\nLatency is left out: it needs nginx and HAProxy.\n".to_owned());
+    };
     let mut most = Series::default();
     for _ in 0..3 {
         let log = context.path("latencies");

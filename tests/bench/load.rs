@@ -7,15 +7,14 @@ use anyhow::{Context as _, Result};
 use http::Method;
 use tokio::process::Command;
 
-use crate::handshakes;
-use crate::program;
 use crate::proxy::{Case, Front, HOST, LARGE_PATH, LOAD_CORE};
 use crate::support::api::{Answer, request, send};
+use crate::{cpu, handshakes, http3, program};
 
 /// Requests that are under way at any time.
 pub const IN_FLIGHT: usize = 32;
-/// Connections over which HTTP/2 spreads them.
-const H2_CONNECTIONS: usize = 8;
+/// Connections over which HTTP/2 and HTTP/3 spread them.
+pub const MULTIPLEXED_CONNECTIONS: usize = 8;
 
 /// What a load generator counted.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -59,21 +58,29 @@ pub fn describe(case: Case) -> String {
     match case {
         Case::Plain | Case::Tls | Case::Large => format!("wrk, {IN_FLIGHT} connections"),
         Case::Handshake => format!("a client without session tickets, {IN_FLIGHT} connections"),
-        Case::H2 => format!("h2load, {H2_CONNECTIONS} connections of {} streams", IN_FLIGHT / H2_CONNECTIONS),
+        Case::H2 | Case::H3 => {
+            let client = if case == Case::H2 { "h2load" } else { "a client on quinn" };
+            format!(
+                "{client}, {MULTIPLEXED_CONNECTIONS} connections of {} streams",
+                IN_FLIGHT / MULTIPLEXED_CONNECTIONS
+            )
+        }
     }
 }
 
 /// Loads `front` for `duration`; an error unless every answer was a success.
 pub async fn run(case: Case, front: &Front, duration: Duration) -> Result<Answers> {
-    if case == Case::Handshake {
-        return handshakes::run(front, duration).await;
+    match case {
+        Case::Handshake => return handshakes::run(front, duration).await,
+        Case::H3 => return http3::run(front, duration).await,
+        _ => {}
     }
     let mut command = Command::new(program::path("taskset"));
     command.arg("-c").arg(LOAD_CORE.to_string());
     let seconds = duration.as_secs().max(1);
     match case {
         Case::H2 => {
-            let (connections, streams) = (H2_CONNECTIONS, IN_FLIGHT / H2_CONNECTIONS);
+            let (connections, streams) = (MULTIPLEXED_CONNECTIONS, IN_FLIGHT / MULTIPLEXED_CONNECTIONS);
             command.arg(program::path("h2load")).arg(format!("-c{connections}")).arg(format!("-m{streams}"));
             command.arg(format!("-D{seconds}")).arg(format!("--connect-to={}", front.https));
         }
@@ -83,7 +90,7 @@ pub async fn run(case: Case, front: &Front, duration: Duration) -> Result<Answer
     }
     command.arg(match case {
         Case::Plain => format!("http://{HOST}:{}/", front.http.port()),
-        Case::Tls | Case::H2 | Case::Handshake => format!("https://{HOST}:{}/", front.https.port()),
+        Case::Tls | Case::H2 | Case::H3 | Case::Handshake => format!("https://{HOST}:{}/", front.https.port()),
         Case::Large => format!("https://{HOST}:{}{LARGE_PATH}", front.https.port()),
     });
     let parse = if case == Case::H2 { h2load } else { wrk };
@@ -98,6 +105,18 @@ pub async fn plain(address: SocketAddr, target: &Target, duration: Duration) -> 
     command.arg(format!("-HHost: {}", target.host)).args(target.header_arguments());
     command.arg(format!("http://{address}{}", target.path));
     count(command, duration, wrk).await
+}
+
+/// Runs a load generator of our own, in a thread on the core of the load generators.
+pub async fn on_load_core(load: impl Future<Output = Result<Answers>> + Send + 'static) -> Result<Answers> {
+    let (sender, outcome) = tokio::sync::oneshot::channel();
+    std::thread::Builder::new().name("load".to_owned()).spawn(move || {
+        let counted = cpu::pin_thread(LOAD_CORE)
+            .and_then(|()| tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(load));
+        // The caller may have been interrupted.
+        drop(sender.send(counted));
+    })?;
+    outcome.await.context("the load generator has panicked")?
 }
 
 /// Runs a load generator and parses its output.

@@ -10,6 +10,8 @@ use anyhow::{Context as _, Result, ensure};
 use crate::options::Options;
 use crate::series::Series;
 
+pub const MIB: f64 = (1 << 20) as f64;
+
 /// The heading of a report: when, how and on what.
 pub fn heading(options: &Options) -> Result<String> {
     let date = said("date", &["-u", "+%F"])?;
@@ -20,9 +22,10 @@ pub fn heading(options: &Options) -> Result<String> {
     let smoke = if options.quick { "A smoke run: its figures mean nothing.\n\n" } else { "" };
     Ok(format!(
         "## {date}\n\n{smoke}- Command: `{}`\n- Rounds: {rounds}; figures are medians, ratios are medians of the ratios \
-         within a round (lowest–highest)\n- Machine: {cores} cores, {}, {kernel}\n- Roo {roo}\n",
+         within a round (lowest–highest)\n- Machine: {cores} cores, {}, {kernel}\n- Roo {roo}\n{}",
         options.command(),
         processor()?,
+        options.peers.report(),
     ))
 }
 

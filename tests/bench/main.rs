@@ -1,16 +1,17 @@
-//! Roo beside its peers, measured in one run: `cargo bench -p roo-tests --bench peers -- [PART]... [--rounds N]
-//! [--seconds N] [--quick]`, or all of it by `make bench`.
+//! Roo beside its peers, measured in one run: `cargo bench -p roo-tests --bench peers -- [PART]... [OPTION]...`, or all of
+//! it by `make bench`.
 //!
-//! The proxy part compares CPU time per request with nginx and HAProxy, access-log once more while all of them write
-//! one to a file, instructions counts those of a request, names has many routes and certificates beside HAProxy and
-//! Caddy, certificates asks the resolver itself, issuing has names registered at
-//! a CA beside Caddy, the store part writes and reads with etcd; the cluster part tells how long a route and the loss of a leader
-//! take; keys, overwrites, watchers and learners, together scale, what
-//! many of these cost. `policies` compares routes with policies to nginx and Traefik, and `tcp` TCP forwarding to HAProxy.
+//! `proxy` compares CPU time per request with the newest installed nginx, HAProxy, Traefik and Caddy, `http3` with the last
+//! two, and `access-log` with the first two while all write a log. `memory` compares their memory at rest, and `instructions`
+//! counts those of a request. `names` has many routes and certificates beside HAProxy and Caddy, `certificates` asks the
+//! resolver itself, and `issuing` orders certificates beside Caddy. `store` writes and reads beside etcd, and `cluster` times
+//! a new route and the loss of a leader. `keys`, `overwrites`, `watchers` and `learners`, together `scale`, measure what many
+//! of these cost. `policies` compares routes with policies to nginx and Traefik, and `tcp` TCP forwarding to HAProxy.
 //! `discovery` measures registrations, renewals and an agent's memory, and `wake` the start of a sleeping container.
 //! Everything runs on loopback, rounds of the programs alternate, and what is printed is a section for
 //! BENCHMARKS.md. `ROO_BIN` names the binary; without it the release build of this workspace is used.
 
+mod caddy;
 mod certificate;
 mod certificates;
 mod client;
@@ -20,8 +21,10 @@ mod cpu;
 mod discovery;
 mod disk;
 mod etcd;
+mod footprint;
 mod handshakes;
 mod haproxy;
+mod http3;
 mod idle;
 mod instructions;
 mod issuing;
@@ -34,6 +37,7 @@ mod names;
 mod nginx;
 mod options;
 mod overwrites;
+mod peers;
 mod policies;
 mod ports;
 mod program;
@@ -47,6 +51,7 @@ mod store;
 mod support;
 mod table;
 mod tcp;
+mod traefik;
 mod wake;
 mod watchers;
 
@@ -54,7 +59,7 @@ use std::process::ExitCode;
 
 use anyhow::Context as _;
 use options::{Options, Part};
-use proxy::Logs;
+use proxy::Setup;
 use support::Result;
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -94,9 +99,15 @@ async fn run(options: &Options) -> Result<()> {
         .map_err(|dir| anyhow::anyhow!("the directory for temporary files is fixed to {}", dir.display()))?;
     println!("{}", machine::heading(options)?);
     for part in Part::ALL.into_iter().filter(|part| options.wants(*part)) {
+        if let Some(peer) = part.compared_with().filter(|peer| !options.peers.has(*peer)) {
+            println!("\nThe part `{}` is left out: it needs {}.", part.name(), peer.name());
+            continue;
+        }
         let section = match part {
-            Part::Proxy => proxy::run(options, Logs::Off).await,
-            Part::AccessLog => proxy::run(options, Logs::On).await,
+            Part::Proxy => proxy::run(options, Setup::Default).await,
+            Part::Http3 => proxy::run(options, Setup::Http3).await,
+            Part::Memory => footprint::run(options).await,
+            Part::AccessLog => proxy::run(options, Setup::AccessLog).await,
             Part::Instructions => instructions::run().await,
             Part::Policies => policies::run(options).await,
             Part::Tcp => tcp::run(options).await,

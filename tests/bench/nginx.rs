@@ -10,7 +10,7 @@ use crate::proxy::{BODY, Front, LARGE_BYTES, LARGE_PATH, Logs, log_file};
 use crate::server::Server;
 use crate::support::context::Context;
 use crate::support::process::Process;
-use crate::{ports, program};
+use crate::{peers, ports, program};
 
 /// The service: answers every request with [`BODY`].
 pub struct Service {
@@ -43,11 +43,13 @@ pub fn start(context: &Context, service: SocketAddr, certificate: &Certificate, 
         Logs::On => format!("access_log {} combined buffer=64k flush=1s;", log_file(context, "nginx").display()),
     };
     let [http, https] = ports::free()?;
+    // Since 1.25.1 it is a directive.
+    let http2 = if peers::numbers(&version()) < vec![1, 25, 1] { " http2" } else { "; http2 on" };
     let config = format!(
         "{upstream}
          server {{
            listen {http};
-           listen {https} ssl http2;
+           listen {https} ssl{http2};
            ssl_certificate {certificate};
            ssl_certificate_key {key};
            ssl_protocols TLSv1.2 TLSv1.3;
@@ -86,6 +88,7 @@ pub fn spawn(context: &Context, name: &str, servers: &str) -> Result<Server> {
     std::fs::create_dir(&dir)?;
     let config = format!(
         "daemon off;
+         user nobody nogroup;
          worker_processes 1;
          pid pid;
          error_log stderr warn;

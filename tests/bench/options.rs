@@ -2,12 +2,15 @@
 
 use std::time::Duration;
 
+use crate::peers::{Peer, Places, Selection};
 use crate::program;
 
 /// A part of the benchmark, by its name on the command line.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Part {
     Proxy,
+    Http3,
+    Memory,
     AccessLog,
     Instructions,
     Policies,
@@ -26,8 +29,10 @@ pub enum Part {
 }
 
 impl Part {
-    pub const ALL: [Self; 16] = [
+    pub const ALL: [Self; 18] = [
         Self::Proxy,
+        Self::Http3,
+        Self::Memory,
         Self::AccessLog,
         Self::Instructions,
         Self::Policies,
@@ -50,6 +55,8 @@ impl Part {
     pub fn name(self) -> &'static str {
         match self {
             Self::Proxy => "proxy",
+            Self::Http3 => "http3",
+            Self::Memory => "memory",
             Self::AccessLog => "access-log",
             Self::Instructions => "instructions",
             Self::Policies => "policies",
@@ -65,6 +72,15 @@ impl Part {
             Self::Names => "names",
             Self::Certificates => "certificates",
             Self::Issuing => "issuing",
+        }
+    }
+
+    /// The peer without which the part has nothing to show.
+    pub fn compared_with(self) -> Option<Peer> {
+        match self {
+            Self::Tcp => Some(Peer::Haproxy),
+            Self::Issuing => Some(Peer::Caddy),
+            _ => None,
         }
     }
 
@@ -86,17 +102,25 @@ pub struct Options {
     seconds: u64,
     /// Only shows that everything works: one short round.
     pub quick: bool,
+    pub peers: Selection,
+    /// Instead of the default sizes of the parts `names` and `learners`.
+    pub names: Option<usize>,
+    pub learners: Option<usize>,
+    /// The options that change what is measured, as they were given.
+    given: String,
 }
 
 const USAGE: &str = "usage: cargo bench -p roo-tests --bench peers -- [PART]... [--rounds N] [--seconds N] [--quick]\n\
-                     parts: proxy, access-log, instructions, policies, tcp, wake, discovery, names, certificates, \
-                     issuing, store, cluster, keys, overwrites, watchers, learners; scale is the last four";
+                     \x20      [--without nginx|haproxy|traefik|caddy]... [--names N] [--learners N]\n\
+                     parts: proxy, http3, memory, access-log, instructions, policies, tcp, wake, discovery, names, \
+                     certificates, issuing, store, cluster, keys, overwrites, watchers, learners; scale is the last four";
 
 impl Options {
     /// Parses arguments; the error tells what is wrong and the usage.
     pub fn parse(arguments: impl IntoIterator<Item = String>) -> Result<Self, String> {
         let mut arguments = arguments.into_iter();
         let (mut parts, mut rounds, mut seconds, mut quick) = (Vec::new(), None, None, false);
+        let (mut without, mut names, mut learners) = (Vec::new(), None, None);
         while let Some(argument) = arguments.next() {
             match argument.as_str() {
                 "--quick" => quick = true,
@@ -104,6 +128,12 @@ impl Options {
                 "--bench" => {}
                 "--rounds" => rounds = Some(positive(&argument, arguments.next())?),
                 "--seconds" => seconds = Some(positive(&argument, arguments.next())?),
+                "--names" => names = Some(positive(&argument, arguments.next())?),
+                "--learners" => learners = Some(positive(&argument, arguments.next())?),
+                "--without" => {
+                    let peer = arguments.next().and_then(|name| Peer::of_program(&name));
+                    without.push(peer.ok_or_else(|| format!("--without needs the name of a peer\n{USAGE}"))?);
+                }
                 other => match Part::named(other) {
                     none if none.is_empty() => return Err(format!("unknown argument `{other}`\n{USAGE}")),
                     named => parts.extend(named),
@@ -113,9 +143,14 @@ impl Options {
         if parts.is_empty() {
             parts = Part::ALL.to_vec();
         }
-        let rounds = rounds.map_or(if quick { 1 } else { 5 }, usize::from);
-        let seconds = seconds.map_or(if quick { 1 } else { 4 }, u64::from);
-        Ok(Self { parts, rounds, seconds, quick })
+        let rounds = rounds.unwrap_or(if quick { 1 } else { 5 });
+        let seconds = seconds.unwrap_or(if quick { 1 } else { 4 }) as u64;
+        let given = (without.iter().map(|peer| format!(" --without {}", peer.program())))
+            .chain(names.map(|count| format!(" --names {count}")))
+            .chain(learners.map(|count| format!(" --learners {count}")))
+            .collect();
+        let peers = Selection::new(&Places::of_this_machine(), &without);
+        Ok(Self { parts, rounds, seconds, quick, peers, names, learners, given })
     }
 
     /// Whether a part is to be run.
@@ -126,24 +161,24 @@ impl Options {
     /// Checks that this machine can run it; the error tells what to do.
     pub fn check(&self) -> Result<(), String> {
         let mut programs = Vec::new();
-        let proxies = self.wants(Part::Proxy) || self.wants(Part::AccessLog);
-        if proxies {
-            programs.extend(["nginx", "haproxy", "wrk", "h2load", "taskset"]);
+        // nginx is also the upstream, so it is needed even if it is left out as a peer.
+        if self.wants(Part::Proxy) || self.wants(Part::AccessLog) {
+            programs.extend(["nginx", "wrk", "h2load", "taskset"]);
+        }
+        if self.wants(Part::Http3) || self.wants(Part::Memory) {
+            programs.extend(["nginx", "taskset"]);
         }
         if self.wants(Part::Instructions) {
             programs.extend(["nginx", "h2load", "valgrind", "callgrind_control"]);
         }
-        if self.wants(Part::Policies) {
-            programs.extend(["nginx", "traefik", "wrk", "taskset"]);
-        }
-        if self.wants(Part::Tcp) {
-            programs.extend(["nginx", "haproxy", "wrk", "taskset"]);
-        }
-        if self.wants(Part::Names) {
-            programs.extend(["nginx", "haproxy", "caddy", "wrk", "taskset"]);
+        if [Part::Policies, Part::Tcp, Part::Names].into_iter().any(|part| self.wants(part)) {
+            programs.extend(["nginx", "wrk", "taskset"]);
         }
         if self.wants(Part::Issuing) {
-            programs.extend(["caddy", "pebble"]);
+            programs.push("pebble");
+        }
+        if self.wants(Part::Learners) {
+            programs.push("ss");
         }
         if [Part::Store, Part::Cluster, Part::Keys, Part::Watchers].into_iter().any(|part| self.wants(part)) {
             programs.extend(["etcd", "findmnt"]);
@@ -167,13 +202,13 @@ impl Options {
         let parts: String = chosen.map(|part| format!(" {}", part.name())).collect();
         let quick = if self.quick { " --quick" } else { "" };
         format!(
-            "cargo bench -p roo-tests --bench peers --{parts} --rounds {} --seconds {}{quick}",
-            self.rounds, self.seconds
+            "cargo bench -p roo-tests --bench peers --{parts} --rounds {} --seconds {}{}{quick}",
+            self.rounds, self.seconds, self.given
         )
     }
 }
 
-fn positive(flag: &str, value: Option<String>) -> Result<u16, String> {
+fn positive(flag: &str, value: Option<String>) -> Result<usize, String> {
     let number = value.and_then(|text| text.parse().ok()).filter(|number| *number > 0);
     number.ok_or_else(|| format!("{flag} needs a number from 1\n{USAGE}"))
 }

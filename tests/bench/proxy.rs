@@ -1,6 +1,5 @@
-//! The proxy half: processor time per request of Roo, nginx and HAProxy in front of the same service.
+//! The proxy half: CPU time per request of Roo and its peers in front of the same service.
 
-use std::fmt::Write as _;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -13,14 +12,16 @@ use crate::cpu;
 use crate::load;
 use crate::nginx::{self, Service};
 use crate::options::Options;
+use crate::peers::Peer;
 use crate::series::Series;
 use crate::server::Server;
 use crate::support::api::{request, send};
+use crate::support::cluster::Start;
 use crate::support::context::Context;
 use crate::support::https::Https;
 use crate::support::wait::until;
 use crate::table::Table;
-use crate::{haproxy, idle, latency, program, roo};
+use crate::{caddy, haproxy, idle, latency, program, roo, traefik};
 
 /// The name that clients ask for. The load generators look it up, and every system has it.
 pub const HOST: &str = "localhost";
@@ -58,6 +59,7 @@ pub enum Case {
     Plain,
     Tls,
     H2,
+    H3,
     /// A connection for each request, none of them resumed.
     Handshake,
     /// Answers of [`LARGE_BYTES`].
@@ -65,21 +67,12 @@ pub enum Case {
 }
 
 impl Case {
-    const ALL: [Self; 5] = [Self::Plain, Self::Tls, Self::H2, Self::Handshake, Self::Large];
-
-    /// A log costs the same for each request: where there are few, it does not show.
-    fn all(logs: Logs) -> &'static [Self] {
-        match logs {
-            Logs::Off => &Self::ALL,
-            Logs::On => &Self::ALL[..3],
-        }
-    }
-
     pub fn name(self) -> &'static str {
         match self {
             Self::Plain => "plain HTTP/1.1",
             Self::Tls => "HTTP/1.1 over TLS",
             Self::H2 => "HTTP/2 over TLS",
+            Self::H3 => "HTTP/3",
             Self::Handshake => "full TLS 1.3 handshakes, a request each",
             Self::Large => "1 MiB each, HTTP/1.1 over TLS",
         }
@@ -95,64 +88,88 @@ struct Figures {
     rate: Series,
 }
 
-/// Measures; gives a section in Markdown.
-pub async fn run(options: &Options, logs: Logs) -> Result<String> {
-    let context = Context::new();
-    let service = Service::start(&context)?;
-    let certificate = Certificate::make(&context, HOST)?;
-    let fronts = [
-        roo::start(&context, service.address, logs).await?,
-        nginx::start(&context, service.address, &certificate, logs)?,
-        haproxy::start(&context, service.address, &certificate, logs)?,
-    ];
+/// How the proxies are set up, which decides the peers and the cases.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Setup {
+    Default,
+    AccessLog,
+    Http3,
+}
+
+impl Setup {
+    fn peers(self) -> &'static [Peer] {
+        match self {
+            Self::Default => &Peer::ALL,
+            Self::AccessLog => &[Peer::Nginx, Peer::Haproxy],
+            // The packaged nginx and HAProxy are built without QUIC.
+            Self::Http3 => &[Peer::Traefik, Peer::Caddy],
+        }
+    }
+
+    fn cases(self) -> &'static [Case] {
+        match self {
+            Self::Default => &[Case::Plain, Case::Tls, Case::H2, Case::Handshake, Case::Large],
+            // A log costs the same for each request: where there are few, it does not show.
+            Self::AccessLog => &[Case::Plain, Case::Tls, Case::H2],
+            Self::Http3 => &[Case::H3],
+        }
+    }
+}
+
+/// Starts Roo and then the selected peers of `setup` on their core, and waits until they serve.
+pub async fn start(options: &Options, context: &Context, service: &Service, setup: Setup) -> Result<Vec<Front>> {
+    let (certificate, upstream) = (Certificate::make(context, HOST)?, service.address);
+    let (logs, http3) = (if setup == Setup::AccessLog { Logs::On } else { Logs::Off }, setup == Setup::Http3);
+    let start = roo::logging(Start::new(context, "roo").args(http3.then_some("--http3")), context, logs)?;
+    let mut fronts = vec![roo::start_by(start, upstream).await?];
+    for peer in setup.peers().iter().filter(|peer| options.peers.has(**peer)) {
+        fronts.push(match peer {
+            Peer::Nginx => nginx::start(context, upstream, &certificate, logs)?,
+            Peer::Haproxy => haproxy::start(context, upstream, &certificate, logs)?,
+            Peer::Traefik => traefik::start(context, upstream, &certificate, http3)?,
+            Peer::Caddy => caddy::start(context, upstream, &certificate, http3)?,
+        });
+    }
     cpu::pin(&[service.server.id()?], LOAD_CORE)?;
     for front in &fronts {
-        cpu::pin(&[front.server.id()?], PROXY_CORE)?;
         until(&format!("{} answers", front.name), async || probe(front).await)
             .await
             .with_context(|| front.server.output())?;
+        cpu::pin(&[front.server.id()?], PROXY_CORE)?;
     }
-    let idle = if logs == Logs::Off { idle::run(options, &fronts).await? } else { String::new() };
-    let mut table = Table::new([
-        "CPU ms per 1,000 requests",
-        "Roo",
-        "nginx",
-        "HAProxy",
-        "Roo / nginx",
-        "Roo / HAProxy",
-        "requests/s: Roo",
-        "nginx",
-        "HAProxy",
-    ]);
-    for case in Case::all(logs) {
-        let [roo, nginx, haproxy] = measure(options, *case, &fronts).await?;
-        let cpu = |figures: &Figures| format!("{:.1}", figures.cpu.median());
-        let rate = |figures: &Figures| format!("{:.0}", figures.rate.median());
-        table.row([
-            case.name().to_owned(),
-            cpu(&roo),
-            cpu(&nginx),
-            cpu(&haproxy),
-            roo.cpu.over(&nginx.cpu).to_string(),
-            roo.cpu.over(&haproxy.cpu).to_string(),
-            rate(&roo),
-            rate(&nginx),
-            rate(&haproxy),
-        ]);
+    Ok(fronts)
+}
+
+/// Measures; gives a section in Markdown.
+pub async fn run(options: &Options, setup: Setup) -> Result<String> {
+    let context = Context::new();
+    let service = Service::start(&context)?;
+    let fronts = start(options, &context, &service, setup).await?;
+    let idle = if setup == Setup::Default { idle::run(options, &fronts).await? } else { String::new() };
+    let head = |first: &'static str| [first].into_iter().chain(fronts.iter().map(|front| front.name));
+    let mut cpu = Table::new(head("CPU ms per 1,000 requests").chain(["Roo / best peer"]));
+    let mut rates = Table::new(head("requests/s"));
+    for case in setup.cases() {
+        let all = measure(options, *case, &fronts).await?;
+        let best = all.iter().zip(&fronts).skip(1).min_by(|(a, _), (b, _)| a.cpu.median().total_cmp(&b.cpu.median()));
+        let ratio =
+            best.map_or("–".to_owned(), |(best, front)| format!("{}, {}", all[0].cpu.over(&best.cpu), front.name));
+        let name = || [case.name().to_owned()].into_iter();
+        cpu.row(name().chain(all.iter().map(|figures| format!("{:.1}", figures.cpu.median()))).chain([ratio]));
+        rates.row(name().chain(all.iter().map(|figures| format!("{:.0}", figures.rate.median()))));
     }
-    if logs == Logs::On {
-        // What each line costs shows above; how long requests take is measured without.
-        ensure_lines(&context)?;
-        return section(&fronts, &table, logs);
+    let section = format!("{}\n{cpu}\n{rates}", introduction(&fronts, setup));
+    match setup {
+        Setup::Default => Ok(section + &latency::run(options, &context, &fronts).await? + &idle),
+        Setup::AccessLog => ensure_lines(&context, &fronts).map(|()| section),
+        Setup::Http3 => Ok(section),
     }
-    let latency = latency::run(options, &context, &fronts).await?;
-    Ok(section(&fronts, &table, logs)? + &latency + &idle)
 }
 
 /// Checks that each proxy has written its log.
-fn ensure_lines(context: &Context) -> Result<()> {
-    for name in ["roo", "nginx", "haproxy"] {
-        let bytes = std::fs::metadata(log_file(context, name)).map_or(0, |file| file.len());
+fn ensure_lines(context: &Context, fronts: &[Front]) -> Result<()> {
+    for name in fronts.iter().map(|front| front.name) {
+        let bytes = std::fs::metadata(log_file(context, &name.to_lowercase())).map_or(0, |file| file.len());
         ensure!(bytes > 100_000, "{name} has written {bytes} bytes to its log");
     }
     Ok(())
@@ -163,33 +180,29 @@ pub fn log_file(context: &Context, name: &str) -> PathBuf {
     context.path(&format!("{name}.access"))
 }
 
-fn section(fronts: &[Front], table: &Table, logs: Logs) -> Result<String> {
-    let title = if logs == Logs::On { "Proxy with an access log" } else { "Proxy" };
-    let logging = match logs {
-        Logs::Off => "write no access log",
-        Logs::On => {
-            "write an access log to a file (Roo as JSON, nginx combined with a buffer of 64 KiB, HAProxy httplog)"
-        }
+fn introduction(fronts: &[Front], setup: Setup) -> String {
+    let (title, logging) = match setup {
+        Setup::Default => ("Proxy", "write no access log"),
+        Setup::Http3 => ("HTTP/3", "write no access log"),
+        Setup::AccessLog => (
+            "Proxy with an access log",
+            "write an access log to a file (Roo as JSON, nginx combined with a buffer of 64 KiB, HAProxy httplog)",
+        ),
     };
-    let mut text = format!("\n### {title}\n\n");
-    let [wrk, h2load] = [("wrk", "-v"), ("h2load", "--version")]
-        .map(|(name, flag)| format!("{name} {}", program::version(&program::path(name), flag)));
-    let peers: Vec<String> = fronts[1..].iter().map(|front| format!("{} {}", front.name, front.version)).collect();
-    writeln!(
-        text,
-        "Beside {}, loaded by {wrk} and {h2load}. Each proxy has one worker on core {PROXY_CORE}; load and service \
-         (nginx, {} bytes) are on core {LOAD_CORE}. All keep connections on both sides, set Host, X-Real-IP, \
-         X-Forwarded-For and X-Forwarded-Proto, and {logging}; TLS 1.3 with P-256. Load: HTTP/1.1 by {}, \
-         HTTP/2 by {}, full handshakes by {}. CPU is user and system time of the whole process tree, handshakes of a round's connections \
-         included; lower is better. Requests/s are for information.\n",
-        peers.join(" and "),
+    let proxies: Vec<String> = fronts.iter().map(|front| format!("{} {}", front.name, front.version)).collect();
+    let loads: Vec<String> =
+        setup.cases().iter().map(|case| format!("{}: {}", case.name(), load::describe(*case))).collect();
+    let [wrk, h2load] =
+        [("wrk", "-v"), ("h2load", "--version")].map(|(name, flag)| program::version(&program::path(name), flag));
+    format!(
+        "\n### {title}\n\n{}. Each proxy has one worker on core {PROXY_CORE}; load and service (nginx, {} bytes) are on core \
+         {LOAD_CORE}. All keep connections on both sides, set Host, X-Real-IP, X-Forwarded-For and X-Forwarded-Proto, and \
+         {logging}; TLS 1.3 with P-256. Load (wrk {wrk}, h2load {h2load}): {}. CPU is user and system time of the whole process \
+         tree, handshakes of a round's connections included; lower is better. Requests/s are for information.\n",
+        proxies.join(", "),
         BODY.len(),
-        load::describe(Case::Tls),
-        load::describe(Case::H2),
-        load::describe(Case::Handshake),
-    )?;
-    write!(text, "{table}")?;
-    Ok(text)
+        loads.join("; "),
+    )
 }
 
 /// Checks that a proxy gives the service's answer over http and https.
@@ -203,8 +216,8 @@ async fn probe(front: &Front) -> Result<()> {
 }
 
 /// Loads the proxies in turn, round by round, after one short round that does not count.
-async fn measure(options: &Options, case: Case, fronts: &[Front; 3]) -> Result<[Figures; 3]> {
-    let mut all: [Figures; 3] = Default::default();
+async fn measure(options: &Options, case: Case, fronts: &[Front]) -> Result<Vec<Figures>> {
+    let mut all: Vec<Figures> = fronts.iter().map(|_| Figures::default()).collect();
     for front in fronts {
         load::run(case, front, Duration::from_secs(1)).await?;
     }

@@ -11,12 +11,7 @@ use crate::support::cluster::{Cluster, Node, Start};
 use crate::support::context::{Context, roo_bin};
 use crate::support::wait::until;
 
-/// One node with one proxy thread in front of `service`, its route set by the API, its certificate from its own CA.
-pub async fn start(context: &Context, service: SocketAddr, logs: Logs) -> Result<Front> {
-    start_by(logging(Start::new(context, "roo"), context, logs)?, service).await
-}
-
-/// The same start, with an access log if that is wanted.
+/// `start`, with an access log if that is wanted.
 pub fn logging(start: Start, context: &Context, logs: Logs) -> Result<Start> {
     Ok(match logs {
         Logs::Off => start,
@@ -24,7 +19,7 @@ pub fn logging(start: Start, context: &Context, logs: Logs) -> Result<Start> {
     })
 }
 
-/// As [`start`], in a way of its own.
+/// One node in front of `service`, its route set by the API, its certificate from its own CA.
 pub async fn start_by(start: Start, service: SocketAddr) -> Result<Front> {
     let node = start.spawn().await?;
     node.ready().await?;

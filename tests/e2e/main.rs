@@ -11,6 +11,7 @@ mod api_tls;
 mod authentication;
 mod backup;
 mod browser;
+mod bench_peers;
 mod by_dns;
 mod by_records;
 mod ca_errors;

@@ -3,7 +3,6 @@
 use anyhow::{Context as _, Result, ensure};
 use http::Method;
 use serde_json::{Value, json};
-use tokio::process::Command;
 use tokio::time::Instant;
 
 use super::authority::Certificates;
@@ -14,7 +13,7 @@ use crate::support::api::{request, send};
 use crate::support::context::Context;
 use crate::support::https::Https;
 use crate::support::process::Process;
-use crate::{machine, ports, program};
+use crate::{caddy, machine, ports};
 
 pub async fn measure(context: &Context, service: &Service, certificates: &Certificates) -> Result<Figures> {
     let [https, admin] = ports::free()?;
@@ -42,8 +41,7 @@ pub async fn measure(context: &Context, service: &Service, certificates: &Certif
     };
     let file = context.path("caddy.json");
     std::fs::write(&file, config(&names).to_string())?;
-    let mut command = Command::new(program::path("caddy"));
-    command.arg("run").arg("--config").arg(&file).env("HOME", context.dir()).env("XDG_DATA_HOME", context.dir());
+    let command = caddy::command(context, &file);
     let client = Https::trusting(&certificates.root)?;
     let began = Instant::now();
     let process = Process::spawn(command, &context.path("caddy.log"))?;
@@ -64,7 +62,7 @@ pub async fn measure(context: &Context, service: &Service, certificates: &Certif
         answers(&client, https, name, began).await?;
         name_more.push(began.elapsed().as_secs_f64() * 1e3);
     }
-    let version = program::version(&program::path("caddy"), "version");
+    let version = caddy::version();
     let count = certificates.count;
     Ok(Figures { name: format!("Caddy {version}"), count, start, memory, route: None, name_more })
 }

@@ -4,6 +4,7 @@
 mod authority;
 mod caddy;
 mod haproxy;
+mod join;
 
 use std::fmt::Write as _;
 use std::net::SocketAddr;
@@ -15,6 +16,7 @@ use tokio::time::Instant;
 
 use crate::nginx::Service;
 use crate::options::Options;
+use crate::peers::Peer;
 use crate::proxy::{BODY, Case, Front, HOST, LOAD_CORE, PROXY_CORE};
 use crate::series::Series;
 use crate::store::Dialect;
@@ -53,21 +55,32 @@ fn name(k: usize) -> String {
 
 /// Measures; gives a section in Markdown.
 pub async fn run(options: &Options) -> Result<String> {
-    let counts = if options.quick { QUICK_COUNTS } else { COUNTS };
+    let defaults = if options.quick { QUICK_COUNTS } else { COUNTS };
+    let counts = options.names.map_or(defaults.to_vec(), |count| vec![count]);
     let context = Context::new();
     let service = Service::start(&context)?;
     cpu::pin(&[service.server.id()?], LOAD_CORE)?;
     let mut figures = Vec::new();
     let mut requests = Table::new(["CPU ms per 1,000 requests", "one route", "many", "many / one"]);
-    for count in counts {
+    let mut joins = join::table();
+    for &count in &counts {
         let (measured, many) = measure_roo(&context, &service, count).await?;
         figures.push(measured);
-        compare(options, &context, &service, (count, many), &mut requests).await?;
+        let (api, raft) = (many.api.clone(), many.raft);
+        let many = compare(options, &context, &service, (count, many), &mut requests).await?;
+        joins.row(join::measure(&context, (&api, raft), &many.roots, count).await?);
     }
-    let certificates = authority::Certificates::make(&context, counts[0], MORE)?;
-    figures.push(haproxy::measure(&context, &service, &certificates).await?);
-    figures.push(caddy::measure(&context, &service, &certificates).await?);
-    section(&figures, &requests)
+    // With more names, a reload of the peers takes minutes.
+    if counts[0] <= COUNTS[0] {
+        let certificates = authority::Certificates::make(&context, counts[0], MORE)?;
+        if options.peers.has(Peer::Haproxy) {
+            figures.push(haproxy::measure(&context, &service, &certificates).await?);
+        }
+        if options.peers.has(Peer::Caddy) {
+            figures.push(caddy::measure(&context, &service, &certificates).await?);
+        }
+    }
+    Ok(format!("{}\nA second node joins while the first has one core:\n\n{joins}", section(&figures, &requests)?))
 }
 
 fn section(figures: &[Figures], requests: &Table) -> Result<String> {
@@ -97,7 +110,7 @@ fn section(figures: &[Figures], requests: &Table) -> Result<String> {
             figures.name.clone(),
             figures.count.to_string(),
             format!("{:.2}", figures.start.as_secs_f64()),
-            format!("{:.0}", figures.memory as f64 / f64::from(1 << 20)),
+            format!("{:.0}", figures.memory as f64 / machine::MIB),
             route.0,
             route.1,
             more.0,
@@ -188,14 +201,14 @@ async fn answers(https: &Https, address: SocketAddr, name: &str, began: Instant)
     }
 }
 
-/// A request's cost among many routes and with one, round by round.
+/// A request's cost among many routes and with one, round by round. Returns the Roo with many.
 async fn compare(
     options: &Options,
     context: &Context,
     service: &Service,
     (count, many): (usize, Node),
     table: &mut Table,
-) -> Result<()> {
+) -> Result<Front> {
     for scheme in ["http", "https"] {
         many.route(&format!("{HOST}:{scheme}"), &format!("http://{}", service.address)).await?;
     }
@@ -215,7 +228,8 @@ async fn compare(
             many.over(&one).to_string(),
         ]);
     }
-    Ok(())
+    let [_, many] = fronts;
+    Ok(many)
 }
 
 async fn cost(options: &Options, case: Case, fronts: &[Front; 2]) -> Result<[Series; 2]> {

@@ -4,14 +4,12 @@ use std::net::SocketAddr;
 
 use anyhow::Result;
 use serde_json::{Map, json};
-use tokio::process::Command;
 
 use super::rules::{ALLOWED_CLIENTS, BASIC_HOST, RATE, REQUEST_HEADER, RESPONSE_HEADER, RULES_HOST, USER, prefixes};
 use crate::contest::Proxy;
 use crate::proxy::HOST;
 use crate::support::context::Context;
-use crate::support::process::Process;
-use crate::{nginx, ports, program};
+use crate::{nginx, ports, traefik};
 
 pub fn nginx(context: &Context, service: SocketAddr) -> Result<Proxy> {
     let ([address], users) = (ports::free()?, context.path("htpasswd"));
@@ -63,7 +61,7 @@ pub fn traefik(context: &Context, service: SocketAddr) -> Result<Proxy> {
     }
     let config = json!({ "http": {
         "routers": routers,
-        "services": { "service": { "loadBalancer": { "servers": [{ "url": format!("http://{service}") }] } } },
+        "services": traefik::services(service),
         "middlewares": {
             "basic": { "basicAuth": { "users": [USER] } },
             "clients": { "ipAllowList": { "sourceRange": ALLOWED_CLIENTS } },
@@ -74,13 +72,7 @@ pub fn traefik(context: &Context, service: SocketAddr) -> Result<Proxy> {
             } },
         },
     } });
-    // JSON is valid YAML.
-    let ([address], file) = (ports::free()?, context.path("routes.yml"));
-    std::fs::write(&file, config.to_string())?;
-    let mut command = Command::new(program::path("traefik"));
-    command.current_dir(context.dir()).env("GOMAXPROCS", "1");
-    command.args(["--global.checkNewVersion=false", "--global.sendAnonymousUsage=false"]);
-    command.arg(format!("--entryPoints.web.address={address}"));
-    command.arg(format!("--providers.file.filename={}", file.display())).arg("--providers.file.watch=false");
-    Ok(Proxy { name: "Traefik", server: Process::spawn(command, &context.path("traefik.log"))?.into(), address })
+    let [address] = ports::free()?;
+    let server = traefik::spawn(context, &config, &[format!("--entryPoints.web.address={address}")])?;
+    Ok(Proxy { name: "Traefik", server, address })
 }
