@@ -101,7 +101,7 @@ struct Problems {
 impl Problems {
     async fn start(context: &Context) -> Result<Self> {
         let (pki, certificates, nowhere) = (Pki::new()?, context.path("certificates"), free_address()?);
-        let issued = pki.issue(&["shop.localhost"], 89, 1)?;
+        let issued = pki.issue(&["shop.example"], 89, 1)?;
         std::fs::create_dir(&certificates)?;
         std::fs::write(certificates.join("shop.pem"), issued.chain() + &issued.key)?;
         let mut nodes = Vec::new();
@@ -117,7 +117,7 @@ impl Problems {
         let (upstream, taken, tcp) =
             (Upstream::saying("ok").await?, TcpListener::bind("127.0.0.1:0").await?, free_address()?);
         for (key, destination) in [
-            ("shop.localhost:https".to_owned(), upstream.url()),
+            ("shop.example:https".to_owned(), upstream.url()),
             ("unissued.example:https".to_owned(), upstream.url()),
             ("down.localhost:http".to_owned(), format!("http://{nowhere}")),
             (format!("taken.localhost:{}:http", taken.local_addr()?.port()), upstream.url()),
@@ -129,7 +129,7 @@ impl Problems {
     }
 
     async fn send_traffic(&self) -> Result<()> {
-        self.https.get(self.nodes[0].https, "shop.localhost", "/").await?;
+        self.https.get(self.nodes[0].https, "shop.example", "/").await?;
         send(self.nodes[0].http, request(Method::GET, "down.localhost", "/", "")).await?;
         send(self.tcp, request(Method::GET, "any", "/", "")).await.map(drop)
     }
