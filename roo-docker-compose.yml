@@ -56,6 +56,7 @@ services:
       ROO_ACME_DIRECTORY: "${ROO_ACME_DIRECTORY:-}" # another ACME directory URL, internal (Roo's own CA) or off
       ROO_ACME_DNS: "${ROO_ACME_DNS:-}" # DNS-01 provider for wildcards, such as cloudflare, route53 or rfc2136:SERVER
       ROO_HTTP3: "${ROO_HTTP3:-}" # true also serves HTTP/3; allow the HTTPS port for UDP in your firewall
+      ROO_DASHBOARD_HOST: "${ROO_DASHBOARD_HOST:-}" # serve the dashboard at https://NAME, with a login by token; default off
       ROO_ACCESS_LOG: "${ROO_ACCESS_LOG:-}" # access log: stdout or a file; default off
       ROO_LOG: "${ROO_LOG:-}" # log level: warn, info or debug; default info
       ROO_TRUSTED_PROXIES: "${ROO_TRUSTED_PROXIES:-}" # trust X-Forwarded-* headers from these CIDRs

@@ -42,6 +42,7 @@ async fn the_printed_line_answers_and_a_second_start_finds_its_data() -> Result<
     let context = Context::new();
     let (mut process, text) = start_and_paste(&context, "first.log").await?;
     ensure!(text.contains("Roo demo") && text.ends_with("200"), "{text}");
+    ensure!(process.output().contains("Dashboard: http://127.0.0.1:"), "{}", process.output());
     let root = std::fs::read_to_string(context.path("roo-data/ca.pem"))?;
     process.signal("INT").await?;
     let status = process.wait().await?;

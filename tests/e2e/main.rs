@@ -39,6 +39,7 @@ mod lease;
 mod legacy;
 mod live;
 mod lobby;
+mod login;
 mod membership;
 mod migrates;
 mod monitor;

@@ -20,8 +20,8 @@ use serde::{Serialize, Serializer};
 use tokio::sync::mpsc;
 use tracing::Level;
 
-use super::ApiError;
 use super::v1::entry::REVISION;
+use super::{ApiError, Rights};
 use crate::config::Audit;
 use backlog::Backlog;
 pub(crate) use steps::Steps;
@@ -44,6 +44,8 @@ struct Queue {
 /// A call that may change something.
 struct Write {
     remote: SocketAddr,
+    /// The ID of the dashboard session.
+    session: Option<String>,
     method: Method,
     path: String,
 }
@@ -52,7 +54,7 @@ impl Write {
     fn of(request: &Request, remote: SocketAddr) -> Self {
         let path = request.uri().path();
         let end = path.char_indices().nth(PATH_CHARS_MAX).map_or(path.len(), |(end, _)| end);
-        Self { remote, method: request.method().clone(), path: path[..end].to_owned() }
+        Self { remote, session: None, method: request.method().clone(), path: path[..end].to_owned() }
     }
 }
 
@@ -141,6 +143,16 @@ impl AuditLog {
         }
     }
 
+    /// As [`begin`](Self::begin), with the name and session of the caller if it was identified.
+    pub(super) fn begin_as(&self, request: &mut Request, remote: SocketAddr, rights: Option<&Rights>) -> Pending<'_> {
+        let mut pending =
+            self.begin(request, remote, rights.map_or_else(|| "-".into(), |rights| Arc::clone(&rights.who)));
+        if let Some((write, _)) = &mut pending.call {
+            write.session = rights.and_then(|rights| rights.session.as_ref()).map(|session| session.id.clone());
+        }
+        pending
+    }
+
     /// A call begins. A `POST` gets [`Steps`], if lines are kept.
     pub(super) fn begin(&self, request: &mut Request, remote: SocketAddr, who: Arc<str>) -> Pending<'_> {
         let call = self.0.is_some().then(|| (Write::of(request, remote), who));
@@ -206,10 +218,10 @@ fn append(path: &Path, text: &[u8]) -> std::io::Result<()> {
 fn log(batch: &[Line]) {
     if std::io::stdout().is_terminal() {
         for line in batch {
-            let InFile { who, remote, method, path, ops, changes, succeeded, status, code, revision, .. } =
+            let InFile { who, session, remote, method, path, ops, changes, succeeded, status, code, revision, .. } =
                 InFile::of(line);
             let changes = (!changes.is_empty()).then(|| tracing::field::debug(changes));
-            tracing::info!(target: "roo::audit", who, %remote, %method, path, ops, changes, succeeded, status, code, revision, "write");
+            tracing::info!(target: "roo::audit", who, session, %remote, %method, path, ops, changes, succeeded, status, code, revision, "write");
         }
     } else {
         // Nobody may read it: then there is no log at all.
@@ -234,6 +246,8 @@ struct InFile<'a> {
     #[serde(serialize_with = "exactly")]
     at: Timestamp,
     who: &'a str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    session: Option<&'a str>,
     remote: SocketAddr,
     method: &'a str,
     path: &'a str,
@@ -252,7 +266,8 @@ impl<'a> InFile<'a> {
         let Line { at, ref who, ref write, ref told, status, code, revision } = *line;
         let (remote, method, path) = (write.remote, write.method.as_str(), &write.path);
         let Told { ops, ref changes, succeeded } = *told;
-        Self { at, who, remote, method, path, ops, changes, succeeded, status, code, revision }
+        let session = write.session.as_deref();
+        Self { at, who, session, remote, method, path, ops, changes, succeeded, status, code, revision }
     }
 }
 
@@ -264,6 +279,8 @@ struct InLog<'a> {
     level: &'a str,
     message: &'a str,
     who: &'a str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    session: Option<&'a str>,
     remote: SocketAddr,
     method: &'a str,
     path: &'a str,
@@ -283,14 +300,27 @@ struct InLog<'a> {
 
 impl<'a> InLog<'a> {
     fn of(line: &'a Line) -> Self {
-        let InFile { at: timestamp, who, remote, method, path, ops, changes, succeeded, status, code, revision } =
-            InFile::of(line);
+        let InFile {
+            at: timestamp,
+            who,
+            session,
+            remote,
+            method,
+            path,
+            ops,
+            changes,
+            succeeded,
+            status,
+            code,
+            revision,
+        } = InFile::of(line);
         let (level, message, target) = ("INFO", "write", "roo::audit");
         Self {
             timestamp,
             level,
             message,
             who,
+            session,
             remote,
             method,
             path,

@@ -5,6 +5,7 @@ pub(crate) mod api_ca;
 mod audit;
 mod auth;
 mod compat;
+mod dashboard;
 mod debug;
 mod error;
 mod health;
@@ -28,6 +29,7 @@ use self::auth::Policy;
 use self::auth::rights::{Rights, Scope};
 use self::auth::token_cache::TokenBook;
 use self::compat::Compat;
+use self::dashboard::Dashboard;
 use self::error::ApiError;
 use self::router::router;
 use self::server::body_budget::Transit;
@@ -61,11 +63,12 @@ pub(crate) struct Subsystems {
     pub(crate) upgrades: mpsc::Sender<upgrade::Request>,
 }
 
-/// Serves the API on `listener`, which is bound to `address`.
+/// Serves the API on `listener`, which is bound to `address`, and the requests to `--dashboard-host` on `dashboard`.
 pub(crate) fn start(
     context: &mut Context<'_>,
     listener: TcpListener,
     address: SocketAddr,
+    dashboard: Option<TcpListener>,
     subsystems: Subsystems,
 ) -> Result<(), Failure> {
     let tls = context.config.api_tls.then(|| ApiTls::new(context.store.clone(), address)).transpose();
@@ -74,6 +77,10 @@ pub(crate) fn start(
         context.tasks.spawn(tls.keep(context.shutdown.clone()));
     }
     let api = Arc::new(state(context, subsystems));
+    if let Some(listener) = dashboard {
+        let responder = Responder::for_dashboard_host(router(Arc::clone(&api)), Arc::clone(&api));
+        context.tasks.spawn(server::serve(listener, server::Server::new(responder, None), context.shutdown.clone()));
+    }
     context.tasks.spawn(serve(listener, api, tls, context.shutdown.clone()));
     Ok(())
 }
@@ -106,6 +113,7 @@ fn state(context: &Context<'_>, subsystems: Subsystems) -> Api {
             enforced: config.secret.is_some() || config.token.is_some(),
             tokens: TokenBook::follow(store, vault.clone()),
         },
+        dashboard: Dashboard::start(store, config.trusted_proxies.clone()),
         rotation,
         audit: AuditLog::start(&config.audit),
         legacy: v1::legacy::Legacy::start(config.legacy.clone(), store),

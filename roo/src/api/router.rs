@@ -6,7 +6,7 @@ use axum::middleware::from_fn_with_state;
 use axum::routing::get;
 use axum::{Extension, Router};
 
-use super::{Api, Routes, auth, compat, debug, error, health, metrics, v1};
+use super::{Api, Routes, auth, compat, dashboard, debug, error, health, metrics, v1};
 
 /// All paths but those of single keys, which the [`Responder`](super::Responder) gives to [`v1::kv::answer`].
 pub(super) fn router(api: Arc<Api>) -> Router {
@@ -18,6 +18,7 @@ pub(super) fn router(api: Arc<Api>) -> Router {
         compat::router(api.compat.clone(), |routes| routes.layer(identified.clone()).layer(Extension(api.clone())));
     Router::new()
         .merge(probes())
+        .merge(dashboard::routes())
         .merge(v1::open())
         .merge(scoped(prometheus()))
         .merge(scoped(v1::scoped()))

@@ -9,6 +9,7 @@ use tokio_util::sync::CancellationToken;
 use super::audit::AuditLog;
 use super::auth::Policy;
 use super::compat::Compat;
+use super::dashboard::Dashboard;
 use super::server::body_budget::Transit;
 use super::v1::legacy::Legacy;
 use crate::certs::client_certificates::ClientCertificateBook;
@@ -45,6 +46,7 @@ pub(crate) struct Api {
     pub(crate) metrics: Metrics,
     pub(crate) monitor: Arc<Monitor>,
     pub(crate) policy: Policy,
+    pub(super) dashboard: Dashboard,
     pub(crate) rotation: Rotation,
     pub(crate) audit: AuditLog,
     pub(crate) legacy: Legacy,

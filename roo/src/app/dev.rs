@@ -23,10 +23,11 @@ pub(super) async fn run(config: Config) -> Result<(), Failure> {
     let demo = Demo::bind(SocketAddr::from((Ipv4Addr::LOCALHOST, 0))).await?;
     let demo_address = demo.address;
     tokio::spawn(demo.serve());
+    let api_scheme = if config.api_tls { "https" } else { "http" };
     let node = Node::start(config, Mode::Dev, Before::default()).await?;
     let prepared = tokio::time::timeout(READY_TIMEOUT, prepare(&node, demo_address)).await;
     let root = prepared.unwrap_or_else(|_| Err(Failure::Failed("the node did not become ready in time".to_owned())))?;
-    greet(&node, root.as_deref(), demo_address);
+    greet(&node, root.as_deref(), demo_address, api_scheme);
     node.run_until(stop).await.map(drop)
 }
 
@@ -50,13 +51,17 @@ async fn prepare(node: &Node, demo: SocketAddr) -> Result<Option<PathBuf>, Failu
     Ok(Some(path))
 }
 
-fn greet(node: &Node, root: Option<&Path>, demo: SocketAddr) {
+fn greet(node: &Node, root: Option<&Path>, demo: SocketAddr, api_scheme: &str) {
     println!("Roo is up.");
     for (name, address) in node.listeners() {
         println!("  {name:<6} {address}");
     }
     println!("  {:<6} {demo} (behind https://{HOST})", "demo");
     println!("  {:<6} {}", "data", node.data_dir().display());
+    if let Some((_, api)) = node.listeners().iter().find(|(name, _)| *name == "api") {
+        let ip = if api.ip().is_unspecified() { Ipv4Addr::LOCALHOST.into() } else { api.ip() };
+        println!("\nDashboard: {api_scheme}://{}/", SocketAddr::new(ip, api.port()));
+    }
     if let Some(root) = root {
         let https = node.https();
         println!("\nTry it:\n");

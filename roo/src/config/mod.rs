@@ -97,6 +97,8 @@ pub(crate) struct Config {
     pub(crate) api: SocketAddr,
     /// Whether the API speaks TLS.
     pub(crate) api_tls: bool,
+    /// The host name under which the proxy serves the dashboard.
+    pub(crate) dashboard_host: Option<HostName>,
     pub(crate) raft: SocketAddr,
     /// Who says by the PROXY protocol who the client is.
     pub(crate) proxy_protocol_from: Vec<IpNet>,
@@ -228,6 +230,7 @@ impl Config {
             https,
             api,
             api_tls: reader.read("api-tls", boolean).unwrap_or(false),
+            dashboard_host: reader.read("dashboard-host", dashboard_host),
             raft,
             http3: reader.read("http3", boolean).unwrap_or(false),
             route_ports: reader.read("route-ports", boolean).unwrap_or(true),
@@ -328,6 +331,13 @@ fn listeners(text: &str, any_ip: IpAddr, ipv4: IpAddr) -> Result<Vec<SocketAddr>
 fn default_sni(text: &str) -> Result<HostName, String> {
     text.parse()
         .map_err(|_| format!("invalid host name {}: write the host of a route, such as shop.example", quote(text)))
+}
+
+fn dashboard_host(text: &str) -> Result<HostName, String> {
+    let name = text.parse::<HostName>().ok().filter(|_| text.trim_matches(['[', ']']).parse::<IpAddr>().is_err());
+    name.ok_or_else(|| {
+        format!("invalid host name {}: write a DNS name without scheme or port, such as roo.example.com", quote(text))
+    })
 }
 
 fn published_https(surroundings: &dyn Surroundings, warnings: &mut Vec<String>) -> Option<u16> {

@@ -168,6 +168,8 @@ pub(crate) const SETTINGS: &[Setting] = &[
     SECURITY.setting("token", "TEXT", "The API's bearer token [default: derived from the secret]")
         .secret().also(&["api-token"]),
     SECURITY.setting("api-tls", "BOOL", "Serve the API over TLS, with a certificate derived from the secret").switch(),
+    SECURITY.setting("dashboard-host", "NAME", "Serve the dashboard through the proxy at https://NAME, with a login by token [default: none]")
+        .text(),
 
     CLUSTER.setting("peers", "ADDRS", "Raft addresses of the nodes (comma-separated)")
         .list().original(&["Cluster", "BootstrapHosts"]).also(&["peer"]),

@@ -98,7 +98,7 @@ impl Known {
         let Some(entry) = entry else {
             self.state.routes.remove_mut(&key);
             let rule = rule.ok()?;
-            self.state.table.remove_rule(&rule);
+            self.change_rule(&rule, None);
             return Some(rule.origin);
         };
         let served = rule.as_ref().ok().map(|rule| rule.origin.clone());
@@ -123,7 +123,7 @@ impl Known {
             }
             Err(error) => {
                 tracing::warn!(%key, error, "a stored route is invalid; its requests get 503");
-                self.state.table.set_rule(rule, Route::closed_from(&value::redacted(&entry.value), error));
+                self.change_rule(rule, Some(Route::closed_from(&value::redacted(&entry.value), error)));
                 self.failed.insert(key.clone(), entry.clone());
             }
         }
@@ -134,7 +134,7 @@ impl Known {
         if let Some((_, pause)) = self.state.pauses.of(rule) {
             route.settings_mut().maintenance = pause.settings();
         }
-        self.state.table.set_rule(rule, route);
+        self.change_rule(rule, Some(route));
     }
 
     fn set_policy(&mut self, key: &Key, entry: Option<Entry>) {

@@ -1,6 +1,7 @@
 //! Routes: from the store to the proxy. A changed copy of the table is made off to the side and swapped in whole; copies
 //! share what is the same in both, so that one change among many costs as much as among few.
 
+mod dashboard;
 pub(crate) mod history;
 mod known;
 pub(crate) mod level;
@@ -12,6 +13,7 @@ pub(crate) mod suggest;
 pub(crate) mod value;
 
 use std::collections::BTreeSet;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -26,6 +28,7 @@ use self::known::{Decoder, Known};
 pub(crate) use self::names::certificate_keys;
 pub(crate) use self::state::{State, StoredPolicy};
 use crate::context::Context;
+use crate::error::Failure;
 use crate::store::keys;
 use crate::store::vault::Vault;
 
@@ -117,7 +120,8 @@ pub(crate) fn publish(
     context: &Context<'_>,
     visited: watch::Receiver<BTreeSet<String>>,
     wanted: watch::Sender<Names>,
-) -> RouteBook {
+    dashboard: Option<SocketAddr>,
+) -> Result<RouteBook, Failure> {
     let (page_sender, pages) = watch::channel(None);
     let (state_sender, state) = watch::channel(State::default());
     let control = context.control.clone();
@@ -132,9 +136,12 @@ pub(crate) fn publish(
     };
     let mut known = Known::new(context.vault.clone());
     known.state.table.set_https_ports(context.control.https_ports());
+    if let Some((host, listener)) = context.config.dashboard_host.as_ref().zip(dashboard) {
+        known.serve_dashboard(host, listener).map_err(|error| Failure::Failed(format!("--dashboard-host: {error}")))?;
+    }
     tokio::spawn(follow(context.store.clone(), known, visited, send));
     history::start(context);
-    RouteBook { pages, state }
+    Ok(RouteBook { pages, state })
 }
 
 async fn follow(
@@ -148,8 +155,8 @@ async fn follow(
     // No route is served without its policies and its pause.
     known.apply_policies(policies.next_all().await?);
     known.apply_pauses(pauses.next_all().await?);
-    let names_changed = known.apply(routes.next_all().await?);
-    send(&known, names_changed);
+    known.apply(routes.next_all().await?);
+    send(&known, !known.names.is_empty());
     let mut retry = tokio::time::interval(RETRY_INTERVAL);
     retry.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use roo_kv::{Key, Revision};
 use roo_proxy::policy::{NamedPolicy, PolicyName};
-use roo_proxy::{Route, RouteTable, RuleKey};
+use roo_proxy::{HostName, Route, RouteTable, RuleKey};
 use rpds::RedBlackTreeMapSync;
 use serde_json::{Value, json};
 
@@ -19,6 +19,7 @@ pub(crate) struct State {
     pub(crate) policies: RedBlackTreeMapSync<PolicyName, StoredPolicy>,
     pub(crate) pauses: Arc<Pauses>,
     pub(crate) table: RouteTable,
+    pub(super) dashboard_host: Option<HostName>,
     pub(super) revisions: Revisions,
 }
 
@@ -67,6 +68,9 @@ impl State {
     }
 
     pub(crate) fn closed_warning(&self, rule: &RuleKey) -> Option<String> {
+        if let Some(reason) = self.reserved(rule) {
+            return Some(format!("route {rule} is not served: {reason}"));
+        }
         let effect = if rule.transport.is_some() { "refuses all clients" } else { "answers 503" };
         self.closed(rule).map(|reason| format!("route {rule} is closed and {effect}: {reason}"))
     }
@@ -86,11 +90,15 @@ impl State {
     /// The same for all routes that are `shown`.
     pub(crate) fn all_warnings(&self, shown: impl Fn(&Key) -> bool) -> Vec<String> {
         let may_be_closed = |stored: &Stored| stored.route().is_none_or(Route::restricts_access);
-        let closed = self.routes.iter().filter(|(key, stored)| may_be_closed(stored) && shown(key));
+        let reserved = self.dashboard_host.as_ref().map(|host| format!("{}{host}:", keys::ROUTE_PREFIX));
+        let is_reserved = |key: &Key| reserved.as_ref().is_some_and(|prefix| key.as_str().starts_with(prefix));
+        let closed =
+            self.routes.iter().filter(|(key, stored)| (may_be_closed(stored) || is_reserved(key)) && shown(key));
         let closed = closed.filter_map(|(key, _)| self.closed_warning(&keys::rule_of(key.as_str())?));
         let paused = self.pauses.iter().filter(|(target, _)| self.under(&target.prefix()).any(|(key, _)| shown(key)));
         let paused = paused.map(|(target, pause)| format!("{target} is paused since {}", pause.since));
-        let open = self.table.all_warnings().into_iter().filter(|warning| shown(&keys::rule(&warning.key)));
+        let open = self.table.all_warnings().into_iter().filter(|warning| self.reserved(&warning.key).is_none());
+        let open = open.filter(|warning| shown(&keys::rule(&warning.key)));
         let open = open.map(|warning| format!("route {}", warning.message));
         closed.chain(paused).chain(open).take(WARNINGS_MAX).collect()
     }
@@ -104,7 +112,7 @@ impl State {
             row["path"] = json!(rule.path.as_str());
             row["protected"] = json!(self.table.rule(&rule).is_some_and(Route::restricts_access));
             row["paused"] = self.pauses.of(&rule).map(|(target, pause)| pause.to_json(target)).into();
-            if let Some(reason) = self.closed(&rule) {
+            if let Some(reason) = self.reserved(&rule).as_deref().or(self.closed(&rule)) {
                 row["error"] = json!(reason);
             }
         }

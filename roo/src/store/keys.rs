@@ -29,6 +29,7 @@
 //! | `com.roo.tickets` | the keys of session tickets, sealed | whichever node finds them due |
 //! | `com.roo.sticky` | the key of sticky session cookies, sealed | whichever node finds it missing |
 //! | `com.roo.token:<name>` | what a token of the API may do, sealed | `roo token` |
+//! | `com.roo.logout:<name>` | the dashboard sessions of a token that were logged out | the API |
 //! | `com.roo.secret` | how far a change of the secret is; the new one sealed with the old one | `roo secret` |
 //! | `com.roo.secret.node:<id>` | how far this node has followed it | the node |
 //! | `com.roo.image:<image>` | the ports that it exposes, once a node has told | managers that lack it, nodes that have it |
@@ -96,6 +97,8 @@ pub(crate) const TICKETS: &str = "com.roo.tickets";
 pub(crate) const STICKY: &str = "com.roo.sticky";
 /// Tokens of the API: `com.roo.token:<name>`.
 pub(crate) const TOKEN_PREFIX: &str = "com.roo.token:";
+/// Dashboard sessions that were logged out, by token: `com.roo.logout:<name>`.
+pub(crate) const LOGOUT_PREFIX: &str = "com.roo.logout:";
 /// How far a change of the secret is. Also the name under which the new one is sealed.
 pub(crate) const SECRET: &str = "com.roo.secret";
 /// How far nodes have followed it: `com.roo.secret.node:<id>`.
@@ -165,6 +168,7 @@ pub(crate) fn is_made_anew(key: &str) -> bool {
             HISTORY_PREFIX,
             HISTORY_CURSOR,
             LOCK_PREFIX,
+            LOGOUT_PREFIX,
             IMAGE_PREFIX,
             SWARM_PREFIX,
             HOST_PREFIX,
@@ -194,6 +198,11 @@ pub(crate) fn rule_of(key: &str) -> Option<RuleKey> {
 /// The key that says who last changed a route through the API.
 pub(crate) fn route_author() -> Key {
     known(ROUTE_AUTHOR.to_owned())
+}
+
+/// The key of the logouts of the token `name`.
+pub(crate) fn logout(name: &str) -> Key {
+    known(format!("{LOGOUT_PREFIX}{name}"))
 }
 
 /// The key of a named policy.

@@ -51,6 +51,7 @@ pages! {
     profiling: "docs/how-to/profiling.md",
     rate_limits: "docs/how-to/rate-limits.md",
     routing: "docs/how-to/routing.md",
+    expose_the_dashboard: "docs/how-to/expose-the-dashboard.md",
     secure_the_api: "docs/how-to/secure-the-api.md",
     service_discovery: "docs/how-to/service-discovery.md",
     tcp_udp: "docs/how-to/tcp-udp.md",

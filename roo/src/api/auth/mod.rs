@@ -4,6 +4,7 @@
 //! the [`Rights`] of whoever is let in into the request, and tells the audit log of writes. Behind [`identified`] it is
 //! for the handler to ask the rights for each key; behind [`administers`] nothing is left to ask.
 
+pub(crate) mod browser;
 pub(crate) mod rights;
 pub(crate) mod token_cache;
 
@@ -12,7 +13,7 @@ use std::sync::Arc;
 
 use aws_lc_rs::constant_time::verify_slices_are_equal;
 use axum::extract::{Request, State};
-use axum::http::header::{ACCEPT_LANGUAGE, AUTHORIZATION, HOST, ORIGIN};
+use axum::http::header::AUTHORIZATION;
 use axum::http::{HeaderMap, Method, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
@@ -37,21 +38,17 @@ pub(crate) struct Policy {
 }
 
 impl Policy {
-    fn identify(&self, peer: IpAddr, headers: &HeaderMap) -> Result<Rights, ApiError> {
-        if let Some(given) = bearer(headers) {
-            if self.is_root(given) {
-                return Ok(Rights::root());
-            }
-            return self.tokens.rights(given).ok_or_else(|| {
-                ApiError::new(
-                    StatusCode::FORBIDDEN,
-                    "wrong-token",
-                    "the token is not valid for this cluster, or has expired",
-                )
-                .hint("`roo token` prints the root token; `roo token ls` lists the scoped tokens")
-            });
+    /// The rights of a caller without a session.
+    pub(super) fn identify(&self, peer: IpAddr, headers: &HeaderMap) -> Result<Rights, ApiError> {
+        match bearer(headers) {
+            Some(given) => self.rights_of(given).ok_or_else(ApiError::wrong_token),
+            None => anonymous(peer, headers, self.enforced),
         }
-        anonymous(peer, headers, self.enforced)
+    }
+
+    /// The rights of a token; `None` if it is not valid.
+    pub(super) fn rights_of(&self, token: &str) -> Option<Rights> {
+        if self.is_root(token) { Some(Rights::root()) } else { self.tokens.rights(token) }
     }
 }
 
@@ -60,7 +57,7 @@ pub(super) fn anonymous(peer: IpAddr, headers: &HeaderMap, enforced: bool) -> Re
     if !is_private(peer) || is_forwarded(headers) {
         return Err(ApiError::token_needed());
     }
-    if is_rebound(headers) {
+    if browser::is_rebound(headers) {
         return Err(ApiError::new(
             StatusCode::FORBIDDEN,
             "foreign-name",
@@ -68,7 +65,11 @@ pub(super) fn anonymous(peer: IpAddr, headers: &HeaderMap, enforced: bool) -> Re
         )
         .hint("call the API by its address, or send the token"));
     }
-    let from_a_page = headers.contains_key(ORIGIN);
+    if browser::is_websocket_of_page(headers) {
+        let message = "a web page may not open a WebSocket without the token";
+        return Err(ApiError::new(StatusCode::FORBIDDEN, "from-a-page", message));
+    }
+    let from_a_page = browser::is_from_foreign_page(headers);
     if enforced || from_a_page {
         let lack = if enforced { Lack::NoToken } else { Lack::FromAPage };
         return Ok(Rights { write: Scope::none(), admin: false, lack, ..Rights::all("open") });
@@ -98,6 +99,11 @@ impl ApiError {
             .hint("send `Authorization: Bearer <token>`; `roo token` prints it, given the same secret")
     }
 
+    pub(super) fn wrong_token() -> Self {
+        Self::new(StatusCode::FORBIDDEN, "wrong-token", "the token is not valid for this cluster, or has expired")
+            .hint("`roo token` prints the root token; `roo token ls` lists the scoped tokens")
+    }
+
     /// A handler was reached without one of the layers that ask who calls.
     pub(super) fn not_identified() -> Self {
         Self::new(StatusCode::INTERNAL_SERVER_ERROR, "internal", "this path has no authentication middleware")
@@ -118,31 +124,17 @@ fn is_forwarded(headers: &HeaderMap) -> bool {
         .any(|name| headers.contains_key(*name))
 }
 
-/// Whether a browser asks under a name that anybody could have pointed to this address, and so perhaps for a page of
-/// theirs (DNS rebinding). Browsers always say which language they want, and no page can keep them from it.
-fn is_rebound(headers: &HeaderMap) -> bool {
-    let host = headers.get(HOST).and_then(|host| host.to_str().ok()).unwrap_or_default();
-    let name = host.rsplit_once(':').map_or(host, |(name, _)| name).trim_end_matches('.');
-    let is_address = host.starts_with('[') || name.parse::<IpAddr>().is_ok();
-    // Names that the public DNS can't have.
-    let is_local = |name: &str| {
-        let end = name.rsplit_once('.').map_or("", |(_, end)| end);
-        ["", "localhost", "local", "internal", "test"].iter().any(|local| end.eq_ignore_ascii_case(local))
-    };
-    headers.contains_key(ACCEPT_LANGUAGE) && !is_address && !is_local(name)
-}
-
 /// Who sent a request, and from where.
 #[derive(Clone)]
 pub(super) struct Caller {
-    client: Client,
-    rights: Result<Rights, ApiError>,
+    pub(super) client: Client,
+    pub(super) rights: Result<Rights, ApiError>,
 }
 
 impl Caller {
-    pub(super) fn of(policy: &Policy, client: Client, headers: &HeaderMap) -> Self {
+    pub(super) fn new(client: Client, rights: Result<Rights, ApiError>) -> Self {
         let address = Some(client.peer.ip().to_canonical());
-        Self { client, rights: policy.identify(client.peer.ip(), headers).map(|rights| Rights { address, ..rights }) }
+        Self { client, rights: rights.map(|rights| Rights { address, ..rights }) }
     }
 
     pub(super) fn is_let_in(&self) -> bool {
@@ -171,10 +163,7 @@ impl Caller {
         if audited {
             api.audit.capacity().await;
         }
-        let pending = audited.then(|| {
-            let who = self.rights.as_ref().map_or_else(|_| "-".into(), |rights| Arc::clone(&rights.who));
-            api.audit.begin(&mut request, self.client.peer, who)
-        });
+        let pending = audited.then(|| api.audit.begin_as(&mut request, self.client.peer, self.rights.as_ref().ok()));
         let response = match self.rights.and_then(|rights| demand(&rights).map(|()| rights)) {
             Ok(rights) => read_timeout::in_time(request, |request| handler(rights, request)).await,
             Err(refusal) => refusal.into_response(),
@@ -202,7 +191,8 @@ pub(super) async fn administers(State(api): State<Arc<Api>>, request: Request, n
 /// For private keys: a right of its own, over TLS or within this machine, and told in the audit log.
 pub(super) async fn exports(State(api): State<Arc<Api>>, request: Request, next: Next) -> Response {
     let unseen = request.extensions().get::<Caller>().is_some_and(|Caller { client, .. }| {
-        client.over_tls || (client.peer.ip().to_canonical().is_loopback() && !is_forwarded(request.headers()))
+        let is_local = client.peer.ip().to_canonical().is_loopback() && !is_forwarded(request.headers());
+        !client.at_dashboard_host && (client.over_tls || is_local)
     });
     let demand = |rights: &Rights| {
         rights.check_export()?;
@@ -236,7 +226,7 @@ async fn admit(
     caller.admit(api, request, audited, demand, handler).await
 }
 
-fn is_read(method: &Method) -> bool {
+pub(super) fn is_read(method: &Method) -> bool {
     matches!(*method, Method::GET | Method::HEAD | Method::OPTIONS)
 }
 

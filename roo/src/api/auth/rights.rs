@@ -8,6 +8,7 @@ use axum::http::StatusCode;
 use axum::http::request::Parts;
 
 use crate::api::ApiError;
+use crate::api::dashboard::Session;
 
 /// Keys by what they begin with.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -53,6 +54,8 @@ pub(crate) struct Rights {
     pub(crate) who: Arc<str>,
     /// Where the request came from.
     pub(crate) address: Option<IpAddr>,
+    /// The dashboard session, if the request has one.
+    pub(crate) session: Option<Arc<Session>>,
     pub(crate) read: Scope,
     pub(crate) write: Scope,
     /// May do what concerns the whole node or cluster.
@@ -82,6 +85,7 @@ impl Rights {
         Self {
             who: who.into(),
             address: None,
+            session: None,
             read: Scope::All,
             write: Scope::All,
             admin: true,

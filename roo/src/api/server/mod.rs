@@ -86,6 +86,14 @@ fn place_for(peer: SocketAddr, places: &Arc<Semaphore>) -> Result<Option<OwnedSe
 pub(super) struct Client {
     pub(super) peer: SocketAddr,
     pub(super) over_tls: bool,
+    /// Whether the proxy forwarded the request for `--dashboard-host`. `peer` is then the proxy's client, with port 0.
+    pub(super) at_dashboard_host: bool,
+}
+
+impl Client {
+    fn direct(peer: SocketAddr, over_tls: bool) -> Self {
+        Self { peer, over_tls, at_dashboard_host: false }
+    }
 }
 
 /// How connections are served.
@@ -134,13 +142,13 @@ impl Server {
         }
         if let Ok(Ok(stream)) = tokio::time::timeout(HEAD_TIMEOUT, tls.certificate.accept(stream)).await {
             let http2 = tls::agreed_on_http2(&stream);
-            self.answer(http2, self.responder.clone(), stream, Client { peer, over_tls: true }, watcher).await;
+            self.answer(http2, self.responder.clone(), stream, Client::direct(peer, true), watcher).await;
         }
     }
 
     async fn serve_plain(&self, responder: Responder, stream: TcpStream, peer: SocketAddr, watcher: Watcher) {
         if let Ok(Ok(http2)) = tokio::time::timeout(HEAD_TIMEOUT, speaks_http2(&stream)).await {
-            self.answer(http2, responder, stream, Client { peer, over_tls: false }, watcher).await;
+            self.answer(http2, responder, stream, Client::direct(peer, false), watcher).await;
         }
     }
 
@@ -237,7 +245,7 @@ mod tests {
 
     /// Serves a connection to its end.
     async fn answer(server: Server, http2: bool, stream: DuplexStream) {
-        let client = Client { peer: SocketAddr::from(([127, 0, 0, 1], 9)), over_tls: false };
+        let client = Client::direct(SocketAddr::from(([127, 0, 0, 1], 9)), false);
         let responder = server.responder.clone();
         server.answer(http2, responder, stream, client, GracefulShutdown::new().watcher()).await;
     }

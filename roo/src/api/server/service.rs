@@ -7,16 +7,16 @@ use std::sync::Arc;
 use axum::Router;
 use axum::body::Body;
 use axum::http::{Method, Request};
-use axum::response::Response;
+use axum::response::{IntoResponse, Response};
 use hyper::body::Incoming;
 use hyper::service::Service;
 use hyper_util::service::TowerToHyperService;
 
 use super::Client;
-use crate::api::auth::Caller;
+use crate::api::auth::{Caller, browser};
 use crate::api::v1::entry::REVISION;
 use crate::api::v1::kv;
-use crate::api::{Api, error};
+use crate::api::{Api, dashboard, error};
 
 /// Answers requests.
 #[derive(Clone)]
@@ -24,16 +24,23 @@ pub(crate) struct Responder {
     router: TowerToHyperService<Router>,
     /// `None`: the router finds the [`Client`] in the request and authenticates it itself.
     api: Option<Arc<Api>>,
+    /// Whether it serves the listener behind `--dashboard-host`.
+    is_for_dashboard_host: bool,
 }
 
 impl Responder {
     pub(crate) fn new(router: Router, api: Option<Arc<Api>>) -> Self {
-        Self { router: TowerToHyperService::new(router), api }
+        Self { router: TowerToHyperService::new(router), api, is_for_dashboard_host: false }
+    }
+
+    pub(crate) fn for_dashboard_host(router: Router, api: Arc<Api>) -> Self {
+        Self { is_for_dashboard_host: true, ..Self::new(router, Some(api)) }
     }
 
     /// Answers a request, also for a path that is open to all or served by nobody.
     pub(crate) async fn answer(self, client: Client, mut request: Request<Incoming>) -> Result<Response, Infallible> {
         let is_head = *request.method() == Method::HEAD;
+        let is_for_browser = self.is_for_dashboard_host || browser::is_browser(request.headers());
         let mut response = match &self.api {
             Some(api) => self.answer_for(api, client, request).await?,
             None => {
@@ -42,6 +49,7 @@ impl Responder {
             }
         };
         error::finish(&mut response, is_head);
+        dashboard::headers::protect(response.headers_mut(), is_for_browser);
         Ok(response)
     }
 
@@ -52,7 +60,18 @@ impl Responder {
         client: Client,
         mut request: Request<Incoming>,
     ) -> Result<Response, Infallible> {
-        let caller = Caller::of(&api.policy, client, request.headers());
+        let client =
+            if self.is_for_dashboard_host { api.dashboard.client(client.peer, request.headers()) } else { client };
+        if let Some(page) = dashboard::page(client, &request) {
+            return Ok(page);
+        }
+        let caller = Caller::new(client, dashboard::identify(api, client, &request));
+        if client.at_dashboard_host
+            && let Err(refusal) = dashboard::check_path(&request, &caller.rights)
+        {
+            return Ok(refusal.into_response());
+        }
+        let session = caller.rights.as_ref().ok().and_then(|rights| rights.session.clone());
         let is_let_in = caller.is_let_in();
         let is_get = *request.method() == Method::GET;
         let mut response = if kv::key_in(request.uri()).is_some() {
@@ -65,6 +84,9 @@ impl Responder {
         };
         if is_get {
             response = api.transit.send(response).await;
+        }
+        if let Some(session) = session {
+            response = dashboard::end_with_session(api, session, response);
         }
         // A node that can't answer may be behind all others.
         if is_let_in && !response.status().is_server_error() {

@@ -28,6 +28,9 @@ pub(super) async fn validate(
     rule: &RuleKey,
     mut value: Bytes,
 ) -> Result<(Route, Bytes), ApiError> {
+    if let Some(reason) = api.routes.state().reserved(rule) {
+        return Err(ApiError::new(StatusCode::CONFLICT, "reserved-host", reason).hint("use another host name"));
+    }
     if Route::parse(&value).is_err() {
         value = text::decode(&value).map(|text| Bytes::from(text.into_owned())).unwrap_or(value);
     }

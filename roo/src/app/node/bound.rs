@@ -1,7 +1,7 @@
 //! The ports of a node, bound or handed over.
 
 use std::io;
-use std::net::{SocketAddr, TcpListener};
+use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 
 use roo_proxy::{BindError, Listeners};
 
@@ -15,6 +15,8 @@ pub(super) struct Bound {
     pub(super) proxy: Listeners,
     pub(super) api: tokio::net::TcpListener,
     pub(super) api_address: SocketAddr,
+    /// The loopback listener to which the proxy forwards `--dashboard-host`. Each process binds its own.
+    pub(super) dashboard: Option<(tokio::net::TcpListener, SocketAddr)>,
     pub(super) raft: TcpListener,
     pub(super) raft_address: SocketAddr,
     pub(super) dns: Option<DnsSockets>,
@@ -47,6 +49,7 @@ impl Bound {
         });
         let dispatch = config.discovery.dispatch.listen.map(|address| bind(handed.dispatch, address, "dispatch"));
         Self::of(proxy, api, raft, dns.transpose()?, dispatch.transpose()?)
+            .and_then(|bound| Ok(Self { dashboard: dashboard_listener(config)?, ..bound }))
             .map_err(|error| Failure::Failed(format!("cannot use the listening sockets: {error}")))
     }
 
@@ -72,7 +75,7 @@ impl Bound {
         }
         let (api_address, raft_address) = (api.local_addr()?, raft.local_addr()?);
         let api = tokio::net::TcpListener::from_std(api)?;
-        Ok(Self { proxy, api, api_address, raft, raft_address, dns, copies })
+        Ok(Self { proxy, api, api_address, dashboard: None, raft, raft_address, dns, copies })
     }
 
     pub(super) fn addresses(&self) -> Vec<(&'static str, SocketAddr)> {
@@ -81,6 +84,16 @@ impl Bound {
         let own = own.chain(self.proxy.http3().into_iter().map(|address| ("http3", address)));
         self.proxy.addresses().map(|(scheme, address)| (scheme.as_str(), address)).chain(own).collect()
     }
+}
+
+fn dashboard_listener(config: &Config) -> io::Result<Option<(tokio::net::TcpListener, SocketAddr)>> {
+    if config.dashboard_host.is_none() {
+        return Ok(None);
+    }
+    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
+    listener.set_nonblocking(true)?;
+    let address = listener.local_addr()?;
+    Ok(Some((tokio::net::TcpListener::from_std(listener)?, address)))
 }
 
 fn taken(address: SocketAddr, flag: &str, error: &io::Error) -> Failure {

@@ -50,7 +50,9 @@ impl Node {
         let bound = Bound::bind(&config, handed)?;
         let (listeners, https) = (bound.addresses(), bound.proxy.https());
         let (store, vault) = open_store(&config, bound.raft, waiting.as_mut()).await?;
-        let (proxy, events) = proxy::start(&config, &store, bound.proxy, vec![bound.api_address, bound.raft_address])?;
+        let (dashboard, dashboard_address) = bound.dashboard.unzip();
+        let own_listeners = [bound.api_address, bound.raft_address].into_iter().chain(dashboard_address).collect();
+        let (proxy, events) = proxy::start(&config, &store, bound.proxy, own_listeners)?;
         proxy.control().inherit_stream_sockets(stream_sockets);
         if let Some(export) = &config.otlp {
             otlp::start(export, store.status().node_id.to_string(), &proxy.control())?;
@@ -69,7 +71,7 @@ impl Node {
 
         let (wanted_sender, wanted) = watch::channel(Names::default());
         let (certs, issuer) = certs::start(&mut context, wanted);
-        let routes = routes::publish(&context, certs.on_demand.visited.clone(), wanted_sender);
+        let routes = routes::publish(&context, certs.on_demand.visited.clone(), wanted_sender, dashboard_address)?;
         let discovery = discovery::start(&mut context, &routes, bound.dns)?;
         let rotation = Rotation::follow(&context.store, context.vault.clone(), context.shutdown.clone());
         rate_usage::start(&mut context);
@@ -87,7 +89,7 @@ impl Node {
         let monitor = Monitor::start(&mut context, &routes, &certs, &discovery, &metrics, &listeners);
         let subsystems =
             Subsystems { routes, certs, discovery, rotation, metrics, monitor, listeners: listeners.clone(), upgrades };
-        api::start(&mut context, bound.api, bound.api_address, subsystems)?;
+        api::start(&mut context, bound.api, bound.api_address, dashboard, subsystems)?;
         let is_upgrade = waiting.is_some();
         open_proxy(&proxy, &context.store, caches.clone(), waiting).await?;
         if is_upgrade {

@@ -1,0 +1,74 @@
+//! The built-in route of `--dashboard-host`. No stored route is served for that host, on any scheme, port or path.
+
+use std::net::SocketAddr;
+
+use roo_proxy::{HostName, HostPattern, Route, RuleKey};
+use serde_json::json;
+
+use super::State;
+use super::known::Known;
+
+impl Known {
+    /// Routes `host` to the dashboard's listener, and asks for its certificate.
+    pub(super) fn serve_dashboard(&mut self, host: &HostName, listener: SocketAddr) -> Result<(), String> {
+        let document = json!({
+            "to": format!("http://{listener}"),
+            "source": "dashboard",
+            // The address filter keeps all other routes away from the listener.
+            "allow_addresses": [listener.ip()],
+            // A route that restricts access gets no CORS headers from --allow-origin, and no wildcard serves it over HTTP.
+            "allow_clients": ["0.0.0.0/0", "::/0"],
+            "hsts": true,
+            // A node without a quorum answers 503, and its dashboard must stay reachable.
+            "ejection": { "failures": 0 },
+            // Longer than a CPU profile.
+            "response_timeout": "6m",
+            // Shorter than the API's timeout for idle connections.
+            "idle_timeout": "20s",
+        });
+        let route = Route::parse(document.to_string().as_bytes()).map_err(|error| error.to_string())?;
+        let rule = format!("{host}:https").parse::<RuleKey>().map_err(|error| error.to_string())?;
+        self.state.table.set_rule(&rule, route);
+        self.state.dashboard_host = Some(host.clone());
+        self.note_name(&rule.origin);
+        Ok(())
+    }
+
+    /// Sets or removes a stored rule in the table, unless it is for the dashboard's host.
+    pub(super) fn change_rule(&mut self, rule: &RuleKey, route: Option<Route>) {
+        if self.state.reserved(rule).is_some() {
+            return;
+        }
+        match route {
+            Some(route) => self.state.table.set_rule(rule, route),
+            None => self.state.table.remove_rule(rule),
+        }
+        self.guard_tcp_port(rule);
+    }
+
+    /// Browsers send cookies to every port of a host, so a wildcard TCP rule must not terminate TLS for the dashboard's
+    /// name. A closed rule for the exact name takes precedence over it.
+    fn guard_tcp_port(&mut self, changed: &RuleKey) -> Option<()> {
+        let host = self.state.dashboard_host.as_ref()?;
+        changed.transport?;
+        let on_port = |pattern: &str| format!("{pattern}:{}:tcp", changed.origin.port?).parse::<RuleKey>().ok();
+        let wildcard = host.as_str().split_once('.').map(|(_, parent)| format!("*.{parent}"));
+        let mut covering = wildcard.as_deref().into_iter().chain(["*"]).filter_map(on_port);
+        let is_covered = covering.any(|rule| self.state.table.rule(&rule).is_some_and(Route::terminates_tls));
+        let own = on_port(host.as_str())?;
+        match is_covered {
+            true => self.state.table.set_rule(&own, Route::closed_from(b"", "the host is the dashboard's")),
+            false => self.state.table.remove_rule(&own),
+        }
+        Some(())
+    }
+}
+
+impl State {
+    /// Why a stored route for `rule` is not served, if its host is the dashboard's.
+    pub(crate) fn reserved(&self, rule: &RuleKey) -> Option<String> {
+        let host = self.dashboard_host.as_ref()?;
+        let is_reserved = matches!(&rule.origin.host, HostPattern::Exact(name) if name == host);
+        is_reserved.then(|| format!("{host} is reserved for the dashboard by --dashboard-host"))
+    }
+}

@@ -1,0 +1,86 @@
+//! The dashboard on the API port, and what other web pages can do there through the operator's browser.
+
+use http::Method;
+use serde_json::json;
+
+use super::{CSRF, Headers, SESSION, Visitor, WITH_HOST, cookie_of, has_status, is_refused};
+use crate::support::api::{Answer, Api};
+use crate::support::cluster::{Node, Start, token};
+use crate::support::context::Context;
+use crate::support::{Result, ensure};
+
+/// A request as a browser sends it to `host`, without a token.
+async fn browse(node: &Node, method: Method, host: &str, path: &str, more: Headers<'_>, body: &str) -> Result<Answer> {
+    let headers = [&[("host", host), ("accept-language", "en")], more].concat();
+    Api { token: None, ..node.api.clone() }.call_with(method, path, &headers, body.to_owned()).await
+}
+
+#[tokio::test]
+async fn without_a_secret_only_the_dashboard_itself_may_write() -> Result<()> {
+    let context = Context::new();
+    let node = Start::new(&context, "node").spawn().await?;
+    node.ready().await?;
+    let page = browse(&node, Method::GET, "localhost:6299", "/", &[("accept", "text/html")], "").await?;
+    ensure!(page.text().contains("<html") && page.header("vary").starts_with("accept,"), "{page:?}");
+    ensure!(page.header("content-security-policy").contains("trusted-types 'none'"), "{page:?}");
+    ensure!(node.api.get("/").await?.json()?.is_array(), "other clients get Lobby's list");
+
+    for (host, origin, csrf, code) in [
+        ("localhost:6299", "http://localhost:6299", true, ""),
+        ("10.0.0.5:6299", "http://10.0.0.5:6299", true, ""),
+        ("localhost:6299", "http://localhost:6299", false, "from-a-page"),
+        ("localhost:6299", "http://localhost:3000", true, "from-a-page"),
+        // Names that can be rebound to this node: by mDNS, and by the public DNS.
+        ("printer.local:6299", "http://printer.local:6299", true, "from-a-page"),
+        ("rebound.example:6299", "http://rebound.example:6299", true, "foreign-name"),
+    ] {
+        let headers = &[("origin", origin), CSRF][..1 + usize::from(csrf)];
+        let answer = browse(&node, Method::PUT, host, "/roo/v1/kv/a", headers, "alert(1)").await?;
+        if code.is_empty() { has_status(&answer, 200)? } else { is_refused(&answer, 403, code)? }
+    }
+    let who = browse(&node, Method::GET, "printer.local", SESSION, &[CSRF], "").await?.json()?;
+    ensure!(who["login"] == false && who["write"] == json!([]) && who["read"] == json!([""]), "{who}");
+
+    // `<img>` and `<script>` send no `Origin`.
+    let embedded = [("sec-fetch-site", "cross-site")];
+    is_refused(&browse(&node, Method::GET, "localhost", "/roo/v1/backup", &embedded, "").await?, 403, "from-a-page")?;
+    let script = browse(&node, Method::GET, "localhost", "/roo/v1/kv/a", &embedded, "").await?;
+    let headers = ["x-content-type-options", "cross-origin-resource-policy"].map(|name| script.header(name));
+    ensure!(headers == ["nosniff", "same-origin"], "{script:?}");
+
+    let handshake = [
+        ("origin", "https://elsewhere.example"),
+        ("connection", "upgrade"),
+        ("upgrade", "websocket"),
+        ("sec-websocket-version", "13"),
+        ("sec-websocket-key", "dGhlIHNhbXBsZSBub25jZQ=="),
+    ];
+    for path in ["/etcd/monitor?monitor=shop", "/roo/v1/agent"] {
+        has_status(&browse(&node, Method::GET, "localhost", path, &handshake, "").await?, 403)?;
+    }
+    // Python's `websocket-client` sends `Origin` too.
+    has_status(&node.api.call_with(Method::GET, "/etcd/monitor?monitor=shop", &handshake, "").await?, 101)
+}
+
+#[tokio::test]
+async fn with_a_secret_a_browser_logs_in_to_write() -> Result<()> {
+    let context = Context::new();
+    let node = Start::new(&context, "node").secret()?.args(WITH_HOST).spawn().await?;
+    let visitor = Visitor::of(&node).await?;
+    let (host, origin) = ("node-1.example:6299", ("origin", "http://node-1.example:6299"));
+    let credentials = json!({ "token": token()? }).to_string();
+    let login = browse(&node, Method::POST, host, SESSION, &[CSRF, origin], &credentials).await?;
+    ensure!(login.header("set-cookie").ends_with("HttpOnly; SameSite=Strict"), "{login:?}");
+    let cookie = cookie_of(&login)?;
+    let write = async |headers: Headers<'_>| browse(&node, Method::PUT, host, "/roo/v1/kv/a", headers, "1").await;
+    has_status(&write(&[CSRF, origin, ("cookie", cookie.as_str())]).await?, 200)?;
+    is_refused(&write(&[origin, ("cookie", cookie.as_str())]).await?, 403, "csrf")?;
+
+    // The cookie has crossed the network unencrypted, so it does not open the dashboard host.
+    let replayed = Visitor { cookie: format!("__Host-{cookie}"), ..visitor };
+    is_refused(&replayed.get(SESSION).await?, 401, "token-needed")?;
+    // A stale cookie does not take away what the address may read.
+    let who = browse(&node, Method::GET, "localhost", SESSION, &[("cookie", "roo-session=stale")], "").await?.json()?;
+    ensure!(who["name"] == "open" && who["admin"] == false, "{who}");
+    Ok(())
+}
