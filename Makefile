@@ -4,7 +4,7 @@ CARGO ?= cargo
 BIN := target/release/roo
 IMAGE ?= roo:latest
 
-.PHONY: build run test soak fuzz corpus lint verify fix image deb swarm-test bench bench-proxy bench-kv bench-dashboard clean
+.PHONY: build run test soak fuzz corpus lint verify fix api-reference image deb swarm-test bench bench-proxy bench-kv bench-dashboard clean
 
 build:
 	$(CARGO) build --release --locked -p roo
@@ -30,6 +30,10 @@ fuzz:
 corpus:
 	misc/install.sh bench
 	$(CARGO) test --locked --workspace --test corpus -- --ignored --nocapture
+
+# Regenerates docs/reference/api.md from roo/src/api/openapi/. Needs the Python tools that `make test` installs.
+api-reference:
+	~/.cache/roo/tools/python/bin/python -B tests/e2e/openapi/reference.py
 
 lint:
 	$(CARGO) fmt --all --check

@@ -44,6 +44,7 @@ mod membership;
 mod migrates;
 mod monitor;
 mod neighbours;
+mod openapi;
 mod package;
 mod pebble;
 mod pem;

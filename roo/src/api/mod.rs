@@ -10,6 +10,7 @@ mod debug;
 mod error;
 mod health;
 mod metrics;
+mod openapi;
 mod router;
 mod server;
 mod socket;

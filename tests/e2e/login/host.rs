@@ -1,12 +1,17 @@
 //! `--dashboard-host`: nothing is open there, and no route can take the host over.
 
+use std::net::Ipv4Addr;
+
 use http::Method;
 use serde_json::json;
 
 use super::{CSRF, HOST, Visitor, WITH_HOST, add_token, has_status, is_refused};
+use crate::pebble::{common_port, ordering_at};
 use crate::support::api::{request, send};
 use crate::support::cluster::Start;
 use crate::support::context::Context;
+use crate::support::https::Https;
+use crate::support::pebble::Pebble;
 use crate::support::ports::free_port_at;
 use crate::support::upstream::Upstream;
 use crate::support::wait::until;
@@ -115,4 +120,15 @@ async fn a_bad_host_is_refused_with_the_fix() -> Result<()> {
         ensure!(said.contains(bad) && said.contains("without scheme or port"), "{said}");
     }
     Ok(())
+}
+
+#[tokio::test]
+async fn the_host_gets_its_certificate_by_acme() -> Result<()> {
+    let context = Context::new();
+    let port = common_port()?;
+    let pebble = Pebble::start(&context, port, Ipv4Addr::LOCALHOST).await?;
+    let start = Start::new(&context, "node").http(port).args(["--acme-challenge", "http-01"]);
+    let start = ordering_at(start, &pebble.directory(), &pebble.ca_file).args(["--dashboard-host", "roo.example"]);
+    let (node, https) = (start.spawn().await?, Https::trusting(&pebble.root().await?)?);
+    until("the page is served", async || has_status(&https.get(node.https, "roo.example", "/").await?, 200)).await
 }

@@ -43,7 +43,9 @@ use super::Routes;
 
 /// Routes that need no token.
 pub(super) fn open() -> Routes {
-    Router::new().route("/roo/v1", options(status::options))
+    Router::new()
+        .route("/roo/v1", options(status::options))
+        .route("/roo/v1/openapi.json", get(super::openapi::document))
 }
 
 /// Routes for any identified caller. Each handler checks the caller's [`Rights`](super::Rights).

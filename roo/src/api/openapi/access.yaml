@@ -1,0 +1,184 @@
+title: Access
+intro: A session's writes, its login and its logout need the header `X-Roo-CSRF`.
+paths:
+  /roo/v1/tokens:
+    get:
+      operationId: listTokens
+      summary: list
+      x-access: admin
+      responses:
+        "200":
+          description: The tokens, without their secrets.
+          json:
+            type: array
+            items:
+              allOf: [{$ref: Grant}]
+              required: all
+              properties: {created: {$ref: Time}, expires: {$ref: OptionalTime}, state: {enum: [valid, expired]}}
+    post:
+      operationId: addToken
+      summary: create
+      x-access: admin
+      requestBody:
+        required: true
+        json:
+          allOf: [{$ref: Grant}]
+          properties: {ttl: {$ref: Duration}}
+          examples: [{name: shop, read: [shop/], write: [shop/], admin: false, export: false, ttl: 90d}]
+      responses:
+        "201": {description: The only response that has the token., json: {type: object, required: all, properties: {name: {type: string}, token: {type: string}}}}
+      x-errors: {"400": [bad-token], "403": [export-not-allowed], "409": [token-exists]}
+  /roo/v1/tokens/{name}:
+    parameters: [{name: name, in: path, required: true, schema: {type: string}}]
+    delete:
+      operationId: removeToken
+      summary: revoke
+      x-access: admin
+      responses: {"200": {$ref: Done}}
+      x-errors: {"404": [not-found]}
+  /roo/v1/session:
+    get:
+      operationId: getSession
+      summary: the caller's name and scope
+      x-access: read
+      responses: {"200": {description: The caller., json: {$ref: Caller}}}
+    post:
+      operationId: logIn
+      summary: log in to the dashboard
+      x-links: {log in: "../how-to/expose-the-dashboard.md#sessions"}
+      x-access: open
+      parameters: [{$ref: Csrf}]
+      requestBody: {required: true, json: {type: object, required: all, properties: {token: {type: string}}, examples: [{token: …}]}}
+      responses: {"200": {description: The new session., headers: {Set-Cookie: {schema: {type: string}}}, json: {$ref: Caller}}}
+      x-errors: {"400": [bad-body], "403": [csrf, wrong-token], "429": [too-many-logins]}
+    delete:
+      operationId: logOut
+      summary: log out
+      x-access: open
+      parameters: [{$ref: Csrf}]
+      responses: {"200": {$ref: Done}}
+      x-errors: {"403": [csrf]}
+  /roo/ui/{path}:
+    parameters: [{name: path, in: path, required: true, schema: {type: string}}]
+    get:
+      operationId: getDashboardFile
+      summary: a file of the dashboard
+      x-access: open
+      parameters: [{$ref: IfNoneMatch}]
+      responses:
+        "200": {description: The file., content: {text/html: {}, text/css: {}, text/javascript: {}, image/svg+xml: {}}}
+        "304": {description: It has not changed.}
+      x-errors: {"404": [not-found]}
+  /roo/v1/secret:
+    get:
+      operationId: getRotation
+      summary: rotation status
+      x-access: admin
+      responses:
+        "200":
+          description: Secrets appear as fingerprints.
+          json:
+            type: object
+            required: all
+            properties:
+              current: {type: string}
+              phase: {enum: [announced, changing, overlap, finishing, done, null]}
+              from: {type: [string, "null"]}
+              to: {type: [string, "null"]}
+              waiting_for: {$ref: Strings, description: The members that have not reached this phase.}
+    post:
+      operationId: startRotation
+      summary: start a rotation
+      description: use `roo secret rotate`, which encrypts the new secret
+      x-access: admin
+      requestBody:
+        required: true
+        json:
+          type: object
+          required: [next]
+          properties:
+            next: {$ref: Base64, description: "The new secret, encrypted with the current one."}
+            force: {type: boolean, description: Leave unreachable members behind.}
+      responses: {"202": {$ref: Done}}
+      x-errors: {"400": [bad-secret], "409": [member-unreachable, rotation-under-way]}
+  /roo/v1/secret/finish:
+    post:
+      operationId: finishRotation
+      summary: retire the old secret
+      x-access: admin
+      responses: {"202": {$ref: Done}}
+      x-errors: {"409": [no-rotation, rotation-under-way]}
+  /roo/v1/perm:
+    put:
+      operationId: putPermissions
+      summary: set or delete an application's permissions
+      x-links: {permissions: "../how-to/migrate-from-legacy-roo.md#permissions"}
+      x-access: key
+      requestBody:
+        required: true
+        json:
+          type: array
+          items:
+            type: object
+            required: [Entity, Context]
+            properties:
+              Entity: {$ref: PermissionName}
+              Context: {$ref: PermissionName}
+              Action: {$ref: PermissionName}
+              Right: {$ref: Base64, description: The bits to grant if there is no action.}
+              Delete: {type: boolean}
+      responses: {"200": {$ref: Done}}
+      x-errors: {"400": [bad-body, bad-key]}
+    post:
+      operationId: checkPermission
+      summary: check a permission
+      description: 200 or 403
+      x-access: key
+      requestBody:
+        required: true
+        json:
+          type: object
+          required: [User, Resource]
+          properties:
+            User: {$ref: PermissionName}
+            Entities: {type: array, items: {$ref: PermissionName}, description: The user's groups.}
+            Resource: {$ref: PermissionName}
+            Action: {$ref: PermissionName}
+            Right: {$ref: Base64}
+      responses: {"200": {$ref: Done, description: It is granted.}}
+      x-errors: {"400": [bad-body, bad-key], "403": [permission-denied]}
+  /roo/v1/perm/{user}:
+    parameters: [{name: user, in: path, required: true, schema: {type: string}}]
+    delete:
+      operationId: revokePermissions
+      summary: delete all grants of a user or group
+      x-access: key
+      responses: {"200": {$ref: Done}}
+      x-errors: {"400": [bad-key]}
+components:
+  parameters:
+    Csrf: {name: X-Roo-CSRF, in: header, required: true, description: Any value., schema: {type: string}}
+  schemas:
+    Prefixes: {type: array, items: {type: string}, description: Key prefixes; the empty one matches every key.}
+    Grant:
+      type: object
+      required: [name]
+      properties:
+        name: {type: string, pattern: "^[A-Za-z0-9._-]{1,64}$"}
+        read: {$ref: Prefixes}
+        write: {$ref: Prefixes}
+        admin: {type: boolean, description: Everything except key export.}
+        export: {type: boolean, description: Export private keys. Only the root token can grant this.}
+    Caller:
+      type: object
+      required: all
+      properties:
+        name: {type: string, description: "The token's name, `root`, or `open` without a token."}
+        login: {type: boolean, description: Whether the request has a session.}
+        admin: {type: boolean}
+        read: {$ref: Prefixes}
+        write: {$ref: Prefixes}
+        expires: {$ref: OptionalTime, description: When the session ends at the latest.}
+    PermissionName:
+      type: object
+      properties: {Val: {type: string}, Rune: {type: integer, description: "Its kind as a Unicode code point, such as 102 (`f`)."}}

@@ -1,0 +1,196 @@
+title: Health and diagnostics
+intro: The profiles under `/debug/pprof/` need `--debug`.
+paths:
+  /roo/ping:
+    get: {operationId: ping, summary: "`PONG`", x-access: open, responses: {"200": {$ref: Text}}}
+  /livez:
+    x-aliases: [/healthz]
+    get: {operationId: live, summary: liveness, x-access: open, responses: {"200": {$ref: Text}}}
+  /readyz:
+    get:
+      operationId: ready
+      summary: readiness
+      x-links: {readiness: "../how-to/monitoring.md#health-checks"}
+      x-access: open
+      responses:
+        "200": {$ref: Text, description: One line per check.}
+        "503": {$ref: Text, description: A check has failed.}
+  /roo/v1:
+    options:
+      operationId: options
+      summary: allowed methods
+      description: CORS headers with `--allow-origin`
+      x-access: open
+      responses: {"200": {description: No body., headers: {Allow: {schema: {type: string}}}}}
+  /roo/v1/openapi.json:
+    get:
+      operationId: getOpenApi
+      summary: the OpenAPI 3.1 document
+      x-access: open
+      responses: {"200": {description: This document., json: {type: object}}}
+  /metrics:
+    get:
+      operationId: getMetrics
+      summary: Prometheus metrics
+      x-links: {Prometheus metrics: "metrics.md"}
+      x-access: read
+      responses: {"200": {$ref: Text}}
+  /roo/v1/status:
+    get:
+      operationId: getStatus
+      summary: node and cluster status
+      x-access: read
+      responses: {"200": {description: The status., json: {$ref: Status}}}
+  /roo/v1/connections:
+    get:
+      operationId: listConnections
+      summary: client connections
+      x-access: admin
+      parameters: [{$ref: InspectionLimit}]
+      responses: {"200": {description: This node's connections., json: {type: array, items: {$ref: Connection}}}}
+      x-errors: {"400": [bad-query]}
+  /roo/v1/upstreams:
+    get:
+      operationId: listUpstreams
+      summary: instance health and pools
+      x-access: admin
+      parameters: [{$ref: InspectionLimit}]
+      responses: {"200": {description: The instances that this node has used., json: {type: array, items: {$ref: Upstream}}}}
+      x-errors: {"400": [bad-query]}
+  /roo/v1/access-log/reopen:
+    post:
+      operationId: reopenAccessLog
+      summary: reopen the access log
+      x-access: admin
+      responses: {"200": {$ref: Done}}
+      x-errors: {"409": [no-access-log]}
+  /debug/pprof/:
+    x-aliases: [/debug/pprof]
+    get:
+      operationId: listProfiles
+      summary: profile index
+      x-links: {profile: "../how-to/profiling.md"}
+      x-access: admin
+      responses: {"200": {description: Links to the profiles., content: {text/html: {schema: {type: string}}}}}
+      x-errors: {"404": [not-found]}
+  /debug/pprof/profile:
+    get:
+      operationId: getCpuProfile
+      summary: CPU profile
+      x-access: admin
+      parameters:
+        - {name: seconds, in: query, description: How long to sample., schema: {type: integer, minimum: 1, maximum: 300, default: 30}}
+        - {$ref: ProfileFormat}
+      responses: {"200": {$ref: Profile}}
+      x-errors: {"400": [bad-query], "404": [not-found], "409": [profile-running], "500": [profile-failed]}
+  /debug/pprof/heap:
+    get:
+      operationId: getHeapProfile
+      summary: heap profile
+      x-access: admin
+      parameters: [{$ref: ProfileDelta}, {$ref: ProfileDebug}, {$ref: ProfileFormat}]
+      responses: {"200": {$ref: Profile}}
+      x-errors: {"400": [bad-query], "404": [not-found], "500": [profile-failed]}
+  /debug/pprof/allocs:
+    get:
+      operationId: getAllocationProfile
+      summary: allocations since the start
+      x-access: admin
+      parameters: [{$ref: ProfileDelta}, {$ref: ProfileDebug}, {$ref: ProfileFormat}]
+      responses: {"200": {$ref: Profile}}
+      x-errors: {"400": [bad-query], "404": [not-found], "500": [profile-failed]}
+components:
+  parameters:
+    InspectionLimit: {name: limit, in: query, schema: {type: integer, minimum: 1, maximum: 100000, default: 1000}}
+    ProfileFormat: {name: format, in: query, description: Folded stacks for a flame graph., schema: {enum: [pprof, folded], default: pprof}}
+    ProfileDelta: {name: seconds, in: query, description: Return the difference over this time., schema: {type: integer, minimum: 1, maximum: 300}}
+    ProfileDebug: {name: debug, in: query, description: 1 for Go's text format., schema: {type: integer}}
+  responses:
+    Profile:
+      description: A gzipped profile.proto for `go tool pprof`, or text.
+      content: {application/octet-stream: {}, text/plain: {schema: {type: string}}}
+  schemas:
+    Status:
+      type: object
+      description: The capitalized fields are those of legacy Roo.
+      required: all
+      properties:
+        node: {$ref: Id}
+        process: {type: integer, description: The process ID.}
+        version: {type: string}
+        state: {enum: [forming, ready, no-leader, failed, unknown]}
+        waiting_for: {type: [string, "null"], description: Why the node is not ready.}
+        awaiting_restore: {type: boolean}
+        cluster: {$ref: OptionalId}
+        feature_level: {type: integer}
+        role: {enum: [leader, follower, candidate, learner]}
+        leader: {$ref: OptionalId}
+        term: {type: integer}
+        last_log: {type: [integer, "null"]}
+        committed: {type: [integer, "null"]}
+        applied: {type: [integer, "null"]}
+        snapshot: {type: [integer, "null"]}
+        last_snapshot:
+          type: [object, "null"]
+          properties: {index: {type: integer}, bytes: {type: integer}, taken: {type: [integer, "null"], description: Unix milliseconds.}}
+        disk: {type: object, description: Bytes., properties: {log: {type: integer}, snapshots: {type: integer}, state: {type: integer}}}
+        voters: {type: array, items: {$ref: Id}}
+        learners: {type: array, items: {$ref: Id}}
+        revision: {type: integer}
+        disk_full: {type: boolean}
+        address: {type: string, description: The Raft address.}
+        started: {type: integer, description: Unix milliseconds.}
+        listeners: {$ref: StringMap, description: The first address of each listener.}
+        addresses: {type: array, items: {$ref: Listener}}
+        ports:
+          type: object
+          description: The ports that routes name.
+          properties: {open: {$ref: Strings}, failed: {type: array, items: {$ref: Listener}}}
+        nodes: {type: array, items: {$ref: Node}}
+        routes: {type: integer}
+        route_warnings: {$ref: Strings}
+        certificates: {type: integer}
+        connections: {type: integer}
+        issuer: {type: [string, "null"], description: The node that orders certificates.}
+        swarm: {oneOf: [{$ref: Swarm}, {type: "null"}]}
+        Client: {type: string}
+        Binding: {type: string}
+        Conns: {type: integer}
+        ReplicaID: {type: integer}
+        ShardID: {type: integer}
+        Hosts: {$ref: Strings}
+        Instantiated: {type: integer, description: Unix nanoseconds.}
+        Started: {type: integer, description: Unix nanoseconds.}
+    Listener:
+      type: object
+      required: [listener, address]
+      properties: {listener: {type: string}, address: {type: string}, error: {type: string}}
+    Connection:
+      type: object
+      required: all
+      properties:
+        peer: {type: string}
+        listener: {type: string}
+        protocol: {type: [string, "null"]}
+        tls: {type: [string, "null"], description: The TLS version.}
+        state: {type: string}
+        age_seconds: {type: integer}
+        requests: {type: integer}
+        active: {type: integer, description: Requests in flight.}
+        received_bytes: {type: integer}
+        sent_bytes: {type: integer}
+        route: {type: [string, "null"]}
+        worker: {type: integer}
+    Upstream:
+      type: object
+      required: all
+      properties:
+        route: {type: string}
+        upstream: {type: string}
+        address: {type: string}
+        state: {type: string, examples: [in, ejected, unhealthy, stopping]}
+        active: {type: integer, description: Requests in flight.}
+        idle: {type: integer, description: Pooled connections.}
+        cause: {type: [string, "null"]}
+        ejections: {type: [integer, "null"]}
+        out_seconds: {type: [integer, "null"]}

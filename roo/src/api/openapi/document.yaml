@@ -1,0 +1,71 @@
+# The head of the OpenAPI document and the components that several areas share. mod.rs explains the shorthands.
+openapi: 3.1.0
+info:
+  title: Roo HTTP API
+  description: >-
+    Every node serves this API and forwards to the leader where needed. An operation's security requirement and `x-access` name the
+    access it needs: `open` (anyone), `read` (any accepted caller), `key` (by the token's key prefixes), `admin` or `export`.
+    A caller on a private network may read without a token, and may do all but export while no secret or token is configured.
+    Every `GET` also answers `HEAD`. Every response has `X-Request-Id`, and for an accepted caller `X-Roo-Revision`.
+  license: {name: MIT or Apache-2.0, identifier: MIT OR Apache-2.0}
+servers:
+  - {url: /, description: "This node, on port 6299 by default"}
+components:
+  securitySchemes:
+    token:
+      type: http
+      scheme: bearer
+      description: The root token, which `roo token` prints, or one from `roo token add`. The scheme `Token` works like `Bearer`.
+    session:
+      type: apiKey
+      in: cookie
+      name: __Host-roo-session
+      description: A dashboard session; the name is `roo-session` over plain HTTP. Writes also need the header `X-Roo-CSRF`.
+  parameters:
+    Limit: {name: limit, in: query, description: The most items to return., schema: {type: integer, minimum: 1}}
+    Cursor: {name: cursor, in: query, description: The cursor of the previous page., schema: {type: string}}
+    PrevRevision:
+      name: prev_revision
+      in: query
+      description: Write only if the last write was at this revision; 0 if the key must not exist.
+      schema: {type: integer, minimum: 0}
+    IfMatch: {name: If-Match, in: header, description: "`*`, or the `ETag` that the key must have.", schema: {type: string}}
+    IfNoneMatch: {name: If-None-Match, in: header, description: "`*`, or tags that the key must not have.", schema: {type: string}}
+  headers:
+    RevisionHeader: {description: The revision of the store., schema: {type: integer}}
+    TotalHeader: {description: The number of matches on all pages., schema: {type: integer}}
+    CursorHeader: {description: "The `cursor` of the next page, if there is one.", schema: {type: string}}
+  responses:
+    Done: {description: Done., json: {$ref: Ok}}
+    Text: {description: Plain text., content: {text/plain: {schema: {type: string}}}}
+    WebSocket: {description: The connection is now a WebSocket.}
+  schemas:
+    Error:
+      type: object
+      required: [error, code, hint, request_id]
+      properties:
+        error: {type: string, description: What is wrong.}
+        code: {type: string, description: A stable name for programs.}
+        hint: {type: [string, "null"], description: What to do.}
+        request_id: {type: string}
+        revision: {type: integer, description: With `conflict` and `answer-dropped`.}
+        mod_revision: {type: [integer, "null"], description: "With `conflict`: the key's last write."}
+        succeeded: {type: boolean, description: With `answer-dropped`.}
+        oldest: {type: integer, description: "With `compacted`: the oldest revision that is kept."}
+        routes: {$ref: Strings, description: With `policy-in-use`.}
+    Ok: {type: object, required: all, properties: {ok: {const: true}}}
+    Written:
+      type: object
+      required: [ok, revision]
+      properties:
+        ok: {const: true}
+        revision: {type: integer}
+        warnings: {$ref: Strings, description: "About routes that are closed, paused, or open beside a protected one."}
+    Strings: {type: array, items: {type: string}}
+    StringMap: {type: object, additionalProperties: {type: string}}
+    Id: {type: string, pattern: "^[0-9a-f]{16}$"}
+    OptionalId: {type: [string, "null"], pattern: "^[0-9a-f]{16}$"}
+    Time: {type: string, format: date-time}
+    OptionalTime: {type: [string, "null"], format: date-time}
+    Duration: {type: [string, number], description: "Such as `500ms`, `30s` or `90d`, or a number of seconds."}
+    Base64: {type: string, contentEncoding: base64}

@@ -1,0 +1,83 @@
+title: Hound Dog
+intro: See [Migrate from Hound Dog](../how-to/migrate-from-hound-dog.md#endpoints). Errors are plain text.
+errors:
+  text/plain: {schema: {type: string}}
+paths:
+  /etcd/register:
+    get:
+      operationId: registerByWebSocket
+      summary: a WebSocket that registers an instance while it is open
+      x-access: key
+      parameters:
+        - {name: service, in: query, required: true, schema: {type: string}}
+        - {name: ip, in: query, required: true, schema: {type: string}}
+        - {name: port, in: query, required: true, schema: {type: integer, minimum: 1, maximum: 65535}}
+        - {name: monitor, in: query, description: Further comma-separated services to subscribe to., schema: {type: string}}
+      responses: {"101": {$ref: WebSocket}}
+      x-errors: {"400": [bad-query, websocket-needed]}
+  /etcd/monitor:
+    get:
+      operationId: monitorServices
+      summary: a WebSocket that subscribes to services
+      x-access: key
+      parameters: [{name: monitor, in: query, required: true, description: Up to 256 comma-separated services., schema: {type: string}}]
+      responses: {"101": {$ref: WebSocket}}
+      x-errors: {"400": [bad-query, websocket-needed]}
+  /etcd/event:
+    post:
+      operationId: publishEvent
+      summary: send an event to subscribers
+      x-access: key
+      requestBody:
+        required: true
+        json:
+          type: object
+          required: [event_type, event_body]
+          properties:
+            event_type: {type: string}
+            event_body: {description: A string; any other value is sent as its JSON text.}
+            services: {$ref: Strings}
+            broadcast: {type: [boolean, integer, string], description: Send it to all; the default without `services`.}
+      responses: {"200": {description: It was sent.}}
+      x-errors: {"400": [bad-body, bad-query]}
+  /etcd/services:
+    x-aliases: [/etcd/services/]
+    get:
+      operationId: listServiceNames
+      summary: the services with an instance that is up
+      x-access: key
+      responses: {"200": {description: Their names., json: {type: object, required: all, properties: {services: {$ref: Strings}}}}}
+  /etcd/services/{service}:
+    parameters: [{$ref: ServiceName}]
+    get:
+      operationId: listEndpoints
+      summary: their addresses
+      x-access: key
+      parameters: [{name: bare, in: query, description: Return the array alone., schema: {type: boolean}}]
+      responses:
+        "200":
+          description: The instances that are up.
+          json: {oneOf: [{type: object, required: all, properties: {services: {$ref: Endpoints}}}, {$ref: Endpoints}]}
+      x-errors: {"400": [bad-query]}
+  /etcd/leader:
+    get:
+      operationId: getLeader
+      summary: the IDs of the leader and this node
+      x-access: read
+      responses: {"200": {description: The IDs., json: {type: object, required: all, properties: {leader: {$ref: Id}, member_id: {$ref: Id}}}}}
+      x-errors: {"503": [no-leader]}
+  /etcd/version:
+    get:
+      operationId: getVersion
+      summary: the version
+      x-access: read
+      responses: {"200": {description: Roo's version., json: {type: object, required: all, properties: {version: {type: string}}}}}
+  /version:
+    get:
+      operationId: getApplication
+      summary: the name and version
+      x-access: read
+      responses: {"200": {description: Roo's version., json: {type: object, required: all, properties: {app: {const: roo}, version: {type: string}}}}}
+components:
+  schemas:
+    Endpoints: {type: array, items: {type: object, required: all, properties: {ip: {type: string}, port: {type: integer}}}}

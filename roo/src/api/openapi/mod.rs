@@ -1,0 +1,151 @@
+//! `/roo/v1/openapi.json`: the OpenAPI 3.1 document, assembled on first use from one YAML file per area.
+//!
+//! An area file has a `title`, `paths` and `components` as in OpenAPI, with these shorthands:
+//!
+//! | shorthand | expands to |
+//! |---|---|
+//! | `$ref: Name` | a reference to the component of that name, in any section |
+//! | `json: SCHEMA` | `content` of type `application/json` |
+//! | `required: all` | the names of all `properties` |
+//! | `x-access: open`, `read`, `key`, `admin` or `export` | `security` and the responses 401 and 403 |
+//! | `x-errors: {"400": [bad-query]}` | error responses with these codes; their body is the file's `errors`, or `Error` |
+//! | `x-aliases: [PATH]` | copies of the path item |
+//!
+//! `intro` and `x-links: {WORDS: PAGE}` appear only in `docs/reference/api.md`, which `make api-reference` generates.
+
+use std::sync::LazyLock;
+
+use axum::http::StatusCode;
+use axum::http::header::CONTENT_TYPE;
+use axum::response::IntoResponse;
+use serde_json::{Map, Value, json};
+
+use super::ApiError;
+
+macro_rules! sources {
+    ($($name:literal),* $(,)?) => { &[$(($name, include_str!($name))),*] };
+}
+
+/// The document's head, then the areas in the order of the reference.
+const SOURCES: &[(&str, &str)] = sources![
+    "document.yaml",
+    "diagnostics.yaml",
+    "routes.yaml",
+    "route-document.yaml",
+    "traffic.yaml",
+    "services.yaml",
+    "store.yaml",
+    "certificates.yaml",
+    "cluster.yaml",
+    "access.yaml",
+    "lobby.yaml",
+    "hound-dog.yaml",
+    "gossip.yaml",
+];
+
+static DOCUMENT: LazyLock<Result<String, String>> = LazyLock::new(|| assemble().map(|document| document.to_string()));
+
+/// `GET /roo/v1/openapi.json`.
+pub(super) async fn document() -> Result<impl IntoResponse, ApiError> {
+    let invalid = |error: &str| ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, "internal", error);
+    Ok(([(CONTENT_TYPE, "application/json")], DOCUMENT.as_deref().map_err(|error| invalid(error))?))
+}
+
+fn assemble() -> Result<Value, String> {
+    let parse = |(name, text): &(&str, &str)| serde_saphyr::from_str(text).map_err(|error| format!("{name}: {error}"));
+    let mut sources = SOURCES.iter().map(parse).collect::<Result<Vec<Value>, String>>()?.into_iter();
+    let (mut document, mut tags) = (sources.next().unwrap_or_default(), Vec::new());
+    for area in sources {
+        for (section, components) in entries(&area["components"]) {
+            for (name, component) in entries(components) {
+                document["components"][section][name] = component.clone();
+            }
+        }
+        for (path, item) in entries(&area["paths"]) {
+            let aliases = item["x-aliases"].as_array().into_iter().flatten().filter_map(Value::as_str);
+            for (number, path) in std::iter::once(path.as_str()).chain(aliases).enumerate() {
+                document["paths"][path] = path_item(&area, item, path, number);
+            }
+        }
+        tags.extend(area.get("title").map(|title| json!({ "name": title })));
+    }
+    document["tags"] = tags.into();
+    document["info"]["version"] = env!("CARGO_PKG_VERSION").into();
+    let components = document["components"].clone();
+    expand(&mut document, &components);
+    Ok(document)
+}
+
+/// The item of a path, or of its `alias`th alias.
+fn path_item(area: &Value, item: &Value, path: &str, alias: usize) -> Value {
+    let field = |(name, value): (&String, &Value)| match name.as_str() {
+        "x-aliases" => None,
+        "parameters" => path.contains('{').then(|| (name.clone(), value.clone())),
+        _ => Some((name.clone(), operation(area, value.clone(), alias))),
+    };
+    Value::Object(entries(item).filter_map(field).collect())
+}
+
+fn operation(area: &Value, mut operation: Value, alias: usize) -> Value {
+    let mut take = |name| operation.as_object_mut().and_then(|fields| fields.remove(name)).unwrap_or_default();
+    let (own_errors, _) = (take("x-errors"), take("x-links"));
+    if alias > 0 {
+        operation["operationId"] =
+            format!("{}{}", operation["operationId"].as_str().unwrap_or_default(), alias + 1).into();
+    }
+    operation["tags"] = json!([area["title"]]);
+    let access = operation["x-access"].clone();
+    operation["security"] =
+        if access == "open" { json!([]) } else { json!([{ "token": [access] }, { "session": [access] }]) };
+    let refusals = match access.as_str() {
+        Some("open") => json!({}),
+        Some("read") => {
+            json!({ "401": ["token-needed"], "403": ["wrong-token", "foreign-name", "from-a-page", "csrf"] })
+        }
+        _ => {
+            json!({ "401": ["token-needed"], "403": ["wrong-token", "foreign-name", "from-a-page", "csrf", "not-allowed"] })
+        }
+    };
+    let content =
+        area.get("errors").cloned().unwrap_or_else(|| json!({ "application/json": { "schema": { "$ref": "Error" } } }));
+    for (status, _) in entries(&refusals).chain(entries(&own_errors)) {
+        let lists = [&refusals[status], &own_errors[status]].into_iter().filter_map(Value::as_array);
+        let codes: Vec<&str> = lists.flatten().filter_map(Value::as_str).collect();
+        let description = format!("`{}`", codes.join("`, `"));
+        operation["responses"][status] = json!({ "description": description, "x-codes": codes, "content": content });
+    }
+    let other = "Any other error, such as 503 `no-leader` or 413 `too-large`.";
+    operation["responses"]["default"] = json!({ "description": other, "content": content });
+    operation
+}
+
+/// Replaces the shorthands `$ref`, `json` and `required`.
+fn expand(value: &mut Value, components: &Value) {
+    match value {
+        Value::Array(items) => items.iter_mut().for_each(|item| expand(item, components)),
+        Value::Object(fields) => {
+            expand_fields(fields, components);
+            fields.values_mut().for_each(|field| expand(field, components));
+        }
+        _ => {}
+    }
+}
+
+fn expand_fields(fields: &mut Map<String, Value>, components: &Value) {
+    if let Some(Value::String(name)) = fields.get_mut("$ref")
+        && let Some((section, _)) = entries(components).find(|(_, section)| section.get(name.as_str()).is_some())
+    {
+        *name = format!("#/components/{section}/{name}");
+    }
+    if let Some(schema) = fields.remove("json") {
+        fields.entry("content").or_insert(Value::Null)["application/json"] = json!({ "schema": schema });
+    }
+    if fields.get("required").is_some_and(|required| required == "all") {
+        let names = fields.get("properties").into_iter().flat_map(entries).map(|(name, _)| name.clone()).collect();
+        fields.insert("required".to_owned(), names);
+    }
+}
+
+fn entries(object: &Value) -> impl Iterator<Item = (&String, &Value)> {
+    object.as_object().into_iter().flatten()
+}

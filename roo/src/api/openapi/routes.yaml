@@ -1,0 +1,280 @@
+title: Routes
+intro: |
+  Write a route as the key [`com.roo.host:<rule>`](../how-to/routing.md). The response has `warnings` if the route is closed, paused, or open
+  beside a protected one. Reads [redact secrets](../how-to/policies.md#secrets). A `{rule}` is an origin with an optional path and name, such as
+  `shop.example:https/api/;beta`. Route, policy and service reads use local state and need no quorum.
+paths:
+  /roo/v1/routes:
+    get:
+      operationId: listRoutes
+      summary: live routes
+      description: each has `source`, `policies`, `protected`, `paused` and `error`; the headers `X-Roo-Total` and `X-Roo-Cursor` give the count and the next page
+      x-access: key
+      parameters:
+        - {name: search, in: query, description: "Part of the rule, source, a destination or a policy name.", schema: {type: string}}
+        - {$ref: Limit}
+        - {$ref: Cursor}
+        - {name: traffic, in: query, description: "Add `traffic` and `health`; `limit` is then at most 200.", schema: {type: boolean}}
+      responses:
+        "200":
+          description: The routes that the caller may read.
+          headers:
+            X-Roo-Total: {$ref: TotalHeader}
+            X-Roo-Cursor: {$ref: CursorHeader}
+            X-Roo-Missing-Nodes: {description: "With `traffic`: the number of nodes that did not answer.", schema: {type: integer}}
+          json: {type: array, items: {$ref: Route}}
+      x-errors: {"400": [bad-query]}
+  /roo/v1/routes/{rule}:
+    parameters: [{$ref: Rule}]
+    get:
+      operationId: getRoute
+      summary: one route
+      description: it also has its `route` document, the `effective` one with policies and pause applied, and `warnings`
+      x-access: key
+      responses:
+        "200":
+          description: The route.
+          json:
+            allOf: [{$ref: Route}]
+            required: [key, route, warnings]
+            properties:
+              key: {type: string}
+              route: {$ref: OptionalRouteDocument}
+              effective: {$ref: OptionalRouteDocument, description: Only if the caller may read the route's policies.}
+              warnings: {$ref: Strings}
+      x-errors: {"400": [bad-origin], "404": [not-found]}
+  /roo/v1/validate/{rule}:
+    parameters: [{$ref: Rule}]
+    post:
+      operationId: validateRoute
+      summary: a dry run of writing the body
+      description: the same errors and `warnings`
+      x-access: key
+      requestBody:
+        required: true
+        json: {$ref: RouteDocument}
+        content: {text/plain: {schema: {type: string, description: A destination URL.}}}
+      responses:
+        "200":
+          description: The route is valid.
+          json:
+            type: object
+            required: all
+            properties: {ok: {const: true}, rule: {type: string}, key: {type: string}, route: {$ref: RouteDocument}, warnings: {$ref: Strings}}
+      x-errors: {"400": [bad-origin, bad-route], "409": [feature-level, reserved-host]}
+  /roo/v1/explain:
+    get:
+      operationId: explain
+      summary: how a URL would be routed
+      description: it may be `tcp://host:port` or `udp://*:port`; `header=Name:value` is repeatable
+      x-access: key
+      parameters:
+        - {name: url, in: query, required: true, schema: {type: string}}
+        - {name: method, in: query, schema: {type: string, default: GET}}
+        - {name: client, in: query, description: The client's IP address., schema: {type: string}}
+        - {name: header, in: query, description: "`Name:value`", schema: {$ref: Strings}}
+      responses: {"200": {description: What this node would do., json: {$ref: Explanation}}}
+      x-errors: {"400": [bad-query, bad-url]}
+  /roo/v1/history:
+    get:
+      operationId: listChanges
+      summary: the latest changes of all routes
+      description: 50 by default, at most 1,000
+      x-links: {changes: "../how-to/routing.md#history-and-rollback"}
+      x-access: key
+      parameters: [{name: limit, in: query, schema: {type: integer, minimum: 1, maximum: 1000, default: 50}}]
+      responses: {"200": {$ref: Versions}}
+      x-errors: {"400": [bad-query]}
+  /roo/v1/history/{rule}:
+    parameters: [{$ref: Rule}]
+    get:
+      operationId: listVersions
+      summary: its versions, newest first
+      x-access: key
+      responses: {"200": {$ref: Versions}}
+      x-errors: {"400": [bad-origin]}
+  /roo/v1/rollback/{rule}:
+    parameters: [{$ref: Rule}]
+    post:
+      operationId: rollBack
+      summary: restore a version, by default the previous one
+      x-access: key
+      parameters: [{name: version, in: query, schema: {type: integer}}, {$ref: PrevRevision}]
+      responses:
+        "200": {description: The version is restored., json: {allOf: [{$ref: Written}], required: all, properties: {restored: {$ref: Version}}}}
+      x-errors:
+        "400": [bad-origin, bad-query, bad-route]
+        "404": [not-found]
+        "409": [feature-level, reserved-host, route-from-labels]
+        "412": [conflict]
+  /roo/v1/pauses:
+    get:
+      operationId: listPauses
+      summary: list pauses
+      x-links: {pauses: "../how-to/routing.md#pause-a-route"}
+      x-access: key
+      responses: {"200": {description: The pauses., json: {type: array, items: {$ref: Pause}}}}
+  /roo/v1/pauses/{target}:
+    parameters: [{name: target, in: path, required: true, description: A host or a rule., schema: {type: string}}]
+    put:
+      operationId: pause
+      summary: pause a host or a rule
+      x-access: key
+      requestBody: {json: {$ref: Maintenance, examples: [{message: …, hold: 30s, retry_after: 5m, allow_clients: []}]}}
+      responses: {"200": {$ref: PauseChanged}}
+      x-errors: {"400": [bad-origin, bad-pause], "404": [not-found], "409": [feature-level]}
+    delete:
+      operationId: resume
+      summary: resume
+      x-access: key
+      responses: {"200": {$ref: PauseChanged}}
+      x-errors: {"400": [bad-origin], "404": [not-found]}
+  /roo/v1/policies:
+    get:
+      operationId: listPolicies
+      summary: list named policies
+      x-links: {named policies: "../how-to/policies.md"}
+      x-access: key
+      responses: {"200": {description: The policies., json: {type: array, items: {$ref: Policy}}}}
+  /roo/v1/policies/{name}:
+    parameters: [{name: name, in: path, required: true, schema: {type: string}}]
+    get:
+      operationId: getPolicy
+      summary: one policy
+      description: its `policy` document and the `routes` that use it
+      x-access: key
+      responses: {"200": {description: The policy., json: {allOf: [{$ref: Policy}], required: all, properties: {routes: {$ref: Strings}}}}}
+      x-errors: {"400": [bad-policy], "404": [not-found]}
+    put:
+      operationId: putPolicy
+      summary: write the policy fields of a route document
+      x-access: key
+      parameters: [{$ref: PrevRevision}, {$ref: IfMatch}, {$ref: IfNoneMatch}]
+      requestBody: {required: true, json: {$ref: PolicyDocument}}
+      responses: {"200": {$ref: PolicyChanged}}
+      x-errors: {"400": [bad-condition, bad-policy, bad-query], "409": [feature-level], "412": [conflict]}
+    delete:
+      operationId: deletePolicy
+      summary: delete
+      description: needs `force` if routes use it
+      x-access: key
+      parameters:
+        - {name: force, in: query, description: "Delete it although routes use it, which closes them.", schema: {type: boolean}}
+        - {$ref: PrevRevision}
+        - {$ref: IfMatch}
+      responses: {"200": {$ref: PolicyChanged}}
+      x-errors: {"400": [bad-condition, bad-policy, bad-query], "404": [not-found], "409": [policy-in-use], "412": [conflict]}
+components:
+  parameters:
+    Rule:
+      name: rule
+      in: path
+      required: true
+      description: An origin with an optional path and name. Without a scheme it is `https`.
+      schema: {type: string, examples: ["shop.example:https/api/;beta"]}
+  responses:
+    Versions: {description: Newest first., json: {type: array, items: {$ref: Version}}}
+    PauseChanged:
+      description: Done.
+      json: {allOf: [{$ref: Written}], required: all, properties: {target: {type: string}, routes: {type: integer, description: Routes that it covers.}}}
+    PolicyChanged:
+      description: Done.
+      json: {allOf: [{$ref: Written}], required: all, properties: {used_by: {type: integer}}}
+  schemas:
+    Route:
+      type: object
+      required: [rule, origin, revision]
+      properties:
+        rule: {type: string}
+        origin: {type: string}
+        path: {type: string}
+        revision: {type: integer}
+        to: {$ref: Strings}
+        source: {type: string, description: "`manual`, or the service whose labels wrote it."}
+        policies: {$ref: Strings}
+        protected: {type: boolean, description: Whether it restricts access.}
+        paused: {$ref: OptionalPause}
+        error: {type: string, description: Why it is not served.}
+        traffic: {$ref: RecentTraffic}
+        health: {$ref: Health}
+    Pause:
+      type: object
+      required: all
+      properties: {target: {type: string}, by: {type: string}, since: {$ref: Time}, maintenance: {$ref: Maintenance}}
+    OptionalPause: {oneOf: [{$ref: Pause}, {type: "null"}]}
+    Policy:
+      type: object
+      required: all
+      properties:
+        name: {type: string}
+        revision: {type: integer}
+        used_by: {type: integer}
+        policy: {oneOf: [{$ref: PolicyDocument}, {type: "null"}]}
+        error: {type: [string, "null"]}
+    Version:
+      type: object
+      required: all
+      properties:
+        rule: {type: string}
+        version: {type: integer}
+        revision: {type: integer}
+        time: {$ref: OptionalTime}
+        by: {type: [string, "null"], description: The token's name or the label's source.}
+        address: {type: [string, "null"]}
+        via: {type: [string, "null"], examples: [api, txn, rollback]}
+        action: {type: string}
+        fields: {$ref: Strings, description: The fields that changed.}
+        route: {$ref: OptionalRouteDocument, description: Null after a deletion.}
+    Explanation:
+      type: object
+      required: [url, node, outcome]
+      properties:
+        url: {type: string}
+        node: {$ref: Id}
+        outcome: {enum: [forward, redirect, refuse, unknown-host]}
+        status: {type: [integer, "null"]}
+        location: {type: string}
+        why: {type: [string, "null"]}
+        near:
+          type: array
+          description: Similar origins that have a route.
+          items: {type: object, properties: {origin: {type: string}, why: {type: string}}}
+        problems: {type: array, items: {$ref: LabelProblem}}
+        rules:
+          type: array
+          description: The rules that were tried.
+          items: {type: object, properties: {key: {type: string}, matched: {type: boolean}, why: {type: string}}}
+        route:
+          type: object
+          properties:
+            origin: {type: string}
+            rule: {enum: [exact-name-and-port, exact-name, wildcard-and-port, wildcard]}
+            key: {type: string}
+            source: {type: [string, "null"]}
+            revision: {type: [integer, "null"]}
+            error: {type: [string, "null"]}
+        policies: {type: array, items: {type: object, properties: {policy: {type: string}, effect: {type: string}}}}
+        upstream_path: {type: [string, "null"]}
+        paused: {$ref: OptionalPause}
+        warnings: {$ref: Strings}
+        certificate:
+          type: [object, "null"]
+          properties: {name: {type: string}, state: {type: string}, issuer: {type: string}, not_after: {$ref: Time}, note: {type: string}}
+        settings:
+          type: object
+          properties: {balance: {type: string}, connect_timeout: {type: string}, response_timeout: {type: string}, ejection: {$ref: Ejection}}
+        instances:
+          type: array
+          items:
+            type: object
+            required: all
+            properties:
+              destination: {type: string}
+              address: {type: [string, "null"]}
+              percent: {type: number, description: Its share of the requests.}
+              state: {enum: [picked, ready, ejected, stopping, no-weight, unresolved, no-instance, unhealthy]}
+              why: {type: string}
+              requests: {type: integer}
+              latency_seconds: {type: [number, "null"]}
+        outages: {type: array, items: {$ref: Outage}}
+        scaling: {type: array, items: {$ref: Scale}}

@@ -1,0 +1,205 @@
+"""Calls the operations of a node that has a secret, the internal CA, `--debug` and an access log file."""
+
+import http.client
+import time
+
+from node import HANDSHAKE
+
+RULE = "shop.localhost:https"
+ROUTE_KEY = f"com.roo.host:{RULE}"
+HOST = "shop.localhost"
+CSRF = {"X-Roo-CSRF": "1"}
+
+# Nothing listens on port 9.
+ROUTE = {
+    "to": [{"url": "http://127.0.0.1:9", "weight": 2}, "http://shop.service.roo"],
+    "balance": "least-requests",
+    "ejection": {"failures": 3, "backoff": "1s"},
+    "response_timeout": 5,
+    "client_tls": {"min_version": "1.3"},
+    "policies": ["office"],
+    "rate_limit": {"rate": "100/m", "burst": 10},
+    "redirect": {"from": "^/old", "to": "/new", "status": 301},
+    "rewrite": {"from": "^/a", "to": "/b"},
+    "headers": {"request": {"set": {"x-a": "1"}}, "response": {"add": {"x-b": ["1", "2"]}, "remove": ["server"]}},
+    "hsts": True,
+    "cors": {"origins": ["https://app.localhost"], "max_age": "1m"},
+    "compress": True,
+    "error_pages": {"html": "down", "status": "502-504"},
+    "sticky": {"cookie": "node"},
+    "health": {"path": "/up", "interval": "1h"},
+    "max_body_bytes": "10MB",
+}
+
+
+def until(condition):
+    deadline = time.monotonic() + 120
+    while not condition():
+        assert time.monotonic() < deadline, "timed out"
+        time.sleep(0.05)
+
+
+def services(call):
+    instance = {"address": "127.0.0.1:9", "ttl": "1h", "weight": 2, "metadata": {"metrics.port": "9"}, "node": "a"}
+    call("registerInstance", "shop", "one", body=instance)
+    call("registerInstance", "shop", "two", body={"address": "127.0.0.2:9"})
+    call("registerAddress", body={"address": "127.0.0.3:9", "app_name": "db"})
+    call("registerAddress2", body={"address": "127.0.0.3:9", "app_name": "db"})
+    call("addLabels", body="prometheus:app:host:127.0.0.1\nzone:a")
+    until(lambda: len(call("listServices")) == 2 and len(call("listInstances", "shop")) == 2)
+    call("listServices", node="a")
+    call("listInstances", "shop", key="user-1")
+    call("getInstance", "shop", "one")
+    call("markInstance", "shop", "two", body={"state": "stopping"})
+    call("deregisterInstance", "shop", "two")
+    call("getInstance", "shop", "none", status=404)
+    call("listEndpoints", "shop")
+    call("listEndpoints", "shop", bare=1)
+    call("listHosts", prefixes="zone")
+    call("listHostTargets", "app")
+    call("resolveLabel", label="zone:a")
+    call("removeLabels", body="zone:a")
+    call("publishEvent", body={"event_type": "reload", "event_body": "v2", "services": ["shop"]})
+    call("connectAgent", headers=HANDSHAKE, status=101)
+    call("monitorServices", headers=HANDSHAKE, status=101, monitor="shop")
+    call("registerByWebSocket", headers=HANDSHAKE, status=101, service="web", ip="127.0.0.4", port=9)
+    call("monitorServices", status=400)
+    call("rescanSwarm", status=400)
+    for name in ["gossip", "gossip2", "gossip3", "gossip4"]:
+        call(name)
+
+
+def routes(call):
+    call("putPolicy", "office", body={"allow_clients": ["127.0.0.0/8"]}, prev_revision=0)
+    call("putValue", ROUTE_KEY, body="http://127.0.0.1:9")
+    call("validateRoute", RULE, body=ROUTE)
+    call("validateRoute", RULE, body="no URL", status=400)
+    call("putValue", ROUTE_KEY, body=ROUTE)
+    beta = {"to": "http://127.0.0.1:9", "match": {"methods": ["GET"], "not": {"headers": {"x-a": True}}}, "priority": 1}
+    call("putValue", f"{ROUTE_KEY}/api/;beta", body=beta)
+    call("putValue", "com.roo.host:db.localhost:443:tcp", body="tcp://127.0.0.1:9")
+    until(lambda: len(call("listVersions", RULE)) == 2)
+    call("getPolicy", "office")
+    call("deletePolicy", "office", status=409)
+    call("pause", RULE, body={"message": "back soon", "retry_after": "5m"})
+    call("listPauses")
+    call("getRoute", RULE)
+    call("resume", RULE)
+    for url in [
+        f"https://{HOST}/a",
+        f"https://{HOST}/api/",
+        f"http://{HOST}/",
+        "shp.localhost",
+        "tcp://db.localhost:443",
+    ]:
+        call("explain", url=url, method="GET", client="127.0.0.1", header=["x-b: 1"])
+    call("listRoutes", search="shop", limit=1)
+    call("listRoutes", traffic=1)
+    call("diagnose", skip="dns")
+    call("listPolicies")
+    call("rollBack", RULE, version=1, prev_revision=1, status=412)
+    call("rollBack", RULE)
+    call("deletePolicy", "office", force="true")
+
+
+def store(call):
+    lease = call("grantLease", body={"ttl": "1h"})["id"]
+    call("putValue", "a/1", body="one", lease=lease, prev=1)
+    revision = call("putValue", "a/1", body="two", lease=lease, prev=1)["revision"]
+    call("getValue", "a/1", level="stale")
+    call("getValue", "a/1", headers={"If-None-Match": f'"{revision}"'}, status=304)
+    call("putValue", "a/1", body="three", prev_revision=0, status=412)
+    call("putValue", "com.roo.ca", body="mine", status=403)
+    steps = [
+        {"op": "put", "key": "a/2", "text": "x"},
+        {"op": "get", "key": "a/1"},
+        {"op": "get-prefix", "prefix": "a/", "limit": 1},
+        {"op": "delete", "key": "b"},
+        {"op": "delete-prefix", "prefix": "c/"},
+    ]
+    call("transact", body={"compare": [{"key": "a/1", "operator": ">", "version": 1}], "success": steps})
+    call("listKeys", "a/", limit=1)
+    call("listKeys", "a/", meta=1)
+    call("watch", "a/", prev=1, progress="1s", **{"from": "now"})
+    call("watch", "a/", headers=HANDSHAKE, status=101)
+    call("deleteValue", "a/2", prev=1)
+    call("listLeases", limit=1)
+    call("getLease", lease, keys=1)
+    call("keepLeaseAlive", lease)
+    call("revokeLease", lease)
+    call("getLease", lease, status=404)
+
+
+def certificates(call):
+    until(lambda: call("getCertificate", HOST)["state"] == "ready")
+    exporter = call("addToken", body={"name": "exporter", "export": True})["token"]
+    until(lambda: any(token["name"] == "exporter" for token in call("listTokens")))
+    exported = call("exportCertificate", HOST, token=exporter)
+    pair = {"certificate": exported["certificate"], "key": exported["key"]}
+    call("exportCertificate", HOST, status=403)
+    call("revokeCertificate", HOST, body={"reason": "superseded"}, status=409)
+    call("renewCertificate", HOST)
+    call("importCertificate", body={**pair, "force": False})
+    call("listCertificates", search="shop", state="ready", limit=1)
+    call("putClientCertificate", "backend", body=pair)
+    until(lambda: call("listClientCertificates"))
+    call("deleteClientCertificate", "backend")
+    call("deleteCertificate", HOST)
+    call("rollOverAccounts", wait=0, status=404)
+    call("removeToken", "exporter")
+
+
+def access(call, root):
+    call("logIn", body={"token": root}, headers=CSRF)
+    call("logIn", body={"token": "wrong"}, headers=CSRF, status=403)
+    call("logOut", headers=CSRF)
+    call("getDashboardFile", "index.html")
+    call("getRoot", headers={"Accept": "text/html"})
+    call("getRoot")
+    user, file = {"Val": "ann", "Rune": 117}, {"Val": "/a", "Rune": 102}
+    call("putPermissions", body=[{"Entity": user, "Context": file, "Right": "BA=="}])
+    call("checkPermission", body={"User": user, "Resource": file, "Right": "BA=="})
+    call("revokePermissions", "ann")
+    call("checkPermission", body={"User": user, "Resource": file, "Right": "BA=="}, status=403)
+    call("startRotation", body={"next": "AAAA"}, status=400)
+    call("finishRotation", status=409)
+
+
+def cluster(call):
+    status = call("getStatus")
+    call("join", body={"ReplicaID": status["ReplicaID"]})
+    for name in ["removeNode", "promoteNode", "demoteNode", "transferLeadershipToNode"]:
+        call(name, "0000000000000001", status=404)
+    call("removeNamedNode", body={"node": status["node"]}, status=409)
+    call("transferLeadership", status=409)
+    call("rescue", body={"yes": True}, status=409)
+    call("restore", body=call("backUp"), status=409)
+    call("reopenAccessLog")
+    call("options")
+    call("getCpuProfile", seconds=0, status=400)
+    for name in ["getHeapProfile", "getAllocationProfile"]:
+        call(name, seconds=0, status=400)
+
+
+def traffic(call, proxy):
+    call("putValue", "com.roo.host:down.localhost:http", body="http://127.0.0.1:9")
+    client = http.client.HTTPConnection(proxy, timeout=120)
+    client.request("GET", "/", headers={"Host": "down.localhost"})
+    client.getresponse().read()
+    until(lambda: call("listUpstreams") and call("getRouteTraffic", "down.localhost:http")["hour"]["requests"])
+    call("getRouteHealth", "down.localhost:http")
+    call("listConnections", limit=10)
+    client.close()
+
+
+def run(node):
+    for part in [services, routes, store, certificates, cluster]:
+        part(node.call)
+    access(node.call, node.token)
+    traffic(node.call, node.proxy)
+    # What needs no input needs no line above.
+    for name, (method, path, _) in node.operations.items():
+        if method == "GET" and "{" not in path and name not in node.called:
+            node.call(name)
+    # It would start a process that outlives the test.
+    node.call("upgrade", token="wrong", status=403)
