@@ -41,6 +41,7 @@ mod live;
 mod lobby;
 mod login;
 mod membership;
+mod memory;
 mod migrates;
 mod monitor;
 mod neighbours;

@@ -133,9 +133,12 @@ impl Persister {
     }
 
     fn run(mut self) {
+        if let Err(error) = self.guarded(|this| this.engine.release_cache()) {
+            tracing::warn!(%error, "cannot close the checkpoint; it will be rewritten");
+        }
         self.wait_for_recovery();
         while self.wait() {
-            if let Err(error) = self.save() {
+            if let Err(error) = self.save().and_then(|()| self.release_cache_if_idle()) {
                 tracing::warn!(%error, "cannot update the checkpoint; it will be rewritten");
                 let unsaved = self.view.unsaved();
                 let waiting = self.view.changed().0.wait_timeout_while(unsaved, FAULT_PAUSE, |u| !u.closing);
@@ -173,13 +176,24 @@ impl Persister {
             let mut unsaved = self.view.unsaved();
             (self.view.state(), unsaved.take())
         };
+        self.guarded(|this| this.write(&state, unsaved))
+    }
+
+    /// Nothing is read back while the store runs. Under load the cache stays, because releasing it syncs the disk.
+    fn release_cache_if_idle(&mut self) -> io::Result<()> {
+        let is_idle = self.view.unsaved().is_empty();
+        if is_idle { self.guarded(|this| this.engine.release_cache()) } else { Ok(()) }
+    }
+
+    /// Runs an operation on the engine. After an error or a panic, the next save rewrites the checkpoint.
+    fn guarded(&mut self, operation: impl FnOnce(&mut Self) -> io::Result<()>) -> io::Result<()> {
         // The library underneath panics at some faults of the disk.
-        let saved = catch_unwind(AssertUnwindSafe(|| self.write(&state, unsaved)))
+        let done = catch_unwind(AssertUnwindSafe(|| operation(self)))
             .unwrap_or_else(|_| Err(io::Error::other("the database failed")));
-        if saved.is_err() {
+        if done.is_err() {
             self.view.unsaved().add_everything();
         }
-        saved
+        done
     }
 
     fn write(&mut self, state: &State, unsaved: Unsaved) -> io::Result<()> {

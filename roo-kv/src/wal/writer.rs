@@ -347,7 +347,8 @@ impl Writer {
         let first = is_new.then_some(&state);
         let all = first.into_iter().chain(records.iter().copied());
         let ranges = frame::encode(id, all, &mut self.buffer).map_err(Fault::Fatal)?;
-        let frame_end = segment.end + self.buffer.len() as u64;
+        let frame_bytes = self.buffer.len();
+        let frame_end = segment.end + frame_bytes as u64;
         // While there is no room, only what is needed: that may fit.
         if frame_end > segment.length && self.pause.is_none() {
             let end = frame_end.next_multiple_of(self.options.fill_bytes);
@@ -369,7 +370,8 @@ impl Writer {
                 segment.add(entry.log_id.index);
             }
         }
-        if self.buffer.capacity() > BUFFER_BYTES_KEPT {
+        // The zeros that extend a segment are not worth keeping either.
+        if self.buffer.capacity() > BUFFER_BYTES_KEPT || self.buffer.len() > 2 * frame_bytes {
             self.buffer = Vec::new();
         }
         let ranges = ranges.into_iter().skip(usize::from(is_new));

@@ -34,6 +34,11 @@ pub(crate) trait Engine: Send + 'static {
 
     /// Bytes it takes on disk.
     fn disk_bytes(&self) -> io::Result<u64>;
+
+    /// Frees cached data if there is much of it. The content stays. After an error, the latest batches may be lost.
+    fn release_cache(&mut self) -> io::Result<()> {
+        Ok(())
+    }
 }
 
 #[cfg(test)]

@@ -2,6 +2,7 @@
 //!
 //! Its `flush` does not reach a disk's own cache, which is why it holds a copy that log and snapshots rebuild.
 
+use std::cell::{Cell, OnceCell};
 use std::fs;
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -14,6 +15,10 @@ use super::{Batch, Engine};
 /// Nothing is read back while the store runs, so little need be kept; the library's default is 1 GiB.
 const CACHE_BYTES: u64 = 8 << 20;
 
+/// sled keeps at least one node of up to 16 values in each of 256 cache shards, whatever [`CACHE_BYTES`] says, and has no call
+/// that empties the cache. So `release_cache` closes the database once this many bytes were read or written.
+const RELEASE_AFTER_BYTES: usize = 2 << 20;
+
 /// How often it hands its buffers to the operating system by itself; that thread also collects garbage.
 const FLUSH_EVERY_MS: u64 = 500;
 
@@ -24,18 +29,28 @@ const LOCK_RETRY: Duration = Duration::from_millis(10);
 /// One tree of one database.
 pub(crate) struct Sled {
     dir: PathBuf,
-    /// `None` only after it could not be begun anew.
-    db: Option<sled::Db>,
+    /// Empty while the database is closed; the next use opens it.
+    db: OnceCell<sled::Db>,
+    /// Bytes of values that were read or written since the database was opened.
+    cached_bytes: Cell<usize>,
 }
 
 impl Sled {
     /// Opens or creates the database in a directory. Damage is an error, also where the library panics.
     pub(crate) fn open(dir: &Path) -> io::Result<Self> {
-        Ok(Self { dir: dir.to_owned(), db: Some(open(dir)?) })
+        Ok(Self { dir: dir.to_owned(), db: open(dir)?.into(), cached_bytes: Cell::new(0) })
     }
 
     fn db(&self) -> io::Result<&sled::Db> {
-        self.db.as_ref().ok_or_else(|| io::Error::other("cannot reopen the database"))
+        match self.db.get() {
+            Some(db) => Ok(db),
+            None => open(&self.dir).map(|db| self.db.get_or_init(|| db)),
+        }
+    }
+
+    fn close(&mut self) {
+        self.cached_bytes.set(0);
+        drop(self.db.take());
     }
 }
 
@@ -64,6 +79,7 @@ impl Engine for Sled {
     fn visit(&self, visit: &mut dyn FnMut(&[u8], &[u8]) -> bool) -> io::Result<()> {
         for item in self.db()?.iter() {
             let (key, value) = item?;
+            self.cached_bytes.update(|bytes| bytes + value.len());
             if !visit(&key, &value) {
                 break;
             }
@@ -74,6 +90,7 @@ impl Engine for Sled {
     fn write(&mut self, batch: &Batch<'_>) -> io::Result<()> {
         let mut changes = sled::Batch::default();
         for (key, value) in batch {
+            *self.cached_bytes.get_mut() += value.map_or(0, <[u8]>::len);
             match value {
                 Some(value) => changes.insert(*key, *value),
                 None => changes.remove(*key),
@@ -83,21 +100,57 @@ impl Engine for Sled {
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        self.db()?.flush()?;
+        if let Some(db) = self.db.get() {
+            db.flush()?;
+        }
         Ok(())
     }
 
     fn clear(&mut self) -> io::Result<()> {
-        drop(self.db.take());
+        self.close();
         match fs::remove_dir_all(&self.dir) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
             _ => {}
         }
-        self.db = Some(open(&self.dir)?);
-        Ok(())
+        self.db().map(drop)
     }
 
     fn disk_bytes(&self) -> io::Result<u64> {
         Ok(self.db()?.size_on_disk()?)
+    }
+
+    fn release_cache(&mut self) -> io::Result<()> {
+        if self.cached_bytes.get() >= RELEASE_AFTER_BYTES {
+            self.flush()?;
+            self.close();
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    #[test]
+    fn a_database_that_was_closed_to_release_its_cache_opens_again_with_its_content() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut engine = Sled::open(dir.path()).unwrap();
+        let large = vec![7; RELEASE_AFTER_BYTES];
+        for (key, value, is_closed) in [(b"a", &b"1"[..], false), (b"b", &large[..], true), (b"c", b"3", false)] {
+            engine.write(&vec![(key, Some(value))]).unwrap();
+            engine.release_cache().unwrap();
+            assert_eq!(engine.db.get().is_none(), is_closed);
+        }
+        let mut lengths = Vec::new();
+        let mut note = |_: &[u8], value: &[u8]| {
+            lengths.push(value.len());
+            true
+        };
+        engine.visit(&mut note).unwrap();
+        assert_eq!(lengths, [1, RELEASE_AFTER_BYTES, 1]);
+        engine.release_cache().unwrap();
+        assert!(engine.db.get().is_none(), "reading fills the cache too");
     }
 }
