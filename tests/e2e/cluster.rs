@@ -213,3 +213,28 @@ async fn caught_up(node: &Node, keys: &BTreeSet<String>) -> Result<()> {
     })
     .await
 }
+
+#[tokio::test]
+async fn a_tcp_health_check_of_the_raft_port_is_not_logged_but_a_wrong_secret_is() -> Result<()> {
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+
+    const REFUSED: &str = "refused a peer";
+    let context = Context::new();
+    let node = Start::new(&context, "node").secret()?.spawn().await?;
+    node.ready().await?;
+    let mut probe = tokio::net::TcpStream::connect(node.raft).await?;
+    probe.shutdown().await?;
+    probe.read_to_end(&mut Vec::new()).await?;
+
+    let peers = node.raft.to_string();
+    let stranger = Start::new(&context, "stranger").secret()?.with_secret("another secret than that of the node");
+    let _stranger = stranger.args(["--peers", &peers]).spawn().await?;
+    let output = until("the wrong secret is logged", async || {
+        let output = node.process.output();
+        ensure!(output.lines().any(|line| line.contains(REFUSED) && line.contains("alert")), "{output}");
+        Ok(output)
+    })
+    .await?;
+    ensure!(!output.lines().any(|line| line.contains(REFUSED) && line.contains("eof")), "{output}");
+    Ok(())
+}

@@ -148,6 +148,7 @@ async fn connection<H: Handler>(
         Ok(Ok(Greeted::Stranger(stream, alpn_handler))) => {
             return alpn_handler.serve(stream).await.unwrap_or_else(|reason| strangers.refused(remote.ip(), &reason));
         }
+        Ok(Ok(Greeted::Closed)) => return,
         Ok(Err(error)) => return strangers.refused(remote.ip(), &error.to_string()),
         Err(_) => return strangers.refused(remote.ip(), "the TLS handshake timed out"),
     };
@@ -191,6 +192,8 @@ enum Greeted<'a> {
     Peer(TlsStream<TcpStream>),
     /// A client that selected the protocol of this handler.
     Stranger(TlsStream<TcpStream>, &'a dyn AlpnHandler),
+    /// The connection was closed before a ClientHello, as by a TCP health check.
+    Closed,
 }
 
 /// The handshake.
@@ -200,7 +203,10 @@ async fn greet<'a>(
     alpn_handler: Option<&'a dyn AlpnHandler>,
 ) -> io::Result<Greeted<'a>> {
     stream.set_nodelay(true)?;
-    let start = LazyConfigAcceptor::new(rustls::server::Acceptor::default(), stream).await?;
+    let start = match LazyConfigAcceptor::new(rustls::server::Acceptor::default(), stream).await {
+        Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(Greeted::Closed),
+        start => start?,
+    };
     let offers = |protocol| start.client_hello().alpn().is_some_and(|mut names| names.any(|name| name == protocol));
     match alpn_handler.filter(|alpn_handler| offers(alpn_handler.protocol())) {
         Some(alpn_handler) => Ok(Greeted::Stranger(start.into_stream(alpn_handler.tls()).await?, alpn_handler)),
