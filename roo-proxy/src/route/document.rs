@@ -267,6 +267,7 @@ fn weighted(entries: Vec<DestinationText>) -> Result<Vec<Weighted>, RouteError> 
     if to.iter().all(|to| to.weight == Some(0)) {
         return Err(RouteError::NoWeight);
     }
+    to.shrink_to_fit();
     Ok(to)
 }
 

@@ -94,7 +94,9 @@ impl Rules {
         Rules::of(drafts.into_iter().map(|draft| draft.finish(&client_tls, policies)).collect())
     }
 
-    fn of(list: Vec<Rule>) -> Rules {
+    fn of(mut list: Vec<Rule>) -> Rules {
+        // `collect` reuses the allocation of the drafts, which is 1.5 KiB for one rule.
+        list.shrink_to_fit();
         let restricts_access = list.iter().any(|rule| rule.settings().restricts_access());
         Rules { list, restricts_access, index: OnceLock::new() }
     }
