@@ -19,12 +19,6 @@ const FREQUENCY: i32 = 99;
 /// No samples are taken inside these libraries: they may hold locks that the signal handler needs.
 const BLOCKLIST: &[&str] = &["libc", "libgcc", "pthread", "vdso"];
 
-/// jemalloc reads its options from this symbol before `main`. Heap profiling is enabled but inactive, which costs nothing.
-// SAFETY: jemalloc declares `malloc_conf` as a weak `const char *`; this is a thin pointer to a NUL-terminated string.
-#[expect(unsafe_code, reason = "the only way to configure jemalloc that `cargo install` keeps")]
-#[unsafe(export_name = "malloc_conf")]
-static MALLOC_CONF: &[u8; 82] = b"prof:true,prof_active:false,prof_accum:true,lg_prof_sample:19,dirty_decay_ms:5000\0";
-
 /// Set once the unwinder has loaded its tables.
 static UNWINDER: OnceCell<()> = OnceCell::const_new();
 

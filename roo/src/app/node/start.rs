@@ -21,7 +21,7 @@ use crate::error::Failure;
 use crate::metrics::Metrics;
 use crate::monitor::Monitor;
 use crate::process::upgrade::Waiting;
-use crate::process::{fd_limit, profile, signals};
+use crate::process::{allocator, fd_limit, profile, signals};
 use crate::routes::{self, RouteBook};
 use crate::store::rotation::Rotation;
 use crate::store::vault::Vault;
@@ -139,7 +139,8 @@ async fn open_store(
     if let Some(waiting) = waiting {
         waiting.store().await?;
     }
-    let store = store::start(config, listener, secret, trust::orchestrator(config), level).await?;
+    let store =
+        allocator::without_decay(store::start(config, listener, secret, trust::orchestrator(config), level)).await?;
     let internal = config.authority == Authority::Internal;
     let vault = Arc::new(Vault::new(store.clone(), former.as_ref().map(trust::Former::sealer), internal));
     if store.keyring().was_given_an_outdated_one() && config.secret.is_some() {
