@@ -98,9 +98,10 @@ pub async fn build_nginx(engine: &Engine, tag: &str, config: &str, files: &[(&st
 async fn add_program(root: &Path, program: &Path, name: &str) -> Result<()> {
     let program = program.to_string_lossy();
     run("objcopy", &["--strip-all", &program, &new_file(root, name)?.to_string_lossy()]).await?;
-    // It fails for a static program.
+    // `ldd` omits the loader of a program that needs no library, such as Traefik, and fails for a static one.
+    let loader = run("readelf", &["--string-dump=.interp", &program]).await?;
     let libraries = run("ldd", &[&program]).await.unwrap_or_default();
-    for library in libraries.split_whitespace().filter(|word| word.starts_with('/')) {
+    for library in libraries.split_whitespace().chain(loader.split_whitespace()).filter(|word| word.starts_with('/')) {
         std::fs::copy(library, new_file(root, library)?).with_context(|| library.to_owned())?;
     }
     Ok(())
