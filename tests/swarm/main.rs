@@ -69,7 +69,6 @@ fn main() -> ExitCode {
         trial("the_stack_file_alone_makes_one_cluster", 3, forms::the_stack_file_alone_makes_one_cluster),
         trial("a_stack_joins_a_node_outside_it", 1, forms::a_stack_joins_a_node_outside_it),
         trial("the_legacy_stack_file_works", 3, legacy::the_legacy_stack_file_works),
-        trial("the_migration_from_traefik_works", 1, migrate::traefik::the_page_works),
         trial("the_migration_from_nginx_proxy_works", 1, migrate::nginx_proxy::the_page_works),
         trial("the_migration_from_legacy_roo_works", 2, migrate::legacy::the_page_works),
         trial("the_cluster_follows_the_swarm", 3, life::the_cluster_follows_the_swarm),
@@ -81,6 +80,10 @@ fn main() -> ExitCode {
     let skips_long = !options::is_soak() && arguments.filter.is_none();
     let mut trials = vec![trial("a_rolling_update_loses_no_request", 2, rolling::a_rolling_update_loses_no_request)];
     trials.extend(long.map(|trial| trial.with_ignored_flag(skips_long)));
+    // It comes from conda-forge, which `misc/install.sh` can use only with micromamba.
+    let lacks_traefik = support::process::find_program("traefik").is_none();
+    let traefik = trial("the_migration_from_traefik_works", 1, migrate::traefik::the_page_works);
+    trials.push(traefik.with_ignored_flag(skips_long || lacks_traefik));
     let ended = libtest_mimic::run(&arguments, trials).exit_code();
     fleet::forget_images();
     ended

@@ -45,6 +45,9 @@ pub async fn the_page_works(fleet: &mut Fleet) -> Result<()> {
 
     let orders = ca.orders();
     page.run("Switch").await?;
+    let ports =
+        node.docker(&["service", "inspect", "--format", "{{.Spec.EndpointSpec.Ports}}", "traefik_traefik"]).await?;
+    ensure!(ports == "[]", "Traefik still publishes {ports}");
     cutover.roo_serves(orders).await?;
     page.run("Switch back").await?;
     cutover.old_proxy_serves().await

@@ -22,6 +22,9 @@ services:
     ports:
       - { target: 80, published: 80, mode: host }
       - { target: 443, published: 443, mode: host }
+      # No client uses these two, but the switch must remove them too.
+      - { target: 443, published: 443, protocol: udp, mode: host }
+      - { target: 80, published: 8000, mode: ingress }
     volumes: ["/var/run/docker.sock:/var/run/docker.sock:ro", "letsencrypt:/letsencrypt"]
     deploy:
       labels:
