@@ -25,6 +25,8 @@ pub enum Protocol {
     H1,
     /// HTTP/2 over TLS; what is sent are frames.
     H2,
+    /// HTTP/3; what is sent are frames of HTTP/2, which the client translates.
+    H3,
 }
 
 #[derive(Clone)]

@@ -88,7 +88,9 @@ fn roo(upstream: SocketAddr, certificate: &Certificate) -> Result<Started> {
     let long = Duration::from_secs(300);
     let timeouts = Timeouts { header: long, idle: long, body: long, response: long, ..Timeouts::default() };
     let any = SocketAddr::from(([127, 0, 0, 1], 0));
-    let listeners = Listeners::bind(any, any, 1)?;
+    // The UDP port with the number of the TCP port may belong to another test.
+    let bind = |_| Listeners::bind(any, any, 1).and_then(|listeners| listeners.with_http3(Vec::new())).ok();
+    let listeners = (0..10).find_map(bind).context("no free port")?;
     let (http, https) = (listeners.http(), listeners.https());
     let (proxy, events) = Proxy::start(listeners, Config { timeouts, ..Config::default() })?;
     let key = certified_key(&certificate.pem, &std::fs::read_to_string(&certificate.key)?)?;

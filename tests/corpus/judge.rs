@@ -104,7 +104,7 @@ fn header_rules(case: &Case, request: &Message, faults: &mut Faults) {
     }
     for (name, values) in [("x-forwarded-for", ["127.0.0.1"; 2]), ("x-real-ip", ["127.0.0.1"; 2]), PROTO] {
         // Over HTTP/2 a case may end with a request in the clear.
-        let value = values[usize::from(case.protocol == Protocol::H2 && request.target() != SENTINEL)];
+        let value = values[usize::from(case.protocol != Protocol::H1 && request.target() != SENTINEL)];
         let is_value = |own: &[&str]| own == [value] || request.target() == SENTINEL && own == [values[1]];
         if !is_value(&request.values(name)) {
             faults.add(Kind::Header, format!("{name} is {:?}, not {value:?}", request.values(name)));
@@ -206,7 +206,7 @@ fn refusal(case: &Case, seen: &Seen, due: usize, faults: &mut Faults) {
         faults.add(Kind::Lax, format!("not refused: {more:?}"));
     }
     let is_over = match (case.protocol, case.end) {
-        (Protocol::H2, _) | (_, End::Answered) => !more.is_empty() || seen.ended == Ended::Closed,
+        (Protocol::H2 | Protocol::H3, _) | (_, End::Answered) => !more.is_empty() || seen.ended == Ended::Closed,
         (Protocol::H1, _) => seen.ended == Ended::Closed,
     };
     if !is_over && more.iter().all(is_error) {

@@ -17,6 +17,7 @@ mod frame;
 mod front;
 mod http1;
 mod http2;
+mod http3;
 mod judge;
 mod known;
 mod peers;
@@ -29,6 +30,8 @@ mod wire;
 // Shared with the benchmarks and the end to end tests; only a part is needed here.
 #[path = "../bench/certificate.rs"]
 mod certificate;
+#[path = "../../roo-proxy/tests/behaviour/http3/client.rs"]
+mod http3_client;
 #[allow(dead_code)]
 #[path = "../bench/program.rs"]
 mod program;

@@ -38,6 +38,7 @@ async fn whole(program: Program, case: &Case) -> Result<Outcome> {
     let talked = match case.protocol {
         Protocol::H1 => over_http1(&front, &upstream, case).await,
         Protocol::H2 => over_http2(&front, &upstream, case).await,
+        Protocol::H3 => crate::http3::run(&front, &upstream, case).await,
     };
     front.stop().await;
     let upstream = upstream.finish().await?;
@@ -114,7 +115,7 @@ fn sentinel_bytes() -> Vec<u8> {
 }
 
 /// Asks for the sentinel on a connection of its own.
-async fn sentinel(front: &Front) -> Result<Seen> {
+pub async fn sentinel(front: &Front) -> Result<Seen> {
     let mut client = Http1::connect(front.http, vec!["GET"]).await?;
     client.send(&sentinel_bytes()).await;
     client.read_until(|_| false).await;

@@ -30,6 +30,7 @@ mod explain;
 mod failing;
 mod feature_level;
 mod grpc;
+mod http3;
 mod imports;
 mod isolation;
 mod issuers;

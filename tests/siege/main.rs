@@ -12,6 +12,7 @@ mod floods;
 mod front;
 mod good;
 mod http2;
+mod http3;
 mod noise;
 mod options;
 mod quorum;
@@ -24,6 +25,8 @@ mod cpu;
 #[allow(dead_code)]
 #[path = "../corpus/frame.rs"]
 mod frame;
+#[path = "../../roo-proxy/tests/behaviour/http3/client.rs"]
+mod http3_client;
 #[allow(dead_code)]
 #[path = "../bench/program.rs"]
 mod program;

@@ -45,7 +45,7 @@ fn call(method: &str) -> Request<Body> {
 }
 
 /// A service with one method of each kind.
-async fn service() -> Upstream {
+pub(crate) async fn service() -> Upstream {
     Upstream::streams(100, |request: Request<RecvStream>, mut respond: SendResponse<Bytes>| async move {
         assert_eq!(request.headers()["te"], "trailers");
         assert_eq!(request.headers()["grpc-timeout"], "10S");

@@ -23,6 +23,7 @@ mod handshake;
 mod hello;
 mod http2_sharing;
 mod http2_upstreams;
+mod http3;
 mod instances;
 mod irregular_requests;
 mod irregular_responses;

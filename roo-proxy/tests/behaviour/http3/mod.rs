@@ -1,0 +1,45 @@
+//! HTTP/3 towards clients.
+
+mod client;
+mod handshake;
+mod lifecycle;
+mod protocol;
+mod requests;
+
+use roo_proxy::{Config, Listeners};
+use serde_json::Value;
+
+use crate::bench::{Bench, loopback};
+use crate::upstream::Upstream;
+use client::{Client, Response};
+
+const HOST: &str = "shop.test";
+
+fn start(config: Config) -> Bench {
+    // The UDP port with the number of the TCP port may belong to another test.
+    let bind = |_| Listeners::bind(loopback(), loopback(), 2).unwrap().with_http3(Vec::new()).ok();
+    Bench::on((0..10).find_map(bind).unwrap(), config)
+}
+
+/// A proxy with this route for [`HOST`], and a client of it.
+async fn connected(config: Config, route: impl ToString) -> (Bench, Client) {
+    let bench = start(config);
+    bench.routes(&[("shop.test:https", route.to_string())]);
+    let client = connect(&bench, HOST).await.unwrap();
+    (bench, client)
+}
+
+async fn connect(bench: &Bench, name: &str) -> Result<Client, quinn::ConnectionError> {
+    Client::connect(&client::config(&bench.authority.pem()), bench.https, name).await
+}
+
+/// What the echoing upstream saw.
+fn seen(response: &Response) -> Value {
+    serde_json::from_str(&response.text()).unwrap()
+}
+
+/// Sends its response head at once, then the request body back.
+async fn mirror() -> Upstream {
+    use http_body_util::BodyExt;
+    Upstream::serve(async |request| http::Response::new(request.into_body().map_err(std::io::Error::other).boxed())).await
+}
