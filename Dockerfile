@@ -26,7 +26,7 @@ COPY --from=build /rootfs/ /
 ENV PATH=/usr/bin:/bin ROO_DATA_DIR=/data
 VOLUME /data
 # HTTP, HTTPS, the API, Raft: publish the first two only.
-EXPOSE 80 443 6299 6300
+EXPOSE 80 443 443/udp 6299 6300
 # Checks liveness, not quorum: Swarm kills unhealthy tasks.
 HEALTHCHECK --interval=3s --timeout=5s --start-period=60s --retries=5 CMD ["/usr/bin/roo", "healthcheck"]
 ENTRYPOINT ["/usr/bin/roo"]

@@ -20,7 +20,8 @@ const ONLY_HTTP2: [&str; 4] =
 #[tokio::test]
 async fn the_http2_cases_hold_over_http3() {
     let all = cases::all().into_iter().filter(|(name, _)| !ONLY_HTTP2.contains(name));
-    let cases: Vec<_> = all.map(|(name, case)| (name, case())).filter(|(_, case)| case.protocol == Protocol::H2).collect();
+    let cases: Vec<_> =
+        all.map(|(name, case)| (name, case())).filter(|(_, case)| case.protocol == Protocol::H2).collect();
     assert!(cases.len() >= 100, "{} cases", cases.len());
     let failure = async |(name, case): (&str, Case)| {
         let case = Case { protocol: Protocol::H3, ..case };

@@ -73,8 +73,16 @@ async fn floods_close_their_connection() -> Result<()> {
     use Flood::*;
     let (front, config) = start(&[]).await?;
     let good = Good::start(front.node.http);
-    let floods =
-        [RapidReset, ProvokedReset, EmptyStreams, UnknownStreams, EmptyData, ReservedFrames, ControlFrames, EndlessFrame];
+    let floods = [
+        RapidReset,
+        ProvokedReset,
+        EmptyStreams,
+        UnknownStreams,
+        EmptyData,
+        ReservedFrames,
+        ControlFrames,
+        EndlessFrame,
+    ];
     let repeats = if options::soak().is_some() { 20 } else { 1 };
     for flood in floods.repeat(repeats) {
         let meter = Meter::of(front.pid()?)?;
@@ -95,7 +103,8 @@ async fn floods_close_their_connection() -> Result<()> {
 
 #[tokio::test]
 async fn slow_clients_time_out_and_hold_bounded_memory() -> Result<()> {
-    let timeouts = ["--header-timeout", "1s", "--body-timeout", "1s", "--response-timeout", "1s", "--idle-timeout", "1s"];
+    let timeouts =
+        ["--header-timeout", "1s", "--body-timeout", "1s", "--response-timeout", "1s", "--idle-timeout", "1s"];
     let (front, config) = start(&timeouts).await?;
     let kinds = [
         ("slow headers", [frame_header(HEADERS, 120_000), vec![0; 100_000]].concat(), false),
@@ -117,7 +126,10 @@ async fn slow_clients_time_out_and_hold_bounded_memory() -> Result<()> {
         ensure!(code == h3::NO_ERROR, "{name}: code {code:#x}");
         Ok(())
     };
-    join_all(kinds.iter().cycle().take(kinds.len() * connections).map(slow_client)).await.into_iter().collect::<Result<()>>()?;
+    join_all(kinds.iter().cycle().take(kinds.len() * connections).map(slow_client))
+        .await
+        .into_iter()
+        .collect::<Result<()>>()?;
     let cost = meter.read()?;
     println!("{connections} connections of each kind: {cost}");
     ensure!(cost.memory < 2 * SLOW_MEMORY_MAX * connections as u64, "{cost}");

@@ -36,6 +36,7 @@ pages! {
     gossip: "docs/how-to/gossip.md",
     grpc_websockets: "docs/how-to/grpc-websockets.md",
     headers_cors_compression: "docs/how-to/headers-cors-compression.md",
+    http3: "docs/how-to/http3.md",
     key_value_store: "docs/how-to/key-value-store.md",
     load_balancing: "docs/how-to/load-balancing.md",
     maintenance: "docs/how-to/maintenance.md",

@@ -41,5 +41,6 @@ fn seen(response: &Response) -> Value {
 /// Sends its response head at once, then the request body back.
 async fn mirror() -> Upstream {
     use http_body_util::BodyExt;
-    Upstream::serve(async |request| http::Response::new(request.into_body().map_err(std::io::Error::other).boxed())).await
+    Upstream::serve(async |request| http::Response::new(request.into_body().map_err(std::io::Error::other).boxed()))
+        .await
 }

@@ -72,7 +72,10 @@ async fn policies_apply_in_both_phases() {
     assert!(text.contains(&long));
     assert_eq!(client.send(&[request("POST", HOST, "/", &[]), frame(DATA, &long)].concat()).await.status, 413);
     assert_eq!(client.get(HOST, "/").await.status, 429);
-    bench.only_routes(&[("shop.test:https", json!({"to": upstream.url(), "allow_clients": ["10.0.0.0/8"]}).to_string())]);
+    bench.only_routes(&[(
+        "shop.test:https",
+        json!({"to": upstream.url(), "allow_clients": ["10.0.0.0/8"]}).to_string(),
+    )]);
     assert_eq!(client.get(HOST, "/").await.status, 403);
 }
 
@@ -182,7 +185,11 @@ async fn cancelling_or_closing_releases_the_upstream() {
         let mut stream = client.open(&request("GET", HOST, path, &[])).await;
         stream.finish();
         assert_eq!(received.recv().await, Some("asked"));
-        if closes { client.quic.close(0_u8.into(), b"") } else { stream.cancel() }
+        if closes {
+            client.quic.close(0_u8.into(), b"")
+        } else {
+            stream.cancel()
+        }
         until("the request has ended", || bench.control.stats().requests == 0).await;
         assert_eq!(received.recv().await, Some("released"));
     }
