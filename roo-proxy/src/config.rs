@@ -94,7 +94,8 @@ pub struct Limits {
     /// Handshakes that wait for a certificate at the same time. Default 1,024; one more is ended.
     /// One route has at most 64 of them.
     pub certificate_waiters: usize,
-    /// Idle upstream connections kept per worker and upstream address. Default 64.
+    /// Idle upstream connections kept per worker and upstream address. Default 64. After a burst, up to 16 times as many
+    /// stay open for up to a second.
     pub idle_upstream_connections: usize,
 }
 

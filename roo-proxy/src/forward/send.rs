@@ -497,7 +497,7 @@ impl<'a> Sending<'a> {
         connection.stop_probing();
         connection.activity.enter(Phase::Exchange);
         if upload.is_over() {
-            self.worker.buffers.give(upload.take_buffer());
+            upload.release_buffer(&self.worker.buffers);
         }
         Answered { connection, upload, head, place: picked.instance().upstream.place, answered: now }
     }

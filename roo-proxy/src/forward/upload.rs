@@ -9,7 +9,7 @@ use tokio::io::AsyncWrite;
 
 use crate::codec::Response;
 use crate::message::failure::Failure;
-use crate::net::buffer::{BUFFER_BYTES, consume};
+use crate::net::buffer::{BUFFER_BYTES, Buffers, consume};
 use crate::upstream::connection::{Connection, UpstreamStream};
 
 /// The client's side of an exchange, whichever protocol it speaks.
@@ -151,6 +151,14 @@ impl Upload {
     /// The buffer, for its owner.
     pub(crate) fn take_buffer(&mut self) -> BytesMut {
         std::mem::take(&mut self.out)
+    }
+
+    /// Returns the buffer to its pool, unless that is done already.
+    #[inline(always)]
+    pub(crate) fn release_buffer(&mut self, buffers: &Buffers) {
+        if self.out.capacity() > 0 {
+            buffers.give(self.take_buffer());
+        }
     }
 
     /// Sends what there is. Ready once all is sent.

@@ -32,6 +32,10 @@ pub(crate) struct Pool {
     per_key_max: usize,
 }
 
+/// Until the next sweep a key may have this many times its limit. HTTP/2 requests come and finish in bursts, and the next
+/// burst would have to open again what the last one closed.
+const BURST_FACTOR: usize = 16;
+
 impl Pool {
     pub(crate) fn new(per_key_max: usize) -> Pool {
         Pool { idle: RefCell::default(), of_clients: RefCell::default(), per_key_max: per_key_max.max(1) }
@@ -104,7 +108,7 @@ impl Pool {
         }
         let mut idle = self.idle.borrow_mut();
         match idle.get_mut(&connection.key) {
-            Some(list) if list.len() < self.per_key_max => list.push(connection),
+            Some(list) if list.len() < self.per_key_max.saturating_mul(BURST_FACTOR) => list.push(connection),
             Some(_) => {}
             None => {
                 idle.insert(connection.key.clone(), vec![connection]);
@@ -122,13 +126,14 @@ impl Pool {
         counts
     }
 
-    /// Closes what was unused for `age` or was closed from the other side.
+    /// Closes what was unused for `age` or was closed from the other side, and the oldest beyond the limit.
     pub(crate) fn sweep(&self, age: Duration) {
         let keep = |list: &mut Vec<Box<Connection>>| {
             list.retain_mut(|connection| {
                 // Not on the way of every request: whoever used it last is soon back as a rule.
                 !connection.is_unused_for(age) && connection.rests()
             });
+            list.drain(..list.len().saturating_sub(self.per_key_max));
             !list.is_empty()
         };
         self.idle.borrow_mut().retain(|_, list| keep(list));

@@ -62,6 +62,8 @@ impl Attempt<'_> {
             Poll::Ready(Err(UploadFault::Client(failure))) => return Poll::Ready(Err(Lost::Client(failure))),
             // It may have answered before it closed.
             Poll::Ready(Err(UploadFault::Upstream)) => self.upload.refuse(),
+            // A request that only waits for its response holds no buffer.
+            Poll::Ready(Ok(())) if self.upload.is_complete() => self.upload.release_buffer(self.buffers),
             Poll::Ready(Ok(())) | Poll::Pending => {}
         }
         let is_asked = !self.needs_leave || self.interims > 0 || self.upload.begun;
