@@ -9,19 +9,21 @@ use std::task::{Context, Poll, Waker};
 use bytes::Bytes;
 use futures_util::future::LocalBoxFuture;
 use h2::server::{Builder, Connection as Frames};
-use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::batch::{Batch, SMALL_FRAMES_BYTES};
+use super::corked::Corked;
 use super::metered::Metered;
 use super::task_set::{Bell, Crew, Part};
 use super::uploads::{Place, Uploads};
 use super::{FIRST_REQUEST_WITHIN, pings, stream};
+use crate::net::stream::Wire;
 use crate::worker::client::{Client, apart};
 use crate::worker::load::Crowd;
 
 pub(super) struct Connection<S> {
     client: Rc<Client>,
-    frames: Frames<Metered<S>, Bytes>,
+    frames: Frames<Metered<Corked<S>>, Bytes>,
+    socket: Corked<S>,
     batch: Rc<Batch>,
     /// Whether its frames have waited for more since they moved last.
     has_lingered: bool,
@@ -61,7 +63,7 @@ const ROUNDS_MAX: usize = 16;
 
 impl<S> Connection<S>
 where
-    S: AsyncRead + AsyncWrite + Unpin,
+    S: Wire,
 {
     /// Speaks HTTP/2 from now on. `None` if the client does not, or not in time. Must be run by the task that calls this.
     pub(super) async fn open(stream: S, client: &Rc<Client>) -> Option<Connection<S>> {
@@ -70,7 +72,8 @@ where
             Crowd::Many | Crowd::Thousands => Room::Little,
         };
         let batch = Rc::<Batch>::default();
-        let metered = Metered::new(stream, client.clone(), batch.clone());
+        let socket = Corked::new(stream, client.worker.clone());
+        let metered = Metered::new(socket.handle(), client.clone(), batch.clone());
         let frames = tokio::select! {
             frames = builder(client, &room).handshake(metered) => frames.ok()?,
             () = client.activity.expired() => return None,
@@ -81,6 +84,7 @@ where
         let mut connection = Connection {
             client: client.clone(),
             frames,
+            socket,
             batch,
             has_lingered: false,
             exchanges: Crew::new(bell.clone()),
@@ -152,16 +156,21 @@ where
             self.widen();
         }
         let mut context = Context::from_waker(&self.wakers[0]);
-        loop {
+        self.socket.cork();
+        let is_over = loop {
             match self.frames.poll_accept(&mut context) {
                 Poll::Ready(Some(Ok((request, respond)))) => {
                     let (client, uploads, batch) = (self.client.clone(), self.uploads.clone(), self.batch.clone());
                     self.exchanges.join(apart(|| stream::answer(client, request, respond, uploads, batch)));
                 }
                 // What ended it is the client's affair.
-                Poll::Ready(Some(Err(_)) | None) => return Poll::Ready(()),
-                Poll::Pending => break,
+                Poll::Ready(Some(Err(_)) | None) => break true,
+                Poll::Pending => break false,
             }
+        };
+        let flushed = self.socket.poll_uncork(&mut context);
+        if is_over || matches!(flushed, Poll::Ready(Err(_))) {
+            return Poll::Ready(());
         }
         if self.batch.is_full() {
             self.wakers[0].wake_by_ref();

@@ -2,6 +2,7 @@
 
 mod batch;
 mod connection;
+mod corked;
 mod flood_budget;
 mod frames;
 mod metered;
@@ -15,9 +16,8 @@ use std::rc::Rc;
 use std::task::Poll;
 use std::time::Duration;
 
-use tokio::io::{AsyncRead, AsyncWrite};
-
 use crate::net::deadline::Phase;
+use crate::net::stream::Wire;
 use crate::worker::client::Client;
 use connection::Connection;
 pub(super) use uploads::Place;
@@ -25,7 +25,7 @@ pub(super) use uploads::Place;
 /// Serves streams side by side until the connection ends, the worker drains, or its time is over.
 pub(crate) async fn serve<S>(stream: S, client: Rc<Client>)
 where
-    S: AsyncRead + AsyncWrite + Unpin,
+    S: Wire,
 {
     let Some(mut connection) = Connection::open(stream, &client).await else { return };
     let activity = &client.activity;
@@ -66,7 +66,7 @@ const GOODBYE_WITHIN: Duration = Duration::from_secs(1);
 /// its client could not know.
 async fn drain<S>(client: &Client, connection: &mut Connection<S>)
 where
-    S: AsyncRead + AsyncWrite + Unpin,
+    S: Wire,
 {
     if client.asked.get() == 0 && tokio::time::timeout(FIRST_REQUEST_WITHIN, connection.run()).await.is_ok() {
         return;
