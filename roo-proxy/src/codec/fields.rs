@@ -50,7 +50,12 @@ impl Once {
 impl<'a> Fields<'a> {
     /// Takes note of field lines.
     pub(crate) fn of(lines: impl Iterator<Item = (&'a str, &'a [u8])>) -> Fields<'a> {
-        let mut fields = Fields { list: Vec::with_capacity(lines.size_hint().0.min(FIELDS_MAX)), ..Fields::default() };
+        Fields::with_capacity(lines.size_hint().0, lines)
+    }
+
+    /// As [`Fields::of`], for an iterator that does not know its length.
+    pub(crate) fn with_capacity(capacity: usize, lines: impl Iterator<Item = (&'a str, &'a [u8])>) -> Fields<'a> {
+        let mut fields = Fields { list: Vec::with_capacity(capacity.min(FIELDS_MAX)), ..Fields::default() };
         for (name, value) in lines {
             fields.add(Field::new(name.as_bytes(), value));
         }

@@ -3,6 +3,7 @@
 pub(crate) mod client_ip;
 pub(crate) mod failure;
 pub(crate) mod grpc;
+pub(crate) mod header_cache;
 pub(crate) mod header_edits;
 pub(crate) mod hex;
 pub(crate) mod local_reply;

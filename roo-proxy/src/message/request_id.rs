@@ -84,7 +84,7 @@ impl RequestId {
 
     /// As a field of HTTP/2, whose tables of what is likely to come again it is kept out of.
     pub(crate) fn value(&self) -> Option<HeaderValue> {
-        let mut value = HeaderValue::from_str(self.as_str()).ok()?;
+        let mut value = HeaderValue::from_bytes(self.as_bytes()).ok()?;
         value.set_sensitive(true);
         Some(value)
     }

@@ -25,6 +25,11 @@ impl Inflow {
         Inflow { is_over: stream.is_end_stream(), stream, gathered: VecDeque::new(), fault: None }
     }
 
+    /// Whether no more content will come.
+    pub(crate) fn has_ended(&self) -> bool {
+        self.is_over
+    }
+
     /// Whether all was taken, and not even trailers follow.
     pub(crate) fn is_end(&self) -> bool {
         self.gathered.is_empty() && self.fault.is_none() && self.stream.is_end_stream()

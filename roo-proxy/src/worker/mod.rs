@@ -21,6 +21,7 @@ use tokio::time::Instant;
 use tokio_util::task::TaskTracker;
 
 use crate::message::failure::Failure;
+use crate::message::header_cache::HeaderCache;
 use crate::net::buffer::Buffers;
 use crate::net::deadline::Sweep;
 use crate::router::Entry;
@@ -48,6 +49,7 @@ pub(crate) struct Worker {
     pub(crate) pool: Pool,
     pub(crate) links: Rc<Links>,
     pub(crate) buffers: Buffers,
+    pub(crate) header_cache: HeaderCache,
     /// The time as responses tell it, as of the last tick.
     pub(crate) date: RefCell<String>,
     pub(crate) names: NameCache,
@@ -94,6 +96,7 @@ impl Worker {
             pool,
             links: Rc::default(),
             buffers: Buffers::default(),
+            header_cache: HeaderCache::default(),
             date: RefCell::new(date()),
             names: NameCache::new(names),
             no_replies: Cell::new(None),

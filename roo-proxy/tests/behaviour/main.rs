@@ -21,6 +21,7 @@ mod forwarding;
 mod grpc;
 mod handshake;
 mod hello;
+mod http2_bursts;
 mod http2_sharing;
 mod http2_upstreams;
 mod http3;

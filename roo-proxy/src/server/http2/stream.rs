@@ -14,7 +14,8 @@ use http::{HeaderMap, Method, Request, Response};
 use super::batch::{Batch, next_turn};
 use super::uploads::Uploads;
 use crate::codec::{self, FIELDS_MAX, Fields, Framing};
-use crate::forward::header_map;
+use crate::forward::{each_header, header_map};
+use crate::message::header_cache::{HeaderCache, HeaderList};
 use crate::message::request_id::{NAME, RequestId};
 use crate::message::websocket::{self, KEY, WEBSOCKET};
 use crate::net::h2_recv::Inflow;
@@ -48,10 +49,11 @@ pub(super) async fn answer(
         authority: parts.uri.authority().map(http::uri::Authority::as_str),
         path: parts.uri.path_and_query().map_or("/", |path| path.as_str()).into(),
         framing: Framing::None,
-        fields: Fields::of(lines.chain(key.as_ref().map(|key| (KEY, key.as_bytes())))),
+        fields: Fields::with_capacity(parts.headers.len(), lines.chain(key.as_ref().map(|key| (KEY, key.as_bytes())))),
     };
-    let checked = frame(&request, body.is_end_stream(), key.is_some()).map(|framing| request.framing = framing);
-    let stream = Stream { body: Inflow::new(body), respond, sending: None, uploads, batch };
+    let body = Inflow::new(body);
+    let checked = frame(&request, body.has_ended(), key.is_some()).map(|framing| request.framing = framing);
+    let stream = Stream { body, respond, sending: None, uploads, batch, header_cache: &client.worker.header_cache };
     let mut downlink = Downlink::new(stream, request.framing);
     pin!(multiplexed::answer(&client, &request, checked, key.as_deref(), &mut downlink)).await;
 }
@@ -65,16 +67,17 @@ fn websocket_key(request: &Request<RecvStream>) -> Option<String> {
     (protocol.as_str() == WEBSOCKET).then(websocket::key)
 }
 
-struct Stream {
+struct Stream<'a> {
     body: Inflow,
     respond: SendResponse<Bytes>,
     /// Set once the response head is sent.
     sending: Option<SendStream<Bytes>>,
     uploads: Rc<Uploads>,
     batch: Rc<Batch>,
+    header_cache: &'a HeaderCache,
 }
 
-impl Stream {
+impl Stream<'_> {
     #[inline(always)]
     fn sending(&mut self) -> Result<&mut SendStream<Bytes>, StreamError> {
         self.sending.as_mut().ok_or(StreamError::Failed)
@@ -91,22 +94,46 @@ impl From<h2::Error> for StreamError {
     }
 }
 
-#[inline(always)]
-fn response(head: Head<'_>) -> Response<()> {
-    let mut headers = match head.headers {
-        Headers::Upstream { response, framing, date } => header_map(response, framing, date),
-        Headers::Local(headers) => headers,
-    };
-    if let Some(id) = head.id.and_then(RequestId::value) {
-        headers.insert(NAME, id);
+/// The headers of an upstream's response that go to the client.
+struct Forwarded<'a> {
+    response: &'a codec::Response<'a>,
+    framing: Framing,
+    date: Option<&'a str>,
+}
+
+impl HeaderList for Forwarded<'_> {
+    #[inline(always)]
+    fn key(&self) -> usize {
+        self.response.fields.iter().fold(0, |key, field| key.wrapping_mul(33).wrapping_add(field.name.len()))
     }
+
+    #[inline(always)]
+    fn for_each(&self, header: impl FnMut(&[u8], &[u8])) {
+        each_header(self.response, self.framing, self.date, header);
+    }
+}
+
+#[inline(always)]
+fn response(head: Head<'_>, cache: &HeaderCache) -> Response<()> {
+    let headers = match (head.headers, head.id.and_then(RequestId::value)) {
+        (Headers::Upstream { response, framing, date }, Some(id)) => {
+            cache.map(&Forwarded { response, framing, date }, NAME, id)
+        }
+        (Headers::Upstream { response, framing, date }, None) => header_map(response, framing, date),
+        (Headers::Local(mut headers), id) => {
+            if let Some(id) = id {
+                headers.insert(NAME, id);
+            }
+            headers
+        }
+    };
     let mut response = Response::new(());
     *response.status_mut() = head.status;
     *response.headers_mut() = headers;
     response
 }
 
-impl RequestStream for Stream {
+impl RequestStream for Stream<'_> {
     fn poll_data(&mut self, context: &mut Context<'_>) -> Poll<Result<Option<Bytes>, StreamError>> {
         self.body.poll_data(context).map_err(Into::into)
     }
@@ -129,12 +156,12 @@ impl RequestStream for Stream {
 
     fn send_interim(&mut self, head: Head<'_>) {
         // A client that has left the stream is told apart elsewhere.
-        let _ = self.respond.send_informational(response(head));
+        let _ = self.respond.send_informational(response(head, self.header_cache));
     }
 
     #[inline(always)]
     fn send_head(&mut self, head: Head<'_>, is_end: bool) -> Result<(), StreamError> {
-        self.sending = Some(self.respond.send_response(response(head), is_end)?);
+        self.sending = Some(self.respond.send_response(response(head, self.header_cache), is_end)?);
         Ok(())
     }
 

@@ -1,0 +1,87 @@
+//! Header maps of recent HTTP/2 responses. An upstream mostly sends the same names in the same order, and cloning a map
+//! costs far less than parsing, hashing and allocating every header again.
+
+use std::cell::RefCell;
+
+use http::{HeaderMap, HeaderName, HeaderValue};
+
+/// The headers of one response, which can be listed more than once.
+pub(crate) trait HeaderList {
+    /// Equal for lists with the same names, and preferably different for others.
+    fn key(&self) -> usize;
+
+    fn for_each(&self, header: impl FnMut(&[u8], &[u8]));
+}
+
+/// One per worker. Every name and value is compared before it is reused, so no header can reach another response.
+#[derive(Default)]
+pub(crate) struct HeaderCache(RefCell<[Option<Box<Entry>>; SLOTS]>);
+
+const SLOTS: usize = 31;
+
+/// Larger lists are not cached. Each header counts as in HPACK: its name, its value and 32 bytes.
+const LIST_BYTES_MAX: usize = 4 * 1024;
+const HEADER_OVERHEAD_BYTES: usize = 32;
+
+struct Entry {
+    /// As the upstream spelled them, in the order in which `map` iterates.
+    names: Vec<Box<[u8]>>,
+    /// Ends with one more header, whose value is a placeholder.
+    map: HeaderMap,
+}
+
+impl HeaderCache {
+    /// The map of `list` and of one last header, whose value differs in every response and whose name is not in `list`.
+    /// `name` must be the same in all calls.
+    #[inline(always)]
+    pub(crate) fn map(&self, list: &impl HeaderList, name: HeaderName, value: HeaderValue) -> HeaderMap {
+        let slot = &mut self.0.borrow_mut()[list.key() % SLOTS];
+        let mut map = slot.as_mut().and_then(|entry| entry.reuse(list)).unwrap_or_else(|| build(list, &name, slot));
+        if let Some(placeholder) = map.get_mut(name) {
+            *placeholder = value;
+        }
+        map
+    }
+}
+
+impl Entry {
+    /// Updates the values that differ. `None` if the names differ.
+    #[inline(always)]
+    fn reuse(&mut self, list: &impl HeaderList) -> Option<HeaderMap> {
+        let (mut names, mut values) = (self.names.iter(), self.map.values_mut());
+        let (mut is_same, mut bytes) = (true, 0);
+        list.for_each(|name, value| {
+            bytes += name.len() + value.len() + HEADER_OVERHEAD_BYTES;
+            is_same = is_same
+                && bytes <= LIST_BYTES_MAX
+                && names.next().is_some_and(|own| **own == *name)
+                && values.next().is_some_and(|own| {
+                    own == value || HeaderValue::from_bytes(value).map(|value| *own = value).is_ok()
+                });
+        });
+        (is_same && names.next().is_none()).then(|| self.map.clone())
+    }
+}
+
+/// Builds a map with a placeholder for `last`, and caches it in `slot` if it can be reused.
+#[inline(never)]
+fn build(list: &impl HeaderList, last: &HeaderName, slot: &mut Option<Box<Entry>>) -> HeaderMap {
+    let (mut names, mut bytes) = (Vec::<Box<[u8]>>::new(), 0);
+    list.for_each(|name, value| {
+        names.push(name.into());
+        bytes += name.len() + value.len() + HEADER_OVERHEAD_BYTES;
+    });
+    let mut map = HeaderMap::with_capacity(names.len() + 1);
+    list.for_each(|name, value| {
+        // Both were checked when the head was parsed.
+        if let (Ok(name), Ok(value)) = (HeaderName::from_bytes(name), HeaderValue::from_bytes(value)) {
+            map.append(name, value);
+        }
+    });
+    map.insert(last, HeaderValue::from_static(""));
+    // A map groups the values of a repeated name.
+    let is_in_order = map.len() == names.len() + 1
+        && map.iter().zip(&names).all(|((own, _), name)| name.eq_ignore_ascii_case(own.as_ref()));
+    *slot = (is_in_order && bytes <= LIST_BYTES_MAX).then(|| Box::new(Entry { names, map: map.clone() }));
+    map
+}
