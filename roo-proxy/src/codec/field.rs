@@ -111,7 +111,7 @@ impl Kind {
             (14, CONTENT_ALIAS) if ends(b"t_length") => Kind::FramingAlias,
             (17, TRANSFER_ENCODING) if rest_is(b"_encoding") => Kind::FramingAlias,
             (6.., word) if word << 16 == PROXY_ANY << 16 => Kind::Hop,
-            (9.., word) if matches!(word as u8, b'x' | b'f') => Kind::of_claim(name),
+            (9.., word) if may_be_claim(word) => Kind::of_claim(name),
             (11.., CLIENT_CERT | CLIENT_CERT_ALIAS) => Kind::of_claim(name),
             _ => Kind::EndToEnd,
         }
@@ -140,6 +140,15 @@ impl Kind {
         };
         if name.contains(&b'_') { Kind::Alias } else { kind }
     }
+}
+
+/// Whether a name with these first letters starts like a claim: `for`, or `x`, any byte, and `fo`, `re` or `or`.
+#[inline(always)]
+fn may_be_claim(word: u64) -> bool {
+    matches!(
+        word.to_le_bytes(),
+        [b'f', b'o', b'r', ..] | [b'x', _, b'f', b'o', ..] | [b'x', _, b'r', b'e', ..] | [b'x', _, b'o', b'r', ..]
+    )
 }
 
 const TE: u64 = letters(b"te");

@@ -32,6 +32,7 @@ pub(crate) use lines::{TARGET, TOKEN};
 pub(crate) use repair::{may_be_response, repair_response};
 pub(crate) use request::{Request, RequestFault};
 pub(crate) use response::Response;
+pub(crate) use scan::line_end;
 pub(crate) use trailers::only_passable;
 
 /// What is wrong with a message, in words for its sender.

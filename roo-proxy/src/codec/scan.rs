@@ -17,6 +17,16 @@ pub(super) fn sign(bytes: &[u8], from: usize) -> Option<usize> {
     })
 }
 
+/// The index behind the first line feed from `from` on.
+#[inline(always)]
+pub(crate) fn line_end(bytes: &[u8], from: usize) -> Option<usize> {
+    let feed = match bytes.len() {
+        ..16 => (from..bytes.len()).find(|at| bytes[*at] == b'\n'),
+        _ => first(bytes, from, |bytes| bytes.simd_eq(u8x16::splat(b'\n')).to_bitmask()),
+    };
+    feed.map(|at| at + 1)
+}
+
 /// The end of the first empty line behind another one, as far as CR and LF stand where they should. Heads in which they
 /// do not are refused when they are parsed.
 pub(super) fn empty_line(bytes: &[u8]) -> Option<usize> {

@@ -68,6 +68,6 @@ impl BodyRules {
     }
 
     pub(crate) fn filter_trailers(&self, trailers: &mut HeaderMap) {
-        remove_all(trailers, &self.dropped_trailers);
+        remove_all(trailers, self.dropped_trailers.iter());
     }
 }

@@ -96,10 +96,11 @@ async fn a_response_has_no_header_of_an_earlier_one() {
 #[tokio::test]
 async fn concurrent_responses_of_any_size_arrive_intact() {
     let body = |size: usize| (0..size).map(|at| char::from(b'a' + ((at + size) % 23) as u8)).collect::<String>();
-    let upstream = Upstream::serve(move |request| async move {
-        Response::new(full(body(request.uri().path()[1..].parse().unwrap())))
-    })
-    .await;
+    let upstream =
+        Upstream::serve(
+            move |request| async move { Response::new(full(body(request.uri().path()[1..].parse().unwrap()))) },
+        )
+        .await;
     let bench = Bench::start();
     bench.routes(&[("a.test:https", upstream.url())]);
     let client = bench.https2("a.test").await;

@@ -4,15 +4,17 @@ use http::HeaderValue;
 use http::header::STRICT_TRANSPORT_SECURITY;
 
 use super::{Decision, Policy};
-use crate::message::header_edits::HeaderEdits;
+use crate::message::header_edits::{HeaderEdits, SharedEdits};
 use crate::pipeline::context::RequestContext;
 use crate::pipeline::response::ResponseHead;
-use crate::route::policy::{HeaderRules, Headers, Hsts};
+use crate::route::policy::{HeaderRules, Hsts};
 use crate::router::Entry;
 
 struct EditHeaders {
-    headers: Headers,
-    hsts: Option<HeaderValue>,
+    request: SharedEdits,
+    response: SharedEdits,
+    /// With HSTS, which is never sent over plain HTTP (RFC 6797 §7.2).
+    https_response: Option<SharedEdits>,
 }
 
 pub(super) fn compile(entry: &Entry) -> Option<Box<dyn Policy>> {
@@ -21,25 +23,31 @@ pub(super) fn compile(entry: &Entry) -> Option<Box<dyn Policy>> {
         return None;
     }
     let headers = settings.headers.clone().unwrap_or_default();
-    Some(Box::new(EditHeaders { headers, hsts: settings.hsts.as_ref().and_then(hsts_value) }))
+    let hsts = settings.hsts.as_ref().and_then(hsts_value);
+    Some(Box::new(EditHeaders {
+        request: prepare(&headers.request, None),
+        response: prepare(&headers.response, None),
+        https_response: hsts.map(|hsts| prepare(&headers.response, Some(hsts))),
+    }))
 }
 
 impl Policy for EditHeaders {
     fn on_request<'a>(&'a self, context: &'a mut RequestContext<'_>) -> Decision<'a> {
-        apply(&self.headers.request, &mut context.edits.headers);
+        context.edits.headers.extend(&self.request);
         Decision::Continue
     }
 
     fn on_response(&self, context: &RequestContext<'_>, response: &mut ResponseHead<'_>) {
-        // Never over plain HTTP (RFC 6797 §7.2).
-        if let Some(hsts) = self.hsts.as_ref().filter(|_| context.is_https()) {
-            response.headers.set(STRICT_TRANSPORT_SECURITY, hsts.clone());
-        }
-        apply(&self.headers.response, &mut response.headers);
+        let https = self.https_response.as_ref().filter(|_| context.is_https());
+        response.headers.extend(https.unwrap_or(&self.response));
     }
 }
 
-fn apply(rules: &HeaderRules, edits: &mut HeaderEdits) {
+fn prepare(rules: &HeaderRules, hsts: Option<HeaderValue>) -> SharedEdits {
+    let mut edits = HeaderEdits::default();
+    if let Some(hsts) = hsts {
+        edits.set(STRICT_TRANSPORT_SECURITY, hsts);
+    }
     for name in &rules.remove {
         edits.remove(name.clone());
     }
@@ -49,6 +57,7 @@ fn apply(rules: &HeaderRules, edits: &mut HeaderEdits) {
     for (name, value) in &rules.add {
         edits.append(name.clone(), value.clone());
     }
+    edits.into_shared()
 }
 
 fn hsts_value(hsts: &Hsts) -> Option<HeaderValue> {
