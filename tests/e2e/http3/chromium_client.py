@@ -14,8 +14,8 @@ from playwright.sync_api import sync_playwright
 
 HOST, PORT, CA_FILE = sys.argv[1], int(sys.argv[2]), sys.argv[3]
 
-FETCH = """async (options) => {
-  const url = new URL(`/echo?${Math.random()}`, location).href;
+FETCH = """async ([path, options]) => {
+  const url = new URL(`${path}?${Math.random()}`, location).href;
   const observed = new Promise((resolve) => new PerformanceObserver((list) => {
     list.getEntriesByName(url).forEach((entry) => resolve(entry.nextHopProtocol));
   }).observe({type: "resource"}));
@@ -44,9 +44,10 @@ with sync_playwright() as playwright:
     page.goto(f"https://{HOST}:{PORT}/", timeout=100_000)
     first = page.evaluate("performance.getEntriesByType('navigation')[0].nextHopProtocol")
     for _ in range(300):
-        if page.evaluate(FETCH, {})["protocol"] == "h3":
+        if page.evaluate(FETCH, ["/", {}])["protocol"] == "h3":
             break
         page.wait_for_timeout(100)
-    upload = page.evaluate(FETCH, {"method": "POST", "body": "abc" * 100_000})
-    print(json.dumps({"first": first, "upload": upload}))
+    post = {"method": "POST", "body": "abc" * 100_000}
+    upload, refused = (page.evaluate(FETCH, [path, post]) for path in ("/echo", "/refuse"))
+    print(json.dumps({"first": first, "upload": upload, "refused": refused}))
     browser.close()

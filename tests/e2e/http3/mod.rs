@@ -29,6 +29,7 @@ async fn respond(request: Request<hyper::body::Incoming>) -> Response<Full<Bytes
     let body = match request.uri().path() {
         "/header" => Bytes::copy_from_slice(request.headers()["x-value"].as_bytes()),
         "/echo" => request.into_body().collect().await.map(|body| body.to_bytes()).unwrap_or_default(),
+        "/refuse" => return Response::builder().status(413).body(Full::from("no")).expect("a response"),
         _ => Bytes::from("fine"),
     };
     Response::new(Full::new(body))
@@ -105,7 +106,9 @@ async fn chromium_switches_to_http3_after_alt_svc() -> Result<()> {
     let context = Context::new();
     let site = Site::start(Start::new(&context, "node")).await?;
     let result = site.script(&context, "chromium_client.py").await?;
-    ensure!(result == json!({"first": "h2", "upload": {"protocol": "h3", "length": 300_000}}), "{result}");
+    ensure!(result["first"] == "h2" && result["upload"] == json!({"protocol": "h3", "length": 300_000}), "{result}");
+    // The response comes while the upload is still under way. The upstream may also reset its connection first.
+    ensure!(result["refused"]["protocol"] == "h3", "{result}");
     Ok(())
 }
 

@@ -107,7 +107,7 @@ impl Reader {
         Poll::Ready(Ok(!self.chunk.is_empty()))
     }
 
-    /// The next bytes of a stream that has no frames; empty at its end.
+    /// The next bytes, regardless of frames; empty at the end of the stream.
     pub(super) fn poll_bytes(&mut self, context: &mut Context<'_>) -> Poll<Result<Bytes, Error>> {
         self.poll_fill(context).map_ok(|_| std::mem::take(&mut self.chunk))
     }

@@ -4,11 +4,12 @@ use std::future::poll_fn;
 use std::pin::{Pin, pin};
 use std::rc::Rc;
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use bytes::Bytes;
 use http::HeaderMap;
 use quinn::{RecvStream, SendStream, StoppedError, VarInt};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout, timeout_at};
 
 use super::connection::Connection;
 use super::error::{Error, INTERNAL_ERROR, MESSAGE_ERROR, NO_ERROR, REQUEST_CANCELLED, REQUEST_INCOMPLETE};
@@ -30,6 +31,10 @@ const HEAD_BYTES: usize = 512;
 
 /// A connection that sends less within the body timeout sends only pings and probes.
 const PROGRESS_BYTES_MIN: u64 = 4 * 1024;
+
+/// How long the rest of a request is discarded after the response, and how long it may pause.
+const LINGER_MAX: Duration = Duration::from_secs(30);
+const LINGER_PAUSE_MAX: Duration = Duration::from_secs(3);
 
 /// Resolves with `None` once the client has acknowledged the whole response, or with its code if it cancels.
 type Stopped = Pin<Box<dyn Future<Output = Result<Option<VarInt>, StoppedError>>>>;
@@ -253,14 +258,30 @@ impl Stream {
         Poll::Ready(())
     }
 
+    /// Reads the rest of a request that was answered early. RFC 9114 §4.1 allows STOP_SENDING at once, but if that
+    /// interrupts an upload, Chromium never reads the response, and repeats the request when the connection closes.
+    async fn discard_request(&mut self) {
+        let deadline = Instant::now() + LINGER_MAX;
+        while self.sending != Sending::Aborted && Instant::now() < deadline {
+            let next = poll_fn(|context| {
+                let _ = self.poll_done(context);
+                self.reader.poll_bytes(context)
+            });
+            let next = timeout_at(deadline.min(Instant::now() + LINGER_PAUSE_MAX), next).await;
+            if !matches!(next, Ok(Ok(bytes)) if !bytes.is_empty()) {
+                break;
+            }
+        }
+        self.reader.stop(NO_ERROR);
+    }
+
     /// Waits until the client has acknowledged the response, so that closing the connection cannot cut it off.
     pub(super) async fn deliver(&mut self) {
         if self.sending == Sending::Open {
             return;
         }
-        if poll_fn(|context| Poll::Ready(self.poll_flush(context))).await.is_pending() {
-            // The client may read only after it has sent its whole body.
-            self.reader.stop(NO_ERROR);
+        if !self.is_end() {
+            self.discard_request().await;
         }
         let limit = self.connection().client.worker.shared.config.timeouts.body;
         let mut before = None;

@@ -123,6 +123,16 @@ async fn interim_responses_arrive_before_the_body_is_sent() {
 }
 
 #[tokio::test]
+async fn an_upload_is_not_interrupted_by_an_early_response() {
+    let (_bench, client) = connected(Config::default(), "http://127.0.0.1:9").await;
+    let mut stream = client.open(&request("POST", "nobody.test", "/", &[])).await;
+    assert!(stream.write(&frame(DATA, vec![0; 2 << 20])).await);
+    assert_eq!(stream.response().await.status, 404);
+    // A client that neither goes on nor ends is stopped.
+    assert_eq!(stream.send.stopped().await.unwrap(), Some(quinn::VarInt::from_u32(0x100)));
+}
+
+#[tokio::test]
 async fn a_truncated_response_resets_the_stream() {
     let upstream = Upstream::says(&["HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n3\r\nabc\r\n"]).await;
     let (_bench, client) = connected(Config::default(), upstream.url()).await;
