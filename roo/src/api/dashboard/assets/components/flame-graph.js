@@ -10,8 +10,12 @@ const ROW_PX = 20;
 const WIDTH_MIN = 0.004;
 
 export class FlameGraph {
-  /** @param {string} folded one `frame;frame value` per line @param {(value: number) => string} format */
-  constructor(folded, format) {
+  /**
+   * @param {string} folded one `frame;frame value` per line
+   * @param {(value: number) => string} format
+   * @param {boolean} showsRuntime otherwise frames of the async runtime and the standard library stay only at the ends of a stack
+   */
+  constructor(folded, format, showsRuntime) {
     this.format = format;
     /** @type {Frame} */
     this.root = { name: "all", total: 0, parent: null, children: new Map() };
@@ -20,7 +24,11 @@ export class FlameGraph {
     for (const line of folded.split("\n")) {
       const space = line.lastIndexOf(" ");
       const value = Number(line.slice(space + 1));
-      if (space > 0 && value > 0) this.add(line.slice(0, space).split(";"), value);
+      const stack = line.slice(0, space).split(";");
+      const kept = stack.filter(
+        (name, index) => showsRuntime || index === 0 || index === stack.length - 1 || origin(name) !== "runtime",
+      );
+      if (space > 0 && value > 0) this.add(kept, value);
     }
     this.zoomed = this.root;
     this.selected = this.root;
@@ -66,8 +74,8 @@ export class FlameGraph {
     if (leavesZoom || event.key === "Enter" || event.key === "Escape") this.zoomed = this.selected;
   }
 
-  /** @param {string} search frames that contain it stand out */
-  view(search) {
+  /** @param {string} search frames that contain it stand out @param {import("../lib/dom.js").Child} controls */
+  view(search, controls) {
     /** @type {import("../lib/dom.js").VNode[]} */
     const boxes = [];
     let rows = 0;
@@ -109,7 +117,7 @@ export class FlameGraph {
     const value = h("strong", `${this.format(total)} · ${percent(total, this.root.total)}`);
     return h(
       "div",
-      h("p.selection", { "aria-live": "polite" }, value, h("span.mono", name)),
+      h("div.flame-bar", h("p.selection", { "aria-live": "polite" }, value, h("span.mono", name)), controls),
       h("div.flame", props, boxes),
     );
   }

@@ -9,7 +9,8 @@ import { table } from "./table.js";
 
 /** @typedef {import("./table.js").Column<Api.Route>} Column */
 
-const ERROR_SHARE_NOTABLE = 0.01;
+/** The share of 5xx responses from which they are pointed out. */
+export const ERROR_SHARE_NOTABLE = 0.01;
 
 /** @param {Api.Route} route @param {Api.Health | undefined} health */
 export function routeStatus(route, health) {
@@ -26,6 +27,8 @@ export function routeStatus(route, health) {
       return status("info", "Sleeping");
     case "none":
       return status("ok", "Active");
+    case "unknown":
+      return h("span", { title: "No request has reached an instance yet" }, status("info", "Idle"));
     default:
       return status("info", "Unknown");
   }

@@ -11,6 +11,9 @@ import { isAdmin } from "../lib/session.js";
 
 /** @import { Resource } from "../lib/resources.js" */
 
+/** A check with more findings is collapsed. */
+const FINDINGS_OPEN = 3;
+
 /** The latest run of the doctor. @type {Resource<Api.Doctor> | null} */
 let doctor = null;
 
@@ -98,13 +101,23 @@ function doctorReport() {
       name === "ok"
         ? status("ok", "OK")
         : status(name === "warning" || name === "error" ? name : "info", capitalized(name));
+    const summary = (/** @type {string} */ check, /** @type {string} */ text) => {
+      const own = findings.filter((finding) => finding.check === check);
+      if (!own.length) return h("span.muted", prose(text));
+      return h("details", { open: own.length <= FINDINGS_OPEN }, h("summary", text), findingList(own));
+    };
+    const rank = (/** @type {{status: string}} */ row) => ["warning", "error"].indexOf(row.status);
     return [
-      findings.length > 0 && findingList(findings, omitted),
-      table(checks, (row) => row.check, [
-        ["Check", (row) => row.check],
-        ["Result", (row) => outcome(row.status)],
-        ["Summary", (row) => h("span.muted", prose(row.summary)), "wrap"],
-      ]),
+      table(
+        checks.toSorted((one, other) => rank(other) - rank(one)),
+        (row) => row.check,
+        [
+          ["Check", (row) => row.check],
+          ["Result", (row) => outcome(row.status)],
+          ["Summary", (row) => summary(row.check, row.summary), "wrap"],
+        ],
+      ),
+      omitted > 0 && h("p.footnote.padded", `${counted(omitted, "more finding")} not shown.`),
     ];
   });
 }

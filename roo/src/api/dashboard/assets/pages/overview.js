@@ -5,10 +5,10 @@ import { rangePicker, trafficCharts } from "../components/charts.js";
 import { findingList, useAttention } from "../components/findings.js";
 import { changeList } from "../components/history.js";
 import { icon } from "../components/icons.js";
-import { routeTable } from "../components/route-table.js";
+import { ERROR_SHARE_NOTABLE, routeTable } from "../components/route-table.js";
 import { url } from "../lib/api.js";
 import { h } from "../lib/dom.js";
-import { counted } from "../lib/format.js";
+import { counted, percent } from "../lib/format.js";
 import { connection, use } from "../lib/resources.js";
 import { href, param, setParams } from "../lib/router.js";
 import { mayReadAllRoutes } from "../lib/session.js";
@@ -18,8 +18,6 @@ import { noRoutes } from "./routes.js";
 const FINDINGS_SHOWN = 5;
 const CHANGES_SHOWN = 6;
 const ROUTES_SHOWN = 8;
-/** The share of 5xx responses from which the headline mentions them. */
-const ERROR_SHARE_MAX = 0.05;
 
 export function overviewPage() {
   const attention = useAttention();
@@ -59,9 +57,8 @@ function verdict({ data, error }, traffic) {
   }
   const total = findings.length + omitted;
   if (total) return [findings[0].severity, `${counted(total, "problem")} ${total === 1 ? "needs" : "need"} attention`];
-  if (traffic && traffic.recent.errors > traffic.recent.requests * ERROR_SHARE_MAX) {
-    return ["warning", "Many requests fail"];
-  }
+  const { errors = 0, requests = 0 } = traffic?.recent ?? {};
+  if (errors > requests * ERROR_SHARE_NOTABLE) return ["warning", `${percent(errors, requests)} of requests fail`];
   return ["ok", "Everything is healthy"];
 }
 

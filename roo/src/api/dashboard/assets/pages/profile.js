@@ -20,7 +20,7 @@ const KINDS = {
   allocs: { title: "Allocations", path: "allocs?", seconds: 0 },
 };
 
-/** The latest profile of each kind. @type {Map<string, import("../lib/resources.js").Resource<FlameGraph>>} */
+/** The latest profile of each kind, with and without runtime frames. @type {Map<string, import("../lib/resources.js").Resource<Record<string, FlameGraph>>>} */
 const profiles = new Map();
 
 /** @param {string} path @param {number} seconds */
@@ -28,7 +28,10 @@ async function record(path, seconds) {
   profiles.set(path, {});
   try {
     const { data } = await call("GET", `/debug/pprof/${path}&format=folded`, { timeout: (seconds + 120) * 1000 });
-    profiles.set(path, { data: new FlameGraph(data, seconds ? (value) => milliseconds(value / 1e6) : bytes) });
+    const format = seconds ? (/** @type {number} */ value) => milliseconds(value / 1e6) : bytes;
+    profiles.set(path, {
+      data: { brief: new FlameGraph(data, format, false), all: new FlameGraph(data, format, true) },
+    });
   } catch (error) {
     profiles.set(path, { error: ApiError.from(error) });
   }
@@ -57,7 +60,7 @@ export function profilePage() {
       button("Record", start, { class: "primary", "aria-busy": String(isRecording) }),
     ),
     h("div.card", body),
-    profile?.data?.root.total ? card("Top functions", topFunctions(profile.data)) : null,
+    profile?.data?.all.root.total ? card("Top functions", topFunctions(profile.data.all)) : null,
   ];
 }
 
@@ -68,9 +71,14 @@ function whyUnavailable() {
   return isOff && empty("Profiling is off on this node", "Start it with `--debug` or `ROO_DEBUG=true`.");
 }
 
-/** @param {FlameGraph} graph */
-function flame(graph) {
-  return graph.root.total ? graph.view(param("q")) : empty("No samples", "The node was idle. Record again under load.");
+/** @param {Record<string, FlameGraph>} graphs */
+function flame({ brief, all }) {
+  if (!all.root.total) return empty("No samples", "The node was idle. Record again under load.");
+  const frames = segmented("Frames", "frames", [
+    ["", "Hide runtime"],
+    ["all", "All frames"],
+  ]);
+  return (param("frames") ? all : brief).view(param("q"), frames);
 }
 
 /** @param {FlameGraph} graph */
