@@ -12,7 +12,7 @@ use crate::route::destination::DestinationHost;
 use crate::route::key::RuleKey;
 use crate::router::Entry;
 use crate::upstream::Upstream;
-use crate::upstream::group::Group;
+use crate::upstream::group::{Group, Member};
 
 /// The instances of one route.
 #[derive(Clone, Debug)]
@@ -40,23 +40,25 @@ impl Control {
         })
     }
 
-    /// The rules that have destinations and no healthy instance, except those that are scaled on demand. Resolves no
-    /// names of routes that had no request.
-    pub fn routes_down(&self) -> Vec<Arc<str>> {
+    /// The rules with an unhealthy instance or without any, each with whether it has no healthy one. Leaves out those that
+    /// are scaled on demand, and resolves no names of routes that had no request.
+    pub fn unhealthy_routes(&self) -> Vec<(Arc<str>, bool)> {
         let (routes, services) = (Arc::clone(&self.0.routes.load()), Arc::clone(&self.0.services.load()));
         let has_no_endpoint = |upstream: &Arc<Upstream>| match &upstream.destination.host {
             DestinationHost::Service(name) => services.endpoints(name).is_empty(),
             _ => false,
         };
-        let is_route_down = |entry: &Entry| match entry.upstreams.group().clone() {
-            None => entry.upstreams.list.iter().all(has_no_endpoint),
-            // Renewing the group would keep the DNS refreshes of an idle route running.
-            Some(group) if group.has_names() && !is_down(&group) => false,
-            Some(_) => is_down(&renewed(&self.0, entry)),
+        let unhealthy = |entry: &Arc<Entry>| {
+            let is_down = match entry.upstreams.group().clone() {
+                None => entry.upstreams.list.iter().all(has_no_endpoint).then_some(true)?,
+                // Renewing the group would keep the DNS refreshes of an idle route running.
+                Some(group) if group.has_names() && failure(&group).is_none() => return None,
+                Some(_) => failure(&renewed(&self.0, entry))?,
+            };
+            (!self.is_scaled(entry)).then(|| (entry.origin.clone(), is_down))
         };
-        let forwards = |entry: &Entry| !entry.upstreams.list.is_empty() && entry.route.settings().closed.is_none();
-        let down = routes.entries().filter(|entry| forwards(entry) && is_route_down(entry) && !self.is_scaled(entry));
-        down.map(|entry| entry.origin.clone()).collect()
+        let forwards = |entry: &&Arc<Entry>| !entry.upstreams.list.is_empty() && entry.route.settings().closed.is_none();
+        routes.entries().filter(forwards).filter_map(unhealthy).collect()
     }
 
     fn is_scaled(&self, entry: &Entry) -> bool {
@@ -69,6 +71,8 @@ fn is_pending(group: &Group) -> bool {
     group.members.is_empty() && (group.awaits || !group.unanswered().is_empty())
 }
 
-fn is_down(group: &Group) -> bool {
-    group.taking() <= group.out() && !is_pending(group)
+/// `None` if all instances are healthy; otherwise whether none is.
+fn failure(group: &Group) -> Option<bool> {
+    let is_down = group.taking() <= group.out() && !is_pending(group);
+    (is_down || group.out() > 0 || group.members.iter().any(Member::is_unhealthy)).then_some(is_down)
 }

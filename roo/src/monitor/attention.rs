@@ -33,7 +33,8 @@ const ITEMS_MAX: usize = 500;
 #[derive(Serialize, Deserialize)]
 struct Report {
     findings: Vec<Finding>,
-    routes_down: Vec<Arc<str>>,
+    /// Each with whether it has no healthy instance at all.
+    unhealthy_routes: Vec<(Arc<str>, bool)>,
 }
 
 pub(super) fn serve(monitor: &Arc<Monitor>) {
@@ -49,7 +50,7 @@ impl Monitor {
         findings.extend(nodes(&status, &answers));
         findings.extend(answers.answered.iter().flat_map(|(_, report)| report.findings.iter().cloned()));
         findings.extend(self.store_quota());
-        findings.extend(routes_down(&answers));
+        findings.extend(unhealthy_routes(&answers));
         findings.extend(routes(&self.routes.state(), selection));
         findings.extend(self.certificates.problems(&self.vault).await.into_iter().map(certificate));
         if *selection == Selection::All {
@@ -74,8 +75,11 @@ impl Monitor {
             let message = format!("{node} cannot listen on {address}, which a route needs: {error}");
             Finding::new("port", Error, message, "free the port, or give the route another one").about(address)
         }));
-        let down = self.control.routes_down().into_iter().filter(|rule| selection.includes(rule));
-        Report { findings, routes_down: down.take(ITEMS_MAX).collect() }
+        let mut unhealthy_routes = self.control.unhealthy_routes();
+        unhealthy_routes.retain(|(rule, _)| selection.includes(rule));
+        unhealthy_routes.sort_by_key(|(_, is_down)| !is_down);
+        unhealthy_routes.truncate(ITEMS_MAX);
+        Report { findings, unhealthy_routes }
     }
 
     fn store_quota(&self) -> Option<Finding> {
@@ -168,19 +172,21 @@ fn nodes(status: &Status, answers: &Answers<Report>) -> Vec<Finding> {
     missing.chain(lagging).collect()
 }
 
-fn routes_down(answers: &Answers<Report>) -> Vec<Finding> {
-    let mut down: BTreeMap<&str, usize> = BTreeMap::new();
-    for rule in answers.answered.iter().flat_map(|(_, report)| &report.routes_down) {
-        *down.entry(rule).or_default() += 1;
+fn unhealthy_routes(answers: &Answers<Report>) -> Vec<Finding> {
+    let mut down_on: BTreeMap<&str, usize> = BTreeMap::new();
+    for (rule, is_down) in answers.answered.iter().flat_map(|(_, report)| &report.unhealthy_routes) {
+        *down_on.entry(rule).or_default() += usize::from(*is_down);
     }
     let finding = |(rule, nodes): (&str, usize)| {
-        let all = answers.answered.len();
-        let seen = if nodes < all { format!(", as seen by {nodes} of {all} nodes") } else { String::new() };
-        let fix =
-            "start the service or correct the route's destination; `roo route explain URL` shows each instance's error";
-        Finding::new("instances", Error, format!("route {rule} has no healthy instance{seen}"), fix).about(rule)
+        let message = match answers.answered.len() {
+            _ if nodes == 0 => format!("some instances of route {rule} are unhealthy"),
+            all if nodes < all => format!("route {rule} has no healthy instance, as seen by {nodes} of {all} nodes"),
+            _ => format!("route {rule} has no healthy instance"),
+        };
+        let fix = "start the service or correct the route's destination; `roo route explain URL` shows each instance's error";
+        Finding::new("instances", Severity::error_if(nodes > 0), message, fix).about(rule)
     };
-    down.into_iter().map(finding).collect()
+    down_on.into_iter().map(finding).collect()
 }
 
 fn routes(state: &State, selection: &Selection) -> Vec<Finding> {

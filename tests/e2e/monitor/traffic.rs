@@ -6,7 +6,7 @@ use http::{Request, Response};
 use http_body_util::Full;
 use serde_json::{Value, json};
 
-use super::{id, route, scoped, shows, start, visit};
+use super::{findings, id, route, scoped, shows, start, visit};
 use crate::support::cluster::{Cluster, Start};
 use crate::support::context::Context;
 use crate::support::ports::free_address;
@@ -70,8 +70,13 @@ async fn traffic_is_summed_over_all_nodes_within_a_tokens_scope_and_without_a_qu
     let expected =
         json!([["blog.test:http", 3, 0, "up"], ["idle.test:http", 0, 0, "unknown"], ["shop.test:http", 12, 3, "up"]]);
     assert_eq!(page.as_array().into_iter().flatten().map(row).collect::<Value>(), expected);
+    for (query, rules) in [("requests", json!(["shop.test:http", "blog.test:http"])), ("errors&search=shop", json!(["shop.test:http"]))] {
+        let top = api.get(&format!("/roo/v1/routes?limit=2&sort={query}")).await?;
+        assert_eq!(top.json()?.as_array().into_iter().flatten().map(|row| row["rule"].clone()).collect::<Value>(), rules);
+        assert_eq!(top.header("x-roo-cursor"), "");
+    }
     for (path, status) in
-        [("traffic/none.test:http", 404), ("instances/none.test", 404), ("routes?traffic=1&limit=201", 400)]
+        [("traffic/none.test:http", 404), ("instances/none.test", 404), ("routes?traffic=1&limit=201", 400), ("routes?sort=name", 400), ("routes?sort=errors&cursor=a", 400)]
     {
         assert_eq!(api.get(&format!("/roo/v1/{path}")).await?.status, status, "{path}");
     }
@@ -113,6 +118,7 @@ async fn an_instance_that_one_node_has_ejected_is_shown_on_the_other() -> Result
         json!([health["healthy"], health["total"], ejected["state"], ejected["cause"], ejected["down_on"]]),
         json!([1, 2, "ejected", "upstream-refused", [id(&cluster.nodes[1]).await?]])
     );
+    assert_eq!(findings(&api.get("/roo/v1/attention").await?.json()?), ["warning instances shop.test:http"]);
     Ok(())
 }
 

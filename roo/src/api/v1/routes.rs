@@ -1,5 +1,7 @@
 //! `/roo/v1/routes` and `/roo/v1/validate`: the routes this node serves, and a dry run of a write.
 
+use std::cmp::Reverse;
+
 use axum::Json;
 use axum::body::Body;
 use axum::extract::rejection::{PathRejection, QueryRejection};
@@ -12,6 +14,7 @@ use serde_json::{Value, json};
 
 use super::{key, monitor, query, route_write};
 use crate::api::{ApiError, Rights, Shared};
+use crate::monitor::traffic::Ranking;
 use crate::routes::{Stored, secrets, value};
 use crate::store::keys;
 
@@ -20,7 +23,7 @@ pub(super) const TOTAL: HeaderName = HeaderName::from_static("x-roo-total");
 /// The `cursor` of the next page, if there is one.
 pub(super) const CURSOR: HeaderName = HeaderName::from_static("x-roo-cursor");
 
-/// `?search=&limit=&cursor=&traffic=`.
+/// `?search=&limit=&cursor=&traffic=&sort=`.
 #[derive(Debug, Deserialize)]
 pub(super) struct ListQuery {
     #[serde(default)]
@@ -30,6 +33,7 @@ pub(super) struct ListQuery {
     cursor: String,
     #[serde(default, deserialize_with = "query::flag")]
     traffic: bool,
+    sort: Option<Ranking>,
 }
 
 /// `GET /roo/v1/routes`: those that the caller may read.
@@ -38,19 +42,27 @@ pub(super) async fn list(
     rights: Rights,
     query: Result<Query<ListQuery>, QueryRejection>,
 ) -> Result<(HeaderMap, Json<Vec<Value>>), ApiError> {
-    let Query(ListQuery { search, limit, cursor, traffic }) = query.map_err(|rejection| query::refusal(&rejection))?;
+    let Query(ListQuery { search, limit, cursor, traffic, sort }) = query.map_err(|rejection| query::refusal(&rejection))?;
     if limit == Some(0) {
         return Err(ApiError::bad_request("bad-query", "`limit` must be at least 1"));
     }
+    if sort.is_some() && !cursor.is_empty() {
+        return Err(ApiError::bad_request("bad-query", "a sorted list has one page; leave out `cursor` or `sort`"));
+    }
     let limit = if traffic { Some(monitor::page_limit(limit)?) } else { limit };
     let (state, search) = (api.routes.state(), search.to_lowercase());
-    let found: Vec<(&Key, &Stored)> = (state.routes.iter())
+    let mut found: Vec<(&Key, &Stored)> = (state.routes.iter())
         .filter(|(key, stored)| rights.may_read(key.as_str()) && matches(&search, key, stored))
         .collect();
-    let rest = &found[found.partition_point(|(key, _)| name(key) <= cursor.as_str())..];
+    let start = found.partition_point(|(key, _)| name(key) <= cursor.as_str());
+    if let Some(ranking) = sort {
+        let scores = api.monitor.scores(ranking).await;
+        found[start..].sort_by_cached_key(|(key, _)| Reverse(scores.get(name(key))));
+    }
+    let rest = &found[start..];
     let page = &rest[..rest.len().min(limit.unwrap_or(usize::MAX))];
     let mut headers = HeaderMap::from_iter([(TOTAL, found.len().into())]);
-    if let Some((last, _)) = page.last().filter(|_| page.len() < rest.len())
+    if let Some((last, _)) = page.last().filter(|_| page.len() < rest.len() && sort.is_none())
         && let Ok(next) = name(last).parse()
     {
         headers.insert(CURSOR, next);

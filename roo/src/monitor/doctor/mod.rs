@@ -47,7 +47,7 @@ const CHECKS: [(&str, &str); 20] = [
     ("service", "no routed Docker service is down"),
     ("port", "all ports of routes are open"),
     ("route", "no route is closed or unintentionally open"),
-    ("instances", "no route is without a healthy instance"),
+    ("instances", "no instance is known to be unhealthy"),
     ("pause", "no route is paused"),
     ("certificate", "no certificate fails or expires soon"),
 ];

@@ -1,11 +1,12 @@
 //! One node's traffic of the last hour. Only intervals and routes with requests take memory: 5.3 MB at most.
 
 use std::cmp::Reverse;
-use std::collections::VecDeque;
+use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 
+use super::Ranking;
 use super::totals::Totals;
-use crate::metrics::sampler::{BUCKETS, Sample};
+use crate::metrics::sampler::{BUCKETS, ERRORS, Sample};
 use crate::monitor::Selection;
 
 /// All times are in seconds, or in seconds since 1970.
@@ -53,7 +54,6 @@ impl Batch {
 impl Routes {
     fn keep_busiest(&mut self) {
         if self.samples.len() > ROUTES_MAX {
-            let requests = |sample: &Sample| sample[..BUCKETS].iter().copied().map(u64::from).sum::<u64>();
             self.samples.select_nth_unstable_by_key(ROUTES_MAX, |(_, sample)| Reverse(requests(sample)));
             self.samples.truncate(ROUTES_MAX);
             self.is_truncated = true;
@@ -114,10 +114,30 @@ impl History {
         points.filter(|(_, totals)| *totals != Totals::default()).collect()
     }
 
+    /// The routes with requests or errors in the minutes that start at `since` or later, and how many.
+    pub(super) fn scores(&self, ranking: Ranking, since: u64) -> HashMap<Arc<str>, u64> {
+        let mut scores = HashMap::new();
+        let minutes = self.minutes.iter().filter(|(start, _)| *start >= since);
+        for (route, sample) in minutes.flat_map(|(_, routes)| &routes.samples) {
+            let score = match ranking {
+                Ranking::Requests => requests(sample),
+                Ranking::Errors => sample[ERRORS].into(),
+            };
+            if score > 0 {
+                *scores.entry(route.clone()).or_default() += score;
+            }
+        }
+        scores
+    }
+
     /// Whether every minute has all of its routes.
     pub(super) fn is_complete(&self) -> bool {
         self.minutes.iter().all(|(_, routes)| !routes.is_truncated)
     }
+}
+
+fn requests(sample: &Sample) -> u64 {
+    sample[..BUCKETS].iter().copied().map(u64::from).sum()
 }
 
 /// Also drops intervals in the future, which exist after the clock was set back.

@@ -3,6 +3,7 @@
 mod history;
 mod totals;
 
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -18,6 +19,8 @@ use crate::metrics::Metrics;
 use crate::metrics::sampler::Sampler;
 
 const TOPIC: &str = "traffic/1";
+/// The question is a [`Ranking`], and the answer a count by route.
+const SCORES_TOPIC: &str = "traffic-scores/1";
 
 /// The seconds that `recent` totals cover at most.
 const RECENT: u64 = 300;
@@ -32,6 +35,14 @@ pub(super) struct Recorder {
     history: History,
     /// When the last sample was taken, and the same in seconds since 1970.
     sampled: (Instant, u64),
+}
+
+/// What routes are sorted by.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Ranking {
+    Requests,
+    Errors,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -67,19 +78,26 @@ impl Recorder {
         self.history.record(previous, batch);
     }
 
-    fn answer(&mut self, Question { selections, step, seconds }: &Question) -> Answer {
+    fn current(&mut self) -> &History {
         if self.sampled.0.elapsed() >= MAX_AGE {
             self.sample();
         }
-        let now = now().as_secs();
-        let points = |selection| self.history.points(selection, *step, now.saturating_sub(*seconds));
-        let is_complete = *step == TOTAL_STEP || self.history.is_complete();
+        &self.history
+    }
+
+    fn answer(&mut self, Question { selections, step, seconds }: &Question) -> Answer {
+        let (history, now) = (self.current(), now().as_secs());
+        let points = |selection| history.points(selection, *step, now.saturating_sub(*seconds));
+        let is_complete = *step == TOTAL_STEP || history.is_complete();
         Answer { now, is_complete, points: selections.iter().map(points).collect() }
     }
 }
 
 pub(super) fn serve(monitor: &Arc<Monitor>) {
     calls::serve(monitor, TOPIC, |monitor, question: Question| async move { monitor.traffic.lock().answer(&question) });
+    calls::serve(monitor, SCORES_TOPIC, |monitor, ranking: Ranking| async move {
+        monitor.traffic.lock().current().scores(ranking, now().as_secs().saturating_sub(RECENT - 1))
+    });
 }
 
 /// Samples at the start of every interval. Never returns.
@@ -168,6 +186,17 @@ impl Monitor {
             row
         };
         ((0..rules.len()).map(row).collect(), answers.missing.len())
+    }
+
+    /// The recent requests or errors of the routes that have any, summed over all nodes.
+    pub(crate) async fn scores(&self, ranking: Ranking) -> HashMap<String, u64> {
+        let answers = calls::ask_all::<HashMap<String, u64>>(&self.store, SCORES_TOPIC, &ranking, calls::TIMEOUT).await;
+        let mut scores = HashMap::<String, u64>::new();
+        for (route, score) in answers.answered.into_iter().flat_map(|(_, scores)| scores) {
+            let sum = scores.entry(route).or_default();
+            *sum = sum.saturating_add(score);
+        }
+        scores
     }
 
     async fn ask_traffic(&self, question: Question) -> (Window, Answers<Answer>) {
