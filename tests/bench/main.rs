@@ -7,6 +7,7 @@
 //! resolver itself, and `issuing` orders certificates beside Caddy. `store` writes and reads beside etcd, and `cluster` times
 //! a new route and the loss of a leader. `keys`, `overwrites`, `watchers` and `learners`, together `scale`, measure what many
 //! of these cost. `policies` compares routes with policies to nginx and Traefik, and `tcp` TCP forwarding to HAProxy.
+//! `sampling` counts the instructions of the traffic history.
 //! `discovery` measures registrations, renewals and an agent's memory, and `wake` the start of a sleeping container.
 //! Everything runs on loopback, rounds of the programs alternate, and what is printed is a section for
 //! BENCHMARKS.md. `ROO_BIN` names the binary; without it the release build of this workspace is used.
@@ -43,6 +44,7 @@ mod ports;
 mod program;
 mod proxy;
 mod roo;
+mod sampling;
 mod series;
 mod server;
 mod store;
@@ -109,6 +111,7 @@ async fn run(options: &Options) -> Result<()> {
             Part::Memory => footprint::run(options).await,
             Part::AccessLog => proxy::run(options, Setup::AccessLog).await,
             Part::Instructions => instructions::run().await,
+            Part::Sampling => sampling::run().await,
             Part::Policies => policies::run(options).await,
             Part::Tcp => tcp::run(options).await,
             Part::Wake => wake::run(options).await,

@@ -13,6 +13,7 @@ pub enum Part {
     Memory,
     AccessLog,
     Instructions,
+    Sampling,
     Policies,
     Tcp,
     Wake,
@@ -29,12 +30,13 @@ pub enum Part {
 }
 
 impl Part {
-    pub const ALL: [Self; 18] = [
+    pub const ALL: [Self; 19] = [
         Self::Proxy,
         Self::Http3,
         Self::Memory,
         Self::AccessLog,
         Self::Instructions,
+        Self::Sampling,
         Self::Policies,
         Self::Tcp,
         Self::Wake,
@@ -59,6 +61,7 @@ impl Part {
             Self::Memory => "memory",
             Self::AccessLog => "access-log",
             Self::Instructions => "instructions",
+            Self::Sampling => "sampling",
             Self::Policies => "policies",
             Self::Tcp => "tcp",
             Self::Wake => "wake",
@@ -112,7 +115,7 @@ pub struct Options {
 
 const USAGE: &str = "usage: cargo bench -p roo-tests --bench peers -- [PART]... [--rounds N] [--seconds N] [--quick]\n\
                      \x20      [--without nginx|haproxy|traefik|caddy]... [--names N] [--learners N]\n\
-                     parts: proxy, http3, memory, access-log, instructions, policies, tcp, wake, discovery, names, \
+                     parts: proxy, http3, memory, access-log, instructions, sampling, policies, tcp, wake, discovery, names, \
                      certificates, issuing, store, cluster, keys, overwrites, watchers, learners; scale is the last four";
 
 impl Options {
@@ -167,6 +170,9 @@ impl Options {
         }
         if self.wants(Part::Http3) || self.wants(Part::Memory) {
             programs.extend(["nginx", "taskset"]);
+        }
+        if self.wants(Part::Sampling) {
+            programs.push("valgrind");
         }
         if self.wants(Part::Instructions) {
             programs.extend(["nginx", "h2load", "valgrind", "callgrind_control"]);
