@@ -16,7 +16,8 @@ pub async fn run() -> Result<String> {
     let (context, upstream) = (Context::new(), Upstream::saying("here").await?);
     let profile = context.path("profile");
     let output = format!("--callgrind-out-file={}", profile.display());
-    let tool = ["valgrind", "--tool=callgrind", "--fair-sched=yes", "--toggle-collect=*traffic::Recorder*::sample", &output];
+    let tool =
+        ["valgrind", "--tool=callgrind", "--fair-sched=yes", "--toggle-collect=*traffic::Recorder*::sample", &output];
     let mut node = Start::new(&context, "roo").under(tool.map(str::to_owned)).spawn().await?;
     node.ready().await?;
     for number in 0..ROUTES {

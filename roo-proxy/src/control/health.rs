@@ -57,7 +57,8 @@ impl Control {
             };
             (!self.is_scaled(entry)).then(|| (entry.origin.clone(), is_down))
         };
-        let forwards = |entry: &&Arc<Entry>| !entry.upstreams.list.is_empty() && entry.route.settings().closed.is_none();
+        let forwards =
+            |entry: &&Arc<Entry>| !entry.upstreams.list.is_empty() && entry.route.settings().closed.is_none();
         routes.entries().filter(forwards).filter_map(unhealthy).collect()
     }
 

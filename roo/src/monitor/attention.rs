@@ -183,7 +183,8 @@ fn unhealthy_routes(answers: &Answers<Report>) -> Vec<Finding> {
             all if nodes < all => format!("route {rule} has no healthy instance, as seen by {nodes} of {all} nodes"),
             _ => format!("route {rule} has no healthy instance"),
         };
-        let fix = "start the service or correct the route's destination; `roo route explain URL` shows each instance's error";
+        let fix =
+            "start the service or correct the route's destination; `roo route explain URL` shows each instance's error";
         Finding::new("instances", Severity::error_if(nodes > 0), message, fix).about(rule)
     };
     down_on.into_iter().map(finding).collect()

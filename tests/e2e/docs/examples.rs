@@ -33,6 +33,7 @@ pages! {
     dispatch: "docs/how-to/dispatch.md",
     dns_and_prometheus: "docs/how-to/dns-and-prometheus.md",
     dns_providers: "docs/how-to/dns-providers.md",
+    doctor: "docs/how-to/doctor.md",
     gossip: "docs/how-to/gossip.md",
     grpc_websockets: "docs/how-to/grpc-websockets.md",
     headers_cors_compression: "docs/how-to/headers-cors-compression.md",

@@ -70,14 +70,23 @@ async fn traffic_is_summed_over_all_nodes_within_a_tokens_scope_and_without_a_qu
     let expected =
         json!([["blog.test:http", 3, 0, "up"], ["idle.test:http", 0, 0, "unknown"], ["shop.test:http", 12, 3, "up"]]);
     assert_eq!(page.as_array().into_iter().flatten().map(row).collect::<Value>(), expected);
-    for (query, rules) in [("requests", json!(["shop.test:http", "blog.test:http"])), ("errors&search=shop", json!(["shop.test:http"]))] {
+    for (query, rules) in
+        [("requests", json!(["shop.test:http", "blog.test:http"])), ("errors&search=shop", json!(["shop.test:http"]))]
+    {
         let top = api.get(&format!("/roo/v1/routes?limit=2&sort={query}")).await?;
-        assert_eq!(top.json()?.as_array().into_iter().flatten().map(|row| row["rule"].clone()).collect::<Value>(), rules);
+        assert_eq!(
+            top.json()?.as_array().into_iter().flatten().map(|row| row["rule"].clone()).collect::<Value>(),
+            rules
+        );
         assert_eq!(top.header("x-roo-cursor"), "");
     }
-    for (path, status) in
-        [("traffic/none.test:http", 404), ("instances/none.test", 404), ("routes?traffic=1&limit=201", 400), ("routes?sort=name", 400), ("routes?sort=errors&cursor=a", 400)]
-    {
+    for (path, status) in [
+        ("traffic/none.test:http", 404),
+        ("instances/none.test", 404),
+        ("routes?traffic=1&limit=201", 400),
+        ("routes?sort=name", 400),
+        ("routes?sort=errors&cursor=a", 400),
+    ] {
         assert_eq!(api.get(&format!("/roo/v1/{path}")).await?.status, status, "{path}");
     }
 

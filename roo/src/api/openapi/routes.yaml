@@ -15,6 +15,7 @@ paths:
         - {$ref: Limit}
         - {$ref: Cursor}
         - {name: traffic, in: query, description: "Add `traffic` and `health`; `limit` is then at most 200.", schema: {type: boolean}}
+        - {name: sort, in: query, description: "Sort by the last 5 minutes, descending. There is then one page.", schema: {enum: [requests, errors]}}
       responses:
         "200":
           description: The routes that the caller may read.

@@ -42,7 +42,8 @@ pub(super) async fn list(
     rights: Rights,
     query: Result<Query<ListQuery>, QueryRejection>,
 ) -> Result<(HeaderMap, Json<Vec<Value>>), ApiError> {
-    let Query(ListQuery { search, limit, cursor, traffic, sort }) = query.map_err(|rejection| query::refusal(&rejection))?;
+    let Query(ListQuery { search, limit, cursor, traffic, sort }) =
+        query.map_err(|rejection| query::refusal(&rejection))?;
     if limit == Some(0) {
         return Err(ApiError::bad_request("bad-query", "`limit` must be at least 1"));
     }
