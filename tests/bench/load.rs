@@ -55,11 +55,12 @@ impl Target {
 
 /// How the load of a case is made.
 pub fn describe(case: Case) -> String {
+    let versioned = |name: &str, flag: &str| format!("{name} {}", program::version(&program::path(name), flag));
     match case {
-        Case::Plain | Case::Tls | Case::Large => format!("wrk, {IN_FLIGHT} connections"),
+        Case::Plain | Case::Tls | Case::Large => format!("{}, {IN_FLIGHT} connections", versioned("wrk", "-v")),
         Case::Handshake => format!("a client without session tickets, {IN_FLIGHT} connections"),
         Case::H2 | Case::H3 => {
-            let client = if case == Case::H2 { "h2load" } else { "a client on quinn" };
+            let client = if case == Case::H2 { versioned("h2load", "--version") } else { "a client on quinn".to_owned() };
             format!(
                 "{client}, {MULTIPLEXED_CONNECTIONS} connections of {} streams",
                 IN_FLIGHT / MULTIPLEXED_CONNECTIONS

@@ -83,12 +83,13 @@ pub fn version() -> String {
 }
 
 /// Starts it with one worker and `servers` in its configuration, everything it writes under `name`.
+/// `user` applies only if root starts it; another user might not be able to read the files under `context`.
 pub fn spawn(context: &Context, name: &str, servers: &str) -> Result<Server> {
     let dir = context.path(name);
     std::fs::create_dir(&dir)?;
     let config = format!(
         "daemon off;
-         user nobody nogroup;
+         user root root;
          worker_processes 1;
          pid pid;
          error_log stderr warn;

@@ -21,7 +21,7 @@ use crate::support::context::Context;
 use crate::support::https::Https;
 use crate::support::wait::until;
 use crate::table::Table;
-use crate::{caddy, haproxy, idle, latency, program, roo, traefik};
+use crate::{caddy, haproxy, idle, latency, roo, traefik};
 
 /// The name that clients ask for. The load generators look it up, and every system has it.
 pub const HOST: &str = "localhost";
@@ -192,12 +192,10 @@ fn introduction(fronts: &[Front], setup: Setup) -> String {
     let proxies: Vec<String> = fronts.iter().map(|front| format!("{} {}", front.name, front.version)).collect();
     let loads: Vec<String> =
         setup.cases().iter().map(|case| format!("{}: {}", case.name(), load::describe(*case))).collect();
-    let [wrk, h2load] =
-        [("wrk", "-v"), ("h2load", "--version")].map(|(name, flag)| program::version(&program::path(name), flag));
     format!(
         "\n### {title}\n\n{}. Each proxy has one worker on core {PROXY_CORE}; load and service (nginx, {} bytes) are on core \
          {LOAD_CORE}. All keep connections on both sides, set Host, X-Real-IP, X-Forwarded-For and X-Forwarded-Proto, and \
-         {logging}; TLS 1.3 with P-256. Load (wrk {wrk}, h2load {h2load}): {}. CPU is user and system time of the whole process \
+         {logging}; TLS 1.3 with P-256. Load for {}. CPU is user and system time of the whole process \
          tree, handshakes of a round's connections included; lower is better. Requests/s are for information.\n",
         proxies.join(", "),
         BODY.len(),

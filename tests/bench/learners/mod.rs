@@ -46,30 +46,14 @@ type Column = Vec<(&'static str, String)>;
 /// Measures, and returns a section in Markdown.
 pub async fn run(options: &Options) -> Result<String> {
     let most = options.learners.unwrap_or(if options.quick { QUICK_LEARNERS } else { LEARNERS });
-    let (context, upstream) = (Context::new(), Upstream::saying("live").await?);
-    let addresses = free_addresses(VOTERS)?;
-    let peers = addresses.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
-    let start = |k: usize| {
-        anyhow::Ok(Start::new(&context, &format!("node-{k}")).secret()?.args(["--peers", &peers, "--voters-max", "3"]))
-    };
-    let mut nodes = Vec::new();
-    for (k, address) in addresses.iter().enumerate() {
-        nodes.push(start(k)?.raft(*address).spawn().await?);
-    }
-    formed(&nodes).await?;
-    let limit = json!({ "rate": "1000/s", "burst": 1000, "scope": "cluster" });
-    let route = json!({ "to": [upstream.url()], "rate_limit": limit }).to_string();
-    until("the route is accepted", async || nodes[0].route(&format!("{LIMITED_HOST}:http"), &route).await).await?;
-
+    let upstream = Upstream::saying("live").await?;
     let mut sizes = vec![0, most / 2, most];
     sizes.dedup();
     let mut columns = Vec::new();
     for learners in &sizes {
-        while nodes.len() < usize::from(VOTERS) + learners {
-            let node = start(nodes.len())?.spawn().await?;
-            node.ready().await?;
-            nodes.push(node);
-        }
+        // A new cluster for each size, so that earlier writes do not count as memory.
+        let context = Context::new();
+        let nodes = start_cluster(&context, *learners, &upstream).await?;
         let column = Stage::new(options, &nodes, &upstream).await?.measure().await?;
         eprintln!("{learners} learners: {column:?}");
         columns.push(column);
@@ -83,6 +67,29 @@ pub async fn run(options: &Options) -> Result<String> {
          that do not lead. Bytes are the TCP payload sent to other nodes. Costs per operation exclude the idle cost. A call is one rate \
          limit report from one node to one other. etcd 3.4 takes one learner at most.\n\n{table}"
     ))
+}
+
+/// The voters and then the learners, with a route for [`LIMITED_HOST`].
+async fn start_cluster(context: &Context, learners: usize, upstream: &Upstream) -> Result<Vec<Node>> {
+    let addresses = free_addresses(VOTERS)?;
+    let peers = addresses.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
+    let start = |k: usize| {
+        anyhow::Ok(Start::new(context, &format!("node-{k}")).secret()?.args(["--peers", &peers, "--voters-max", "3"]))
+    };
+    let mut nodes = Vec::new();
+    for (k, address) in addresses.iter().enumerate() {
+        nodes.push(start(k)?.raft(*address).spawn().await?);
+    }
+    formed(&nodes).await?;
+    let limit = json!({ "rate": "1000/s", "burst": 1000, "scope": "cluster" });
+    let route = json!({ "to": [upstream.url()], "rate_limit": limit }).to_string();
+    until("the route is accepted", async || nodes[0].route(&format!("{LIMITED_HOST}:http"), &route).await).await?;
+    for _ in 0..learners {
+        let node = start(nodes.len())?.spawn().await?;
+        node.ready().await?;
+        nodes.push(node);
+    }
+    Ok(nodes)
 }
 
 /// A cluster of one size.
@@ -129,7 +136,7 @@ impl<'a> Stage<'a> {
         let call = self.rate_limit_reports(&idle).await?;
         let (mut live, mut chart) = (Series::default(), Series::default());
         for k in 0..if self.options.quick { 2 } else { ROUTES } {
-            let host = format!("live-{}-{k}.localhost", self.nodes.len());
+            let host = format!("live-{k}.localhost");
             live.push(route_live(self.nodes, &host, &self.upstream.url()).await?);
             chart.push(self.chart_millis().await?);
         }
@@ -189,21 +196,21 @@ impl<'a> Stage<'a> {
     /// The cost of one call. The same requests to a route without a limit are subtracted.
     async fn rate_limit_reports(&self, idle: &Window) -> Result<Usage> {
         let reporters = &self.nodes[self.nodes.len().saturating_sub(REPORTERS)..];
-        let unlimited = format!("unlimited-{}.localhost", self.nodes.len());
-        route_live(self.nodes, &unlimited, &self.upstream.url()).await?;
+        let unlimited = "unlimited.localhost";
+        route_live(self.nodes, unlimited, &self.upstream.url()).await?;
         let cost = async |host: &str| {
-            // Each report has one of these requests, and no interval has none.
-            let requests = self.repeat(REPORT_INTERVAL, async || {
+            // A node reports only if it has had a request since its last report.
+            let requests = self.repeat(REPORT_INTERVAL / 2, async || {
                 for node in reporters {
                     ensure!(serves(node.http, host).await?, "{host} is not served");
                 }
                 Ok(())
             });
-            let (window, rounds) = Window::of(self.nodes, requests).await?;
-            let calls = rounds * (reporters.len() * (self.nodes.len() - 1)) as f64;
+            let (window, _) = Window::of(self.nodes, requests).await?;
+            let calls = self.window.div_duration_f64(REPORT_INTERVAL) * (reporters.len() * (self.nodes.len() - 1)) as f64;
             anyhow::Ok(sum(&window.per_operation(idle, calls)))
         };
-        Ok(cost(LIMITED_HOST).await?.minus(cost(&unlimited).await?))
+        Ok(cost(LIMITED_HOST).await?.minus(cost(unlimited).await?))
     }
 
     /// How long the last node takes to collect the traffic of all nodes.
@@ -232,7 +239,7 @@ impl<'a> Stage<'a> {
                 writes += done.count();
             }
             // Learners lag behind the acknowledgements, and what they still receive belongs to these writes.
-            route_live(self.nodes, &format!("after-{}.localhost", self.nodes.len()), &self.upstream.url()).await?;
+            route_live(self.nodes, "after.localhost", &self.upstream.url()).await?;
             Ok(writes)
         };
         let (window, writes) = Window::of(self.nodes, rounds).await?;
