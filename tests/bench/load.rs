@@ -60,7 +60,8 @@ pub fn describe(case: Case) -> String {
         Case::Plain | Case::Tls | Case::Large => format!("{}, {IN_FLIGHT} connections", versioned("wrk", "-v")),
         Case::Handshake => format!("a client without session tickets, {IN_FLIGHT} connections"),
         Case::H2 | Case::H3 => {
-            let client = if case == Case::H2 { versioned("h2load", "--version") } else { "a client on quinn".to_owned() };
+            let client =
+                if case == Case::H2 { versioned("h2load", "--version") } else { "a client on quinn".to_owned() };
             format!(
                 "{client}, {MULTIPLEXED_CONNECTIONS} connections of {} streams",
                 IN_FLIGHT / MULTIPLEXED_CONNECTIONS
