@@ -116,6 +116,6 @@ def run(*steps):
                 step(page)
                 assert not faults
             except BaseException:
-                print(f"faults: {faults}\n{page.url} shows:\n{page.locator('body').inner_text()}", flush=True)
+                print(f"faults: {faults}\n{page.url} shows:\n{page.locator('body').inner_text()[:2000]}", flush=True)
                 raise
         browser.close()

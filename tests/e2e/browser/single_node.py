@@ -79,6 +79,7 @@ def the_key_browser_skips_the_keys_of_routes(page):
     go(page, "/keys")
     expect(page.locator("tbody a")).to_have_text(["apple", "zebra"])
     button(page, "Routes").click()
+    expect(row(page, "site-0000")).to_be_visible()
     button(page, "Next").click()
     expect(page.get_by_text("Page 2")).to_be_visible()
     expect(row(page, "site-0050")).to_be_visible()

@@ -6,6 +6,7 @@ import { param, setParams } from "../lib/router.js";
 import { button } from "./basics.js";
 
 /** @import { Child } from "../lib/dom.js" */
+/** @import { Resource } from "../lib/resources.js" */
 
 export const PAGE_SIZE = 50;
 
@@ -44,21 +45,25 @@ function pageNumber() {
 
 /**
  * The footer of a list that the API pages by cursor.
+ * @param {Resource<unknown>} resource
  * @param {number} shown rows on this page
  * @param {string | null | undefined} next the cursor of the next page
  * @param {number} [total]
  */
-export function cursorPager(shown, next, total) {
+export function cursorPager({ isStale }, shown, next, total) {
   const [cursor, page] = [param("cursor"), pageNumber()];
-  if (next) previousCursors.set(next, cursor);
+  if (next && !isStale) previousCursors.set(next, cursor);
   const previous = previousCursors.get(cursor) ?? "";
   const back = cursor ? { cursor: previous, page: previous && String(page - 1) } : null;
-  return pager(shown, total, back, next ? { cursor: next, page: String(page + 1) } : null);
+  // While a page loads, `next` is still that of the one before.
+  const forward = next ? { cursor: isStale ? cursor : next, page: String(isStale ? page : page + 1) } : null;
+  return pager(shown, total, back, forward);
 }
 
-/** The same, from a response's paging headers. @param {number} shown @param {Headers} [headers] */
-export function headerPager(shown, headers) {
-  return cursorPager(shown, headers?.get("X-Roo-Cursor"), Number(headers?.get("X-Roo-Total") ?? shown));
+/** The same, from a response's paging headers. @param {Resource<unknown[]>} resource */
+export function headerPager(resource) {
+  const { data = [], headers } = resource;
+  return cursorPager(resource, data.length, headers?.get("X-Roo-Cursor"), Number(headers?.get("X-Roo-Total")));
 }
 
 /** One page of a list that the API returns whole. @template T @param {T[]} rows @param {(page: T[]) => Child} view */

@@ -8,7 +8,7 @@ const TYPING_MS = 120;
 
 /**
  * @template T
- * @typedef {{data?: T, headers?: Headers, error?: ApiError}} Resource
+ * @typedef {{data?: T, headers?: Headers, error?: ApiError, isStale?: boolean}} Resource `isStale`: of the slot's previous URL
  */
 
 /**
@@ -82,6 +82,7 @@ export function use(path, options = {}) {
     poller.load();
   } else if (poller.path !== path) {
     poller.path = path;
+    poller.resource = { ...poller.resource, isStale: true };
     poller.load(TYPING_MS);
   }
   poller.isUsed = true;

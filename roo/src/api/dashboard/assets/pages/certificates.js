@@ -75,7 +75,7 @@ export function certificatesPage() {
       : empty("No certificates yet", "Add an HTTPS route, and Roo orders its certificate.");
   const list = loaded(certificates, (rows) => [
     rows.length ? certificateTable(rows) : nothing,
-    headerPager(rows.length, certificates.headers),
+    headerPager(certificates),
   ]);
   return [
     pageHeader("Certificates", total),

@@ -38,7 +38,7 @@ export function keysPage() {
   const selected = entries.find(({ key }) => key === param("key"));
   const list = loaded(last, ({ cursor }) => [
     entries.length ? entryTable(entries) : empty("No keys here", "Change the prefix, or run `roo kv put KEY VALUE`."),
-    cursorPager(entries.length, cursor?.startsWith(prefix) ? cursor : null),
+    cursorPager(last, entries.length, cursor?.startsWith(prefix) ? cursor : null),
   ]);
   const groups = segmented("Keys", "prefix", [
     ["", "Yours"],

@@ -37,7 +37,7 @@ export function routesPage() {
   ]);
   const list = loaded(routes, (rows) => [
     rows.length ? routeTable(rows) : nothingFound(search, sort),
-    headerPager(rows.length, routes.headers),
+    headerPager(routes),
   ]);
   return [
     pageHeader("Routes", total && `${total} · traffic of the last 5 minutes`, addButton()),
