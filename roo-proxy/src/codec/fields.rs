@@ -56,9 +56,7 @@ impl<'a> Fields<'a> {
     /// As [`Fields::of`], for an iterator that does not know its length.
     pub(crate) fn with_capacity(capacity: usize, lines: impl Iterator<Item = (&'a str, &'a [u8])>) -> Fields<'a> {
         let mut fields = Fields { list: Vec::with_capacity(capacity.min(FIELDS_MAX)), ..Fields::default() };
-        for (name, value) in lines {
-            fields.add(Field::new(name.as_bytes(), value));
-        }
+        lines.for_each(|(name, value)| fields.add(Field::read(name.as_bytes(), value, None)));
         fields
     }
 

@@ -26,19 +26,21 @@ const HEADER_OVERHEAD_BYTES: usize = 32;
 struct Entry {
     /// As the upstream spelled them, in the order in which `map` iterates.
     names: Vec<Box<[u8]>>,
-    /// Ends with one more header, whose value is a placeholder.
+    /// Starts with the extra header of [`HeaderCache::map`], whose value is a placeholder.
     map: HeaderMap,
 }
 
 impl HeaderCache {
-    /// The map of `list` and of one last header, whose value differs in every response and whose name is not in `list`.
+    /// The map of `list` and of one more header, whose value differs in every response and whose name is not in `list`.
     /// `name` must be the same in all calls.
     #[inline(always)]
     pub(crate) fn map(&self, list: &impl HeaderList, name: HeaderName, value: HeaderValue) -> HeaderMap {
         let slot = &mut self.0.borrow_mut()[list.key() % SLOTS];
-        let mut map = slot.as_mut().and_then(|entry| entry.reuse(list)).unwrap_or_else(|| build(list, &name, slot));
-        if let Some(placeholder) = map.get_mut(name) {
-            *placeholder = value;
+        let Some(mut map) = slot.as_mut().and_then(|entry| entry.reuse(list)) else {
+            return build(list, (name, value), slot);
+        };
+        if let Some(first) = map.values_mut().next() {
+            *first = value;
         }
         map
     }
@@ -49,6 +51,7 @@ impl Entry {
     #[inline(always)]
     fn reuse(&mut self, list: &impl HeaderList) -> Option<HeaderMap> {
         let (mut names, mut values) = (self.names.iter(), self.map.values_mut());
+        values.next();
         let (mut is_same, mut bytes) = (true, 0);
         list.for_each(|name, value| {
             bytes += name.len() + value.len() + HEADER_OVERHEAD_BYTES;
@@ -63,25 +66,31 @@ impl Entry {
     }
 }
 
-/// Builds a map with a placeholder for `last`, and caches it in `slot` if it can be reused.
+/// Builds a map, and caches it in `slot` if it can be reused.
 #[inline(never)]
-fn build(list: &impl HeaderList, last: &HeaderName, slot: &mut Option<Box<Entry>>) -> HeaderMap {
+fn build(
+    list: &impl HeaderList,
+    (extra, value): (HeaderName, HeaderValue),
+    slot: &mut Option<Box<Entry>>,
+) -> HeaderMap {
     let (mut names, mut bytes) = (Vec::<Box<[u8]>>::new(), 0);
     list.for_each(|name, value| {
         names.push(name.into());
         bytes += name.len() + value.len() + HEADER_OVERHEAD_BYTES;
     });
     let mut map = HeaderMap::with_capacity(names.len() + 1);
+    map.insert(&extra, HeaderValue::from_static(""));
     list.for_each(|name, value| {
         // Both were checked when the head was parsed.
         if let (Ok(name), Ok(value)) = (HeaderName::from_bytes(name), HeaderValue::from_bytes(value)) {
             map.append(name, value);
         }
     });
-    map.insert(last, HeaderValue::from_static(""));
     // A map groups the values of a repeated name.
     let is_in_order = map.len() == names.len() + 1
-        && map.iter().zip(&names).all(|((own, _), name)| name.eq_ignore_ascii_case(own.as_ref()));
+        && map.keys().next() == Some(&extra)
+        && map.iter().skip(1).zip(&names).all(|((own, _), name)| name.eq_ignore_ascii_case(own.as_ref()));
     *slot = (is_in_order && bytes <= LIST_BYTES_MAX).then(|| Box::new(Entry { names, map: map.clone() }));
+    map.insert(extra, value);
     map
 }

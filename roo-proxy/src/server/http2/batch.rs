@@ -13,6 +13,8 @@ pub(super) struct Batch {
     weight: Cell<u32>,
     /// Whether what the exchanges have said must not wait for more.
     is_urgent: Cell<bool>,
+    /// HEADERS frames that were read, less the requests that were accepted. Trailers and refused requests stay counted.
+    unaccepted: Cell<u64>,
 }
 
 /// Frames and KiB of them, added up.
@@ -25,6 +27,13 @@ pub(super) const SMALL_FRAMES_BYTES: usize = 16 << 20;
 impl Batch {
     pub(super) fn add(&self, frame: Frame) {
         self.weight.set(self.weight.get().saturating_add(1 + frame.length / 1024));
+        self.unaccepted.set(self.unaccepted.get() + u64::from(frame.kind == Frame::HEADERS));
+    }
+
+    /// Counts an accepted request. Returns whether another one may be waiting.
+    pub(super) fn accept(&self) -> bool {
+        self.unaccepted.set(self.unaccepted.get().saturating_sub(1));
+        self.unaccepted.get() > 0
     }
 
     /// Whether nothing more is to be read for now.
@@ -45,7 +54,7 @@ impl Batch {
 }
 
 /// Waits for the next turn of the exchanges.
-pub(super) async fn next_turn() {
+async fn next_turn() {
     let mut is_next = false;
     poll_fn(|context| {
         if std::mem::replace(&mut is_next, true) {

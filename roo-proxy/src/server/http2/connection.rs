@@ -162,6 +162,10 @@ where
                 Poll::Ready(Some(Ok((request, respond)))) => {
                     let (client, uploads, batch) = (self.client.clone(), self.uploads.clone(), self.batch.clone());
                     self.exchanges.join(apart(|| stream::answer(client, request, respond, uploads, batch)));
+                    // Each call polls the whole connection.
+                    if !self.batch.accept() {
+                        break false;
+                    }
                 }
                 // What ended it is the client's affair.
                 Poll::Ready(Some(Err(_)) | None) => break true,

@@ -80,6 +80,7 @@ impl Frames {
     }
 
     /// Looks for the window, or for the error code of a reset, in the next part of a payload.
+    #[cold]
     fn read_payload(&mut self, part: &[u8]) {
         let Some(tail) = &mut self.tail else { return };
         for (byte, left) in part.iter().zip((0..self.left).rev()) {
@@ -98,14 +99,20 @@ impl Frames {
         while !bytes.is_empty() {
             if self.left > 0 {
                 let passed = bytes.len().min(usize::try_from(self.left).unwrap_or(usize::MAX));
-                self.read_payload(&bytes[..passed]);
+                if self.tail.is_some() {
+                    self.read_payload(&bytes[..passed]);
+                }
                 // No more than `left`, which is a u32.
                 self.left -= passed as u32;
                 bytes = &bytes[passed..];
                 continue;
             }
             let taken = bytes.len().min(HEAD_BYTES - self.have);
-            self.head[self.have..self.have + taken].copy_from_slice(&bytes[..taken]);
+            match bytes.first_chunk() {
+                // A copy of constant length needs no call.
+                Some(head) if self.have == 0 => self.head = *head,
+                _ => self.head[self.have..self.have + taken].copy_from_slice(&bytes[..taken]),
+            }
             self.have += taken;
             bytes = &bytes[taken..];
             if self.have == HEAD_BYTES {

@@ -11,7 +11,7 @@ use h2::{Reason, RecvStream, SendStream};
 use http::header::COOKIE;
 use http::{HeaderMap, Method, Request, Response};
 
-use super::batch::{Batch, next_turn};
+use super::batch::Batch;
 use super::uploads::Uploads;
 use crate::codec::{self, FIELDS_MAX, Fields, Framing};
 use crate::forward::{each_header, header_map};
@@ -34,9 +34,9 @@ pub(super) async fn answer(
     let key = websocket_key(&request);
     let (parts, body) = request.into_parts();
     // One too many is enough to see that there are too many.
-    let mut others = 0;
+    let (may_be_too_many, mut others) = (parts.headers.len() > FIELDS_MAX, 0);
     let lines = parts.headers.iter().take_while(|(name, _)| {
-        others += usize::from(*name != COOKIE);
+        others += usize::from(may_be_too_many && *name != COOKIE);
         others <= FIELDS_MAX + 1
     });
     let lines = lines.filter(|(name, _)| key.is_none() || *name != KEY);
@@ -192,10 +192,6 @@ impl RequestStream for Stream<'_> {
             Some(sending) => sending.poll_reset(context).map(|_| ()),
             None => self.respond.poll_reset(context).map(|_| ()),
         }
-    }
-
-    fn batch(&self) -> impl Future<Output = ()> {
-        next_turn()
     }
 
     async fn reset(&mut self, reason: Option<Reason>) {

@@ -132,11 +132,11 @@ impl Crew {
         Crew { bell, places: Vec::new(), free: Vec::new(), woken: Vec::new() }
     }
 
-    /// Takes one more in and polls it once.
+    /// Adds a future, which the next [`Crew::poll`] starts: requests that arrived together are forwarded together.
     pub(super) fn join(&mut self, member: LocalBoxFuture<'static, ()>) {
         let at = self.free.pop().unwrap_or_else(|| self.place());
         self.places[at].member = Some(member);
-        self.poll_one(at);
+        self.places[at].waker.wake_by_ref();
     }
 
     /// Polls those that were woken.
@@ -203,6 +203,14 @@ mod tests {
         (task, bell.clone(), Crew::new(bell))
     }
 
+    /// Polls the new members, and forgets the wakeup that they caused.
+    fn start(task: &Task, bell: &Bell, crew: &mut Crew) {
+        assert!(bell.calls().has(Part::CREW));
+        crew.poll();
+        assert!(bell.sleep());
+        task.0.store(0, Ordering::Relaxed);
+    }
+
     /// A member that is never done, how often it was polled, and its waker.
     type Seen = (LocalBoxFuture<'static, ()>, Rc<Cell<usize>>, Rc<Cell<Option<Waker>>>);
 
@@ -224,6 +232,7 @@ mod tests {
         let (futures, seen): (Vec<_>, Vec<_>) =
             members.into_iter().map(|(one, polls, waker)| (one, (polls, waker))).unzip();
         futures.into_iter().for_each(|one| crew.join(one));
+        start(&task, &bell, &mut crew);
         for at in [1, GROUP, 3 * GROUP - 1] {
             seen[at].1.take().into_iter().for_each(Waker::wake);
         }
@@ -240,6 +249,7 @@ mod tests {
         let (task, bell, mut crew) = crew();
         let (one, _, waker) = member();
         crew.join(one);
+        start(&task, &bell, &mut crew);
         let _ = bell.calls();
         waker.take().into_iter().for_each(Waker::wake);
         assert!(!bell.sleep());
@@ -256,7 +266,9 @@ mod tests {
         crew.join(one);
         for _ in 0..10 {
             crew.join(async { std::panic::resume_unwind(Box::new("on purpose")) }.boxed_local());
+            crew.poll();
             crew.join(async {}.boxed_local());
+            crew.poll();
         }
         assert_eq!(crew.places.len(), 2);
         waker.take().into_iter().for_each(Waker::wake);

@@ -389,8 +389,6 @@ impl RequestStream for Stream {
     }
 
     /// The tasks of requests that arrived together already run one after the other.
-    async fn batch(&self) {}
-
     async fn reset(&mut self, reason: Option<h2::Reason>) {
         let _ = poll_fn(|context| Poll::Ready(self.poll_flush(context))).await;
         tokio::task::yield_now().await;

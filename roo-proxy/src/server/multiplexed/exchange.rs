@@ -45,8 +45,6 @@ pub(crate) async fn answer<S: RequestStream>(
     let failure = loop {
         break match judged {
             Ok(Verdict::Forward { entry, target }) => {
-                // Requests that came together go out together, and so their responses tend to come back.
-                exchange.downlink.stream.batch().await;
                 let mut run = PolicyRun::start(client, request, (&entry, &target), &id);
                 let unanswered = 'forward: {
                     if let Some(run) = &mut run {

@@ -76,9 +76,6 @@ pub(crate) trait RequestStream {
     /// Ready once the client no longer wants the response.
     fn poll_reset(&mut self, context: &mut Context<'_>) -> Poll<()>;
 
-    /// Awaited before the request is forwarded, so that requests that arrived together are forwarded together.
-    async fn batch(&self);
-
     /// Aborts the response, after giving the connection a chance to send what is queued. `reason` is the upstream's.
     async fn reset(&mut self, reason: Option<h2::Reason>);
 }
