@@ -21,7 +21,7 @@ def check_routes(node):
     for file in (ROOT / "roo/src/api").rglob("*.rs"):
         code = file.read_text().partition("#[cfg(test)]\nmod tests")[0]
         paths = re.findall(r'\.route\(\s*"([^"]+)"', code)
-        calls = re.findall(r"\.(?:route|route_service|nest|nest_service)\(", code)
+        calls = re.findall(r"\.(?:route|route_service|nest|nest_service)\((?!\))", code)
         node.expect(len(paths) == len(calls), f"{file} has a route whose path is not a literal")
         routed.update(path.replace("{*", "{") for path in paths)
     documented = node.document["paths"]

@@ -64,7 +64,7 @@ paths:
       operationId: getLeader
       summary: the IDs of the leader and this node
       x-access: read
-      responses: {"200": {description: The IDs., json: {type: object, required: all, properties: {leader: {$ref: Id}, member_id: {$ref: Id}}}}}
+      responses: {"200": {description: The IDs., json: {type: object, required: all, properties: {leader: {type: integer}, member_id: {type: integer}}}}}
       x-errors: {"503": [no-leader]}
   /etcd/version:
     get:
