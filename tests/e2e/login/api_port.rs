@@ -2,11 +2,16 @@
 
 use http::Method;
 use serde_json::json;
+use tokio::process::Command;
 
-use super::{CSRF, Headers, SESSION, Visitor, WITH_HOST, cookie_of, has_status, is_refused};
+use super::{CSRF, HOST, Headers, SESSION, Visitor, WITH_HOST, add_token, cookie_of, has_status, is_refused};
 use crate::support::api::{Answer, Api};
+use crate::support::cli::text;
 use crate::support::cluster::{Node, Start, token};
 use crate::support::context::Context;
+use crate::support::process::python;
+use crate::support::upstream::Upstream;
+use crate::support::wait::until;
 use crate::support::{Result, ensure};
 
 /// A request as a browser sends it to `host`, without a token.
@@ -82,5 +87,26 @@ async fn with_a_secret_a_browser_logs_in_to_write() -> Result<()> {
     // A stale cookie does not take away what the address may read.
     let who = browse(&node, Method::GET, "localhost", SESSION, &[("cookie", "roo-session=stale")], "").await?.json()?;
     ensure!(who["name"] == "open" && who["admin"] == false, "{who}");
+    Ok(())
+}
+
+#[tokio::test]
+async fn chromium_lets_no_other_page_read_or_write() -> Result<()> {
+    let context = Context::new();
+    let node = Start::new(&context, "node").args(WITH_HOST).spawn().await?;
+    let (visitor, other) = (Visitor::of(&node).await?, Upstream::saying("another site").await?);
+    let sibling = "shop.example.test";
+    node.route(&format!("{sibling}:https"), &other.url()).await?;
+    until("the sibling is served", async || has_status(&visitor.https.get(node.https, sibling, "/").await?, 200))
+        .await?;
+    let token = add_token(&node, json!({ "name": "ops", "admin": true })).await?;
+    let output = Command::new(python())
+        .args(["-B", concat!(env!("CARGO_MANIFEST_DIR"), "/e2e/login/other_pages.py")])
+        .args([HOST, sibling].map(|host| format!("https://{host}:{}", node.https.port())))
+        .args([format!("http://{}", node.api.address), other.url(), token])
+        .kill_on_drop(true)
+        .output()
+        .await?;
+    ensure!(output.status.success(), "{}", text(&output));
     Ok(())
 }

@@ -94,7 +94,7 @@ def routes(call):
     ]:
         call("explain", url=url, method="GET", client="127.0.0.1", header=["x-b: 1"])
     call("listRoutes", search="shop", limit=1)
-    call("listRoutes", traffic=1)
+    call("listRoutes", traffic=1, sort="errors")
     call("diagnose", skip="dns")
     call("listPolicies")
     call("rollBack", RULE, version=1, prev_revision=1, status=412)
