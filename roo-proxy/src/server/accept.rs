@@ -48,6 +48,7 @@ pub(crate) async fn run(
     let sweeping = tokio::task::spawn_local(sweep(worker.clone()));
     let answering = tokio::task::spawn_local(inspect::answer(worker.clone(), inquiries));
     let probing = (worker.index == 0).then(|| tokio::task::spawn_local(health::run(worker.clone())));
+    let has_http3 = !http3.is_empty();
     let serving = async {
         let draining = async {
             worker.stop.drain.cancelled().await;
@@ -64,7 +65,10 @@ pub(crate) async fn run(
     };
     tokio::select! {
         () = serving => {}
-        () = worker.stop.cut.cancelled() => {}
+        // The kernel ends TCP connections, but QUIC clients must be told.
+        () = worker.stop.cut.cancelled() => if has_http3 {
+            tokio::time::sleep(http3::CLOSE_TIMEOUT).await;
+        },
     }
     sweeping.abort();
     answering.abort();

@@ -20,7 +20,7 @@ pub struct ConnectionView {
     pub peer: SocketAddr,
     /// `http` or `https`.
     pub listener: &'static str,
-    /// `HTTP/1.1` or `HTTP/2`; nothing before the handshake has settled it.
+    /// `HTTP/1.1`, `HTTP/2` or `HTTP/3`; nothing before the handshake has settled it.
     pub protocol: Option<&'static str>,
     /// The version of TLS, if there is any.
     pub tls: Option<&'static str>,

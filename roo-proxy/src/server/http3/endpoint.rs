@@ -13,6 +13,7 @@ use tokio::time::timeout;
 use tokio_util::task::TaskTracker;
 
 use super::connection;
+use super::error::NO_ERROR;
 use super::handshake::Acceptor;
 use super::socket::Socket;
 use crate::codec::proxy_protocol::Ends;
@@ -31,7 +32,7 @@ const RETRY_THRESHOLD: usize = 128;
 const UNESTABLISHED_MAX: usize = 2_048;
 
 /// Time to send the last CONNECTION_CLOSE frames before the worker ends.
-const CLOSE_TIMEOUT: Duration = Duration::from_millis(100);
+pub(crate) const CLOSE_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// Serves a worker's sockets from when the proxy opens until they have drained.
 pub(crate) async fn listen(worker: &Rc<Worker>, sockets: Vec<UdpSocket>) {
@@ -94,6 +95,7 @@ impl Endpoint {
             biased;
             () = accepting => {}
             () = drained => {}
+            () = self.worker.stop.cut.cancelled() => self.quic.close(NO_ERROR, b""),
         }
         let _ = timeout(CLOSE_TIMEOUT, self.quic.wait_idle()).await;
     }

@@ -14,4 +14,4 @@ mod request;
 mod socket;
 mod stream;
 
-pub(crate) use endpoint::listen;
+pub(crate) use endpoint::{CLOSE_TIMEOUT, listen};

@@ -49,6 +49,8 @@ pub(super) async fn serve(connection: Rc<Connection>, send: SendStream, receive:
     }
     let mut downlink = Downlink::new(stream, request.framing);
     pin!(multiplexed::answer(client, &request, checked, key.as_deref(), &mut downlink)).await;
+    drop(request);
+    drop(section);
     downlink.stream.deliver().await;
 }
 

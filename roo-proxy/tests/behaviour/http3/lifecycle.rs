@@ -81,6 +81,17 @@ async fn a_drain_finishes_open_requests_and_rejects_new_ones() {
 }
 
 #[tokio::test]
+async fn connections_that_outlast_the_drain_are_closed() {
+    let upstream = mirror().await;
+    let (bench, client) = connected(Config::default(), upstream.url()).await;
+    let mut open = client.open(&[request("POST", HOST, "/", &[]), frame(DATA, "a")].concat()).await;
+    assert_eq!(open.head().await.status, 200);
+    bench.proxy.shutdown(Duration::ZERO).await;
+    assert_eq!(client.closed().await, NO_ERROR);
+    assert!(open.response().await.error.is_some());
+}
+
+#[tokio::test]
 async fn after_a_handover_open_requests_finish_and_new_connections_reach_the_successor() {
     let (upstream, successor) = (mirror().await, Upstream::echo("successor").await);
     let (old, client) = connected(Config::default(), upstream.url()).await;
