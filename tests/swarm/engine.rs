@@ -154,6 +154,11 @@ impl Engine {
         run_now("ip", &["link", "set", &self.cable(), "up"]).map(drop)
     }
 
+    /// Has the bridge drop larger packets to and from the node, without an ICMP message.
+    pub fn limit_mtu(&self, bytes: u32) -> Result<()> {
+        run_now("ip", &["link", "set", &self.cable(), "mtu", &bytes.to_string()]).map(drop)
+    }
+
     /// Ends the engine alone: its containers go on, and nobody tells of them. Only [`kill`](Self::kill) helps then.
     pub async fn kill_alone(&mut self) -> Result<()> {
         let mut daemon = self.daemon.take().context("the engine is down")?;

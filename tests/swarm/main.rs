@@ -11,6 +11,7 @@
 mod alone;
 mod composed;
 mod deploy;
+mod doctor;
 mod doors;
 mod engine;
 mod fleet;
@@ -73,6 +74,7 @@ fn main() -> ExitCode {
         trial("the_migration_from_legacy_roo_works", 2, migrate::legacy::the_page_works),
         trial("the_cluster_follows_the_swarm", 3, life::the_cluster_follows_the_swarm),
         trial("services_and_containers_are_scaled", 2, scaling::services_and_containers_are_scaled),
+        trial("the_doctor_finds_overlay_and_ingress_faults", 2, doctor::overlay_and_ingress_faults_are_found),
         trial("no_request_fails", 3, rounds::no_request_fails),
         trial("tasks_are_followed_without_a_quorum", 2, quorum::tasks_are_followed_without_a_quorum),
         trial("the_cluster_scales_down_and_is_restored", 3, recovery::the_cluster_scales_down_and_is_restored),

@@ -97,8 +97,8 @@ async fn an_api_that_the_network_can_write_to_is_found() -> Result<()> {
         let found = diagnosed(&open, &[], &[&format!("warning api {}", id(&open).await?)]).await?;
         ensure!(advice(&found, "api").contains("ROO_TOKEN"), "{found}");
 
-        let mut secured = start(attached(&context, 2).args(["--token", "a token for the doctor's test"])).await?;
-        secured.api.token = Some("a token for the doctor's test".to_owned());
+        let mut secured = start(attached(&context, 2).args(["--token", "a-token-for-this-test"])).await?;
+        secured.api.token = Some("a-token-for-this-test".to_owned());
         diagnosed(&secured, &[], &[]).await.map(drop)
     })
     .await
