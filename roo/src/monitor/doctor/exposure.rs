@@ -136,6 +136,9 @@ pub(super) fn check(reports: &[(Node, Report)], results: &mut Results) {
             }
         }
     }
+    if reports.iter().any(|(_, report)| report.exposure.api.is_some_and(|api| !api.ip().is_loopback())) {
+        results.notes.push(("api", "ok", "writes need a token; private addresses can read without one".to_owned()));
+    }
     let swarms = || reports.iter().map(|(_, report)| &report.exposure.swarm);
     if !swarms().any(|swarm| matches!(swarm, Swarm::Published { .. })) {
         let reason =

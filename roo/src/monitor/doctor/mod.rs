@@ -39,7 +39,7 @@ const CHECKS: [(&str, &str); 20] = [
     ("disk", "all nodes have enough free space"),
     ("store", "the store is below its quota"),
     ("descriptors", "the open file limits allow --connections"),
-    ("api", "the API is not open to the network"),
+    ("api", "the API listens only on loopback"),
     ("ingress", "the ingress routing mesh hides no client addresses"),
     ("dns", "the routed names resolve to this cluster"),
     ("docker", "no node reports a Docker error"),

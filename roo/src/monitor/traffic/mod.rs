@@ -205,3 +205,29 @@ impl Monitor {
         (Window { now: now().as_secs(), step, len: (seconds / step) as usize }, answers)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use roo_kv::NodeId;
+
+    use super::super::calls::Node;
+    use super::*;
+
+    #[test]
+    fn requests_of_the_same_moment_share_an_interval_whatever_the_clocks_say() {
+        let answer = |now: u64| {
+            let mut totals = Totals::default();
+            totals.0[0] = 1;
+            let points = vec![vec![(now - 125, totals), (now - 5 - HOUR, totals)]];
+            (
+                Node { id: NodeId(now), address: String::new(), is_reachable: true },
+                Answer { now, is_complete: true, points },
+            )
+        };
+        let answers = Answers { answered: [99_405, 100_005, 107_205].map(answer).into(), missing: Vec::new() };
+        let window = Window { now: 100_006, step: TOTAL_STEP, len: 360 };
+        let merged = window.merge(&answers, 0);
+        assert_eq!((window.start(), merged[347].requests(), Totals::sum(&merged).requests()), (96_410, 3, 3));
+        assert_eq!(window.recent(&merged).1, 297);
+    }
+}
