@@ -183,6 +183,36 @@ async fn spans_follow_the_conventions_and_link_client_and_upstream() -> Result<(
 }
 
 #[tokio::test]
+async fn an_http3_request_has_a_span_that_matches_its_access_log_line() -> Result<()> {
+    let context = Context::new();
+    let (collector, log, ca) =
+        (Collector::start(&context, &[]).await?, context.path("access.log"), context.path("ca.pem"));
+    let start = Start::new(&context, "node").https(free_address()?.port());
+    let start = start.args(["--http3", "--otlp-endpoint", &collector.url(), "--access-log", &log.to_string_lossy()]);
+    let (mut node, upstream) = serving(start).await?;
+    node.route(&format!("{HOST}:https"), &upstream.url()).await?;
+    let https = node.https_client().await?;
+    until("HTTPS is served", async || https.get(node.https, HOST, "/").await).await?;
+    std::fs::write(&ca, node.api.get("/roo/v1/ca").await?.body)?;
+    let mut client = Command::new(python());
+    client.arg(concat!(env!("CARGO_MANIFEST_DIR"), "/e2e/http3/aioquic_client.py"));
+    let output = client.args([HOST, &node.https.port().to_string()]).arg(ca).kill_on_drop(true).output().await?;
+    ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+
+    let span = collector.span("/header").await?;
+    let attributes = json!({"network.protocol.version": "3", "roo.upstream.address": upstream.address.to_string()});
+    assert_has(&span["attributes"], attributes);
+    node.stop().await?;
+    let log = std::fs::read_to_string(log)?;
+    let line = serde_json::from_str(log.lines().find(|line| line.contains("/header")).context("no line")?)?;
+    assert_has(
+        &line,
+        json!({"trace_id": span["trace_id"], "span_id": span["span_id"], "address": upstream.address.to_string()}),
+    );
+    Ok(())
+}
+
+#[tokio::test]
 async fn the_standard_variables_set_tls_headers_resource_and_sampler() -> Result<()> {
     let (context, pki) = (Context::new(), Pki::new()?);
     let (issued, pem, ca) = (pki.issue(&["localhost"], 1, 1)?, context.path("collector.pem"), context.path("ca.pem"));
@@ -193,14 +223,13 @@ async fn the_standard_variables_set_tls_headers_resource_and_sampler() -> Result
         .args(["--otlp-endpoint", "env"])
         .environment("OTEL_EXPORTER_OTLP_ENDPOINT", format!("https://localhost:{}/otlp/", collector.port));
 
-    let (untrusting, _upstream) = serving(start.clone()).await?;
+    let (mut untrusting, _upstream) = serving(start.clone()).await?;
     get(&untrusting, "/untrusted", None).await?;
     until("the certificate is refused", async || {
         ensure!(untrusting.process.output().contains("invalid peer certificate"), "{}", untrusting.process.output());
         Ok(())
     })
     .await?;
-    let mut untrusting = untrusting;
     untrusting.stop().await?;
     assert!(collector.exports().is_empty());
 

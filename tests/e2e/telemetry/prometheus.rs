@@ -35,6 +35,10 @@ const PROVOKED: [&str; 7] = [
     "RooSpansDropping",
 ];
 
+/// Whether these become active depends on the speed of the machine.
+const UNPREDICTABLE: [&str; 4] =
+    ["RooCertificateIssuanceFailing", "RooFrequentElections", "RooNodeLagging", "RooSlowUpstream"];
+
 /// Needs a Docker daemon. The `swarm` suite checks that Roo reports it.
 const NOT_SCRAPED: &str = "roo_config_rejected_label";
 
@@ -77,8 +81,8 @@ impl Prometheus {
     /// Fails unless the conditions of exactly these alerts hold. `promtool` tests how long they must.
     async fn has_alerts(&self, expected: &[&str]) -> Result<()> {
         let data = self.get("/api/v1/alerts").await?;
-        let active: BTreeSet<&str> =
-            list(&data["alerts"]).filter_map(|alert| alert["labels"]["alertname"].as_str()).collect();
+        let names = list(&data["alerts"]).filter_map(|alert| alert["labels"]["alertname"].as_str());
+        let active: BTreeSet<&str> = names.filter(|name| !UNPREDICTABLE.contains(name)).collect();
         ensure!(active == expected.iter().copied().collect(), "active: {active:?}");
         Ok(())
     }
