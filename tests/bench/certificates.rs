@@ -23,7 +23,7 @@ const LOOKUPS: usize = 1_000_000;
 pub fn run(options: &Options) -> Result<String> {
     let count = if options.quick { COUNT / 100 } else { COUNT };
     let made = make(count)?;
-    let chains: usize = made.iter().map(|(_, _, der)| der).sum();
+    let leaves: usize = made.iter().map(|(_, _, der)| der).sum();
     let before = resident()?;
     let mut certificates = Certificates::default();
     let mut texts = 0;
@@ -31,7 +31,7 @@ pub fn run(options: &Options) -> Result<String> {
         certificates.set(vec![name.parse()?], certified_key(chain, key)?);
         texts += name.len();
     }
-    let bytes = resident()?.saturating_sub(before).saturating_sub(chains) / count;
+    let bytes = resident()?.saturating_sub(before).saturating_sub(leaves) / count;
     let mut table = Table::new(["a lookup", "ns"]);
     for (kind, name) in [
         ("exact", (|number| format!("shop{}.example", number & !1)) as fn(usize) -> String),
@@ -44,8 +44,8 @@ pub fn run(options: &Options) -> Result<String> {
     let kib = |bytes: usize| format!("{:.1} KiB", f64::from(u32::try_from(bytes).unwrap_or(u32::MAX)) / 1024.0);
     Ok(format!(
         "\n### {count} certificates in memory\n\nThe name is parsed as it comes from the client, then looked up. Every other certificate is a \
-         wildcard.\n\n{table}\nMemory for each certificate beyond its chain of {}, names of {} bytes included: {}\n",
-        kib(chains / count),
+         wildcard.\n\n{table}\nMemory for each certificate beyond its leaf of {}, names of {} bytes included: {}\n",
+        kib(leaves / count),
         texts / count,
         kib(bytes),
     ))
@@ -53,7 +53,7 @@ pub fn run(options: &Options) -> Result<String> {
 
 type Pems = (String, String);
 
-/// Certificates with one authority above them, and how long each chain is in DER.
+/// Certificates with one authority above them, and the length of each leaf in DER. Chains share the rest.
 fn make(count: usize) -> Result<Vec<(String, Pems, usize)>> {
     let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
     let mut params = CertificateParams::default();
@@ -67,7 +67,7 @@ fn make(count: usize) -> Result<Vec<(String, Pems, usize)>> {
             let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
             let leaf = CertificateParams::new([name.clone()])?.signed_by(&key, &issuer)?;
             let chain = format!("{}{}", leaf.pem(), above.pem());
-            Ok((name, (chain, key.serialize_pem()), leaf.der().len() + above.der().len()))
+            Ok((name, (chain, key.serialize_pem()), leaf.der().len()))
         })
         .collect()
 }

@@ -9,7 +9,9 @@ use rustls::SignatureScheme;
 use rustls::sign::CertifiedKey;
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
+use zeroize::Zeroizing;
 
+use super::compact::compact;
 use crate::map::{Shared, shared};
 use crate::route::host::{HostName, HostPattern};
 
@@ -146,7 +148,9 @@ impl fmt::Debug for Certificates {
 pub fn certified_key(chain_pem: &str, key_pem: &str) -> Result<Arc<CertifiedKey>, CertificateError> {
     let key = unchecked_key(chain_pem, key_pem)?;
     match key.keys_match() {
-        Ok(()) | Err(rustls::Error::InconsistentKeys(InconsistentKeys::Unknown)) => Ok(Arc::new(key)),
+        Ok(()) | Err(rustls::Error::InconsistentKeys(InconsistentKeys::Unknown)) => {
+            Ok(Arc::new(compact(key, Zeroizing::new(private_key(key_pem)?))))
+        }
         Err(rustls::Error::InconsistentKeys(_)) => Err(CertificateError::Mismatch),
         Err(rustls::Error::InvalidCertificate(fault)) => Err(CertificateError::Chain { fault: format!("{fault:?}") }),
         Err(_) => Err(CertificateError::Key),
@@ -161,11 +165,15 @@ pub(crate) fn unchecked_key(chain_pem: &str, key_pem: &str) -> Result<CertifiedK
     if chain.is_empty() {
         return Err(CertificateError::NoCertificate);
     }
-    // The parser's error is not passed on: it could quote the key.
-    let key = PrivateKeyDer::from_pem_slice(key_pem.as_bytes()).map_err(|_| CertificateError::Key)?;
+    let key = private_key(key_pem)?;
     let provider = rustls::crypto::aws_lc_rs::default_provider();
     let key = provider.key_provider.load_private_key(key).map_err(|_| CertificateError::Key)?;
     Ok(CertifiedKey::new(chain, key))
+}
+
+fn private_key(key_pem: &str) -> Result<PrivateKeyDer<'static>, CertificateError> {
+    // The parser's error is not passed on: it could quote the key.
+    PrivateKeyDer::from_pem_slice(key_pem.as_bytes()).map_err(|_| CertificateError::Key)
 }
 
 /// Why PEM text is not a usable certificate.

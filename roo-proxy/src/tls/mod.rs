@@ -2,6 +2,7 @@
 
 mod acme;
 pub(crate) mod certificate;
+mod compact;
 mod configs;
 mod policy;
 mod stream;
