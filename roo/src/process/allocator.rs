@@ -30,6 +30,11 @@ pub(crate) async fn without_decay<T>(work: impl Future<Output = T>) -> T {
     output
 }
 
+/// Returns the pages that are free now to the kernel.
+pub(crate) async fn purge() {
+    without_decay(async {}).await;
+}
+
 fn set_decay(decay_ms: isize) {
     let _ = DEFAULT_DECAY.name().write(decay_ms);
     for arena in 0..arenas::narenas::read().unwrap_or(0) {

@@ -183,6 +183,7 @@ async fn open_proxy(proxy: &Proxy, store: &Store, caches: Caches, waiting: Optio
             Failure::Failed(format!("the routes were not loaded from the store within {} s", LOAD_TIMEOUT.as_secs()))
         };
         tokio::time::timeout(LOAD_TIMEOUT, caches.wait_loaded()).await.map_err(late)?;
+        allocator::purge().await;
         proxy.open();
         return waiting.ready().await;
     }
@@ -194,6 +195,8 @@ async fn open_proxy(proxy: &Proxy, store: &Store, caches: Caches, waiting: Optio
             drop(status.wait_for(roo_kv::Status::is_ready).await);
             caches.wait_loaded().await;
         }
+        // Loading has decrypted and parsed everything into temporary copies.
+        allocator::purge().await;
     };
     tokio::spawn(proxy.open_after(async move { drop(tokio::time::timeout(OPEN_WITHIN, loaded).await) }));
     Ok(())
