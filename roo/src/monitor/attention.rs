@@ -5,7 +5,6 @@ use std::path::Path;
 use std::sync::Arc;
 
 use roo_kv::{Key, Phase, Status};
-use roo_proxy::Route;
 use rustix::fs::statvfs;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -194,17 +193,14 @@ fn routes(state: &State, selection: &Selection) -> Vec<Finding> {
     let name =
         |key: &'_ Key| -> String { key.as_str().strip_prefix(keys::ROUTE_PREFIX).unwrap_or_default().to_owned() };
     let mut findings = Vec::new();
-    for (key, stored) in state.routes.iter().filter(|(_, stored)| stored.route().is_none_or(Route::restricts_access)) {
-        let rule = name(key);
-        let closed = stored.served.as_ref().and_then(|_| state.closed_warning(&keys::rule_of(key.as_str())?));
-        let invalid = || stored.parsed.as_ref().err().map(|error| format!("route {rule} is not served: {error}"));
-        if let Some(message) = closed.or_else(invalid).filter(|_| selection.includes(&rule)) {
-            let fix =
-                "correct the route, its labels or its named policy; `roo route rollback` restores an earlier version";
-            findings.push(Finding::new("route", Error, message, fix).about(rule));
-        }
+    let invalid_keys = state.routes.iter().filter(|(_, stored)| stored.served.is_none()).filter_map(|(key, stored)| {
+        Some((key, format!("route {} is not served: {}", name(key), stored.parsed.as_ref().err()?)))
+    });
+    for (key, message) in state.all_closed().chain(invalid_keys).filter(|(key, _)| selection.includes(&name(key))) {
+        let fix = "correct the route, its labels or its named policy; `roo route rollback` restores an earlier version";
+        findings.push(Finding::new("route", Error, message, fix).about(name(key)));
     }
-    for warning in state.table.all_warnings().iter().filter(|warning| selection.includes(&warning.key.to_string())) {
+    for warning in state.all_open().filter(|warning| selection.includes(&warning.key.to_string())) {
         let (message, fix) = warning.message.split_once(": ").unwrap_or((&warning.message, "protect the route"));
         findings.push(Finding::new("route", Warning, format!("route {message}"), fix).about(&warning.key));
     }

@@ -56,7 +56,7 @@ impl Monitor {
             routes: routes.clone(),
             certificates: certs.certificates.clone(),
             swarm: discovery.swarm.clone(),
-            traffic: Mutex::new(traffic::Recorder::new(metrics.clone())),
+            traffic: Mutex::new(traffic::Recorder::new(metrics.clone(), context.config.dashboard_host.as_ref())),
             settings: doctor::Settings::new(context.config, listeners),
         });
         traffic::serve(&monitor);

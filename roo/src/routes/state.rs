@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use roo_kv::{Key, Revision};
 use roo_proxy::policy::{NamedPolicy, PolicyName};
-use roo_proxy::{HostName, Route, RouteTable, RuleKey};
+use roo_proxy::{HostName, Route, RouteTable, RuleKey, RuleWarning};
 use rpds::RedBlackTreeMapSync;
 use serde_json::{Value, json};
 
@@ -89,18 +89,26 @@ impl State {
 
     /// The same for all routes that are `shown`.
     pub(crate) fn all_warnings(&self, shown: impl Fn(&Key) -> bool) -> Vec<String> {
-        let may_be_closed = |stored: &Stored| stored.route().is_none_or(Route::restricts_access);
-        let reserved = self.dashboard_host.as_ref().map(|host| format!("{}{host}:", keys::ROUTE_PREFIX));
-        let is_reserved = |key: &Key| reserved.as_ref().is_some_and(|prefix| key.as_str().starts_with(prefix));
-        let closed =
-            self.routes.iter().filter(|(key, stored)| (may_be_closed(stored) || is_reserved(key)) && shown(key));
-        let closed = closed.filter_map(|(key, _)| self.closed_warning(&keys::rule_of(key.as_str())?));
+        let closed = self.all_closed().filter(|(key, _)| shown(key)).map(|(_, warning)| warning);
         let paused = self.pauses.iter().filter(|(target, _)| self.under(&target.prefix()).any(|(key, _)| shown(key)));
         let paused = paused.map(|(target, pause)| format!("{target} is paused since {}", pause.since));
-        let open = self.table.all_warnings().into_iter().filter(|warning| self.reserved(&warning.key).is_none());
-        let open = open.filter(|warning| shown(&keys::rule(&warning.key)));
+        let open = self.all_open().filter(|warning| shown(&keys::rule(&warning.key)));
         let open = open.map(|warning| format!("route {}", warning.message));
         closed.chain(paused).chain(open).take(WARNINGS_MAX).collect()
+    }
+
+    /// The routes that are closed or reserved, each with its warning.
+    pub(crate) fn all_closed(&self) -> impl Iterator<Item = (&Key, String)> {
+        let may_be_closed = |stored: &Stored| stored.route().is_none_or(Route::restricts_access);
+        let reserved = self.dashboard_host.as_ref().map(|host| format!("{}{host}:", keys::ROUTE_PREFIX));
+        let is_reserved = move |key: &Key| reserved.as_ref().is_some_and(|prefix| key.as_str().starts_with(prefix));
+        let closed = self.routes.iter().filter(move |(key, stored)| may_be_closed(stored) || is_reserved(key));
+        closed.filter_map(|(key, _)| Some((key, self.closed_warning(&keys::rule_of(key.as_str())?)?)))
+    }
+
+    /// The rules that are open beside a protected one.
+    pub(crate) fn all_open(&self) -> impl Iterator<Item = RuleWarning> {
+        self.table.all_warnings().into_iter().filter(|warning| self.reserved(&warning.key).is_none())
     }
 
     /// A route as an item of the API's list.

@@ -132,6 +132,18 @@ async fn an_instance_that_one_node_has_ejected_is_shown_on_the_other() -> Result
 }
 
 #[tokio::test]
+async fn the_dashboards_own_requests_are_not_counted() -> Result<()> {
+    let context = Context::new();
+    let node = start(Start::new(&context, "node").secret()?.args(["--dashboard-host", "dash.localhost"])).await?;
+    assert_eq!(node.https_client().await?.get(node.https, "dash.localhost", "/").await?.status, 200);
+    // One worker records both requests, in this order.
+    assert_eq!(visit(&node, "unrouted.test", "/").await?, 404);
+    let all = shows(&node.api, "/roo/v1/traffic", |all| all["hour"]["client_errors"] == 1).await?;
+    assert_eq!(counts(&all["hour"]), [1, 1, 0]);
+    Ok(())
+}
+
+#[tokio::test]
 async fn certificates_are_searched_and_paged() -> Result<()> {
     let context = Context::new();
     let node = start(Start::new(&context, "node")).await?;

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use roo_kv::{Peers, Status};
+use roo_proxy::HostName;
 use rustix::process::{Resource, getrlimit};
 use serde::{Deserialize, Serialize};
 
@@ -60,6 +61,7 @@ pub(super) struct Settings {
     peers: Peers,
     /// The DNS server with the public view.
     resolver: Option<SocketAddr>,
+    dashboard_host: Option<HostName>,
     docker: Option<DockerAt>,
     listeners: Vec<(&'static str, SocketAddr)>,
     /// Whether a secret or a token is configured.
@@ -77,6 +79,7 @@ impl Settings {
             connections: config.limits.connections,
             peers: config.peers.clone(),
             resolver: config.acme_resolver,
+            dashboard_host: config.dashboard_host.clone(),
             docker: config.swarm.then(|| config.docker.clone()),
             listeners: listeners.to_vec(),
             needs_token: config.secret.is_some() || config.token.is_some(),

@@ -53,6 +53,7 @@ enum Responder {
 pub(super) async fn check(monitor: &Monitor) -> Results {
     let mut results = Results::default();
     let hosts = monitor.routes.origins(|_| true).into_iter().map(|origin| origin.host);
+    let hosts = hosts.chain(monitor.settings.dashboard_host.clone().map(HostPattern::Exact));
     let names: BTreeSet<String> = hosts.filter(is_in_dns).map(|host| host.to_string()).collect();
     if names.is_empty() {
         results.skip("dns", "no route has a DNS name");

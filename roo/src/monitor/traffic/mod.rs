@@ -7,6 +7,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use roo_proxy::HostName;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tokio::time::Instant;
@@ -33,6 +34,8 @@ const MAX_AGE: Duration = Duration::from_secs(1);
 pub(super) struct Recorder {
     sampler: Sampler,
     history: History,
+    /// The rule of `--dashboard-host`. Its polling would dominate the charts of a small site.
+    ignored: Option<String>,
     /// When the last sample was taken, and the same in seconds since 1970.
     sampled: (Instant, u64),
 }
@@ -63,16 +66,21 @@ struct Answer {
 }
 
 impl Recorder {
-    pub(super) fn new(metrics: Metrics) -> Self {
+    pub(super) fn new(metrics: Metrics, dashboard_host: Option<&HostName>) -> Self {
         let sampled = (Instant::now(), now().as_secs());
-        Self { sampler: Sampler::new(metrics), history: History::default(), sampled }
+        let ignored = dashboard_host.map(|host| format!("{host}:https"));
+        Self { sampler: Sampler::new(metrics), history: History::default(), ignored, sampled }
     }
 
     /// Not inlined, so that profiles show the whole cost of collection under this name.
     #[inline(never)]
     fn sample(&mut self) {
         let mut batch = Batch::default();
-        self.sampler.sample(|route, sample| batch.add(route, sample));
+        self.sampler.sample(|route, sample| {
+            if self.ignored.as_deref() != Some(route) {
+                batch.add(route, sample);
+            }
+        });
         // Every interval starts with a sample, so these requests belong to the interval of the previous one.
         let (_, previous) = std::mem::replace(&mut self.sampled, (Instant::now(), now().as_secs()));
         self.history.record(previous, batch);
