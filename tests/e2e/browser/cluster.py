@@ -33,6 +33,8 @@ def the_dashboard_host_needs_a_login(page):
     log_in(page, FIRST.token)
     expect(page.locator("main header").first).to_contain_text("3 of 3 nodes up")
     expect(page.get_by_role("heading", level=1)).to_have_text("Everything is healthy")
+    # The dashboard's own requests are not traffic.
+    expect(card(page, "Requests").locator("strong")).to_have_text("0")
     assert FIRST.token not in page.evaluate("JSON.stringify([document.cookie, localStorage, sessionStorage])")
 
 
@@ -160,6 +162,8 @@ def hostile_names_stay_text(page):
     FIRST.put("../binary\u202e", b"\xff\x00")
     go(page, "/keys?prefix=..")
     expect(row(page, "../binary\\u202e")).to_contain_text("binary2 B")
+    page.get_by_role("searchbox").fill("../<img/")
+    expect(page.locator("tbody tr")).to_have_count(1)
     row(page, HOSTILE).click()
     expect_text_only(page, card(page, "Entry").locator("pre"))
     expect_text_only(page, card(page, "Entry").locator("dl"))
@@ -173,8 +177,9 @@ def hostile_names_stay_text(page):
     row(page, "cart").click()
     expect_text_only(page, card(page, "Instances"))
 
-    FIRST.route("odd.test:http", {"to": UPSTREAM, "headers": {"response": {"set": {"X-Note": HOSTILE}}}})
-    go(page, "/routes/odd.test:http")
+    FIRST.route("odd.test:http/a%3Cb%3E/", {"to": UPSTREAM, "headers": {"response": {"set": {"X-Note": HOSTILE}}}})
+    go(page, "/routes?q=odd")
+    row(page, "odd.test").click()
     expect_text_only(page, card(page, "Policies and settings"))
     expect_text_only(page, card(page, "History"))
 
@@ -188,7 +193,7 @@ def pages_fit_a_phone_and_have_a_dark_theme(page):
     for fragment in [
         "overview",
         "routes",
-        "routes/odd.test:http",
+        "routes/odd.test:http/a%253Cb%253E/",
         "certificates",
         "services",
         "hosts",
@@ -237,8 +242,14 @@ def killed_nodes_are_seen(page):
     expect(page.get_by_text("Without the traffic of 1 node")).to_be_visible()
     SECOND.kill()
     expect(page.get_by_role("heading", level=1)).to_have_text("The cluster has no quorum")
-    go(page, "/routes")
-    expect(row(page, "shop.test")).to_be_visible()
+    go(page, f"/routes/{SHOP}")
+    button(page, "Pause").click()
+    button(page.get_by_role("dialog"), "Pause").click()
+    expect(page.get_by_role("dialog").get_by_role("alert")).to_contain_text(re.compile("leader|quorum"))
+    page.keyboard.press("Escape")
+    for fragment, text in [("/certificates", "secure.test"), ("/keys", "binary"), ("/routes", "shop.test")]:
+        go(page, fragment)
+        expect(row(page, text)).to_be_visible()
     FIRST.kill()
     expect(page.get_by_role("alert")).to_contain_text("This node does not respond")
     expect(row(page, "shop.test")).to_be_visible()

@@ -142,7 +142,7 @@ function chartView({ title, unit, format, floor, lines }, points, summary, marke
         "div",
         [...new Set(markers.map((marker) => marker.index))].map((at) => h("span.marker", { style: left(at) })),
       ),
-      h("svg", { viewBox: "0 0 100 100", preserveAspectRatio: "none" }, paths),
+      h("svg", { viewBox: "0 0 100 100", preserveAspectRatio: "none", "aria-hidden": "true" }, paths),
       index >= 0 && h("span.cursor", { style: left(index) }),
     ),
     marked ? h("div.axis.change", marked.text) : timeAxis(points),
