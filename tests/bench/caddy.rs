@@ -8,6 +8,7 @@ use serde_json::json;
 use tokio::process::Command;
 
 use crate::certificate::Certificate;
+use crate::peers::Peer;
 use crate::proxy::{Front, HOST};
 use crate::support::context::Context;
 use crate::support::process::Process;
@@ -54,11 +55,11 @@ pub fn start(context: &Context, service: SocketAddr, certificate: &Certificate, 
 
 /// Runs the configuration in `file`, with all data under `context`.
 pub fn command(context: &Context, file: &Path) -> Command {
-    let mut command = Command::new(program::path("caddy"));
+    let mut command = Command::new(Peer::Caddy.path());
     command.arg("run").arg("--config").arg(file).env("HOME", context.dir()).env("XDG_DATA_HOME", context.dir());
     command
 }
 
 pub fn version() -> String {
-    program::version(&program::path("caddy"), "version")
+    program::version(&Peer::Caddy.path(), "version")
 }

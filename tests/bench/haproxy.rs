@@ -6,6 +6,7 @@ use anyhow::Result;
 use tokio::process::Command;
 
 use crate::certificate::Certificate;
+use crate::peers::Peer;
 use crate::proxy::{Front, Logs, log_file};
 use crate::support::context::Context;
 use crate::support::process::Process;
@@ -47,9 +48,9 @@ backend service
     );
     let file = context.path("haproxy.cfg");
     std::fs::write(&file, config)?;
-    let mut command = Command::new(program::path("haproxy"));
+    let mut command = Command::new(Peer::Haproxy.path());
     command.arg("-db").arg("-f").arg(&file);
     let server = Process::spawn(command, &output)?.into();
-    let version = program::version(&program::path("haproxy"), "-v");
+    let version = program::version(&Peer::Haproxy.path(), "-v");
     Ok(Front { name: "HAProxy", version, server, http, https, roots: certificate.pem.clone() })
 }

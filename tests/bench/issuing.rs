@@ -11,6 +11,7 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use crate::options::Options;
+use crate::peers::Peer;
 use crate::series::Series;
 use crate::server::Server;
 use crate::store::Dialect;
@@ -54,7 +55,7 @@ pub async fn run(options: &Options) -> Result<String> {
         eprintln!("round {round}: the last name after {:.1} and {:.1} s", roo.last.median(), caddy.last.median());
     }
     let mut table = Table::new(["", "first, s", "median, s", "last, s", "CPU, s", "orders at the CA"]);
-    let version = program::version(&program::path("caddy"), "version");
+    let version = program::version(&Peer::Caddy.path(), "version");
     for (name, figures) in [("Roo".to_owned(), &roo), (format!("Caddy {version}"), &caddy)] {
         let seconds = |series: &Series| format!("{:.2}", series.median());
         let orders = format!("{:.0}", figures.orders.median());
@@ -124,7 +125,7 @@ async fn with_caddy(names: &[String]) -> Result<Round> {
     });
     let file = context.path("caddy.json");
     std::fs::write(&file, config.to_string())?;
-    let mut command = Command::new(program::path("caddy"));
+    let mut command = Command::new(Peer::Caddy.path());
     command.arg("run").arg("--config").arg(&file).env("HOME", context.dir()).env("XDG_DATA_HOME", context.dir());
     let server = Server::from(Process::spawn(command, &context.path("caddy.log"))?);
     until("Caddy answers", async || {

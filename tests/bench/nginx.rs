@@ -6,6 +6,7 @@ use anyhow::Result;
 use tokio::process::Command;
 
 use crate::certificate::Certificate;
+use crate::peers::Peer;
 use crate::proxy::{BODY, Front, LARGE_BYTES, LARGE_PATH, Logs, log_file};
 use crate::server::Server;
 use crate::support::context::Context;
@@ -79,7 +80,7 @@ pub fn upstream(service: SocketAddr) -> String {
 }
 
 pub fn version() -> String {
-    program::version(&program::path("nginx"), "-v")
+    program::version(&Peer::Nginx.path(), "-v")
 }
 
 /// Starts it with one worker and `servers` in its configuration, everything it writes under `name`.
@@ -106,7 +107,7 @@ pub fn spawn(context: &Context, name: &str, servers: &str) -> Result<Server> {
          }}"
     );
     std::fs::write(dir.join("nginx.conf"), config)?;
-    let mut command = Command::new(program::path("nginx"));
+    let mut command = Command::new(Peer::Nginx.path());
     command.arg("-e").arg("stderr").arg("-p").arg(&dir).arg("-c").arg("nginx.conf");
     Ok(Process::spawn(command, &context.path(&format!("{name}.log")))?.into())
 }

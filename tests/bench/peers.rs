@@ -1,7 +1,8 @@
 //! Selects the proxies that Roo is compared with: the newest installed copy of each. `tests/e2e/bench_peers.rs` tests this.
 
 use std::path::{Path, PathBuf};
-use std::process::Command;
+
+use super::program;
 
 /// A proxy that Roo is compared with.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -31,6 +32,11 @@ impl Peer {
 
     pub fn program(self) -> String {
         self.name().to_lowercase()
+    }
+
+    /// The newest copy on this machine.
+    pub fn path(self) -> PathBuf {
+        Places::of_this_machine().copies(self).pop().map_or_else(|| self.program().into(), |copy| copy.path)
     }
 
     fn version_argument(self) -> &'static str {
@@ -68,7 +74,12 @@ impl Places {
         let name = peer.program();
         let installed = |directory: &Path, is_conda_forge| {
             let path = directory.join(&name);
-            Some(Installed { peer, version: version(&path, peer.version_argument())?, path, is_conda_forge })
+            Some(Installed {
+                peer,
+                version: program::try_version(&path, peer.version_argument())?,
+                path,
+                is_conda_forge,
+            })
         };
         let system = self.system.iter().find_map(|directory| installed(directory, false));
         let conda_forge = installed(&self.tools.join(&name).join("bin"), true);
@@ -136,16 +147,6 @@ impl Selection {
 }
 
 const INSTALL: &str = "run `misc/install.sh bench`";
-
-/// The first number of the form `1.2.3` that `program` prints for `argument`.
-pub fn version(program: &Path, argument: &str) -> Option<String> {
-    let output = Command::new(program).arg(argument).output().ok()?;
-    let text = [output.stdout, output.stderr].concat();
-    let text = String::from_utf8_lossy(&text);
-    // The loader's message about a missing library has numbers too, but its exit code is 127.
-    let mut words = text.split(|c: char| !c.is_ascii_digit() && c != '.').filter(|_| output.status.code() != Some(127));
-    words.find(|word| word.contains('.') && word.starts_with(|c: char| c.is_ascii_digit())).map(str::to_owned)
-}
 
 /// The parts of a version, which compare in the order of releases.
 pub fn numbers(version: &str) -> Vec<u32> {

@@ -9,6 +9,7 @@ use crate::contest::{self, Proxy};
 use crate::load::{IN_FLIGHT, Target};
 use crate::nginx::Service;
 use crate::options::Options;
+use crate::peers::Peer;
 use crate::proxy::{HOST, LARGE_BYTES, LARGE_PATH, LOAD_CORE};
 use crate::support::cluster::Start;
 use crate::support::context::Context;
@@ -43,7 +44,7 @@ pub async fn run(options: &Options) -> Result<String> {
     Ok(format!(
         "\n### TCP\n\nBeside HAProxy {} in TCP mode, each with one worker. {IN_FLIGHT} connections download 1 MiB responses, or carry one \
          small request each.\n\n{table}",
-        program::version(&program::path("haproxy"), "-v"),
+        program::version(&Peer::Haproxy.path(), "-v"),
     ))
 }
 
@@ -74,7 +75,7 @@ listen clients
     );
     let file = context.path(&format!("haproxy-{}.cfg", address.port()));
     std::fs::write(&file, config)?;
-    let mut command = Command::new(program::path("haproxy"));
+    let mut command = Command::new(Peer::Haproxy.path());
     command.arg("-db").arg("-f").arg(&file);
     Ok(Proxy { name, server: Process::spawn(command, &file.with_extension("log"))?.into(), address })
 }

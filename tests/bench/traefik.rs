@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 use tokio::process::Command;
 
 use crate::certificate::Certificate;
+use crate::peers::Peer;
 use crate::proxy::{Front, HOST};
 use crate::server::Server;
 use crate::support::context::Context;
@@ -40,7 +41,7 @@ pub fn services(service: SocketAddr) -> Value {
 }
 
 pub fn version() -> String {
-    program::version(&program::path("traefik"), "version")
+    program::version(&Peer::Traefik.path(), "version")
 }
 
 /// Starts it on one thread, with a dynamic configuration and the `flags` of its entry points.
@@ -48,7 +49,7 @@ pub fn spawn(context: &Context, config: &Value, flags: &[String]) -> Result<Serv
     // JSON is valid YAML.
     let file = context.path("routes.yml");
     std::fs::write(&file, config.to_string())?;
-    let mut command = Command::new(program::path("traefik"));
+    let mut command = Command::new(Peer::Traefik.path());
     command.current_dir(context.dir()).env("GOMAXPROCS", "1");
     command.args(["--global.checkNewVersion=false", "--global.sendAnonymousUsage=false"]).args(flags);
     command.arg(format!("--providers.file.filename={}", file.display())).arg("--providers.file.watch=false");

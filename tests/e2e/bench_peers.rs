@@ -3,6 +3,9 @@
 #[allow(dead_code, reason = "the benchmarks use the rest")]
 #[path = "../bench/peers.rs"]
 mod peers;
+#[allow(dead_code, reason = "the benchmarks use the rest")]
+#[path = "../bench/program.rs"]
+mod program;
 
 use std::process::Command;
 

@@ -8,6 +8,7 @@ use tokio::time::Instant;
 use super::authority::Certificates;
 use super::{Figures, answers, name};
 use crate::nginx::Service;
+use crate::peers::Peer;
 use crate::series::Series;
 use crate::support::context::Context;
 use crate::support::https::Https;
@@ -44,7 +45,7 @@ backend service
     let file = context.path("haproxy-names.cfg");
     std::fs::write(&file, config)?;
     let spawn = |former: Option<u32>| {
-        let mut command = Command::new(program::path("haproxy"));
+        let mut command = Command::new(Peer::Haproxy.path());
         command.arg("-db").arg("-f").arg(&file);
         if let Some(former) = former {
             command.arg("-x").arg(&socket).arg("-sf").arg(former.to_string());
@@ -71,7 +72,7 @@ backend service
         name_more.push(began.elapsed().as_secs_f64() * 1e3);
         process = next;
     }
-    let version = program::version(&program::path("haproxy"), "-v");
+    let version = program::version(&Peer::Haproxy.path(), "-v");
     let count = certificates.count;
     Ok(Figures { name: format!("HAProxy {version}"), count, start, memory, route: None, name_more })
 }
