@@ -57,9 +57,12 @@ async fn a_session_works_on_every_node_until_logout_or_the_end_of_its_token() ->
         scoped.at(node).wait_logged_out().await?;
     }
 
-    let mut names = (0..).map(|number| format!("brief{number}"));
+    // On a busy machine the token may expire first. Such failures must not limit the other visitors.
+    let (mut names, hurried) = (0.., Visitor { source: [127, 0, 0, 5].into(), ..stranger.clone() });
     let brief = until("a login precedes the token's expiry", async || {
-        stranger.logged_in(&add_token(first, json!({ "name": names.next(), "admin": true, "ttl": "4s" })).await?).await
+        let grant = json!({ "name": format!("brief{}", names.next().unwrap_or(0)), "admin": true, "ttl": "3s" });
+        let created = first.api.call(Method::POST, "/roo/v1/tokens", grant.to_string()).await?.json()?;
+        hurried.logged_in(created["token"].as_str().unwrap_or_default()).await
     });
     brief.await?.wait_logged_out().await?;
 
