@@ -1,6 +1,7 @@
 //! nginx: one of the peers, and the service behind all of them.
 
 use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
 
 use anyhow::Result;
 use tokio::process::Command;
@@ -33,7 +34,7 @@ impl Service {
              }}",
             large.display()
         );
-        Ok(Self { address, server: spawn(context, "service", &config)? })
+        Ok(Self { address, server: spawn(context, &system(), "service", &config)? })
     }
 }
 
@@ -44,8 +45,10 @@ pub fn start(context: &Context, service: SocketAddr, certificate: &Certificate, 
         Logs::On => format!("access_log {} combined buffer=64k flush=1s;", log_file(context, "nginx").display()),
     };
     let [http, https] = ports::free()?;
+    let newest = Peer::Nginx.path();
+    let version = version(&newest);
     // Since 1.25.1 it is a directive.
-    let http2 = if peers::numbers(&version()) < vec![1, 25, 1] { " http2" } else { "; http2 on" };
+    let http2 = if peers::numbers(&version) < vec![1, 25, 1] { " http2" } else { "; http2 on" };
     let config = format!(
         "{upstream}
          server {{
@@ -61,8 +64,8 @@ pub fn start(context: &Context, service: SocketAddr, certificate: &Certificate, 
         certificate = certificate.certificate.display(),
         key = certificate.key.display(),
     );
-    let server = spawn(context, "nginx", &config)?;
-    Ok(Front { name: "nginx", version: version(), server, http, https, roots: certificate.pem.clone() })
+    let server = spawn(context, &newest, "nginx", &config)?;
+    Ok(Front { name: "nginx", version, server, http, https, roots: certificate.pem.clone() })
 }
 
 /// The body of a `location` that forwards to [`upstream`].
@@ -79,13 +82,18 @@ pub fn upstream(service: SocketAddr) -> String {
     format!("upstream service {{ server {service}; keepalive 64; keepalive_requests 1000000000; }}")
 }
 
-pub fn version() -> String {
-    program::version(&Peer::Nginx.path(), "-v")
+/// The copy on `PATH`, which need not be the newest.
+pub fn system() -> PathBuf {
+    program::path("nginx")
+}
+
+pub fn version(nginx: &Path) -> String {
+    program::version(nginx, "-v")
 }
 
 /// Starts it with one worker and `servers` in its configuration, everything it writes under `name`.
 /// `user` applies only if root starts it; another user might not be able to read the files under `context`.
-pub fn spawn(context: &Context, name: &str, servers: &str) -> Result<Server> {
+pub fn spawn(context: &Context, nginx: &Path, name: &str, servers: &str) -> Result<Server> {
     let dir = context.path(name);
     std::fs::create_dir(&dir)?;
     let config = format!(
@@ -107,7 +115,7 @@ pub fn spawn(context: &Context, name: &str, servers: &str) -> Result<Server> {
          }}"
     );
     std::fs::write(dir.join("nginx.conf"), config)?;
-    let mut command = Command::new(Peer::Nginx.path());
+    let mut command = Command::new(nginx);
     command.arg("-e").arg("stderr").arg("-p").arg(&dir).arg("-c").arg("nginx.conf");
     Ok(Process::spawn(command, &context.path(&format!("{name}.log")))?.into())
 }

@@ -27,7 +27,7 @@ pub async fn run(options: &Options) -> Result<String> {
     let (mut all, mut versions) = (vec![roo], Vec::new());
     if options.peers.has(Peer::Nginx) {
         all.push(peers::nginx(&context, service.address)?);
-        versions.push(format!("nginx {}", nginx::version()));
+        versions.push(format!("nginx {}", nginx::version(&nginx::system())));
     }
     if options.peers.has(Peer::Traefik) {
         all.push(peers::traefik(&context, service.address)?);
