@@ -91,7 +91,7 @@ impl HeaderEdits {
         self.edits().iter().filter(|edit| edit.removes).map(|edit| &edit.name)
     }
 
-    fn added(&self) -> impl Iterator<Item = (&HeaderName, &HeaderValue)> {
+    pub(crate) fn added(&self) -> impl Iterator<Item = (&HeaderName, &HeaderValue)> {
         self.edits().iter().filter_map(|edit| Some((&edit.name, edit.added.as_ref()?)))
     }
 }
@@ -154,7 +154,7 @@ impl HeaderEdits {
     }
 
     #[inline(always)]
-    fn removes(&self, name: &[u8]) -> bool {
+    pub(crate) fn removes(&self, name: &[u8]) -> bool {
         self.removed().any(|removed| is_same(removed, name))
     }
 }

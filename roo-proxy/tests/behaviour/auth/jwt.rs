@@ -227,3 +227,21 @@ fn settings_that_would_admit_forged_tokens_are_refused() {
         assert!(!error.contains("hunter2") && !error.contains(&bare[..30]), "{error}");
     }
 }
+
+#[tokio::test]
+async fn a_forward_auth_service_gets_the_claims_and_not_the_clients_headers() {
+    let (bench, upstream, signer) = (Bench::start(), Upstream::echo("shop").await, Signer::secret(SECRET));
+    let auth = Upstream::serve(|request| {
+        let identity =
+            request.headers().iter().filter(|(name, _)| ["x-user", "x_user", "x-role"].contains(&name.as_str()));
+        let identity: Vec<_> = identity.map(|(name, value)| format!("{name}={}", value.to_str().unwrap())).collect();
+        std::future::ready(Response::builder().status(403).body(full(identity.join(" "))).unwrap())
+    })
+    .await;
+    let jwt = json!({"key": SECRET, "algorithms": ["HS256"], "claims_to_headers": {"sub": "X-User", "role": "X-Role"}});
+    protect(&bench, &upstream, json!({"auth": {"jwt": jwt, "forward": {"url": auth.url()}}}));
+    let bearer = format!("Authorization: Bearer {}", signer.token(json!({})));
+    let response = ask(&bench, &[&bearer, "X-User: root", "X_User: root", "X-Role: admin"]).await;
+    assert_eq!(outcome(&response), (403, "auth-denied"));
+    assert_eq!(response.split_once("\r\n\r\n").unwrap().1, "x-user=ann");
+}

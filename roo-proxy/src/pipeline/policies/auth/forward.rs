@@ -105,7 +105,11 @@ impl Forward {
             Kind::Hop => field.name.eq_ignore_ascii_case(b"proxy-authorization") && field.value.starts_with(b"Basic "),
             _ => false,
         });
+        // The verified claims of a JWT replace the client's headers, as they do for the upstream.
+        let claims = &context.edits.headers;
+        let passed = passed.filter(|field| !claims.removes(field.name));
         let mut headers = Vec::with_capacity(request.fields.len() + 8);
+        headers.extend(claims.added().map(|(name, value)| (name.clone(), value.clone())));
         headers.extend(passed.filter_map(|field| {
             Some((HeaderName::from_bytes(field.name).ok()?, HeaderValue::from_bytes(field.value).ok()?))
         }));
