@@ -31,6 +31,8 @@ const ROUTES: usize = 20;
 /// Whole periods of the nodes' 1.5 s health checks of each other.
 const WINDOW: Duration = Duration::from_secs(6);
 const QUICK_WINDOW: Duration = Duration::from_millis(1500);
+/// Each node connects to a new one at its next health check. Those handshakes are no idle cost.
+const CONNECT_WITHIN: Duration = Duration::from_secs(3);
 /// Keeps single writes from sharing a Raft message.
 const WRITE_PAUSE: Duration = Duration::from_millis(20);
 
@@ -118,8 +120,7 @@ impl<'a> Stage<'a> {
         });
         let (leader, term) = settled.await?;
         let window = if options.quick { QUICK_WINDOW } else { WINDOW };
-        // Each node connects to the new ones within a period of its health checks.
-        sleep(window / 2).await;
+        sleep(CONNECT_WITHIN).await;
         Ok(Self { options, nodes, upstream, leader, term, window })
     }
 
