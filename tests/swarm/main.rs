@@ -43,6 +43,8 @@ mod tasks;
 mod traffic;
 
 // Shared with other tests; only a part is needed here.
+#[path = "../../roo-proxy/tests/behaviour/http3/client.rs"]
+mod http3_client;
 #[allow(dead_code, unused_imports)]
 #[path = "../e2e/support/mod.rs"]
 mod support;

@@ -6,6 +6,7 @@ use http::Method;
 use crate::deploy::{self, Trust};
 use crate::engine::Engine;
 use crate::fleet::{Fleet, step};
+use crate::http3_client::{self, Client};
 use crate::rounds::none_failed;
 use crate::scaling;
 use crate::shell::output;
@@ -19,7 +20,7 @@ pub async fn a_rolling_update_loses_no_request(fleet: &mut Fleet) -> Result<()> 
     let (manager, worker) = (fleet.node(1), fleet.node(2));
     fleet.swarm_of(1).await?;
     deploy::prepare(manager).await?;
-    deploy::stack(manager, Trust::Kin, &[("ROO_START_DELAY", "1s")]).await?;
+    deploy::stack(manager, Trust::Kin, &[("ROO_START_DELAY", "1s"), ("ROO_HTTP3", "true")]).await?;
     tokio::try_join!(deploy::one_cluster_of(fleet), stage::service(fleet), every_variable_is_passed_on(manager))?;
 
     let traffic = stage::traffic(fleet, Load::Medium).await?;
@@ -88,7 +89,8 @@ async fn a_second_service_has_a_protected_path(manager: &Engine, worker: &Engine
     let users = "roo.auth.basic=alice:$apr1$jm0VfJPM$4diALCptBApgqyf4sxKKS1";
     let labels = [host.as_str(), "roo.path=/api", "roo.path.strip=true", users].map(|label| ["--label", label]);
     deploy::origin(manager, "api", labels.as_flattened()).await?;
-    let https = Https::trusting(&deploy::verb(manager, &["ca", "root"]).await?)?;
+    let ca = deploy::verb(manager, &["ca", "root"]).await?;
+    let https = Https::trusting(&ca)?;
     let address = (worker.address, 443).into();
     until("the worker serves /api to a client with the password", async || {
         let mut request = request(Method::GET, HOST, "/api/users", "");
@@ -100,6 +102,12 @@ async fn a_second_service_has_a_protected_path(manager: &Engine, worker: &Engine
     .await?;
     let (refused, open) = (https.get(address, HOST, "/api/users").await?, https.get(address, HOST, "/apix").await?);
     ensure!(refused.status == 401 && open.text() == "/apix", "{refused:?} {open:?}");
+
+    // The same over the UDP port that the stack file publishes.
+    ensure!(open.header("alt-svc").starts_with("h3=\":443\""), "{open:?}");
+    let client = Client::connect(&http3_client::config(&ca), address, HOST).await?;
+    let (refused, open) = (client.get(HOST, "/api/users").await, client.get(HOST, "/apix").await);
+    ensure!(refused.status == 401 && open.body == b"/apix", "{refused:?} {open:?}");
     Ok(())
 }
 

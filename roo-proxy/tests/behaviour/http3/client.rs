@@ -136,7 +136,9 @@ pub(crate) struct Client {
 
 impl Client {
     pub(crate) async fn connect(config: &ClientConfig, to: SocketAddr, name: &str) -> Result<Client, ConnectionError> {
-        let quic = endpoint().connect_with(config.clone(), to, name).expect("a valid name").await?;
+        let unspecified = || Endpoint::client(([0; 4], 0).into()).expect("a UDP socket");
+        let endpoint = if to.ip().is_loopback() { endpoint() } else { unspecified() };
+        let quic = endpoint.connect_with(config.clone(), to, name).expect("a valid name").await?;
         let mut control = quic.open_uni().await?;
         let _ = control.write_all(&[varint(0), frame(SETTINGS, [])].concat()).await;
         Ok(Client { quic, control })
