@@ -235,6 +235,6 @@ async fn a_tcp_health_check_of_the_raft_port_is_not_logged_but_a_wrong_secret_is
         Ok(output)
     })
     .await?;
-    ensure!(!output.lines().any(|line| line.contains(REFUSED) && line.contains("eof")), "{output}");
+    ensure!(!output.lines().any(|line| line.contains(REFUSED) && line.contains("end of file")), "{output}");
     Ok(())
 }
