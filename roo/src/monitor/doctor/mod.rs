@@ -197,7 +197,7 @@ impl Monitor {
 
 fn voters(status: &Status) -> Option<Finding> {
     let voters = status.members.iter().filter(|member| member.voter).count();
-    (voters > 0 && voters % 2 == 0).then(|| {
+    (voters > 0 && voters.is_multiple_of(2)).then(|| {
         let message = format!(
             "the cluster has {voters} voters and needs {} of them for a quorum, so it survives no more failures than with {}",
             voters / 2 + 1,
