@@ -66,16 +66,11 @@ fi
 # Programs that Debian lacks come from conda-forge. Without micromamba, the tests that use them say what they left out.
 if [ "$task" != deny ] && has micromamba; then
   tools=$HOME/.cache/roo/tools
-<<<<<<< HEAD
-  for package in oauth2-proxy traefik biome typescript; do
-    has "$package" || [ -x "$tools/$package/bin/${package/typescript/tsc}" ] ||
-=======
-  packages=(oauth2-proxy traefik)
+  packages=(oauth2-proxy traefik biome typescript)
   [ "$task" != bench ] || packages=(traefik caddy nginx)
   for package in "${packages[@]}"; do
     # The benchmarks take the newer of the system's copy and this one.
-    { [ "$task" != bench ] && has "$package"; } || [ -x "$tools/$package/bin/$package" ] ||
->>>>>>> ce9b1e8 (bench: add current peers, HTTP/3, memory at rest and 50 learners)
+    { [ "$task" != bench ] && has "$package"; } || [ -x "$tools/$package/bin/${package/typescript/tsc}" ] ||
       micromamba create --yes --quiet --prefix "$tools/$package" --channel conda-forge "$package" >/dev/null ||
       echo "cannot install $package from conda-forge" >&2
   done
