@@ -207,9 +207,9 @@ impl<'a> Stage<'a> {
                 }
                 Ok(())
             });
-            let (window, _) = Window::of(self.nodes, requests).await?;
-            let calls =
-                self.window.div_duration_f64(REPORT_INTERVAL) * (reporters.len() * (self.nodes.len() - 1)) as f64;
+            let (window, rounds) = Window::of(self.nodes, requests).await?;
+            let reports = self.window.div_duration_f64(REPORT_INTERVAL).min(rounds);
+            let calls = reports * (reporters.len() * (self.nodes.len() - 1)) as f64;
             anyhow::Ok(sum(&window.per_operation(idle, calls)))
         };
         Ok(cost(LIMITED_HOST).await?.minus(cost(unlimited).await?))
