@@ -21,8 +21,8 @@ use crate::{HOST, options};
 const FLOOD_ROUNDS_MAX: usize = 50_000;
 const FLOOD_MEMORY_MAX: u64 = 16 << 20;
 
-/// For one connection with [`SLOW_STREAMS`] requests, including their upstream connections.
-const SLOW_MEMORY_MAX: u64 = 12 << 20;
+/// For one connection of each kind with [`SLOW_STREAMS`] requests, including their upstream connections.
+const SLOW_MEMORY_MAX: u64 = 24 << 20;
 const SLOW_STREAMS: usize = 40;
 
 async fn start(flags: &[&str]) -> Result<(Front, ClientConfig)> {
@@ -119,8 +119,11 @@ async fn slow_clients_time_out_and_hold_bounded_memory() -> Result<()> {
         let client = Client::connect(&config, front.node.https, HOST).await?;
         let mut streams = Vec::new();
         for _ in 0..SLOW_STREAMS {
-            streams.extend(client.try_open(bytes).await);
-            streams.last_mut().filter(|_| *ends).map(Stream::finish);
+            let Some(mut stream) = client.try_open(bytes).await else { break };
+            if *ends {
+                stream.finish();
+            }
+            streams.push(stream);
         }
         let code = client.closed().await;
         ensure!(code == h3::NO_ERROR, "{name}: code {code:#x}");
@@ -132,7 +135,7 @@ async fn slow_clients_time_out_and_hold_bounded_memory() -> Result<()> {
         .collect::<Result<()>>()?;
     let cost = meter.read()?;
     println!("{connections} connections of each kind: {cost}");
-    ensure!(cost.memory < 2 * SLOW_MEMORY_MAX * connections as u64, "{cost}");
+    ensure!(cost.memory < SLOW_MEMORY_MAX * connections as u64, "{cost}");
     good.end().await.map(drop)
 }
 

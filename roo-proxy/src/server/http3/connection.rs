@@ -157,7 +157,8 @@ impl Connection {
             Error::Connection(code, reason) if self.close(code, reason) => {
                 tracing::debug!(peer = %self.client.peer.address, reason, "closed an HTTP/3 connection");
                 let counters = &self.counters;
-                if code == EXCESSIVE_LOAD { &counters.floods } else { &counters.protocol_errors }.increment(1);
+                let counter = if code == EXCESSIVE_LOAD { &counters.floods } else { &counters.protocol_errors };
+                counter.increment(1);
             }
             Error::Stream(MESSAGE_ERROR) | Error::TooLarge => self.counters.protocol_errors.increment(1),
             Error::Connection(..) | Error::Stream(_) | Error::Closed => {}
