@@ -61,7 +61,7 @@ function app() {
   const oncreate = (/** @type {HTMLElement} */ main) => {
     scrollTo(0, 0);
     if (!document.querySelector("dialog")) main.focus({ preventScroll: true });
-    document.querySelector("nav [aria-current]")?.scrollIntoView({ block: "nearest", inline: "nearest" });
+    document.querySelector("nav [aria-current]")?.scrollIntoView({ block: "nearest", inline: "center" });
   };
   return h(
     "div.shell",

@@ -43,7 +43,7 @@ function expiry({ not_before: from, not_after: until }) {
   if (!from || !until) return h("span.faint", NONE);
   const left = Math.max(0, Math.min(1, (Date.parse(until) - Date.now()) / (Date.parse(until) - Date.parse(from))));
   const tone = left < 0.1 ? "error" : left < 0.25 ? "warning" : "ok";
-  return h("span.expiry", h("span.meter", { class: tone, style: { "--value": `${left * 100}%` } }), time(until));
+  return h("span.expiry", h("span.meter.wide", { class: tone, style: { "--value": `${left * 100}%` } }), time(until));
 }
 
 /** @param {Api.Certificate} certificate */

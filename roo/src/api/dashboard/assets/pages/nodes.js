@@ -63,7 +63,7 @@ function nodeTable(nodes) {
     behind === null ? NONE : `${count(behind)} ${behind === 1 ? "entry" : "entries"}`;
   const sorted = nodes.toSorted((one, other) => one.address.localeCompare(other.address, "en", { numeric: true }));
   return table(sorted, (node) => node.id, [
-    ["Address", (node) => [h("strong", node.address), " ", node.this && tag("this node")], "grow"],
+    ["Address", (node) => [h("strong", node.address), " ", node.this && tag("this node", { class: "wide" })], "grow"],
     ["Role", ({ role }) => (role === "leader" ? tag("Leader", { class: "accent" }) : capitalized(role))],
     ["State", state],
     ["ID", (node) => h("span.mono.muted", node.id), "wider"],

@@ -1,6 +1,6 @@
 // The overview: is everything up, why not, and what changed.
 
-import { button, card, empty, loaded, segmented } from "../components/basics.js";
+import { button, card, loaded, segmented } from "../components/basics.js";
 import { rangePicker, trafficCharts } from "../components/charts.js";
 import { findingList, useAttention } from "../components/findings.js";
 import { changeList } from "../components/history.js";
@@ -29,17 +29,13 @@ export function overviewPage() {
     ["", "Requests"],
     ["errors", "Errors"],
   ]);
-  const topRoutes = loaded(routes, (rows) => {
-    if (rows.length) return routeTable(rows, true);
-    const hasRoutes = Number(routes.headers?.get("X-Roo-Total")) > 0;
-    return hasRoutes ? empty(`No ${sort} in the last 5 minutes`, "The Routes page lists all routes.") : noRoutes();
-  });
+  const topRoutes = loaded(routes, (rows) => (rows.length ? routeTable(rows, true) : noRoutes()));
   const recentChanges = loaded(changes, (all) => changeList(all.slice(0, CHANGES_SHOWN)));
   return [
     h("header.page-header", headline(attention, traffic.data, routes.headers), rangePicker()),
     attention.data && attentionCard(attention.data),
     loaded(traffic, (data) => trafficCharts(data, changes.data)),
-    h("div.columns", card("Top routes", topRoutes, order), card("Recent changes", recentChanges)),
+    h("div.columns.level", card("Top routes", topRoutes, order), card("Recent changes", recentChanges)),
   ];
 }
 

@@ -36,8 +36,10 @@ export function routesPage() {
     ["errors", "Errors"],
   ]);
   const list = loaded(routes, (rows) => [
-    rows.length ? routeTable(rows) : nothingFound(search, sort),
-    headerPager(routes),
+    rows.length ? routeTable(rows) : nothingFound(search),
+    sort
+      ? rows.length === PAGE_SIZE && h("footer.pager.muted", `The ${PAGE_SIZE} routes with the most ${sort}`)
+      : headerPager(routes),
   ]);
   return [
     pageHeader("Routes", total && `${total} · traffic of the last 5 minutes`, addButton()),
@@ -46,9 +48,8 @@ export function routesPage() {
   ];
 }
 
-/** @param {string} search @param {string} sort */
-function nothingFound(search, sort) {
-  if (sort) return empty(`No ${sort} in the last 5 minutes`, "Order by name to see all routes.");
+/** @param {string} search */
+function nothingFound(search) {
   if (!search) return noRoutes();
   const explain = h("a.button", { href: href("explain", "", { url: search }) }, "Explain it as a URL");
   return empty("No route matches", "A wildcard route may still serve this host.", explain);
