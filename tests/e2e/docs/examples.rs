@@ -30,6 +30,7 @@ pages! {
     automatic_https: "docs/how-to/automatic-https.md",
     backup: "docs/how-to/backup.md",
     behind_a_load_balancer: "docs/how-to/behind-a-load-balancer.md",
+    dashboard: "docs/how-to/dashboard.md",
     dispatch: "docs/how-to/dispatch.md",
     dns_and_prometheus: "docs/how-to/dns-and-prometheus.md",
     dns_providers: "docs/how-to/dns-providers.md",
