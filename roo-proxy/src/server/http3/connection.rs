@@ -186,7 +186,7 @@ impl Connection {
         }
     }
 
-    /// Enlarges the receive window once so many bytes of one request body were forwarded.
+    /// Enlarges the receive window if so many bytes of one request body were announced or forwarded.
     pub(super) fn note_upload(&self, bytes: u64) {
         if bytes < LARGE_UPLOAD_BYTES || self.upload_window.get().is_some() {
             return;

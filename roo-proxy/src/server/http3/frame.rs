@@ -20,6 +20,9 @@ pub(super) const MAX_PUSH_ID: u64 = 0xd;
 pub(super) const UNEXPECTED: Error = Error::Connection(FRAME_UNEXPECTED, "a frame is not allowed here");
 pub(super) const TRUNCATED: Error = Error::Connection(FRAME_ERROR, "a frame is truncated");
 
+/// quinn joins small fragments into chunks of any size, and what is read no longer counts towards flow control.
+const CHUNK_BYTES_MAX: usize = 16 * 1024;
+
 /// Whether a frame type has a meaning in HTTP/3, or is forbidden because it has one in HTTP/2. Others are ignored.
 pub(super) fn is_defined(kind: u64) -> bool {
     kind <= 0x9 || kind == MAX_PUSH_ID
@@ -96,7 +99,9 @@ impl Reader {
     /// Ready with `true` once there are bytes in `chunk`, with `false` at the end of the stream.
     fn poll_fill(&mut self, context: &mut Context<'_>) -> Poll<Result<bool, Error>> {
         while self.chunk.is_empty() && !self.is_finished {
-            match ready!(pin!(self.stream.read_chunk(usize::MAX, true)).poll(context)).map_err(|_| Error::Closed)? {
+            match ready!(pin!(self.stream.read_chunk(CHUNK_BYTES_MAX, true)).poll(context))
+                .map_err(|_| Error::Closed)?
+            {
                 Some(chunk) => {
                     self.connection.client.activity.read(chunk.bytes.len());
                     self.chunk = chunk.bytes;

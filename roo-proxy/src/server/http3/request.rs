@@ -47,6 +47,12 @@ pub(super) async fn serve(connection: Rc<Connection>, send: SendStream, receive:
         }
         checked = frame(&request, stream.is_end(), key.is_some()).map(|framing| request.framing = framing);
     }
+    // Already now: while the request waits, its unread body would fill the window and block the headers of all others.
+    match request.framing {
+        Framing::Length(length) => connection.note_upload(length),
+        Framing::Chunked => connection.note_upload(u64::MAX),
+        _ => {}
+    }
     let mut downlink = Downlink::new(stream, request.framing);
     pin!(multiplexed::answer(client, &request, checked, key.as_deref(), &mut downlink)).await;
     drop(request);

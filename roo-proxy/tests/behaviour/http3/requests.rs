@@ -205,3 +205,29 @@ async fn cancelling_or_closing_releases_the_upstream() {
     }
     until("the connection is gone", || bench.control.stats().connections == 0).await;
 }
+
+#[tokio::test]
+async fn an_upload_that_is_not_read_yet_does_not_block_other_requests() {
+    let auth = Upstream::serve(async |request| {
+        if request.headers()["x-forwarded-method"] == "POST" {
+            std::future::pending::<()>().await;
+        }
+        http::Response::new(crate::client::full(""))
+    });
+    let (auth, upstream) = (auth.await, Upstream::echo("a").await);
+    let route = json!({"to": upstream.url(), "auth": {"forward": {"url": auth.url(), "timeout": "30s"}}});
+    let body = vec![0; 768 << 10];
+    for length in [&[("content-length", &*body.len().to_string())][..], &[]] {
+        let (_bench, client) = connected(Config::default(), &route).await;
+        let mut upload = client.open(&request("POST", HOST, "/", length)).await;
+        let other = async {
+            upload.send.write_all(&frame(DATA, &body)).await.unwrap();
+            client.get(HOST, "/").await.status
+        };
+        tokio::select! {
+            biased;
+            _ = upload.frames.next() => panic!("the other request waited for the upload's response"),
+            status = other => assert_eq!(status, 200),
+        }
+    }
+}
