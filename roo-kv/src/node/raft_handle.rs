@@ -68,6 +68,11 @@ impl RaftHandle {
         metrics.membership_config.nodes().map(|(id, peer)| (NodeId(*id), peer.clone())).collect()
     }
 
+    /// One member, without copying the others.
+    pub(crate) fn member(&self, id: NodeId) -> Option<Peer> {
+        self.raft.metrics().borrow_watched().membership_config.get_node(&id.0).cloned()
+    }
+
     /// Founds the cluster with these members; does nothing if that has happened.
     pub(crate) async fn bootstrap(&self, founders: &BTreeMap<u64, String>) {
         if !matches!(self.raft.is_initialized().await, Ok(false)) {

@@ -49,7 +49,7 @@ impl Store {
             let answering = tokio::time::timeout(timeout, node.topics.answer(member, topic, request));
             return answering.await.unwrap_or(Err(CallError::Timeout { timeout }));
         }
-        let peer = node.raft.members().remove(&member).ok_or(CallError::NotAMember)?;
+        let peer = node.raft.member(member).ok_or(CallError::NotAMember)?;
         let ask = Ask::Call { topic: topic.to_owned(), request };
         match node.links.ask(member, Some(&peer.address), ask, timeout).await {
             Ok(Answer::Called { response }) => Ok(response),
