@@ -124,6 +124,7 @@ declare namespace Api {
     route?: { origin: string; error: string | null };
     rules?: { key: string; matched: boolean; why: string }[];
     policies?: { policy: string; effect: string }[];
+    refused_by?: string | null;
     certificate?: { name?: string; state: string; note?: string } | null;
     instances?: { destination: string; address: string | null; percent: number; state: string; why: string }[];
     near?: { origin: string; why: string }[];

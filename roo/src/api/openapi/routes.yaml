@@ -255,6 +255,10 @@ components:
             revision: {type: [integer, "null"]}
             error: {type: [string, "null"]}
         policies: {type: array, items: {type: object, properties: {policy: {type: string}, effect: {type: string}}}}
+        refused_by:
+          type: [string, "null"]
+          description: The first of `policies` that refuses the request whatever its credentials. `outcome` covers only routing.
+          examples: [deny_clients, maintenance]
         upstream_path: {type: [string, "null"]}
         paused: {$ref: OptionalPause}
         warnings: {$ref: Strings}

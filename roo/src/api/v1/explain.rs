@@ -1,5 +1,7 @@
 //! `/roo/v1/explain`: what would become of a request, and why.
 
+use std::net::IpAddr;
+
 use axum::Json;
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
@@ -11,6 +13,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use url::Url;
 
+use super::explain_refusal::refused_by;
 use crate::api::{Api, ApiError, Rights, Shared};
 use crate::discovery::docker::{SwarmBook, scale};
 use crate::input::quote;
@@ -23,7 +26,7 @@ use crate::store::keys;
 pub(super) struct ExplainQuery {
     url: String,
     method: Option<String>,
-    client: Option<std::net::IpAddr>,
+    client: Option<IpAddr>,
 }
 
 /// `GET /roo/v1/explain?url=`: as this node would do. Takes no turn in the route's rotation.
@@ -74,7 +77,7 @@ pub(super) async fn explain(
             }
         }
     }
-    rules_and_policies(&api, &rights, &explained, &mut told);
+    rules_and_policies(&api, &rights, &explained, client, &mut told);
     Ok(Json(told))
 }
 
@@ -97,7 +100,7 @@ fn headers_in(uri: &Uri) -> Result<Vec<(String, String)>, ApiError> {
 }
 
 /// Adds which of the readable rules were tried, and what the policies of the matching one do.
-fn rules_and_policies(api: &Api, rights: &Rights, explained: &RequestExplanation, told: &mut Value) {
+fn rules_and_policies(api: &Api, rights: &Rights, explained: &RequestExplanation, client: Option<IpAddr>, told: &mut Value) {
     let may_read = |rule: &str| rights.may_read(&format!("{}{rule}", keys::ROUTE_PREFIX));
     let rules: Vec<_> = explained.rules.iter().filter(|rule| may_read(&rule.key)).collect();
     told["rules"] = json!(rules);
@@ -112,6 +115,8 @@ fn rules_and_policies(api: &Api, rights: &Rights, explained: &RequestExplanation
     let Some(rule) = matched.and_then(|rule| rule.parse::<RuleKey>().ok()) else { return };
     let state = api.routes.state();
     told["policies"] = json!(explained.policies);
+    let is_forwarded = explained.upstream_path.is_some();
+    told["refused_by"] = state.table.rule(&rule).and_then(|route| refused_by(route, client, is_forwarded)).into();
     told["upstream_path"] = json!(explained.upstream_path);
     told["paused"] = state.pauses.of(&rule).map(|(target, pause)| pause.to_json(target)).into();
     told["warnings"] = state.warnings(&rule, |key| rights.may_read(key.as_str())).into();

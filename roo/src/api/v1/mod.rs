@@ -11,6 +11,7 @@ mod condition;
 mod connections;
 pub(crate) mod entry;
 mod explain;
+mod explain_refusal;
 mod explain_stream;
 mod history;
 mod key;

@@ -53,11 +53,10 @@ function form(question) {
 }
 
 /** @param {Api.Explanation} explanation */
-function verdict({ outcome, why, location, upstream_path: path, route, instances = [], policies = [] }) {
+function verdict({ outcome, why, location, upstream_path: path, refused_by, route, instances = [], policies = [] }) {
   const reason = why ? `: ${why}` : "";
   if (route?.error) return notice("error", prose(`The route is closed: ${route.error}`));
-  // The outcome is that of routing. Policies tell only in words that they refuse the request.
-  const refusal = policies.find(({ effect }) => /answers 503$|(gets|all \w+ get) 40[13]$/.test(effect));
+  const refusal = policies.find(({ policy }) => policy === refused_by);
   if (refusal) return notice("warning", ["Refused by ", h("code", refusal.policy), `: ${refusal.effect}`]);
   if (outcome === "redirect") return notice("ok", `Redirected${location ? ` to ${location}` : ""}${reason}`);
   if (outcome !== "forward") return notice("error", `${outcome === "refuse" ? "Refused" : "Not routed"}${reason}`);
