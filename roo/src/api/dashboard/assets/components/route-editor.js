@@ -112,12 +112,16 @@ class Editor {
     const validation = await this.validate(true);
     if (!validation) return false;
     const { rule } = validation;
+    const path = url`/roo/v1/kv/${ROUTE_PREFIX + rule}`;
     // The condition keeps this from overwriting what somebody else wrote.
-    const path = url`/roo/v1/kv/${ROUTE_PREFIX + rule}?prev_revision=${this.route?.revision ?? 0}`;
+    const query = new URLSearchParams({ prev_revision: String(this.route?.revision ?? 0) });
     try {
-      await call("PUT", path, { body: this.document() });
+      // A write without the lease would make the route permanent.
+      const lease = this.route && (await call("GET", path)).headers.get("X-Roo-Lease");
+      if (lease) query.set("lease", lease);
+      await call("PUT", `${path}?${query}`, { body: this.document() });
     } catch (error) {
-      if (ApiError.from(error).code !== "conflict") throw error;
+      if (!["conflict", "not-found"].includes(ApiError.from(error).code)) throw error;
       throw this.route
         ? new ApiError(412, "conflict", "somebody else has changed this route", "cancel, and edit the new version")
         : new ApiError(412, "conflict", `the route \`${rule}\` exists already`, "open it from the list to edit it");
