@@ -2,7 +2,7 @@
 
 import re
 
-from harness import HOSTILE, NODES, UPSTREAM, button, card, expect_text_only, go, row, run, until
+from harness import HOSTILE, NODES, UPSTREAM, button, card, expect_text_only, go, row, run, send, until
 from playwright.sync_api import expect
 
 FIRST, SECOND, THIRD = NODES
@@ -75,6 +75,8 @@ def traffic_of_all_nodes_arrives(page):
 
 def the_list_is_searched_by_keyboard_and_updates_live(page):
     page.keyboard.type("gr")
+    # The overview has a row for this route too.
+    expect(page.get_by_role("searchbox")).to_be_visible()
     expect(row(page, "shop.test")).to_be_visible()
     page.keyboard.type("/shop")
     SECOND.route("shop2.test:http", UPSTREAM)
@@ -216,8 +218,12 @@ def pages_fit_a_phone_and_have_a_dark_theme(page):
 def a_scoped_token_sees_its_routes_until_it_is_revoked(page):
     grant = {"name": "team", "read": ["com.roo.host:shop"], "write": ["com.roo.host:shop2"]}
     token = FIRST.call("POST", "/roo/v1/tokens", grant)["token"]
+    bearer = {"Authorization": f"Bearer {token}"}
+    until("the node knows the token", lambda: send(FIRST.api, "GET", "/roo/v1/session", None, bearer)[0] == 200)
     go(page, "/routes")
-    button(page, "Log out").click()
+    # A poll can bring up the login form before the logout reloads the page.
+    with page.expect_event("load"):
+        button(page, "Log out").click()
     log_in(page, token)
     expect(page.locator("tbody tr")).to_have_count(2)
     row(page, "shop.test").click()

@@ -66,7 +66,14 @@ def until(what, condition):
 
 
 def go(page, fragment):
-    page.evaluate("fragment => { location.hash = fragment }", fragment)
+    """Returns when the new page is drawn, so that no later check matches the previous one."""
+    script = """fragment => new Promise(resolve => {
+        const before = location.hash;
+        addEventListener("hashchange", () => resolve(), { once: true });
+        location.hash = fragment;
+        if (location.hash === before) resolve();
+    })"""
+    page.evaluate(script, fragment)
 
 
 def button(scope, name):

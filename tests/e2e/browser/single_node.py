@@ -2,7 +2,7 @@
 
 import re
 
-from harness import NODES, UPSTREAM, button, card, expect_text_only, go, row, run
+from harness import NODES, UPSTREAM, button, card, expect_text_only, go, row, run, until
 from playwright.sync_api import expect
 
 (NODE,) = NODES
@@ -48,6 +48,29 @@ def a_failing_certificate_shows_its_error(page):
     expect(row(page, "failing.example")).to_contain_text(error[:40])
     go(page, "/routes/failing.example:https")
     expect(card(page, "Certificate").get_by_role("alert")).to_contain_text("failed attempt")
+
+
+def an_edit_keeps_the_lease(page):
+    lease = NODE.call("POST", "/roo/v1/leases", {"ttl": "1h"})["id"]
+    NODE.call("PUT", f"/roo/v1/kv/com.roo.host:leased.test:http?lease={lease}", UPSTREAM)
+    go(page, "/routes/leased.test:http")
+    button(page, "Edit").click()
+    button(page, "+ Compression").click()
+    button(page, "Save").click()
+    expect(card(page, "Policies and settings")).to_contain_text("compress")
+    NODE.call("DELETE", f"/roo/v1/leases/{lease}")
+    expect(page.get_by_text("There is no such route")).to_be_visible()
+
+
+def a_refusal_names_its_policy(page):
+    NODE.route("guarded.test:http", {"to": UPSTREAM, "deny_clients": ["192.0.2.0/24"], "allow_clients": ["10.0.0.0/8"]})
+    for client, verdict in [
+        ("192.0.2.1", "Refused by deny_clients"),
+        ("198.51.100.1", "Refused by allow_clients"),
+        ("10.0.0.1", "Forwarded as /"),
+    ]:
+        go(page, f"/explain?url=http://guarded.test/&client={client}")
+        expect(page.locator(".explanation")).to_contain_text(verdict)
 
 
 def the_doctor_reports(page):
@@ -101,13 +124,26 @@ def a_heap_profile_is_drawn_as_a_flame_graph(page):
     expect(card(page, "Top functions").locator("tbody tr").first).to_contain_text("iB")
 
 
+def a_cpu_profile_is_drawn_as_a_flame_graph(page):
+    go(page, "/profile")
+    button(page, "Record").click()
+    graph = page.get_by_role("application")
+    # Searching all routes gives the profiler something to sample.
+    until("the profile is drawn", lambda: NODE.call("GET", "/roo/v1/routes?search=absent") == [] and graph.is_visible())
+    expect(graph).to_contain_text("roo")
+    expect(page.locator(".selection")).to_contain_text(re.compile(r"\d m?s · 100%all"))
+
+
 run(
     label_problems_are_listed_as_text,
     assets_are_small_compressed_and_revalidated,
     a_route_from_labels_is_read_only_and_names_its_service,
     a_failing_certificate_shows_its_error,
+    an_edit_keeps_the_lease,
+    a_refusal_names_its_policy,
     the_doctor_reports,
     ten_thousand_routes_are_paged_and_searched,
     the_key_browser_skips_the_keys_of_routes,
     a_heap_profile_is_drawn_as_a_flame_graph,
+    a_cpu_profile_is_drawn_as_a_flame_graph,
 )
