@@ -102,6 +102,28 @@ async fn aioquic_is_served_and_its_requests_are_logged_and_counted() -> Result<(
 }
 
 #[tokio::test]
+async fn the_dashboard_host_is_served_and_needs_a_login() -> Result<()> {
+    const DASHBOARD: &str = "roo.test";
+    let context = Context::new();
+    let site = Site::start(Start::new(&context, "node").secret()?.args(["--dashboard-host", DASHBOARD])).await?;
+    let client = until("the host has its certificate", async || {
+        Ok(Client::connect(&client::config(&site.ca), site.node.https, DASHBOARD).await?)
+    })
+    .await?;
+    ensure!(client.get(DASHBOARD, "/").await.text().contains("<html"));
+    ensure!(client.get(DASHBOARD, "/roo/v1/routes").await.status == 401);
+
+    let headers = [("x-roo-csrf", "1"), ("origin", &format!("https://{DASHBOARD}"))];
+    let token = frame(DATA, json!({ "token": site.node.api.token }).to_string());
+    let login = client.send(&[request("POST", DASHBOARD, "/roo/v1/session", &headers), token].concat()).await;
+    let (cookie, _) = login.header("set-cookie").and_then(|line| line.split_once(';')).context("no cookie")?;
+    // Browsers send each cookie in a field of its own.
+    let cookies = [("cookie", "other=1"), ("cookie", cookie)];
+    ensure!(client.send(&request("GET", DASHBOARD, "/roo/v1/routes", &cookies)).await.text().contains(HOST));
+    Ok(())
+}
+
+#[tokio::test]
 async fn chromium_switches_to_http3_after_alt_svc() -> Result<()> {
     let context = Context::new();
     let site = Site::start(Start::new(&context, "node")).await?;
