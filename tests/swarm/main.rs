@@ -10,6 +10,7 @@
 
 mod alone;
 mod composed;
+mod dashboard;
 mod deploy;
 mod doctor;
 mod doors;
@@ -77,6 +78,7 @@ fn main() -> ExitCode {
         trial("the_cluster_follows_the_swarm", 3, life::the_cluster_follows_the_swarm),
         trial("services_and_containers_are_scaled", 2, scaling::services_and_containers_are_scaled),
         trial("the_doctor_finds_overlay_and_ingress_faults", 2, doctor::overlay_and_ingress_faults_are_found),
+        trial("the_dashboard_is_exposed", 2, dashboard::the_page_works),
         trial("no_request_fails", 3, rounds::no_request_fails),
         trial("tasks_are_followed_without_a_quorum", 2, quorum::tasks_are_followed_without_a_quorum),
         trial("the_cluster_scales_down_and_is_restored", 3, recovery::the_cluster_scales_down_and_is_restored),

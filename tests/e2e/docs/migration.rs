@@ -1,4 +1,4 @@
-//! Checks that the scenarios in `tests/swarm/migrate/`, which only `make soak` runs, match their pages.
+//! Checks that the scenarios in `tests/swarm/` that follow one page, which only `make soak` runs, match their pages.
 
 use super::repository::{between, files, read};
 use super::swarm::{commands, without_stack_variables};
@@ -8,7 +8,7 @@ use crate::support::{Result, ensure};
 /// Each page that has a scenario, with the scenario's source.
 pub fn scenarios() -> Result<Vec<(String, String)>> {
     let mut found = Vec::new();
-    for file in files("tests/swarm/migrate")? {
+    for file in files("tests/swarm")? {
         let code = read(&file)?;
         if let Ok(page) = between(&code, "const PAGE: &str = \"", "\"") {
             found.push((page.to_owned(), code.clone()));
@@ -20,12 +20,13 @@ pub fn scenarios() -> Result<Vec<(String, String)>> {
 #[test]
 fn the_scenarios_run_every_swarm_block_of_their_pages_in_order() -> Result<()> {
     let scenarios = scenarios()?;
-    ensure!(scenarios.len() == 3, "expected Traefik, nginx-proxy and legacy Roo, found {}", scenarios.len());
+    ensure!(scenarios.len() == 4, "expected three migrations and the dashboard, found {}", scenarios.len());
     for (page, code) in scenarios {
         let text = read(&page)?;
         let sections = swarm_sections(&text)?;
         let mut headings: Vec<&str> = sections.iter().map(|(heading, _)| *heading).collect();
         headings.dedup();
+        let code = code.replace("page.output(", "page.run(");
         let run: Vec<&str> = code.split("page.run(\"").skip(1).filter_map(|rest| rest.split('"').next()).collect();
         ensure!(headings == run, "{page} has blocks under {headings:?}, but its scenario runs {run:?}");
         for line in sections.iter().flat_map(|(_, block)| commands(&block.body)) {

@@ -5,5 +5,5 @@
 mod cutover;
 pub mod legacy;
 pub mod nginx_proxy;
-mod page;
+pub mod page;
 pub mod traefik;

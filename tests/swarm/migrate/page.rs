@@ -48,16 +48,23 @@ impl<'a> Page<'a> {
     /// Runs each block under a heading once, in a new shell: a reader may take days between two steps. Only the page's `roo`
     /// function carries over.
     pub async fn run(&self, heading: &str) -> Result<()> {
+        self.output(heading).await.map(drop)
+    }
+
+    /// As [`Page::run`], and returns the standard output of the blocks.
+    pub async fn output(&self, heading: &str) -> Result<String> {
         let function = self.text.lines().find(|line| line.starts_with(guide::FUNCTION)).unwrap_or_default();
         let mut sections = swarm_sections(&self.text)?;
         sections.retain(|(own, _)| *own == heading);
         ensure!(!sections.is_empty(), "{} has no block under `{heading}`", self.path);
+        let mut output = String::new();
         for (_, block) in sections {
             step(&format!("{}:{} {heading}", self.path, block.line));
             let printed = self.execute(&format!("{function}\n{}", block.body)).await?;
             guide::check_output(&block, &printed)?;
+            output += &printed;
         }
-        Ok(())
+        Ok(output)
     }
 
     /// The standard output of a script. What it prints is shown, as the reader sees it.

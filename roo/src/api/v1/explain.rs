@@ -100,7 +100,13 @@ fn headers_in(uri: &Uri) -> Result<Vec<(String, String)>, ApiError> {
 }
 
 /// Adds which of the readable rules were tried, and what the policies of the matching one do.
-fn rules_and_policies(api: &Api, rights: &Rights, explained: &RequestExplanation, client: Option<IpAddr>, told: &mut Value) {
+fn rules_and_policies(
+    api: &Api,
+    rights: &Rights,
+    explained: &RequestExplanation,
+    client: Option<IpAddr>,
+    told: &mut Value,
+) {
     let may_read = |rule: &str| rights.may_read(&format!("{}{rule}", keys::ROUTE_PREFIX));
     let rules: Vec<_> = explained.rules.iter().filter(|rule| may_read(&rule.key)).collect();
     told["rules"] = json!(rules);

@@ -13,7 +13,10 @@ pub(super) fn refused_by(route: &Route, client: Option<IpAddr>, is_forwarded: bo
     let refusals = [
         ("closed", settings.closed.is_some()),
         ("deny_clients", lists(&settings.deny_clients) == Some(true)),
-        ("allow_clients", settings.allow_clients.as_ref().is_some_and(|all| all.is_empty() || lists(all) == Some(false))),
+        (
+            "allow_clients",
+            settings.allow_clients.as_ref().is_some_and(|all| all.is_empty() || lists(all) == Some(false)),
+        ),
         ("maintenance", settings.maintenance.as_ref().is_some_and(|it| lists(&it.allow_clients) != Some(true))),
         ("auth.basic", is_forwarded && basic.is_some_and(|basic| basic.users.is_empty())),
     ];
