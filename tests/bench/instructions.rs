@@ -43,8 +43,8 @@ struct Way {
 const WAYS: [Way; 6] = [
     PLAIN,
     Way { name: "HTTP/1.1 over TLS", scheme: "https", limit: 18_000.0, ..PLAIN },
-    Way { name: "HTTP/2 over TLS", scheme: "https", load: &["-c8", "-m4"], limit: 39_000.0, ..PLAIN },
-    Way { name: "50 path rules with policies", target: |targets| &targets.rules, limit: 19_000.0, ..PLAIN },
+    Way { name: "HTTP/2 over TLS", scheme: "https", load: &["-c8", "-m4"], limit: 36_000.0, ..PLAIN },
+    Way { name: "50 path rules with policies", target: |targets| &targets.rules, limit: 16_500.0, ..PLAIN },
     Way { name: "basic auth, cached", target: |targets| &targets.basic, limit: 21_000.0, ..PLAIN },
     Way { name: "JWT, cached", target: |targets| &targets.jwt, limit: 16_500.0, ..PLAIN },
 ];
