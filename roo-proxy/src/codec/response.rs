@@ -21,17 +21,23 @@ impl<'a> Response<'a> {
     /// If it is none.
     #[inline(always)]
     pub(crate) fn parse(head: &'a [u8]) -> Result<Response<'a>, Malformed> {
+        Response::parse_within(head, FIELDS_MAX)
+    }
+
+    /// As [`parse`](Self::parse), with another limit for the number of fields.
+    #[inline(always)]
+    pub(crate) fn parse_within(head: &'a [u8], fields_max: usize) -> Result<Response<'a>, Malformed> {
         let mut lines = Lines::new(head);
-        let response = Response::read(&mut lines).map_err(explain)?;
+        let response = Response::read(&mut lines, fields_max).map_err(explain)?;
         if lines.read() == head.len() { Ok(response) } else { Err(INVALID) }
     }
 
     #[inline(always)]
-    fn read(lines: &mut Lines<'a>) -> Result<Response<'a>, LineFault> {
+    fn read(lines: &mut Lines<'a>, fields_max: usize) -> Result<Response<'a>, LineFault> {
         let is_http10 = lines.is_http10()?;
         let (status, reason) = lines.status()?;
         let reason = if reason.is_ascii() { reason } else { b"" };
-        let fields = Fields::read(lines, FIELDS_MAX)?;
+        let fields = Fields::read(lines, fields_max)?;
         Ok(Response { status, reason, is_http10, fields })
     }
 

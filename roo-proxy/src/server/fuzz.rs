@@ -115,7 +115,8 @@ pub(super) fn check_response(bytes: &[u8], [to_head, is_http10, keeps, repair]: 
     Incoming { response: &response, id: &id, framing: towards, is_http10, keeps, date: "now" }.write(&mut out);
     let text = String::from_utf8_lossy(&out);
     assert_eq!(HeadEnd::default().find(&out).unwrap(), Some(out.len()), "{text}");
-    let again = Response::parse(&out).unwrap();
+    // The proxy adds headers, also to a response that is at the limit.
+    let again = Response::parse_within(&out, usize::MAX).unwrap();
     assert_eq!(again.status, response.status, "{text}");
     let framed = Framing::of_response(&again.fields, again.is_http10, again.status, to_head).unwrap();
     assert_eq!(framed, towards, "{text}");
