@@ -10,6 +10,7 @@ use hickory_resolver::net::runtime::TokioRuntimeProvider;
 use hickory_resolver::proto::rr::{Name, RData, RecordType};
 
 use super::{ALIASES_MAX, DnsError};
+use crate::storage::boxed::BoxFuture;
 
 /// Whether the DNS has an address for `name`: without one no CA finds us there. Asks `server`, or else the system's. Whatever
 /// it can't find out is a no. Takes some seconds at most; the future may be dropped.
@@ -22,7 +23,12 @@ pub async fn leads_somewhere(server: Option<SocketAddr>, name: &str) -> bool {
 /// # Errors
 /// A message if no server answers. A name that does not exist has no addresses, which is not an error.
 pub async fn addresses_of(server: Option<SocketAddr>, name: &str) -> Result<Vec<IpAddr>, String> {
-    async { Lookup::new(server)?.addresses(name).await }.await.map_err(|error| error.to_string())
+    resolve(server, name).await.map_err(|error| error.to_string())
+}
+
+/// Boxed, so that the resolver is compiled only in this crate.
+fn resolve(server: Option<SocketAddr>, name: &str) -> BoxFuture<'_, Result<Vec<IpAddr>, DnsError>> {
+    Box::pin(async move { Lookup::new(server)?.addresses(name).await })
 }
 
 /// Asks a resolver. Nothing is kept between questions, and every question is bounded in time.

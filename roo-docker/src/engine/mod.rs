@@ -14,10 +14,9 @@ use std::path::Path;
 use std::time::Duration;
 
 use bollard::errors::Error as BollardError;
-use bollard::query_parameters::{
-    EventsOptionsBuilder, InspectContainerOptions, InspectNetworkOptionsBuilder, ListTasksOptionsBuilder,
-};
+use bollard::query_parameters::{EventsOptionsBuilder, InspectNetworkOptionsBuilder, ListTasksOptionsBuilder};
 use bollard::{API_DEFAULT_VERSION, BollardRequest, Docker, models};
+use futures_util::future::BoxFuture;
 use futures_util::{Stream, StreamExt};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -171,7 +170,7 @@ impl Engine {
     /// The TCP ports that an image exposes. A failure is part of the answer: it concerns this image alone.
     /// Bounded by [`IMAGE_TIMEOUT`]; may be dropped at any time.
     pub(crate) async fn exposed(&self, image: &str) -> Exposed {
-        match self.bounded("inspect an image", IMAGE_TIMEOUT, self.docker.inspect_image(image)).await {
+        match self.inspect_image(image).await {
             Ok(inspected) => {
                 let ports = inspected.config.and_then(|config| config.exposed_ports);
                 Exposed::Ports(exposed_ports(&ports.unwrap_or_default()))
@@ -187,8 +186,7 @@ impl Engine {
 
     /// A container with what makes it a task; `None`: the engine has no such container.
     pub(crate) async fn container(&self, id: &str) -> Result<Option<OwnContainer>, EngineError> {
-        let inspect = self.docker.inspect_container(id, None::<InspectContainerOptions>);
-        match self.bounded("inspect a container", CALL_TIMEOUT, inspect).await {
+        match self.inspect_container(id).await {
             Ok(container) => Ok(Some(own_container(container))),
             Err(EngineError::Refused { status: 404, .. }) => Ok(None),
             Err(error) => Err(error),
@@ -200,8 +198,7 @@ impl Engine {
         &self,
         id: &str,
     ) -> Result<std::collections::BTreeMap<String, String>, EngineError> {
-        let inspect = self.docker.inspect_container(id, None::<InspectContainerOptions>);
-        let entries = match self.bounded("inspect a container", CALL_TIMEOUT, inspect).await {
+        let entries = match self.inspect_container(id).await {
             Ok(container) => container.config.and_then(|config| config.env).unwrap_or_default(),
             Err(EngineError::Refused { status: 404, .. }) => Vec::new(),
             Err(error) => return Err(error),
@@ -211,17 +208,12 @@ impl Engine {
 
     /// The endpoints of a service's tasks on a network, as this engine heard of them from the others.
     pub(crate) async fn endpoints(&self, network: &str, service: &str) -> Result<Vec<Endpoint>, EngineError> {
-        let options = InspectNetworkOptionsBuilder::new().verbose(true).build();
-        let inspect = self.docker.inspect_network(network, Some(options));
-        let inspected = self.bounded("inspect a network", CALL_TIMEOUT, inspect).await?;
-        Ok(task_endpoints(inspected, service))
+        Ok(task_endpoints(self.inspect_network(network, true).await?, service))
     }
 
     /// Whether a network ends at its machine.
     pub(crate) async fn is_bridge(&self, network: &str) -> Result<bool, EngineError> {
-        let inspect = self.docker.inspect_network(network, None);
-        let inspected = self.bounded("inspect a network", CALL_TIMEOUT, inspect).await?;
-        Ok(inspected.driver.as_deref() == Some("bridge"))
+        Ok(self.inspect_network(network, false).await?.driver.as_deref() == Some("bridge"))
     }
 
     /// How many tasks of a service are meant to run.
@@ -234,10 +226,23 @@ impl Engine {
         Ok(self.tasks_of(service).await?.into_iter().filter(is_meant).filter_map(|task| task.node_id).collect())
     }
 
-    async fn tasks_of(&self, service: &str) -> Result<Vec<models::Task>, EngineError> {
+    fn tasks_of(&self, service: &str) -> Call<'_, Vec<models::Task>> {
         let filters = HashMap::from([("service", vec![service.to_owned()])]);
         let list = self.docker.list_tasks(Some(ListTasksOptionsBuilder::new().filters(&filters).build()));
-        self.bounded("list tasks", CALL_TIMEOUT, list).await
+        self.bounded("list tasks", CALL_TIMEOUT, list)
+    }
+
+    fn inspect_container<'a>(&'a self, id: &'a str) -> Call<'a, models::ContainerInspectResponse> {
+        self.bounded("inspect a container", CALL_TIMEOUT, self.docker.inspect_container(id, None))
+    }
+
+    fn inspect_image<'a>(&'a self, image: &'a str) -> Call<'a, models::ImageInspect> {
+        self.bounded("inspect an image", IMAGE_TIMEOUT, self.docker.inspect_image(image))
+    }
+
+    fn inspect_network<'a>(&'a self, network: &'a str, is_verbose: bool) -> Call<'a, models::NetworkInspect> {
+        let options = is_verbose.then(|| InspectNetworkOptionsBuilder::new().verbose(true).build());
+        self.bounded("inspect a network", CALL_TIMEOUT, self.docker.inspect_network(network, options))
     }
 
     /// One item for each change of a service or a node. Ends with the connection or at the first undecodable event.
@@ -275,31 +280,36 @@ impl Engine {
     /// The signal that a container is asked to end with, if its image or somebody chose one. Bounded by
     /// [`CALL_TIMEOUT`]; may be dropped at any time.
     pub(crate) async fn stop_signal(&self, container: &str) -> Option<String> {
-        let inspect = self.docker.inspect_container(container, None);
-        let inspected = self.bounded("inspect a container", CALL_TIMEOUT, inspect).await.ok()?;
-        inspected.config?.stop_signal
+        self.inspect_container(container).await.ok()?.config?.stop_signal
     }
 
     /// Whether anybody is there: any answer within `limit` counts, a refusal too.
-    pub(crate) async fn ping(&self, limit: Duration) -> Result<(), EngineError> {
-        match self.bounded("answer a ping", limit, self.docker.ping()).await {
-            Ok(_) | Err(EngineError::Refused { .. }) => Ok(()),
-            Err(error) => Err(error),
-        }
+    pub(crate) fn ping(&self, limit: Duration) -> Call<'_, ()> {
+        Box::pin(async move {
+            match self.bounded("answer a ping", limit, self.docker.ping()).await {
+                Ok(_) | Err(EngineError::Refused { .. }) => Ok(()),
+                Err(error) => Err(error),
+            }
+        })
     }
 
-    async fn bounded<T>(
-        &self,
+    fn bounded<'a, T>(
+        &'a self,
         call: &'static str,
         limit: Duration,
-        answer: impl Future<Output = Result<T, BollardError>>,
-    ) -> Result<T, EngineError> {
-        match timeout(limit, answer).await {
-            Ok(answer) => answer.map_err(|error| refine(&self.host, call, error)),
-            Err(_) => Err(EngineError::Timeout { call, after: limit }),
-        }
+        answer: impl Future<Output = Result<T, BollardError>> + Send + 'a,
+    ) -> Call<'a, T> {
+        Box::pin(async move {
+            match timeout(limit, answer).await {
+                Ok(answer) => answer.map_err(|error| refine(&self.host, call, error)),
+                Err(_) => Err(EngineError::Timeout { call, after: limit }),
+            }
+        })
     }
 }
+
+/// A call to the daemon. A future is compiled in each crate that polls it; boxed, bollard's are compiled only here.
+type Call<'a, T> = BoxFuture<'a, Result<T, EngineError>>;
 
 /// The path of a Unix socket, if `host` names one.
 fn socket_path(host: &str) -> Option<&str> {

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Incoming;
 use hyper::client::conn::http1;
@@ -115,8 +116,13 @@ impl Wire {
 }
 
 impl Socket {
-    /// Sends a request over a connection of its own, which ends with the response's body.
-    async fn send(&self, path: &str, body: Option<Bytes>) -> Result<Response<Incoming>, WireError> {
+    /// Sends a request over a connection of its own, which ends with the response's body. Boxed, so that the HTTP client is
+    /// compiled only in this crate.
+    fn send<'a>(&'a self, path: &'a str, body: Option<Bytes>) -> BoxFuture<'a, Result<Response<Incoming>, WireError>> {
+        Box::pin(self.connect_and_send(path, body))
+    }
+
+    async fn connect_and_send(&self, path: &str, body: Option<Bytes>) -> Result<Response<Incoming>, WireError> {
         match self {
             Self::Unix(socket) => exchange(UnixStream::connect(socket).await?, "docker", path, body).await,
             Self::Tcp { authority, tls } => {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use futures_util::future::{BoxFuture, join_all};
 use openraft::async_runtime::WatchReceiver;
 use tokio::time::Instant;
 
@@ -46,8 +46,9 @@ impl Proposer {
     }
 
     /// Has a command carried out once, by whoever leads. See [`Error`] for what it means if it fails.
-    pub(crate) async fn write(&self, command: Command) -> Result<Reply, Error> {
-        self.write_within(command, CALL_PATIENCE).await
+    pub(crate) fn write(&self, command: Command) -> BoxFuture<'_, Result<Reply, Error>> {
+        // Boxed, because this large future would otherwise be part of every caller's.
+        Box::pin(self.write_within(command, CALL_PATIENCE))
     }
 
     /// As [`write`](Self::write), for calls that are tried for another time than most.

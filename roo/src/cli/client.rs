@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use clap::{Args, Subcommand};
+use futures_util::FutureExt;
 use http::header::{AUTHORIZATION, HOST};
 use http::response::Parts;
 use http::{HeaderValue, Method, Request, Response, StatusCode};
@@ -92,7 +93,8 @@ pub(super) fn block_on(command: impl Future<Output = Result<(), Failure>>) -> Re
         .enable_all()
         .build()
         .map_err(|error| Failure::Failed(format!("cannot start: {}; check the process limits", cause::of_io(&error))))?
-        .block_on(command)
+        // Boxed, so that the scheduler is compiled once for all commands.
+        .block_on(command.boxed_local())
 }
 
 /// Parses a JSON response body.

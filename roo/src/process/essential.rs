@@ -5,6 +5,8 @@ use std::panic::Location;
 use std::sync::LazyLock;
 use std::time::Duration;
 
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
@@ -17,20 +19,23 @@ static ENDED: LazyLock<watch::Sender<Vec<&'static Location<'static>>>> = LazyLoc
 /// Runs a task that must not end before the process stops.
 #[track_caller]
 pub(crate) fn spawn(task: impl Future<Output: Send> + Send + 'static) {
-    let guard = Guard(Some(Location::caller()));
-    tokio::spawn(async move {
-        let _guard = guard;
-        task.await;
-    });
+    start(task.map(drop).boxed(), Location::caller(), false);
 }
 
 /// Runs a task that may return, but must not panic.
 #[track_caller]
 pub(crate) fn spawn_finite(task: impl Future<Output = ()> + Send + 'static) -> JoinHandle<()> {
-    let guard = Guard(Some(Location::caller()));
+    start(task.boxed(), Location::caller(), true)
+}
+
+/// Takes a boxed future, because tokio's task code is compiled four times for each type of future.
+fn start(task: BoxFuture<'static, ()>, location: &'static Location<'static>, may_return: bool) -> JoinHandle<()> {
+    let guard = Guard(Some(location));
     tokio::spawn(async move {
         task.await;
-        guard.disarm();
+        if may_return {
+            guard.disarm();
+        }
     })
 }
 

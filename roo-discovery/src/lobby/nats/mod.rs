@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use async_nats::{Client, ConnectOptions, Subscriber};
 use futures_util::StreamExt;
+use futures_util::future::BoxFuture;
 use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior, timeout};
 
@@ -57,6 +58,15 @@ impl Nats {
 
     /// Takes part in the bus until shutdown.
     pub async fn run(self, setup: Setup, local: Arc<LocalHost>) {
+        self.run_boxed(setup, local).await;
+    }
+
+    /// Boxed, so that the NATS client is compiled in this crate instead of the caller's.
+    fn run_boxed(self, setup: Setup, local: Arc<LocalHost>) -> BoxFuture<'static, ()> {
+        Box::pin(self.connect_and_run(setup, local))
+    }
+
+    async fn connect_and_run(self, setup: Setup, local: Arc<LocalHost>) {
         let (Self { options, servers, subject, keep_alive }, local) = (self, local.changes());
         let Setup { registry, ttl, shutdown, handover } = setup;
         let (options, connected) = connection::options(options, &servers);
