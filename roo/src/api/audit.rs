@@ -148,6 +148,11 @@ impl AuditLog {
         Self(Some(queue))
     }
 
+    /// Whether the queue is over its limit.
+    pub(super) fn is_full(&self) -> bool {
+        self.0.as_ref().is_some_and(|queue| queue.backlog.is_full())
+    }
+
     /// Returns when the queue is within its limit. To be awaited before [`begin`](Self::begin): a caller who hangs up
     /// meanwhile has done nothing and leaves no line, so only calls in flight can exceed the limit.
     pub(super) fn capacity(&self) -> impl Future<Output = ()> + Send + use<> {
@@ -265,8 +270,9 @@ fn log(batch: &[Line]) {
 }
 
 /// A line of JSON for each.
-fn text(lines: impl Iterator<Item: Serialize>) -> Vec<u8> {
-    let mut text = Vec::new();
+fn text(lines: impl ExactSizeIterator<Item: Serialize>) -> Vec<u8> {
+    const USUAL_LINE_BYTES: usize = 384;
+    let mut text = Vec::with_capacity(lines.len() * USUAL_LINE_BYTES);
     for line in lines {
         // Nothing in a line can't be said in JSON, and there is room in memory.
         let _ = serde_json::to_writer(&mut text, &line);

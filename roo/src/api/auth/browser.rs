@@ -18,8 +18,8 @@ pub(crate) fn is_browser(headers: &HeaderMap) -> bool {
 /// Browsers always send `Accept-Language`. So does Node's `fetch`, but with `Sec-Fetch-Mode` and no `Sec-Fetch-Site`; a
 /// browser sends both or neither.
 fn has_browser_headers(headers: &HeaderMap) -> bool {
-    let is_node = headers.contains_key(FETCH_MODE) && !headers.contains_key(FETCH_SITE);
-    headers.contains_key(ACCEPT_LANGUAGE) && !is_node
+    let is_node = || headers.contains_key(FETCH_MODE) && !headers.contains_key(FETCH_SITE);
+    headers.contains_key(ACCEPT_LANGUAGE) && !is_node()
 }
 
 pub(crate) fn has_csrf_header(headers: &HeaderMap) -> bool {
@@ -42,8 +42,8 @@ pub(crate) fn is_cross_origin(headers: &HeaderMap) -> bool {
 
 /// Whether the request may come from a web page other than this node's own dashboard.
 pub(super) fn is_from_foreign_page(headers: &HeaderMap) -> bool {
-    let is_dashboard = has_csrf_header(headers) && is_fixed_host(headers);
-    is_cross_origin(headers) || (!is_dashboard && (has_csrf_header(headers) || headers.contains_key(ORIGIN)))
+    let is_other_page = if has_csrf_header(headers) { !is_fixed_host(headers) } else { headers.contains_key(ORIGIN) };
+    is_other_page || is_cross_origin(headers)
 }
 
 /// CORS does not apply to WebSockets, so any page could read from one. Some client libraries send `Origin` too.
@@ -53,10 +53,13 @@ pub(super) fn is_websocket_of_page(headers: &HeaderMap) -> bool {
 
 /// Whether a browser uses a host name that anybody could have pointed at this address (DNS rebinding).
 pub(super) fn is_rebound(headers: &HeaderMap) -> bool {
-    // Names that the public DNS cannot have.
+    has_browser_headers(headers) && !is_fixed_host(headers) && !is_local_host(headers)
+}
+
+/// Whether `Host` is a name that the public DNS cannot have.
+fn is_local_host(headers: &HeaderMap) -> bool {
     let domain = host_name(headers).rsplit_once('.').map_or("", |(_, domain)| domain);
-    let is_local = ["", "local", "internal", "test"].iter().any(|local| domain.eq_ignore_ascii_case(local));
-    has_browser_headers(headers) && !is_fixed_host(headers) && !is_local
+    ["", "local", "internal", "test"].iter().any(|local| domain.eq_ignore_ascii_case(local))
 }
 
 /// Whether `Host` is an IP address or under `localhost`, which not even mDNS or a local DNS server can rebind.

@@ -66,12 +66,19 @@ impl ApiLock {
         self.is_pending.load(Ordering::Acquire) || self.is_marked.load(Ordering::Acquire) || is_stored()
     }
 
-    /// Catches up with the leader if this node may have missed the lock: it has just started or joined, or had no leader.
+    /// False if this node may have missed the lock: it has just started or joined, or had no leader.
+    pub(crate) fn is_confirmed(&self) -> bool {
+        let term = self.ready_term();
+        term != NO_TERM && term == self.confirmed_term.load(Ordering::Relaxed)
+    }
+
+    fn ready_term(&self) -> u64 {
+        Some(self.status.borrow()).filter(|status| status.is_ready()).map_or(NO_TERM, |status| status.term)
+    }
+
+    /// Catches up with the leader.
     pub(crate) async fn confirm(&self) -> Result<(), roo_kv::Error> {
-        let term = Some(self.status.borrow()).filter(|status| status.is_ready()).map_or(NO_TERM, |status| status.term);
-        if term != NO_TERM && term == self.confirmed_term.load(Ordering::Relaxed) {
-            return Ok(());
-        }
+        let term = self.ready_term();
         self.confirmed_term.store(NO_TERM, Ordering::Relaxed);
         self.store.get(&self.key, ReadLevel::Linearizable).await?;
         self.confirmed_term.store(term, Ordering::Relaxed);

@@ -154,9 +154,8 @@ pub(super) fn bearer(headers: &HeaderMap) -> Option<&str> {
 
 /// Whether a proxy passed the request on: then the address of the peer tells nothing about the client.
 fn is_forwarded(headers: &HeaderMap) -> bool {
-    ["forwarded", "via", "x-forwarded-for", "x-forwarded-host", "x-real-ip"]
-        .iter()
-        .any(|name| headers.contains_key(*name))
+    const NAMES: [&str; 5] = ["forwarded", "via", "x-forwarded-for", "x-forwarded-host", "x-real-ip"];
+    headers.keys().any(|name| NAMES.contains(&name.as_str()))
 }
 
 /// Who sent a request, and from where.
@@ -196,7 +195,7 @@ impl Caller {
     }
 
     async fn admit<F: Future<Output = Response>>(
-        self,
+        mut self,
         api: &Arc<Api>,
         mut request: Request,
         audited: bool,
@@ -209,8 +208,9 @@ impl Caller {
             Err("too-many-wrong-tokens") => false,
             _ => audited,
         };
-        if audited {
+        if audited && api.audit.is_full() {
             api.audit.capacity().await;
+            self.rights = self.rights.and_then(|rights| api.recheck(&rights).map(|()| rights));
         }
         let pending = audited.then(|| api.audit.begin_as(&mut request, self.client.peer, self.rights.as_ref().ok()));
         let response = match self.rights.and_then(|rights| demand(&rights).map(|()| rights)) {
@@ -233,7 +233,8 @@ async fn handle<F: Future<Output = Response>>(
     handler: impl FnOnce(Rights, Request) -> F,
 ) -> Result<Response, ApiError> {
     let is_read = is_read(request.method());
-    if !is_read && rights.is_anonymous() && rights.admin && needs_leader(request.uri().path()) {
+    let is_open_write = !is_read && rights.is_anonymous() && rights.admin;
+    if is_open_write && !api.lock.is_confirmed() && needs_leader(request.uri().path()) {
         // Boxed, so that it does not enlarge the future of every request.
         Box::pin(api.lock.confirm()).await?;
         api.recheck(&rights)?;

@@ -58,6 +58,10 @@ impl hyper::body::Body for Rechecked {
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
+        // The last frame was checked.
+        if self.body.is_end_stream() {
+            return Poll::Ready(None);
+        }
         let frame = ready!(Pin::new(&mut self.body).poll_frame(context));
         Poll::Ready(match self.api.recheck(&self.rights) {
             Ok(()) => frame,

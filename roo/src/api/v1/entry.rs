@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use axum::body::Bytes;
 use axum::http::header::ETAG;
 use axum::http::{HeaderMap, HeaderName, HeaderValue};
 use base64::Engine;
@@ -31,8 +32,10 @@ pub(crate) fn revision_header(revision: Revision) -> HeaderMap {
 /// The headers of an answer about a key that was last written at `written`.
 pub(crate) fn written_headers(revision: Revision, written: Revision) -> HeaderMap {
     let mut headers = revision_header(revision);
-    headers.insert(MOD, HeaderValue::from(written.0));
-    if let Ok(tag) = HeaderValue::try_from(format!("\"{written}\"")) {
+    let written = HeaderValue::from(written.0);
+    let tag = HeaderValue::from_maybe_shared(Bytes::from([b"\"", written.as_bytes(), b"\""].concat()));
+    headers.insert(MOD, written);
+    if let Ok(tag) = tag {
         headers.insert(ETAG, tag);
     }
     headers
