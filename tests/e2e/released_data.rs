@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use anyhow::Context as _;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use http::Method;
-use serde_json::Value;
+use serde_json::{Value, json};
 use tokio::process::Command;
 
 use crate::support::api::{Api, request, send};
@@ -114,6 +114,8 @@ impl Fixture {
         self.check_token_scope(node).await?;
         self.check_handshake(node).await?;
         self.check_passwords(node).await?;
+        self.check_served(node).await?;
+        self.check_lock(node).await?;
         check_acme_account(node).await
     }
 
@@ -148,6 +150,25 @@ impl Fixture {
         Ok(())
     }
 
+    /// From version 3 on: sites, fixed responses and pauses.
+    async fn check_served(&self, node: &Node) -> Result<()> {
+        for (host, expected) in self.expected["served"].as_object().into_iter().flatten() {
+            until(host, async || contains(&json!(serve(node, host).await?), expected, host)).await?;
+        }
+        Ok(())
+    }
+
+    async fn check_lock(&self, node: &Node) -> Result<()> {
+        let anonymous = Api { address: node.api.address, token: None };
+        let status = if self.expected["is_locked"] == true { 401 } else { 200 };
+        until("the API is locked as it was", async || {
+            let response = anonymous.get("/roo/v1/routes").await?;
+            ensure!(response.status == status, "{response:?}");
+            Ok(())
+        })
+        .await
+    }
+
     async fn check_handshake(&self, node: &Node) -> Result<()> {
         let client = Https::trusting(self.text("imported_root")?)?;
         until("the imported certificate is served", async || client.connect(node.https, IMPORTED, &[]).await).await?;
@@ -163,6 +184,12 @@ async fn check_acme_account(node: &Node) -> Result<()> {
         Ok(())
     })
     .await
+}
+
+/// The status and the first line of the proxy's response for `host`.
+async fn serve(node: &Node, host: &str) -> Result<(u16, String)> {
+    let response = send(node.http, request(Method::GET, host, "/", "")).await?;
+    Ok((response.status.as_u16(), response.text().lines().next().unwrap_or_default().to_owned()))
 }
 
 /// The body of a successful GET: JSON, or else its bytes.

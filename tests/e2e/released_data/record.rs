@@ -8,7 +8,7 @@ use http::Method;
 use serde_json::{Map, Value, json};
 use tokio::process::Command;
 
-use super::{IMPORTED, PROTECTED, get};
+use super::{IMPORTED, PROTECTED, get, serve};
 use crate::support::api::Api;
 use crate::support::cli::ok;
 use crate::support::cluster::{Node, Start};
@@ -24,7 +24,7 @@ const PASSWORD: &str = "password";
 const PASSWORD_HASH: &str = "{SHA}W6ph5Mm5Pz8GgiULbPgzG37mj9g=";
 const CENTURY_DAYS: i64 = 36_500;
 /// Response fields that depend on the clock, the configuration or the running process.
-const VOLATILE: &[&str] = &["left", "revision", "state", "renew_at", "node"];
+const VOLATILE: &[&str] = &["left", "revision", "state", "renew_at", "node", "status", "detail", "bytes_max"];
 
 #[tokio::test]
 #[ignore = "writes a new fixture into ROO_FIXTURE_DIR; see tests/fixtures/README.md"]
@@ -48,8 +48,17 @@ async fn write_fixture() -> Result<()> {
     expected["export_token"] = add_token(&node, &["exporter", "--export"]).await?.into();
     // Once before the snapshot and once after it, so that both the snapshot and the log hold each kind of entry.
     let mut paths = write_entries(&node, "early").await?;
+    let mut hosts = write_applied_set(&context, &node, "early").await?;
     force_snapshot(&context, &node).await?;
     paths.extend(write_entries(&node, "late").await?);
+    hosts.extend(write_applied_set(&context, &node, "late").await?);
+    ok(&node, &["api", "lock"]).await?;
+    expected["is_locked"] = true.into();
+    for host in hosts {
+        let (status, line) = serve(&node, &host).await?;
+        expected["served"][host] = json!([status, line]);
+    }
+    paths.extend(["sites", "bans", "domains", "pauses", "export?name=early", "export?name=late"].map(str::to_owned));
     paths.extend(
         ["routes", "kvs/com.roo.host:?meta=1", "tokens", "client-certificates", "ca", "policies"].map(str::to_owned),
     );
@@ -148,6 +157,34 @@ async fn write_protected_rules(node: &Node, name: &str) -> Result<()> {
         node.route(&format!("{name}.test:http{path}"), &rule.to_string()).await?;
     }
     Ok(())
+}
+
+/// Writes a site with two versions, a set of routes and policies, a pause, a ban and a customer domain. Returns the hosts that
+/// respond without an upstream.
+async fn write_applied_set(context: &Context, node: &Node, name: &str) -> Result<Vec<String>> {
+    let site = context.path(&format!("site-{name}"));
+    std::fs::create_dir(&site)?;
+    for version in [1, 2] {
+        std::fs::write(site.join("index.html"), format!("version {version} of {name}\n"))?;
+        ok(node, &["site", "publish", name, &site.to_string_lossy()]).await?;
+    }
+    let [files, fixed, paused] = ["files", "fixed", "paused"].map(|label| format!("{label}.{name}.test"));
+    let oidc = json!({ "issuer": "https://127.0.0.1:9", "client_id": "roo", "client_secret": name, "allow": "any" });
+    let set = json!({
+        "policies": { format!("{name}-sso"): { "auth": { "oidc": oidc } } },
+        "routes": {
+            format!("{files}:http"): format!("site:{name}"),
+            format!("{fixed}:http"): { "respond": { "body": name }, "ban": { "paths": ["/.env"] } },
+            format!("{paused}:http"): "http://127.0.0.1:9",
+        },
+    });
+    let file = context.path("set.json");
+    std::fs::write(&file, set.to_string())?;
+    ok(node, &["apply", "--name", name, &file.to_string_lossy()]).await?;
+    ok(node, &["route", "pause", &paused, "--message", "Back at noon."]).await?;
+    ok(node, &["ban", "add", &format!("192.0.2.{}", name.len()), "--reason", name]).await?;
+    ok(node, &["domain", "add", &format!("{name}-customer.test"), "--route", IMPORTED]).await?;
+    Ok(vec![files, fixed, paused])
 }
 
 /// A snapshot is due after 16 MiB of log. Zeros keep the archive small.
