@@ -37,11 +37,12 @@ beside() {
   ROO_RELEASED_BIN=$dir/target/debug/roo cargo_test --test e2e -- --ignored "$2"
 }
 
-# The release build, from nothing and on two cores, fits in 3 GB.
+# The release build, from nothing and on two cores, fits in 3 GB, and its binary keeps the limits for instructions.
 build() {
   local dir=$PWD/target/cold
   rm -rf "$dir"
-  misc/build-cost.sh 3000 cargo build --release --locked -p roo --jobs 2 --target-dir "$dir" && rm -rf "$dir"
+  misc/build-cost.sh 3000 cargo build --release --locked -p roo --jobs 2 --target-dir "$dir" || return
+  misc/install.sh bench && ROO_BIN=$dir/release/roo cargo_test --bench peers -- instructions && rm -rf "$dir"
 }
 
 # An arm64 node under qemu-user, in a cluster of x86-64 nodes.

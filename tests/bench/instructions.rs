@@ -49,14 +49,14 @@ struct Way {
     limit: f64,
 }
 
-/// With room for what processors differ by: the C library has other ways to copy on each.
+/// Each limit is 3 % above the count of commit 4b42354. A busy machine exceeds it.
 const WAYS: [Way; 6] = [
     PLAIN,
-    Way { name: "HTTP/1.1 over TLS", scheme: "https", limit: 18_000.0, ..PLAIN },
-    Way { name: "HTTP/2 over TLS", scheme: "https", load: &["-c8", "-m4"], limit: 36_000.0, ..PLAIN },
-    Way { name: "50 path rules with policies", target: |targets| &targets.rules, limit: 16_500.0, ..PLAIN },
-    Way { name: "basic auth, cached", target: |targets| &targets.basic, limit: 21_000.0, ..PLAIN },
-    Way { name: "JWT, cached", target: |targets| &targets.jwt, limit: 16_500.0, ..PLAIN },
+    Way { name: "HTTP/1.1 over TLS", scheme: "https", limit: 16_080.0, ..PLAIN },
+    Way { name: "HTTP/2 over TLS", scheme: "https", load: &["-c8", "-m4"], limit: 31_400.0, ..PLAIN },
+    Way { name: "50 path rules with policies", target: |targets| &targets.rules, limit: 13_920.0, ..PLAIN },
+    Way { name: "basic auth, cached", target: |targets| &targets.basic, limit: 17_740.0, ..PLAIN },
+    Way { name: "JWT, cached", target: |targets| &targets.jwt, limit: 12_620.0, ..PLAIN },
 ];
 
 const PLAIN: Way = Way {
@@ -65,15 +65,15 @@ const PLAIN: Way = Way {
     load: &["--h1", "-c8"],
     target: |targets| &targets.bare,
     requests: 2_000,
-    limit: 11_500.0,
+    limit: 10_240.0,
 };
 
-/// A durable write of 100 bytes through the API. With one client, each is a log entry of its own. It has no limit.
+/// A durable write of 100 bytes through the API. With one client, each is a log entry of its own.
 const WRITE: Way =
-    Way { name: "store write", load: &["--h1", "-c1", "-H:method: PUT"], requests: 300, limit: f64::INFINITY, ..PLAIN };
+    Way { name: "store write", load: &["--h1", "-c1", "-H:method: PUT"], requests: 300, limit: 153_250.0, ..PLAIN };
 
 /// The same with an access log.
-const LOGGED_WAYS: [Way; 1] = [Way { name: "plain HTTP/1.1 with an access log", limit: 15_000.0, ..PLAIN }];
+const LOGGED_WAYS: [Way; 1] = [Way { name: "plain HTTP/1.1 with an access log", limit: 14_260.0, ..PLAIN }];
 
 /// Counts; gives a section in Markdown.
 ///
