@@ -24,7 +24,12 @@ package=$("$here/misc/deb.sh" "$binary" "$files")
 name=roo-$(dpkg-deb --field "$package" Version)-linux-$(dpkg-deb --field "$package" Architecture)
 docker save "$tag" | "${gzip[@]}" >"$files/$name.image.tar.gz"
 
-install -D -m 644 -t "$work/$name" "$here"/{LICENSE-*,README.md,roo-docker-compose.yml,misc/deb/roo.service}
+install -D -m 644 "$here/misc/tarball.md" "$work/$name/README.md"
+install -m 644 "$here/misc/deb/roo.service" "$work/$name/roo.service"
+install -m 644 "$here/misc/deb/default" "$work/$name/roo.default"
+# The manual and what it links to keep their paths, so that its links and commands hold.
+(cd "$here" && cp -R --parents LICENSE-* {ARCHITECTURE,BENCHMARKS,CONTRIBUTING}.md docs tests/fixtures/README.md Dockerfile \
+  roo-docker-compose.yml misc/{compose.yaml,image.sh,rootfs.sh,monitoring,screenshot.png} "$work/$name")
 # The symbol table stays: profiles need function names.
 objcopy --strip-debug "$binary" "$work/$name/roo"
 chmod 755 "$work/$name/roo"

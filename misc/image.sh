@@ -24,7 +24,7 @@ context=$work/context
 
 # The last stage of the Dockerfile, with these files in place of the build stage.
 sed -e '/^FROM .* AS build$/,/^$/d' -e 's|^COPY --from=build /rootfs/|COPY rootfs/|' "$here/Dockerfile" >"$context/Dockerfile"
-version=$(sed -n 's/^version = "\(.*\)"$/\1/p' "$here/roo/Cargo.toml" | head -n 1)
+version=$("$context/rootfs/usr/bin/roo" version | awk '{ print $2 }')
 revision=$(git -C "$here" rev-parse --short HEAD 2>/dev/null || echo unknown)
 before=$(docker image inspect --format '{{.Id}}' "$tag" 2>/dev/null || true)
 # The classic builder needs no plugin and no other image; BuildKit would want either.

@@ -50,9 +50,27 @@ async fn each_file_of_a_release_has_the_binary_and_a_checksum() -> Result<()> {
         "dpkg-deb --extract roo_*.deb package && package/usr/bin/roo version",
         r#"{ docker image rm "$IMAGE" && docker load -i roo-*.image.tar.gz; } >&2
            docker run --rm --pull never --network none --no-healthcheck "$IMAGE" version"#,
+        r#"cd roo-*/ && ROO_IMAGE_BYTES_MAX=2000000000 misc/image.sh ./roo "$IMAGE" >&2
+           docker run --rm --pull never --network none --no-healthcheck "$IMAGE" version"#,
     ] {
         let printed = shell(script).await?;
         ensure!(printed == version, "{script}: {printed}");
+    }
+
+    // The README's steps, below another root.
+    shell(
+        r#"cd roo-*/ && mkdir -p ../root/{usr/bin,etc/systemd/system}
+           sed -n 's|^sudo \(install .*\) /|\1 ../root/|p' README.md | bash -e
+           program=$(sed -n 's/^ExecStart=\([^ ]*\).*/\1/p' ../root/etc/systemd/system/roo.service)
+           "../root$program" version && grep ^ROO_API=127 ../root/etc/default/roo && test -s misc/compose.yaml"#,
+    )
+    .await?;
+    for page in shell("find roo-*/ -name '*.md'").await?.lines().map(|page| out.join(page)) {
+        let text = std::fs::read_to_string(&page)?;
+        let links = text.split("](").skip(1).filter_map(|rest| rest.split([')', '#']).next());
+        for link in links.filter(|link| !link.starts_with("https://")) {
+            ensure!(page.with_file_name(link).exists(), "{}: the tarball lacks {link}", page.display());
+        }
     }
     Ok(())
 }
