@@ -3,28 +3,36 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
+# shellcheck source=misc/needs.sh
+. misc/needs.sh
+
 count=0
 for script in misc/*.sh .ci/run; do
   bash -n "$script"
   count=$((count + 1))
 done
 
-shellcheck --external-sources misc/{arm64,build-cost,deb,dist,fuzz,image,install-apps,isolate,parts,rootfs,soak,test}.sh misc/deb/{postinst,prerm}
-count=$((count + 1))
+if ! may_skip || available "the shell scripts' linter" shellcheck; then
+  shellcheck --external-sources misc/{arm64,build-cost,deb,dist,fuzz,image,install-apps,isolate,needs,parts,rootfs,soak,test,verify}.sh \
+    misc/deb/{postinst,prerm}
+  count=$((count + 1))
+fi
 
-ruff=$HOME/.cache/roo/tools/python/bin/ruff
-"$ruff" check --no-cache --quiet tests
-"$ruff" format --no-cache --quiet --check tests
-count=$((count + 2))
+if ! may_skip || available "the Python linter" python; then
+  "$tools/python/bin/ruff" check --no-cache --quiet tests
+  "$tools/python/bin/ruff" format --no-cache --quiet --check tests
+  count=$((count + 2))
+fi
 
-# Both come from conda-forge, which misc/install.sh uses only if micromamba is there.
-tools=$HOME/.cache/roo/tools
-export PATH=$tools/biome/bin:$tools/typescript/bin:$PATH
-if command -v biome >/dev/null && command -v tsc >/dev/null; then
+# These come from conda-forge, which misc/install.sh uses only if micromamba is there.
+export PATH=$tools/biome/bin:$tools/typescript/bin:$tools/actionlint/bin:$PATH
+if available "the workflows' linter" actionlint; then
+  actionlint .github/workflows/*.yml
+  count=$((count + 1))
+fi
+if available "the dashboard's linter and type check" biome typescript; then
   (cd roo/src/api/dashboard && biome ci --error-on-warnings . && CONDA_PREFIX=$tools/typescript tsc --project .)
   count=$((count + 2))
-else
-  echo "skipped: the dashboard's linter and type check need biome and tsc" >&2
 fi
 
 for crate in ring openssl-sys native-tls; do

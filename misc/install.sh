@@ -1,56 +1,34 @@
 #!/usr/bin/env bash
 # Installs what a task needs and is missing: `misc/install.sh test|bench|deny|arm64|fuzz`.
-# Debian packages are installed when run as root; otherwise the one line to run is said, with exit code 1.
+# Debian packages are installed when run as root; otherwise it prints the command, installs the rest and exits with 1.
 set -euo pipefail
 task=${1:-}
 requirements=$(dirname "$0")/../tests/requirements.txt
 
-# Debian package and a program or file of it, a pair a line.
-needs() {
-  case $1 in
-    test) printf '%s\n' 'curl curl' 'openssl openssl' 'pebble pebble' 'caddy caddy' 'knot knotd' 'knot-dnsutils knsupdate' 'golang-go go' 'haproxy haproxy' 'binutils objcopy' 'gcc cc' \
-      'iproute2 ip' 'systemd systemd-analyze' 'shellcheck shellcheck' 'nats-server nats-server' 'prometheus prometheus' \
-      'bind9-dnsutils dig' 'redis-server redis-server' 'apache2-utils htpasswd' 'nginx-light nginx' 'jq jq' 'chromium chromium' \
-      'glewlwyd glewlwyd' 'postgresql-client psql' 'postgresql pg_createcluster' ;;
-    bench) printf '%s\n' 'nginx-light nginx' 'haproxy haproxy' 'caddy caddy' 'etcd-server etcd' 'wrk wrk' 'nghttp2-client h2load' 'valgrind valgrind' \
-      'pebble pebble' 'iproute2 ss' ;;
-    arm64) printf '%s\n' 'gcc-aarch64-linux-gnu aarch64-linux-gnu-gcc' 'libc6-dev-arm64-cross /usr/aarch64-linux-gnu/lib/libc.so' \
-      'qemu-user qemu-aarch64' ;;
-    fuzz) echo 'g++ g++' ;;
-    deny) ;;
-    *) echo "usage: misc/install.sh test|bench|deny|arm64|fuzz" >&2; exit 2 ;;
-  esac
-}
+[[ $task =~ ^(test|bench|deny|arm64|fuzz)$ ]] || { echo "usage: misc/install.sh test|bench|deny|arm64|fuzz" >&2; exit 2; }
+
+# shellcheck source=misc/needs.sh
+. "$(dirname "$0")/needs.sh"
 
 # Only root can run the tests that take it.
 needs_of_root() {
   [ "$1" != test ] || [ "$(id -u)" != 0 ] || echo 'docker-compose docker-compose'
 }
 
-has() {
-  command -v "$1" >/dev/null || [ -x "/usr/sbin/$1" ] || [[ $1 == /* && -e $1 ]]
-}
-
-# Debian's Python alone finds modules of its packages.
-has_grpc() {
-  /usr/bin/python3 -c 'import grpc' 2>/dev/null
-}
-
-missing=()
+missing=() code=0
 while read -r package program; do
   [ -z "$program" ] || has "$program" || missing+=("$package")
-done < <(needs "$task"; needs_of_root "$task")
-[ "$task" != test ] || has_grpc || missing+=(python3-grpcio)
-[ "$task" != test ] || /usr/bin/python3 -c 'import ensurepip' 2>/dev/null || missing+=(python3-venv)
+done < <(debian_packages "$task"; needs_of_root "$task")
+[ "$task" != test ] || has_module grpc || missing+=(python3-grpcio)
+[[ $task != test && $task != bench ]] || has_module ensurepip || missing+=(python3-venv)
 # Without it, Glewlwyd's package would pull in a MySQL client.
 [ "$task" != test ] || has glewlwyd || missing+=(dbconfig-no-thanks)
 
-if [ ${#missing[@]} -gt 0 ]; then
-  line="apt-get install -y --no-install-recommends ${missing[*]}"
-  if [ "$(id -u)" != 0 ] || ! has apt-get; then
-    echo "missing: ${missing[*]}. Run: sudo $line" >&2
-    exit 1
-  fi
+line="apt-get install -y --no-install-recommends ${missing[*]}"
+if [ ${#missing[@]} -gt 0 ] && { [ "$(id -u)" != 0 ] || ! has apt-get; }; then
+  echo "missing Debian packages: ${missing[*]}. Run: sudo misc/install.sh $task" >&2
+  code=1
+elif [ ${#missing[@]} -gt 0 ]; then
   echo "installing ${missing[*]}"
   # A server that comes with a package must not start and take its port.
   policy=/usr/sbin/policy-rc.d
@@ -76,9 +54,9 @@ if [ "$task" = test ] && ! has testssl && [ "$(id -u)" = 0 ] && has apt-get; the
 fi
 
 # Programs that Debian lacks come from conda-forge. Without micromamba, the tests that use them say what they left out.
-if [[ $task == test || $task == bench ]] && has micromamba; then
-  tools=$HOME/.cache/roo/tools
-  packages=(oauth2-proxy traefik biome typescript docker-compose)
+if [[ $task == test || $task == bench || $task == deny ]] && has micromamba; then
+  packages=(oauth2-proxy traefik biome typescript docker-compose actionlint)
+  [ "$task" != deny ] || packages=(cargo-deny)
   [ "$task" != bench ] || packages=(traefik caddy nginx)
   for package in "${packages[@]}"; do
     # The benchmarks take the newer of the system's copy and this one. Debian 12's docker-compose is no plugin for `docker compose`.
@@ -90,21 +68,29 @@ fi
 
 # moto emulates Route 53. Its `server` extra would add the dependencies of every other AWS service.
 moto=$HOME/.cache/roo/tools/moto_server
-if [ "$task" = test ] && ! has moto_server && [ ! -x "$moto/bin/moto_server" ]; then
+if [ "$task" = test ] && has_module ensurepip && ! has moto_server && [ ! -x "$moto/bin/moto_server" ]; then
   /usr/bin/python3 -m venv "$moto"
   "$moto/bin/pip" install --quiet moto==5.2.7 flask==3.1.3 flask-cors==6.0.5
 fi
 
 # The second OpenID Connect provider. Its logins fail with Authlib 1.7.
 provider=$HOME/.cache/roo/tools/oidc-provider-mock
-if [ "$task" = test ] && ! has oidc-provider-mock && [ ! -x "$provider/bin/oidc-provider-mock" ]; then
+if [ "$task" = test ] && has_module ensurepip && ! has oidc-provider-mock && [ ! -x "$provider/bin/oidc-provider-mock" ]; then
   /usr/bin/python3 -m venv "$provider"
   "$provider/bin/pip" install --quiet oidc-provider-mock==0.3.4 authlib==1.6.12
 fi
 
+# The tests' Python programs: a browser driver, an HTTP/3 client, validators and their linter.
+python=$HOME/.cache/roo/tools/python
+if [[ $task == test || $task == bench ]] && has_module ensurepip && ! cmp -s "$requirements" "$python/requirements.txt"; then
+  /usr/bin/python3 -m venv "$python"
+  "$python/bin/pip" install --quiet --requirement "$requirements"
+  cp "$requirements" "$python/requirements.txt"
+fi
+
 # CrowdSec is only unpacked: its package's install script would register the machine with CrowdSec's public service.
 crowdsec=$HOME/.cache/roo/tools/crowdsec
-if [ "$task" = test ] && [ ! -x "$crowdsec/bin/cscli" ]; then
+if [ "$task" = test ] && has apt-get && [ ! -x "$crowdsec/bin/cscli" ]; then
   mkdir -p "$crowdsec"
   (
     cd "$crowdsec"
@@ -115,20 +101,13 @@ if [ "$task" = test ] && [ ! -x "$crowdsec/bin/cscli" ]; then
   )
 fi
 
-# The tests' Python programs: a browser driver, an HTTP/3 client, validators and their linter.
-python=$HOME/.cache/roo/tools/python
-if [ "$task" = test ] && ! cmp -s "$requirements" "$python/requirements.txt"; then
-  /usr/bin/python3 -m venv "$python"
-  "$python/bin/pip" install --quiet --requirement "$requirements"
-  cp "$requirements" "$python/requirements.txt"
-fi
-
 if [ "$task" = deny ]; then
   for tool in cargo-deny cargo-semver-checks; do
-    has "$tool" || cargo install --locked --quiet "$tool"
+    has "$tool" || has "$tools/$tool/bin/$tool" || cargo install --locked --quiet --debug "$tool"
   done
 fi
 
 if [ "$task" = fuzz ]; then
   has cargo-fuzz || cargo install --locked --quiet --debug cargo-fuzz
 fi
+exit "$code"

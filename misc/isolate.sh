@@ -10,17 +10,21 @@ set -euo pipefail
 # `cargo run` uses this script too, and its program must be reachable.
 if [ -n "${ROO_TEST_NETWORK:-}" ] || [[ $1 == */roo ]]; then exec "$@"; fi
 
-ip=$(PATH=$PATH:/usr/sbin:/sbin command -v ip) || ip=ip
+if ip=$(PATH=$PATH:/usr/sbin:/sbin command -v ip); then
+  loopback_up="'$ip' link set lo up"
+else
+  # SIOCSIFFLAGS with IFF_UP. Minimal Debian and Ubuntu systems have Perl, but no iproute2.
+  loopback_up="perl -e 'socket(S, 2, 2, 0) && ioctl(S, 0x8914, pack(q(a16 s x22), q(lo), 1)) or die \$!'"
+fi
 enter=(unshare --net) drop=()
 if [ "$(id -u)" != 0 ]; then
   enter+=(--user --map-current-user --keep-caps)
   drop=(setpriv --inh-caps=-all --ambient-caps=-all)
 fi
-if ! reason=$("${enter[@]}" "$ip" link set lo up 2>&1); then
+if ! reason=$("${enter[@]}" sh -c "$loopback_up" 2>&1); then
   echo "cannot create a network namespace for the tests: $reason" >&2
   echo "Install iproute2 and allow user namespaces, or run as root, or set ROO_TEST_NETWORK=host." >&2
   exit 1
 fi
 export ROO_TEST_NETWORK=isolated
-# shellcheck disable=SC2016 # expanded by the inner shell
-exec "${enter[@]}" sh -c '"$0" link set lo up && exec "$@"' "$ip" "${drop[@]}" "$@"
+exec "${enter[@]}" sh -c "$loopback_up"' && exec "$@"' sh "${drop[@]}" "$@"

@@ -5,6 +5,14 @@
 results=$(mktemp -d)
 trap 'rm -rf "$results"' EXIT
 
+# check_parts KNOWN NAME...: exits if a name is not among the known ones.
+check_parts() {
+  local name
+  for name in "${@:2}"; do
+    [[ " $1 " == *" $name "* ]] || { echo "unknown part '$name': expected one of $1" >&2; exit 2; }
+  done
+}
+
 # part NAME COMMAND...: runs a part and shows its output as it comes. Exit code 77 means that it cannot run here.
 part() {
   printf '\n== %s\n' "$1"
@@ -63,6 +71,9 @@ summary() {
   done <"$results/index"
   printf '\n== summary\n'
   printf '%s\n' "${lines[@]}" "$(printf '%5d s  in all' "$SECONDS")" "${notes[@]}"
+  grep -h $'^skipped\t' "$results"/*.log | sort -t $'\t' -u -k 3,3 -k 2,2 >"$results/skipped"
+  awk -F '\t' '$3 != need { need = $3; print "skipped for lack of " need " (" $4 "):" } { print "    " $2 }' "$results/skipped"
+  skipped=$((skipped + $(cut -f 2 "$results/skipped" | sort -u | wc -l)))
   echo "$passed passed, $failed failed, $skipped skipped"
   [ "$failed" = 0 ]
 }
@@ -75,7 +86,7 @@ cargo_test() {
 # swarm_tests: real Docker daemons, each in a network namespace.
 swarm_tests() {
   if [ "$(id -u)" != 0 ]; then
-    echo "only root can create network namespaces and start Docker daemons"
+    echo "only root can create network namespaces and start Docker daemons: run make test PARTS=swarm as root"
     return 77
   fi
   if ! command -v dockerd >/dev/null; then

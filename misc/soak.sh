@@ -72,9 +72,7 @@ run() {
   esac
 }
 
-for name in "$@"; do
-  [[ " $all " == *" $name "* ]] || { echo "unknown part '$name': expected one of $all" >&2; exit 2; }
-done
+check_parts "$all" "$@"
 
 part tools misc/install.sh test
 read -ra parts <<<"${*:-$all}"

@@ -1,0 +1,78 @@
+# shellcheck shell=bash
+# Sourced by the scripts that install programs, and by those that skip tests for a lack of them.
+
+tools=$HOME/.cache/roo/tools
+
+# debian_packages TASK: on each line, a package that the task needs and a program or file of it.
+debian_packages() {
+  case $1 in
+    test) printf '%s\n' 'curl curl' 'openssl openssl' 'pebble pebble' 'caddy caddy' 'knot knotd' 'knot-dnsutils knsupdate' 'golang-go go' \
+      'haproxy haproxy' 'binutils objcopy' 'gcc cc' 'iproute2 ip' 'systemd systemd-analyze' 'shellcheck shellcheck' 'nats-server nats-server' \
+      'prometheus prometheus' 'bind9-dnsutils dig' 'redis-server redis-server' 'apache2-utils htpasswd' 'nginx-light nginx' 'jq jq' \
+      'chromium chromium' 'glewlwyd glewlwyd' 'postgresql-client psql' 'postgresql pg_createcluster' 'bsdutils script' 'dpkg dpkg-deb' ;;
+    bench) printf '%s\n' 'nginx-light nginx' 'haproxy haproxy' 'caddy caddy' 'etcd-server etcd' 'wrk wrk' 'nghttp2-client h2load' \
+      'valgrind valgrind' 'pebble pebble' 'iproute2 ss' ;;
+    arm64) printf '%s\n' 'gcc-aarch64-linux-gnu aarch64-linux-gnu-gcc' 'libc6-dev-arm64-cross /usr/aarch64-linux-gnu/lib/libc.so' \
+      'qemu-user qemu-aarch64' ;;
+    fuzz) echo 'g++ g++' ;;
+  esac
+}
+
+has() {
+  command -v "$1" >/dev/null || [ -x "/usr/sbin/$1" ] || [[ $1 == /* && -e $1 ]]
+}
+
+# Only Debian's own Python finds the modules of Debian's packages.
+has_module() {
+  /usr/bin/python3 -c "import $1" 2>/dev/null
+}
+
+# For root and in CI, a missing program is a failure.
+may_skip() {
+  [ "$(id -u)" != 0 ] && [ -z "${CI:-}" ]
+}
+
+# remedy NEED: prints how to add it, or nothing if this machine has it.
+remedy() {
+  local apt="sudo apt-get install"
+  case $1 in
+    root) [ "$(id -u)" = 0 ] || echo "run make test as root" ;;
+    namespaces) [ "${ROO_TEST_NETWORK:-}" != host ] || echo "allow user namespaces, or run make test as root" ;;
+    docker) docker version >/dev/null 2>&1 || echo "$apt docker.io && sudo adduser $(id -un) docker" ;;
+    grpcio) has_module grpc || echo "$apt python3-grpcio" ;;
+    python) [ -e "$tools/python/requirements.txt" ] || echo "$apt python3-venv" ;;
+    moto_server | oidc-provider-mock) has "$1" || has "$tools/$1/bin/$1" || echo "$apt python3-venv" ;;
+    crowdsec) has "$tools/$1/bin/$1" || echo "sudo apt-get update && misc/install.sh test" ;;
+    actionlint | biome | oauth2-proxy | traefik | typescript)
+      has "${1/typescript/tsc}" || has "$tools/$1/bin/${1/typescript/tsc}" || echo "micromamba create -c conda-forge -p $tools/$1 $1" ;;
+    *) has "$1" || echo "$apt $(debian_packages test | awk -v program="$1" '$2 == program { print $1 }')" ;;
+  esac
+}
+
+# available WHAT NEED...: if a need is missing, fails and prints a line for the summary of misc/parts.sh.
+available() {
+  local what=$1 need fix code=0
+  for need in "${@:2}"; do
+    fix=$(remedy "$need")
+    [ -z "$fix" ] || { printf 'skipped\t%s\t%s\t%s\n' "$what" "$need" "$fix"; code=1; }
+  done
+  return "$code"
+}
+
+# unmet_needs TARGET TEST...: prints the lines of `available` for these tests, by tests/needs.txt.
+# Fails if a pattern there matches no test.
+unmet_needs() {
+  local target pattern needs name matched
+  while read -r target pattern needs; do
+    [ "$target" = "$1" ] || continue
+    matched=
+    for name in "${@:2}"; do
+      # shellcheck disable=SC2053 # a pattern
+      [[ $name == $pattern ]] || continue
+      matched=yes
+      # shellcheck disable=SC2086 # a list
+      ! may_skip || available "$name" $needs || true
+    done
+    [ -n "$matched" ] || { echo "tests/needs.txt: no test of $target matches '$pattern': correct or remove the line" >&2; return 1; }
+  done <tests/needs.txt
+}
