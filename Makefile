@@ -4,7 +4,7 @@ CARGO ?= cargo
 BIN := target/release/roo
 IMAGE ?= roo:latest
 
-.PHONY: build run test soak fuzz corpus lint verify fix api-reference image deb dist arm64 swarm-test bench bench-proxy bench-kv bench-dashboard clean
+.PHONY: build run test soak fuzz corpus lint verify fix api-reference image deb dist arm64 swarm-test bench bench-failures bench-proxy bench-kv bench-dashboard clean
 
 build:
 	ROO_COMMIT=$$(git rev-parse --short HEAD 2>/dev/null || echo unknown) $(CARGO) build --release --locked -p roo
@@ -39,12 +39,9 @@ lint:
 	$(CARGO) fmt --all --check
 	$(CARGO) clippy --workspace --all-targets --locked -- -D warnings
 
-# What CI runs, plus API documentation, dependency licences and the crates' released items. Changes no file; `make fix` does.
+# What CI runs, plus API documentation, dependency licences, advisories and the crates' released items. Changes no file; `make fix` does.
 verify: lint
-	misc/install.sh deny
-	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --workspace --no-deps --locked --document-private-items
-	$(CARGO) deny --all-features --locked check licenses bans sources
-	$(CARGO) semver-checks --workspace --exclude roo --exclude roo-tests --baseline-rev 4b42354 --release-type minor
+	misc/verify.sh
 	misc/test.sh
 
 fix:
@@ -68,9 +65,13 @@ arm64:
 swarm-test: image
 	misc/swarm-test.sh
 
-bench: build
-	misc/install.sh bench
+bench: bench-failures
 	$(CARGO) bench --locked -p roo-tests --bench peers
+
+# Failing applications behind Roo, nginx, HAProxy and Caddy. For example OPTIONS="--proxies Roo --rate 200 --instances 10".
+bench-failures: build
+	misc/install.sh bench
+	misc/isolate.sh ~/.cache/roo/tools/python/bin/python -B tests/bench/failures/main.py $(OPTIONS)
 
 # The proxy alone, beside nginx, HAProxy, Traefik and Caddy.
 bench-proxy: build
