@@ -36,7 +36,7 @@ def nginx(port, upstreams):
     paths = " ".join(f"{name}_temp_path {name};" for name in ("client_body", "proxy", "fastcgi", "scgi", "uwsgi"))
     servers = " ".join(f"server {upstream};" for upstream in upstreams)
     config = f"""
-        daemon off; master_process off; pid pid; events {{ worker_connections 4096; }}
+        user root root; daemon off; master_process off; pid pid; events {{ worker_connections 4096; }}
         http {{
             access_log off; {paths}
             upstream app {{ {servers} }}
