@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use ipnet::IpNet;
 
+use crate::fields::keys;
 use crate::message::trace::TraceContext;
 use crate::route::host::HostName;
 use crate::route::policy::Cors;
@@ -147,12 +148,12 @@ impl Default for Timeouts {
             handshake: Duration::from_secs(10),
             header: Duration::from_secs(10),
             idle: Duration::from_secs(75),
-            body: Duration::from_secs(60),
-            tunnel: Duration::from_secs(60 * 60),
-            connect: Duration::from_secs(5),
-            response: Duration::from_secs(60),
-            replacement: Duration::from_secs(15),
-            idle_upstream: Duration::from_secs(55),
+            body: keys::BODY_TIMEOUT.default_value(),
+            tunnel: keys::TUNNEL_TIMEOUT.default_value(),
+            connect: keys::CONNECT_TIMEOUT.default_value(),
+            response: keys::RESPONSE_TIMEOUT.default_value(),
+            replacement: keys::REPLACEMENT_TIMEOUT.default_value(),
+            idle_upstream: keys::IDLE_TIMEOUT.default_value(),
             half_closed: Duration::from_secs(5),
         }
     }

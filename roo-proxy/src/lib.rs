@@ -16,10 +16,9 @@
 //! - A *worker* is a thread with its own event loop, its own listening sockets and its own pool of
 //!   upstream connections; nothing on a request's way is shared with another worker but the snapshots.
 //!
-//! Layers, lowest first: `fields`, `map`, `parse`, `trust`, `codec`, `route`, `message`, `config`, `net`, `tls`,
+//! Layers, lowest first: `map`, `parse`, `trust`, `codec`, `route`, `message`, `config`, `net`, `tls`,
 //! `upstream`, `router`, `telemetry`, `worker`, `forward`, `pipeline`, `server`, `control`.
 
-pub mod fields;
 pub mod parse;
 pub mod trust;
 
@@ -56,7 +55,6 @@ pub use message::trace::TraceContext;
 pub use net::listener::{BindError, Listeners, ListeningSocket};
 pub use pipeline::explain::{PolicyEffect, PolicyReply};
 pub use route::destination::{Destination, DestinationError, DestinationHost, SERVICE_SUFFIX};
-pub use route::files;
 pub use route::host::{HostName, HostPattern, NameError};
 pub use route::key::{PathPrefix, RuleKey, RuleKeyError, RuleName};
 pub use route::origin::{Origin, OriginError, Scheme};
@@ -66,6 +64,7 @@ pub use route::service_table::{Endpoint, LatencyLimits, OwnTasks, ServiceTable};
 pub use route::stream::{StreamSettings, Transport};
 pub use route::{Access, RouteDocument, Strictness};
 pub use route::{Balance, Ejection, RequestIdPolicy, Route, RouteError, TlsPolicy, TlsVersion, UpstreamTls, Weighted};
+pub use route::{fields, files};
 pub use router::choice::shares_requests;
 pub use router::{RouteTable, RuleWarning};
 pub use server::thread::StartError;

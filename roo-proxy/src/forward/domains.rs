@@ -9,6 +9,7 @@ use http::{HeaderName, HeaderValue};
 
 use super::subrequest::{Subrequest, SubrequestClient};
 use super::wake;
+use crate::fields::keys;
 use crate::map::Map;
 use crate::message::request_id::RequestId;
 use crate::route::host::{HostName, HostPattern};
@@ -46,7 +47,7 @@ pub(crate) async fn run(worker: Rc<Worker>) {
 
 impl Endpoint {
     fn of(entry: &Arc<Entry>, host: &HostPattern) -> Option<Endpoint> {
-        let ask: String = entry.route.get("domains.ask")?;
+        let ask = entry.route.get(keys::DOMAINS_ASK)?;
         let is_own_service = ask.starts_with('/');
         let (client, path_and_query) = if is_own_service {
             let (HostPattern::Exact(name) | HostPattern::Wildcard(name)) = host;

@@ -117,7 +117,7 @@ impl<'a> Explainer<'a> {
             };
             self.effects.insert(0, PolicyEffect { policy: "client_tls".to_owned(), effect: effect.to_owned() });
         }
-        if settings.is_open_on_purpose() {
+        if self.entry.route.access().is_public() {
             self.effect("auth", "none: the rule is open on purpose");
         }
         if let Some(health) = &settings.health {

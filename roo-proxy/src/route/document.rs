@@ -1,5 +1,6 @@
 //! A whole route document: reading it, and writing it back.
 
+use std::borrow::Cow;
 use std::ops::{Deref, DerefMut};
 use std::str::FromStr;
 use std::sync::Arc;
@@ -12,12 +13,12 @@ use super::files::FileSource;
 use super::input::{Input, Result};
 use super::key::RuleKey;
 use super::parsed::Parsed;
-use super::policy::{RegexBudget, Settings, checks};
+use super::policy::{RegexBudget, Settings};
 use super::stream::{self, StreamSettings, Transport};
 use super::view::{View, choice_view, view};
 use super::{Balance, RequestIdPolicy, Route, RouteError, TlsPolicy, TlsVersion, UpstreamTls, ca, json, parser, to};
 use crate::codec::proxy_protocol::ProxyProtocol;
-use crate::fields;
+use crate::fields::{self, Key, keys};
 use crate::route::protocol::Protocol;
 
 /// A route with every field of the [table](crate::fields).
@@ -80,7 +81,7 @@ impl RouteDocument {
 
     /// The canonical JSON, which [`RouteDocument::parse`] turns back into this document.
     pub fn to_json(&self) -> String {
-        let mut all = self.extension.added_to(self.route.write_all());
+        let mut all = self.tree();
         if let Some(files) = &self.files {
             all.set("to", Parsed::List(vec![files.to_string().into()]));
         }
@@ -106,7 +107,7 @@ impl RouteDocument {
     pub fn feature_level(&self) -> u8 {
         let levels = self.extension.fields().into_iter().map(|field| field.level());
         let levels = levels.chain(self.has_only_error_pages().then_some(3)).chain(self.files().map(|_| FILES_LEVEL));
-        levels.fold(if self.route.needs_level_2() { checks::level(self.settings()) } else { 1 }, u8::max)
+        levels.fold(if self.route.needs_level_2() { self.settings().feature_level() } else { 1 }, u8::max)
     }
 
     /// Whether a field that is stored encrypted is set.
@@ -127,9 +128,34 @@ impl RouteDocument {
         set.map(|field| field.path()).try_for_each(|path| stream::check_field(Some(transport), path))
     }
 
-    /// The value of a field above feature level 2, by its dotted path; `None` if it is not set.
-    pub(crate) fn get<T: View>(&self, path: &str) -> Option<T> {
-        Option::read(self.extension.at(path)?)?
+    /// A field that it sets and that only an administrator may write.
+    pub fn admin_field(&self) -> Option<&'static fields::Field> {
+        self.tree().admin_field()
+    }
+
+    /// The value of a field, or else the default of its row. Read it once per route, and not per request.
+    pub(crate) fn get<T: View>(&self, key: Key<T>) -> T {
+        match self.value_of(key.field()) {
+            Some(value) => T::read(&value).expect("a document is created only if it fits every key"),
+            None => key.default_value(),
+        }
+    }
+
+    /// Whether the field is set.
+    pub(crate) fn has<T: View>(&self, key: Key<T>) -> bool {
+        self.value_of(key.field()).is_some()
+    }
+
+    fn value_of(&self, field: &fields::Field) -> Option<Cow<'_, Parsed>> {
+        if field.level() > VIEW_LEVEL {
+            return self.extension.at(field.path()).map(Cow::Borrowed);
+        }
+        Some(self.tree().at(field.path()).clone()).filter(|value| !value.is_unset()).map(Cow::Owned)
+    }
+
+    /// All fields, except a `to` that is a site or a directory.
+    pub(super) fn tree(&self) -> Parsed {
+        self.extension.added_to(self.route.write_all())
     }
 
     /// Whether requests that pass its policies get a response from an upstream, a file or `respond`.
@@ -167,7 +193,7 @@ impl RouteDocument {
         let settings = Settings { stream: self.settings().stream, ..Settings::read(tree)? };
         let extension = Extension::of(tree, !settings.policies.is_empty());
         let route = Route { settings: boxed(settings), ..self.route.clone() };
-        Some(RouteDocument { route, extension, files: self.files.clone() })
+        keys::fit(tree).then(|| RouteDocument { route, extension, files: self.files.clone() })
     }
 
     pub(super) fn read(bytes: &[u8], source: Source) -> Result<RouteDocument> {
@@ -225,7 +251,7 @@ impl RouteDocument {
             let settings = boxed(Settings { stream, ..Settings::read(&parsed)? });
             Some(Route { to: to.unwrap_or_default(), settings, ..Route::read(&parsed)? })
         };
-        let route = views().ok_or_else(view_mismatch)?;
+        let route = views().filter(|_| keys::fit(&parsed)).ok_or_else(view_mismatch)?;
         let route = RouteDocument { route, extension: Extension::of(&parsed, parsed["policies"].is_on()), files };
         if route.has_only_error_pages() && !route.settings().error_pages.as_ref().is_some_and(|pages| pages.covers(404))
         {

@@ -1,9 +1,11 @@
 //! When instances are taken out of the rotation.
 
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use super::parsed::Parsed;
 use super::view::View;
+use crate::fields::keys;
 
 /// When an instance that fails is passed over, and for how long.
 ///
@@ -26,7 +28,13 @@ pub struct Ejection {
 
 impl Default for Ejection {
     fn default() -> Ejection {
-        Ejection { failures: 5, backoff: Duration::from_secs(2), backoff_max: Duration::from_secs(60), percent_max: 50 }
+        static DEFAULT: LazyLock<Ejection> = LazyLock::new(|| Ejection {
+            failures: keys::EJECTION_FAILURES.default_value(),
+            backoff: keys::EJECTION_BACKOFF.default_value(),
+            backoff_max: keys::EJECTION_BACKOFF_MAX.default_value(),
+            percent_max: keys::EJECTION_PERCENT_MAX.default_value(),
+        });
+        DEFAULT.clone()
     }
 }
 

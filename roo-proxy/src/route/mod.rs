@@ -7,6 +7,7 @@ mod document;
 mod ejection;
 mod error;
 mod extension;
+pub mod fields;
 pub mod files;
 pub(crate) mod host;
 mod input;

@@ -67,6 +67,11 @@ impl Parsed {
         path.split('.').fold(self, |value, name| &value[name])
     }
 
+    /// A field that this document sets and that only an administrator may write.
+    pub(super) fn admin_field(&self) -> Option<&'static Field> {
+        crate::fields::all().iter().find(|field| field.is_admin_only() && self.at(field.path()).is_on())
+    }
+
     /// Removes a member of an object.
     pub(crate) fn take(&mut self, name: &str) -> Parsed {
         if let Parsed::Object(members) = self { members.remove(name).unwrap_or_default() } else { Parsed::Unset }

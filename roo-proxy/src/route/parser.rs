@@ -5,11 +5,12 @@ use std::time::Duration;
 use http::{HeaderValue, Method};
 use serde_json::Value;
 
+use super::document::Source;
 use super::input::{Input, Result};
 use super::parsed::{Parsed, duration_text};
-use super::policy::{Pattern, checks, read_conditions, read_matches, read_users};
+use super::policy::{Pattern, RegexBudget, read_conditions, read_matches, read_users};
 use super::{RouteError, networks};
-use crate::fields::Kind;
+use crate::fields::{Field, Kind};
 use crate::parse::{self, shortened};
 
 pub(super) fn read(input: &Input<'_>) -> Result<Parsed> {
@@ -63,7 +64,7 @@ pub(super) fn object(input: &Input<'_>) -> Result<Parsed> {
             parsed.set(name, read(&input.member(name, value))?);
         }
     }
-    checks::object(input, &parsed)?;
+    input.field.check_object.map_or(Ok(()), |check| check(input, &parsed))?;
     with_defaults(input, parsed)
 }
 
@@ -78,10 +79,18 @@ fn with_defaults(input: &Input<'_>, mut parsed: Parsed) -> Result<Parsed> {
     Ok(parsed)
 }
 
+/// The row's default or fallback. `Unset` if it has none that is valid.
+pub(super) fn default_of(field: &'static Field) -> Parsed {
+    let Some(text) = field.default().or(field.fallback) else { return Parsed::Unset };
+    let value = serde_json::from_str(text).unwrap_or_else(|_| Value::from(text));
+    let budget = RegexBudget::new(Source::Stored);
+    read(&Input { field, ..Input::root(&value, &budget) }).unwrap_or_default()
+}
+
 /// A single value, or an item of a list or map.
 fn scalar(input: &Input<'_>) -> Result<Parsed> {
-    if let Some(parsed) = checks::value(input) {
-        return parsed;
+    if let Some(read) = input.field.read_value {
+        return read(input);
     }
     match (input.field.kind(), input.value) {
         (Kind::Flag | Kind::FlagOrText, Value::Bool(flag)) => Ok(Parsed::Flag(*flag)),

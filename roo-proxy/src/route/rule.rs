@@ -69,11 +69,6 @@ impl Route {
 }
 
 impl Settings {
-    /// Whether the rule says `"auth": "none"`.
-    pub(crate) fn is_open_on_purpose(&self) -> bool {
-        self.auth.as_ref().is_some_and(|auth| auth.is_none())
-    }
-
     pub(crate) fn changes_path(&self) -> bool {
         self.strip_prefix.is_some() || !self.rewrites.is_empty()
     }

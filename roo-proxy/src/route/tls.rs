@@ -70,7 +70,7 @@ pub(super) fn server_name(input: &Input<'_>) -> Result<Parsed, RouteError> {
     Ok(name.into())
 }
 
-pub(super) fn check_client_tls(client_tls: &Parsed) -> Result<(), RouteError> {
+pub(super) fn check_client_tls(_: &Input<'_>, client_tls: &Parsed) -> Result<(), RouteError> {
     if client_tls["optional"].is_on() && client_tls["ca"].is_unset() {
         let fault =
             "client_tls.optional is set without client_tls.ca: set it to the CA that signs the client certificates";

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::{Entry, HostRoutes, RouteTable};
+use crate::fields::keys;
 use crate::route::host::{HostName, HostPattern};
 
 impl RouteTable {
@@ -38,7 +39,13 @@ impl RouteTable {
 
     /// The `domains.max` of a host, if one of its rules sets it.
     pub fn domains_max(&self, host: &HostPattern) -> Option<u32> {
-        self.host(host)?.entries().find_map(|entry| entry.route.get("domains.max"))
+        let entry = self.host(host)?.entries().find(|entry| entry.route.has(keys::DOMAINS_MAX))?;
+        Some(entry.route.get(keys::DOMAINS_MAX))
+    }
+
+    /// The `domains.max` of a host, or else its default.
+    pub fn domains_limit(&self, host: &HostPattern) -> u32 {
+        self.domains_max(host).unwrap_or_else(|| keys::DOMAINS_MAX.default_value())
     }
 
     /// The rule of `host` that has `domains.ask`.
@@ -49,7 +56,7 @@ impl RouteTable {
     /// Call it after each change of the rules of `host`.
     pub(super) fn update_asking(&mut self, host: &HostPattern) {
         let routes = self.host(host).filter(|routes| !routes.https.is_empty());
-        let asks = |entry: &&Arc<Entry>| entry.route.get::<String>("domains.ask").is_some();
+        let asks = |entry: &&Arc<Entry>| entry.route.has(keys::DOMAINS_ASK);
         match routes.and_then(|routes| routes.entries().find(asks)).cloned() {
             Some(entry) => self.asking.insert_mut(host.clone(), entry),
             None => drop(self.asking.remove_mut(host)),

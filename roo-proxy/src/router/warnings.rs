@@ -79,7 +79,7 @@ fn is_open(rule: &Rule) -> bool {
     let settings = rule.settings();
     let forwards = rule.entry.route.upstreams().next().is_some()
         && settings.redirects.iter().all(|redirect| redirect.from.is_some());
-    forwards && !rule.entry.route.restricts_access() && !settings.is_open_on_purpose()
+    forwards && !rule.entry.route.restricts_access() && !rule.entry.route.access().is_public()
 }
 
 fn is_excluded(rules: &Rules, rule: &Rule) -> bool {

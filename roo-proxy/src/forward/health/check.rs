@@ -13,6 +13,7 @@ use tokio::time::Instant;
 use super::grpc;
 use crate::codec::proxy_protocol::Ends;
 use crate::codec::{FIELDS_MAX, write_capitalized};
+use crate::fields::keys;
 use crate::forward::connect::connect;
 use crate::route::host::HostPattern;
 use crate::route::policy::placeholders::pieces;
@@ -50,7 +51,7 @@ pub(super) async fn run(
     let connected = connect(worker, upstream, &Ends::new(local, local), key, deadline).await;
     let stream = connected.map_err(|error| error.to_string())?.stream;
     let host = host(entry, settings, instance);
-    let mut headers: Vec<(HeaderName, HeaderValue)> = entry.route.get("health.headers").unwrap_or_default();
+    let mut headers: Vec<(HeaderName, HeaderValue)> = entry.route.get(keys::HEALTH_HEADERS);
     if headers.iter().all(|(name, _)| name != USER_AGENT) {
         headers.push((USER_AGENT, HeaderValue::from_static(AGENT)));
     }

@@ -13,6 +13,7 @@ use http::{HeaderName, HeaderValue, Response, StatusCode};
 use super::maintenance::MAINTENANCE;
 use super::{Decision, Policy, Replacement};
 use crate::codec::{Field, Kind};
+use crate::fields::keys;
 use crate::forward::subrequest::{Subrequest, SubrequestClient};
 use crate::message::failure::Failure;
 use crate::message::grpc;
@@ -55,8 +56,8 @@ pub(super) fn compile(entry: &Entry) -> Option<Box<dyn Policy>> {
             Source::Service { client: Arc::new(SubrequestClient::new(entry, &destination)), path_and_query }
         }
     };
-    let browsers_only = entry.route.get("error_pages.browsers_only").unwrap_or_default();
-    let own_only = entry.route.get("error_pages.own_only").unwrap_or_default();
+    let browsers_only = entry.route.get(keys::ERROR_PAGES_BROWSERS_ONLY);
+    let own_only = entry.route.get(keys::ERROR_PAGES_OWN_ONLY);
     let answers_404 = !entry.route.has_content() && settings.covers(404);
     Some(Box::new(ErrorPages { statuses: settings.status.clone(), source, browsers_only, own_only, answers_404 }))
 }

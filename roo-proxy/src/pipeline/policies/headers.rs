@@ -5,6 +5,7 @@ use http::header::{CACHE_CONTROL, STRICT_TRANSPORT_SECURITY};
 
 use super::header_values::Templates;
 use super::{Decision, Policy};
+use crate::fields::keys;
 use crate::message::failure::Failure;
 use crate::message::header_edits::{HeaderEdits, SharedEdits};
 use crate::pipeline::context::RequestContext;
@@ -41,7 +42,7 @@ pub(super) fn compile(entry: &Entry) -> Option<Box<dyn Policy>> {
         request: prepare(&headers.request, None),
         response: prepare(&headers.response, None),
         https_response: hsts.map(|hsts| prepare(&headers.response, Some(hsts))),
-        keeps_no_store: entry.route.get::<String>("auth.oidc.client_id").is_some(),
+        keeps_no_store: entry.route.has(keys::OIDC),
     }))
 }
 

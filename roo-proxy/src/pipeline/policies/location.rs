@@ -4,6 +4,7 @@ use http::HeaderValue;
 use http::header::{LOCATION, REFRESH};
 
 use super::Policy;
+use crate::fields::keys;
 use crate::pipeline::context::RequestContext;
 use crate::pipeline::explain::Explainer;
 use crate::pipeline::response::ResponseHead;
@@ -15,7 +16,7 @@ use crate::upstream::instance::Instance;
 struct RewriteLocation;
 
 pub(super) fn compile(entry: &Entry) -> Option<Box<dyn Policy>> {
-    entry.route.get::<bool>("rewrite_location")?.then(|| Box::new(RewriteLocation) as _)
+    entry.route.get(keys::REWRITE_LOCATION).then(|| Box::new(RewriteLocation) as _)
 }
 
 impl Policy for RewriteLocation {

@@ -8,6 +8,7 @@ use http::header::RETRY_AFTER;
 use tokio::sync::Semaphore;
 
 use super::{Decision, Policy};
+use crate::fields::keys;
 use crate::message::failure::{Failure, Refusal};
 use crate::pipeline::context::{LocalReply, RequestContext};
 use crate::pipeline::explain::Explainer;
@@ -21,19 +22,19 @@ pub(super) const MAINTENANCE: Refusal = Refusal {
     message: "the service is down for maintenance",
 };
 
-const DEFAULT_RETRY_AFTER: Duration = Duration::from_secs(30);
-
 /// Requests that a node holds for one route. Further ones get the 503 at once.
 const HELD_MAX: usize = 1000;
 
 struct Pause {
     settings: Maintenance,
+    retry_after: Duration,
     places: Semaphore,
 }
 
 pub(super) fn compile(entry: &Entry) -> Option<Box<dyn Policy>> {
     let settings = entry.route.settings().maintenance.clone()?;
-    Some(Box::new(Pause { settings, places: Semaphore::new(HELD_MAX) }))
+    let retry_after = entry.route.get(keys::MAINTENANCE_RETRY_AFTER);
+    Some(Box::new(Pause { settings, retry_after, places: Semaphore::new(HELD_MAX) }))
 }
 
 impl Policy for Pause {
@@ -73,7 +74,7 @@ impl Pause {
             Some(message) => context.refuse_with_message(&MAINTENANCE, message),
             None => context.refuse(&MAINTENANCE),
         };
-        let seconds = self.settings.retry_after.unwrap_or(DEFAULT_RETRY_AFTER).as_secs();
+        let seconds = self.retry_after.as_secs();
         reply.response.headers_mut().insert(RETRY_AFTER, seconds.into());
         reply
     }

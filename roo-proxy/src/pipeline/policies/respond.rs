@@ -5,11 +5,10 @@ use http::header::CONTENT_TYPE;
 use http::{HeaderValue, Response, StatusCode};
 
 use super::{Decision, Policy};
+use crate::fields::keys;
 use crate::pipeline::context::{LocalReply, RequestContext};
 use crate::pipeline::explain::Explainer;
 use crate::router::Entry;
-
-const PLAIN_TEXT: HeaderValue = HeaderValue::from_static("text/plain; charset=utf-8");
 
 struct Respond {
     status: StatusCode,
@@ -18,10 +17,11 @@ struct Respond {
 }
 
 pub(super) fn compile(entry: &Entry) -> Option<Box<dyn Policy>> {
-    // It has a default, so every `respond` has it.
-    let status = entry.route.get("respond.status")?;
-    let body = Bytes::from(entry.route.get::<String>("respond.body").unwrap_or_default());
-    let media_type = entry.route.get("respond.type").or_else(|| (!body.is_empty()).then_some(PLAIN_TEXT));
+    let route = &entry.route;
+    // Its default is stored, so every `respond` has it.
+    let status = route.has(keys::RESPOND_STATUS).then(|| route.get(keys::RESPOND_STATUS))?;
+    let body = Bytes::from(route.get(keys::RESPOND_BODY).unwrap_or_default());
+    let media_type = (!body.is_empty() || route.has(keys::RESPOND_TYPE)).then(|| route.get(keys::RESPOND_TYPE));
     Some(Box::new(Respond { status, media_type, body }))
 }
 

@@ -66,7 +66,7 @@ impl View for HashBy {
     }
 }
 
-pub(super) fn hash_by(input: &Input<'_>) -> Result<Parsed> {
+pub(in crate::route) fn hash_by(input: &Input<'_>) -> Result<Parsed> {
     let text = input.text()?.trim();
     match text.split_once(':').unwrap_or((text, "")) {
         ("header", name) => drop(input.header_name(name)?),
@@ -77,7 +77,7 @@ pub(super) fn hash_by(input: &Input<'_>) -> Result<Parsed> {
     key.ok_or_else(|| input.error("write client, path, header:NAME, cookie:NAME or query:NAME"))
 }
 
-pub(super) fn cookie(input: &Input<'_>) -> Result<Parsed> {
+pub(in crate::route) fn cookie(input: &Input<'_>) -> Result<Parsed> {
     cookie_name(input, input.text()?)
 }
 

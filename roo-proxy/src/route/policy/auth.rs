@@ -49,7 +49,7 @@ impl View for Auth {
     }
 }
 
-pub(super) fn check(input: &Input<'_>, auth: &Parsed) -> Result<()> {
+pub(in crate::route) fn check(input: &Input<'_>, auth: &Parsed) -> Result<()> {
     match input.get("realm") {
         Some(realm) if auth["basic"].is_unset() => {
             Err(realm.fault("is set without auth.basic: add the users, or remove it"))

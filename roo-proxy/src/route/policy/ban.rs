@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use super::NamedPolicy;
 use super::rate_limit::parse_rate;
+use crate::fields::keys;
 use crate::route::input::{Input, Result};
 use crate::route::parsed::Parsed;
 use crate::route::view::View;
 use crate::route::{RouteDocument, parser};
 
 const AUTH: &str = "auth";
-const AFTER_DEFAULT: (u32, Duration) = (10, Duration::from_mins(1));
 
 pub(crate) struct BanSettings {
     /// Failures per period.
@@ -26,25 +26,65 @@ pub(crate) struct BanSettings {
 
 impl BanSettings {
     pub(crate) fn of(route: &RouteDocument) -> Option<BanSettings> {
-        let duration = route.get("ban.for")?;
-        let after = route.get::<String>("ban.after").and_then(|text| parse_rate(&text));
-        let on = route.get::<Vec<String>>("ban.on");
-        let statuses = on.iter().flatten().filter_map(|word| View::read(&word.as_str().into()));
+        if !route.bans_clients() {
+            return None;
+        }
+        // Trap paths alone count no failures.
+        let counts_failures = route.has(keys::BAN_AFTER) || route.has(keys::BAN_ON);
+        let on = if counts_failures { route.get(keys::BAN_ON) } else { Vec::new() };
+        let statuses = |trigger| if let Trigger::Statuses(range) = trigger { Some(range) } else { None };
         Some(BanSettings {
-            after: after.unwrap_or(AFTER_DEFAULT),
-            on_auth: on.as_ref().map_or(after.is_some(), |on| on.iter().any(|word| word == AUTH)),
-            statuses: statuses.collect(),
-            paths: route.get("ban.paths").unwrap_or_default(),
-            duration,
-            is_dry_run: route.get("ban.dry_run").unwrap_or_default(),
+            after: route.get(keys::BAN_AFTER).per_period,
+            on_auth: on.contains(&Trigger::Auth),
+            statuses: on.into_iter().filter_map(statuses).collect(),
+            paths: route.get(keys::BAN_PATHS),
+            duration: route.get(keys::BAN_FOR),
+            is_dry_run: route.get(keys::BAN_DRY_RUN),
         })
+    }
+}
+
+/// The value of `ban.after`.
+pub(crate) struct Rate {
+    text: String,
+    per_period: (u32, Duration),
+}
+
+impl View for Rate {
+    fn read(parsed: &Parsed) -> Option<Rate> {
+        let text = String::read(parsed)?;
+        Some(Rate { per_period: parse_rate(&text)?, text })
+    }
+
+    fn write(&self) -> Parsed {
+        self.text.write()
+    }
+}
+
+/// An item of `ban.on`.
+#[derive(PartialEq)]
+pub(crate) enum Trigger {
+    Auth,
+    Statuses(RangeInclusive<u16>),
+}
+
+impl View for Trigger {
+    fn read(parsed: &Parsed) -> Option<Trigger> {
+        if parsed.as_str() == Some(AUTH) { Some(Trigger::Auth) } else { View::read(parsed).map(Trigger::Statuses) }
+    }
+
+    fn write(&self) -> Parsed {
+        match self {
+            Trigger::Auth => AUTH.into(),
+            Trigger::Statuses(range) => range.write(),
+        }
     }
 }
 
 impl RouteDocument {
     /// Whether it has `ban` settings, which affect the clients of all other routes too.
     pub fn bans_clients(&self) -> bool {
-        BanSettings::of(self).is_some()
+        self.has(keys::BAN_FOR)
     }
 }
 
@@ -55,21 +95,21 @@ impl NamedPolicy {
     }
 }
 
-pub(super) fn check(input: &Input<'_>, parsed: &Parsed) -> Result<()> {
+pub(in crate::route) fn check(input: &Input<'_>, parsed: &Parsed) -> Result<()> {
     if ["after", "on", "paths"].iter().any(|name| parsed[*name].is_on()) {
         return Ok(());
     }
     Err(input.fault(r#"has no trigger: add "after": "10/m", "on": "404" or "paths": "/.env""#))
 }
 
-pub(super) fn trigger(input: &Input<'_>) -> Result<Parsed> {
+pub(in crate::route) fn trigger(input: &Input<'_>) -> Result<Parsed> {
     if input.value.as_str().is_some_and(|text| text.trim().eq_ignore_ascii_case(AUTH)) {
         return Ok(AUTH.into());
     }
     parser::statuses(input).map_err(|_| input.error("write auth, a status such as 404, or a range such as \"400-499\""))
 }
 
-pub(super) fn path(input: &Input<'_>) -> Result<Parsed> {
+pub(in crate::route) fn path(input: &Input<'_>) -> Result<Parsed> {
     let path = input.text()?.trim().trim_end_matches('/');
     if path.starts_with('/') && path.chars().all(|c| c.is_ascii_graphic() && !"?#*".contains(c)) {
         return Ok(path.into());

@@ -60,7 +60,7 @@ fn user(input: &Input<'_>) -> Result<BasicUser> {
     Ok(BasicUser { name: name.to_owned(), hash: Secret(hash.to_owned()) })
 }
 
-pub(super) fn realm(input: &Input<'_>) -> Result<Parsed> {
+pub(in crate::route) fn realm(input: &Input<'_>) -> Result<Parsed> {
     let realm = input.text()?;
     if realm.chars().any(|c| !(' '..='~').contains(&c) || matches!(c, '"' | '\\')) {
         return Err(input.error("write ASCII text without quotes or backslashes"));

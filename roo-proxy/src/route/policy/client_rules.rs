@@ -13,7 +13,7 @@ const COUNTRIES: &str = "\
     PY QA RE RO RS RU RW SA SB SC SD SE SG SH SI SJ SK SL SM SN SO SR SS ST SV SX SY SZ TC TD TF TG TH TJ TK TL TM \
     TN TO TR TT TV TW TZ UA UG UM US UY UZ VA VC VE VG VI VN VU WF WS YE YT ZA ZM ZW XK XX";
 
-pub(super) fn country(input: &Input<'_>) -> Result<Parsed> {
+pub(in crate::route) fn country(input: &Input<'_>) -> Result<Parsed> {
     let code = input.text()?.trim().to_ascii_uppercase();
     if COUNTRIES.split(' ').any(|known| known == code) {
         return Ok(code.into());
@@ -21,7 +21,7 @@ pub(super) fn country(input: &Input<'_>) -> Result<Parsed> {
     Err(input.error("write a two-letter ISO 3166-1 code such as DE or GB, or XX for addresses without a country"))
 }
 
-pub(super) fn list_name(input: &Input<'_>) -> Result<Parsed> {
+pub(in crate::route) fn list_name(input: &Input<'_>) -> Result<Parsed> {
     let name = input.text()?.trim().to_ascii_lowercase();
     if (1..=64).contains(&name.len()) && name.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c)) {
         return Ok(name.into());

@@ -3,7 +3,7 @@
 use crate::route::input::{Input, Result};
 use crate::route::parsed::Parsed;
 
-pub(super) fn media_type(input: &Input<'_>) -> Result<Parsed> {
+pub(in crate::route) fn media_type(input: &Input<'_>) -> Result<Parsed> {
     let text = input.text()?.trim().to_ascii_lowercase();
     let is_name =
         |name: &str| !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || "!#$&^_.+-".contains(c));

@@ -60,7 +60,7 @@ impl View for Cors {
     }
 }
 
-pub(super) fn check(input: &Input<'_>, cors: &Parsed) -> Result<()> {
+pub(in crate::route) fn check(input: &Input<'_>, cors: &Parsed) -> Result<()> {
     // Any page can get the origin `null`, by a sandboxed frame.
     match ["*", "null"].into_iter().find(|open| cors["origins"].items().contains(&(*open).into())) {
         Some(open) if cors["credentials"].is_on() => {
@@ -72,7 +72,7 @@ pub(super) fn check(input: &Input<'_>, cors: &Parsed) -> Result<()> {
 }
 
 /// Any header may be named, also one that only Roo sets.
-pub(super) fn header(input: &Input<'_>) -> Result<Parsed> {
+pub(in crate::route) fn header(input: &Input<'_>) -> Result<Parsed> {
     Ok(input.header_name(input.text()?)?.write())
 }
 
@@ -87,7 +87,7 @@ fn matches(pattern: &str, origin: &str) -> bool {
     !labels.is_empty() && labels.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte))
 }
 
-pub(super) fn origin(input: &Input<'_>) -> Result<Parsed> {
+pub(in crate::route) fn origin(input: &Input<'_>) -> Result<Parsed> {
     let text = input.text()?.trim().trim_end_matches('/').to_ascii_lowercase();
     let is_name = |name: &str| !name.is_empty() && name.chars().all(|c| c.is_ascii_graphic() && !"/*?#@".contains(c));
     let (scheme, host) = text.split_once("://").unwrap_or_default();

@@ -5,7 +5,7 @@ use crate::route::input::{Input, Result};
 use crate::route::parsed::Parsed;
 
 /// A path of the route's service, or a URL.
-pub(super) fn ask(input: &Input<'_>) -> Result<Parsed> {
+pub(in crate::route) fn ask(input: &Input<'_>) -> Result<Parsed> {
     match input.text()? {
         text if text.starts_with('/') => health::path(input),
         text if text.contains(':') => forward_auth::url(input),

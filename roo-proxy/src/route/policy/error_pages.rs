@@ -57,7 +57,7 @@ impl View for ErrorPages {
     }
 }
 
-pub(super) fn check(input: &Input<'_>, pages: &Parsed) -> Result<()> {
+pub(in crate::route) fn check(input: &Input<'_>, pages: &Parsed) -> Result<()> {
     if pages["url"].is_on() == pages["html"].is_on() {
         Err(input.fault("needs exactly one of url and html"))
     } else {
@@ -65,7 +65,7 @@ pub(super) fn check(input: &Input<'_>, pages: &Parsed) -> Result<()> {
     }
 }
 
-pub(super) fn url(input: &Input<'_>) -> Result<Parsed> {
+pub(in crate::route) fn url(input: &Input<'_>) -> Result<Parsed> {
     let url = input.text()?.trim();
     if url.split('/').nth(2).is_some_and(|authority| authority.contains('@')) {
         return Err(input.fault("contains a user or password: remove everything up to the @"));

@@ -24,7 +24,7 @@ pub struct ForwardAuth {
 view!(ForwardAuth { url, copy_headers, timeout });
 text_view!(ServiceUrl);
 
-pub(super) fn url(input: &Input<'_>) -> Result<Parsed> {
+pub(in crate::route) fn url(input: &Input<'_>) -> Result<Parsed> {
     let text = input.text()?;
     // With an `@` it may hold a password, which no message repeats.
     let refuse = |error: DestinationError| {

@@ -83,7 +83,7 @@ impl View for Health {
     }
 }
 
-pub(super) fn check(input: &Input<'_>, health: &Parsed) -> Result<()> {
+pub(in crate::route) fn check(input: &Input<'_>, health: &Parsed) -> Result<()> {
     if let Some(headers) = input.get("headers") {
         if health["headers"]["host"].is_on() {
             return Err(headers.fault("has Host: set health.host instead"));
@@ -98,7 +98,7 @@ pub(super) fn check(input: &Input<'_>, health: &Parsed) -> Result<()> {
     }
 }
 
-pub(super) fn path(input: &Input<'_>) -> Result<Parsed> {
+pub(in crate::route) fn path(input: &Input<'_>) -> Result<Parsed> {
     let path = input.text()?;
     if !path.starts_with('/') || path.starts_with("//") || path.chars().any(|c| !c.is_ascii_graphic() || c == '#') {
         return Err(input.error("write a path such as /healthz, without scheme, host or spaces"));
@@ -106,7 +106,7 @@ pub(super) fn path(input: &Input<'_>) -> Result<Parsed> {
     Ok(path.into())
 }
 
-pub(super) fn host(input: &Input<'_>) -> Result<Parsed> {
+pub(in crate::route) fn host(input: &Input<'_>) -> Result<Parsed> {
     let host = input.text()?;
     match host.parse::<http::uri::Authority>() {
         Ok(_) if !host.contains('@') => Ok(host.into()),

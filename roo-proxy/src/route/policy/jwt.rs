@@ -67,7 +67,7 @@ impl View for Jwt {
     }
 }
 
-pub(super) fn check(input: &Input<'_>, jwt: &Parsed) -> Result<()> {
+pub(in crate::route) fn check(input: &Input<'_>, jwt: &Parsed) -> Result<()> {
     // The algorithms of a single key; those of a key set are not known yet.
     let usable = match (jwt["jwks_url"].is_on(), input.get("key")) {
         (true, None) => None,
@@ -95,6 +95,6 @@ fn check_algorithm(input: &Input<'_>, usable: Option<&[Algorithm]>) -> Result<()
     }
 }
 
-pub(super) fn claim_header(input: &Input<'_>) -> Result<Parsed> {
+pub(in crate::route) fn claim_header(input: &Input<'_>) -> Result<Parsed> {
     Ok(input.editable_header_name(input.text()?)?.write())
 }

@@ -83,7 +83,7 @@ impl View for ValueMatch {
     }
 }
 
-pub(super) fn check(input: &Input<'_>, matching: &Parsed) -> Result<()> {
+pub(in crate::route) fn check(input: &Input<'_>, matching: &Parsed) -> Result<()> {
     // An empty list would mean the same as no condition, which is the opposite of what it says.
     if let Some((name, _)) = matching.members().find(|(_, condition)| !condition.is_on()) {
         return Err(input.member(name, input.value).fault("is empty: list at least one value, or remove the field"));
@@ -134,7 +134,7 @@ fn condition(input: &Input<'_>) -> Result<Parsed> {
     }
 }
 
-pub(super) fn exact(input: &Input<'_>) -> Result<Parsed> {
+pub(in crate::route) fn exact(input: &Input<'_>) -> Result<Parsed> {
     let text = input.text()?;
     if !text.starts_with('/') {
         return Err(input.error("write the whole path, starting with /"));
@@ -142,7 +142,7 @@ pub(super) fn exact(input: &Input<'_>) -> Result<Parsed> {
     canonical_path(text).map(Parsed::Text).map_err(|error| input.fault(format!("is not valid: {error}")))
 }
 
-pub(super) fn prefix(input: &Input<'_>) -> Result<Parsed> {
+pub(in crate::route) fn prefix(input: &Input<'_>) -> Result<Parsed> {
     input.text()?.parse::<PathPrefix>().map_err(|error| input.fault(format!("is not valid: {error}")))?;
     Ok(input.text()?.into())
 }

@@ -2,32 +2,31 @@
 //!
 //! The [table](crate::fields) defines the fields. Each feature has a file with its typed view and its own checks.
 
-mod affinity;
-mod auth;
+pub(super) mod affinity;
+pub(super) mod auth;
 pub(crate) mod ban;
-mod basic_auth;
-pub(super) mod checks;
-mod client_rules;
-mod compress;
-mod cors;
-mod domains;
-mod error_pages;
-mod forward_auth;
+pub(super) mod basic_auth;
+pub(super) mod client_rules;
+pub(super) mod compress;
+pub(super) mod cors;
+pub(super) mod domains;
+pub(super) mod error_pages;
+pub(super) mod forward_auth;
 mod headers;
-mod health;
+pub(super) mod health;
 mod hsts;
-mod jwt;
+pub(super) mod jwt;
 mod maintenance;
-mod matching;
+pub(super) mod matching;
 mod merge;
-mod named;
-mod oidc;
+pub(super) mod named;
+pub(super) mod oidc;
 mod pattern;
 pub(crate) mod placeholders;
-mod rate_limit;
-mod redirect;
-mod respond;
-mod rewrite;
+pub(super) mod rate_limit;
+pub(super) mod redirect;
+pub(super) mod respond;
+pub(super) mod rewrite;
 mod secret;
 mod settings;
 

@@ -4,7 +4,7 @@ use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
 
-use super::{RegexBudget, Settings, checks};
+use super::{RegexBudget, Settings};
 use crate::fields::{self, Section};
 use crate::route::document::{Source, view_mismatch};
 use crate::route::extension::Extension;
@@ -41,7 +41,7 @@ impl fmt::Display for PolicyName {
 
 text_view!(PolicyName);
 
-pub(super) fn name(input: &Input<'_>) -> Result<Parsed, RouteError> {
+pub(in crate::route) fn name(input: &Input<'_>) -> Result<Parsed, RouteError> {
     let name = input.text()?.parse::<PolicyName>().map(|name| name.write());
     name.map_err(|_| input.error("write a name of 1 to 128 letters, digits and -_.@"))
 }
@@ -79,7 +79,7 @@ impl NamedPolicy {
         let known = fields::root().children().filter(|field| field.section() == Section::Policy);
         root.check_names(known.map(|field| field.name()))?;
         let parsed = parser::object(&root)?;
-        let settings = Settings::read(&parsed).ok_or_else(view_mismatch)?;
+        let settings = Settings::read(&parsed).filter(|_| fields::keys::fit(&parsed)).ok_or_else(view_mismatch)?;
         let canonical = Extension::of(&parsed, true).added_to(settings.write());
         Ok(NamedPolicy(Arc::new((settings, canonical))))
     }
@@ -100,10 +100,15 @@ impl NamedPolicy {
             .fields()
             .into_iter()
             .map(|field| field.level())
-            .fold(checks::level(self.settings()), u8::max)
+            .fold(self.settings().feature_level(), u8::max)
     }
 
-    pub(super) fn tree(&self) -> &Parsed {
+    /// A field that it sets and that only an administrator may write.
+    pub fn admin_field(&self) -> Option<&'static fields::Field> {
+        self.tree().admin_field()
+    }
+
+    pub(in crate::route) fn tree(&self) -> &Parsed {
         &self.0.1
     }
 }

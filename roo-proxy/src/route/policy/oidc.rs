@@ -65,7 +65,7 @@ pub(crate) fn web_url(text: &str) -> Option<ServiceUrl> {
     text.parse().ok().filter(|_| text.starts_with("https://") || text.starts_with("http://"))
 }
 
-pub(super) fn check(input: &Input<'_>, oidc: &Parsed) -> Result<()> {
+pub(in crate::route) fn check(input: &Input<'_>, oidc: &Parsed) -> Result<()> {
     let allow = &oidc["allow"];
     if allow.as_str().is_some() || allow.members().any(|(_, list)| list.is_on()) {
         return Ok(());
@@ -76,7 +76,7 @@ pub(super) fn check(input: &Input<'_>, oidc: &Parsed) -> Result<()> {
     ))
 }
 
-pub(super) fn issuer(input: &Input<'_>) -> Result<Parsed> {
+pub(in crate::route) fn issuer(input: &Input<'_>) -> Result<Parsed> {
     forward_auth::url(input)?;
     let text = input.text()?.trim();
     if web_url(text).is_none() || text.contains('?') || text.contains("/.well-known/") {
@@ -85,7 +85,7 @@ pub(super) fn issuer(input: &Input<'_>) -> Result<Parsed> {
     Ok(text.into())
 }
 
-pub(super) fn not_empty(input: &Input<'_>) -> Result<Parsed> {
+pub(in crate::route) fn not_empty(input: &Input<'_>) -> Result<Parsed> {
     // Some providers issue numbers as client IDs.
     let text = if input.value.is_u64() { input.value.to_string() } else { input.text()?.trim().to_owned() };
     if text.is_empty() {
@@ -95,7 +95,7 @@ pub(super) fn not_empty(input: &Input<'_>) -> Result<Parsed> {
     }
 }
 
-pub(super) fn email(input: &Input<'_>) -> Result<Parsed> {
+pub(in crate::route) fn email(input: &Input<'_>) -> Result<Parsed> {
     let text = input.text()?.trim();
     if email_domain(text).is_none() || text.contains('*') {
         return Err(input.error("write an address such as ann@shop.example; allow.domains admits a whole domain"));
@@ -103,7 +103,7 @@ pub(super) fn email(input: &Input<'_>) -> Result<Parsed> {
     Ok(text.to_ascii_lowercase().into())
 }
 
-pub(super) fn domain(input: &Input<'_>) -> Result<Parsed> {
+pub(in crate::route) fn domain(input: &Input<'_>) -> Result<Parsed> {
     let text = input.text()?.trim();
     let text = text.strip_prefix('@').unwrap_or(text);
     if text.split('.').any(|label| label.is_empty() || !label.chars().all(|c| c.is_alphanumeric() || c == '-')) {

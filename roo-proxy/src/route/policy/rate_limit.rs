@@ -95,12 +95,12 @@ pub(super) fn parse_rate(text: &str) -> Option<(u32, Duration)> {
     Some((requests.trim().parse().ok().filter(|requests| *requests > 0)?, Duration::from_millis(millis)))
 }
 
-pub(super) fn rate(input: &Input<'_>) -> Result<Parsed> {
+pub(in crate::route) fn rate(input: &Input<'_>) -> Result<Parsed> {
     let text = input.value.as_str().filter(|text| parse_rate(text).is_some()).map(Parsed::from);
     text.ok_or_else(|| input.error("write requests per period of at most a day, such as \"100/m\" or \"5/10s\""))
 }
 
-pub(super) fn by(input: &Input<'_>) -> Result<Parsed> {
+pub(in crate::route) fn by(input: &Input<'_>) -> Result<Parsed> {
     let text = input.text()?.trim();
     text.strip_prefix("header:").map(|name| input.header_name(name)).transpose()?;
     let key = LimitBy::read(&text.into()).map(|key| key.write());

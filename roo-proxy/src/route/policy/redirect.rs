@@ -21,7 +21,7 @@ pub struct Redirect {
 
 view!(Redirect { to, status, from });
 
-pub(super) fn location(input: &Input<'_>) -> Result<Parsed> {
+pub(in crate::route) fn location(input: &Input<'_>) -> Result<Parsed> {
     let to = input.text()?.trim();
     let is_url = to.starts_with(['/', '$']) || to.starts_with("{path}") || to.contains("://");
     if !is_url || to.chars().any(|c| !c.is_ascii_graphic()) {
@@ -34,13 +34,13 @@ pub(super) fn location(input: &Input<'_>) -> Result<Parsed> {
     Ok(to.into())
 }
 
-pub(super) fn status(input: &Input<'_>) -> Result<Parsed> {
+pub(in crate::route) fn status(input: &Input<'_>) -> Result<Parsed> {
     let status = input.scalar().and_then(|text| text.trim().parse::<StatusCode>().ok());
     let status = status.filter(|status| matches!(status.as_u16(), 301 | 302 | 303 | 307 | 308));
     status.map(|status| status.write()).ok_or_else(|| input.error("write 301, 302, 303, 307 or 308"))
 }
 
-pub(super) fn check(input: &Input<'_>, redirect: &Parsed) -> Result<()> {
+pub(in crate::route) fn check(input: &Input<'_>, redirect: &Parsed) -> Result<()> {
     let (Some(to), Some(text)) = (input.get("to"), redirect["to"].as_str()) else { return Ok(()) };
     match &redirect["from"] {
         Parsed::Pattern(from) => check_groups(&to, from),

@@ -5,7 +5,7 @@ use http::HeaderValue;
 use crate::route::input::{Input, Result};
 use crate::route::parsed::Parsed;
 
-pub(super) fn media_type(input: &Input<'_>) -> Result<Parsed> {
+pub(in crate::route) fn media_type(input: &Input<'_>) -> Result<Parsed> {
     let text = input.text()?.trim();
     let is_token = |name: &str| !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'/');
     match text.split(';').next().and_then(|name| name.trim_end().split_once('/')) {

@@ -26,7 +26,7 @@ pub struct Rewrite {
 view!(StripPrefix { location, cookie_path });
 view!(Rewrite { from, to });
 
-pub(super) fn replacement(input: &Input<'_>) -> Result<Parsed> {
+pub(in crate::route) fn replacement(input: &Input<'_>) -> Result<Parsed> {
     let to = input.text()?;
     if to.chars().any(|c| !c.is_ascii_graphic() || c == '#') {
         return Err(
@@ -36,7 +36,7 @@ pub(super) fn replacement(input: &Input<'_>) -> Result<Parsed> {
     Ok(to.into())
 }
 
-pub(super) fn check(input: &Input<'_>, rewrite: &Parsed) -> Result<()> {
+pub(in crate::route) fn check(input: &Input<'_>, rewrite: &Parsed) -> Result<()> {
     match (input.get("to"), &rewrite["from"]) {
         (Some(to), Parsed::Pattern(from)) => check_groups(&to, from),
         _ => Ok(()),

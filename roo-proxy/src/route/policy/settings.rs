@@ -83,6 +83,15 @@ impl Settings {
             || !self.policies.is_empty()
     }
 
+    /// The feature level of these settings. Some values are newer than their fields.
+    pub(in crate::route) fn feature_level(&self) -> u8 {
+        let has_placeholders = |edits: &Headers| edits.request.has_placeholders() || edits.response.has_placeholders();
+        let is_new = self.headers.as_ref().is_some_and(has_placeholders)
+            || self.rewrites.iter().any(|rewrite| rewrite.to.contains('?'))
+            || self.cors.as_ref().is_some_and(Cors::has_null_or_any_port);
+        if is_new { 3 } else { 2 }
+    }
+
     /// Whether there are password hashes or keys; see [`visit_secrets`](super::visit_secrets).
     pub fn has_secrets(&self) -> bool {
         self.auth.as_ref().is_some_and(Auth::has_secrets)

@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use http::StatusCode;
 
 use super::Admission;
+use crate::fields::{Key, keys};
 use crate::message::failure::Refusal;
 use crate::route::RouteDocument;
 
@@ -29,12 +30,14 @@ enum Subject {
     Countries,
 }
 
+type Names = Key<Option<Vec<String>>>;
+
 /// Each field with whether it allows, in the order of the checks.
-const FIELDS: [(&str, Subject, bool); 4] = [
-    ("deny_lists", Subject::Lists, false),
-    ("allow_lists", Subject::Lists, true),
-    ("deny_countries", Subject::Countries, false),
-    ("allow_countries", Subject::Countries, true),
+const FIELDS: [(Names, Subject, bool); 4] = [
+    (keys::DENY_LISTS, Subject::Lists, false),
+    (keys::ALLOW_LISTS, Subject::Lists, true),
+    (keys::DENY_COUNTRIES, Subject::Countries, false),
+    (keys::ALLOW_COUNTRIES, Subject::Countries, true),
 ];
 
 /// One field of a route. A client must pass all of them.
@@ -48,7 +51,9 @@ pub(crate) struct ClientRule {
 
 impl ClientRule {
     pub(crate) fn all_of(route: &RouteDocument) -> Vec<ClientRule> {
-        let rule = |(field, subject, allows)| Some(ClientRule { field, subject, allows, names: route.get(field)? });
+        let rule = |(key, subject, allows): (Names, _, _)| {
+            Some(ClientRule { field: key.path(), subject, allows, names: route.get(key)? })
+        };
         FIELDS.into_iter().filter_map(rule).filter(|rule| rule.allows || !rule.names.is_empty()).collect()
     }
 

@@ -15,6 +15,7 @@ use zeroize::Zeroizing;
 use super::cache::Cache;
 use super::hashing::HashQueue;
 use super::{REQUIRED, credentials, unauthorized, unavailable};
+use crate::fields::keys;
 use crate::map::Map;
 use crate::message::failure::Refusal;
 use crate::pipeline::context::RequestContext;
@@ -31,7 +32,7 @@ const CREDENTIALS_BYTES_MAX: usize = 700;
 
 pub(in crate::pipeline::policies) fn compile(entry: &Entry) -> Option<Box<dyn Policy>> {
     let settings = entry.route.settings().auth.as_ref()?.basic.as_ref()?;
-    let challenge = format!("Basic realm=\"{}\", charset=\"UTF-8\"", settings.realm.as_deref().unwrap_or("Restricted"));
+    let challenge = format!("Basic realm=\"{}\", charset=\"UTF-8\"", entry.route.get(keys::AUTH_REALM));
     let challenge = HeaderValue::try_from(challenge).unwrap_or(HeaderValue::from_static("Basic"));
     let users =
         settings.users.iter().filter_map(|user| Some((user.name.clone(), PasswordHash::parse(&user.hash.0).ok()?)));

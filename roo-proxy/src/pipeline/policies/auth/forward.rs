@@ -10,6 +10,7 @@ use http::{HeaderName, HeaderValue, Response, StatusCode, Version};
 
 use super::{REQUIRED, unavailable};
 use crate::codec::{Kind, normalized};
+use crate::fields::keys;
 use crate::forward::subrequest::{Subrequest, SubrequestClient};
 use crate::message::failure::{Failure, Refusal};
 use crate::message::local_reply::ROO_ERROR;
@@ -25,8 +26,6 @@ use crate::router::Entry;
 
 const DENIED: Refusal = Refusal { status: StatusCode::FORBIDDEN, reason: "auth-denied", message: "access is denied" };
 
-const TIMEOUT: Duration = Duration::from_secs(10);
-
 /// Room for a login page.
 const BODY_BYTES_MAX: usize = 256 * 1024;
 
@@ -41,7 +40,7 @@ pub(in crate::pipeline::policies) fn compile(entry: &Entry) -> Option<Box<dyn Po
         url: settings.url.destination.to_string().into(),
         service: settings.url.clone(),
         copy_headers: settings.copy_headers.clone(),
-        timeout: settings.timeout.unwrap_or(TIMEOUT),
+        timeout: entry.route.get(keys::FORWARD_AUTH_TIMEOUT),
     }))
 }
 

@@ -14,6 +14,7 @@ use self::encoder::Encoder;
 use self::encoding::Encoding;
 use super::{Decision, Policy};
 use crate::codec::items;
+use crate::fields::keys;
 use crate::pipeline::context::RequestContext;
 use crate::pipeline::explain::Explainer;
 use crate::pipeline::response::ResponseHead;
@@ -33,7 +34,7 @@ struct Compress {
 }
 
 pub(super) fn compile(entry: &Entry) -> Option<Box<dyn Policy>> {
-    let types = entry.route.get("compress_types");
+    let types = entry.route.get(keys::COMPRESS_TYPES);
     entry.route.settings().compress.unwrap_or(types.is_some()).then(|| Box::new(Compress { types }) as _)
 }
 

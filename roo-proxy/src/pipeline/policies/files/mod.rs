@@ -17,6 +17,7 @@ use self::disk::DiskError;
 use self::response::Representation;
 use super::compress::encoding::Encoding;
 use super::{Decision, Policy, redirect};
+use crate::fields::keys;
 use crate::message::failure::Refusal;
 use crate::message::local_reply::Form;
 use crate::pipeline::context::{LocalReply, RequestContext};
@@ -71,12 +72,12 @@ enum Role {
 
 pub(super) fn compile(entry: &Entry) -> Option<Box<dyn Policy>> {
     let route = &entry.route;
-    let page = |field| route.get::<String>(field).map(|path| path.trim_start_matches('/').to_owned());
+    let page = |path: String| path.trim_start_matches('/').to_owned();
     Some(Box::new(Files {
         source: route.files()?.clone(),
-        index: route.get("files.index").unwrap_or_else(|| vec!["index.html".to_owned()]),
-        fallback: page("files.fallback"),
-        not_found: page("files.not_found").unwrap_or_else(|| "404.html".to_owned()),
+        index: route.get(keys::FILES_INDEX),
+        fallback: route.get(keys::FILES_FALLBACK).map(page),
+        not_found: page(route.get(keys::FILES_NOT_FOUND)),
         access: route.access(),
         is_reported: AtomicBool::new(false),
     }))

@@ -12,6 +12,7 @@ use serde_json::Value;
 use super::provider::{Fault, with_query};
 use super::session::{Session, set_cookie};
 use super::{CALLBACK, Oidc, claims, https_origin, page, parameter, query, rule_id, sessions, settings_of_origin};
+use crate::fields::keys;
 use crate::message::cookie::{OIDC_PREFIX, cookie, cookies};
 use crate::message::failure::Refusal;
 use crate::pipeline::context::{LocalReply, RequestContext};
@@ -28,7 +29,6 @@ const LOGIN_TIMEOUT: Duration = Duration::from_mins(30);
 const RETURN_BYTES_MAX: usize = 1024;
 /// What browsers accept for the name and value of a cookie.
 const COOKIE_BYTES_MAX: usize = 4096;
-const DEFAULT_SCOPES: &str = "email profile";
 
 #[derive(Serialize, Deserialize)]
 struct State {
@@ -200,7 +200,7 @@ fn login_cookie(context: &RequestContext<'_>) -> String {
 
 fn scopes(settings: &OidcSettings) -> String {
     let own = settings.scopes.join(" ");
-    let scopes = if own.is_empty() { DEFAULT_SCOPES } else { &own };
+    let scopes = if own.is_empty() { keys::OIDC_SCOPES.default_value().join(" ") } else { own };
     let others = scopes.split_whitespace().filter(|scope| *scope != "openid");
     std::iter::once("openid").chain(others).collect::<Vec<_>>().join(" ")
 }

@@ -7,8 +7,9 @@ use http::StatusCode;
 
 use super::provider::{Fault, Provider, with_query};
 use super::session::{SessionCookie, set_cookie};
-use super::{BACKCHANNEL_LOGOUT, CALLBACK, FIELD, LOGOUT, PREFIX};
+use super::{BACKCHANNEL_LOGOUT, CALLBACK, LOGOUT, PREFIX};
 use super::{claims, header, page, parameter, sessions, settings_of_origin};
+use crate::fields::keys;
 use crate::message::cookie::cookie;
 use crate::message::failure::{Failure, Refusal};
 use crate::pipeline::context::{LocalReply, RequestContext};
@@ -30,7 +31,7 @@ const TOKEN_AGE_MAX: Duration = Duration::from_mins(10);
 const DISCOVERY_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(in crate::pipeline::policies) fn compile(entry: &Entry) -> Option<Box<dyn Policy>> {
-    let settings: OidcSettings = entry.route.get(FIELD)?;
+    let settings: OidcSettings = entry.route.get(keys::OIDC)?;
     Some(Box::new(Logout { provider: Provider::new(entry, &settings), settings }))
 }
 

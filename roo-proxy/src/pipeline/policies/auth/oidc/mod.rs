@@ -21,6 +21,7 @@ use self::session::SessionCookie;
 use super::cache::Cache;
 use super::{REQUIRED, credentials, unauthorized, unavailable};
 use crate::codec::{Kind, Request};
+use crate::fields::keys;
 use crate::message::cookie::cookie;
 use crate::message::failure::Refusal;
 use crate::message::header_edits::SharedEdits;
@@ -40,8 +41,6 @@ const CALLBACK: &str = "/.roo/oidc/callback";
 const LOGOUT: &str = "/.roo/oidc/logout";
 const BACKCHANNEL_LOGOUT: &str = "/.roo/oidc/backchannel-logout";
 
-const FIELD: &str = "auth.oidc";
-
 /// A bearer token is verified again after so many milliseconds, since its key may have been withdrawn.
 const TOKEN_REMEMBERED_FOR: u64 = 60_000;
 
@@ -50,7 +49,7 @@ const INVALID_TOKEN: Refusal =
     Refusal { status: StatusCode::UNAUTHORIZED, reason: "auth-failed", message: "the token is not valid" };
 
 pub(in crate::pipeline::policies) fn compile(entry: &Entry) -> Option<Box<dyn Policy>> {
-    let settings: OidcSettings = entry.route.get(FIELD)?;
+    let settings: OidcSettings = entry.route.get(keys::OIDC)?;
     let (provider, cookie) = (Provider::new(entry, &settings), SessionCookie::new(&settings));
     Some(Box::new(Oidc { settings, provider, cookie, hasher: foldhash::fast::RandomState::default() }))
 }
@@ -64,7 +63,7 @@ pub(in crate::pipeline) fn endpoint_rule(rules: &Rules, request: &Request<'_>) -
     }
     let query = query(request);
     let (state, client) = (parameter(query, "state"), parameter(query, "client_id"));
-    let client_of = |entry: &Entry| entry.route.get::<String>("auth.oidc.client_id");
+    let client_of = |entry: &Entry| entry.route.get(keys::OIDC_CLIENT_ID);
     let all = || rules.iter().map(|rule| &rule.entry).filter(|entry| client_of(entry).is_some());
     let is_named = |entry: &&Arc<Entry>| match &state {
         Some(state) => state.starts_with(&rule_id(entry)),
@@ -103,7 +102,7 @@ impl Policy for Oidc {
     fn explain(&self, explainer: &mut Explainer<'_>) {
         let (issuer, origin) = (&self.settings.issuer, https_origin(explainer.url.host, explainer.url.port));
         let effect = format!("needs a login at {issuer}; the redirect URI to register is {origin}{CALLBACK}");
-        explainer.effect(FIELD, effect);
+        explainer.effect(keys::OIDC.path(), effect);
     }
 
     fn on_request<'a>(&'a self, context: &'a mut RequestContext<'_>) -> Decision<'a> {
@@ -219,7 +218,7 @@ fn settings_of_origin(context: &RequestContext<'_>) -> Vec<OidcSettings> {
     let rules = find(peer.client_scheme(&context.request.fields)).or_else(|| find(peer.scheme));
     let others = rules.into_iter().flat_map(|rules| rules.iter()).map(|rule| &*rule.entry);
     let others = others.filter(|entry| entry.id != context.entry.id);
-    others.chain([context.entry]).filter_map(|entry| entry.route.get(FIELD)).collect()
+    others.chain([context.entry]).filter_map(|entry| entry.route.get(keys::OIDC)).collect()
 }
 
 /// Whether a browser loads a page, so that it can follow a redirect to the provider.

@@ -4,13 +4,18 @@
 
 mod examples;
 mod field;
+mod key;
+pub(crate) mod keys;
 mod names;
 mod row;
 mod rows;
 mod schema;
 mod table;
+#[cfg(test)]
+mod table_test;
 
 pub use field::{Field, Kind, Merge, Section};
+pub(crate) use key::Key;
 pub use names::{find, suggest};
 pub(crate) use rows::OIDC_SESSION_MAX;
 pub use schema::schemas;

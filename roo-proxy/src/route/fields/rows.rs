@@ -9,6 +9,11 @@ use super::field::Kind::{
 use super::field::Merge::{Append, Children, Entries, Equal, Intersect, Min};
 use super::field::{Field, Kind, Section};
 use super::row::row;
+use crate::route::policy::{
+    affinity, auth, ban, basic_auth, client_rules, compress, cors, domains, error_pages, forward_auth, health, jwt,
+    matching, named, oidc, rate_limit, redirect, respond, rewrite,
+};
+use crate::route::{files, tls};
 
 /// The rows by section and heading.
 pub(super) fn groups() -> Vec<(Section, &'static str, Vec<Field>)> {
@@ -65,34 +70,34 @@ fn forwarding() -> Vec<Field> {
         row("to", Destinations, r#"1 to 64 URLs, as an array or comma-separated; each may be `{"url": …, "weight": 0 to 100}`. Or one `site:NAME` or `file:/PATH` for [static files](../how-to/static-sites.md)"#)
             .if_unset("required, unless Roo answers by itself").without_flag().on(ALL).example(r#"["http://app:8080"]"#),
         row("balance", Choice(&["round-robin", "least-requests", "latency", "hash"]), "[load balancing](../how-to/load-balancing.md#algorithms): `round-robin`, `least-requests`, `latency` or `hash`")
-            .if_unset("`round-robin`").value("METHOD").on(ALL),
+            .falls_back_to("round-robin").value("METHOD").on(ALL),
         row("ejection", Object, "[passive health checks](../how-to/load-balancing.md#passive-health-checks)").on(ALL),
         row("ejection.failures", number(0, u32::MAX as i64), "consecutive failures that eject an instance; 0 disables this")
-            .if_unset("`5`").example("3"),
-        row("ejection.backoff", TIMEOUT, "duration of the first ejection").if_unset("`2s`").example("1s"),
-        row("ejection.backoff_max", TIMEOUT, "longest ejection").if_unset("`1m`").example("30s"),
+            .falls_back_to("5").example("3"),
+        row("ejection.backoff", TIMEOUT, "duration of the first ejection").falls_back_to("2s").example("1s"),
+        row("ejection.backoff_max", TIMEOUT, "longest ejection").falls_back_to("1m").example("30s"),
         row("ejection.percent_max", PERCENT, "percentage of instances that may be ejected for failed requests")
-            .if_unset("`50`").example("100"),
+            .falls_back_to("50").example("100"),
         row("response_timeout", TIMEOUT, "longest wait from the end of the request to the response headers")
-            .if_unset("`60s`").with_label("roo.timeout.response").example("5m"),
+            .falls_back_to("60s").with_label("roo.timeout.response").example("5m"),
         row("connect_timeout", TIMEOUT, "longest wait for DNS, TCP and TLS, shared by all attempts")
-            .if_unset("`5s`").with_label("roo.timeout.connect").with_stream_label("connect-timeout").on(ALL).example("3s"),
+            .falls_back_to("5s").with_label("roo.timeout.connect").with_stream_label("connect-timeout").on(ALL).example("3s"),
         row("replacement_timeout", TIMEOUT, "longest wait for a [replacement task](../how-to/swarm.md#rolling-updates)")
-            .if_unset("`15s`").with_label("roo.timeout.replacement").with_stream_label("replacement-timeout").on(HTTP_AND_TCP).example("1m"),
+            .falls_back_to("15s").with_label("roo.timeout.replacement").with_stream_label("replacement-timeout").on(HTTP_AND_TCP).example("1m"),
         row("body_timeout", TIMEOUT, "idle timeout of request and response bodies")
-            .if_unset("`60s`").with_label("roo.timeout.body").example("10m"),
+            .falls_back_to("60s").with_label("roo.timeout.body").example("10m"),
         row("tunnel_timeout", TIMEOUT, "idle timeout of WebSockets")
-            .if_unset("`1h`").with_label("roo.timeout.tunnel").example("12h"),
+            .falls_back_to("1h").with_label("roo.timeout.tunnel").example("12h"),
         row("idle_timeout", TIMEOUT, "idle timeout of pooled upstream connections, TCP connections or UDP sessions; for HTTP keep it below the upstream's keep-alive timeout")
-            .if_unset("`55s`; TCP `1h`; UDP `30s`").with_label("roo.timeout.idle").with_stream_label("idle-timeout").on(ALL).example("4s"),
+            .falls_back_to("55s").if_unset("`55s`; TCP `1h`; UDP `30s`").with_label("roo.timeout.idle").with_stream_label("idle-timeout").on(ALL).example("4s"),
         row("request_id", Choice(&["keep", "replace"]), "`keep` forwards the client's `X-Request-Id`, as signed webhooks need, if it is 1 to 128 letters, digits and `-_.:+/=`")
-            .if_unset("`replace`").value("POLICY").example("keep"),
+            .falls_back_to("replace").value("POLICY").example("keep"),
         row("allow_addresses", Networks, "networks exempt from the [address filter](../how-to/routing.md#blocked-addresses-ssrf-protection); administrators only")
-            .on(ALL).example(r#"["192.0.2.0/24"]"#),
+            .on(ALL).example(r#"["192.0.2.0/24"]"#).admin_only(),
         row("send_proxy", Choice(&["v1", "v2"]), "PROXY protocol `v1` or `v2` to the upstream, before TLS; each such connection serves one client connection")
             .value("VERSION").with_stream_label("proxy-protocol").on(HTTP_AND_TCP),
         row("protocol", Choice(&["http/1.1", "h2"]), "`h2` uses [HTTP/2](../how-to/grpc-websockets.md) to all destinations")
-            .if_unset("`http/1.1`").value("PROTOCOL"),
+            .falls_back_to("http/1.1").value("PROTOCOL"),
     ]
 }
 
@@ -103,12 +108,12 @@ fn tls() -> Vec<Field> {
         row("tls.insecure", Flag, "skip verification of the upstream's certificate"),
         row("tls.ca", Pem, "PEM certificates to trust for the upstream, besides the system roots").example(EXAMPLE_CA),
         row("tls.server_name", Text, "SNI to send and name to verify")
-            .if_unset("the URL's host").value("NAME").example("backend.example"),
+            .if_unset("the URL's host").value("NAME").example("backend.example").read_by(tls::server_name),
         row("tls.client_certificate", Text, "certificate name for [upstream mTLS](../how-to/mtls.md#upstream-mtls)")
             .value("NAME").example("billing"),
-        row("client_tls", Object, "TLS from clients").protecting().on(HTTP_AND_TCP),
+        row("client_tls", Object, "TLS from clients").protecting().on(HTTP_AND_TCP).checked_by(tls::check_client_tls),
         row("client_tls.min_version", Choice(&["1.2", "1.3"]), "minimum TLS version of clients: `1.2` or `1.3`")
-            .if_unset("`1.2`").with_flag("min-tls").value("VERSION"),
+            .falls_back_to("1.2").with_flag("min-tls").value("VERSION").read_by(tls::min_version),
         row("client_tls.ca", Pem, "PEM CA certificates for [client authentication (mTLS)](../how-to/mtls.md#client-authentication)")
             .with_flag("client-ca").example(EXAMPLE_CA),
         row("client_tls.optional", Flag, "also accept clients without a certificate").with_one_of(&["client_tls.ca"]),
@@ -132,9 +137,9 @@ fn stream() -> Vec<Field> {
 #[rustfmt::skip]
 fn rule() -> Vec<Field> {
     vec![
-        row("match", Object, "conditions that must all hold").with_label("roo.match").limiting(),
-        row("match.exact", Text, "the whole path, without the query").value("PATH").example("/login"),
-        row("match.prefix", Text, "the path is this one or below it").value("PATH").example("/api/"),
+        row("match", Object, "conditions that must all hold").with_label("roo.match").limiting().checked_by(matching::check),
+        row("match.exact", Text, "the whole path, without the query").value("PATH").example("/login").read_by(matching::exact),
+        row("match.prefix", Text, "the path is this one or below it").value("PATH").example("/api/").read_by(matching::prefix),
         row("match.regex", Regex, "regular expression for the whole path; characters outside ASCII are percent-encoded in it")
             .example(r"\.php$"),
         row("match.methods", Methods, "methods; `GET` includes `HEAD`")
@@ -152,13 +157,13 @@ fn rule() -> Vec<Field> {
         row("match.all", Matches, "a list of `match` objects that must all hold")
             .example(r#"[{"regex": "^/a"}, {"regex": "b$"}]"#),
         row("priority", number(i64::MIN, i64::MAX), "order of the named rules of one prefix, highest first")
-            .if_unset("`0`").limiting().example("10").example("-1"),
+            .falls_back_to("0").limiting().example("10").example("-1"),
         row("weight", PERCENT, "0 to 100: the rule's [share](../how-to/path-routing.md#canary-releases) of the requests")
             .example("10"),
         row("closed", Text, "a reason, which clients do not see; the rule answers 503 `route-not-understood`")
             .value("REASON").restricting().instead_of_to().on(ALL).example("not released yet"),
         row("policies", Words, "names of policies to merge in; a missing one closes the rule")
-            .with_flag("policy").up_to(STEPS_MAX).restricting().merged(Append).instead_of_to().on(ALL).example(r#"["staff"]"#),
+            .with_flag("policy").up_to(STEPS_MAX).restricting().merged(Append).instead_of_to().on(ALL).example(r#"["staff"]"#).read_by(named::name),
     ]
 }
 
@@ -169,15 +174,18 @@ fn paths() -> Vec<Field> {
             .with_label("roo.path.strip").limiting(),
         row("strip_prefix.location", Flag, "put the prefix back into `Location`").with_label("roo.path.strip.location"),
         row("strip_prefix.cookie_path", Flag, "put the prefix back into the `Path` of cookies").with_label("roo.path.strip.cookie-path"),
-        row("rewrite", Object, "changes the path, after stripping").with_label("roo.rewrite").up_to(STEPS_MAX).merged(Append).limiting(),
+        row("rewrite", Object, "changes the path, after stripping").with_label("roo.rewrite").up_to(STEPS_MAX).merged(Append).limiting()
+            .checked_by(rewrite::check),
         row("rewrite.from", Regex, "regular expression for the path").required().example("^/old/(.*)"),
-        row("rewrite.to", Text, "replaces the first match, with `$1` or `${name}` for a group; may add a query").required().example("/new/$1"),
+        row("rewrite.to", Text, "replaces the first match, with `$1` or `${name}` for a group; may add a query").required().example("/new/$1")
+            .read_by(rewrite::replacement),
         row("redirect", Object, "answers with a redirect; the first that applies wins")
-            .short_for("to").up_to(STEPS_MAX).merged(Append).limiting().instead_of_to(),
+            .short_for("to").up_to(STEPS_MAX).merged(Append).limiting().instead_of_to().checked_by(redirect::check),
         row("redirect.to", Text, "the URL to redirect to, with `{host}`, `{path}` (path and query) and `$1`")
-            .required().with_label("roo.redirect").with_label_alias("roo.redirect.to").with_flag("redirect").value("URL").example("https://shop.example{path}"),
+            .required().with_label("roo.redirect").with_label_alias("roo.redirect.to").with_flag("redirect").value("URL").example("https://shop.example{path}")
+            .read_by(redirect::location),
         row("redirect.status", number(301, 308), "status of the redirect: 301, 302, 303, 307 or 308")
-            .defaults_to("302").value("STATUS").example("308"),
+            .defaults_to("302").value("STATUS").example("308").read_by(redirect::status),
         row("redirect.from", Regex, "regular expression for path and query if it starts with `/` or `^/`, otherwise for the whole URL")
             .if_unset("all requests").example("^/old"),
         row("rewrite_location", Flag, "turn the upstream's own URLs in `Location` and `Refresh` into public ones, without the destination's path")
@@ -190,14 +198,17 @@ fn content() -> Vec<Field> {
     vec![
         row("files", Object, "how `site:` and `file:` destinations serve [static files](../how-to/static-sites.md)").merged(Children).since_level(3),
         row("files.index", Words, "files that answer for their directory; the first that exists is served")
-            .if_unset("`index.html`").example(r#"["index.htm"]"#),
-        row("files.fallback", Text, "the page that browsers get for a missing file, for single-page applications").value("PATH").example("/index.html"),
-        row("files.not_found", Text, "the page that is sent with a 404, if it exists").if_unset("`/404.html`").value("PATH").example("/missing.html"),
+            .falls_back_to("index.html").example(r#"["index.htm"]"#).read_by(files::path::index_name),
+        row("files.fallback", Text, "the page that browsers get for a missing file, for single-page applications").value("PATH").example("/index.html")
+            .read_by(files::path::page),
+        row("files.not_found", Text, "the page that is sent with a 404, if it exists").falls_back_to("/404.html").value("PATH").example("/missing.html")
+            .read_by(files::path::page),
         row("respond", Object, "answers with a [fixed response](../how-to/static-sites.md#fixed-responses)").short_for("body").limiting().instead_of_to().since_level(3),
         row("respond.body", Text, "answer every request with this text, of up to 8 KiB")
             .with_label("roo.respond").with_flag("respond").example("Hello"),
         row("respond.status", number(200, 599), "status of the fixed response").defaults_to("200").value("STATUS").example("410"),
-        row("respond.type", Text, "its `Content-Type`").if_unset("`text/plain; charset=utf-8`").value("TYPE").example("application/json"),
+        row("respond.type", Text, "its `Content-Type`").falls_back_to("text/plain; charset=utf-8").value("TYPE").example("application/json")
+            .read_by(respond::media_type),
     ]
 }
 
@@ -205,8 +216,9 @@ fn content() -> Vec<Field> {
 fn domains() -> Vec<Field> {
     vec![
         row("domains", Object, "[customers' names](../how-to/customer-domains.md) that all rules of the host serve").merged(Children).since_level(3),
-        row("domains.ask", Text, "a path of the service, or a URL, that approves an unknown name with any 2xx").value("PATH|URL").example("/check").example("http://app:8080/check"),
-        row("domains.max", COUNT, "the most domains of the host").if_unset("`10000`").example("500"),
+        row("domains.ask", Text, "a path of the service, or a URL, that approves an unknown name with any 2xx").value("PATH|URL").example("/check").example("http://app:8080/check")
+            .read_by(domains::ask),
+        row("domains.max", COUNT, "the most domains of the host").falls_back_to("10000").example("500"),
     ]
 }
 
@@ -214,24 +226,26 @@ fn domains() -> Vec<Field> {
 fn authentication() -> Vec<Field> {
     vec![
         row("auth", Object, "all methods that are set must pass; `none` marks a rule as open on purpose")
-            .or_word("none").with_label("roo.auth").merged(Children).protecting(),
+            .or_word("none").with_label("roo.auth").merged(Children).protecting().checked_by(auth::check),
         row("auth.basic", Users, "basic auth: `user:hash` entries from `htpasswd`")
             .with_flag("basic-auth").up_to(1000).secret().restricting().merged(Equal).confirm_loss("basic-auth", "basic authentication")
             .example(r#"["alice:{SHA}qUqP5cyxm6YcTAhz05Hph5gvu9M="]"#),
         row("auth.realm", Text, "realm of the basic auth challenge")
-            .if_unset("`Restricted`").with_flag("basic-auth-realm").with_one_of(&["auth.basic"]).merged(Equal).example("Shop"),
+            .falls_back_to("Restricted").with_flag("basic-auth-realm").with_one_of(&["auth.basic"]).merged(Equal).example("Shop")
+            .read_by(basic_auth::realm),
         row("auth.forward", Object, "an authentication service decides on each request")
             .short_for("url").merged(Equal).confirm_loss("forward-auth", "forward authentication"),
         row("auth.forward.url", Text, "forward auth: the URL of the authentication service")
-            .required().with_label("roo.auth.forward").with_flag("forward-auth").value("URL").restricting().example("http://auth:4180/oauth2/auth"),
+            .required().with_label("roo.auth.forward").with_flag("forward-auth").value("URL").restricting().example("http://auth:4180/oauth2/auth")
+            .read_by(forward_auth::url),
         row("auth.forward.copy_headers", HeaderNames, "headers to copy from its response to the request")
             .with_flag("forward-auth-copy-header").example(r#"["x-user"]"#),
         row("auth.forward.timeout", SHORT_TIMEOUT, "longest wait for its response")
-            .if_unset("`10s`").with_flag("forward-auth-timeout").example("3s"),
+            .falls_back_to("10s").with_flag("forward-auth-timeout").example("3s"),
         row("auth.jwt", Object, "a signed bearer token")
-            .with_one_of(&["auth.jwt.jwks_url", "auth.jwt.key"]).merged(Equal).confirm_loss("JWT", "JWT authentication"),
+            .with_one_of(&["auth.jwt.jwks_url", "auth.jwt.key"]).merged(Equal).confirm_loss("JWT", "JWT authentication").checked_by(jwt::check),
         row("auth.jwt.jwks_url", Text, "JWT: the URL of the key set")
-            .with_flag("jwt-jwks-url").value("URL").restricting().example("https://id.example/jwks"),
+            .with_flag("jwt-jwks-url").value("URL").restricting().example("https://id.example/jwks").read_by(forward_auth::url),
         row("auth.jwt.key", Text, "JWT: a public key in PEM or an HMAC secret, instead of a key set")
             .with_flag("jwt-key-file").value("FILE").secret().restricting().example(include_str!("example-key.pem")),
         row("auth.jwt.issuer", Text, "required `iss`")
@@ -241,29 +255,31 @@ fn authentication() -> Vec<Field> {
         row("auth.jwt.algorithms", Words, "accepted algorithms, such as `RS256`")
             .required().with_flag("jwt-algorithm").restricting().example(r#"["ES256"]"#),
         row("auth.jwt.claims_to_headers", Map, "claims, each with the request header that gets its value")
-            .entry("claim").with_flag("jwt-claim").value("CLAIM=HEADER").example(r#"{"sub": "x-user"}"#),
+            .entry("claim").with_flag("jwt-claim").value("CLAIM=HEADER").example(r#"{"sub": "x-user"}"#).read_by(jwt::claim_header),
         // It restricts as a whole: its lists admit more users together, so they cannot be compared one by one.
         row("auth.oidc", Object, "[single sign-on](../how-to/single-sign-on.md) with OpenID Connect")
-            .with_one_of(&["auth.oidc.allow"]).restricting().merged(Equal).confirm_loss("OIDC", "single sign-on").since_level(3),
+            .with_one_of(&["auth.oidc.allow"]).restricting().merged(Equal).confirm_loss("OIDC", "single sign-on").since_level(3)
+            .checked_by(oidc::check),
         row("auth.oidc.issuer", Text, "OpenID Connect: the provider's issuer URL")
-            .required().with_flag("oidc-issuer").value("URL").example("https://id.example"),
-        row("auth.oidc.client_id", Text, "the client's ID at the provider").required().with_flag("oidc-client-id").value("ID").example("shop"),
+            .required().with_flag("oidc-issuer").value("URL").example("https://id.example").read_by(oidc::issuer),
+        row("auth.oidc.client_id", Text, "the client's ID at the provider").required().with_flag("oidc-client-id").value("ID").example("shop")
+            .read_by(oidc::not_empty),
         row("auth.oidc.client_secret", Text, "the client's secret")
-            .required().with_flag("oidc-client-secret").value("SECRET").secret().example("an example of a secret"),
+            .required().with_flag("oidc-client-secret").value("SECRET").secret().example("an example of a secret").read_by(oidc::not_empty),
         row("auth.oidc.scopes", Words, "scopes to ask for besides `openid`")
-            .if_unset("`email`, `profile`").with_flag("oidc-scopes").value("SCOPE").example(r#"["email", "groups"]"#),
+            .falls_back_to("email, profile").with_flag("oidc-scopes").value("SCOPE").example(r#"["email", "groups"]"#),
         row("auth.oidc.allow", Object, "who is admitted; `any` admits everybody who has an account at the provider")
             .or_word("any").with_label("roo.auth.oidc.allow").with_flag("oidc-allow").value("any").with_one_of(&["auth.oidc.issuer"]),
         row("auth.oidc.allow.emails", Words, "admit these e-mail addresses")
-            .with_flag("oidc-allow-emails").value("ADDRESS").up_to(1000).example(r#"["ann@shop.example"]"#),
+            .with_flag("oidc-allow-emails").value("ADDRESS").up_to(1000).example(r#"["ann@shop.example"]"#).read_by(oidc::email),
         row("auth.oidc.allow.domains", Words, "admit the e-mail addresses of these domains")
-            .with_flag("oidc-allow-domains").value("DOMAIN").example(r#"["shop.example"]"#),
+            .with_flag("oidc-allow-domains").value("DOMAIN").example(r#"["shop.example"]"#).read_by(oidc::domain),
         row("auth.oidc.allow.groups", Words, "admit the members of these groups")
-            .with_flag("oidc-allow-groups").value("GROUP").example(r#"["staff"]"#),
+            .with_flag("oidc-allow-groups").value("GROUP").example(r#"["staff"]"#).read_by(oidc::not_empty),
         row("auth.oidc.groups_claim", Text, "the claim that lists the user's groups; dots lead to a nested one")
             .defaults_to("groups").with_flag("oidc-groups-claim").value("CLAIM").example("roles"),
         row("auth.oidc.claims_to_headers", Map, "further claims, each with the request header that gets its value")
-            .entry("claim").with_flag("oidc-claims-to-headers").value("CLAIM=HEADER").example(r#"{"name": "x-name"}"#),
+            .entry("claim").with_flag("oidc-claims-to-headers").value("CLAIM=HEADER").example(r#"{"name": "x-name"}"#).read_by(jwt::claim_header),
         row("auth.oidc.session", duration(SECOND, OIDC_SESSION_MAX), "how long a session lasts, up to `30d`")
             .defaults_to("8h").with_flag("oidc-session").example("1h"),
         row("auth.oidc.bearer_audience", Words, "also accept the issuer's bearer tokens whose `aud` has one of these")
@@ -282,36 +298,38 @@ fn limits() -> Vec<Field> {
             .confirm_loss("deny-list", "its list of denied clients").example(r#"["198.51.100.0/24"]"#).example(r#"["127.0.0.0/8"]"#),
         row("allow_lists", Words, "admit only clients in one of these [address lists](../how-to/bans.md#address-lists)")
             .if_unset("all").with_label("roo.clients.allow-lists").with_flag("allow-list").value("NAME").restricting().merged(Equal).on(ALL).since_level(3)
-            .confirm_loss("allow-lists", "its allowed address lists").example(r#"["office"]"#),
+            .confirm_loss("allow-lists", "its allowed address lists").example(r#"["office"]"#).read_by(client_rules::list_name),
         row("deny_lists", Words, "refuse clients in these address lists")
             .with_label("roo.clients.deny-lists").with_flag("deny-list").value("NAME").restricting().merged(Append).on(ALL).since_level(3)
-            .confirm_loss("deny-lists", "its denied address lists").example(r#"["tor"]"#),
+            .confirm_loss("deny-lists", "its denied address lists").example(r#"["tor"]"#).read_by(client_rules::list_name),
         row("allow_countries", Words, "admit only these [countries](../how-to/bans.md#countries); `XX` is an address without one")
             .if_unset("all").with_label("roo.clients.allow-countries").with_flag("allow-country").value("CODE").restricting().merged(Intersect).on(ALL).since_level(3)
-            .confirm_loss("allow-countries", "its allowed countries").example(r#"["DE", "AT"]"#),
+            .confirm_loss("allow-countries", "its allowed countries").example(r#"["DE", "AT"]"#).read_by(client_rules::country),
         row("deny_countries", Words, "refuse these countries")
             .with_label("roo.clients.deny-countries").with_flag("deny-country").value("CODE").restricting().merged(Append).on(ALL).since_level(3)
-            .confirm_loss("deny-countries", "its denied countries").example(r#"["AQ"]"#),
+            .confirm_loss("deny-countries", "its denied countries").example(r#"["AQ"]"#).read_by(client_rules::country),
         row("ban", Object, "[automatic bans](../how-to/bans.md#automatic-bans), from all routes; administrators only")
-            .with_one_of(&["ban.after", "ban.on", "ban.paths"]).since_level(3),
+            .with_one_of(&["ban.after", "ban.on", "ban.paths"]).since_level(3).admin_only().checked_by(ban::check),
         row("ban.after", Text, "ban a client after this many failures, such as `10/m`")
-            .if_unset("`10/m` if `on` is set").value("RATE").example("20/m"),
+            .falls_back_to("10/m").if_unset("`10/m` if `on` is set").value("RATE").example("20/m").read_by(rate_limit::rate),
         row("ban.on", Words, "the failures that lead to a ban: `auth` for wrong credentials, and statuses such as `404`")
-            .if_unset("`auth` if `after` is set").value("FAILURE").example(r#"["auth", "404"]"#),
+            .falls_back_to("auth").if_unset("`auth` if `after` is set").value("FAILURE").example(r#"["auth", "404"]"#).read_by(ban::trigger),
         row("ban.paths", Words, "trap paths: one request for such a path, or below it, leads to a ban")
-            .with_flag("ban-path").value("PATH").example(r#"["/.env"]"#),
+            .with_flag("ban-path").value("PATH").example(r#"["/.env"]"#).read_by(ban::path),
         row("ban.for", duration(SECOND, days(365)), "how long an automatic ban lasts").defaults_to("1h").example("4h"),
         row("ban.dry_run", Flag, "only log and count automatic bans"),
         row("rate_limit", Object, "a request must be within all limits")
             .short_for("rate").up_to(STEPS_MAX).merged(Append).limit().confirm_loss("rate-limit", "its rate limit"),
         row("rate_limit.rate", Text, "rate limit, such as `100/m` or `5/10s`")
-            .required().with_label("roo.limit").with_label_alias("roo.limit.rate").with_flag("rate-limit").value("RATE").example("100/m"),
+            .required().with_label("roo.limit").with_label_alias("roo.limit.rate").with_flag("rate-limit").value("RATE").example("100/m")
+            .read_by(rate_limit::rate),
         row("rate_limit.burst", COUNT, "requests that may come at once")
             .if_unset("the rate's count").with_label("roo.limit.burst").with_flag("rate-burst").example("200"),
         row("rate_limit.by", Text, "what is counted separately: `client`, `header:NAME`, `user` or `route`")
-            .if_unset("`client`").with_label("roo.limit.by").with_flag("rate-by").value("KEY").example("route").example("header:x-key"),
+            .falls_back_to("client").with_label("roo.limit.by").with_flag("rate-by").value("KEY").example("route").example("header:x-key")
+            .read_by(rate_limit::by),
         row("rate_limit.scope", Choice(&["node", "cluster"]), "count on each `node`, or across the `cluster`")
-            .if_unset("`node`").with_label("roo.limit.scope").with_flag("rate-scope").value("SCOPE"),
+            .falls_back_to("node").with_label("roo.limit.scope").with_flag("rate-scope").value("SCOPE"),
         row("max_in_flight", COUNT, "requests in flight per node; more get 503")
             .with_label("roo.limit.in-flight").merged(Min).limit().confirm_loss("in-flight-limit", "its limit on requests in flight").example("100"),
         row("max_body_bytes", Size, "largest request body, such as `10MB`; larger ones get 413")
@@ -341,17 +359,19 @@ fn headers() -> Vec<Field> {
         row("hsts.max_age", duration(Duration::ZERO, days(36_500)), "how long browsers remember HSTS").defaults_to("365d").example("30d"),
         row("hsts.include_subdomains", Flag, "add `includeSubDomains`"),
         row("hsts.preload", Flag, "add `preload`"),
-        row("cors", Object, "cross-origin requests").limiting(),
+        row("cors", Object, "cross-origin requests").limiting().checked_by(cors::check),
         row("cors.origins", Words, "origins that CORS allows, such as `https://app.example`, `https://*.app.example`, `http://localhost:*`, `null` or `*`")
-            .required().with_flag("cors-origin").value("ORIGIN").example(r#"["https://app.example"]"#),
+            .required().with_flag("cors-origin").value("ORIGIN").example(r#"["https://app.example"]"#).read_by(cors::origin),
         row("cors.methods", Methods, "allowed methods").if_unset("all").with_flag("cors-method").example(r#"["GET", "PUT"]"#),
-        row("cors.headers", HeaderNames, "allowed request headers").if_unset("all").with_flag("cors-header").example(r#"["content-type"]"#),
-        row("cors.expose_headers", HeaderNames, "response headers that scripts may read").example(r#"["etag"]"#),
+        row("cors.headers", HeaderNames, "allowed request headers").if_unset("all").with_flag("cors-header").example(r#"["content-type"]"#)
+            .read_by(cors::header),
+        row("cors.expose_headers", HeaderNames, "response headers that scripts may read").example(r#"["etag"]"#).read_by(cors::header),
         row("cors.credentials", Flag, "allow cookies and other credentials; not with the origin `*`"),
         row("cors.max_age", duration(Duration::ZERO, days(365)), "how long browsers cache a preflight").example("1h"),
         row("compress", Flag, "compress responses with zstd, Brotli or gzip"),
         row("compress_types", Words, "media types to compress, such as `application/json` or `text/*`; switches compression on")
-            .if_unset("text formats").with_label("roo.compress.types").with_flag("compress-type").value("TYPE").since_level(3).example(r#"["text/*"]"#),
+            .if_unset("text formats").with_label("roo.compress.types").with_flag("compress-type").value("TYPE").since_level(3).example(r#"["text/*"]"#)
+            .read_by(compress::media_type),
     ]
 }
 
@@ -360,13 +380,14 @@ fn availability() -> Vec<Field> {
     const HEALTH_TIME: Kind = duration(Duration::from_millis(10), HOUR);
     vec![
         row("sticky", Switch, "sticky sessions: keep each client on one instance, by cookie"),
-        row("sticky.cookie", Text, "name of the cookie").if_unset("chosen by Roo").value("NAME").example("instance"),
+        row("sticky.cookie", Text, "name of the cookie").if_unset("chosen by Roo").value("NAME").example("instance").read_by(affinity::cookie),
         row("sticky.max_age", duration(SECOND, days(400)), "lifetime of the cookie").if_unset("the browser session").example("1d"),
         row("hash_by", Text, "consistent hashing by `client`, `path`, `header:NAME`, `cookie:NAME` or `query:NAME`")
-            .if_unset("none; `client` if the balance is `hash`").value("KEY").example("path").example("header:x-key"),
+            .if_unset("none; `client` if the balance is `hash`").value("KEY").example("path").example("header:x-key").read_by(affinity::hash_by),
         row("slow_start", duration(MILLISECOND, HOUR), "time until a new or recovered instance has its full share").on(ALL).example("30s"),
-        row("health", Object, "active health checks").short_for("path").with_one_of(&["health.path", "health.tcp", "health.grpc"]).on(ALL),
-        row("health.path", Text, "check health by HTTP requests to this path").value("PATH").example("/healthz"),
+        row("health", Object, "active health checks").short_for("path").with_one_of(&["health.path", "health.tcp", "health.grpc"]).on(ALL)
+            .checked_by(health::check),
+        row("health.path", Text, "check health by HTTP requests to this path").value("PATH").example("/healthz").read_by(health::path),
         row("health.tcp", Flag, "check health by opening a connection instead"),
         row("health.grpc", FlagOrText, "check health by gRPC instead: `true` or a service name").value("SERVICE"),
         row("health.interval", HEALTH_TIME, "time between health checks").defaults_to("10s").example("5s"),
@@ -375,18 +396,18 @@ fn availability() -> Vec<Field> {
         row("health.fall", number(1, 100), "failed checks in a row that make it unhealthy").defaults_to("3").example("5"),
         row("health.status", Statuses, "statuses that pass").defaults_to("200-399").with_one_of(&["health.path"]).example(r#"["200-299"]"#),
         row("health.port", number(1, 65_535), "port to check").if_unset("the instance's").value("PORT").example("8081"),
-        row("health.host", Text, "`Host` header of a check").if_unset("as for requests").value("HOST").example("shop.example"),
+        row("health.host", Text, "`Host` header of a check").if_unset("as for requests").value("HOST").example("shop.example").read_by(health::host),
         row("health.headers", Map, "headers of an HTTP or gRPC check")
             .with_flag("health-header").since_level(3).example(r#"{"x-probe": "1"}"#),
         row("maintenance", Switch, "maintenance mode: answer with 503").limit().instead_of_to(),
         row("maintenance.message", Text, "text of that response").example("Back soon"),
-        row("maintenance.retry_after", duration(SECOND, days(7)), "its `Retry-After`").if_unset("`30s`").example("10m"),
+        row("maintenance.retry_after", duration(SECOND, days(7)), "its `Retry-After`").falls_back_to("30s").example("10m"),
         row("maintenance.hold", SHORT_TIMEOUT, "how long a request waits for the maintenance to end, up to `5m`").example("100ms"),
         row("maintenance.allow_clients", Networks, "networks that are still served").example(r#"["192.0.2.0/24"]"#),
         row("error_pages", Object, "custom bodies for error responses").instead_of_to()
-            .short_for("url").with_one_of(&["error_pages.url", "error_pages.html"]),
+            .short_for("url").with_one_of(&["error_pages.url", "error_pages.html"]).checked_by(error_pages::check),
         row("error_pages.url", Text, "the URL to fetch error pages from, with `{status}`")
-            .with_label("roo.error-pages").with_flag("error-pages").value("URL").example("http://pages:80/{status}.html"),
+            .with_label("roo.error-pages").with_flag("error-pages").value("URL").example("http://pages:80/{status}.html").read_by(error_pages::url),
         row("error_pages.html", Text, "an inline page instead, with `{status}` and `{request_id}`").value("HTML").example("<h1>{status}</h1>"),
         row("error_pages.status", Statuses, "statuses and ranges whose body is replaced").defaults_to("500-599").example(r#"["404", "502-504"]"#),
         row("error_pages.browsers_only", Flag, "replace the body only if the request's `Accept` prefers HTML").since_level(3),

@@ -2,6 +2,12 @@
 
 use std::time::Duration;
 
+use crate::route::input::{Input, Result};
+use crate::route::parsed::Parsed;
+
+pub(in crate::route) type ReadValue = fn(&Input<'_>) -> Result<Parsed>;
+pub(in crate::route) type CheckObject = fn(&Input<'_>, &Parsed) -> Result<()>;
+
 /// A field of the route document.
 #[derive(Clone, Debug)]
 pub struct Field {
@@ -11,6 +17,9 @@ pub struct Field {
     pub(super) section: Section,
     pub(super) heading: &'static str,
     pub(super) default: Option<&'static str>,
+    pub(in crate::route) fallback: Option<&'static str>,
+    pub(in crate::route) read_value: Option<ReadValue>,
+    pub(in crate::route) check_object: Option<CheckObject>,
     pub(super) unset: Option<&'static str>,
     pub(super) label: Option<String>,
     pub(super) label_alias: Option<&'static str>,
@@ -24,6 +33,7 @@ pub struct Field {
     pub(super) needs: &'static [&'static str],
     pub(super) is_required: bool,
     pub(super) is_secret: bool,
+    pub(super) is_admin_only: bool,
     pub(super) replaces_to: bool,
     pub(super) restricts_access: bool,
     pub(super) protects: bool,
@@ -181,9 +191,9 @@ impl Field {
 
     /// What holds if the field is not set, in Markdown.
     pub fn default_text(&self) -> String {
-        match (self.default, self.unset, self.kind) {
-            (Some(value), ..) => format!("`{value}`"),
+        match (self.default.or(self.fallback), self.unset, self.kind) {
             (_, Some(text), _) => text.to_owned(),
+            (Some(value), ..) => format!("`{}`", value.replace(", ", "`, `")),
             _ if self.is_required => "required".to_owned(),
             (.., Kind::Flag | Kind::FlagOrText | Kind::Switch) => "`false`".to_owned(),
             _ => "none".to_owned(),
@@ -259,6 +269,11 @@ impl Field {
     /// Whether the value is stored encrypted and never shown.
     pub fn is_secret(&self) -> bool {
         self.is_secret
+    }
+
+    /// Whether only an administrator may write it.
+    pub fn is_admin_only(&self) -> bool {
+        self.is_admin_only
     }
 
     /// Whether a route with this field needs no `to`.

@@ -1,6 +1,6 @@
 //! How a row is written. Section, heading, transports, level, `protects` and `limits` pass from an object to its children.
 
-use super::field::{Field, Kind, Merge, Section};
+use super::field::{CheckObject, Field, Kind, Merge, ReadValue, Section};
 
 /// A row with a label and a flag that are derived from its path. An object has neither: its children do.
 pub(super) fn row(path: &'static str, kind: Kind, help: &'static str) -> Field {
@@ -12,6 +12,9 @@ pub(super) fn row(path: &'static str, kind: Kind, help: &'static str) -> Field {
         section: Section::Policy,
         heading: "",
         default: None,
+        fallback: None,
+        read_value: None,
+        check_object: None,
         unset: None,
         label: dashed.as_ref().map(|path| format!("roo.{path}")),
         label_alias: None,
@@ -25,6 +28,7 @@ pub(super) fn row(path: &'static str, kind: Kind, help: &'static str) -> Field {
         needs: &[],
         is_required: false,
         is_secret: false,
+        is_admin_only: false,
         replaces_to: false,
         restricts_access: false,
         protects: false,
@@ -41,12 +45,31 @@ pub(super) fn row(path: &'static str, kind: Kind, help: &'static str) -> Field {
 
 /// Each method sets the column that [`Field`] documents under a similar name.
 impl Field {
-    /// `value` is parsed as if the user had written it.
+    /// `value` is parsed as if the user had written it, and stored with its parent object.
     pub(super) fn defaults_to(self, value: &'static str) -> Field {
         Field { default: Some(value), ..self }
     }
 
-    /// Describes a default that the parser does not fill in.
+    /// A default that is not stored: the field's key reads it.
+    pub(super) fn falls_back_to(self, value: &'static str) -> Field {
+        Field { fallback: Some(value), ..self }
+    }
+
+    /// Reads a single value, or an item of a list or map, in place of the parser for its kind.
+    pub(super) fn read_by(self, read: ReadValue) -> Field {
+        Field { read_value: Some(read), ..self }
+    }
+
+    /// Checks that the children of an object fit together. Defaults are not filled in yet, and required children may be missing.
+    pub(super) fn checked_by(self, check: CheckObject) -> Field {
+        Field { check_object: Some(check), ..self }
+    }
+
+    pub(super) fn admin_only(self) -> Field {
+        Field { is_admin_only: true, ..self }
+    }
+
+    /// Describes a default that is not one fixed value.
     pub(super) fn if_unset(self, markdown: &'static str) -> Field {
         Field { unset: Some(markdown), ..self }
     }

@@ -1,0 +1,57 @@
+//! The keys by which code reads fields and their defaults, in the order of the rows.
+
+use std::time::Duration;
+
+use http::{HeaderName, HeaderValue, StatusCode};
+
+use super::key::{Key, keys};
+use crate::route::policy::OidcSettings;
+use crate::route::policy::ban::{Rate, Trigger};
+
+keys! {
+    EJECTION_FAILURES: u32 = "ejection.failures";
+    EJECTION_BACKOFF: Duration = "ejection.backoff";
+    EJECTION_BACKOFF_MAX: Duration = "ejection.backoff_max";
+    EJECTION_PERCENT_MAX: u8 = "ejection.percent_max";
+    RESPONSE_TIMEOUT: Duration = "response_timeout";
+    CONNECT_TIMEOUT: Duration = "connect_timeout";
+    REPLACEMENT_TIMEOUT: Duration = "replacement_timeout";
+    BODY_TIMEOUT: Duration = "body_timeout";
+    TUNNEL_TIMEOUT: Duration = "tunnel_timeout";
+    IDLE_TIMEOUT: Duration = "idle_timeout";
+
+    REWRITE_LOCATION: bool = "rewrite_location";
+
+    FILES_INDEX: Vec<String> = "files.index";
+    FILES_FALLBACK: Option<String> = "files.fallback";
+    FILES_NOT_FOUND: String = "files.not_found";
+    RESPOND_BODY: Option<String> = "respond.body";
+    RESPOND_STATUS: StatusCode = "respond.status";
+    RESPOND_TYPE: HeaderValue = "respond.type";
+
+    DOMAINS_ASK: Option<String> = "domains.ask";
+    DOMAINS_MAX: u32 = "domains.max";
+
+    AUTH_REALM: String = "auth.realm";
+    FORWARD_AUTH_TIMEOUT: Duration = "auth.forward.timeout";
+    OIDC: Option<OidcSettings> = "auth.oidc";
+    OIDC_CLIENT_ID: Option<String> = "auth.oidc.client_id";
+    OIDC_SCOPES: Vec<String> = "auth.oidc.scopes";
+
+    ALLOW_LISTS: Option<Vec<String>> = "allow_lists";
+    DENY_LISTS: Option<Vec<String>> = "deny_lists";
+    ALLOW_COUNTRIES: Option<Vec<String>> = "allow_countries";
+    DENY_COUNTRIES: Option<Vec<String>> = "deny_countries";
+    BAN_AFTER: Rate = "ban.after";
+    BAN_ON: Vec<Trigger> = "ban.on";
+    BAN_PATHS: Vec<String> = "ban.paths";
+    BAN_FOR: Duration = "ban.for";
+    BAN_DRY_RUN: bool = "ban.dry_run";
+
+    COMPRESS_TYPES: Option<Vec<String>> = "compress_types";
+
+    HEALTH_HEADERS: Vec<(HeaderName, HeaderValue)> = "health.headers";
+    MAINTENANCE_RETRY_AFTER: Duration = "maintenance.retry_after";
+    ERROR_PAGES_BROWSERS_ONLY: bool = "error_pages.browsers_only";
+    ERROR_PAGES_OWN_ONLY: bool = "error_pages.own_only";
+}
