@@ -1,10 +1,12 @@
 //! Which clients a rule admits, in a form that can be compared.
 
+use serde_json::Value;
+
 use super::networks::NetworkSet;
 use super::parsed::Parsed;
 use super::policy::Settings;
 use super::view::View;
-use super::{Route, RouteDocument};
+use super::{Route, RouteDocument, parser};
 use crate::fields::{self, Field, Kind, Merge};
 
 /// The fields of a rule that [restrict access](Field::restricts_access), and its [limits](Field::is_limit).
@@ -136,6 +138,14 @@ fn covers(field: &Field, own: &Parsed, other: &Parsed) -> bool {
     }
 }
 
+impl Field {
+    /// Whether the value `new` of a restriction may admit a client that `old` refuses. True if they differ and one is invalid.
+    pub fn admits_more(&'static self, old: &Value, new: &Value) -> bool {
+        let read = |value| parser::read_alone(self, value).ok();
+        old != new && read(old).zip(read(new)).is_none_or(|(old, new)| !covers(self, &new, &old))
+    }
+}
+
 impl Settings {
     /// Which clients these settings admit.
     pub fn access(&self) -> Access {
@@ -159,6 +169,11 @@ impl RouteDocument {
     /// [`Access::is_restricted`], without copying anything.
     pub fn restricts_access(&self) -> bool {
         self.route.restricts_access() || self.extension.fields().iter().any(|field| field.restricts_access())
+    }
+
+    /// Whether it [restricts access](RouteDocument::restricts_access) or asks for client certificates.
+    pub fn is_protected(&self) -> bool {
+        self.restricts_access() || self.client_tls.ca.is_some()
     }
 
     /// This route with the authentication, the client lists and the named policies of `other` instead of its own.

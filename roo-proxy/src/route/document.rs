@@ -55,7 +55,8 @@ impl RouteDocument {
         RouteDocument::read(bytes, Source::Stored)
     }
 
-    /// As [`RouteDocument::parse`], for a value that is about to be stored as it is.
+    /// As [`RouteDocument::parse`], for a value from a user. Store its [JSON](RouteDocument::to_json) unless `parse`
+    /// gives the same document: items of lists are trimmed only here.
     ///
     /// # Errors
     ///

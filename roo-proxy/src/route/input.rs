@@ -6,6 +6,7 @@ use http::HeaderName;
 use serde_json::Value;
 
 use super::RouteError;
+use super::document::Source;
 use super::policy::RegexBudget;
 use crate::codec::{self, Kind};
 use crate::fields::{self, Field, Section};
@@ -126,16 +127,30 @@ impl<'a> Input<'a> {
         items.iter().enumerate().map(item).collect()
     }
 
-    /// The items of a list, or of text that separates them by commas or white space.
+    /// The trimmed items of a list, or of text that separates them by commas or white space.
+    ///
+    /// A stored list is read as every release reads it: untrimmed, and split at all spaces.
     pub(super) fn words<T>(&self, mut read: impl FnMut(&Input<'_>) -> Result<T>) -> Result<Vec<T>> {
-        let Value::String(text) = self.value else { return self.list(self.field.items_max(), read) };
-        let words = text.split(|c: char| c == ',' || c.is_whitespace()).filter(|word| !word.is_empty());
+        let Value::String(text) = self.value else {
+            return self.list(self.field.items_max(), |item| match item.value {
+                Value::String(text) => read(&Input { value: &self.trimmed(text).into(), ..item.clone() }),
+                _ => read(item),
+            });
+        };
+        let keeps_spaces = self.field.items_have_spaces && self.budget.source == Source::New;
+        let is_separator = |c: char| c == ',' || c == '\n' || c.is_whitespace() && !keeps_spaces;
+        let words = text.split(is_separator).map(str::trim).filter(|word| !word.is_empty());
         let words: Vec<Value> = words.map(Value::from).collect();
         if words.is_empty() {
             return Err(self.error("list at least one value, or remove the field"));
         }
         self.at_most(words.len(), self.field.items_max())?;
         words.iter().map(|value| read(&Input { path: self.path.clone(), value, ..*self })).collect()
+    }
+
+    /// An item of a list, as [`Input::words`] trims it.
+    pub(super) fn trimmed<'t>(&self, item: &'t str) -> &'t str {
+        if self.budget.source == Source::New { item.trim() } else { item }
     }
 
     fn at_most(&self, count: usize, most: usize) -> Result<()> {

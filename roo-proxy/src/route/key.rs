@@ -30,13 +30,13 @@ pub struct RuleKey {
 }
 
 impl RuleKey {
-    /// Reads what people type: a key, a URL, or `shop.example/api` without a scheme.
+    /// Reads what people type: a key, a URL, `shop.example/api` without a scheme, or Docker's `5432/tcp`.
     ///
     /// # Errors
     ///
     /// The part that is not valid.
     pub fn parse_typed(text: &str, default_scheme: Scheme) -> Result<RuleKey, RuleKeyError> {
-        RuleKey::parse(text, Some(default_scheme))
+        RuleKey::parse_docker_port(text.trim()).unwrap_or_else(|| RuleKey::parse(text, Some(default_scheme)))
     }
 
     fn parse(text: &str, default_scheme: Option<Scheme>) -> Result<RuleKey, RuleKeyError> {

@@ -11,6 +11,8 @@ pub mod fields;
 pub mod files;
 pub(crate) mod host;
 mod input;
+#[cfg(test)]
+mod input_test;
 mod json;
 pub(crate) mod key;
 mod networks;

@@ -21,8 +21,9 @@ fn network(text: &str) -> Option<IpNet> {
 pub(super) fn read_addresses(input: &Input<'_>) -> Result<Parsed> {
     let texts = input.value.as_array().and_then(|items| items.iter().map(Value::as_str).collect::<Option<Vec<_>>>());
     let texts = texts.ok_or_else(|| input.error(r#"write a list of networks such as ["169.254.0.0/16"]"#))?;
-    let read =
-        |text: &str| network(text).map(Parsed::Network).ok_or_else(|| RouteError::Address { text: shortened(text) });
+    let read = |text: &str| {
+        network(input.trimmed(text)).map(Parsed::Network).ok_or_else(|| RouteError::Address { text: shortened(text) })
+    };
     texts.into_iter().map(read).collect::<Result<_>>().map(Parsed::List)
 }
 

@@ -83,8 +83,13 @@ fn with_defaults(input: &Input<'_>, mut parsed: Parsed) -> Result<Parsed> {
 pub(super) fn default_of(field: &'static Field) -> Parsed {
     let Some(text) = field.default().or(field.fallback) else { return Parsed::Unset };
     let value = serde_json::from_str(text).unwrap_or_else(|_| Value::from(text));
-    let budget = RegexBudget::new(Source::Stored);
-    read(&Input { field, ..Input::root(&value, &budget) }).unwrap_or_default()
+    read_alone(field, &value).unwrap_or_default()
+}
+
+/// The value of one field, outside a document.
+pub(super) fn read_alone(field: &'static Field, value: &Value) -> Result<Parsed> {
+    let budget = RegexBudget::new(Source::New);
+    read(&Input { field, ..Input::root(value, &budget) })
 }
 
 /// A single value, or an item of a list or map.

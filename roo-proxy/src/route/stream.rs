@@ -117,6 +117,18 @@ impl RuleKey {
         Some(RuleKey::of_stream(transport, rest.strip_suffix('/').unwrap_or(rest)))
     }
 
+    /// Reads `5432/tcp`, also after `:` or `*:`. After a host name, `/tcp` is a path.
+    pub(super) fn parse_docker_port(text: &str) -> Option<Result<RuleKey, RuleKeyError>> {
+        let (port, name) = text.split_once('/')?;
+        let port = port.strip_prefix("*:").or(port.strip_prefix(':')).unwrap_or(port);
+        let transport = Transport::named(name).filter(|_| port.starts_with(|c: char| c.is_ascii_digit()))?;
+        if port.bytes().all(|byte| byte.is_ascii_digit()) {
+            return Some(RuleKey::of_stream(transport, &format!(":{port}")));
+        }
+        let is_range_or_mapping = port.bytes().all(|byte| byte.is_ascii_digit() || b":-".contains(&byte));
+        is_range_or_mapping.then_some(Err(RuleKeyError::Stream { transport, why: "has one port" }))
+    }
+
     fn of_stream(transport: Transport, authority: &str) -> Result<RuleKey, RuleKeyError> {
         let invalid = |why| RuleKeyError::Stream { transport, why };
         if authority.contains(['/', ';', '?', '#']) {

@@ -33,6 +33,9 @@ pub struct Field {
     pub(super) needs: &'static [&'static str],
     pub(super) is_required: bool,
     pub(super) is_secret: bool,
+    pub(super) recipients: &'static [&'static str],
+    pub(super) placeholders: Option<&'static [&'static str]>,
+    pub(in crate::route) items_have_spaces: bool,
     pub(super) is_admin_only: bool,
     pub(super) replaces_to: bool,
     pub(super) restricts_access: bool,
@@ -269,6 +272,16 @@ impl Field {
     /// Whether the value is stored encrypted and never shown.
     pub fn is_secret(&self) -> bool {
         self.is_secret
+    }
+
+    /// For a secret that Roo sends out: the fields that decide who receives it.
+    pub fn recipients(&self) -> impl Iterator<Item = &'static Field> + use<> {
+        self.recipients.iter().filter_map(|path| super::get(path))
+    }
+
+    /// For text in which users expect placeholders: those that Roo fills in, such as `{host}`. There may be none.
+    pub fn placeholders(&self) -> Option<&'static [&'static str]> {
+        self.placeholders
     }
 
     /// Whether only an administrator may write it.

@@ -28,6 +28,9 @@ pub(super) fn row(path: &'static str, kind: Kind, help: &'static str) -> Field {
         needs: &[],
         is_required: false,
         is_secret: false,
+        recipients: &[],
+        placeholders: None,
+        items_have_spaces: false,
         is_admin_only: false,
         replaces_to: false,
         restricts_access: false,
@@ -63,6 +66,19 @@ impl Field {
     /// Checks that the children of an object fit together. Defaults are not filled in yet, and required children may be missing.
     pub(super) fn checked_by(self, check: CheckObject) -> Field {
         Field { check_object: Some(check), ..self }
+    }
+
+    pub(super) fn sent_to(self, recipients: &'static [&'static str]) -> Field {
+        Field { recipients, ..self }
+    }
+
+    pub(super) fn template(self, placeholders: &'static [&'static str]) -> Field {
+        Field { placeholders: Some(placeholders), ..self }
+    }
+
+    /// The items are names that others choose, so a space does not separate them.
+    pub(super) fn with_spaces(self) -> Field {
+        Field { items_have_spaces: true, ..self }
     }
 
     pub(super) fn admin_only(self) -> Field {

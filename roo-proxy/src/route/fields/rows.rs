@@ -11,7 +11,7 @@ use super::field::{Field, Kind, Section};
 use super::row::row;
 use crate::route::policy::{
     affinity, auth, ban, basic_auth, client_rules, compress, cors, domains, error_pages, forward_auth, health, jwt,
-    matching, named, oidc, rate_limit, redirect, respond, rewrite,
+    matching, named, oidc, placeholders, rate_limit, redirect, respond, rewrite,
 };
 use crate::route::{files, tls};
 
@@ -178,12 +178,12 @@ fn paths() -> Vec<Field> {
             .checked_by(rewrite::check),
         row("rewrite.from", Regex, "regular expression for the path").required().example("^/old/(.*)"),
         row("rewrite.to", Text, "replaces the first match, with `$1` or `${name}` for a group; may add a query").required().example("/new/$1")
-            .read_by(rewrite::replacement),
+            .read_by(rewrite::replacement).template(&[]),
         row("redirect", Object, "answers with a redirect; the first that applies wins")
             .short_for("to").up_to(STEPS_MAX).merged(Append).limiting().instead_of_to().checked_by(redirect::check),
         row("redirect.to", Text, "the URL to redirect to, with `{host}`, `{path}` (path and query) and `$1`")
             .required().with_label("roo.redirect").with_label_alias("roo.redirect.to").with_flag("redirect").value("URL").example("https://shop.example{path}")
-            .read_by(redirect::location),
+            .read_by(redirect::location).template(&["{host}", "{path}"]),
         row("redirect.status", number(301, 308), "status of the redirect: 301, 302, 303, 307 or 308")
             .defaults_to("302").value("STATUS").example("308").read_by(redirect::status),
         row("redirect.from", Regex, "regular expression for path and query if it starts with `/` or `^/`, otherwise for the whole URL")
@@ -205,7 +205,7 @@ fn content() -> Vec<Field> {
             .read_by(files::path::page),
         row("respond", Object, "answers with a [fixed response](../how-to/static-sites.md#fixed-responses)").short_for("body").limiting().instead_of_to().since_level(3),
         row("respond.body", Text, "answer every request with this text, of up to 8 KiB")
-            .with_label("roo.respond").with_flag("respond").example("Hello"),
+            .with_label("roo.respond").with_flag("respond").example("Hello").template(&[]),
         row("respond.status", number(200, 599), "status of the fixed response").defaults_to("200").value("STATUS").example("410"),
         row("respond.type", Text, "its `Content-Type`").falls_back_to("text/plain; charset=utf-8").value("TYPE").example("application/json")
             .read_by(respond::media_type),
@@ -251,7 +251,7 @@ fn authentication() -> Vec<Field> {
         row("auth.jwt.issuer", Text, "required `iss`")
             .if_unset("any").with_flag("jwt-issuer").value("ISSUER").restricting().example("https://id.example"),
         row("auth.jwt.audience", Words, "`aud` must have one of these")
-            .if_unset("any").with_flag("jwt-audience").value("AUDIENCE").restricting().example(r#"["shop"]"#),
+            .if_unset("any").with_flag("jwt-audience").value("AUDIENCE").restricting().example(r#"["shop"]"#).with_spaces(),
         row("auth.jwt.algorithms", Words, "accepted algorithms, such as `RS256`")
             .required().with_flag("jwt-algorithm").restricting().example(r#"["ES256"]"#),
         row("auth.jwt.claims_to_headers", Map, "claims, each with the request header that gets its value")
@@ -265,7 +265,8 @@ fn authentication() -> Vec<Field> {
         row("auth.oidc.client_id", Text, "the client's ID at the provider").required().with_flag("oidc-client-id").value("ID").example("shop")
             .read_by(oidc::not_empty),
         row("auth.oidc.client_secret", Text, "the client's secret")
-            .required().with_flag("oidc-client-secret").value("SECRET").secret().example("an example of a secret").read_by(oidc::not_empty),
+            .required().with_flag("oidc-client-secret").value("SECRET").secret().example("an example of a secret").read_by(oidc::not_empty)
+            .sent_to(&["auth.oidc.issuer", "tls.ca"]),
         row("auth.oidc.scopes", Words, "scopes to ask for besides `openid`")
             .falls_back_to("email, profile").with_flag("oidc-scopes").value("SCOPE").example(r#"["email", "groups"]"#),
         row("auth.oidc.allow", Object, "who is admitted; `any` admits everybody who has an account at the provider")
@@ -275,7 +276,7 @@ fn authentication() -> Vec<Field> {
         row("auth.oidc.allow.domains", Words, "admit the e-mail addresses of these domains")
             .with_flag("oidc-allow-domains").value("DOMAIN").example(r#"["shop.example"]"#).read_by(oidc::domain),
         row("auth.oidc.allow.groups", Words, "admit the members of these groups")
-            .with_flag("oidc-allow-groups").value("GROUP").example(r#"["staff"]"#).read_by(oidc::not_empty),
+            .with_flag("oidc-allow-groups").value("GROUP").example(r#"["staff"]"#).read_by(oidc::not_empty).with_spaces(),
         row("auth.oidc.groups_claim", Text, "the claim that lists the user's groups; dots lead to a nested one")
             .defaults_to("groups").with_flag("oidc-groups-claim").value("CLAIM").example("roles"),
         row("auth.oidc.claims_to_headers", Map, "further claims, each with the request header that gets its value")
@@ -283,7 +284,7 @@ fn authentication() -> Vec<Field> {
         row("auth.oidc.session", duration(SECOND, OIDC_SESSION_MAX), "how long a session lasts, up to `30d`")
             .defaults_to("8h").with_flag("oidc-session").example("1h"),
         row("auth.oidc.bearer_audience", Words, "also accept the issuer's bearer tokens whose `aud` has one of these")
-            .with_flag("oidc-bearer-audience").value("AUDIENCE").example(r#"["shop"]"#),
+            .with_flag("oidc-bearer-audience").value("AUDIENCE").example(r#"["shop"]"#).with_spaces(),
     ]
 }
 
@@ -343,16 +344,16 @@ fn headers() -> Vec<Field> {
         row("headers", Object, "header edits; values may have [placeholders](../how-to/headers-cors-compression.md#placeholders)").merged(Children).limiting(),
         row("headers.request", Object, "towards the upstream").merged(Children),
         row("headers.request.set", Map, "request headers to set, replacing the client's; `Host` is allowed")
-            .with_flag("request-header").merged(Entries).example(r#"{"x-env": "prod"}"#),
+            .with_flag("request-header").merged(Entries).example(r#"{"x-env": "prod"}"#).template(placeholders::NAMES),
         row("headers.request.add", MultiMap, "values to add to request headers")
-            .with_flag("request-header-add").merged(Append).example(r#"{"x-tag": "a"}"#),
+            .with_flag("request-header-add").merged(Append).example(r#"{"x-tag": "a"}"#).template(placeholders::NAMES),
         row("headers.request.remove", HeaderNames, "request headers to remove")
             .with_flag("request-header-remove").merged(Append).example(r#"["x-debug"]"#),
         row("headers.response", Object, "towards the client").merged(Children),
         row("headers.response.set", Map, "response headers to set")
-            .with_flag("response-header").merged(Entries).example(r#"{"x-frame-options": "DENY"}"#),
+            .with_flag("response-header").merged(Entries).example(r#"{"x-frame-options": "DENY"}"#).template(placeholders::NAMES),
         row("headers.response.add", MultiMap, "values to add to response headers")
-            .with_flag("response-header-add").merged(Append).example(r#"{"x-tag": "b"}"#),
+            .with_flag("response-header-add").merged(Append).example(r#"{"x-tag": "b"}"#).template(placeholders::NAMES),
         row("headers.response.remove", HeaderNames, "response headers to remove")
             .with_flag("response-header-remove").merged(Append).example(r#"["x-powered-by"]"#),
         row("hsts", Switch, "send `Strict-Transport-Security`").confirm_loss("HSTS", "HSTS"),
@@ -398,7 +399,7 @@ fn availability() -> Vec<Field> {
         row("health.port", number(1, 65_535), "port to check").if_unset("the instance's").value("PORT").example("8081"),
         row("health.host", Text, "`Host` header of a check").if_unset("as for requests").value("HOST").example("shop.example").read_by(health::host),
         row("health.headers", Map, "headers of an HTTP or gRPC check")
-            .with_flag("health-header").since_level(3).example(r#"{"x-probe": "1"}"#),
+            .with_flag("health-header").since_level(3).example(r#"{"x-probe": "1"}"#).template(&[]),
         row("maintenance", Switch, "maintenance mode: answer with 503").limit().instead_of_to(),
         row("maintenance.message", Text, "text of that response").example("Back soon"),
         row("maintenance.retry_after", duration(SECOND, days(7)), "its `Retry-After`").falls_back_to("30s").example("10m"),
@@ -407,8 +408,10 @@ fn availability() -> Vec<Field> {
         row("error_pages", Object, "custom bodies for error responses").instead_of_to()
             .short_for("url").with_one_of(&["error_pages.url", "error_pages.html"]).checked_by(error_pages::check),
         row("error_pages.url", Text, "the URL to fetch error pages from, with `{status}`")
-            .with_label("roo.error-pages").with_flag("error-pages").value("URL").example("http://pages:80/{status}.html").read_by(error_pages::url),
-        row("error_pages.html", Text, "an inline page instead, with `{status}` and `{request_id}`").value("HTML").example("<h1>{status}</h1>"),
+            .with_label("roo.error-pages").with_flag("error-pages").value("URL").example("http://pages:80/{status}.html").read_by(error_pages::url)
+            .template(&["{status}"]),
+        row("error_pages.html", Text, "an inline page instead, with `{status}` and `{request_id}`").value("HTML").example("<h1>{status}</h1>")
+            .template(&["{status}", "{request_id}"]),
         row("error_pages.status", Statuses, "statuses and ranges whose body is replaced").defaults_to("500-599").example(r#"["404", "502-504"]"#),
         row("error_pages.browsers_only", Flag, "replace the body only if the request's `Accept` prefers HTML").since_level(3),
         row("error_pages.own_only", Flag, "replace only Roo's own errors, and not the service's").since_level(3),

@@ -31,6 +31,7 @@ const WIDE_CLASS_COST: usize = 64 << 10;
 
 /// The memory that the regular expressions of one document may still take.
 pub(in crate::route) struct RegexBudget {
+    pub(in crate::route) source: Source,
     total: usize,
     left: Cell<usize>,
 }
@@ -39,7 +40,7 @@ impl RegexBudget {
     /// Earlier releases had no budget, so a stored document is refused only if it endangers the node.
     pub(in crate::route) fn new(source: Source) -> RegexBudget {
         let total = if source == Source::New { 8 << 20 } else { 32 << 20 };
-        RegexBudget { total, left: Cell::new(total) }
+        RegexBudget { source, total, left: Cell::new(total) }
     }
 
     pub(in crate::route) fn spent(&self) -> usize {

@@ -1,5 +1,8 @@
 //! Placeholders in the values of edited headers.
 
+pub(in crate::route) const NAMES: &[&str] =
+    &["{client_ip}", "{host}", "{scheme}", "{path}", "{request_id}", "{user}", "{header.NAME}"];
+
 /// A part of a header value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Piece {
