@@ -13,7 +13,7 @@ use tokio_util::task::TaskTracker;
 use crate::node::lease_clock::{self, LeaseClock};
 use crate::node::lifecycle::Lifecycle;
 use crate::node::{ATTEMPT_PATIENCE, RaftHandle};
-use crate::peer::{Answer, Ask, LinkError, Links, Proposed};
+use crate::peer::{Answer, Ask, LinkError, Links, Proposed, transfer_time};
 use crate::types::command::{ENTRY_BYTES_TARGET, ENTRY_REQUESTS_TARGET, Request, Requests};
 
 /// How far a node's newest write may be ahead of its oldest one without a reply: it bounds the replies kept.
@@ -150,7 +150,10 @@ impl Sink for LeaderSink {
         let Some((leader, address)) = self.raft.leader().filter(|(leader, _)| *leader != self.raft.id()) else {
             return vec![Proposed::NotLeader; count];
         };
-        match self.links.ask(leader, address.as_deref(), Ask::Propose(requests), ATTEMPT_PATIENCE).await {
+        // They travel to the leader, and from there to the followers.
+        let timeout =
+            ATTEMPT_PATIENCE + 2 * transfer_time(requests.iter().map(|request| request.command.weight()).sum());
+        match self.links.ask(leader, address.as_deref(), Ask::Propose(requests), timeout).await {
             Ok(Answer::Propose(proposed)) if proposed.len() == count => proposed,
             Err(LinkError::Unreachable { .. } | LinkError::Refused(_)) => vec![Proposed::NotLeader; count],
             Ok(_) | Err(LinkError::Lost(_) | LinkError::Timeout(_)) => vec![Proposed::Unknown; count],

@@ -10,7 +10,7 @@ use tokio::time::Instant;
 use super::batch::{Batcher, LeaderSink, LogSink, Sequencer};
 use super::lease_clock::LeaseClock;
 use super::{CALL_PATIENCE, Lifecycle, RETRY_PAUSE, RaftHandle};
-use crate::peer::{Links, Proposed};
+use crate::peer::{Links, Proposed, transfer_time};
 use crate::raft::{LogStore, Room};
 use crate::types::command::{Command, Reply, Request};
 use crate::types::error::Error;
@@ -47,8 +47,9 @@ impl Proposer {
 
     /// Has a command carried out once, by whoever leads. See [`Error`] for what it means if it fails.
     pub(crate) fn write(&self, command: Command) -> BoxFuture<'_, Result<Reply, Error>> {
+        let timeout = CALL_PATIENCE + 2 * transfer_time(command.weight());
         // Boxed, because this large future would otherwise be part of every caller's.
-        Box::pin(self.write_within(command, CALL_PATIENCE))
+        Box::pin(self.write_within(command, timeout))
     }
 
     /// As [`write`](Self::write), for calls that are tried for another time than most.

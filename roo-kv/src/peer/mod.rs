@@ -23,7 +23,7 @@ pub(crate) use message::{
     Answer, AppendAnswer, AppendForm, Ask, Envelope, GrantAnswer, Hello, HelloAnswer, LeaseAnswer, Proposed,
     ReadAnswer, Refusal, SnapshotHead, StandingForm, StreamAnswer, TransferAnswer, VoteAsk, decode,
 };
-pub(crate) use network::Network;
+pub(crate) use network::{Network, transfer_time};
 pub(crate) use pool::{LinkError, Links};
 pub(crate) use rejections::Strangers;
 pub(crate) use server::{AlpnHandler, Handler, Messages, serve};

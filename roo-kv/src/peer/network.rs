@@ -46,6 +46,20 @@ const APPEND_PATIENCE: Duration = Duration::from_millis(1500);
 /// saves half of the messages; and whoever reads at a follower meanwhile has it sent at once.
 const COMMIT_PAUSE: Duration = Duration::from_millis(2);
 
+/// The time that a large message gets on top of its timeout: a second for each full MiB. A log entry that cannot arrive
+/// within its timeout would be sent again forever, and block all later writes.
+pub(crate) fn transfer_time(bytes: usize) -> Duration {
+    Duration::from_secs((bytes >> 20) as u64)
+}
+
+/// The requests of an append stream that have no response yet.
+#[derive(Default)]
+struct InFlight {
+    count: AtomicUsize,
+    /// The size of the largest one since there were none.
+    bytes_max: AtomicUsize,
+}
+
 /// Makes a [`Target`] for each node that openraft talks to.
 pub(crate) struct Network {
     pub(crate) links: Arc<Links>,
@@ -151,11 +165,13 @@ impl RaftNetworkV2<Types> for Target {
             let Some(first) = input.next().await else { return Ok(stream::empty().boxed()) };
             check_entries(&first).map_err(|error| NetworkError::new(&error))?;
             // HTTP/2 keeps the order within a stream, so requests need not wait for answers.
-            let waiting = Arc::new(AtomicUsize::new(0));
+            let waiting = Arc::new(InFlight::default());
             let sent = Arc::clone(&waiting);
             let frames = stream::iter([first]).chain(together(input, Arc::clone(&self.links))).map(move |rpc| {
-                sent.fetch_add(1, Ordering::Relaxed);
-                framed_message(&append_form(rpc)?)
+                sent.count.fetch_add(1, Ordering::Relaxed);
+                let frame = framed_message(&append_form(rpc)?)?;
+                sent.bytes_max.fetch_max(frame.len(), Ordering::Relaxed);
+                Ok(frame)
             });
             let body = self.links.open_stream(self.node, Some(&self.hint), "/append", frames, APPEND_PATIENCE).await;
             let body = body.map_err(|error| self.fault(error, RPCTypes::AppendEntries))?;
@@ -165,7 +181,9 @@ impl RaftNetworkV2<Types> for Target {
                 let (mut answers, waiting) = state?;
                 match next_answer(&mut answers, &waiting, APPEND_PATIENCE).await {
                     Ok(Some(answer)) => {
-                        waiting.fetch_sub(1, Ordering::Relaxed);
+                        if waiting.count.fetch_sub(1, Ordering::Relaxed) == 1 {
+                            waiting.bytes_max.store(0, Ordering::Relaxed);
+                        }
                         let answer = stream_result(answer);
                         let state = answer.is_ok().then_some((answers, waiting));
                         Some((Ok(answer), state))
@@ -354,13 +372,14 @@ fn together(
 /// The next answer, as long as it is late only if none is due.
 async fn next_answer(
     answers: &mut (impl Stream<Item = io::Result<Bytes>> + Unpin),
-    waiting: &AtomicUsize,
+    waiting: &InFlight,
     patience: Duration,
 ) -> Result<Option<StreamAnswer>, LinkError> {
+    let mut overdue = Duration::ZERO;
     loop {
         match tokio::time::timeout(patience, answers.next()).await {
             // It must be a fault: or openraft takes the entries to be on their way, and purges no log meanwhile.
-            Ok(None) if waiting.load(Ordering::Relaxed) > 0 => {
+            Ok(None) if waiting.count.load(Ordering::Relaxed) > 0 => {
                 return Err(Refusal::Unable { reason: "the peer does not accept log entries".to_owned() }.into());
             }
             Ok(None) => return Ok(None),
@@ -368,7 +387,8 @@ async fn next_answer(
                 let answer = bytes.and_then(|bytes| decode(&bytes));
                 return answer.map(Some).map_err(|e| LinkError::Lost(e.to_string()));
             }
-            Err(_) if waiting.load(Ordering::Relaxed) > 0 => return Err(LinkError::Timeout(patience)),
+            Err(_) if overdue < transfer_time(waiting.bytes_max.load(Ordering::Relaxed)) => overdue += patience,
+            Err(_) if waiting.count.load(Ordering::Relaxed) > 0 => return Err(LinkError::Timeout(patience)),
             Err(_) => {}
         }
     }
@@ -412,6 +432,15 @@ mod tests {
     use crate::disk::RealDisk;
     use crate::raft::LogStore;
     use crate::wal::Driver;
+
+    #[tokio::test(start_paused = true)]
+    async fn the_timeout_of_an_append_grows_with_its_size() {
+        for (bytes, seconds) in [(1000, 1..2), (16 << 20, 17..20)] {
+            let (waiting, start) = (InFlight { count: 1.into(), bytes_max: bytes.into() }, Instant::now());
+            let outcome = next_answer(&mut stream::pending(), &waiting, APPEND_PATIENCE).await;
+            assert!(matches!(outcome, Err(LinkError::Timeout(_))) && seconds.contains(&start.elapsed().as_secs()));
+        }
+    }
 
     #[tokio::test]
     async fn a_missing_entry_fails_the_request_instead_of_being_sent() {

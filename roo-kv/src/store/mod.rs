@@ -169,8 +169,22 @@ impl Store {
     ///
     /// # Errors
     /// As [`put`](Self::put), except that conditions that do not hold are an outcome, not an error.
-    pub async fn txn(&self, mut txn: Txn) -> Result<TxnOutcome, Error> {
-        check_size(&txn)?;
+    pub async fn txn(&self, txn: Txn) -> Result<TxnOutcome, Error> {
+        self.txn_within(txn, TXN_OPS_MAX, TXN_BYTES_MAX).await
+    }
+
+    /// As [`txn`](Self::txn), with up to 500,000 operations and 48 MiB. Other writes wait while it is replicated and
+    /// applied, so use it only for rare changes that must be atomic. Nodes of every feature level can apply it.
+    ///
+    /// # Errors
+    /// As [`txn`](Self::txn).
+    pub async fn large_txn(&self, txn: Txn) -> Result<TxnOutcome, Error> {
+        // With the encoding of each operation, the log entry still fits in one message between nodes.
+        self.txn_within(txn, 500_000, 48 << 20).await
+    }
+
+    async fn txn_within(&self, mut txn: Txn, ops_max: usize, bytes_max: usize) -> Result<TxnOutcome, Error> {
+        check_size(&txn, ops_max, bytes_max)?;
         if txn.compare.is_empty() {
             // It can't fail, so nobody needs to be sent what would happen then.
             txn.failure.clear();
@@ -424,10 +438,10 @@ fn conflict(outcome: &TxnOutcome) -> Error {
     Error::Conflict { current }
 }
 
-fn check_size(txn: &Txn) -> Result<(), Error> {
+fn check_size(txn: &Txn, ops_max: usize, bytes_max: usize) -> Result<(), Error> {
     let count = txn.compare.len().max(txn.success.len()).max(txn.failure.len());
-    if count > TXN_OPS_MAX {
-        return Err(Error::TooManyOps { count, max: TXN_OPS_MAX });
+    if count > ops_max {
+        return Err(Error::TooManyOps { count, max: ops_max });
     }
     for op in txn.success.iter().chain(&txn.failure) {
         if let Op::Put { value, .. } = op
@@ -437,8 +451,8 @@ fn check_size(txn: &Txn) -> Result<(), Error> {
         }
     }
     let bytes = txn.weight();
-    if bytes > TXN_BYTES_MAX {
-        return Err(Error::TooLarge { what: "the transaction", bytes, max: TXN_BYTES_MAX });
+    if bytes > bytes_max {
+        return Err(Error::TooLarge { what: "the transaction", bytes, max: bytes_max });
     }
     Ok(())
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use futures_util::FutureExt;
 
 use crate::types::event::{Batch, SharedBatch, WatchError};
+use crate::types::id::Revision;
 use crate::view::View;
 use crate::view::follow::Follow;
 
@@ -62,5 +63,11 @@ impl Watch {
             all.append(batch);
         }
         Ok(all)
+    }
+
+    /// A revision up to which it has delivered every change. `None` while it has more to deliver.
+    #[must_use]
+    pub fn caught_up(&self) -> Option<Revision> {
+        self.0.caught_up()
     }
 }
