@@ -31,7 +31,7 @@ corpus:
 	misc/install.sh bench
 	$(CARGO) test --locked --workspace --test corpus -- --ignored --nocapture
 
-# Regenerates docs/reference/api.md from roo/src/api/openapi/. Needs the Python tools that `make test` installs.
+# Regenerates docs/reference/api.md from the YAML files in roo/src/. Needs the Python tools that `make test` installs.
 api-reference:
 	~/.cache/roo/tools/python/bin/python -B tests/e2e/openapi/reference.py
 

@@ -31,7 +31,7 @@ if available "the workflows' linter" actionlint; then
   count=$((count + 1))
 fi
 if available "the dashboard's linter and type check" biome typescript; then
-  (cd roo/src/api/dashboard && biome ci --error-on-warnings . && CONDA_PREFIX=$tools/typescript tsc --project .)
+  (cd roo/src/features/dashboard && biome ci --error-on-warnings . && CONDA_PREFIX=$tools/typescript tsc --project .)
   count=$((count + 2))
 fi
 

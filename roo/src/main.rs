@@ -3,26 +3,22 @@
 //! This crate is the binary: configuration, wiring, the API and the command line. The work is done in the crates
 //! it knows: `roo-kv`, `roo-proxy`, `roo-acme`, `roo-docker`, none of which knows another.
 //!
-//! Layers, lowest first: `error`, `input`, `http_client`, `model`, `metrics`, `config`, `process`, `otlp`, `store`, `context`, `routes`, `certs`,
-//! `discovery`, `restore`, `monitor`, `api`, `app`, `cli`.
+//! Layers, lowest first: `error`, `input`, `http_client`, `model`, `metrics`, `config`, `process`, `otlp`, `store`, `context`,
+//! `api`, `cli`, `features`, `app`.
 
 mod api;
 mod app;
-mod certs;
 mod cli;
 mod config;
 mod context;
-mod discovery;
 mod error;
+mod features;
 mod http_client;
 mod input;
 mod metrics;
 mod model;
-mod monitor;
 mod otlp;
 mod process;
-mod restore;
-mod routes;
 mod store;
 
 use std::process::ExitCode;
@@ -32,6 +28,6 @@ use std::process::ExitCode;
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 fn main() -> ExitCode {
-    discovery::docker::install_pem_reader();
-    cli::main()
+    features::discovery::docker::install_pem_reader();
+    app::cli::main()
 }

@@ -21,8 +21,8 @@ use serde::{Serialize, Serializer};
 use tokio::sync::mpsc;
 use tracing::Level;
 
-use super::v1::entry::REVISION;
 use super::{ApiError, Rights};
+use crate::api::entry::REVISION;
 use crate::config::Audit;
 use backlog::Backlog;
 pub(crate) use steps::Steps;
@@ -43,13 +43,13 @@ struct Queue {
 }
 
 /// The caller of a WebSocket, whose messages may change something.
-pub(super) struct Connection {
+pub(crate) struct Connection {
     write: Write,
     who: Arc<str>,
 }
 
 impl Connection {
-    pub(super) fn of(handshake: &Parts, remote: SocketAddr, rights: &Rights) -> Self {
+    pub(crate) fn of(handshake: &Parts, remote: SocketAddr, rights: &Rights) -> Self {
         let session = rights.session.as_ref().map(|session| session.id.clone());
         let write = Write { remote, session, method: handshake.method.clone(), path: handshake.uri.path().to_owned() };
         Self { write, who: Arc::clone(&rights.who) }
@@ -94,7 +94,7 @@ impl Line {
 }
 
 /// A call that is carried out. It has its line however it ends: a caller who hangs up does not undo what was begun.
-pub(super) struct Pending<'a> {
+pub(crate) struct Pending<'a> {
     log: &'a AuditLog,
     call: Option<(Write, Arc<str>)>,
     steps: Option<Steps>,
@@ -105,7 +105,7 @@ const CALLER_LEFT: (u16, &str) = (499, "caller-left");
 
 impl Pending<'_> {
     /// Notes how it ended. What is returned waits only where more lines are to be kept than can be written.
-    pub(super) fn end(mut self, response: &Response) -> impl Future<Output = ()> + Send + use<> {
+    pub(crate) fn end(mut self, response: &Response) -> impl Future<Output = ()> + Send + use<> {
         if let Some(line) = self.line() {
             self.log.note(Line {
                 status: response.status().as_u16(),
@@ -149,13 +149,13 @@ impl AuditLog {
     }
 
     /// Whether the queue is over its limit.
-    pub(super) fn is_full(&self) -> bool {
+    pub(crate) fn is_full(&self) -> bool {
         self.0.as_ref().is_some_and(|queue| queue.backlog.is_full())
     }
 
     /// Returns when the queue is within its limit. To be awaited before [`begin`](Self::begin): a caller who hangs up
     /// meanwhile has done nothing and leaves no line, so only calls in flight can exceed the limit.
-    pub(super) fn capacity(&self) -> impl Future<Output = ()> + Send + use<> {
+    pub(crate) fn capacity(&self) -> impl Future<Output = ()> + Send + use<> {
         let full = self.0.as_ref().map(|queue| &queue.backlog).filter(|backlog| backlog.is_full()).cloned();
         async move {
             if let Some(backlog) = full {
@@ -165,7 +165,7 @@ impl AuditLog {
     }
 
     /// As [`begin`](Self::begin), with the name and session of the caller if it was identified.
-    pub(super) fn begin_as(&self, request: &mut Request, remote: SocketAddr, rights: Option<&Rights>) -> Pending<'_> {
+    pub(crate) fn begin_as(&self, request: &mut Request, remote: SocketAddr, rights: Option<&Rights>) -> Pending<'_> {
         let mut pending =
             self.begin(request, remote, rights.map_or_else(|| "-".into(), |rights| Arc::clone(&rights.who)));
         if let Some((write, _)) = &mut pending.call {
@@ -175,7 +175,7 @@ impl AuditLog {
     }
 
     /// A call begins. A `POST` gets [`Steps`], if lines are kept.
-    pub(super) fn begin(&self, request: &mut Request, remote: SocketAddr, who: Arc<str>) -> Pending<'_> {
+    pub(crate) fn begin(&self, request: &mut Request, remote: SocketAddr, who: Arc<str>) -> Pending<'_> {
         let call = self.0.is_some().then(|| (Write::of(request, remote), who));
         let has_steps = call.is_some() && request.method() == Method::POST;
         let steps = has_steps.then(|| request.extensions_mut().get_or_insert_default::<Steps>().clone());
@@ -183,7 +183,7 @@ impl AuditLog {
     }
 
     /// Logs one message of a connection. What is returned waits while the queue is over its limit.
-    pub(super) fn note_message(
+    pub(crate) fn note_message(
         &self,
         connection: &Connection,
         changes: Vec<String>,

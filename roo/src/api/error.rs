@@ -19,7 +19,7 @@ const NO_LEADER_HINT: &str = "`roo status` names the missing nodes. Bring them b
 pub(crate) struct ApiError {
     status: StatusCode,
     /// For programs: lower case, words joined by dashes, never changes its meaning.
-    pub(super) code: &'static str,
+    pub(crate) code: &'static str,
     /// For people: what is wrong, with the value.
     message: String,
     /// For people: what to do.
@@ -30,38 +30,38 @@ pub(crate) struct ApiError {
 }
 
 impl ApiError {
-    pub(super) fn new(status: StatusCode, code: &'static str, message: impl Into<String>) -> Self {
+    pub(crate) fn new(status: StatusCode, code: &'static str, message: impl Into<String>) -> Self {
         Self { status, code, message: message.into(), hint: None, details: Box::default(), headers: Box::default() }
     }
 
-    pub(super) fn bad_request(code: &'static str, message: impl Into<String>) -> Self {
+    pub(crate) fn bad_request(code: &'static str, message: impl Into<String>) -> Self {
         Self::new(StatusCode::BAD_REQUEST, code, message)
     }
 
-    pub(super) fn not_found(message: impl Into<String>) -> Self {
+    pub(crate) fn not_found(message: impl Into<String>) -> Self {
         Self::new(StatusCode::NOT_FOUND, "not-found", message)
     }
 
-    pub(super) fn hint(self, hint: impl Into<String>) -> Self {
+    pub(crate) fn hint(self, hint: impl Into<String>) -> Self {
         Self { hint: Some(hint.into()), ..self }
     }
 
-    pub(super) fn status(&self) -> StatusCode {
+    pub(crate) fn status(&self) -> StatusCode {
         self.status
     }
 
     /// The message and the hint as one line, for APIs with an error form of their own.
-    pub(super) fn text(&self) -> String {
+    pub(crate) fn text(&self) -> String {
         self.hint.as_ref().map_or_else(|| self.message.clone(), |hint| format!("{}; {hint}", self.message))
     }
 
     /// Adds fields to the body.
-    pub(super) fn details(self, details: ErrorDetails) -> Self {
+    pub(crate) fn details(self, details: ErrorDetails) -> Self {
         Self { details: Box::new(details), ..self }
     }
 
     /// Adds headers to the answer.
-    pub(super) fn headers(mut self, headers: HeaderMap) -> Self {
+    pub(crate) fn headers(mut self, headers: HeaderMap) -> Self {
         self.headers.extend(headers);
         self
     }
@@ -110,13 +110,13 @@ impl IntoResponse for ApiError {
 }
 
 /// The fallback for paths that nobody serves.
-pub(super) async fn unknown_path(uri: Uri) -> ApiError {
+pub(crate) async fn unknown_path(uri: Uri) -> ApiError {
     ApiError::not_found(format!("there is no {} here", uri.path()))
         .hint("the API's paths begin with /roo/v1/, for example /roo/v1/status")
 }
 
 /// The fallback for a served path with another method.
-pub(super) async fn wrong_method(method: Method, uri: Uri) -> ApiError {
+pub(crate) async fn wrong_method(method: Method, uri: Uri) -> ApiError {
     ApiError::new(
         StatusCode::METHOD_NOT_ALLOWED,
         "wrong-method",
@@ -125,14 +125,14 @@ pub(super) async fn wrong_method(method: Method, uri: Uri) -> ApiError {
 }
 
 /// The answer to whoever does not speak TLS where it is spoken.
-pub(super) async fn tls_needed() -> ApiError {
+pub(crate) async fn tls_needed() -> ApiError {
     ApiError::bad_request("tls-needed", "this API accepts only TLS connections")
         .hint("use https; for the CLI set --tls or ROO_API_TLS=true; for other clients `roo ca api` prints the root certificate")
         .headers(HeaderMap::from_iter([(CONNECTION, HeaderValue::from_static("close"))]))
 }
 
 /// Gives an answer the id of its request, and an error its body, which names that. `HEAD` is told only its length.
-pub(super) fn finish(response: &mut Response, is_head: bool) {
+pub(crate) fn finish(response: &mut Response, is_head: bool) {
     let id = format!("{:016x}", fastrand::u64(..));
     if let Some(error) = response.extensions_mut().remove::<ApiError>() {
         let (code, request_id) = (error.code.to_owned(), id.clone());

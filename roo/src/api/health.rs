@@ -10,12 +10,12 @@ const DISK_FULL: &str =
     "less than 32 MiB are free in the data directory; writes are refused while this node is the leader";
 
 /// `GET /roo/ping`.
-pub(super) async fn ping() -> &'static str {
+pub(crate) async fn ping() -> &'static str {
     "PONG"
 }
 
 /// `GET /livez`: the process does its work. Whatever asks for a restart, such as a disk that was broken, sees to that itself.
-pub(super) async fn live() -> &'static str {
+pub(crate) async fn live() -> &'static str {
     "ok\n"
 }
 
@@ -28,7 +28,7 @@ struct Loaded {
 }
 
 /// `GET /readyz`: a line per check, 503 if one fails.
-pub(super) async fn ready(State(api): Shared) -> (StatusCode, String) {
+pub(crate) async fn ready(State(api): Shared) -> (StatusCode, String) {
     let loaded = Loaded {
         routes: api.routes.is_loaded(),
         services: api.catalog.is_loaded(),

@@ -1,22 +1,20 @@
 //! The API on port 6299: its server, authentication, audit log and handlers.
 
-pub(crate) mod agent;
 pub(crate) mod api_ca;
-mod audit;
-mod auth;
-mod compat;
-mod dashboard;
-mod debug;
-mod error;
-mod health;
-mod json;
-mod metrics;
-mod openapi;
-mod router;
-mod server;
-mod socket;
-mod state;
-mod v1;
+pub(crate) mod audit;
+pub(crate) mod auth;
+pub(crate) mod condition;
+pub(crate) mod entry;
+pub(crate) mod error;
+pub(crate) mod health;
+pub(crate) mod json;
+pub(crate) mod key;
+pub(crate) mod openapi;
+pub(crate) mod query;
+pub(crate) mod router;
+pub(crate) mod server;
+pub(crate) mod state;
+pub(crate) mod v1;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -26,42 +24,42 @@ use tokio::net::TcpListener;
 use tokio::sync::{Semaphore, mpsc};
 use tokio_util::sync::CancellationToken;
 
-use self::audit::AuditLog;
-use self::auth::Policy;
-use self::auth::attempts::Attempts;
-use self::auth::lock::ApiLock;
-use self::auth::rights::{Rights, Scope};
-use self::auth::token_cache::TokenBook;
-use self::compat::Compat;
-use self::dashboard::Dashboard;
-use self::error::ApiError;
-use self::json::Json;
-use self::router::router;
-use self::server::body_budget::Transit;
-use self::server::service::Responder;
-use self::server::tls::ApiTls;
-use self::state::{Api, Shared, WATCHERS_MAX};
-use crate::certs::Certs;
+pub(crate) use self::audit::AuditLog;
+pub(crate) use self::auth::Policy;
+pub(crate) use self::auth::attempts::Attempts;
+pub(crate) use self::auth::lock::ApiLock;
+pub(crate) use self::auth::rights::{Rights, Scope};
+pub(crate) use self::auth::token_cache::TokenBook;
+pub(crate) use self::error::ApiError;
+pub(crate) use self::json::Json;
+pub(crate) use self::router::router;
+pub(crate) use self::server::body_budget::Transit;
+pub(crate) use self::server::service::Responder;
+pub(crate) use self::server::tls::ApiTls;
+pub(crate) use self::state::{Api, Shared, WATCHERS_MAX};
 use crate::context::Context;
-use crate::discovery::Discovery;
 use crate::error::Failure;
+use crate::features::bans::bans::BanBook;
+use crate::features::certs::Certs;
+use crate::features::dashboard::Dashboard;
+use crate::features::discovery::Discovery;
+use crate::features::discovery::api::compat::Compat;
+use crate::features::monitor::Monitor;
+use crate::features::routes::RouteBook;
 use crate::metrics::Metrics;
-use crate::monitor::Monitor;
 use crate::process::upgrade;
-use crate::routes::RouteBook;
-use crate::routes::admission::bans::BanBook;
 use crate::store::rotation::Rotation;
 
 /// A group of routes, before the router gives it an access rule.
-type Routes = Router<Arc<Api>>;
+pub(crate) type Routes = Router<Arc<Api>>;
 
 /// The subsystems that the API exposes.
 pub(crate) struct Subsystems {
     pub(crate) routes: RouteBook,
-    pub(crate) sites: crate::routes::sites::SiteStore,
+    pub(crate) sites: crate::features::sites::SiteStore,
     pub(crate) certs: Certs,
     pub(crate) bans: BanBook,
-    pub(crate) domains: Arc<crate::certs::domains::CustomerDomains>,
+    pub(crate) domains: Arc<crate::features::domains::CustomerDomains>,
     pub(crate) discovery: Discovery,
     pub(crate) rotation: Rotation,
     pub(crate) metrics: Metrics,
@@ -131,7 +129,7 @@ fn state(context: &Context<'_>, subsystems: Subsystems) -> Api {
         dashboard: Dashboard::start(store, control.clone(), config.dashboard_login.clone()),
         rotation,
         audit: AuditLog::start(&config.audit),
-        legacy: v1::legacy::Legacy::start(config.legacy.clone(), store),
+        legacy: crate::features::cluster::api::legacy::Legacy::start(config.legacy.clone(), store),
         debug: config.debug,
         watchers: Arc::new(Semaphore::new(WATCHERS_MAX)),
         listeners,

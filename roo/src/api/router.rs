@@ -6,10 +6,13 @@ use axum::middleware::from_fn_with_state;
 use axum::routing::{get, post};
 use axum::{Extension, Router};
 
-use super::{Api, Routes, auth, compat, dashboard, debug, error, health, metrics, v1};
+use super::{Api, Routes, auth, error, health, v1};
+use crate::features::dashboard;
+use crate::features::discovery::api::compat;
+use crate::features::monitor::api::{debug, metrics};
 
 /// All paths but those of single keys, which the [`Responder`](super::Responder) gives to [`v1::kv::answer`].
-pub(super) fn router(api: Arc<Api>) -> Router {
+pub(crate) fn router(api: Arc<Api>) -> Router {
     let scoped = |routes: Routes| routes.layer(from_fn_with_state(api.clone(), auth::identified));
     let admin = |routes: Routes| routes.layer(from_fn_with_state(api.clone(), auth::administers));
     let open = |routes: Routes| routes.layer(from_fn_with_state(api.clone(), auth::unless_locked));

@@ -9,20 +9,20 @@ use tokio_util::sync::CancellationToken;
 use super::audit::AuditLog;
 use super::auth::Policy;
 use super::auth::lock::ApiLock;
-use super::compat::Compat;
-use super::dashboard::Dashboard;
 use super::server::body_budget::Transit;
-use super::v1::legacy::Legacy;
-use crate::certs::client_certificates::ClientCertificateBook;
-use crate::certs::status::CertificateBook;
-use crate::discovery::catalog::CatalogBook;
-use crate::discovery::docker::SwarmBook;
-use crate::discovery::registrar::Registrar;
+use crate::features::bans::bans::BanBook;
+use crate::features::certs::client_certificates::ClientCertificateBook;
+use crate::features::certs::status::CertificateBook;
+use crate::features::cluster::api::legacy::Legacy;
+use crate::features::dashboard::Dashboard;
+use crate::features::discovery::api::compat::Compat;
+use crate::features::discovery::catalog::CatalogBook;
+use crate::features::discovery::docker::SwarmBook;
+use crate::features::discovery::registrar::Registrar;
+use crate::features::monitor::Monitor;
+use crate::features::routes::RouteBook;
 use crate::metrics::Metrics;
-use crate::monitor::Monitor;
 use crate::process::upgrade;
-use crate::routes::RouteBook;
-use crate::routes::admission::bans::BanBook;
 use crate::store::rotation::Rotation;
 use crate::store::vault::Vault;
 
@@ -32,13 +32,13 @@ pub(crate) struct Api {
     /// How far callers may fill it.
     pub(crate) store_bytes: usize,
     pub(crate) transit: Arc<Transit>,
-    pub(super) compat: Compat,
+    pub(crate) compat: Compat,
     pub(crate) vault: Arc<Vault>,
     pub(crate) control: roo_proxy::Control,
     pub(crate) routes: RouteBook,
-    pub(crate) sites: crate::routes::sites::SiteStore,
+    pub(crate) sites: crate::features::sites::SiteStore,
     pub(crate) bans: BanBook,
-    pub(crate) domains: Arc<crate::certs::domains::CustomerDomains>,
+    pub(crate) domains: Arc<crate::features::domains::CustomerDomains>,
     pub(crate) catalog: CatalogBook,
     pub(crate) registrar: Registrar,
     pub(crate) certificates: CertificateBook,
@@ -47,12 +47,12 @@ pub(crate) struct Api {
     pub(crate) issuing: roo_acme::Settings,
     pub(crate) client_certificates: ClientCertificateBook,
     pub(crate) swarm: Option<SwarmBook>,
-    pub(crate) scaled: crate::discovery::docker::scale::Board,
+    pub(crate) scaled: crate::features::discovery::docker::scale::Board,
     pub(crate) metrics: Metrics,
     pub(crate) monitor: Arc<Monitor>,
     pub(crate) policy: Policy,
     pub(crate) lock: Arc<ApiLock>,
-    pub(super) dashboard: Dashboard,
+    pub(crate) dashboard: Dashboard,
     pub(crate) rotation: Rotation,
     pub(crate) audit: AuditLog,
     pub(crate) legacy: Legacy,
@@ -70,4 +70,4 @@ pub(crate) struct Api {
 /// How many watches of the store a node serves at a time. Each is a connection with its buffers; what it is sent is shared.
 pub(crate) const WATCHERS_MAX: usize = 16_384;
 
-pub(super) type Shared = axum::extract::State<Arc<Api>>;
+pub(crate) type Shared = axum::extract::State<Arc<Api>>;

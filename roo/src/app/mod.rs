@@ -1,6 +1,7 @@
 //! The daemon: wires the store, the proxy, the issuer, the Swarm watcher and the API together.
 
 pub(crate) mod agent;
+pub(crate) mod cli;
 mod demo;
 mod dev;
 mod node;
@@ -85,7 +86,7 @@ fn resolve(mode: Mode, flags: &BTreeMap<String, String>) -> Result<Config, Failu
 }
 
 fn check_route_file(config: &Config) -> Result<(), Failure> {
-    let checked = config.apply.as_deref().map_or(Ok(()), crate::routes::apply::follow::check);
+    let checked = config.apply.as_deref().map_or(Ok(()), crate::features::routes::apply::follow::check);
     checked.map_err(|error| Failure::Usage(format!("--apply: {error}")))
 }
 

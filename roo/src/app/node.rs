@@ -23,11 +23,11 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use crate::certs::status::CertificateBook;
 use crate::config::Mode;
 use crate::context::Tasks;
-use crate::discovery::docker::departure;
 use crate::error::Failure;
+use crate::features::certs::status::CertificateBook;
+use crate::features::discovery::docker::departure;
 use crate::process::signals::{Stop, Upgrade};
 use crate::process::upgrade::{Handed, Named, Request, Waiting};
 use crate::process::{essential, sd_notify};

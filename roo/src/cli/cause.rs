@@ -10,12 +10,12 @@ use crate::input::quote;
 use crate::model;
 
 /// The operating system's description of `error`, without the error number.
-pub(super) fn of_io(error: &io::Error) -> String {
+pub(crate) fn of_io(error: &io::Error) -> String {
     let text = error.to_string();
     text.split(" (os error").next().unwrap_or_default().to_lowercase()
 }
 
-pub(super) fn no_connection(address: &str, error: &io::Error) -> Failure {
+pub(crate) fn no_connection(address: &str, error: &io::Error) -> Failure {
     // Only errors of the resolver have no error number.
     let cause = if error.raw_os_error().is_some() { of_io(error) } else { "the host name does not resolve".to_owned() };
     Failure::Unreachable(format!(
@@ -23,7 +23,7 @@ pub(super) fn no_connection(address: &str, error: &io::Error) -> Failure {
     ))
 }
 
-pub(super) fn no_handshake(address: &str, error: &io::Error) -> Failure {
+pub(crate) fn no_handshake(address: &str, error: &io::Error) -> Failure {
     use CertificateError::{Expired, ExpiredContext, NotValidYet, NotValidYetContext};
     use rustls::Error::InvalidCertificate;
     let cause = match error.get_ref().and_then(|inner| inner.downcast_ref()) {
@@ -40,12 +40,12 @@ pub(super) fn no_handshake(address: &str, error: &io::Error) -> Failure {
     Failure::Unreachable(format!("cannot connect to {address} with TLS: {cause}"))
 }
 
-pub(super) fn no_response(address: &str, seconds: u64) -> Failure {
+pub(crate) fn no_response(address: &str, seconds: u64) -> Failure {
     Failure::Unreachable(format!("no response from {address} within {seconds} s; check the node, or raise --timeout"))
 }
 
 /// The exchange ended before a complete response arrived.
-pub(super) fn interrupted(error: &hyper::Error) -> Failure {
+pub(crate) fn interrupted(error: &hyper::Error) -> Failure {
     let cause = if error.is_parse() {
         "the server's response is not HTTP; check that --addr is the node's API port"
     } else {
@@ -54,13 +54,13 @@ pub(super) fn interrupted(error: &hyper::Error) -> Failure {
     Failure::Unreachable(cause.to_owned())
 }
 
-pub(super) fn unexpected_response() -> Failure {
+pub(crate) fn unexpected_response() -> Failure {
     let fix = "check that --addr is the node's API port and that `roo version` matches the node";
     Failure::Failed(format!("the response is not the JSON that this version expects; {fix}"))
 }
 
 /// The error and the hint of an API response that is not a success.
-pub(super) fn refusal(status: StatusCode, body: &[u8]) -> Failure {
+pub(crate) fn refusal(status: StatusCode, body: &[u8]) -> Failure {
     let model::Error { error, hint, .. } = serde_json::from_slice(body).unwrap_or_default();
     let text = match (Some(error).filter(|error| !error.is_empty()), hint) {
         (Some(error), Some(hint)) => format!("{error}\n{hint}"),

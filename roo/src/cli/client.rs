@@ -19,9 +19,9 @@ use roo_kv::KEY_BYTES_MAX;
 use roo_proxy::parse::DurationError;
 use serde::de::DeserializeOwned;
 
-use super::usage::CONNECTION;
 use super::{cause, output, stdio, tls};
 use crate::api::api_ca;
+use crate::app::cli::usage::CONNECTION;
 use crate::config::Process;
 use crate::error::Failure;
 use crate::http_client::{ConnectError, Connection, RequestBody};
@@ -29,7 +29,7 @@ use crate::input::{address, text};
 
 /// The options of every command that calls a node. If one is repeated, the last counts.
 #[derive(Debug, Clone, Args)]
-pub(super) struct ClientArgs {
+pub(crate) struct ClientArgs {
     /// The node's API: host, host:port, port or URL [env: ROO_ADDR] [default: 127.0.0.1:6299]
     #[arg(long, global = true, help_heading = CONNECTION, overrides_with = "addr", value_name = "ADDR")]
     addr: Option<String>,
@@ -52,19 +52,19 @@ pub(super) struct ClientArgs {
     /// How long to wait for a response, such as 10s or 2m
     #[arg(long, global = true, help_heading = CONNECTION, overrides_with = "timeout", value_name = "DURATION")]
     #[arg(default_value = "30s", value_parser = whole_seconds)]
-    pub(super) timeout: u64,
+    pub(crate) timeout: u64,
     /// Print JSON
     #[arg(long, global = true, help_heading = CONNECTION, overrides_with = "json")]
-    pub(super) json: bool,
+    pub(crate) json: bool,
 }
 
 /// A command with subcommands that all call a node.
 #[derive(Debug, Args)]
-pub(super) struct WithClient<C: Subcommand> {
+pub(crate) struct WithClient<C: Subcommand> {
     #[command(flatten)]
-    pub(super) client: ClientArgs,
+    pub(crate) client: ClientArgs,
     #[command(subcommand)]
-    pub(super) command: C,
+    pub(crate) command: C,
 }
 
 /// A duration in seconds, rounded up.
@@ -78,7 +78,7 @@ const PATH: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.')
 
 /// `text` as it may stand in a path. A key that is `.` or `..`, or starts with `/`, survives because every dot
 /// segment and every slash at its start is escaped.
-pub(super) fn escape(text: &str) -> String {
+pub(crate) fn escape(text: &str) -> String {
     let escaped = utf8_percent_encode(text, PATH).to_string();
     escaped
         .split('/')
@@ -88,7 +88,7 @@ pub(super) fn escape(text: &str) -> String {
 }
 
 /// Runs a command to completion.
-pub(super) fn block_on(command: impl Future<Output = Result<(), Failure>>) -> Result<(), Failure> {
+pub(crate) fn block_on(command: impl Future<Output = Result<(), Failure>>) -> Result<(), Failure> {
     tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
@@ -98,29 +98,29 @@ pub(super) fn block_on(command: impl Future<Output = Result<(), Failure>>) -> Re
 }
 
 /// Parses a JSON response body.
-pub(super) fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Failure> {
+pub(crate) fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Failure> {
     serde_json::from_slice(body).map_err(|_| cause::unexpected_response())
 }
 
 impl ClientArgs {
     /// Gets a JSON document.
-    pub(super) async fn json<T: DeserializeOwned>(&self, path: &str) -> Result<T, Failure> {
+    pub(crate) async fn json<T: DeserializeOwned>(&self, path: &str) -> Result<T, Failure> {
         parse(&self.send(Method::GET, path, Bytes::new()).await?)
     }
 
     /// Sends a request and returns the response body. An error status is a failure with the node's message.
-    pub(super) async fn send(&self, method: Method, path: &str, body: Bytes) -> Result<Bytes, Failure> {
+    pub(crate) async fn send(&self, method: Method, path: &str, body: Bytes) -> Result<Bytes, Failure> {
         Ok(self.exchange(method, path, body).await?.1)
     }
 
     /// As [`send`](Self::send), with the response headers.
-    pub(super) async fn exchange(&self, method: Method, path: &str, body: Bytes) -> Result<(Parts, Bytes), Failure> {
+    pub(crate) async fn exchange(&self, method: Method, path: &str, body: Bytes) -> Result<(Parts, Bytes), Failure> {
         let (head, body) = self.request(method, path, body).await?;
         if head.status.is_success() { Ok((head, body)) } else { Err(cause::refusal(head.status, &body)) }
     }
 
     /// Sends a request and returns the response, whatever its status.
-    pub(super) async fn request(&self, method: Method, path: &str, body: Bytes) -> Result<(Parts, Bytes), Failure> {
+    pub(crate) async fn request(&self, method: Method, path: &str, body: Bytes) -> Result<(Parts, Bytes), Failure> {
         self.with_timeout(async {
             let (head, body) = self.call(method, path, Full::new(body)).await?.into_parts();
             Ok((head, body.collect().await.map_err(|error| cause::interrupted(&error))?.to_bytes()))
@@ -129,12 +129,12 @@ impl ClientArgs {
     }
 
     /// Sends a request and returns a response whose body is streamed. Only connecting has a timeout.
-    pub(super) async fn open(&self, method: Method, path: &str, body: Bytes) -> Result<Response<Incoming>, Failure> {
+    pub(crate) async fn open(&self, method: Method, path: &str, body: Bytes) -> Result<Response<Incoming>, Failure> {
         self.upload(method, path, Full::new(body)).await
     }
 
     /// As [`open`](Self::open), with a request body that is streamed.
-    pub(super) async fn upload(
+    pub(crate) async fn upload(
         &self,
         method: Method,
         path: &str,
@@ -167,7 +167,7 @@ impl ClientArgs {
 
     /// The root token from the data directory in `ROO_DATA_DIR`, as in a task of Roo; for a node on loopback also from the
     /// default directory.
-    pub(super) fn local_token(&self) -> Result<Option<String>, Failure> {
+    pub(crate) fn local_token(&self) -> Result<Option<String>, Failure> {
         let address = self.target()?.address;
         let is_loopback = address.starts_with("localhost:")
             || address.parse::<SocketAddr>().is_ok_and(|address| address.ip().is_loopback());
@@ -213,30 +213,30 @@ impl ClientArgs {
     }
 
     /// Concludes a write: prints the node's `response` with `--json`, and otherwise `report` on stderr.
-    pub(super) fn done(&self, response: &[u8], report: impl std::fmt::Display) -> Result<(), Failure> {
+    pub(crate) fn done(&self, response: &[u8], report: impl std::fmt::Display) -> Result<(), Failure> {
         self.report(report);
         if self.json { stdio::write(&[response, b"\n"].concat()) } else { Ok(()) }
     }
 
     /// Reports on stderr what a write did. With `--json` the response on stdout is the report.
-    pub(super) fn report(&self, message: impl std::fmt::Display) {
+    pub(crate) fn report(&self, message: impl std::fmt::Display) {
         if !self.json {
             output::report(message);
         }
     }
 
     /// Whether a token is known.
-    pub(super) fn has_token(&self) -> Result<bool, Failure> {
+    pub(crate) fn has_token(&self) -> Result<bool, Failure> {
         self.token().map(|token| token.is_some())
     }
 
     /// Takes this token from now on.
-    pub(super) fn give_token(&mut self, token: String) {
+    pub(crate) fn give_token(&mut self, token: String) {
         self.token = Some(token);
     }
 
     /// What of the settings of a node was given by flags.
-    pub(super) fn flags(&self) -> BTreeMap<String, String> {
+    pub(crate) fn flags(&self) -> BTreeMap<String, String> {
         let given = [("secret", &self.secret), ("data-dir", &self.data_dir)];
         given.into_iter().filter_map(|(name, text)| Some((name.to_owned(), text.clone()?))).collect()
     }

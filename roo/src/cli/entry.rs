@@ -14,7 +14,7 @@ use crate::error::Failure;
 use crate::model::store::{KeyPage, Listed};
 
 /// What a key holds before a write.
-pub(super) enum Previous {
+pub(crate) enum Previous {
     Absent,
     Present {
         value: Bytes,
@@ -26,17 +26,17 @@ pub(super) enum Previous {
 
 /// The options of a write.
 #[derive(Debug, Clone, Copy, Default)]
-pub(super) struct WriteOptions<'a> {
+pub(crate) struct WriteOptions<'a> {
     /// Write only if the key was last modified at this revision; 0 means that it must not exist.
-    pub(super) if_revision: Option<u64>,
-    pub(super) lease: Option<&'a str>,
+    pub(crate) if_revision: Option<u64>,
+    pub(crate) lease: Option<&'a str>,
 }
 
-pub(super) fn path(key: &str) -> String {
+pub(crate) fn path(key: &str) -> String {
     format!("/roo/v1/kv/{}", escape(key))
 }
 
-pub(super) async fn previous(client: &ClientArgs, key: &str) -> Result<Previous, Failure> {
+pub(crate) async fn previous(client: &ClientArgs, key: &str) -> Result<Previous, Failure> {
     let (head, value) = client.request(Method::GET, &path(key), Bytes::new()).await?;
     Ok(match head.status {
         StatusCode::OK => Previous::Present { value, revision: number(&head, "mod-revision") },
@@ -48,7 +48,7 @@ pub(super) async fn previous(client: &ClientArgs, key: &str) -> Result<Previous,
 }
 
 /// Puts `value`, or deletes the key if there is none. Returns the response body.
-pub(super) async fn write(
+pub(crate) async fn write(
     client: &ClientArgs,
     key: &str,
     value: Option<Bytes>,
@@ -65,7 +65,7 @@ pub(super) async fn write(
 }
 
 /// All entries under `prefix`, with their values in base64. `level` is the read consistency level.
-pub(super) async fn scan(client: &ClientArgs, prefix: &str, level: &str) -> Result<BTreeMap<String, String>, Failure> {
+pub(crate) async fn scan(client: &ClientArgs, prefix: &str, level: &str) -> Result<BTreeMap<String, String>, Failure> {
     let (mut all, mut cursor) = (BTreeMap::new(), Some(String::new()));
     while let Some(after) = cursor {
         let path = format!("/roo/v1/kvs/{}?limit=1000&level={level}&cursor={}", escape(prefix), escape(&after));
@@ -80,11 +80,11 @@ pub(super) async fn scan(client: &ClientArgs, prefix: &str, level: &str) -> Resu
 }
 
 /// The bytes of a value that the API returned in base64.
-pub(super) fn decoded(base64: &str) -> Vec<u8> {
+pub(crate) fn decoded(base64: &str) -> Vec<u8> {
     STANDARD.decode(base64).unwrap_or_default()
 }
 
 /// The number in the response header `x-roo-{name}`.
-pub(super) fn number(head: &Parts, name: &str) -> Option<u64> {
+pub(crate) fn number(head: &Parts, name: &str) -> Option<u64> {
     head.headers.get(format!("x-roo-{name}"))?.to_str().ok()?.parse().ok()
 }

@@ -9,10 +9,10 @@ use clap::builder::styling::{AnsiColor, Style};
 use comfy_table::{Table, presets};
 use serde_json::Value;
 
-pub(super) use crate::input::printable;
+pub(crate) use crate::input::printable;
 
 /// Prints rows under a header, with aligned columns. Long cells are shortened, except in the first column.
-pub(super) fn table(header: &[&str], rows: &[Vec<String>]) {
+pub(crate) fn table(header: &[&str], rows: &[Vec<String>]) {
     let stdout = io::stdout();
     let (lines, shortened) = render(header, rows, stdout.is_terminal());
     let bold = styled(&stdout, Style::new().bold());
@@ -60,7 +60,7 @@ fn shorten(text: &str, limit: usize) -> Option<String> {
 }
 
 /// A JSON value as a cell; the items of a list are separated by spaces.
-pub(super) fn cell(value: &Value) -> String {
+pub(crate) fn cell(value: &Value) -> String {
     match value {
         Value::Null => String::new(),
         Value::String(text) => text.clone(),
@@ -70,7 +70,7 @@ pub(super) fn cell(value: &Value) -> String {
 }
 
 /// Prints `name: value` lines with aligned values. Nothing is shortened.
-pub(super) fn details(lines: &[(String, String)]) {
+pub(crate) fn details(lines: &[(String, String)]) {
     let width = lines.iter().map(|(name, _)| name.len() + 1).max().unwrap_or(0);
     for (name, value) in lines {
         println!("{:width$} {}", printable(name) + ":", printable(value));
@@ -78,27 +78,27 @@ pub(super) fn details(lines: &[(String, String)]) {
 }
 
 /// `1 byte`, `2 bytes`.
-pub(super) fn counted(number: usize, noun: &str) -> String {
+pub(crate) fn counted(number: usize, noun: &str) -> String {
     format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
 }
 
 /// Prints a JSON value.
-pub(super) fn json(value: &Value) {
+pub(crate) fn json(value: &Value) {
     println!("{value:#}");
 }
 
 /// Prints on stderr what a command did, such as `added route shop.example:https`.
-pub(super) fn report(message: impl Display) {
+pub(crate) fn report(message: impl Display) {
     to_stderr("", Style::new(), &message);
 }
 
 /// Prints a warning on stderr.
-pub(super) fn warn(message: impl Display) {
+pub(crate) fn warn(message: impl Display) {
     to_stderr("roo: warning: ", AnsiColor::Yellow.on_default().bold(), &message);
 }
 
 /// Prints an error on stderr.
-pub(super) fn error(message: impl Display) {
+pub(crate) fn error(message: impl Display) {
     to_stderr("roo: ", AnsiColor::Red.on_default().bold(), &message);
 }
 
@@ -112,7 +112,7 @@ fn to_stderr(prefix: &str, style: Style, message: &dyn Display) {
 }
 
 /// `style` if `stream` is a terminal and the user has not turned colour off (<https://no-color.org>).
-pub(super) fn styled(stream: &impl IsTerminal, style: Style) -> Style {
+pub(crate) fn styled(stream: &impl IsTerminal, style: Style) -> Style {
     let is_off = std::env::var_os("NO_COLOR").is_some_and(|value| !value.is_empty())
         || std::env::var_os("TERM").is_some_and(|term| term == "dumb");
     if stream.is_terminal() && !is_off { style } else { Style::new() }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 
 /// A bar for a transfer of `total` bytes, or a spinner with a byte count if the size is unknown.
-pub(super) fn bytes(label: &'static str, total: Option<u64>) -> ProgressBar {
+pub(crate) fn bytes(label: &'static str, total: Option<u64>) -> ProgressBar {
     match total {
         Some(total) => start(ProgressBar::new(total), label, "{msg} [{bar:30}] {bytes}/{total_bytes}, {bytes_per_sec}"),
         None => start(ProgressBar::no_length(), label, "{msg} {spinner} {bytes}, {bytes_per_sec}"),
@@ -13,7 +13,7 @@ pub(super) fn bytes(label: &'static str, total: Option<u64>) -> ProgressBar {
 }
 
 /// A bar for `total` items. Call `inc(1)` after each.
-pub(super) fn items(label: &'static str, total: usize) -> ProgressBar {
+pub(crate) fn items(label: &'static str, total: usize) -> ProgressBar {
     start(ProgressBar::new(total as u64), label, "{msg} [{bar:30}] {pos}/{len}")
 }
 

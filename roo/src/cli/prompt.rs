@@ -8,19 +8,19 @@ use crate::error::Failure;
 
 /// The `--yes` flag of commands that can drop a route's protection.
 #[derive(Debug, Clone, Copy, clap::Args)]
-pub(super) struct Consent {
+pub(crate) struct Consent {
     /// Do not ask before dropping a protection of a route, such as mTLS
     #[arg(long, short)]
-    pub(super) yes: bool,
+    pub(crate) yes: bool,
 }
 
 /// The terminal that the user answers on.
-pub(super) struct Prompt(Box<dyn BufRead>);
+pub(crate) struct Prompt(Box<dyn BufRead>);
 
 impl Consent {
     /// `None` if nobody is to be asked. If the command has read its document from stdin, the answer comes from the
     /// controlling terminal.
-    pub(super) fn prompt(self, stdin_is_used: bool) -> Option<Prompt> {
+    pub(crate) fn prompt(self, stdin_is_used: bool) -> Option<Prompt> {
         if self.yes || !io::stderr().is_terminal() {
             None
         } else if io::stdin().is_terminal() {
@@ -35,7 +35,7 @@ impl Consent {
 
 impl Prompt {
     /// Prints the warnings and fails unless the user answers yes.
-    pub(super) fn confirm(mut self, warnings: &[String]) -> Result<(), Failure> {
+    pub(crate) fn confirm(mut self, warnings: &[String]) -> Result<(), Failure> {
         warnings.iter().for_each(output::warn);
         let mut answer = String::new();
         let asked = write!(io::stderr(), "Continue? [y/N] ").and_then(|()| self.0.read_line(&mut answer));

@@ -13,13 +13,13 @@ use super::{cause, output};
 use crate::error::Failure;
 
 /// A response body as its type, and as the node sent it.
-pub(super) struct Response<T> {
-    pub(super) body: T,
-    pub(super) json: Value,
+pub(crate) struct Response<T> {
+    pub(crate) body: T,
+    pub(crate) json: Value,
 }
 
 impl<T: DeserializeOwned> Response<T> {
-    pub(super) fn parse(bytes: &[u8]) -> Result<Self, Failure> {
+    pub(crate) fn parse(bytes: &[u8]) -> Result<Self, Failure> {
         let json: Value = client::parse(bytes)?;
         Ok(Self { body: T::deserialize(&json).map_err(|_| cause::unexpected_response())?, json })
     }
@@ -34,7 +34,7 @@ impl<T> Deref for Response<T> {
 }
 
 /// A request body.
-pub(super) fn body(request: &impl Serialize) -> Bytes {
+pub(crate) fn body(request: &impl Serialize) -> Bytes {
     json!(request).to_string().into()
 }
 
@@ -42,20 +42,20 @@ pub(super) fn body(request: &impl Serialize) -> Bytes {
 macro_rules! cells {
     ($($value:expr),* $(,)?) => { vec![$($crate::cli::output::cell(&serde_json::json!($value))),*] };
 }
-pub(super) use cells;
+pub(crate) use cells;
 
 impl ClientArgs {
-    pub(super) async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<Response<T>, Failure> {
+    pub(crate) async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<Response<T>, Failure> {
         Response::parse(&self.send(Method::GET, path, Bytes::new()).await?)
     }
 
     /// Prints a response as JSON, or with `text`.
-    pub(super) fn print<T>(&self, response: &Response<T>, text: impl FnOnce(&T)) {
+    pub(crate) fn print<T>(&self, response: &Response<T>, text: impl FnOnce(&T)) {
         if self.json { output::json(&response.json) } else { text(&response.body) }
     }
 
     /// Gets a list and prints it as JSON, or as a table.
-    pub(super) async fn table<T: DeserializeOwned>(
+    pub(crate) async fn table<T: DeserializeOwned>(
         &self,
         path: &str,
         header: &[&str],
@@ -70,7 +70,7 @@ impl ClientArgs {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::cluster::Node;
+    use crate::features::cluster::model::Node;
 
     #[test]
     fn fields_and_values_of_a_later_release_pass_through() {

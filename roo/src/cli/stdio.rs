@@ -7,10 +7,10 @@ use crate::error::Failure;
 use crate::input;
 
 /// The fix for empty standard input, whose usual cause is `docker exec` without `-i`.
-pub(super) const EMPTY_STDIN_FIX: &str = "in a container, pass standard input with `docker exec -i`";
+pub(crate) const EMPTY_STDIN_FIX: &str = "in a container, pass standard input with `docker exec -i`";
 
 /// Reads all of `source`, or refuses it as soon as it exceeds `bytes_max`. `what` names the content: `a value`.
-pub(super) fn read_limited(source: impl Read, what: &str, bytes_max: usize) -> Result<Vec<u8>, Failure> {
+pub(crate) fn read_limited(source: impl Read, what: &str, bytes_max: usize) -> Result<Vec<u8>, Failure> {
     let mut bytes = Vec::new();
     let read = source.take(bytes_max as u64 + 1).read_to_end(&mut bytes);
     read.map_err(|error| Failure::Failed(format!("cannot read {what}: {}", cause::of_io(&error))))?;
@@ -22,12 +22,12 @@ pub(super) fn read_limited(source: impl Read, what: &str, bytes_max: usize) -> R
 }
 
 /// A document as plain UTF-8, which nodes of earlier releases need. Bytes that are not text are left for the node to refuse.
-pub(super) fn as_utf8(document: Vec<u8>) -> Vec<u8> {
+pub(crate) fn as_utf8(document: Vec<u8>) -> Vec<u8> {
     let decoded = input::text::decode(&document).map(|text| text.into_owned().into_bytes());
     decoded.unwrap_or(document)
 }
 
-pub(super) fn write(bytes: &[u8]) -> Result<(), Failure> {
+pub(crate) fn write(bytes: &[u8]) -> Result<(), Failure> {
     let mut out = io::stdout().lock();
     match out.write_all(bytes).and_then(|()| out.flush()) {
         // The reader, such as `head`, has all it wants.

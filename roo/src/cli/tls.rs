@@ -14,10 +14,10 @@ use crate::api::api_ca::ApiCa;
 use crate::error::Failure;
 use crate::input;
 
-pub(super) type Verifier = Arc<dyn ServerCertVerifier>;
+pub(crate) type Verifier = Arc<dyn ServerCertVerifier>;
 
 /// Reads a file with at least one certificate. `unreadable` decides the exit code if the file cannot be read.
-pub(super) fn read_ca_file(path: &Path, unreadable: fn(String) -> Failure) -> Result<PemBundle, Failure> {
+pub(crate) fn read_ca_file(path: &Path, unreadable: fn(String) -> Failure) -> Result<PemBundle, Failure> {
     let bytes = input::text::read_bytes(path, PemBundle::BYTES_MAX);
     let bytes =
         bytes.map_err(|error| unreadable(format!("cannot read the CA file {}: {}", path.display(), error.cause)))?;
@@ -36,13 +36,13 @@ fn invalid_ca_file(path: &Path, cause: impl std::fmt::Display) -> Failure {
 }
 
 /// Trusts the certificates in a file.
-pub(super) fn trust_file(path: &Path) -> Result<Verifier, Failure> {
+pub(crate) fn trust_file(path: &Path) -> Result<Verifier, Failure> {
     let bundle = read_ca_file(path, Failure::Usage)?;
     trust::server_verifier(&bundle.certificates, Roots::Listed).map_err(|error| invalid_ca_file(path, error))
 }
 
 /// Trusts the API CAs that are derived from `secrets`.
-pub(super) fn trust_secrets(secrets: &[Secret]) -> Result<Verifier, Failure> {
+pub(crate) fn trust_secrets(secrets: &[Secret]) -> Result<Verifier, Failure> {
     if secrets.is_empty() {
         return Err(Failure::Usage(
             "there is no CA to verify the node's certificate with; give --ca-file with the output of `roo ca api`, \
@@ -55,7 +55,7 @@ pub(super) fn trust_secrets(secrets: &[Secret]) -> Result<Verifier, Failure> {
     trust::server_verifier(&roots, Roots::Listed).map_err(|error| Failure::Failed(error.to_string()))
 }
 
-pub(super) fn connector(verifier: Verifier) -> Result<TlsConnector, Failure> {
+pub(crate) fn connector(verifier: Verifier) -> Result<TlsConnector, Failure> {
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let config = ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()

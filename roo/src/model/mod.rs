@@ -7,19 +7,7 @@
 //!   from a list that may grow is a `String` with `extend("enum" = …)`.
 
 pub(crate) mod access;
-pub(crate) mod apply;
-pub(crate) mod bans;
-pub(crate) mod certs;
-pub(crate) mod cluster;
-pub(crate) mod compat;
-pub(crate) mod diagnostics;
 pub(crate) mod domains;
-pub(crate) mod explain;
-pub(crate) mod requests;
-pub(crate) mod routes;
-pub(crate) mod services;
-pub(crate) mod sites;
-pub(crate) mod status;
 pub(crate) mod store;
 pub(crate) mod traffic;
 
@@ -164,7 +152,7 @@ pub(crate) struct ErrorDetails {
     pub(crate) routes: Option<Vec<String>>,
     /// With `bad-apply` and `apply-conflict`: at most 100.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) problems: Option<Vec<apply::EntryProblem>>,
+    pub(crate) problems: Option<Vec<crate::features::routes::apply::model::EntryProblem>>,
     /// With `protection-lost`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) losses: Option<Vec<String>>,

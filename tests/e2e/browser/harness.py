@@ -111,7 +111,7 @@ def serve_source_files(page):
     """With ROO_DASHBOARD_SOURCE, serves the dashboard's files from the source tree, so that a change needs no build."""
     if not os.environ.get("ROO_DASHBOARD_SOURCE"):
         return
-    assets = Path(__file__).parents[3] / "roo/src/api/dashboard/assets"
+    assets = Path(__file__).parents[3] / "roo/src/features/dashboard/assets"
 
     def serve(route):
         route.fulfill(path=assets / urlsplit(route.request.url).path.removeprefix("/roo/ui/"))

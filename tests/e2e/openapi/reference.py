@@ -7,13 +7,13 @@ from pathlib import Path
 import yaml
 
 ROOT = Path(__file__).resolve().parents[3]
-SOURCES = ROOT / "roo/src/api/openapi"
+SOURCES = ROOT / "roo/src"
 PAGE = ROOT / "docs/reference/api.md"
 
 HEAD = """\
 # HTTP API
 
-<!-- Generated from roo/src/api/openapi/ by `make api-reference`. -->
+<!-- Generated from the YAML files in roo/src/ by `make api-reference`. -->
 
 Every node serves the API on port 6299 and forwards to the leader where needed. Send the token as `Authorization: Bearer <token>`. Bodies are
 JSON unless noted. `/roo/v1/openapi.json` has all schemas, parameters and error codes. See also [access rules](../how-to/secure-the-api.md),
@@ -25,8 +25,8 @@ Access is **open** (anyone), **read** (any accepted caller), **key** (by the tok
 
 def areas():
     """The YAML files, those with a title in the order of the document's tags."""
-    files = {path.name: yaml.load(path.read_text(), yaml.CSafeLoader) for path in SOURCES.glob("*.yaml")}
-    titles = [None] + [tag["name"] for tag in files["document.yaml"]["tags"]]
+    files = {path: yaml.load(path.read_text(), yaml.CSafeLoader) for path in SOURCES.rglob("*.yaml")}
+    titles = [None] + [tag["name"] for tag in files[SOURCES / "api/openapi/document.yaml"]["tags"]]
     return sorted(files.values(), key=lambda area: titles.index(area.get("title")))
 
 

@@ -49,7 +49,7 @@ pub(crate) struct Policy {
 
 impl Policy {
     /// The rights of a caller without a session.
-    pub(super) fn identify(&self, peer: IpAddr, headers: &HeaderMap) -> Result<Rights, ApiError> {
+    pub(crate) fn identify(&self, peer: IpAddr, headers: &HeaderMap) -> Result<Rights, ApiError> {
         match bearer(headers) {
             Some(given) => {
                 self.authenticate(peer, given).map(|rights| Rights { token: Some(Token::new(given)), ..rights })
@@ -74,13 +74,13 @@ impl Policy {
     }
 
     /// The rights of a token; `None` if it is not valid.
-    pub(super) fn rights_of(&self, token: &str) -> Option<Rights> {
+    pub(crate) fn rights_of(&self, token: &str) -> Option<Rights> {
         if self.is_root(token) { Some(Rights::root()) } else { self.tokens.rights(token) }
     }
 }
 
 /// The rights of a caller without a token. With `enforced` it may only read.
-pub(super) fn anonymous(peer: IpAddr, headers: &HeaderMap, enforced: bool) -> Result<Rights, ApiError> {
+pub(crate) fn anonymous(peer: IpAddr, headers: &HeaderMap, enforced: bool) -> Result<Rights, ApiError> {
     if !is_private(peer) || is_forwarded(headers) {
         return Err(ApiError::token_needed());
     }
@@ -116,17 +116,17 @@ impl Policy {
 
 impl ApiError {
     /// Nobody is let in here without a token.
-    pub(super) fn token_needed() -> Self {
+    pub(crate) fn token_needed() -> Self {
         Self::new(StatusCode::UNAUTHORIZED, "token-needed", "this call needs the API's token")
             .hint("send `Authorization: Bearer <token>`; `roo token` prints it, given the same secret")
     }
 
-    pub(super) fn wrong_token() -> Self {
+    pub(crate) fn wrong_token() -> Self {
         Self::new(StatusCode::FORBIDDEN, "wrong-token", "the token is not valid for this cluster, or has expired")
             .hint("`roo token` prints the root token; `roo token ls` lists the scoped tokens")
     }
 
-    pub(super) fn locked() -> Self {
+    pub(crate) fn locked() -> Self {
         Self::new(StatusCode::UNAUTHORIZED, "token-needed", "the API is locked, so this call needs a token").hint(
             "send `Authorization: Bearer <token>`, or give the CLI ROO_TOKEN or --data-dir; `roo token add` creates a token",
         )
@@ -140,13 +140,13 @@ impl ApiError {
     }
 
     /// A handler was reached without one of the layers that ask who calls.
-    pub(super) fn not_identified() -> Self {
+    pub(crate) fn not_identified() -> Self {
         Self::new(StatusCode::INTERNAL_SERVER_ERROR, "internal", "this path has no authentication middleware")
     }
 }
 
 /// The token in `Authorization: Bearer <token>` (RFC 6750) or `Authorization: Token <token>`.
-pub(super) fn bearer(headers: &HeaderMap) -> Option<&str> {
+pub(crate) fn bearer(headers: &HeaderMap) -> Option<&str> {
     let (scheme, token) = headers.get(AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
     let known = scheme.eq_ignore_ascii_case("bearer") || scheme.eq_ignore_ascii_case("token");
     known.then(|| token.trim())
@@ -160,14 +160,14 @@ fn is_forwarded(headers: &HeaderMap) -> bool {
 
 /// Who sent a request, and from where.
 #[derive(Clone)]
-pub(super) struct Caller {
-    pub(super) client: Client,
-    pub(super) rights: Result<Rights, ApiError>,
+pub(crate) struct Caller {
+    pub(crate) client: Client,
+    pub(crate) rights: Result<Rights, ApiError>,
 }
 
 impl Caller {
     /// Applies the API lock to `rights`.
-    pub(super) fn new(api: &Api, client: Client, rights: Result<Rights, ApiError>) -> Self {
+    pub(crate) fn new(api: &Api, client: Client, rights: Result<Rights, ApiError>) -> Self {
         let address = Some(client.peer.ip().to_canonical());
         let rights = match rights {
             Ok(rights) if rights.is_anonymous() && api.lock.is_locked() => Err(ApiError::locked()),
@@ -179,12 +179,12 @@ impl Caller {
         Self { client, rights }
     }
 
-    pub(super) fn is_let_in(&self) -> bool {
+    pub(crate) fn is_let_in(&self) -> bool {
         self.rights.is_ok()
     }
 
     /// What [`identified`] does, for a handler that is not behind the router.
-    pub(super) fn ask<F: Future<Output = Response>>(
+    pub(crate) fn ask<F: Future<Output = Response>>(
         self,
         api: &Arc<Api>,
         request: Request,
@@ -264,24 +264,24 @@ fn needs_leader(path: &str) -> bool {
 }
 
 /// For what is open to all, unless the API is locked.
-pub(super) async fn unless_locked(state: State<Arc<Api>>, request: Request, next: Next) -> Response {
+pub(crate) async fn unless_locked(state: State<Arc<Api>>, request: Request, next: Next) -> Response {
     if state.lock.is_locked() { identified(state, request, next).await } else { next.run(request).await }
 }
 
 /// For facts that everybody who is let in may see, and for handlers that ask the [`Rights`] for each key.
-pub(super) async fn identified(State(api): State<Arc<Api>>, request: Request, next: Next) -> Response {
+pub(crate) async fn identified(State(api): State<Arc<Api>>, request: Request, next: Next) -> Response {
     let write = !is_read(request.method());
     admit(&api, request, next, write, |_| Ok(())).await
 }
 
 /// For what concerns the whole node or cluster.
-pub(super) async fn administers(State(api): State<Arc<Api>>, request: Request, next: Next) -> Response {
+pub(crate) async fn administers(State(api): State<Arc<Api>>, request: Request, next: Next) -> Response {
     let write = !is_read(request.method());
     admit(&api, request, next, write, Rights::check_admin).await
 }
 
 /// For private keys: a right of its own, over TLS or within this machine, and told in the audit log.
-pub(super) async fn exports(State(api): State<Arc<Api>>, request: Request, next: Next) -> Response {
+pub(crate) async fn exports(State(api): State<Arc<Api>>, request: Request, next: Next) -> Response {
     let unseen = request.extensions().get::<Caller>().is_some_and(|Caller { client, .. }| {
         let is_local = client.peer.ip().to_canonical().is_loopback() && !is_forwarded(request.headers());
         !client.at_dashboard_host && (client.over_tls || is_local)
@@ -318,7 +318,7 @@ async fn admit(
     caller.admit(api, request, audited, demand, handler).await
 }
 
-pub(super) fn is_read(method: &Method) -> bool {
+pub(crate) fn is_read(method: &Method) -> bool {
     matches!(*method, Method::GET | Method::HEAD | Method::OPTIONS)
 }
 

@@ -9,7 +9,7 @@ use axum::http::StatusCode;
 use axum::http::request::Parts;
 
 use crate::api::ApiError;
-use crate::api::dashboard::Session;
+use crate::features::dashboard::Session;
 use crate::store::keys;
 
 /// Keys by what they begin with.

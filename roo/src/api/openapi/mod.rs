@@ -32,31 +32,31 @@ macro_rules! sources {
 /// The document's head, then the areas.
 const SOURCES: &[(&str, &str)] = sources![
     "document.yaml",
-    "diagnostics.yaml",
-    "routes.yaml",
-    "sites.yaml",
-    "domains.yaml",
-    "traffic.yaml",
-    "bans.yaml",
-    "services.yaml",
-    "store.yaml",
-    "certificates.yaml",
-    "cluster.yaml",
-    "access.yaml",
-    "lobby.yaml",
-    "hound-dog.yaml",
-    "gossip.yaml",
+    "../../features/monitor/diagnostics.yaml",
+    "../../features/routes/openapi.yaml",
+    "../../features/sites/openapi.yaml",
+    "../../features/domains/openapi.yaml",
+    "../../features/monitor/openapi.yaml",
+    "../../features/bans/openapi.yaml",
+    "../../features/discovery/openapi.yaml",
+    "../../features/kv/openapi.yaml",
+    "../../features/certs/openapi.yaml",
+    "../../features/cluster/openapi.yaml",
+    "../../features/access/openapi.yaml",
+    "../../features/discovery/api/compat/lobby.yaml",
+    "../../features/discovery/api/compat/hound-dog.yaml",
+    "../../features/discovery/api/compat/gossip.yaml",
 ];
 
 static DOCUMENT: LazyLock<Result<String, String>> = LazyLock::new(|| assemble().map(|document| document.to_string()));
 
 /// `GET /roo/v1/openapi.json`.
-pub(super) async fn document() -> Result<impl IntoResponse, ApiError> {
+pub(crate) async fn document() -> Result<impl IntoResponse, ApiError> {
     let invalid = |error: &str| ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, "internal", error);
     Ok(([(CONTENT_TYPE, "application/json")], DOCUMENT.as_deref().map_err(|error| invalid(error))?))
 }
 
-pub(super) fn assemble() -> Result<Value, String> {
+pub(crate) fn assemble() -> Result<Value, String> {
     let parse = |(name, text): &(&str, &str)| serde_saphyr::from_str(text).map_err(|error| format!("{name}: {error}"));
     let mut sources = SOURCES.iter().map(parse).collect::<Result<Vec<Value>, String>>()?.into_iter();
     let mut document = sources.next().unwrap_or_default();

@@ -8,11 +8,16 @@ use schemars::transform::RecursiveTransform;
 use schemars::{Schema, SchemaGenerator};
 use serde_json::{Map, Value, json};
 
-use crate::model::{
-    self, access, apply, certs, cluster, compat, diagnostics, explain, routes, services, status, store, traffic,
-};
-use crate::monitor::doctor::Diagnosis;
-use crate::monitor::finding::Findings;
+use crate::features::certs::model as certs;
+use crate::features::cluster::model::{self as cluster, status};
+use crate::features::discovery::api::compat::model as compat;
+use crate::features::discovery::model as services;
+use crate::features::monitor::doctor::Diagnosis;
+use crate::features::monitor::finding::Findings;
+use crate::features::monitor::model::{diagnostics, explain};
+use crate::features::routes::apply::model as apply;
+use crate::features::routes::model as routes;
+use crate::model::{self, access, store, traffic};
 
 /// Adds the schemas of types, and of the types that they contain, to a generator.
 macro_rules! add {
@@ -24,12 +29,12 @@ fn add_requests(generator: &mut SchemaGenerator) {
         access::Login, access::NewSecret, access::NewToken, access::Password, access::Permission,
         access::PermissionCheck,
         apply::ApplyRequest,
-        model::bans::NewBan, model::domains::NewDomain,
+        crate::features::bans::model::NewBan, model::domains::NewDomain,
         certs::Import, certs::KeyPair, certs::Revoke,
         cluster::Join, cluster::NodeRemoval, cluster::Rescue,
         compat::NewAddress, compat::NewEvent,
         services::Registration, services::StateChange,
-        model::sites::Manifest,
+        crate::features::sites::model::Manifest,
         store::NewLease, store::Transaction,
     ] }
 }
@@ -40,7 +45,7 @@ fn add_responses(generator: &mut SchemaGenerator) {
         access::Caller, access::LockChange, access::PasswordHash, access::Revoked, access::RotationStatus, access::Token,
         access::TokenCreated,
         apply::Applied, apply::RouteExport,
-        model::bans::BanAdded, model::bans::BanList, model::domains::DomainList,
+        crate::features::bans::model::BanAdded, crate::features::bans::model::BanList, model::domains::DomainList,
         certs::Ca, certs::Certificate, certs::CertificateDeleted, certs::CertificateDetails, certs::ClientCertificate,
         certs::Exported, certs::Imported, certs::Requested, certs::RolledOver,
         cluster::Node, cluster::NodeDetails, cluster::Rescued, cluster::Restored, cluster::Upgraded,
@@ -52,12 +57,12 @@ fn add_responses(generator: &mut SchemaGenerator) {
         routes::RolledBack, routes::Route, routes::RouteDetails, routes::RouteField, routes::Validation,
         routes::PolicyValidation, routes::Version,
         services::Registered, services::ServiceList,
-        model::sites::SiteList, model::sites::SitePublished,
+        crate::features::sites::model::SiteList, crate::features::sites::model::SitePublished,
         status::Status,
         store::KeyChanged, store::KeyPage, store::LeasePage, store::LeaseState,
         store::TransactionResult, store::WatchEvent,
         traffic::RouteHealth, traffic::Traffic,
-        model::requests::LiveRequests, model::requests::Top,
+        crate::features::monitor::model::requests::LiveRequests, crate::features::monitor::model::requests::Top,
         Diagnosis, Findings,
     ] }
 }

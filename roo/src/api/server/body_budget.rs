@@ -13,7 +13,7 @@ use roo_kv::Revision;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::api::ApiError;
-use crate::api::v1::entry::revision_header;
+use crate::api::entry::revision_header;
 use crate::model::ErrorDetails;
 
 /// Smaller bodies are not counted, so that they pass when there is no room: a call takes as much without any.

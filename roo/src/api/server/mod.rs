@@ -48,7 +48,7 @@ const PEEK_PAUSE_MAX: Duration = Duration::from_secs(1);
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// Serves until `shutdown`, then lets open requests finish.
-pub(super) async fn serve(listener: TcpListener, server: Server, shutdown: CancellationToken) {
+pub(crate) async fn serve(listener: TcpListener, server: Server, shutdown: CancellationToken) {
     let (places, open) = (Arc::new(Semaphore::new(CONNECTIONS_MAX)), GracefulShutdown::new());
     loop {
         let accepted = tokio::select! {
@@ -83,11 +83,11 @@ fn place_for(peer: SocketAddr, places: &Arc<Semaphore>) -> Result<Option<OwnedSe
 
 /// The other end of a connection.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Client {
-    pub(super) peer: SocketAddr,
-    pub(super) over_tls: bool,
+pub(crate) struct Client {
+    pub(crate) peer: SocketAddr,
+    pub(crate) over_tls: bool,
     /// Whether the proxy forwarded the request for `--dashboard-host`. `peer` is then the proxy's client, with port 0.
-    pub(super) at_dashboard_host: bool,
+    pub(crate) at_dashboard_host: bool,
 }
 
 impl Client {
@@ -98,7 +98,7 @@ impl Client {
 
 /// How connections are served.
 #[derive(Clone)]
-pub(super) struct Server {
+pub(crate) struct Server {
     http1: Builder<TokioExecutor>,
     http2: Builder<TokioExecutor>,
     responder: Responder,
@@ -107,14 +107,14 @@ pub(super) struct Server {
 
 /// For an API over TLS.
 #[derive(Clone)]
-pub(super) struct Tls {
-    pub(super) certificate: ApiTls,
+pub(crate) struct Tls {
+    pub(crate) certificate: ApiTls,
     /// Answers those who do not speak TLS.
-    pub(super) refusal: Responder,
+    pub(crate) refusal: Responder,
 }
 
 impl Server {
-    pub(super) fn new(responder: Responder, tls: Option<Tls>) -> Self {
+    pub(crate) fn new(responder: Responder, tls: Option<Tls>) -> Self {
         let mut http1 = Builder::new(TokioExecutor::new()).http1_only();
         http1.http1().timer(TokioTimer::new()).header_read_timeout(HEAD_TIMEOUT).max_buf_size(HEAD_BYTES_MAX as usize);
         let mut http2 = Builder::new(TokioExecutor::new()).http2_only();

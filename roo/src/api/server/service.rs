@@ -15,9 +15,10 @@ use hyper_util::service::TowerToHyperService;
 
 use super::Client;
 use crate::api::auth::{Caller, browser};
-use crate::api::v1::entry::REVISION;
-use crate::api::v1::kv;
-use crate::api::{Api, dashboard, error};
+use crate::api::entry::REVISION;
+use crate::api::{Api, error};
+use crate::features::dashboard;
+use crate::features::kv::api::kv;
 
 /// Answers requests.
 #[derive(Clone)]

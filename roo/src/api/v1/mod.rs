@@ -1,65 +1,57 @@
 //! The `/roo/v1` API: one file per resource, and their routes grouped by access rule.
 
-mod access_log;
-mod accounts;
-mod agent;
-mod api_lock;
-mod apply;
-mod backup;
-mod bans;
-mod ca;
-mod certs;
-mod client_certificates;
-mod condition;
-mod connections;
-mod domains;
-pub(crate) mod entry;
-mod explain;
-mod explain_stream;
-mod fields;
-mod history;
-mod key;
-pub(crate) mod kv;
-mod latency;
-mod lease;
-pub(crate) mod legacy;
-mod monitor;
-mod nodes;
-mod notify;
-mod password;
-mod pauses;
-mod perm;
-mod policies;
-pub(crate) mod query;
-mod requests;
-mod rescue;
-mod revocations;
-mod route_write;
-mod routes;
-mod secret;
-mod services;
-mod sites;
-mod status;
-mod swarm;
-mod tokens;
-mod txn;
-mod upgrade;
-mod watch;
-
 use axum::Router;
 use axum::routing::{delete, get, options, post, put};
 
 use super::Routes;
+use crate::features::access::api::api_lock;
+use crate::features::access::api::perm;
+use crate::features::access::api::revocations;
+use crate::features::access::api::secret;
+use crate::features::access::api::tokens;
+use crate::features::bans::api as bans;
+use crate::features::certs::api::accounts;
+use crate::features::certs::api::ca;
+use crate::features::certs::api::certs;
+use crate::features::certs::api::client_certificates;
+use crate::features::cluster::api::backup;
+use crate::features::cluster::api::legacy;
+use crate::features::cluster::api::nodes;
+use crate::features::cluster::api::rescue;
+use crate::features::cluster::api::status;
+use crate::features::cluster::api::upgrade;
+use crate::features::discovery::api::agent;
+use crate::features::discovery::api::services;
+use crate::features::discovery::api::swarm;
+use crate::features::domains::api as domains;
+use crate::features::kv::api::kv;
+use crate::features::kv::api::lease;
+use crate::features::kv::api::txn;
+use crate::features::kv::api::watch;
+use crate::features::monitor::api::access_log;
+use crate::features::monitor::api::connections;
+use crate::features::monitor::api::explain;
+use crate::features::monitor::api::monitor;
+use crate::features::monitor::api::notify;
+use crate::features::monitor::api::requests;
+use crate::features::routes::api::apply;
+use crate::features::routes::api::fields;
+use crate::features::routes::api::history;
+use crate::features::routes::api::password;
+use crate::features::routes::api::pauses;
+use crate::features::routes::api::policies;
+use crate::features::routes::api::routes;
+use crate::features::sites::api as sites;
 
 /// Routes that need no token, unless the API is locked.
-pub(super) fn open() -> Routes {
+pub(crate) fn open() -> Routes {
     Router::new()
         .route("/roo/v1", options(status::options))
         .route("/roo/v1/openapi.json", get(super::openapi::document))
 }
 
 /// Routes for any identified caller. Each handler checks the caller's [`Rights`](super::Rights).
-pub(super) fn scoped() -> Routes {
+pub(crate) fn scoped() -> Routes {
     let instance = get(services::show).put(services::register).patch(services::mark).delete(services::remove);
     Router::new()
         .route("/roo/v1/status", get(status::show))
@@ -115,12 +107,12 @@ pub(super) fn scoped() -> Routes {
 }
 
 /// The socket of agents, for any identified caller. It needs the node's state as a request extension.
-pub(super) fn agents() -> Routes {
+pub(crate) fn agents() -> Routes {
     Router::new().route("/roo/v1/agent", get(agent::connect))
 }
 
 /// Routes for administrators.
-pub(super) fn admin() -> Routes {
+pub(crate) fn admin() -> Routes {
     Router::new()
         .route("/roo/v1/swarm", get(swarm::show).post(swarm::rescan))
         .route("/roo/v1/access-log/reopen", post(access_log::reopen))
@@ -156,6 +148,6 @@ pub(super) fn admin() -> Routes {
 }
 
 /// Routes that return private keys.
-pub(super) fn export() -> Routes {
+pub(crate) fn export() -> Routes {
     Router::new().route("/roo/v1/certs/{name}/export", get(certs::export))
 }

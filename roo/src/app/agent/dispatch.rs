@@ -7,8 +7,8 @@ use roo_discovery::registry::Registry;
 use roo_proxy::{Control, Event, Events, LatencyLimits, Listeners, Proxy};
 use tokio::sync::oneshot;
 
-use crate::discovery::catalog;
 use crate::error::Failure;
+use crate::features::discovery::catalog;
 use crate::process::essential;
 
 /// How long connections wait for the cluster's services at startup.

@@ -18,8 +18,8 @@ use tokio_util::sync::CancellationToken;
 
 use super::dial::{self, DialError, Join, Socket};
 use super::usage::Reporter;
-use crate::discovery::election::{CAMPAIGN_INTERVAL, TERM};
-use crate::discovery::protocol::{ToAgent, ToNode, Update, encode};
+use crate::features::discovery::election::{CAMPAIGN_INTERVAL, TERM};
+use crate::features::discovery::protocol::{ToAgent, ToNode, Update, encode};
 use crate::input::printable;
 
 const PING_INTERVAL_MAX: Duration = Duration::from_secs(3);

@@ -1,5 +1,6 @@
 //! `roo agent`: service discovery on one thread, without Raft or a store, and without a proxy unless it dispatches.
 
+pub(crate) mod api;
 mod dial;
 mod dispatch;
 mod link;
@@ -16,11 +17,11 @@ use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
 pub(crate) use self::dial::Join;
-use crate::api::agent::{self, Access};
+use crate::app::agent::api::{self as agent, Access};
 use crate::config::DiscoveryConfig;
 use crate::context::Tasks;
-use crate::discovery::dialects::{self, Setup};
 use crate::error::Failure;
+use crate::features::discovery::dialects::{self, Setup};
 use crate::process::sd_notify::tell;
 use crate::process::{essential, logging, signals};
 

@@ -6,8 +6,8 @@ use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use roo_proxy::{BindError, Listeners};
 
 use crate::config::Config;
-use crate::discovery::dns::DnsSockets;
 use crate::error::Failure;
+use crate::features::discovery::dns::DnsSockets;
 use crate::process::upgrade::{Handed, Name, Named};
 
 /// The ports of a node.

@@ -8,9 +8,9 @@ use roo_proxy::{AccessLog, Control, Events, Listeners, Proxy};
 use tokio::signal::unix::Signal;
 use tokio_util::sync::CancellationToken;
 
-use crate::certs::on_demand::Visits;
 use crate::config::Config;
 use crate::error::Failure;
+use crate::features::certs::on_demand::Visits;
 
 /// Starts the proxy's threads. They accept no connection until the proxy is opened.
 pub(super) fn start(

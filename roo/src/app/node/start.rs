@@ -13,20 +13,22 @@ use tokio_util::sync::CancellationToken;
 use super::bound::Bound;
 use super::{Before, Node, level, member_listeners, proxy, rate_usage, trust, upgrade};
 use crate::api::{self, Subsystems};
-use crate::certs::status::CertificateBook;
 use crate::config::{Config, Mode};
 use crate::context::{Context, Tasks};
-use crate::discovery::catalog::CatalogBook;
 use crate::error::Failure;
+use crate::features::certs::status::CertificateBook;
+use crate::features::cluster::restore;
+use crate::features::discovery::catalog::CatalogBook;
+use crate::features::monitor::Monitor;
+use crate::features::routes::{self, RouteBook};
+use crate::features::sites::SiteStore;
+use crate::features::{certs, discovery};
 use crate::metrics::Metrics;
-use crate::monitor::Monitor;
 use crate::process::upgrade::Waiting;
 use crate::process::{allocator, essential, fd_limit, profile, signals};
-use crate::routes::sites::SiteStore;
-use crate::routes::{self, RouteBook};
 use crate::store::rotation::Rotation;
 use crate::store::vault::Vault;
-use crate::{certs, discovery, otlp, restore, store};
+use crate::{otlp, store};
 
 /// How long a process that takes over may load routes and certificates.
 const LOAD_TIMEOUT: Duration = Duration::from_secs(50);
@@ -76,12 +78,12 @@ impl Node {
         let (certs, issuer) = certs::start(&mut context, wanted);
         let routes = routes::publish(&context, certs.on_demand.visited.clone(), wanted_sender, dashboard_address)?;
         let http_port = listeners.iter().find(|(name, _)| *name == "http").map(|(_, address)| address.port());
-        let domains = certs::domains::CustomerDomains::start(&mut context, &routes, http_port);
+        let domains = crate::features::domains::CustomerDomains::start(&mut context, &routes, http_port);
         let sites = SiteStore::start(&context);
         let discovery = discovery::start(&mut context, &routes, bound.dns)?;
         let rotation = Rotation::follow(&context.store, context.vault.clone(), context.shutdown.clone());
         rate_usage::start(&mut context);
-        let admission = routes::admission::start(&mut context);
+        let admission = crate::features::bans::start(&mut context);
         let (bans, update_failures) = (admission.bans.clone(), admission.failures.clone());
         essential::spawn(proxy::handle_events(events, certs.on_demand.clone()));
         context.tasks.spawn(proxy::reopen_when_asked(reopen, context.control.clone(), context.shutdown.clone()));
@@ -233,7 +235,7 @@ async fn open_proxy(proxy: &Proxy, store: &Store, caches: Caches, waiting: Optio
 struct Caches {
     routes: RouteBook,
     sites: SiteStore,
-    admission: routes::admission::Admission,
+    admission: crate::features::bans::Admission,
     catalog: CatalogBook,
     scaled: discovery::docker::scale::Board,
     certificates: CertificateBook,

@@ -1,0 +1,107 @@
+//! The keys that callers name: how they are spelled, who may write them, and what is shown of their values.
+
+use std::sync::Arc;
+
+use axum::body::Bytes;
+use axum::extract::rejection::PathRejection;
+use axum::http::StatusCode;
+use percent_encoding::percent_decode_str;
+use roo_kv::{Entry, Key};
+use roo_proxy::RuleKey;
+
+use crate::api::{Api, ApiError, Rights};
+use crate::features::routes::value;
+use crate::store::keys::{self, Access};
+
+/// The key in the path of a call.
+pub(crate) fn in_path(encoded: &str) -> Result<Key, ApiError> {
+    let text = percent_decode_str(encoded).decode_utf8().map_err(|_| unreadable())?;
+    canonical(text.into_owned())
+}
+
+/// The key as it is stored. Routes have one spelling of their rule, whatever was asked for.
+pub(crate) fn canonical(text: String) -> Result<Key, ApiError> {
+    match text.strip_prefix(keys::ROUTE_PREFIX) {
+        Some(rule) => {
+            let rule: RuleKey =
+                rule.parse().map_err(|error| ApiError::bad_request("bad-origin", format!("{error}")))?;
+            Ok(keys::rule(&rule))
+        }
+        None => Ok(Key::try_from(text)?),
+    }
+}
+
+/// Whether callers may write the key.
+pub(crate) fn writable(key: &Key) -> Result<(), ApiError> {
+    match keys::access(key.as_str()) {
+        Access::Ordinary | Access::Route => Ok(()),
+        Access::Reserved => Err(reserved(&format!("`{key}` belongs to Roo and cannot be written"))),
+    }
+}
+
+/// Whether callers may store anything more. Roo itself may: the store is to hold the next certificates, whatever else is in it.
+pub(crate) fn fits(api: &Api) -> Result<(), ApiError> {
+    let (bytes, max) = (api.store.state_bytes(), api.store_bytes);
+    if bytes < max {
+        return Ok(());
+    }
+    let text = format!("the store has {bytes} bytes, and the limit for API writes is {max}; nothing was changed");
+    Err(ApiError::new(StatusCode::INSUFFICIENT_STORAGE, "store-full", text)
+        .hint("delete keys, or raise --store-bytes on all nodes if they have the memory"))
+}
+
+/// Whether callers may delete everything under the prefix.
+pub(crate) fn sweepable(prefix: &str) -> Result<(), ApiError> {
+    match keys::reserves_under(prefix) {
+        false => Ok(()),
+        true => Err(reserved(&format!("there are keys that belong to Roo under `{prefix}`"))),
+    }
+}
+
+/// Whether callers may compare the key's value: of what is not shown, not even by guessing.
+pub(crate) fn comparable(key: &Key) -> Result<(), ApiError> {
+    match keys::access(key.as_str()) {
+        Access::Ordinary | Access::Route => Ok(()),
+        Access::Reserved => Err(reserved(&format!("the value of `{key}` belongs to Roo and cannot be compared"))),
+    }
+}
+
+pub(crate) fn reserved(message: &str) -> ApiError {
+    ApiError::new(StatusCode::FORBIDDEN, "reserved-key", message)
+        .hint("keys that start with `com.roo.` are Roo's own, except routes: com.roo.host:<host>[:<port>]:<scheme>")
+}
+
+/// What a caller sees of a value. Of a route: all but its secrets. Of a certificate: its facts. Of an instance: all. Of
+/// anything else of Roo's own: nothing.
+pub(crate) fn shown(api: &Arc<Api>, key: &Key, entry: &Entry) -> Bytes {
+    match keys::access(key.as_str()) {
+        Access::Ordinary => entry.value.clone(),
+        Access::Route => value::redacted(&entry.value),
+        Access::Reserved if key.as_str().starts_with(keys::INSTANCE_PREFIX) => entry.value.clone(),
+        Access::Reserved => match key.as_str().strip_prefix(keys::CERTIFICATE_PREFIX) {
+            Some(name) => Bytes::from(api.vault.facts_json(name, &entry.value)),
+            None => Bytes::new(),
+        },
+    }
+}
+
+/// As [`shown`], for a read of this one key: an administrator gets a route with its secrets.
+pub(crate) fn shown_alone(api: &Arc<Api>, rights: &Rights, key: &Key, entry: &Entry) -> Bytes {
+    if rights.admin
+        && keys::access(key.as_str()) == Access::Route
+        && let Ok(route) = value::decode(&api.vault, key, &entry.value)
+        && route.has_secrets()
+    {
+        return route.to_json().into();
+    }
+    shown(api, key, entry)
+}
+
+pub(crate) fn bad_path(_: &PathRejection) -> ApiError {
+    unreadable()
+}
+
+fn unreadable() -> ApiError {
+    ApiError::bad_request("bad-key", "the key in the path is not valid UTF-8")
+        .hint("a key is UTF-8 text, percent-encoded where a URL needs it")
+}

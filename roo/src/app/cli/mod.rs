@@ -1,0 +1,231 @@
+//! The command line: `roo run`, `roo dev`, and the commands that call a node's API.
+
+mod agent;
+mod completion;
+mod flags;
+pub(crate) mod usage;
+
+use std::panic;
+use std::process::ExitCode;
+
+use clap::error::ErrorKind;
+use clap::{Parser, Subcommand};
+
+use crate::cli::client;
+use crate::cli::client::{ClientArgs, WithClient};
+use crate::cli::output;
+use crate::error::Failure;
+use crate::features::access::cli::api;
+use crate::features::access::cli::secret;
+use crate::features::access::cli::session;
+use crate::features::access::cli::token;
+use crate::features::bans::cli as ban;
+use crate::features::certs::cli::ca;
+use crate::features::certs::cli::cert;
+use crate::features::cluster::cli::backup;
+use crate::features::cluster::cli::healthcheck;
+use crate::features::cluster::cli::node;
+use crate::features::cluster::cli::rescue;
+use crate::features::cluster::cli::status;
+use crate::features::cluster::cli::upgrade;
+use crate::features::discovery::check;
+use crate::features::discovery::cli::host;
+use crate::features::discovery::cli::lobbyctl;
+use crate::features::discovery::cli::service;
+use crate::features::domains::cli as domain;
+use crate::features::kv::cli::kv;
+use crate::features::kv::cli::lease;
+use crate::features::kv::cli::txn;
+use crate::features::monitor::cli::connections;
+use crate::features::monitor::cli::doctor;
+use crate::features::monitor::cli::notify;
+use crate::features::monitor::cli::requests;
+use crate::features::routes::cli::apply;
+use crate::features::routes::cli::policy;
+use crate::features::routes::cli::route;
+use crate::features::sites::cli as site;
+use flags::Flags;
+
+/// A Raft-clustered HTTPS reverse proxy with ACME, for Docker Swarm and beyond.
+#[derive(Debug, Parser)]
+#[command(name = "roo", version, max_term_width = 110)]
+pub(crate) struct Cli {
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Debug, Subcommand)]
+enum Command {
+    /// Run a node
+    Run(Flags),
+    /// Run a local node with an internal CA, a demo service and a route to it
+    Dev(Flags),
+    /// Run a discovery agent: announces this host and serves the discovery APIs
+    Agent(agent::Args),
+    /// Run a test server that echoes each request
+    Demo {
+        /// The listen address: host:port, :port or a port
+        #[arg(long, value_name = "ADDR", default_value = "127.0.0.1:9001")]
+        listen: String,
+    },
+    /// Show the state of a node and its cluster
+    Status(ClientArgs),
+    /// Check the cluster for common faults, and say how to fix them
+    Doctor(doctor::Args),
+    /// Show the recent failures, then the live requests of all nodes
+    Tail(requests::TailArgs),
+    /// Show the busiest clients, routes and paths of the last five minutes
+    Top(requests::TopArgs),
+    /// Test the notifications about problems
+    Notify(WithClient<notify::Command>),
+    /// Read, write and watch keys
+    Kv(WithClient<kv::Command>),
+    /// Run a transaction: read and write several keys atomically
+    Txn(txn::Args),
+    /// Grant, renew and revoke leases, which make keys expire
+    Lease(WithClient<lease::Command>),
+    /// Add, change, list, pause, roll back and remove routes
+    Route(WithClient<route::Command>),
+    /// Add, change, list and remove named policies, which routes share
+    Policy(WithClient<policy::Command>),
+    /// Publish, list, roll back and remove static sites
+    Site(WithClient<site::Command>),
+    /// Ban addresses and networks, list the bans and remove them
+    Ban(WithClient<ban::Command>),
+    /// Add, list and remove customers' own domains
+    Domain(WithClient<domain::Command>),
+    /// Make the routes and policies match a file
+    Apply(apply::Args),
+    /// Print the routes and policies as a file for `roo apply`
+    Export(apply::export::Args),
+    /// Check a route file, or the Roo labels in Compose files, and show the routes
+    Check(check::Args),
+    /// Register, list, drain and remove service instances
+    Service(WithClient<service::Command>),
+    /// List the hosts that announce themselves, with their labels
+    Host(WithClient<host::Command>),
+    /// Add and remove labels of a node's or agent's host
+    Label(WithClient<host::LabelCommand>),
+    /// List open client connections
+    Connection(WithClient<connections::Command>),
+    /// List upstream instances and their health
+    Upstream(WithClient<connections::Command>),
+    /// List, import, renew and revoke TLS certificates
+    Cert(cert::Noun),
+    /// List, remove, promote and demote cluster nodes
+    Node(WithClient<node::Command>),
+    /// Recover from permanent quorum loss with this node's data
+    Rescue(rescue::Args),
+    /// Restart into the installed binary without refusing connections
+    Upgrade(ClientArgs),
+    /// Back up the store of a running cluster to a file
+    Backup(backup::Backup),
+    /// Restore a backup into a new cluster
+    Restore(backup::Restore),
+    /// Show the internal CA, or print a root certificate
+    Ca(ca::Args),
+    /// Lock the API, so that every call needs a token, or unlock it
+    Api(WithClient<api::Command>),
+    /// Print the root API token, or manage scoped tokens
+    Token(token::Args),
+    /// Revoke single sign-on sessions
+    Session(WithClient<session::Command>),
+    /// Rotate or print the cluster secret
+    Secret(WithClient<secret::Command>),
+    /// Exit with 0 if the node is alive, for container health checks
+    Healthcheck(ClientArgs),
+    /// Print the version, the commit and the feature level
+    Version,
+    /// Print a shell completion script
+    Completion(completion::Args),
+    /// Write a man page for every command
+    #[command(hide = true)]
+    Man(usage::manual::Args),
+}
+
+/// Parses the arguments of the process and does what they say.
+pub(crate) fn main() -> ExitCode {
+    end_when_nobody_reads();
+    if lobbyctl::is_called() {
+        return lobbyctl::main();
+    }
+    let cli = match usage::parse(agent::lobbyd::arguments()) {
+        Ok(cli) => cli,
+        Err(error) if !error.use_stderr() || error.kind() == ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand => {
+            error.exit()
+        }
+        Err(error) => {
+            // It quotes the arguments, which may hold control characters.
+            output::report(error.render());
+            return ExitCode::from(2);
+        }
+    };
+    match run(cli.command) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(failure) => {
+            output::error(&failure);
+            ExitCode::from(failure.code())
+        }
+    }
+}
+
+/// Whoever reads what is printed may have seen enough, as `head` has: then there is nothing left to do. `println!` panics.
+fn end_when_nobody_reads() {
+    let report = panic::take_hook();
+    panic::set_hook(Box::new(move |panic| {
+        let said = panic.payload().downcast_ref::<String>().map_or("", String::as_str);
+        if said.starts_with("failed printing to stdout: Broken pipe") {
+            std::process::exit(0);
+        }
+        report(panic);
+    }));
+}
+
+fn run(command: Command) -> Result<(), Failure> {
+    match command {
+        Command::Run(flags) => crate::app::run(&flags.given),
+        Command::Dev(flags) => crate::app::dev(&flags.given),
+        Command::Agent(args) => agent::run(args),
+        Command::Demo { listen } => crate::app::demo(&listen),
+        Command::Version => {
+            let (version, commit) = (env!("CARGO_PKG_VERSION"), option_env!("ROO_COMMIT").unwrap_or("unknown"));
+            println!("roo {version} (commit {commit}, feature level {})", roo_kv::FEATURE_LEVEL);
+            Ok(())
+        }
+        Command::Apply(args) => client::block_on(apply::run(&args)),
+        Command::Export(args) => client::block_on(apply::export::run(&args)),
+        Command::Check(args) => check::run(&args),
+        Command::Completion(args) => completion::run(&args),
+        Command::Man(args) => usage::manual::run(&args),
+        Command::Api(args) => client::block_on(api::run(&args.client, &args.command)),
+        Command::Session(args) => client::block_on(session::run(&args.client, &args.command)),
+        Command::Token(args) => token::run(&args),
+        Command::Status(args) => client::block_on(status::run(&args)),
+        Command::Doctor(args) => client::block_on(doctor::run(&args)),
+        Command::Tail(args) => client::block_on(requests::tail(&args)),
+        Command::Top(args) => client::block_on(requests::top(&args)),
+        Command::Notify(args) => client::block_on(notify::run(&args.client, &args.command)),
+        Command::Healthcheck(args) => client::block_on(healthcheck::run(&args)),
+        Command::Kv(args) => client::block_on(kv::run(&args.client, &args.command)),
+        Command::Txn(args) => client::block_on(txn::run(&args)),
+        Command::Lease(args) => client::block_on(lease::run(&args.client, &args.command)),
+        Command::Route(args) => client::block_on(route::run(&args.client, &args.command)),
+        Command::Policy(args) => client::block_on(policy::run(&args.client, &args.command)),
+        Command::Site(args) => client::block_on(site::run(&args.client, &args.command)),
+        Command::Domain(args) => client::block_on(domain::run(&args.client, &args.command)),
+        Command::Ban(args) => client::block_on(ban::run(&args.client, &args.command)),
+        Command::Service(args) => client::block_on(service::run(&args.client, &args.command)),
+        Command::Host(args) => client::block_on(host::run(&args.client, &args.command)),
+        Command::Label(args) => client::block_on(host::edit_labels(&args.client, &args.command)),
+        Command::Connection(args) => client::block_on(connections::connections(&args.client, &args.command)),
+        Command::Upstream(args) => client::block_on(connections::upstreams(&args.client, &args.command)),
+        Command::Cert(noun) => client::block_on(cert::run(&noun)),
+        Command::Node(args) => client::block_on(node::run(&args.client, &args.command)),
+        Command::Secret(args) => client::block_on(secret::run(&args.client, &args.command)),
+        Command::Upgrade(args) => client::block_on(upgrade::run(&args)),
+        Command::Rescue(args) => client::block_on(rescue::run(&args)),
+        Command::Backup(args) => client::block_on(backup::backup(&args)),
+        Command::Restore(args) => client::block_on(backup::restore(&args)),
+        Command::Ca(args) => client::block_on(ca::run(&args)),
+    }
+}

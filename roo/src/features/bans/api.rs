@@ -1,0 +1,179 @@
+//! `/roo/v1/bans`: the networks that all nodes refuse.
+
+use std::cmp::Reverse;
+use std::net::IpAddr;
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::extract::rejection::{PathRejection, QueryRejection};
+use axum::extract::{Path, Query, State};
+use axum::http::{HeaderMap, StatusCode};
+use jiff::Timestamp;
+use roo_kv::{Op, OpResult, PutOptions, Txn};
+use roo_proxy::{BanCause, IpNet};
+use serde::Deserialize;
+use serde_json::json;
+
+use crate::api::entry::revision_header;
+use crate::api::{Api, ApiError, Json, Rights, Shared};
+use crate::api::{key, query};
+use crate::features::bans::FEATURE_LEVEL;
+use crate::features::bans::bans::Record;
+use crate::features::bans::model::{Ban, BanAdded, BanList, NewBan};
+use crate::features::monitor::model::explain::Explanation;
+use crate::features::routes::api::route_write;
+use crate::input::address::{client_network, network_text};
+use crate::input::json::{self, JsonDuration};
+use crate::model::Written;
+use crate::store::keys;
+
+const BODY_BYTES_MAX: usize = 8 << 10;
+const REASON_CHARS_MAX: usize = 200;
+const DURATION_MAX: Duration = Duration::from_hours(24 * 3650);
+const MANUAL_MAX: usize = 100_000;
+const LIMIT_DEFAULT: usize = 1000;
+const WARNINGS_MAX: usize = 5;
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct ListQuery {
+    network: Option<String>,
+    cause: Option<Cause>,
+    limit: Option<usize>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "lowercase")]
+enum Cause {
+    Manual,
+    Automatic,
+    CrowdSec,
+}
+
+/// `GET /roo/v1/bans`. It needs no quorum.
+pub(crate) async fn list(
+    State(api): Shared,
+    query: Result<Query<ListQuery>, QueryRejection>,
+) -> Result<Json<BanList>, ApiError> {
+    let Query(ListQuery { network, cause, limit }) = query.map_err(|rejection| query::refusal(&rejection))?;
+    let network = network
+        .map(|text| client_network(&text))
+        .transpose()
+        .map_err(|error| ApiError::bad_request("bad-query", error))?;
+    let cause = cause.map(|cause| match cause {
+        Cause::Manual => BanCause::Manual,
+        Cause::Automatic => BanCause::Automatic,
+        Cause::CrowdSec => BanCause::CrowdSec,
+    });
+    let table = api.bans.table();
+    let of_cause = table.all().filter(|ban| cause.is_none_or(|cause| cause == ban.cause));
+    let mut found: Vec<_> =
+        of_cause.filter(|ban| network.is_none_or(|network| overlap(network, ban.network))).collect();
+    found.sort_by_key(|ban| (ban.cause, Reverse(ban.since)));
+    let bans = found.iter().take(limit.unwrap_or(LIMIT_DEFAULT)).map(|ban| ban.describe()).collect();
+    Ok(Json(BanList { bans, total: found.len() }))
+}
+
+/// `POST /roo/v1/bans`. It replaces a manual ban of the same network.
+pub(crate) async fn add(
+    State(api): Shared,
+    rights: Rights,
+    body: Body,
+) -> Result<(StatusCode, HeaderMap, Json<BanAdded>), ApiError> {
+    let body = api.transit.receive(body, "a ban as JSON", BODY_BYTES_MAX).await?;
+    let NewBan { network, duration, reason } =
+        json::parse(&body).map_err(|error| bad_ban(format!("invalid ban: {error}")))?;
+    let network = client_network(&network).map_err(bad_ban)?;
+    let (duration, reason) = (duration.map(|JsonDuration(duration)| duration), reason.unwrap_or_default());
+    if network.prefix_len() == 0 {
+        return Err(bad_ban(format!("{network} would ban every client")).hint("`roo route pause` stops a route"));
+    }
+    if duration.is_some_and(|duration| duration < Duration::from_secs(1) || duration > DURATION_MAX) {
+        return Err(bad_ban("`for` must be from 1s to 3650d").hint("without it, the ban holds until it is removed"));
+    }
+    if reason.chars().count() > REASON_CHARS_MAX {
+        return Err(bad_ban(format!("the reason must have at most {REASON_CHARS_MAX} characters")));
+    }
+    if api.bans.table().manual_count() >= MANUAL_MAX {
+        return Err(
+            bad_ban(format!("there are {MANUAL_MAX} manual bans already")).hint("remove some, or use an address list")
+        );
+    }
+    route_write::require(&api, FEATURE_LEVEL)?;
+    key::fits(&api)?;
+    let record = Record::new(rights.name(), reason, duration, Timestamp::now());
+    let (key, value) = (keys::ban(BanCause::Manual.as_str(), &network), json!(record).to_string().into());
+    let revision = api.store.put(key, value, PutOptions::default()).await?;
+    api.bans.applied(revision).await;
+    let exempt = [network.network(), network.broadcast()]
+        .into_iter()
+        .find(|address| api.control.is_ban_exempt(BanCause::Manual, *address));
+    let warning =
+        exempt.map(|address| format!("the ban does not affect {address}, which is a trusted proxy or in --ban-exempt"));
+    let ban = record.view(BanCause::Manual, network).describe();
+    let body = BanAdded { written: Written::new(revision, warning.into_iter().collect()), ban };
+    Ok((StatusCode::CREATED, revision_header(revision), Json(body)))
+}
+
+/// `DELETE /roo/v1/bans/{network}`: the manual and the automatic ban of exactly this network.
+pub(crate) async fn remove(
+    State(api): Shared,
+    path: Result<Path<String>, PathRejection>,
+) -> Result<(HeaderMap, Json<Written>), ApiError> {
+    let Path(text) = path.map_err(|rejection| key::bad_path(&rejection))?;
+    let network = client_network(&text).map_err(bad_ban)?;
+    let was_unwritten = api.bans.drop_unwritten(&network);
+    let deletes =
+        [BanCause::Manual, BanCause::Automatic].map(|cause| Op::Delete { key: keys::ban(cause.as_str(), &network) });
+    let outcome = api.store.txn(Txn { success: deletes.into(), ..Txn::default() }).await?;
+    let was_stored = outcome.results.contains(&OpResult::Delete { existed: true });
+    if was_stored {
+        api.bans.applied(outcome.revision).await;
+    }
+    let others = remaining(&api, network);
+    if !was_stored && !was_unwritten {
+        let hint = others.into_iter().next().unwrap_or_else(|| "`roo ban ls` lists the bans".to_owned());
+        return Err(ApiError::not_found(format!("{} has no manual or automatic ban", network_text(network))).hint(hint));
+    }
+    Ok((revision_header(outcome.revision), Json(Written::new(outcome.revision, others))))
+}
+
+/// The bans that still affect `network`, each with the command that ends it.
+fn remaining(api: &Api, network: IpNet) -> Vec<String> {
+    let table = api.bans.table();
+    let others = table.all().filter(|ban| overlap(network, ban.network)).take(WARNINGS_MAX).map(|ban| {
+        let is_address = ban.network.prefix_len() == ban.network.max_prefix_len();
+        let command = match ban.cause {
+            BanCause::CrowdSec if is_address => "cscli decisions delete --ip",
+            BanCause::CrowdSec => "cscli decisions delete --range",
+            _ => "roo ban rm",
+        };
+        let ban = ban.describe();
+        format!("the {ban} remains; `{command} {}` ends it", ban.network)
+    });
+    others.collect()
+}
+
+/// Adds the ban that refuses `client`. Only administrators see its author and its reason.
+pub(crate) fn explain(api: &Api, rights: &Rights, client: Option<IpAddr>, told: &mut Explanation) {
+    let Some(client) = client.map(|client| client.to_canonical()) else { return };
+    let table = api.bans.table();
+    let effective = table.covering(client).filter(|ban| !api.control.is_ban_exempt(ban.cause, client));
+    let Some(longest) = effective.max_by_key(|ban| ban.until.unwrap_or(i64::MAX)).map(|ban| ban.describe()) else {
+        return;
+    };
+    let ban = if rights.admin { longest } else { Ban { by: String::new(), reason: String::new(), ..longest } };
+    told.outcome = "refuse".to_owned();
+    told.why = Some(Some(ban.to_string()));
+    // Only a trusted proxy gets a status.
+    (told.status, told.location, told.refused_by) = (Some(None), None, None);
+    told.ban = Some(ban);
+}
+
+fn overlap(a: IpNet, b: IpNet) -> bool {
+    a.contains(&b) || b.contains(&a)
+}
+
+fn bad_ban(message: impl Into<String>) -> ApiError {
+    ApiError::bad_request("bad-ban", message)
+}

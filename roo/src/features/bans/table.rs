@@ -1,0 +1,206 @@
+//! All bans that a node knows, in memory. Times are Unix seconds, so a ban ends without a write.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use jiff::Timestamp;
+use roo_kv::{Batch, Event, Key, Revision};
+use roo_proxy::{BanCause, IpNet};
+use serde::{Deserialize, Serialize};
+
+use super::decisions::Chunk;
+use crate::features::bans::model::Ban;
+use crate::input::address;
+use crate::store::keys;
+
+pub(super) const CAUSES: [BanCause; 3] = [BanCause::Manual, BanCause::Automatic, BanCause::CrowdSec];
+
+/// Bounds what clients can make every node store.
+const AUTOMATIC_MAX: usize = 20_000;
+
+/// The stored value of a manual or automatic ban, in JSON.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Record {
+    /// A token's name, or a rule.
+    pub(crate) by: String,
+    pub(crate) reason: String,
+    pub(crate) since: i64,
+    pub(crate) until: Option<i64>,
+}
+
+impl Record {
+    /// A ban from `now`. Its end is rounded up.
+    pub(crate) fn new(by: &str, reason: String, duration: Option<Duration>, now: Timestamp) -> Record {
+        let end = |duration| now.saturating_add(duration).unwrap_or(Timestamp::MAX);
+        let until = duration.map(end).map(|end| end.as_second() + i64::from(end.subsec_nanosecond() > 0));
+        Record { by: by.to_owned(), reason, since: now.as_second(), until }
+    }
+
+    pub(crate) fn view(&self, cause: BanCause, network: IpNet) -> BanView<'_> {
+        BanView { network, cause, by: &self.by, reason: &self.reason, since: Some(self.since), until: self.until }
+    }
+}
+
+/// A ban of any cause.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct BanView<'a> {
+    pub(crate) network: IpNet,
+    pub(crate) cause: BanCause,
+    pub(crate) by: &'a str,
+    pub(crate) reason: &'a str,
+    pub(crate) since: Option<i64>,
+    pub(crate) until: Option<i64>,
+}
+
+impl BanView<'_> {
+    fn holds_at(&self, now: i64) -> bool {
+        self.until.is_none_or(|until| now < until)
+    }
+
+    pub(crate) fn describe(&self) -> Ban {
+        let time = |second| Timestamp::from_second(second).unwrap_or(Timestamp::MAX).into();
+        Ban {
+            network: address::network_text(self.network),
+            cause: self.cause.as_str().to_owned(),
+            by: self.by.to_owned(),
+            reason: self.reason.to_owned(),
+            since: self.since.map(time),
+            until: self.until.map(time),
+        }
+    }
+}
+
+#[derive(Default)]
+pub(crate) struct Table {
+    manual: BTreeMap<IpNet, (Record, Revision)>,
+    automatic: BTreeMap<IpNet, (Record, Revision)>,
+    /// Automatic bans of this node that are not stored yet.
+    pub(super) unwritten: BTreeMap<IpNet, Record>,
+    pub(super) chunks: BTreeMap<u8, Arc<Chunk>>,
+    /// The causes that the proxy has yet to be told.
+    pub(super) changed: BTreeSet<BanCause>,
+}
+
+impl Table {
+    pub(super) fn apply(&mut self, batch: Batch) {
+        if batch.reset {
+            (self.manual, self.automatic, self.chunks) = Default::default();
+            self.changed.extend(CAUSES);
+        }
+        for event in batch.events {
+            let (key, entry) = match event {
+                Event::Put { key, entry, .. } => (key, Some(entry)),
+                Event::Delete { key, .. } => (key, None),
+            };
+            if self.set(&key, entry).is_none() {
+                tracing::warn!(%key, "ignoring a stored ban that this release cannot read");
+            }
+        }
+    }
+
+    fn set(&mut self, key: &Key, entry: Option<roo_kv::Entry>) -> Option<()> {
+        let (cause, name) = keys::ban_of(key)?;
+        let cause = CAUSES.into_iter().find(|known| known.as_str() == cause)?;
+        self.changed.insert(cause);
+        if cause == BanCause::CrowdSec {
+            let number = name.parse().ok()?;
+            match entry {
+                Some(entry) => self.chunks.insert(number, Arc::new(postcard::from_bytes(&entry.value).ok()?)),
+                None => self.chunks.remove(&number),
+            };
+            return Some(());
+        }
+        let (network, bans) =
+            (name.parse().ok()?, if cause == BanCause::Manual { &mut self.manual } else { &mut self.automatic });
+        match entry {
+            Some(entry) => bans.insert(network, (serde_json::from_slice(&entry.value).ok()?, entry.mod_revision)),
+            None => bans.remove(&network),
+        };
+        Some(())
+    }
+
+    /// Adds an automatic ban. Returns `None` if the network has one, and otherwise whether there was room.
+    pub(super) fn add_automatic(&mut self, network: IpNet, record: Record) -> Option<bool> {
+        let known = self.unwritten.get(&network).or(self.automatic.get(&network).map(|(record, _)| record));
+        if known.is_some_and(|known| known.until > Some(record.since)) {
+            return None;
+        }
+        let has_room = self.automatic.len() + self.unwritten.len() < AUTOMATIC_MAX;
+        if has_room {
+            self.unwritten.insert(network, record);
+            self.changed.insert(BanCause::Automatic);
+        }
+        Some(has_room)
+    }
+
+    /// The bans of one cause that hold at `now`.
+    pub(super) fn of(&self, cause: BanCause, now: i64) -> impl Iterator<Item = BanView<'_>> {
+        let bans: Box<dyn Iterator<Item = BanView<'_>>> = match cause {
+            BanCause::Manual => Box::new(views(&self.manual, cause)),
+            BanCause::Automatic => {
+                let stored = views(&self.automatic, cause).filter(|ban| !self.unwritten.contains_key(&ban.network));
+                Box::new(stored.chain(self.unwritten.iter().map(move |(network, record)| record.view(cause, *network))))
+            }
+            _ => Box::new(self.chunks.values().flat_map(|chunk| chunk.views())),
+        };
+        bans.filter(move |ban| ban.holds_at(now))
+    }
+
+    /// The bans that hold now, manual ones first.
+    pub(crate) fn all(&self) -> impl Iterator<Item = BanView<'_>> {
+        let now = Timestamp::now().as_second();
+        CAUSES.into_iter().flat_map(move |cause| self.of(cause, now))
+    }
+
+    /// The bans that hold now and cover `address`.
+    pub(crate) fn covering(&self, address: IpAddr) -> impl Iterator<Item = BanView<'_>> {
+        self.all().filter(move |ban| ban.network.contains(&address))
+    }
+
+    pub(crate) fn manual_count(&self) -> usize {
+        self.manual.len()
+    }
+
+    /// The keys and revisions of the manual and automatic bans that have ended.
+    pub(super) fn ended(&self, now: i64) -> impl Iterator<Item = (Key, Revision)> {
+        let stored = [(BanCause::Manual, &self.manual), (BanCause::Automatic, &self.automatic)];
+        stored.into_iter().flat_map(move |(cause, bans)| {
+            let ended = bans.iter().filter(move |(_, (record, _))| record.until.is_some_and(|until| until <= now));
+            ended.map(move |(network, (_, revision))| (keys::ban(cause.as_str(), network), *revision))
+        })
+    }
+}
+
+fn views(bans: &BTreeMap<IpNet, (Record, Revision)>, cause: BanCause) -> impl Iterator<Item = BanView<'_>> {
+    bans.iter().map(move |(network, (record, _))| record.view(cause, *network))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::Ipv4Addr;
+
+    use super::*;
+
+    fn record(now: i64) -> Record {
+        let now = Timestamp::from_second(now).expect("a time");
+        Record::new("a", String::new(), Some(Duration::from_millis(1500)), now)
+    }
+
+    fn network(number: u32) -> IpNet {
+        IpAddr::from(Ipv4Addr::from_bits(number)).into()
+    }
+
+    #[test]
+    fn a_flood_of_automatic_bans_is_bounded_and_evicts_nothing() {
+        let mut table = Table::default();
+        table.manual.insert(network(0), (record(100), Revision(1)));
+        let added = (0..100_000).filter(|number| table.add_automatic(network(*number), record(100)) == Some(true));
+        assert_eq!(added.count(), AUTOMATIC_MAX);
+        assert_eq!(table.add_automatic(network(0), record(101)), None);
+        let counts = |now| CAUSES.map(|cause| table.of(cause, now).count());
+        assert_eq!((counts(101), counts(102)), ([1, AUTOMATIC_MAX, 0], [0, 0, 0]));
+        assert_eq!((table.ended(101).count(), table.ended(102).count()), (0, 1));
+    }
+}

@@ -1,0 +1,4 @@
+//! The commands.
+
+pub(crate) mod ca;
+pub(crate) mod cert;

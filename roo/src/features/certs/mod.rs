@@ -1,0 +1,88 @@
+//! TLS certificates: loading them into the proxy, importing them, and connecting the ACME issuer to the store.
+
+pub(crate) mod api;
+mod certificates;
+mod challenges;
+pub(crate) mod cli;
+pub(crate) mod client_certificates;
+mod directory;
+pub(crate) mod import;
+pub(crate) mod model;
+pub(crate) mod on_demand;
+pub(crate) mod requests;
+pub(crate) mod status;
+mod sticky_key;
+mod tickets;
+
+use std::sync::Arc;
+
+use roo_acme::{Issuer, Names, Settings};
+use tokio::sync::{mpsc, watch};
+
+use self::client_certificates::ClientCertificateBook;
+use self::on_demand::Visits;
+use self::status::CertificateBook;
+use crate::context::Context;
+use crate::store::vault::Vault;
+
+/// Names asked for in handshakes that wait to be passed on to the issuer.
+const NUDGES_MAX: usize = 64;
+
+/// What the other subsystems use of the certificates.
+pub(crate) struct Certs {
+    pub(crate) certificates: CertificateBook,
+    pub(crate) client_certificates: ClientCertificateBook,
+    pub(crate) on_demand: Arc<Visits>,
+    pub(crate) issuing: Settings,
+    /// Turns true once the proxy has the stored key of sticky sessions, if there is one.
+    pub(crate) sticky_key_loaded: watch::Receiver<bool>,
+}
+
+/// Starts everything but the issuer, which the caller runs once `wanted`, the names that need a certificate, is complete.
+pub(crate) fn start(context: &mut Context<'_>, wanted: watch::Receiver<Names>) -> (Certs, Issuer<Vault>) {
+    let Context { config, store, vault, control, shutdown, tasks, .. } = context;
+    let requests = requests::follow(store, vault.clone());
+    let certificates = certificates::publish(
+        store,
+        vault.clone(),
+        control.clone(),
+        wanted.clone(),
+        requests.clone(),
+        config.authority.clone(),
+        config.visits_max > 0,
+    );
+    tasks.spawn(directory::start(
+        config.certs_dir.clone(),
+        store.clone(),
+        vault.clone(),
+        &certificates,
+        shutdown.clone(),
+    ));
+    tasks.spawn(certificates.clone().warn_of_ends(shutdown.clone()));
+    let client_certificates = client_certificates::publish(store, vault.clone(), control.clone());
+    challenges::publish(store, control.clone());
+    tickets::publish(store, vault.clone(), control.clone());
+    let sticky_key_loaded = sticky_key::publish(store, vault.clone(), control.clone());
+
+    let (urgent, nudges) = mpsc::channel(NUDGES_MAX);
+    let on_demand = Arc::new(Visits {
+        store: store.clone(),
+        vault: vault.clone(),
+        control: control.clone(),
+        authority: config.authority.clone(),
+        wanted: wanted.clone(),
+        have: certificates.inventory(),
+        visited: on_demand::follow(store, certificates.inventory(), config.visits_max),
+        issuer: urgent,
+        resolver: config.acme_resolver,
+        new_max: config.visits_max,
+        desk: on_demand::Desk::default(),
+    });
+    tasks.spawn(on_demand.clone().keep(shutdown.clone()));
+
+    let issuing = Settings { retire_after: config.retire_after, keys: config.keys, ..Settings::default() };
+    let issuer = Issuer::new(vault.clone(), config.authority.clone(), wanted, certificates.inventory(), nudges)
+        .with_wishes(requests)
+        .with_settings(issuing.clone());
+    (Certs { certificates, client_certificates, on_demand, issuing, sticky_key_loaded }, issuer)
+}

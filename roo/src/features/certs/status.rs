@@ -1,0 +1,403 @@
+//! What this node knows about certificates, as it is told to people.
+
+mod selection;
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use aws_lc_rs::digest::{SHA256, digest};
+use jiff::{SignedDuration, Timestamp};
+use roo_acme::{Attempts, Authority, Facts, Inventory, Managed, Names, Renewal, Wish, Wishes, wildcard_above};
+use roo_proxy::HostName;
+use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
+
+pub(crate) use self::selection::Problem;
+use super::directory::FirstImport;
+use crate::features::certs::model::{Certificate, CertificateDetails, Issued, STATES, SecondCertificate};
+use crate::features::monitor::model::explain::ServedCertificate;
+use crate::model::Time;
+use crate::store::vault::Vault;
+
+/// Before its end a certificate that was brought in is told of.
+const ENDING: SignedDuration = SignedDuration::from_hours(14 * 24);
+const WARN_EVERY: SignedDuration = SignedDuration::from_hours(24);
+const LOOK_FOR_ENDS_EVERY: Duration = Duration::from_secs(60);
+
+/// What this node knows about certificates.
+#[derive(Clone)]
+pub(crate) struct CertificateBook {
+    have: watch::Receiver<Inventory>,
+    wanted: watch::Receiver<Names>,
+    wishes: watch::Receiver<Wishes>,
+    authority: Authority,
+    /// Whether visits have names ordered below wildcards that can have no certificate.
+    orders_visited: bool,
+    first_import: Arc<OnceLock<FirstImport>>,
+}
+
+impl CertificateBook {
+    pub(crate) fn new(
+        have: watch::Receiver<Inventory>,
+        wanted: watch::Receiver<Names>,
+        wishes: watch::Receiver<Wishes>,
+        authority: Authority,
+        orders_visited: bool,
+    ) -> Self {
+        Self { have, wanted, wishes, authority, orders_visited, first_import: Arc::default() }
+    }
+
+    /// Whether the store's certificates were read at least once, and those in files were imported.
+    pub(crate) fn is_loaded(&self) -> bool {
+        // Nobody has looked at this receiver. An error means that the store has stopped.
+        self.have.has_changed().unwrap_or(true) && !self.first_import.get().is_some_and(FirstImport::is_running)
+    }
+
+    /// Has [`Self::is_loaded`] wait for `import`.
+    pub(super) fn wait_for_files(&self, import: FirstImport) {
+        self.first_import.get_or_init(|| import);
+    }
+
+    /// How many certificates there are.
+    pub(crate) fn len(&self) -> usize {
+        self.have.borrow().size()
+    }
+
+    /// What is known of the certificate stored under `name`.
+    pub(crate) fn facts(&self, name: &str) -> Option<Facts> {
+        self.have.borrow().get(name).cloned()
+    }
+
+    /// Whether a route needs a certificate for `name`.
+    pub(crate) fn is_wanted(&self, name: &str) -> bool {
+        self.wanted.borrow().contains_key(name)
+    }
+
+    /// Why none will be ordered for `name` as things are set up.
+    pub(crate) fn unprovable(&self, name: &str) -> Option<String> {
+        roo_acme::unprovable(&self.authority, name)
+    }
+
+    /// Names and the end of their certificates, in seconds since 1970.
+    pub(crate) fn not_after(&self) -> Vec<(String, i64)> {
+        self.have.borrow().iter().map(|(name, facts)| (name.clone(), facts.not_after.as_second())).collect()
+    }
+
+    /// How many names are in which state; each state is told.
+    pub(crate) fn states(&self, failed: &BTreeMap<String, Attempts>) -> [(&'static str, usize); 6] {
+        let mut counts = STATES.map(|state| (state, 0));
+        for name in self.names() {
+            let state = self.standing_after(&name, failed.get(&name).cloned(), None).state();
+            if let Some((_, count)) = counts.iter_mut().find(|(known, _)| *known == state) {
+                *count += 1;
+            }
+        }
+        counts
+    }
+
+    /// What went wrong with names that are to be served or have a certificate.
+    pub(crate) async fn failed(&self, vault: &Vault) -> BTreeMap<String, Attempts> {
+        let mut failed = vault.all_attempts().await;
+        failed.retain(|name, attempts| attempts.failures > 0 && (self.is_wanted(name) || self.facts(name).is_some()));
+        failed
+    }
+
+    /// One object per name.
+    pub(crate) async fn rows(&self, names: &[String], vault: &Vault) -> Vec<Certificate> {
+        let mut rows = Vec::new();
+        for name in names {
+            rows.push(self.standing(name, vault).await.row(name));
+        }
+        rows
+    }
+
+    /// All that is known about `name`; `None` if it has no certificate and needs none.
+    pub(crate) async fn show(&self, name: &str, vault: &Vault, routes: Vec<String>) -> Option<CertificateDetails> {
+        let standing = self.standing(name, vault).await;
+        if standing.facts.is_none() && !standing.wanted {
+            return None;
+        }
+        let (summary, probe) = (standing.row(name), vault.probe(name).await);
+        let mut shown = CertificateDetails { summary, routes, probe, ..Default::default() };
+        let Some(certificate) = vault.certificate(name).await else { return Some(shown) };
+        if let Some(second) = certificate.beside()
+            && let Ok(details) = second.details()
+        {
+            shown.second = Some(SecondCertificate {
+                fingerprint_sha256: fingerprint(&details.leaf),
+                key: details.key,
+                serial: second.serial.clone(),
+                not_after: second.not_after.into(),
+            });
+        }
+        if let Ok(details) = certificate.details() {
+            shown.fingerprint_sha256 = Some(fingerprint(&details.leaf));
+            (shown.key, shown.chain_length) = (Some(details.key), Some(details.chain_len));
+        }
+        Some(shown)
+    }
+
+    /// Which certificate answers for a host, or why there is none.
+    pub(crate) async fn explain(&self, host: &HostName, vault: &Vault) -> ServedCertificate {
+        let have = self.have.borrow().clone();
+        if let Some((name, facts)) = served_for(&have, host.as_str()) {
+            return ServedCertificate {
+                state: "ready".to_owned(),
+                name: Some(name.clone()),
+                issuer: Some(facts.issuer.clone()),
+                not_after: Some(facts.not_after.into()),
+                note: None,
+            };
+        }
+        let none = |state: &str, note: &str| ServedCertificate {
+            state: state.into(),
+            note: Some(note.into()),
+            ..Default::default()
+        };
+        let wanted = self.wanted.borrow().clone();
+        let names = [Some(host.to_string()), wildcard_above(host.as_str())];
+        let Some(name) = names.into_iter().flatten().find(|name| wanted.contains_key(name)) else {
+            return none("missing", "no certificate was requested");
+        };
+        if self.orders_visited && name != host.as_str() && self.unprovable(&name).is_some() {
+            return none("missing", "ordered on demand, at the first TLS handshake for the name");
+        }
+        let standing = self.standing(&name, vault).await;
+        none(standing.state(), &standing.note())
+    }
+
+    /// How many certificates that people brought are about to end.
+    pub(crate) fn ending(&self) -> usize {
+        self.have.borrow().values().filter(|facts| is_ending(facts)).count()
+    }
+
+    /// Says once a day which certificates that people brought are about to end.
+    pub(crate) async fn warn_of_ends(self, shutdown: CancellationToken) {
+        let mut said: BTreeMap<String, Timestamp> = BTreeMap::new();
+        while !shutdown.is_cancelled() {
+            let have = self.have.borrow().clone();
+            let now = Timestamp::now();
+            said.retain(|name, at| have.contains_key(name) && now.duration_since(*at) < WARN_EVERY);
+            for (name, facts) in have.iter().filter(|(_, facts)| is_ending(facts)) {
+                if said.insert(name.clone(), now).is_none() {
+                    let not_after = facts.not_after;
+                    tracing::warn!(name, %not_after, "an imported certificate expires soon; import a new one");
+                }
+            }
+            let _ = tokio::time::timeout(LOOK_FOR_ENDS_EVERY, shutdown.cancelled()).await;
+        }
+    }
+
+    /// Waits until there is a certificate for `name`.
+    pub(crate) async fn wait_for(&self, name: &str) {
+        let mut have = self.have.clone();
+        // An error means that the store has stopped: then nobody waits any more.
+        let _ = have.wait_for(|have| have.contains_key(name)).await;
+    }
+
+    /// The facts, to be followed.
+    pub(crate) fn inventory(&self) -> watch::Receiver<Inventory> {
+        self.have.clone()
+    }
+
+    /// Names with a certificate, then those that wait for one.
+    fn names(&self) -> Vec<String> {
+        let (have, wanted) = (self.have.borrow().clone(), self.wanted.borrow().clone());
+        let waiting = wanted.keys().filter(|name| !have.contains_key(*name));
+        have.keys().chain(waiting).cloned().collect()
+    }
+
+    async fn standing(&self, name: &str, vault: &Vault) -> Standing<'_> {
+        let attempts = vault.attempts(name).await.filter(|attempts| attempts.failures > 0);
+        self.standing_after(name, attempts, vault.renewal(name).await)
+    }
+
+    fn standing_after(&self, name: &str, attempts: Option<Attempts>, renewal: Option<Renewal>) -> Standing<'_> {
+        Standing {
+            authority: &self.authority,
+            facts: self.facts(name),
+            wanted: self.is_wanted(name),
+            attempts,
+            renewal,
+            wish: self.wishes.borrow().get(name).cloned(),
+            served_by: self.served_by(name),
+            unprovable: self.unprovable(name),
+        }
+    }
+
+    /// The wildcard whose certificate is served for `name`, for want of a good one of its own.
+    fn served_by(&self, name: &str) -> Option<String> {
+        let have = self.have.borrow().clone();
+        let (served, facts) = served_for(&have, name)?;
+        (served != name && facts.revoked.is_none()).then(|| served.clone())
+    }
+}
+
+/// How things stand for one name.
+struct Standing<'a> {
+    authority: &'a Authority,
+    facts: Option<Facts>,
+    wanted: bool,
+    /// Failures since the last success.
+    attempts: Option<Attempts>,
+    /// The CA's advice.
+    renewal: Option<Renewal>,
+    wish: Option<Wish>,
+    served_by: Option<String>,
+    unprovable: Option<String>,
+}
+
+impl Standing<'_> {
+    /// One of [`STATES`].
+    fn state(&self) -> &'static str {
+        match &self.facts {
+            None if self.served_by.is_some() => "ready",
+            None if self.attempts.is_some() => "failed",
+            None => "waiting",
+            Some(facts) if facts.revoked.is_some() => "revoked",
+            Some(facts) if facts.not_after <= Timestamp::now() => "expired",
+            Some(_) if self.wanted => "ready",
+            Some(_) => "unused",
+        }
+    }
+
+    /// What a person should know, in a line.
+    fn note(&self) -> String {
+        if let Some(attempts) = &self.attempts {
+            let next = Timestamp::from_second(attempts.next_at.as_second()).unwrap_or(attempts.next_at);
+            let times = if attempts.failures == 1 { "once" } else { &format!("{} times", attempts.failures) };
+            return format!("failed {times}, next try {next}: {}", attempts.last_error);
+        }
+        if let Some(why) = self.unprovable.as_ref().filter(|_| self.facts.is_none() && self.served_by.is_none()) {
+            return why.clone();
+        }
+        match &self.wish {
+            Some(Wish { revoke: Some(_), .. }) => "to be revoked".to_owned(),
+            Some(_) => "to be renewed".to_owned(),
+            None if self.facts.as_ref().is_some_and(is_ending) => "expires soon: import a new one".to_owned(),
+            None => self.served_by.as_ref().map(|name| format!("served by {name}")).unwrap_or_default(),
+        }
+    }
+
+    fn row(&self, name: &str) -> Certificate {
+        let issued = self.facts.clone().map(|facts| Issued {
+            renew_at: self.renew_at(name, &facts).map(Time::from),
+            names: facts.names,
+            issuer: facts.issuer,
+            source: facts.authority,
+            managed: facts.managed,
+            not_before: facts.not_before.into(),
+            not_after: facts.not_after.into(),
+            serial: facts.serial,
+            revoked: facts.revoked,
+        });
+        let attempts = self.attempts.as_ref();
+        Certificate {
+            name: name.to_owned(),
+            state: self.state().to_owned(),
+            note: self.note(),
+            issued,
+            failures: attempts.map_or(0, |attempts| attempts.failures),
+            next_try: attempts.map(|attempts| attempts.next_at.into()),
+            last_error: attempts.map(|attempts| attempts.last_error.clone()),
+            last_error_at: attempts.map(|attempts| attempts.last_at.into()),
+            asked: self.wish.clone().map(Wish::told),
+            served_by: self.served_by.clone(),
+        }
+    }
+
+    /// When another one is ordered, if nothing happens before.
+    fn renew_at(&self, name: &str, facts: &Facts) -> Option<Timestamp> {
+        let is_renewed = self.wanted && facts.revoked.is_none_or(|revoked| revoked.renew);
+        is_renewed.then(|| roo_acme::replace_at(self.authority, name, facts, self.renewal.as_ref()))
+    }
+}
+
+/// The certificate that is served for `name`, behind the name it is stored under: its own, else that of the wildcard
+/// above it.
+fn served_for<'a>(have: &'a Inventory, name: &str) -> Option<(&'a String, &'a Facts)> {
+    let now = Timestamp::now();
+    let is_served = |(_, facts): &(&String, &Facts)| facts.is_served(now);
+    let own = have.get_key_value(name).filter(is_served);
+    own.or_else(|| have.get_key_value(&wildcard_above(name)?).filter(is_served))
+}
+
+/// The SHA-256 digest, as programs show it: upper-case hexadecimal, colons between.
+fn fingerprint(leaf: &[u8]) -> String {
+    let bytes = digest(&SHA256, leaf);
+    bytes.as_ref().iter().map(|byte| format!("{byte:02X}")).collect::<Vec<_>>().join(":")
+}
+
+/// Whether a certificate that was brought in is in its last two weeks, or the last third of a short life.
+fn is_ending(facts: &Facts) -> bool {
+    let life = facts.not_after.duration_since(facts.not_before);
+    is_imported(facts) && facts.not_after.duration_since(Timestamp::now()) < ENDING.min(life / 3)
+}
+
+/// Whether a certificate was brought in by a person, who sees to its end.
+pub(crate) fn is_imported(facts: &Facts) -> bool {
+    facts.managed == Managed::Import
+}
+
+#[cfg(test)]
+mod tests {
+    use roo_acme::{Reason, Revoked};
+
+    use super::*;
+
+    const DAY: SignedDuration = SignedDuration::from_hours(24);
+
+    /// From a CA that browsers trust, for 90 days.
+    fn ending(not_after: Timestamp) -> Facts {
+        Facts {
+            names: Vec::new(),
+            authority: roo_acme::LETS_ENCRYPT_PRODUCTION.to_owned(),
+            issuer: String::new(),
+            not_before: not_after - DAY * 90,
+            not_after,
+            serial: String::new(),
+            managed: Managed::default(),
+            revoked: None,
+        }
+    }
+
+    /// With these certificates, all of them wanted.
+    fn book<const N: usize>(certificates: [(&str, Facts); N]) -> CertificateBook {
+        let (mut have, mut wanted) = (Inventory::default(), Names::default());
+        for (name, facts) in certificates {
+            have.insert_mut(name.to_owned(), facts);
+            wanted.insert_mut(name.to_owned(), None);
+        }
+        let (have, wanted) = (watch::channel(have).1, watch::channel(wanted).1);
+        CertificateBook::new(have, wanted, watch::channel(Wishes::default()).1, Authority::Internal, false)
+    }
+
+    #[test]
+    fn a_wildcard_serves_a_name_whose_own_certificate_is_over() {
+        let now = Timestamp::now();
+        let good = ending(now + DAY);
+        let revoked = |renew| {
+            let revoked = Some(Revoked { at: now, reason: Reason::Unspecified, renew });
+            Facts { revoked, ..good.clone() }
+        };
+        let (name, wildcard) = ("a.shop.example", "*.shop.example");
+        let cases = [(good.clone(), name), (ending(now), wildcard), (revoked(true), name), (revoked(false), wildcard)];
+        for (own, by) in cases {
+            let book = book([(name, own.clone()), (wildcard, good.clone())]);
+            let served = served_for(&book.have.borrow(), name).map(|(served, _)| served.clone());
+            assert_eq!(served.as_deref(), Some(by), "{own:?}");
+            assert_eq!(book.served_by(name).as_deref(), Some(by).filter(|by| *by != name), "{own:?}");
+        }
+    }
+
+    #[test]
+    fn a_certificate_that_waits_for_a_lesser_authority_is_renewed_in_its_last_hour() {
+        let not_after = Timestamp::now() + DAY;
+        let row = book([("a.example", ending(not_after))]).standing_after("a.example", None, None).row("a.example");
+        assert_eq!(
+            row.issued.and_then(|issued| issued.renew_at),
+            Some((not_after - SignedDuration::from_hours(1)).into())
+        );
+    }
+}

@@ -1,0 +1,148 @@
+//! `/roo/v1/status`: a node and its cluster at a glance.
+
+use axum::Json;
+use axum::extract::State;
+use axum::http::HeaderMap;
+use axum::http::header::ALLOW;
+use axum::response::IntoResponse;
+use roo_kv::Phase;
+
+use super::{legacy, nodes};
+use crate::api::{Api, Rights, Shared};
+use crate::features::cluster::model::status::{Disk, Listener, Ports, Snapshot, Status};
+use crate::features::discovery::model::{DockerView, Swarm};
+use crate::model::{Id, name_of};
+use crate::store::keys;
+
+/// `OPTIONS /roo/v1`.
+pub(crate) async fn options(State(api): Shared, request: HeaderMap) -> impl IntoResponse {
+    (api.legacy.cors_headers(&request), [(ALLOW, "GET, PUT, POST, DELETE, OPTIONS")])
+}
+
+/// `GET /roo/v1/status`.
+pub(crate) async fn show(State(api): Shared, rights: Rights) -> Json<Status> {
+    let (status, levels) = (api.store.status(), api.store.feature_levels());
+    let (state, waiting_for) = match &status.phase {
+        Phase::Forming { waiting_for } => ("forming", Some(waiting_for.clone())),
+        Phase::Ready => ("ready", None),
+        Phase::NoLeader => ("no-leader", status.quorum_advice().map(|advice| format!("a leader: {advice}"))),
+        Phase::Failed { reason } => ("failed", Some(reason.clone())),
+        _ => ("unknown", None),
+    };
+    // The first of each name: it is the last to be put in.
+    let listeners =
+        api.listeners.iter().rev().map(|(name, address)| ((*name).to_owned(), address.to_string())).collect();
+    let of =
+        |voter: bool| -> Vec<_> { status.members.iter().filter(|m| m.voter == voter).map(|m| Id::of(m.id)).collect() };
+    let footprint = api.store.footprint().await;
+    let snapshot = footprint.newest_snapshot.map(|snapshot| Snapshot {
+        index: snapshot.index,
+        bytes: snapshot.bytes,
+        taken: nodes::milliseconds(snapshot.taken),
+    });
+    let swarm = match &api.swarm {
+        Some(swarm) => Some(within_scope(swarm.summary().await, &rights)),
+        None => None,
+    };
+    let connections = api.control.stats().connections;
+    Json(Status {
+        node: Id::of(status.node_id),
+        process: std::process::id(),
+        version: env!("CARGO_PKG_VERSION").to_owned(),
+        state: state.to_owned(),
+        waiting_for,
+        awaiting_restore: crate::features::cluster::restore::is_awaited(),
+        api_locked: Some(api.lock.is_locked()),
+        cluster: status.cluster_id.map(Id::of),
+        feature_level: levels.cluster,
+        role: name_of(status.role),
+        leader: status.leader.map(Id::of),
+        term: status.term,
+        last_log: status.last_log,
+        committed: status.committed,
+        applied: status.applied,
+        snapshot: status.snapshot,
+        last_snapshot: snapshot,
+        disk: Disk { log: footprint.log, snapshots: footprint.snapshots, state: footprint.state },
+        voters: of(true),
+        learners: of(false),
+        revision: status.revision.0,
+        disk_full: status.disk_full,
+        address: status.address.clone(),
+        started: status.started,
+        listeners,
+        addresses: addresses(&api),
+        ports: if rights.may_list(keys::ROUTE_PREFIX) { ports(&api) } else { Ports::default() },
+        nodes: nodes::rows(&status, &levels),
+        routes: route_count(&api, &rights),
+        route_warnings: api.routes.state().all_warnings(|key| rights.may_read(key.as_str())),
+        certificates: certificate_count(&api, &rights),
+        connections,
+        issuer: api.vault.issuer().await,
+        swarm,
+        legacy: legacy::status(&api, &rights, &status, connections),
+    })
+}
+
+/// The routes that the caller may list.
+fn route_count(api: &Api, rights: &Rights) -> usize {
+    match rights.may_list(keys::ROUTE_PREFIX) {
+        true => api.routes.len(),
+        false => api.routes.state().routes.iter().filter(|(key, _)| rights.may_list(key.as_str())).count(),
+    }
+}
+
+fn certificate_count(api: &Api, rights: &Rights) -> usize {
+    match rights.limits_lists {
+        true => api.certificates.not_after().iter().filter(|(name, _)| rights.may_list_certificate(name)).count(),
+        false => api.certificates.len(),
+    }
+}
+
+/// A Docker service's entries show its tasks and routes of any host, so they need the right to both.
+fn within_scope(mut swarm: Swarm, rights: &Rights) -> Swarm {
+    let is_listed = |service: &str| rights.may_list(keys::ROUTE_PREFIX) && rights.may_list_service(service);
+    // Every field is named, so that a new list cannot be forgotten.
+    if let Some(DockerView {
+        services,
+        containers,
+        problems,
+        conflicts,
+        outages,
+        synced_at: _,
+        tasks_error: _,
+        writer: _,
+    }) = &mut swarm.view
+    {
+        [services, containers].into_iter().for_each(|list| list.retain(|service| is_listed(&service.name)));
+        [problems, conflicts].into_iter().for_each(|list| list.retain(|problem| is_listed(&problem.service)));
+        outages.retain(|outage| is_listed(&outage.service));
+    }
+    swarm
+}
+
+/// All that is listened on from start to end.
+fn addresses(api: &Api) -> Vec<Listener> {
+    api.listeners.iter().map(|(name, address)| Listener::new(name, address, None)).collect()
+}
+
+/// The ports that routes name besides, and what is in the way of those that are not listened on.
+fn ports(api: &Api) -> Ports {
+    let ports = api.control.ports();
+    let mut failed: Vec<_> = ports
+        .failed
+        .iter()
+        .map(|fault| Listener::new(fault.scheme.as_str(), fault.address, Some(fault.reason.to_string())))
+        .collect();
+    let mut open = ports.open.clone();
+    for port in api.control.stream_ports() {
+        match port.error {
+            Some(error) => failed.push(Listener::new(port.transport.as_str(), port.address, Some(error))),
+            None if open.contains(&port.address) => {}
+            None => open.push(port.address),
+        }
+    }
+    let unpublished = api.monitor.unpublished_ports().into_iter();
+    failed.extend(unpublished.map(|port| Listener::new(port.listener, port.address, Some(port.error()))));
+    Ports { open: open.iter().map(ToString::to_string).collect(), failed }
+}

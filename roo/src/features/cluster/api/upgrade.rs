@@ -1,0 +1,20 @@
+//! `/roo/v1/upgrade`: another process takes over from this one.
+
+use axum::extract::State;
+use axum::http::StatusCode;
+use tokio::sync::oneshot;
+
+use crate::api::{ApiError, Json, Shared};
+use crate::features::cluster::model::Upgraded;
+use crate::model::OK;
+
+/// `POST /roo/v1/upgrade`. Answered once the next process has the listening sockets; the store goes over after that.
+pub(crate) async fn upgrade(State(api): Shared) -> Result<Json<Upgraded>, ApiError> {
+    let stopping = || ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "stopping", "this node is stopping");
+    let (request, answer) = oneshot::channel();
+    api.upgrades.send(request).await.map_err(|_| stopping())?;
+    match answer.await.map_err(|_| stopping())? {
+        Ok(version) => Ok(Json(Upgraded { ok: OK, process: std::process::id(), version })),
+        Err(reason) => Err(ApiError::new(StatusCode::CONFLICT, "no-upgrade", reason)),
+    }
+}

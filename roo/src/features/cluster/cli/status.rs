@@ -1,0 +1,135 @@
+//! `roo status`.
+
+use std::fmt::Write;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use crate::cli::client::ClientArgs;
+use crate::cli::output;
+use crate::cli::response::cells;
+use crate::error::Failure;
+use crate::features::cluster::model::Node;
+use crate::features::cluster::model::status::{Disk, Status};
+
+pub(crate) async fn run(client: &ClientArgs) -> Result<(), Failure> {
+    client.print(&client.get("/roo/v1/status").await?, |status| print!("{}", render(status)));
+    Ok(())
+}
+
+/// The status as text. Nothing is shortened: some values are messages with a fix.
+fn render(status: &Status) -> String {
+    let Status { node, version, state, waiting_for, cluster, role, leader, term, revision, swarm, .. } = status;
+    // Nodes from before feature levels send none.
+    let level = Some(status.feature_level).filter(|level| *level > 0);
+    let names = ["node", "version", "state", "waiting for", "cluster", "level", "role", "leader", "term", "revision"];
+    let values = cells![node, version, state, waiting_for, cluster, level, role, leader, term, revision];
+    let mut lines: Vec<_> = names.into_iter().zip(values).filter(|(_, text)| !text.is_empty()).collect();
+    let counts = cells![status.routes, status.certificates, status.connections];
+    lines.extend(["routes", "certificates", "connections"].into_iter().zip(counts));
+    lines.extend(swarm.as_ref().map(|swarm| ("swarm", swarm.state.clone())));
+    if status.awaiting_restore {
+        lines.push(("restore", "awaited; no certificates are ordered until `roo restore` has run".to_owned()));
+    }
+    lines.extend(status.api_locked.map(|is_locked| {
+        let text = if is_locked { "locked" } else { "not locked; `roo api lock` makes every call need a token" };
+        ("api", text.to_owned())
+    }));
+    lines.push(("disk", disk(status)));
+    for port in &status.ports.failed {
+        let error = port.error.as_deref().unwrap_or_default();
+        lines.push(("no port", format!("{} for {}: {error}", port.address, port.listener)));
+    }
+    if let Some(view) = swarm.as_ref().and_then(|swarm| swarm.view.as_ref()) {
+        let labels = view.problems.iter().chain(&view.conflicts).map(|it| ("label", &it.service, &it.message));
+        let all = labels.chain(view.outages.iter().map(|it| ("down", &it.service, &it.message)));
+        lines.extend(all.map(|(name, service, message)| (name, format!("service {service}: {message}"))));
+    }
+    lines.extend(status.route_warnings.iter().map(|text| ("warning", text.clone())));
+    let voters = output::counted(status.voters.len(), "voter");
+    let learners = output::counted(status.learners.len(), "learner");
+    lines.push(("nodes", format!("{}: {voters}, {learners}", status.nodes.len())));
+
+    let mut text = String::new();
+    for (name, value) in lines {
+        let _ = writeln!(text, "{:<14}{}", format!("{name}:"), output::printable(&value));
+    }
+    let is_upgrading = status.nodes.iter().filter_map(|node| node.feature_level).any(|own| Some(own) != level);
+    for node in &status.nodes {
+        let level = node.feature_level.filter(|_| is_upgrading).map(|level| format!(", level {level}"));
+        let _ = writeln!(text, "  {}{}", member(node), level.unwrap_or_default());
+    }
+    text
+}
+
+fn disk(Status { disk: Disk { log, state, snapshots }, last_snapshot, .. }: &Status) -> String {
+    let last = last_snapshot.as_ref().map_or("none yet".to_owned(), |last| format!("at entry {}", last.index));
+    format!("log {}, state {}, snapshots {} ({last})", bytes(*log), bytes(*state), bytes(*snapshots))
+}
+
+/// A member in a line: who, where, its part, and what is the matter with it.
+fn member(node: &Node) -> String {
+    let mut line = output::printable(&format!("{}  {}  {}", node.id, node.address, node.role));
+    if node.held {
+        line.push_str(", held");
+    }
+    if let Some(behind) = node.behind.filter(|behind| *behind > 0) {
+        let _ = write!(line, ", {behind} entries behind");
+    }
+    if node.state == "unreachable" {
+        line.push_str(", unreachable");
+        if let Some(at) = node.last_heard {
+            let _ = write!(line, " for {} s", now().saturating_sub(at) / 1000);
+        }
+    }
+    line
+}
+
+/// Milliseconds since 1970.
+fn now() -> u64 {
+    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
+}
+
+fn bytes(count: u64) -> String {
+    let mut unit = 0;
+    let mut rest = count;
+    while rest >= 10 * 1024 && unit < 3 {
+        rest /= 1024;
+        unit += 1;
+    }
+    format!("{rest} {}", ["B", "KiB", "MiB", "GiB"][unit])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn a_member_is_told_with_what_is_the_matter() {
+        let node = json!({ "id": "00ab", "address": "10.0.0.1:6300", "role": "learner", "state": "reachable",
+            "held": true, "behind": 7 });
+        assert_eq!(
+            member(&serde_json::from_value(node).expect("a node")),
+            "00ab  10.0.0.1:6300  learner, held, 7 entries behind"
+        );
+        let node = json!({ "id": "00ab", "address": "a:1", "role": "voter", "state": "unreachable", "behind": 0 });
+        assert_eq!(member(&serde_json::from_value(node).expect("a node")), "00ab  a:1  voter, unreachable");
+    }
+
+    #[test]
+    fn quorum_loss_and_failing_services_are_printed_in_full() {
+        let advice = "quorum is lost; ".repeat(100);
+        let status = json!({ "state": "no-leader", "waiting_for": advice, "leader": null, "awaiting_restore": true,
+            "swarm": { "outages": [{ "service": "shop", "message": "No such image: \u{1b}x" }] } });
+        let text = render(&serde_json::from_value(status).expect("a status"));
+        for part in [&advice, "restore:      awaited", "down:         service shop: No such image: \\u{1b}x\n"] {
+            assert!(text.contains(part), "{text}");
+        }
+        assert!(!text.contains("leader:"), "{text}");
+    }
+
+    #[test]
+    fn sizes_have_units() {
+        assert_eq!([bytes(0), bytes(10_239), bytes(10_240), bytes(64 << 20)], ["0 B", "10239 B", "10 KiB", "64 MiB"]);
+    }
+}

@@ -1,0 +1,117 @@
+//! The status of a node and its cluster.
+
+use std::collections::BTreeMap;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::Node;
+use crate::features::discovery::model::Swarm;
+use crate::model::Id;
+
+/// The capitalized fields are those of legacy Roo.
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub(crate) struct Status {
+    pub(crate) node: Id,
+    /// The process ID.
+    pub(crate) process: u32,
+    pub(crate) version: String,
+    #[schemars(extend("enum" = ["forming", "ready", "no-leader", "failed", "unknown"]))]
+    pub(crate) state: String,
+    /// Why the node is not ready.
+    pub(crate) waiting_for: Option<String>,
+    pub(crate) awaiting_restore: bool,
+    /// Whether every call needs a token. Version 0.1.0 has no such lock.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) api_locked: Option<bool>,
+    pub(crate) cluster: Option<Id>,
+    pub(crate) feature_level: u8,
+    #[schemars(extend("enum" = ["leader", "follower", "candidate", "learner"]))]
+    pub(crate) role: String,
+    pub(crate) leader: Option<Id>,
+    pub(crate) term: u64,
+    pub(crate) last_log: Option<u64>,
+    pub(crate) committed: Option<u64>,
+    pub(crate) applied: Option<u64>,
+    pub(crate) snapshot: Option<u64>,
+    pub(crate) last_snapshot: Option<Snapshot>,
+    pub(crate) disk: Disk,
+    pub(crate) voters: Vec<Id>,
+    pub(crate) learners: Vec<Id>,
+    pub(crate) revision: u64,
+    pub(crate) disk_full: bool,
+    /// The Raft address.
+    pub(crate) address: String,
+    /// Unix milliseconds.
+    pub(crate) started: u64,
+    /// The first address of each listener.
+    pub(crate) listeners: BTreeMap<String, String>,
+    pub(crate) addresses: Vec<Listener>,
+    pub(crate) ports: Ports,
+    pub(crate) nodes: Vec<Node>,
+    pub(crate) routes: usize,
+    pub(crate) route_warnings: Vec<String>,
+    pub(crate) certificates: usize,
+    pub(crate) connections: usize,
+    /// The node that orders certificates.
+    pub(crate) issuer: Option<String>,
+    pub(crate) swarm: Option<Swarm>,
+    // Last, because Go matches keys regardless of case and keeps the last value: `Started` must follow `started`.
+    #[serde(flatten)]
+    pub(crate) legacy: LegacyStatus,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default, rename_all = "PascalCase")]
+pub(crate) struct LegacyStatus {
+    pub(crate) client: String,
+    pub(crate) binding: String,
+    pub(crate) conns: usize,
+    #[serde(rename = "ReplicaID")]
+    pub(crate) replica_id: u64,
+    #[serde(rename = "ShardID")]
+    pub(crate) shard_id: u64,
+    pub(crate) hosts: Vec<String>,
+    /// Unix nanoseconds.
+    pub(crate) instantiated: u64,
+    /// Unix nanoseconds.
+    pub(crate) started: u64,
+}
+
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub(crate) struct Snapshot {
+    pub(crate) index: u64,
+    pub(crate) bytes: u64,
+    /// Unix milliseconds.
+    pub(crate) taken: Option<u64>,
+}
+
+/// In bytes.
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub(crate) struct Disk {
+    pub(crate) log: u64,
+    pub(crate) snapshots: u64,
+    pub(crate) state: u64,
+}
+
+/// The ports that routes name.
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub(crate) struct Ports {
+    pub(crate) open: Vec<String>,
+    pub(crate) failed: Vec<Listener>,
+}
+
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub(crate) struct Listener {
+    pub(crate) listener: String,
+    pub(crate) address: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) error: Option<String>,
+}
+
+impl Listener {
+    pub(crate) fn new(listener: &str, address: impl ToString, error: Option<String>) -> Self {
+        Self { listener: listener.to_owned(), address: address.to_string(), error }
+    }
+}

@@ -1,0 +1,57 @@
+//! Users of `--dashboard-host` whom the proxy has logged in with OpenID Connect.
+
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use aws_lc_rs::constant_time::verify_slices_are_equal;
+use axum::http::HeaderMap;
+
+use super::Session;
+use crate::api::{Api, Rights, Scope};
+use crate::features::routes::dashboard::{ISSUER_HEADER, PROOF, PROOF_HEADER};
+
+/// The proxy checks the session at each request. A response that streams ends after this time.
+const REQUEST_LIFETIME: Duration = Duration::from_hours(1);
+
+/// The user of one request.
+pub(super) struct User {
+    issuer: String,
+    subject: String,
+    email: Option<String>,
+    is_admin: bool,
+    seen: SystemTime,
+}
+
+/// The rights of the user in the proxy's headers. `None` unless the request has passed the login: any local process can
+/// reach the listener, and without the login the proxy passes on the client's own headers.
+pub(super) fn rights(api: &Api, headers: &HeaderMap) -> Option<Rights> {
+    let login = api.dashboard.login.as_ref()?;
+    verify_slices_are_equal(headers.get(PROOF_HEADER)?.as_bytes(), PROOF.as_bytes()).ok()?;
+    let text = |name: &str| String::from_utf8(headers.get(name)?.as_bytes().to_vec()).ok();
+    let groups = text("x-forwarded-groups")?;
+    let is_in = |named: &[String]| groups.split(',').any(|group| named.iter().any(|name| name == group));
+    if !is_in(&login.admin_groups) && !is_in(&login.read_groups) {
+        return None;
+    }
+    let user = User {
+        issuer: text(ISSUER_HEADER)?,
+        subject: text("x-forwarded-user")?,
+        email: text("x-forwarded-email"),
+        is_admin: is_in(&login.admin_groups),
+        seen: SystemTime::now(),
+    };
+    user.rights(api).map(|rights| Rights { session: Some(Arc::new(Session::of_user(user))), ..rights })
+}
+
+impl User {
+    /// `None` once the user has been revoked.
+    pub(super) fn rights(&self, api: &Api) -> Option<Rights> {
+        let is_revoked = api.control.is_user_revoked(&self.issuer, &self.subject, self.email.as_deref(), self.seen);
+        if is_revoked || self.seen.elapsed().is_ok_and(|elapsed| elapsed > REQUEST_LIFETIME) {
+            return None;
+        }
+        // Neither form can be the name of a token.
+        let name = self.email.clone().unwrap_or_else(|| format!("oidc:{}", self.subject));
+        Some(if self.is_admin { Rights::all(&name) } else { Rights::within(&name, Scope::All, Scope::none()) })
+    }
+}

@@ -1,0 +1,184 @@
+//! `/etcd/register` and `/etcd/monitor`: a subscription, and a registration that lives as long as the socket.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use axum::extract::rejection::QueryRejection;
+use axum::extract::ws::{Message, WebSocket, close_code};
+use axum::extract::{Query, State};
+use axum::response::Response;
+use bytes::Bytes;
+use futures_util::SinkExt;
+use roo_discovery::registry::{Held, Interest, Subscription};
+use roo_discovery::{Address, Host, Instance, InstanceId, Record, ServiceName, Source};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+
+use super::wire::{self, invalid};
+use crate::api::{ApiError, Rights};
+use crate::features::discovery::api::compat::{Compat, audited, check_write};
+use crate::features::discovery::api::socket::{self, Admission, Handshake};
+use crate::input::quote;
+use crate::store::keys;
+
+/// Clients have nothing to send but pongs.
+const MESSAGE_BYTES_MAX: usize = 4096;
+const PINGS_PER_TTL: u32 = 3;
+/// How often the rights of an idle client are checked.
+const CHECK_INTERVAL: Duration = Duration::from_secs(3);
+
+type Parameters = Vec<(String, String)>;
+
+/// Why a socket is closed.
+enum End {
+    Closed,
+    /// The client has not answered a ping, or read a message, for the TTL.
+    Silent,
+    Slow,
+    Revoked,
+    Invalid(axum::Error),
+    Stopping,
+}
+
+pub(super) async fn register(
+    State(compat): State<Compat>,
+    rights: Rights,
+    query: Result<Query<Parameters>, QueryRejection>,
+    handshake: Result<Handshake, ApiError>,
+) -> Result<Response, ApiError> {
+    let Query(query) = query.map_err(|rejection| invalid(rejection.body_text()))?;
+    let instance = instance(&query)?;
+    let mut services = monitored(&query, &rights)?;
+    services.extend(rights.may_read(&keys::service_prefix(&instance.service)).then(|| instance.service.clone()));
+    let record = Record::from(instance);
+    let allowed = check_write(&rights, &record);
+    let Handshake { upgrade, admission } = match handshake {
+        Ok(handshake) => handshake,
+        Err(refusal) => return Err(allowed.err().unwrap_or(refusal)),
+    };
+    let (registry, change) = (&compat.dialects.registry, audited("put", &record.id()));
+    // First, so that the client receives its own registration.
+    let (subscription, _) = registry.subscribe(Interest::Services(services));
+    let held = allowed.and_then(|()| Ok(registry.hold(record, compat.dialects.ttl)?));
+    admission.audit(change, held.as_ref().err()).await;
+    Ok(serve(compat, Handshake { upgrade, admission }, subscription, Some(held?)))
+}
+
+pub(super) async fn monitor(
+    State(compat): State<Compat>,
+    rights: Rights,
+    query: Result<Query<Parameters>, QueryRejection>,
+    handshake: Result<Handshake, ApiError>,
+) -> Result<Response, ApiError> {
+    let Query(query) = query.map_err(|rejection| invalid(rejection.body_text()))?;
+    let services = monitored(&query, &rights)?;
+    if services.is_empty() {
+        return Err(invalid("the parameter `monitor` is missing").hint("for example /etcd/monitor?monitor=shop,db"));
+    }
+    let (subscription, _) = compat.dialects.registry.subscribe(Interest::Services(services));
+    Ok(serve(compat, handshake?, subscription, None))
+}
+
+fn instance(query: &Parameters) -> Result<Instance, ApiError> {
+    let parameter = |name: &str| {
+        let value = query.iter().find(|(key, _)| key == name).map(|(_, value)| value.trim());
+        value.ok_or_else(|| {
+            invalid(format!("the parameter `{name}` is missing"))
+                .hint("for example /etcd/register?service=shop&ip=10.0.0.7&port=8080")
+        })
+    };
+    let service = wire::service(parameter("service")?)?;
+    let host: Host = parameter("ip")?.parse().map_err(invalid)?;
+    let port = parameter("port")?;
+    let bad_port = || invalid(format!("the port {} is not a number from 1 to 65535", quote(port)));
+    let port = port.parse().ok().filter(|port| *port > 0).ok_or_else(bad_port)?;
+    let id = InstanceId::at(&Source::hound_dog(), &host.to_string(), port);
+    Ok(Instance::new(service, id, Address { host, port }, Source::hound_dog()))
+}
+
+fn monitored(query: &Parameters, rights: &Rights) -> Result<BTreeSet<ServiceName>, ApiError> {
+    let services = wire::services(query.iter().filter(|(key, _)| key == "monitor").map(|(_, list)| list.as_str()))?;
+    services.iter().try_for_each(|service| rights.check_read(&keys::service_prefix(service)))?;
+    Ok(services)
+}
+
+fn serve(
+    compat: Compat,
+    Handshake { upgrade, admission }: Handshake,
+    mut subscription: Subscription,
+    held: Option<Held>,
+) -> Response {
+    let (ttl, scopes) = (compat.dialects.ttl, compat.dialects.registry.scopes());
+    let upgrade = upgrade.max_frame_size(MESSAGE_BYTES_MAX).max_message_size(MESSAGE_BYTES_MAX);
+    upgrade.on_upgrade(move |mut socket| async move {
+        // The callers of an agent have the rights of its token.
+        let revoked = async {
+            while admission.is_valid() && compat.dialects.registry.scopes() == scopes {
+                sleep(CHECK_INTERVAL).await;
+            }
+        };
+        let overflow = subscription.overflow.clone();
+        let end = tokio::select! {
+            biased;
+            () = overflow.cancelled() => End::Slow,
+            () = compat.shutdown.cancelled() => End::Stopping,
+            () = revoked => End::Revoked,
+            end = run(&mut socket, &mut subscription, &admission, ttl) => end,
+        };
+        drop(subscription);
+        if let Some(held) = held {
+            let change = audited("delete", held.id());
+            match end {
+                End::Silent => held.expire(Duration::ZERO),
+                _ => drop(held),
+            }
+            admission.audit(change, None).await;
+        }
+        let (code, reason) = match end {
+            End::Closed => (close_code::NORMAL, String::new()),
+            End::Silent => (close_code::POLICY, format!("no pong for {} s", ttl.as_secs())),
+            End::Slow => (close_code::AGAIN, "the subscriber is too slow; connect again".to_owned()),
+            End::Revoked => (close_code::POLICY, "the token was revoked or has expired".to_owned()),
+            End::Invalid(error) => (close_code::PROTOCOL, format!("invalid frame: {error}")),
+            End::Stopping => (close_code::AWAY, "the server is stopping".to_owned()),
+        };
+        socket::close(socket, code, &reason).await;
+    })
+}
+
+async fn run(socket: &mut WebSocket, subscription: &mut Subscription, admission: &Admission, ttl: Duration) -> End {
+    let (mut heard_at, mut pinged_at) = (Instant::now(), Instant::now());
+    loop {
+        let message = tokio::select! {
+            // A pong that has arrived counts, also if this process was the one that was late.
+            biased;
+            received = socket.recv() => match received {
+                Some(Ok(Message::Close(_))) | None => return End::Closed,
+                Some(Err(error)) => return End::Invalid(error),
+                Some(Ok(_)) => {
+                    heard_at = Instant::now();
+                    // Pongs would pile up for a client that sends pings and does not read.
+                    if timeout(ttl, socket.flush()).await.is_err() {
+                        return End::Silent;
+                    }
+                    continue;
+                }
+            },
+            () = sleep_until(pinged_at + ttl / PINGS_PER_TTL) => {
+                if pinged_at > heard_at && heard_at.elapsed() >= ttl {
+                    return End::Silent;
+                }
+                pinged_at = Instant::now();
+                Message::Ping(Bytes::new())
+            }
+            Some(shared) = subscription.notices.recv() => socket::shared_text(&shared, || wire::message(shared.notice())),
+        };
+        if !admission.is_valid() {
+            return End::Revoked;
+        }
+        match timeout(ttl, socket.send(message)).await {
+            Ok(Ok(())) => {}
+            Ok(Err(_)) => return End::Closed,
+            Err(_) => return End::Silent,
+        }
+    }
+}

@@ -1,0 +1,240 @@
+//! `roo check`: the labels of stack files, read as a node would read them. Asks nobody, but an engine that is named.
+
+mod compose;
+mod dotenv;
+mod entry_points;
+mod files;
+mod interpolate;
+mod labels;
+mod networks;
+mod ports;
+mod print;
+mod route_file;
+mod scope;
+mod service;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+
+use clap::Args as ClapArgs;
+use roo_docker::{
+    Description, EntryPoints, LabelRoute, LabelSources, Problem, Service, SettingValue, Severity, Snapshot,
+    look_at_images,
+};
+use serde_json::json;
+
+use self::compose::Project;
+use crate::cli::client::block_on;
+use crate::cli::output::{self, counted};
+use crate::error::Failure;
+use crate::features::discovery::docker::{Conflict, Held, SOURCE_PREFIX as SWARM_SOURCE_PREFIX, Wishes, rule_of};
+use crate::features::routes::file::Source;
+
+#[derive(Debug, ClapArgs)]
+pub(crate) struct Args {
+    /// Route files, Compose or stack files, or `-` for standard input; later Compose files override earlier ones [default: compose.yml or docker-compose.yml, and its override file]
+    #[arg(value_name = "FILE")]
+    files: Vec<PathBuf>,
+    /// The same as FILE, as in `docker compose -f`
+    #[arg(
+        short = 'f',
+        long = "file",
+        short_alias = 'c',
+        alias = "compose-file",
+        value_name = "FILE",
+        conflicts_with = "files"
+    )]
+    flagged_files: Vec<PathBuf>,
+    /// Read variables from this file; the environment overrides it [default: .env beside the first file]
+    #[arg(long, value_name = "FILE")]
+    env_file: Vec<PathBuf>,
+    /// The stack's name, which prefixes the names of its services [default: the file's `name`, or none]
+    #[arg(long, value_name = "NAME")]
+    stack: Option<String>,
+    /// Ask this Docker daemon which ports the images expose, for example unix:///var/run/docker.sock
+    #[arg(long, value_name = "URL")]
+    docker_host: Option<String>,
+    /// Also read the labels of these proxies, as `roo run` does: traefik, nginx-proxy (comma-separated)
+    #[arg(long, value_name = "PROXIES")]
+    labels_from: Option<LabelSources>,
+    /// What Traefik's entry points mean, as for `roo run`
+    #[arg(long, value_name = "LIST", requires = "labels_from")]
+    traefik_entrypoints: Option<EntryPoints>,
+    /// Also serve the Traefik routers of services without traefik.enable, as for `roo run`
+    #[arg(long, requires = "labels_from")]
+    traefik_exposed_by_default: bool,
+    /// Read the entry points from this static configuration file of Traefik, in YAML or TOML
+    #[arg(long, value_name = "FILE", requires = "labels_from")]
+    traefik_file: Option<PathBuf>,
+    /// Print the equivalent Roo labels as a Compose override file, instead of the routes
+    #[arg(long, requires = "labels_from", conflicts_with = "json")]
+    print_labels: bool,
+    /// Fail on warnings too
+    #[arg(long)]
+    strict: bool,
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+}
+
+/// Prints the routes and the problems.
+///
+/// # Errors
+/// If there are problems: any error, and with `--strict` any warning. A file that can't be read is a fault of usage.
+pub(crate) fn run(args: &Args) -> Result<(), Failure> {
+    let sources = route_file::read(&[&args.files[..], &args.flagged_files].concat())?;
+    if sources.iter().any(route_file::is_route_file) {
+        return route_file::run(args, &sources);
+    }
+    let report = Report::of(args, sources)?;
+    if args.json {
+        output::json(&report.json())
+    } else {
+        if args.print_labels {
+            print::labels(&report.translated)
+        } else {
+            report.print_routes()
+        }
+        report.print_problems();
+    }
+    let count = |severity| report.problems.iter().filter(|problem| problem.severity == severity).count();
+    match (count(Severity::Error), count(Severity::Warning)) {
+        (0, 0) => Ok(()),
+        (0, warnings) if !args.strict => {
+            eprintln!("roo: {}", counted(warnings, "warning"));
+            Ok(())
+        }
+        (errors, warnings) => {
+            Err(Failure::Failed(format!("{}, {}", counted(errors, "error"), counted(warnings, "warning"))))
+        }
+    }
+}
+
+/// What would come into being, and what not.
+struct Report {
+    services: Vec<Service>,
+    problems: Vec<Problem>,
+    /// Remarks that fail no check.
+    notes: Vec<String>,
+    translated: Vec<print::Translated>,
+}
+
+impl Report {
+    fn of(args: &Args, read: Vec<Source>) -> Result<Self, Failure> {
+        let given = [&args.files[..], &args.flagged_files].concat();
+        let files = files::resolve(&given).map_err(Failure::Usage)?;
+        let Project { name, services: declared, ports, mut networks, mut traefiks, mut problems, mut notes } =
+            compose::load(&files, read, &args.env_file, &|name| std::env::var(name).ok())?;
+        if files != given {
+            let names: Vec<String> = files.iter().map(|file| file.display().to_string()).collect();
+            notes.insert(0, format!("checking {}", names.join(", ")));
+        }
+        let entry_points = args.traefik_entrypoints.clone().unwrap_or_default();
+        let entry_points = entry_points.exposed_by_default(args.traefik_exposed_by_default);
+        let sources = LabelSources { entry_points, ..args.labels_from.clone().unwrap_or_default() };
+        problems.retain(|problem| sources.traefik || !labels::is_traefik_label(&problem.label));
+        notes.extend(labels::note(&declared, &sources));
+        let written = declared.clone();
+        let stack = args.stack.clone().or(name);
+        let full = |name: &str| stack.as_ref().map_or_else(|| name.to_owned(), |stack| format!("{stack}_{name}"));
+        for problem in &mut problems {
+            problem.service = full(&problem.service);
+        }
+        let named = |description: Description| Description {
+            name: full(&description.name),
+            stack: stack.clone(),
+            ..description
+        };
+        let mut declared: Vec<Description> = declared.into_iter().map(named).collect();
+        if let Some(host) = &args.docker_host {
+            block_on(async { look_at_images(host, &mut declared).await.map_err(Failure::Failed) })?;
+        }
+        let mut translation = roo_docker::translate(&mut declared, &sources);
+        problems.append(&mut translation.problems);
+        let translated = |service: &Description| {
+            Some(print::Translated::new(service, translation.labels.remove(&full(&service.name))?))
+        };
+        let translated = written.iter().filter_map(translated).collect();
+        let (services, found) = roo_docker::read_labels(declared);
+        problems.extend(found);
+        if let Some(path) = &args.traefik_file {
+            let documents = crate::features::routes::cli::apply::traefik::read(std::slice::from_ref(path))?;
+            if traefiks.is_empty() {
+                traefiks.push(entry_points::Traefik::new("traefik", &[], &BTreeMap::new(), &[]));
+            }
+            traefiks.iter_mut().for_each(|traefik| traefik.read_file(&documents));
+        }
+        for mut traefik in traefiks.into_iter().filter(|_| sources.traefik) {
+            networks.replace_proxy(&traefik.service);
+            traefik.service = full(&traefik.service);
+            problems.extend(traefik.check(&sources.entry_points, &services, &mut notes));
+        }
+        let policies = services.iter().flat_map(|service| &service.routes).flat_map(policies_of);
+        for name in policies.filter(|_| sources.traefik).collect::<BTreeSet<_>>() {
+            notes.push(format!("routes with the policy '{name}' answer 503 until it exists: roo policy add {name} …, or roo apply --from traefik FILE"));
+        }
+        problems.extend(networks.problems(&services, &full));
+        let ports = ports.into_iter().map(|(name, ports)| (full(&name).to_ascii_lowercase(), ports)).collect();
+        problems.extend(ports::problems(&services, &ports));
+        let services = settle(services, &mut problems);
+        problems.sort();
+        problems.dedup();
+        Ok(Self { services, problems, notes, translated })
+    }
+
+    fn json(&self) -> serde_json::Value {
+        let services: Vec<&Service> = self.services.iter().filter(|service| !service.routes.is_empty()).collect();
+        json!({ "services": services, "problems": self.problems, "notes": self.notes })
+    }
+
+    fn print_routes(&self) {
+        let mut rows = Vec::new();
+        for service in &self.services {
+            for route in &service.routes {
+                let to: Vec<&str> = route.to.iter().map(|target| target.url.as_str()).collect();
+                let to = if route.is_closed { "(closed)".to_owned() } else { to.join(" ") };
+                rows.push(vec![route.rule(), to, service.name.clone()]);
+            }
+        }
+        output::table(&["ORIGIN", "TO", "SERVICE"], &rows);
+    }
+
+    fn print_problems(&self) {
+        for Problem { service, message, severity, .. } in &self.problems {
+            let severity = if *severity == Severity::Error { "error" } else { "warning" };
+            eprintln!("{severity}: service {}: {}", output::printable(service), output::printable(message));
+        }
+        for note in &self.notes {
+            eprintln!("note: {}", output::printable(note));
+        }
+    }
+}
+
+/// The named policies of a route.
+fn policies_of(route: &LabelRoute) -> &[String] {
+    match route.settings.iter().find(|setting| setting.field == "policies").map(|setting| &setting.value) {
+        Some(SettingValue::List(names)) => names,
+        _ => &[],
+    }
+}
+
+/// Leaves each service the routes that a node would store for it, closed ones included.
+fn settle(services: Vec<Service>, problems: &mut Vec<Problem>) -> Vec<Service> {
+    let snapshot = Snapshot { services, ..Snapshot::default() };
+    let Wishes { granted, conflicts, warnings, .. } = Wishes::of(SWARM_SOURCE_PREFIX, &snapshot, &Held::new());
+    for (found, severity) in [(conflicts, Severity::Error), (warnings, Severity::Warning)] {
+        let problem = |Conflict { service, label, message, .. }| Problem { service, label, message, severity };
+        problems.extend(found.into_iter().map(problem));
+    }
+    let stored = granted.values().map(|wish| ((wish.service, wish.rule.to_string()), &wish.route));
+    let stored: BTreeMap<_, _> = stored.collect();
+    let settled = |service: &Service| {
+        let as_stored = |asked: &LabelRoute| {
+            let is_closed = stored.get(&(service.name.as_str(), rule_of(asked)))?.settings().closed.is_some();
+            Some(LabelRoute { is_closed, ..asked.clone() })
+        };
+        let routes = service.routes.iter().chain(&service.faulty).filter_map(as_stored).collect();
+        Service { routes, ..service.clone() }
+    };
+    snapshot.services.iter().map(settled).collect()
+}

@@ -1,0 +1,102 @@
+//! `roo check` for the files of `roo apply`.
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+
+use roo_proxy::RouteTable;
+use roo_proxy::policy::MergeError;
+use serde_json::json;
+
+use super::{Args, files};
+use crate::cli::output::{self, counted};
+use crate::error::Failure;
+use crate::features::routes::apply::model::{EntryKind, EntryProblem};
+use crate::features::routes::apply::wanted::Wanted;
+use crate::features::routes::file::{self, RouteFile, Source};
+use crate::features::routes::literals;
+
+/// The text of the files. Those that cannot be read are left for the Compose loader to report.
+pub(super) fn read(given: &[PathBuf]) -> Result<Vec<Source>, Failure> {
+    if given.iter().any(|path| path.is_dir() && files::defaults(path).is_some()) {
+        return Ok(Vec::new());
+    }
+    let is_pipe = |path: &PathBuf| path.as_os_str() == "-" || path.exists() && !path.is_file() && !path.is_dir();
+    match file::sources(given, &file::EXTENSIONS) {
+        // A pipe cannot be read again.
+        Err(error) if given.iter().any(is_pipe) => Err(Failure::Usage(error)),
+        read => Ok(read.unwrap_or_default()),
+    }
+}
+
+/// Whether it is a route file and not a Compose file.
+pub(super) fn is_route_file(source: &Source) -> bool {
+    let has_section = |line: &str| line.starts_with("routes:") || line.starts_with("policies:");
+    match source.documents() {
+        Ok(documents) => documents.iter().any(file::is_route_file),
+        Err(_) => source.text.lines().any(has_section),
+    }
+}
+
+#[derive(Default)]
+struct Report {
+    /// The rule and its destinations.
+    routes: Vec<(String, Vec<String>)>,
+    policies: Vec<String>,
+    errors: Vec<String>,
+    warnings: Vec<String>,
+    notes: BTreeSet<String>,
+}
+
+pub(super) fn run(args: &Args, sources: &[Source]) -> Result<(), Failure> {
+    let Report { routes, policies, errors, warnings, notes } = check(sources)
+        .unwrap_or_else(|errors| Report { errors: errors.lines().map(str::to_owned).collect(), ..Report::default() });
+    let problems = errors.iter().map(|text| ("error", text)).chain(warnings.iter().map(|text| ("warning", text)));
+    if args.json {
+        let routes: Vec<_> = routes.iter().map(|(rule, to)| json!({ "rule": rule, "to": to })).collect();
+        let problems: Vec<_> =
+            problems.map(|(severity, text)| json!({ "severity": severity, "message": text })).collect();
+        output::json(&json!({ "routes": routes, "policies": policies, "problems": problems, "notes": notes }));
+    } else {
+        if errors.is_empty() {
+            output::table(
+                &["ORIGIN", "TO"],
+                &routes.into_iter().map(|(rule, to)| vec![rule, to.join(" ")]).collect::<Vec<_>>(),
+            );
+        }
+        let lines = problems.chain(notes.iter().map(|text| ("note", text)));
+        lines.for_each(|(severity, text)| output::report(format_args!("{severity}: {text}")));
+    }
+    if errors.is_empty() && (warnings.is_empty() || !args.strict) {
+        return Ok(());
+    }
+    Err(Failure::Failed(format!("{}, {}", counted(errors.len(), "error"), counted(warnings.len(), "warning"))))
+}
+
+/// The error has a line for each fault.
+fn check(sources: &[Source]) -> Result<Report, String> {
+    let file = RouteFile::parse(sources)?;
+    let request = file.request();
+    let Wanted { routes, policies, .. } = Wanted::parse(&request, None).map_err(|problems| file.describe(&problems))?;
+    let (mut report, mut table, mut conflicts) = (Report::default(), RouteTable::default(), Vec::new());
+    for (name, (_, policy)) in &policies {
+        table.set_policy(name, policy.clone());
+        report.policies.push(name.to_string());
+    }
+    for (name, rule, route) in routes.into_values() {
+        match route.with_policies(|name| policies.get(name).map(|(_, policy)| policy)) {
+            Ok(_) => {}
+            Err(MergeError::Missing { name }) => {
+                report.notes.insert(format!("the policy `{name}` is not in the files, so the cluster must have it"));
+            }
+            Err(error) => conflicts.push(EntryProblem::new(EntryKind::Route, name, error)),
+        }
+        report.warnings.extend(literals::warnings(&route).iter().map(|warning| format!("route {rule} {warning}")));
+        report.routes.push((rule.to_string(), route.urls().collect()));
+        table.set_document(&rule, route);
+    }
+    report.warnings.extend(table.all_warnings().iter().map(|warning| format!("route {}", warning.message)));
+    if sources.iter().any(|source| source.text.contains("<redacted>")) {
+        report.notes.insert("fields with <redacted> are not checked; the cluster must have their secrets".to_owned());
+    }
+    if conflicts.is_empty() { Ok(report) } else { Err(file.describe(&conflicts)) }
+}

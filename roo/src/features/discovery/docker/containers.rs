@@ -1,0 +1,348 @@
+//! Routes from the labels of containers that belong to no service of a swarm, and these containers as instances. Each node
+//! writes for its own engine, on a lease of its own: when the node is gone, so are they.
+//!
+//! Several nodes may want the same route, since they run the same service. The first one writes it; another one takes its
+//! place when it is gone. Which containers of a name are meant by it: [`origins`].
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use roo_docker::{LabelRoute, Service, Snapshot, State};
+use roo_kv::{Compare, Entry, Error, Key, LeaseId, Op, Revision, Store, Txn, Watch};
+use roo_proxy::RouteDocument;
+use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
+
+use super::change::Change;
+use super::instances::{self, Door, PLAIN_SOURCE, Record, Records};
+use super::plan::tell;
+use super::wishes::{Conflict, Held, Wish, Wishes, service_of};
+use super::{document, level, origins};
+use crate::features::routes::value;
+use crate::store::vault::Vault;
+use crate::store::{keys, mirror};
+
+/// Begins the `source` of routes that come from containers; the service's name follows.
+pub(crate) const SOURCE_PREFIX: &str = crate::features::routes::value::CONTAINER_SOURCE_PREFIX;
+/// How often the lease is kept.
+const TICK: Duration = Duration::from_secs(2);
+
+/// The routes in the store, by key.
+type Known = BTreeMap<Key, Stored>;
+
+#[derive(Debug, Clone)]
+struct Stored {
+    revision: Revision,
+    lease: Option<LeaseId>,
+    /// `None` unless it comes from a container and is understood.
+    route: Option<RouteDocument>,
+}
+
+impl Stored {
+    fn of(vault: &Vault, key: &Key, entry: &Entry) -> Self {
+        let is_of_container = || value::source(&entry.value).is_some_and(|source| source.starts_with(SOURCE_PREFIX));
+        let route = (entry.lease.is_some() && is_of_container()).then(|| value::decode(vault, key, &entry.value).ok());
+        Self { revision: entry.mod_revision, lease: entry.lease, route: route.flatten() }
+    }
+
+    /// Whose route it is.
+    fn service(&self) -> Option<&str> {
+        service_of(SOURCE_PREFIX, self.route.as_ref()?)
+    }
+
+    /// Whether it is an open rule of the service that `wish` protects. It would route to the protected containers too.
+    fn would_expose(&self, wish: &Wish<'_>) -> bool {
+        let is_open = self.route.as_ref().is_some_and(|route| !route.restricts_access());
+        is_open && wish.route.restricts_access() && self.service() == Some(wish.service)
+    }
+}
+
+/// Keeps the store as this node's containers say.
+pub(super) struct Plain {
+    store: Store,
+    vault: Arc<Vault>,
+    snapshots: watch::Receiver<Arc<Snapshot>>,
+    conflicts: watch::Sender<Vec<Conflict>>,
+    instances: Watch,
+    routes: Watch,
+    records: Option<Records>,
+    known: Option<Known>,
+    lease: Option<LeaseId>,
+    fading: BTreeSet<LeaseId>,
+    ill: Ill,
+    /// Since when the Docker daemon has not responded.
+    daemon_lost: Option<Instant>,
+}
+
+/// Containers that this node's engine said to end or to be ill. They may be well again; those that a person has stopped stay so.
+#[derive(Default)]
+struct Ill {
+    /// And whether the store has heard.
+    ill: BTreeMap<Key, bool>,
+    /// Of which only the store said so.
+    stopped: BTreeSet<Key>,
+}
+
+impl Ill {
+    fn follow(&mut self, snapshot: &Snapshot, records: &Records) {
+        let stops = |record: &Record| record.instance.state == roo_discovery::State::Stopping;
+        self.ill.retain(|key, heard| {
+            let Some(record) = records.get(key) else { return false };
+            let is_back = *heard && !stops(record);
+            *heard |= stops(record);
+            !is_back
+        });
+        let ill: BTreeSet<Key> = instances::stopping(snapshot).collect();
+        self.stopped.retain(|key| records.get(key).is_some_and(stops));
+        for (key, _) in records.iter().filter(|(key, record)| stops(record) && !ill.contains(*key)) {
+            if !self.ill.contains_key(key) {
+                self.stopped.insert(key.clone());
+            }
+        }
+        for key in ill.difference(&self.stopped) {
+            self.ill.entry(key.clone()).or_default();
+        }
+    }
+
+    fn contains(&self, key: &Key) -> bool {
+        self.ill.contains_key(key)
+    }
+}
+
+impl Plain {
+    pub(super) fn new(
+        store: Store,
+        vault: Arc<Vault>,
+        snapshots: watch::Receiver<Arc<Snapshot>>,
+        conflicts: watch::Sender<Vec<Conflict>>,
+    ) -> Self {
+        Self {
+            instances: store.watch(keys::INSTANCE_PREFIX),
+            routes: store.watch(keys::ROUTE_PREFIX),
+            store,
+            vault,
+            snapshots,
+            conflicts,
+            records: None,
+            known: None,
+            lease: None,
+            fading: BTreeSet::new(),
+            ill: Ill::default(),
+            daemon_lost: None,
+        }
+    }
+
+    /// Ends at `shutdown`, or when the store does. What was written stays for the time of the lease, so that a node that
+    /// is started anew finds it.
+    pub(super) async fn run(mut self, shutdown: CancellationToken) {
+        shutdown.run_until_cancelled(self.follow()).await;
+    }
+
+    async fn follow(&mut self) {
+        let mut tick = tokio::time::interval(TICK);
+        tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        loop {
+            let mut due = false;
+            tokio::select! {
+                _ = tick.tick() => due = true,
+                changed = self.snapshots.changed() => if changed.is_err() { return },
+                batch = self.instances.next() => match batch {
+                    Ok(batch) => {
+                        if batch.reset {
+                            // After a restore the id may be that of another lease.
+                            self.lease = None;
+                        }
+                        instances::apply(self.records.get_or_insert_default(), batch, PLAIN_SOURCE);
+                    }
+                    Err(_) => return,
+                },
+                batch = self.routes.next() => match batch {
+                    Ok(batch) => mirror::apply(self.known.get_or_insert_default(), batch, |key, entry| {
+                        Some(Stored::of(&self.vault, key, &entry))
+                    }),
+                    Err(_) => return,
+                },
+            }
+            match self.settle(due).await {
+                Ok(()) => {}
+                Err(Error::LeaseNotFound { .. }) => self.lease = None,
+                Err(error) => {
+                    tracing::debug!(%error, "cannot store the routes and instances of containers; retrying");
+                }
+            }
+        }
+    }
+
+    async fn settle(&mut self, due: bool) -> Result<(), Error> {
+        let snapshot = self.snapshots.borrow_and_update().clone();
+        let (Some(records), Some(known)) = (&self.records, &self.known) else { return Ok(()) };
+        if snapshot.state == State::Connecting || snapshot.synced_at.is_none() {
+            return Ok(());
+        }
+        self.daemon_lost = (snapshot.state != State::Watching).then(|| self.daemon_lost.unwrap_or_else(Instant::now));
+        let mut door = Door::plain(self.store.status().node_id);
+        door.is_unconfirmed = self.daemon_lost.is_some_and(|lost| lost.elapsed() >= instances::CONFIRMED_FOR);
+        let is_seen = |id: &str| snapshot.services.iter().any(|s| s.tasks.iter().any(|task| task.id == id));
+        let is_own = |record: &Record| {
+            let Record { instance, .. } = record;
+            door.has_written(instance).unwrap_or_else(|| is_seen(instance.id.as_str()))
+        };
+        // From before a start.
+        let former = || records.values().find(|record| is_own(record))?.lease;
+        let Some(lease) = self.lease.or_else(former) else {
+            if !snapshot.services.is_empty() {
+                self.lease = Some(self.store.lease_grant(instances::TTL).await?);
+                return Box::pin(self.settle(false)).await;
+            }
+            return Ok(());
+        };
+        if due || self.lease.is_none() {
+            self.store.lease_keep_alive(lease).await?;
+            self.lease = Some(lease);
+        }
+        let own = records.iter().filter(|(_, record)| record.lease == Some(lease) || is_own(record));
+        let own: Records = own.map(|(key, record)| (key.clone(), record.clone())).collect();
+        self.ill.follow(&snapshot, records);
+        let mut changes = instances::plan(&snapshot, &own, lease, &door, |key| self.ill.contains(key));
+        // Another node that asks the same engine may have been first. It is relieved when it is gone.
+        changes.retain(|change| own.contains_key(change.key()) || !records.contains_key(change.key()));
+        // Before anything else is asked: requests still go to who ends.
+        write(&self.store, changes.iter().map(|change| change.parts(lease)).collect()).await?;
+        if due {
+            self.fading = fading(&self.store, &snapshot, known, lease).await;
+        }
+        let containers = Containers { records: records.values().collect(), own: lease, fading: &self.fading };
+        let (routes, mut conflicts) = plan(&snapshot, known, &containers, level::lag(&self.store).as_ref());
+        if self.store.status().members.len() > 1 {
+            conflicts.extend(unreached(&snapshot, &containers));
+        }
+        tell(&self.conflicts, conflicts);
+        // The later writes must not overtake a protected rule that cannot be encrypted.
+        let parts = routes.iter().map(|change| change.parts(&self.vault, Some(lease)));
+        let parts =
+            parts.map(|parts| parts.inspect_err(|error| tracing::warn!(%error, "cannot encrypt a route; retrying")));
+        write(&self.store, parts.map_while(Result::ok).collect()).await
+    }
+}
+
+/// Writes each change for itself: another node may have been first with one of them.
+async fn write(store: &Store, changes: Vec<(Compare, Op)>) -> Result<(), Error> {
+    for (condition, op) in changes {
+        store.txn(Txn { compare: vec![condition], success: vec![op], failure: Vec::new() }).await?;
+    }
+    Ok(())
+}
+
+/// The leases of other nodes that have routes which this one wants as well, and are not kept alive any more.
+async fn fading(store: &Store, snapshot: &Snapshot, known: &Known, own: LeaseId) -> BTreeSet<LeaseId> {
+    let wanted = snapshot.services.iter().flat_map(|service| service.routes.iter().chain(&service.faulty));
+    let wanted = wanted.filter_map(document::key);
+    let leases: BTreeSet<LeaseId> =
+        wanted.filter_map(|key| known.get(&key)?.lease).filter(|lease| *lease != own).collect();
+    let mut fading = BTreeSet::new();
+    for lease in leases {
+        if store.lease(lease).await.is_ok_and(|found| found.left < instances::TTL / 2) {
+            fading.insert(lease);
+        }
+    }
+    fading
+}
+
+/// The containers in the store, as one node sees them.
+struct Containers<'a> {
+    records: Vec<&'a Record>,
+    /// Its lease.
+    own: LeaseId,
+    /// Those of nodes that are gone.
+    fading: &'a BTreeSet<LeaseId>,
+}
+
+impl Containers<'_> {
+    /// The leases of those that are called so and may be there for this origin.
+    fn leases(&self, service: &str, origin: &str) -> impl Iterator<Item = Option<LeaseId>> {
+        let serves = |record: &&&Record| {
+            let Record { instance, .. } = record;
+            instance.service.as_str().eq_ignore_ascii_case(service) && origins::may_serve(instance, origin)
+        };
+        self.records.iter().filter(serves).map(|record| record.lease)
+    }
+
+    fn are_elsewhere(&self, service: &str, origin: &str) -> bool {
+        self.leases(service, origin).any(|lease| lease != Some(self.own))
+    }
+
+    /// Whether a route is this node's to lead on: it was written for a container of another node that is gone, and there is one
+    /// here.
+    fn inherit(&self, stored: &Stored, service: &str, origin: &str) -> bool {
+        let Some(writer) = stored.lease else { return false };
+        let is_gone =
+            || self.fading.contains(&writer) || self.leases(service, origin).all(|lease| lease != Some(writer));
+        let is_of_service = || stored.service().is_some_and(|own| own.eq_ignore_ascii_case(service));
+        is_gone() && is_of_service() && self.leases(service, origin).any(|lease| lease == Some(self.own))
+    }
+}
+
+/// What to write so that the routes of this node's containers are there, and no others on its lease.
+fn plan(
+    snapshot: &Snapshot,
+    known: &Known,
+    containers: &Containers<'_>,
+    lag: Option<&level::Lag>,
+) -> (Vec<Change>, Vec<Conflict>) {
+    let own = || known.iter().filter(|(_, stored)| stored.lease == Some(containers.own));
+    let held: Held<'_> = own().filter_map(|(key, stored)| Some((key, stored.route.as_ref()?))).collect();
+    let mut wishes = Wishes::of(SOURCE_PREFIX, snapshot, &held);
+    if let Some(lag) = lag {
+        level::hold_back(&mut wishes, SOURCE_PREFIX, &held, lag);
+    }
+    let mut changes = Vec::new();
+    for (key, stored) in own() {
+        let rule = key.as_str().strip_prefix(keys::ROUTE_PREFIX).unwrap_or_default();
+        let service = stored.service().unwrap_or_default();
+        // Another node that leads requests there will say so itself.
+        if !wishes.keeps(key, service) && !containers.are_elsewhere(service, rule) {
+            let restricts_access = stored.route.as_ref().is_none_or(RouteDocument::restricts_access);
+            changes.push(Change::Delete { key: key.clone(), seen: stored.revision, restricts_access });
+        }
+    }
+    let mut conflicts = [wishes.conflicts, wishes.warnings].concat();
+    for (key, wish) in wishes.granted {
+        let seen = match known.get(&key) {
+            None => None,
+            Some(stored) => {
+                let is_own = stored.lease == Some(containers.own);
+                let is_same = stored.route.as_ref() == Some(&wish.route);
+                let takes_over = || containers.inherit(stored, wish.service, &wish.rule.to_string());
+                match is_own || takes_over() || stored.would_expose(&wish) {
+                    true if !(is_own && is_same) => Some(stored.revision),
+                    false if !is_same => {
+                        conflicts.push(wish.conflict("another route already has this origin"));
+                        continue;
+                    }
+                    _ => continue,
+                }
+            }
+        };
+        changes.push(Change::Put { key, route: wish.route.into(), seen });
+    }
+    changes.sort_by_key(Change::order);
+    (changes, conflicts)
+}
+
+/// Containers that the other nodes of the cluster can't reach, although they have their routes and no container of their own.
+fn unreached(snapshot: &Snapshot, containers: &Containers<'_>) -> Vec<Conflict> {
+    let is_bridged = |service: &&Service| service.tasks.iter().any(|task| task.bridge.is_some());
+    let told = |service: &Service| {
+        let is_alone = |route: &&LabelRoute| !containers.are_elsewhere(&service.name, &document::rule(route));
+        let route = service.routes.iter().find(is_alone)?;
+        let message = "its container is in a bridge network, which the other nodes of the cluster cannot reach, so they \
+         respond with 503; connect it to an attachable overlay network that all nodes are in";
+        Some(Conflict::new(&service.name, route, &route.label, message.to_owned()))
+    };
+    snapshot.services.iter().filter(is_bridged).filter_map(told).collect()
+}
+
+#[cfg(test)]
+#[path = "containers_test.rs"]
+mod tests;

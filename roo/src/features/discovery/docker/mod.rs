@@ -1,0 +1,205 @@
+//! Routes from Swarm labels, and the tasks that they lead to: what the watcher sees becomes routes and instances in the
+//! store, written by one node at a time.
+//!
+//! A route written here says so in its `source` and is taken away again when its service goes. A route that
+//! somebody else wrote is never touched; a label that wants its origin is reported instead.
+
+mod change;
+mod containers;
+pub(crate) mod departure;
+mod document;
+mod exposure;
+mod images;
+mod instances;
+mod level;
+mod local;
+mod origin_tls;
+mod origins;
+mod paused;
+mod pem;
+mod plan;
+mod report;
+pub(crate) mod scale;
+mod shares;
+mod step_down;
+mod takeover;
+mod task_events;
+mod wishes;
+mod writer;
+
+use std::sync::Arc;
+
+use roo_docker::{LabelSources, Service, Snapshot, State};
+use roo_kv::Store;
+use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
+
+pub(crate) use self::instances::service_of;
+use super::registrar::Registrar;
+use crate::config::DockerAt;
+use crate::features::discovery::model::{self as services, DockerView};
+use crate::features::routes::RouteBook;
+use crate::process::essential;
+use crate::store::lock::Locks;
+use crate::store::vault::Vault;
+use containers::Plain;
+pub(crate) use containers::SOURCE_PREFIX as PLAIN_SOURCE_PREFIX;
+pub(crate) use document::rule as rule_of;
+use images::Images;
+pub(crate) use instances::{CONFIRMED_FOR, PLAIN_SOURCE, SOURCE, container_host, is_awaited};
+pub(crate) use local::Local;
+pub(crate) use origins::{Near, own_tasks};
+pub(crate) use pem::install_pem_reader;
+use report::Report;
+pub(crate) use wishes::{Conflict, Held, Wishes};
+use writer::Writer;
+
+/// Begins the `source` of routes that come from labels; the service's name follows.
+pub(crate) const SOURCE_PREFIX: &str = crate::features::routes::value::SWARM_SOURCE_PREFIX;
+
+/// Whether the instances of this source are written here, all of a kind on one lease.
+pub(crate) fn writes(source: &str) -> bool {
+    [instances::SOURCE, instances::PLAIN_SOURCE].contains(&source)
+}
+
+/// What this node knows about the Swarm.
+#[derive(Clone)]
+pub(crate) struct SwarmBook {
+    snapshots: watch::Receiver<Arc<Snapshot>>,
+    conflicts: watch::Receiver<Vec<Conflict>>,
+    handle: roo_docker::Handle,
+    store: Store,
+    locks: Locks,
+    containers: watch::Receiver<Arc<Snapshot>>,
+    plain_conflicts: watch::Receiver<Vec<Conflict>>,
+}
+
+impl SwarmBook {
+    /// What this machine's engine tells of containers without a service, for [`Near`].
+    pub(super) fn containers(&self) -> watch::Receiver<Arc<Snapshot>> {
+        self.containers.clone()
+    }
+
+    /// What this machine's daemon reports about the Swarm's services.
+    pub(super) fn services(&self) -> watch::Receiver<Arc<Snapshot>> {
+        self.snapshots.clone()
+    }
+
+    /// Label problems and outages: of services as this manager or else the lock holder sees them, and of local containers.
+    /// `book` is `None` on a node without `--swarm`.
+    pub(crate) async fn report(book: Option<&Self>, store: &Store) -> Report {
+        let Some(book) = book else { return Report::read(store).await.unwrap_or_default() };
+        let snapshot = book.snapshots.borrow().clone();
+        let mut report = if snapshot.state != State::Watching && book.locks.holder(writer::LOCK).await.is_some() {
+            Report::read(store).await.unwrap_or_default()
+        } else {
+            Report::of(&snapshot, &book.conflicts.borrow())
+        };
+        report.extend(Report::of(&book.containers.borrow(), &book.plain_conflicts.borrow()));
+        report
+    }
+
+    /// State, services with routes or tasks, problems, and the node that writes them as far as this one knows; for the API.
+    pub(crate) async fn summary(&self) -> services::Swarm {
+        let snapshot = self.snapshots.borrow().clone();
+        let matters = |service: &&Service| !service.routes.is_empty() || !service.tasks.is_empty();
+        let report = Self::report(Some(self), &self.store).await;
+        let writer = self.locks.holder(writer::LOCK).await;
+        let view = DockerView {
+            synced_at: snapshot.synced_at,
+            tasks_error: snapshot.tasks_error.clone(),
+            services: snapshot.services.iter().filter(matters).cloned().collect(),
+            containers: self.containers.borrow().services.clone(),
+            problems: report.problems,
+            conflicts: report.conflicts,
+            outages: report.outages.iter().map(Into::into).collect(),
+            writer,
+        };
+        let (state, message, error) = match snapshot.state.clone() {
+            State::Connecting => ("connecting", None, None),
+            State::NotManager { message } => ("not-manager", Some(message), None),
+            State::Watching => ("watching", None, None),
+            State::Unreachable { error } => ("unreachable", None, Some(error)),
+        };
+        services::Swarm { state: state.to_owned(), message, error, view: Some(view) }
+    }
+
+    /// Why this node's Docker daemon cannot be read, if it cannot.
+    pub(crate) fn error(&self) -> Option<String> {
+        let snapshot = self.snapshots.borrow();
+        match &snapshot.state {
+            State::Unreachable { error } => Some(error.clone()),
+            _ => snapshot.tasks_error.clone(),
+        }
+    }
+
+    /// The labels that are not followed, or not as they stand, each behind its service: as often as there is something to tell.
+    pub(crate) fn rejected(&self) -> Vec<(String, String)> {
+        let (services, containers) = (self.snapshots.borrow().clone(), self.containers.borrow().clone());
+        let problems = services.problems.iter().chain(&containers.problems);
+        let problems = problems.map(|problem| (problem.service.clone(), problem.label.clone()));
+        let (of_services, of_containers) = (self.conflicts.borrow().clone(), self.plain_conflicts.borrow().clone());
+        let conflicts = of_services.into_iter().chain(of_containers);
+        problems.chain(conflicts.map(|conflict| (conflict.service, conflict.label))).collect()
+    }
+
+    /// Looks at the services now.
+    ///
+    /// # Errors
+    /// A sentence when the engine is away or manages no Swarm.
+    pub(crate) async fn rescan(&self) -> Result<(), String> {
+        let snapshot = self.handle.rescan().await.map_err(|error| error.to_string())?;
+        match &snapshot.state {
+            State::Watching => Ok(()),
+            State::NotManager { message } => Err(message.clone()),
+            State::Unreachable { error } => Err(error.clone()),
+            State::Connecting => Err("the Docker daemon has not responded yet".to_owned()),
+        }
+    }
+}
+
+/// Watches the engine and keeps the routes in the store as the labels say, until `shutdown`.
+pub(super) fn publish(
+    DockerAt { host, tls }: DockerAt,
+    label_sources: LabelSources,
+    store: Store,
+    vault: Arc<Vault>,
+    routes: &RouteBook,
+    shutdown: CancellationToken,
+) -> SwarmBook {
+    let config = roo_docker::Config { host, tls, label_sources, ..roo_docker::Config::default() };
+    let containers = roo_docker::follow_containers(config.clone(), shutdown.clone());
+    let started = containers.started.clone();
+    essential::spawn(task_events::mark(containers.stopping, Registrar::new(store.clone()), shutdown.clone()));
+    essential::spawn(paused::follow(containers.snapshots.clone(), Registrar::new(store.clone())));
+    essential::spawn(step_down::give_up(store.clone(), containers.snapshots.clone(), shutdown.clone()));
+    let (plain_sender, plain_conflicts) = watch::channel(Vec::new());
+    essential::spawn(
+        Plain::new(store.clone(), vault.clone(), containers.snapshots.clone(), plain_sender).run(shutdown.clone()),
+    );
+    let watcher = roo_docker::watch(config.clone(), shutdown.clone());
+    essential::spawn(watcher.task);
+    let (conflict_sender, conflicts) = watch::channel(Vec::new());
+    let locks = Locks::new(store.clone());
+    let book = SwarmBook {
+        snapshots: watcher.snapshots.clone(),
+        conflicts,
+        handle: watcher.handle,
+        store: store.clone(),
+        locks,
+        containers: containers.snapshots,
+        plain_conflicts,
+    };
+    let images = Images {
+        store: store.clone(),
+        config,
+        snapshots: watcher.snapshots.clone(),
+        started,
+        compared: roo_docker::Started::new(),
+        handle: book.handle.clone(),
+    };
+    essential::spawn(images.run(shutdown.clone()));
+    let writer = Writer::new(store, vault, routes.follow(), watcher.snapshots, book.handle.clone(), conflict_sender);
+    essential::spawn(writer.run(shutdown));
+    book
+}

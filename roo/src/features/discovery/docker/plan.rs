@@ -1,0 +1,268 @@
+//! The difference between what the labels say and what the store says. Pure.
+
+use roo_docker::Snapshot;
+use roo_proxy::RouteDocument;
+use tokio::sync::watch;
+
+use super::change::Change;
+use super::wishes::{self, Conflict, Held, Wishes};
+use super::{SOURCE_PREFIX, containers, level};
+use crate::features::routes::Routes;
+
+/// What to write so that the store says what the labels say.
+#[derive(Debug, Default, PartialEq)]
+pub(super) struct Plan {
+    pub(super) changes: Vec<Change>,
+    pub(super) conflicts: Vec<Conflict>,
+}
+
+/// Tells of what can't be followed: in the log what is new.
+pub(super) fn tell(sender: &watch::Sender<Vec<Conflict>>, conflicts: Vec<Conflict>) {
+    sender.send_if_modified(|known| {
+        for conflict in conflicts.iter().filter(|conflict| !known.contains(conflict)) {
+            let Conflict { service, label, origin, message } = conflict;
+            tracing::warn!(service, label, origin, "{message}");
+        }
+        let changed = *known != conflicts;
+        *known = conflicts;
+        changed
+    });
+}
+
+/// Compares labels and store. Rules above the feature level of `lag` are held back.
+pub(super) fn plan(snapshot: &Snapshot, current: &Routes, lag: Option<&level::Lag>) -> Plan {
+    let understood = current.iter().filter_map(|(key, stored)| Some((key, &stored.parsed.as_ref().ok()?.1)));
+    let held: Held<'_> = understood.filter(|(_, route)| service_of(route).is_some()).collect();
+    let mut wishes = Wishes::of(SOURCE_PREFIX, snapshot, &held);
+    if let Some(lag) = lag {
+        level::hold_back(&mut wishes, SOURCE_PREFIX, &held, lag);
+    }
+    let mut changes = Vec::new();
+    for (key, route) in &held {
+        if let (Some(service), Some(stored)) = (service_of(route), current.get(*key))
+            && !wishes.keeps(key, service)
+        {
+            let (key, restricts_access) = ((*key).clone(), route.restricts_access());
+            changes.push(Change::Delete { key, seen: stored.revision, restricts_access });
+        }
+    }
+    let mut conflicts = [wishes.conflicts, wishes.warnings].concat();
+    for (key, wish) in wishes.granted {
+        let stored = current.get(&key);
+        match stored.map(|stored| &stored.parsed) {
+            Some(Ok((_, present))) if is_of_container(present) => {
+                conflicts.push(
+                    wish.conflict("a standalone container has this origin; remove the label from one of the two"),
+                );
+            }
+            Some(Ok((_, present))) if service_of(present).is_none() => conflicts.push(
+                wish.conflict("a manual route already has this origin; remove it with `roo route rm` to use the label"),
+            ),
+            // Perhaps a newer node understands it.
+            Some(Err(_)) => conflicts.push(
+                wish.conflict("this node cannot parse the stored route with this origin, and leaves it unchanged"),
+            ),
+            Some(Ok((_, present))) if *present == wish.route => {}
+            _ => {
+                changes.push(Change::Put { key, route: wish.route.into(), seen: stored.map(|stored| stored.revision) })
+            }
+        }
+    }
+    changes.sort_by_key(Change::order);
+    Plan { changes, conflicts }
+}
+
+fn is_of_container(route: &RouteDocument) -> bool {
+    route.source.as_deref().is_some_and(|source| source.starts_with(containers::SOURCE_PREFIX))
+}
+
+/// The service whose labels a route comes from.
+pub(super) fn service_of(route: &RouteDocument) -> Option<&str> {
+    wishes::service_of(SOURCE_PREFIX, route)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::features::routes::Stored;
+    use crate::store::keys;
+    use roo_docker::{LabelRoute, Service, Setting, SettingValue, State, Target, Task, TaskState};
+    use roo_kv::Revision;
+    use roo_proxy::Origin;
+
+    fn plan(snapshot: &Snapshot, current: &Routes) -> Plan {
+        super::plan(snapshot, current, None)
+    }
+
+    fn snapshot(routes: &[(&str, &str)]) -> Snapshot {
+        let label = |(host, destination): &(&str, &str)| LabelRoute {
+            host: (*host).to_owned(),
+            port: None,
+            scheme: "https".to_owned(),
+            to: vec![Target { url: (*destination).to_owned(), weight: None }],
+            settings: Vec::new(),
+            label: "roo.host".to_owned(),
+            to_label: "roo.port".to_owned(),
+            ..LabelRoute::default()
+        };
+        let service = Service {
+            id: "1".to_owned(),
+            name: "shop_web".to_owned(),
+            routes: routes.iter().map(label).collect(),
+            ..Service::default()
+        };
+        Snapshot { state: State::Watching, services: vec![service], ..Snapshot::default() }
+    }
+
+    fn stored(routes: &[(&str, &str)]) -> Routes {
+        routes
+            .iter()
+            .map(|(origin, value)| {
+                let origin: Origin = origin.parse().expect("an origin");
+                let route = RouteDocument::parse(value.as_bytes()).expect("a route");
+                (keys::route(&origin), Stored { revision: Revision(7), served: None, parsed: Ok((origin, route)) })
+            })
+            .collect()
+    }
+
+    const OURS: &str = r#"{"to":["http://shop_web:80"],"source":"docker:shop_web"}"#;
+
+    #[test]
+    fn a_new_label_is_written_and_a_lasting_one_is_left_alone() {
+        let labels = snapshot(&[("a.example", "http://shop_web:80")]);
+        let plan_new = plan(&labels, &Routes::new_sync());
+        assert!(matches!(plan_new.changes.as_slice(), [Change::Put { seen: None, .. }]), "{plan_new:?}");
+        assert_eq!(plan(&labels, &stored(&[("a.example:https", OURS)])), Plan::default());
+    }
+
+    #[test]
+    fn a_changed_label_replaces_and_a_gone_one_removes() {
+        let current = stored(&[("a.example:https", OURS), ("b.example:https", OURS)]);
+        let changes = plan(&snapshot(&[("a.example", "http://shop_web:81")]), &current).changes;
+        assert!(
+            matches!(
+                changes.as_slice(),
+                [Change::Put { seen: Some(Revision(7)), .. }, Change::Delete { seen: Revision(7), .. }]
+            ),
+            "{changes:?}"
+        );
+    }
+
+    #[test]
+    fn a_route_that_is_not_understood_stays_and_is_reported() {
+        let error = Err("unknown field".to_owned());
+        let understood = stored(&[("a.example:https", OURS)]);
+        let broken = understood.iter().map(|(key, stored)| {
+            (key.clone(), Stored { revision: stored.revision, served: None, parsed: error.clone() })
+        });
+        let current = broken.collect();
+        let plan = plan(&snapshot(&[("a.example", "http://shop_web:80")]), &current);
+        assert_eq!((plan.changes.len(), plan.conflicts.len()), (0, 1));
+    }
+
+    #[test]
+    fn a_route_by_hand_stays_and_is_reported() {
+        let current = stored(&[("a.example:https", "http://10.0.0.1:1"), ("b.example:https", "http://10.0.0.1:1")]);
+        let plan = plan(&snapshot(&[("a.example", "http://shop_web:80")]), &current);
+        assert_eq!(plan.changes, Vec::new());
+        assert_eq!(plan.conflicts.len(), 1);
+    }
+
+    #[test]
+    fn a_label_that_the_proxy_refuses_is_reported_and_takes_no_other_route_down() {
+        let mut labels = snapshot(&[("a.example", "http://shop_web:80"), ("b.example", "http://shop_web:80")]);
+        labels.services[0].routes[0].settings.push(Setting {
+            label: "roo.balance".to_owned(),
+            field: "balance".to_owned(),
+            value: SettingValue::Text("random".to_owned()),
+        });
+        let plan = plan(&labels, &Routes::new_sync());
+        assert_eq!(plan.changes.len(), 1);
+        let [conflict] = plan.conflicts.as_slice() else { panic!("one conflict expected: {:?}", plan.conflicts) };
+        assert_eq!((conflict.label.as_str(), conflict.origin.as_str()), ("roo.balance", "a.example:https"));
+        let served = stored(&[("a.example:https", OURS), ("b.example:https", OURS)]);
+        assert_eq!(self::plan(&labels, &served).changes, Vec::new(), "nor its own, if it is there");
+    }
+
+    #[test]
+    fn nobody_gets_in_by_a_wildcard_where_the_proxy_refuses_what_is_to_keep_people_out() {
+        let mut labels = snapshot(&[("admin.a.example", "http://shop_web:80"), ("*.a.example", "http://shop_web:80")]);
+        let mut refused = |field: &str| {
+            labels.services[0].routes[0].settings = vec![Setting {
+                label: format!("roo.{}", field.replace('_', "-")),
+                field: field.to_owned(),
+                value: SettingValue::Text("no PEM".to_owned()),
+            }];
+            let plan = plan(&labels, &Routes::new_sync());
+            let is_open = |change: &&Change| matches!(change, Change::Put { route, .. } if !route.restricts_access());
+            (plan.changes.iter().filter(is_open).count(), plan.conflicts.len())
+        };
+        assert_eq!(refused("client_tls.ca"), (0, 1));
+        assert_eq!(refused("balance"), (1, 1));
+    }
+
+    #[test]
+    fn a_route_stays_while_labels_are_wrong_and_no_longer() {
+        let mut labels = snapshot(&[("a.example", "http://shop_web:80")]);
+        let service = &mut labels.services[0];
+        service.faulty = std::mem::take(&mut service.routes);
+        let served = stored(&[("a.example:https", OURS), ("b.example:https", OURS)]);
+        let changes = plan(&labels, &served).changes;
+        assert!(
+            matches!(&changes[..], [Change::Delete { key, .. }] if key.as_str().contains("b.example")),
+            "{changes:?}"
+        );
+        labels.services[0].unclear = true;
+        assert_eq!(plan(&labels, &served).changes, Vec::new(), "which of them it wants is not known");
+        let other =
+            Service { name: "a_web".to_owned(), ..snapshot(&[("b.example", "http://a_web:80")]).services.remove(0) };
+        labels.services.insert(0, other);
+        let plan_other = plan(&labels, &served);
+        assert_eq!((plan_other.changes.len(), plan_other.conflicts.len()), (0, 1), "nor may another one have it");
+        labels.services[1].is_gone = true;
+        let plan_gone = plan(&labels, &served);
+        assert!(matches!(&plan_gone.changes[..], [Change::Put { .. }]), "it has left its place: {plan_gone:?}");
+        labels.services.remove(0);
+        labels.services[0].name = "other".to_owned();
+        assert_eq!(plan(&labels, &served).changes.len(), 2, "they were another service's");
+    }
+
+    #[test]
+    fn a_holder_that_is_down_passes_its_origin_to_a_service_with_running_tasks() {
+        let task = Task { id: "t".to_owned(), address: [10, 0, 1, 9].into(), state: TaskState::Running, bridge: None };
+        let served = stored(&[("a.example:https", OURS)]);
+        let refused = |holder_to: &str, is_down: bool, tasks: Vec<Task>, current: &Routes| {
+            let mut labels = snapshot(&[("a.example", holder_to)]);
+            labels.services[0].is_down = is_down;
+            let other = snapshot(&[("a.example", "http://tasks.z_web:80")]).services.remove(0);
+            labels.services.push(Service { name: "z_web".to_owned(), tasks, ..other });
+            plan(&labels, current).conflicts.remove(0).service
+        };
+        let own = "http://shop_web:80";
+        assert_eq!(refused(own, true, vec![task.clone()], &served), "shop_web");
+        assert_eq!(refused(own, true, vec![task.clone()], &Routes::new_sync()), "shop_web");
+        assert_eq!(refused(own, false, vec![task.clone()], &served), "z_web", "the holder may be starting");
+        assert_eq!(refused(own, true, Vec::new(), &served), "z_web", "neither runs");
+        assert_eq!(refused("http://10.0.0.1:80", true, vec![task], &served), "z_web", "it only carries labels");
+    }
+
+    #[test]
+    fn of_two_services_the_one_that_is_served_keeps_its_origin() {
+        let mut labels = snapshot(&[("a.example", "http://shop_web:80")]);
+        let first = Service { name: "a_web".to_owned(), ..labels.services[0].clone() };
+        labels.services.insert(0, first);
+        let plan_served = plan(&labels, &stored(&[("a.example:https", OURS)]));
+        assert_eq!((plan_served.changes.len(), plan_served.conflicts.len()), (0, 1));
+        assert_eq!(plan_served.conflicts[0].service, "a_web");
+        let plan_new = plan(&labels, &Routes::new_sync());
+        assert_eq!((plan_new.changes.len(), plan_new.conflicts[0].service.as_str()), (1, "shop_web"));
+        labels.services[0].routes[0].settings.push(Setting {
+            label: "roo.balance".to_owned(),
+            field: "balance".to_owned(),
+            value: SettingValue::Text("random".to_owned()),
+        });
+        let plan_refused = plan(&labels, &Routes::new_sync());
+        assert_eq!(plan_refused.changes.len(), 1, "one that the proxy refuses keeps nobody away");
+        assert_eq!((plan_refused.conflicts.len(), plan_refused.conflicts[0].label.as_str()), (1, "roo.balance"));
+    }
+}

@@ -1,0 +1,206 @@
+//! The rules that the labels of all services amount to. Pure, and shared by both writers and `roo check`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+
+use roo_docker::{Claim, Closed, LabelRoute, Service, Settled, Snapshot, settle};
+use roo_kv::Key;
+use roo_proxy::{RouteDocument, RuleKey};
+
+use super::document::{self, Drawer, Refused};
+use super::{exposure, origin_tls, scale, shares, takeover};
+use crate::features::routes::literals;
+use crate::store::keys;
+
+/// The stored rules of one writer.
+pub(crate) type Held<'a> = BTreeMap<&'a Key, &'a RouteDocument>;
+
+/// A label that wants a rule which somebody else has, or that is no valid route.
+#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize)]
+pub(crate) struct Conflict {
+    pub(crate) service: String,
+    pub(crate) label: String,
+    /// The rule's key, which for a whole host is its origin.
+    pub(super) origin: String,
+    pub(crate) message: String,
+}
+
+impl Conflict {
+    pub(super) fn new(service: &str, asked: &LabelRoute, label: &str, message: String) -> Self {
+        Self { service: service.to_owned(), label: label.to_owned(), origin: document::rule(asked), message }
+    }
+}
+
+/// A rule as it is to be stored.
+#[derive(Debug)]
+pub(crate) struct Wish<'a> {
+    pub(crate) service: &'a str,
+    /// The label that asks for it.
+    pub(super) label: &'a str,
+    pub(crate) rule: RuleKey,
+    pub(crate) route: RouteDocument,
+}
+
+impl Wish<'_> {
+    pub(super) fn conflict(&self, message: impl Into<String>) -> Conflict {
+        let (service, label) = (self.service.to_owned(), self.label.to_owned());
+        Conflict { service, label, origin: self.rule.to_string(), message: message.into() }
+    }
+}
+
+/// What the labels of a snapshot come to.
+#[derive(Debug, Default)]
+pub(crate) struct Wishes<'a> {
+    pub(crate) granted: BTreeMap<Key, Wish<'a>>,
+    /// Stored rules that stay as they are while labels are invalid.
+    standing: BTreeSet<Key>,
+    /// Services whose stored rules all stay, unless they are granted anew.
+    pub(super) unclear: BTreeSet<&'a str>,
+    pub(crate) conflicts: Vec<Conflict>,
+    /// About rules that are stored, but perhaps not as they were meant.
+    pub(crate) warnings: Vec<Conflict>,
+}
+
+impl<'a> Wishes<'a> {
+    /// Draws up what labels ask for, for routes of this kind of `source`.
+    pub(crate) fn of(source: &str, snapshot: &'a Snapshot, held: &Held<'_>) -> Self {
+        let holder = |asked: &LabelRoute| service_of(source, held.get(&document::key(asked)?)?);
+        let mut wishes = Self::default();
+        let (mut claims, mut to_close) = (Vec::new(), Vec::new());
+        for service in &snapshot.services {
+            wishes.claim(source, service, &mut claims, &mut to_close);
+        }
+        let unclear = || snapshot.services.iter().filter(|service| service.unclear);
+        wishes.unclear = unclear().map(|service| service.name.as_str()).collect();
+        // What a service has that nobody can say it wants is not given to others while it is there.
+        let there: BTreeSet<&str> = unclear().filter(|one| !one.is_gone).map(|one| one.name.as_str()).collect();
+        if !there.is_empty() {
+            let kept = claims.iter().filter_map(|claim| {
+                let service = *there.get(holder(claim.route)?)?;
+                (service != claim.service).then_some(Claim { service, route: claim.route, wish: None })
+            });
+            let kept: Vec<_> = kept.collect();
+            claims.extend(kept);
+        }
+        let successors = takeover::successors(snapshot, &claims, holder);
+        let Settled { granted, standing, refused } =
+            settle(claims, |route| successors.get(&route.rule()).copied().or_else(|| holder(route)));
+        for (service, asked, (rule, route)) in granted {
+            wishes.granted.insert(keys::rule(&rule), Wish { service, label: &asked.label, rule, route });
+        }
+        wishes.standing = standing.into_iter().filter_map(document::key).collect();
+        for (asked, told) in refused {
+            let winner = document::key(asked).and_then(|key| wishes.granted.get(&key));
+            let risk = winner.and_then(|winner| exposure::of_conflict(asked, winner)).unwrap_or_default();
+            wishes.conflicts.push(Conflict::new(&told.service, asked, &told.label, told.message + &risk));
+        }
+        let standing = |key: &Key| held.get(key).copied().filter(|_| wishes.standing.contains(key));
+        wishes.warnings = origin_tls::settle(&mut wishes.granted, standing, &mut wishes.conflicts);
+        wishes.warnings.extend(shares::equalize(&mut wishes.granted, &mut wishes.conflicts));
+        for closing in to_close {
+            wishes.close(source, &closing, held);
+        }
+        for service in unclear().filter(|service| service.closes_unnamed) {
+            wishes.close_unnamed(source, service, held);
+        }
+        wishes.warnings.extend(exposure::warnings(&wishes.granted));
+        for wish in wishes.granted.values() {
+            let literals = literals::warnings(&wish.route).into_iter();
+            wishes
+                .warnings
+                .extend(literals.map(|warning| wish.conflict(format!("{}: {} {warning}", wish.label, wish.rule))));
+        }
+        wishes.warnings.extend(snapshot.services.iter().flat_map(scale::warnings));
+        wishes
+    }
+
+    /// Whether a stored rule of `service` must not be deleted.
+    pub(super) fn keeps(&self, key: &Key, service: &str) -> bool {
+        self.granted.contains_key(key) || self.standing.contains(key) || self.unclear.contains(service)
+    }
+
+    /// Adds the claims of one service, and those of its invalid routes that may have to be closed.
+    fn claim(
+        &mut self,
+        source: &str,
+        service: &'a Service,
+        claims: &mut Vec<Claim<'a, (RuleKey, RouteDocument)>>,
+        to_close: &mut Vec<Closing<'a>>,
+    ) {
+        let name = service.name.as_str();
+        let drawer = Rc::new(Drawer::new(source, name));
+        let drawn: Vec<_> = service.routes.iter().map(|asked| (asked, drawer.draw(asked))).collect();
+        let mut closed = Closed::default();
+        drawn
+            .iter()
+            .filter(|(asked, drawn)| drawn.is_err() && asked.is_guarded())
+            .for_each(|(asked, _)| closed.add(asked));
+        let faulty = service.faulty.iter().map(|asked| (asked, Err(Vec::new())));
+        for (asked, drawn) in drawn.into_iter().chain(faulty) {
+            // A route that would be found in the place of a closed one is on hold.
+            let (wish, faults) = match drawn {
+                Ok(wish) => ((!closed.has(asked)).then_some(wish), Vec::new()),
+                Err(faults) => (None, faults),
+            };
+            let is_invalid =
+                asked.is_closed || faults.iter().any(|fault| drawer.is_exhausted() || asked.is_closed_by(&fault.label));
+            if wish.is_none() && (is_invalid || asked.is_guarded() || asked.is_of_router()) {
+                to_close.push(Closing { service: name, asked, is_invalid, drawer: drawer.clone() });
+            }
+            for Refused { label, message } in faults {
+                self.conflicts.push(Conflict::new(name, asked, &label, format!("{label}: {message}")));
+            }
+            claims.push(Claim { service: name, route: asked, wish });
+        }
+    }
+
+    fn close(&mut self, source: &str, closing: &Closing<'a>, held: &Held<'_>) {
+        let Closing { service, asked, is_invalid, ref drawer } = *closing;
+        let Ok(rule) = document::rule(asked).parse::<RuleKey>() else { return };
+        let key = keys::rule(&rule);
+        let stored = held.get(&key).copied();
+        let own = stored.filter(|stored| service_of(source, stored) == Some(service));
+        // Another service serves only its own content there.
+        let is_taken = self.granted.contains_key(&key) || own.is_none() && self.standing.contains(&key);
+        if is_taken || !is_invalid && own.is_some_and(|own| drawer.has_settings_of(own, asked)) {
+            return;
+        }
+        let route = drawer.closed(&rule, Some(asked), own);
+        // An open router only keeps its place: a stored rule does that, and one without its conditions would take more.
+        let takes_more = rule.name.is_some() && route.settings().matching.is_none();
+        if !is_invalid && !asked.is_guarded() && (own.is_some() || takes_more) {
+            return;
+        }
+        self.granted.insert(key, Wish { service, label: &asked.label, rule, route });
+    }
+
+    /// Closes the stored rules of a service that may be the ones that its unreadable labels were meant to protect.
+    fn close_unnamed(&mut self, source: &str, service: &'a Service, held: &Held<'_>) {
+        let service = service.name.as_str();
+        for (key, stored) in held.iter().filter(|(_, stored)| service_of(source, stored) == Some(service)) {
+            let rule = keys::rule_of(key.as_str());
+            if let Some(rule) = rule.filter(|_| !self.granted.contains_key(*key)) {
+                let route = Drawer::new(source, service).closed(&rule, None, Some(stored));
+                self.granted.insert((*key).clone(), Wish { service, label: "roo.host", rule, route });
+            }
+        }
+    }
+}
+
+/// A route that is not served as its labels say, and may restrict access or keep requests from other routes.
+struct Closing<'a> {
+    service: &'a str,
+    asked: &'a LabelRoute,
+    /// `false`: its own labels are valid, so a stored rule with the same settings may stay.
+    is_invalid: bool,
+    drawer: Rc<Drawer<'a>>,
+}
+
+/// The service whose labels a route of this kind of `source` comes from.
+pub(super) fn service_of<'r>(source: &str, route: &'r RouteDocument) -> Option<&'r str> {
+    route.source.as_deref()?.strip_prefix(source)
+}
+
+#[cfg(test)]
+#[path = "wishes_test.rs"]
+mod tests;

@@ -1,0 +1,205 @@
+//! Rules from the labels of several services.
+
+#![allow(clippy::unwrap_used)]
+
+use roo_docker::{Description, read_labels};
+
+use super::super::{SOURCE_PREFIX, level};
+use super::*;
+
+const ALICE: &str = "roo.auth.basic=alice:{SHA}W6ph5Mm5Pz8GgiULbPgzG37mj9g=";
+const BOB: &str = "roo.auth.basic=bob:{SHA}W6ph5Mm5Pz8GgiULbPgzG37mj9g=";
+
+type Store = BTreeMap<Key, RouteDocument>;
+
+/// Brings `store` in line with these services, which all have the host `a.example`. Returns the reports.
+fn apply(store: &mut Store, services: &[(&str, &[&str])], lag: Option<&str>) -> Vec<String> {
+    let describe = |(name, lines): &(&str, &[&str])| {
+        let lines =
+            ["roo.host=a.example", "roo.port=80"].iter().chain(*lines).map(|line| line.split_once('=').unwrap());
+        let service_labels = lines.map(|(label, value)| (label.to_owned(), value.to_owned())).collect();
+        Description { name: (*name).to_owned(), service_labels, ..Description::default() }
+    };
+    let snapshot = Snapshot { services: read_labels(services.iter().map(describe).collect()).0, ..Snapshot::default() };
+    let before = store.clone();
+    let held = before.iter().collect();
+    let mut wishes = Wishes::of(SOURCE_PREFIX, &snapshot, &held);
+    if let Some(lag) = lag {
+        level::hold_back(&mut wishes, SOURCE_PREFIX, &held, &level::Lag { level: 1, reason: lag.to_owned() });
+    }
+    store.retain(|key, route| wishes.keeps(key, service_of(SOURCE_PREFIX, route).unwrap()));
+    store.extend(wishes.granted.into_iter().map(|(key, wish)| (key, wish.route)));
+    wishes.conflicts.iter().chain(&wishes.warnings).map(|told| format!("{}: {}", told.service, told.message)).collect()
+}
+
+/// Each rule as `<below the origin> <service> <state>`.
+fn rules(store: &Store) -> Vec<String> {
+    let line = |(key, route): (&Key, &RouteDocument)| {
+        let state = match () {
+            () if route.settings().closed.is_some() => "closed",
+            () if route.to_json().contains("closed.invalid") => "nowhere",
+            () if route.restricts_access() => "protected",
+            () => "open",
+        };
+        let rule = key.as_str().split_once(":https").unwrap().1;
+        format!("{rule} {} {state}", service_of(SOURCE_PREFIX, route).unwrap()).trim().to_owned()
+    };
+    store.iter().map(line).collect()
+}
+
+#[test]
+fn services_share_a_host_and_conflict_per_rule() {
+    let mut store = Store::new();
+    let told =
+        apply(&mut store, &[("web", &[]), ("api", &["roo.path=/api", ALICE]), ("old", &["roo.path=api/"])], None);
+    assert_eq!(rules(&store), ["web open", "/api/ api protected"]);
+    assert!(matches!(&told[..], [one] if one.starts_with("old: ") && one.contains("a.example/api/")), "{told:?}");
+}
+
+#[test]
+fn a_stored_rule_is_closed_while_its_protection_is_invalid() {
+    for wrong in [
+        &["roo.auth.basic=alice:"][..],
+        &["roo.auth.basci=x"],
+        &["roo.clients.allow=10.0.0.0/33"],
+        &["roo.auth=none", ALICE],
+        &[ALICE, "roo.timeout.response=soon"],
+        &[ALICE, "roo.host=a..example"],
+        &[ALICE, "roo.match.regex=("],
+    ] {
+        let mut store = Store::new();
+        apply(&mut store, &[("web", &[]), ("api", &["roo.path=/api"])], None);
+        for _ in 0..2 {
+            apply(&mut store, &[("web", &[]), ("api", &[&["roo.path=/api"], wrong].concat())], None);
+            let rules = rules(&store);
+            assert!(
+                rules.len() == 2 && rules[0] == "web open" && rules[1].ends_with(" api closed"),
+                "{wrong:?}: {rules:?}"
+            );
+        }
+    }
+}
+
+#[test]
+fn a_protected_rule_stays_while_only_its_port_is_not_detected() {
+    let mut store = Store::new();
+    apply(&mut store, &[("web", &[ALICE])], None);
+    for (users, is_closed) in [(ALICE, false), (BOB, true)] {
+        let labels = [("roo.host", "a.example"), users.split_once('=').unwrap()];
+        let service_labels = labels.map(|(label, value)| (label.to_owned(), value.to_owned())).into();
+        let described = Description { name: "web".to_owned(), service_labels, ..Description::default() };
+        let snapshot = Snapshot { services: read_labels(vec![described]).0, ..Snapshot::default() };
+        let wishes = Wishes::of(SOURCE_PREFIX, &snapshot, &store.iter().collect());
+        assert_eq!(wishes.granted.values().any(|wish| wish.route.settings().closed.is_some()), is_closed);
+        assert!(store.keys().all(|key| wishes.keeps(key, "web")));
+    }
+}
+
+#[test]
+fn a_closed_rule_takes_nothing_from_a_valid_service() {
+    let mut store = Store::new();
+    for wrong in [&["roo.path=/a b", ALICE][..], &["roo.match.regex=("], &["roo.match.regx=a"]] {
+        apply(&mut store, &[("api", wrong), ("web", &[])], None);
+        assert_eq!(rules(&store), ["web open"], "{wrong:?}");
+    }
+}
+
+#[test]
+fn a_share_is_never_more_open_than_another() {
+    for (stable, canary, expected, reports) in [
+        (&[ALICE][..], &[ALICE, "roo.weight=10"][..], &["web protected", "/;next next protected"][..], 0),
+        (&[ALICE], &["roo.weight=10"], &["web protected", "/;next next protected"], 1),
+        (&[], &[ALICE, "roo.weight=10"], &["web protected", "/;next next protected"], 1),
+        (&[ALICE], &[BOB, "roo.weight=10"], &["web protected"], 1),
+        (&["roo.weight=90"], &["roo.weight=10"], &["/;next next open", "/;web web open"], 0),
+    ] {
+        let mut store = Store::new();
+        let told = apply(&mut store, &[("web", stable), ("next", canary)], None);
+        assert_eq!(rules(&store), expected);
+        assert_eq!(told.len(), reports, "{told:?}");
+    }
+}
+
+#[test]
+fn below_the_feature_level_rules_are_refused_and_nothing_is_opened() {
+    let admin =
+        ["roo.routes.x.host=a.example", "roo.routes.x.port=80", "roo.routes.x.path=/x", "roo.routes.x.policies=p"];
+    for (services, expected) in [
+        (&[("web", &[ALICE][..])][..], "web nowhere"),
+        (&[("web", &admin)], "web nowhere"),
+        (&[("web", &["roo.weight=50"])], "web open"),
+        (&[("web", &[]), ("api", &["roo.path=/api", ALICE])], "web open"),
+    ] {
+        let mut store = Store::new();
+        assert!(apply(&mut store, &[("web", &[])], Some("node 7 lags")).is_empty());
+        let told = apply(&mut store, services, Some("node 7 lags"));
+        assert!(matches!(&told[..], [one] if one.ends_with("node 7 lags")), "{told:?}");
+        assert_eq!(rules(&store), [expected]);
+        assert!(store.values().all(|route| !route.needs_level_2()));
+    }
+}
+
+#[test]
+fn labels_that_expose_protected_requests_are_reported() {
+    let public = |condition| [condition, "roo.auth=none"];
+    let own = ["roo.routes.x.host=a.example", "roo.routes.x.port=80", "roo.routes.x.path=/x", "roo.routes.x.auth=none"];
+    let wildcard = [ALICE, "roo.host=*.example"];
+    let tcp = |more| [ALICE, "roo.tcp.port=8080", more];
+    for (web, other, expected) in [
+        (&[ALICE][..], &public("roo.match.regex=.")[..], "takes requests that service 'web' protects"),
+        (&[ALICE], &public("roo.path=/admin"), "takes requests that service 'web' protects"),
+        (&[ALICE, "roo.path=/admin"], &public("roo.path=/"), ""),
+        (&[&own[..], &[ALICE]].concat(), &["roo.host=b.example"], ""),
+        (&wildcard, &[], "takes requests from the protected *.example:https of service 'web'"),
+        (&wildcard, &["roo.auth=none"], ""),
+        (&[ALICE], &[], "'other' serves it without this service's protection"),
+        (&[], &[ALICE], "While 'other' is down, this service takes over without its protection"),
+        (&tcp("roo.tcp.target-port=80"), &["roo.host=b.example"], "same service and port as the protected a.example"),
+        (&tcp("roo.tcp.target-port=22"), &["roo.host=b.example"], ""),
+        (&[ALICE], &["roo.host=b.example", "com.roo.host:*:81:tcp=web:80"], "same service and port"),
+        (&[ALICE, "roo.tcp.port=80", "roo.tcp.clients.allow=0.0.0.0/0"], &["roo.host=b.example"], ""),
+    ] {
+        let told = apply(&mut Store::new(), &[("web", web), ("other", other)], None);
+        assert_eq!(told.len(), usize::from(!expected.is_empty()), "{web:?} {other:?}: {told:?}");
+        assert!(told.concat().contains(expected), "{told:?}");
+    }
+}
+
+#[test]
+fn client_authentication_belongs_to_the_origin() {
+    let made = rcgen::generate_simple_self_signed(["ca".to_owned()]).unwrap();
+    let ca = format!("roo.client-tls.ca={}", made.cert.pem());
+    let (ca, path) = (ca.as_str(), "roo.path=/admin");
+    for (web, admin, expected, reports) in [
+        (&[][..], &[path, ca][..], "/admin/ admin closed", 1),
+        (&[], &[path, ca, "roo.balance=moon"], "/admin/ admin closed", 1),
+        (&[], &[path, "roo.client-tls.min-version=1.3"], "/admin/ admin closed", 1),
+        (&[], &["roo.weight=10", ca], "/;admin admin closed", 1),
+        (&[], &[path, "roo.certificate-key=p384"], "/admin/ admin open", 1),
+        (&[ca], &[path, ca], "/admin/ admin open", 0),
+    ] {
+        let mut store = Store::new();
+        let told = apply(&mut store, &[("web", web), ("admin", admin)], None);
+        assert_eq!(
+            (rules(&store), told.len()),
+            (vec!["web open".to_owned(), expected.to_owned()], reports),
+            "{told:?}"
+        );
+        assert_eq!(store.values().filter(|route| route.client_tls.ca.is_some()).count(), web.len());
+        for (key, route) in &store {
+            crate::features::routes::validate(&keys::rule_of(key.as_str()).unwrap(), route.to_json().as_bytes())
+                .unwrap();
+        }
+    }
+}
+
+#[test]
+fn the_regular_expressions_of_a_service_have_one_limit() {
+    let hosts: Vec<String> = (0..100).map(|number| format!("h{number}.example")).collect();
+    // Each class of this kind is charged as if it spanned all of Unicode.
+    let lines = [format!("roo.host={}", hosts.join(",")), format!("roo.match.regex={}", "[\\x41]".repeat(100))];
+    let mut store = Store::new();
+    let told = apply(&mut store, &[("web", &[&lines[0], &lines[1]])], None);
+    let closed = store.values().filter(|route| route.settings().closed.is_some()).count();
+    assert!(store.len() == 100 && (50..100).contains(&closed) && told[0].contains("256 MiB"), "{closed}: {told:?}");
+}

@@ -1,0 +1,351 @@
+//! Writes what labels and tasks say into the store, while this node holds the lock.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use roo_docker::{Handle, Snapshot, State};
+use roo_kv::{Compare, Error, Expect, Key, LeaseId, Op, ReadLevel, Revision, Store, Test, Watch};
+use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
+
+use super::change::Change;
+use super::instances::{self, Door, Records};
+use super::plan::{Plan, plan, service_of, tell};
+use super::report::Report;
+use super::wishes::Conflict;
+use super::{document, level};
+use crate::features::routes::Routes;
+use crate::store::keys;
+use crate::store::lock::{Fenced, Lock, Locks};
+use crate::store::vault::Vault;
+
+/// Who holds this lock writes the routes and tasks of the Swarm.
+pub(super) const LOCK: &str = "swarm";
+const LOCK_TTL: Duration = Duration::from_secs(3);
+/// How often the lock is kept or asked for.
+const TICK: Duration = Duration::from_secs(1);
+/// How long a node that ends tries to give the lock back.
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(1);
+/// Changes in one transaction.
+const CHANGES_MAX: usize = 128;
+
+/// Compares labels and tasks with the store, tells what can't be followed, and brings the store in line while it holds the
+/// lock.
+pub(super) struct Writer {
+    store: Store,
+    vault: Arc<Vault>,
+    /// The feature level, if it was below this release's when labels were last compared.
+    lag: Option<level::Lag>,
+    locks: Locks,
+    routes: watch::Receiver<Option<Routes>>,
+    snapshots: watch::Receiver<Arc<Snapshot>>,
+    handle: Handle,
+    conflicts: watch::Sender<Vec<Conflict>>,
+    /// What was compared last.
+    seen: Arc<Snapshot>,
+    /// What had to be written then, and was not yet.
+    changes: VecDeque<Change>,
+    /// The services that routes led to.
+    led: BTreeSet<String>,
+    instances: Watch,
+    records: Records,
+    /// Instances under keys of tasks that are none.
+    foreign: BTreeSet<Key>,
+    /// Of these, the ones that were complained of.
+    told: BTreeSet<Key>,
+    /// Whether the store's tasks were read at least once.
+    has_records: bool,
+    /// What the tasks hang on.
+    lease: Option<LeaseId>,
+    lock: Option<Lock>,
+    /// The report that the store should have.
+    report: Option<Bytes>,
+    /// The report that was written under the present lock.
+    reported: Option<Bytes>,
+    /// Whether stored routes were checked for private keys under the present lock.
+    is_scrubbed: bool,
+}
+
+/// The lock is no longer ours, and nothing more may be written.
+struct Lost;
+
+impl Writer {
+    pub(super) fn new(
+        store: Store,
+        vault: Arc<Vault>,
+        routes: watch::Receiver<Option<Routes>>,
+        snapshots: watch::Receiver<Arc<Snapshot>>,
+        handle: Handle,
+        conflicts: watch::Sender<Vec<Conflict>>,
+    ) -> Self {
+        Self {
+            locks: Locks::new(store.clone()),
+            instances: store.watch(keys::INSTANCE_PREFIX),
+            store,
+            vault,
+            lag: None,
+            routes,
+            snapshots,
+            handle,
+            conflicts,
+            seen: Arc::default(),
+            changes: VecDeque::new(),
+            led: BTreeSet::new(),
+            records: Records::new(),
+            foreign: BTreeSet::new(),
+            told: BTreeSet::new(),
+            has_records: false,
+            lease: None,
+            lock: None,
+            report: None,
+            reported: None,
+            is_scrubbed: false,
+        }
+    }
+
+    /// Ends at `shutdown`, or when the store or the watch of the engine does. Gives the lock back.
+    pub(super) async fn run(mut self, shutdown: CancellationToken) {
+        let ended = shutdown.run_until_cancelled(self.follow()).await.is_some();
+        if ended && !shutdown.is_cancelled() {
+            tracing::error!(
+                "the Swarm watcher has stopped; routes from labels are not updated until the node restarts"
+            );
+        }
+        if let Some(held) = self.lock.take() {
+            // If this fails the lock runs out by itself.
+            let _ = tokio::time::timeout(RELEASE_TIMEOUT, self.locks.release(held)).await;
+        }
+    }
+
+    async fn follow(&mut self) {
+        let mut tick = tokio::time::interval(TICK);
+        tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        self.look();
+        loop {
+            let mut due = false;
+            tokio::select! {
+                _ = tick.tick() => due = true,
+                changed = self.snapshots.changed() => if changed.is_ok() { self.look() } else { return },
+                changed = self.routes.changed() => if changed.is_ok() { self.look() } else { return },
+                batch = self.instances.next() => match batch {
+                    Ok(batch) => {
+                        if batch.reset {
+                            // After a restore the id may be that of another lease.
+                            self.lease = None;
+                        }
+                        instances::apply_foreign(&mut self.foreign, &batch, instances::SOURCE);
+                        instances::apply(&mut self.records, batch, instances::SOURCE);
+                        self.has_records = true;
+                    }
+                    Err(_) => return,
+                },
+            }
+            if level::lag(&self.store) != self.lag {
+                self.look();
+            }
+            // Only a manager that sees the services may write: others would take down what they can't see.
+            if self.seen.state != State::Watching {
+                if let Some(held) = self.lock.take() {
+                    // If this fails the lock runs out by itself.
+                    let _ = self.locks.release(held).await;
+                }
+                continue;
+            }
+            if due || self.lock.is_none() {
+                self.lock = self.hold().await;
+            }
+            if let Some(held) = self.lock.clone()
+                && self.settle(&held, due).await.is_err()
+            {
+                self.lock = None;
+            }
+        }
+    }
+
+    /// Compares labels and store anew.
+    fn look(&mut self) {
+        let Some(current) = self.routes.borrow_and_update().clone() else { return };
+        self.seen = self.snapshots.borrow_and_update().clone();
+        self.led = instances::led_to(&current);
+        // Whoever may come to write has to know the tasks of what routes lead to.
+        self.handle.follow(self.led.clone());
+        // What was seen of services that are no longer seen says nothing.
+        let is_watching = self.seen.state == State::Watching;
+        self.lag = level::lag(&self.store);
+        let Plan { changes, conflicts } =
+            if is_watching { plan(&self.seen, &current, self.lag.as_ref()) } else { Plan::default() };
+        self.report = Report::of(&self.seen, &conflicts).into_value();
+        if is_watching || !matches!(self.seen.state, State::Unreachable { .. }) {
+            tell(&self.conflicts, conflicts);
+        }
+        self.changes = changes.into();
+    }
+
+    /// Keeps the lock, or asks for it.
+    async fn hold(&mut self) -> Option<Lock> {
+        match self.lock.take() {
+            // Not to be able to ask does not mean that it is lost; writes are fenced anyway.
+            Some(held) => self.locks.keep(&held).await.unwrap_or(true).then_some(held),
+            None => {
+                // Whoever had it meanwhile may have begun another one.
+                self.lease = None;
+                (self.reported, self.is_scrubbed) = (None, false);
+                self.locks.take(LOCK, LOCK_TTL).await.ok().flatten()
+            }
+        }
+    }
+
+    /// Writes what differs.
+    async fn settle(&mut self, lock: &Lock, due: bool) -> Result<(), Lost> {
+        // Tasks first: those of a new route are there when it comes, and one that stops can't wait.
+        if self.has_records && self.seen.tasks_error.is_none() {
+            self.settle_tasks(lock, due).await?;
+        }
+        while let Some(parts) = self.changes.front().map(|change| change.parts(&self.vault, None)) {
+            // The later writes must not overtake a protected rule.
+            let Ok((condition, op)) =
+                parts.inspect_err(|error| tracing::warn!(%error, "cannot encrypt a route; retrying"))
+            else {
+                return Ok(());
+            };
+            if !self.write(lock, vec![condition], vec![op]).await? {
+                return Ok(());
+            }
+            self.changes.pop_front();
+        }
+        self.publish_report(lock).await?;
+        if !self.is_scrubbed {
+            self.is_scrubbed = self.remove_private_keys(lock).await?;
+        }
+        Ok(())
+    }
+
+    /// The report is attached to the lock's lease, so it disappears when no manager keeps it current.
+    async fn publish_report(&mut self, lock: &Lock) -> Result<(), Lost> {
+        if self.report == self.reported {
+            return Ok(());
+        }
+        let key = keys::swarm_report();
+        let op = match self.report.clone() {
+            Some(value) => Op::Put { key, value, lease: Some(lock.lease) },
+            None => Op::Delete { key },
+        };
+        if self.write(lock, Vec::new(), vec![op]).await? {
+            self.reported = self.report.clone();
+        }
+        Ok(())
+    }
+
+    /// Rewrites routes in which an earlier version stored the private key of a CA label. Parsing drops the key, so [`plan`]
+    /// sees no difference. `false`: it must be tried again.
+    async fn remove_private_keys(&mut self, lock: &Lock) -> Result<bool, Lost> {
+        let Some(routes) = self.routes.borrow().clone() else { return Ok(false) };
+        for (key, stored) in &routes {
+            if !stored.parsed.as_ref().is_ok_and(|(_, route)| service_of(route).is_some()) {
+                continue;
+            }
+            let Ok(Some(entry)) = self.store.get(key, ReadLevel::Stale).await else { continue };
+            let Some(value) = document::without_private_key(&entry.value) else { continue };
+            let put = Op::Put { key: key.clone(), value, lease: entry.lease };
+            if !self.write(lock, vec![as_seen(key, Some(entry.mod_revision))], vec![put]).await? {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    async fn settle_tasks(&mut self, lock: &Lock, due: bool) -> Result<(), Lost> {
+        let snapshot = self.seen.clone();
+        if self.records.is_empty() && snapshot.services.iter().all(|service| service.tasks.is_empty()) {
+            // Nobody keeps it alive from now on.
+            self.lease = None;
+            return Ok(());
+        }
+        let lease = match self.lease(due).await {
+            Ok(lease) => lease,
+            Err(error) => {
+                tracing::debug!(%error, "cannot renew the lease of Swarm tasks; retrying");
+                return Ok(());
+            }
+        };
+        let mut changes = instances::plan(&snapshot, &self.records, lease, &Door::SWARM, |_| false);
+        changes.retain(|change| !change.is_early(&snapshot, &self.records, &self.led));
+        changes.retain(|change| !self.is_foreign(change.key()));
+        if changes.is_empty() {
+            return Ok(());
+        }
+        for changes in changes.chunks(CHANGES_MAX) {
+            let (conditions, ops) = changes.iter().map(|change| change.parts(lease)).unzip();
+            if !self.write(lock, conditions, ops).await? {
+                return Ok(());
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether something else than a task is where this one should be, which is left alone.
+    fn is_foreign(&mut self, key: &Key) -> bool {
+        let foreign = self.foreign.contains(key);
+        if foreign && self.told.insert(key.clone()) {
+            tracing::warn!(%key, "cannot register a Swarm task because another instance has its key; remove that instance");
+        }
+        foreign
+    }
+
+    /// What the tasks hang on: the lease that they have already, or a new one.
+    async fn lease(&mut self, due: bool) -> Result<LeaseId, Error> {
+        let known = self.lease.or_else(|| self.records.values().find_map(|record| record.lease));
+        if let Some(lease) = known {
+            if self.lease.is_some() && !due {
+                return Ok(lease);
+            }
+            match self.store.lease_keep_alive(lease).await {
+                Ok(_) => {
+                    self.lease = Some(lease);
+                    return Ok(lease);
+                }
+                Err(Error::LeaseNotFound { .. }) => self.lease = None,
+                Err(error) => return Err(error),
+            }
+        }
+        let lease = self.store.lease_grant(instances::TTL).await?;
+        self.lease = Some(lease);
+        Ok(lease)
+    }
+
+    /// Writes all of it if nobody has changed any of it meanwhile: whatever changes wakes us again. `false`: the store
+    /// did not take it, which the next look tries again.
+    async fn write(&mut self, lock: &Lock, conditions: Vec<Compare>, ops: Vec<Op>) -> Result<bool, Lost> {
+        match self.locks.write(lock, conditions, ops).await {
+            Ok(Fenced::Written(_) | Fenced::Otherwise) => Ok(true),
+            Ok(Fenced::Lost) => Err(Lost),
+            Err(Error::LeaseNotFound { .. }) => {
+                self.lease = None;
+                Ok(false)
+            }
+            Err(error) => {
+                tracing::warn!(%error, "cannot store the routes and tasks of the swarm; retrying");
+                Ok(false)
+            }
+        }
+    }
+}
+
+impl instances::Change {
+    pub(super) fn parts(&self, lease: LeaseId) -> (Compare, Op) {
+        match self {
+            Self::Put { key, instance, seen } => {
+                let value = Bytes::from(instance.to_json());
+                (as_seen(key, *seen), Op::Put { key: key.clone(), value, lease: Some(lease) })
+            }
+            Self::Delete { key, seen } => (as_seen(key, Some(*seen)), Op::Delete { key: key.clone() }),
+        }
+    }
+}
+
+/// Holds if the key is as it was seen, or absent if it was not there.
+pub(super) fn as_seen(key: &Key, seen: Option<Revision>) -> Compare {
+    Compare { key: key.clone(), test: Test::Expect(seen.map_or(Expect::Absent, Expect::Revision)) }
+}

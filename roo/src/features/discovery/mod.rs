@@ -1,0 +1,77 @@
+//! Service discovery: the catalog of instances, their registration, and Docker as a source of routes and instances.
+
+mod announced;
+pub(crate) mod api;
+pub(crate) mod catalog;
+pub(crate) mod check;
+pub(crate) mod cli;
+pub(crate) mod dialects;
+pub(crate) mod dns;
+pub(crate) mod docker;
+pub(crate) mod election;
+pub(crate) mod latency;
+mod lobby;
+pub(crate) mod model;
+pub(crate) mod protocol;
+pub(crate) mod registrar;
+mod stored;
+
+use self::catalog::CatalogBook;
+use self::dialects::{Dialects, Setup};
+use self::docker::{SwarmBook, departure};
+use self::registrar::Registrar;
+use crate::context::Context;
+use crate::error::Failure;
+use crate::features::routes::RouteBook;
+
+/// What the other subsystems use of service discovery.
+pub(crate) struct Discovery {
+    pub(crate) catalog: CatalogBook,
+    pub(crate) registrar: Registrar,
+    pub(crate) dialects: Dialects,
+    /// `None` without `--swarm`.
+    pub(crate) swarm: Option<SwarmBook>,
+    pub(crate) scaled: docker::scale::Board,
+}
+
+/// Starts the registry, loads the catalog into the proxy and, with `--swarm`, watches Docker.
+pub(crate) fn start(
+    context: &mut Context<'_>,
+    routes: &RouteBook,
+    dns: Option<dns::DnsSockets>,
+) -> Result<Discovery, Failure> {
+    let registrar = Registrar::new(context.store.clone());
+    let registry = stored::start(context, registrar.clone());
+    let Context { config, store, vault, control, shutdown, handover, tasks, .. } = context;
+    let swarm = config.swarm.then(|| {
+        departure::follow_swarm(store, config.docker.clone());
+        docker::publish(
+            config.docker.clone(),
+            config.label_sources.clone(),
+            store.clone(),
+            vault.clone(),
+            routes,
+            shutdown.clone(),
+        )
+    });
+    let scaled = docker::scale::start(store, control, swarm.as_ref(), &config.docker, shutdown);
+    let catalog = catalog::publish(
+        store,
+        control.clone(),
+        swarm.as_ref(),
+        registry.unstored(),
+        config.discovery.dispatch.latency,
+    );
+    let data_dir = Some(config.data_dir.as_path());
+    let setup = Setup {
+        config: &config.discovery,
+        registry,
+        data_dir,
+        shutdown: shutdown.clone(),
+        handover: handover.clone(),
+        tasks,
+        dns,
+        proxy: Some(control.clone()),
+    };
+    Ok(Discovery { catalog, registrar, dialects: dialects::start(setup)?, swarm, scaled })
+}

@@ -1,0 +1,135 @@
+//! Customer domains: asks the application about unknown names, checks their DNS, and stores them as aliases.
+
+pub(crate) mod api;
+mod ask;
+pub(crate) mod cli;
+mod dns;
+mod gate;
+
+use std::collections::HashMap;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::{StreamExt, stream};
+use roo_kv::{Error, Expect, PutOptions, Revision, Store};
+use roo_proxy::{Control, DomainVerdict, HostName, HostPattern};
+use tokio::time::{Instant, sleep};
+
+use crate::context::Context;
+use crate::features::routes::RouteBook;
+use crate::features::routes::domains::{self, Domain, Record};
+use crate::model::domains::Source;
+
+const DNS_INTERVAL_MIN: Duration = Duration::from_secs(2);
+const DNS_INTERVAL_MAX: Duration = Duration::from_mins(5);
+const DNS_CHECKS_MAX: usize = 16;
+
+pub(crate) struct CustomerDomains {
+    store: Store,
+    control: Control,
+    routes: RouteBook,
+    dns: dns::Checker,
+    /// `--store-bytes`.
+    store_bytes: usize,
+}
+
+impl CustomerDomains {
+    /// `http_port` is that of this node's HTTP listener.
+    pub(crate) fn start(context: &mut Context<'_>, routes: &RouteBook, http_port: Option<u16>) -> Arc<Self> {
+        let config = context.config;
+        let domains = Arc::new(Self {
+            store: context.store.clone(),
+            control: context.control.clone(),
+            routes: routes.clone(),
+            dns: dns::Checker::new(config.authority.clone(), config.acme_resolver, http_port),
+            store_bytes: config.store_bytes,
+        });
+        let tasks = futures_util::future::join(gate::run(domains.clone()), domains.clone().check_waiting());
+        let shutdown = context.shutdown.clone();
+        context.tasks.spawn(async move {
+            shutdown.run_until_cancelled(tasks).await;
+        });
+        domains
+    }
+
+    /// Stores a domain of the API, which waits if its DNS records are wrong.
+    pub(crate) async fn add(&self, name: &HostName, host: &HostPattern, expect: Expect) -> Result<Revision, Error> {
+        let is_served = self.routes.state().table.alias(name).is_some();
+        let dns = if is_served { None } else { self.dns.problem(name, host).await };
+        self.write(name, &Record { route: host.to_string(), source: Source::Api, dns }, expect).await
+    }
+
+    /// Returns once this node serves the change.
+    async fn write(&self, name: &HostName, record: &Record, expect: Expect) -> Result<Revision, Error> {
+        let (key, value) = (domains::key(name), serde_json::json!(record).to_string());
+        let revision =
+            self.store.put(key.clone(), value.into(), PutOptions { expect: Some(expect), lease: None }).await?;
+        self.routes.state_after(&key, revision).await;
+        Ok(revision)
+    }
+
+    /// On the leader, checks the domains that wait for DNS: less often the longer they wait.
+    async fn check_waiting(self: Arc<Self>) {
+        // When each was first seen, and when it is due.
+        let mut times = HashMap::<HostName, (Instant, Instant)>::new();
+        loop {
+            sleep(DNS_INTERVAL_MIN).await;
+            let all = self.routes.state().domains;
+            times.retain(|name, _| all.waiting.contains(name));
+            if all.waiting.is_empty() || !self.is_leader() {
+                continue;
+            }
+            let (now, mut checks) = (Instant::now(), Vec::new());
+            for name in all.waiting.iter() {
+                let (since, due) = times.entry(name.clone()).or_insert((now, now));
+                if let Some(domain) = all.all.get(name).filter(|_| *due <= now) {
+                    *due = now + ((now - *since) / 10).min(DNS_INTERVAL_MAX);
+                    checks.push(self.clone().check_again(name.clone(), domain.clone()));
+                }
+            }
+            stream::iter(checks).buffer_unordered(DNS_CHECKS_MAX).count().await;
+        }
+    }
+
+    fn is_leader(&self) -> bool {
+        let status = self.store.status();
+        status.leader == Some(status.node_id)
+    }
+
+    async fn check_again(self: Arc<Self>, name: HostName, domain: Domain) {
+        let dns = self.dns.problem(&name, &domain.host).await;
+        if dns != domain.record.dns
+            && let Err(error) =
+                self.write(&name, &Record { dns, ..domain.record }, Expect::Revision(domain.revision)).await
+        {
+            tracing::debug!(%name, %error, "cannot store the DNS status of a domain; will retry");
+        }
+    }
+
+    /// Asks about a stored domain again, and removes it after a clear refusal. Returns whether it stays.
+    async fn ask_again(&self, name: &HostName) -> bool {
+        let Some(domain) = self.routes.state().domains.all.get(name).cloned() else { return false };
+        if domain.record.source != Source::Ask || self.ask(&domain.host, name).await != DomainVerdict::Refused {
+            return true;
+        }
+        match self.store.delete(&domains::key(name), Some(Expect::Revision(domain.revision))).await {
+            Ok(_) => tracing::info!(%name, route = %domain.host, "removed a domain that its application refuses"),
+            Err(error) => tracing::warn!(%name, %error, "cannot remove a domain that its application refuses"),
+        }
+        false
+    }
+}
+
+impl roo_acme::Customers for CustomerDomains {
+    fn contains(&self, name: &str) -> bool {
+        name.parse::<HostName>().is_ok_and(|name| self.routes.state().table.alias(&name).is_some())
+    }
+
+    fn confirm<'a>(&'a self, name: &'a str) -> Pin<Box<dyn Future<Output = bool> + Send + 'a>> {
+        Box::pin(async move {
+            let Ok(name) = name.parse::<HostName>() else { return true };
+            self.ask_again(&name).await
+        })
+    }
+}

@@ -1,0 +1,4 @@
+//! The key-value API: keys, transactions, leases and watches.
+
+pub(crate) mod api;
+pub(crate) mod cli;

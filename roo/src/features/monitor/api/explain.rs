@@ -1,0 +1,297 @@
+//! `/roo/v1/explain`: what would become of a request, and why.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+
+use axum::extract::rejection::QueryRejection;
+use axum::extract::{Query, State};
+use axum::http::{HeaderName, Method, Uri};
+use roo_proxy::policy::PolicyName;
+use roo_proxy::{
+    ExplainRequest, Explanation, Forwarding, HostName, HostPattern, Origin, PolicyEffect, PolicyReply,
+    RequestExplanation, RuleKey, Scheme,
+};
+use serde::Deserialize;
+use serde_json::Value;
+use url::Url;
+
+use crate::api::{Api, ApiError, Json, Rights, Shared};
+use crate::features::discovery::docker::{SwarmBook, scale};
+use crate::features::discovery::model::Outage;
+use crate::features::monitor::model::explain::{
+    self as model, Candidate, EjectionSettings, ForwardingSettings, MatchedRoute, NearOrigin, TriedRule,
+};
+use crate::features::routes::suggest::near;
+use crate::features::routes::{self, Stored};
+use crate::input::quote;
+use crate::model::{Id, name_of};
+use crate::store::keys;
+
+/// `?url=&method=&client=`, and any number of `header=`.
+#[derive(Debug, Deserialize)]
+pub(crate) struct ExplainQuery {
+    url: String,
+    method: Option<String>,
+    client: Option<IpAddr>,
+}
+
+/// `GET /roo/v1/explain?url=`: as this node would do. Takes no turn in the route's rotation.
+pub(crate) async fn explain(
+    State(api): Shared,
+    rights: Rights,
+    uri: Uri,
+    query: Result<Query<ExplainQuery>, QueryRejection>,
+) -> Result<Json<model::Explanation>, ApiError> {
+    let Query(ExplainQuery { url, method, client }) =
+        query.map_err(|rejection| crate::api::query::refusal(&rejection))?;
+    match url.parse::<RuleKey>() {
+        Ok(rule) if rule.transport.is_some() => {
+            let mut told = super::explain_stream::explain(&api, &rights, &rule, client).await?;
+            crate::features::bans::api::explain(&api, &rights, client, &mut told);
+            return Ok(Json(told));
+        }
+        Err(error @ roo_proxy::RuleKeyError::Stream { .. }) => return Err(bad_url(&url, &error)),
+        _ => {}
+    }
+    let asked = Asked::parse(&url)?;
+    let mut told = begin(&api, asked.url.to_string());
+    let request = ExplainRequest {
+        scheme: asked.scheme,
+        host: asked.host.clone(),
+        port: asked.url.port(),
+        method: method_of(method.as_deref())?,
+        path: asked.target.clone(),
+        headers: headers_in(&uri)?,
+        client,
+    };
+    let (explained, reply) = api.control.explain_with_reply(&request).await;
+    match &explained.explanation {
+        Explanation::Forward(forwarding) => forward(&api, &rights, &asked, forwarding, &mut told).await?,
+        _ if explained.refusal.is_some() => {}
+        Explanation::Redirect { port } => {
+            told.outcome = "redirect".to_owned();
+            told.status = Some(Some(308));
+            told.location = Some(asked.redirect(*port));
+            told.why = Some(Some("the host has a route for https and none for http".to_owned()));
+        }
+        Explanation::UnknownHost => {
+            told.outcome = "unknown-host".to_owned();
+            // Over https there is no connection on which a status could be told.
+            told.status = Some((asked.scheme == Scheme::Http).then_some(404));
+            let domain = crate::features::domains::api::why_unserved(&api, &rights, &asked.host).await;
+            told.why = Some(Some(domain.unwrap_or_else(|| "no route has this host, port and scheme".to_owned())));
+            told.near = Some(nearest(&api, &rights, asked.origin()).await);
+            if rights.may_read(keys::route(&asked.origin()).as_str()) {
+                let report = SwarmBook::report(api.swarm.as_ref(), &api.store).await;
+                told.problems = Some(report.problems_of(&asked.origin()).into_iter().cloned().collect());
+            }
+        }
+    }
+    rules_and_policies(&api, &rights, &explained, reply, &mut told);
+    crate::features::bans::api::explain(&api, &rights, client, &mut told);
+    Ok(Json(told))
+}
+
+fn method_of(text: Option<&str>) -> Result<String, ApiError> {
+    let text = text.unwrap_or("GET").to_ascii_uppercase();
+    match text.parse::<Method>() {
+        Ok(_) => Ok(text),
+        Err(_) => Err(ApiError::bad_request("bad-query", format!("{} is not a method, such as POST", quote(&text)))),
+    }
+}
+
+fn headers_in(uri: &Uri) -> Result<Vec<(String, String)>, ApiError> {
+    let parameters = url::form_urlencoded::parse(uri.query().unwrap_or_default().as_bytes());
+    let header = |line: &str| {
+        let (name, value) = line.split_once(':')?;
+        Some((name.trim().parse::<HeaderName>().ok()?.to_string(), value.trim().to_owned()))
+    };
+    let invalid = || ApiError::bad_request("bad-query", "a `header` is not of the form `Name: value`");
+    parameters.filter(|(name, _)| name == "header").map(|(_, line)| header(&line).ok_or_else(invalid)).collect()
+}
+
+/// Adds which of the readable rules were tried, and what the policies of the matching one do.
+fn rules_and_policies(
+    api: &Api,
+    rights: &Rights,
+    explained: &RequestExplanation,
+    reply: Option<PolicyReply>,
+    told: &mut model::Explanation,
+) {
+    let may_read = |rule: &str| rights.may_read(&format!("{}{rule}", keys::ROUTE_PREFIX));
+    let rules = explained.rules.iter().filter(|rule| may_read(&rule.key)).cloned();
+    told.rules = Some(rules.map(|rule| TriedRule { key: rule.key, matched: rule.matched, why: rule.why }).collect());
+    if let Some(refusal) = &explained.refusal {
+        told.outcome = "refuse".to_owned();
+        told.status = Some(Some(refusal.status));
+        told.why = Some(Some(format!("{} {}", refusal.status, refusal.reason)));
+    } else if explained.policies.iter().any(|effect| effect.policy == "files" || effect.policy == "respond")
+        && reply.as_ref().is_none_or(|reply| reply.policy == "respond" || reply.status >= 400)
+    {
+        (told.outcome, told.settings) = ("respond".to_owned(), None);
+    } else if explained.matched.is_some() && explained.upstream_path.is_none() {
+        told.outcome = "redirect".to_owned();
+    }
+    let matched = explained.matched.as_deref().filter(|rule| may_read(rule));
+    let Some(rule) = matched.and_then(|rule| rule.parse::<RuleKey>().ok()) else { return };
+    let state = api.routes.state();
+    let hidden = hidden_fields(&state, rights, &rule);
+    let shown = |policy: &PolicyEffect| match hidden.get(policy.policy.split('.').next().unwrap_or_default()) {
+        Some(name) => {
+            let effect = format!("set by the policy {name}, which the token may not read");
+            model::PolicyEffect { policy: policy.policy.clone(), effect }
+        }
+        None => model::PolicyEffect { policy: policy.policy.clone(), effect: policy.effect.clone() },
+    };
+    told.policies = Some(explained.policies.iter().map(shown).collect());
+    // Asked for many clients, it would reveal a hidden list.
+    let refusal = reply.filter(|reply| reply.status >= 400 && reply.policy != "respond" && hidden.is_empty());
+    if let (Some(PolicyReply { policy, status, .. }), None) = (&refusal, &explained.refusal) {
+        told.outcome = "refuse".to_owned();
+        told.status = Some(Some(*status));
+        told.why = Some(Some(format!("{status} by {policy}")));
+    }
+    told.refused_by = Some(refusal.map(|reply| reply.policy));
+    told.upstream_path = Some(explained.upstream_path.clone().filter(|_| !hidden.contains_key("rewrite")));
+    told.paused = Some(state.pauses.of(&rule).map(|(target, pause)| pause.describe(target)));
+    let files = state.table.document(&rule).and_then(|route| crate::features::sites::api::warning(api, route));
+    let files = files.map(|warning| format!("route {rule} {warning}"));
+    told.warnings = Some(files.into_iter().chain(state.warnings(&rule, |key| rights.may_read(key.as_str()))).collect());
+}
+
+/// The top-level fields that a rule gets from named policies that the caller may not read, each with such a policy.
+fn hidden_fields(state: &routes::State, rights: &Rights, rule: &RuleKey) -> BTreeMap<String, PolicyName> {
+    let route = state.routes.get(&keys::rule(rule)).and_then(Stored::route);
+    let names = route.into_iter().flat_map(|route| &route.settings().policies);
+    let mut hidden = BTreeMap::new();
+    for name in names.filter(|name| !rights.may_read(keys::policy(name).as_str())) {
+        let Some(Ok(policy)) = state.policies.get(name).map(|stored| &stored.parsed) else { continue };
+        let fields: BTreeMap<String, Value> = serde_json::from_str(&policy.to_json()).unwrap_or_default();
+        hidden.extend(fields.into_keys().map(|field| (field, name.clone())));
+    }
+    hidden
+}
+
+/// What is asked for.
+struct Asked {
+    url: Url,
+    /// The path and query as they were written: `url` has resolved dot segments, which the proxy does not.
+    target: String,
+    scheme: Scheme,
+    host: HostName,
+}
+
+impl Asked {
+    /// Reads a URL; without a scheme it is https.
+    fn parse(text: &str) -> Result<Self, ApiError> {
+        let full = if text.contains("://") { text.to_owned() } else { format!("https://{text}") };
+        let url = Url::parse(&full).map_err(|error| bad_url(text, &error))?;
+        let scheme = url.scheme().parse::<Scheme>().map_err(|error| bad_url(text, &error))?;
+        let host = HostName::parse(url.host_str().unwrap_or_default()).map_err(|error| bad_url(text, &error))?;
+        let written = full.parse::<Uri>().ok().and_then(|uri| Some(uri.path_and_query()?.to_string()));
+        let normalized = || url[url::Position::BeforePath..url::Position::AfterQuery].to_owned();
+        let target = written.filter(|target| target.starts_with('/')).unwrap_or_else(normalized);
+        Ok(Self { url, target, scheme, host })
+    }
+
+    fn origin(&self) -> Origin {
+        Origin::new(HostPattern::Exact(self.host.clone()), self.url.port(), self.scheme)
+    }
+
+    fn redirect(&self, port: u16) -> String {
+        let port = if port == Scheme::Https.default_port() { String::new() } else { format!(":{port}") };
+        let query = self.url.query().map(|query| format!("?{query}")).unwrap_or_default();
+        format!("https://{}{port}{}{query}", self.host, self.url.path())
+    }
+}
+
+fn bad_url(text: &str, fault: &dyn std::fmt::Display) -> ApiError {
+    let shown: String = text.chars().take(200).collect();
+    ApiError::bad_request("bad-url", format!("{shown:?} is not a valid URL: {fault}"))
+        .hint("write a URL such as https://shop.example/")
+}
+
+async fn forward(
+    api: &Api,
+    rights: &Rights,
+    asked: &Asked,
+    forwarding: &Forwarding,
+    told: &mut model::Explanation,
+) -> Result<(), ApiError> {
+    let rule: RuleKey = forwarding.origin.parse().map_err(|error| bad_url(&forwarding.origin, &error))?;
+    let key = keys::rule(&rule);
+    rights.check_read(key.as_str())?;
+    told.outcome = "forward".to_owned();
+    let route = matched_route(&api.routes.state(), &rule, forwarding);
+    let is_alias = !rule.origin.host.matches(&asked.host);
+    let matched_by = if is_alias { "customer-domain".to_owned() } else { name_of(forwarding.rule) };
+    told.route = Some(MatchedRoute { rule: Some(matched_by), ..route });
+    told.certificate = Some(match asked.scheme {
+        Scheme::Http => None,
+        Scheme::Https => Some(api.certificates.explain(&asked.host, &api.vault).await),
+    });
+    let roo_proxy::Ejection { failures, backoff, backoff_max, percent_max } = forwarding.ejection;
+    told.settings = Some(ForwardingSettings {
+        balance: name_of(forwarding.balance),
+        connect_timeout: Some(text(forwarding.connect_timeout)),
+        response_timeout: Some(text(forwarding.response_timeout)),
+        ejection: Some(EjectionSettings {
+            failures,
+            backoff: text(backoff),
+            backoff_max: text(backoff_max),
+            percent_max,
+        }),
+    });
+    let report = SwarmBook::report(api.swarm.as_ref(), &api.store).await;
+    let (mut instances, mut outages) = (forwarding.instances.clone(), Vec::new());
+    let (scaled, mut scaling) = (api.scaled.services(), Vec::new());
+    for instance in &mut instances {
+        if let Some(status) = scale::status_of(&scaled, &instance.destination) {
+            if instance.address.is_none() {
+                instance.why = format!("the service is {}; a request waits for it to start", status.state);
+            }
+            if !scaling.contains(&status.describe()) {
+                scaling.push(status.describe());
+            }
+        }
+        let Some(outage) = report.outage_of(&instance.destination) else { continue };
+        if instance.address.is_none() {
+            instance.why.clone_from(&outage.message);
+        }
+        if !outages.contains(&outage) {
+            outages.push(outage);
+        }
+    }
+    told.instances = Some(instances.iter().map(Candidate::from).collect());
+    told.outages = Some(outages.into_iter().map(Outage::from).collect());
+    told.scaling = Some(scaling);
+    Ok(())
+}
+
+pub(crate) fn begin(api: &Api, url: String) -> model::Explanation {
+    model::Explanation { url, node: Id::of(api.store.status().node_id), ..Default::default() }
+}
+
+pub(crate) fn matched_route(state: &routes::State, rule: &RuleKey, forwarding: &Forwarding) -> MatchedRoute {
+    let key = keys::rule(rule);
+    let stored = state.routes.get(&key);
+    MatchedRoute {
+        origin: forwarding.origin.clone(),
+        rule: None,
+        key: key.to_string(),
+        source: stored.and_then(Stored::source).map(str::to_owned),
+        revision: stored.map(|stored| stored.revision.0),
+        error: state.closed(rule).map(str::to_owned),
+    }
+}
+
+fn text(duration: std::time::Duration) -> String {
+    format!("{duration:?}")
+}
+
+/// Among many routes this takes a while: it is done apart from the calls that do not.
+async fn nearest(api: &Api, rights: &Rights, asked: Origin) -> Vec<NearOrigin> {
+    let origins = api.routes.origins(|key| rights.may_read(key.as_str()));
+    let found = tokio::task::spawn_blocking(move || near(&asked, origins.into_iter())).await.unwrap_or_default();
+    found.into_iter().map(|near| NearOrigin { origin: near.origin.to_string(), why: near.why }).collect()
+}

@@ -1,0 +1,134 @@
+//! `/metrics`: the Prometheus text format.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use axum::extract::State;
+use axum::http::header::CONTENT_TYPE;
+use axum::response::IntoResponse;
+use metrics::{Key, gauge};
+use roo_acme::Attempts;
+use roo_kv::Role;
+
+use crate::api::{Api, Rights, Shared, WATCHERS_MAX};
+use crate::features::discovery::docker::SwarmBook;
+use crate::features::discovery::docker::scale::Status;
+use crate::store::keys;
+
+/// `GET /metrics`.
+pub(crate) async fn render(State(api): Shared, rights: Rights) -> impl IntoResponse {
+    let status = api.store.status();
+    gauge!("roo_build_info", "version" => env!("CARGO_PKG_VERSION")).set(1.0);
+    gauge!("roo_raft_term").set(status.term as f64);
+    gauge!("roo_raft_is_leader").set(f64::from(u8::from(status.role == Role::Leader)));
+    gauge!("roo_raft_commit_index").set(status.committed.unwrap_or(0) as f64);
+    gauge!("roo_raft_applied_index").set(status.applied.unwrap_or(0) as f64);
+    gauge!("roo_store_revision").set(status.revision.0 as f64);
+    let levels = api.store.feature_levels();
+    gauge!("roo_cluster_feature_level").set(levels.cluster);
+    if let Some(own) = levels.members.iter().find(|member| member.id == status.node_id).and_then(|own| own.level) {
+        gauge!("roo_node_feature_level").set(own);
+    }
+    gauge!("roo_routes").set(api.routes.len() as f64);
+    gauge!("roo_api_watches").set((WATCHERS_MAX - api.watchers.available_permits()) as f64);
+    gauge!("roo_api_locked").set(f64::from(u8::from(api.lock.is_locked())));
+    gauge!("roo_tls_certs_ending").set(api.certificates.ending() as f64);
+    let rejected = api.swarm.as_ref().map(SwarmBook::rejected);
+    if let Some(rejected) = &rejected {
+        gauge!("roo_config_rejected_labels").set(rejected.len() as f64);
+    }
+    let mut failed = api.certificates.failed(&api.vault).await;
+    for (state, count) in api.certificates.states(&failed) {
+        gauge!("roo_tls_certs", "state" => state).set(count as f64);
+    }
+    let (mut certificates, mut rejected) = (api.certificates.not_after(), rejected.unwrap_or_default());
+    certificates.retain(|(name, _)| rights.may_list_certificate(name));
+    failed.retain(|name, _| rights.may_list_certificate(name));
+    rejected.retain(|(service, _)| rights.may_list_service(service));
+    let text = api.metrics.render_where(|key| is_listed(&rights, key)) + &of_names(certificates, &failed, &rejected);
+    ([(CONTENT_TYPE, "text/plain; version=0.0.4")], text + &of_scaled_services(&api, &rights))
+}
+
+/// A series belongs to its route, or else to its service. One with neither describes the node.
+fn is_listed(rights: &Rights, key: &Key) -> bool {
+    let label = |name: &str| key.labels().find(|label| label.key() == name).map(|label| label.value());
+    !rights.limits_lists
+        || match label("route") {
+            Some(route) => rights.may_list(&format!("{}{route}", keys::ROUTE_PREFIX)),
+            None => label("service").is_none_or(|service| rights.may_list_service(service)),
+        }
+}
+
+/// The gauges of the services that are scaled now.
+fn of_scaled_services(api: &Api, rights: &Rights) -> String {
+    let service = |name: &str| format!("service=\"{}\"", escaped(name));
+    let (mut all, mut usage) = (api.scaled.services(), api.control.scaled_usage());
+    all.retain(|name, _| rights.may_list_service(name));
+    usage.retain(|(name, _)| rights.may_list_service(name));
+    let with_state = |status: &Status| format!("{},state=\"{}\"", service(&status.service), escaped(&status.state));
+    let gauges: [(&str, Vec<(String, u64)>); 4] = [
+        ("roo_scale_state", all.values().map(|status| (with_state(status), 1)).collect()),
+        ("roo_scale_replicas", all.iter().map(|(name, status)| (service(name), status.replicas.into())).collect()),
+        ("roo_scale_in_flight", all.iter().map(|(name, status)| (service(name), status.in_flight)).collect()),
+        ("roo_scale_held_requests", usage.iter().map(|(name, usage)| (service(name), usage.held)).collect()),
+    ];
+    let mut text = String::new();
+    for (name, lines) in gauges.iter().filter(|(_, lines)| !lines.is_empty()) {
+        text.push_str(&format!("# TYPE {name} gauge\n"));
+        text.extend(lines.iter().map(|(labels, value)| format!("{name}{{{labels}}} {value}\n")));
+    }
+    text
+}
+
+/// When certificates end, what keeps names from getting one, and which labels of which services are `rejected`. Not from the
+/// recorder, which would tell for ever of what is gone.
+fn of_names(
+    certificates: Vec<(String, i64)>,
+    failed: &BTreeMap<String, Attempts>,
+    rejected: &[(String, String)],
+) -> String {
+    let mut text = String::new();
+    let mut gauge = |name: &str, lines: &mut dyn Iterator<Item = (String, i64)>| {
+        for (at, (labels, value)) in lines.enumerate() {
+            if at == 0 {
+                text.push_str(&format!("# TYPE {name} gauge\n"));
+            }
+            text.push_str(&format!("{name}{{{labels}}} {value}\n"));
+        }
+    };
+    let rejected: BTreeSet<&(String, String)> = rejected.iter().collect();
+    let of_service = |(service, label): &(String, String)| {
+        (format!("service=\"{}\",label=\"{}\"", escaped(service), escaped(label)), 1)
+    };
+    gauge("roo_config_rejected_label", &mut rejected.into_iter().map(of_service));
+    let name = |name: &str| format!("name=\"{name}\"");
+    let with_error =
+        |of: &str, attempts: &Attempts| format!("{},error=\"{}\"", name(of), escaped(&attempts.last_error));
+    gauge("roo_tls_cert_not_after_seconds", &mut certificates.iter().map(|(of, not_after)| (name(of), *not_after)));
+    gauge("roo_tls_cert_failures", &mut failed.iter().map(|(of, attempts)| (name(of), i64::from(attempts.failures))));
+    gauge("roo_tls_cert_next_try_seconds", &mut failed.iter().map(|(of, a)| (name(of), a.next_at.as_second())));
+    gauge(
+        "roo_tls_cert_last_error_seconds",
+        &mut failed.iter().map(|(of, a)| (with_error(of, a), a.last_at.as_second())),
+    );
+    text
+}
+
+/// The beginning of a text as the value of a label.
+fn escaped(text: &str) -> String {
+    let cut: String = text.chars().take(ERROR_CHARS_MAX).collect();
+    cut.replace('\\', r"\\").replace('"', "\\\"").replace('\n', r"\n")
+}
+
+/// Of an error; `roo cert show` tells all of it.
+const ERROR_CHARS_MAX: usize = 200;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_text_from_elsewhere_can_not_end_its_label() {
+        assert_eq!(escaped("said \"no\" \\ \n"), r#"said \"no\" \\ \n"#);
+        assert_eq!(escaped(&"\u{fc}".repeat(1_000)).chars().count(), ERROR_CHARS_MAX);
+    }
+}

@@ -1,0 +1,111 @@
+//! `/roo/v1/traffic`, `/roo/v1/instances`, `/roo/v1/attention` and `/roo/v1/doctor`: views of the whole cluster.
+
+use axum::Json;
+use axum::extract::rejection::{PathRejection, QueryRejection};
+use axum::extract::{Path, Query, State};
+use axum::http::{HeaderMap, HeaderName};
+use serde::Deserialize;
+
+use crate::api::{Api, ApiError, Rights, Shared};
+use crate::features::monitor::Selection;
+use crate::features::monitor::doctor::{self, Diagnosis};
+use crate::features::monitor::finding::Findings;
+use crate::features::routes::api::routes::rule_in;
+use crate::features::routes::model::Route;
+use crate::model::traffic::{RouteHealth, Traffic};
+use crate::store::keys;
+
+/// How many nodes are missing from the figures of a page of routes.
+const MISSING_NODES: HeaderName = HeaderName::from_static("x-roo-missing-nodes");
+/// The most routes on a page with traffic.
+const PAGE_MAX: usize = 200;
+
+/// `GET /roo/v1/traffic`: of the routes that the caller may read.
+pub(crate) async fn traffic(State(api): Shared, rights: Rights) -> Json<Traffic> {
+    Json(api.monitor.traffic(Selection::readable(rights.read.prefixes())).await)
+}
+
+/// `GET /roo/v1/traffic/{rule}`.
+pub(crate) async fn traffic_of_rule(
+    State(api): Shared,
+    rights: Rights,
+    path: Result<Path<String>, PathRejection>,
+) -> Result<Json<Traffic>, ApiError> {
+    Ok(Json(api.monitor.traffic(Selection::Rule(readable_rule(&api, &rights, path)?)).await))
+}
+
+/// `GET /roo/v1/instances/{rule}`.
+pub(crate) async fn instances(
+    State(api): Shared,
+    rights: Rights,
+    path: Result<Path<String>, PathRejection>,
+) -> Result<Json<RouteHealth>, ApiError> {
+    Ok(Json(api.monitor.instances(readable_rule(&api, &rights, path)?).await))
+}
+
+/// `GET /roo/v1/attention`.
+pub(crate) async fn attention(State(api): Shared, rights: Rights) -> Json<Findings> {
+    let mut findings = api.monitor.attention(&Selection::readable(rights.read.prefixes())).await;
+    findings.retain(|finding| {
+        let subject = finding.subject.as_deref().unwrap_or_default();
+        match finding.check.as_str() {
+            "certificate" => rights.may_list_certificate(subject),
+            "label" | "service" => rights.may_list_service(subject),
+            "port" => rights.may_list(keys::ROUTE_PREFIX),
+            _ => true,
+        }
+    });
+    Json(findings.into())
+}
+
+/// `?skip=dns,api`.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct DoctorQuery {
+    #[serde(default)]
+    skip: String,
+}
+
+/// `GET /roo/v1/doctor`.
+pub(crate) async fn doctor(
+    State(api): Shared,
+    query: Result<Query<DoctorQuery>, QueryRejection>,
+) -> Result<Json<Diagnosis>, ApiError> {
+    let Query(DoctorQuery { skip }) = query.map_err(|rejection| crate::api::query::refusal(&rejection))?;
+    let skip: Result<Vec<_>, _> = skip.split(',').filter(|name| !name.is_empty()).map(doctor::check_named).collect();
+    Ok(Json(api.monitor.doctor(&skip.map_err(|error| ApiError::bad_request("bad-query", error))?).await))
+}
+
+/// The `limit` of a page of routes with traffic.
+pub(crate) fn page_limit(limit: Option<usize>) -> Result<usize, ApiError> {
+    match limit.unwrap_or(PAGE_MAX) {
+        limit @ ..=PAGE_MAX => Ok(limit),
+        limit => Err(ApiError::bad_request(
+            "bad-query",
+            format!("`limit` is {limit}; with `traffic` it is at most {PAGE_MAX}"),
+        )),
+    }
+}
+
+/// Adds `traffic` and `health` to the rows of a page of routes.
+pub(crate) async fn add_traffic(api: &Api, rows: &mut [Route], headers: &mut HeaderMap) {
+    let rules: Vec<String> = rows.iter().map(|row| row.rule.clone()).collect();
+    let ((traffic, missing), health) = tokio::join!(api.monitor.recent_traffic(&rules), api.monitor.health(&rules));
+    for ((row, traffic), health) in rows.iter_mut().zip(traffic).zip(health) {
+        (row.traffic, row.health) = (Some(traffic), Some(health.summary));
+    }
+    if missing > 0 {
+        headers.insert(MISSING_NODES, missing.into());
+    }
+}
+
+fn readable_rule(api: &Api, rights: &Rights, path: Result<Path<String>, PathRejection>) -> Result<String, ApiError> {
+    let rule = rule_in(path)?;
+    let key = keys::rule(&rule);
+    rights.check_read(key.as_str())?;
+    if api.routes.state().routes.contains_key(&key) {
+        Ok(rule.to_string())
+    } else {
+        Err(ApiError::not_found(format!("there is no route {rule}")))
+    }
+}

@@ -1,0 +1,101 @@
+//! `/roo/v1/requests` and `/roo/v1/top`: the requests of all nodes.
+
+use axum::Json;
+use axum::extract::rejection::QueryRejection;
+use axum::extract::{Query, State};
+use serde::Deserialize;
+
+use crate::api::query::{flag, refusal};
+use crate::api::{Api, ApiError, Rights, Shared};
+use crate::features::monitor::Selection;
+use crate::features::monitor::model::requests::{LiveRequests, Top};
+use crate::features::monitor::requests::filter::{self, Filter};
+use crate::features::routes::pause::Target;
+use crate::input::quote;
+use crate::store::keys;
+
+const TAIL_BYTES_MAX: usize = 64;
+const LIMIT: usize = 10;
+const LIMIT_MAX: usize = 100;
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct TailQuery {
+    rule: String,
+    status: String,
+    client: String,
+    tail: Option<String>,
+    #[serde(deserialize_with = "flag")]
+    query: bool,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct TopQuery {
+    rule: String,
+    status: String,
+    client: String,
+    limit: Option<usize>,
+}
+
+/// `GET /roo/v1/requests`.
+pub(crate) async fn tail(
+    State(api): Shared,
+    rights: Rights,
+    query: Result<Query<TailQuery>, QueryRejection>,
+) -> Result<Json<LiveRequests>, ApiError> {
+    let Query(TailQuery { rule, status, client, tail, query }) = query.map_err(|rejection| refusal(&rejection))?;
+    let filter = filter(&api, &rights, &rule, &status, &client)?;
+    if query {
+        rights.check_admin()?;
+    }
+    if tail.as_ref().is_some_and(|tail| tail.len() > TAIL_BYTES_MAX) {
+        return Err(bad_query(format!("`tail` has more than {TAIL_BYTES_MAX} bytes; choose a shorter name")));
+    }
+    Ok(Json(api.monitor.tail(tail, filter, query).await))
+}
+
+/// `GET /roo/v1/top`.
+pub(crate) async fn top(
+    State(api): Shared,
+    rights: Rights,
+    query: Result<Query<TopQuery>, QueryRejection>,
+) -> Result<Json<Top>, ApiError> {
+    let Query(TopQuery { rule, status, client, limit }) = query.map_err(|rejection| refusal(&rejection))?;
+    let filter = filter(&api, &rights, &rule, &status, &client)?;
+    match limit.unwrap_or(LIMIT) {
+        limit @ 1..=LIMIT_MAX => Ok(Json(api.monitor.top(&filter, limit).await)),
+        limit => Err(bad_query(format!("`limit` is {limit}; it must be from 1 to {LIMIT_MAX}"))),
+    }
+}
+
+fn filter(api: &Api, rights: &Rights, rule: &str, status: &str, client: &str) -> Result<Filter, ApiError> {
+    // Addresses and paths are personal data, so they are not among what an unlocked API lets everybody read.
+    if rights.is_anonymous() {
+        rights.check_admin()?;
+    }
+    let rule = Some(rule.trim()).filter(|rule| !rule.is_empty());
+    Ok(Filter {
+        scope: Selection::readable(rights.read.prefixes()),
+        target: rule.map(|rule| target(api, rights, rule)).transpose()?,
+        statuses: filter::statuses(status).map_err(bad_query)?,
+        clients: filter::clients(client).map_err(bad_query)?,
+    })
+}
+
+/// The prefix of the rules that `text` names. The caller must be allowed to read one of them.
+fn target(api: &Api, rights: &Rights, text: &str) -> Result<String, ApiError> {
+    let invalid = |error| ApiError::bad_request("bad-origin", format!("invalid origin {}: {error}", quote(text)));
+    let target: Target = text.strip_prefix(keys::ROUTE_PREFIX).unwrap_or(text).parse().map_err(invalid)?;
+    let (prefix, state) = (target.prefix(), api.routes.state());
+    let mut readable = state.under(&prefix).map(|(key, _)| key.as_str()).filter(|key| rights.may_read(key));
+    if readable.any(|key| keys::rule_of(key).is_some_and(|rule| rule.transport.is_none() && target.covers(&rule))) {
+        return Ok(prefix);
+    }
+    rights.check_read(&format!("{}{prefix}", keys::ROUTE_PREFIX))?;
+    Err(ApiError::not_found(format!("there is no HTTP route for {target}")).hint("`roo route ls` lists the routes"))
+}
+
+fn bad_query(message: String) -> ApiError {
+    ApiError::bad_request("bad-query", message)
+}

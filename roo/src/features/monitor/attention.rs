@@ -1,0 +1,274 @@
+//! What needs attention now. Cheap enough to poll: it sends no probes.
+
+use std::collections::HashSet;
+use std::path::Path;
+use std::sync::Arc;
+
+use roo_docker::{Outage, OutageCause};
+use roo_kv::{Key, Phase, Status};
+use rustix::fs::statvfs;
+use serde::{Deserialize, Serialize};
+
+use super::calls::{self, Answers, Node};
+use super::finding::Finding;
+use super::finding::Severity::{self, Error, Warning};
+use super::{Monitor, Selection, status};
+use crate::features::certs::status::Problem;
+use crate::features::discovery::docker::SwarmBook;
+use crate::features::discovery::model::LabelProblem;
+use crate::features::routes::State;
+use crate::store::keys;
+
+/// The question is a [`Selection`] and the answer a [`Report`].
+const TOPIC: &str = "attention/1";
+
+/// A node with more log entries missing than this is lagging.
+const LAG_MAX: u64 = 10_000;
+/// The free space that a data directory should have besides room for two snapshots.
+const DISK_RESERVE: u64 = 256 << 20;
+/// Keeps a report below the size limit of calls.
+pub(super) const ITEMS_MAX: usize = 500;
+pub(super) const PORT_FIX: &str = "free the port, or give the route another one";
+
+/// What only the node itself knows.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Report {
+    findings: Vec<Finding>,
+    /// Each with whether it has no healthy instance at all.
+    pub(super) unhealthy_routes: Vec<(Arc<str>, bool)>,
+}
+
+pub(super) fn serve(monitor: &Arc<Monitor>) {
+    calls::serve(monitor, TOPIC, |monitor, selection: Selection| async move { monitor.own_report(&selection) });
+}
+
+impl Monitor {
+    /// The problems of the cluster, and of the selected routes. Those of Docker services need [`Selection::All`].
+    pub(crate) async fn attention(&self, selection: &Selection) -> Vec<Finding> {
+        let (answers, mut statuses) = tokio::join!(self.reports(selection), self.partial_statuses(selection));
+        let (certificates, state) = (self.certificate_findings().await, self.routes.state());
+        statuses.complete(&answers, &certificates);
+        let status = self.store.status();
+        let mut findings: Vec<Finding> = quorum(&status).into_iter().collect();
+        findings.extend(nodes(&status, &answers));
+        findings.extend(answers.answered.iter().flat_map(|(_, report)| report.findings.iter().cloned()));
+        findings.extend(self.unpublished_ports().into_iter().map(super::doctor::UnpublishedPort::finding));
+        findings.extend(self.store_quota());
+        findings.extend(statuses.findings(&state, selection));
+        findings.extend(routes(&state, selection));
+        findings.extend(certificates);
+        if *selection == Selection::All {
+            findings.extend(self.services().await);
+        }
+        findings
+    }
+
+    pub(super) async fn reports(&self, selection: &Selection) -> Answers<Report> {
+        calls::ask_all(&self.store, TOPIC, selection, calls::TIMEOUT).await
+    }
+
+    pub(super) async fn certificate_findings(&self) -> Vec<Finding> {
+        self.certificates.problems(&self.vault).await.into_iter().map(certificate).collect()
+    }
+
+    fn own_report(&self, selection: &Selection) -> Report {
+        let status = self.store.status();
+        let node = Node::own(&status);
+        let disk = disk(&node.to_string(), &self.settings.data_dir, self.store.state_bytes(), status.disk_full);
+        let mut findings: Vec<Finding> = disk.map(|finding| finding.about(node.id)).into_iter().collect();
+        if let Some(error) = self.swarm.as_ref().and_then(SwarmBook::error) {
+            let fix = "check the Docker daemon and the mount of its socket; routes stay as they are meanwhile";
+            findings.push(Finding::new("docker", Warning, format!("{node} cannot read from Docker: {error}"), fix));
+        }
+        if let Some(error) = self.routes.file_error().filter(|_| *selection == Selection::All) {
+            let message =
+                format!("{node} cannot apply the file of --apply: {}", error.lines().next().unwrap_or_default());
+            findings.push(Finding::new("route", Error, message, "correct the file; routes stay as they are meanwhile"));
+        }
+        let failures = self.update_failures.list().into_iter().filter(|_| *selection == Selection::All);
+        findings.extend(failures.map(|(subject, error)| {
+            let fix = "correct the source or its setting; until then any former version stays in use";
+            Finding::new("update", Warning, format!("{node} cannot update {subject}: {error}"), fix).about(subject)
+        }));
+        findings.extend(super::domains::findings(&self.routes, selection));
+        let http = self.control.ports();
+        let http = http.failed.iter().map(|fault| (fault.address, fault.reason.to_string()));
+        let streams = self.control.stream_ports().into_iter().filter_map(|port| Some((port.address, port.error?)));
+        findings.extend(http.chain(streams).take(ITEMS_MAX).map(|(address, error)| {
+            let message = format!("{node} cannot listen on {address}, which a route needs: {error}");
+            Finding::new("port", Error, message, PORT_FIX).about(address)
+        }));
+        let mut unhealthy_routes = self.control.unhealthy_routes();
+        unhealthy_routes.retain(|(rule, _)| selection.includes(rule));
+        unhealthy_routes.sort_by_key(|(_, is_down)| !is_down);
+        unhealthy_routes.truncate(ITEMS_MAX);
+        Report { findings, unhealthy_routes }
+    }
+
+    fn store_quota(&self) -> Option<Finding> {
+        let (used, quota) = (self.store.state_bytes(), self.settings.store_bytes);
+        (used >= quota / 10 * 9).then(|| {
+            let message = format!("the store holds {} MiB, and API writes stop at {} MiB", used >> 20, quota >> 20);
+            let fix = "delete keys, or raise --store-bytes on all nodes if they have the memory";
+            Finding::new("store", Severity::error_if(used >= quota), message, fix)
+        })
+    }
+
+    async fn services(&self) -> Vec<Finding> {
+        let report = SwarmBook::report(self.swarm.as_ref(), &self.store).await;
+        // The outage of a service without a shared network has the same message.
+        let is_repeated = |problem: &LabelProblem| {
+            report.outages.iter().any(|it| it.service == problem.service && it.message.ends_with(&problem.message))
+        };
+        let problems = report.problems.iter().chain(&report.conflicts).filter(|problem| !is_repeated(problem));
+        let mut findings: Vec<Finding> = problems.map(label).chain(report.outages.iter().map(outage)).collect();
+        findings.dedup();
+        findings
+    }
+}
+
+fn label(LabelProblem { service, label, message, severity, origin }: &LabelProblem) -> Finding {
+    // A conflict names the label that asks for the route, which may be correct. Its message ends with the fix.
+    let (message, fix) = match message.rsplit_once("; ").filter(|_| origin.is_some()) {
+        Some((cause, fix)) => (cause, fix.to_owned()),
+        None if origin.is_some() && !message.starts_with(&format!("{label}:")) => {
+            (message.as_str(), "change one of the routes that conflict; `roo route ls` shows their sources".to_owned())
+        }
+        None => (
+            message.as_str(),
+            format!("correct the label {label} and deploy the service again; `roo check FILE` tests a Compose file"),
+        ),
+    };
+    let severity = Severity::error_if(severity.as_deref() != Some("warning"));
+    Finding::new("label", severity, format!("service {service}: {message}"), fix).about(service)
+}
+
+pub(super) fn outage(Outage { service, cause, message }: &Outage) -> Finding {
+    let fix = match cause {
+        OutageCause::NoSharedNetwork => {
+            format!("attach {service} and Roo to one network: `docker service update --network-add NETWORK {service}`")
+        }
+        OutageCause::NoReplicas => format!("`docker service scale {service}=1`"),
+        OutageCause::Paused => "resume its container with `docker unpause`".to_owned(),
+        _ => format!("`docker service ps --no-trunc {service}` shows its tasks and their errors"),
+    };
+    let is_expected = matches!(cause, OutageCause::Starting | OutageCause::NoReplicas);
+    Finding::new("service", Severity::error_if(!is_expected), format!("service {service}: {message}"), fix)
+        .about(service)
+}
+
+/// Whether the data directory of `node`, whose store holds `state_bytes`, is short of space.
+pub(crate) fn disk(node: &str, directory: &Path, state_bytes: usize, is_full: bool) -> Option<Finding> {
+    let free = statvfs(directory).ok().map(|disk| disk.f_bavail.saturating_mul(disk.f_frsize))?;
+    let needed = DISK_RESERVE + 2 * state_bytes as u64;
+    (is_full || free < needed).then(|| {
+        let effect = if is_full { "; it refuses writes while it is the leader" } else { "" };
+        let message = format!("{node} has {} MiB free in {}{effect}", free >> 20, directory.display());
+        let fix = format!("free space or enlarge the volume, to at least {} MiB free", needed >> 20);
+        Finding::new("disk", Severity::error_if(is_full), message, fix)
+    })
+}
+
+fn quorum(status: &Status) -> Option<Finding> {
+    let (message, fix) = match &status.phase {
+        Phase::NoLeader => (
+            "the cluster has no leader: requests are served, but routes and certificates cannot change".to_owned(),
+            status.quorum_advice().unwrap_or_default(),
+        ),
+        Phase::Forming { waiting_for } => (
+            format!("this node is not in a cluster yet; it waits for {waiting_for}"),
+            "start the other nodes with the same secret, and check that they reach each other's Raft port".to_owned(),
+        ),
+        Phase::Failed { reason } => {
+            (format!("this node's store has stopped: {reason}"), "read the node's log, then restart it".to_owned())
+        }
+        _ => return None,
+    };
+    Some(Finding::new("quorum", Error, message, fix))
+}
+
+fn nodes(status: &Status, answers: &Answers<Report>) -> Vec<Finding> {
+    let missing = answers.missing.iter().map(|(node, error)| {
+        let finding = if calls::is_unsupported(error) {
+            let message = format!("{node} is starting or runs an older release, so its figures are missing");
+            Finding::new("node", Warning, message, "finish the upgrade on all nodes")
+        } else {
+            let fix = format!(
+                "start it, or check the network with `roo doctor`; if it is gone, `roo node remove {}`",
+                node.id
+            );
+            // A node that still answers heartbeats is only slow.
+            Finding::new(
+                "node",
+                Severity::error_if(!node.is_reachable),
+                format!("{node} does not answer: {error}"),
+                fix,
+            )
+        };
+        finding.about(node.id)
+    });
+    let lagging = answers.answered.iter().filter_map(|(node, _)| {
+        let member = status.members.iter().find(|member| member.id == node.id)?;
+        let behind = member.behind.filter(|behind| *behind > LAG_MAX)?;
+        let message = format!("{node} is {behind} log entries behind, so it may serve outdated routes");
+        Some(Finding::new("node", Warning, message, "if this lasts, check its disk, CPU and network").about(node.id))
+    });
+    missing.chain(lagging).collect()
+}
+
+fn routes(state: &State, selection: &Selection) -> Vec<Finding> {
+    let name =
+        |key: &'_ Key| -> String { key.as_str().strip_prefix(keys::ROUTE_PREFIX).unwrap_or_default().to_owned() };
+    let (mut findings, mut services) = (Vec::new(), HashSet::new());
+    let invalid_keys = state.routes.iter().filter(|(_, stored)| stored.served.is_none()).filter_map(|(key, stored)| {
+        Some((key, format!("route {} is not served: {}", name(key), stored.parsed.as_ref().err()?)))
+    });
+    for (key, message) in state.all_closed().chain(invalid_keys).filter(|(key, _)| selection.includes(&name(key))) {
+        let Some(stored) = state.routes.get(key) else { continue };
+        let fix = status::fix_of_closed(state, &name(key), stored);
+        // One invalid label closes all routes of its service.
+        if stored
+            .source()
+            .and_then(status::label_source)
+            .is_some_and(|service| !services.insert((service, fix.clone())))
+        {
+            continue;
+        }
+        findings.push(Finding::new("route", Error, message, fix).about(name(key)));
+    }
+    for warning in state.all_open().filter(|warning| selection.includes(&warning.key.to_string())) {
+        let (message, fix) = warning.message.split_once(": ").unwrap_or((&warning.message, "protect the route"));
+        findings.push(Finding::new("route", Warning, format!("route {message}"), fix).about(&warning.key));
+    }
+    for (target, pause) in state.pauses.iter() {
+        if state.under(&target.prefix()).any(|(key, _)| selection.includes(&name(key))) {
+            let message = format!("{target} is paused since {}", pause.since);
+            findings
+                .push(Finding::new("pause", Warning, message, format!("`roo route resume '{target}'`")).about(target));
+        }
+    }
+    findings
+}
+
+fn certificate(Problem { name, is_served, is_imported, description }: Problem) -> Finding {
+    let fix = if is_imported {
+        "import a new one with `roo cert import`".to_owned()
+    } else {
+        format!("`roo cert show '{name}'` has the details; after a fix, `roo cert renew '{name}'` orders it at once")
+    };
+    let message = format!("the certificate of {name} {description}");
+    Finding::new("certificate", Severity::error_if(!is_served), message, fix).about(name)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_network_problem_does_not_blame_the_label() {
+        let message = "its container is in a bridge network; connect it to an overlay network".to_owned();
+        let origin = Some("a.test:http".to_owned());
+        let finding = label(&LabelProblem { label: "roo.host".to_owned(), message, origin, ..Default::default() });
+        assert_eq!(finding.fix, "connect it to an overlay network");
+    }
+}

@@ -1,0 +1,114 @@
+//! `roo route explain`: the answer of the API as a page for people.
+
+use std::net::IpAddr;
+
+use crate::cli::client::ClientArgs;
+use crate::cli::output;
+use crate::cli::response::cells;
+use crate::error::Failure;
+use crate::features::discovery::model::Scale;
+use crate::features::monitor::model::explain::{EjectionSettings, Explanation, ServedCertificate};
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Args {
+    /// A URL or an origin; without a scheme, https is assumed
+    pub(crate) url: String,
+    /// The request method [default: GET]
+    #[arg(long, short = 'X')]
+    method: Option<String>,
+    /// A request header; may be repeated
+    #[arg(long, short = 'H', value_name = "NAME: VALUE")]
+    header: Vec<String>,
+    /// The client's address, for client lists and matches
+    #[arg(long = "client", value_name = "IP")]
+    client_address: Option<IpAddr>,
+}
+
+/// Asks a node what would become of a request for `url`, and prints it.
+pub(crate) async fn run(client: &ClientArgs, url: &str, args: &Args) -> Result<(), Failure> {
+    let mut query = url::form_urlencoded::Serializer::new(String::new());
+    query.append_pair("url", url);
+    query.extend_pairs(args.method.iter().map(|method| ("method", method)));
+    query.extend_pairs(args.client_address.map(|address| ("client", address.to_string())));
+    query.extend_pairs(args.header.iter().map(|header| ("header", header)));
+    client.print(&client.get(&format!("/roo/v1/explain?{}", query.finish())).await?, print);
+    Ok(())
+}
+
+fn print(told: &Explanation) {
+    output::table(&["FIELD", "VALUE"], &facts(told));
+    // The only rule of an origin is in the table above.
+    let rules = told.rules.iter().filter(|rules| rules.len() > 1 || told.route.is_none()).flatten();
+    list(&["RULE", "MATCHED", "REASON"], rules.map(|it| cells![it.key, it.matched, it.why]).collect());
+    list(&["POLICY", "EFFECT"], told.policies.iter().flatten().map(|it| cells![it.policy, it.effect]).collect());
+    let instances = told.instances.iter().flatten();
+    let rows = instances.map(|it| cells![it.address, it.destination, it.percent, it.requests, it.state, it.why]);
+    list(&["INSTANCE", "DESTINATION", "PERCENT", "REQUESTS", "STATE", "REASON"], rows.collect());
+    list(&["SIMILAR ROUTE", "MISMATCH"], told.near.iter().flatten().map(|it| cells![it.origin, it.why]).collect());
+}
+
+fn list(header: &[&str], rows: Vec<Vec<String>>) {
+    if !rows.is_empty() {
+        println!();
+        output::table(header, &rows);
+    }
+}
+
+/// What is not a list, one line each.
+fn facts(told: &Explanation) -> Vec<Vec<String>> {
+    let mut lines = Vec::new();
+    let mut line = |name: &str, text: Option<String>| {
+        lines.extend(text.filter(|text| !text.is_empty()).map(|text| vec![name.to_owned(), text]));
+    };
+    line("url", Some(told.url.clone()));
+    line("node", Some(told.node.to_string()));
+    line("outcome", Some(told.outcome.clone() + &after(": ", told.why.iter().flatten().next())));
+    line("location", told.location.clone());
+    if let Some(route) = &told.route {
+        line("route", Some(route.origin.clone() + &after(", by ", route.rule.as_ref())));
+        line("source", route.source.clone().map(|source| source + &after(", revision ", route.revision)));
+        line("key", Some(route.key.clone()));
+        line("error", route.error.clone());
+    }
+    for pause in told.paused.iter().flatten() {
+        line("paused", Some(format!("since {}{}", pause.since, after(", by ", Some(&pause.by)))));
+    }
+    line("upstream path", told.upstream_path.clone().flatten().filter(|path| !told.url.ends_with(path)));
+    line("certificate", told.certificate.iter().flatten().next().map(certificate));
+    if let Some(settings) = &told.settings {
+        line("balance", Some(settings.balance.clone()));
+        line("connect", Some(after("within ", settings.connect_timeout.as_ref())));
+        line("response", Some(after("within ", settings.response_timeout.as_ref())));
+        line("ejection", settings.ejection.as_ref().map(ejection));
+    }
+    for Scale { service, state, replicas, min, max, why, .. } in told.scaling.iter().flatten() {
+        line("scale", Some(format!("service {service} is {state}, with {replicas} of {min}..{max} replicas: {why}")));
+    }
+    told.outages.iter().flatten().for_each(|it| line("down", Some(format!("service {}: {}", it.service, it.message))));
+    told.problems
+        .iter()
+        .flatten()
+        .for_each(|it| line("label", Some(format!("service {}: {}", it.service, it.message))));
+    told.warnings.iter().flatten().for_each(|warning| line("warning", Some(warning.clone())));
+    lines
+}
+
+/// `value` after `words`, or nothing without a value.
+fn after(words: &str, value: Option<impl ToString>) -> String {
+    let text = value.map(|value| value.to_string()).filter(|text| !text.is_empty());
+    text.map(|text| format!("{words}{text}")).unwrap_or_default()
+}
+
+fn certificate(ServedCertificate { state, name, issuer, not_after, note }: &ServedCertificate) -> String {
+    match name {
+        Some(name) => format!("{name}{}{}", after(", by ", issuer.as_ref()), after(", until ", not_after.as_ref())),
+        None => format!("{state}{}", after(": ", note.as_ref())),
+    }
+}
+
+fn ejection(EjectionSettings { failures, backoff, backoff_max, percent_max }: &EjectionSettings) -> String {
+    match failures {
+        0 => "never".to_owned(),
+        _ => format!("after {failures} failures, for {backoff} to {backoff_max}, {percent_max} % at most"),
+    }
+}

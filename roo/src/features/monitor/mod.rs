@@ -1,0 +1,135 @@
+//! The state of the whole cluster, for the dashboard and `roo doctor`: traffic, instance health and problems.
+//!
+//! Each node keeps its own figures in memory. The node that is asked calls all others and merges their answers, so nothing
+//! here needs a quorum.
+
+pub(crate) mod api;
+pub(crate) mod attention;
+mod calls;
+pub(crate) mod cli;
+pub(crate) mod doctor;
+mod domains;
+pub(crate) mod finding;
+pub(crate) mod health;
+mod identity;
+pub(crate) mod model;
+mod notify;
+pub(crate) mod requests;
+pub(crate) mod status;
+pub(crate) mod traffic;
+
+use std::collections::HashMap;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+
+use parking_lot::Mutex;
+use roo_kv::{NodeId, Store};
+use roo_proxy::Control;
+use serde::{Deserialize, Serialize};
+
+use crate::context::Context;
+use crate::features::bans::attempts::Failures;
+use crate::features::certs::Certs;
+use crate::features::certs::status::CertificateBook;
+use crate::features::discovery::Discovery;
+use crate::features::discovery::docker::{SwarmBook, scale};
+use crate::features::routes::RouteBook;
+use crate::metrics::Metrics;
+use crate::store::keys;
+use crate::store::vault::Vault;
+
+/// Answers the calls of other nodes, and asks them.
+pub(crate) struct Monitor {
+    store: Store,
+    vault: Arc<Vault>,
+    control: Control,
+    routes: RouteBook,
+    update_failures: Failures,
+    certificates: CertificateBook,
+    swarm: Option<SwarmBook>,
+    scaled: scale::Board,
+    traffic: Mutex<traffic::Recorder>,
+    settings: doctor::Settings,
+    name: String,
+    identities: Mutex<HashMap<NodeId, identity::Identity>>,
+    /// The rule of `--dashboard-host`. Its polling would fill the lists of requests.
+    dashboard_rule: Option<String>,
+    webhook: Option<Arc<notify::Webhook>>,
+    has_reported_quorum_loss: AtomicBool,
+}
+
+impl Monitor {
+    pub(crate) fn start(
+        context: &mut Context<'_>,
+        routes: &RouteBook,
+        update_failures: Failures,
+        certs: &Certs,
+        discovery: &Discovery,
+        metrics: &Metrics,
+        listeners: &[(&'static str, SocketAddr)],
+    ) -> Arc<Self> {
+        let machine = || rustix::system::uname().nodename().to_string_lossy().into_owned();
+        let monitor = Arc::new(Self {
+            name: context.config.discovery.lobby.hostname.as_ref().map_or_else(machine, ToString::to_string),
+            identities: Mutex::default(),
+            dashboard_rule: context.config.dashboard_host.as_ref().map(|host| format!("{host}:https")),
+            webhook: context.config.notify.as_ref().map(|config| Arc::new(notify::Webhook::new(config))),
+            has_reported_quorum_loss: AtomicBool::new(false),
+            store: context.store.clone(),
+            vault: context.vault.clone(),
+            control: context.control.clone(),
+            routes: routes.clone(),
+            update_failures,
+            certificates: certs.certificates.clone(),
+            scaled: discovery.scaled.clone(),
+            swarm: discovery.swarm.clone(),
+            traffic: Mutex::new(traffic::Recorder::new(metrics.clone(), context.config.dashboard_host.as_ref())),
+            settings: doctor::Settings::new(context.config, listeners),
+        });
+        traffic::serve(&monitor);
+        health::serve(&monitor);
+        attention::serve(&monitor);
+        status::serve(&monitor);
+        doctor::serve(&monitor);
+        identity::serve(&monitor);
+        requests::serve(&monitor);
+        notify::start(context, &monitor);
+        let periodic = futures_util::future::join(traffic::record(monitor.clone()), identity::refresh(monitor.clone()));
+        let shutdown = context.shutdown.clone();
+        context.tasks.spawn(async move {
+            shutdown.run_until_cancelled(periodic).await;
+        });
+        monitor
+    }
+}
+
+/// The routes that a question is about.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub(crate) enum Selection {
+    All,
+    /// The rules that start with one of these.
+    Prefixes(Vec<String>),
+    Rule(String),
+}
+
+impl Selection {
+    /// The routes that a token with these key prefixes may read; `None` stands for every key.
+    pub(crate) fn readable(key_prefixes: Option<Vec<String>>) -> Self {
+        match key_prefixes {
+            Some(prefixes) if !prefixes.iter().any(|prefix| keys::ROUTE_PREFIX.starts_with(prefix.as_str())) => {
+                let of_rules = prefixes.iter().filter_map(|prefix| prefix.strip_prefix(keys::ROUTE_PREFIX));
+                Self::Prefixes(of_rules.map(str::to_owned).collect())
+            }
+            _ => Self::All,
+        }
+    }
+
+    fn includes(&self, rule: &str) -> bool {
+        match self {
+            Self::All => true,
+            Self::Prefixes(prefixes) => prefixes.iter().any(|prefix| rule.starts_with(prefix.as_str())),
+            Self::Rule(own) => own == rule,
+        }
+    }
+}

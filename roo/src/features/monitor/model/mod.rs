@@ -1,0 +1,5 @@
+//! The JSON bodies of the API.
+
+pub(crate) mod diagnostics;
+pub(crate) mod explain;
+pub(crate) mod requests;

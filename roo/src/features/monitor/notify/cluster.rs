@@ -1,0 +1,92 @@
+//! Reports the problems of certificates, routes and nodes, on the node that holds the lock.
+
+use std::time::Duration;
+
+use roo_kv::{Op, ReadLevel};
+use tokio_util::sync::CancellationToken;
+
+use super::debounce::Debounce;
+use super::outbox::{Backoff, Outbox};
+use super::{Notifier, QUEUED};
+use crate::features::monitor::Selection;
+use crate::features::monitor::finding::{Finding, Severity};
+use crate::store::keys;
+use crate::store::lock::{Fenced, Lock, Locks};
+
+const LOCK: &str = "notify";
+/// The feature level from which nodes know the stored outbox.
+const LEVEL: u8 = 3;
+/// The lock of a lost node expires after this many intervals, but not before [`LOCK_TTL_MIN`].
+const LOCK_TTL_INTERVALS: u32 = 3;
+const LOCK_TTL_MIN: Duration = Duration::from_secs(5);
+
+pub(super) async fn run(notifier: Notifier, stopping: CancellationToken) {
+    let store = &notifier.monitor.store;
+    let (locks, ttl) = (Locks::new(store.clone()), (notifier.interval * LOCK_TTL_INTERVALS).max(LOCK_TTL_MIN));
+    while stopping.run_until_cancelled(tokio::time::sleep(notifier.interval)).await.is_some() {
+        if store.require_feature_level(LEVEL).is_err() {
+            continue;
+        }
+        let Some(Ok(Some(lock))) = stopping.run_until_cancelled(locks.take(LOCK, ttl)).await else { continue };
+        tokio::select! {
+            () = keep(&locks, &lock, ttl) => {}
+            () = report(&notifier, &locks, &lock, &stopping) => {}
+        }
+        metrics::gauge!(QUEUED).set(0);
+        // If this fails, the lock expires.
+        let _ = locks.release(lock).await;
+    }
+}
+
+/// Returns when the lock is lost.
+async fn keep(locks: &Locks, lock: &Lock, ttl: Duration) {
+    while locks.keep(lock).await != Ok(false) {
+        tokio::time::sleep(ttl / 4).await;
+    }
+}
+
+/// Returns when the lock is lost, the outbox cannot be read, or the node stops.
+async fn report(notifier: &Notifier, locks: &Locks, lock: &Lock, stopping: &CancellationToken) {
+    let (monitor, key) = (&notifier.monitor, keys::notify());
+    let Ok(entry) = monitor.store.get(&key, ReadLevel::Linearizable).await else { return };
+    let mut stored: Outbox = entry.and_then(|entry| serde_json::from_slice(&entry.value).ok()).unwrap_or_default();
+    let (mut outbox, mut debounce, mut backoff) = (stored.clone(), Debounce::new(notifier.checks), Backoff::default());
+    loop {
+        let Some(mut problems) = stopping.run_until_cancelled(monitor.attention(&Selection::All)).await else { return };
+        let status = monitor.store.status();
+        // Without a quorum the list is incomplete, and another node may have the lock.
+        if status.is_ready() {
+            problems.retain(is_reported);
+            outbox.update(&problems, &mut debounce, |problem| {
+                let is_member = status.members.iter().any(|member| problem.subject == Some(member.id.to_string()));
+                if problem.check == "node" && !is_member {
+                    problem.message.push_str("; it was removed from the cluster");
+                }
+            });
+            // A message is stored before it is sent, and its removal before the next one is.
+            loop {
+                if outbox != stored {
+                    let value = serde_json::to_vec(&outbox).unwrap_or_default().into();
+                    match locks.write(lock, [], vec![Op::Put { key: key.clone(), value, lease: None }]).await {
+                        Ok(Fenced::Written(_)) => stored = outbox.clone(),
+                        Ok(_) => return,
+                        Err(error) => break tracing::debug!(%error, "cannot store the notifications"),
+                    }
+                }
+                metrics::gauge!(QUEUED).set(outbox.queue.len() as f64);
+                if stopping.is_cancelled() || !outbox.deliver(notifier, &mut backoff).await {
+                    break;
+                }
+            }
+        }
+        stopping.run_until_cancelled(tokio::time::sleep(notifier.interval)).await;
+    }
+}
+
+fn is_reported(finding: &Finding) -> bool {
+    match finding.check.as_str() {
+        "certificate" | "errors" => true,
+        "instances" | "node" => finding.severity == Severity::Error,
+        _ => false,
+    }
+}

@@ -1,0 +1,147 @@
+//! The problems that were reported, and the messages that wait for delivery.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
+
+use super::debounce::Debounce;
+use super::message::{Message, Status, shortened};
+use super::{DROPPED, Notifier, SENT};
+use crate::features::monitor::finding::Finding;
+
+/// These two keep the stored value small. Further problems are reported when others have ended.
+const REPORTED_PER_CHECK_MAX: usize = 100;
+const QUEUE_MAX: usize = 32;
+const AGE_MAX_SECONDS: i64 = 24 * 3600;
+const BACKOFF_MAX: Duration = Duration::from_secs(300);
+
+/// It is stored, so new fields need a default.
+#[derive(Debug, Default, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Outbox {
+    /// By check and subject.
+    pub(super) reported: BTreeMap<String, Finding>,
+    pub(super) queue: VecDeque<Message>,
+}
+
+/// When the next delivery may be tried.
+#[derive(Default)]
+pub(super) struct Backoff {
+    failures: u32,
+    until: Option<Instant>,
+}
+
+impl Outbox {
+    /// Takes the result of one check, and queues what is to be reported. `on_end` may amend a problem that has ended.
+    pub(super) fn update(&mut self, problems: &[Finding], debounce: &mut Debounce, on_end: impl Fn(&mut Finding)) {
+        let key = |it: &Finding| format!("{} {}", it.check, it.subject.as_deref().unwrap_or_default());
+        let current: BTreeMap<String, &Finding> = problems.iter().map(|problem| (key(problem), problem)).collect();
+        let new = current.keys().filter(|key| !self.reported.contains_key(*key));
+        let gone = self.reported.keys().filter(|key| !current.contains_key(*key));
+        let (mut firing, mut resolved) = (Vec::new(), Vec::new());
+        for key in debounce.check(new.chain(gone).cloned().collect()) {
+            if let Some(mut problem) = self.reported.remove(&key) {
+                on_end(&mut problem);
+                resolved.push(problem);
+            } else if let Some(problem) = current.get(&key)
+                && self.reported.values().filter(|it| it.check == problem.check).count() < REPORTED_PER_CHECK_MAX
+            {
+                firing.push(shortened(problem));
+                self.reported.insert(key, shortened(problem));
+            }
+        }
+        for (status, problems) in [(Status::Resolved, resolved), (Status::Firing, firing)] {
+            if !problems.is_empty() {
+                self.queue.push_back(Message::new(status, problems));
+            }
+        }
+        let oldest = Timestamp::now().as_second() - AGE_MAX_SECONDS;
+        while self.queue.len() > QUEUE_MAX {
+            self.drop_first("queue-full");
+        }
+        while self.queue.front().is_some_and(|message| message.time < oldest) {
+            self.drop_first("expired");
+        }
+    }
+
+    /// Tries to deliver the oldest message, if that is due. Returns whether it has left the queue.
+    pub(super) async fn deliver(&mut self, notifier: &Notifier, backoff: &mut Backoff) -> bool {
+        let is_due = backoff.until.is_none_or(|until| until <= Instant::now());
+        let Some(message) = self.queue.front().filter(|_| is_due) else { return false };
+        match notifier.webhook.post(message, &notifier.monitor).await {
+            Ok(()) => {
+                tracing::info!(title = message.title(), "sent a notification");
+                metrics::counter!(SENT).increment(1);
+                self.queue.pop_front();
+            }
+            Err(error) if error.is_permanent() => {
+                tracing::warn!(%error, "a notification was rejected; check --notify-format");
+                self.drop_first("rejected");
+            }
+            Err(error) => {
+                let delay = notifier.interval.saturating_mul(1 << backoff.failures.min(16)).min(BACKOFF_MAX);
+                *backoff = Backoff { failures: backoff.failures + 1, until: Some(Instant::now() + delay) };
+                tracing::warn!(%error, retry_in = ?delay, "cannot send a notification; check --notify");
+                return false;
+            }
+        }
+        *backoff = Backoff::default();
+        true
+    }
+
+    fn drop_first(&mut self, reason: &'static str) {
+        if let Some(message) = self.queue.pop_front() {
+            tracing::warn!(reason, text = message.body(), "dropped a notification");
+            metrics::counter!(DROPPED, "reason" => reason).increment(1);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::features::monitor::finding::Severity;
+
+    fn problem(subject: usize) -> Finding {
+        Finding::new("instances", Severity::Error, "é".repeat(999), "start it").about(subject)
+    }
+
+    /// The messages after checks in which a problem is there (`X`) or not.
+    fn statuses(checks: &str) -> Vec<Status> {
+        let (mut outbox, mut debounce) = (Outbox::default(), Debounce::new(3));
+        for check in checks.chars() {
+            outbox.update(&Vec::from_iter((check == 'X').then(|| problem(0))), &mut debounce, |_| {});
+        }
+        outbox.queue.iter().map(|message| message.status).collect()
+    }
+
+    #[test]
+    fn a_problem_is_reported_once_and_does_not_flap() {
+        assert_eq!(statuses("XX....XX..X.X.X.X."), []);
+        assert_eq!(statuses("XX.XX.XX.XX.XX.XX."), [Status::Firing]);
+        assert_eq!(statuses("XXXXXX..XX..XX.X.X"), [Status::Firing]);
+        assert_eq!(statuses("XXXXXXXXX........."), [Status::Firing, Status::Resolved]);
+    }
+
+    #[test]
+    fn many_problems_are_one_short_message_and_the_queue_is_bounded() {
+        let (mut outbox, mut debounce) = (Outbox::default(), Debounce::new(1));
+        outbox.update(&Vec::from_iter((0..500).map(problem)), &mut debounce, |_| {});
+        assert_eq!((outbox.queue.len(), outbox.reported.len()), (1, REPORTED_PER_CHECK_MAX));
+        let body = outbox.queue[0].body();
+        assert!(body.len() < 4096 && body.ends_with("and 90 more"), "{body}");
+
+        for subject in 1000..1100 {
+            outbox.update(&[problem(subject)], &mut debounce, |_| {});
+        }
+        assert_eq!(outbox.queue.len(), QUEUE_MAX);
+        assert_eq!(outbox.queue[QUEUE_MAX - 1].problems[0].subject.as_deref(), Some("1099"));
+
+        outbox.queue[0].time -= AGE_MAX_SECONDS + 1;
+        outbox.update(&[problem(1099)], &mut debounce, |_| {});
+        assert_eq!(outbox.queue.len(), QUEUE_MAX - 1);
+    }
+}

@@ -1,0 +1,78 @@
+//! Reports quorum loss. Of the nodes with `--notify` that still reach each other, the one with the lowest ID does.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use roo_kv::Phase;
+use serde::{Deserialize, Serialize};
+use tokio_util::sync::CancellationToken;
+
+use super::Notifier;
+use super::debounce::Debounce;
+use super::outbox::{Backoff, Outbox};
+use crate::features::monitor::finding::{Finding, Severity};
+use crate::features::monitor::{Monitor, calls};
+
+/// Only nodes with `--notify` answer, with a [`Peer`].
+const TOPIC: &str = "notify-quorum/1";
+
+#[derive(Clone, Copy, Serialize, Deserialize)]
+struct Peer {
+    has_leader: bool,
+    has_reported: bool,
+}
+
+pub(super) async fn run(notifier: Notifier, stopping: CancellationToken) {
+    let monitor = &notifier.monitor;
+    calls::serve(monitor, TOPIC, |monitor, (): ()| async move {
+        let has_reported = monitor.has_reported_quorum_loss.load(Ordering::Relaxed);
+        Peer { has_leader: monitor.store.status().phase == Phase::Ready, has_reported }
+    });
+    let (mut outbox, mut debounce, mut backoff) =
+        (Outbox::default(), Debounce::new(notifier.checks), Backoff::default());
+    let checks = async {
+        loop {
+            tokio::time::sleep(notifier.interval).await;
+            let problem = quorum_loss(monitor, !outbox.reported.is_empty()).await;
+            outbox.update(problem.as_slice(), &mut debounce, |_| {});
+            monitor.has_reported_quorum_loss.store(!outbox.reported.is_empty(), Ordering::Relaxed);
+            while outbox.deliver(&notifier, &mut backoff).await {}
+        }
+    };
+    stopping.run_until_cancelled(checks).await;
+}
+
+/// The problem, if there is no quorum and this node is the one to report that.
+async fn quorum_loss(monitor: &Arc<Monitor>, has_reported: bool) -> Option<Finding> {
+    let status = Some(monitor.store.status()).filter(|status| status.phase == Phase::NoLeader)?;
+    if !has_reported {
+        let answers = calls::ask_all::<Peer>(&monitor.store, TOPIC, &(), calls::TIMEOUT).await;
+        let peers: Vec<_> = answers.answered.iter().map(|(node, peer)| (node.id, *peer)).collect();
+        is_reporter(status.node_id, &peers).then_some(())?;
+    }
+    let reachable = status.members.iter().filter(|member| member.reachable).count();
+    let message = format!(
+        "the cluster has lost its quorum: node {} reaches {reachable} of {} nodes; routes and certificates cannot change",
+        status.node_id,
+        status.members.len()
+    );
+    Some(Finding::new("quorum", Severity::Error, message, status.quorum_advice().unwrap_or_default()))
+}
+
+fn is_reporter<Id: Ord>(own: Id, peers: &[(Id, Peer)]) -> bool {
+    peers.iter().all(|(id, peer)| *id >= own && !peer.has_leader && !peer.has_reported)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_of_the_remaining_nodes_reports() {
+        let lost = Peer { has_leader: false, has_reported: false };
+        let reporters = |peers: [(u8, Peer); 2]| peers.map(|(id, _)| is_reporter(id, &peers));
+        assert_eq!(reporters([(1, lost), (2, lost)]), [true, false]);
+        assert_eq!(reporters([(1, lost), (2, Peer { has_reported: true, ..lost })]), [false, false]);
+        assert_eq!(reporters([(1, lost), (2, Peer { has_leader: true, ..lost })]), [false, false]);
+    }
+}

@@ -1,0 +1,110 @@
+//! Posts messages to the URL of `--notify`. Errors name only its host, since the rest is secret.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use bytes::Bytes;
+use http::header::{AUTHORIZATION, CONTENT_TYPE, HOST, USER_AGENT};
+use http::{Request, StatusCode};
+use http_body_util::Full;
+use jiff::Timestamp;
+use percent_encoding::percent_decode_str;
+use serde_json::json;
+use tokio_rustls::TlsConnector;
+use url::{Position, Url};
+
+use super::message::{Message, Status};
+use crate::config::{NotifyConfig, NotifyFormat};
+use crate::features::monitor::Monitor;
+use crate::http_client::{BoxError, Connection};
+use crate::input::ca_file;
+
+const TIMEOUT: Duration = Duration::from_secs(10);
+
+pub(in crate::features::monitor) struct Webhook {
+    url: Url,
+    format: NotifyFormat,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum DeliveryError {
+    #[error("cannot post to {authority}: {cause}")]
+    Unreachable { authority: String, cause: String },
+    #[error("{authority} responded with {status}")]
+    Refused { authority: String, status: StatusCode },
+}
+
+impl DeliveryError {
+    /// Whether the message itself is at fault. After other errors a corrected URL can still deliver it.
+    pub(super) fn is_permanent(&self) -> bool {
+        matches!(self, Self::Refused { status, .. } if matches!(status.as_u16(), 400 | 413 | 415 | 422))
+    }
+}
+
+impl Webhook {
+    pub(in crate::features::monitor) fn new(config: &NotifyConfig) -> Self {
+        Self { url: config.url.clone(), format: config.format }
+    }
+
+    /// Makes one attempt. Redirects are not followed.
+    pub(super) async fn post(&self, message: &Message, sender: &Monitor) -> Result<(), DeliveryError> {
+        let authority = self.authority().to_owned();
+        let cause = match tokio::time::timeout(TIMEOUT, self.exchange(message, sender)).await {
+            Ok(Ok(status)) if status.is_success() => return Ok(()),
+            Ok(Ok(status)) => return Err(DeliveryError::Refused { authority, status }),
+            Ok(Err(error)) => error.to_string(),
+            Err(_) => format!("no response within {TIMEOUT:?}"),
+        };
+        Err(DeliveryError::Unreachable { authority, cause })
+    }
+
+    async fn exchange(&self, message: &Message, sender: &Monitor) -> Result<StatusCode, BoxError> {
+        let request = self.request(message, sender)?;
+        let tls = (self.url.scheme() == "https").then(|| ca_file::client_config(None)).transpose()?;
+        let tls = tls.map(|config| TlsConnector::from(Arc::new(config)));
+        let host = self.url.host_str().unwrap_or_default().trim_matches(['[', ']']);
+        let address = (host, self.url.port_or_known_default().unwrap_or_default());
+        let connection = Connection::open(address, tls.as_ref().map(|tls| (tls, host))).await?;
+        Ok(connection.send(request).await?.status())
+    }
+
+    fn request(&self, message: &Message, sender: &Monitor) -> Result<Request<Full<Bytes>>, http::Error> {
+        let mut request = Request::post(&self.url[Position::BeforePath..Position::AfterQuery])
+            .header(HOST, self.authority())
+            .header(USER_AGENT, concat!("roo/", env!("CARGO_PKG_VERSION")));
+        if !self.url.username().is_empty() || self.url.password().is_some() {
+            let pair = format!("{}:{}", self.url.username(), self.url.password().unwrap_or_default());
+            let pair: Vec<u8> = percent_decode_str(&pair).collect();
+            request = request.header(AUTHORIZATION, format!("Basic {}", STANDARD.encode(pair)));
+        }
+        match self.format {
+            NotifyFormat::Text => {
+                let (priority, tag) = match message.status {
+                    Status::Firing => ("high", "warning"),
+                    Status::Resolved | Status::Test => ("default", "white_check_mark"),
+                };
+                let request = request.header("title", message.title()).header("priority", priority).header("tags", tag);
+                request.header(CONTENT_TYPE, "text/plain; charset=utf-8").body(message.body().into())
+            }
+            NotifyFormat::Json => {
+                // Slack reads `<…>` as a link or a mention.
+                let text = format!("{}\n{}", message.title(), message.body());
+                let body = json!({
+                    "text": text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;"),
+                    "status": message.status,
+                    "time": Timestamp::from_second(message.time).unwrap_or_default().to_string(),
+                    "cluster": sender.store.status().cluster_id.map(|id| id.to_string()),
+                    "problems": message.problems,
+                    "omitted": message.omitted,
+                });
+                request.header(CONTENT_TYPE, "application/json").body(body.to_string().into())
+            }
+        }
+    }
+
+    fn authority(&self) -> &str {
+        &self.url[Position::BeforeHost..Position::AfterPort]
+    }
+}

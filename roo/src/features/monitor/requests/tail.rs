@@ -1,0 +1,104 @@
+//! Live requests. The reader polls, so a slow one only overflows its own queues in the workers.
+
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::sync::Arc;
+
+use jiff::Timestamp;
+use roo_proxy::RequestView;
+use serde::{Deserialize, Serialize};
+
+use super::filter::Filter;
+use crate::features::monitor::model::requests::{LiveRequest, LiveRequests};
+use crate::features::monitor::{Monitor, calls};
+use crate::model::Id;
+
+const TOPIC: &str = "tail/1";
+
+/// Keeps an answer below the size limit of calls.
+const ANSWER_BYTES_MAX: usize = 768 << 10;
+const RESPONSE_REQUESTS_MAX: usize = 5000;
+/// How many of the recent failures a reader gets from each node, for client errors and again for others.
+const RECENT_MAX: usize = 200;
+
+#[derive(Hash, Serialize, Deserialize)]
+struct Question {
+    tail: Option<String>,
+    filter: Filter,
+    has_query: bool,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Answer {
+    requests: Vec<LiveRequest>,
+    dropped: u64,
+    is_start: bool,
+}
+
+pub(super) fn serve(monitor: &Arc<Monitor>) {
+    calls::serve(monitor, TOPIC, |monitor, question: Question| async move { monitor.own_tail(question).await });
+}
+
+impl Monitor {
+    /// Polls the tail with this name on all nodes. Without a name, returns the recent failures.
+    pub(crate) async fn tail(&self, tail: Option<String>, filter: Filter, has_query: bool) -> LiveRequests {
+        let question = Question { tail, filter, has_query };
+        let answers = calls::ask_all::<Answer>(&self.store, TOPIC, &question, calls::TIMEOUT).await;
+        let mut all = LiveRequests { requests: Vec::new(), dropped: 0, started: false, nodes: answers.coverage() };
+        for (_, answer) in answers.answered {
+            all.requests.extend(answer.requests);
+            all.dropped = all.dropped.saturating_add(answer.dropped);
+            all.started |= answer.is_start;
+        }
+        all.requests.sort_by(|a, b| a.time.cmp(&b.time));
+        let excess = all.requests.len().saturating_sub(RESPONSE_REQUESTS_MAX);
+        all.requests.drain(..excess);
+        all.dropped = all.dropped.saturating_add(excess as u64);
+        all
+    }
+
+    async fn own_tail(&self, question: Question) -> Answer {
+        // The ID depends on the caller's scope, so that the name of somebody else's tail is of no use.
+        let mut hasher = DefaultHasher::new();
+        question.hash(&mut hasher);
+        let id = question.tail.is_some().then(|| hasher.finish());
+        let mut batch = self.control.tail(id, &question.filter.compile(self.dashboard_rule.clone())).await;
+        batch.requests.sort_by_key(|view| std::cmp::Reverse(view.time));
+        if batch.is_start {
+            let mut counts = [0; 2];
+            batch.requests.retain(|view| {
+                let count = &mut counts[usize::from((400..500).contains(&view.status))];
+                *count += 1;
+                *count <= RECENT_MAX
+            });
+        }
+        let (node, total, mut bytes) = (Id::of(self.store.status().node_id), batch.requests.len(), 0);
+        let rows = batch.requests.into_iter().map(|view| row(view, &node, question.has_query));
+        let requests: Vec<LiveRequest> = rows
+            .take_while(|row| {
+                bytes += postcard::to_stdvec(row).map_or(0, |encoded| encoded.len());
+                bytes <= ANSWER_BYTES_MAX
+            })
+            .collect();
+        Answer { dropped: batch.dropped + (total - requests.len()) as u64, requests, is_start: batch.is_start }
+    }
+}
+
+fn row(view: RequestView, node: &Id, has_query: bool) -> LiveRequest {
+    LiveRequest {
+        // With a fixed number of digits, the text sorts by time.
+        time: format!("{:.6}", Timestamp::try_from(view.time).unwrap_or_default()),
+        node: node.clone(),
+        client: view.client.to_string(),
+        method: view.method,
+        host: view.host,
+        path: view.path,
+        query: view.query.filter(|_| has_query),
+        status: view.status,
+        cause: view.cause.map(str::to_owned),
+        duration_ms: view.duration.as_micros() as f64 / 1000.0,
+        sent_bytes: view.sent_bytes,
+        rule: view.rule.as_deref().map(str::to_owned),
+        upstream: view.upstream.as_deref().map(str::to_owned),
+        request_id: view.request_id,
+    }
+}

@@ -1,0 +1,201 @@
+//! One node's traffic of the last hour. Only intervals and routes with requests take memory: 5.3 MB at most.
+
+use std::cmp::Reverse;
+use std::collections::{HashMap, VecDeque};
+use std::sync::Arc;
+
+use super::Ranking;
+use super::totals::Totals;
+use crate::features::monitor::Selection;
+use crate::metrics::sampler::{BUCKETS, ERRORS, Sample};
+
+/// All times are in seconds, or in seconds since 1970.
+pub(super) const HOUR: u64 = 3600;
+/// The resolution for the sum of all routes.
+pub(super) const TOTAL_STEP: u64 = 10;
+/// The resolution for each route.
+pub(super) const ROUTE_STEP: u64 = 60;
+/// The routes that are kept per minute: the busiest.
+const ROUTES_MAX: usize = 1000;
+
+#[derive(Default)]
+pub(super) struct History {
+    /// By the start of the interval, oldest first.
+    totals: VecDeque<(u64, Totals)>,
+    minutes: VecDeque<(u64, Routes)>,
+}
+
+/// The samples of the busiest routes.
+#[derive(Default)]
+pub(super) struct Routes {
+    /// In a [`History`] they are sorted by name.
+    samples: Vec<(Arc<str>, Sample)>,
+    is_truncated: bool,
+}
+
+/// The increase of all counters between two reads.
+#[derive(Default)]
+pub(super) struct Batch {
+    total: Totals,
+    routes: Routes,
+}
+
+impl Batch {
+    /// Each route may be added once.
+    pub(super) fn add(&mut self, route: &Arc<str>, sample: Sample) {
+        self.total.add(&sample);
+        self.routes.samples.push((route.clone(), sample));
+        if self.routes.samples.len() >= 2 * ROUTES_MAX {
+            self.routes.keep_busiest();
+        }
+    }
+}
+
+impl Routes {
+    fn keep_busiest(&mut self) {
+        if self.samples.len() > ROUTES_MAX {
+            self.samples.select_nth_unstable_by_key(ROUTES_MAX, |(_, sample)| Reverse(requests(sample)));
+            self.samples.truncate(ROUTES_MAX);
+            self.is_truncated = true;
+        }
+    }
+
+    fn merge(&mut self, other: Self) {
+        let sorted = self.samples.len();
+        self.is_truncated |= other.is_truncated;
+        for (route, sample) in other.samples {
+            match self.samples[..sorted].binary_search_by(|(name, _)| name.cmp(&route)) {
+                Ok(at) => {
+                    let sums = self.samples[at].1.iter_mut().zip(sample);
+                    sums.for_each(|(sum, count)| *sum = sum.saturating_add(count));
+                }
+                Err(_) => self.samples.push((route, sample)),
+            }
+        }
+        if self.samples.len() > sorted {
+            self.keep_busiest();
+            self.samples.sort_unstable_by(|(a, _), (b, _)| a.cmp(b));
+            self.samples.shrink_to_fit();
+        }
+    }
+
+    fn sum(&self, selection: &Selection) -> Totals {
+        let mut totals = Totals::default();
+        if let Selection::Rule(rule) = selection {
+            if let Ok(at) = self.samples.binary_search_by(|(name, _)| (**name).cmp(rule)) {
+                totals.add(&self.samples[at].1);
+            }
+        } else {
+            let selected = self.samples.iter().filter(|(name, _)| selection.includes(name));
+            selected.for_each(|(_, sample)| totals.add(sample));
+        }
+        totals
+    }
+}
+
+impl History {
+    /// Adds the requests of the interval that contains `time`, and drops what is an hour older.
+    pub(super) fn record(&mut self, time: u64, batch: Batch) {
+        expire(&mut self.totals, time);
+        expire(&mut self.minutes, time);
+        if batch.total != Totals::default() {
+            interval(&mut self.totals, time - time % TOTAL_STEP).add(&batch.total.0);
+            interval(&mut self.minutes, time - time % ROUTE_STEP).merge(batch.routes);
+        }
+    }
+
+    /// The intervals with requests that start at `since` or later.
+    pub(super) fn points(&self, selection: &Selection, step: u64, since: u64) -> Vec<(u64, Totals)> {
+        if step == TOTAL_STEP {
+            return self.totals.iter().filter(|(start, _)| *start >= since).copied().collect();
+        }
+        let minutes = self.minutes.iter().filter(|(start, _)| *start >= since);
+        let points = minutes.map(|(start, routes)| (*start, routes.sum(selection)));
+        points.filter(|(_, totals)| *totals != Totals::default()).collect()
+    }
+
+    /// The routes with requests or errors in the minutes that start at `since` or later, and how many.
+    pub(super) fn scores(&self, ranking: Ranking, since: u64) -> HashMap<Arc<str>, u64> {
+        let mut scores = HashMap::new();
+        let minutes = self.minutes.iter().filter(|(start, _)| *start >= since);
+        for (route, sample) in minutes.flat_map(|(_, routes)| &routes.samples) {
+            let score = match ranking {
+                Ranking::Requests => requests(sample),
+                Ranking::Errors => sample[ERRORS].into(),
+            };
+            if score > 0 {
+                *scores.entry(route.clone()).or_default() += score;
+            }
+        }
+        scores
+    }
+
+    /// Whether every minute has all of its routes.
+    pub(super) fn is_complete(&self) -> bool {
+        self.minutes.iter().all(|(_, routes)| !routes.is_truncated)
+    }
+}
+
+fn requests(sample: &Sample) -> u64 {
+    sample[..BUCKETS].iter().copied().map(u64::from).sum()
+}
+
+/// Also drops intervals in the future, which exist after the clock was set back.
+fn expire<T>(intervals: &mut VecDeque<(u64, T)>, time: u64) {
+    intervals.retain(|(start, _)| *start <= time && time - *start < HOUR);
+    if intervals.is_empty() {
+        intervals.shrink_to_fit();
+    }
+}
+
+fn interval<T: Default>(intervals: &mut VecDeque<(u64, T)>, start: u64) -> &mut T {
+    if intervals.back().is_none_or(|(last, _)| *last != start) {
+        intervals.push_back((start, T::default()));
+    }
+    let last = intervals.len() - 1;
+    &mut intervals[last].1
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const START: u64 = 600_000;
+
+    fn record(history: &mut History, time: u64, routes: impl IntoIterator<Item = (String, u32)>) {
+        let mut batch = Batch::default();
+        for (route, requests) in routes {
+            let mut sample = Sample::default();
+            sample[0] = requests;
+            batch.add(&route.into(), sample);
+        }
+        history.record(time, batch);
+    }
+
+    fn requests(history: &History, selection: &Selection, step: u64) -> Vec<(u64, u64)> {
+        history.points(selection, step, 0).iter().map(|(start, totals)| (start - START, totals.requests())).collect()
+    }
+
+    #[test]
+    fn intervals_last_an_hour_and_survive_no_step_back_of_the_clock() {
+        let (mut history, a) = (History::default(), Selection::Rule("a".to_owned()));
+        for (time, route, count) in [(1, "b", 1), (9, "a", 2), (10, "a", 4), (75, "a", 8)] {
+            record(&mut history, START + time, [(route.to_owned(), count)]);
+        }
+        assert_eq!(requests(&history, &Selection::All, TOTAL_STEP), [(0, 3), (10, 4), (70, 8)]);
+        assert_eq!(requests(&history, &a, ROUTE_STEP), [(0, 6), (60, 8)]);
+        record(&mut history, START + 15, [("a".to_owned(), 1)]);
+        assert_eq!(requests(&history, &Selection::All, TOTAL_STEP), [(0, 3), (10, 5)]);
+        record(&mut history, START + HOUR + 10, []);
+        assert_eq!((history.totals.capacity(), history.minutes.capacity()), (0, 0));
+    }
+
+    #[test]
+    fn of_100_000_active_routes_the_busiest_are_kept_and_all_are_in_the_total() {
+        let mut history = History::default();
+        record(&mut history, START, (0..100_000).map(|n| (format!("r{n}"), if n == 77_777 { 50 } else { 1 })));
+        assert_eq!(requests(&history, &Selection::All, TOTAL_STEP), [(0, 100_049)]);
+        assert_eq!(requests(&history, &Selection::Rule("r77777".to_owned()), ROUTE_STEP), [(0, 50)]);
+        assert!(!history.is_complete() && history.minutes[0].1.samples.capacity() == ROUTES_MAX);
+    }
+}

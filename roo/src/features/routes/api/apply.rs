@@ -1,0 +1,165 @@
+//! `/roo/v1/apply` and `/roo/v1/export`: sets of routes and named policies.
+
+use std::sync::Arc;
+
+use axum::Extension;
+use axum::body::Body;
+use axum::extract::rejection::QueryRejection;
+use axum::extract::{Query, State};
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use roo_kv::{Key, Op, Revision, Txn};
+use roo_proxy::RuleKey;
+use serde::Deserialize;
+use serde_json::json;
+
+use super::route_write;
+use crate::api::audit::Steps;
+use crate::api::entry::revision_header;
+use crate::api::query;
+use crate::api::{Api, ApiError, Json, Rights, Shared};
+use crate::features::routes::apply::model::{Applied, ApplyRequest, EntryKind};
+use crate::features::routes::apply::{self, Applier, Caller, Error, wanted};
+use crate::features::routes::history::Author;
+use crate::input::json;
+use crate::model::ErrorDetails;
+use crate::store::keys;
+
+const BODY_BYTES_MAX: usize = 16 << 20;
+/// The most keys and values in a body.
+const VALUES_MAX: usize = 1_000_000;
+const FILE_WARNINGS_MAX: usize = 10;
+
+/// `?name=`.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct ExportQuery {
+    name: Option<String>,
+}
+
+/// `POST /roo/v1/apply`.
+pub(crate) async fn apply(
+    State(api): Shared,
+    rights: Rights,
+    steps: Option<Extension<Steps>>,
+    body: Body,
+) -> Result<Response, ApiError> {
+    let body = api.transit.receive(body, "a set of routes as JSON", BODY_BYTES_MAX).await?;
+    rights.check_write_any()?;
+    let caller = Arc::new(ApiCaller { rights, steps: steps.map(|Extension(steps)| steps) });
+    let parser = caller.clone();
+    let request = tokio::task::spawn_blocking(move || parser.parse(&body)).await.map_err(|_| Error::Stopping)??;
+    let mut applied = applier(&api).apply(request, caller.clone()).await?;
+    let file_warnings = file_warnings(&api, &applied).await;
+    applied.warnings.extend(file_warnings);
+    let headers = applied.revision.map(|revision| revision_header(Revision(revision)));
+    if applied.revision.is_some() {
+        caller.steps.iter().for_each(|steps| steps.end(true));
+    }
+    let revision = applied.revision;
+    let response = (headers, Json(applied)).into_response();
+    Ok(match revision {
+        Some(revision) => api.transit.send_written(response, Revision(revision), true).await,
+        None => api.transit.send(response).await,
+    })
+}
+
+/// `GET /roo/v1/export`: what the caller may read.
+pub(crate) async fn export(
+    State(api): Shared,
+    rights: Rights,
+    query: Result<Query<ExportQuery>, QueryRejection>,
+) -> Result<Response, ApiError> {
+    let Query(ExportQuery { name }) = query.map_err(|rejection| query::refusal(&rejection))?;
+    let set = name.map(|name| apply::set_name(Some(&name))).transpose()?;
+    let export = applier(&api).export(set, move |key| rights.may_read(key.as_str())).await?;
+    Ok(api.transit.send(Json(export).into_response()).await)
+}
+
+/// Names the written routes whose files this node cannot serve.
+async fn file_warnings(api: &Api, applied: &Applied) -> Vec<String> {
+    let written = applied.changes.iter().filter(|change| change.kind == EntryKind::Route && change.action != "remove");
+    let rules: Vec<RuleKey> = written.filter_map(|change| change.name.parse().ok()).collect();
+    let (Some(first), Some(revision)) = (rules.first(), applied.revision) else { return Vec::new() };
+    let state = api.routes.state_after(&keys::rule(first), Revision(revision)).await;
+    let warning = |rule| {
+        Some(format!("route {rule} {}", crate::features::sites::api::warning(api, state.table.document(rule)?)?))
+    };
+    rules.iter().filter_map(warning).take(FILE_WARNINGS_MAX).collect()
+}
+
+fn applier(api: &Api) -> Applier {
+    let (store, vault, routes) = (api.store.clone(), api.vault.clone(), api.routes.clone());
+    Applier { store, vault, routes, store_bytes: api.store_bytes }
+}
+
+struct ApiCaller {
+    rights: Rights,
+    steps: Option<Steps>,
+}
+
+impl ApiCaller {
+    /// The request, if the caller may write all its entries. It must also read them, since the response has their old values.
+    fn parse(&self, body: &[u8]) -> Result<ApplyRequest, ApiError> {
+        let request: ApplyRequest = json::parse_large(body, VALUES_MAX)
+            .map_err(|error| ApiError::bad_request("bad-apply", format!("invalid request: {error}")))?;
+        for key in wanted::keys_of(&request) {
+            self.rights.check_write(key.as_str())?;
+            self.rights.check_read(key.as_str())?;
+        }
+        if request.routes.values().any(|route| route.get("allow_addresses").is_some_and(|list| *list != json!([]))) {
+            self.rights.check_allow_addresses()?;
+        }
+        if request.routes.values().chain(request.policies.values()).any(|entry| entry.get("ban").is_some()) {
+            self.rights.check_ban_settings()?;
+        }
+        Ok(request)
+    }
+}
+
+impl Caller for ApiCaller {
+    fn author(&self) -> Author {
+        route_write::author(&self.rights, "apply")
+    }
+
+    fn may_read(&self, key: &Key) -> bool {
+        self.rights.may_read(key.as_str())
+    }
+
+    fn may_write(&self, key: &Key) -> bool {
+        self.rights.may_write(key.as_str())
+    }
+
+    fn before_write(&self, success: Vec<Op>) {
+        if let Some(steps) = &self.steps {
+            steps.begin(&Txn { success, ..Txn::default() });
+        }
+    }
+}
+
+impl From<Error> for ApiError {
+    fn from(error: Error) -> Self {
+        let message = error.to_string();
+        let with = |problems| ErrorDetails { problems: Some(problems), ..ErrorDetails::default() };
+        match error {
+            Error::Name(_) => Self::bad_request("bad-apply", message),
+            Error::Invalid(problems) => Self::bad_request("bad-apply", message).details(with(problems)),
+            Error::Conflict(problems) => {
+                Self::new(StatusCode::CONFLICT, "apply-conflict", message).details(with(problems))
+            }
+            Error::Unconfirmed(losses) => Self::new(StatusCode::CONFLICT, "protection-lost", message)
+                .hint("nothing was changed; confirm it with --yes (`\"yes\": true`)")
+                .details(ErrorDetails { losses: Some(losses), ..ErrorDetails::default() }),
+            Error::Contended => Self::new(StatusCode::SERVICE_UNAVAILABLE, "busy", message).hint("apply it again"),
+            Error::Partial { .. } => {
+                Self::new(StatusCode::SERVICE_UNAVAILABLE, "partly-applied", message).hint("apply it again")
+            }
+            Error::Full { .. } => Self::new(StatusCode::INSUFFICIENT_STORAGE, "store-full", message)
+                .hint("delete keys, or raise --store-bytes on all nodes if they have the memory"),
+            Error::Level(_) => Self::new(StatusCode::CONFLICT, "feature-level", message),
+            Error::Stopping => roo_kv::Error::ShuttingDown.into(),
+            Error::Store(error) => error.into(),
+            Error::Seal(error) => error.into(),
+        }
+    }
+}

@@ -1,0 +1,149 @@
+//! `/roo/v1/history` and `/roo/v1/rollback`: who changed which route, and the undo.
+
+use std::cmp::Reverse;
+
+use axum::extract::rejection::{PathRejection, QueryRejection};
+use axum::extract::{Path, Query, State};
+use axum::http::{HeaderMap, StatusCode};
+use roo_kv::{Op, OpResult, ReadLevel, Revision, Txn};
+use roo_proxy::RuleKey;
+use serde::Deserialize;
+use serde_json::Value;
+
+use super::route_write;
+use super::routes::rule_in;
+use crate::api::condition::{self, Condition};
+use crate::api::entry::revision_header;
+use crate::api::{ApiError, Json, Rights, Shared};
+use crate::api::{key, query};
+use crate::features::routes::history::{self, History, Version};
+use crate::features::routes::model::{self as routes, RolledBack};
+use crate::features::routes::value;
+use crate::model::Written;
+use crate::store::keys;
+
+const LIMIT_DEFAULT: usize = 50;
+const LIMIT_MAX: usize = 1000;
+
+/// `?limit=`.
+#[derive(Debug, Deserialize)]
+pub(crate) struct RecentQuery {
+    limit: Option<usize>,
+}
+
+/// `?version=&prev_revision=`.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct RollbackQuery {
+    version: Option<u64>,
+    prev_revision: Option<u64>,
+}
+
+/// `GET /roo/v1/history`: the latest changes of all routes that the caller may read, newest first.
+pub(crate) async fn recent(
+    State(api): Shared,
+    rights: Rights,
+    query: Result<Query<RecentQuery>, QueryRejection>,
+) -> Result<Json<Vec<routes::Version>>, ApiError> {
+    let Query(RecentQuery { limit }) = query.map_err(|rejection| query::refusal(&rejection))?;
+    let limit = limit.unwrap_or(LIMIT_DEFAULT);
+    if !(1..=LIMIT_MAX).contains(&limit) {
+        return Err(ApiError::bad_request("bad-query", format!("`limit` must be from 1 to {LIMIT_MAX}")));
+    }
+    history::catch_up(&api.store, None).await;
+    let mut records = history::records(&api.store).await?;
+    records.retain(|(key, _)| keys::route_of_history(key).is_some_and(|route| rights.may_read(route.as_str())));
+    records.sort_by_key(|(_, entry)| Reverse(entry.mod_revision));
+    // A record is written after its newest version, so older records cannot have any of the newest changes.
+    let mut changes: Vec<(&str, Version)> = Vec::new();
+    for (key, entry) in &records {
+        if changes.get(limit - 1).is_some_and(|(_, last)| last.revision > entry.mod_revision) {
+            break;
+        }
+        let rule = key.as_str().strip_prefix(keys::HISTORY_PREFIX).unwrap_or_default();
+        for version in History::decode(&api.vault, key, &entry.value).versions {
+            changes.insert(changes.partition_point(|(_, other)| other.revision >= version.revision), (rule, version));
+        }
+        changes.truncate(limit);
+    }
+    Ok(Json(changes.iter().map(|(rule, version)| version.redacted(rule)).collect()))
+}
+
+/// `GET /roo/v1/history/{rule}`: its versions, newest first.
+pub(crate) async fn of_rule(
+    State(api): Shared,
+    rights: Rights,
+    path: Result<Path<String>, PathRejection>,
+) -> Result<Json<Vec<routes::Version>>, ApiError> {
+    let rule = rule_in(path)?;
+    let key = keys::rule(&rule);
+    rights.check_read(key.as_str())?;
+    history::catch_up(&api.store, Some(&key)).await;
+    let history = History::load(&api.store, &api.vault, &keys::history(&rule)).await?;
+    Ok(Json(history.versions.iter().rev().map(|version| version.redacted(&rule.to_string())).collect()))
+}
+
+/// `POST /roo/v1/rollback/{rule}`: writes an earlier version again, by default the one before the current one.
+pub(crate) async fn rollback(
+    State(api): Shared,
+    rights: Rights,
+    path: Result<Path<String>, PathRejection>,
+    query: Result<Query<RollbackQuery>, QueryRejection>,
+) -> Result<(HeaderMap, Json<RolledBack>), ApiError> {
+    let rule = rule_in(path)?;
+    let key = keys::rule(&rule);
+    rights.check_read(key.as_str())?;
+    rights.check_write(key.as_str())?;
+    let Query(query) = query.map_err(|rejection| query::refusal(&rejection))?;
+    route_write::require_level(&api)?;
+    history::catch_up(&api.store, Some(&key)).await;
+    let current = api.store.get(&key, ReadLevel::Linearizable).await?;
+    let history = History::load(&api.store, &api.vault, &keys::history(&rule)).await?;
+    let document = current.as_ref().map(|entry| value::stored_document(&api.vault, &key, &entry.value));
+    refuse_labels(&rule, document.as_ref())?;
+    let version = choose(&rule, &history, query.version, document.as_ref())?;
+    refuse_labels(&rule, version.route.as_ref())?;
+    let mut success = vec![match &version.route {
+        None => Op::Delete { key: key.clone() },
+        Some(route) => {
+            let value = route_write::prepare(&api, &rights, &key, route.to_string().into()).await?;
+            key::fits(&api)?;
+            Op::Put { key: key.clone(), value, lease: current.as_ref().and_then(|entry| entry.lease) }
+        }
+    }];
+    route_write::attribute(&api, &rights, "rollback", &mut success);
+    let seen = current.map_or(Revision(0), |entry| entry.mod_revision);
+    let compare = Condition::default().and_previous(query.prev_revision.or(Some(seen.0))).compare(&key);
+    let outcome = api.store.txn(Txn { compare, success, failure: vec![Op::Get { key: key.clone() }] }).await?;
+    if let Some(OpResult::Get(found)) = outcome.results.first() {
+        return Err(condition::failed(&key, outcome.revision, found.as_ref()));
+    }
+    let warnings = route_write::warnings(&api, &rights, &[&key], outcome.revision).await;
+    let (written, restored) = (Written::new(outcome.revision, warnings), version.redacted(&rule.to_string()));
+    Ok((revision_header(outcome.revision), Json(RolledBack { written, restored })))
+}
+
+fn choose<'a>(
+    rule: &RuleKey,
+    history: &'a History,
+    number: Option<u64>,
+    current: Option<&Value>,
+) -> Result<&'a Version, ApiError> {
+    let mut versions = history.versions.iter().rev();
+    let (found, missing) = match number {
+        Some(number) => (versions.find(|version| version.version == number), format!("version {number}")),
+        None => (versions.find(|version| version.route.as_ref() != current), "earlier version".to_owned()),
+    };
+    found.ok_or_else(|| {
+        ApiError::not_found(format!("the history of route {rule} has no {missing}"))
+            .hint("`roo route history` lists the versions that are kept")
+    })
+}
+
+fn refuse_labels(rule: &RuleKey, document: Option<&Value>) -> Result<(), ApiError> {
+    let source = document.and_then(|document| document["source"].as_str());
+    let Some(source) = source.filter(|source| value::is_from_labels(source)) else { return Ok(()) };
+    let message = format!("route {rule} comes from the labels of {source}, now or in that version");
+    Err(ApiError::new(StatusCode::CONFLICT, "route-from-labels", message)
+        .hint("change the labels instead, for example with `docker service rollback`"))
+}

@@ -1,0 +1,238 @@
+//! `/roo/v1/policies`: named policies. Token scopes apply to their keys, `com.roo.policy:<name>`.
+
+use axum::body::Body;
+use axum::extract::rejection::{PathRejection, QueryRejection};
+use axum::extract::{Path, Query, State};
+use axum::http::{HeaderMap, StatusCode};
+use roo_kv::{Key, Op, OpResult, ReadLevel, Revision, Txn};
+use roo_proxy::policy::{NamedPolicy, PolicyName};
+use roo_proxy::{RouteDocument, RuleKey};
+use serde::Deserialize;
+
+use super::route_write;
+use crate::api::condition::{self, Condition};
+use crate::api::entry::{revision_header, written_headers};
+use crate::api::{Api, ApiError, Json, Rights, Shared};
+use crate::api::{key, query};
+use crate::features::routes::apply::diff;
+use crate::features::routes::model::{Policy, PolicyChanged, PolicyDetails, PolicyValidation};
+use crate::features::routes::{self, Invalid, StoredPolicy, protections, secrets, value};
+use crate::input::text;
+use crate::model::{ErrorDetails, OK, Written};
+use crate::store::keys;
+
+/// The most routes that an error message names.
+const NAMED_MAX: usize = 10;
+
+/// `?prev_revision=&force=1`.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct WriteQuery {
+    prev_revision: Option<u64>,
+    #[serde(default, deserialize_with = "query::flag")]
+    force: bool,
+}
+
+/// `GET /roo/v1/policies`.
+pub(crate) async fn list(State(api): Shared, rights: Rights) -> Json<Vec<Policy>> {
+    let state = api.routes.state();
+    let readable = state.policies.iter().filter(|(name, _)| rights.may_read(keys::policy(name).as_str()));
+    Json(readable.map(|(name, stored)| row(name, stored, state.users(name).len())).collect())
+}
+
+/// `GET /roo/v1/policies/{name}`.
+pub(crate) async fn show(
+    State(api): Shared,
+    rights: Rights,
+    path: Result<Path<String>, PathRejection>,
+) -> Result<Json<PolicyDetails>, ApiError> {
+    let name = name_in(path)?;
+    rights.check_read(keys::policy(&name).as_str())?;
+    let state = api.routes.state();
+    let stored = state.policies.get(&name).ok_or_else(|| absent(&name))?;
+    let users = state.users(&name);
+    Ok(Json(PolicyDetails { summary: row(&name, stored, users.len()), routes: readable_rules(&rights, &users) }))
+}
+
+/// `PUT /roo/v1/policies/{name}`.
+pub(crate) async fn put(
+    State(api): Shared,
+    rights: Rights,
+    path: Result<Path<String>, PathRejection>,
+    query: Result<Query<WriteQuery>, QueryRejection>,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<(HeaderMap, Json<PolicyChanged>), ApiError> {
+    let body = api.transit.receive(body, "a policy as JSON", roo_kv::VALUE_BYTES_MAX).await?;
+    let name = name_in(path)?;
+    let key = keys::policy(&name);
+    rights.check_write(key.as_str())?;
+    let Query(query) = query.map_err(|rejection| query::refusal(&rejection))?;
+    let policy = checked(&api, &rights, &name, &body).await?;
+    key::fits(&api)?;
+    let put = Op::Put { key: key.clone(), value: api.vault.seal(&key, policy.to_json().as_bytes())?, lease: None };
+    let condition = Condition::of(&headers)?.and_previous(query.prev_revision);
+    let (revision, _) = write(&api, &key, &condition, vec![put]).await?;
+    let state = api.routes.state_after(&key, revision).await;
+    Ok((written_headers(revision, revision), Json(written(&state, &rights, &name, revision))))
+}
+
+/// `POST /roo/v1/validate-policy/{name}`: the errors and warnings that a write of the body would get. Stores nothing.
+pub(crate) async fn validate(
+    State(api): Shared,
+    rights: Rights,
+    path: Result<Path<String>, PathRejection>,
+    body: Body,
+) -> Result<Json<PolicyValidation>, ApiError> {
+    let body = api.transit.receive(body, "a policy as JSON", roo_kv::VALUE_BYTES_MAX).await?;
+    let name = name_in(path)?;
+    let key = keys::policy(&name);
+    rights.check_write(key.as_str())?;
+    let policy = checked(&api, &rights, &name, &body).await?;
+    let mut state = api.routes.state();
+    let stored = state.policies.get(&name).filter(|_| rights.may_read(key.as_str()));
+    let stored = stored.and_then(|stored| stored.parsed.as_ref().ok());
+    let weakens = stored.map(|stored| protections::weakened_policy(stored, &policy)).unwrap_or_default();
+    let before = stored.map(value::policy_document).unwrap_or_default();
+    let changes = diff::fields(&before, &value::policy_document(&policy));
+    state.table.set_policy(&name, policy);
+    let warnings = closed_warnings(&state, &rights, &state.users(&name));
+    Ok(Json(PolicyValidation { ok: OK, name: name.to_string(), weakens, changes, warnings }))
+}
+
+/// `DELETE /roo/v1/policies/{name}`.
+pub(crate) async fn remove(
+    State(api): Shared,
+    rights: Rights,
+    path: Result<Path<String>, PathRejection>,
+    query: Result<Query<WriteQuery>, QueryRejection>,
+    headers: HeaderMap,
+) -> Result<(HeaderMap, Json<PolicyChanged>), ApiError> {
+    let name = name_in(path)?;
+    let key = keys::policy(&name);
+    rights.check_write(key.as_str())?;
+    let Query(query) = query.map_err(|rejection| query::refusal(&rejection))?;
+    let state = api.routes.state();
+    let users = state.users(&name);
+    if !users.is_empty() && !query.force && state.policies.contains_key(&name) {
+        return Err(in_use(&name, users.len(), readable_rules(&rights, &users)));
+    }
+    let condition = Condition::of(&headers)?.and_previous(query.prev_revision);
+    let deletes = vec![Op::Delete { key: keys::policy_set(&name) }, Op::Delete { key: key.clone() }];
+    let (revision, result) = write(&api, &key, &condition, deletes).await?;
+    if result == Some(OpResult::Delete { existed: false }) {
+        return Err(absent(&name));
+    }
+    let state = api.routes.state_after(&key, revision).await;
+    Ok((revision_header(revision), Json(written(&state, &rights, &name, revision))))
+}
+
+/// The policy that a write of `body` would store.
+async fn checked(api: &Api, rights: &Rights, name: &PolicyName, body: &[u8]) -> Result<NamedPolicy, ApiError> {
+    let policy = parse(api, &keys::policy(name), body).await?;
+    if policy.bans_clients() {
+        rights.check_ban_settings()?;
+    }
+    route_write::require(api, policy.feature_level())?;
+    check_merged_size(&api.routes.state(), name, &policy)?;
+    Ok(policy)
+}
+
+async fn parse(api: &Api, key: &Key, body: &[u8]) -> Result<NamedPolicy, ApiError> {
+    let mut text = text::decode(body).map_err(bad_policy)?.into_owned();
+    if let Some(mut document) = secrets::with_placeholders(text.as_bytes()) {
+        let entry = api.store.get(key, ReadLevel::Linearizable).await?;
+        let stored = entry.and_then(|entry| value::decode_policy(&api.vault, key, &entry.value).ok());
+        let stored = stored.as_ref().map(value::policy_document).unwrap_or_default();
+        secrets::fill(&mut document, stored).map_err(bad_policy)?;
+        text = document.to_string();
+    }
+    NamedPolicy::parse_new(text.as_bytes())
+        .map_err(|error| route_write::invalid_document("bad-policy", Invalid::located(error)))
+}
+
+fn check_merged_size(state: &routes::State, name: &PolicyName, policy: &NamedPolicy) -> Result<(), ApiError> {
+    let stored = state.policies.get(name).and_then(|stored| stored.parsed.as_ref().ok());
+    routes::check_policy_size(policy, stored, state.users(name).len())
+        .map_err(|invalid| bad_policy(invalid.message).hint(invalid.hint.unwrap_or_default()))
+}
+
+/// Refuses a route for which one of its policies has no room.
+pub(crate) fn check_new_user(state: &routes::State, rule: &RuleKey, route: &RouteDocument) -> Result<(), ApiError> {
+    for name in &route.settings().policies {
+        let Some(Ok(policy)) = state.policies.get(name).map(|stored| &stored.parsed) else { continue };
+        // Counting a policy's routes is needed only if there are that many in all.
+        if routes::check_policy_users(name, policy, state.routes.size() + 1).is_err() {
+            let users = state.users(name);
+            if !users.contains(&&keys::rule(rule)) {
+                routes::check_policy_users(name, policy, users.len() + 1)?;
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Returns the result of the last operation.
+async fn write(
+    api: &Api,
+    key: &Key,
+    condition: &Condition,
+    success: Vec<Op>,
+) -> Result<(Revision, Option<OpResult>), ApiError> {
+    let txn = Txn { compare: condition.compare(key), success, failure: vec![Op::Get { key: key.clone() }] };
+    let mut outcome = api.store.txn(txn).await?;
+    match outcome.results.pop() {
+        Some(OpResult::Get(current)) => Err(condition::failed(key, outcome.revision, current.as_ref())),
+        result => Ok((outcome.revision, result)),
+    }
+}
+
+/// The response to a write, with a warning for each route that is closed now.
+fn written(state: &routes::State, rights: &Rights, name: &PolicyName, revision: Revision) -> PolicyChanged {
+    let users = state.users(name);
+    PolicyChanged { written: Written::new(revision, closed_warnings(state, rights, &users)), used_by: users.len() }
+}
+
+fn closed_warnings(state: &routes::State, rights: &Rights, users: &[&Key]) -> Vec<String> {
+    let readable = users.iter().filter(|key| rights.may_read(key.as_str()));
+    readable.filter_map(|key| state.closed_warning(&keys::rule_of(key.as_str())?)).take(NAMED_MAX).collect()
+}
+
+fn row(name: &PolicyName, stored: &StoredPolicy, users: usize) -> Policy {
+    Policy {
+        name: name.to_string(),
+        revision: stored.revision.0,
+        used_by: users,
+        policy: stored.parsed.as_ref().ok().map(|policy| secrets::redacted(value::policy_document(policy))),
+        error: stored.parsed.as_ref().err().cloned(),
+    }
+}
+
+fn readable_rules(rights: &Rights, routes: &[&Key]) -> Vec<String> {
+    let readable = routes.iter().map(|key| key.as_str()).filter(|key| rights.may_read(key));
+    readable.filter_map(|key| key.strip_prefix(keys::ROUTE_PREFIX)).map(str::to_owned).collect()
+}
+
+fn in_use(name: &PolicyName, count: usize, rules: Vec<String>) -> ApiError {
+    let mut named: Vec<String> = rules.iter().take(NAMED_MAX).cloned().collect();
+    if count > named.len() {
+        named.push(format!("{} more", count - named.len()));
+    }
+    let message = format!("the policy `{name}` is used by these routes: {}", named.join(", "));
+    ApiError::new(StatusCode::CONFLICT, "policy-in-use", message)
+        .hint("remove it from them first; with --force (`?force=true`) they answer 503 until it is added again")
+        .details(ErrorDetails { routes: Some(rules), ..Default::default() })
+}
+
+fn name_in(path: Result<Path<String>, PathRejection>) -> Result<PolicyName, ApiError> {
+    let Path(name) = path.map_err(|rejection| key::bad_path(&rejection))?;
+    name.parse().map_err(bad_policy)
+}
+
+fn absent(name: &PolicyName) -> ApiError {
+    ApiError::not_found(format!("there is no policy `{name}`")).hint("`roo policy ls` lists the policies")
+}
+
+fn bad_policy(error: impl ToString) -> ApiError {
+    ApiError::bad_request("bad-policy", error.to_string())
+}

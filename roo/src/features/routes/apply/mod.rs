@@ -1,0 +1,178 @@
+//! Makes the store match a set of routes and named policies: for `POST /roo/v1/apply` and for `--apply`.
+//!
+//! A route belongs to the set in its `source`. A policy has no such field, so [`keys::policy_set`] names its set.
+
+mod current;
+pub(crate) mod diff;
+mod export;
+pub(crate) mod follow;
+pub(crate) mod model;
+mod plan;
+pub(crate) mod wanted;
+mod write;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use roo_kv::{Key, LevelError, Op, ReadLevel, Revision, SealError, Store};
+use roo_proxy::policy::PolicyName;
+
+use self::current::Current;
+use self::plan::Plan;
+use super::RouteBook;
+use super::history::Author;
+use crate::features::routes::apply::model::{Applied, ApplyRequest, EntryProblem};
+use crate::input::quote;
+use crate::model::OK;
+use crate::store::keys;
+use crate::store::vault::Vault;
+
+/// The `source` of a set's routes is this and its name.
+pub(crate) const SOURCE_PREFIX: &str = "apply:";
+const DEFAULT_SET: &str = "default";
+/// How long an apply waits for those on other nodes.
+const CONTENTION_TIMEOUT: Duration = Duration::from_secs(60);
+/// How often it is planned, if concurrent writes outdate the plan.
+const PLANS_MAX: usize = 10;
+
+/// What an apply works on.
+#[derive(Clone)]
+pub(crate) struct Applier {
+    pub(crate) store: Store,
+    pub(crate) vault: Arc<Vault>,
+    pub(crate) routes: RouteBook,
+    /// `--store-bytes`.
+    pub(crate) store_bytes: usize,
+}
+
+/// On whose behalf it is done. The listed entries must be checked against its rights before.
+pub(crate) trait Caller: Send + Sync + 'static {
+    fn author(&self) -> Author;
+
+    fn may_read(&self, _: &Key) -> bool {
+        true
+    }
+
+    fn may_write(&self, _: &Key) -> bool {
+        true
+    }
+
+    /// A key that must keep its revision until all is written.
+    fn precondition(&self) -> Option<(Key, Revision)> {
+        None
+    }
+
+    /// Called with the writes to routes and policies before the first is made.
+    fn before_write(&self, _: Vec<Op>) {}
+}
+
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Error {
+    #[error("the set name {} is not valid: use 1 to 128 letters, digits and -_.@", quote(.0))]
+    Name(String),
+    #[error("{}", summary(.0))]
+    Invalid(Vec<EntryProblem>),
+    /// The entries are valid, but not together with what is stored.
+    #[error("{}", summary(.0))]
+    Conflict(Vec<EntryProblem>),
+    #[error("{}", summary(.0))]
+    Unconfirmed(Vec<String>),
+    #[error("other writes kept changing the same entries")]
+    Contended,
+    #[error("the store would have {bytes} bytes, and the limit for API writes is {max}; nothing was changed")]
+    Full { bytes: usize, max: usize },
+    #[error("only the first {written} changes were written, in an order that keeps protections: {cause}")]
+    Partial { written: usize, cause: Box<Error> },
+    #[error("the node is stopping")]
+    Stopping,
+    #[error(transparent)]
+    Level(#[from] LevelError),
+    #[error(transparent)]
+    Store(#[from] roo_kv::Error),
+    #[error(transparent)]
+    Seal(#[from] SealError),
+}
+
+fn summary(items: &[impl ToString]) -> String {
+    let first = items.first().map(ToString::to_string).unwrap_or_default();
+    if items.len() > 1 { format!("{first} (and {} more)", items.len() - 1) } else { first }
+}
+
+/// The canonical name of a set.
+pub(crate) fn set_name(name: Option<&str>) -> Result<String, Error> {
+    let name = name.unwrap_or(DEFAULT_SET);
+    name.parse::<PolicyName>().map(|name| name.to_string()).map_err(|_| Error::Name(name.to_owned()))
+}
+
+impl Applier {
+    /// Plans and writes the changes. Once begun, it runs to its end even if the future is dropped.
+    pub(crate) async fn apply(&self, request: ApplyRequest, caller: Arc<dyn Caller>) -> Result<Applied, Error> {
+        let (applier, request) = (self.clone(), Arc::new(request));
+        let turn = self.routes.applying.clone().lock_owned().await;
+        let task = tokio::spawn(async move {
+            let _turn = turn;
+            let (mut waited, mut written, mut plans) = (Duration::ZERO, 0, 0);
+            loop {
+                match applier.attempt(&request, &caller, &mut written, &mut plans).await {
+                    Ok(Some(applied)) => return Ok(applied),
+                    Ok(None) if waited < CONTENTION_TIMEOUT && plans < PLANS_MAX => {
+                        let pause = Duration::from_millis(fastrand::u64(20..200));
+                        waited += pause;
+                        tokio::time::sleep(pause).await;
+                    }
+                    failed => {
+                        let cause = failed.err().unwrap_or(Error::Contended);
+                        return Err(if written == 0 { cause } else { Error::Partial { written, cause: cause.into() } });
+                    }
+                }
+            }
+        });
+        task.await.map_err(|_| Error::Stopping)?
+    }
+
+    /// `None` if another write came in between. It counts the changes that are `written`, and its `plans`.
+    async fn attempt(
+        &self,
+        request: &Arc<ApplyRequest>,
+        caller: &Arc<dyn Caller>,
+        written: &mut usize,
+        plans: &mut usize,
+    ) -> Result<Option<Applied>, Error> {
+        let name = set_name(request.name.as_deref())?;
+        // Before the entries, so that it differs if another apply writes while they are read.
+        let last = self.store.get(&keys::last_apply(), ReadLevel::Linearizable).await?;
+        if last.as_ref().is_some_and(|entry| entry.lease.is_some()) {
+            return Ok(None);
+        }
+        if let Some((key, revision)) = caller.precondition()
+            && self.store.get(&key, ReadLevel::Stale).await?.map(|entry| entry.mod_revision) != Some(revision)
+        {
+            return Err(Error::Contended);
+        }
+        *plans += 1;
+        let current = Current::read(&self.store, self.vault.clone()).await?;
+        let planning = (name.clone(), request.clone(), caller.clone(), self.routes.state());
+        let planned = tokio::task::spawn_blocking(move || {
+            let (name, request, caller, state) = planning;
+            plan::plan(&name, &request, &current, state, &*caller)
+        });
+        let Plan { steps, unchanged, losses, warnings, level } = planned.await.map_err(|_| Error::Stopping)??;
+        if level > 1 {
+            self.store.require_feature_level(level)?;
+        }
+        let mut revision = None;
+        if !request.dry_run && !steps.is_empty() {
+            if !request.yes {
+                let confirmed: std::collections::HashSet<&String> = request.confirmed.iter().collect();
+                if !losses.iter().all(|loss| confirmed.contains(loss)) {
+                    return Err(Error::Unconfirmed(losses));
+                }
+            }
+            let seen = last.map(|entry| entry.mod_revision);
+            let Some(last) = self.write(&steps, seen, &**caller, written).await? else { return Ok(None) };
+            revision = Some(last.0);
+        }
+        let changes = steps.into_iter().map(|step| step.change).collect();
+        Ok(Some(Applied { ok: OK, name, revision, changes, unchanged, losses, warnings }))
+    }
+}

@@ -1,0 +1,108 @@
+//! Sets of routes and named policies that are applied and exported as a whole.
+
+use std::collections::BTreeMap;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use crate::model::Success;
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct ApplyRequest {
+    /// The set that owns the entries; `default` if absent.
+    pub(crate) name: Option<String>,
+    /// By rule: a route document, a destination or a list of destinations.
+    pub(crate) routes: BTreeMap<String, Value>,
+    /// By name: a policy document.
+    pub(crate) policies: BTreeMap<String, Value>,
+    /// Write nothing.
+    pub(crate) dry_run: bool,
+    /// Remove the entries of the set that are not listed.
+    pub(crate) prune: bool,
+    /// Take over the listed entries that were written manually.
+    pub(crate) adopt: bool,
+    /// Accept the loss of any protection.
+    pub(crate) yes: bool,
+    /// The `losses` of an earlier response that are accepted.
+    pub(crate) confirmed: Vec<String>,
+}
+
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub(crate) struct Applied {
+    pub(crate) ok: Success,
+    pub(crate) name: String,
+    /// Null if nothing was written.
+    pub(crate) revision: Option<u64>,
+    pub(crate) changes: Vec<EntryChange>,
+    /// How many entries are stored as listed.
+    pub(crate) unchanged: usize,
+    /// The protections that the changes drop.
+    pub(crate) losses: Vec<String>,
+    pub(crate) warnings: Vec<String>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum EntryKind {
+    Policy,
+    Route,
+}
+
+impl std::fmt::Display for EntryKind {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(if *self == Self::Route { "route" } else { "policy" })
+    }
+}
+
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub(crate) struct EntryChange {
+    pub(crate) kind: EntryKind,
+    /// The canonical rule, or the policy's name.
+    pub(crate) name: String,
+    #[schemars(extend("enum" = ["add", "change", "adopt", "remove"]))]
+    pub(crate) action: String,
+    pub(crate) fields: Vec<FieldChange>,
+}
+
+/// Secrets are redacted, so `from` and `to` are equal if only a secret changes.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub(crate) struct FieldChange {
+    /// Such as `cors.max_age`.
+    pub(crate) field: String,
+    /// Null if it was not set.
+    pub(crate) from: Value,
+    /// Null if it is no longer set.
+    pub(crate) to: Value,
+}
+
+/// Why an entry cannot be applied.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub(crate) struct EntryProblem {
+    pub(crate) kind: EntryKind,
+    /// As in the request.
+    pub(crate) name: String,
+    pub(crate) field: Option<String>,
+    pub(crate) message: String,
+}
+
+impl EntryProblem {
+    pub(crate) fn new(kind: EntryKind, name: &str, message: impl ToString) -> Self {
+        Self { kind, name: name.to_owned(), field: None, message: message.to_string() }
+    }
+}
+
+impl std::fmt::Display for EntryProblem {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{} {}: {}", self.kind, crate::input::quote(&self.name), self.message)
+    }
+}
+
+/// Routes and policies as `POST /roo/v1/apply` takes them, with their secrets redacted.
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub(crate) struct RouteExport {
+    pub(crate) policies: BTreeMap<String, Value>,
+    pub(crate) routes: BTreeMap<String, Value>,
+    pub(crate) warnings: Vec<String>,
+}

@@ -1,0 +1,325 @@
+//! The writes that make the store match a set, and what they would drop. It does no I/O.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use roo_kv::{Key, Op, Revision};
+use roo_proxy::policy::{NamedPolicy, PolicyName};
+use roo_proxy::{RouteDocument, RuleKey};
+use serde_json::Value;
+
+use super::current::{Current, Owner};
+use super::wanted::{self, Wanted};
+use super::{Caller, Error, SOURCE_PREFIX, diff};
+use crate::features::routes::apply::model::EntryKind::{Policy, Route};
+use crate::features::routes::apply::model::{ApplyRequest, EntryChange, EntryKind, EntryProblem};
+use crate::features::routes::file::ERRORS_MAX;
+use crate::features::routes::protections::Protections;
+use crate::features::routes::{self, State, Stored, level, value};
+use crate::store::keys;
+
+const WARNINGS_MAX: usize = 100;
+
+#[derive(Default)]
+pub(super) struct Plan {
+    /// In the order of writing.
+    pub(super) steps: Vec<Step>,
+    pub(super) unchanged: usize,
+    pub(super) losses: Vec<String>,
+    pub(super) warnings: Vec<String>,
+    /// The feature level that the steps need.
+    pub(super) level: u8,
+}
+
+/// The change of one entry.
+pub(super) struct Step {
+    pub(super) change: EntryChange,
+    pub(super) key: Key,
+    /// The revision that the key must still have.
+    pub(super) seen: Option<Revision>,
+    /// The first is on `key`.
+    pub(super) ops: Vec<Op>,
+    phase: Phase,
+}
+
+/// The order that keeps protections in place between the transactions of a large apply.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Phase {
+    Policy,
+    ProtectedRoute,
+    WeakenedPolicy,
+    OpenRoute,
+    RemovedOpenRoute,
+    RemovedProtectedRoute,
+    RemovedPolicy,
+}
+
+type Policies = BTreeMap<PolicyName, NamedPolicy>;
+
+struct Planner<'a> {
+    set: &'a str,
+    request: &'a ApplyRequest,
+    current: &'a Current,
+    caller: &'a dyn Caller,
+    /// What this node would serve afterwards, for warnings.
+    state: State,
+    policies_before: Policies,
+    policies_after: Policies,
+    /// The rules that are written or removed.
+    rules: Vec<RuleKey>,
+    conflicts: Vec<EntryProblem>,
+    /// Entries of the set that are no longer listed, and stay.
+    unlisted: usize,
+    /// Listed entries that are stored as they are, and stay manual.
+    manual: usize,
+    plan: Plan,
+}
+
+pub(super) fn plan(
+    set: &str,
+    request: &ApplyRequest,
+    current: &Current,
+    state: State,
+    caller: &dyn Caller,
+) -> Result<Plan, Error> {
+    let wanted = Wanted::parse(request, Some(&|key| current.document(key))).map_err(Error::Invalid)?;
+    let policies: Policies =
+        current.policies.keys().filter_map(|name| Some((name.clone(), current.policy(name)?))).collect();
+    let mut planner = Planner {
+        set,
+        request,
+        current,
+        caller,
+        state,
+        policies_before: policies.clone(),
+        policies_after: policies,
+        rules: Vec::new(),
+        conflicts: Vec::new(),
+        unlisted: 0,
+        manual: 0,
+        plan: Plan::default(),
+    };
+    let remaining = planner.prune_routes(&wanted);
+    planner.plan_policies(&wanted, &remaining)?;
+    for (key, (name, rule, route)) in wanted.routes {
+        planner.plan_route(key, name, rule, route)?;
+    }
+    planner.finish()
+}
+
+impl Planner<'_> {
+    /// Returns the keys of the routes that are not listed and stay.
+    fn prune_routes(&mut self, wanted: &Wanted<'_>) -> Vec<Key> {
+        let (current, mut remaining) = (self.current, Vec::new());
+        for (key, entry) in current.routes.iter().filter(|(key, _)| !wanted.routes.contains_key(*key)) {
+            let rule = self.is_pruned(key, || Owner::of_route(entry)).then(|| keys::rule_of(key.as_str())).flatten();
+            let Some(rule) = rule else {
+                remaining.push(key.clone());
+                continue;
+            };
+            let old = current.document(key);
+            let protections = Protections(&old).names().join(", ");
+            let phase = if protections.is_empty() { Phase::RemovedOpenRoute } else { Phase::RemovedProtectedRoute };
+            if !protections.is_empty() {
+                self.plan.losses.push(format!("route {rule} would be removed with its protection: {protections}"));
+            }
+            let change = change(Route, &rule, "remove", &old, &Value::Null);
+            let ops = vec![Op::Delete { key: key.clone() }];
+            self.plan.steps.push(Step { change, key: key.clone(), seen: Some(entry.mod_revision), ops, phase });
+            self.state.table.remove_rule(&rule);
+            self.rules.push(rule);
+        }
+        remaining
+    }
+
+    /// For an entry that is not listed.
+    fn is_pruned(&mut self, key: &Key, owner: impl Fn() -> Owner) -> bool {
+        let is_own = self.caller.may_read(key) && self.caller.may_write(key) && owner().is_set(self.set);
+        self.unlisted += usize::from(is_own && !self.request.prune);
+        is_own && self.request.prune
+    }
+
+    fn plan_policies(&mut self, wanted: &Wanted<'_>, remaining: &[Key]) -> Result<(), Error> {
+        let current = self.current;
+        let others = std::cell::LazyCell::new(|| count_users(remaining.iter().filter_map(|key| current.route(key))));
+        let listed = std::cell::LazyCell::new(|| count_users(wanted.routes.values().map(|(.., route)| route)));
+        let users = |counts: &BTreeMap<PolicyName, usize>, name: &PolicyName| counts.get(name).copied().unwrap_or(0);
+        for (name, (written, policy)) in &wanted.policies {
+            let (key, seen) = (keys::policy(name), current.policies.get(name).map(|entry| entry.mod_revision));
+            let before = self.policies_before.get(name).cloned();
+            let owner = seen.map(|_| current.policy_owner(name));
+            let Some(action) = self.action(Policy, written, owner, before.as_ref() == Some(policy)) else { continue };
+            if let Err(invalid) =
+                routes::check_policy_size(policy, before.as_ref(), users(&others, name) + users(&listed, name))
+            {
+                self.conflicts.push(wanted::problem(Policy, written, invalid));
+            }
+            let (old, new) = (current.document(&key), value::policy_document(policy));
+            let lost = Protections(&old).lost_in(&Protections(&new));
+            // Listed routes are compared with their policies merged in.
+            if users(&others, name) > 0 {
+                self.plan.losses.extend(lost.iter().map(|lost| format!("policy {name} would lose {lost}")));
+            }
+            let sealed = current.vault.seal(&key, policy.to_json().as_bytes())?;
+            let ops = vec![put(key.clone(), sealed), put(keys::policy_set(name), self.set.to_owned().into())];
+            let phase = if lost.is_empty() { Phase::Policy } else { Phase::WeakenedPolicy };
+            self.plan.steps.push(Step { change: change(Policy, name, action, &old, &new), key, seen, ops, phase });
+            self.plan.level = self.plan.level.max(policy.feature_level());
+            self.policies_after.insert(name.clone(), policy.clone());
+            self.state.table.set_policy(name, policy.clone());
+        }
+        for (name, entry) in current.policies.iter().filter(|(name, _)| !wanted.policies.contains_key(*name)) {
+            let key = keys::policy(name);
+            if !self.is_pruned(&key, || current.policy_owner(name)) {
+                continue;
+            }
+            if users(&others, name) + users(&listed, name) > 0 {
+                let message = format!("it would be pruned, but routes use it; `roo policy show {name}` lists them");
+                self.conflicts.push(EntryProblem::new(Policy, name.as_str(), message));
+            }
+            let change = change(Policy, name, "remove", &current.document(&key), &Value::Null);
+            let ops = vec![Op::Delete { key: key.clone() }, Op::Delete { key: keys::policy_set(name) }];
+            self.plan.steps.push(Step {
+                change,
+                key,
+                seen: Some(entry.mod_revision),
+                ops,
+                phase: Phase::RemovedPolicy,
+            });
+        }
+        // Before the routes are planned, each with a copy of its policies.
+        for (name, count) in listed.iter() {
+            let Some(policy) = self.policies_after.get(name) else { continue };
+            let after = users(&others, name) + count;
+            if let Err(invalid) = routes::check_policy_users(name, policy, after)
+                && after > self.state.users(name).len()
+            {
+                return Err(Error::Invalid(vec![wanted::problem(Policy, name.as_str(), invalid)]));
+            }
+        }
+        Ok(())
+    }
+
+    fn plan_route(&mut self, key: Key, name: &str, rule: RuleKey, mut route: RouteDocument) -> Result<(), Error> {
+        if let Some(reason) = self.state.reserved(&rule) {
+            self.conflicts.push(EntryProblem::new(Route, name, reason));
+            return Ok(());
+        }
+        route.source = Some(format!("{SOURCE_PREFIX}{}", self.set));
+        let (entry, mut before) = (self.current.routes.get(&key), self.current.route(&key));
+        before.iter_mut().for_each(|before| before.source.clone_from(&route.source));
+        let action = self.action(Route, name, entry.map(Owner::of_route), before.as_ref() == Some(&route));
+        let is_changed = |name: &PolicyName| self.policies_before.get(name) != self.policies_after.get(name);
+        if action.is_none() && !route.settings().policies.iter().any(is_changed) {
+            return Ok(());
+        }
+        let served = match route.with_policies(|name| self.policies_after.get(name)) {
+            Ok(served) => served,
+            Err(error) => {
+                let field = Some("policies".to_owned());
+                self.conflicts.push(EntryProblem { field, ..EntryProblem::new(Route, name, error) });
+                return Ok(());
+            }
+        };
+        let (old, new) = (self.current.document(&key), value::document(&route));
+        // With the policies merged in, a protection that moves to or from a policy is not lost.
+        let lost = match before.and_then(|before| before.with_policies(|name| self.policies_before.get(name)).ok()) {
+            Some(before) => Protections(&value::document(&before)).lost_in(&Protections(&value::document(&served))),
+            None if entry.is_none() => Vec::new(),
+            None => Protections(&old).lost_in(&Protections(&new)),
+        };
+        self.plan.losses.extend(lost.iter().map(|lost| format!("route {rule} would lose {lost}")));
+        let Some(action) = action else { return Ok(()) };
+        let ops = vec![put(key.clone(), value::encode(&self.current.vault, &key, &route)?)];
+        let is_protected = route.restricts_access() || route.client_tls.ca.is_some();
+        let phase = if is_protected { Phase::ProtectedRoute } else { Phase::OpenRoute };
+        let (change, seen) = (change(Route, &rule, action, &old, &new), entry.map(|entry| entry.mod_revision));
+        let (parsed, served) = (Ok((rule.origin.clone(), route.clone())), Some(rule.origin.clone()));
+        self.state.routes.insert_mut(key.clone(), Stored { revision: seen.unwrap_or(Revision(0)), parsed, served });
+        self.plan.steps.push(Step { change, key, seen, ops, phase });
+        self.plan.level = self.plan.level.max(level::needed(&rule, &route));
+        self.state.table.set_document(&rule, route);
+        self.rules.push(rule);
+        Ok(())
+    }
+
+    /// What to do with a listed entry; `None` if it is not written. It has no `owner` if it is not stored.
+    fn action(&mut self, kind: EntryKind, name: &str, owner: Option<Owner>, is_same: bool) -> Option<&'static str> {
+        let conflict = match owner {
+            None => return Some("add"),
+            Some(Owner::Manual) if self.request.adopt => return Some("adopt"),
+            Some(Owner::Labels(source)) => {
+                format!("it comes from the labels of {source}; remove the label or this entry")
+            }
+            Some(owner) if is_same => {
+                self.plan.unchanged += 1;
+                self.manual += usize::from(owner == Owner::Manual);
+                if let Owner::Set(other) = owner
+                    && other != self.set
+                {
+                    self.plan
+                        .warnings
+                        .push(format!("{kind} {name} is stored as listed, but belongs to the set `{other}`"));
+                }
+                return None;
+            }
+            Some(Owner::Set(other)) if other == self.set => return Some("change"),
+            Some(Owner::Set(other)) => {
+                format!("it belongs to the set `{other}`; change it there, or remove it from there first")
+            }
+            Some(Owner::Manual) => {
+                format!(
+                    "it was written manually and differs; replace it with `roo apply --adopt`, or remove it with `roo {kind} rm`"
+                )
+            }
+        };
+        self.conflicts.push(EntryProblem::new(kind, name, conflict));
+        None
+    }
+
+    fn finish(self) -> Result<Plan, Error> {
+        let Self { mut plan, mut conflicts, state, rules, caller, unlisted, manual, .. } = self;
+        if !conflicts.is_empty() {
+            conflicts.truncate(ERRORS_MAX);
+            return Err(Error::Conflict(conflicts));
+        }
+        plan.steps.sort_by_key(|step| step.phase);
+        let counted = [
+            (unlisted, "entries of the set that are no longer listed", "--prune removes them"),
+            (manual, "entries that are stored as listed and stay manual", "--adopt adds them to the set"),
+        ];
+        let counted = counted.into_iter().filter(|(count, ..)| *count > 0);
+        plan.warnings.splice(..0, counted.map(|(count, what, fix)| format!("{what}: {count}; {fix}")));
+        // A rule's warnings include those of its host, which take time in proportion to the host's rules.
+        let mut checked: BTreeMap<_, usize> = BTreeMap::new();
+        let mut warnings = BTreeSet::new();
+        for rule in &rules {
+            let count = checked.entry(&rule.origin.host).or_default();
+            *count += 1;
+            if *count <= RULES_CHECKED_PER_HOST && warnings.len() < WARNINGS_MAX {
+                warnings.extend(state.warnings(rule, |key| caller.may_read(key)));
+            }
+        }
+        plan.warnings.extend(warnings);
+        plan.warnings.truncate(WARNINGS_MAX);
+        Ok(plan)
+    }
+}
+
+const RULES_CHECKED_PER_HOST: usize = 20;
+
+fn count_users(routes: impl Iterator<Item: std::borrow::Borrow<RouteDocument>>) -> BTreeMap<PolicyName, usize> {
+    let mut counts = BTreeMap::new();
+    for route in routes {
+        let route: &RouteDocument = std::borrow::Borrow::borrow(&route);
+        route.settings().policies.iter().for_each(|name| *counts.entry(name.clone()).or_default() += 1);
+    }
+    counts
+}
+
+fn change(kind: EntryKind, name: &impl ToString, action: &str, old: &Value, new: &Value) -> EntryChange {
+    EntryChange { kind, name: name.to_string(), action: action.to_owned(), fields: diff::fields(old, new) }
+}
+
+pub(super) fn put(key: Key, value: bytes::Bytes) -> Op {
+    Op::Put { key, value, lease: None }
+}

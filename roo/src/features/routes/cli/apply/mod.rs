@@ -1,0 +1,141 @@
+//! `roo apply` and `roo export`.
+
+mod diff;
+pub(crate) mod export;
+pub(crate) mod traefik;
+
+use std::path::PathBuf;
+
+use http::{Method, StatusCode};
+use roo_docker::EntryPoints;
+
+use crate::cli::client::{self, ClientArgs};
+use crate::cli::prompt::Consent;
+use crate::cli::response::{self, Response};
+use crate::cli::{cause, output};
+use crate::error::Failure;
+use crate::features::routes::apply::model::{Applied, ApplyRequest, EntryProblem};
+use crate::features::routes::apply::wanted::Wanted;
+use crate::features::routes::file::{RouteFile, schema};
+use crate::model::{self, ErrorDetails};
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Args {
+    /// YAML or JSON files with `routes` and `policies`, directories of them, or - for standard input
+    #[arg(value_name = "FILE", required_unless_present_any = ["flagged_files", "schema"])]
+    files: Vec<PathBuf>,
+    /// The same as FILE, as in `kubectl apply -f`
+    #[arg(short = 'f', long = "file", value_name = "FILE")]
+    flagged_files: Vec<PathBuf>,
+    /// The set that owns the entries [default: default; traefik with --from]
+    #[arg(long, value_name = "SET")]
+    name: Option<String>,
+    /// Print the difference, and change nothing
+    #[arg(long)]
+    dry_run: bool,
+    /// Exit with 4 if there is a difference
+    #[arg(long)]
+    exit_code: bool,
+    /// Remove the routes and policies of the set that are not in the files
+    #[arg(long)]
+    prune: bool,
+    /// Take over the routes and policies in the files that were written manually
+    #[arg(long)]
+    adopt: bool,
+    #[command(flatten)]
+    consent: Consent,
+    /// Read the dynamic configuration of this proxy instead: YAML or TOML
+    #[arg(long, value_name = "PROXY", value_parser = ["traefik"])]
+    from: Option<String>,
+    /// What Traefik's entry points mean, as for `roo run`
+    #[arg(long, value_name = "LIST", requires = "from")]
+    traefik_entrypoints: Option<EntryPoints>,
+    /// Apply the rest if a router or a middleware cannot be converted; it is then closed or left out
+    #[arg(long, requires = "from")]
+    partial: bool,
+    /// Print the converted files as a route file, with their password hashes, and call no node
+    #[arg(long, requires = "from")]
+    print: bool,
+    /// Print the JSON Schema of route files, for editors
+    #[arg(long, conflicts_with_all = ["files", "flagged_files"])]
+    schema: bool,
+    #[command(flatten)]
+    client: ClientArgs,
+}
+
+pub(crate) async fn run(args: &Args) -> Result<(), Failure> {
+    if args.schema {
+        output::json(&schema::schema());
+        return Ok(());
+    }
+    let paths = [&args.files[..], &args.flagged_files].concat();
+    let (file, entries) = if args.from.is_some() {
+        let entry_points = args.traefik_entrypoints.clone().unwrap_or_default();
+        (RouteFile::default(), traefik::convert(&paths, entry_points, args.partial || args.print)?)
+    } else {
+        let file = RouteFile::load(&paths).map_err(Failure::Usage)?;
+        let entries = file.request();
+        (file, entries)
+    };
+    if args.print {
+        return export::print(entries.policies, entries.routes, args.client.json);
+    }
+    let request = ApplyRequest {
+        name: args.name.clone().or(args.from.clone()),
+        dry_run: args.dry_run,
+        prune: args.prune,
+        adopt: args.adopt,
+        yes: args.consent.yes,
+        ..entries
+    };
+    let stdin_is_used = paths.iter().any(|path| path.as_os_str() == "-");
+    let applied = send(args, &file, request, stdin_is_used).await?;
+    args.client.print(&applied, |applied| diff::print(applied, args.dry_run));
+    applied.warnings.iter().for_each(output::warn);
+    match args.dry_run {
+        true => applied.losses.iter().for_each(output::warn),
+        false => applied.losses.iter().for_each(|loss| output::warn(format_args!("confirmed: {loss}"))),
+    }
+    if args.exit_code && !applied.changes.is_empty() { Err(Failure::Differs) } else { Ok(()) }
+}
+
+/// Sends the request, and once more if the user confirms what it drops.
+async fn send(
+    args: &Args,
+    file: &RouteFile,
+    mut request: ApplyRequest,
+    stdin_is_used: bool,
+) -> Result<Response<Applied>, Failure> {
+    let refusal = |problems: &[EntryProblem]| format!("{}\nnothing was changed", file.describe(problems));
+    let mut prompt = args.consent.prompt(stdin_is_used);
+    loop {
+        let body = response::body(&request);
+        // The node would refuse a key in a CA file too, but the API may be plain HTTP.
+        if str::from_utf8(&body).is_ok_and(|text| text.contains("PRIVATE KEY")) {
+            Wanted::parse(&request, None).map_err(|problems| Failure::Usage(refusal(&problems)))?;
+        }
+        let (head, body) = args.client.request(Method::POST, "/roo/v1/apply", body).await?;
+        if head.status.is_success() {
+            return Response::parse(&body);
+        }
+        let model::Error { details: ErrorDetails { problems, losses, .. }, .. } =
+            client::parse(&body).unwrap_or_default();
+        match (problems, losses, prompt.take()) {
+            (Some(problems), ..) if head.status == StatusCode::BAD_REQUEST => {
+                return Err(Failure::Usage(refusal(&problems)));
+            }
+            (Some(problems), ..) => return Err(Failure::Failed(refusal(&problems))),
+            (_, Some(losses), Some(prompt)) => {
+                prompt.confirm(&losses)?;
+                request.confirmed = losses;
+            }
+            (_, Some(losses), None) => {
+                return Err(Failure::Failed(format!(
+                    "{}\nnothing was changed; add --yes if that is intended",
+                    losses.join("\n")
+                )));
+            }
+            _ => return Err(cause::refusal(head.status, &body)),
+        }
+    }
+}

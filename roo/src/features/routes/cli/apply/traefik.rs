@@ -1,0 +1,98 @@
+//! Reads Traefik's configuration files, and converts the dynamic ones.
+
+use std::path::PathBuf;
+
+use roo_docker::{EntryPoints, LabelSources, Severity};
+use serde_json::Value;
+
+use crate::cli::output::{self, counted};
+use crate::error::Failure;
+use crate::features::routes::apply::model::ApplyRequest;
+use crate::features::routes::file::{self, Source};
+use crate::input::quote;
+
+const EXTENSIONS: [&str; 3] = ["yml", "yaml", "toml"];
+
+/// Prints the problems. Errors are a failure, unless the conversion may be `partial`.
+pub(super) fn convert(paths: &[PathBuf], entry_points: EntryPoints, partial: bool) -> Result<ApplyRequest, Failure> {
+    let sources = LabelSources { traefik: true, entry_points, ..LabelSources::default() };
+    let conversion = roo_docker::convert_traefik_files(&read(paths)?, &sources).map_err(Failure::Usage)?;
+    let mut errors = 0;
+    for problem in &conversion.problems {
+        if problem.severity == Severity::Error {
+            errors += 1;
+            output::error(&problem.message);
+        } else {
+            output::warn(&problem.message);
+        }
+    }
+    if errors > 0 && !partial {
+        let errors = counted(errors, "error");
+        return Err(Failure::Failed(format!("{errors}; nothing was changed. With --partial the rest is applied")));
+    }
+    serde_json::from_value(conversion.document)
+        .map_err(|error| Failure::Failed(format!("cannot convert the files: {error}")))
+}
+
+/// The documents of files and directories in YAML or TOML.
+pub(crate) fn read(paths: &[PathBuf]) -> Result<Vec<Value>, Failure> {
+    let mut documents = Vec::new();
+    for mut source in file::sources(paths, &EXTENSIONS).map_err(Failure::Usage)? {
+        source.text = render(&source.text).map_err(|fault| Failure::Usage(format!("{}: {fault}", source.name)))?;
+        documents.extend(parse(&source).map_err(Failure::Usage)?);
+    }
+    Ok(documents)
+}
+
+fn parse(source: &Source) -> Result<Vec<Value>, String> {
+    let Source { path, name, text } = source;
+    let is_toml = match path.extension() {
+        Some(extension) if EXTENSIONS.iter().any(|known| extension.eq_ignore_ascii_case(known)) => {
+            extension.eq_ignore_ascii_case("toml")
+        }
+        _ => code_lines(text).next().is_some_and(|line| line.starts_with('[')),
+    };
+    if !is_toml {
+        let documents = source.documents()?;
+        return documents.iter().map(|root| file::to_json(root).map_err(|fault| format!("{name}: {fault}"))).collect();
+    }
+    // The library's own message quotes the line, which may hold a password hash.
+    toml::from_str(text).map(|document| vec![document]).map_err(|error: toml::de::Error| {
+        let line =
+            text.bytes().take(error.span().map_or(0, |span| span.start)).filter(|byte| *byte == b'\n').count() + 1;
+        format!("{name}: line {line}: invalid TOML: {}", error.message())
+    })
+}
+
+fn code_lines(text: &str) -> impl Iterator<Item = &str> {
+    text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'))
+}
+
+/// Traefik's files are Go templates. Replaces `{{ env "NAME" }}`, and refuses other actions outside comments.
+fn render(text: &str) -> Result<String, String> {
+    let mut rendered = String::new();
+    for (index, mut line) in text.lines().enumerate() {
+        let fault = |fault: String| format!("line {}: {fault}", index + 1);
+        let is_comment = line.trim_start().starts_with('#');
+        while let Some((before, after)) =
+            line.split_once("{{").filter(|(before, _)| !is_comment && !before.contains(" # "))
+        {
+            let (action, after) = after.split_once("}}").unwrap_or((after, ""));
+            let name = action.trim().strip_prefix("env ").map(|name| name.trim().trim_matches(['"', '`']));
+            let name =
+                name.filter(|name| !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_'));
+            let name = name.ok_or_else(|| {
+                fault(format!(
+                    "the template {} is not supported, only `env \"NAME\"`; write its result instead",
+                    quote(action.trim())
+                ))
+            })?;
+            let value = std::env::var(name)
+                .map_err(|_| fault(format!("the variable {name} is not set; set it as for Traefik")))?;
+            rendered.extend([before, &value]);
+            line = after;
+        }
+        rendered.extend([line, "\n"]);
+    }
+    Ok(rendered)
+}

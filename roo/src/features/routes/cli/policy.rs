@@ -1,0 +1,163 @@
+//! `roo policy add|set|unset|ls|show|rm`.
+
+use std::path::PathBuf;
+
+use bytes::Bytes;
+use clap::Subcommand;
+use http::{Method, StatusCode};
+
+use super::route::edit::{self, SetArgs, Target, UnsetArgs};
+use super::route::{Document, Fields, PolicyFlags, print_warnings};
+use crate::cli::client::{self, ClientArgs, escape};
+use crate::cli::output;
+use crate::cli::prompt::Consent;
+use crate::cli::response::cells;
+use crate::error::Failure;
+use crate::features::routes::apply::model::EntryKind;
+use crate::features::routes::file::shown;
+use crate::features::routes::model::{Policy, PolicyChanged, PolicyDetails};
+use crate::input::text;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum Command {
+    /// List the named policies
+    Ls,
+    /// Show the settings of a policy and the routes that use it
+    Show {
+        /// The name of the policy
+        name: String,
+    },
+    /// Add a policy, or replace it with all its settings
+    Add(Box<AddArgs>),
+    /// Change some fields of a policy, and keep the others
+    Set {
+        /// The name of the policy
+        name: String,
+        #[command(flatten)]
+        args: SetArgs,
+    },
+    /// Remove some fields of a policy, and keep the others
+    Unset {
+        /// The name of the policy
+        name: String,
+        #[command(flatten)]
+        args: UnsetArgs,
+    },
+    /// Remove a policy that no route uses
+    Rm {
+        /// The name of the policy
+        name: String,
+        /// Remove it even if routes use it; they then answer 503
+        #[arg(long)]
+        force: bool,
+    },
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct AddArgs {
+    /// The name of the policy
+    name: String,
+    /// Read the settings from a JSON document or the output of `show --json`, instead of flags; - is standard input
+    #[arg(long, value_name = "FILE")]
+    file: Option<PathBuf>,
+    #[command(flatten)]
+    consent: Consent,
+    #[command(flatten)]
+    flags: PolicyFlags,
+}
+
+pub(crate) async fn run(client: &ClientArgs, command: &Command) -> Result<(), Failure> {
+    match command {
+        Command::Ls => list(client).await,
+        Command::Show { name } => show(client, name).await,
+        Command::Add(args) => add(client, args).await,
+        Command::Set { name, args: SetArgs { edits, consent } }
+        | Command::Unset { name, args: UnsetArgs { edits, consent } } => {
+            edit::edit(client, Target::Policy(name), edits, *consent).await
+        }
+        Command::Rm { name, force } => {
+            let response = client.send(Method::DELETE, &format!("{}?force={force}", path(name)), Bytes::new()).await?;
+            client.done(&response, format_args!("removed policy {name}"))?;
+            print_warnings(&response);
+            Ok(())
+        }
+    }
+}
+
+async fn list(client: &ClientArgs) -> Result<(), Failure> {
+    let row = |Policy { name, used_by, policy, error, .. }: &_| {
+        let settings = policy.iter().filter_map(|policy| policy.as_object()).flat_map(|fields| fields.keys());
+        cells![name, used_by, settings.collect::<Vec<_>>(), error]
+    };
+    client.table("/roo/v1/policies", &["NAME", "ROUTES", "SETTINGS", "ERROR"], row).await
+}
+
+async fn show(client: &ClientArgs, name: &str) -> Result<(), Failure> {
+    client.print(&client.get(&path(name)).await?, |PolicyDetails { summary, routes }| {
+        let document = Document::new(summary.policy.clone().unwrap_or_default());
+        let mut lines = vec![("name".to_owned(), summary.name.clone())];
+        lines.extend(document.settings.keys().map(|name| (name.clone(), document.text(name))));
+        let rest = ["routes", "revision", "error"].map(str::to_owned).into_iter().zip(cells![
+            routes,
+            summary.revision,
+            summary.error
+        ]);
+        lines.extend(rest.filter(|(_, text)| !text.is_empty()));
+        output::details(&lines);
+    });
+    Ok(())
+}
+
+async fn add(client: &ClientArgs, args: &AddArgs) -> Result<(), Failure> {
+    let (name, value) = (&args.name, args.value()?);
+    // A token may be allowed to write a policy that it may not read.
+    let (head, stored) = client.request(Method::GET, &path(name), Bytes::new()).await?;
+    let stored: Option<Policy> = (head.status == StatusCode::OK).then(|| client::parse(&stored)).transpose()?;
+    let old = Document::new(stored.as_ref().and_then(|stored| stored.policy.clone()).unwrap_or_default());
+    let new = Document::of_policy(&value);
+    let lost = new.as_ref().map(|new| old.protections_lost_in(new)).unwrap_or_default();
+    let mut path = path(name);
+    let stdin_is_used = args.flags.reads_stdin() || args.file.as_ref().is_some_and(|file| file.as_os_str() == "-");
+    if let (Some(prompt), Some(stored)) = (args.consent.prompt(stdin_is_used).filter(|_| !lost.is_empty()), &stored) {
+        prompt.confirm(&lost.iter().map(|lost| format!("policy {name} would lose {lost}")).collect::<Vec<_>>())?;
+        path = format!("{path}?prev_revision={}", stored.revision);
+    }
+    let response = client.send(Method::PUT, &path, value.into()).await?;
+    let PolicyChanged { used_by: routes, .. } = client::parse(&response)?;
+    let action = if stored.is_some() { "replaced" } else { "added" };
+    client.done(&response, format_args!("{action} policy {name} (used by {})", output::counted(routes, "route")))?;
+    new.iter().flat_map(|new| old.differences_in(new)).for_each(|line| client.report(line));
+    lost.iter().for_each(|lost| output::warn(format_args!("policy {name} no longer has {lost}")));
+    print_warnings(&response);
+    Ok(())
+}
+
+impl AddArgs {
+    fn value(&self) -> Result<String, Failure> {
+        let mut fields = Fields::default();
+        self.flags.add_to(&mut fields)?;
+        match (&self.file, fields.is_empty()) {
+            (None, false) => Ok(fields.to_string()),
+            (Some(file), true) => {
+                let text = text::read_file_or_stdin(file, roo_kv::VALUE_BYTES_MAX);
+                let text = text.map_err(|error| Failure::Failed(error.to_string()))?;
+                match text
+                    .lines()
+                    .position(|line| ["//", "/*", "#"].iter().any(|mark| line.trim_start().starts_with(mark)))
+                {
+                    Some(line) => Err(Failure::Failed(format!(
+                        "line {} is a comment, which JSON does not have: remove it",
+                        line + 1
+                    ))),
+                    None => Ok(shown::document(EntryKind::Policy, text.as_bytes()).unwrap_or(text)),
+                }
+            }
+            (None, true) => Err(Failure::Usage("a policy needs a setting; `roo policy add --help` lists them".into())),
+            (Some(_), false) => Err(Failure::Usage("give the settings either by flags or with --file".into())),
+        }
+    }
+}
+
+fn path(name: &str) -> String {
+    format!("/roo/v1/policies/{}", escape(name))
+}

@@ -1,0 +1,196 @@
+//! A route document as a flat list of settings, and the protections among them.
+
+use std::collections::BTreeMap;
+
+use roo_proxy::RouteDocument;
+use roo_proxy::parse::PemBundle;
+use roo_proxy::policy::NamedPolicy;
+use serde_json::Value;
+use x509_parser::prelude::{FromDer, X509Certificate};
+
+use crate::cli::output;
+use crate::features::routes::protections::Protections;
+use crate::features::routes::secrets;
+use crate::input;
+
+/// A route or a named policy in canonical form: settings that have their default value are absent.
+#[derive(Debug, Default, PartialEq)]
+pub(crate) struct Document {
+    /// With placeholders for its secrets.
+    pub(super) json: Value,
+    /// Only to tell whether two documents are equal.
+    secrets: Vec<String>,
+    /// The settings by dotted name, such as `client_tls.ca`.
+    pub(crate) settings: BTreeMap<String, Value>,
+}
+
+impl Document {
+    /// `None` if `value` is neither a route nor a JSON object. A node of a later release may accept such an object.
+    pub(super) fn parse(value: &[u8]) -> Option<Self> {
+        Self::canonical(value).map(Self::new)
+    }
+
+    /// The JSON that [`parse`](Self::parse) reads, with its secrets.
+    pub(super) fn canonical(value: &[u8]) -> Option<Value> {
+        let text = input::text::decode(value).ok()?;
+        let text = RouteDocument::parse(text.as_bytes()).map_or(text, |route| route.to_json().into());
+        serde_json::from_str(&text).ok().filter(Value::is_object)
+    }
+
+    /// As [`parse`](Self::parse), for a named policy.
+    pub(crate) fn of_policy(text: &str) -> Option<Self> {
+        let text = NamedPolicy::parse(text.as_bytes()).map_or_else(|_| text.to_owned(), |policy| policy.to_json());
+        serde_json::from_str(&text).ok().filter(Value::is_object).map(Self::new)
+    }
+
+    pub(crate) fn new(mut json: Value) -> Self {
+        let secrets = secrets::redact(&mut json);
+        let mut settings = BTreeMap::new();
+        for (name, value) in json.as_object().into_iter().flatten() {
+            flatten(name.clone(), value, &mut settings);
+        }
+        Self { json, secrets, settings }
+    }
+
+    /// Where requests go, for a report.
+    pub(super) fn target(&self) -> String {
+        match self.text("to") {
+            to if !to.is_empty() => to,
+            _ if !self.json["redirect"].is_null() => "a redirect".to_owned(),
+            _ if !self.json["respond"].is_null() => "a fixed response".to_owned(),
+            _ => "no destination".to_owned(),
+        }
+    }
+
+    /// The URL of the first redirect.
+    pub(super) fn redirect_url(&self) -> Option<&Value> {
+        let redirects = self.json.get("redirect")?;
+        let first = redirects.get(0).unwrap_or(redirects);
+        Some(first.get("to").unwrap_or(first))
+    }
+
+    /// A line for each setting that `next` changes or drops.
+    pub(crate) fn differences_in(&self, next: &Self) -> Vec<String> {
+        let differing = self.settings.iter().filter(|(name, was)| next.settings.get(*name) != Some(was));
+        let line = |(name, _): (&String, _)| {
+            let action = if next.settings.contains_key(name) { "changed" } else { "dropped" };
+            format!("  {action} `{name}` (was {})", self.text(name))
+        };
+        differing.map(line).collect()
+    }
+
+    /// A setting as one line of text; empty if it is absent.
+    pub(crate) fn text(&self, name: &str) -> String {
+        match self.settings.get(name) {
+            Some(Value::String(pem)) if name.ends_with(".ca") => subjects(pem),
+            Some(Value::Array(to)) if name == "to" => to.iter().map(destination).collect::<Vec<_>>().join(" "),
+            Some(Value::String(text)) if name.ends_with("timeout") || name.contains("backoff") => readable(text),
+            value => value.map(output::cell).unwrap_or_default(),
+        }
+    }
+
+    /// Short names of what protects the route.
+    pub(crate) fn protections(&self) -> Vec<String> {
+        Protections(&self.json).names()
+    }
+
+    /// The protections that this route has and `next` lacks, each with the setting that decides it.
+    pub(crate) fn protections_lost_in(&self, next: &Self) -> Vec<String> {
+        Protections(&self.json).lost_in(&Protections(&next.json))
+    }
+}
+
+fn flatten(name: String, value: &Value, settings: &mut BTreeMap<String, Value>) {
+    match value.as_object().filter(|group| !group.is_empty()) {
+        Some(group) => group.iter().for_each(|(part, value)| flatten(format!("{name}.{part}"), value, settings)),
+        None => drop(settings.insert(name, value.clone())),
+    }
+}
+
+fn destination(to: &Value) -> String {
+    match to.get("weight") {
+        Some(weight) => format!("{} (weight {weight})", output::cell(&to["url"])),
+        None => output::cell(to),
+    }
+}
+
+/// `1m30s` for the canonical `90000ms`.
+fn readable(duration: &str) -> String {
+    let parsed = input::duration(duration).ok().and_then(|duration| jiff::SignedDuration::try_from(duration).ok());
+    parsed.map_or_else(|| duration.to_owned(), |duration| format!("{duration:#}").replace(' ', ""))
+}
+
+/// The subjects of the certificates in a PEM bundle.
+fn subjects(pem: &str) -> String {
+    let bundle = PemBundle::parse(pem).unwrap_or_default();
+    let parsed = bundle.certificates.iter().filter_map(|der| X509Certificate::from_der(der).ok());
+    parsed.map(|(_, certificate)| certificate.subject().to_string()).collect::<Vec<_>>().join("; ")
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn document(mut settings: Value) -> Document {
+        settings["to"] = json!("https://a");
+        assert!(RouteDocument::parse(settings.to_string().as_bytes()).is_ok(), "{settings}");
+        Document::parse(settings.to_string().as_bytes()).expect("a document")
+    }
+
+    fn ca() -> String {
+        rcgen::generate_simple_self_signed(["ca".to_owned()]).expect("a certificate").cert.pem()
+    }
+
+    #[test]
+    fn protections_are_named() {
+        for (settings, expected) in [
+            (json!({ "client_tls": { "min_version": "1.2" }, "response_timeout": "5s" }), ""),
+            (json!({ "client_tls": { "ca": ca(), "optional": false, "min_version": "1.3" } }), "mTLS,TLS1.3"),
+            (json!({ "client_tls": { "ca": ca(), "optional": true } }), "optional-mTLS"),
+            (json!({ "tls": { "client_certificate": "billing" } }), "upstream-mTLS"),
+        ] {
+            assert_eq!(document(settings).protections().join(","), expected);
+        }
+    }
+
+    #[test]
+    fn only_a_weaker_route_loses_a_protection() {
+        let required = || json!({ "client_tls": { "ca": ca() } });
+        for (strong, weak, setting) in [
+            (required(), json!({}), "client_tls.ca"),
+            (required(), json!({ "client_tls": { "ca": ca(), "optional": true } }), "client_tls.optional"),
+            (
+                json!({ "client_tls": { "min_version": "1.3" } }),
+                json!({ "client_tls": { "min_version": "1.2" } }),
+                "client_tls.min_version",
+            ),
+            (json!({ "tls": { "client_certificate": "billing" } }), json!({}), "tls.client_certificate"),
+            (json!({}), json!({ "tls": { "insecure": true } }), "tls.insecure"),
+            (json!({ "auth": { "basic": ["ann:{SHA}W6ph5Mm5Pz8GgiULbPgzG37mj9g="] } }), json!({}), "auth.basic"),
+            (json!({ "auth": { "forward": "http://auth" } }), json!({ "auth": "none" }), "auth.forward"),
+            (json!({ "allow_clients": [] }), json!({}), "allow_clients"),
+            (json!({ "deny_clients": ["10.0.0.0/8"] }), json!({}), "deny_clients"),
+            (json!({ "rate_limit": "10/s" }), json!({}), "rate_limit"),
+            (json!({ "max_in_flight": 5 }), json!({}), "max_in_flight"),
+            (json!({ "max_body_bytes": 5 }), json!({}), "max_body_bytes"),
+            (json!({ "hsts": true }), json!({}), "hsts"),
+            (json!({ "policies": ["a", "staff"] }), json!({ "policies": ["a"] }), "`staff`"),
+        ] {
+            let (strong, weak) = (document(strong), document(weak));
+            let lost = strong.protections_lost_in(&weak);
+            assert!(matches!(&lost[..], [one] if one.contains(setting)), "{setting}: {lost:?}");
+            assert!(weak.protections_lost_in(&strong).is_empty() && strong.protections_lost_in(&strong).is_empty());
+        }
+    }
+
+    #[test]
+    fn a_document_is_understood_in_every_encoding_and_with_unknown_fields() {
+        for (name, bytes) in input::text::variants(r#"{"to": "http://a", "client_tls": {"min_version": "1.3"}}"#) {
+            assert_eq!(Document::parse(&bytes).expect(name).protections(), ["TLS1.3"]);
+        }
+        let later = json!({ "to": "http://a", "later": 1, "client_tls": { "ca": ca() } }).to_string();
+        assert_eq!(Document::parse(later.as_bytes()).expect("an object").protections(), ["mTLS"]);
+    }
+}

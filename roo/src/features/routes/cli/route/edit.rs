@@ -1,0 +1,233 @@
+//! `set` and `unset` of `roo route` and `roo policy`: change some fields of the stored document, by compare-and-swap.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::{Method, StatusCode};
+use roo_proxy::RuleKey;
+use roo_proxy::fields::{self, Field, Kind};
+use serde_json::{Value, json};
+
+use super::{Document, not_found, print_warnings, refuse_private_key};
+use crate::cli::client::{self, ClientArgs, escape};
+use crate::cli::prompt::Consent;
+use crate::cli::{cause, entry, output};
+use crate::error::Failure;
+use crate::features::routes::apply::{SOURCE_PREFIX, wanted};
+use crate::features::routes::file::typed;
+use crate::features::routes::model::Policy;
+use crate::features::routes::value;
+use crate::input::{json, quote};
+use crate::store::keys;
+
+/// How often the document is read again after a concurrent write.
+const ATTEMPTS_MAX: usize = 30;
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct SetArgs {
+    /// Fields of the route document by their dotted names, such as cors.max_age=1h; a list or an object may be JSON
+    #[arg(value_name = "FIELD=VALUE", required = true, value_parser = Edit::set)]
+    pub(crate) edits: Vec<Edit>,
+    #[command(flatten)]
+    pub(crate) consent: Consent,
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct UnsetArgs {
+    /// Fields of the route document by their dotted names, such as cors or cors.max_age
+    #[arg(value_name = "FIELD", required = true, value_parser = Edit::unset)]
+    pub(crate) edits: Vec<Edit>,
+    #[command(flatten)]
+    pub(crate) consent: Consent,
+}
+
+#[derive(Debug, Clone)]
+pub(crate) struct Edit {
+    /// The names of the field and its parents, and the key if it is an entry of a map.
+    path: Vec<String>,
+    /// `None` removes the field.
+    value: Option<Value>,
+}
+
+impl Edit {
+    fn set(text: &str) -> Result<Self, String> {
+        let (name, text) = text.split_once('=').ok_or("expected FIELD=VALUE, such as compress=true")?;
+        let (field, key) = find(name.trim())?;
+        let is_text = matches!(field.kind(), Kind::Text | Kind::Regex | Kind::Pem)
+            || key.is_some() && field.kind() != Kind::Conditions;
+        // `[::1]:3000` is a destination, and `{host}` a placeholder.
+        let looks_like_json =
+            ["{\"", "[\"", "[{", "{}", "[]"].iter().any(|start| text.replace(' ', "").starts_with(start));
+        let mut value = match json::parse_with_comments::<Value>(text.as_bytes()) {
+            Ok(list @ Value::Array(_)) if field.kind() == Kind::MultiMap => list,
+            _ if is_text => json!(text),
+            Ok(value @ (Value::Array(_) | Value::Object(_) | Value::Bool(_))) => value,
+            Err(error) if looks_like_json => return Err(format!("invalid JSON: {error}")),
+            _ => json!(text),
+        };
+        if key.is_none() {
+            typed::convert(Some(field), &mut value);
+        }
+        Ok(Self { path: path_of(field, key), value: Some(value) })
+    }
+
+    fn unset(name: &str) -> Result<Self, String> {
+        find(name.trim()).map(|(field, key)| Self { path: path_of(field, key), value: None })
+    }
+
+    /// Changes `path[depth..]` below `parent`.
+    fn apply(&self, parent: &mut Value, depth: usize) -> Result<(), Failure> {
+        let name = &self.path[depth];
+        match &mut *parent {
+            Value::Array(items) if items.len() == 1 => return self.apply(&mut items[0], depth),
+            Value::Array(items) if !items.is_empty() => {
+                let list = self.path[..depth].join(".");
+                return Err(Failure::Usage(format!("`{list}` has {} entries; set all of it, as JSON", items.len())));
+            }
+            Value::Object(_) => {}
+            _ if self.value.is_none() => return Ok(()),
+            other => {
+                let shorthand = fields::get(&self.path[..depth].join(".")).and_then(Field::shorthand);
+                *other = shorthand
+                    .filter(|_| other.is_string())
+                    .map_or(json!({}), |field| json!({ field.name(): other.take() }));
+            }
+        }
+        let Some(members) = parent.as_object_mut() else { return Ok(()) };
+        match (&self.value, depth + 1 == self.path.len()) {
+            (Some(value), true) => drop(members.insert(name.clone(), value.clone())),
+            (Some(_), false) => self.apply(members.entry(name).or_insert(Value::Null), depth + 1)?,
+            (None, true) => drop(members.remove(name)),
+            (None, false) => {
+                let Some(child) = members.get_mut(name) else { return Ok(()) };
+                self.apply(child, depth + 1)?;
+                // An empty switch is on.
+                let is_switch =
+                    fields::get(&self.path[..=depth].join(".")).is_some_and(|field| field.kind() == Kind::Switch);
+                if !is_switch && (*child == json!({}) || *child == json!([{}])) {
+                    members.remove(name);
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The field with this path, flag or label, and the key if the name goes on into a map.
+fn find(name: &str) -> Result<(&'static Field, Option<&str>), String> {
+    let entry = name.match_indices('.').find_map(|(at, _)| {
+        let map = fields::find(&name[..at]).filter(|field| field.entry_name().is_some())?;
+        Some((map, Some(&name[at + 1..])))
+    });
+    entry.or_else(|| Some((fields::find(name)?, None))).ok_or_else(|| match fields::suggest(name) {
+        Some(meant) => format!("{} is not a field; did you mean `{}`?", quote(name), meant.path()),
+        None => format!("{} is not a field; `roo route show` prints the names of those that are set", quote(name)),
+    })
+}
+
+fn path_of(field: &Field, key: Option<&str>) -> Vec<String> {
+    // Header names are stored in lower case.
+    let key = key.map(|key| if field.entry_name() == Some("Name") { key.to_ascii_lowercase() } else { key.to_owned() });
+    field.path().split('.').map(str::to_owned).chain(key).collect()
+}
+
+#[derive(Clone, Copy)]
+pub(crate) enum Target<'a> {
+    Route(&'a RuleKey),
+    Policy(&'a str),
+}
+
+impl Target<'_> {
+    fn path(self) -> String {
+        match self {
+            Self::Route(rule) => entry::path(keys::rule(rule).as_str()),
+            Self::Policy(name) => format!("/roo/v1/policies/{}", escape(name)),
+        }
+    }
+
+    /// The stored document, and the query of a write that replaces only that version.
+    async fn read(self, client: &ClientArgs) -> Result<(Value, String), Failure> {
+        let (head, body) = client.request(Method::GET, &self.path(), Bytes::new()).await?;
+        let (document, query) = match (self, head.status) {
+            (Self::Route(rule), StatusCode::NOT_FOUND) => return Err(not_found(rule)),
+            (Self::Route(_), StatusCode::OK) => {
+                let revision = entry::number(&head, "mod-revision").ok_or_else(cause::unexpected_response)?;
+                let lease = head.headers.get("x-roo-lease").and_then(|lease| lease.to_str().ok());
+                let lease = lease.map(|lease| format!("&lease={}", escape(lease))).unwrap_or_default();
+                (Document::canonical(&body), format!("prev_revision={revision}{lease}"))
+            }
+            (Self::Policy(_), StatusCode::OK) => {
+                let Policy { policy, revision, .. } = client::parse(&body)?;
+                (policy, format!("prev_revision={revision}"))
+            }
+            (_, status) => return Err(cause::refusal(status, &body)),
+        };
+        let unreadable = || Failure::Failed(format!("the stored {self} is invalid; replace it with `add`"));
+        Ok((document.ok_or_else(unreadable)?, query))
+    }
+
+    fn document(self, json: &Value) -> Document {
+        let parsed = match self {
+            Self::Route(_) => Document::parse(json.to_string().as_bytes()),
+            Self::Policy(_) => Document::of_policy(&json.to_string()),
+        };
+        parsed.unwrap_or_default()
+    }
+}
+
+impl std::fmt::Display for Target<'_> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Route(rule) => write!(f, "route {rule}"),
+            Self::Policy(name) => write!(f, "policy {name}"),
+        }
+    }
+}
+
+pub(crate) async fn edit(
+    client: &ClientArgs,
+    target: Target<'_>,
+    edits: &[Edit],
+    consent: Consent,
+) -> Result<(), Failure> {
+    for _ in 0..ATTEMPTS_MAX {
+        let (stored, query) = target.read(client).await?;
+        let source = stored["source"].as_str().unwrap_or_default();
+        if value::is_from_labels(source) {
+            return Err(Failure::Failed(format!(
+                "{target} comes from the labels of {source}; change the labels instead"
+            )));
+        }
+        let mut edited = stored.clone();
+        edits.iter().try_for_each(|edit| edit.apply(&mut edited, 0))?;
+        if let (Target::Route(rule), Some(to)) = (target, edited.get_mut("to")) {
+            wanted::add_transport(rule, to);
+        }
+        let (old, new, body) = (target.document(&stored), target.document(&edited), edited.to_string());
+        refuse_private_key(body.as_bytes())?;
+        if old == new {
+            return client.done(br#"{"ok":true}"#, format_args!("{target} is unchanged"));
+        }
+        let lost = old.protections_lost_in(&new);
+        if let Some(prompt) = consent.prompt(false).filter(|_| !lost.is_empty()) {
+            prompt.confirm(&lost.iter().map(|lost| format!("{target} would lose {lost}")).collect::<Vec<_>>())?;
+        }
+        let (head, response) = client.request(Method::PUT, &format!("{}?{query}", target.path()), body.into()).await?;
+        if head.status == StatusCode::PRECONDITION_FAILED {
+            tokio::time::sleep(Duration::from_millis(fastrand::u64(10..200))).await;
+            continue;
+        }
+        if !head.status.is_success() {
+            return Err(cause::refusal(head.status, &response));
+        }
+        client.done(&response, format_args!("changed {target}"))?;
+        old.differences_in(&new).iter().for_each(|line| client.report(line));
+        lost.iter().for_each(|lost| output::warn(format_args!("{target} no longer has {lost}")));
+        if let Some(set) = source.strip_prefix(SOURCE_PREFIX) {
+            output::warn(format_args!("{target} belongs to the set `{set}`; its next apply reverts this change"));
+        }
+        print_warnings(&response);
+        return Ok(());
+    }
+    Err(Failure::Failed(format!("others keep changing {target}; nothing was changed, so try again")))
+}

@@ -1,0 +1,105 @@
+//! `roo route ls` and `roo route show`. Both read the node's own copy, so they work without a quorum.
+
+use bytes::Bytes;
+use http::{Method, StatusCode};
+use roo_proxy::{RouteDocument, RuleKey};
+use serde_json::json;
+
+use super::document::Document;
+use super::not_found;
+use crate::cli::client::{self, ClientArgs, escape};
+use crate::cli::response::cells;
+use crate::cli::{cause, entry, output};
+use crate::error::Failure;
+use crate::features::routes::model::{self as routes, RouteDetails};
+use crate::store::keys::{self, ROUTE_PREFIX};
+
+pub(super) async fn list(client: &ClientArgs, search: &str) -> Result<(), Failure> {
+    let mut routes = client.get::<Vec<routes::Route>>(&format!("/roo/v1/routes?search={}", escape(search))).await?;
+    let stored =
+        if routes.is_empty() { Default::default() } else { entry::scan(client, ROUTE_PREFIX, "stale").await? };
+    let is_any_paused = routes.iter().any(|route| matches!(route.paused, Some(Some(_))));
+    let mut rows = Vec::new();
+    for (route, json) in routes.body.iter().zip(routes.json.as_array_mut().into_iter().flatten()) {
+        // Nodes of earlier releases name only the origin.
+        let rule = if route.rule.is_empty() { &route.origin } else { &route.rule };
+        let value = stored.get(&format!("{ROUTE_PREFIX}{rule}")).filter(|_| route.to.is_some());
+        let document = value.and_then(|value| Document::parse(&entry::decoded(value))).unwrap_or_default();
+        let protections = document.protections();
+        // What `--json` adds to the node's response.
+        json["rule"] = json!(rule);
+        if !protections.is_empty() {
+            json["protection"] = json!(protections);
+        }
+        let mut row = cells![rule, route.to, route.source, protections.join(","), route.error];
+        if let Some(url) = document.redirect_url().filter(|_| route.to.iter().all(Vec::is_empty)) {
+            row[1] = format!("redirect to {}", output::cell(url));
+        }
+        if is_any_paused {
+            row.insert(4, route.paused.iter().flatten().map(|pause| pause.since.to_string()).collect());
+        }
+        rows.push(row);
+    }
+    let mut header = vec!["ORIGIN", "TO", "SOURCE", "PROTECTION", "ERROR"];
+    if is_any_paused {
+        header.insert(4, "PAUSED SINCE");
+    }
+    client.print(&routes, |_| output::table(&header, &rows));
+    Ok(())
+}
+
+pub(super) async fn one(client: &ClientArgs, rule: &RuleKey) -> Result<(), Failure> {
+    let key = keys::rule(rule);
+    let path = format!("{}?level=stale", entry::path(key.as_str()));
+    let (head, value) = client.request(Method::GET, &path, Bytes::new()).await?;
+    match head.status {
+        StatusCode::OK => {}
+        StatusCode::NOT_FOUND if head.headers.contains_key("x-roo-revision") => return Err(not_found(rule)),
+        status => return Err(cause::refusal(status, &value)),
+    }
+    let document = Document::parse(&value).unwrap_or_default();
+    let (status, served) =
+        client.request(Method::GET, &format!("/roo/v1/routes/{}", escape(&rule.to_string())), Bytes::new()).await?;
+    // Nodes of earlier releases lack this endpoint.
+    let (paused, error) = match status.status {
+        StatusCode::OK => {
+            let RouteDetails { summary, .. } = client::parse(&served)?;
+            (summary.paused, summary.error)
+        }
+        _ => (None, RouteDocument::parse(&value).err().map(|error| error.to_string())),
+    };
+    let (origin, name) = (rule.origin_text(), rule.name.as_ref().map(ToString::to_string));
+    let path = Some(rule.path.as_str()).filter(|path| *path != "/");
+    let source = document.json["source"].as_str().unwrap_or("manual");
+    let revision = entry::number(&head, "mod-revision");
+    let lease = head.headers.get("x-roo-lease").and_then(|lease| lease.to_str().ok());
+    if client.json {
+        output::json(&json!({
+            "origin": origin, "path": path, "name": name, "paused": paused, "key": key, "source": source,
+            "revision": revision, "lease": lease, "error": error, "protection": document.protections(),
+            "route": document.json,
+        }));
+    } else {
+        let named =
+            |names: &[&str], cells: Vec<String>| names.iter().map(|name| (*name).to_owned()).zip(cells).collect();
+        let head = named(&["origin", "path", "name"], cells![origin, path, name]);
+        let tail = named(&["source", "key", "revision", "lease", "error"], cells![source, key, revision, lease, error]);
+        let mut lines = [head, settings(&document), tail].concat();
+        lines.retain(|(_, text)| !text.is_empty());
+        output::details(&lines);
+    }
+    super::print_warnings(&served);
+    if super::refuse_private_key(&value).is_err() {
+        output::warn("the stored route contains a private key; write the route again and replace that key");
+    }
+    Ok(())
+}
+
+fn settings(document: &Document) -> Vec<(String, String)> {
+    let protections = document.protections();
+    let protection = if protections.is_empty() { "none".to_owned() } else { protections.join(", ") };
+    let setting = |name: &str| (name.to_owned(), document.text(name));
+    let mut lines = vec![setting("to"), ("protection".to_owned(), protection)];
+    lines.extend(document.settings.keys().filter(|name| *name != "to" && *name != "source").map(|name| setting(name)));
+    lines
+}

@@ -1,0 +1,265 @@
+//! Routes: from the store to the proxy. A changed copy of the table is made off to the side and swapped in whole; copies
+//! share what is the same in both, so that one change among many costs as much as among few.
+
+pub(crate) mod api;
+pub(crate) mod apply;
+pub(crate) mod bypass;
+pub(crate) mod cli;
+pub(crate) mod dashboard;
+pub(crate) mod domains;
+pub(crate) mod file;
+pub(crate) mod history;
+mod known;
+pub(crate) mod level;
+pub(crate) mod literals;
+pub(crate) mod model;
+mod names;
+pub(crate) mod pause;
+pub(crate) mod protections;
+pub(crate) mod secrets;
+mod state;
+pub(crate) mod suggest;
+mod validate;
+pub(crate) mod value;
+
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use roo_acme::Names;
+use roo_kv::{Key, ReadLevel, Revision, Watch, WatchError};
+use roo_proxy::policy::NamedPolicy;
+use roo_proxy::{HostPattern, Origin, RouteDocument, Scheme};
+use rpds::RedBlackTreeMapSync;
+use tokio::sync::watch;
+
+use self::known::{Decoder, Known};
+pub(crate) use self::names::certificate_keys;
+pub(crate) use self::state::{State, StoredPolicy};
+pub(crate) use self::validate::{Invalid, check, check_policy_size, check_policy_users, validate};
+use crate::context::Context;
+use crate::error::Failure;
+use crate::process::essential;
+use crate::store::keys;
+use crate::store::vault::Vault;
+
+/// How long the response to a write waits for this node to serve it.
+const APPLY_TIMEOUT: Duration = Duration::from_secs(2);
+/// Between attempts to decode a stored value that failed.
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The routes as this node knows them, by key.
+#[derive(Clone)]
+pub(crate) struct RouteBook {
+    pages: watch::Receiver<Option<Routes>>,
+    state: watch::Receiver<State>,
+    /// Why the file of `--apply` is not applied.
+    file_error: Arc<parking_lot::Mutex<Option<String>>>,
+    pub(crate) domain_problems: domains::Problems,
+    /// Held during an apply. Of applies that are planned at once, all but one would have to be planned again.
+    applying: Arc<tokio::sync::Mutex<()>>,
+}
+
+/// All routes at one revision, by key.
+pub(crate) type Routes = RedBlackTreeMapSync<Key, Stored>;
+
+/// One route in the store.
+#[derive(Debug, Clone)]
+pub(crate) struct Stored {
+    pub(crate) revision: Revision,
+    /// What it says, with its secrets and without named policies and pauses; or why it can't be understood.
+    pub(crate) parsed: Result<(Origin, RouteDocument), String>,
+    /// Where it is served, if only with 503. `None` if its key is invalid.
+    pub(crate) served: Option<Origin>,
+}
+
+impl RouteBook {
+    /// Whether the store's routes were read at least once.
+    pub(crate) fn is_loaded(&self) -> bool {
+        self.pages.borrow().is_some()
+    }
+
+    /// Why the file of `--apply` is not applied.
+    pub(crate) fn file_error(&self) -> Option<String> {
+        self.file_error.lock().clone()
+    }
+
+    /// How many routes there are.
+    pub(crate) fn len(&self) -> usize {
+        self.pages.borrow().as_ref().map_or(0, |routes| routes.size())
+    }
+
+    /// The routes now, and a way to wait for other ones.
+    pub(crate) fn follow(&self) -> watch::Receiver<Option<Routes>> {
+        self.pages.clone()
+    }
+
+    /// What this node serves now.
+    pub(crate) fn state(&self) -> State {
+        self.state.borrow().clone()
+    }
+
+    /// What this node serves once it has applied the write to `key` at `revision`, or after [`APPLY_TIMEOUT`].
+    pub(crate) async fn state_after(&self, key: &Key, revision: Revision) -> State {
+        let mut state = self.state.clone();
+        let applied = async { state.wait_for(|state| state.revisions.of(key) >= revision).await.is_ok() };
+        let _ = tokio::time::timeout(APPLY_TIMEOUT, applied).await;
+        self.state()
+    }
+
+    /// The https origins that are served with a certificate stored under `name`, as the name of a host or a wildcard: its own,
+    /// or else those of the wildcard above it.
+    pub(crate) fn served_by(&self, name: &HostPattern) -> Vec<String> {
+        let covered = |host: &HostPattern| match (name, host) {
+            (_, host) if name == host => true,
+            (HostPattern::Wildcard(_), HostPattern::Exact(host)) => name.matches(host),
+            _ => false,
+        };
+        let above = |host: &HostPattern| matches!(name, HostPattern::Exact(name) if host.matches(name));
+        if let HostPattern::Exact(name) = name
+            && let Some(host) = self.state.borrow().table.alias(name)
+        {
+            return vec![format!("{host}:https")];
+        }
+        let origins = self.origins(|_| true);
+        let of = |served: &dyn Fn(&HostPattern) -> bool| -> Vec<String> {
+            let https = origins.iter().filter(|origin| origin.scheme == Scheme::Https && served(&origin.host));
+            https.map(Origin::to_string).collect()
+        };
+        Some(of(&covered)).filter(|own| !own.is_empty()).unwrap_or_else(|| of(&above))
+    }
+
+    /// The HTTP origins that have a rule that is served and `shown`.
+    pub(crate) fn origins(&self, shown: impl Fn(&Key) -> bool) -> Vec<Origin> {
+        let is_stream = |key: &Key| key.as_str().ends_with(":tcp") || key.as_str().ends_with(":udp");
+        let page = self.pages.borrow().clone();
+        let routes = page.iter().flat_map(Routes::iter).filter(|(key, _)| shown(key) && !is_stream(key));
+        let mut origins: Vec<Origin> = routes.filter_map(|(_, stored)| stored.served.clone()).collect();
+        origins.dedup();
+        origins
+    }
+}
+
+/// Keeps the proxy's route table and the set of names that want a certificate as the store has them: those with a route, and
+/// of the `visited` ones those below a wildcard with a route. Also records the history of routes. Ends when the store does.
+pub(crate) fn publish(
+    context: &Context<'_>,
+    visited: watch::Receiver<BTreeSet<String>>,
+    wanted: watch::Sender<Names>,
+    dashboard: Option<SocketAddr>,
+) -> Result<RouteBook, Failure> {
+    let (page_sender, pages) = watch::channel(None);
+    let (state_sender, state) = watch::channel(State::default());
+    let control = context.control.clone();
+    let send = move |known: &Known, names_changed: bool| {
+        control.set_routes(known.state.table.clone());
+        // Before it is told that all is loaded.
+        if names_changed {
+            wanted.send_replace(known.names.clone());
+        }
+        state_sender.send_replace(known.state.clone());
+        page_sender.send_replace(Some(known.state.routes.clone()));
+    };
+    let mut known = Known::new(context.vault.clone());
+    known.state.unix_upstreams = context.config.unix_upstreams.as_slice().into();
+    known.state.table.set_https_ports(context.control.https_ports());
+    if let Some((host, listener)) = context.config.dashboard_host.as_ref().zip(dashboard) {
+        let served = known.serve_dashboard(host, listener, context.config.dashboard_login.clone());
+        served.map_err(|error| Failure::Failed(format!("--dashboard-host: {error}")))?;
+    }
+    essential::spawn(follow(context.store.clone(), known, visited, send));
+    history::start(context);
+    let book = RouteBook {
+        pages,
+        state,
+        file_error: Arc::default(),
+        domain_problems: Default::default(),
+        applying: Arc::default(),
+    };
+    Ok(book)
+}
+
+async fn follow(
+    store: roo_kv::Store,
+    mut known: Known,
+    mut visited: watch::Receiver<BTreeSet<String>>,
+    send: impl Fn(&Known, bool),
+) -> Result<(), WatchError> {
+    let [mut policies, mut pauses, mut routes, mut domains] =
+        [keys::POLICY_PREFIX, keys::PAUSE_PREFIX, keys::ROUTE_PREFIX, keys::DOMAIN_PREFIX]
+            .map(|prefix| store.watch(prefix));
+    // No route is served without its policies and its pause.
+    known.apply_policies(policies.next_all().await?);
+    known.apply_pauses(pauses.next_all().await?);
+    known.apply(routes.next_all().await?);
+    known.apply_domains(domains.next_all().await?);
+    let mut joint = Revision(0);
+    complete_joint_write(&store, &mut joint, &mut known, &mut policies, &mut routes).await?;
+    send(&known, !known.names.is_empty());
+    let mut retry = tokio::time::interval(RETRY_INTERVAL);
+    retry.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    loop {
+        let mut names_changed = false;
+        tokio::select! {
+            biased;
+            batch = policies.next_all() => known.apply_policies(batch?),
+            batch = pauses.next_all() => known.apply_pauses(batch?),
+            Ok(()) = visited.changed() => {
+                names_changed = known.visit(visited.borrow_and_update().clone());
+                if !names_changed {
+                    continue;
+                }
+            }
+            _ = retry.tick(), if known.has_failed() => {
+                if !known.retry() {
+                    continue;
+                }
+                names_changed = true;
+            }
+            batch = routes.next_all() => names_changed = known.apply(batch?),
+            batch = domains.next_all() => names_changed = known.apply_domains(batch?),
+        }
+        names_changed |= complete_joint_write(&store, &mut joint, &mut known, &mut policies, &mut routes).await?;
+        send(&known, names_changed);
+    }
+}
+
+/// Waits until both watches have delivered the last transaction that changed routes and policies, unless that is `done`.
+/// Half of it would leave a route open whose protection moves to or from a policy. Returns whether the names have changed.
+async fn complete_joint_write(
+    store: &roo_kv::Store,
+    done: &mut Revision,
+    known: &mut Known,
+    policies: &mut Watch,
+    routes: &mut Watch,
+) -> Result<bool, WatchError> {
+    let (key, mut names_changed) = (keys::joint_write(), false);
+    while let Ok(Some(entry)) = store.get(&key, ReadLevel::Stale).await
+        && entry.mod_revision != *done
+    {
+        *done = entry.mod_revision;
+        // A restore by an earlier release brings the key back without the other writes.
+        while known.state.revisions.policies < *done
+            && let Ok(batch) = tokio::time::timeout(APPLY_TIMEOUT, policies.next_all()).await
+        {
+            known.apply_policies(batch?);
+        }
+        while known.state.revisions.routes < *done
+            && let Ok(batch) = tokio::time::timeout(APPLY_TIMEOUT, routes.next_all()).await
+        {
+            names_changed |= known.apply(batch?);
+        }
+    }
+    Ok(names_changed)
+}
+
+impl Decoder for Arc<Vault> {
+    fn route(&self, key: &Key, value: &[u8]) -> Result<RouteDocument, String> {
+        value::decode(self, key, value)
+    }
+
+    fn policy(&self, key: &Key, value: &[u8]) -> Result<NamedPolicy, String> {
+        value::decode_policy(self, key, value)
+    }
+}

@@ -1,0 +1,203 @@
+//! Routes, their history, pauses and named policies.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use super::apply::model::FieldChange;
+use crate::model::traffic::{Health, RecentTraffic};
+use crate::model::{Success, Time, Written, external};
+
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub(crate) struct Version {
+    pub(crate) rule: String,
+    pub(crate) version: u64,
+    pub(crate) revision: u64,
+    pub(crate) time: Option<Time>,
+    /// The token's name or the label's source.
+    pub(crate) by: Option<String>,
+    pub(crate) address: Option<String>,
+    #[schemars(extend("examples" = ["api", "txn", "rollback", "apply"]))]
+    pub(crate) via: Option<String>,
+    pub(crate) action: String,
+    /// The fields that changed.
+    pub(crate) fields: Vec<String>,
+    /// Null after a deletion.
+    #[schemars(with = "Option<external::RouteDocument>")]
+    pub(crate) route: Option<Value>,
+}
+
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub(crate) struct RolledBack {
+    #[serde(flatten)]
+    pub(crate) written: Written,
+    pub(crate) restored: Version,
+}
+
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub(crate) struct Pause {
+    pub(crate) target: String,
+    pub(crate) by: String,
+    pub(crate) since: Time,
+    #[schemars(with = "external::Maintenance")]
+    pub(crate) maintenance: Value,
+}
+
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub(crate) struct PauseChanged {
+    #[serde(flatten)]
+    pub(crate) written: Written,
+    /// How many routes it covers.
+    pub(crate) routes: usize,
+    pub(crate) target: String,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub(crate) struct Route {
+    pub(crate) rule: String,
+    pub(crate) origin: String,
+    pub(crate) revision: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) path: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) to: Option<Vec<String>>,
+    /// `manual`, `apply:` and its set, or the service whose labels wrote it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) source: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) policies: Option<Vec<String>>,
+    /// Whether it restricts access.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) protected: Option<bool>,
+    #[schemars(extend("x-nullable" = true))]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) paused: Option<Option<Pause>>,
+    /// Why it is not served.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) error: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) traffic: Option<RecentTraffic>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) health: Option<Health>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) status: Option<RouteStatus>,
+    /// The address for a browser. Wildcards, TCP and UDP have none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) url: Option<String>,
+}
+
+/// Whether a route serves its clients, as all nodes see it.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub(crate) struct RouteStatus {
+    #[schemars(extend("enum" = [
+        "closed", "down", "no-certificate", "failing", "degraded", "paused", "sleeping", "idle", "up",
+    ]))]
+    pub(crate) state: String,
+    #[schemars(extend("enum" = ["error", "warning", "info", "ok"]))]
+    pub(crate) level: String,
+    pub(crate) cause: Option<String>,
+    pub(crate) fix: Option<String>,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub(crate) struct RouteDetails {
+    #[serde(flatten)]
+    pub(crate) summary: Route,
+    pub(crate) key: String,
+    #[schemars(with = "Option<external::RouteDocument>")]
+    pub(crate) route: Option<Value>,
+    /// With its policies and pause applied. Only if the caller may read those policies.
+    #[schemars(with = "Option<external::RouteDocument>", extend("x-nullable" = true))]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) effective: Option<Option<Value>>,
+    pub(crate) warnings: Vec<String>,
+}
+
+#[derive(Debug, Serialize, JsonSchema)]
+pub(crate) struct Validation {
+    pub(crate) ok: Success,
+    pub(crate) rule: String,
+    pub(crate) key: String,
+    #[schemars(with = "external::RouteDocument")]
+    pub(crate) route: Value,
+    /// The protections of the stored route that this one lacks.
+    pub(crate) loses: Vec<String>,
+    /// With named policies merged in: the protections that it drops, and those that may admit more clients.
+    pub(crate) weakens: Vec<String>,
+    /// Its differences from the stored route.
+    pub(crate) changes: Vec<FieldChange>,
+    pub(crate) warnings: Vec<String>,
+}
+
+#[derive(Debug, Serialize, JsonSchema)]
+pub(crate) struct PolicyValidation {
+    pub(crate) ok: Success,
+    pub(crate) name: String,
+    /// The protections of the stored policy that it drops, and those that may admit more clients.
+    pub(crate) weakens: Vec<String>,
+    /// Its differences from the stored policy.
+    pub(crate) changes: Vec<FieldChange>,
+    /// The routes that would be closed.
+    pub(crate) warnings: Vec<String>,
+}
+
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub(crate) struct Policy {
+    pub(crate) name: String,
+    pub(crate) revision: u64,
+    /// How many routes use it.
+    pub(crate) used_by: usize,
+    #[schemars(with = "Option<external::PolicyDocument>")]
+    pub(crate) policy: Option<Value>,
+    pub(crate) error: Option<String>,
+}
+
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub(crate) struct PolicyDetails {
+    #[serde(flatten)]
+    pub(crate) summary: Policy,
+    pub(crate) routes: Vec<String>,
+}
+
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub(crate) struct PolicyChanged {
+    #[serde(flatten)]
+    pub(crate) written: Written,
+    pub(crate) used_by: usize,
+}
+
+/// A field of the route document. An object comes before its children.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub(crate) struct RouteField {
+    /// Such as `cors.max_age`.
+    pub(crate) path: String,
+    /// The title of its part of a form.
+    pub(crate) group: String,
+    /// The type of its value, which selects the control in a form.
+    #[schemars(extend("examples" = ["text", "flag", "networks", "object"]))]
+    pub(crate) kind: String,
+    /// The word that may replace the object, such as `none` for `auth`.
+    pub(crate) keyword: Option<String>,
+    /// Whether the value may be a list of such objects.
+    pub(crate) repeated: bool,
+    pub(crate) help: String,
+    /// What holds if it is not set, in words.
+    pub(crate) default: String,
+    /// Its Docker label in an HTTP route.
+    pub(crate) label: Option<String>,
+    /// Its flag in `roo route add`.
+    pub(crate) flag: Option<String>,
+    /// Whether its parent object is invalid without it.
+    pub(crate) required: bool,
+    pub(crate) secret: bool,
+    pub(crate) restricts_access: bool,
+    /// Whether a named policy can have it.
+    pub(crate) in_policy: bool,
+    pub(crate) transports: Vec<String>,
+    pub(crate) feature_level: u8,
+    pub(crate) examples: Vec<Value>,
+    /// The JSON Schema of its value. References point into this OpenAPI document.
+    pub(crate) schema: Value,
+}

@@ -1,0 +1,180 @@
+//! A snapshot of what this node serves, and how the API shows it.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use roo_kv::{Key, Revision};
+use roo_proxy::policy::{NamedPolicy, PolicyName};
+use roo_proxy::{HostName, RouteDocument, RouteTable, RuleKey, RuleWarning, shares_requests};
+use rpds::RedBlackTreeMapSync;
+
+use super::pause::Pauses;
+use super::{Routes, Stored, literals};
+use crate::features::routes::model::Route as Row;
+use crate::store::keys;
+
+/// Routes, named policies and pauses, and the table made of them. Cheap to clone.
+#[derive(Clone, Default)]
+pub(crate) struct State {
+    pub(crate) routes: Routes,
+    pub(crate) policies: RedBlackTreeMapSync<PolicyName, StoredPolicy>,
+    pub(crate) pauses: Arc<Pauses>,
+    pub(crate) domains: super::domains::Domains,
+    pub(crate) table: RouteTable,
+    pub(super) dashboard_host: Option<HostName>,
+    pub(super) unix_upstreams: Arc<[PathBuf]>,
+    pub(super) revisions: Revisions,
+}
+
+/// One named policy in the store.
+#[derive(Clone)]
+pub(crate) struct StoredPolicy {
+    pub(crate) revision: Revision,
+    pub(crate) parsed: Result<NamedPolicy, String>,
+}
+
+/// How far each watch has been applied.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Revisions {
+    pub(super) routes: Revision,
+    pub(super) policies: Revision,
+    pub(super) pauses: Revision,
+    pub(super) domains: Revision,
+}
+
+impl Revisions {
+    pub(super) fn of(self, key: &Key) -> Revision {
+        match key.as_str() {
+            key if key.starts_with(keys::POLICY_PREFIX) => self.policies,
+            key if key.starts_with(keys::PAUSE_PREFIX) => self.pauses,
+            key if key.starts_with(keys::DOMAIN_PREFIX) => self.domains,
+            _ => self.routes,
+        }
+    }
+}
+
+impl State {
+    /// The routes whose rule starts with `prefix`.
+    pub(crate) fn under<'a>(&'a self, prefix: &str) -> impl Iterator<Item = (&'a Key, &'a Stored)> + use<'a> {
+        let prefix = format!("{}{prefix}", keys::ROUTE_PREFIX);
+        let routes = Key::try_from(prefix.clone()).ok().map(|from| self.routes.range(from..));
+        routes.into_iter().flatten().take_while(move |(key, _)| key.as_str().starts_with(&prefix))
+    }
+
+    /// The keys of the routes that name a policy.
+    pub(crate) fn users(&self, name: &PolicyName) -> Vec<&Key> {
+        let names = |stored: &Stored| stored.route().is_some_and(|route| route.settings().policies.contains(name));
+        self.routes.iter().filter(|(_, stored)| names(stored)).map(|(key, _)| key).collect()
+    }
+
+    /// Why a rule answers 503 `route-not-understood`.
+    pub(crate) fn closed(&self, rule: &RuleKey) -> Option<&str> {
+        self.table.rule(rule)?.settings().closed.as_deref()
+    }
+
+    pub(crate) fn closed_warning(&self, rule: &RuleKey) -> Option<String> {
+        if let Some(reason) = self.reserved(rule) {
+            return Some(format!("route {rule} is not served: {reason}"));
+        }
+        let effect = if rule.transport.is_some() { "refuses all clients" } else { "answers 503" };
+        self.closed(rule).map(|reason| format!("route {rule} is closed and {effect}: {reason}"))
+    }
+
+    /// What the writer of `rule` should know: that it is closed or paused, and which rules of its host are open beside
+    /// a protected one. Only rules that are `shown` are named.
+    pub(crate) fn warnings(&self, rule: &RuleKey, shown: impl Fn(&Key) -> bool) -> Vec<String> {
+        let closed = self.closed_warning(rule);
+        let pause = self.pauses.of(rule).filter(|_| self.table.rule(rule).is_some());
+        let paused = pause.map(|(target, _)| format!("route {rule} is paused; `roo route resume {target}` ends that"));
+        let open = self.table.warnings(&rule.origin.host).into_iter();
+        let open = open.filter(|warning| warning.key == *rule || shown(&keys::rule(&warning.key)));
+        let open = open.map(|warning| format!("route {}", warning.message));
+        let literals = self.table.document(rule).map(|route| {
+            [literals::warnings(route), literals::forbidden_sockets(route, &self.unix_upstreams)].concat()
+        });
+        let literals = literals.into_iter().flatten().map(|warning| format!("route {rule} {warning}"));
+        let notes = closed.into_iter().chain(paused).chain(self.unshared_weight_warning(rule));
+        notes.chain(self.domain_warning(rule)).chain(literals).chain(open).take(WARNINGS_MAX).collect()
+    }
+
+    /// A weighted rule that shares with no other rule gets all requests that it matches.
+    fn unshared_weight_warning(&self, rule: &RuleKey) -> Option<String> {
+        let route = self.table.rule(rule)?;
+        let weight = route.settings().weight.filter(|weight| (1..100).contains(weight))?;
+        let others = self.under(&rule.origin.to_string()).filter_map(|(key, _)| keys::rule_of(key.as_str()));
+        let is_shared = others.filter(|other| other != rule).any(|other| {
+            self.table.rule(&other).is_some_and(|theirs| shares_requests((rule, route), (&other, theirs)))
+        });
+        (!is_shared).then(|| {
+            format!(
+                "route {rule} has the weight {weight}, but gets all requests that it matches: add a rule with the same \
+                 path and conditions to share them with"
+            )
+        })
+    }
+
+    /// The same for all routes that are `shown`.
+    pub(crate) fn all_warnings(&self, shown: impl Fn(&Key) -> bool) -> Vec<String> {
+        let closed = self.all_closed().filter(|(key, _)| shown(key)).map(|(_, warning)| warning);
+        let paused = self.pauses.iter().filter(|(target, _)| self.under(&target.prefix()).any(|(key, _)| shown(key)));
+        let paused = paused.map(|(target, pause)| format!("{target} is paused since {}", pause.since));
+        let open = self.all_open().filter(|warning| shown(&keys::rule(&warning.key)));
+        let open = open.map(|warning| format!("route {}", warning.message));
+        closed.chain(paused).chain(open).take(WARNINGS_MAX).collect()
+    }
+
+    /// The routes that are closed or reserved, each with its warning.
+    pub(crate) fn all_closed(&self) -> impl Iterator<Item = (&Key, String)> {
+        let may_be_closed = |stored: &Stored| stored.route().is_none_or(RouteDocument::restricts_access);
+        let reserved = self.dashboard_host.as_ref().map(|host| format!("{}{host}:", keys::ROUTE_PREFIX));
+        let is_reserved = move |key: &Key| reserved.as_ref().is_some_and(|prefix| key.as_str().starts_with(prefix));
+        let closed = self.routes.iter().filter(move |(key, stored)| may_be_closed(stored) || is_reserved(key));
+        closed.filter_map(|(key, _)| Some((key, self.closed_warning(&keys::rule_of(key.as_str())?)?)))
+    }
+
+    /// The rules that are open beside a protected one.
+    pub(crate) fn all_open(&self) -> impl Iterator<Item = RuleWarning> {
+        let routes = self.routes.iter().collect::<Vec<_>>();
+        let bypasses = super::bypass::warnings(routes.iter().filter_map(|(key, stored)| Some((*key, stored.route()?))));
+        self.table.all_warnings().into_iter().chain(bypasses).filter(|warning| self.reserved(&warning.key).is_none())
+    }
+
+    /// A route as an item of the API's list.
+    pub(crate) fn row(&self, key: &Key, stored: &Stored) -> Row {
+        let name = key.as_str().strip_prefix(keys::ROUTE_PREFIX).unwrap_or(key.as_str());
+        let mut row =
+            Row { origin: name.to_owned(), rule: name.to_owned(), revision: stored.revision.0, ..Row::default() };
+        if let Some(rule) = stored.served.as_ref().and_then(|_| keys::rule_of(key.as_str())) {
+            row.origin = rule.origin_text();
+            row.path = Some(rule.path.as_str().to_owned());
+            row.protected = Some(self.table.document(&rule).is_some_and(RouteDocument::restricts_access));
+            row.paused = Some(self.pauses.of(&rule).map(|(target, pause)| pause.describe(target)));
+            if let Some(reason) = self.reserved(&rule).as_deref().or(self.closed(&rule)) {
+                row.error = Some(reason.to_owned());
+            }
+        }
+        match &stored.parsed {
+            Ok((_, route)) => {
+                row.to = Some(route.urls().collect());
+                row.source = stored.source().map(str::to_owned);
+                row.policies = Some(route.settings().policies.iter().map(ToString::to_string).collect());
+            }
+            Err(error) => row.error = Some(error.to_string()),
+        }
+        row
+    }
+}
+
+impl Stored {
+    pub(crate) fn route(&self) -> Option<&RouteDocument> {
+        self.parsed.as_ref().ok().map(|(_, route)| route)
+    }
+
+    /// Who wrote it.
+    pub(crate) fn source(&self) -> Option<&str> {
+        self.route().map(|route| route.source.as_deref().unwrap_or("manual"))
+    }
+}
+
+/// The most warnings in one response.
+const WARNINGS_MAX: usize = 100;
