@@ -14,7 +14,7 @@ if ip=$(PATH=$PATH:/usr/sbin:/sbin command -v ip); then
   loopback_up="'$ip' link set lo up"
 else
   # SIOCSIFFLAGS with IFF_UP. Minimal Debian and Ubuntu systems have Perl, but no iproute2.
-  loopback_up="perl -e 'socket(S, 2, 2, 0) && ioctl(S, 0x8914, pack(q(a16 s x22), q(lo), 1)) or die \$!'"
+  loopback_up="perl -e 'socket(S, 2, 2, 0) && ioctl(S, 0x8914, \$_ = pack(q(a16 s x22), q(lo), 1)) or die \$!'"
 fi
 enter=(unshare --net) drop=()
 if [ "$(id -u)" != 0 ]; then

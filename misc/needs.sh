@@ -42,7 +42,7 @@ remedy() {
     grpcio) has_module grpc || echo "$apt python3-grpcio" ;;
     python) [ -e "$tools/python/requirements.txt" ] || echo "$apt python3-venv" ;;
     moto_server | oidc-provider-mock) has "$1" || has "$tools/$1/bin/$1" || echo "$apt python3-venv" ;;
-    crowdsec) has "$tools/$1/bin/$1" || echo "sudo apt-get update && misc/install.sh test" ;;
+    crowdsec) "$tools/$1/bin/$1" -version >/dev/null 2>&1 || echo "sudo apt-get update && $apt libsqlite3-0" ;;
     actionlint | biome | oauth2-proxy | traefik | typescript)
       has "${1/typescript/tsc}" || has "$tools/$1/bin/${1/typescript/tsc}" || echo "micromamba create -c conda-forge -p $tools/$1 $1" ;;
     *) has "$1" || echo "$apt $(debian_packages test | awk -v program="$1" '$2 == program { print $1 }')" ;;
