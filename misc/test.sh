@@ -36,7 +36,7 @@ run() {
     docker) suite engine --test-threads=4 ;;
     acme) suite issuing --test-threads=4 ;;
     raft) suite cluster --test-threads=4 ;;
-    e2e) suite e2e --test-threads=4 ;;
+    e2e) suite e2e --test-threads=6 ;;
     corpus) suite corpus --nocapture --test-threads=8 ;;
     tls) misc/isolate.sh misc/tls-test.sh ;;
     siege) suite siege --nocapture --test-threads=1 ;;

@@ -71,7 +71,8 @@ const OF_BOULDER: [&str; 2] = ["docs/acme-divergences.md", "docs/acme-implementa
 
 /// The paths of Markdown files under `docs/` in a text, with their anchors.
 fn mentions(text: &str) -> impl Iterator<Item = &str> {
-    let words = text.split(|c: char| !c.is_ascii_alphanumeric() && !"/._#-".contains(c));
+    let lines = text.lines().filter(|line| line.contains("docs/"));
+    let words = lines.flat_map(|line| line.split(|c: char| !c.is_ascii_alphanumeric() && !"/._#-".contains(c)));
     let paths = words.map(|word| word.trim_start_matches(['.', '/']).trim_end_matches('.'));
     paths.filter(|path| path.starts_with("docs/") && path.contains(".md"))
 }

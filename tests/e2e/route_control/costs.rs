@@ -95,10 +95,10 @@ async fn a_large_policy_gains_no_routes_past_the_limit() -> Result<()> {
     let policy = json!({ "headers": { "response": { "set": values } } });
     call(&node.api, Method::PUT, "policies/wide", &policy.to_string(), 200).await?;
     let route = json!({ "to": "http://127.0.0.1:9", "policies": ["wide"] }).to_string();
-    for batch in 0..5 {
+    for batch in 0..25 {
         let put =
             |number| json!({ "op": "put", "key": format!("com.roo.host:r{batch}-{number}.test:http"), "text": route });
-        let puts: Vec<Value> = (0..430).map(put).collect();
+        let puts: Vec<Value> = (0..86).map(put).collect();
         call(&node.api, Method::POST, "txn", &json!({ "success": puts }).to_string(), 200).await?;
     }
     let refused = call(&node.api, Method::PUT, "kv/com.roo.host:more.test:http", &route, 400).await?;
