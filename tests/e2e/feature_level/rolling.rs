@@ -1,4 +1,4 @@
-//! A rolling upgrade from the binary of commit 4b42354, while clients write.
+//! A rolling upgrade from the binary of a release at feature level 2 or later, while clients write.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -42,7 +42,7 @@ async fn writes_go_on(count: &AtomicUsize) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs the binary of commit 4b42354 in ROO_RELEASED_BIN; `make soak PARTS=released` builds it"]
+#[ignore = "needs the binary of commit 4b42354 or 407ebbe1 in ROO_RELEASED_BIN; `make soak PARTS=released` builds it"]
 async fn a_rolling_upgrade_loses_no_write_and_keeps_a_password() -> Result<()> {
     let old = std::fs::canonicalize(std::env::var_os("ROO_RELEASED_BIN").context("set ROO_RELEASED_BIN")?)?;
     let (context, upstream, new) = (Context::new(), Upstream::saying("content").await?, roo_bin());
@@ -64,6 +64,9 @@ async fn a_rolling_upgrade_loses_no_write_and_keeps_a_password() -> Result<()> {
     hosts[0].node.route("shop.test:http", &upstream.url()).await?;
     ensure!(protect(&hosts[0].node, &upstream.url()).await?.status.is_success());
 
+    let old_level: u8 = serde_json::from_value(hosts[0].node.api.status().await?["feature_level"].take())?;
+    ensure!(old_level < FEATURE_LEVEL, "ROO_RELEASED_BIN is no older release");
+
     let (count, stop) = (Arc::new(AtomicUsize::new(0)), CancellationToken::new());
     let apis = hosts.iter().map(|host| host.node.api.clone()).collect();
     let writer = tokio::spawn(write(apis, count.clone(), stop.clone()));
@@ -83,7 +86,7 @@ async fn a_rolling_upgrade_loses_no_write_and_keeps_a_password() -> Result<()> {
             writes_go_on(&count).await?;
             host.answers("/admin/users", 401).await?;
         }
-        has_level(&hosts[index].node, 2).await?;
+        has_level(&hosts[index].node, old_level).await?;
     }
     hosts[2].upgrade_in_place(&new).await?;
     has_level(&hosts[0].node, FEATURE_LEVEL).await?;
