@@ -112,7 +112,7 @@ impl Locks {
         let ours = Compare { key: key.clone(), test: Test::CreateRevision(lock.fence) };
         let compare = std::iter::once(ours).chain(conditions).collect();
         let txn = Txn { compare, success: ops, failure: vec![Op::Get { key }] };
-        let outcome = self.store.txn(txn).await?;
+        let outcome = self.store.large_txn(txn).await?;
         Ok(match (outcome.succeeded, outcome.results.first()) {
             (true, _) => Fenced::Written(outcome.revision),
             (false, Some(OpResult::Get(Some(entry)))) if entry.create_revision == lock.fence => Fenced::Otherwise,

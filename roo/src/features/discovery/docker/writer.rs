@@ -1,6 +1,6 @@
 //! Writes what labels and tasks say into the store, while this node holds the lock.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -28,7 +28,9 @@ const LOCK_TTL: Duration = Duration::from_secs(3);
 const TICK: Duration = Duration::from_secs(1);
 /// How long a node that ends tries to give the lock back.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(1);
-/// Changes in one transaction.
+/// Routes beyond this size go into the next transaction, so that one service's labels cannot block all writes.
+const ROUTE_BYTES_MAX: usize = 16 << 20;
+/// Changes of tasks in one transaction.
 const CHANGES_MAX: usize = 128;
 
 /// Compares labels and tasks with the store, tells what can't be followed, and brings the store in line while it holds the
@@ -46,7 +48,7 @@ pub(super) struct Writer {
     /// What was compared last.
     seen: Arc<Snapshot>,
     /// What had to be written then, and was not yet.
-    changes: VecDeque<Change>,
+    changes: Vec<Change>,
     /// The services that routes led to.
     led: BTreeSet<String>,
     instances: Watch,
@@ -91,7 +93,7 @@ impl Writer {
             handle,
             conflicts,
             seen: Arc::default(),
-            changes: VecDeque::new(),
+            changes: Vec::new(),
             led: BTreeSet::new(),
             records: Records::new(),
             foreign: BTreeSet::new(),
@@ -180,7 +182,7 @@ impl Writer {
         if is_watching || !matches!(self.seen.state, State::Unreachable { .. }) {
             tell(&self.conflicts, conflicts);
         }
-        self.changes = changes.into();
+        self.changes = changes;
     }
 
     /// Keeps the lock, or asks for it.
@@ -203,23 +205,39 @@ impl Writer {
         if self.has_records && self.seen.tasks_error.is_none() {
             self.settle_tasks(lock, due).await?;
         }
-        while let Some(parts) = self.changes.front().map(|change| change.parts(&self.vault, None)) {
-            // The later writes must not overtake a protected rule.
-            let Ok((condition, op)) =
-                parts.inspect_err(|error| tracing::warn!(%error, "cannot encrypt a route; retrying"))
-            else {
-                return Ok(());
-            };
-            if !self.write(lock, vec![condition], vec![op]).await? {
-                return Ok(());
-            }
-            self.changes.pop_front();
+        if !self.settle_routes(lock).await? {
+            return Ok(());
         }
         self.publish_report(lock).await?;
         if !self.is_scrubbed {
             self.is_scrubbed = self.remove_private_keys(lock).await?;
         }
         Ok(())
+    }
+
+    /// Writes the changes of routes in one transaction. `false`: it must be tried again.
+    async fn settle_routes(&mut self, lock: &Lock) -> Result<bool, Lost> {
+        let (mut conditions, mut ops, mut bytes) = (Vec::new(), Vec::new(), 0);
+        for change in &self.changes {
+            let parts = change.parts(&self.vault, None);
+            let Ok((condition, op)) =
+                parts.inspect_err(|error| tracing::warn!(%error, "cannot encrypt a route; retrying"))
+            else {
+                return Ok(false);
+            };
+            bytes += 2 * condition.key.as_str().len() + if let Op::Put { value, .. } = &op { value.len() } else { 0 };
+            conditions.push(condition);
+            ops.push(op);
+            if bytes > ROUTE_BYTES_MAX {
+                break;
+            }
+        }
+        if !ops.is_empty() && !self.write(lock, conditions, ops).await? {
+            return Ok(false);
+        }
+        // This write has changed the routes, or another one that it conflicted with. Either starts a new plan.
+        self.changes.clear();
+        Ok(true)
     }
 
     /// The report is attached to the lock's lease, so it disappears when no manager keeps it current.
