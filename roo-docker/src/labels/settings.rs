@@ -89,7 +89,7 @@ pub(super) fn parse(label: &FieldLabel, member: &str, text: &str) -> Result<(&'s
             SettingValue::Flag(parse_bool(text).ok_or_else(|| Fault::Flag { value: value() })?)
         }
         Kind::FlagOrText => parse_bool(text).map_or_else(|| SettingValue::Text(value()), SettingValue::Flag),
-        Kind::Words | Kind::Methods | Kind::HeaderNames | Kind::Networks | Kind::Statuses => match split(text) {
+        Kind::Words | Kind::Methods | Kind::HeaderNames | Kind::Networks | Kind::Statuses => match parse_list(text)? {
             // `${A},${B}` with unset variables must not switch a restriction off.
             items if items.is_empty() && guards::may_restrict(label.row.label) => return Err(Fault::Empty),
             items => SettingValue::List(items),
@@ -105,6 +105,15 @@ pub(super) fn parse(label: &FieldLabel, member: &str, text: &str) -> Result<(&'s
         _ => SettingValue::Text(value()),
     };
     Ok((field.path(), if field.is_secret() { SettingValue::Secret(Secret(Box::new(parsed))) } else { parsed }))
+}
+
+/// As [`split`], or the items of a JSON array, which may have commas.
+fn parse_list(text: &str) -> Result<Vec<String>, Fault> {
+    if !text.strip_prefix('[').is_some_and(|rest| rest.trim_start().starts_with('"')) {
+        return Ok(split(text));
+    }
+    serde_json::from_str(text)
+        .map_err(|error| Fault::Json { reason: error.to_string(), example: r#"["a,b", "c"]"#.to_owned() })
 }
 
 /// The items of a list with commas or line breaks.

@@ -117,9 +117,6 @@ fn arg(field: &'static Field, flag: &'static str) -> Arg {
         _ if field.path() == EXACT => optional(arg, ""),
         Kind::Choice(words) => arg.value_parser(words.to_vec()).hide_possible_values(true),
         Kind::Number { min, .. } => arg.allow_negative_numbers(min < 0),
-        _ if is_list(field) && field.kind() != Kind::Users && field.path() != AUDIENCE => {
-            arg.action(ArgAction::Append).value_delimiter(',')
-        }
         _ if is_list(field) || field.entry_name().is_some() => arg.action(ArgAction::Append),
         _ => arg,
     }
@@ -160,7 +157,7 @@ fn switch_option(field: &Field) -> Option<&'static Field> {
     SWITCH_OPTIONS.iter().find(|(switch, _)| *switch == field.path()).and_then(|(_, option)| fields::get(option))
 }
 
-/// One value of a flag. That of a map is a name and a text.
+/// One value of a flag. That of a map is a name and a text, and that of a list an array.
 fn parse_value(field: &Field, text: &str) -> Result<Value, String> {
     let option = switch_option(field);
     // `--hsts=0` is a max-age.
@@ -177,13 +174,24 @@ fn parse_value(field: &Field, text: &str) -> Result<Value, String> {
         }
         (Kind::Duration { .. }, _) => parse::duration(text).map(|_| json!(text)).map_err(|error| error.to_string()),
         (Kind::Matches, _) => serde_json::from_str(text).map_err(|error| format!("expected JSON: {error}")),
-        (Kind::Users, _) => Ok(json!(text.trim())),
+        _ if is_list(field) => items(field, text).map(Value::from),
         _ => match field.entry_name() {
             Some("claim") => Ok(json!(assignment(text)?)),
             Some(_) => Ok(json!(pair(text)?)),
             None => Ok(json!(text)),
         },
     }
+}
+
+/// The items in one value of a list's flag: comma-separated, or a JSON array, whose items may have commas.
+fn items(field: &Field, text: &str) -> Result<Vec<String>, String> {
+    if field.kind() == Kind::Users {
+        return Ok(vec![text.trim().to_owned()]);
+    }
+    if text.trim().strip_prefix('[').is_some_and(|rest| rest.trim_start().starts_with('"')) {
+        return serde_json::from_str(text).map_err(|error| format!("expected a JSON array of strings: {error}"));
+    }
+    Ok(text.split(|c| c == ',' && field.path() != AUDIENCE).map(|item| item.trim().to_owned()).collect())
 }
 
 fn add(field: &Field, values: &[Value], document: &mut Fields) -> Result<(), Failure> {
@@ -195,7 +203,9 @@ fn add(field: &Field, values: &[Value], document: &mut Fields) -> Result<(), Fai
         Kind::Map | Kind::Conditions => document.map(path, &pairs())?,
         Kind::Pem => document.set(path, json!(credentials::certificates(Path::new(&text(&first)))?)),
         _ if is_file(field) => document.set(path, json!(credentials::read(Path::new(&text(&first)))?.trim())),
-        _ if is_list(field) => document.set(path, json!(values)),
+        _ if is_list(field) => {
+            document.set(path, values.iter().filter_map(Value::as_array).flatten().cloned().collect())
+        }
         _ => document.set(path, first),
     }
     Ok(())

@@ -124,6 +124,18 @@ fn every_field_survives_labels_and_flags() {
 }
 
 #[test]
+fn labels_and_flags_trim_items_and_take_a_json_array_for_commas() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut document = fields::get("auth.oidc.allow.groups").unwrap().example_document();
+    document["auth"]["oidc"]["allow"]["groups"] = json!(r#"[ "CN=Ops,DC=corp", "Domain Admins"]"#);
+    document["cors"] = json!({ "origins": "*", "methods": "GET, POST" });
+    for route in [by_flags(&document, RULES[0], directory.path()), by_labels(&document, "http")] {
+        let json = route.to_json();
+        assert!(json.contains(r#"["CN=Ops,DC=corp","Domain Admins"]"#) && json.contains(r#"["GET","POST"]"#), "{json}");
+    }
+}
+
+#[test]
 fn combinations_of_fields_survive_labels_and_flags() {
     let seed = std::env::var("ROO_SEED").ok().and_then(|seed| seed.parse().ok()).unwrap_or_else(|| fastrand::u64(..));
     eprintln!("repeat with ROO_SEED={seed}");
