@@ -1,11 +1,13 @@
 //! `roo apply`, `roo export`, `--apply`, and `set` and `unset` of routes and policies.
 
 mod access;
+mod atomic;
 mod edit;
 mod follow;
 mod input;
 mod protection;
 mod sets;
+mod values;
 
 use std::process::Stdio;
 

@@ -60,7 +60,6 @@ async fn no_request_passes_while_a_protection_moves_between_a_route_and_a_policy
     let is_done = AtomicBool::new(false);
     let moves = async {
         for round in 1..=10 {
-            // The last rounds need two transactions each.
             apply(round, [40, 520][usize::from(round > 8)]).await?;
         }
         is_done.store(true, Ordering::Relaxed);

@@ -118,7 +118,7 @@ async fn a_set_changes_and_prunes_only_its_own_entries() -> Result<()> {
     Ok(())
 }
 
-/// 520 routes need two transactions. Two of the applies go to the same node.
+/// Two of the applies go to the same node.
 #[tokio::test]
 async fn of_concurrent_applies_one_wins_whole() -> Result<()> {
     let context = Context::new();

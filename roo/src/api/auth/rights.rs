@@ -207,20 +207,9 @@ impl Rights {
         if self.admin { Ok(()) } else { Err(self.refusal("administer the cluster")) }
     }
 
-    /// # Errors
-    /// What to answer to somebody who may not have a route lead where no other may.
-    pub(crate) fn check_allow_addresses(&self) -> Result<(), ApiError> {
-        if self.admin {
-            Ok(())
-        } else {
-            Err(self.refusal("write a route with `allow_addresses`, which needs `--admin`"))
-        }
-    }
-
-    /// # Errors
-    /// What to answer to somebody who may not have clients banned from all routes.
-    pub(crate) fn check_ban_settings(&self) -> Result<(), ApiError> {
-        if self.admin { Ok(()) } else { Err(self.refusal("write `ban` settings, which needs `--admin`")) }
+    /// The error for a field of a route or a policy that only an administrator may write.
+    pub(crate) fn admin_only(&self, field: &str) -> ApiError {
+        self.refusal(&format!("write `{field}` settings, which needs `--admin`"))
     }
 
     /// # Errors

@@ -10,12 +10,11 @@ use crate::store::keys;
 /// The open TCP routes among `routes` that have a destination of a protected HTTP route.
 pub(crate) fn warnings<'a>(routes: impl Iterator<Item = (&'a Key, &'a RouteDocument)> + Clone) -> Vec<RuleWarning> {
     let is_of = |key: &Key, scheme: &str| key.as_str().ends_with(scheme) && !key.as_str().contains('/');
-    let is_protected = |route: &RouteDocument| route.restricts_access() || route.client_tls.ca.is_some();
-    let open: Vec<_> = routes.clone().filter(|(key, route)| is_of(key, ":tcp") && !is_protected(route)).collect();
+    let open: Vec<_> = routes.clone().filter(|(key, route)| is_of(key, ":tcp") && !route.is_protected()).collect();
     if open.is_empty() {
         return Vec::new();
     }
-    let protected = routes.filter(|(key, route)| is_protected(route) && !is_of(key, ":tcp") && !is_of(key, ":udp"));
+    let protected = routes.filter(|(key, route)| route.is_protected() && !is_of(key, ":tcp") && !is_of(key, ":udp"));
     let backends: BTreeMap<_, _> =
         protected.flat_map(|(key, route)| route.to.iter().map(move |to| (backend(&to.destination), key))).collect();
     let warning = |(key, route): (&Key, &RouteDocument)| {

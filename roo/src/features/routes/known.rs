@@ -32,9 +32,20 @@ pub(super) struct Known {
 }
 
 impl Known {
+    pub(super) const PREFIXES: [&str; 4] =
+        [keys::POLICY_PREFIX, keys::PAUSE_PREFIX, keys::ROUTE_PREFIX, keys::DOMAIN_PREFIX];
+
     pub(super) fn new(decoder: impl Decoder + 'static) -> Self {
         let (state, names, visited, failed) = Default::default();
         Self { decoder: Box::new(decoder), state, names, visited, dashboard_sso: None, failed }
+    }
+
+    /// Applies the batches of [`Known::PREFIXES`]. Returns whether the names have changed.
+    pub(super) fn apply_all(&mut self, [policies, pauses, routes, domains]: [Vec<Batch>; 4]) -> bool {
+        policies.into_iter().for_each(|batch| self.apply_policies(batch));
+        pauses.into_iter().for_each(|batch| self.apply_pauses(batch));
+        let names_changed = routes.into_iter().fold(false, |changed, batch| self.apply(batch) | changed);
+        domains.into_iter().fold(names_changed, |changed, batch| self.apply_domains(batch) | changed)
     }
 
     /// Applies changes of routes. Returns whether the names have changed.

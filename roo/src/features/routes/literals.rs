@@ -2,42 +2,21 @@
 
 use std::path::{Path, PathBuf};
 
-use roo_proxy::{DestinationHost, RouteDocument};
+use roo_proxy::{DestinationHost, RouteDocument, RuleKey};
 use serde_json::Value;
 
-use super::value;
-
-/// The starts of nginx's variables and of Caddy's placeholders, each with Roo's placeholder for it.
-const VARIABLES: [(&str, &str); 10] = [
-    ("$remote_user", "{user}"),
-    ("$remote_", "{client_ip}"),
-    ("$proxy_", "{client_ip}"),
-    ("{remote", "{client_ip}"),
-    ("$host", "{host}"),
-    ("$server_", "{host}"),
-    ("$scheme", "{scheme}"),
-    ("$request_", "{path} or {request_id}"),
-    ("$http_", "{header.NAME}"),
-    ("{http.", "{host} or {header.NAME}"),
-];
+use super::{placeholders, value};
 
 /// Each continues a sentence that starts with the rule.
 pub(crate) fn warnings(route: &RouteDocument) -> Vec<String> {
-    if route.settings.is_none() {
-        return Vec::new();
-    }
-    let document = value::document(route);
-    let mut warnings = Vec::new();
-    for edit in ["/headers/request/set", "/headers/request/add", "/headers/response/set", "/headers/response/add"] {
-        for (name, text) in document.pointer(edit).and_then(Value::as_object).into_iter().flatten() {
-            let text = text.to_string();
-            if let Some((_, placeholder)) = VARIABLES.iter().find(|(variable, _)| text.contains(variable)) {
-                warnings.push(format!(
-                    "sends the header {name} as it is written, with another proxy's variable: use a placeholder such as \
-                     {placeholder}"
-                ));
-            }
-        }
+    let mut warnings = if route.feature_level() > 1 { in_document(&value::document(route)) } else { Vec::new() };
+    let is_unspecified = |host: &&DestinationHost| matches!(host, DestinationHost::Address(ip) if ip.is_unspecified());
+    if let Some(host) = route.to.iter().map(|to| &to.destination.host).find(is_unspecified)
+        && route.allow_addresses.is_empty()
+    {
+        warnings.push(format!(
+            "cannot connect to {host}, which is only an address to listen on: write localhost or the service's address"
+        ));
     }
     if route.settings().redirects.iter().any(|redirect| redirect.to.contains("/{path}")) {
         warnings.push(
@@ -45,6 +24,34 @@ pub(crate) fn warnings(route: &RouteDocument) -> Vec<String> {
         );
     }
     warnings
+}
+
+/// As [`warnings`], for the canonical document of a route or a named policy.
+pub(crate) fn in_document(document: &Value) -> Vec<String> {
+    let mut warnings: Vec<String> = placeholders::warnings(document).collect();
+    let respond = &document["respond"];
+    if let Some(Ok(status @ 201..=599)) = respond["body"].as_str().map(str::parse::<u16>)
+        && respond["status"] == 200
+    {
+        warnings.push(format!("answers 200 with the text {status}: set respond.status for that status"));
+    }
+    let mut groups =
+        value::at(document, "auth.oidc.allow.groups").as_array().into_iter().flatten().filter_map(Value::as_str);
+    if let Some(part) = groups.find(|group| {
+        ["dc=", "ou="].iter().any(|start| group.to_lowercase().starts_with(start)) && !group.contains(',')
+    }) {
+        let fix = r#"write a name with commas in a JSON array, as in ["CN=Ops,DC=corp"]"#;
+        warnings.push(format!("admits the group {part:?}, which looks like part of an LDAP name: {fix}"));
+    }
+    warnings
+}
+
+/// As [`warnings`], for an HTTP rule that looks like a TCP or UDP port.
+pub(super) fn in_rule(rule: &RuleKey) -> Option<String> {
+    let is_number = rule.origin.host.to_string().parse::<u16>().is_ok();
+    let has_transport = rule.origin.port.is_some() && matches!(rule.path.as_str(), "/tcp/" | "/udp/");
+    (is_number || has_transport)
+        .then(|| "is an HTTP route: write a TCP or UDP route as *:5432:tcp or db.example:5432:tcp".to_owned())
 }
 
 /// As [`warnings`], for the Unix sockets outside `directories`.
@@ -58,4 +65,33 @@ pub(super) fn forbidden_sockets(route: &RouteDocument, directories: &[PathBuf]) 
         format!("cannot connect to {} on this node: add its directory to --unix-upstreams", socket.display())
     };
     forbidden.map(warning).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use roo_proxy::Scheme;
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn values_that_mean_something_else_are_reported() {
+        for (route, count) in [
+            (r#"{"respond": "403"}"#, 1),
+            (r#"{"respond": {"body": "403", "status": 403}}"#, 0),
+            ("http://0.0.0.0:3000", 1),
+            ("http://[::]:3000", 1),
+            ("http://127.0.0.1:3000", 0),
+        ] {
+            assert_eq!(warnings(&route.parse().expect("a route")).len(), count, "{route}");
+        }
+        let groups =
+            |groups: &[&str]| in_document(&json!({ "auth": { "oidc": { "allow": { "groups": groups } } } })).len();
+        assert_eq!([groups(&["CN=Ops", "DC=corp"]), groups(&["CN=Ops,DC=corp"])], [1, 0]);
+        let is_reported = |rule| in_rule(&RuleKey::parse_typed(rule, Scheme::Https).expect("a rule")).is_some();
+        assert_eq!(
+            ["5432", "db.test:5432/tcp", "5432/tcp", "docs.test/tcp"].map(is_reported),
+            [true, true, false, false]
+        );
+    }
 }

@@ -15,12 +15,15 @@ pub(crate) mod literals;
 pub(crate) mod model;
 mod names;
 pub(crate) mod pause;
+pub(crate) mod placeholders;
+mod prepare;
 pub(crate) mod protections;
 pub(crate) mod secrets;
 mod state;
 pub(crate) mod suggest;
 mod validate;
 pub(crate) mod value;
+mod watches;
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -28,7 +31,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use roo_acme::Names;
-use roo_kv::{Key, ReadLevel, Revision, Watch, WatchError};
+use roo_kv::{Key, Revision, WatchError};
 use roo_proxy::policy::NamedPolicy;
 use roo_proxy::{HostPattern, Origin, RouteDocument, Scheme};
 use rpds::RedBlackTreeMapSync;
@@ -36,12 +39,15 @@ use tokio::sync::watch;
 
 use self::known::{Decoder, Known};
 pub(crate) use self::names::certificate_keys;
+#[cfg(test)]
+pub(crate) use self::prepare::validate;
+pub(crate) use self::prepare::{Prepared, Writer, prepare};
 pub(crate) use self::state::{State, StoredPolicy};
-pub(crate) use self::validate::{Invalid, check, check_policy_size, check_policy_users, validate};
+pub(crate) use self::validate::{Invalid, check_policy_size, check_policy_users};
+use self::watches::Watches;
 use crate::context::Context;
 use crate::error::Failure;
 use crate::process::essential;
-use crate::store::keys;
 use crate::store::vault::Vault;
 
 /// How long the response to a write waits for this node to serve it.
@@ -186,25 +192,15 @@ async fn follow(
     mut visited: watch::Receiver<BTreeSet<String>>,
     send: impl Fn(&Known, bool),
 ) -> Result<(), WatchError> {
-    let [mut policies, mut pauses, mut routes, mut domains] =
-        [keys::POLICY_PREFIX, keys::PAUSE_PREFIX, keys::ROUTE_PREFIX, keys::DOMAIN_PREFIX]
-            .map(|prefix| store.watch(prefix));
-    // No route is served without its policies and its pause.
-    known.apply_policies(policies.next_all().await?);
-    known.apply_pauses(pauses.next_all().await?);
-    known.apply(routes.next_all().await?);
-    known.apply_domains(domains.next_all().await?);
-    let mut joint = Revision(0);
-    complete_joint_write(&store, &mut joint, &mut known, &mut policies, &mut routes).await?;
+    let mut watches = Watches::new(&store, Known::PREFIXES);
+    known.apply_all(watches.next().await?);
     send(&known, !known.names.is_empty());
     let mut retry = tokio::time::interval(RETRY_INTERVAL);
     retry.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
-        let mut names_changed = false;
+        let names_changed;
         tokio::select! {
             biased;
-            batch = policies.next_all() => known.apply_policies(batch?),
-            batch = pauses.next_all() => known.apply_pauses(batch?),
             Ok(()) = visited.changed() => {
                 names_changed = known.visit(visited.borrow_and_update().clone());
                 if !names_changed {
@@ -217,41 +213,25 @@ async fn follow(
                 }
                 names_changed = true;
             }
-            batch = routes.next_all() => names_changed = known.apply(batch?),
-            batch = domains.next_all() => names_changed = known.apply_domains(batch?),
+            batches = watches.next() => names_changed = known.apply_all(batches?),
         }
-        names_changed |= complete_joint_write(&store, &mut joint, &mut known, &mut policies, &mut routes).await?;
         send(&known, names_changed);
     }
 }
 
-/// Waits until both watches have delivered the last transaction that changed routes and policies, unless that is `done`.
-/// Half of it would leave a route open whose protection moves to or from a policy. Returns whether the names have changed.
-async fn complete_joint_write(
-    store: &roo_kv::Store,
-    done: &mut Revision,
-    known: &mut Known,
-    policies: &mut Watch,
-    routes: &mut Watch,
-) -> Result<bool, WatchError> {
-    let (key, mut names_changed) = (keys::joint_write(), false);
-    while let Ok(Some(entry)) = store.get(&key, ReadLevel::Stale).await
-        && entry.mod_revision != *done
-    {
-        *done = entry.mod_revision;
-        // A restore by an earlier release brings the key back without the other writes.
-        while known.state.revisions.policies < *done
-            && let Ok(batch) = tokio::time::timeout(APPLY_TIMEOUT, policies.next_all()).await
-        {
-            known.apply_policies(batch?);
-        }
-        while known.state.revisions.routes < *done
-            && let Ok(batch) = tokio::time::timeout(APPLY_TIMEOUT, routes.next_all()).await
-        {
-            names_changed |= known.apply(batch?);
+#[cfg(test)]
+impl RouteBook {
+    /// One that follows no store.
+    fn detached() -> Self {
+        let (file_error, domain_problems, applying) = Default::default();
+        Self {
+            pages: watch::channel(None).1,
+            state: watch::channel(State::default()).1,
+            file_error,
+            domain_problems,
+            applying,
         }
     }
-    Ok(names_changed)
 }
 
 impl Decoder for Arc<Vault> {

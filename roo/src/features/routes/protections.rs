@@ -1,7 +1,9 @@
-//! What protects a route, and what a new version of it would lose. The CLI and the dashboard ask before such a write.
+//! What protects a route, and what a new version of it would lose. The CLI, an apply and the dashboard ask before such a write.
+
+use std::fmt;
 
 use roo_proxy::RouteDocument;
-use roo_proxy::fields::{self, Field};
+use roo_proxy::fields::{self, Field, Kind};
 use roo_proxy::policy::{NamedPolicy, PolicyName};
 use serde_json::Value;
 
@@ -12,38 +14,96 @@ const OPTIONAL: &str = "client_tls.optional";
 const MIN_VERSION: &str = "client_tls.min_version";
 const CLIENT_CERTIFICATE: &str = "tls.client_certificate";
 const INSECURE: &str = "tls.insecure";
+const OIDC: &str = "auth.oidc";
+const OIDC_ALLOW: &str = "auth.oidc.allow";
+const OIDC_AUDIENCE: &str = "auth.oidc.bearer_audience";
 
 /// The fields that protect a route if they are present: the path, a short name, and what is lost without it.
 fn protecting() -> impl Iterator<Item = (&'static str, &'static str, &'static str)> {
     fields::all().iter().filter_map(|field| field.protection().map(|(name, what)| (field.path(), name, what)))
 }
 
-/// The protections of `before` that `after` drops, and those with which it may admit more clients. Each is compared with
-/// its named policies merged in, if `policy` finds them all.
-pub(crate) fn weakened<'a>(
-    before: &RouteDocument,
-    after: &RouteDocument,
-    policy: impl Fn(&PolicyName) -> Option<&'a NamedPolicy>,
-) -> Vec<String> {
-    match (before.with_policies(&policy), after.with_policies(&policy)) {
-        (Ok(before), Ok(after)) => compare(&before, &after),
-        _ => compare(before, after),
+/// How a new version protects less. As text, it continues a sentence that starts with the route or the policy.
+#[derive(Debug, PartialEq)]
+pub(crate) enum Loss {
+    /// A protection is gone: what it was, and its field.
+    Dropped(String),
+    /// The list in this field admits more clients.
+    Widened(&'static str),
+    /// This field has other credentials or another provider, which cannot be compared.
+    Replaced(&'static str),
+}
+
+impl Loss {
+    /// Adding a user or rotating a key is routine, and must not stop a script.
+    pub(crate) fn needs_consent(&self) -> bool {
+        !matches!(self, Self::Replaced(_))
+    }
+
+    /// Its text after the write.
+    pub(crate) fn as_done(&self) -> String {
+        match self {
+            Self::Dropped(what) => format!("no longer has {what}"),
+            Self::Widened(field) | Self::Replaced(field) => format!("may admit clients that `{field}` refused"),
+        }
     }
 }
 
-/// As [`weakened`], for two versions of a named policy.
-pub(crate) fn weakened_policy(before: &NamedPolicy, after: &NamedPolicy) -> Vec<String> {
-    let as_route = |policy| RouteDocument::parse(br#"{"policies": ["p"]}"#).ok()?.with_policies(|_| Some(policy)).ok();
-    as_route(before).zip(as_route(after)).map(|(before, after)| compare(&before, &after)).unwrap_or_default()
+impl fmt::Display for Loss {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Dropped(what) => write!(f, "would lose {what}"),
+            Self::Widened(field) | Self::Replaced(field) => write!(f, "may admit clients that `{field}` refuses now"),
+        }
+    }
 }
 
-fn compare(before: &RouteDocument, after: &RouteDocument) -> Vec<String> {
-    let lost = Protections(&value::document(before)).lost_in(&Protections(&value::document(after)));
-    let is_named = |field: &Field| lost.iter().any(|text| text.ends_with(&format!("({})", field.path())));
-    let mut weaker = after.access().weaker_fields(&before.access());
-    weaker.retain(|field| !is_named(field) && !field.parent().is_some_and(is_named));
-    let weaker = weaker.iter().map(|field| format!("may admit clients that `{}` refuses now", field.path()));
-    lost.iter().map(|lost| format!("would lose {lost}")).chain(weaker).collect()
+/// Compares the JSON of two versions of a route or a named policy. Their secrets may be redacted.
+pub(crate) fn weakened(before: &Value, after: &Value) -> Vec<Loss> {
+    let dropped = Protections(before).dropped_in(&Protections(after));
+    let is_named = |field: &Field| dropped.iter().any(|text| text.ends_with(&format!("({})", field.path())));
+    let restricting = fields::all().iter().filter(|field| field.restricts_access() || field.path() == CLIENT_CA);
+    let kept = restricting.filter(|field| !is_named(field) && !field.parent().is_some_and(is_named));
+    let changed: Vec<Loss> = kept.filter_map(|field| changed(field, before, after)).collect();
+    dropped.into_iter().map(Loss::Dropped).chain(changed).collect()
+}
+
+/// As [`weakened`], with the named policies merged in if `policy` finds them all.
+pub(crate) fn weakened_route<'a>(
+    before: &RouteDocument,
+    after: &RouteDocument,
+    policy: impl Fn(&PolicyName) -> Option<&'a NamedPolicy>,
+) -> Vec<Loss> {
+    match (before.with_policies(&policy), after.with_policies(&policy)) {
+        (Ok(before), Ok(after)) => weakened(&value::document(&before), &value::document(&after)),
+        _ => weakened(&value::document(before), &value::document(after)),
+    }
+}
+
+fn changed(field: &'static Field, before: &Value, after: &Value) -> Option<Loss> {
+    let (path, [old, new]) = (field.path(), [before, after].map(|document| value::at(document, field.path())));
+    if old.is_null() || !field.admits_more(old, new) || path == "closed" && !new.is_null() {
+        return None;
+    }
+    Some(match field.kind() {
+        Kind::Networks | Kind::Words if !field.is_required() => Loss::Widened(path),
+        _ if path == OIDC => widened_in_oidc(before, after).map_or(Loss::Replaced(path), Loss::Widened),
+        _ => Loss::Replaced(path),
+    })
+}
+
+/// Each list of `auth.oidc` admits further users or tokens, so one that is not set is empty.
+fn widened_in_oidc(before: &Value, after: &Value) -> Option<&'static str> {
+    let [was_any, is_any] = [before, after].map(|document| value::at(document, OIDC_ALLOW).is_string());
+    if is_any && !was_any {
+        return Some(OIDC_ALLOW);
+    }
+    let has_grown = |list: &&'static Field| {
+        let [old, new] = [before, after].map(|document| value::at(document, list.path()));
+        !new.is_null() && list.admits_more(old, new)
+    };
+    let lists = fields::get(OIDC_ALLOW)?.children().filter(|_| !was_any);
+    lists.chain(fields::get(OIDC_AUDIENCE)).find(has_grown).map(Field::path)
 }
 
 /// A route or a named policy in canonical form.
@@ -64,7 +124,7 @@ impl Protections<'_> {
     }
 
     /// The protections that this route has and `next` lacks, each with the setting that decides it.
-    pub(crate) fn lost_in(&self, next: &Self) -> Vec<String> {
+    fn dropped_in(&self, next: &Self) -> Vec<String> {
         let loses = |name: &str| self.has(name) && !next.has(name);
         let verifies_upstreams = self.0["to"].to_string().contains("https://") && !self.has(INSECURE);
         let mut lost = selected([
@@ -103,8 +163,7 @@ impl Protections<'_> {
     }
 
     fn has(&self, name: &str) -> bool {
-        let found = self.0.pointer(&format!("/{}", name.replace('.', "/")));
-        found.is_some_and(|value| *value != Value::Bool(false))
+        !matches!(value::at(self.0, name), Value::Null | Value::Bool(false))
     }
 }
 

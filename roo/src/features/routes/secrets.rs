@@ -7,13 +7,10 @@ use roo_proxy::fields::{self, Field, Kind};
 use roo_proxy::policy::visit_secrets;
 use serde_json::Value;
 
+use super::{Invalid, value};
+
 /// Stands in for a secret.
 const PLACEHOLDER: &str = "<redacted>";
-
-/// A placeholder for which the stored document has no secret.
-#[derive(Debug, thiserror::Error)]
-#[error("`{0}` stands for a stored secret, but there is none; write the password hash or the key itself")]
-pub(crate) struct NotStored(String);
 
 /// Replaces each secret of a canonical document with a placeholder, and returns the secrets. User names stay.
 pub(crate) fn redact(document: &mut Value) -> Vec<String> {
@@ -83,18 +80,32 @@ pub(crate) fn fields_with_placeholders(document: &mut Value) -> Vec<&'static Fie
 }
 
 /// Replaces the placeholders in `document` with the secrets that they stand for in the same field of `stored`.
-pub(crate) fn fill(document: &mut Value, mut stored: Value) -> Result<(), NotStored> {
-    let mut outcome = Ok(());
-    for field in secret_fields() {
-        let mut secrets = HashMap::new();
+///
+/// A writer who may not read a secret must not have it sent elsewhere, so the fields that name its recipient must not change.
+pub(crate) fn fill(document: &mut Value, mut stored: Value) -> Result<(), Invalid> {
+    for field in fields_with_placeholders(document) {
+        let invalid = |message| Err(Invalid { field: Some(field.path().to_owned()), message, hint: None });
+        let (mut secrets, mut unknown) = (HashMap::new(), None);
         visit(&mut stored, field, |secret| drop(secrets.insert(placeholder(field, secret), secret.clone())));
         visit(document, field, |text| match secrets.remove(text.as_str()) {
             Some(secret) => *text = secret,
-            None if text.ends_with(PLACEHOLDER) => outcome = Err(NotStored(text.chars().take(200).collect())),
+            None if text.ends_with(PLACEHOLDER) => unknown = Some(text.chars().take(200).collect::<String>()),
             None => {}
         });
+        if let Some(text) = unknown {
+            let fix = "write the password hash or the key itself";
+            return invalid(format!("`{text}` stands for a stored secret, but there is none; {fix}"));
+        }
+        let is_changed = |recipient: &&Field| {
+            let [new, old] = [&*document, &stored].map(|document| value::at(document, recipient.path()));
+            !new.is_null() && new.as_str().map(str::trim) != old.as_str().map(str::trim)
+        };
+        if let Some(recipient) = field.recipients().find(is_changed) {
+            let (secret, recipient) = (field.path(), recipient.path());
+            return invalid(format!("the stored {secret} is not kept when {recipient} changes; write the secret too"));
+        }
     }
-    outcome
+    Ok(())
 }
 
 #[cfg(test)]
@@ -126,6 +137,23 @@ mod tests {
         assert_eq!(document["auth"], json!({ "basic": ["cy:hash-c", "bob:hash-b"], "jwt": { "key": "left:right" } }));
         assert!(fill(&mut json!({ "auth": { "basic": ["cy:<redacted>"] } }), stored()).is_err());
         assert_eq!(with_placeholders(stored().to_string().as_bytes()), None);
+    }
+
+    #[test]
+    fn a_stored_secret_goes_to_no_other_recipient() {
+        let oidc = |issuer: &str, ca: Option<&str>, secret: &str| json!({ "auth": { "oidc": { "issuer": issuer, "client_secret": secret } }, "tls": { "ca": ca } });
+        for (issuer, ca, is_kept) in [
+            (" https://id.test", Some("ours"), true),
+            ("https://id.test", None, true),
+            ("https://other.test", Some("ours"), false),
+            ("http://id.test", Some("ours"), false),
+            ("https://id.test/tenant", Some("ours"), false),
+            ("https://id.test", Some("theirs"), false),
+        ] {
+            let stored = || oidc("https://id.test", Some("ours\n"), "stored");
+            assert_eq!(fill(&mut oidc(issuer, ca, PLACEHOLDER), stored()).is_ok(), is_kept, "{issuer} {ca:?}");
+            assert!(fill(&mut oidc(issuer, ca, "new"), stored()).is_ok());
+        }
     }
 
     #[test]

@@ -90,7 +90,12 @@ impl State {
         let open = open.filter(|warning| warning.key == *rule || shown(&keys::rule(&warning.key)));
         let open = open.map(|warning| format!("route {}", warning.message));
         let literals = self.table.document(rule).map(|route| {
-            [literals::warnings(route), literals::forbidden_sockets(route, &self.unix_upstreams)].concat()
+            [
+                Vec::from_iter(literals::in_rule(rule)),
+                literals::warnings(route),
+                literals::forbidden_sockets(route, &self.unix_upstreams),
+            ]
+            .concat()
         });
         let literals = literals.into_iter().flatten().map(|warning| format!("route {rule} {warning}"));
         let notes = closed.into_iter().chain(paused).chain(self.unshared_weight_warning(rule));

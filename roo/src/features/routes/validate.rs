@@ -1,4 +1,4 @@
-//! The checks that every write of a route goes through: by API, label or file.
+//! The checks of a route that its parser cannot make.
 
 use roo_proxy::policy::{NamedPolicy, PolicyName};
 use roo_proxy::{RouteDocument, RouteError, RuleKey, Scheme, TlsPolicy};
@@ -18,14 +18,8 @@ pub(crate) struct Invalid {
     pub(crate) hint: Option<String>,
 }
 
-/// The route that `value` describes, if it can be served under `rule`.
-pub(crate) fn validate(rule: &RuleKey, value: &[u8]) -> Result<RouteDocument, Invalid> {
-    let route = RouteDocument::parse_new(value).map_err(Invalid::located)?;
-    check(rule, &route).map(|()| route)
-}
-
-/// [`validate`] for a route that is parsed already.
-pub(crate) fn check(rule: &RuleKey, route: &RouteDocument) -> Result<(), Invalid> {
+/// Whether `route` can be served under `rule`.
+pub(super) fn check(rule: &RuleKey, route: &RouteDocument) -> Result<(), Invalid> {
     route.check(rule)?;
     let invalid = |field: &str, message, hint| Invalid { field: Some(field.to_owned()), message, hint };
     let keys = certificate_keys(route).map_err(|message| invalid("certificate_key", message, None))?;

@@ -74,3 +74,8 @@ pub(crate) fn decode_policy(vault: &Vault, key: &Key, value: &[u8]) -> Result<Na
 pub(crate) fn policy_document(policy: &NamedPolicy) -> Value {
     serde_json::from_str(&policy.to_json()).unwrap_or_default()
 }
+
+/// The value at a dotted path; null if there is none.
+pub(crate) fn at<'a>(document: &'a Value, path: &str) -> &'a Value {
+    path.split('.').fold(document, |value, name| &value[name])
+}

@@ -13,7 +13,7 @@ use crate::error::Failure;
 use crate::features::routes::apply::model::{EntryKind, EntryProblem};
 use crate::features::routes::apply::wanted::Wanted;
 use crate::features::routes::file::{self, RouteFile, Source};
-use crate::features::routes::literals;
+use crate::features::routes::{Prepared, literals, value};
 
 /// The text of the files. Those that cannot be read are left for the Compose loader to report.
 pub(super) fn read(given: &[PathBuf]) -> Result<Vec<Source>, Failure> {
@@ -76,13 +76,15 @@ pub(super) fn run(args: &Args, sources: &[Source]) -> Result<(), Failure> {
 fn check(sources: &[Source]) -> Result<Report, String> {
     let file = RouteFile::parse(sources)?;
     let request = file.request();
-    let Wanted { routes, policies, .. } = Wanted::parse(&request, None).map_err(|problems| file.describe(&problems))?;
+    let Wanted { routes, policies, .. } = Wanted::parse(&request).map_err(|problems| file.describe(&problems))?;
     let (mut report, mut table, mut conflicts) = (Report::default(), RouteTable::default(), Vec::new());
     for (name, (_, policy)) in &policies {
         table.set_policy(name, policy.clone());
+        let warnings = literals::in_document(&value::policy_document(policy));
+        report.warnings.extend(warnings.iter().map(|warning| format!("policy {name} {warning}")));
         report.policies.push(name.to_string());
     }
-    for (name, rule, route) in routes.into_values() {
+    for (name, rule, Prepared { route, .. }) in routes.into_values() {
         match route.with_policies(|name| policies.get(name).map(|(_, policy)| policy)) {
             Ok(_) => {}
             Err(MergeError::Missing { name }) => {

@@ -8,7 +8,7 @@ use roo_kv::Key;
 use roo_proxy::{Route, RouteDocument, RuleKey};
 use serde_json::{Value, json};
 
-use crate::features::routes::{self, certificate_keys};
+use crate::features::routes::{self, Writer, certificate_keys};
 use crate::store::keys;
 
 /// Stands in for the destinations while only settings are checked.
@@ -73,11 +73,10 @@ impl<'a> Drawer<'a> {
             let faults = if self.is_exhausted() { Vec::new() } else { self.refused_settings(asked) };
             if faults.is_empty() { vec![Refused::new(&asked.to_label, message)] } else { faults }
         })?;
-        let bare = without_tls(&route);
         let is_own = rule.is_root() && asked.scheme != "http";
-        match routes::check(&rule, if is_own { &route } else { &bare }) {
+        match routes::prepare(Writer::Labels, &rule, if is_own { route.clone() } else { without_tls(&route) }) {
             // One group of labels may be for both schemes.
-            Ok(()) => Ok((rule, if asked.scheme == "http" { bare } else { route })),
+            Ok(prepared) => Ok((rule, if asked.scheme == "http" { prepared.route } else { route })),
             Err(error) => Err(vec![Refused::new(&asked.label, error)]),
         }
     }

@@ -38,7 +38,7 @@ pub(super) fn warnings(granted: &Granted<'_>) -> Vec<Conflict> {
 /// What to add to the report about a rule that was `refused` in favour of `winner`, if only one of the two is protected.
 pub(super) fn of_conflict(refused: &LabelRoute, winner: &Wish<'_>) -> Option<String> {
     let service = winner.service;
-    match (refused.is_guarded(), is_protected(&winner.route)) {
+    match (refused.is_guarded(), winner.route.is_protected()) {
         (true, false) => Some(format!(". '{service}' serves it without this service's protection")),
         (false, true) => Some(format!(". While '{service}' is down, this service takes over without its protection")),
         _ => None,
@@ -49,10 +49,6 @@ fn table<'r>(rules: impl Iterator<Item = (&'r RuleKey, RouteDocument)>) -> Route
     let mut table = RouteTable::default();
     rules.for_each(|(rule, route)| table.set_document(rule, route));
     table
-}
-
-fn is_protected(route: &RouteDocument) -> bool {
-    route.restricts_access() || route.client_tls.ca.is_some()
 }
 
 fn is_public(route: &RouteDocument) -> bool {
@@ -90,8 +86,8 @@ fn taken_by_public_rules(rules: &[&Wish<'_>]) -> Vec<Conflict> {
 /// The open rules of a host that would be another service's protected wildcard without them.
 fn taken_from_wildcard(rules: &[&Wish<'_>], wildcard: &[&Wish<'_>]) -> Vec<Conflict> {
     let is_whole = |wish: &&&Wish<'_>| wish.rule.is_root() && wish.rule.transport.is_none();
-    let protected: Vec<_> = wildcard.iter().filter(is_whole).filter(|wish| is_protected(&wish.route)).collect();
-    let is_open = |route: &RouteDocument| !is_protected(route) && !is_public(route) && route.urls().next().is_some();
+    let protected: Vec<_> = wildcard.iter().filter(is_whole).filter(|wish| wish.route.is_protected()).collect();
+    let is_open = |route: &RouteDocument| !route.is_protected() && !is_public(route) && route.urls().next().is_some();
     let warning = |wish: &&Wish<'_>| {
         let place = |wish: &Wish<'_>| (wish.rule.origin.scheme, wish.rule.origin.port);
         let other = protected.iter().find(|other| other.service != wish.service && place(other) == place(wish))?;

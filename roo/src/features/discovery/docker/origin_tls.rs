@@ -27,7 +27,10 @@ pub(super) fn settle<'h>(
         let asked = std::mem::take(&mut wish.route);
         wish.route = without_tls(&asked);
         let message = |effect: &str| {
-            let cause = routes::check(&wish.rule, &asked).err().map(|invalid| invalid.message).unwrap_or_default();
+            let cause = routes::prepare(routes::Writer::Labels, &wish.rule, asked.clone())
+                .err()
+                .map(|refusal| refusal.to_string())
+                .unwrap_or_default();
             format!("{}: {cause}, so {effect}: set it for {} without roo.path", wish.label, wish.rule.origin)
         };
         if asked.client_tls != TlsPolicy::default() && root.is_none_or(|root| root.client_tls != asked.client_tls) {

@@ -11,13 +11,13 @@ use axum::response::{IntoResponse, Response};
 use roo_kv::{Key, Op, Revision, Txn};
 use roo_proxy::RuleKey;
 use serde::Deserialize;
-use serde_json::json;
 
 use super::route_write;
 use crate::api::audit::Steps;
 use crate::api::entry::revision_header;
 use crate::api::query;
 use crate::api::{Api, ApiError, Json, Rights, Shared};
+use crate::features::routes::Writer;
 use crate::features::routes::apply::model::{Applied, ApplyRequest, EntryKind};
 use crate::features::routes::apply::{self, Applier, Caller, Error, wanted};
 use crate::features::routes::history::Author;
@@ -49,7 +49,10 @@ pub(crate) async fn apply(
     let caller = Arc::new(ApiCaller { rights, steps: steps.map(|Extension(steps)| steps) });
     let parser = caller.clone();
     let request = tokio::task::spawn_blocking(move || parser.parse(&body)).await.map_err(|_| Error::Stopping)??;
-    let mut applied = applier(&api).apply(request, caller.clone()).await?;
+    let mut applied = applier(&api).apply(request, caller.clone()).await.map_err(|error| match error {
+        Error::Refused(refusal) => route_write::refused(&caller.rights, "bad-apply", refusal),
+        error => error.into(),
+    })?;
     let file_warnings = file_warnings(&api, &applied).await;
     applied.warnings.extend(file_warnings);
     let headers = applied.revision.map(|revision| revision_header(Revision(revision)));
@@ -107,12 +110,6 @@ impl ApiCaller {
             self.rights.check_write(key.as_str())?;
             self.rights.check_read(key.as_str())?;
         }
-        if request.routes.values().any(|route| route.get("allow_addresses").is_some_and(|list| *list != json!([]))) {
-            self.rights.check_allow_addresses()?;
-        }
-        if request.routes.values().chain(request.policies.values()).any(|entry| entry.get("ban").is_some()) {
-            self.rights.check_ban_settings()?;
-        }
         Ok(request)
     }
 }
@@ -120,6 +117,10 @@ impl ApiCaller {
 impl Caller for ApiCaller {
     fn author(&self) -> Author {
         route_write::author(&self.rights, "apply")
+    }
+
+    fn writer(&self) -> Writer {
+        route_write::writer(&self.rights)
     }
 
     fn may_read(&self, key: &Key) -> bool {
@@ -151,9 +152,7 @@ impl From<Error> for ApiError {
                 .hint("nothing was changed; confirm it with --yes (`\"yes\": true`)")
                 .details(ErrorDetails { losses: Some(losses), ..ErrorDetails::default() }),
             Error::Contended => Self::new(StatusCode::SERVICE_UNAVAILABLE, "busy", message).hint("apply it again"),
-            Error::Partial { .. } => {
-                Self::new(StatusCode::SERVICE_UNAVAILABLE, "partly-applied", message).hint("apply it again")
-            }
+            Error::Refused(_) => Self::new(StatusCode::FORBIDDEN, "not-allowed", message),
             Error::Full { .. } => Self::new(StatusCode::INSUFFICIENT_STORAGE, "store-full", message)
                 .hint("delete keys, or raise --store-bytes on all nodes if they have the memory"),
             Error::Level(_) => Self::new(StatusCode::CONFLICT, "feature-level", message),

@@ -4,7 +4,7 @@ use axum::body::Body;
 use axum::extract::rejection::{PathRejection, QueryRejection};
 use axum::extract::{Path, Query, State};
 use axum::http::{HeaderMap, StatusCode};
-use roo_kv::{Key, Op, OpResult, ReadLevel, Revision, Txn};
+use roo_kv::{Key, Op, OpResult, Revision, Txn};
 use roo_proxy::policy::{NamedPolicy, PolicyName};
 use roo_proxy::{RouteDocument, RuleKey};
 use serde::Deserialize;
@@ -16,7 +16,7 @@ use crate::api::{Api, ApiError, Json, Rights, Shared};
 use crate::api::{key, query};
 use crate::features::routes::apply::diff;
 use crate::features::routes::model::{Policy, PolicyChanged, PolicyDetails, PolicyValidation};
-use crate::features::routes::{self, Invalid, StoredPolicy, protections, secrets, value};
+use crate::features::routes::{self, StoredPolicy, literals, prepare, protections, secrets, value};
 use crate::input::text;
 use crate::model::{ErrorDetails, OK, Written};
 use crate::store::keys;
@@ -92,11 +92,11 @@ pub(crate) async fn validate(
     let mut state = api.routes.state();
     let stored = state.policies.get(&name).filter(|_| rights.may_read(key.as_str()));
     let stored = stored.and_then(|stored| stored.parsed.as_ref().ok());
-    let weakens = stored.map(|stored| protections::weakened_policy(stored, &policy)).unwrap_or_default();
-    let before = stored.map(value::policy_document).unwrap_or_default();
-    let changes = diff::fields(&before, &value::policy_document(&policy));
+    let (before, after) = (stored.map(value::policy_document).unwrap_or_default(), value::policy_document(&policy));
+    let weakens = protections::weakened(&before, &after).iter().map(ToString::to_string).collect();
+    let (changes, mut warnings) = (diff::fields(&before, &after), value_warnings(&name, &policy));
     state.table.set_policy(&name, policy);
-    let warnings = closed_warnings(&state, &rights, &state.users(&name));
+    warnings.extend(closed_warnings(&state, &rights, &state.users(&name)));
     Ok(Json(PolicyValidation { ok: OK, name: name.to_string(), weakens, changes, warnings }))
 }
 
@@ -129,26 +129,15 @@ pub(crate) async fn remove(
 
 /// The policy that a write of `body` would store.
 async fn checked(api: &Api, rights: &Rights, name: &PolicyName, body: &[u8]) -> Result<NamedPolicy, ApiError> {
-    let policy = parse(api, &keys::policy(name), body).await?;
-    if policy.bans_clients() {
-        rights.check_ban_settings()?;
-    }
+    let (key, text) = (keys::policy(name), text::decode(body).map_err(bad_policy)?);
+    let stored = route_write::replaced(api, &key, text.as_bytes()).await?;
+    let stored =
+        || value::decode_policy(&api.vault, &key, &stored).as_ref().map(value::policy_document).unwrap_or_default();
+    let policy = prepare::prepare_policy(route_write::writer(rights), text.as_bytes(), Some(&stored))
+        .map_err(|refusal| route_write::refused(rights, "bad-policy", refusal))?;
     route_write::require(api, policy.feature_level())?;
     check_merged_size(&api.routes.state(), name, &policy)?;
     Ok(policy)
-}
-
-async fn parse(api: &Api, key: &Key, body: &[u8]) -> Result<NamedPolicy, ApiError> {
-    let mut text = text::decode(body).map_err(bad_policy)?.into_owned();
-    if let Some(mut document) = secrets::with_placeholders(text.as_bytes()) {
-        let entry = api.store.get(key, ReadLevel::Linearizable).await?;
-        let stored = entry.and_then(|entry| value::decode_policy(&api.vault, key, &entry.value).ok());
-        let stored = stored.as_ref().map(value::policy_document).unwrap_or_default();
-        secrets::fill(&mut document, stored).map_err(bad_policy)?;
-        text = document.to_string();
-    }
-    NamedPolicy::parse_new(text.as_bytes())
-        .map_err(|error| route_write::invalid_document("bad-policy", Invalid::located(error)))
 }
 
 fn check_merged_size(state: &routes::State, name: &PolicyName, policy: &NamedPolicy) -> Result<(), ApiError> {
@@ -190,7 +179,21 @@ async fn write(
 /// The response to a write, with a warning for each route that is closed now.
 fn written(state: &routes::State, rights: &Rights, name: &PolicyName, revision: Revision) -> PolicyChanged {
     let users = state.users(name);
-    PolicyChanged { written: Written::new(revision, closed_warnings(state, rights, &users)), used_by: users.len() }
+    let policy = state
+        .policies
+        .get(name)
+        .filter(|stored| stored.revision == revision)
+        .and_then(|stored| stored.parsed.as_ref().ok());
+    let mut warnings = policy.map(|policy| value_warnings(name, policy)).unwrap_or_default();
+    warnings.extend(closed_warnings(state, rights, &users));
+    PolicyChanged { written: Written::new(revision, warnings), used_by: users.len() }
+}
+
+fn value_warnings(name: &PolicyName, policy: &NamedPolicy) -> Vec<String> {
+    literals::in_document(&value::policy_document(policy))
+        .iter()
+        .map(|warning| format!("policy {name} {warning}"))
+        .collect()
 }
 
 fn closed_warnings(state: &routes::State, rights: &Rights, users: &[&Key]) -> Vec<String> {

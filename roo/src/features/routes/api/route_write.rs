@@ -9,7 +9,8 @@ use roo_proxy::{RouteDocument, RuleKey, fields};
 
 use crate::api::{Api, ApiError, Rights};
 use crate::features::routes::history::{self, Author};
-use crate::features::routes::{self, Invalid, level, secrets, value};
+use crate::features::routes::prepare::Refusal;
+use crate::features::routes::{self, Invalid, Prepared, Writer, level, secrets, value};
 use crate::input::text;
 use crate::model::ErrorDetails;
 use crate::store::keys;
@@ -17,9 +18,7 @@ use crate::store::keys;
 /// The value to store for a write to `key`. Other keys than routes keep their value, and so does a route without secrets
 /// that is in UTF-8.
 pub(crate) async fn prepare(api: &Api, rights: &Rights, key: &Key, value: Bytes) -> Result<Bytes, ApiError> {
-    let Some(rule) = keys::rule_of(key.as_str()) else { return Ok(value) };
-    let (route, value) = validate(api, rights, &rule, value).await?;
-    stored_value(api, key, &route, value)
+    Ok(prepare_measured(api, rights, key, value).await?.0)
 }
 
 /// As [`prepare`], with the memory that the route's regular expressions take on every node.
@@ -30,56 +29,51 @@ pub(crate) async fn prepare_measured(
     value: Bytes,
 ) -> Result<(Bytes, usize), ApiError> {
     let Some(rule) = keys::rule_of(key.as_str()) else { return Ok((value, 0)) };
-    let (route, value) = validate(api, rights, &rule, value).await?;
-    let (_, regex_bytes) = RouteDocument::parse_measured(&value);
-    Ok((stored_value(api, key, &route, value)?, regex_bytes))
+    let (prepared, text, regex_bytes) = validate(api, rights, &rule, value).await?;
+    Ok((prepared.seal(&api.vault, key, Some(text))?, regex_bytes))
 }
 
-fn stored_value(api: &Api, key: &Key, route: &RouteDocument, text: Bytes) -> Result<Bytes, ApiError> {
-    if route.has_secrets() { Ok(value::encode(&api.vault, key, route)?) } else { Ok(text) }
-}
-
-/// The route that a write of `value` would store, and its text.
-pub(crate) async fn validate(
+/// The route that a write of `value` would store, its text in UTF-8, and the size of its regular expressions.
+pub(super) async fn validate(
     api: &Api,
     rights: &Rights,
     rule: &RuleKey,
     mut value: Bytes,
-) -> Result<(RouteDocument, Bytes), ApiError> {
-    if let Some(reason) = api.routes.state().reserved(rule) {
+) -> Result<(Prepared, Bytes, usize), ApiError> {
+    let (state, key) = (api.routes.state(), keys::rule(rule));
+    if let Some(reason) = state.reserved(rule) {
         return Err(ApiError::new(StatusCode::CONFLICT, "reserved-host", reason).hint("use another host name"));
     }
     let decoded = text::decode(&value).ok().filter(|text| text.as_bytes() != value.trim_ascii_end());
     if let Some(text) = decoded.filter(|_| RouteDocument::parse_new(&value).is_err()).map(Cow::into_owned) {
         value = text.into();
     }
-    if let Some(mut document) = secrets::with_placeholders(&value) {
-        let key = keys::rule(rule);
-        let entry = api.store.get(&key, ReadLevel::Linearizable).await?;
-        let stored = entry.and_then(|entry| value::decode(&api.vault, &key, &entry.value).ok());
-        secrets::fill(&mut document, stored.as_ref().map(value::document).unwrap_or_default()).map_err(bad_route)?;
-        value = document.to_string().into();
-    }
-    let route = check(rights, rule, &value)?;
-    require(api, level::needed(rule, &route))?;
-    super::policies::check_new_user(&api.routes.state(), rule, &route)?;
-    Ok((route, value))
+    let stored = replaced(api, &key, &value).await?;
+    let stored = || value::decode(&api.vault, &key, &stored).as_ref().map(value::document).unwrap_or_default();
+    let mut regex_bytes = 0;
+    let route = routes::prepare::parse(&value, Some(&stored), &mut regex_bytes)?;
+    let prepared =
+        routes::prepare(writer(rights), rule, route).map_err(|refusal| refused(rights, "bad-route", refusal))?;
+    require(api, prepared.level)?;
+    super::policies::check_new_user(&state, rule, &prepared.route)?;
+    Ok((prepared, value, regex_bytes))
 }
 
-fn check(rights: &Rights, rule: &RuleKey, value: &[u8]) -> Result<RouteDocument, ApiError> {
-    let route = routes::validate(rule, value)?;
-    if route.source.as_deref().is_some_and(value::is_from_labels) {
-        return Err(bad_route("`source` says that a label wrote this route")
-            .hint("leave `source` out: Roo removes routes from labels when their service is gone"));
+/// The stored value that a write of `text` replaces, or nothing. It is the newest one if its secrets are to be kept.
+pub(super) async fn replaced(api: &Api, key: &Key, text: &[u8]) -> Result<Bytes, ApiError> {
+    let level = if secrets::with_placeholders(text).is_some() { ReadLevel::Linearizable } else { ReadLevel::Stale };
+    Ok(api.store.get(key, level).await?.map(|entry| entry.value).unwrap_or_default())
+}
+
+pub(super) fn writer(rights: &Rights) -> Writer {
+    if rights.admin { Writer::Admin } else { Writer::Scoped }
+}
+
+pub(super) fn refused(rights: &Rights, code: &'static str, refusal: Refusal) -> ApiError {
+    match refusal {
+        Refusal::Invalid(invalid) => invalid_document(code, invalid),
+        Refusal::AdminOnly(field) => rights.admin_only(field.path()),
     }
-    // Such a route leads where no other may.
-    if !route.allow_addresses.is_empty() {
-        rights.check_allow_addresses()?;
-    }
-    if route.bans_clients() {
-        rights.check_ban_settings()?;
-    }
-    Ok(route)
 }
 
 pub(crate) fn require_level(api: &Api) -> Result<(), ApiError> {
@@ -129,10 +123,6 @@ pub(crate) async fn warnings(api: &Api, rights: &Rights, written: &[&Key], revis
     warnings
 }
 
-fn bad_route(error: impl ToString) -> ApiError {
-    ApiError::bad_request("bad-route", error.to_string())
-}
-
 impl From<Invalid> for ApiError {
     fn from(invalid: Invalid) -> Self {
         invalid_document("bad-route", invalid)
@@ -149,34 +139,5 @@ pub(crate) fn invalid_document(code: &'static str, Invalid { field, message, hin
 impl From<SealError> for ApiError {
     fn from(error: SealError) -> Self {
         Self::new(StatusCode::INTERNAL_SERVER_ERROR, "internal", format!("cannot encrypt the value: {error}"))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::api::Scope;
-
-    fn refusal(rights: &Rights, rule: &str, value: &str) -> Option<&'static str> {
-        check(rights, &rule.parse().expect("a rule"), value.as_bytes()).err().map(|error| error.code)
-    }
-
-    #[test]
-    fn allow_addresses_is_for_administrators() {
-        let exempt = r#"{"to": "http://a", "allow_addresses": ["169.254.0.0/16"]}"#;
-        let writer = Rights::within("ci", Scope::All, Scope::All);
-        assert_eq!(refusal(&writer, "a.example:http", exempt), Some("not-allowed"));
-        assert_eq!(refusal(&writer, "a.example:http", r#"{"to": "http://a"}"#), None);
-        assert_eq!(refusal(&Rights::all("ops"), "a.example:http", exempt), None);
-    }
-
-    #[test]
-    fn tls_settings_belong_to_the_root_rule_of_an_https_origin() {
-        for field in [r#""client_tls": {"min_version": "1.3"}"#, r#""certificate_key": "p384""#] {
-            let value = format!(r#"{{"to": "http://a", {field}}}"#);
-            let rules = ["a.example:https", "a.example:http", "a.example:https/api/", "a.example:https/;beta"];
-            let refused = rules.map(|rule| refusal(&Rights::root(), rule, &value).is_some());
-            assert_eq!(refused, [false, true, true, true], "{field}");
-        }
     }
 }

@@ -20,7 +20,7 @@ use crate::features::monitor::status::{STATES, Statuses};
 use crate::features::monitor::traffic::Ranking;
 use crate::features::routes::apply::diff;
 use crate::features::routes::model::{Route, RouteDetails, Validation};
-use crate::features::routes::protections::{self, Protections};
+use crate::features::routes::protections::{self, Loss};
 use crate::features::routes::{self, Stored, secrets, value};
 use crate::model::OK;
 use crate::store::keys;
@@ -200,17 +200,19 @@ pub(crate) async fn validate(
     let rule = rule_in(path)?;
     let key = keys::rule(&rule);
     rights.check_write(key.as_str())?;
-    let (route, _) = route_write::validate(&api, &rights, &rule, body.to_vec().into()).await?;
+    let route = route_write::validate(&api, &rights, &rule, body.to_vec().into()).await?.0.route;
     let document = secrets::redacted(value::document(&route));
     let mut state = api.routes.state();
     let stored = state.routes.get(&key).filter(|_| rights.may_read(key.as_str())).and_then(Stored::route);
     let before = stored.map(value::document).unwrap_or_default();
-    let loses = Protections(&before).lost_in(&Protections(&document));
+    let dropped = |loss| if let Loss::Dropped(what) = loss { Some(what) } else { None };
+    let loses = protections::weakened(&before, &document).into_iter().filter_map(dropped).collect();
     let changes = diff::fields(&before, &value::document(&route));
     let policy = |name: &PolicyName| {
         state.policies.get(name).filter(|_| rights.may_read(keys::policy(name).as_str()))?.parsed.as_ref().ok()
     };
-    let weakens = stored.map(|stored| protections::weakened(stored, &route, policy)).unwrap_or_default();
+    let weakens = stored.map(|stored| protections::weakened_route(stored, &route, policy));
+    let weakens = weakens.iter().flatten().map(ToString::to_string).collect();
     let files = crate::features::sites::api::warning(&api, &route).map(|warning| format!("route {rule} {warning}"));
     state.table.set_document(&rule, route);
     let warnings = files.into_iter().chain(state.warnings(&rule, |key| rights.may_read(key.as_str()))).collect();

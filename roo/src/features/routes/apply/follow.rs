@@ -22,10 +22,10 @@ use super::wanted::Wanted;
 use super::write::unchanged;
 use super::{Applier, Caller, Error};
 use crate::context::Context;
-use crate::features::routes::RouteBook;
 use crate::features::routes::apply::model::{Applied, ApplyRequest};
 use crate::features::routes::file::{self, RouteFile};
 use crate::features::routes::history::{self, Author};
+use crate::features::routes::{RouteBook, Writer};
 use crate::process::essential;
 use crate::store::keys;
 
@@ -44,7 +44,7 @@ pub(crate) fn check(path: &Path) -> Result<(), String> {
         return Err("standard input cannot be followed; name a file or a directory".to_owned());
     }
     let file = RouteFile::load(&[path.to_owned()])?;
-    Wanted::parse(&file.request(), None).map(drop).map_err(|problems| file.describe(&problems))
+    Wanted::parse(&file.request()).map(drop).map_err(|problems| file.describe(&problems))
 }
 
 /// The file is not applied while `awaits_restore`, since a restore refuses a cluster that has routes.
@@ -165,7 +165,13 @@ impl Follower {
         tracing::info!(%path, changes = changes.len(), unchanged, revision, "--apply: applied the file");
         for warning in losses
             .iter()
-            .map(|loss| loss.replacen(" would lose ", " lost ", 1).replacen(" would be ", " was ", 1))
+            .map(|loss| {
+                loss.replacen(" would lose ", " lost ", 1).replacen(" would be ", " was ", 1).replacen(
+                    " refuses now",
+                    " refused",
+                    1,
+                )
+            })
             .chain(warnings.iter().cloned())
         {
             tracing::warn!(%path, "--apply: {warning}");
@@ -217,6 +223,10 @@ impl Caller for Node {
             via: Some("apply".to_owned()),
             time: Some(history::now()),
         }
+    }
+
+    fn writer(&self) -> Writer {
+        Writer::Admin
     }
 
     fn precondition(&self) -> Option<(Key, Revision)> {

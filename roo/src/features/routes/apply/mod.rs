@@ -2,6 +2,8 @@
 //!
 //! A route belongs to the set in its `source`. A policy has no such field, so [`keys::policy_set`] names its set.
 
+#[cfg(test)]
+mod apply_test;
 mod current;
 pub(crate) mod diff;
 mod export;
@@ -19,8 +21,9 @@ use roo_proxy::policy::PolicyName;
 
 use self::current::Current;
 use self::plan::Plan;
-use super::RouteBook;
 use super::history::Author;
+use super::prepare::Refusal;
+use super::{RouteBook, Writer};
 use crate::features::routes::apply::model::{Applied, ApplyRequest, EntryProblem};
 use crate::input::quote;
 use crate::model::OK;
@@ -49,6 +52,8 @@ pub(crate) struct Applier {
 pub(crate) trait Caller: Send + Sync + 'static {
     fn author(&self) -> Author;
 
+    fn writer(&self) -> Writer;
+
     fn may_read(&self, _: &Key) -> bool {
         true
     }
@@ -62,7 +67,7 @@ pub(crate) trait Caller: Send + Sync + 'static {
         None
     }
 
-    /// Called with the writes to routes and policies before the first is made.
+    /// Called with the writes to routes and policies before they are made.
     fn before_write(&self, _: Vec<Op>) {}
 }
 
@@ -81,8 +86,8 @@ pub(crate) enum Error {
     Contended,
     #[error("the store would have {bytes} bytes, and the limit for API writes is {max}; nothing was changed")]
     Full { bytes: usize, max: usize },
-    #[error("only the first {written} changes were written, in an order that keeps protections: {cause}")]
-    Partial { written: usize, cause: Box<Error> },
+    #[error(transparent)]
+    Refused(Refusal),
     #[error("the node is stopping")]
     Stopping,
     #[error(transparent)]
@@ -111,36 +116,33 @@ impl Applier {
         let turn = self.routes.applying.clone().lock_owned().await;
         let task = tokio::spawn(async move {
             let _turn = turn;
-            let (mut waited, mut written, mut plans) = (Duration::ZERO, 0, 0);
+            let (mut waited, mut plans) = (Duration::ZERO, 0);
             loop {
-                match applier.attempt(&request, &caller, &mut written, &mut plans).await {
+                match applier.attempt(&request, &caller, &mut plans).await {
                     Ok(Some(applied)) => return Ok(applied),
                     Ok(None) if waited < CONTENTION_TIMEOUT && plans < PLANS_MAX => {
                         let pause = Duration::from_millis(fastrand::u64(20..200));
                         waited += pause;
                         tokio::time::sleep(pause).await;
                     }
-                    failed => {
-                        let cause = failed.err().unwrap_or(Error::Contended);
-                        return Err(if written == 0 { cause } else { Error::Partial { written, cause: cause.into() } });
-                    }
+                    failed => return Err(failed.err().unwrap_or(Error::Contended)),
                 }
             }
         });
         task.await.map_err(|_| Error::Stopping)?
     }
 
-    /// `None` if another write came in between. It counts the changes that are `written`, and its `plans`.
+    /// `None` if another write came in between. It counts its `plans`.
     async fn attempt(
         &self,
         request: &Arc<ApplyRequest>,
         caller: &Arc<dyn Caller>,
-        written: &mut usize,
         plans: &mut usize,
     ) -> Result<Option<Applied>, Error> {
         let name = set_name(request.name.as_deref())?;
         // Before the entries, so that it differs if another apply writes while they are read.
         let last = self.store.get(&keys::last_apply(), ReadLevel::Linearizable).await?;
+        // A node of feature level 3 writes a large apply in parts, and holds this key with a lease meanwhile.
         if last.as_ref().is_some_and(|entry| entry.lease.is_some()) {
             return Ok(None);
         }
@@ -169,7 +171,7 @@ impl Applier {
                 }
             }
             let seen = last.map(|entry| entry.mod_revision);
-            let Some(last) = self.write(&steps, seen, &**caller, written).await? else { return Ok(None) };
+            let Some(last) = self.write(&steps, seen, &**caller).await? else { return Ok(None) };
             revision = Some(last.0);
         }
         let changes = steps.into_iter().map(|step| step.change).collect();

@@ -13,15 +13,14 @@ use super::{Caller, Error, SOURCE_PREFIX, diff};
 use crate::features::routes::apply::model::EntryKind::{Policy, Route};
 use crate::features::routes::apply::model::{ApplyRequest, EntryChange, EntryKind, EntryProblem};
 use crate::features::routes::file::ERRORS_MAX;
-use crate::features::routes::protections::Protections;
-use crate::features::routes::{self, State, Stored, level, value};
+use crate::features::routes::protections::{Loss, Protections, weakened};
+use crate::features::routes::{self, Prepared, State, Stored, literals, value};
 use crate::store::keys;
 
 const WARNINGS_MAX: usize = 100;
 
 #[derive(Default)]
 pub(super) struct Plan {
-    /// In the order of writing.
     pub(super) steps: Vec<Step>,
     pub(super) unchanged: usize,
     pub(super) losses: Vec<String>,
@@ -38,19 +37,6 @@ pub(super) struct Step {
     pub(super) seen: Option<Revision>,
     /// The first is on `key`.
     pub(super) ops: Vec<Op>,
-    phase: Phase,
-}
-
-/// The order that keeps protections in place between the transactions of a large apply.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Phase {
-    Policy,
-    ProtectedRoute,
-    WeakenedPolicy,
-    OpenRoute,
-    RemovedOpenRoute,
-    RemovedProtectedRoute,
-    RemovedPolicy,
 }
 
 type Policies = BTreeMap<PolicyName, NamedPolicy>;
@@ -81,7 +67,7 @@ pub(super) fn plan(
     state: State,
     caller: &dyn Caller,
 ) -> Result<Plan, Error> {
-    let wanted = Wanted::parse(request, Some(&|key| current.document(key))).map_err(Error::Invalid)?;
+    let wanted = Wanted::parse_for(caller.writer(), request, Some(&|key| current.document(key)))?;
     let policies: Policies =
         current.policies.keys().filter_map(|name| Some((name.clone(), current.policy(name)?))).collect();
     let mut planner = Planner {
@@ -118,13 +104,12 @@ impl Planner<'_> {
             };
             let old = current.document(key);
             let protections = Protections(&old).names().join(", ");
-            let phase = if protections.is_empty() { Phase::RemovedOpenRoute } else { Phase::RemovedProtectedRoute };
             if !protections.is_empty() {
                 self.plan.losses.push(format!("route {rule} would be removed with its protection: {protections}"));
             }
             let change = change(Route, &rule, "remove", &old, &Value::Null);
             let ops = vec![Op::Delete { key: key.clone() }];
-            self.plan.steps.push(Step { change, key: key.clone(), seen: Some(entry.mod_revision), ops, phase });
+            self.plan.steps.push(Step { change, key: key.clone(), seen: Some(entry.mod_revision), ops });
             self.state.table.remove_rule(&rule);
             self.rules.push(rule);
         }
@@ -141,7 +126,8 @@ impl Planner<'_> {
     fn plan_policies(&mut self, wanted: &Wanted<'_>, remaining: &[Key]) -> Result<(), Error> {
         let current = self.current;
         let others = std::cell::LazyCell::new(|| count_users(remaining.iter().filter_map(|key| current.route(key))));
-        let listed = std::cell::LazyCell::new(|| count_users(wanted.routes.values().map(|(.., route)| route)));
+        let listed =
+            std::cell::LazyCell::new(|| count_users(wanted.routes.values().map(|(.., prepared)| &prepared.route)));
         let users = |counts: &BTreeMap<PolicyName, usize>, name: &PolicyName| counts.get(name).copied().unwrap_or(0);
         for (name, (written, policy)) in &wanted.policies {
             let (key, seen) = (keys::policy(name), current.policies.get(name).map(|entry| entry.mod_revision));
@@ -154,15 +140,17 @@ impl Planner<'_> {
                 self.conflicts.push(wanted::problem(Policy, written, invalid));
             }
             let (old, new) = (current.document(&key), value::policy_document(policy));
-            let lost = Protections(&old).lost_in(&Protections(&new));
             // Listed routes are compared with their policies merged in.
             if users(&others, name) > 0 {
-                self.plan.losses.extend(lost.iter().map(|lost| format!("policy {name} would lose {lost}")));
+                let lost = weakened(&old, &new).into_iter().filter(Loss::needs_consent);
+                self.plan.losses.extend(lost.map(|loss| format!("policy {name} {loss}")));
             }
+            self.plan
+                .warnings
+                .extend(literals::in_document(&new).iter().map(|warning| format!("policy {name} {warning}")));
             let sealed = current.vault.seal(&key, policy.to_json().as_bytes())?;
             let ops = vec![put(key.clone(), sealed), put(keys::policy_set(name), self.set.to_owned().into())];
-            let phase = if lost.is_empty() { Phase::Policy } else { Phase::WeakenedPolicy };
-            self.plan.steps.push(Step { change: change(Policy, name, action, &old, &new), key, seen, ops, phase });
+            self.plan.steps.push(Step { change: change(Policy, name, action, &old, &new), key, seen, ops });
             self.plan.level = self.plan.level.max(policy.feature_level());
             self.policies_after.insert(name.clone(), policy.clone());
             self.state.table.set_policy(name, policy.clone());
@@ -178,13 +166,7 @@ impl Planner<'_> {
             }
             let change = change(Policy, name, "remove", &current.document(&key), &Value::Null);
             let ops = vec![Op::Delete { key: key.clone() }, Op::Delete { key: keys::policy_set(name) }];
-            self.plan.steps.push(Step {
-                change,
-                key,
-                seen: Some(entry.mod_revision),
-                ops,
-                phase: Phase::RemovedPolicy,
-            });
+            self.plan.steps.push(Step { change, key, seen: Some(entry.mod_revision), ops });
         }
         // Before the routes are planned, each with a copy of its policies.
         for (name, count) in listed.iter() {
@@ -199,15 +181,16 @@ impl Planner<'_> {
         Ok(())
     }
 
-    fn plan_route(&mut self, key: Key, name: &str, rule: RuleKey, mut route: RouteDocument) -> Result<(), Error> {
+    fn plan_route(&mut self, key: Key, name: &str, rule: RuleKey, mut prepared: Prepared) -> Result<(), Error> {
         if let Some(reason) = self.state.reserved(&rule) {
             self.conflicts.push(EntryProblem::new(Route, name, reason));
             return Ok(());
         }
-        route.source = Some(format!("{SOURCE_PREFIX}{}", self.set));
+        prepared.route.source = Some(format!("{SOURCE_PREFIX}{}", self.set));
+        let route = &prepared.route;
         let (entry, mut before) = (self.current.routes.get(&key), self.current.route(&key));
         before.iter_mut().for_each(|before| before.source.clone_from(&route.source));
-        let action = self.action(Route, name, entry.map(Owner::of_route), before.as_ref() == Some(&route));
+        let action = self.action(Route, name, entry.map(Owner::of_route), before.as_ref() == Some(route));
         let is_changed = |name: &PolicyName| self.policies_before.get(name) != self.policies_after.get(name);
         if action.is_none() && !route.settings().policies.iter().any(is_changed) {
             return Ok(());
@@ -220,24 +203,24 @@ impl Planner<'_> {
                 return Ok(());
             }
         };
-        let (old, new) = (self.current.document(&key), value::document(&route));
+        let (old, new) = (self.current.document(&key), value::document(route));
         // With the policies merged in, a protection that moves to or from a policy is not lost.
         let lost = match before.and_then(|before| before.with_policies(|name| self.policies_before.get(name)).ok()) {
-            Some(before) => Protections(&value::document(&before)).lost_in(&Protections(&value::document(&served))),
+            Some(before) => weakened(&value::document(&before), &value::document(&served)),
             None if entry.is_none() => Vec::new(),
-            None => Protections(&old).lost_in(&Protections(&new)),
+            None => weakened(&old, &new),
         };
-        self.plan.losses.extend(lost.iter().map(|lost| format!("route {rule} would lose {lost}")));
+        self.plan
+            .losses
+            .extend(lost.into_iter().filter(Loss::needs_consent).map(|loss| format!("route {rule} {loss}")));
         let Some(action) = action else { return Ok(()) };
-        let ops = vec![put(key.clone(), value::encode(&self.current.vault, &key, &route)?)];
-        let is_protected = route.restricts_access() || route.client_tls.ca.is_some();
-        let phase = if is_protected { Phase::ProtectedRoute } else { Phase::OpenRoute };
+        let ops = vec![put(key.clone(), prepared.seal(&self.current.vault, &key, None)?)];
         let (change, seen) = (change(Route, &rule, action, &old, &new), entry.map(|entry| entry.mod_revision));
         let (parsed, served) = (Ok((rule.origin.clone(), route.clone())), Some(rule.origin.clone()));
         self.state.routes.insert_mut(key.clone(), Stored { revision: seen.unwrap_or(Revision(0)), parsed, served });
-        self.plan.steps.push(Step { change, key, seen, ops, phase });
-        self.plan.level = self.plan.level.max(level::needed(&rule, &route));
-        self.state.table.set_document(&rule, route);
+        self.plan.steps.push(Step { change, key, seen, ops });
+        self.plan.level = self.plan.level.max(prepared.level);
+        self.state.table.set_document(&rule, prepared.route);
         self.rules.push(rule);
         Ok(())
     }
@@ -282,7 +265,7 @@ impl Planner<'_> {
             conflicts.truncate(ERRORS_MAX);
             return Err(Error::Conflict(conflicts));
         }
-        plan.steps.sort_by_key(|step| step.phase);
+        plan.steps.sort_by_key(|step| step.change.action == "remove");
         let counted = [
             (unlisted, "entries of the set that are no longer listed", "--prune removes them"),
             (manual, "entries that are stored as listed and stay manual", "--adopt adds them to the set"),

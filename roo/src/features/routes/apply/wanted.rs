@@ -4,13 +4,15 @@ use std::collections::BTreeMap;
 
 use roo_kv::Key;
 use roo_proxy::policy::{NamedPolicy, PolicyName};
-use roo_proxy::{RouteDocument, RuleKey, Scheme};
+use roo_proxy::{RuleKey, Scheme};
 use serde_json::{Value, json};
 
+use super::Error;
 use crate::features::routes::apply::model::EntryKind::{Policy, Route};
 use crate::features::routes::apply::model::{ApplyRequest, EntryKind, EntryProblem};
 use crate::features::routes::file::ERRORS_MAX;
-use crate::features::routes::{self, Invalid, secrets};
+use crate::features::routes::prepare::Refusal;
+use crate::features::routes::{Invalid, Prepared, Writer, prepare};
 use crate::input::quote;
 use crate::store::keys;
 
@@ -20,13 +22,12 @@ const REGEX_BYTES_MAX: usize = 64 << 20;
 /// Valid entries, each with its name as it was written.
 #[derive(Default)]
 pub(crate) struct Wanted<'a> {
-    pub(crate) routes: BTreeMap<Key, (&'a str, RuleKey, RouteDocument)>,
+    pub(crate) routes: BTreeMap<Key, (&'a str, RuleKey, Prepared)>,
     pub(crate) policies: BTreeMap<PolicyName, (&'a str, NamedPolicy)>,
     regex_bytes: usize,
 }
 
-/// The stored document under a key, for the secrets that placeholders stand for. Without it, fields with placeholders
-/// are not checked.
+/// The stored document under a key. See [`prepare::Replaced`].
 type Stored<'a> = Option<&'a dyn Fn(&Key) -> Value>;
 
 /// The keys of all entries with a valid name.
@@ -41,15 +42,26 @@ fn rule(name: &str) -> Result<RuleKey, Invalid> {
 }
 
 impl<'a> Wanted<'a> {
-    pub(crate) fn parse(request: &'a ApplyRequest, stored: Stored<'_>) -> Result<Self, Vec<EntryProblem>> {
+    /// With the checks that need no node.
+    pub(crate) fn parse(request: &'a ApplyRequest) -> Result<Self, Vec<EntryProblem>> {
+        // An administrator gets no other error.
+        let problems = |error| if let Error::Invalid(problems) = error { problems } else { Vec::new() };
+        Self::parse_for(Writer::Admin, request, None).map_err(problems)
+    }
+
+    pub(super) fn parse_for(writer: Writer, request: &'a ApplyRequest, stored: Stored<'_>) -> Result<Self, Error> {
         let (mut wanted, mut problems) = (Self::default(), Vec::new());
         let policies = request.policies.iter().map(|entry| (Policy, entry));
         for (kind, (name, value)) in policies.chain(request.routes.iter().map(|entry| (Route, entry))) {
             let added = match kind {
-                Policy => wanted.add_policy(name, value.clone(), stored),
-                Route => wanted.add_route(name, value.clone(), stored),
+                Policy => wanted.add_policy(writer, name, value, stored),
+                Route => wanted.add_route(writer, name, value.clone(), stored),
             };
-            problems.extend(added.err().map(|invalid| problem(kind, name, invalid)));
+            match added {
+                Ok(()) => {}
+                Err(Refusal::Invalid(invalid)) => problems.push(problem(kind, name, invalid)),
+                Err(refusal) => return Err(Error::Refused(refusal)),
+            }
             if wanted.regex_bytes > REGEX_BYTES_MAX {
                 let limit = REGEX_BYTES_MAX >> 20;
                 let fix = "split the set, or use ASCII classes such as [0-9a-z_] instead of \\w";
@@ -62,45 +74,55 @@ impl<'a> Wanted<'a> {
                 break;
             }
         }
-        if problems.is_empty() { Ok(wanted) } else { Err(problems) }
+        if problems.is_empty() { Ok(wanted) } else { Err(Error::Invalid(problems)) }
     }
 
-    fn add_policy(&mut self, written: &'a str, mut document: Value, stored: Stored<'_>) -> Result<(), Invalid> {
+    fn add_policy(
+        &mut self,
+        writer: Writer,
+        written: &'a str,
+        document: &Value,
+        stored: Stored<'_>,
+    ) -> Result<(), Refusal> {
         let name: PolicyName = written.parse().map_err(invalid)?;
         if let Some((first, _)) = self.policies.get(&name) {
-            return Err(invalid(format!("it is the same name as {}; keep one", quote(first))));
+            return Err(invalid(format!("it is the same name as {}; keep one", quote(first))).into());
         }
         if !document.is_object() {
-            return Err(invalid("write its fields as a mapping, such as {compress: true}"));
+            return Err(invalid("write its fields as a mapping, such as {compress: true}").into());
         }
-        fill_secrets(&mut document, &keys::policy(&name), stored)?;
         let text = document.to_string();
         // The fields of a policy are also those of a route.
-        self.regex_bytes += RouteDocument::parse_measured(text.as_bytes()).1;
-        self.policies.insert(name, (written, NamedPolicy::parse_new(text.as_bytes()).map_err(Invalid::located)?));
+        let _ = prepare::parse(text.as_bytes(), None, &mut self.regex_bytes);
+        let replaced = stored.map(|stored| || stored(&keys::policy(&name)));
+        let policy = prepare::prepare_policy(writer, text.as_bytes(), replaced.as_ref().map(|read| read as _))?;
+        self.policies.insert(name, (written, policy));
         Ok(())
     }
 
-    fn add_route(&mut self, written: &'a str, value: Value, stored: Stored<'_>) -> Result<(), Invalid> {
+    fn add_route(&mut self, writer: Writer, written: &'a str, value: Value, stored: Stored<'_>) -> Result<(), Refusal> {
         let rule = rule(written)?;
         let key = keys::rule(&rule);
         if let Some((first, ..)) = self.routes.get(&key) {
-            return Err(invalid(format!("it is the same rule as {}; keep one", quote(first))));
+            return Err(invalid(format!("it is the same rule as {}; keep one", quote(first))).into());
         }
         let mut document = match value {
             Value::Null => {
-                return Err(invalid("it is empty; write a destination such as localhost:3000, or indent its fields"));
+                return Err(
+                    invalid("it is empty; write a destination such as localhost:3000, or indent its fields").into()
+                );
             }
             Value::Object(_) => value,
             to => json!({ "to": to }),
         };
         document.get_mut("to").into_iter().for_each(|to| add_transport(&rule, to));
-        fill_secrets(&mut document, &key, stored)?;
-        let (route, regex_bytes) = RouteDocument::parse_measured(document.to_string().as_bytes());
-        self.regex_bytes += regex_bytes;
-        let route = route.map_err(Invalid::located)?;
-        routes::check(&rule, &route)?;
-        self.routes.insert(key, (written, rule, route));
+        let replaced = stored.map(|stored| || stored(&key));
+        let replaced = replaced.as_ref().map(|read| read as _);
+        let mut route = prepare::parse(document.to_string().as_bytes(), replaced, &mut self.regex_bytes)?;
+        // The set becomes its source.
+        route.source = None;
+        let prepared = prepare(writer, &rule, route)?;
+        self.routes.insert(key, (written, rule, prepared));
         Ok(())
     }
 }
@@ -118,19 +140,6 @@ pub(crate) fn add_transport(rule: &RuleKey, to: &mut Value) {
         Value::Object(weighted) => weighted.get_mut("url").into_iter().for_each(|url| add_transport(rule, url)),
         _ => {}
     }
-}
-
-fn fill_secrets(document: &mut Value, key: &Key, stored: Stored<'_>) -> Result<(), Invalid> {
-    let fields = secrets::fields_with_placeholders(document);
-    let Some(field) = fields.first() else { return Ok(()) };
-    if let Some(stored) = stored {
-        let unknown = |error: secrets::NotStored| Invalid { field: Some(field.path().to_owned()), ..invalid(error) };
-        return secrets::fill(document, stored(key)).map_err(unknown);
-    }
-    if let Some(members) = document.as_object_mut() {
-        members.retain(|name, _| fields.iter().all(|field| field.path().split('.').next() != Some(name)));
-    }
-    Ok(())
 }
 
 fn invalid(message: impl ToString) -> Invalid {

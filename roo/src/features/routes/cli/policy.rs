@@ -119,7 +119,7 @@ async fn add(client: &ClientArgs, args: &AddArgs) -> Result<(), Failure> {
     let mut path = path(name);
     let stdin_is_used = args.flags.reads_stdin() || args.file.as_ref().is_some_and(|file| file.as_os_str() == "-");
     if let (Some(prompt), Some(stored)) = (args.consent.prompt(stdin_is_used).filter(|_| !lost.is_empty()), &stored) {
-        prompt.confirm(&lost.iter().map(|lost| format!("policy {name} would lose {lost}")).collect::<Vec<_>>())?;
+        prompt.confirm(&lost.iter().map(|lost| format!("policy {name} {lost}")).collect::<Vec<_>>())?;
         path = format!("{path}?prev_revision={}", stored.revision);
     }
     let response = client.send(Method::PUT, &path, value.into()).await?;
@@ -127,7 +127,7 @@ async fn add(client: &ClientArgs, args: &AddArgs) -> Result<(), Failure> {
     let action = if stored.is_some() { "replaced" } else { "added" };
     client.done(&response, format_args!("{action} policy {name} (used by {})", output::counted(routes, "route")))?;
     new.iter().flat_map(|new| old.differences_in(new)).for_each(|line| client.report(line));
-    lost.iter().for_each(|lost| output::warn(format_args!("policy {name} no longer has {lost}")));
+    lost.iter().for_each(|lost| output::warn(format_args!("policy {name} {}", lost.as_done())));
     print_warnings(&response);
     Ok(())
 }

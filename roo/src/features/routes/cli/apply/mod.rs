@@ -112,7 +112,7 @@ async fn send(
         let body = response::body(&request);
         // The node would refuse a key in a CA file too, but the API may be plain HTTP.
         if str::from_utf8(&body).is_ok_and(|text| text.contains("PRIVATE KEY")) {
-            Wanted::parse(&request, None).map_err(|problems| Failure::Usage(refusal(&problems)))?;
+            Wanted::parse(&request).map_err(|problems| Failure::Usage(refusal(&problems)))?;
         }
         let (head, body) = args.client.request(Method::POST, "/roo/v1/apply", body).await?;
         if head.status.is_success() {

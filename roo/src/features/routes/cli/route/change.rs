@@ -104,7 +104,7 @@ impl Change {
         let rule = &self.rule;
         match &self.kind {
             Kind::Replace { old, new } => {
-                old.protections_lost_in(new).iter().map(|lost| format!("route {rule} would lose {lost}")).collect()
+                old.protections_lost_in(new).iter().map(|lost| format!("route {rule} {lost}")).collect()
             }
             Kind::Remove(old) if !old.protections().is_empty() => {
                 vec![format!("route {rule} would be removed with its protection: {}", old.protections().join(", "))]
@@ -123,7 +123,7 @@ impl Change {
                 client.report(format_args!("replaced route {rule} -> {}{}", new.target(), suffix(new)));
                 old.differences_in(new).iter().for_each(|line| client.report(line));
                 for lost in old.protections_lost_in(new) {
-                    output::warn(format_args!("route {rule} no longer has {lost}"));
+                    output::warn(format_args!("route {rule} {}", lost.as_done()));
                 }
             }
             Kind::Remove(old) => client.report(format_args!("removed route {rule}{}", suffix(old))),

@@ -9,8 +9,8 @@ use serde_json::Value;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
 use crate::cli::output;
-use crate::features::routes::protections::Protections;
-use crate::features::routes::secrets;
+use crate::features::routes::protections::{Loss, Protections, weakened};
+use crate::features::routes::{secrets, value};
 use crate::input;
 
 /// A route or a named policy in canonical form: settings that have their default value are absent.
@@ -27,10 +27,11 @@ pub(crate) struct Document {
 impl Document {
     /// `None` if `value` is neither a route nor a JSON object. A node of a later release may accept such an object.
     pub(super) fn parse(value: &[u8]) -> Option<Self> {
-        Self::canonical(value).map(Self::new)
+        let new = RouteDocument::parse_new(value).ok().map(|route| value::document(&route));
+        new.or_else(|| Self::canonical(value)).map(Self::new)
     }
 
-    /// The JSON that [`parse`](Self::parse) reads, with its secrets.
+    /// The JSON of a stored route, with its secrets.
     pub(super) fn canonical(value: &[u8]) -> Option<Value> {
         let text = input::text::decode(value).ok()?;
         let text = RouteDocument::parse(text.as_bytes()).map_or(text, |route| route.to_json().into());
@@ -39,7 +40,7 @@ impl Document {
 
     /// As [`parse`](Self::parse), for a named policy.
     pub(crate) fn of_policy(text: &str) -> Option<Self> {
-        let text = NamedPolicy::parse(text.as_bytes()).map_or_else(|_| text.to_owned(), |policy| policy.to_json());
+        let text = NamedPolicy::parse_new(text.as_bytes()).map_or_else(|_| text.to_owned(), |policy| policy.to_json());
         serde_json::from_str(&text).ok().filter(Value::is_object).map(Self::new)
     }
 
@@ -94,9 +95,9 @@ impl Document {
         Protections(&self.json).names()
     }
 
-    /// The protections that this route has and `next` lacks, each with the setting that decides it.
-    pub(crate) fn protections_lost_in(&self, next: &Self) -> Vec<String> {
-        Protections(&self.json).lost_in(&Protections(&next.json))
+    /// What the user must agree to before `next` replaces this document.
+    pub(crate) fn protections_lost_in(&self, next: &Self) -> Vec<Loss> {
+        weakened(&self.json, &next.json).into_iter().filter(Loss::needs_consent).collect()
     }
 }
 
@@ -172,6 +173,7 @@ mod tests {
             (json!({ "auth": { "forward": "http://auth" } }), json!({ "auth": "none" }), "auth.forward"),
             (json!({ "allow_clients": [] }), json!({}), "allow_clients"),
             (json!({ "deny_clients": ["10.0.0.0/8"] }), json!({}), "deny_clients"),
+            (json!({ "allow_clients": "10.0.0.0/8" }), json!({ "allow_clients": "0.0.0.0/0" }), "allow_clients"),
             (json!({ "rate_limit": "10/s" }), json!({}), "rate_limit"),
             (json!({ "max_in_flight": 5 }), json!({}), "max_in_flight"),
             (json!({ "max_body_bytes": 5 }), json!({}), "max_body_bytes"),
@@ -180,7 +182,7 @@ mod tests {
         ] {
             let (strong, weak) = (document(strong), document(weak));
             let lost = strong.protections_lost_in(&weak);
-            assert!(matches!(&lost[..], [one] if one.contains(setting)), "{setting}: {lost:?}");
+            assert!(matches!(&lost[..], [one] if one.to_string().contains(setting)), "{setting}: {lost:?}");
             assert!(weak.protections_lost_in(&strong).is_empty() && strong.protections_lost_in(&strong).is_empty());
         }
     }

@@ -210,7 +210,7 @@ pub(crate) async fn edit(
         }
         let lost = old.protections_lost_in(&new);
         if let Some(prompt) = consent.prompt(false).filter(|_| !lost.is_empty()) {
-            prompt.confirm(&lost.iter().map(|lost| format!("{target} would lose {lost}")).collect::<Vec<_>>())?;
+            prompt.confirm(&lost.iter().map(|lost| format!("{target} {lost}")).collect::<Vec<_>>())?;
         }
         let (head, response) = client.request(Method::PUT, &format!("{}?{query}", target.path()), body.into()).await?;
         if head.status == StatusCode::PRECONDITION_FAILED {
@@ -222,7 +222,7 @@ pub(crate) async fn edit(
         }
         client.done(&response, format_args!("changed {target}"))?;
         old.differences_in(&new).iter().for_each(|line| client.report(line));
-        lost.iter().for_each(|lost| output::warn(format_args!("{target} no longer has {lost}")));
+        lost.iter().for_each(|lost| output::warn(format_args!("{target} {}", lost.as_done())));
         if let Some(set) = source.strip_prefix(SOURCE_PREFIX) {
             output::warn(format_args!("{target} belongs to the set `{set}`; its next apply reverts this change"));
         }

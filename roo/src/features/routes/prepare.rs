@@ -1,0 +1,140 @@
+//! What every route and named policy goes through before it is stored: from the API, a file or labels.
+
+use std::borrow::Cow;
+
+use bytes::Bytes;
+use roo_kv::{Key, SealError};
+use roo_proxy::fields::Field;
+use roo_proxy::policy::NamedPolicy;
+use roo_proxy::{RouteDocument, RuleKey};
+use serde_json::Value;
+
+use super::validate::check;
+use super::{Invalid, level, placeholders, secrets, value};
+use crate::store::vault::Vault;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Writer {
+    /// An administrator's token, or the node's own file.
+    Admin,
+    /// Any other token.
+    Scoped,
+    Labels,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Refusal {
+    #[error(transparent)]
+    Invalid(#[from] Invalid),
+    #[error("only an administrator may write `{}`", .0.path())]
+    AdminOnly(&'static Field),
+}
+
+/// Returns the document that the write replaces, with its secrets, or null. `None` skips the checks that need it.
+pub(crate) type Replaced<'a> = Option<&'a dyn Fn() -> Value>;
+
+/// A route that may be stored.
+#[derive(Debug)]
+pub(crate) struct Prepared {
+    pub(crate) route: RouteDocument,
+    /// The feature level that the cluster needs for it.
+    pub(crate) level: u8,
+}
+
+/// Checks a route that is parsed already.
+pub(crate) fn prepare(writer: Writer, rule: &RuleKey, route: RouteDocument) -> Result<Prepared, Refusal> {
+    check(rule, &route)?;
+    if writer != Writer::Labels && route.source.as_deref().is_some_and(value::is_from_labels) {
+        let hint = "leave `source` out: Roo removes routes from labels when their service is gone";
+        let message = "`source` says that a label wrote this route".to_owned();
+        return Err(Invalid { field: None, message, hint: Some(hint.to_owned()) }.into());
+    }
+    writer.check(|| route.admin_field())?;
+    Ok(Prepared { level: level::needed(rule, &route), route })
+}
+
+/// Parses the text of a route for [`prepare`]. Adds the size of its regular expressions to `regex_bytes`, also if it fails.
+pub(crate) fn parse(text: &[u8], replaced: Replaced<'_>, regex_bytes: &mut usize) -> Result<RouteDocument, Invalid> {
+    let (route, bytes) = RouteDocument::parse_measured(&with_secrets(text, replaced)?);
+    *regex_bytes += bytes;
+    let route = route.map_err(Invalid::located)?;
+    if let Some(replaced) = replaced.filter(|_| route.settings.is_some()) {
+        placeholders::check(&value::document(&route), replaced)?;
+    }
+    Ok(route)
+}
+
+/// [`parse`] and [`prepare`] for a named policy.
+pub(crate) fn prepare_policy(writer: Writer, text: &[u8], replaced: Replaced<'_>) -> Result<NamedPolicy, Refusal> {
+    let policy = NamedPolicy::parse_new(&with_secrets(text, replaced)?).map_err(Invalid::located)?;
+    if let Some(replaced) = replaced {
+        placeholders::check(&value::policy_document(&policy), replaced)?;
+    }
+    writer.check(|| policy.admin_field())?;
+    Ok(policy)
+}
+
+impl Writer {
+    fn check(self, admin_field: impl FnOnce() -> Option<&'static Field>) -> Result<(), Refusal> {
+        (self == Self::Scoped).then(admin_field).flatten().map_or(Ok(()), |field| Err(Refusal::AdminOnly(field)))
+    }
+}
+
+impl Prepared {
+    /// The value to store. That is the user's `text` if it has no secrets and every node reads it as this route.
+    pub(crate) fn seal(&self, vault: &Vault, key: &Key, text: Option<Bytes>) -> Result<Bytes, SealError> {
+        let is_same = |text: &Bytes| RouteDocument::parse(text).is_ok_and(|read| read == self.route);
+        let text = text.filter(|text| !self.route.has_secrets() && is_same(text));
+        text.map_or_else(|| value::encode(vault, key, &self.route), Ok)
+    }
+}
+
+/// Puts the stored secrets in the place of `<redacted>`. Without them, it leaves out the top-level fields that have one.
+fn with_secrets<'a>(text: &'a [u8], replaced: Replaced<'_>) -> Result<Cow<'a, [u8]>, Invalid> {
+    let Some(mut document) = secrets::with_placeholders(text) else { return Ok(text.into()) };
+    let fields = secrets::fields_with_placeholders(&mut document);
+    if let Some(replaced) = replaced {
+        secrets::fill(&mut document, replaced())?;
+    } else if let Some(members) = document.as_object_mut() {
+        members.retain(|name, _| fields.iter().all(|field| field.path().split('.').next() != Some(name)));
+    }
+    Ok(document.to_string().into_bytes().into())
+}
+
+/// The route that an administrator's write of `text` would store, whatever its `source`.
+#[cfg(test)]
+pub(crate) fn validate(rule: &RuleKey, text: &[u8]) -> Result<RouteDocument, Refusal> {
+    Ok(prepare(Writer::Labels, rule, parse(text, None, &mut 0)?)?.route)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn refusal(writer: Writer, rule: &str, fields: &str) -> Option<Refusal> {
+        let route = format!(r#"{{"to": "http://a", {fields}}}"#).parse().expect("a route");
+        prepare(writer, &rule.parse().expect("a rule"), route).err()
+    }
+
+    #[test]
+    fn some_fields_are_not_for_every_writer() {
+        for (fields, expected) in [
+            (r#""allow_addresses": ["192.0.2.0/24"]"#, [false, true, false]),
+            (r#""ban": {"on": 404}"#, [false, true, false]),
+            (r#""source": "docker:shop""#, [true, true, false]),
+            (r#""allow_addresses": []"#, [false; 3]),
+        ] {
+            let writers = [Writer::Admin, Writer::Scoped, Writer::Labels];
+            assert_eq!(writers.map(|writer| refusal(writer, "a.example:http", fields).is_some()), expected, "{fields}");
+        }
+    }
+
+    #[test]
+    fn tls_settings_belong_to_the_root_rule_of_an_https_origin() {
+        for field in [r#""client_tls": {"min_version": "1.3"}"#, r#""certificate_key": "p384""#] {
+            let rules = ["a.example:https", "a.example:http", "a.example:https/api/", "a.example:https/;beta"];
+            let refused = rules.map(|rule| refusal(Writer::Admin, rule, field).is_some());
+            assert_eq!(refused, [false, true, true, true], "{field}");
+        }
+    }
+}
