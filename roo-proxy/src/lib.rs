@@ -43,7 +43,7 @@ pub use config::{AccessFormat, AccessLog, AccessOnly, AccessTo, Config, Limits, 
 pub use control::explain::{Explanation, Forwarding, InstanceState, InstanceView, Rule};
 pub use control::explain_request::{ExplainRequest, RefusalView, RequestExplanation, RuleView};
 pub use control::health::RouteHealth;
-pub use control::inspect::UpstreamView;
+pub use control::inspect::{UpstreamDetails, UpstreamView};
 pub use control::latency::InstanceLatency;
 pub use control::proxy::Proxy;
 pub use control::remote_usage::RemoteUsage;

@@ -200,7 +200,8 @@ impl Sources for Known<'_> {
 }
 
 fn views(upstreams: &Upstreams, group: &Group, now: Instant) -> Vec<InstanceView> {
-    let picked = group.expected(upstreams.balance, upstreams.turn(), |_| true);
+    let picked = group.expected(upstreams.balance, upstreams.turn(), |member| !member.instance.progress.is_stalled());
+    let picked = picked.or_else(|| group.expected(upstreams.balance, upstreams.turn(), |_| true));
     let total: f64 = group.members.iter().map(|member| f64::from(member.share)).sum();
     let mut views = Vec::new();
     for upstream in &upstreams.list {
@@ -294,6 +295,9 @@ fn state(balance: Balance, member: &Member, chosen: Option<Chosen>, now: Instant
         }
         (Some(_), Some(out)) => (InstanceState::Picked, format!("no instance is healthy; {out}")),
         (None, Some(out)) => (InstanceState::Ejected, out),
+        (None, None) if instance.progress.is_stalled() => {
+            (InstanceState::Ejected, "stalled: it leaves requests unanswered while other instances respond".to_owned())
+        }
         (None, None) => match instance.failures() {
             0 => (InstanceState::Ready, String::new()),
             failures => (InstanceState::Ready, format!("has failed {failures} times in a row")),

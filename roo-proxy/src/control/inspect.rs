@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use serde::Serialize;
@@ -25,7 +26,7 @@ pub struct UpstreamView {
     /// One of its addresses.
     pub address: String,
     /// `in`; `ejected`, if requests pass it over; `unhealthy`, until it passes its health checks;
-    /// `stopping`, if it has said so and gets nothing new.
+    /// `stopping`, if it has said so and gets nothing new; `stalled`, while it leaves requests unanswered.
     pub state: &'static str,
     /// Requests of this node whose response is not complete.
     pub active: usize,
@@ -37,6 +38,18 @@ pub struct UpstreamView {
     pub ejections: Option<u32>,
     /// Seconds until it is tried again.
     pub out_seconds: Option<u64>,
+}
+
+/// An instance, with the retries and waits on this node.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct UpstreamDetails {
+    /// The instance.
+    pub view: UpstreamView,
+    /// Attempts on it that failed and were retried, since its route was last changed.
+    pub retried: u64,
+    /// Requests of its route that are queued, or wait for a restart or a replacement task.
+    pub waiting: usize,
 }
 
 /// A worker that is busier than that is left out.
@@ -51,7 +64,7 @@ pub(crate) async fn all_connections(shared: &Shared, limit: usize) -> Vec<Connec
 }
 
 /// The instances of all routes that were asked, at most `limit` of them, with what all workers keep for each.
-pub(crate) async fn all_upstreams(shared: &Shared, limit: usize) -> Vec<UpstreamView> {
+pub(crate) async fn all_upstreams(shared: &Shared, limit: usize) -> Vec<UpstreamDetails> {
     let mut kept: HashMap<Address, usize> = HashMap::new();
     for (address, idle) in ask(shared, |reply| Inquiry::Idle { reply }).await.into_iter().flatten() {
         *kept.entry(address).or_default() += idle;
@@ -61,11 +74,17 @@ pub(crate) async fn all_upstreams(shared: &Shared, limit: usize) -> Vec<Upstream
     for entry in shared.routes.load().entries().chain(&dispatched) {
         for member in entry.upstreams.group().iter().flat_map(|group| &group.members) {
             if views.len() < limit {
-                views.push(upstream(entry, member, &kept, now));
+                views.push(UpstreamDetails {
+                    view: upstream(entry, member, &kept, now),
+                    retried: member.instance.retried.load(Relaxed),
+                    waiting: entry.upstreams.waiting(),
+                });
             }
         }
     }
-    views.sort_by(|a, b| (&a.route, &a.upstream, &a.address).cmp(&(&b.route, &b.upstream, &b.address)));
+    views.sort_by(|UpstreamDetails { view: a, .. }, UpstreamDetails { view: b, .. }| {
+        (&a.route, &a.upstream, &a.address).cmp(&(&b.route, &b.upstream, &b.address))
+    });
     views
 }
 
@@ -76,8 +95,10 @@ pub(super) fn upstream(entry: &Entry, member: &Member, kept: &HashMap<Address, u
         _ if member.stopping => "stopping",
         _ if member.is_unhealthy() => "unhealthy",
         Some(_) => "ejected",
+        None if instance.progress.is_stalled() => "stalled",
         None => "in",
     };
+    let stall = (state == "stalled").then(|| "no-response".to_owned());
     UpstreamView {
         route: entry.origin.clone(),
         upstream: instance.upstream.url.clone(),
@@ -85,7 +106,11 @@ pub(super) fn upstream(entry: &Entry, member: &Member, kept: &HashMap<Address, u
         state,
         active: instance.in_flight(),
         idle: kept.get(&instance.address).copied().unwrap_or_default(),
-        cause: out.and_then(|out| out.cause).map(Cause::reason).or_else(|| instance.health.as_ref()?.problem()),
+        cause: out
+            .and_then(|out| out.cause)
+            .map(Cause::reason)
+            .or(stall)
+            .or_else(|| instance.health.as_ref()?.problem()),
         ejections: out.map(|out| out.ejections),
         out_seconds: out.map(|out| out.left.as_secs()),
     }

@@ -33,7 +33,7 @@ use crate::upstream::affinity::StickyKey;
 use crate::upstream::client_cert::ClientCertificates;
 use crate::worker::inspect::ConnectionView;
 use crate::worker::shared::{Ports, Shared};
-use inspect::UpstreamView;
+use inspect::{UpstreamDetails, UpstreamView};
 
 /// Publishes snapshots to a running proxy. Cheap to clone; calls never wait and never touch live
 /// connections: a request under way ends on the route it started with.
@@ -122,6 +122,11 @@ impl Control {
 
     /// The instances that routes lead to, as far as they were asked, at most `limit`. As [`Control::connections`].
     pub async fn upstreams(&self, limit: usize) -> Vec<UpstreamView> {
+        self.upstream_details(limit).await.into_iter().map(|details| details.view).collect()
+    }
+
+    /// As [`Control::upstreams`], with retries and waiting requests.
+    pub async fn upstream_details(&self, limit: usize) -> Vec<UpstreamDetails> {
         inspect::all_upstreams(&self.0, limit).await
     }
 

@@ -2,7 +2,9 @@
 
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::path::Path;
 use std::rc::Rc;
+use std::time::Duration;
 
 use socket2::SockRef;
 use tokio::io::{AsyncWrite, AsyncWriteExt};
@@ -117,7 +119,7 @@ async fn open(
         }
         Address::Unix(path) => {
             address_filter::unix(path, &worker.shared.config.unix_upstreams).map_err(ConnectError::Forbidden)?;
-            let socket = UnixStream::connect(&**path).await.map_err(ConnectError::Refused)?;
+            let socket = connect_unix(Path::new(&**path)).await.map_err(ConnectError::Refused)?;
             let mut stream = Stream::new(socket, activity.clone());
             announce(&mut stream, upstream, ends).await?;
             UpstreamStream::Unix(stream)
@@ -145,6 +147,18 @@ async fn connect_tcp(address: SocketAddr, unread_max: Option<u32>) -> io::Result
         socket.set_recv_buffer_size(bytes)?;
     }
     socket.connect(address).await
+}
+
+/// A full backlog fails at once with `EAGAIN`, where TCP would retransmit. The caller's deadline ends the loop.
+async fn connect_unix(path: &Path) -> io::Result<UnixStream> {
+    loop {
+        match UnixStream::connect(path).await {
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
+                tokio::time::sleep(Duration::from_millis(fastrand::u64(5..40))).await;
+            }
+            connected => return connected,
+        }
+    }
 }
 
 /// Says whose connection this one stands for, if the route wants that said.

@@ -13,6 +13,7 @@ pub(crate) mod stream;
 pub(crate) mod subrequest;
 mod tunnel;
 mod upload;
+pub(crate) mod wait;
 pub(crate) mod wake;
 
 pub(crate) use edits::{BodyRules, RequestEdits};
@@ -20,6 +21,6 @@ pub(crate) use request::{Outgoing, upgrade_wanted};
 pub(crate) use response::{
     Incoming, client_framing, each_header, header_map, write_connection, write_interim, write_status,
 };
-pub(crate) use send::{Answered, Final, Unanswered, attended, send};
+pub(crate) use send::{Answered, Final, Routed, Unanswered, attended, send};
 pub(crate) use tunnel::{tunnel, tunnel_stream};
-pub(crate) use upload::{Downstream, More, Upload, UploadFault};
+pub(crate) use upload::{Body, Downstream, More, Upload, UploadFault};

@@ -35,6 +35,8 @@ pub(super) fn record(worker: &Worker, entry: &Entry, picked: &Picked, latency: D
     let Some(up) = entry.upstreams.over_hard_limit(instance, picked.chosen, now) else { return false };
     entry.measures().up(up);
     let after = ejections();
-    entry.measures().ejections.increment(u64::from(after > before));
+    if after > before {
+        entry.measures().ejected(&entry.origin, Cause::Slow);
+    }
     after.is_some()
 }

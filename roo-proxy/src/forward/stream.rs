@@ -3,13 +3,14 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::rc::Rc;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use tokio::net::UdpSocket;
 use tokio::time::Instant;
 
 use super::connect::open_within;
-use super::pick::{self, Picked};
+use super::pick::{self, Criteria, Picked};
 use crate::codec::proxy_protocol::Ends;
 use crate::message::failure::Failure;
 use crate::route::stream::Transport;
@@ -21,6 +22,7 @@ use crate::upstream::group::Tried;
 use crate::upstream::instance::{Cause, Instance};
 use crate::upstream::{TRIES, address_filter};
 use crate::worker::Worker;
+use crate::worker::admission::rules::ClientRule;
 
 /// Between attempts while a task is starting or being replaced.
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
@@ -33,9 +35,13 @@ pub(crate) async fn connect(
 ) -> Result<(UpstreamStream, Picked), Failure> {
     let timeout = entry.route.replacement_timeout.unwrap_or(worker.shared.config.timeouts.replacement);
     let deadline = Instant::now() + timeout;
+    let mut successor: Option<Arc<Entry>> = None;
     loop {
+        successor = follow_route(worker, successor.as_deref().unwrap_or(entry), ends.source.ip())?.or(successor);
+        let entry: &Entry = successor.as_deref().unwrap_or(entry);
         let failure = match try_instances(worker, entry, ends).await {
-            Ok(connected) => return Ok(connected),
+            Ok(Some(connected)) => return Ok(connected),
+            Ok(None) => continue,
             Err(failure) => failure,
         };
         let may_wait = failure != Failure::Forbidden && entry.upstreams.is_changing() && Instant::now() < deadline;
@@ -44,30 +50,62 @@ pub(crate) async fn connect(
     }
 }
 
-async fn try_instances(worker: &Rc<Worker>, entry: &Entry, ends: &Ends) -> Result<(UpstreamStream, Picked), Failure> {
+/// Whether the entry's rule was changed or removed.
+fn is_replaced(worker: &Worker, entry: &Entry) -> bool {
+    let routes = worker.shared.routes.load();
+    entry.key.as_ref().is_some_and(|key| routes.entry(key).is_none_or(|current| current.id != entry.id))
+}
+
+/// The route that has replaced `entry`, if any.
+///
+/// # Errors
+///
+/// If the rule is gone, refuses the client, or needs another TLS handshake.
+fn follow_route(worker: &Worker, entry: &Entry, client: IpAddr) -> Result<Option<Arc<Entry>>, Failure> {
+    let Some(key) = entry.key.as_ref().filter(|_| is_replaced(worker, entry)) else { return Ok(None) };
+    let successor = worker.shared.routes.load().entry(key).cloned().ok_or(Failure::NoUpstream)?;
+    let (old, new) = (&entry.route, &successor.route);
+    let is_admitted = new.stream_refusal(Some(client)).is_none()
+        && ClientRule::all_of(new).iter().all(|rule| rule.refusal(&worker.shared.admission, client).is_none())
+        && (new.terminates_tls(), &new.client_tls) == (old.terminates_tls(), &old.client_tls);
+    if is_admitted { Ok(Some(successor)) } else { Err(Failure::NoUpstream) }
+}
+
+/// `None` if the route or the instance was replaced while connecting.
+async fn try_instances(
+    worker: &Rc<Worker>,
+    entry: &Entry,
+    ends: &Ends,
+) -> Result<Option<(UpstreamStream, Picked)>, Failure> {
     let (mut picked, mut tried, mut attempts) = (first(worker, entry).await?, Tried::default(), 0);
     loop {
         let instance = picked.instance().clone();
         let opening = open_within(worker, &instance.upstream, &instance.address, ends, None, deadline(worker, entry));
         let failure = match opening.await {
+            _ if !pick::is_member(worker, entry, &instance) || is_replaced(worker, entry) => return Ok(None),
             Ok((stream, _)) => {
                 report(worker, entry, &picked, None);
-                return Ok((stream, picked));
+                return Ok(Some((stream, picked)));
             }
             Err(ConnectError::Forbidden(why)) => forbidden(worker, entry, &instance, why),
             Err(error) => error.failure(),
         };
         report(worker, entry, &picked, Some(failure));
-        tried[attempts] = Some(instance);
+        tried[attempts] = Some(instance.clone());
         attempts += 1;
-        picked = (attempts < TRIES).then(|| pick::another(worker, entry, &tried)).flatten().ok_or(failure)?;
+        let criteria = Criteria::for_stream(entry.upstreams.turn(), &tried);
+        picked = (attempts < TRIES).then(|| pick::pick(worker, entry, &criteria).ok()).flatten().ok_or(failure)?;
         entry.measures().retries.increment(1);
+        instance.retried.fetch_add(1, Relaxed);
     }
 }
 
 /// A UDP socket that is connected to one instance.
 pub(crate) async fn connect_udp(worker: &Rc<Worker>, entry: &Entry) -> Result<(UdpSocket, Picked), Failure> {
     let picked = first(worker, entry).await?;
+    if is_replaced(worker, entry) {
+        return Err(Failure::NoUpstream);
+    }
     let opening = async {
         let Address::Ip(address) = picked.instance().address else { return Err(Failure::Forbidden) };
         let own = worker.shared.stream_ports.addresses.load_full();
@@ -99,7 +137,7 @@ pub(crate) fn report(worker: &Worker, entry: &Entry, picked: &Picked, failure: O
         Some(failure) => {
             worker.tell(entry, &instance.upstream.url, failure);
             let up = entry.upstreams.failed(instance, picked.chosen, Cause::Unconnected(failure), now);
-            up.inspect(|_| entry.measures().ejections.increment(1))
+            up.inspect(|_| entry.measures().ejected(&entry.origin, Cause::Unconnected(failure)))
         }
     };
     if let Some(up) = up {
@@ -119,10 +157,12 @@ fn forbidden(worker: &Worker, entry: &Entry, instance: &Instance, why: &'static 
 }
 
 async fn first(worker: &Rc<Worker>, entry: &Entry) -> Result<Picked, Failure> {
-    match pick::first(worker, entry) {
-        Some(picked) => Ok(picked),
-        None => pick::awaited(worker, entry, || deadline(worker, entry)).await,
-    }
+    pick::resolve(worker, entry, deadline(worker, entry)).await;
+    let picked = pick::pick(worker, entry, &Criteria::for_stream(entry.upstreams.next_turn(), &Tried::default()));
+    let mut picked = picked.map_err(|_| pick::no_instance(entry))?;
+    // A stream has no response that would end the probe.
+    picked.in_flight.end_probe();
+    Ok(picked)
 }
 
 fn deadline(worker: &Worker, entry: &Entry) -> Instant {

@@ -14,7 +14,7 @@ use http::{HeaderName, HeaderValue, Response, StatusCode, Version};
 use tokio::sync::OnceCell;
 use tokio::time::Instant;
 
-use super::{Answered, Downstream, Final, More, Outgoing, RequestEdits, Unanswered, header_map, send};
+use super::{Answered, Body, Downstream, Final, More, Outgoing, RequestEdits, Routed, Unanswered, header_map, send};
 use crate::codec::proxy_protocol::Ends;
 use crate::codec::{self, Decoder, Fields, Framing, Request, Step};
 use crate::message::failure::Failure;
@@ -159,9 +159,12 @@ impl SubrequestClient {
             began: Instant::now(),
             edits: Some(&edits),
         };
-        send(caller.worker, &outgoing, entry, &mut NoClient(body), None).await.map_err(|unanswered| match unanswered {
+        let routed = Routed { entry, has_changed: &|| false };
+        let mut unsent = Body::untouched(!request.framing.is_empty(), request.is_idempotent());
+        let answered = send(caller.worker, &outgoing, &routed, &mut NoClient(body), &mut unsent, &mut None).await;
+        answered.map_err(|unanswered| match unanswered {
             Unanswered::Failed(failure) => failure,
-            Unanswered::Gone | Unanswered::Intercepted => Failure::Reset,
+            Unanswered::Gone | Unanswered::Intercepted | Unanswered::Rerouted => Failure::Reset,
         })
     }
 }

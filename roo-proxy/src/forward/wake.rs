@@ -82,6 +82,11 @@ pub(crate) fn begin_monitor(found: Arc<Found>) -> Use {
     Use::new(found, |service| &service.monitors)
 }
 
+/// Counts a queued request as load, for autoscaling.
+pub(crate) fn begin_queued(worker: &Worker, entry: &Entry) -> Option<Use> {
+    Some(Use::new(services(worker, entry)?, |service| &service.in_flight))
+}
+
 /// Reports that all instances are over the soft latency limit, so that another one is started.
 pub(crate) fn report_slow(worker: &Worker, entry: &Entry) {
     for service in services(worker, entry).iter().flat_map(|found| &found.services) {

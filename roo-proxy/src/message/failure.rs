@@ -70,6 +70,9 @@ pub(crate) enum Failure {
     /// A policy of the route refused the request.
     #[error("{}", .0.message)]
     Policy(&'static Refusal),
+    /// The service is busy or starting, and the client should try again soon.
+    #[error("{}", .0.message)]
+    Unavailable(&'static Refusal),
 }
 
 /// One way in which a policy refuses requests.
@@ -122,7 +125,7 @@ impl Failure {
             Failure::Tls => "upstream-tls",
             Failure::Timeout => "upstream-timeout",
             Failure::TooManyConnections => "too-many-connections",
-            Failure::Policy(refusal) => refusal.reason,
+            Failure::Policy(refusal) | Failure::Unavailable(refusal) => refusal.reason,
         }
     }
 
@@ -143,7 +146,7 @@ impl Failure {
                 StatusCode::BAD_GATEWAY
             }
             Failure::Timeout => StatusCode::GATEWAY_TIMEOUT,
-            Failure::Policy(refusal) => refusal.status,
+            Failure::Policy(refusal) | Failure::Unavailable(refusal) => refusal.status,
         }
     }
 
@@ -164,7 +167,9 @@ impl Failure {
     /// Seconds after which another try makes sense.
     pub(crate) fn retry_after(self) -> Option<u32> {
         match self {
-            Failure::NoUpstream | Failure::Unresolved | Failure::TooManyConnections => Some(1),
+            Failure::NoUpstream | Failure::Unresolved | Failure::TooManyConnections | Failure::Unavailable(_) => {
+                Some(1)
+            }
             Failure::NoHealthyUpstream { retry_after } => Some(retry_after),
             _ => None,
         }

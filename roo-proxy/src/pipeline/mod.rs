@@ -8,6 +8,7 @@ mod context;
 mod dispatch;
 pub(crate) mod explain;
 mod policies;
+mod reroute;
 mod response;
 mod routing;
 mod run;
@@ -18,6 +19,7 @@ mod streamed_body;
 mod policy_test;
 
 pub(crate) use body::TransformedBody;
+pub(crate) use reroute::{has_route_changed, route_again};
 pub(crate) use routing::{Verdict, check_path, enter_route, failure_reply, judge};
 pub(crate) use run::PolicyRun;
 pub(crate) use streamed_body::StreamedBody;

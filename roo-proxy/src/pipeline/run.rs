@@ -15,7 +15,8 @@ use super::policies::{self, Decision, Policy, Replacement};
 use super::response::ResponseHead;
 use super::routing::Verdict;
 use crate::codec::{self, Fields, Framing, Kind, Request};
-use crate::forward::{Answered, BodyRules, Downstream, Outgoing, RequestEdits, Unanswered, attended, wake};
+use crate::forward::wait::Wait;
+use crate::forward::{Answered, BodyRules, Downstream, Outgoing, RequestEdits, Routed, Unanswered, attended, wake};
 use crate::message::failure::Failure;
 use crate::message::header_edits::{HeaderEdits, is_reserved};
 use crate::message::request_id::{self, RequestId};
@@ -83,6 +84,7 @@ impl<'a> PolicyRun<'a> {
     /// If the request is not to be forwarded. Continue with [`PolicyRun::take_reroute`], then [`PolicyRun::local_reply`].
     pub(crate) async fn on_request<D: Downstream>(
         &mut self,
+        routed: &Routed<'_>,
         record: &mut Record,
         client: &mut D,
     ) -> Result<Option<Rc<BodyRules>>, Unanswered> {
@@ -96,7 +98,13 @@ impl<'a> PolicyRun<'a> {
                     // Suspends the client's timeouts.
                     let _waiting = activity.wait();
                     self.has_waited = true;
-                    attended(client, future).await?
+                    let wait = policy.wait_reason().map(|reason| Wait::begin(routed.entry, reason, &mut record.note));
+                    let decided = attended(client, future).await?;
+                    // A refusal by a guard stands. A wait for the old route's instances says nothing about the new route.
+                    if (decided.is_ok() || wait.is_some()) && (routed.has_changed)() {
+                        return Err(Unanswered::Rerouted);
+                    }
+                    decided
                 }
                 Decision::ReplyToBody(reply) => {
                     let _waiting = activity.wait();
@@ -179,7 +187,7 @@ impl<'a> PolicyRun<'a> {
     ) -> Option<Response<Bytes>> {
         record.authenticated(self.context.user.as_ref());
         let interception = match unanswered {
-            Unanswered::Gone => return None,
+            Unanswered::Gone | Unanswered::Rerouted => return None,
             Unanswered::Failed(failure) => Interception::Reply(self.context.fail(failure)),
             Unanswered::Intercepted => self.interception.take()?,
         };

@@ -10,6 +10,7 @@ use crate::route::{Route, RouteDocument};
 use crate::tls::Asked;
 use crate::upstream::Upstreams;
 use crate::upstream::affinity::{STICKY_PREFIX, stable_hash};
+use crate::upstream::options::Options;
 
 /// A route made ready for requests.
 pub(crate) struct Entry {
@@ -38,7 +39,10 @@ impl Entry {
 
     /// An entry in no table and without metrics, for requests that a policy makes itself.
     pub(crate) fn for_subrequests(origin: Arc<str>, route: Route) -> Entry {
-        Entry { measures: RouteMeasures::none().into(), ..Entry::named(origin, route.into()) }
+        let mut entry = Entry { measures: RouteMeasures::none().into(), ..Entry::named(origin, route.into()) };
+        // Policies have their own fallbacks and short timeouts.
+        entry.upstreams.options.waits_for_restart = false;
+        entry
     }
 
     /// The entry of a service on the dispatch listener. Only the path of `key` matters.
@@ -50,7 +54,7 @@ impl Entry {
         static ID: AtomicU64 = AtomicU64::new(1);
         Entry {
             id: ID.fetch_add(1, Ordering::Relaxed),
-            upstreams: Upstreams::new(&route, origin.clone()),
+            upstreams: Upstreams::new(&route, origin.clone()).with_options(Options::of(&route)),
             origin,
             asked: Asked::new(&route.client_tls),
             route,

@@ -5,6 +5,7 @@ use std::sync::{Arc, OnceLock};
 use metrics::{Counter, Gauge, Histogram};
 
 use crate::upstream::Up;
+use crate::upstream::instance::Cause;
 use crate::upstream::limits::LatencyLimit;
 
 pub(crate) const REQUEST_DURATION: &str = "roo_request_duration_seconds";
@@ -13,16 +14,66 @@ pub(crate) const UPSTREAM_RETRIES: &str = "roo_upstream_retries_total";
 pub(crate) const UPSTREAM_EJECTIONS: &str = "roo_upstream_ejections_total";
 pub(crate) const UPSTREAM_UP: &str = "roo_upstream_up";
 pub(crate) const SLOW_RESPONSES: &str = "roo_slow_responses_total";
+pub(crate) const UPSTREAM_AVOIDED: &str = "roo_upstream_avoided_total";
+pub(crate) const UPSTREAM_WAITS: &str = "roo_upstream_waits_total";
+pub(crate) const UPSTREAM_WAITING: &str = "roo_upstream_waiting_requests";
+
+/// What a request waits for before it gets an instance.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum WaitReason {
+    Queue,
+    Restart,
+    Replacement,
+    Wake,
+}
+
+impl WaitReason {
+    pub(crate) fn as_str(self) -> &'static str {
+        match self {
+            WaitReason::Queue => "queue",
+            WaitReason::Restart => "restart",
+            WaitReason::Replacement => "replacement",
+            WaitReason::Wake => "wake",
+        }
+    }
+}
+
+pub(crate) struct WaitMeasures {
+    pub(crate) total: Counter,
+    pub(crate) waiting: Gauge,
+}
+
+/// The `reason` of [`UPSTREAM_AVOIDED`].
+#[derive(Clone, Copy)]
+enum Avoidance {
+    Stalled,
+    Connect,
+    NoResponse,
+    Status,
+    Latency,
+}
+
+impl Avoidance {
+    const NAMES: [&str; 5] = ["stalled", "connect", "no-response", "status", "latency"];
+}
+
+/// Handles by reason, each registered when it is first used.
+#[derive(Default)]
+struct ByReason {
+    waits: [OnceLock<WaitMeasures>; 4],
+    avoided: [OnceLock<Counter>; Avoidance::NAMES.len()],
+}
 
 /// The handles of one route, registered when it serves its first request.
 pub(crate) struct RouteMeasures {
     pub(crate) duration: Histogram,
     pub(crate) upstream_duration: Histogram,
     pub(crate) retries: Counter,
-    pub(crate) ejections: Counter,
+    ejections: Counter,
     up: Gauge,
     /// By limit, registered by the first response over it.
     slow: [OnceLock<Counter>; 2],
+    by_reason: OnceLock<Box<ByReason>>,
 }
 
 impl RouteMeasures {
@@ -34,6 +85,7 @@ impl RouteMeasures {
             ejections: metrics::counter!(UPSTREAM_EJECTIONS, "route" => origin.clone()),
             up: metrics::gauge!(UPSTREAM_UP, "route" => origin.clone()),
             slow: Default::default(),
+            by_reason: OnceLock::new(),
         }
     }
 
@@ -46,6 +98,10 @@ impl RouteMeasures {
             ejections: Counter::noop(),
             up: Gauge::noop(),
             slow: [Counter::noop().into(), Counter::noop().into()],
+            by_reason: OnceLock::from(Box::new(ByReason {
+                waits: std::array::from_fn(|_| WaitMeasures { total: Counter::noop(), waiting: Gauge::noop() }.into()),
+                avoided: std::array::from_fn(|_| Counter::noop().into()),
+            })),
         }
     }
 
@@ -53,6 +109,34 @@ impl RouteMeasures {
     pub(crate) fn slow_response(&self, origin: &Arc<str>, limit: LatencyLimit) {
         let register = || metrics::counter!(SLOW_RESPONSES, "route" => origin.clone(), "limit" => limit.as_str());
         self.slow[limit as usize].get_or_init(register).increment(1);
+    }
+
+    pub(crate) fn waits(&self, origin: &Arc<str>, reason: WaitReason) -> &WaitMeasures {
+        self.by_reason.get_or_init(Box::default).waits[reason as usize].get_or_init(|| WaitMeasures {
+            total: metrics::counter!(UPSTREAM_WAITS, "route" => origin.clone(), "reason" => reason.as_str()),
+            waiting: metrics::gauge!(UPSTREAM_WAITING, "route" => origin.clone(), "reason" => reason.as_str()),
+        })
+    }
+
+    pub(crate) fn stalled(&self, origin: &Arc<str>) {
+        self.avoided(origin, Avoidance::Stalled);
+    }
+
+    pub(crate) fn ejected(&self, origin: &Arc<str>, cause: Cause) {
+        self.ejections.increment(1);
+        let reason = match cause {
+            Cause::Unconnected(_) => Avoidance::Connect,
+            Cause::Unanswered(_) => Avoidance::NoResponse,
+            Cause::Status(_) => Avoidance::Status,
+            Cause::Slow => Avoidance::Latency,
+        };
+        self.avoided(origin, reason);
+    }
+
+    fn avoided(&self, origin: &Arc<str>, reason: Avoidance) {
+        let name = Avoidance::NAMES[reason as usize];
+        let register = || metrics::counter!(UPSTREAM_AVOIDED, "route" => origin.clone(), "reason" => name);
+        self.by_reason.get_or_init(Box::default).avoided[reason as usize].get_or_init(register).increment(1);
     }
 
     /// Who is in has changed.

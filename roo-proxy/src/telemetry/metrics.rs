@@ -12,7 +12,8 @@ use crate::map::Map;
 use crate::route::origin::Scheme;
 use crate::router::Entry;
 use crate::router::metrics::{
-    REQUEST_DURATION, SLOW_RESPONSES, UPSTREAM_DURATION, UPSTREAM_EJECTIONS, UPSTREAM_RETRIES, UPSTREAM_UP,
+    REQUEST_DURATION, SLOW_RESPONSES, UPSTREAM_AVOIDED, UPSTREAM_DURATION, UPSTREAM_EJECTIONS, UPSTREAM_RETRIES,
+    UPSTREAM_UP, UPSTREAM_WAITING, UPSTREAM_WAITS,
 };
 
 const REQUESTS: &str = "roo_requests_total";
@@ -47,6 +48,9 @@ pub(crate) fn describe() {
         "Time from sending a request to receiving the response headers"
     );
     metrics::describe_counter!(UPSTREAM_RETRIES, "Requests retried on another connection");
+    metrics::describe_counter!(UPSTREAM_AVOIDED, "Stalls and ejections of instances, by reason");
+    metrics::describe_counter!(UPSTREAM_WAITS, "Requests that waited for an instance, by reason");
+    metrics::describe_gauge!(UPSTREAM_WAITING, "Requests that wait for an instance, by reason");
     metrics::describe_counter!(UPSTREAM_EJECTIONS, "Instances ejected by passive health checks");
     metrics::describe_gauge!(UPSTREAM_UP, "Instances that accept requests and are neither ejected nor unhealthy");
     metrics::describe_counter!(SLOW_RESPONSES, "Responses over a latency limit, by route and limit");

@@ -1,5 +1,6 @@
 //! What the destinations of a route lead to right now, and who of these is to be asked.
 
+use std::ptr::from_ref;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -228,6 +229,13 @@ impl Group {
         spare.or_else(|| self.balanced(balance, None, turn, &among)).map(|member| (member, Chosen::Panic))
     }
 
+    /// Chooses among some of its members, which are in the group's order.
+    pub(crate) fn balance_among(&self, balance: Balance, turn: usize, among: &[&Member]) -> Option<(&Member, Chosen)> {
+        let is_among = |member: &Member| among.binary_search_by_key(&from_ref(member), |it| from_ref(*it)).is_ok();
+        let member = self.balanced(balance, None, turn, is_among)?;
+        Some((member, if member.instance.is_out() { Chosen::Panic } else { Chosen::Turn }))
+    }
+
     /// `ring` is that of those among which is chosen, if it is known.
     fn balanced(
         &self,
@@ -377,7 +385,7 @@ impl<'a, S: Sources> Found<'a, S> {
         let instance = known.unwrap_or_else(|| {
             let health = || self.sources.health_states().get(&self.upstreams.origin, &upstream.url, &address, self.now);
             let health = self.upstreams.tracks_health().then(health);
-            Arc::new(Instance::new(upstream.clone(), address, health, self.now))
+            Arc::new(Instance::new(upstream.clone(), address, health, &self.upstreams.options, self.now))
         });
         let (Standing { stopping, is_task }, readiness) = (standing, Readiness::Ready(STEPS));
         self.group.members.push(Member {

@@ -12,6 +12,10 @@ use super::affinity::Identity;
 use super::health::Health;
 use super::latency::Latency;
 use super::limits::Slowness;
+use super::options::Options;
+use super::paths::RecentPaths;
+use super::queue::{Line, Queue};
+use super::stall::Progress;
 use crate::message::failure::Failure;
 use crate::route::Ejection;
 
@@ -26,6 +30,18 @@ pub(crate) struct Instance {
     born: Instant,
     /// Requests whose response is not complete.
     in_flight: AtomicUsize,
+    in_flight_max: Option<u32>,
+    queue: Option<Arc<Queue>>,
+    /// Queued requests that no other instance may serve.
+    pub(crate) line: Line,
+    pub(crate) progress: Progress,
+    pub(super) paths: RecentPaths,
+    /// Attempts on it that were followed by a retry.
+    pub(crate) retried: AtomicU64,
+    /// Whether the last connection attempt failed.
+    is_refusing: AtomicBool,
+    /// While a probe is in flight, the age in milliseconds until which it blocks other probes; else zero.
+    probing_until: AtomicU64,
     pub(crate) latency: Latency,
     pub(crate) slowness: Slowness,
     /// Whether it has ever responded to this node.
@@ -90,6 +106,7 @@ impl Instance {
         upstream: Arc<Upstream>,
         address: Address,
         health: Option<Arc<Health>>,
+        options: &Options,
         now: Instant,
     ) -> Instance {
         Instance {
@@ -99,6 +116,14 @@ impl Instance {
             address,
             born: now,
             in_flight: AtomicUsize::new(0),
+            in_flight_max: options.instance_limit,
+            queue: options.queue.clone(),
+            line: Line::default(),
+            progress: Progress::default(),
+            paths: RecentPaths::default(),
+            retried: AtomicU64::new(0),
+            is_refusing: AtomicBool::new(false),
+            probing_until: AtomicU64::new(0),
             latency: Latency::default(),
             slowness: Slowness::default(),
             has_answered: AtomicBool::new(false),
@@ -116,10 +141,34 @@ impl Instance {
         self.in_flight.load(Ordering::Relaxed)
     }
 
-    /// Counts a request until what is returned is dropped.
-    pub(crate) fn begin(self: &Arc<Self>) -> InFlight {
-        self.in_flight.fetch_add(1, Ordering::Relaxed);
-        InFlight(self.clone())
+    /// Counts a request until the result is dropped. `None` if the instance is at its limit.
+    #[inline(always)]
+    pub(crate) fn begin(self: &Arc<Self>) -> Option<InFlight> {
+        match self.in_flight_max {
+            None => self.in_flight.fetch_add(1, Ordering::Relaxed),
+            Some(max) => {
+                let add = |count| (count < max as usize).then_some(count + 1);
+                self.in_flight.fetch_update(Ordering::SeqCst, Ordering::SeqCst, add).ok()?
+            }
+        };
+        Some(InFlight(self.clone(), false))
+    }
+
+    pub(crate) fn has_capacity(&self) -> bool {
+        self.in_flight_max.is_none_or(|max| self.in_flight() < max as usize)
+    }
+
+    /// Records that it has accepted a connection.
+    pub(crate) fn connected(&self) {
+        self.is_refusing.store(false, Ordering::Relaxed);
+    }
+
+    pub(crate) fn is_refusing(&self) -> bool {
+        self.is_refusing.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn is_probing(&self, now: Instant) -> bool {
+        millis(self.age(now)) < self.probing_until.load(Ordering::Relaxed)
     }
 
     /// Whether requests pass it over.
@@ -153,6 +202,7 @@ impl Instance {
         let next = age.saturating_add(millis(PROBE_AGAIN_AFTER));
         until != 0
             && until <= age
+            && !self.is_probing(now)
             && self.out_until.compare_exchange(until, next, Ordering::Relaxed, Ordering::Relaxed).is_ok()
     }
 
@@ -175,6 +225,12 @@ impl Instance {
 
     /// It has failed. Whether it is to be ejected for that, if its neighbours can do without it.
     pub(crate) fn failed(&self, cause: Cause, chosen: Chosen, rules: &Ejection) -> bool {
+        if cause.is_unconnected() {
+            self.is_refusing.store(true, Ordering::Relaxed);
+        }
+        if matches!(cause, Cause::Unconnected(failure) | Cause::Unanswered(failure) if failure != Failure::Timeout) {
+            self.progress.reset();
+        }
         if rules.failures == 0 {
             return false;
         }
@@ -221,16 +277,40 @@ const STARTS_ANY_MOMENT: Duration = Duration::from_millis(200);
 /// A request that finds out may be lost. Another one is sent after this time.
 const PROBE_AGAIN_AFTER: Duration = Duration::from_secs(2);
 
-fn millis(duration: Duration) -> u64 {
+/// A probe blocks the next one for at most this time, since a slow upload can last for ever.
+const PROBE_BLOCKS_MAX: Duration = Duration::from_secs(65);
+
+#[inline(always)]
+pub(super) fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// Counts a request as under way until dropped.
-pub(crate) struct InFlight(pub(crate) Arc<Instance>);
+/// Counts a request as under way until dropped. The flag is set while the request is a probe.
+pub(crate) struct InFlight(pub(crate) Arc<Instance>, bool);
+
+impl InFlight {
+    /// Blocks other probes of the instance until this request has its response or is dropped.
+    #[cold]
+    pub(crate) fn begin_probe(&mut self) {
+        self.1 = true;
+        self.0.probing_until.store(millis(self.0.age(Instant::now()) + PROBE_BLOCKS_MAX), Ordering::Relaxed);
+    }
+
+    #[inline(always)]
+    pub(crate) fn end_probe(&mut self) {
+        if std::mem::take(&mut self.1) {
+            self.0.probing_until.store(0, Ordering::Relaxed);
+        }
+    }
+}
 
 impl Drop for InFlight {
     fn drop(&mut self) {
-        self.0.in_flight.fetch_sub(1, Ordering::Relaxed);
+        self.end_probe();
+        self.0.in_flight.fetch_sub(1, Ordering::SeqCst);
+        if let Some(queue) = &self.0.queue {
+            queue.release();
+        }
     }
 }
 
@@ -248,7 +328,13 @@ mod tests {
     fn instance() -> Arc<Instance> {
         let route: Route = "http://192.0.2.1".parse().unwrap();
         let upstream = Upstreams::new(&route, "shop.test:http".into()).list[0].clone();
-        Arc::new(Instance::new(upstream, Address::Ip(([192, 0, 2, 1], 80).into()), None, Instant::now()))
+        Arc::new(Instance::new(
+            upstream,
+            Address::Ip(([192, 0, 2, 1], 80).into()),
+            None,
+            &Options::default(),
+            Instant::now(),
+        ))
     }
 
     fn fails(instance: &Instance, cause: Cause, chosen: Chosen) -> bool {
@@ -341,6 +427,18 @@ mod tests {
         let (instance, never) = (instance(), Ejection { failures: 0, ..Ejection::default() });
         assert!(!instance.failed(REFUSED, Chosen::Turn, &never));
         assert!(!instance.is_out());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_probe_in_flight_blocks_the_next_one() {
+        let instance = instance();
+        assert!(fails(&instance, REFUSED, Chosen::Turn));
+        let mut probe = instance.begin().unwrap();
+        probe.begin_probe();
+        tokio::time::advance(60 * SECOND).await;
+        assert!(!instance.try_probe(Instant::now()));
+        drop(probe);
+        assert!(instance.try_probe(Instant::now()));
     }
 
     #[test]

@@ -13,10 +13,15 @@ pub(crate) mod instance;
 pub(crate) mod keepalive;
 pub(crate) mod latency;
 pub(crate) mod limits;
+pub(crate) mod options;
+mod outage;
+pub(crate) mod paths;
 pub(crate) mod pool;
+pub(crate) mod queue;
 pub(crate) mod resolver;
 pub(crate) mod retry_budget;
 pub(crate) mod scaled;
+mod stall;
 pub(crate) mod tls;
 
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
@@ -38,6 +43,7 @@ use crate::route::stream::Transport;
 use crate::route::{Balance, Ejection, Route, Weighted};
 use group::{Group, Sources, Tried};
 use instance::{Cause, Chosen, Instance, Out};
+use options::Options;
 use retry_budget::Budget;
 use tls::Profile;
 
@@ -69,10 +75,25 @@ pub(crate) struct Upstreams {
     /// Requests that wait for another task.
     waiting: AtomicUsize,
     scaled: scaled::ScaledCache,
+    pub(crate) options: Options,
+    created: Instant,
+    /// When an instance last responded, by [`Upstreams::clock`]. Kept only if there are several.
+    answered_at: AtomicU64,
+    /// Counts the requests that passed over a stalled or full instance.
+    diverted: AtomicUsize,
+    outage: outage::Outage,
 }
 
-/// A request that waits for another task, until dropped.
+/// Counts a request as waiting until dropped.
 pub(crate) struct Waiting<'a>(&'a AtomicUsize);
+
+impl<'a> Waiting<'a> {
+    /// `None` if `max` requests wait already.
+    fn new(count: &'a AtomicUsize, max: usize) -> Option<Waiting<'a>> {
+        let waiting = Waiting(count);
+        (count.fetch_add(1, Ordering::SeqCst) < max).then_some(waiting)
+    }
+}
 
 impl Drop for Waiting<'_> {
     fn drop(&mut self) {
@@ -131,7 +152,32 @@ impl Upstreams {
             budget: Budget::default(),
             waiting: AtomicUsize::new(0),
             scaled: scaled::ScaledCache::default(),
+            options: Options::default(),
+            created: Instant::now(),
+            answered_at: AtomicU64::new(0),
+            diverted: AtomicUsize::new(0),
+            outage: outage::Outage::default(),
         }
+    }
+
+    pub(crate) fn with_options(self, options: Options) -> Upstreams {
+        Upstreams { options, ..self }
+    }
+
+    /// Milliseconds since the route was created; never zero.
+    #[inline(always)]
+    fn clock(&self, now: Instant) -> u64 {
+        instance::millis(now.saturating_duration_since(self.created)) + 1
+    }
+
+    /// Diverted requests have a rotation of their own, so that the other instances keep their proportions.
+    pub(crate) fn next_diverted_turn(&self) -> usize {
+        self.diverted.fetch_add(1, Ordering::Relaxed)
+    }
+
+    /// Requests that are queued, or wait for a restart or a replacement task.
+    pub(crate) fn waiting(&self) -> usize {
+        self.waiting.load(Ordering::Relaxed) + self.options.queue.as_ref().map_or(0, |queue| queue.waiting())
     }
 
     /// What the destinations led to when a request asked last.
@@ -194,8 +240,7 @@ impl Upstreams {
 
     /// Lets another request wait for that, unless too many do.
     pub(crate) fn wait(&self) -> Option<Waiting<'_>> {
-        let waiting = Waiting(&self.waiting);
-        (self.waiting.fetch_add(1, Ordering::Relaxed) < WAITING_MAX).then_some(waiting)
+        Waiting::new(&self.waiting, WAITING_MAX)
     }
 
     /// Whether another request may be sent again.
@@ -230,7 +275,12 @@ impl Upstreams {
         } else if !cause.is_unconnected() && !self.ejection.may_eject(group.out(), group.taking()) {
             return None;
         }
-        instance.eject(cause, &self.ejection, cause.is_unconnected() && group.is_changing(now), now);
+        let is_starting = cause.is_unconnected() && (group.is_changing(now) || self.is_restarting(now));
+        let was_out = instance.is_out();
+        instance.eject(cause, &self.ejection, is_starting, now);
+        if was_out && is_starting {
+            return None;
+        }
         if let Some(Out { left, cause: Some(cause), ejections }) = instance.out(now) {
             tracing::info!(
                 destination = %instance.upstream.url, address = %instance.address, cause = cause.reason(),

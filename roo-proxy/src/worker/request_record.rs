@@ -197,6 +197,7 @@ impl Record {
             end: self.end,
             began: self.began,
             sent_bytes: self.sent,
+            note: self.note.as_deref(),
         };
         client.worker.live.add(&finished, slot);
     }

@@ -144,7 +144,7 @@ async fn a_pinned_request_leaves_the_probe_of_an_ejected_instance_to_others() {
         "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nb.",
     ])
     .await;
-    let route = serde_json::json!({"to": [a.url(), b.url()], "ejection": {"failures": 1, "backoff": "1ms"}});
+    let route = serde_json::json!({"to": [a.url(), b.url()], "no_status_retry": true, "ejection": {"failures": 1, "backoff": "1ms"}});
     bench.routes(&[("shop.test:http", route.to_string())]);
     let mut anna = Raw::connect(bench.http).await;
     assert_eq!(ask(&mut anna, "/", "Authorization: NTLM abc\r\n").await, "a serves anna.");

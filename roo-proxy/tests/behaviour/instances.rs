@@ -102,7 +102,10 @@ async fn who_fails_again_and_again_is_passed_over() {
     for failing in [502, 503, 504] {
         let ((bad, asked), good) = (answering(failing).await, Upstream::echo("good").await);
         let bench = Bench::start();
-        route(&bench, &json!({ "to": [bad.url(), good.url()], "ejection": { "backoff": "1h", "backoff_max": "1h" } }));
+        route(
+            &bench,
+            &json!({ "to": [bad.url(), good.url()], "no_status_retry": true, "ejection": { "backoff": "1h" } }),
+        );
         let mut failed = 0;
         for _ in 0..30 {
             let response = get(bench.http, "shop.test").await;
@@ -124,7 +127,10 @@ async fn an_answer_in_between_forgives_failures() {
     .await;
     let good = Upstream::echo("good").await;
     let bench = Bench::start();
-    route(&bench, &json!({ "to": [moody.url(), good.url()], "ejection": { "backoff": "1h", "backoff_max": "1h" } }));
+    route(
+        &bench,
+        &json!({ "to": [moody.url(), good.url()], "no_status_retry": true, "ejection": { "backoff": "1h" } }),
+    );
     let mut asked = 0;
     for _ in 0..40 {
         asked += usize::from(who(&bench).await == "moody");
@@ -136,7 +142,7 @@ async fn an_answer_in_between_forgives_failures() {
 async fn no_more_than_the_ceiling_are_out_for_their_answers() {
     let ((one, first), (two, second)) = (answering(503).await, answering(503).await);
     let bench = Bench::start();
-    route(&bench, &json!({ "to": [one.url(), two.url()], "ejection": { "backoff": "1h", "backoff_max": "1h" } }));
+    route(&bench, &json!({ "to": [one.url(), two.url()], "no_status_retry": true, "ejection": { "backoff": "1h" } }));
     for _ in 0..40 {
         let response = get(bench.http, "shop.test").await;
         assert_eq!((status(&response), field(&response, "roo-error")), (503, None));

@@ -41,6 +41,7 @@ mod policy_limits;
 mod ports;
 mod proxy_protocol;
 mod replacement;
+mod resilience;
 mod respond;
 mod routing;
 mod services;

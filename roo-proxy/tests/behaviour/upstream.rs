@@ -166,7 +166,7 @@ impl Upstream {
         Upstream { address: loopback(), connections, task }
     }
 
-    async fn listen_at<H, F>(address: SocketAddr, handler: H) -> Upstream
+    pub(crate) async fn listen_at<H, F>(address: SocketAddr, handler: H) -> Upstream
     where
         H: Fn(TcpStream) -> F + Send + Sync + 'static,
         F: Future<Output = ()> + Send + 'static,

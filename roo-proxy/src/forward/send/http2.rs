@@ -4,7 +4,8 @@ use std::rc::Rc;
 
 use tokio::time::Instant;
 
-use super::{Answered, Attempt, Lost, Missed, Sending, attended, share};
+use super::attempt::{Attempt, Lost};
+use super::{Answered, Missed, Sending, attended};
 use crate::forward::Outgoing;
 use crate::forward::pick::Picked;
 use crate::forward::{Downstream, connect};
@@ -37,20 +38,15 @@ impl Sending<'_> {
         }
         if let Some(turn) = self.worker.links.turn(&key) {
             match self.exchange_http2(turn, &key, picked, client, true).await {
-                Err(Missed::Unsent(_)) => {}
-                Err(Missed::Unheard(failure)) if !self.entry.upstreams.may_retry() => {
-                    return Err(Missed::Over(failure));
-                }
-                Err(Missed::Unheard(_)) => {}
-                done => return done,
+                Err(missed) => self.retry_same_instance(missed, picked)?,
+                answered => return answered,
             }
-            self.repeats();
         }
-        let deadline = share(Instant::now(), self.connect_by(), picked.left);
-        let began = self.note.is_some().then(Instant::now);
+        let began = Instant::now();
+        let deadline = self.connect_deadline(picked, began);
         let turn = match attended(client, self.new_turn(&key, picked, deadline)).await {
             Ok(Ok(turn)) => {
-                self.note_connected(began);
+                self.connected(picked, began)?;
                 turn
             }
             Ok(Err(fault)) => return Err(self.not_connected(picked, &fault)),
@@ -127,7 +123,7 @@ impl Sending<'_> {
                 if exchange.lost().is_some_and(|lost| lost.unprocessed) {
                     // Whatever the method: nobody has seen it. The body must still be there as well.
                     if let Some(kept) = exchange.take_kept() {
-                        self.body = attempt.upload.take_body_behind(kept);
+                        *self.body = attempt.upload.take_body_behind(kept);
                         return Some(Missed::Unsent(Failure::Reset));
                     }
                 }

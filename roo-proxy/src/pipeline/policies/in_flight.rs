@@ -1,52 +1,76 @@
-//! `max_in_flight`: refuses a request with 503 while the route has that many in flight on this node.
+//! `max_in_flight`: queues a request, or refuses it with 503, while the route has that many in flight on this node.
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
-use std::sync::atomic::Ordering::Relaxed;
-
-use http::StatusCode;
+use std::sync::atomic::AtomicU32;
+use std::sync::atomic::Ordering::SeqCst;
+use std::time::Duration;
 
 use super::{Decision, Policy};
-use crate::message::failure::Refusal;
+use crate::forward::wake;
 use crate::pipeline::context::RequestContext;
 use crate::pipeline::explain::Explainer;
+use crate::route::policy::duration_text;
 use crate::router::Entry;
-
-const TOO_MANY: Refusal = Refusal {
-    status: StatusCode::SERVICE_UNAVAILABLE,
-    reason: "too-many-in-flight",
-    message: "too many requests in flight",
-};
+use crate::router::metrics::WaitReason;
+use crate::upstream::queue::{Line, Queue, TOO_MANY};
 
 pub(super) fn compile(entry: &Entry) -> Option<Box<dyn Policy>> {
-    let max = entry.route.settings().max_in_flight?;
-    Some(Box::new(InFlight { max: max.into(), count: Arc::default() }))
+    let (max, queue) = (entry.route.settings().max_in_flight?, entry.upstreams.options.queue.clone());
+    Some(Box::new(InFlight(Arc::new(Limit { max, count: AtomicU32::new(0), queue, line: Line::default() }))))
 }
 
-struct InFlight {
-    max: u64,
-    count: Arc<AtomicU64>,
+struct InFlight(Arc<Limit>);
+
+struct Limit {
+    max: u32,
+    count: AtomicU32,
+    queue: Option<Arc<Queue>>,
+    line: Line,
 }
 
 /// Counts a request until its response or tunnel has ended.
-struct Permit(Arc<AtomicU64>);
+struct Permit(Arc<Limit>);
+
+impl InFlight {
+    fn try_acquire(&self) -> Option<Permit> {
+        self.0.count.fetch_update(SeqCst, SeqCst, |count| (count < self.0.max).then(|| count + 1)).ok()?;
+        Some(Permit(self.0.clone()))
+    }
+}
 
 impl Policy for InFlight {
     fn explain(&self, explainer: &mut Explainer<'_>) {
-        explainer.effect("max_in_flight", format!("503 while {} requests are in flight on this node", self.max));
+        let queued = self.0.queue.as_ref().map(|queue| format!("queued for up to {}", duration_text(queue.timeout())));
+        let effect = queued.as_deref().unwrap_or("503");
+        explainer.effect("max_in_flight", format!("{effect} while {} requests are in flight on this node", self.0.max));
+    }
+
+    fn wait_reason(&self) -> Option<WaitReason> {
+        Some(WaitReason::Queue)
     }
 
     fn on_request<'a>(&'a self, context: &'a mut RequestContext<'_>) -> Decision<'a> {
-        if self.count.fetch_update(Relaxed, Relaxed, |count| (count < self.max).then_some(count + 1)).is_err() {
-            return Decision::Reply(context.refuse(&TOO_MANY));
+        if self.0.line.is_empty()
+            && let Some(permit) = self.try_acquire()
+        {
+            context.keep(permit);
+            return Decision::Continue;
         }
-        context.keep(Permit(self.count.clone()));
-        Decision::Continue
+        let Some(queue) = &self.0.queue else { return Decision::Reply(context.fail(TOO_MANY)) };
+        Decision::Wait(Box::pin(async move {
+            let _load = wake::begin_queued(&context.client.worker, context.entry);
+            let permit = queue.wait(&self.0.line, Duration::ZERO, || self.try_acquire()).await;
+            context.keep(permit.map_err(|failure| context.fail(failure))?);
+            Ok(())
+        }))
     }
 }
 
 impl Drop for Permit {
     fn drop(&mut self) {
-        self.0.fetch_sub(1, Relaxed);
+        self.0.count.fetch_sub(1, SeqCst);
+        if let Some(queue) = &self.0.queue {
+            queue.release();
+        }
     }
 }

@@ -33,6 +33,7 @@ use super::explain::Explainer;
 use super::response::ResponseHead;
 use crate::config::Config;
 use crate::router::Entry;
+use crate::router::metrics::WaitReason;
 
 /// Builds a policy from the settings of a route, or returns `None` if the route does not use it. Runs once per route, on
 /// its first request. It cannot fail: settings are validated when the route is parsed.
@@ -81,6 +82,11 @@ pub(super) trait Policy: Send + Sync {
     /// The request phase. Skipped if an earlier policy has replied.
     fn on_request<'a>(&'a self, _context: &'a mut RequestContext<'_>) -> Decision<'a> {
         Decision::Continue
+    }
+
+    /// Set if this policy's [`Decision::Wait`] is reported as a wait for an instance.
+    fn wait_reason(&self) -> Option<WaitReason> {
+        None
     }
 
     /// Returns a response to send instead of this one. The first policy that returns one wins, and the replacement then

@@ -11,6 +11,7 @@ use crate::message::failure::Refusal;
 use crate::message::local_reply::Form;
 use crate::pipeline::context::{LocalReply, RequestContext};
 use crate::pipeline::explain::Explainer;
+use crate::router::metrics::WaitReason;
 use crate::upstream::scaled::Found;
 
 const STARTING: Refusal =
@@ -32,6 +33,10 @@ pub(in crate::pipeline) struct Wake;
 impl Policy for Wake {
     /// The state of a scaled service is explained with its instances.
     fn explain(&self, _: &mut Explainer<'_>) {}
+
+    fn wait_reason(&self) -> Option<WaitReason> {
+        Some(WaitReason::Wake)
+    }
 
     fn on_request<'a>(&'a self, context: &'a mut RequestContext<'_>) -> Decision<'a> {
         let (worker, entry) = (&context.client.worker, context.entry);

@@ -47,9 +47,15 @@ keys! {
     BAN_PATHS: Vec<String> = "ban.paths";
     BAN_FOR: Duration = "ban.for";
     BAN_DRY_RUN: bool = "ban.dry_run";
+    MAX_IN_FLIGHT_PER_INSTANCE: Option<u32> = "max_in_flight_per_instance";
+    QUEUE_TIMEOUT: Option<Duration> = "queue.timeout";
+    QUEUE_SIZE: u32 = "queue.size";
 
     COMPRESS_TYPES: Option<Vec<String>> = "compress_types";
 
+    IGNORE_STALLS: bool = "ignore_stalls";
+    NO_STATUS_RETRY: bool = "no_status_retry";
+    FAIL_FAST: bool = "fail_fast";
     HEALTH_HEADERS: Vec<(HeaderName, HeaderValue)> = "health.headers";
     MAINTENANCE_RETRY_AFTER: Duration = "maintenance.retry_after";
     ERROR_PAGES_BROWSERS_ONLY: bool = "error_pages.browsers_only";

@@ -82,7 +82,7 @@ fn forwarding() -> Vec<Field> {
             .falls_back_to("60s").with_label("roo.timeout.response").example("5m"),
         row("connect_timeout", TIMEOUT, "longest wait for DNS, TCP and TLS, shared by all attempts")
             .falls_back_to("5s").with_label("roo.timeout.connect").with_stream_label("connect-timeout").on(ALL).example("3s"),
-        row("replacement_timeout", TIMEOUT, "longest wait for a [replacement task](../how-to/swarm.md#rolling-updates)")
+        row("replacement_timeout", TIMEOUT, "longest wait for a [restart](../how-to/load-balancing.md#restarts) or a [replacement task](../how-to/swarm.md#rolling-updates)")
             .falls_back_to("15s").with_label("roo.timeout.replacement").with_stream_label("replacement-timeout").on(HTTP_AND_TCP).example("1m"),
         row("body_timeout", TIMEOUT, "idle timeout of request and response bodies")
             .falls_back_to("60s").with_label("roo.timeout.body").example("10m"),
@@ -331,8 +331,14 @@ fn limits() -> Vec<Field> {
             .read_by(rate_limit::by),
         row("rate_limit.scope", Choice(&["node", "cluster"]), "count on each `node`, or across the `cluster`")
             .falls_back_to("node").with_label("roo.limit.scope").with_flag("rate-scope").value("SCOPE"),
-        row("max_in_flight", COUNT, "requests in flight per node; more get 503")
+        row("max_in_flight", COUNT, "requests in flight per node; more are queued or get 503")
             .with_label("roo.limit.in-flight").merged(Min).limit().confirm_loss("in-flight-limit", "its limit on requests in flight").example("100"),
+        row("max_in_flight_per_instance", COUNT, "requests in flight per instance and node; more go to another instance, are queued or get 503")
+            .merged(Min).since_level(4).example("8"),
+        row("queue", Object, "a [queue](../how-to/load-balancing.md#queue) for requests over `max_in_flight` or `max_in_flight_per_instance`")
+            .short_for("timeout").since_level(4),
+        row("queue.timeout", duration(MILLISECOND, HOUR), "queue requests over an in-flight limit for up to this time").required().example("10s"),
+        row("queue.size", number(1, 1_000_000), "queued requests per node; more get 503").falls_back_to("1024").example("100"),
         row("max_body_bytes", Size, "largest request body, such as `10MB`; larger ones get 413")
             .with_label("roo.limit.body").with_flag("max-body").merged(Min).limit().confirm_loss("body-limit", "its limit on the body size").example("10MB"),
     ]
@@ -386,6 +392,9 @@ fn availability() -> Vec<Field> {
         row("hash_by", Text, "consistent hashing by `client`, `path`, `header:NAME`, `cookie:NAME` or `query:NAME`")
             .if_unset("none; `client` if the balance is `hash`").value("KEY").example("path").example("header:x-key").read_by(affinity::hash_by),
         row("slow_start", duration(MILLISECOND, HOUR), "time until a new or recovered instance has its full share").on(ALL).example("30s"),
+        row("ignore_stalls", Flag, "keep sending requests to a [stalled instance](../how-to/load-balancing.md#stalled-instances)").since_level(4),
+        row("no_status_retry", Flag, "do not [retry](../how-to/load-balancing.md#retries) a `GET` or `HEAD` after 502 or 503").since_level(4),
+        row("fail_fast", Flag, "do not wait for a [restart](../how-to/load-balancing.md#restarts) when all instances refuse connections").since_level(4),
         row("health", Object, "active health checks").short_for("path").with_one_of(&["health.path", "health.tcp", "health.grpc"]).on(ALL)
             .checked_by(health::check),
         row("health.path", Text, "check health by HTTP requests to this path").value("PATH").example("/healthz").read_by(health::path),

@@ -6,6 +6,7 @@ mod relay;
 mod responder;
 mod streamed;
 
+use std::cell::Cell;
 use std::future::poll_fn;
 use std::pin::pin;
 use std::rc::Rc;
@@ -17,12 +18,13 @@ use http::header::ALT_SVC;
 use tokio::time::Instant;
 
 use crate::codec::{Framing, Request};
-use crate::forward::{Answered, Final, Outgoing, Unanswered, send};
+use crate::forward::{Answered, Body, Final, Outgoing, Routed, Unanswered, send};
 use crate::message::failure::Failure;
 use crate::message::request_id::RequestId;
 use crate::net::buffer::consume;
-use crate::pipeline::{PolicyRun, StreamedBody, Verdict, enter_route, failure_reply, judge};
-use crate::router::Entry;
+use crate::pipeline::{
+    PolicyRun, StreamedBody, Verdict, enter_route, failure_reply, has_route_changed, judge, route_again,
+};
 use crate::router::target::Target;
 use crate::telemetry::access_log::End;
 use crate::worker::client::{Client, apart};
@@ -39,6 +41,8 @@ pub(super) async fn serve<D: Responder>(
 ) -> End {
     let mut observed = Observed::begin(client, request);
     let Observed { record, id, .. } = &mut observed;
+    let version = Cell::new(client.worker.shared.routes.version());
+    let mut body = Body::untouched(!request.framing.is_empty(), request.is_idempotent());
     let (mut routed, mut began) = (checked.and_then(|()| judge(client, request, id)), record.began);
     let (reply, closes) = loop {
         let (entry, target) = match routed {
@@ -52,11 +56,18 @@ pub(super) async fn serve<D: Responder>(
         enter_route(record, &entry, request, id);
         let mut run = PolicyRun::start(client, request, (&entry, &target), id);
         let mut exchange = Exchange { client, request, id, record, downstream: &mut *downstream };
+        let has_changed = || has_route_changed(client, request, id, &entry, &version);
+        let route = Routed { entry: &entry, has_changed: &has_changed };
         // Pinned in place: awaiting the future directly would copy it.
-        let Err(unanswered) = pin!(exchange.forward((&entry, &target), began, run.as_deref_mut())).await else {
+        let Err(unanswered) = pin!(exchange.forward((&route, &target), began, &mut body, run.as_deref_mut())).await
+        else {
             return record.end;
         };
         routed = match (&mut run, unanswered) {
+            (_, Unanswered::Rerouted) => {
+                began = Instant::now();
+                route_again(client, request, id, &entry, &version)
+            }
             (Some(run), _) => {
                 let Some(rerouted) = run.take_reroute() else {
                     return apart(|| exchange.send_policy_reply(run, unanswered)).await;
@@ -96,13 +107,14 @@ impl<D: Responder> Exchange<'_, D> {
     /// If no final response has been sent to the client.
     async fn forward(
         &mut self,
-        (entry, target): (&Entry, &Target),
+        (routed, target): (&Routed<'_>, &Target),
         began: Instant,
+        body: &mut Body,
         mut run: Option<&mut PolicyRun<'_>>,
     ) -> Result<(), Unanswered> {
         let (client, request) = (self.client, self.request);
         let body_rules = match &mut run {
-            Some(run) => apart(|| run.on_request(self.record, self.downstream)).await?,
+            Some(run) => apart(|| run.on_request(routed, self.record, self.downstream)).await?,
             None => None,
         };
         self.downstream.begin_forwarding(body_rules);
@@ -115,14 +127,17 @@ impl<D: Responder> Exchange<'_, D> {
         let answered = {
             // Until the response head arrives, only the upstream's timeouts apply.
             let _waiting = client.activity.wait();
-            pin!(send(&client.worker, &outgoing, entry, self.downstream, self.record.note.as_deref_mut())).await
+            pin!(send(&client.worker, &outgoing, routed, self.downstream, body, &mut self.record.note)).await
         };
         self.record.received = self.downstream.received();
         let answered = answered?;
         let place = answered.place;
         self.record.answered(place);
         // The rare cases are boxed to keep this future small.
-        match self.respond(answered, run).inspect_err(|unanswered| unanswered.report(&client.worker, entry, place))? {
+        match self
+            .respond(answered, run)
+            .inspect_err(|unanswered| unanswered.report(&client.worker, routed.entry, place))?
+        {
             Remainder::Flush => poll_fn(|context| self.poll_flush(context)).await,
             Remainder::Relay(relay) => {
                 client.until_banned(request, apart(|| relay.run(&client.worker, self.record, self.downstream))).await

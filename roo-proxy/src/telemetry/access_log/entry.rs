@@ -9,6 +9,7 @@ use tokio::time::Instant;
 
 use crate::message::peer::Peer;
 use crate::message::trace::Trace;
+use crate::router::metrics::WaitReason;
 use crate::tls::ClientTls;
 use crate::upstream::address::Address;
 
@@ -29,6 +30,8 @@ pub(crate) struct Note {
     upstream: Option<(Arc<str>, Address)>,
     /// Connections that were tried before.
     retries: u32,
+    /// The last reason to wait for an instance, and the sum of all such waits.
+    wait: Option<(WaitReason, Duration)>,
     /// How long a connection took, if there had to be a new one.
     connect: Option<Duration>,
     /// From the beginning of the request to the head of the upstream's response.
@@ -45,6 +48,14 @@ impl Note {
     /// The request was sent over another connection before.
     pub(crate) fn repeats(&mut self) {
         self.retries += 1;
+    }
+
+    pub(crate) fn waited(&mut self, reason: WaitReason, time: Duration) {
+        self.wait = Some((reason, self.wait.map_or(time, |(_, before)| before + time)));
+    }
+
+    pub(crate) fn wait(&self) -> Option<(WaitReason, Duration)> {
+        self.wait
     }
 
     /// There is a new connection.

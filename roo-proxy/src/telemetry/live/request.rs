@@ -11,7 +11,7 @@ use crate::codec::Request;
 use crate::config::AccessFormat;
 use crate::message::request_id::RequestId;
 use crate::router::Entry;
-use crate::telemetry::access_log::{End, masked};
+use crate::telemetry::access_log::{End, Note, masked};
 
 const METHOD_BYTES_MAX: usize = 32;
 const HOST_BYTES_MAX: usize = 260;
@@ -50,6 +50,10 @@ pub struct RequestView {
     pub upstream: Option<Arc<str>>,
     /// As in `X-Request-Id`.
     pub request_id: String,
+    /// Attempts after the first.
+    pub retries: u32,
+    /// Why it waited for an instance (`queue`, `restart`, `replacement` or `wake`), and how long.
+    pub wait: Option<(&'static str, Duration)>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -75,6 +79,7 @@ pub(crate) struct Finished<'a> {
     pub(crate) end: End,
     pub(crate) began: Instant,
     pub(crate) sent_bytes: u64,
+    pub(crate) note: Option<&'a Note>,
 }
 
 impl Finished<'_> {
@@ -127,6 +132,8 @@ impl Finished<'_> {
             rule: self.rule().cloned(),
             upstream: upstream.map(|upstream| upstream.url.clone()),
             request_id: self.id.as_str().to_owned(),
+            retries: self.note.map_or(0, Note::retries),
+            wait: self.note.and_then(Note::wait).map(|(reason, time)| (reason.as_str(), time)),
         }
     }
 
@@ -170,6 +177,7 @@ impl<'a> Finished<'a> {
             end: End::Whole,
             began: Instant::now(),
             sent_bytes: 0,
+            note: None,
         }
     }
 }

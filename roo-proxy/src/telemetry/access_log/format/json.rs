@@ -108,6 +108,10 @@ pub(crate) fn line(out: &mut Vec<u8>, note: &Note, summary: &Summary<'_>, clock:
         key(out, "retries");
         number(out, note.retries());
     }
+    if let Some((reason, time)) = note.wait() {
+        known(out, "waited_for", reason.as_str());
+        seconds(out, "wait_seconds", Some(time));
+    }
     if let Some(tls) = summary.tls {
         known(out, "tls", tls.version);
         if !tls.cipher.is_empty() {

@@ -1,0 +1,140 @@
+//! The result of sending a request: a response head, or the reason that there is none.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use crate::codec::{Decoder, Framing, Malformed, Response, repair_response};
+use crate::forward::pick::Picked;
+use crate::forward::upload::Upload;
+use crate::message::failure::Failure;
+use crate::net::buffer::{BUFFER_BYTES, consume};
+use crate::router::Entry;
+use crate::upstream::connection::Connection;
+use crate::worker::Worker;
+
+/// An upstream's response head, at the front of the connection's input, and what is left of the request.
+pub(crate) struct Answered {
+    pub(crate) connection: Box<Connection>,
+    pub(crate) upload: Upload,
+    /// The length of the head.
+    pub(crate) head: usize,
+    /// Which of the route's destinations has answered.
+    pub(crate) place: usize,
+    /// When the head was there.
+    pub(crate) answered: Instant,
+}
+
+/// A final response head, and what it says of the connection.
+pub(crate) struct Final<'a> {
+    pub(crate) response: Response<'a>,
+    pub(crate) framing: Framing,
+    /// Whether the upstream would take another request behind the body.
+    pub(crate) reusable: bool,
+}
+
+impl Answered {
+    /// Counts the request as in flight until the connection is released.
+    #[inline(always)]
+    pub(super) fn served_by(mut self, mut picked: Picked) -> Answered {
+        picked.in_flight.end_probe();
+        self.connection.in_flight = Some(picked.in_flight);
+        self
+    }
+
+    /// The bytes of a response's body if all of it came behind its head and the request is sent: then there is nothing
+    /// left to wait for.
+    pub(crate) fn whole(&self, framing: Framing) -> Option<usize> {
+        let bytes = match framing {
+            Framing::None => 0,
+            Framing::Length(length) => usize::try_from(length).ok()?,
+            Framing::Chunked | Framing::UntilClose => return None,
+        };
+        (self.upload.is_over() && bytes <= (self.connection.input.len() - self.head).min(BUFFER_BYTES / 2))
+            .then_some(bytes)
+    }
+
+    /// Whether an HTTP/2 upstream has ended its stream with the head.
+    #[inline(always)]
+    pub(crate) fn ends_with_head(&mut self) -> bool {
+        self.connection.input.len() == self.head && self.connection.http2().is_some_and(|exchange| exchange.is_at_end())
+    }
+
+    /// Drops a response that a policy replaces. The connection is reused only if the whole body has already arrived.
+    #[cold]
+    pub(crate) fn discard(mut self, worker: &Worker, framing: Framing, reusable: bool) {
+        if let Some(bytes) = self.whole(framing) {
+            consume(&mut self.connection.input, self.head + bytes);
+            worker.release(self.connection, reusable && self.upload.is_complete());
+        }
+    }
+
+    /// The head of the response, which was to `HEAD` or not.
+    ///
+    /// # Errors
+    ///
+    /// If it is not valid, its body has no one end, or it is one that another should follow. Then try
+    /// [`Answered::repair`].
+    #[inline(always)]
+    pub(crate) fn read(&self, to_head: bool) -> Result<Final<'_>, Malformed> {
+        let response = Response::parse(&self.connection.input[..self.head])?;
+        if response.is_interim() {
+            return Err(Malformed("the final response has a 1xx status"));
+        }
+        let (fields, is_http10) = (&response.fields, response.is_http10);
+        let framing = Framing::of_response(fields, is_http10, response.status, to_head)?;
+        if framing == Framing::Chunked {
+            // While the client can still get an error instead of a truncated body.
+            Decoder::check_first_chunk(&self.connection.input[self.head..])?;
+        }
+        let reusable = fields.keeps(is_http10) && framing != Framing::UntilClose;
+        self.connection.kept_for.set(fields.kept_for().map(|seconds| Duration::from_secs(seconds.into())));
+        Ok(Final { response, framing, reusable })
+    }
+
+    /// As [`Answered::read`], after [`Answered::repair`].
+    #[cold]
+    pub(crate) fn read_again(&self, to_head: bool) -> Result<Final<'_>, Failure> {
+        self.read(to_head).map_err(Failure::of_response)
+    }
+
+    /// Rewrites a head that [`Answered::read`] refuses, so that it can be read again. The connection will not be reused.
+    ///
+    /// # Errors
+    ///
+    /// If it has more than one meaning.
+    #[cold]
+    pub(crate) fn repair(&mut self) -> Result<(), Failure> {
+        self.connection.is_irregular = true;
+        self.head = repair_response(&mut self.connection.input).map_err(Failure::of_response)?;
+        Ok(())
+    }
+}
+
+/// Why there is no response head.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Unanswered {
+    /// The client is to be told.
+    Failed(Failure),
+    /// The client has hung up.
+    Gone,
+    /// A policy responds instead of the upstream.
+    Intercepted,
+    /// The request's route changed while it waited. It must pass the policies of the new one.
+    Rerouted,
+}
+
+impl Unanswered {
+    /// Reports a failure of the route's destination at `place`, if that is to blame.
+    pub(crate) fn report(self, worker: &Worker, entry: &Entry, place: usize) {
+        if let Unanswered::Failed(failure) = self {
+            worker.tell(entry, &entry.upstreams.list[place].url, failure);
+        }
+    }
+}
+
+impl From<Failure> for Unanswered {
+    fn from(failure: Failure) -> Unanswered {
+        Unanswered::Failed(failure)
+    }
+}

@@ -1,0 +1,121 @@
+//! The queue step: waits for capacity, a restart or a replacement task, and picks afterwards.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use super::{Sending, Unanswered, attended};
+use crate::forward::Downstream;
+use crate::forward::pick::{self, Picked, Unpicked};
+use crate::forward::wait::Wait;
+use crate::router::metrics::WaitReason;
+use crate::upstream::group::Tried;
+use crate::upstream::instance::Chosen;
+use crate::upstream::queue::TOO_MANY;
+
+/// Between the picks of a held request.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// Whether a held request tries the instance that it has picked. `try_reconnect` limits the rate of attempts in a restart.
+fn ends_hold(reason: WaitReason, chosen: Chosen, is_refusing: bool, try_reconnect: impl FnOnce() -> bool) -> bool {
+    match (reason, chosen) {
+        _ if !is_refusing => true,
+        (WaitReason::Restart, _) => try_reconnect(),
+        (_, chosen) => chosen != Chosen::Panic,
+    }
+}
+
+impl Sending<'_> {
+    /// The first instance for a request that found no healthy one with capacity.
+    pub(super) async fn wait_for_first<D: Downstream>(&mut self, client: &mut D) -> Result<Picked, Unanswered> {
+        attended(client, pick::resolve(self.worker, self.entry, self.connect_by())).await?;
+        self.wait_for_instance(client).await
+    }
+
+    /// Picks an instance, and holds the request while one is expected.
+    pub(super) async fn wait_for_instance<D: Downstream>(&mut self, client: &mut D) -> Result<Picked, Unanswered> {
+        let entry = self.entry;
+        self.tried = Tried::default();
+        loop {
+            let picked = self.pick_or_queue(false, client).await?;
+            let Some(reason) = self.hold_reason() else { return picked.ok_or_else(|| self.no_instance()) };
+            let try_reconnect = || entry.upstreams.try_reconnect(Instant::now());
+            let is_ready = |it: &Picked| ends_hold(reason, it.chosen, it.instance().is_refusing(), try_reconnect);
+            if let Some(picked) = picked.filter(is_ready) {
+                return Ok(picked);
+            }
+            self.hold(reason, client).await?;
+        }
+    }
+
+    /// Why an instance is expected soon; `None` if none is, or the request has been held long enough.
+    pub(super) fn hold_reason(&self) -> Option<WaitReason> {
+        let (upstreams, now) = (&self.entry.upstreams, Instant::now());
+        if self.hold_until.is_some_and(|deadline| deadline <= now) {
+            None
+        } else if upstreams.is_changing() {
+            Some(WaitReason::Replacement)
+        } else {
+            upstreams.is_restarting(now).then_some(WaitReason::Restart)
+        }
+    }
+
+    /// Holds the request for one interval.
+    pub(super) async fn hold<D: Downstream>(&mut self, reason: WaitReason, client: &mut D) -> Result<(), Unanswered> {
+        let (entry, now) = (self.entry, Instant::now());
+        let Some(_waiting) = entry.upstreams.wait() else {
+            self.hold_until = Some(now);
+            return Ok(());
+        };
+        self.hold_until = self.hold_until.or(Some(now + self.replacement_timeout()));
+        self.all_out |= reason == WaitReason::Replacement;
+        self.turn = self.turn.wrapping_add(1);
+        let wait = Wait::begin(entry, reason, self.note);
+        attended(client, tokio::time::sleep(POLL_INTERVAL)).await?;
+        drop(wait);
+        self.restart_connect_timeout();
+        Ok(())
+    }
+
+    /// Picks an instance, and queues the request while all are at their limit. `None` if there is no instance.
+    pub(super) async fn pick_or_queue<D: Downstream>(
+        &mut self,
+        skips_queue: bool,
+        client: &mut D,
+    ) -> Result<Option<Picked>, Unanswered> {
+        let instance = match self.pick_on_route(skips_queue)? {
+            Err(Unpicked::Full(instance)) => instance,
+            picked => return Ok(picked.ok()),
+        };
+        let queue = self.entry.upstreams.options.queue.as_ref().ok_or(TOO_MANY)?;
+        let line = instance.as_ref().map_or(&queue.any_instance, |instance| &instance.line);
+        let queued = self.note.as_ref().and_then(|note| note.wait()).filter(|(reason, _)| *reason == WaitReason::Queue);
+        let Sending { worker, entry, outgoing, is_rerouted, turn, .. } = *self;
+        let criteria = super::criteria(outgoing, turn, &self.tried, true);
+        let acquire = || match pick::pick(worker, entry, &criteria) {
+            _ if is_rerouted() => Some(Err(Unanswered::Rerouted)),
+            Err(Unpicked::Full(_)) => None,
+            picked => Some(Ok(picked.ok())),
+        };
+        let wait = Wait::begin(entry, WaitReason::Queue, self.note);
+        let picked =
+            attended(client, queue.wait(line, queued.map_or(Duration::ZERO, |(_, time)| time), acquire)).await??;
+        drop(wait);
+        self.restart_connect_timeout();
+        picked
+    }
+
+    /// Checks the route after the pick: an instance that was published after a new guard is then never seen without it.
+    pub(super) fn pick_on_route(&self, skips_queue: bool) -> Result<Result<Picked, Unpicked>, Unanswered> {
+        let picked = self.pick(skips_queue);
+        if (self.is_rerouted)() { Err(Unanswered::Rerouted) } else { Ok(picked) }
+    }
+
+    fn no_instance(&self) -> Unanswered {
+        let failure = pick::no_instance(self.entry);
+        if let Some(upstream) = self.entry.upstreams.list.first() {
+            self.worker.tell(self.entry, &upstream.url, failure);
+        }
+        failure.into()
+    }
+}

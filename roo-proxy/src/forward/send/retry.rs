@@ -1,0 +1,182 @@
+//! The retry step: what follows an attempt that gave no response, or an error status.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use super::{Answered, Missed, Sending, Unanswered, attended};
+use crate::forward::connect::open_within;
+use crate::forward::pick::{Picked, is_member};
+use crate::forward::upload::{Downstream, Upload};
+use crate::message::failure::Failure;
+use crate::net::deadline::Phase;
+use crate::upstream::TRIES;
+use crate::upstream::connection::ConnectError;
+use crate::upstream::instance::{Cause, Chosen, Instance};
+
+/// Each instance may lose a request twice: on a pooled connection, and on a new one that the kernel accepts for a dying process.
+pub(super) const REPEATS_MAX: usize = 2 * TRIES - 1;
+
+/// Time for a server that closes its connections to close its listener too.
+const STOP_DELAY: Duration = Duration::from_millis(20);
+
+/// Whether a response is worth a retry on another instance. `Retry-After` marks a deliberate refusal.
+fn is_retriable(method: &str, status: u16, has_retry_after: bool) -> bool {
+    matches!(method, "GET" | "HEAD") && matches!(status, 502 | 503) && !has_retry_after
+}
+
+/// The client's error when no instance is left. `retry_after` is set if all that were tried had been ejected before.
+fn final_failure(last: Failure, retry_after: Option<u32>) -> Failure {
+    match retry_after {
+        Some(retry_after) if last != Failure::Forbidden => Failure::NoHealthyUpstream { retry_after },
+        _ => last,
+    }
+}
+
+impl Sending<'_> {
+    /// The instance for the next attempt.
+    pub(super) async fn retry<D: Downstream>(
+        &mut self,
+        missed: Missed,
+        picked: Picked,
+        client: &mut D,
+    ) -> Result<Picked, Unanswered> {
+        let (upstreams, instance, chosen) = (&self.entry.upstreams, picked.instance().clone(), picked.chosen);
+        drop(picked);
+        let failure = match missed {
+            Missed::Gone => return Err(Unanswered::Gone),
+            Missed::Outdated => {
+                self.restart_connect_timeout();
+                return self.wait_for_first(client).await;
+            }
+            Missed::Unsent(failure) | Missed::Unheard(failure) | Missed::Over(failure) => failure,
+        };
+        self.worker.tell(self.entry, &instance.upstream.url, failure);
+        if matches!(missed, Missed::Over(_)) {
+            return Err(failure.into());
+        }
+        self.all_out &= chosen != Chosen::Turn;
+        if self.exclude(&instance)
+            && let Some(next) = self.pick_or_queue(true, client).await?
+            && self.take_budget(chosen)
+        {
+            self.count_retry(&instance);
+            return Ok(next);
+        }
+        if failure == Failure::Refused
+            || failure == Failure::Reset && attended(client, self.has_stopped(&instance)).await?
+        {
+            upstreams.begin_outage(self.replacement_timeout(), Instant::now());
+        }
+        let reason = self.hold_reason().filter(|_| !matches!(failure, Failure::Forbidden | Failure::Tls));
+        let reason = reason.ok_or_else(|| final_failure(failure, self.all_out.then(|| upstreams.retry_after())))?;
+        self.hold(reason, client).await?;
+        self.wait_for_instance(client).await
+    }
+
+    /// Whether an instance that has dropped a request now refuses connections: a server that stops resets those in its backlog.
+    /// This sends no request, since the request may be what crashed the server.
+    async fn has_stopped(&self, instance: &Instance) -> bool {
+        let has_peers = self.entry.upstreams.group().as_deref().is_some_and(|group| group.taking() > group.out() + 1);
+        if has_peers || !self.entry.upstreams.may_restart() || self.hold_reason().is_some() {
+            return false;
+        }
+        tokio::time::sleep(STOP_DELAY).await;
+        let (ends, deadline) = (&self.outgoing.peer.ends, Instant::now() + self.connect_timeout());
+        let connecting = open_within(self.worker, &instance.upstream, &instance.address, ends, None, deadline);
+        is_member(self.worker, self.entry, instance) && matches!(connecting.await, Err(ConnectError::Refused(_)))
+    }
+
+    /// Tries one other instance after an error status, if that is safe. Returns the first response unless the other instance
+    /// responds too.
+    pub(super) async fn retry_status<D: Downstream>(
+        &mut self,
+        mut first: Answered,
+        picked: Picked,
+        client: &mut D,
+    ) -> Result<Answered, Unanswered> {
+        let status = self.error_status.take().unwrap_or_default();
+        if let Some(other) = self.pick_for_status(&mut first, status, &picked) {
+            self.count_retry(picked.instance());
+            self.restart_connect_timeout();
+            match self.attempt(&other, client).await {
+                Ok(second) => {
+                    // If both fail, the cause is the request or something that they share.
+                    if self.error_status.is_none() {
+                        self.failed(&picked, Cause::Status(status), Instant::now());
+                    }
+                    let head = first.read(self.outgoing.request.is_head()).map(|head| (head.framing, head.reusable));
+                    if let Ok((framing, reusable)) = head {
+                        first.discard(self.worker, framing, reusable);
+                    }
+                    return Ok(second.served_by(other));
+                }
+                Err(Missed::Gone) => return Err(Unanswered::Gone),
+                Err(_) => first.connection.activity.enter(Phase::Exchange),
+            }
+            if let Some(note) = self.note.as_mut() {
+                note.tries(&picked.instance().upstream.url, &picked.instance().address);
+            }
+        }
+        let now = Instant::now();
+        if picked.path.is_none_or(|path| self.entry.upstreams.blames_instance(picked.instance(), path, now)) {
+            self.failed(&picked, Cause::Status(status), now);
+        }
+        Ok(first.served_by(picked))
+    }
+
+    /// A healthy instance that can take the request at once, if the response is to be retried.
+    fn pick_for_status(&mut self, first: &mut Answered, status: u16, picked: &Picked) -> Option<Picked> {
+        let (request, is_pinned) = (self.outgoing.request, self.outgoing.peer.is_pinned.get());
+        if !self.entry.upstreams.options.retries_status
+            || picked.has_affinity
+            || is_pinned
+            || !first.upload.is_complete()
+        {
+            return None;
+        }
+        let has_retry_after = first
+            .read(request.is_head())
+            .ok()?
+            .response
+            .fields
+            .iter()
+            .any(|field| field.name.eq_ignore_ascii_case(b"retry-after"));
+        if !is_retriable(request.method, status, has_retry_after) || !self.exclude(picked.instance()) {
+            return None;
+        }
+        let other = self.pick_on_route(true).ok()?.ok()?;
+        let is_healthy = other.chosen == Chosen::Turn && !other.instance().progress.is_stalled();
+        (is_healthy && self.may_repeat(&mut first.upload) && self.take_budget(picked.chosen)).then_some(other)
+    }
+
+    /// Excludes an instance from the next picks. Returns whether the request may try another one.
+    fn exclude(&mut self, instance: &Arc<Instance>) -> bool {
+        if let Some(free) = self.tried.iter_mut().find(|tried| tried.is_none()) {
+            *free = Some(instance.clone());
+        }
+        self.turn = self.entry.upstreams.turn();
+        self.tried.iter().any(Option::is_none)
+    }
+
+    /// The retry of a probe is free, since Roo chose to risk that request.
+    fn take_budget(&self, chosen: Chosen) -> bool {
+        chosen == Chosen::Probe || self.entry.upstreams.may_retry()
+    }
+
+    /// Takes back the body of a request that was sent, if the request may be repeated.
+    pub(super) fn may_repeat(&mut self, upload: &mut Upload) -> bool {
+        let Some(body) = upload.take_kept().filter(|_| self.repeats_left > 0) else { return false };
+        self.repeats_left -= 1;
+        *self.body = body;
+        true
+    }
+
+    pub(super) fn count_retry(&mut self, failed: &Instance) {
+        failed.retried.fetch_add(1, Relaxed);
+        self.entry.measures().retries.increment(1);
+        self.note.get_or_insert_default().repeats();
+    }
+}

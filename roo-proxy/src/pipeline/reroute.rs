@@ -1,0 +1,51 @@
+//! Routes a request again after it has waited.
+
+use std::cell::Cell;
+
+use tokio::time::Instant;
+
+use super::routing::{Verdict, judge};
+use crate::codec::Request;
+use crate::message::failure::Failure;
+use crate::message::request_id::RequestId;
+use crate::router::Entry;
+use crate::worker::client::Client;
+
+/// Whether the request no longer leads to `entry`. `version` is a version of the route table in which it did.
+pub(crate) fn has_route_changed(
+    client: &Client,
+    request: &Request<'_>,
+    id: &RequestId,
+    entry: &Entry,
+    version: &Cell<u64>,
+) -> bool {
+    let current = client.worker.shared.routes.version();
+    let is_same = current == version.get()
+        || matches!(judge(client, request, id), Ok(Verdict::Forward { entry: found, .. }) if found.id == entry.id);
+    if is_same {
+        version.set(current);
+    }
+    !is_same
+}
+
+/// As [`judge`], for a request that has waited on the route `previous`.
+#[cold]
+pub(crate) fn route_again(
+    client: &Client,
+    request: &Request<'_>,
+    id: &RequestId,
+    previous: &Entry,
+    version: &Cell<u64>,
+) -> Result<Verdict, Failure> {
+    version.set(client.worker.shared.routes.version());
+    let verdict = judge(client, request, id);
+    match &verdict {
+        // The host existed when the request arrived.
+        Err(Failure::UnknownHost) => return Err(Failure::NoUpstream),
+        Ok(Verdict::Forward { entry, .. }) if entry.key == previous.key => {
+            entry.upstreams.inherit_outage(&previous.upstreams, Instant::now());
+        }
+        _ => {}
+    }
+    verdict
+}

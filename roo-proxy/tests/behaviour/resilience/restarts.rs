@@ -1,0 +1,97 @@
+//! Requests wait while the only instance restarts.
+
+use std::net::SocketAddr;
+
+use roo_proxy::Config;
+use serde_json::{Value, json};
+use tokio::io::AsyncWriteExt;
+use tokio::net::{TcpListener, UnixListener};
+
+use super::{outcome, proxy, set_route, start, tail, until_waiting};
+use crate::bench::Bench;
+use crate::ports::{at, free};
+use crate::upstream::{Upstream, read_head};
+
+const OK: &[u8] = b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\nConnection: close\r\n\r\n";
+
+/// A proxy whose only instance has answered one request, and the instance's listener.
+async fn served_once(mut route: Value) -> (Bench, SocketAddr, TcpListener) {
+    let address = at(free());
+    let listener = TcpListener::bind(address).await.unwrap();
+    route["to"] = format!("http://{address}").into();
+    let bench = proxy(&route);
+    let request = start(&bench, "GET /");
+    let (mut socket, _) = listener.accept().await.unwrap();
+    read_head(&mut socket).await;
+    socket.write_all(OK).await.unwrap();
+    assert_eq!(outcome(request).await, "200");
+    (bench, address, listener)
+}
+
+#[tokio::test]
+async fn requests_of_any_method_wait_for_a_restart() {
+    for route in [json!({"ejection": {"backoff": "1h"}}), json!({"ejection": {"failures": 0}})] {
+        let (bench, address, _) = served_once(route).await;
+        tail(&bench).await;
+        let [get, post] = ["GET /", "POST /"].map(|line| start(&bench, line));
+        until_waiting(&bench, 2).await;
+        let _restarted = Upstream::echo_at(address, "new").await;
+        assert_eq!(outcome(get).await, "200");
+        assert!(post.await.unwrap().contains(r#""body":"order""#));
+        assert_eq!(tail(&bench).await.iter().filter(|it| matches!(it.wait, Some(("restart", _)))).count(), 2);
+    }
+}
+
+#[tokio::test]
+async fn of_the_requests_that_a_stopping_server_drops_only_idempotent_ones_wait() {
+    let (bench, address, listener) = served_once(json!({})).await;
+    let [get, post] = ["GET /", "POST /"].map(|line| start(&bench, line));
+    let mut sockets = [listener.accept().await.unwrap().0, listener.accept().await.unwrap().0];
+    for socket in &mut sockets {
+        read_head(socket).await;
+    }
+    drop((listener, sockets));
+    assert_eq!(outcome(post).await, "502 upstream-reset");
+    until_waiting(&bench, 1).await;
+    let _restarted = Upstream::echo_at(address, "new").await;
+    assert_eq!(outcome(get).await, "200");
+}
+
+#[tokio::test]
+async fn a_service_that_stays_down_fails_at_once() {
+    for (route, waits) in [(json!({"replacement_timeout": "1s"}), true), (json!({"fail_fast": true}), false)] {
+        let (bench, ..) = served_once(route).await;
+        tail(&bench).await;
+        assert_eq!(outcome(start(&bench, "GET /")).await, "502 upstream-refused");
+        assert_eq!(tail(&bench).await[0].wait.is_some(), waits);
+        assert_eq!(outcome(start(&bench, "GET /")).await, "503 no-healthy-upstream");
+        assert_eq!(tail(&bench).await[0].wait, None);
+    }
+}
+
+#[tokio::test]
+async fn an_edit_of_the_route_does_not_end_the_wait() {
+    let (bench, address, _) = served_once(json!({})).await;
+    let request = start(&bench, "POST /");
+    until_waiting(&bench, 1).await;
+    set_route(&bench, &json!({"to": format!("http://{address}"), "response_timeout": "5m"}));
+    until_waiting(&bench, 1).await;
+    let _restarted = Upstream::echo_at(address, "new").await;
+    assert_eq!(outcome(request).await, "200");
+}
+
+#[tokio::test]
+async fn requests_wait_while_the_socket_file_is_missing() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("app.sock");
+    let bench = Bench::with(Config { unix_upstreams: vec![directory.path().into()], ..Config::default() });
+    set_route(&bench, &json!({"to": format!("unix:{}", path.display()), "idle_timeout": "1ms"}));
+    let _old = Upstream::echo_on_socket(UnixListener::bind(&path).unwrap(), "old");
+    assert_eq!(outcome(start(&bench, "GET /")).await, "200");
+    std::fs::remove_file(&path).unwrap();
+    tokio::time::sleep(std::time::Duration::from_millis(5)).await;
+    let request = start(&bench, "POST /");
+    until_waiting(&bench, 1).await;
+    let _new = Upstream::echo_on_socket(UnixListener::bind(&path).unwrap(), "new");
+    assert_eq!(outcome(request).await, "200");
+}
