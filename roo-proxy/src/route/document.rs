@@ -134,6 +134,23 @@ impl RouteDocument {
         self.tree().admin_field()
     }
 
+    /// Whether a token without admin rights wrote it, so that it must not affect other routes.
+    pub fn is_scoped(&self) -> bool {
+        self.get(keys::SCOPED)
+    }
+
+    /// Sets or removes the field `scoped`.
+    pub fn set_scoped(&mut self, is_scoped: bool) {
+        let mut rest = self.extension.added_to(Parsed::object([]));
+        rest.set(keys::SCOPED.path(), is_scoped.member());
+        self.extension = Extension::of(&rest, true);
+    }
+
+    /// Whether it may ban clients or claim domains, by itself or through a named policy.
+    pub fn may_affect_other_routes(&self) -> bool {
+        self.bans_clients() || self.has(keys::DOMAINS_ASK) || !self.settings().policies.is_empty()
+    }
+
     /// The value of a field, or else the default of its row. Read it once per route, and not per request.
     pub(crate) fn get<T: View>(&self, key: Key<T>) -> T {
         match self.value_of(key.field()) {

@@ -20,6 +20,8 @@ keys! {
     TUNNEL_TIMEOUT: Duration = "tunnel_timeout";
     IDLE_TIMEOUT: Duration = "idle_timeout";
 
+    SCOPED: bool = "scoped";
+
     REWRITE_LOCATION: bool = "rewrite_location";
 
     FILES_INDEX: Vec<String> = "files.index";

@@ -121,6 +121,8 @@ fn tls() -> Vec<Field> {
             .if_unset("`--acme-key`").value("TYPES").on(HTTP_AND_TCP).example("p384"),
         row("source", Text, "who wrote the route; `docker:…` is reserved for labels")
             .if_unset("`manual`").without_label().without_flag().on(ALL).example("ci"),
+        row("scoped", Flag, "set by Roo if a token without admin rights wrote the route: its bans hold for this route only, and `domains.ask` cannot claim names below other hosts")
+            .without_label().without_flag().since_level(4),
     ]
 }
 

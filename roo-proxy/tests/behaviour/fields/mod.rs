@@ -69,7 +69,10 @@ fn every_policy_field_reaches_a_route_through_a_named_policy() {
 
 #[test]
 fn every_field_has_a_label_and_a_flag() {
-    for field in fields::all().iter().filter(|field| field.kind() != Kind::Object && field.path() != "source") {
+    for field in fields::all()
+        .iter()
+        .filter(|field| field.kind() != Kind::Object && !["source", "scoped"].contains(&field.path()))
+    {
         assert!(field.label().or(field.stream_label()).is_some(), "{}", field.path());
         assert!(field.flag().is_some() || field.path() == "to", "{}", field.path());
     }

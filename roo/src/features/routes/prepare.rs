@@ -18,7 +18,9 @@ pub(crate) enum Writer {
     /// An administrator's token, or the node's own file.
     Admin,
     /// Any other token.
-    Scoped,
+    Scoped {
+        cluster_level: u8,
+    },
     Labels,
 }
 
@@ -42,7 +44,7 @@ pub(crate) struct Prepared {
 }
 
 /// Checks a route that is parsed already.
-pub(crate) fn prepare(writer: Writer, rule: &RuleKey, route: RouteDocument) -> Result<Prepared, Refusal> {
+pub(crate) fn prepare(writer: Writer, rule: &RuleKey, mut route: RouteDocument) -> Result<Prepared, Refusal> {
     check(rule, &route)?;
     if writer != Writer::Labels && route.source.as_deref().is_some_and(value::is_from_labels) {
         let hint = "leave `source` out: Roo removes routes from labels when their service is gone";
@@ -50,6 +52,13 @@ pub(crate) fn prepare(writer: Writer, rule: &RuleKey, route: RouteDocument) -> R
         return Err(Invalid { field: None, message, hint: Some(hint.to_owned()) }.into());
     }
     writer.check(|| route.admin_field())?;
+    // Below level 4 the field would make the write fail.
+    if matches!(writer, Writer::Scoped { cluster_level: 4.. })
+        && rule.transport.is_none()
+        && route.may_affect_other_routes()
+    {
+        route.set_scoped(true);
+    }
     Ok(Prepared { level: level::needed(rule, &route), route })
 }
 
@@ -76,7 +85,10 @@ pub(crate) fn prepare_policy(writer: Writer, text: &[u8], replaced: Replaced<'_>
 
 impl Writer {
     fn check(self, admin_field: impl FnOnce() -> Option<&'static Field>) -> Result<(), Refusal> {
-        (self == Self::Scoped).then(admin_field).flatten().map_or(Ok(()), |field| Err(Refusal::AdminOnly(field)))
+        matches!(self, Self::Scoped { .. })
+            .then(admin_field)
+            .flatten()
+            .map_or(Ok(()), |field| Err(Refusal::AdminOnly(field)))
     }
 }
 
@@ -124,8 +136,27 @@ mod tests {
             (r#""source": "docker:shop""#, [true, true, false]),
             (r#""allow_addresses": []"#, [false; 3]),
         ] {
-            let writers = [Writer::Admin, Writer::Scoped, Writer::Labels];
+            let writers = [Writer::Admin, Writer::Scoped { cluster_level: 4 }, Writer::Labels];
             assert_eq!(writers.map(|writer| refusal(writer, "a.example:http", fields).is_some()), expected, "{fields}");
+        }
+    }
+
+    #[test]
+    fn a_scoped_route_is_marked_once_the_cluster_understands_that() {
+        let policy = NamedPolicy::parse(br#"{"hsts": true}"#).expect("a policy");
+        for (writer, fields, is_scoped) in [
+            (Writer::Scoped { cluster_level: 4 }, r#""policies": "p", "scoped": false, "hsts": false"#, true),
+            (Writer::Scoped { cluster_level: 4 }, r#""domains": {"ask": "/check"}"#, true),
+            (Writer::Scoped { cluster_level: 4 }, r#""compress": true"#, false),
+            (Writer::Scoped { cluster_level: 3 }, r#""domains": {"ask": "/check"}"#, false),
+            (Writer::Admin, r#""domains": {"ask": "/check"}"#, false),
+        ] {
+            let route = format!(r#"{{"to": "http://a", {fields}}}"#).parse().expect("a route");
+            let prepared = prepare(writer, &"a.example:https".parse().expect("a rule"), route).expect(fields);
+            let stored: RouteDocument = prepared.route.to_json().parse().expect("a route");
+            let served = stored.with_policies(|_| Some(&policy)).expect("no conflict");
+            assert_eq!((served.is_scoped(), prepared.level == 4), (is_scoped, is_scoped), "{fields}");
+            assert!(stored == prepared.route && served.settings().hsts.is_none(), "{fields}");
         }
     }
 

@@ -46,7 +46,8 @@ pub(crate) async fn apply(
 ) -> Result<Response, ApiError> {
     let body = api.transit.receive(body, "a set of routes as JSON", BODY_BYTES_MAX).await?;
     rights.check_write_any()?;
-    let caller = Arc::new(ApiCaller { rights, steps: steps.map(|Extension(steps)| steps) });
+    let writer = route_write::writer(&api.store, &rights);
+    let caller = Arc::new(ApiCaller { writer, rights, steps: steps.map(|Extension(steps)| steps) });
     let parser = caller.clone();
     let request = tokio::task::spawn_blocking(move || parser.parse(&body)).await.map_err(|_| Error::Stopping)??;
     let mut applied = applier(&api).apply(request, caller.clone()).await.map_err(|error| match error {
@@ -97,6 +98,7 @@ fn applier(api: &Api) -> Applier {
 }
 
 struct ApiCaller {
+    writer: Writer,
     rights: Rights,
     steps: Option<Steps>,
 }
@@ -120,7 +122,7 @@ impl Caller for ApiCaller {
     }
 
     fn writer(&self) -> Writer {
-        route_write::writer(&self.rights)
+        self.writer
     }
 
     fn may_read(&self, key: &Key) -> bool {

@@ -133,7 +133,7 @@ async fn checked(api: &Api, rights: &Rights, name: &PolicyName, body: &[u8]) -> 
     let stored = route_write::replaced(api, &key, text.as_bytes()).await?;
     let stored =
         || value::decode_policy(&api.vault, &key, &stored).as_ref().map(value::policy_document).unwrap_or_default();
-    let policy = prepare::prepare_policy(route_write::writer(rights), text.as_bytes(), Some(&stored))
+    let policy = prepare::prepare_policy(route_write::writer(&api.store, rights), text.as_bytes(), Some(&stored))
         .map_err(|refusal| route_write::refused(rights, "bad-policy", refusal))?;
     route_write::require(api, policy.feature_level())?;
     check_merged_size(&api.routes.state(), name, &policy)?;

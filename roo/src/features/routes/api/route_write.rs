@@ -52,8 +52,8 @@ pub(super) async fn validate(
     let stored = || value::decode(&api.vault, &key, &stored).as_ref().map(value::document).unwrap_or_default();
     let mut regex_bytes = 0;
     let route = routes::prepare::parse(&value, Some(&stored), &mut regex_bytes)?;
-    let prepared =
-        routes::prepare(writer(rights), rule, route).map_err(|refusal| refused(rights, "bad-route", refusal))?;
+    let prepared = routes::prepare(writer(&api.store, rights), rule, route)
+        .map_err(|refusal| refused(rights, "bad-route", refusal))?;
     require(api, prepared.level)?;
     super::policies::check_new_user(&state, rule, &prepared.route)?;
     Ok((prepared, value, regex_bytes))
@@ -65,8 +65,8 @@ pub(super) async fn replaced(api: &Api, key: &Key, text: &[u8]) -> Result<Bytes,
     Ok(api.store.get(key, level).await?.map(|entry| entry.value).unwrap_or_default())
 }
 
-pub(super) fn writer(rights: &Rights) -> Writer {
-    if rights.admin { Writer::Admin } else { Writer::Scoped }
+pub(super) fn writer(store: &roo_kv::Store, rights: &Rights) -> Writer {
+    if rights.admin { Writer::Admin } else { Writer::Scoped { cluster_level: store.feature_level() } }
 }
 
 pub(super) fn refused(rights: &Rights, code: &'static str, refusal: Refusal) -> ApiError {

@@ -190,7 +190,12 @@ impl Planner<'_> {
         let route = &prepared.route;
         let (entry, mut before) = (self.current.routes.get(&key), self.current.route(&key));
         before.iter_mut().for_each(|before| before.source.clone_from(&route.source));
-        let action = self.action(Route, name, entry.map(Owner::of_route), before.as_ref() == Some(route));
+        let owner = entry.map(Owner::of_route);
+        // Who wrote an entry outside this set is no reason for a conflict.
+        if !owner.as_ref().is_some_and(|owner| owner.is_set(self.set)) {
+            before.iter_mut().for_each(|before| before.set_scoped(route.is_scoped()));
+        }
+        let action = self.action(Route, name, owner, before.as_ref() == Some(route));
         let is_changed = |name: &PolicyName| self.policies_before.get(name) != self.policies_after.get(name);
         if action.is_none() && !route.settings().policies.iter().any(is_changed) {
             return Ok(());

@@ -72,7 +72,9 @@ impl Document {
 
     /// A line for each setting that `next` changes or drops.
     pub(crate) fn differences_in(&self, next: &Self) -> Vec<String> {
-        let differing = self.settings.iter().filter(|(name, was)| next.settings.get(*name) != Some(was));
+        // The node decides on `scoped`.
+        let differing =
+            self.settings.iter().filter(|(name, was)| *name != "scoped" && next.settings.get(*name) != Some(was));
         let line = |(name, _): (&String, _)| {
             let action = if next.settings.contains_key(name) { "changed" } else { "dropped" };
             format!("  {action} `{name}` (was {})", self.text(name))
