@@ -93,3 +93,17 @@ released! {
     struct Window { start: Timestamp, end: Timestamp }
     struct Wish { at: Timestamp, revoke: Option<Revocation> }
 }
+
+extensible! {
+    struct Attempts {
+        failures: u32, refusals: u32, last_error: String, last_at: Timestamp, next_at: Timestamp,
+        challenge: Option<Challenge>, cas: BTreeMap<String, _>, revocation: bool,
+    }
+    struct CertificateLinks {
+        public_key: Vec<u8>, subject: Vec<u8>, issuer: Vec<u8>, has_names: bool, is_intermediate: bool,
+    }
+    enum DnsProviderKind { Cloudflare, Desec, DigitalOcean, Hetzner, Ovh, Route53 }
+    struct ExternalAccount { key_id: String }
+    struct Ledger { failures: u32, paused_until: Timestamp }
+    struct Meant { authority: String }
+}

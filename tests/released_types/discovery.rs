@@ -1,10 +1,17 @@
 //! The released types of `roo-discovery`.
 
-use std::net::IpAddr;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
+use roo_discovery::gossip::Config;
+use roo_discovery::lobby::targets::TargetGroup;
+use roo_discovery::lobby::*;
+use roo_discovery::registry::*;
 use roo_discovery::*;
+use tokio::sync::mpsc;
+use tokio_util::sync::CancellationToken;
 
 released! {
     struct Address { host: Host, port: u16 }
@@ -27,4 +34,30 @@ released! {
     enum RecordId { Host(HostName), Instance(ServiceName, InstanceId) }
     enum State { Up, Stopping }
     struct WeightError { number: u64 }
+}
+
+extensible! {
+    enum Audience { Nobody, ClusterIfLabelled, Cluster }
+    enum Cause { Deleted, Expired }
+    struct Change { id: RecordId, outcome: Result<Record, Cause> }
+    struct Config {
+        key: String, listen: SocketAddr, fanout: usize, interval: Option<Duration>, seeds: Vec<String>,
+        advertise: Option<IpAddr>, requires_tls: bool,
+    }
+    enum Edit { Add(Vec<Label>), Remove(Vec<Label>) }
+    enum EditError { Limit(String), File(String) }
+    struct Event { event_type: String, event_body: String, services: Option<BTreeSet<ServiceName>> }
+    enum Interest { Everything, Services(BTreeSet<ServiceName>) }
+    struct Leadership { node: u64, leader: u64 }
+    enum Notice {
+        Changes(Vec<Change>), Service { gone: Option<Cause>, name: ServiceName, instances: Instances },
+        Event(Arc<Event>),
+    }
+    struct Packet { hostname: &str, labels: Vec<&str>, last_check: i64 }
+    enum RegistryError {
+        TooMany, TooManyLabels, HeardTooLarge, StoreFull { bytes: usize, max: usize }, Store(StoreError),
+    }
+    struct Scopes { read: Option<Vec<String>>, write: Option<Vec<String>> }
+    struct Subscription { notices: mpsc::Receiver<Arc<Shared>>, overflow: CancellationToken }
+    struct TargetGroup { targets: Vec<String>, labels: BTreeMap<String, String> }
 }

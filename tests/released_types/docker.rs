@@ -10,6 +10,7 @@ use roo_docker::*;
 use roo_proxy::IpNet;
 use rustls::client::danger::ServerCertVerifier;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
+use serde_json::Value;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 
@@ -50,6 +51,7 @@ released! {
     struct Placement { service: String, node: String, wanted: Option<BTreeSet<String>> }
     struct Ports { published: Vec<u16>, exposed: Exposed }
     struct Problem { service: String, label: String, message: String, severity: Severity }
+    struct RescanError {}
     struct Scale {
         min: u32, max: u32, target: u32, idle: Option<String>, timeout: Option<String>, group: Option<String>,
         monitors: Vec<String>, replicas: u32, is_updating: bool, containers: Vec<ScaledContainer>,
@@ -82,4 +84,13 @@ released! {
     struct Tls { ca: Option<PathBuf>, certificate: Option<(PathBuf, PathBuf)> }
     struct Translation { labels: BTreeMap<String, BTreeMap<String, String>>, problems: Vec<Problem> }
     struct Watcher { snapshots: watch::Receiver<Arc<Snapshot>>, handle: Handle, task: JoinHandle<()> }
+}
+
+extensible! {
+    enum OutageCause {
+        NoReplicas, NoSharedNetwork, ImageMissing, Unhealthy, NotScheduled, Starting, Paused, TaskFailed,
+    }
+    struct PublishedPort { target: u16, is_ingress: bool }
+    enum ScaleError { Changed, ReadOnly(String), Failed(String) }
+    struct TraefikConversion { document: Value, problems: Vec<Problem>, closed_policies: BTreeSet<String> }
 }

@@ -1,6 +1,7 @@
 //! The released types of `roo-kv`.
 
 use std::collections::BTreeSet;
+use std::io;
 use std::net::{IpAddr, SocketAddr, TcpListener};
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -12,6 +13,7 @@ use zeroize::Zeroizing;
 
 released! {
     struct Batch { reset: bool, events: Vec<Event>, revision: Revision }
+    struct ClusterId(u64)
     struct Compare { key: Key, test: Test }
     struct Config {
         data_dir: PathBuf, listener: TcpListener, advertise: Option<String>, secret: Secret,
@@ -34,6 +36,7 @@ released! {
     struct KinNetwork { own: KinTask, others: Vec<KinTask> }
     struct KinTask { address: IpAddr, token: Zeroizing<String> }
     struct Lease { ttl: Duration, left: Duration, keys: Vec<Key>, revision: Revision }
+    struct LeaseId(u64)
     struct LeasePage { leases: Vec<(LeaseId, Duration)>, more: bool, revision: Revision }
     struct Member {
         id: NodeId, address: String, voter: bool, held: bool, leader: bool, reachable: bool,
@@ -43,6 +46,7 @@ released! {
         Remove { node: NodeId, force: bool }, Promote { node: NodeId }, Demote { node: NodeId },
         Transfer { to: Option<NodeId> },
     }
+    struct NodeId(u64)
     enum Op {
         Get { key: Key }, Put { key: Key, value: Bytes, lease: Option<LeaseId> }, Delete { key: Key },
         GetPrefix { prefix: String, limit: u32 }, DeletePrefix { prefix: String },
@@ -53,6 +57,7 @@ released! {
     }
     enum Operator { Equal, NotEqual, Greater, Less }
     struct Page { entries: Vec<(Key, Entry)>, more: bool, revision: Revision }
+    struct ParseIdError {}
     enum Peers { Alone, List(Vec<String>), Dns { name: String, port: u16, resolver: Option<SocketAddr> } }
     struct Placement { service: String, host: String, wanted: Option<BTreeSet<String>> }
     struct PutOptions { expect: Option<Expect>, lease: Option<LeaseId> }
@@ -78,4 +83,45 @@ released! {
     struct Txn { compare: Vec<Compare>, success: Vec<Op>, failure: Vec<Op> }
     struct TxnOutcome { succeeded: bool, revision: Revision, results: Vec<OpResult> }
     enum VotersMax { Three, Five, Seven }
+}
+
+extensible! {
+    struct BackupHeader { cluster: ClusterId, revision: Revision, taken_ms: u64 }
+    enum CallError {
+        NotAMember, Unreachable { reason: String }, Timeout { timeout: Duration }, Unsupported,
+        UnknownTopic { topic: String }, TooLarge { bytes: usize, max: usize }, Busy, Failed { reason: String },
+    }
+    enum ChangeError {
+        NotAMember { node: NodeId }, QuorumAtRisk { voters: usize, answering: usize }, LastVoter { node: NodeId },
+        StillUp { node: NodeId }, Silent { node: NodeId }, Behind { node: NodeId, behind: Option<u64> },
+        EnoughVoters { voters: usize }, NotAVoter { node: NodeId }, NoHeir,
+    }
+    enum Error {
+        NotReady { reason: String }, NoLeader { waited: Duration }, Conflict { current: Option<Revision> },
+        TooLarge { what: &'static str, bytes: usize, max: usize }, TooManyOps { count: usize, max: usize },
+        TooManyDeletes { max: usize }, BadTtl { ttl: Duration }, OutcomeUnknown, LeaseNotFound { id: LeaseId },
+        DiskFull, Membership(ChangeError), Rescue(RescueError), Busy, ShuttingDown, Failed { reason: String },
+    }
+    struct FeatureLevels { cluster: u8, members: Vec<MemberLevel> }
+    struct LevelError { needed: u8, cluster: u8, lagging: Vec<MemberLevel> }
+    struct MemberLevel { id: NodeId, address: String, level: Option<u8> }
+    enum Phase { Forming { waiting_for: String }, Ready, NoLeader, Failed { reason: String } }
+    enum RescueError {
+        QuorumThere { voters: usize, answering: usize }, Newer { node: NodeId, index: u64, own: u64 }, NoMember,
+    }
+    enum RestoreError {
+        Interrupted { reason: String }, Damaged { fault: String }, OtherSecret { key: Key, count: u64 },
+        NotEmpty { key: Key }, Superseded, Disk { reason: String }, Store(Error), FeatureLevel(LevelError),
+    }
+    enum Role { Leader, Follower, Candidate, Learner }
+    enum SealError { Malformed, UnknownVersion { version: u8 }, OtherKey, Damaged, Random }
+    enum SecretError { TooShort { chars: usize, min: usize }, Io { path: PathBuf, source: io::Error }, Random }
+    enum StartError {
+        Locked { path: PathBuf }, Io { path: PathBuf, source: io::Error }, Damaged { path: PathBuf, fault: String },
+        Unrecoverable { path: PathBuf, log_starts: u64 },
+        Superseded { path: PathBuf, cluster: ClusterId, by: ClusterId },
+        Listener { address: SocketAddr, source: io::Error }, BadAddress { address: String }, Secret(SecretError),
+        Tls { reason: String }, Raft { reason: String }, FeatureLevel { path: PathBuf, level: u8 },
+    }
+    enum WatchError { Closed, Compacted { oldest: Revision }, Behind { resume: Revision } }
 }

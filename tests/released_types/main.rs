@@ -1,7 +1,7 @@
-//! The public structs and enums of release 4b42354 that other code can construct or match in full.
+//! The public structs and enums of release 407ebbe1 (0.2.0).
 //!
-//! This target stops compiling when one of them gains, loses or changes a field or variant, or becomes
-//! `#[non_exhaustive]`. Do not edit a declaration to make it compile: put the new field into a new type.
+//! This target stops compiling when a type loses or changes a public field or variant, or when an exhaustive type gains one or
+//! becomes `#[non_exhaustive]`. Do not edit a declaration to make it compile: put the new field into a new type.
 //! `make verify` checks functions and traits with cargo-semver-checks.
 
 /// Constructs and matches each declared type without `..` or `_`.
@@ -30,6 +30,27 @@ macro_rules! shape {
     (constructor ($($path:tt)*) { $($field:ident: $kind:ty),* $(,)? }) => {
         let _ = |$($field: $kind),*| $($path)* { $($field),* };
     };
+}
+
+/// Reads each declared field and variant of types that may grow: they are `#[non_exhaustive]` or have private fields.
+macro_rules! extensible {
+    ($($kind:tt $name:ident $body:tt)*) => {
+        $(const _: () = { members!($kind $name $body); };)*
+    };
+}
+
+macro_rules! members {
+    (struct $name:ident { $($field:ident: $kind:ty),* $(,)? }) => {
+        $(let _ = |value: $name| { let _: $kind = value.$field; };)*
+    };
+    (enum $name:ident { $($variant:ident $(($($item:ty),*))? $({ $($field:ident: $kind:ty),* })?),* $(,)? }) => {$(
+        $(let _: fn($($item),*) -> _ = $name::$variant;)?
+        let _ = |value: $name| {
+            if let $name::$variant { $($($field,)*)? .. } = value {
+                $($(let _: $kind = $field;)*)?
+            }
+        };
+    )*};
 }
 
 mod acme;

@@ -8,10 +8,11 @@ use std::ops::RangeInclusive;
 use std::os::fd::OwnedFd;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant, SystemTime};
 
 use bytes::Bytes;
-use http::{HeaderName, HeaderValue, Method, StatusCode};
+use http::{HeaderName, HeaderValue, Method, StatusCode, Version};
+use roo_proxy::fields::{Kind, Merge, Section};
 use roo_proxy::parse::*;
 use roo_proxy::policy::*;
 use roo_proxy::trust::*;
@@ -217,4 +218,40 @@ released! {
     }
     enum ValueMatch { Exact(String), Regex(Pattern), Present, Absent }
     struct Weighted { destination: Destination, weight: Option<u8> }
+}
+
+extensible! {
+    enum BanCause { Manual, Automatic, CrowdSec }
+    struct BanRequest {
+        network: IpNet, rule: Arc<str>, trigger: &'static str, reason: String, duration: Duration, is_dry_run: bool,
+    }
+    enum DomainVerdict { Approved, Refused, Unclear(u16), Asleep, Unavailable(&'static str) }
+    enum Kind {
+        Flag, FlagOrText, Text, Choice(&'static [&'static str]), Number { min: i64, max: i64 },
+        Duration { min: Duration, max: Duration }, Size, Regex, Pem, Words, Methods, HeaderNames, Networks, Statuses,
+        Users, Map, MultiMap, Conditions, Matches, Destinations, Object, Switch,
+    }
+    enum Merge { First, Append, Intersect, Min, Equal, Entries, Children }
+    struct PolicyReply { policy: String, status: u16 }
+    struct Ports { open: Vec<SocketAddr>, failed: Vec<PortFault> }
+    struct RequestSample { start: Instant, total: u64, requests: Vec<SampledRequest> }
+    struct RequestView {
+        time: SystemTime, client: IpAddr, method: String, host: String, path: String, query: Option<String>,
+        status: u16, cause: Option<&'static str>, duration: Duration, sent_bytes: u64, rule: Option<Arc<str>>,
+        upstream: Option<Arc<str>>, request_id: String,
+    }
+    struct RouteHealth { instances: Vec<UpstreamView>, is_known: bool, is_scaled: bool }
+    struct SampledRequest { client: IpAddr, rule: Option<Arc<str>>, status: u16 }
+    enum Sampler { ParentBased, TraceIdRatio }
+    enum Section { Forwarding, Stream, Rule, Policy }
+    struct Span {
+        trace_id: [u8; 16], span_id: [u8; 8], parent_id: Option<[u8; 8]>, flags: u8, trace_state: String,
+        request_id: String, start: SystemTime, duration: Duration, method: String, version: Version, scheme: Scheme,
+        authority: String, target: String, user_agent: String, client: IpAddr, peer: SocketAddr,
+        route: Option<(Arc<str>, String)>, status: Option<u16>, error: Option<&'static str>, is_aborted: bool,
+        received_bytes: u64, sent_bytes: u64, upstream: Option<(Arc<str>, String)>, retries: u32,
+        connect: Option<Duration>, first_byte: Option<Duration>,
+    }
+    enum Strictness { Equal, Stricter, Weaker, Different }
+    struct TailBatch { requests: Vec<RequestView>, dropped: u64, is_start: bool }
 }
