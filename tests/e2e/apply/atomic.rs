@@ -56,6 +56,14 @@ async fn a_leader_that_is_killed_at_the_first_change_leaves_all_of_them() -> Res
     .await?;
     let changed = routes.values().filter(|route| route.get("policies").is_some()).count();
     ensure!(changed == ROUTES, "{changed} of {ROUTES} routes are changed");
+    // The kill may come after the last change, but no moment could have split a single revision.
+    until("the follower serves one revision", async || {
+        let mut written: Vec<Value> = revisions(follower).await?.into_iter().map(|(_, revision)| revision).collect();
+        written.dedup();
+        ensure!(written.len() == 1, "{written:?}");
+        Ok(())
+    })
+    .await?;
     ensure!(get(follower, "h0000.test/", None).await?.status == 401);
     Ok(())
 }

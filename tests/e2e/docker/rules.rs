@@ -80,6 +80,10 @@ async fn services_and_containers_share_a_host_and_fail_closed() -> Result<()> {
             answers(&node, host, &[("/", false, root), ("/apix", false, root), ("/api/a", false, "401"), ("/api", true, api)])
                 .await?;
         }
+        let routes = node.api.get("/roo/v1/routes").await?.json()?;
+        let is_of_swarm = |route: &&Value| route["source"].as_str().is_some_and(|source| source.starts_with("docker:"));
+        let written: Vec<_> = routes.as_array().into_iter().flatten().filter(is_of_swarm).map(|route| &route["revision"]).collect();
+        ensure!(written.len() > 1 && written.iter().all(|own| *own == written[0]), "not one transaction: {routes}");
         let instance = until("db is registered", async || node.api.get("/roo/v1/services/db/db4").await?.json()).await?;
         let instance = instance.to_string();
         ensure!(instance.contains(r#""metrics.path":"/m""#) && instance.contains("127.0.1.4:9187"), "{instance}");
