@@ -7,6 +7,7 @@ mod notify;
 mod requests;
 mod swarm;
 mod traffic;
+mod waits;
 
 use anyhow::Context as _;
 use http::Method;

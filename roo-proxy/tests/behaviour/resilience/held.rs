@@ -2,12 +2,12 @@
 
 use std::net::SocketAddr;
 
-use roo_proxy::{Config, Endpoint, ScaledService, ServiceTable};
+use roo_proxy::{Config, Endpoint, ScaledService};
 use serde_json::{Value, json};
 use socket2::{Domain, Socket, Type};
 use tokio::net::{TcpListener, TcpStream};
 
-use super::{eventually, guarded, outcome, proxy, set_route, start, until_waiting};
+use super::{eventually, guarded, outcome, proxy, set_instance, set_route, start, until_waiting};
 use crate::bench::{Bench, SOON, loopback, until};
 use crate::client::{Raw, field};
 use crate::ports::{at, free};
@@ -72,10 +72,6 @@ async fn a_held_request_whose_route_is_removed_gets_503() {
     until_waiting(&bench, 1).await;
     bench.routes::<&str>(&[]);
     assert_eq!(outcome(request).await, "503 no-upstream");
-}
-
-fn set_instance(bench: &Bench, address: SocketAddr) {
-    bench.control.set_services(ServiceTable::new([("app".to_owned(), vec![endpoint(address, 1)])]));
 }
 
 #[tokio::test]

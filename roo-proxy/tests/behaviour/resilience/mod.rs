@@ -7,19 +7,21 @@ mod restarts;
 mod stalls;
 mod statuses;
 
+use std::net::SocketAddr;
 use std::sync::atomic::Ordering::SeqCst;
 use std::sync::atomic::{AtomicBool, AtomicU16, AtomicUsize};
 use std::sync::{Arc, Mutex};
 
 use http::Response;
 use http_body_util::BodyExt;
-use roo_proxy::{Config, RequestFilter, RequestView};
+use roo_proxy::{Config, RequestFilter, RequestView, ServiceTable};
 use serde_json::{Value, json};
 use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;
 
 use crate::bench::{Bench, SOON, until};
 use crate::client::{field, full, raw, status};
+use crate::services::endpoint;
 use crate::upstream::Upstream;
 
 /// An instance. It blocks requests for `/poll`, answers `/broken` with 503, and adds `Retry-After` for `/later`.
@@ -126,6 +128,10 @@ fn proxy(route: &Value) -> Bench {
 
 fn set_route(bench: &Bench, route: &Value) {
     bench.routes(&[("app.test:http", route.to_string())]);
+}
+
+fn set_instance(bench: &Bench, address: SocketAddr) {
+    bench.control.set_services(ServiceTable::new([("app".to_owned(), vec![endpoint(address, 1)])]));
 }
 
 /// Adds a guard that refuses the test's client.

@@ -2,10 +2,9 @@
 
 use serde_json::json;
 
-use super::{App, Site, counter, guarded, outcome, proxy, set_route, start, tail, until_waiting};
+use super::{App, Site, counter, guarded, outcome, proxy, set_instance, set_route, start, tail, until_waiting};
 use crate::bench::until;
 use crate::client::field;
-use crate::services::endpoint;
 
 const LIMITS: [&str; 2] = ["max_in_flight", "max_in_flight_per_instance"];
 
@@ -82,17 +81,12 @@ async fn a_hashed_request_waits_for_its_own_instance_and_blocks_no_other() {
 async fn a_queued_request_goes_to_an_instance_that_joins() {
     let (old, new) = (App::start().await, App::start().await);
     let bench = proxy(&json!({"to": "http://app.service.roo", "max_in_flight_per_instance": 1, "queue": "1m"}));
-    let serve_by = |app: &App| {
-        bench
-            .control
-            .set_services(roo_proxy::ServiceTable::new([("app".to_owned(), vec![endpoint(app.upstream.address, 1)])]));
-    };
-    serve_by(&old);
+    set_instance(&bench, old.upstream.address);
     start(&bench, "GET /poll");
     until("the instance is full", || old.blocked() == 1).await;
     let queued = start(&bench, "GET /");
     until_waiting(&bench, 1).await;
-    serve_by(&new);
+    set_instance(&bench, new.upstream.address);
     assert_eq!((outcome(queued).await.as_str(), new.upstream.connections()), ("200", 1));
 }
 
@@ -105,5 +99,18 @@ async fn a_queued_request_meets_a_guard_that_was_added_meanwhile() {
         set_route(&site.bench, &guarded(json!({"to": site.apps[0].upstream.url()})));
         site.apps[0].resume(1);
         assert_eq!(outcome(queued).await, "403 client-denied");
+    }
+}
+
+#[tokio::test]
+async fn queued_requests_count_as_load_for_autoscaling() {
+    for limit in LIMITS {
+        let (app, bench) =
+            (App::start().await, proxy(&json!({"to": "http://app.service.roo", limit: 1, "queue": "1m"})));
+        bench.control.set_scaled(vec![roo_proxy::ScaledService { name: "app".to_owned(), ..Default::default() }]);
+        set_instance(&bench, app.upstream.address);
+        let _requests = [(); 3].map(|()| start(&bench, "GET /poll"));
+        until_waiting(&bench, 2).await;
+        assert_eq!(bench.control.scaled_usage()[0].1.in_flight, 3);
     }
 }

@@ -64,6 +64,17 @@ async fn one_probe_at_a_time_brings_a_stalled_instance_back() {
 }
 
 #[tokio::test]
+async fn a_late_response_does_not_end_a_stall() {
+    let site = Site::start(2, without_timed_probes()).await;
+    site.apps[0].state.is_frozen.store(true, SeqCst);
+    let slow = site.send("GET /").await;
+    site.stall("GET /").await;
+    site.apps[0].resume(1000);
+    assert_eq!(outcome(slow).await, "200");
+    assert_eq!(site.shares("GET /", 6).await, [0, 6]);
+}
+
+#[tokio::test]
 async fn an_ejected_instance_gets_one_probe_at_a_time() {
     let site = Site::start(2, json!({"ignore_stalls": true, "ejection": {"failures": 1, "backoff": "1ms"}})).await;
     site.apps[0].state.status.store(504, SeqCst);

@@ -57,7 +57,7 @@ impl From<UpstreamView> for Instance {
         let state = match view.state {
             "in" => UpstreamState::In,
             "stopping" => UpstreamState::Stopping,
-            "ejected" => UpstreamState::Ejected,
+            "ejected" | "stalled" => UpstreamState::Ejected,
             _ => UpstreamState::Unhealthy,
         };
         let UpstreamView { upstream, address, active, cause, .. } = view;

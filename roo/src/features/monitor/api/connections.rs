@@ -3,7 +3,7 @@
 use axum::Json;
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
-use roo_proxy::{ConnectionView, UpstreamView};
+use roo_proxy::{ConnectionView, UpstreamDetails, UpstreamView};
 use serde::Deserialize;
 
 use crate::api::{ApiError, Shared};
@@ -55,9 +55,10 @@ pub(crate) async fn upstreams(
     State(api): Shared,
     query: Result<Query<Bound>, QueryRejection>,
 ) -> Result<Json<Vec<Upstream>>, ApiError> {
-    let row = |UpstreamView { route, upstream, address, state, active, idle, cause, ejections, out_seconds }| {
+    let row = |UpstreamDetails { view, retried, waiting, .. }| {
+        let UpstreamView { route, upstream, address, state, active, idle, cause, ejections, out_seconds } = view;
         let (route, upstream, state) = (route.to_string(), upstream.to_string(), state.to_owned());
-        Upstream { route, upstream, address, state, active, idle, cause, ejections, out_seconds }
+        Upstream { route, upstream, address, state, active, idle, cause, ejections, out_seconds, retried, waiting }
     };
-    Ok(Json(api.control.upstreams(limit(query)?).await.into_iter().map(row).collect()))
+    Ok(Json(api.control.upstream_details(limit(query)?).await.into_iter().map(row).collect()))
 }

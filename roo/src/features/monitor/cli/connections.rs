@@ -29,9 +29,11 @@ pub(crate) async fn connections(client: &ClientArgs, command: &Command) -> Resul
 
 pub(crate) async fn upstreams(client: &ClientArgs, command: &Command) -> Result<(), Failure> {
     let Command::Ls { limit } = command;
-    let header = ["ROUTE", "UPSTREAM", "ADDRESS", "STATE", "ACTIVE", "IDLE", "CAUSE", "EJECTED FOR"];
-    let row = |Upstream { route, upstream, address, state, active, idle, cause, out_seconds, .. }: &_| {
-        cells![route, upstream, address, state, active, idle, cause, out_seconds]
-    };
+    let header =
+        ["ROUTE", "UPSTREAM", "ADDRESS", "STATE", "ACTIVE", "IDLE", "CAUSE", "EJECTED FOR", "RETRIED", "WAITING"];
+    let row =
+        |Upstream { route, upstream, address, state, active, idle, cause, out_seconds, retried, waiting, .. }: &_| {
+            cells![route, upstream, address, state, active, idle, cause, out_seconds, retried, waiting]
+        };
     client.table(&format!("/roo/v1/upstreams?limit={limit}"), &header, row).await
 }

@@ -118,6 +118,10 @@ fn line(request: &LiveRequest) -> String {
     for (mark, text) in [("?", &request.query), (" cause=", &request.cause), (" upstream=", &request.upstream)] {
         rest.extend(text.iter().flat_map(|text| [mark, text]));
     }
+    rest.extend((request.retries > 0).then(|| format!(" retries={}", request.retries)));
+    rest.extend(
+        request.waited_for.as_ref().zip(request.wait_ms).map(|(reason, ms)| format!(" waited={reason}:{ms:.0}ms")),
+    );
     let time = printable(time.get(..19).unwrap_or(time));
     format!("{time}Z {style}{status}{style:#} {}\n", printable(&rest))
 }

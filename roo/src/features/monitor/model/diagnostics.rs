@@ -30,7 +30,7 @@ pub(crate) struct Upstream {
     pub(crate) route: String,
     pub(crate) upstream: String,
     pub(crate) address: String,
-    #[schemars(extend("examples" = ["in", "ejected", "unhealthy", "stopping"]))]
+    #[schemars(extend("examples" = ["in", "stalled", "ejected", "unhealthy", "stopping"]))]
     pub(crate) state: String,
     /// Requests in flight.
     pub(crate) active: usize,
@@ -40,4 +40,8 @@ pub(crate) struct Upstream {
     pub(crate) ejections: Option<u32>,
     /// The time until an ejected instance is tried again.
     pub(crate) out_seconds: Option<u64>,
+    /// Attempts on this instance that failed and were retried, since the route last changed.
+    pub(crate) retried: u64,
+    /// Requests of the route that are queued, or wait for a restart or a replacement task.
+    pub(crate) waiting: usize,
 }

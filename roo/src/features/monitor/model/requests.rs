@@ -40,6 +40,12 @@ pub(crate) struct LiveRequest {
     /// The destination that responded, or the route's only one.
     pub(crate) upstream: Option<String>,
     pub(crate) request_id: String,
+    /// Attempts after the first.
+    #[serde(default)]
+    pub(crate) retries: u32,
+    /// Why it waited for an instance: `queue`, `restart`, `replacement` or `wake`.
+    pub(crate) waited_for: Option<String>,
+    pub(crate) wait_ms: Option<f64>,
 }
 
 /// Each list has the most requests first.
