@@ -13,6 +13,9 @@ use crate::{Label, Labels};
 /// The size limit of a label file or request body: twice the most and longest labels of a host, for UTF-16.
 pub const LABELS_BYTES_MAX: usize = 512 << 10;
 
+/// Invalid lines that are reported per file.
+const LINE_ERRORS_MAX: usize = 10;
+
 /// Reads a text file of at most this many bytes. `None` if there is no such file. An error names the file.
 pub type ReadText = fn(&Path, usize) -> Result<Option<String>, String>;
 
@@ -66,7 +69,7 @@ impl LabelFiles {
         parse_lines(&text).map_err(|error| format!("{}: {error}", path.display()))
     }
 
-    /// Reads all files again. A file that has become invalid keeps its previous labels.
+    /// Reads all files again. Invalid lines are skipped, and a file that cannot be read keeps its previous labels.
     pub(super) fn scan(&mut self) -> Labels {
         let mut errors = BTreeSet::new();
         let mut paths = self.list().unwrap_or_else(|error| {
@@ -76,9 +79,14 @@ impl LabelFiles {
         paths.insert(self.runtime.clone());
         self.files.retain(|path, _| paths.contains(path));
         for path in paths {
-            match self.read(&path) {
-                Ok(labels) => drop(self.files.insert(path, labels)),
-                Err(error) => drop(errors.insert(error)),
+            match (self.read_text)(&path, LABELS_BYTES_MAX) {
+                Ok(text) => {
+                    let text = text.unwrap_or_default();
+                    let invalid = lines(&text).filter_map(Result::err).take(LINE_ERRORS_MAX);
+                    errors.extend(invalid.map(|error| format!("{}: {error}; skipping this line", path.display())));
+                    self.files.insert(path, lines(&text).flatten().collect());
+                }
+                Err(error) => drop(errors.insert(format!("{error}; keeping the previous labels"))),
             }
         }
         match self.merge(self.files.get(&self.runtime).map_or(&[], Vec::as_slice)) {
@@ -92,10 +100,10 @@ impl LabelFiles {
                 }
                 self.current = labels;
             }
-            Err(error) => drop(errors.insert(error)),
+            Err(error) => drop(errors.insert(format!("{error}; keeping the previous labels"))),
         }
         for error in errors.difference(&self.errors) {
-            tracing::warn!(error, "cannot load the label files; keeping the previous labels");
+            tracing::warn!(error, "cannot load all labels of the label files");
         }
         self.errors = errors;
         self.current.clone()
@@ -143,8 +151,12 @@ impl LabelFiles {
 
 /// Parses one label per line. Blank lines are skipped.
 pub fn parse_lines(text: &str) -> Result<Vec<Label>, String> {
+    lines(text).collect()
+}
+
+fn lines(text: &str) -> impl Iterator<Item = Result<Label, String>> {
     let lines = text.lines().enumerate().filter(|(_, line)| !line.trim().is_empty());
-    lines.map(|(index, line)| line.parse().map_err(|error| format!("line {}: {error}", index + 1))).collect()
+    lines.map(|(index, line)| line.parse().map_err(|error| format!("line {}: {error}", index + 1)))
 }
 
 /// Replaces the file atomically.
@@ -178,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn an_invalid_file_keeps_its_labels_and_a_removed_one_loses_them() {
+    fn an_unreadable_file_keeps_its_labels_and_a_removed_one_loses_them() {
         let directory = tempfile::tempdir().unwrap();
         let (mut files, path) = (files(directory.path()), directory.path().join("labels"));
         fs::write(&path, "a").unwrap();
@@ -186,11 +198,24 @@ mod tests {
         fs::create_dir(directory.path().join("nested")).unwrap();
         assert_eq!(joined(&files.scan()), "a fixed");
         assert!(files.errors.is_empty());
-        fs::write(&path, "b\nc\u{7}d").unwrap();
+        fs::write(&path, b"b\n\xff").unwrap();
         assert_eq!(joined(&files.scan()), "a fixed");
-        assert!(files.errors.first().unwrap().contains("labels: line 2"));
+        assert!(files.errors.first().unwrap().contains("previous labels"));
         fs::remove_file(&path).unwrap();
         assert_eq!(joined(&files.scan()), "fixed");
+    }
+
+    #[test]
+    fn an_invalid_line_is_reported_and_the_others_count() {
+        for (name, invalid) in [("labels", "x".repeat(567)), ("_runtime", "c\u{7}d".to_owned())] {
+            let directory = tempfile::tempdir().unwrap();
+            let mut files = files(directory.path());
+            for last in ["b", "c"] {
+                fs::write(directory.path().join(name), format!("a\n{invalid}\n{last}")).unwrap();
+                assert_eq!(joined(&files.scan()), format!("a {last} fixed"));
+                assert!(files.errors.first().unwrap().contains(&format!("{name}: line 2")));
+            }
+        }
     }
 
     #[test]
