@@ -264,7 +264,10 @@ impl Table {
         let id = record.id();
         let before = self.own.get(&id).and_then(|own| own.renewal);
         match before {
-            Some(_) => self.update(record, ttl),
+            Some(_) => {
+                self.check_derived(&record)?;
+                self.update(record, ttl);
+            }
             None => self.hold(record, ttl)?,
         }
         if let Some(own) = self.own.get_mut(&id) {

@@ -139,3 +139,19 @@ async fn hosts_from_nats_take_a_limited_amount_of_memory() -> Result<()> {
     ensure!((400..470).contains(&kept) && grown < 128, "{kept} hosts take {grown} MiB");
     Ok(())
 }
+
+#[tokio::test]
+async fn service_labels_count_towards_the_limit_of_an_agent() -> Result<()> {
+    let context = Context::new();
+    let node = Start::new(&context, "node").secret()?.spawn().await?;
+    node.ready().await?;
+    let labels: Vec<String> = (0..250).map(|number| format!("service:s{number}")).collect();
+    let mut socket = open(&node.api, "/roo/v1/agent").await?;
+    for number in 0..=40 {
+        let errors = refusals(&mut socket, [put_host(&format!("box{number}"), &labels)]).await?;
+        ensure!(errors.iter().any(|error| error.contains("at most 10000")) == (number == 40), "{number}: {errors:?}");
+    }
+    let errors = refusals(&mut socket, [put_host("box0", &labels[..100]), put_host("box40", &labels[..150])]).await?;
+    ensure!(errors.is_empty(), "{errors:?}");
+    Ok(())
+}

@@ -53,7 +53,10 @@ struct Session {
     store: Store,
     /// The agent's ID in the election among agents, if it may win.
     candidate: Option<u64>,
-    held: BTreeMap<RecordId, Held>,
+    /// Each with its share of `registrations`.
+    held: BTreeMap<RecordId, (Held, usize)>,
+    /// Its records, and the instances that the labels of its hosts give.
+    registrations: usize,
     leadership: Leadership,
     /// When the node last had a leader.
     led_at: Instant,
@@ -87,6 +90,7 @@ pub(crate) async fn connect(State(api): Shared, rights: Rights, handshake: Hands
             store,
             candidate: None,
             held,
+            registrations: 0,
             leadership,
             led_at,
             heard_at,
@@ -103,7 +107,7 @@ pub(crate) async fn connect(State(api): Shared, rights: Rights, handshake: Hands
         tracing::debug!(token = session.rights.name(), reason, "an agent has disconnected");
         // The agent has the rest of each TTL to register through another node.
         let silent = session.heard_at.elapsed();
-        for held in session.held.into_values() {
+        for (held, _) in session.held.into_values() {
             let left = held.ttl().saturating_sub(silent);
             held.expire(left);
         }
@@ -202,7 +206,8 @@ impl Session {
                 put.err().map(|error| ToAgent::Error(format!("cannot register the {id}: {}", error.text())))
             }
             ToNode::Remove(id, cause) => {
-                if let Some(held) = self.held.remove(&id) {
+                if let Some((held, count)) = self.held.remove(&id) {
+                    self.registrations -= count;
                     match cause {
                         Cause::Expired => held.expire(Duration::ZERO),
                         _ => drop(held),
@@ -294,13 +299,22 @@ impl Session {
         if docker::writes(source.as_str()) {
             return Err(ApiError::bad_request("bad-instance", format!("the source `{source}` is reserved for Docker")));
         }
-        if self.held.len() >= RECORDS_MAX && !self.held.contains_key(&id) {
-            let text = format!("an agent has at most {RECORDS_MAX} registrations");
+        let count = match &record {
+            Record::Host(host) => {
+                host.labels.iter().filter(|label| label.as_str().starts_with("service:")).count().max(1)
+            }
+            Record::Instance(_) => 1,
+        };
+        let registrations = self.registrations + count - self.held.get(&id).map_or(0, |(_, before)| *before);
+        if registrations > RECORDS_MAX {
+            let text =
+                format!("an agent has at most {RECORDS_MAX} registrations, and each `service:` label counts as one");
             return Err(ApiError::new(StatusCode::INSUFFICIENT_STORAGE, "store-full", text));
         }
         let held = self.registry.hold(record, ttl)?;
         self.silence_max = self.silence_max.min(held.ttl());
-        self.held.insert(id, held);
+        self.held.insert(id, (held, count));
+        self.registrations = registrations;
         Ok(())
     }
 
