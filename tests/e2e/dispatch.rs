@@ -154,3 +154,15 @@ async fn invalid_settings_are_refused_with_their_value() -> Result<()> {
     }
     Ok(())
 }
+
+#[tokio::test]
+async fn an_agent_that_has_not_reached_the_cluster_calls_no_service_unknown() -> Result<()> {
+    let (context, own) = (Context::new(), Upstream::saying("own").await?);
+    let silent = std::net::TcpListener::bind("127.0.0.1:0")?;
+    let register = format!("own={}", own.address);
+    let (_agent, dispatch) = agent(&context, "early", silent.local_addr()?, &["--register", &register]).await?;
+    wait_for(dispatch, "/own/", 200).await?;
+    let answer = get(dispatch, "/shop/").await?;
+    ensure!(answer.status == 503 && answer.header("roo-error") == "services-loading", "{answer:?}");
+    Ok(())
+}

@@ -21,6 +21,12 @@ const UNKNOWN_SERVICE: Refusal = Refusal {
     message: "no service has this name; the path must be /SERVICE/PATH",
 };
 
+const SERVICES_LOADING: Refusal = Refusal {
+    status: StatusCode::SERVICE_UNAVAILABLE,
+    reason: "services-loading",
+    message: "this agent has not reached the cluster yet; check its --join and --token",
+};
+
 const NO_PORT: Refusal = Refusal {
     status: StatusCode::SERVICE_UNAVAILABLE,
     reason: "no-port",
@@ -75,5 +81,8 @@ fn open_port(client: &Client, request: &Request<'_>, transport: Transport, name:
 fn known<'a>(client: &Client, name: &'a str) -> Result<Cow<'a, str>, Failure> {
     let has_capitals = name.bytes().any(|byte| byte.is_ascii_uppercase());
     let name = if has_capitals { Cow::Owned(name.to_ascii_lowercase()) } else { Cow::Borrowed(name) };
-    client.worker.shared.has_service(&name).then_some(name).ok_or(Failure::Policy(&UNKNOWN_SERVICE))
+    let shared = &client.worker.shared;
+    let unknown =
+        || Failure::Policy(if shared.services.load().is_loading { &SERVICES_LOADING } else { &UNKNOWN_SERVICE });
+    shared.has_service(&name).then_some(name).ok_or_else(unknown)
 }

@@ -21,6 +21,7 @@ pub struct ServiceTable {
     latency_limits: HashMap<String, LatencyLimits>,
     /// By service and transport.
     stream_ports: HashMap<String, Vec<(Transport, u16)>>,
+    pub(crate) is_loading: bool,
     /// Tells one table from another; never reused.
     generation: u64,
 }
@@ -88,8 +89,15 @@ impl ServiceTable {
             own_tasks: HashMap::new(),
             latency_limits: HashMap::new(),
             stream_ports: HashMap::new(),
+            is_loading: false,
             generation: GENERATION.fetch_add(1, Ordering::Relaxed),
         }
+    }
+
+    /// Marks the table as incomplete: dispatch responds to an unknown name with 503 instead of 404.
+    #[must_use]
+    pub fn with_loading(self, is_loading: bool) -> ServiceTable {
+        ServiceTable { is_loading, ..self }
     }
 
     /// Adds the tasks of the orchestrator's services, by names such as `shop_web`. A destination's host `shop_web` or

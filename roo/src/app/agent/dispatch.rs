@@ -40,7 +40,10 @@ pub(super) fn start(
 
 async fn publish(registry: Registry, control: Control, defaults: LatencyLimits, loaded: oneshot::Sender<()>) {
     let mut changes = registry.changes();
-    let update = || control.set_services(catalog::agent_table(&registry.snapshot(), defaults));
+    let update = || {
+        let is_loading = !registry.is_loaded();
+        control.set_services(catalog::agent_table(&registry.snapshot(), defaults).with_loading(is_loading));
+    };
     update();
     while !registry.is_loaded() {
         if tokio::time::timeout(LOAD_POLL_INTERVAL, changes.changed()).await.is_ok() {
