@@ -41,7 +41,7 @@ pub use snapshot::{
     Setting, SettingValue, Severity, Snapshot, State, Target, Task, TaskState,
 };
 pub use subnets::Subnets;
-pub use translate::{EntryPoints, LabelSources, TraefikConversion, Translation, convert_traefik_files, translate};
+pub use translate::{EntryPoints, LabelSources, TRAEFIK_CLIENT_ADDRESS, TraefikConversion, Translation, convert_traefik_files, translate};
 pub use watch::config::Config;
 pub use watch::containers::{Containers, Started, follow_containers};
 pub use watch::events::Stopping;

@@ -154,3 +154,20 @@ async fn check_names_the_settings_for_a_static_file() -> Result<()> {
     let said = roo.run("check stack.yml --labels-from traefik --traefik-file traefik.yml", 0).await?;
     contains(&said, &["--traefik-entrypoints web=redirect,websecure=https+sso@file --traefik-exposed-by-default"])
 }
+
+#[tokio::test]
+async fn the_whole_tree_is_read_and_a_client_list_is_warned_of() -> Result<()> {
+    let context = Context::new();
+    std::fs::create_dir_all(context.path("dynamic/guards/deep"))?;
+    std::os::unix::fs::symlink("..", context.path("dynamic/guards/cycle"))?;
+    for (name, file) in [("nested", "guards/deep/a.toml"), ("hidden", ".b.toml")] {
+        let text = format!("[http.middlewares.{name}.ipAllowList]\nsourceRange = ['10.0.0.0/8']\n");
+        std::fs::write(context.path(&format!("dynamic/{file}")), text)?;
+    }
+    let mut command = tokio::process::Command::new(crate::support::context::roo_bin());
+    let output = command.args(["apply", "--from", "traefik", "--print"]).arg(context.path("dynamic")).output().await?;
+    let printed = crate::support::cli::text(&output);
+    let has_all = ["nested", "hidden", "--trusted-proxies"].iter().all(|part| printed.contains(part));
+    ensure!(output.status.success() && has_all, "{printed}");
+    Ok(())
+}

@@ -86,6 +86,10 @@ pub(crate) fn read_labels(mut descriptions: Vec<Description>, sources: &LabelSou
     (services, problems)
 }
 
+/// The warning that a translated client list may admit more than it did under Traefik.
+pub const TRAEFIK_CLIENT_ADDRESS: &str = "Traefik's ipAllowList and ClientIP test the peer's address, but Roo tests \
+    X-Forwarded-For if the peer is in --trusted-proxies: list only proxies there, and no network that has clients";
+
 /// The labels of one route, without `roo.routes.<name>.`.
 type Fields = BTreeMap<String, String>;
 

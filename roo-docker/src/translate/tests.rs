@@ -27,7 +27,12 @@ pub(super) fn service(name: &str, lines: &[&str]) -> Description {
 
 /// The routes as `rule field=value…`, and all problems.
 pub(super) fn routes(mut services: Vec<Description>) -> (Vec<String>, Vec<String>) {
-    let entry_points = "admin=https:8443, db=tcp:5432, dns=udp:53".parse().unwrap();
+    // A router that names no entry point is served on `admin` too, so it exists only where it is used.
+    let mut labels = services.iter().flat_map(|service| &service.service_labels);
+    let has_admin =
+        labels.any(|(label, value)| label.to_lowercase().ends_with("entrypoints") && value.contains("admin"));
+    let admin = if has_admin { "admin=https:8443" } else { "" };
+    let entry_points = format!("{admin}, db=tcp:5432, dns=udp:53").parse().unwrap();
     let mut problems =
         translate(&mut services, &LabelSources { traefik: true, nginx_proxy: true, has_dns_01: true, entry_points })
             .problems;
@@ -206,4 +211,14 @@ proptest! {
         let (rule, to) = (format!("r.web.rule={rule}"), format!("m.x.redirectregex.replacement={replacement}"));
         site(&[&rule, "r.web.middlewares=x", "m.x.redirectregex.regex=a", &to]);
     }
+}
+
+#[test]
+fn a_router_without_entry_points_is_on_every_port_with_that_ports_middlewares() {
+    let entry_points = "outer=https:8443+sso@file, plain=http:8080, traefik=https:9000, lan=off".parse().unwrap();
+    let sources = LabelSources { traefik: true, entry_points, ..LabelSources::default() };
+    let (services, _) = super::read_labels(vec![service("web", &SITE)], &sources);
+    let has_policy = |route: &crate::LabelRoute| route.settings.iter().any(|setting| setting.field == "policies");
+    let found: Vec<_> = services[0].routes.iter().map(|route| (route.port, has_policy(route))).collect();
+    assert_eq!(found, [(None, false), (Some(8443), true)]);
 }

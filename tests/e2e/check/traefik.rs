@@ -182,3 +182,45 @@ async fn the_named_settings_give_middlewares_to_an_entry_point_and_expose_by_def
     project.expect(&format!("{CHECK} {flags} --strict"), 1, &["would serve more than Traefik"]).await?;
     Ok(())
 }
+
+#[tokio::test]
+async fn an_entry_point_on_a_private_address_is_not_made_public() -> Result<()> {
+    for (name, address, ports, expected) in [
+        ("lan", "192.168.1.2:443", "", "192.168.1.2 port 443"),
+        ("lan", "[fd00::1]:443", "", "fd00::1 port 443"),
+        ("lan", "203.0.113.6:443", "", "203.0.113.6 port 443"),
+        ("lan", ":8443", "'10.8.0.1:443:8443'", "10.8.0.1 port 443"),
+        ("lan", ":8443", "{host_ip: 10.8.0.1, published: 443, target: 8443}", "10.8.0.1 port 443"),
+        ("secure", ":9443", "'[::1]:9443:9443'", "::1 port 9443"),
+    ] {
+        let command = format!("'--entrypoints.websecure.address=:443', '--entrypoints.{name}.address={address}'");
+        let project = stack(RULE, &format!("command: [{command}], ports: [{ports}]"))?;
+        let (check, off) = (format!("{CHECK} --strict --traefik-entrypoints {name}"), format!("{name}=off"));
+        let printed = project.expect(&format!("{check}=https"), 1, &[expected, &off]).await?;
+        ensure!(!printed.contains("=https"), "{printed}");
+        project.expect(&format!("{check}=off"), 0, &[]).await?;
+        if name == "lan" {
+            project.expect(&format!("{check}=https+office@file"), 0, &[]).await?;
+        }
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn static_options_under_which_roo_would_admit_more_are_warnings() -> Result<()> {
+    let trusted = "command: [--entrypoints.web.forwardedHeaders.trustedIPs=192.168.0.0/16]";
+    let list = "traefik.http.routers.web.middlewares=m, traefik.http.middlewares.m.ipallowlist.sourcerange=10.0.0.0/8";
+    let constraints = "command: ['--providers.docker.constraints=Label(`a`,`b`)']";
+    for (labels, traefik, expected) in [
+        (format!("{RULE}, {list}"), trusted, "X-Forwarded-For"),
+        (format!("'{RULE} && ClientIP(`10.0.0.0/8`)'"), trusted, "X-Forwarded-For"),
+        (RULE.to_owned(), constraints, "roo.enable=false"),
+        (RULE.to_owned(), "command: ['--entrypoints.secure.address=:9443'], ports: ['9443:9443']", "secure=https:9443"),
+        (RULE.to_owned(), "command: '--entrypoints.web.address=:80 --entrypoints.http.address=:81'", "http=http:81"),
+    ] {
+        stack(&labels, traefik)?.expect(&format!("{CHECK} --strict"), 1, &[expected]).await?;
+    }
+    let printed = stack(&format!("{RULE}, roo.enable=false"), constraints)?.expect(CHECK, 0, &[]).await?;
+    ensure!(!printed.contains("https://shop"), "{printed}");
+    Ok(())
+}

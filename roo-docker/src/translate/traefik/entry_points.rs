@@ -134,7 +134,10 @@ impl EntryPoints {
     /// The listeners of a router that names no entry point.
     pub(in super::super) fn defaults(&self) -> Vec<Listener> {
         let redirects = self.meanings.values().any(|meaning| *meaning == Meaning::Redirect);
-        if redirects { vec![Listener::HTTPS] } else { vec![Listener::HTTPS, Listener::HTTP] }
+        // Traefik leaves out the entry point of its own API.
+        let mapped = self.meanings.keys().filter(|name| *name != "traefik").filter_map(|name| self.listener(name)?);
+        let additional = mapped.filter(|listener| listener.port.is_some());
+        [Listener::HTTPS].into_iter().chain((!redirects).then_some(Listener::HTTP)).chain(additional).collect()
     }
 }
 

@@ -44,6 +44,9 @@ pub(crate) fn start(
     let registry = stored::start(context, registrar.clone());
     let Context { config, store, vault, control, shutdown, handover, tasks, .. } = context;
     let swarm = config.swarm.then(|| {
+        if config.label_sources.traefik && !config.trusted_proxies.is_empty() {
+            tracing::warn!("{}", roo_docker::TRAEFIK_CLIENT_ADDRESS);
+        }
         departure::follow_swarm(store, config.docker.clone());
         docker::publish(
             config.docker.clone(),

@@ -1,11 +1,13 @@
 //! Traefik's static configuration, which is in its `command`, its `environment` or a file, and in no label.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 
-use roo_docker::{EntryPoints, Problem, Service, Severity};
+use roo_docker::{EntryPoints, Problem, Service, Severity, TRAEFIK_CLIENT_ADDRESS};
 use serde_json::Value;
 
 use super::ports::Port;
+use crate::input::address::is_private;
 
 /// The Roo flag that does the same as the options that start with a name. Whether a node has it cannot be checked from here.
 const FLAGS: [(&str, &str); 8] = [
@@ -30,6 +32,8 @@ pub(super) struct Traefik {
     entry_points: BTreeMap<String, BTreeMap<String, String>>,
     /// `exposedByDefault`, if the Docker or Swarm provider is set up.
     is_exposed_by_default: Option<bool>,
+    /// The providers' `constraints`, by option.
+    constraints: BTreeMap<String, String>,
     ports: Vec<Port>,
 }
 
@@ -58,7 +62,7 @@ impl Traefik {
 
     /// Takes the options of a configuration file. Traefik then ignores its arguments and variables.
     pub(super) fn read_file(&mut self, documents: &[Value]) {
-        (self.entry_points, self.is_exposed_by_default) = Default::default();
+        (self.entry_points, self.is_exposed_by_default, self.constraints) = Default::default();
         let mut open: Vec<(String, &Value)> = documents.iter().map(|document| (String::new(), document)).collect();
         while let Some((path, value)) = open.pop() {
             let text = match value {
@@ -82,6 +86,10 @@ impl Traefik {
             ["providers", "docker" | "swarm", "exposedbydefault"] => {
                 self.is_exposed_by_default = roo_docker::parse_bool(&value);
             }
+            ["providers", "docker" | "swarm", "constraints"] if !value.is_empty() => {
+                self.is_exposed_by_default.get_or_insert(true);
+                self.constraints.insert(name.to_ascii_lowercase(), value);
+            }
             ["providers", "docker" | "swarm", ..] => drop(self.is_exposed_by_default.get_or_insert(true)),
             _ => {}
         }
@@ -90,7 +98,12 @@ impl Traefik {
     /// The flags with which Roo does the same; `None` if it needs none.
     fn flags(&self, given: &EntryPoints) -> Option<String> {
         let item = |(name, options): (&String, &BTreeMap<String, String>)| {
-            let meaning = self.meaning(options).or_else(|| given.meaning(name))?;
+            if self.restricted_to(options).is_some()
+                && self.entry_points.values().any(|other| self.bound_to(other) != self.bound_to(options))
+            {
+                return Some(format!("{name}=off"));
+            }
+            let meaning = self.meaning(name, options).or_else(|| given.meaning(name))?;
             let middlewares = if meaning.starts_with("http") { middlewares(options) } else { Vec::new() };
             let is_usual = middlewares.is_empty() && EntryPoints::default().meaning(name).as_ref() == Some(&meaning);
             (!is_usual)
@@ -122,13 +135,43 @@ impl Traefik {
                 format!("{label} is false, so Roo would serve more than Traefik: remove --traefik-exposed-by-default");
             problems.push(Problem { service: self.service.clone(), label, message, severity: Severity::Warning });
         }
+        for (label, value) in &self.constraints {
+            let message = format!(
+                "{label} is {value}, and Roo has no constraints, so the routers of excluded services become public: \
+                 give those services the label roo.enable=false"
+            );
+            problems.push(Problem {
+                service: self.service.clone(),
+                label: label.clone(),
+                message,
+                severity: Severity::Warning,
+            });
+        }
         for (name, options) in &self.entry_points {
+            let restricted_to = self.restricted_to(options);
+            if restricted_to.is_some() && given.meaning(name).as_deref() == Some("off") {
+                continue;
+            }
             let mut warn = |option: &str, message: String| {
                 let label = format!("entrypoints.{name}.{option}");
                 let message = format!("{label} {message}");
                 problems.push(Problem { service: self.service.clone(), label, message, severity: Severity::Warning });
             };
-            match self.meaning(options).filter(|meaning| given.meaning(name).as_ref() != Some(meaning)) {
+            let has_own_guard = given.middlewares(name).iter().any(|one| !middlewares(options).contains(one));
+            let exposed = restricted_to.filter(|_| !has_own_guard);
+            if let Some(address) = &exposed {
+                warn(
+                    "address",
+                    format!(
+                        "is reachable only at {address}, but Roo serves a route on all its addresses, so private routers become \
+                     public: set --traefik-entrypoints {name}=off, or append +POLICY@file with a policy that has allow_clients"
+                    ),
+                );
+            }
+            match self
+                .meaning(name, options)
+                .filter(|meaning| exposed.is_none() && given.meaning(name).as_ref() != Some(meaning))
+            {
                 Some(meaning) if meaning == "redirect" => warn(
                     "http.redirections",
                     format!(
@@ -138,7 +181,8 @@ impl Traefik {
                 Some(meaning) => warn("address", format!("is in no label: set --traefik-entrypoints {name}={meaning}")),
                 None => {}
             }
-            let meaning = self.meaning(options).or_else(|| given.meaning(name)).unwrap_or_else(|| "https".to_owned());
+            let meaning =
+                self.meaning(name, options).or_else(|| given.meaning(name)).unwrap_or_else(|| "https".to_owned());
             let all = if meaning.starts_with("http") { middlewares(options) } else { Vec::new() };
             for middleware in
                 all.iter().filter(|one| !given.middlewares(name).contains(one) && !is_everywhere(one, services))
@@ -150,7 +194,9 @@ impl Traefik {
                 !value.is_empty() && *value != "false" && !option.starts_with("http.middlewares")
             };
             for (option, value) in options.iter().filter(is_set) {
-                if option == "http.tls.options" && !value.starts_with("default") {
+                if option.starts_with("forwardedheaders.") && tests_client_address(services) {
+                    warn(option, format!("has another effect in Roo. {TRAEFIK_CLIENT_ADDRESS}"));
+                } else if option == "http.tls.options" && !value.starts_with("default") {
                     let advice = "set roo.client-tls.ca or roo.client-tls.min-version on each service";
                     warn(option, format!("may require client certificates, and Roo cannot read it: {advice}"));
                 } else if option == "asdefault" {
@@ -166,25 +212,75 @@ impl Traefik {
     }
 
     /// The entry point as `--traefik-entrypoints` spells it, if its options tell.
-    fn meaning(&self, options: &BTreeMap<String, String>) -> Option<String> {
+    fn meaning(&self, name: &str, options: &BTreeMap<String, String>) -> Option<String> {
         let has = |start: &str| options.iter().any(|(option, value)| option.starts_with(start) && value != "false");
         if has("http.redirections.") {
             return Some("redirect".to_owned());
         }
-        let address = options.get("address")?;
-        let (address, protocol) = address.split_once('/').unwrap_or((address, "tcp"));
-        let port: u16 = address.rsplit_once(':')?.1.parse().ok()?;
+        let (_, port, protocol) = address(options)?;
         if protocol == "udp" {
             return Some(format!("udp:{port}"));
         }
-        let published = self.ports.iter().filter(|own| own.target == port).find_map(|own| own.published);
+        let published = self.published(port);
         match (published.unwrap_or(port), has("http.tls")) {
             (443, _) => Some("https".to_owned()),
             (80, false) => Some("http".to_owned()),
-            (port, true) => published.map(|_| format!("https:{port}")),
-            _ => None,
+            (outer, true) if published.is_some() => Some(format!("https:{outer}")),
+            (outer, _) => {
+                // A usual name stands for port 443 or 80, unless the stack says otherwise.
+                let scheme = EntryPoints::default().meaning(name)?;
+                let usual = if scheme == "https" { 443 } else { 80 };
+                let is_taken = self.entry_points.values().any(|other| self.outer_port(other) == Some(usual));
+                (is_taken || published.is_some() && port != usual).then(|| format!("{scheme}:{outer}"))
+            }
         }
     }
+
+    fn published(&self, port: u16) -> Option<u16> {
+        self.ports.iter().filter(|own| own.target == port).find_map(|own| own.published)
+    }
+
+    /// The port that clients connect to.
+    fn outer_port(&self, options: &BTreeMap<String, String>) -> Option<u16> {
+        address(options).map(|(_, port, _)| self.published(port).unwrap_or(port))
+    }
+
+    /// The addresses on which an entry point listens or is published; none if it is on all.
+    fn bound_to(&self, options: &BTreeMap<String, String>) -> Vec<String> {
+        let Some((host, port, _)) = address(options) else { return Vec::new() };
+        if !host.is_empty() && !host.parse::<IpAddr>().is_ok_and(|ip| ip.is_unspecified()) {
+            return vec![host.to_owned()];
+        }
+        let mappings = self.ports.iter().filter(|own| own.target == port);
+        mappings.map(|own| own.address.map(|ip| ip.to_string())).collect::<Option<_>>().unwrap_or_default()
+    }
+
+    /// The address of an entry point that is private, or that only its address tells from another public one.
+    fn restricted_to(&self, options: &BTreeMap<String, String>) -> Option<String> {
+        let is_public = |hosts: &[String]| {
+            hosts.is_empty() || hosts.iter().any(|host| host.parse::<IpAddr>().is_ok_and(|ip| !is_private(ip)))
+        };
+        let (hosts, port) = (self.bound_to(options), self.outer_port(options)?);
+        let on_port = self.entry_points.values().filter(|other| self.outer_port(other) == Some(port));
+        let shares_port = on_port.map(|other| self.bound_to(other)).any(|other| other != hosts && is_public(&other));
+        (!hosts.is_empty() && (shares_port || !is_public(&hosts))).then(|| format!("{} port {port}", hosts.join(", ")))
+    }
+}
+
+/// The host, port and protocol of an entry point.
+fn address(options: &BTreeMap<String, String>) -> Option<(&str, u16, &str)> {
+    let address = options.get("address")?;
+    let (address, protocol) = address.split_once('/').unwrap_or((address, "tcp"));
+    let (host, port) = address.rsplit_once(':')?;
+    Some((host.trim_matches(['[', ']']), port.parse().ok()?, protocol))
+}
+
+/// Whether a route has a client list or a `ClientIP` condition.
+fn tests_client_address(services: &[Service]) -> bool {
+    services.iter().flat_map(|service| &service.routes).flat_map(|route| &route.settings).any(|setting| {
+        setting.field.ends_with("clients")
+            || setting.field == "match" && setting.value.reveal().to_string().contains("\"clients\"")
+    })
 }
 
 /// The middlewares of an entry point, in lower case.

@@ -1,6 +1,7 @@
 //! The `ports` of a service, and routes that confuse the published port with the container's.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 
 use roo_docker::{Problem, Service, Severity};
 
@@ -15,25 +16,29 @@ pub(super) struct Port {
     pub(super) target: u16,
     /// The port on the host, unless Docker picks it.
     pub(super) published: Option<u16>,
+    /// The host's address, unless the port is published on all.
+    pub(super) address: Option<IpAddr>,
 }
 
 /// Parses an entry of `ports` in the short or the long syntax. Of a range only both ends are returned.
 pub(super) fn parse(entry: &Node, scope: &Scope<'_>) -> Result<Vec<Port>, Failure> {
     let field = |name| scope.text(entry.get(name));
-    let (published, target, protocol) = match scope.text(Some(entry))? {
+    let (published, address, target, protocol) = match scope.text(Some(entry))? {
         Some(short) => {
             let (ports, protocol) = short.rsplit_once('/').unwrap_or((&short, "tcp"));
-            let mut parts = ports.rsplit(':').map(str::to_owned);
+            let mut parts = ports.rsplitn(3, ':').map(str::to_owned);
             let target = parts.next();
-            (parts.next(), target, Some(protocol.to_owned()))
+            (parts.next(), parts.next(), target, Some(protocol.to_owned()))
         }
-        None => (field("published")?, field("target")?, field("protocol")?),
+        None => (field("published")?, field("host_ip")?, field("target")?, field("protocol")?),
     };
     if protocol.is_some_and(|protocol| !protocol.eq_ignore_ascii_case("tcp")) {
         return Ok(Vec::new());
     }
+    let address =
+        address.and_then(|text| text.trim_matches(['[', ']']).parse::<IpAddr>().ok()).filter(|ip| !ip.is_unspecified());
     let mut published = range(published).into_iter();
-    Ok(range(target).into_iter().map(|target| Port { target, published: published.next() }).collect())
+    Ok(range(target).into_iter().map(|target| Port { target, published: published.next(), address }).collect())
 }
 
 fn range(text: Option<String>) -> Vec<u16> {

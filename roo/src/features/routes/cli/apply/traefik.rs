@@ -1,8 +1,9 @@
 //! Reads Traefik's configuration files, and converts the dynamic ones.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 
-use roo_docker::{EntryPoints, LabelSources, Severity};
+use roo_docker::{EntryPoints, LabelSources, Severity, TRAEFIK_CLIENT_ADDRESS};
 use serde_json::Value;
 
 use crate::cli::output::{self, counted};
@@ -26,6 +27,9 @@ pub(super) fn convert(paths: &[PathBuf], entry_points: EntryPoints, partial: boo
             output::warn(&problem.message);
         }
     }
+    if tests_client_address(&conversion.document) {
+        output::warn(TRAEFIK_CLIENT_ADDRESS);
+    }
     if errors > 0 && !partial {
         let errors = counted(errors, "error");
         return Err(Failure::Failed(format!("{errors}; nothing was changed. With --partial the rest is applied")));
@@ -37,11 +41,50 @@ pub(super) fn convert(paths: &[PathBuf], entry_points: EntryPoints, partial: boo
 /// The documents of files and directories in YAML or TOML.
 pub(crate) fn read(paths: &[PathBuf]) -> Result<Vec<Value>, Failure> {
     let mut documents = Vec::new();
-    for mut source in file::sources(paths, &EXTENSIONS).map_err(Failure::Usage)? {
+    for mut source in
+        file::sources(&with_subdirectories(paths).map_err(Failure::Usage)?, &EXTENSIONS).map_err(Failure::Usage)?
+    {
         source.text = render(&source.text).map_err(|fault| Failure::Usage(format!("{}: {fault}", source.name)))?;
         documents.extend(parse(&source).map_err(Failure::Usage)?);
     }
     Ok(documents)
+}
+
+/// Replaces each directory with the files of its whole tree, in Traefik's order.
+fn with_subdirectories(paths: &[PathBuf]) -> Result<Vec<PathBuf>, String> {
+    let mut files = Vec::new();
+    for given in paths {
+        let (mut open, mut seen, before) = (vec![given.clone()], BTreeSet::new(), files.len());
+        while let Some(path) = open.pop() {
+            // Links may form a cycle, or lead to one file twice.
+            if path.canonicalize().is_ok_and(|real| !seen.insert(real)) {
+                continue;
+            }
+            if path.is_dir() {
+                let entries = std::fs::read_dir(&path).and_then(|all| all.map(|entry| Ok(entry?.path())).collect());
+                let entries: BTreeSet<PathBuf> =
+                    entries.map_err(|error| format!("cannot read the directory {}: {error}", path.display()))?;
+                open.extend(entries.into_iter().rev());
+            } else if path.extension().is_some_and(|own| EXTENSIONS.iter().any(|one| own.eq_ignore_ascii_case(one))) {
+                files.push(path);
+            }
+        }
+        // Standard input, a file with another extension, or an empty directory, which reading reports.
+        if files.len() == before {
+            files.push(given.clone());
+        }
+    }
+    Ok(files)
+}
+
+fn tests_client_address(value: &Value) -> bool {
+    match value {
+        Value::Object(fields) => fields
+            .iter()
+            .any(|(name, value)| matches!(name.as_str(), "allow_clients" | "clients") || tests_client_address(value)),
+        Value::Array(items) => items.iter().any(tests_client_address),
+        _ => false,
+    }
 }
 
 fn parse(source: &Source) -> Result<Vec<Value>, String> {
