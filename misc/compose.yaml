@@ -8,10 +8,10 @@ services:
     stop_grace_period: 35s # must exceed ROO_DRAIN_TIMEOUT (25s)
     networks:
       - forenet
-    ports:
-      - "80:80"
-      - "443:443"
-      - "443:443/udp" # for ROO_HTTP3
+    ports: # IPv4 only: without IPv6 on forenet, Docker gives all IPv6 clients a private address
+      - "0.0.0.0:80:80"
+      - "0.0.0.0:443:443"
+      - "0.0.0.0:443:443/udp" # for ROO_HTTP3
       - "127.0.0.1:6299:6299" # the dashboard and the API
     volumes:
       - roo-data:/data # store, secret and certificates

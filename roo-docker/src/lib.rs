@@ -34,18 +34,22 @@ pub use labels::conflicts::{Claim, Settled, read_labels, settle};
 pub use labels::description::{Description, is_proxy_variable};
 pub use labels::{Closed, is_secret_label, label_table, led_to};
 pub use peers::{
-    Kin, KinError, KinNetwork, Placement, PublishedPort, kin, meant, placement, publication, published_ports,
+    Kin, KinError, KinNetwork, Placement, PublishedPort, kin, meant, placement, proxied_ipv6_ports, publication,
+    published_ports,
 };
 pub use snapshot::{
     Exposed, LabelRoute, LocalTask, Outage, OutageCause, Ports, Problem, Scale, ScaledContainer, Secret, Service,
     Setting, SettingValue, Severity, Snapshot, State, Target, Task, TaskState,
 };
 pub use subnets::Subnets;
-pub use translate::{EntryPoints, LabelSources, TRAEFIK_CLIENT_ADDRESS, TraefikConversion, Translation, convert_traefik_files, translate};
+pub use translate::{
+    EntryPoints, LabelSources, TRAEFIK_CLIENT_ADDRESS, TraefikConversion, Translation, convert_traefik_files, translate,
+};
 pub use watch::config::Config;
 pub use watch::containers::{Containers, Started, follow_containers};
 pub use watch::events::Stopping;
 pub use watch::images::{ToldImages, exposed_ports, look_at_images};
+pub use watch::probe::{DaemonProbe, DaemonStatus};
 pub use watch::tasks::unshared;
 pub use watch::{Handle, RescanError, Watcher, watch};
 

@@ -173,6 +173,17 @@ pub async fn publication(host: Option<&str>, tls: Option<&Tls>) -> Result<Option
     .await
 }
 
+/// The TCP ports of this standalone container that are published on IPv6 although it has no IPv6 address. `docker-proxy`
+/// relays their IPv6 clients from the address of the network's gateway.
+///
+/// # Errors
+/// If the Docker daemon cannot be read.
+pub async fn proxied_ipv6_ports(host: Option<&str>, tls: Option<&Tls>) -> Result<Vec<u16>, KinError> {
+    let Some(container) = own_container() else { return Ok(Vec::new()) };
+    let engine = Engine::connect(host, tls)?;
+    within(async { Ok(engine.proxied_ipv6_ports(&container).await?) }).await
+}
+
 async fn within<T>(asking: impl Future<Output = Result<T, KinError>>) -> Result<T, KinError> {
     let late = || KinError::Engine(format!("it did not respond within {} s", PATIENCE.as_secs()));
     timeout(PATIENCE, asking).await.unwrap_or_else(|_| Err(late()))
@@ -198,7 +209,7 @@ async fn own(engine: &Engine) -> Result<(OwnService, HashMap<String, Endpoint>),
 
 /// The id of the container that this process is in: the engine keeps the files that it mounts over `/etc/hostname` and its
 /// like in a folder with that name, and they are listed with their origin (proc(5), `/proc/pid/mountinfo`, field 4).
-fn own_container() -> Option<String> {
+pub(crate) fn own_container() -> Option<String> {
     container_in(&fs::read_to_string("/proc/self/mountinfo").ok()?)
 }
 

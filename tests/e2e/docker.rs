@@ -6,6 +6,7 @@ pub(crate) mod daemon;
 mod dispatch;
 mod legacy;
 mod limits;
+mod rollout;
 mod rules;
 mod scale;
 mod streams;

@@ -42,6 +42,7 @@ mod rounds;
 mod scaling;
 mod shell;
 mod stage;
+mod standalone;
 mod tasks;
 mod traffic;
 mod waking;
@@ -96,6 +97,8 @@ fn main() -> ExitCode {
     trials.push(traefik.with_ignored_flag(skips_long || lacks_traefik));
     let compose = trial("one_machine_runs_the_compose_file", 1, one_machine::the_page_works);
     trials.push(compose.with_ignored_flag(one_machine::compose_plugin().is_none()));
+    let standalone = trial("standalone_containers_get_only_their_requests", 1, standalone::get_only_their_requests);
+    trials.push(standalone.with_ignored_flag(skips_long || one_machine::compose_plugin().is_none()));
     let ended = libtest_mimic::run(&arguments, trials).exit_code();
     fleet::forget_images();
     ended

@@ -12,6 +12,7 @@ use crate::support::api::{request, send};
 use crate::support::https::Https;
 use crate::support::page::blocks;
 use crate::support::wait::until;
+use crate::traffic::{Load, Traffic};
 use crate::{deploy, guide, image, origin, shell};
 
 const PAGE: &str = "docs/tutorials/one-machine.md";
@@ -46,6 +47,11 @@ pub async fn the_page_works(fleet: &mut Fleet) -> Result<()> {
         ensure!(status == expected, "the API answers {status}, not {expected}");
     }
 
+    let traffic = Traffic::start(vec![(node.address, 443).into()], HOST, Https::trusting(&root)?, Load::Light);
+    page.run("Deploy a new version").await?;
+    let report = traffic.end().await?;
+    ensure!(report.failures.is_empty() && !report.well.is_empty(), "{report}");
+
     // The same CA shows that the store was kept.
     page.run("Update Roo").await?;
     serves_https(node, &root).await?;
@@ -53,7 +59,7 @@ pub async fn the_page_works(fleet: &mut Fleet) -> Result<()> {
 }
 
 /// Puts the plugin, the files and the image that the page refers to on the machine.
-async fn prepare(node: &Engine) -> Result<()> {
+pub async fn prepare(node: &Engine) -> Result<()> {
     for directory in ["misc", "client/cli-plugins"] {
         std::fs::create_dir_all(node.path(directory))?;
     }
@@ -65,7 +71,9 @@ async fn prepare(node: &Engine) -> Result<()> {
     let blocks = blocks(&std::fs::read_to_string(deploy::repository(PAGE))?)?;
     let site = blocks.into_iter().find(|block| block.fence == "yaml").context("the page has no Compose file")?;
     std::fs::write(node.path("shop.yaml"), site.body)?;
-    image::build(node, "shop", &format!("FROM {}\nENV {}=8080\n", image::ORIGIN, origin::PORT), &[], &[]).await
+    let (base, port, ready_after) = (image::ORIGIN, origin::PORT, origin::READY_AFTER);
+    let dockerfile = format!("FROM {base}\nCOPY --from={base} /origin /shop\nENV {port}=8080 {ready_after}=1000\n");
+    image::build(node, "shop", &dockerfile, &[], &[]).await
 }
 
 async fn serves_https(node: &Engine, root: &str) -> Result<()> {

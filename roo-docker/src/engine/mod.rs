@@ -283,6 +283,17 @@ impl Engine {
         self.inspect_container(container).await.ok()?.config?.stop_signal
     }
 
+    /// Whether the daemon starts the container again after it fails.
+    pub(crate) async fn has_restart_policy(&self, id: &str) -> Result<bool, EngineError> {
+        let inspected: Value = self.get("inspect a container", &format!("/containers/{id}/json")).await?;
+        Ok(matches!(inspected["HostConfig"]["RestartPolicy"]["Name"].as_str(), Some("always" | "unless-stopped")))
+    }
+
+    /// The path of the daemon's socket, unless it is reached by TCP.
+    pub(crate) fn socket(host: Option<&str>) -> Option<&str> {
+        socket_path(host.unwrap_or(DEFAULT_SOCKET))
+    }
+
     /// Whether anybody is there: any answer within `limit` counts, a refusal too.
     pub(crate) fn ping(&self, limit: Duration) -> Call<'_, ()> {
         Box::pin(async move {

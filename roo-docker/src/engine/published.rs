@@ -33,6 +33,21 @@ impl Publication {
 }
 
 impl Engine {
+    /// See [`crate::proxied_ipv6_ports`].
+    pub(crate) async fn proxied_ipv6_ports(&self, container: &str) -> Result<Vec<u16>, EngineError> {
+        let container: Value = self.get("inspect a container", &format!("/containers/{container}/json")).await?;
+        let entries = |name: &str| container["NetworkSettings"][name].as_object().into_iter().flatten();
+        let is_ipv6 = |address: &Value| address.as_str().is_some_and(|text| text.contains(':'));
+        let is_task = container["Config"]["Labels"][SERVICE_NAME].is_string();
+        if is_task || entries("Networks").any(|(_, network)| is_ipv6(&network["GlobalIPv6Address"])) {
+            return Ok(Vec::new());
+        }
+        let on_ipv6 = entries("Ports").filter(|(_, bindings)| {
+            bindings.as_array().into_iter().flatten().any(|binding| is_ipv6(&binding["HostIp"]))
+        });
+        Ok(on_ipv6.filter_map(|(port, _)| port.strip_suffix("/tcp")?.parse().ok()).collect())
+    }
+
     /// See [`crate::publication`]. Uses only the calls that the manual lists for a socket proxy.
     pub(crate) async fn publication(&self, container: &str) -> Result<Option<Publication>, EngineError> {
         let container: Value = self.get("inspect a container", &format!("/containers/{container}/json")).await?;

@@ -1,6 +1,6 @@
 //! The containers of one engine that belong to no service of a swarm: what `docker run` and Compose have started.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -11,7 +11,6 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
 
-use crate::engine::model::ContainerEvent;
 use crate::engine::model::container::{Endpoint, Listed};
 use crate::engine::{Engine, EngineError};
 use crate::labels::description::Description;
@@ -23,7 +22,7 @@ use crate::watch::environments::Environments;
 use crate::watch::events::{Stopping, stopping};
 use crate::watch::stopped::{self, StoppedContainers};
 use crate::watch::tasks::{Attachment, address, problem};
-use crate::watch::{backoff, keep_alive, unix_ms};
+use crate::watch::{backoff, keep_alive, replicas, unix_ms};
 
 /// What is followed of an engine's own containers.
 #[derive(Debug)]
@@ -98,14 +97,20 @@ async fn listen(
             Some(Ok(event)) => {
                 match stopping(engine, &event).await {
                     Some(stopping) => {
-                        ending.note(&event.container, true);
+                        ending.all.note(&event.container, true);
+                        if event.health().is_none() {
+                            ending.signalled.note(&event.container, true);
+                        }
                         // What was seen before must not say otherwise.
                         publisher.send_if_modified(|snapshot| is_ending(snapshot, &event.container));
                         if sender.send(stopping).await.is_err() {
                             return EngineError::EventsEnded;
                         }
                     }
-                    None if event.is_well() => ending.note(&event.container, false),
+                    None if event.is_well() => {
+                        ending.all.note(&event.container, false);
+                        ending.signalled.note(&event.container, false);
+                    }
                     None => {}
                 }
                 changed.send_modify(|started| {
@@ -149,9 +154,13 @@ async fn follow(
                     return error;
                 }
                 let bridges = bridges(engine, &listed, &mut networks).await;
-                let ending = ending.among(&listed);
-                let around =
-                    Around { nets: config.subnets.now(), bridges, label_sources: config.label_sources.clone() };
+                let (signalled, ending) = (ending.signalled.among(&listed), ending.all.among(&listed));
+                let around = Around {
+                    nets: config.subnets.now(),
+                    bridges,
+                    signalled,
+                    label_sources: config.label_sources.clone(),
+                };
                 publish(publisher, listed, &around, &ending, left);
             }
             Err(error) => return error,
@@ -174,6 +183,8 @@ struct Around {
     nets: Vec<IpNet>,
     /// The ids of those that end at this machine, by name.
     bridges: BTreeMap<String, String>,
+    /// The ids of the containers that were told to end.
+    signalled: BTreeSet<String>,
     label_sources: LabelSources,
 }
 
@@ -197,9 +208,16 @@ async fn bridges(engine: &Engine, listed: &[Listed], known: &mut BTreeMap<String
 
 /// The containers that were told to end or are ill. They run on for a while, and may be well again.
 #[derive(Default)]
-struct Ending(Mutex<BTreeSet<String>>);
+struct Ending {
+    all: Ids,
+    /// Those that were told to end. Their health no longer matters.
+    signalled: Ids,
+}
 
-impl Ending {
+#[derive(Default)]
+struct Ids(Mutex<BTreeSet<String>>);
+
+impl Ids {
     fn note(&self, container: &str, ends: bool) {
         let mut ending = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         match ends {
@@ -242,7 +260,8 @@ impl Left {
         let running: BTreeSet<String> = services.iter().filter(runs).map(|service| service.name.clone()).collect();
         let ran = std::mem::replace(&mut self.running, running);
         // Some take their time to stop, or were ill before.
-        let gone = before.iter().filter(|service| !service.tasks.is_empty());
+        let gone =
+            before.iter().filter(|service| !service.is_gone && (!service.tasks.is_empty() || service.outage.is_some()));
         let gone = gone.filter(|service| services.iter().all(|other| other.name != service.name));
         let ended = ran.into_iter().filter(|service| !self.running.contains(service));
         let ended = ended.chain(gone.map(|service| service.name.clone()));
@@ -260,7 +279,8 @@ fn keep(services: &mut Vec<Service>, before: &[Service], left: &mut Left) {
         services.iter().flat_map(|service| &service.routes).map(|route| route.rule()).collect();
     for service in before.iter().filter(|service| left.since.contains_key(&service.name)) {
         if services.iter().all(|other| other.name != service.name) {
-            let mut gone = Service { tasks: Vec::new(), is_gone: true, ..service.clone() };
+            let mut gone =
+                Service { tasks: Vec::new(), is_gone: true, awaited: false, outage: None, ..service.clone() };
             // Another one may have taken its place under another name.
             for routes in [&mut gone.routes, &mut gone.faulty] {
                 routes.retain(|route| !asked.contains(&route.rule()));
@@ -271,9 +291,11 @@ fn keep(services: &mut Vec<Service>, before: &[Service], left: &mut Left) {
     services.retain(Service::asks);
     services.sort_by(|a, b| a.name.cmp(&b.name));
     for service in services {
-        service.awaited = left.since.contains_key(&service.name);
-        let is_failing = service.outage.as_ref().is_some_and(|outage| outage.cause != OutageCause::Starting);
-        service.is_down = is_failing && !service.awaited;
+        let cause = service.outage.as_ref().map(|outage| outage.cause);
+        service.awaited |= left.since.contains_key(&service.name) && cause != Some(OutageCause::Unhealthy);
+        // A service that is scaled to zero keeps its routes, so that a request can start it.
+        let is_stopping = !service.is_running() && service.scale.is_none();
+        service.is_down = cause.map_or(is_stopping, |cause| cause != OutageCause::Starting);
     }
 }
 
@@ -314,22 +336,8 @@ fn publish(
 }
 
 impl Listed {
-    fn label(&self, name: &str) -> Option<&str> {
+    pub(super) fn label(&self, name: &str) -> Option<&str> {
         self.labels.as_ref()?.get(name).map(String::as_str)
-    }
-
-    /// What its service would be called if it had one; `None` for a task of a swarm, and for a command that somebody runs once.
-    pub(super) fn service(&self) -> Option<String> {
-        if self.label(SWARM_TASK).is_some() || self.runs_once() {
-            return None;
-        }
-        let name = || self.names.first().map(|name| name.trim_start_matches('/').to_owned());
-        compose_service(|label| self.label(label)).or_else(name).map(|name| one_part(&name))
-    }
-
-    /// Whether it was started by `docker compose run`, for one command: it serves nobody.
-    fn runs_once(&self) -> bool {
-        self.label("com.docker.compose.oneoff").is_some_and(|text| text.eq_ignore_ascii_case("true"))
     }
 
     /// Its place in each network, by the network's name.
@@ -383,13 +391,9 @@ impl Listed {
         self.status.starts_with("Restarting")
     }
 
-    /// `None` while it is paused, or has yet to say that it is healthy.
-    fn state(&self) -> Option<TaskState> {
-        match () {
-            () if self.is_paused() || self.has_health("starting") => None,
-            () if self.has_health("unhealthy") => Some(TaskState::Stopping),
-            () => Some(TaskState::Running),
-        }
+    /// Whether it runs and passes its health check, if it has one.
+    fn is_ready(&self) -> bool {
+        !self.is_paused() && !self.has_health("starting") && !self.has_health("unhealthy")
     }
 
     fn ports(&self) -> Ports {
@@ -403,39 +407,17 @@ impl Listed {
     }
 }
 
-/// The service that a container of Compose is of, called as in a stack: `project_service`.
-fn compose_service<'a>(label: impl Fn(&str) -> Option<&'a str>) -> Option<String> {
-    let service = label("com.docker.compose.service")?;
-    Some(label("com.docker.compose.project").map_or(service.to_owned(), |project| format!("{project}_{service}")))
-}
-
-/// A name without dots, as services have it.
-fn one_part(name: &str) -> String {
-    name.replace('.', "-")
-}
-
-/// The instance that the container of an event is, if it is no task of a swarm.
-pub(crate) fn instance(event: &ContainerEvent) -> Option<Stopping> {
-    let attributes: &HashMap<String, String> = &event.attributes;
-    let label = |name: &str| attributes.get(name).map(String::as_str);
-    let service = compose_service(label).or_else(|| attributes.get("name").cloned())?;
-    Some(Stopping { service: one_part(&service), task: event.container.clone() })
-}
-
-/// Containers as services, with what is wrong with their labels. Of several containers of one service the labels of the
-/// first by id count, and those of a stopped one only if none runs.
-fn services(
-    mut listed: Vec<Listed>,
-    around: &Around,
-    ending: &BTreeSet<String>,
-) -> (Vec<Service>, Vec<crate::Problem>) {
-    listed.sort_by(|a, b| a.id.cmp(&b.id));
-    let mut of_services: BTreeMap<String, Vec<Listed>> = BTreeMap::new();
-    for container in listed {
-        if let Some(service) = container.service() {
-            of_services.entry(service).or_default().push(container);
-        }
-    }
+/// Containers as services, with what is wrong with their labels.
+fn services(listed: Vec<Listed>, around: &Around, ending: &BTreeSet<String>) -> (Vec<Service>, Vec<crate::Problem>) {
+    let serves = |container: &Listed| {
+        let is_reached = address(&container.attachments(), None, &around.nets).is_some();
+        is_reached && container.is_ready() && !ending.contains(&container.id)
+    };
+    let mut of_services = replicas::group(listed);
+    let outdated = of_services
+        .iter_mut()
+        .filter_map(|(name, containers)| replicas::retain_current(name, containers, &around.label_sources, serves));
+    let outdated: Vec<crate::Problem> = outdated.collect();
     let describe = |(name, containers): (&String, &Vec<Listed>)| {
         let first = containers.iter().min_by_key(|container| container.is_stopped())?;
         Some(Description {
@@ -449,6 +431,7 @@ fn services(
     };
     let (mut services, mut problems) =
         translate::read_labels(of_services.iter().filter_map(describe).collect(), &around.label_sources);
+    problems.extend(outdated);
     services.retain(Service::asks);
     for service in &mut services {
         let mut outage = None;
@@ -462,10 +445,10 @@ fn services(
             let bridge = |attachment: &Attachment| around.bridges.get(&attachment.network);
             // Where others reach it too, if there is such a place.
             attachments.sort_by_key(|attachment| bridge(attachment).is_some());
-            match (address(&attachments, service.network.as_deref(), &around.nets), container.state()) {
-                (Some(address), Some(state)) => {
+            match (address(&attachments, service.network.as_deref(), &around.nets), container.is_ready()) {
+                (Some(address), true) => {
                     let bridge = attachments.iter().find(|place| place.address == address).and_then(bridge).cloned();
-                    let state = if ending.contains(&container.id) { TaskState::Stopping } else { state };
+                    let state = if ending.contains(&container.id) { TaskState::Stopping } else { TaskState::Running };
                     service.tasks.push(Task { id: container.id.clone(), address, state, bridge });
                 }
                 (None, _) if container.is_restarting() => {}
@@ -474,10 +457,15 @@ fn services(
                     outage = Some(Outage::unreachable(&problem));
                     problems.push(problem);
                 }
-                (Some(_), None) => {}
+                (Some(_), false) => {}
             }
         }
         service.outage = outage.filter(|_| !service.is_running());
+        let is_changing = |container: &Listed| {
+            let is_up = !container.is_stopped() && !container.is_restarting() && !container.is_paused();
+            is_up && (container.has_health("starting") || around.signalled.contains(&container.id))
+        };
+        service.awaited = !service.is_running() && containers.iter().any(is_changing);
     }
     problems.sort();
     problems.dedup();

@@ -121,7 +121,7 @@ fn containers_of_compose_are_instances_of_one_service() {
         ("a.example", "http://tasks.shop_web:8080")
     );
     let states: Vec<(&str, TaskState)> = web.tasks.iter().map(|task| (task.id.as_str(), task.state)).collect();
-    assert_eq!(states, [("1", TaskState::Running), ("2", TaskState::Stopping)]);
+    assert_eq!(states, [("1", TaskState::Running)]);
     let [problem] = &problems[..] else { panic!("{problems:?}") };
     assert_eq!((problem.service.as_str(), problem.label.as_str()), ("name-7", "roo.network"));
 }
@@ -161,4 +161,77 @@ fn ipv6_is_used_when_there_is_no_ipv4_address() {
     let networks = json!({ "front": { "IPAddress": "", "GlobalIPv6Address": "fd00:9::1" } });
     let service = service_with(&json!({ "NetworkSettings": { "Networks": networks } }));
     assert_eq!(service.tasks[0].address.to_string(), "fd00:9::1");
+}
+
+/// A container with the Compose labels of `shop_web` and with `labels`.
+fn of_shop(id: &str, created: i64, status: &str, labels: &[(&str, &str)]) -> Listed {
+    let compose = [("com.docker.compose.project", "shop"), ("com.docker.compose.service", "web")];
+    let labels = compose.iter().chain(labels).copied().collect();
+    Listed { created, ..listed(id, &labels, status, "10.9.0.1") }
+}
+
+const REPLICA: (&str, &str) = ("com.docker.compose.config-hash", "1");
+const HOST: (&str, &str) = ("roo.host", "a.example");
+
+/// Each service as `name=ids`, with `!` if it has a guard.
+fn summary(listed: Vec<Listed>) -> String {
+    let line = |service: &Service| {
+        let ids: String = service.tasks.iter().map(|task| task.id.as_str()).collect();
+        format!(
+            "{}={ids}{}",
+            service.name,
+            if service.routes.iter().any(|route| route.is_guarded()) { "!" } else { "" }
+        )
+    };
+    services(listed, &around(), &BTreeSet::new()).0.iter().map(line).collect::<Vec<_>>().join(" ")
+}
+
+#[test]
+fn a_container_that_inherits_compose_labels_is_no_replica() {
+    let (other, version) = (("roo.host", "b.example"), ("com.docker.compose.version", "2"));
+    for id in ["1", "9"] {
+        let beside =
+            |labels: &[_]| summary(vec![of_shop("5", 1, "Up", &[REPLICA, HOST]), of_shop(id, 2, "Up", labels)]);
+        assert_eq!(beside(&[]), "shop_web=5");
+        assert_eq!(beside(&[("roo.enable", "false")]), "shop_web=5");
+        assert_eq!(beside(&[REPLICA]), "shop_web=5");
+        assert_eq!(beside(&[other]), format!("name-{id}={id} shop_web=5"));
+    }
+    assert_eq!(summary(vec![of_shop("1", 1, "Up", &[version, other])]), "name-1=1");
+}
+
+#[test]
+fn only_replicas_with_the_labels_of_the_newest_ready_one_get_requests() {
+    let guard = ("roo.clients.allow", "10.0.0.0/8");
+    for (old, new, status, expected) in [
+        (HOST, guard, "Up", "shop_web=2!"),
+        (guard, HOST, "Up", "shop_web=2"),
+        (HOST, guard, "Up (health: starting)", "shop_web=13"),
+        (guard, HOST, "Up (unhealthy)", "shop_web=13!"),
+        (HOST, ("org.opencontainers.image.version", "2"), "Up", "shop_web=123"),
+    ] {
+        let old = |id| of_shop(id, 1, "Up", &[REPLICA, HOST, old]);
+        assert_eq!(summary(vec![old("1"), of_shop("2", 2, status, &[REPLICA, HOST, new]), old("3")]), expected);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn requests_wait_while_a_container_stops_or_starts_but_not_while_it_is_unhealthy() {
+    // The container's status, whether it was told to end, and: awaited, yields its routes, tasks.
+    for (status, is_signalled, expected) in [
+        ("Up (health: starting)", false, (true, false, 0)),
+        ("Up", true, (true, true, 1)),
+        ("Up (unhealthy)", true, (true, true, 0)),
+        ("Up (unhealthy)", false, (false, true, 0)),
+    ] {
+        let (mut left, publisher) = (Left::default(), watch::Sender::default());
+        publish(&publisher, vec![of_shop("1", 1, "Up", &[HOST])], &around(), &BTreeSet::new(), &mut left);
+        let around = Around { signalled: is_signalled.then(|| "1".to_owned()).into_iter().collect(), ..around() };
+        for _ in 0..2 {
+            publish(&publisher, vec![of_shop("1", 1, status, &[HOST])], &around, &around.signalled, &mut left);
+            let service = publisher.borrow().services[0].clone();
+            assert_eq!((service.awaited, service.is_down, service.tasks.len()), expected, "{status}");
+            tokio::time::advance(COMES_BACK_WITHIN * 2).await;
+        }
+    }
 }

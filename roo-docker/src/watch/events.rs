@@ -3,7 +3,8 @@
 
 use crate::engine::Engine;
 use crate::engine::model::ContainerEvent;
-use crate::watch::containers::{self, SWARM_TASK};
+use crate::watch::containers::SWARM_TASK;
+use crate::watch::replicas;
 
 /// A task of this machine that ends or is ill: it is to get nothing new.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -25,7 +26,7 @@ enum Meaning {
 
 /// What an event says of requests, if it says anything: whose they are not to be any more.
 pub(crate) async fn stopping(engine: &Engine, event: &ContainerEvent) -> Option<Stopping> {
-    let stopping = event.task().or_else(|| containers::instance(event))?;
+    let stopping = event.task().or_else(|| replicas::instance(event))?;
     ends(engine, event).await.then_some(stopping)
 }
 
@@ -59,7 +60,7 @@ impl ContainerEvent {
     }
 
     /// The result of a health check. Docker puts it into the action, Podman into an attribute.
-    fn health(&self) -> Option<&str> {
+    pub(super) fn health(&self) -> Option<&str> {
         match self.action.strip_prefix("health_status")? {
             "" => self.attributes.get("health_status").map(String::as_str),
             rest => Some(rest.trim_start_matches([':', ' '])),

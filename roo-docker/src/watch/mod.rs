@@ -8,6 +8,8 @@ pub(crate) mod events;
 pub(crate) mod images;
 pub(crate) mod outage;
 pub(crate) mod port_rollout;
+pub(crate) mod probe;
+pub(crate) mod replicas;
 pub(crate) mod stopped;
 pub(crate) mod tasks;
 

@@ -8,7 +8,7 @@ pub const SWARM_GUIDE: [&str; 3] =
 
 /// The pages that have a scenario of their own in `tests/swarm/`, each with the headings whose blocks it runs, in order.
 pub const SWARM_SCENARIOS: [(&str, &[&str]); 5] = [
-    ("docs/tutorials/one-machine.md", &["Start Roo", "Add a site", "Check it", "Update Roo"]),
+    ("docs/tutorials/one-machine.md", &["Start Roo", "Add a site", "Check it", "Deploy a new version", "Update Roo"]),
     ("docs/how-to/expose-the-dashboard.md", &["Set the host name", "Log in"]),
     (
         "docs/how-to/migrate-from-legacy-roo.md",

@@ -11,6 +11,9 @@ pub(crate) struct Listed {
     pub(crate) id: String,
     #[serde(default)]
     pub(crate) names: Vec<String>,
+    /// Unix seconds.
+    #[serde(default)]
+    pub(crate) created: i64,
     #[serde(default)]
     pub(crate) labels: Option<BTreeMap<String, String>>,
     #[serde(default)]

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use roo_discovery::registry::Snapshot as Registered;
 use roo_discovery::{Address, Host, Instance, State};
 use roo_kv::{Key, LeaseId};
-use roo_proxy::{DestinationHost, Endpoint, LatencyLimits, ServiceTable, Transport};
+use roo_proxy::{DestinationHost, Endpoint, LatencyLimits, OwnTasks, ServiceTable, Transport};
 
 use super::{Known, Records};
 use crate::features::discovery::docker::{self, Local, Near, PLAIN_SOURCE, SOURCE};
@@ -33,6 +33,8 @@ pub(super) struct Evidence<'a> {
 #[derive(PartialEq)]
 pub(super) struct Usable {
     near: Near,
+    /// See [`Local::unready`].
+    unready: Vec<String>,
     instances: Records,
     /// Services whose tasks must be resolved by DNS, with their ports.
     unconfirmed: BTreeMap<String, u16>,
@@ -70,6 +72,13 @@ impl Usable {
         }
         for mut instance in tasks.into_iter().chain(containers).flatten() {
             let key = keys::instance(&instance.service, &instance.id);
+            // The stored routes lack the guards of a new container until they can be written.
+            let guards = docker::guards_of(&instance);
+            let is_alike =
+                |stored: &Arc<Instance>| stored.service == instance.service && docker::guards_of(stored) == guards;
+            if guards.is_some() && !known.records.contains_key(&key) && !known.records.values().any(is_alike) {
+                continue;
+            }
             // An operator or another node's daemon may have stopped it.
             let is_stopped = known.records.get(&key).is_some_and(|stored| stored.state == State::Stopping);
             if is_stopped || local.is_paused(&instance) {
@@ -80,7 +89,13 @@ impl Usable {
         let unconfirmed = stale_tasks.iter().map(|task| (task.service.to_string(), task.address.port)).collect();
         let on_this_machine = stale_tasks.into_iter().chain(known.former.values()).filter(|task| local.runs(task));
         let up = |task: &Arc<Instance>| Arc::new(Instance { state: State::Up, ..Instance::clone(task) });
-        Self { near: local.near(), instances, unconfirmed, on_this_machine: on_this_machine.map(up).collect() }
+        Self {
+            near: local.near(),
+            unready: local.unready(),
+            instances,
+            unconfirmed,
+            on_this_machine: on_this_machine.map(up).collect(),
+        }
     }
 
     /// Whether some tasks are left to the DNS.
@@ -105,12 +120,17 @@ impl Usable {
                 stopping: false,
             });
         }
+        let unready = self.unready.iter().map(|name| {
+            let tasks = OwnTasks { name: name.clone(), are_all: true, ..OwnTasks::default() };
+            (format!("{}{name}", docker::PLAIN_SOURCE_PREFIX), tasks)
+        });
+        let own_tasks = docker::own_tasks(self.instances.values(), |instance| {
+            self.near.reaches(instance).then(|| endpoint(instance))
+        });
         ServiceTable::new(services)
             .with_stream_ports(stream_ports(reached()))
             .with_tasks(by_service(reached().filter(|instance| docker::writes(instance.source.as_str()))))
-            .with_own_tasks(docker::own_tasks(self.instances.values(), |instance| {
-                self.near.reaches(instance).then(|| endpoint(instance))
-            }))
+            .with_own_tasks(unready.chain(own_tasks))
             .with_former_tasks(by_service(self.on_this_machine.iter()))
     }
 }

@@ -6,20 +6,21 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use roo_docker::{LabelRoute, Service, Snapshot, State};
-use roo_kv::{Compare, Entry, Error, Key, LeaseId, Op, Revision, Store, Txn, Watch};
+use roo_kv::{Entry, Error, Key, LeaseId, Revision, Store, Txn, Watch};
 use roo_proxy::RouteDocument;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use super::change::Change;
+use super::daemon::Addresses;
 use super::instances::{self, Door, PLAIN_SOURCE, Record, Records};
 use super::plan::tell;
 use super::wishes::{Conflict, Held, Wish, Wishes, service_of};
-use super::{document, level, origins};
-use crate::features::routes::value;
+use super::{document, level, origins, rollout};
+use crate::features::routes::{Routes, value};
 use crate::store::vault::Vault;
 use crate::store::{keys, mirror};
 
@@ -71,8 +72,9 @@ pub(super) struct Plain {
     lease: Option<LeaseId>,
     fading: BTreeSet<LeaseId>,
     ill: Ill,
-    /// Since when the Docker daemon has not responded.
-    daemon_lost: Option<Instant>,
+    /// The routes that this node's proxy has loaded.
+    served: watch::Receiver<Option<Routes>>,
+    addresses: watch::Receiver<Addresses>,
 }
 
 /// Containers that this node's engine said to end or to be ill. They may be well again; those that a person has stopped stay so.
@@ -116,6 +118,8 @@ impl Plain {
         vault: Arc<Vault>,
         snapshots: watch::Receiver<Arc<Snapshot>>,
         conflicts: watch::Sender<Vec<Conflict>>,
+        served: watch::Receiver<Option<Routes>>,
+        addresses: watch::Receiver<Addresses>,
     ) -> Self {
         Self {
             instances: store.watch(keys::INSTANCE_PREFIX),
@@ -129,7 +133,8 @@ impl Plain {
             lease: None,
             fading: BTreeSet::new(),
             ill: Ill::default(),
-            daemon_lost: None,
+            served,
+            addresses,
         }
     }
 
@@ -147,6 +152,8 @@ impl Plain {
             tokio::select! {
                 _ = tick.tick() => due = true,
                 changed = self.snapshots.changed() => if changed.is_err() { return },
+                Ok(()) = self.served.changed() => {}
+                Ok(()) = self.addresses.changed() => {}
                 batch = self.instances.next() => match batch {
                     Ok(batch) => {
                         if batch.reset {
@@ -180,9 +187,14 @@ impl Plain {
         if snapshot.state == State::Connecting || snapshot.synced_at.is_none() {
             return Ok(());
         }
-        self.daemon_lost = (snapshot.state != State::Watching).then(|| self.daemon_lost.unwrap_or_else(Instant::now));
-        let mut door = Door::plain(self.store.status().node_id);
-        door.is_unconfirmed = self.daemon_lost.is_some_and(|lost| lost.elapsed() >= instances::CONFIRMED_FOR);
+        let status = self.store.status();
+        let mut door = Door::plain(status.node_id);
+        door.addresses = match *self.addresses.borrow() {
+            _ if snapshot.state == State::Watching => Addresses::Valid,
+            // No other node dials them.
+            Addresses::ValidLocally if status.members.len() == 1 => Addresses::Valid,
+            addresses => addresses,
+        };
         let is_seen = |id: &str| snapshot.services.iter().any(|s| s.tasks.iter().any(|task| task.id == id));
         let is_own = |record: &Record| {
             let Record { instance, .. } = record;
@@ -204,34 +216,49 @@ impl Plain {
         let own = records.iter().filter(|(_, record)| record.lease == Some(lease) || is_own(record));
         let own: Records = own.map(|(key, record)| (key.clone(), record.clone())).collect();
         self.ill.follow(&snapshot, records);
-        let mut changes = instances::plan(&snapshot, &own, lease, &door, |key| self.ill.contains(key));
-        // Another node that asks the same engine may have been first. It is relieved when it is gone.
-        changes.retain(|change| own.contains_key(change.key()) || !records.contains_key(change.key()));
-        // Before anything else is asked: requests still go to who ends.
-        write(&self.store, changes.iter().map(|change| change.parts(lease)).collect()).await?;
-        if due {
-            self.fading = fading(&self.store, &snapshot, known, lease).await;
-        }
         let containers = Containers { records: records.values().collect(), own: lease, fading: &self.fading };
         let (routes, mut conflicts) = plan(&snapshot, known, &containers, level::lag(&self.store).as_ref());
-        if self.store.status().members.len() > 1 {
+        if status.members.len() > 1 {
             conflicts.extend(unreached(&snapshot, &containers));
         }
         tell(&self.conflicts, conflicts);
-        // The later writes must not overtake a protected rule that cannot be encrypted.
-        let parts = routes.iter().map(|change| change.parts(&self.vault, Some(lease)));
-        let parts =
-            parts.map(|parts| parts.inspect_err(|error| tracing::warn!(%error, "cannot encrypt a route; retrying")));
-        write(&self.store, parts.map_while(Result::ok).collect()).await
+        let served = self.served.borrow().clone().unwrap_or_default();
+        let admitted = rollout::admitted(&snapshot, &own, &unsettled(known, &routes, &served));
+        let mut changes = instances::plan(&admitted, &own, lease, &door, |key| self.ill.contains(key));
+        // Another node that asks the same engine may have been first. It is relieved when it is gone.
+        changes.retain(|change| own.contains_key(change.key()) || !records.contains_key(change.key()));
+        if rollout::write_instances(&self.store, changes, lease).await? && !routes.is_empty() {
+            let parts: Result<(Vec<_>, Vec<_>), _> =
+                routes.iter().map(|change| change.parts(&self.vault, Some(lease))).collect();
+            match parts {
+                // After a conflict, the watch reports the other write and the plan is made again.
+                Ok((compare, success)) => {
+                    drop(self.store.large_txn(Txn { compare, success, failure: Vec::new() }).await?)
+                }
+                Err(error) => tracing::warn!(%error, "cannot encrypt a route; retrying"),
+            }
+        }
+        if due {
+            self.fading = fading(&self.store, &snapshot, known, lease).await;
+        }
+        Ok(())
     }
 }
 
-/// Writes each change for itself: another node may have been first with one of them.
-async fn write(store: &Store, changes: Vec<(Compare, Op)>) -> Result<(), Error> {
-    for (condition, op) in changes {
-        store.txn(Txn { compare: vec![condition], success: vec![op], failure: Vec::new() }).await?;
-    }
-    Ok(())
+/// The services that have routes in the store or in the proxy, and a change of them that is yet to be written or loaded.
+fn unsettled<'a>(known: &'a Known, changes: &'a [Change], served: &'a Routes) -> BTreeSet<&'a str> {
+    let in_store = |key: &Key| known.get(key)?.service();
+    let in_proxy = |key: &Key| service_of(SOURCE_PREFIX, &served.get(key)?.parsed.as_ref().ok()?.1);
+    let is_loaded = |key: &&Key| known.get(*key).map(|one| one.revision) == served.get(*key).map(|one| one.revision);
+    let unloaded = known.keys().chain(served.keys()).filter(|key| !is_loaded(key));
+    let with_routes: BTreeSet<&str> = known.values().filter_map(Stored::service).collect();
+    let unwritten = changes.iter().flat_map(|change| match change {
+        Change::Put { key, route, .. } => {
+            [in_store(key), service_of(SOURCE_PREFIX, route).filter(|service| with_routes.contains(service))]
+        }
+        Change::Delete { key, .. } => [in_store(key), None],
+    });
+    unloaded.flat_map(|key| [in_store(key), in_proxy(key)]).chain(unwritten).flatten().collect()
 }
 
 /// The leases of other nodes that have routes which this one wants as well, and are not kept alive any more.

@@ -14,6 +14,7 @@ use roo_docker::{Service, Snapshot, Task, TaskState};
 use roo_kv::{Batch, Entry, Event, Key, LeaseId, NodeId, Revision};
 use roo_proxy::{Destination, DestinationHost};
 
+use super::daemon::Addresses;
 use super::origins;
 use crate::features::routes::Routes;
 use crate::store::{keys, mirror};
@@ -41,17 +42,16 @@ pub(super) struct Door {
     source: &'static str,
     /// Who tells of them, if each node tells of its own.
     node: Option<NodeName>,
-    /// The daemon has not confirmed the containers' addresses for too long: their DNS names are stored instead.
-    pub(super) is_unconfirmed: bool,
+    pub(super) addresses: Addresses,
 }
 
 impl Door {
     /// That of tasks, written by one node for all.
-    pub(super) const SWARM: Self = Self { source: SOURCE, node: None, is_unconfirmed: false };
+    pub(super) const SWARM: Self = Self { source: SOURCE, node: None, addresses: Addresses::Valid };
 
     /// That of containers without a service, written by this node.
     pub(super) fn plain(node: NodeId) -> Self {
-        Self { source: PLAIN_SOURCE, node: node.to_string().parse().ok(), is_unconfirmed: false }
+        Self { source: PLAIN_SOURCE, node: node.to_string().parse().ok(), addresses: Addresses::Valid }
     }
 
     /// Whether this very node has written an instance; `None` if it does not say who has.
@@ -176,7 +176,10 @@ fn instances(service: &Service, port: u16, lease: LeaseId, door: &Door) -> Vec<I
         TaskState::Running => State::Up,
         TaskState::Stopping => State::Stopping,
     };
-    let host = |task: &Task| if door.is_unconfirmed { container_host(&task.id) } else { Some(Host::Ip(task.address)) };
+    let host = |task: &Task| match (door.addresses, &task.bridge) {
+        (Addresses::Valid, _) | (Addresses::ValidLocally, Some(_)) => Some(Host::Ip(task.address)),
+        _ => container_host(&task.id),
+    };
     let tasks = service.tasks.iter().filter_map(|task| Some((task.id.clone(), host(task)?, state(task), Some(task))));
     let awaited = || (format!("{AWAITED}-{lease}"), Host::Name(NOWHERE.into()), State::Stopping, None);
     let instance = |(id, host, state, task): (String, Host, State, Option<&Task>)| {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use roo_discovery::Instance;
-use roo_docker::{LocalTask, Snapshot, State};
+use roo_docker::{LocalTask, OutageCause, Snapshot, State};
 use roo_kv::NodeId;
 
 use super::instances::{self, Door};
@@ -26,6 +26,14 @@ impl Local {
     /// The labelled containers of this machine, if the daemon responds.
     pub(crate) fn containers(&self, port: impl Fn(&str) -> Option<u16>) -> Option<Vec<Instance>> {
         Some(instances::of(current(self.containers.as_ref())?, &Door::plain(self.node), port))
+    }
+
+    /// The services whose containers must get no requests, although Docker's DNS may resolve their names.
+    pub(crate) fn unready(&self) -> Vec<String> {
+        let outages =
+            self.containers.iter().flat_map(|snapshot| &snapshot.services).filter_map(|one| one.outage.as_ref());
+        let unready = outages.filter(|outage| outage.cause != OutageCause::NoSharedNetwork);
+        unready.map(|outage| outage.service.to_ascii_lowercase()).collect()
     }
 
     /// Whether this node wrote the record of a container.

@@ -6,6 +6,7 @@
 
 mod change;
 mod containers;
+mod daemon;
 pub(crate) mod departure;
 mod document;
 mod exposure;
@@ -19,6 +20,7 @@ mod paused;
 mod pem;
 mod plan;
 mod report;
+mod rollout;
 pub(crate) mod scale;
 mod shares;
 mod step_down;
@@ -48,7 +50,7 @@ pub(crate) use document::rule as rule_of;
 use images::Images;
 pub(crate) use instances::{CONFIRMED_FOR, PLAIN_SOURCE, SOURCE, container_host, is_awaited};
 pub(crate) use local::Local;
-pub(crate) use origins::{Near, own_tasks};
+pub(crate) use origins::{Near, guards_of, own_tasks};
 pub(crate) use pem::install_pem_reader;
 use report::Report;
 pub(crate) use wishes::{Conflict, Held, Wishes};
@@ -173,9 +175,19 @@ pub(super) fn publish(
     essential::spawn(task_events::mark(containers.stopping, Registrar::new(store.clone()), shutdown.clone()));
     essential::spawn(paused::follow(containers.snapshots.clone(), Registrar::new(store.clone())));
     essential::spawn(step_down::give_up(store.clone(), containers.snapshots.clone(), shutdown.clone()));
+    let (address_sender, addresses) = watch::channel(daemon::Addresses::Valid);
+    essential::spawn(daemon::follow(config.clone(), containers.snapshots.clone(), address_sender));
     let (plain_sender, plain_conflicts) = watch::channel(Vec::new());
     essential::spawn(
-        Plain::new(store.clone(), vault.clone(), containers.snapshots.clone(), plain_sender).run(shutdown.clone()),
+        Plain::new(
+            store.clone(),
+            vault.clone(),
+            containers.snapshots.clone(),
+            plain_sender,
+            routes.follow(),
+            addresses,
+        )
+        .run(shutdown.clone()),
     );
     let watcher = roo_docker::watch(config.clone(), shutdown.clone());
     essential::spawn(watcher.task);

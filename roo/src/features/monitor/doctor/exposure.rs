@@ -20,6 +20,9 @@ pub(super) struct Exposure {
     /// The ports of the HTTP and HTTPS listeners.
     listeners: Vec<u16>,
     swarm: Swarm,
+    /// See [`roo_docker::proxied_ipv6_ports`].
+    #[serde(default)]
+    proxied_ipv6_ports: Vec<u16>,
 }
 
 /// What the node knows about its own Swarm service.
@@ -39,13 +42,19 @@ enum Swarm {
 impl Exposure {
     pub(super) async fn read(settings: &Settings) -> Self {
         let listeners = [settings.addresses_of("http"), settings.addresses_of("https")].concat();
+        let proxied_ipv6_ports = async {
+            let docker = settings.docker.as_ref()?;
+            roo_docker::proxied_ipv6_ports(docker.host.as_deref(), docker.tls.as_ref()).await.ok()
+        };
+        let (swarm, proxied_ipv6_ports) = tokio::join!(Swarm::read(settings), proxied_ipv6_ports);
         Self {
             api: settings.addresses_of("api").pop(),
             api_tls: settings.api_tls,
             needs_token: settings.needs_token,
             trusts_proxies: settings.trusts_proxies,
             listeners: listeners.iter().map(SocketAddr::port).collect(),
-            swarm: Swarm::read(settings).await,
+            swarm,
+            proxied_ipv6_ports: proxied_ipv6_ports.unwrap_or_default(),
         }
     }
 
@@ -88,6 +97,16 @@ impl Exposure {
         Some(Finding::new("api", severity, message, fix).about(node.id))
     }
 
+    fn ipv6_finding(&self) -> Option<Finding> {
+        let port = self.listeners.iter().find(|port| self.proxied_ipv6_ports.contains(port))?;
+        let message = format!(
+            "port {port} is published on IPv6, but Roo's container has no IPv6 address, so access logs, rate limits and IP \
+             allowlists see all IPv6 clients as the private address of the network's gateway"
+        );
+        let fix = "publish the ports on 0.0.0.0 only, or set `enable_ipv6: true` on Roo's network";
+        Some(Finding::new("ingress", Severity::Warning, message, fix))
+    }
+
     fn ingress_finding(&self) -> Option<Finding> {
         let Swarm::Published { ingress, .. } = &self.swarm else { return None };
         let hidden: Vec<String> =
@@ -126,7 +145,10 @@ impl Swarm {
 
 pub(super) fn check(reports: &[(Node, Report)], is_locked: bool, results: &mut Results) {
     for (node, Report { exposure, .. }) in reports {
-        for finding in [exposure.api_finding(node, is_locked), exposure.ingress_finding()].into_iter().flatten() {
+        for finding in [exposure.api_finding(node, is_locked), exposure.ingress_finding(), exposure.ipv6_finding()]
+            .into_iter()
+            .flatten()
+        {
             // All tasks of a service report its published ports.
             if !results.findings.contains(&finding) {
                 results.findings.push(finding);
@@ -143,7 +165,8 @@ pub(super) fn check(reports: &[(Node, Report)], is_locked: bool, results: &mut R
         ));
     }
     let swarms = || reports.iter().map(|(_, report)| &report.exposure.swarm);
-    if !swarms().any(|swarm| matches!(swarm, Swarm::Published { .. })) {
+    let hides_ipv6 = reports.iter().any(|(_, report)| report.exposure.ipv6_finding().is_some());
+    if !hides_ipv6 && !swarms().any(|swarm| matches!(swarm, Swarm::Published { .. })) {
         let reason =
             swarms().find_map(|swarm| if let Swarm::Unknown { reason } = swarm { Some(reason.as_str()) } else { None });
         results.skip("ingress", reason.unwrap_or("Roo does not run as a Swarm service"));
