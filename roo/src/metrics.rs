@@ -2,20 +2,17 @@
 //! until somebody looks, of a busy proxy megabytes a minute, and every series for ever, also those of routes that are gone.
 
 pub(crate) mod sampler;
+mod text;
 
-use std::collections::{BTreeMap, HashMap};
-use std::fmt::Write as _;
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use metrics::{
     Counter, Gauge, Histogram, HistogramFn, Key, KeyName, Metadata, Recorder, SetRecorderError, SharedString, Unit,
 };
-use metrics_exporter_prometheus::LabelSet;
-use metrics_exporter_prometheus::formatting::{
-    sanitize_metric_name, write_help_line, write_metric_line, write_type_line,
-};
+use rpds::HashTrieMapSync;
 use tokio::time::Instant;
 
 /// Upper bounds of the histograms, in seconds.
@@ -36,7 +33,7 @@ pub(crate) struct Metrics(Arc<Mutex<BTreeMap<String, Family>>>);
 #[derive(Default)]
 struct Family {
     description: Option<SharedString>,
-    series: HashMap<Key, Series>,
+    series: SeriesMap,
     /// So many series are looked through for those that may go.
     swept_at: usize,
     /// The series that the [`sampler`] has yet to take; `None` if it does not follow this family.
@@ -46,10 +43,13 @@ struct Family {
 /// Below this a family is never looked through but to be read.
 const SWEPT_AT_MIN: usize = 256;
 
+/// A persistent map. Workers need the registry's lock for each new series, so readers take a copy in constant time and release the lock.
+type SeriesMap = HashTrieMapSync<Key, Series>;
+
 struct Series {
     value: Value,
     /// Since when nobody counts here any more.
-    left: Option<Instant>,
+    left: parking_lot::Mutex<Option<Instant>>,
 }
 
 #[derive(Clone)]
@@ -81,11 +81,34 @@ impl Metrics {
     /// The text of the series that are `shown`.
     pub(crate) fn render_where(&self, shown: impl Fn(&Key) -> bool) -> String {
         let mut text = String::new();
-        for (name, family) in self.families().iter_mut() {
-            family.sweep();
-            family.write(&mut text, name, &shown);
+        let names: Vec<String> = self.families().keys().cloned().collect();
+        for name in &names {
+            self.sweep(name);
+            let (description, series) = self.snapshot(name);
+            // Writing to a string does not fail.
+            let _ = text::write_family(&mut text, name, description.as_deref(), &series, &shown);
         }
         text
+    }
+
+    fn snapshot(&self, name: &str) -> (Option<SharedString>, SeriesMap) {
+        self.families().get(name).map(|family| (family.description.clone(), family.series.clone())).unwrap_or_default()
+    }
+
+    /// Removes the expired series of a family. It takes the lock for one series at a time.
+    fn sweep(&self, name: &str) {
+        let (now, (_, series)) = (Instant::now(), self.snapshot(name));
+        for (key, _) in series.iter().filter(|(key, series)| series.is_expired(key, now)) {
+            // A worker may have registered it again since.
+            if let Some(family) = self.families().get_mut(name)
+                && family.series.get(key).is_some_and(|series| series.is_expired(key, now))
+            {
+                family.series.remove_mut(key);
+            }
+        }
+        if let Some(family) = self.families().get_mut(name) {
+            family.swept_at = 2 * family.series.size();
+        }
     }
 
     fn families(&self) -> MutexGuard<'_, BTreeMap<String, Family>> {
@@ -93,26 +116,27 @@ impl Metrics {
     }
 
     fn describe(&self, key: &KeyName, description: SharedString) {
-        self.families().entry(sanitize_metric_name(key.as_str())).or_default().description = Some(description);
+        self.families().entry(key.as_str().to_owned()).or_default().description = Some(description);
     }
 
     /// Where the key is counted.
     fn value(&self, key: &Key, new: impl FnOnce() -> Value) -> Value {
         let mut families = self.families();
-        let family = families.entry(sanitize_metric_name(key.name())).or_default();
-        if let Some(series) = family.series.get_mut(key) {
-            series.left = None;
+        let family = families.entry(key.name().to_owned()).or_default();
+        if let Some(series) = family.series.get(key) {
+            *series.left.lock() = None;
             return series.value.clone();
-        }
-        if family.series.len() >= family.swept_at.max(SWEPT_AT_MIN) {
-            family.sweep();
-            family.swept_at = 2 * family.series.len();
         }
         let value = new();
         if let Some(added) = &mut family.added {
             added.push((key.clone(), value.clone()));
         }
-        family.series.insert(key.clone(), Series { value: value.clone(), left: None });
+        family.series.insert_mut(key.clone(), Series { value: value.clone(), left: None.into() });
+        if family.series.size() > family.swept_at.max(SWEPT_AT_MIN) {
+            family.swept_at = usize::MAX;
+            drop(families);
+            self.sweep(key.name());
+        }
         value
     }
 }
@@ -153,30 +177,12 @@ impl Recorder for Metrics {
     }
 }
 
-impl Family {
-    /// Forgets the series of routes that are gone for long enough.
-    fn sweep(&mut self) {
-        let now = Instant::now();
-        self.series.retain(|key, series| {
-            if series.value.is_held() || !key.labels().any(|label| label.key() == ROUTE) {
-                series.left = None;
-                return true;
-            }
-            now.duration_since(*series.left.get_or_insert(now)) < READ_WITHIN
-        });
-    }
-
-    fn write(&self, text: &mut String, name: &str, shown: impl Fn(&Key) -> bool) {
-        let Some(kind) = self.series.values().next().map(|series| series.value.kind()) else { return };
-        if let Some(description) = &self.description {
-            write_help_line(text, name, None, None, description);
-        }
-        write_type_line(text, name, None, None, kind);
-        for (key, series) in self.series.iter().filter(|(key, _)| shown(key)) {
-            series.value.write(text, name, &LabelSet::from_key_and_global(key, &Default::default()));
-        }
-        // Writing to a text does not fail.
-        let _ = writeln!(text);
+impl Series {
+    /// Whether its route has been gone for [`READ_WITHIN`], counted from the first call that found it gone.
+    fn is_expired(&self, key: &Key, now: Instant) -> bool {
+        !self.value.is_held()
+            && key.labels().any(|label| label.key() == ROUTE)
+            && now.duration_since(*self.left.lock().get_or_insert(now)) >= READ_WITHIN
     }
 }
 
@@ -186,27 +192,6 @@ impl Value {
         match self {
             Value::Counter(value) | Value::Gauge(value) => Arc::strong_count(value) > 1,
             Value::Histogram(buckets) => Arc::strong_count(buckets) > 1,
-        }
-    }
-
-    fn kind(&self) -> &'static str {
-        match self {
-            Value::Counter(_) => "counter",
-            Value::Gauge(_) => "gauge",
-            Value::Histogram(_) => "histogram",
-        }
-    }
-
-    fn write(&self, text: &mut String, name: &str, labels: &LabelSet) {
-        match self {
-            Value::Counter(value) => {
-                write_metric_line::<&str, u64>(text, name, None, labels, None, value.load(Ordering::Relaxed), None);
-            }
-            Value::Gauge(value) => {
-                let value = f64::from_bits(value.load(Ordering::Relaxed));
-                write_metric_line::<&str, f64>(text, name, None, labels, None, value, None);
-            }
-            Value::Histogram(buckets) => buckets.write(text, name, labels),
         }
     }
 }
@@ -227,8 +212,9 @@ const PLACES_MAX: usize = 8;
 
 impl Default for Buckets {
     fn default() -> Buckets {
-        let threads = std::thread::available_parallelism().map_or(1, usize::from);
-        Buckets((0..threads.min(PLACES_MAX)).map(|_| Place::default()).collect())
+        // The lookup reads cgroup files.
+        static THREADS: LazyLock<usize> = LazyLock::new(|| std::thread::available_parallelism().map_or(1, usize::from));
+        Buckets((0..PLACES_MAX.min(*THREADS)).map(|_| Place::default()).collect())
     }
 }
 
@@ -240,21 +226,6 @@ impl HistogramFn for Buckets {
         let add = |sum| Some((f64::from_bits(sum) + value).to_bits());
         // It always adds.
         let _ = place.sum.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add);
-    }
-}
-
-impl Buckets {
-    fn write(&self, text: &mut String, name: &str, labels: &LabelSet) {
-        let mut count = 0;
-        let bounds = BOUNDS.map(Some).into_iter().chain([None]);
-        for (bucket, bound) in bounds.enumerate() {
-            count += self.0.iter().map(|place| place.counts[bucket].load(Ordering::Relaxed)).sum::<u64>();
-            let bound = bound.map_or_else(|| "+Inf".to_owned(), |bound| bound.to_string());
-            write_metric_line(text, name, Some("bucket"), labels, Some(("le", bound)), count, None);
-        }
-        let sum: f64 = self.0.iter().map(|place| f64::from_bits(place.sum.load(Ordering::Relaxed))).sum();
-        write_metric_line::<&str, f64>(text, name, Some("sum"), labels, None, sum, None);
-        write_metric_line::<&str, u64>(text, name, Some("count"), labels, None, count, None);
     }
 }
 
@@ -292,6 +263,23 @@ mod tests {
             assert_eq!(lines[at], format!("bucket{{route=\"a\\\"b\",le=\"{bound}\"}} {count}"));
         }
         assert_eq!(lines[15..], [r#"sum{route="a\"b"} 38.3035"#, r#"count{route="a\"b"} 6"#]);
+    }
+
+    #[test]
+    fn a_series_can_be_added_during_a_scrape() {
+        let metrics = Metrics::default();
+        let count = |route: &'static str| {
+            metrics::with_local_recorder(&metrics, || {
+                metrics::counter!("requests_total", "route" => route).increment(1)
+            });
+        };
+        count("first");
+        metrics.render_where(|_| {
+            assert!(metrics.0.try_lock().is_ok(), "the scrape holds the lock");
+            count("a\\b\n");
+            true
+        });
+        assert!(metrics.render().contains(r#"requests_total{route="a\\b\n"} 1"#));
     }
 
     #[test]
@@ -343,7 +331,7 @@ mod tests {
             let route = route.to_string();
             metrics::with_local_recorder(&metrics, || metrics::counter!("asked_total", "route" => route).increment(1));
         }
-        let kept = metrics.families()["asked_total"].series.len();
+        let kept = metrics.families()["asked_total"].series.size();
         assert!(kept <= 4 * SWEPT_AT_MIN, "{kept}");
     }
 }

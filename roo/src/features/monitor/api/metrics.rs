@@ -3,16 +3,21 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use axum::extract::State;
+use axum::http::StatusCode;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::IntoResponse;
 use metrics::{Key, gauge};
 use roo_acme::Attempts;
 use roo_kv::Role;
+use tokio::sync::Semaphore;
 
 use crate::api::{Api, Rights, Shared, WATCHERS_MAX};
 use crate::features::discovery::docker::SwarmBook;
 use crate::features::discovery::docker::scale::Status;
 use crate::store::keys;
+
+/// Scrapes use one thread, outside the runtime that applies route changes.
+static RENDERING: Semaphore = Semaphore::const_new(1);
 
 /// `GET /metrics`.
 pub(crate) async fn render(State(api): Shared, rights: Rights) -> impl IntoResponse {
@@ -44,8 +49,14 @@ pub(crate) async fn render(State(api): Shared, rights: Rights) -> impl IntoRespo
     certificates.retain(|(name, _)| rights.may_list_certificate(name));
     failed.retain(|name, _| rights.may_list_certificate(name));
     rejected.retain(|(service, _)| rights.may_list_service(service));
-    let text = api.metrics.render_where(|key| is_listed(&rights, key)) + &of_names(certificates, &failed, &rejected);
-    ([(CONTENT_TYPE, "text/plain; version=0.0.4")], text + &of_scaled_services(&api, &rights))
+    let (metrics, scaled) = (api.metrics.clone(), of_scaled_services(&api, &rights));
+    let permit = RENDERING.acquire().await;
+    let text = tokio::task::spawn_blocking(move || {
+        let _permit = permit;
+        metrics.render_where(|key| is_listed(&rights, key)) + &of_names(certificates, &failed, &rejected) + &scaled
+    });
+    let text = text.await.map_err(|_| StatusCode::INTERNAL_SERVER_ERROR);
+    ([(CONTENT_TYPE, "text/plain; version=0.0.4")], text)
 }
 
 /// A series belongs to its route, or else to its service. One with neither describes the node.
