@@ -1,4 +1,6 @@
-//! The HTTP/1.1 client of the CLI, the agent, span export and `roo doctor`. Callers set their own timeouts.
+//! The HTTP/1.1 client of the CLI, the agent, outgoing calls and `roo doctor`. Callers set their own timeouts.
+
+pub(crate) mod outgoing;
 
 use std::io;
 use std::net::IpAddr;

@@ -3,20 +3,18 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::header::{CONTENT_ENCODING, CONTENT_TYPE, HOST, RETRY_AFTER, USER_AGENT};
-use http::{HeaderValue, Request, Response};
-use http_body_util::{BodyExt, Full, Limited};
-use hyper::client::conn::http1::SendRequest;
+use http::header::{CONTENT_ENCODING, CONTENT_TYPE, RETRY_AFTER};
+use http::{HeaderValue, Method, Response};
+use http_body_util::Full;
 use jiff::Timestamp;
 use jiff::fmt::rfc2822;
 use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceResponse;
 use prost::Message;
-use tokio_rustls::TlsConnector;
-use url::Position;
 
 use crate::config::OtlpConfig;
-use crate::http_client::{BoxError, Connection};
-use crate::input::{ca_file, quote};
+use crate::http_client::BoxError;
+use crate::http_client::outgoing::{UrlClient, authority};
+use crate::input::quote;
 
 const RESPONSE_BYTES_MAX: usize = 64 * 1024;
 
@@ -40,20 +38,17 @@ pub(super) enum ExportError {
 
 pub(super) struct Client {
     config: OtlpConfig,
-    tls: Option<TlsConnector>,
-    connection: Option<SendRequest<Full<Bytes>>>,
+    http: UrlClient,
 }
 
 impl Client {
     pub(super) fn new(config: &OtlpConfig) -> Result<Client, String> {
-        let tls = (config.url.scheme() == "https").then(|| ca_file::client_config(config.ca_file.as_deref()));
-        let tls = tls.transpose()?.map(|tls| TlsConnector::from(std::sync::Arc::new(tls)));
-        Ok(Client { config: config.clone(), tls, connection: None })
+        Ok(Client { config: config.clone(), http: UrlClient::new(&config.url, config.ca_file.as_deref())? })
     }
 
     /// The collector's host and port.
     pub(super) fn authority(&self) -> &str {
-        &self.config.url[Position::BeforeHost..Position::AfterPort]
+        authority(&self.config.url)
     }
 
     /// Makes one attempt to export an encoded batch.
@@ -78,43 +73,15 @@ impl Client {
         Err(ExportError::Temporary { cause, retry_after })
     }
 
-    /// The connection is kept only after a complete exchange.
     async fn exchange(&mut self, body: Bytes) -> Result<Response<Bytes>, BoxError> {
-        let mut kept = self.connection.take();
-        if let Some(connection) = &mut kept
-            && connection.ready().await.is_err()
-        {
-            kept = None;
-        }
-        let mut connection = match kept {
-            Some(connection) => connection,
-            None => self.connect().await?,
-        };
-        let (head, body) = connection.send_request(self.request(body)?).await?.into_parts();
-        let body = Limited::new(body, RESPONSE_BYTES_MAX).collect().await;
-        self.connection = body.is_ok().then_some(connection);
-        // The status decides, even if the body is too long.
-        Ok(Response::from_parts(head, body.map(|body| body.to_bytes()).unwrap_or_default()))
-    }
-
-    fn request(&self, body: Bytes) -> Result<Request<Full<Bytes>>, http::Error> {
-        let mut request = Request::post(&self.config.url[Position::BeforePath..Position::AfterQuery])
-            .header(HOST, self.authority())
-            .header(USER_AGENT, concat!("roo/", env!("CARGO_PKG_VERSION")))
-            .header(CONTENT_TYPE, "application/x-protobuf")
-            .body(Full::new(body))?;
+        let mut request =
+            self.http.request(Method::POST).header(CONTENT_TYPE, "application/x-protobuf").body(Full::new(body))?;
         if self.config.gzip {
             request.headers_mut().insert(CONTENT_ENCODING, HeaderValue::from_static("gzip"));
         }
         request.headers_mut().extend(self.config.headers.clone());
-        Ok(request)
-    }
-
-    async fn connect(&self) -> Result<SendRequest<Full<Bytes>>, BoxError> {
-        let url = &self.config.url;
-        let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']);
-        let address = (host, url.port_or_known_default().unwrap_or_default());
-        Ok(Connection::open(address, self.tls.as_ref().map(|tls| (tls, host))).await?.keep_alive().await?)
+        // The status decides, even if the body is too long.
+        Ok(self.http.exchange(request, RESPONSE_BYTES_MAX).await?.map(Option::unwrap_or_default))
     }
 }
 

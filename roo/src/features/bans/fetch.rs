@@ -1,17 +1,16 @@
 //! A `GET` of a URL that the operator has configured.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::header::{HOST, LOCATION, USER_AGENT};
-use http::{HeaderMap, Request, StatusCode};
-use http_body_util::{BodyExt, Empty, LengthLimitError, Limited};
-use tokio_rustls::TlsConnector;
+use http::header::LOCATION;
+use http::{HeaderMap, Method, StatusCode};
+use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
 use url::{Position, Url};
 
-use crate::http_client::{BoxError, Connection};
-use crate::input::{ca_file, quote};
+use crate::http_client::BoxError;
+use crate::http_client::outgoing::UrlClient;
+use crate::input::quote;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -32,17 +31,10 @@ pub(super) fn shown(url: &Url) -> &str {
 }
 
 async fn exchange(url: &Url, headers: HeaderMap, bytes_max: usize) -> Result<Bytes, BoxError> {
-    let tls = (url.scheme() == "https").then(|| ca_file::client_config(None)).transpose()?;
-    let tls = tls.map(|config| TlsConnector::from(Arc::new(config)));
-    let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']);
-    let address = (host, url.port_or_known_default().unwrap_or_default());
-    let connection = Connection::open(address, tls.as_ref().map(|tls| (tls, host))).await?;
-    let mut request = Request::get(&url[Position::BeforePath..Position::AfterQuery])
-        .header(HOST, &url[Position::BeforeHost..Position::AfterPort])
-        .header(USER_AGENT, concat!("roo/", env!("CARGO_PKG_VERSION")))
-        .body(Empty::<Bytes>::new())?;
+    let client = UrlClient::new(url, None)?;
+    let mut request = client.request(Method::GET).body(Full::default())?;
     request.headers_mut().extend(headers);
-    let (head, body) = connection.send(request).await?.into_parts();
+    let (head, body) = client.send(request).await?.into_parts();
     let location = head.headers.get(LOCATION).and_then(|value| value.to_str().ok()?.split('?').next());
     match (head.status, location) {
         (StatusCode::OK, _) => Ok(Limited::new(body, bytes_max).collect().await?.to_bytes()),

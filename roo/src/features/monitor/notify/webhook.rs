@@ -1,25 +1,20 @@
 //! Posts messages to the URL of `--notify`. Errors name only its host, since the rest is secret.
 
-use std::sync::Arc;
 use std::time::Duration;
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use http::header::{AUTHORIZATION, CONTENT_TYPE, HOST, USER_AGENT};
-use http::{Request, StatusCode};
+use http::header::CONTENT_TYPE;
+use http::{Method, Request, StatusCode};
 use http_body_util::Full;
 use jiff::Timestamp;
-use percent_encoding::percent_decode_str;
 use serde_json::json;
-use tokio_rustls::TlsConnector;
-use url::{Position, Url};
+use url::Url;
 
 use super::message::{Message, Status};
 use crate::config::{NotifyConfig, NotifyFormat};
 use crate::features::monitor::Monitor;
-use crate::http_client::{BoxError, Connection};
-use crate::input::ca_file;
+use crate::http_client::BoxError;
+use crate::http_client::outgoing::{UrlClient, authority};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -50,7 +45,7 @@ impl Webhook {
 
     /// Makes one attempt. Redirects are not followed.
     pub(super) async fn post(&self, message: &Message, sender: &Monitor) -> Result<(), DeliveryError> {
-        let authority = self.authority().to_owned();
+        let authority = authority(&self.url).to_owned();
         let cause = match tokio::time::timeout(TIMEOUT, self.exchange(message, sender)).await {
             Ok(Ok(status)) if status.is_success() => return Ok(()),
             Ok(Ok(status)) => return Err(DeliveryError::Refused { authority, status }),
@@ -61,24 +56,18 @@ impl Webhook {
     }
 
     async fn exchange(&self, message: &Message, sender: &Monitor) -> Result<StatusCode, BoxError> {
-        let request = self.request(message, sender)?;
-        let tls = (self.url.scheme() == "https").then(|| ca_file::client_config(None)).transpose()?;
-        let tls = tls.map(|config| TlsConnector::from(Arc::new(config)));
-        let host = self.url.host_str().unwrap_or_default().trim_matches(['[', ']']);
-        let address = (host, self.url.port_or_known_default().unwrap_or_default());
-        let connection = Connection::open(address, tls.as_ref().map(|tls| (tls, host))).await?;
-        Ok(connection.send(request).await?.status())
+        let client = UrlClient::new(&self.url, None)?;
+        let request = self.request(&client, message, sender)?;
+        Ok(client.send(request).await?.status())
     }
 
-    fn request(&self, message: &Message, sender: &Monitor) -> Result<Request<Full<Bytes>>, http::Error> {
-        let mut request = Request::post(&self.url[Position::BeforePath..Position::AfterQuery])
-            .header(HOST, self.authority())
-            .header(USER_AGENT, concat!("roo/", env!("CARGO_PKG_VERSION")));
-        if !self.url.username().is_empty() || self.url.password().is_some() {
-            let pair = format!("{}:{}", self.url.username(), self.url.password().unwrap_or_default());
-            let pair: Vec<u8> = percent_decode_str(&pair).collect();
-            request = request.header(AUTHORIZATION, format!("Basic {}", STANDARD.encode(pair)));
-        }
+    fn request(
+        &self,
+        client: &UrlClient,
+        message: &Message,
+        sender: &Monitor,
+    ) -> Result<Request<Full<Bytes>>, http::Error> {
+        let request = client.request(Method::POST);
         match self.format {
             NotifyFormat::Text => {
                 let (priority, tag) = match message.status {
@@ -102,9 +91,5 @@ impl Webhook {
                 request.header(CONTENT_TYPE, "application/json").body(body.to_string().into())
             }
         }
-    }
-
-    fn authority(&self) -> &str {
-        &self.url[Position::BeforeHost..Position::AfterPort]
     }
 }
