@@ -52,6 +52,7 @@ pub use control::{Control, Stats};
 pub use ipnet::IpNet;
 pub use message::static_replies::{Replies, Reply};
 pub use message::trace::TraceContext;
+pub use net::descriptors::reserve_descriptors_from;
 pub use net::listener::{BindError, Listeners, ListeningSocket};
 pub use pipeline::explain::{PolicyEffect, PolicyReply};
 pub use route::destination::{Destination, DestinationError, DestinationHost, SERVICE_SUFFIX};

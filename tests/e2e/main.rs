@@ -64,6 +64,7 @@ mod quorum;
 mod rate_limits;
 mod registry;
 mod released_data;
+mod resources;
 mod route_control;
 mod routes;
 mod secrets;

@@ -52,6 +52,17 @@ pub struct UpstreamDetails {
     pub waiting: usize,
 }
 
+impl super::Control {
+    /// Resolves once the event loop of each worker has responded or ended. It stays pending while a worker hangs.
+    pub async fn ping_workers(&self) {
+        for worker in &self.0.inquiries {
+            let (reply, response) = oneshot::channel();
+            drop(worker.send(Inquiry::Ping { reply }).await);
+            let _ = response.await;
+        }
+    }
+}
+
 /// A worker that is busier than that is left out.
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 

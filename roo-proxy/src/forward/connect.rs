@@ -16,6 +16,7 @@ use crate::codec::proxy_protocol::Ends;
 use crate::config::Timeouts;
 use crate::message::peer::Peer;
 use crate::net::deadline::Activity;
+use crate::net::descriptors::outside_reserve;
 use crate::net::stream::Stream;
 use crate::route::stream::Transport;
 use crate::upstream::address::Address;
@@ -119,7 +120,8 @@ async fn open(
         }
         Address::Unix(path) => {
             address_filter::unix(path, &worker.shared.config.unix_upstreams).map_err(ConnectError::Forbidden)?;
-            let socket = connect_unix(Path::new(&**path)).await.map_err(ConnectError::Refused)?;
+            let socket = connect_unix(Path::new(&**path)).await.and_then(outside_reserve);
+            let socket = socket.map_err(ConnectError::Refused)?;
             let mut stream = Stream::new(socket, activity.clone());
             announce(&mut stream, upstream, ends).await?;
             UpstreamStream::Unix(stream)
@@ -141,7 +143,8 @@ async fn connect_tcp(address: SocketAddr, unread_max: Option<u32>) -> io::Result
     let socket = match address {
         SocketAddr::V4(_) => TcpSocket::new_v4(),
         SocketAddr::V6(_) => TcpSocket::new_v6(),
-    }?;
+    };
+    let socket = outside_reserve(socket?)?;
     if let Some(bytes) = unread_max {
         // Before it connects, since the upstream is told then how much room there is.
         socket.set_recv_buffer_size(bytes)?;

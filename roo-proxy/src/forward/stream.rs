@@ -13,6 +13,7 @@ use super::connect::open_within;
 use super::pick::{self, Criteria, Picked};
 use crate::codec::proxy_protocol::Ends;
 use crate::message::failure::Failure;
+use crate::net::descriptors::outside_reserve;
 use crate::route::stream::Transport;
 use crate::router::Entry;
 use crate::telemetry::event::Event;
@@ -113,7 +114,7 @@ pub(crate) async fn connect_udp(worker: &Rc<Worker>, entry: &Entry) -> Result<(U
         let checked = address_filter::ip(address, &entry.route.allow_addresses, own);
         checked.map_err(|why| forbidden(worker, entry, picked.instance(), why))?;
         let any: IpAddr = if address.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
-        let socket = UdpSocket::bind((any, 0)).await.map_err(|_| Failure::Refused)?;
+        let socket = UdpSocket::bind((any, 0)).await.and_then(outside_reserve).map_err(|_| Failure::Refused)?;
         socket.connect(address).await.map_err(|_| Failure::Refused)?;
         Ok(socket)
     };

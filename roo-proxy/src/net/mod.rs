@@ -2,6 +2,7 @@
 
 pub(crate) mod buffer;
 pub(crate) mod deadline;
+pub(crate) mod descriptors;
 pub(crate) mod h2_recv;
 pub(crate) mod h2_send;
 pub(crate) mod idle_timeouts;

@@ -17,6 +17,7 @@ use tokio_util::sync::CancellationToken;
 use super::{connection, http3, stream};
 use crate::forward::health;
 use crate::net::deadline;
+use crate::net::descriptors::outside_reserve;
 use crate::route::origin::Scheme;
 use crate::worker::admission::banned;
 use crate::worker::client::Open;
@@ -118,7 +119,7 @@ async fn accept(worker: &Rc<Worker>, door: Door<TcpListener>) {
             biased;
             () = worker.stop.drain.cancelled() => break,
             () = closed.cancelled() => break,
-            accepted = listener.accept() => accepted,
+            accepted = listener.accept() => accepted.and_then(|(socket, peer)| Ok((outside_reserve(socket)?, peer))),
         };
         match accepted {
             Ok((socket, peer)) => start(worker, scheme, socket, peer),

@@ -47,6 +47,7 @@ pub struct ConnectionView {
 pub(crate) enum Inquiry {
     Connections { limit: usize, reply: oneshot::Sender<Vec<ConnectionView>> },
     Idle { reply: oneshot::Sender<HashMap<Address, usize>> },
+    Ping { reply: oneshot::Sender<()> },
     Tail { tail: Option<u64>, filter: RequestFilter, reply: oneshot::Sender<TailBatch> },
     Samples { reply: oneshot::Sender<Vec<Arc<RequestSample>>> },
 }
@@ -61,6 +62,7 @@ pub(crate) async fn answer(worker: Rc<Worker>, mut inquiries: mpsc::Receiver<Inq
         match inquiry {
             Inquiry::Connections { limit, reply } => drop(reply.send(connections(&worker, limit))),
             Inquiry::Idle { reply } => drop(reply.send(worker.pool.idle())),
+            Inquiry::Ping { reply } => drop(reply),
             Inquiry::Tail { tail, filter, reply } => drop(reply.send(worker.live.read(tail, &filter))),
             Inquiry::Samples { reply } => drop(reply.send(worker.live.reservoir.samples())),
         }

@@ -264,8 +264,7 @@ fn log(batch: &[Line]) {
             tracing::info!(target: "roo::audit", who, session, %remote, %method, path, ops, changes, succeeded, status, code, revision, "write");
         }
     } else {
-        // Nobody may read it: then there is no log at all.
-        let _ = std::io::stdout().write_all(&text(batch.iter().map(InLog::of)));
+        crate::process::output::STDOUT.send_paced(&text(batch.iter().map(InLog::of)));
     }
 }
 

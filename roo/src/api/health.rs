@@ -15,8 +15,11 @@ pub(crate) async fn ping() -> &'static str {
 }
 
 /// `GET /livez`: the process does its work. Whatever asks for a restart, such as a disk that was broken, sees to that itself.
-pub(crate) async fn live() -> &'static str {
-    "ok\n"
+pub(crate) async fn live() -> (StatusCode, &'static str) {
+    if crate::process::liveness::worker_hangs() {
+        return (StatusCode::SERVICE_UNAVAILABLE, "a proxy worker does not respond; restart the process\n");
+    }
+    (StatusCode::OK, "ok\n")
 }
 
 /// What has to be in memory before a request can be served.

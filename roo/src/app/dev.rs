@@ -18,8 +18,7 @@ const HOST: &str = "demo.localhost";
 /// How long the first start may take to have a certificate.
 const READY_TIMEOUT: Duration = Duration::from_secs(30);
 
-pub(super) async fn run(config: Config) -> Result<(), Failure> {
-    let stop = Stop::listen()?;
+pub(super) async fn run(config: Config, stop: Stop) -> Result<(), Failure> {
     let demo = Demo::bind(SocketAddr::from((Ipv4Addr::LOCALHOST, 0))).await?;
     let demo_address = demo.address;
     tokio::spawn(demo.serve());

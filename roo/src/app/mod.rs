@@ -13,33 +13,30 @@ use std::net::{IpAddr, Ipv4Addr};
 use crate::config::{Config, Mode, Process, listen_address};
 use crate::error::Failure;
 use crate::process::upgrade::{Named, Taker, reexec};
-use crate::process::{logging, signals, socket_activation};
+use crate::process::{daemon, output, signals, socket_activation};
 use node::{Before, Next, Node};
 
 /// `roo run`: runs a node until a signal, or until it can't go on.
 pub(crate) fn run(flags: &BTreeMap<String, String>) -> Result<(), Failure> {
     let config = resolve(Mode::Run, flags)?;
-    logging::start("info");
     let taker = Taker::begin()?;
-    runtime()?
-        .block_on(async {
-            let stop = signals::Stop::listen()?;
-            let before = match taker.map(Taker::split).transpose()? {
-                Some((handed, waiting)) => Before { handed, waiting: Some(waiting) },
-                None => {
-                    // A node that restarts by itself must not stop for an edit of the file.
-                    let first_start = || check_route_file(&config).and_then(|()| socket_activation::handed());
-                    Before { handed: reexec::take()?.map_or_else(first_start, Ok)?, waiting: None }
-                }
-            };
-            let node = Node::start(config, Mode::Run, before).await?;
-            node.announce();
-            node.run_until(stop).await
-        })
-        .and_then(|next| match next {
-            Next::End => Ok(()),
-            Next::Restart(sockets) => Err(restart(&sockets)),
-        })
+    daemon::run(runtime()?, "info", config.stop_delay.saturating_add(config.drain_timeout), async |stop| {
+        let before = match taker.map(Taker::split).transpose()? {
+            Some((handed, waiting)) => Before { handed, waiting: Some(waiting) },
+            None => {
+                // A node that restarts by itself must not stop for an edit of the file.
+                let first_start = || check_route_file(&config).and_then(|()| socket_activation::handed());
+                Before { handed: reexec::take()?.map_or_else(first_start, Ok)?, waiting: None }
+            }
+        };
+        let node = Node::start(config, Mode::Run, before).await?;
+        node.announce();
+        node.run_until(stop).await
+    })
+    .and_then(|next| match next {
+        Next::Restart(sockets) if !daemon::is_stopping() => Err(restart(&sockets)),
+        _ => Ok(()),
+    })
 }
 
 /// Becomes a new process with the same id and the same listening sockets, so that whoever supervises this one notices
@@ -53,6 +50,7 @@ fn restart(sockets: &[Named]) -> Failure {
     next.args(arguments);
     if let Err(error) = reexec::keep(sockets, &mut next) {
         tracing::warn!(%error, "cannot keep the listening sockets; connections are refused during the restart");
+        output::flush();
     }
     let error = next.exec();
     Failure::Failed(format!("cannot restart the node: {error}; start it manually"))
@@ -62,8 +60,8 @@ fn restart(sockets: &[Named]) -> Failure {
 pub(crate) fn dev(flags: &BTreeMap<String, String>) -> Result<(), Failure> {
     let config = resolve(Mode::Dev, flags)?;
     check_route_file(&config)?;
-    logging::start("warn");
-    runtime()?.block_on(dev::run(config))
+    let drain = config.stop_delay.saturating_add(config.drain_timeout);
+    daemon::run(runtime()?, "warn", drain, async |stop| dev::run(config, stop).await)
 }
 
 /// `roo demo`: the demo service alone.

@@ -4,17 +4,21 @@ use std::io::IsTerminal;
 
 use tracing_subscriber::EnvFilter;
 
+use super::output::{STDERR, STDOUT};
+
 /// Starts logging at `default`, unless `ROO_LOG` says otherwise (`debug`, `roo_kv=debug,warn`).
-pub(crate) fn start(default: &str) {
+pub(super) fn start(default: &str) {
     let given = std::env::var("ROO_LOG").ok().filter(|text| !text.is_empty());
     // openraft tells at these levels what roo-kv tells again in its own words. What is given later wins.
     // The NATS client logs every reconnect attempt; the bus logs each cause once.
     let text = format!("openraft=error,async_nats=off,{}", given.as_deref().unwrap_or(default));
     let filter = EnvFilter::try_new(&text).unwrap_or_else(|_| {
-        eprintln!("roo: ROO_LOG: `{text}` is not a valid filter; write for example info or roo_kv=debug,info");
+        let error =
+            format!("roo: ROO_LOG: `{text}` is not a valid filter; write for example info or roo_kv=debug,info\n");
+        STDERR.send(error.as_bytes());
         EnvFilter::new(default)
     });
-    let builder = tracing_subscriber::fmt().with_env_filter(filter).with_target(true);
+    let builder = tracing_subscriber::fmt().with_env_filter(filter).with_target(true).with_writer(|| &*STDOUT);
     if std::io::stdout().is_terminal() {
         builder.init();
     } else {

@@ -1,9 +1,12 @@
 //! The operating system process: logging, signals, limits, profiles, inherited sockets and in-place upgrades.
 
 pub(crate) mod allocator;
+pub(crate) mod daemon;
 pub(crate) mod essential;
 pub(crate) mod fd_limit;
-pub(crate) mod logging;
+pub(crate) mod liveness;
+mod logging;
+pub(crate) mod output;
 pub(crate) mod profile;
 pub(crate) mod sd_notify;
 pub(crate) mod signals;

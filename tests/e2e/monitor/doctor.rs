@@ -90,7 +90,7 @@ async fn a_low_descriptor_limit_and_a_small_then_full_disk_are_found() -> Result
     let id = id(&node).await?;
     let descriptors = format!("warning descriptors {id}");
     let found = diagnosed(&node, &[], &[&descriptors, &format!("warning disk {id}")]).await?;
-    ensure!(advice(&found, "descriptors").contains("about 500 of 20000"), "{found}");
+    ensure!(advice(&found, "descriptors").contains("about 750 of 20000"), "{found}");
 
     disk.fill()?;
     diagnosed(&node, &[], &[&descriptors, &format!("error disk {id}")]).await?;

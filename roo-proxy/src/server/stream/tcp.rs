@@ -17,6 +17,7 @@ use super::{closed, copy, postgres};
 use crate::codec::proxy_protocol::Ends;
 use crate::forward::stream;
 use crate::message::failure::Failure;
+use crate::net::descriptors::outside_reserve;
 use crate::net::stream::Stream;
 use crate::route::stream::Transport;
 use crate::router::Entry;
@@ -38,7 +39,7 @@ pub(super) async fn accept(worker: Rc<Worker>, port: Arc<Port>, listener: TcpLis
         let accepted = tokio::select! {
             biased;
             () = &mut closed => return,
-            accepted = listener.accept() => accepted,
+            accepted = listener.accept() => accepted.and_then(|(socket, peer)| Ok((outside_reserve(socket)?, peer))),
         };
         match accepted {
             Ok((socket, peer)) => {

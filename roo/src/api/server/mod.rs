@@ -63,6 +63,9 @@ pub(crate) async fn serve(listener: TcpListener, server: Server, shutdown: Cance
                 continue;
             }
         };
+        if !crate::process::fd_limit::admits_to_api(&stream, peer.ip().to_canonical().is_loopback()) {
+            continue;
+        }
         let Ok(place) = place_for(peer, &places) else { continue };
         let (server, watcher) = (server.clone(), open.watcher());
         tokio::spawn(async move {

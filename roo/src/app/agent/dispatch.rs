@@ -4,12 +4,12 @@ use std::net::{SocketAddr, TcpListener};
 use std::time::Duration;
 
 use roo_discovery::registry::Registry;
-use roo_proxy::{Control, Event, Events, LatencyLimits, Listeners, Proxy};
+use roo_proxy::{Control, Event, Events, LatencyLimits, Limits, Listeners, Proxy};
 use tokio::sync::oneshot;
 
 use crate::error::Failure;
 use crate::features::discovery::catalog;
-use crate::process::essential;
+use crate::process::{essential, fd_limit, liveness};
 
 /// How long connections wait for the cluster's services at startup.
 const OPEN_WITHIN: Duration = Duration::from_secs(10);
@@ -26,10 +26,15 @@ pub(super) fn start(
         Failure::Failed(format!("cannot listen on {address}: {error}; choose another address with --dispatch"))
     })?;
     let address = listeners.dispatch().unwrap_or(address);
-    let config =
-        roo_proxy::Config { opens_later: true, other_listeners: api.into_iter().collect(), ..Default::default() };
+    let config = roo_proxy::Config {
+        limits: fd_limit::capped(&Limits::default()),
+        opens_later: true,
+        other_listeners: api.into_iter().collect(),
+        ..Default::default()
+    };
     let (proxy, events) =
         Proxy::start(listeners, config).map_err(|error| Failure::Failed(format!("cannot start the proxy: {error}")))?;
+    essential::spawn(liveness::watch(proxy.control()));
     let (loaded, is_loaded) = oneshot::channel();
     essential::spawn(publish(registry, proxy.control(), defaults, loaded));
     tokio::spawn(proxy.open_after(async { drop(tokio::time::timeout(OPEN_WITHIN, is_loaded).await) }));

@@ -23,7 +23,7 @@ use crate::context::Tasks;
 use crate::error::Failure;
 use crate::features::discovery::dialects::{self, Setup};
 use crate::process::sd_notify::tell;
-use crate::process::{essential, logging, signals};
+use crate::process::{daemon, essential, fd_limit, signals};
 
 /// Threads that resolve names and read files. They end when they are idle.
 const BLOCKING_THREADS_MAX: usize = 4;
@@ -44,23 +44,19 @@ pub(crate) struct AgentConfig {
 
 /// Runs an agent until SIGTERM or SIGINT.
 pub(crate) fn run(config: AgentConfig) -> Result<(), Failure> {
-    logging::start("info");
+    let runtime =
+        tokio::runtime::Builder::new_current_thread().max_blocking_threads(BLOCKING_THREADS_MAX).enable_all().build();
+    let runtime = runtime.map_err(|error| Failure::Failed(format!("cannot start a runtime: {error}")))?;
+    daemon::run(runtime, "info", DRAIN_TIMEOUT, async |stop| serve(config, stop).await)
+}
+
+async fn serve(config: AgentConfig, mut stop: signals::Stop) -> Result<(), Failure> {
     if config.listen_token.as_ref().is_some_and(|token| token.chars().count() < LISTEN_TOKEN_CHARS_MIN) {
         tracing::warn!(
             "TOKEN has fewer than {LISTEN_TOKEN_CHARS_MIN} characters and could be guessed; set a longer one"
         );
     }
-    let runtime =
-        tokio::runtime::Builder::new_current_thread().max_blocking_threads(BLOCKING_THREADS_MAX).enable_all().build();
-    let runtime = runtime.map_err(|error| Failure::Failed(format!("cannot start a runtime: {error}")))?;
-    let result = runtime.block_on(serve(config));
-    // A name lookup may hang.
-    runtime.shutdown_background();
-    result
-}
-
-async fn serve(config: AgentConfig) -> Result<(), Failure> {
-    let mut stop = signals::Stop::listen()?;
+    fd_limit::raise_and_reserve();
     let listener = config.listen.map(bind).transpose()?;
     let (shutdown, mut tasks) = (CancellationToken::new(), Tasks::default());
     let registry = Registry::for_agent(config.join.is_some());

@@ -11,6 +11,7 @@ use tokio_util::sync::CancellationToken;
 use crate::config::Config;
 use crate::error::Failure;
 use crate::features::certs::on_demand::Visits;
+use crate::process::{essential, fd_limit, liveness};
 
 /// Starts the proxy's threads. They accept no connection until the proxy is opened.
 pub(super) fn start(
@@ -35,11 +36,14 @@ pub(super) fn start(
         default_sni: config.default_sni.clone(),
         default_cors: config.legacy.cors.clone().filter(|_| !config.legacy.ignore_proxy_options),
         daily_limit: config.legacy.daily_limit,
-        limits: config.limits.clone(),
+        limits: fd_limit::capped(&config.limits),
         timeouts: config.timeouts.clone(),
         ..roo_proxy::Config::default()
     };
-    Proxy::start(listeners, config).map_err(|error| Failure::Failed(format!("cannot start the proxy: {error}")))
+    let (proxy, events) =
+        Proxy::start(listeners, config).map_err(|error| Failure::Failed(format!("cannot start the proxy: {error}")))?;
+    essential::spawn(liveness::watch(proxy.control()));
+    Ok((proxy, events))
 }
 
 /// Follows what the proxy tells, until it is gone.

@@ -5,7 +5,13 @@ paths:
     get: {operationId: ping, summary: "`PONG`", x-access: open, responses: {"200": {$ref: Text}}}
   /livez:
     x-aliases: [/healthz]
-    get: {operationId: live, summary: liveness, x-access: open, responses: {"200": {$ref: Text}}}
+    get:
+      operationId: live
+      summary: liveness
+      x-access: open
+      responses:
+        "200": {$ref: Text}
+        "503": {$ref: Text, description: A proxy worker hangs.}
   /readyz:
     get:
       operationId: ready
