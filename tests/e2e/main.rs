@@ -67,6 +67,7 @@ mod released_data;
 mod resources;
 mod route_control;
 mod routes;
+mod safety;
 mod secrets;
 mod services;
 mod settings;

@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, UnixListener};
 use tokio::process::Command;
-use tokio::sync::watch;
+use tokio::sync::{broadcast, watch};
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::support::context::Context;
@@ -76,13 +76,18 @@ pub struct Daemon {
 struct Shared {
     state: Mutex<State>,
     events: watch::Sender<()>,
+    container_events: broadcast::Sender<Bytes>,
 }
 
 impl Daemon {
     pub fn start(context: &Context, name: &str, state: State) -> Result<Self> {
         let socket = context.path(&format!("{name}.sock"));
         let listener = UnixListener::bind(&socket)?;
-        let shared = Arc::new(Shared { state: Mutex::new(state), events: watch::Sender::new(()) });
+        let shared = Arc::new(Shared {
+            state: Mutex::new(state),
+            events: watch::Sender::new(()),
+            container_events: broadcast::Sender::new(64),
+        });
         let served = shared.clone();
         let task = AbortOnDropHandle::new(tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
@@ -103,6 +108,16 @@ impl Daemon {
 
     pub fn posts(&self) -> Vec<(String, Value)> {
         self.shared.state.lock().expect("not poisoned").posts.clone()
+    }
+
+    /// Sends an event about a container. `kill` stands for SIGTERM.
+    pub fn emit(&self, action: &str, container: &Value) {
+        let mut attributes = container["Labels"].clone();
+        attributes["name"] = json!(container["Names"][0].as_str().map(|name| name.trim_start_matches('/')));
+        attributes["signal"] = json!("15");
+        let actor = json!({ "ID": container["Id"], "Attributes": attributes });
+        let event = json!({ "Type": "container", "Action": action, "Actor": actor, "scope": "local" });
+        drop(self.shared.container_events.send(format!("{event}\n").into()));
     }
 
     /// Changes the state and sends an event.
@@ -190,7 +205,10 @@ impl Shared {
             events.changed().await.ok()?;
             Some((Ok(Frame::data(Bytes::from_static(b"{\"Action\":\"update\"}\n"))), events))
         });
-        StreamBody::new(events).boxed_unsync()
+        let of_containers = stream::unfold(self.container_events.subscribe(), |mut events| async move {
+            Some((Ok(Frame::data(events.recv().await.ok()?)), events))
+        });
+        StreamBody::new(stream::select(events, of_containers)).boxed_unsync()
     }
 }
 
