@@ -1,5 +1,7 @@
 //! What the start function of every subsystem receives, and the background tasks of a node.
 
+pub(crate) mod problems;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -27,6 +29,7 @@ pub(crate) struct Context<'a> {
     pub(crate) shutdown: CancellationToken,
     /// Cancelled before `stopping` if a new process of this node takes over.
     pub(crate) handover: CancellationToken,
+    pub(crate) problems: problems::Problems,
     pub(crate) tasks: Tasks,
 }
 

@@ -6,6 +6,7 @@ pub(crate) mod lock;
 pub(crate) mod mirror;
 pub(crate) mod revocations;
 pub(crate) mod rotation;
+pub(crate) mod singleton;
 #[cfg(test)]
 pub(crate) mod testing;
 mod thread;

@@ -21,8 +21,8 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use roo_kv::{
-    Batch, Entry, Event, Expect, Keyring, NodeId, Op, PutOptions, ReadLevel, Revision, Role, Secret, SecretError,
-    Status, Store, Txn,
+    Batch, Entry, Event, Expect, Keyring, NodeId, Op, PutOptions, ReadLevel, Revision, Secret, SecretError, Status,
+    Store, Txn,
 };
 use serde::{Deserialize, Serialize};
 use tokio_util::sync::CancellationToken;
@@ -169,7 +169,7 @@ impl Rotation {
                 tracing::error!(error, to = record.to, "this node cannot follow the secret rotation; retrying");
                 continue;
             }
-            if self.store.status().role == Role::Leader
+            if super::singleton::is_leader(&self.store)
                 && let Err(error) = self.advance(&seen).await
             {
                 tracing::debug!(%error, "cannot advance the secret rotation yet");

@@ -70,6 +70,7 @@ impl Node {
             stopping,
             shutdown,
             handover: CancellationToken::new(),
+            problems: Default::default(),
             tasks: Tasks::default(),
         };
 
@@ -84,7 +85,7 @@ impl Node {
         let rotation = Rotation::follow(&context.store, context.vault.clone(), context.shutdown.clone());
         rate_usage::start(&mut context);
         let admission = crate::features::bans::start(&mut context);
-        let (bans, update_failures) = (admission.bans.clone(), admission.failures.clone());
+        let bans = admission.bans.clone();
         essential::spawn(proxy::handle_events(events, certs.on_demand.clone()));
         context.tasks.spawn(proxy::reopen_when_asked(reopen, context.control.clone(), context.shutdown.clone()));
 
@@ -101,7 +102,7 @@ impl Node {
         start_issuer(&mut context, issuer.with_customers(domains.clone()), caches.clone());
         routes::apply::follow::start(&context, &routes, restore::is_awaited);
         let (upgrades, upgrade_requests) = upgrade::channel();
-        let monitor = Monitor::start(&mut context, &routes, update_failures, &certs, &discovery, &metrics, &listeners);
+        let monitor = Monitor::start(&mut context, &routes, &certs, &discovery, &metrics, &listeners);
         let subsystems = Subsystems {
             routes,
             sites,

@@ -1,43 +1,34 @@
 //! Reports how the updates of CrowdSec's decisions, address lists and the country database fare.
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
+use crate::context::problems::{Problem, Problems};
 
-use parking_lot::Mutex;
-
-/// The updates of this node whose last attempt has failed. Cheap to clone.
-#[derive(Clone, Default)]
-pub(crate) struct Failures(Arc<Mutex<BTreeMap<String, String>>>);
-
-impl Failures {
-    /// Each error, by what cannot be updated.
-    pub(crate) fn list(&self) -> BTreeMap<String, String> {
-        self.0.lock().clone()
-    }
-
-    pub(super) fn attempts(&self, subject: String, metric: &'static str) -> Attempts {
-        Attempts { failures: self.clone(), subject, metric }
-    }
-}
+const CHECK: &str = "update";
+const FIX: &str = "correct the source or its setting; until then any former version stays in use";
 
 /// Counts the results of one kind of update, and logs each change between success and failure.
 pub(super) struct Attempts {
-    failures: Failures,
+    problems: Problems,
     subject: String,
     metric: &'static str,
 }
 
 impl Attempts {
+    pub(super) fn new(problems: Problems, subject: String, metric: &'static str) -> Self {
+        Self { problems, subject, metric }
+    }
+
     /// Returns whether it is a success.
     pub(super) fn note(&self, result: Result<(), String>) -> bool {
         metrics::counter!(self.metric, "result" => if result.is_ok() { "ok" } else { "error" }).increment(1);
-        let mut failures = self.failures.0.lock();
-        match &result {
-            Ok(()) if failures.remove(&self.subject).is_some() => tracing::info!("updated {} again", self.subject),
-            Err(error) if failures.insert(self.subject.clone(), error.clone()).as_ref() != Some(error) => {
-                tracing::warn!(error, "cannot update {}; any former version stays in use", self.subject);
+        let subject = &self.subject;
+        if let Err(error) = &result {
+            let problem =
+                Problem { message: format!("cannot update {subject}: {error}"), fix: FIX, ..Problem::default() };
+            if self.problems.set(CHECK, subject, problem.clone()) != Some(problem) {
+                tracing::warn!(error, "cannot update {subject}; any former version stays in use");
             }
-            _ => {}
+        } else if self.problems.clear(CHECK, subject) {
+            tracing::info!("updated {subject} again");
         }
         result.is_ok()
     }
@@ -46,6 +37,6 @@ impl Attempts {
 /// The node has lost the lock, and another one reports from now on.
 impl Drop for Attempts {
     fn drop(&mut self) {
-        self.failures.0.lock().remove(&self.subject);
+        self.problems.clear(CHECK, &self.subject);
     }
 }

@@ -8,13 +8,13 @@ use roo_kv::Op;
 use roo_proxy::BanCause;
 use tokio::time::Instant;
 
-use super::attempts::Failures;
+use super::attempts::Attempts;
 use super::bans::BanBook;
 use super::decisions::{Chunk, Update};
 use super::fetch;
-use super::poller;
 use crate::config::CrowdSecConfig;
 use crate::context::Context;
+use crate::context::problems::Problems;
 use crate::store::keys;
 use crate::store::lock::{Fenced, Lock, Locks};
 
@@ -24,11 +24,11 @@ const CHUNKS_PER_WRITE: usize = 8;
 /// The stream sends each change once, and CrowdSec loses some. All decisions are fetched again after this time.
 const RESYNC_INTERVAL: Duration = Duration::from_hours(1);
 
-pub(super) fn start(context: &mut Context<'_>, bans: &BanBook, failures: &Failures) {
+pub(super) fn start(context: &mut Context<'_>, bans: &BanBook) {
     let Some(config) = context.config.admission.crowdsec.clone() else { return };
-    let (bans, failures) = (bans.clone(), failures.clone());
-    poller::start(context, "crowdsec".to_owned(), move |locks, lock| {
-        Poller { config: config.clone(), bans: bans.clone(), locks, lock }.run(failures.clone())
+    let (bans, problems) = (bans.clone(), context.problems.clone());
+    super::spawn_with_lock(context, "crowdsec".to_owned(), move |locks, lock| {
+        Poller { config: config.clone(), bans: bans.clone(), locks, lock }.run(problems.clone())
     });
 }
 
@@ -40,9 +40,9 @@ struct Poller {
 }
 
 impl Poller {
-    async fn run(self, failures: Failures) {
+    async fn run(self, problems: Problems) {
         let subject = format!("the CrowdSec decisions from {}", fetch::shown(&self.config.url));
-        let attempts = failures.attempts(subject, "roo_crowdsec_polls_total");
+        let attempts = Attempts::new(problems, subject, "roo_crowdsec_polls_total");
         // A former holder of the lock, or a failed poll, may have taken changes from the stream that were never stored.
         let mut synced: Option<Instant> = None;
         loop {

@@ -6,22 +6,23 @@ use std::time::Duration;
 use roo_proxy::{Control, Countries};
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
-use super::attempts::Failures;
+use super::attempts::Attempts;
 use crate::context::Context;
+use crate::context::problems::Problems;
 use crate::input::text;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 const FILE_BYTES_MAX: usize = 512 << 20;
 
-pub(super) fn start(context: &mut Context<'_>, failures: &Failures, loading: TaskTrackerToken) {
+pub(super) fn start(context: &mut Context<'_>, loading: TaskTrackerToken) {
     if let Some(path) = context.config.admission.geoip.clone() {
-        let following = follow(path, context.control.clone(), failures.clone(), loading);
+        let following = follow(path, context.control.clone(), context.problems.clone(), loading);
         super::spawn(context, following);
     }
 }
 
-async fn follow(path: PathBuf, control: Control, failures: Failures, loading: TaskTrackerToken) {
-    let attempts = failures.attempts(format!("the country database {}", path.display()), "roo_geoip_loads_total");
+async fn follow(path: PathBuf, control: Control, problems: Problems, loading: TaskTrackerToken) {
+    let attempts = Attempts::new(problems, format!("the country database {}", path.display()), "roo_geoip_loads_total");
     let (mut loading, mut seen) = (Some(loading), None);
     loop {
         let stamp = tokio::fs::metadata(&path).await.ok().map(|file| (file.len(), file.modified().ok()));

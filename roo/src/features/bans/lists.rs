@@ -14,11 +14,11 @@ use serde_json::Value;
 use tokio_util::task::task_tracker::TaskTrackerToken;
 use url::Url;
 
-use super::attempts::Failures;
+use super::attempts::Attempts;
 use super::fetch;
-use super::poller;
 use crate::config::AdmissionConfig;
 use crate::context::Context;
+use crate::context::problems::Problems;
 use crate::input::{address, json, text};
 use crate::store::keys;
 use crate::store::lock::{Lock, Locks};
@@ -32,16 +32,16 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(30);
 /// The stored value, in postcard: addresses with their prefix lengths.
 type Stored = Vec<(IpAddr, u8)>;
 
-pub(super) fn start(context: &mut Context<'_>, failures: &Failures, loading: TaskTrackerToken) {
+pub(super) fn start(context: &mut Context<'_>, loading: TaskTrackerToken) {
     let config = context.config.admission.clone();
     let urls: BTreeSet<Url> = config.lists.values().flatten().chain(&config.proxy_lists).cloned().collect();
     if urls.is_empty() {
         return;
     }
     for url in urls {
-        let (store, failures, interval) = (context.store.clone(), failures.clone(), config.list_interval);
-        poller::start(context, format!("address-list:{}", id(&url)), move |locks, lock| {
-            Fetcher { url: url.clone(), store: store.clone(), locks, lock }.run(failures.clone(), interval)
+        let (store, problems, interval) = (context.store.clone(), context.problems.clone(), config.list_interval);
+        super::spawn_with_lock(context, format!("address-list:{}", id(&url)), move |locks, lock| {
+            Fetcher { url: url.clone(), store: store.clone(), locks, lock }.run(problems.clone(), interval)
         });
     }
     let decode = |_: &str, _: &_, entry: roo_kv::Entry| {
@@ -76,9 +76,9 @@ struct Fetcher {
 }
 
 impl Fetcher {
-    async fn run(self, failures: Failures, interval: Duration) {
+    async fn run(self, problems: Problems, interval: Duration) {
         let subject = format!("the address list {}", fetch::shown(&self.url));
-        let attempts = failures.attempts(subject, "roo_address_list_fetches_total");
+        let attempts = Attempts::new(problems, subject, "roo_address_list_fetches_total");
         loop {
             let is_fetched = attempts.note(self.update().await);
             tokio::time::sleep(if is_fetched { interval } else { interval.min(RETRY_INTERVAL) }).await;

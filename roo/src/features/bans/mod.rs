@@ -1,7 +1,7 @@
 //! Keeps the proxy's bans, address lists and country database current.
 
 pub(crate) mod api;
-pub(crate) mod attempts;
+mod attempts;
 pub(crate) mod bans;
 pub(crate) mod cli;
 mod crowdsec;
@@ -11,14 +11,14 @@ mod fetch;
 mod geoip;
 mod lists;
 pub(crate) mod model;
-mod poller;
 mod table;
 mod writer;
 
 use tokio_util::task::TaskTracker;
 
 use crate::context::Context;
-use attempts::Failures;
+use crate::store::lock::{Lock, Locks};
+use crate::store::singleton;
 use bans::BanBook;
 
 /// Earlier releases would ignore the stored bans and lists.
@@ -26,21 +26,20 @@ pub(crate) const FEATURE_LEVEL: u8 = 3;
 
 /// Starts the tasks.
 pub(crate) fn start(context: &mut Context<'_>) -> Admission {
-    let (loading, failures) = (TaskTracker::new(), Failures::default());
+    let loading = TaskTracker::new();
     exemptions::start(context);
     let bans = BanBook::start(context, loading.token());
     writer::start(context, &bans);
-    crowdsec::start(context, &bans, &failures);
-    lists::start(context, &failures, loading.token());
-    geoip::start(context, &failures, loading.token());
+    crowdsec::start(context, &bans);
+    lists::start(context, loading.token());
+    geoip::start(context, loading.token());
     loading.close();
-    Admission { bans, failures, loading }
+    Admission { bans, loading }
 }
 
 #[derive(Clone)]
 pub(crate) struct Admission {
     pub(crate) bans: BanBook,
-    pub(crate) failures: Failures,
     /// Each task holds a token until the proxy has its first snapshot.
     loading: TaskTracker,
 }
@@ -58,4 +57,16 @@ fn spawn(context: &mut Context<'_>, task: impl Future<Output = ()> + Send + 'sta
     context.tasks.spawn(async move {
         shutdown.run_until_cancelled(task).await;
     });
+}
+
+/// Runs a job on the node that holds the lock `name`, until the node shuts down.
+fn spawn_with_lock<F>(context: &mut Context<'_>, name: String, job: impl Fn(Locks, Lock) -> F + Send + Sync + 'static)
+where
+    F: Future<Output = ()> + Send + 'static,
+{
+    const TTL: std::time::Duration = std::time::Duration::from_secs(15);
+    let (store, shutdown) = (context.store.clone(), context.shutdown.clone());
+    context.tasks.spawn(singleton::with_lock(store, name, FEATURE_LEVEL, TTL, shutdown.clone(), move |locks, lock| {
+        shutdown.clone().run_until_cancelled_owned(job(locks, lock))
+    }));
 }

@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use jiff::Timestamp;
-use roo_kv::{Compare, Expect, Op, Role, Store, Test, Txn};
+use roo_kv::{Compare, Expect, Op, Store, Test, Txn};
 use roo_proxy::BanCause;
 use serde_json::json;
 
 use super::bans::BanBook;
 use crate::context::Context;
-use crate::store::keys;
+use crate::store::{keys, singleton};
 
 const BATCH_MAX: usize = 250;
 const BATCH_PAUSE: Duration = Duration::from_millis(250);
@@ -18,7 +18,8 @@ const DELETE_INTERVAL: Duration = Duration::from_secs(10);
 pub(super) fn start(context: &mut Context<'_>, bans: &BanBook) {
     let store = context.store.clone();
     super::spawn(context, write(store.clone(), bans.clone()));
-    super::spawn(context, delete_ended(store, bans.clone()));
+    let bans = bans.clone();
+    super::spawn(context, singleton::on_leader(store.clone(), move || delete_ended(store.clone(), bans.clone())));
 }
 
 async fn write(store: Store, bans: BanBook) {
@@ -53,9 +54,6 @@ async fn delete_ended(store: Store, bans: BanBook) {
     let mut pause = DELETE_INTERVAL;
     loop {
         tokio::time::sleep(std::mem::replace(&mut pause, DELETE_INTERVAL)).await;
-        if store.status().role != Role::Leader {
-            continue;
-        }
         let mut txn = Txn::default();
         for (key, revision) in bans.table().ended(Timestamp::now().as_second()).take(BATCH_MAX) {
             // The network may have been banned again.

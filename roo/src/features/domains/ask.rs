@@ -7,8 +7,11 @@ use roo_kv::{Error, Expect};
 use roo_proxy::{DomainVerdict, HostName, HostPattern};
 
 use super::CustomerDomains;
-use crate::features::routes::domains::{self, FEATURE_LEVEL, Problem, Record};
+use crate::context::problems::Problem;
+use crate::features::routes::domains::{self, FEATURE_LEVEL, Record};
 use crate::model::domains::Source;
+
+const CHECK: &str = "domain";
 
 /// What became of a name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -44,7 +47,7 @@ impl CustomerDomains {
             [first, second, ..] => {
                 let message = format!("the routes {first} and {second} both approve {name}, so it is not served");
                 let fix = "have one application refuse it, or assign it with `roo domain add`";
-                self.routes.domain_problems.set(name.to_string(), Problem { hosts: approving.clone(), message, fix });
+                self.set_problem(name.as_str(), approving.clone(), message, fix);
                 Outcome::Refused
             }
         }
@@ -78,7 +81,7 @@ impl CustomerDomains {
             }
             unavailable @ (DomainVerdict::Unavailable(_) | DomainVerdict::Asleep) => unavailable,
             _ => {
-                self.routes.domain_problems.clear(&host.to_string());
+                self.problems.clear(CHECK, &host.to_string());
                 verdict
             }
         }
@@ -122,14 +125,24 @@ impl CustomerDomains {
         let cause = match verdict {
             DomainVerdict::Unclear(status) => format!("status {status}"),
             DomainVerdict::Unavailable(reason) => (*reason).to_owned(),
-            _ => return self.routes.domain_problems.clear(&subject),
+            _ => {
+                self.problems.clear(CHECK, &subject);
+                return;
+            }
         };
         let message = format!("the last request to domains.ask of {host} failed ({cause})");
         let fix = "have it respond with 2xx or 404 within 2 s; a route without a service needs a URL there";
-        self.routes.domain_problems.set(subject, Problem { hosts: vec![host.clone()], message, fix });
+        self.set_problem(&subject, vec![host.clone()], message, fix);
+    }
+
+    fn set_problem(&self, subject: &str, hosts: Vec<HostPattern>, message: String, fix: &'static str) {
+        let problem = Problem { hosts, is_error: false, message: message.clone(), fix };
+        if self.problems.set(CHECK, subject, problem).is_none() {
+            tracing::warn!("{message}; {fix}");
+        }
     }
 
     fn report(&self, host: &HostPattern, message: String, fix: &'static str) {
-        self.routes.domain_problems.set(host.to_string(), Problem { hosts: vec![host.clone()], message, fix });
+        self.set_problem(&host.to_string(), vec![host.clone()], message, fix);
     }
 }

@@ -17,9 +17,11 @@ use roo_proxy::{Control, DomainVerdict, HostName, HostPattern};
 use tokio::time::{Instant, sleep};
 
 use crate::context::Context;
+use crate::context::problems::Problems;
 use crate::features::routes::RouteBook;
 use crate::features::routes::domains::{self, Domain, Record};
 use crate::model::domains::Source;
+use crate::store::singleton;
 
 const DNS_INTERVAL_MIN: Duration = Duration::from_secs(2);
 const DNS_INTERVAL_MAX: Duration = Duration::from_mins(5);
@@ -29,6 +31,7 @@ pub(crate) struct CustomerDomains {
     store: Store,
     control: Control,
     routes: RouteBook,
+    problems: Problems,
     dns: dns::Checker,
     /// `--store-bytes`.
     store_bytes: usize,
@@ -42,10 +45,13 @@ impl CustomerDomains {
             store: context.store.clone(),
             control: context.control.clone(),
             routes: routes.clone(),
+            problems: context.problems.clone(),
             dns: dns::Checker::new(config.authority.clone(), config.acme_resolver, http_port),
             store_bytes: config.store_bytes,
         });
-        let tasks = futures_util::future::join(gate::run(domains.clone()), domains.clone().check_waiting());
+        let checked = domains.clone();
+        let checks = singleton::on_leader(context.store.clone(), move || checked.clone().check_waiting());
+        let tasks = futures_util::future::join(gate::run(domains.clone()), checks);
         let shutdown = context.shutdown.clone();
         context.tasks.spawn(async move {
             shutdown.run_until_cancelled(tasks).await;
@@ -77,9 +83,6 @@ impl CustomerDomains {
             sleep(DNS_INTERVAL_MIN).await;
             let all = self.routes.state().domains;
             times.retain(|name, _| all.waiting.contains(name));
-            if all.waiting.is_empty() || !self.is_leader() {
-                continue;
-            }
             let (now, mut checks) = (Instant::now(), Vec::new());
             for name in all.waiting.iter() {
                 let (since, due) = times.entry(name.clone()).or_insert((now, now));
@@ -90,11 +93,6 @@ impl CustomerDomains {
             }
             stream::iter(checks).buffer_unordered(DNS_CHECKS_MAX).count().await;
         }
-    }
-
-    fn is_leader(&self) -> bool {
-        let status = self.store.status();
-        status.leader == Some(status.node_id)
     }
 
     async fn check_again(self: Arc<Self>, name: HostName, domain: Domain) {

@@ -80,17 +80,7 @@ impl Monitor {
             let fix = "check the Docker daemon and the mount of its socket; routes stay as they are meanwhile";
             findings.push(Finding::new("docker", Warning, format!("{node} cannot read from Docker: {error}"), fix));
         }
-        if let Some(error) = self.routes.file_error().filter(|_| *selection == Selection::All) {
-            let message =
-                format!("{node} cannot apply the file of --apply: {}", error.lines().next().unwrap_or_default());
-            findings.push(Finding::new("route", Error, message, "correct the file; routes stay as they are meanwhile"));
-        }
-        let failures = self.update_failures.list().into_iter().filter(|_| *selection == Selection::All);
-        findings.extend(failures.map(|(subject, error)| {
-            let fix = "correct the source or its setting; until then any former version stays in use";
-            Finding::new("update", Warning, format!("{node} cannot update {subject}: {error}"), fix).about(subject)
-        }));
-        findings.extend(super::domains::findings(&self.routes, selection));
+        findings.extend(self.problems_of(&node.to_string(), selection));
         let http = self.control.ports();
         let http = http.failed.iter().map(|fault| (fault.address, fault.reason.to_string()));
         let streams = self.control.stream_ports().into_iter().filter_map(|port| Some((port.address, port.error?)));

@@ -8,12 +8,12 @@ pub(crate) mod attention;
 mod calls;
 pub(crate) mod cli;
 pub(crate) mod doctor;
-mod domains;
 pub(crate) mod finding;
 pub(crate) mod health;
 mod identity;
 pub(crate) mod model;
 mod notify;
+mod problems;
 pub(crate) mod requests;
 pub(crate) mod status;
 pub(crate) mod traffic;
@@ -29,7 +29,7 @@ use roo_proxy::Control;
 use serde::{Deserialize, Serialize};
 
 use crate::context::Context;
-use crate::features::bans::attempts::Failures;
+use crate::context::problems::Problems;
 use crate::features::certs::Certs;
 use crate::features::certs::status::CertificateBook;
 use crate::features::discovery::Discovery;
@@ -45,7 +45,7 @@ pub(crate) struct Monitor {
     vault: Arc<Vault>,
     control: Control,
     routes: RouteBook,
-    update_failures: Failures,
+    problems: Problems,
     certificates: CertificateBook,
     swarm: Option<SwarmBook>,
     scaled: scale::Board,
@@ -63,7 +63,6 @@ impl Monitor {
     pub(crate) fn start(
         context: &mut Context<'_>,
         routes: &RouteBook,
-        update_failures: Failures,
         certs: &Certs,
         discovery: &Discovery,
         metrics: &Metrics,
@@ -80,7 +79,7 @@ impl Monitor {
             vault: context.vault.clone(),
             control: context.control.clone(),
             routes: routes.clone(),
-            update_failures,
+            problems: context.problems.clone(),
             certificates: certs.certificates.clone(),
             scaled: discovery.scaled.clone(),
             swarm: discovery.swarm.clone(),

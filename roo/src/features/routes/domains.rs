@@ -1,9 +1,5 @@
 //! Customer domains in the store, and the aliases that follow from them.
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
-use std::time::{Duration, Instant};
-
 use roo_kv::{Batch, Key, Revision};
 use roo_proxy::{HostName, HostPattern, RuleKey};
 use rpds::{RedBlackTreeMapSync, RedBlackTreeSetSync};
@@ -17,8 +13,6 @@ use crate::store::keys;
 /// Earlier releases would not serve the aliases, and would remove their certificates.
 pub(crate) const FEATURE_LEVEL: u8 = 3;
 const MAX_DEFAULT: u32 = 10_000;
-const PROBLEMS_MAX: usize = 100;
-const PROBLEM_TTL: Duration = Duration::from_hours(24);
 
 /// The stored value. New fields need a default.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -144,40 +138,5 @@ impl Known {
             names_changed |= self.note(name.as_str());
         }
         names_changed
-    }
-}
-
-/// What this node has found wrong with `domains.ask` endpoints.
-#[derive(Debug, Clone)]
-pub(crate) struct Problem {
-    pub(crate) hosts: Vec<HostPattern>,
-    pub(crate) message: String,
-    pub(crate) fix: &'static str,
-}
-
-/// Recent problems, by the host or the name that they are about.
-#[derive(Clone, Default)]
-pub(crate) struct Problems(Arc<parking_lot::Mutex<BTreeMap<String, (Instant, Problem)>>>);
-
-impl Problems {
-    pub(crate) fn set(&self, subject: String, problem: Problem) {
-        let mut all = self.0.lock();
-        all.retain(|_, (at, _)| at.elapsed() < PROBLEM_TTL);
-        if all.remove(&subject).is_none() {
-            tracing::warn!("{}; {}", problem.message, problem.fix);
-        }
-        if all.len() < PROBLEMS_MAX {
-            all.insert(subject, (Instant::now(), problem));
-        }
-    }
-
-    pub(crate) fn clear(&self, subject: &str) {
-        self.0.lock().remove(subject);
-    }
-
-    pub(crate) fn list(&self) -> Vec<(String, Problem)> {
-        let all = self.0.lock();
-        let recent = all.iter().filter(|(_, (at, _))| at.elapsed() < PROBLEM_TTL);
-        recent.map(|(subject, (_, problem))| (subject.clone(), problem.clone())).collect()
     }
 }

@@ -60,9 +60,6 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) struct RouteBook {
     pages: watch::Receiver<Option<Routes>>,
     state: watch::Receiver<State>,
-    /// Why the file of `--apply` is not applied.
-    file_error: Arc<parking_lot::Mutex<Option<String>>>,
-    pub(crate) domain_problems: domains::Problems,
     /// Held during an apply. Of applies that are planned at once, all but one would have to be planned again.
     applying: Arc<tokio::sync::Mutex<()>>,
 }
@@ -84,11 +81,6 @@ impl RouteBook {
     /// Whether the store's routes were read at least once.
     pub(crate) fn is_loaded(&self) -> bool {
         self.pages.borrow().is_some()
-    }
-
-    /// Why the file of `--apply` is not applied.
-    pub(crate) fn file_error(&self) -> Option<String> {
-        self.file_error.lock().clone()
     }
 
     /// How many routes there are.
@@ -176,13 +168,7 @@ pub(crate) fn publish(
     }
     essential::spawn(follow(context.store.clone(), known, visited, send));
     history::start(context);
-    let book = RouteBook {
-        pages,
-        state,
-        file_error: Arc::default(),
-        domain_problems: Default::default(),
-        applying: Arc::default(),
-    };
+    let book = RouteBook { pages, state, applying: Arc::default() };
     Ok(book)
 }
 

@@ -23,7 +23,7 @@ use self::follow::Summary;
 use crate::context::Context;
 use crate::features::sites::model::{Manifest, Site, SitePublished, SiteVersion};
 use crate::process::essential;
-use crate::store::keys;
+use crate::store::{keys, singleton};
 
 /// Chunks that one node has in the Raft log at a time. Other writes wait for no more than these.
 const UPLOADS_MAX: usize = 4;
@@ -69,7 +69,9 @@ impl SiteStore {
         context.control.set_file_roots(context.config.file_roots.clone());
         let (store, (sender, summary)) = (context.store.clone(), watch::channel(None));
         essential::spawn(follow::run(store.watch(keys::SITE_PREFIX), context.control.clone(), sender));
-        tokio::spawn(context.shutdown.clone().run_until_cancelled_owned(remove_abandoned(store.clone())));
+        let cleaned = store.clone();
+        let cleanup = singleton::on_leader(store.clone(), move || remove_abandoned(cleaned.clone()));
+        tokio::spawn(context.shutdown.clone().run_until_cancelled_owned(cleanup));
         SiteStore {
             store,
             summary,
@@ -158,10 +160,7 @@ async fn remove_abandoned(store: Store) {
     let mut seen = write::Seen::new();
     loop {
         tokio::time::sleep(IDLE_AFTER).await;
-        let status = store.status();
-        if status.leader == Some(status.node_id)
-            && let Err(error) = write::collect_idle(&store, &mut seen).await
-        {
+        if let Err(error) = write::collect_idle(&store, &mut seen).await {
             tracing::warn!(%error, "cannot remove abandoned uploads of sites");
         }
     }

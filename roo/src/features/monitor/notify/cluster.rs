@@ -10,8 +10,8 @@ use super::outbox::{Backoff, Outbox};
 use super::{Notifier, QUEUED};
 use crate::features::monitor::Selection;
 use crate::features::monitor::finding::{Finding, Severity};
-use crate::store::keys;
 use crate::store::lock::{Fenced, Lock, Locks};
+use crate::store::{keys, singleton};
 
 const LOCK: &str = "notify";
 /// The feature level from which nodes know the stored outbox.
@@ -21,27 +21,31 @@ const LOCK_TTL_INTERVALS: u32 = 3;
 const LOCK_TTL_MIN: Duration = Duration::from_secs(5);
 
 pub(super) async fn run(notifier: Notifier, stopping: CancellationToken) {
-    let store = &notifier.monitor.store;
-    let (locks, ttl) = (Locks::new(store.clone()), (notifier.interval * LOCK_TTL_INTERVALS).max(LOCK_TTL_MIN));
-    while stopping.run_until_cancelled(tokio::time::sleep(notifier.interval)).await.is_some() {
-        if store.require_feature_level(LEVEL).is_err() {
-            continue;
-        }
-        let Some(Ok(Some(lock))) = stopping.run_until_cancelled(locks.take(LOCK, ttl)).await else { continue };
-        tokio::select! {
-            () = keep(&locks, &lock, ttl) => {}
-            () = report(&notifier, &locks, &lock, &stopping) => {}
-        }
-        metrics::gauge!(QUEUED).set(0);
-        // If this fails, the lock expires.
-        let _ = locks.release(lock).await;
-    }
+    let ttl = (notifier.interval * LOCK_TTL_INTERVALS).max(LOCK_TTL_MIN);
+    stopping.run_until_cancelled(tokio::time::sleep(notifier.interval)).await;
+    singleton::with_lock(
+        notifier.monitor.store.clone(),
+        LOCK.to_owned(),
+        LEVEL,
+        ttl,
+        stopping.clone(),
+        move |locks, lock| {
+            let (notifier, stopping) = (notifier.clone(), stopping.clone());
+            async move {
+                let _reset = ResetQueued;
+                report(&notifier, &locks, &lock, &stopping).await;
+            }
+        },
+    )
+    .await;
 }
 
-/// Returns when the lock is lost.
-async fn keep(locks: &Locks, lock: &Lock, ttl: Duration) {
-    while locks.keep(lock).await != Ok(false) {
-        tokio::time::sleep(ttl / 4).await;
+/// Only the holder of the lock reports the length of the queue.
+struct ResetQueued;
+
+impl Drop for ResetQueued {
+    fn drop(&mut self) {
+        metrics::gauge!(QUEUED).set(0);
     }
 }
 

@@ -22,6 +22,7 @@ use super::wanted::Wanted;
 use super::write::unchanged;
 use super::{Applier, Caller, Error};
 use crate::context::Context;
+use crate::context::problems::{Problem, Problems};
 use crate::features::routes::apply::model::{Applied, ApplyRequest};
 use crate::features::routes::file::{self, RouteFile};
 use crate::features::routes::history::{self, Author};
@@ -52,7 +53,7 @@ pub(crate) fn start(context: &Context<'_>, routes: &RouteBook, awaits_restore: f
     let Some(path) = context.config.apply.clone() else { return };
     let (store, vault, store_bytes) = (context.store.clone(), context.vault.clone(), context.config.store_bytes);
     let applier = Applier { store, vault, routes: routes.clone(), store_bytes };
-    let follower = Follower { applier, path, included: Vec::new() };
+    let follower = Follower { applier, problems: context.problems.clone(), path, included: Vec::new() };
     let stopping = context.stopping.clone();
     essential::spawn_finite(async move {
         stopping.run_until_cancelled(follower.run(awaits_restore)).await.unwrap_or_default()
@@ -61,6 +62,7 @@ pub(crate) fn start(context: &Context<'_>, routes: &RouteBook, awaits_restore: f
 
 struct Follower {
     applier: Applier,
+    problems: Problems,
     path: PathBuf,
     included: Vec<PathBuf>,
 }
@@ -85,13 +87,23 @@ impl Follower {
             if is_due && stamps == polled {
                 let error = self.apply(&stamps).await.err();
                 (tried, retry_at) = (Some(stamps.clone()), error.is_some().then(|| Instant::now() + RETRY_INTERVAL));
-                let previous = std::mem::replace(&mut *self.applier.routes.file_error.lock(), error.clone());
-                if let Some(error) = error.filter(|error| previous.as_ref() != Some(error)) {
-                    tracing::error!(path = %self.path.display(), error, "--apply: cannot apply the file; retrying");
-                }
+                self.report(error);
             }
             polled = stamps;
             sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    fn report(&self, error: Option<String>) {
+        let Some(error) = error else {
+            self.problems.clear("route", "");
+            return;
+        };
+        let message = format!("cannot apply the file of --apply: {error}");
+        let fix = "correct the file; routes stay as they are meanwhile";
+        let problem = Problem { hosts: Vec::new(), is_error: true, message, fix };
+        if self.problems.set("route", "", problem.clone()) != Some(problem) {
+            tracing::error!(path = %self.path.display(), error, "--apply: cannot apply the file; retrying");
         }
     }
 

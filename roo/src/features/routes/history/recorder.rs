@@ -9,8 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use roo_kv::{
-    Compare, Entry, Event, Expect, Follow, Key, Op, ReadLevel, Revision, Role, SealError, Since, Store, Test, Txn,
-    WatchError,
+    Compare, Entry, Event, Expect, Follow, Key, Op, ReadLevel, Revision, SealError, Since, Store, Test, Txn, WatchError,
 };
 use serde_json::json;
 
@@ -18,8 +17,8 @@ use super::{Author, History, now};
 use crate::context::Context;
 use crate::features::routes::{apply, level, value};
 use crate::process::essential;
-use crate::store::keys;
 use crate::store::vault::Vault;
+use crate::store::{keys, singleton};
 
 /// The history takes at most this many bytes, and at most [`STORE_SHARE`] of `--store-bytes`.
 const BYTES_MAX: usize = 16 << 20;
@@ -77,17 +76,20 @@ pub(super) async fn cursor(store: &Store, level: ReadLevel) -> Result<Option<Cur
 
 impl Recorder {
     async fn run(mut self) {
-        let mut status = self.store.status_changes();
+        let store = self.store.clone();
         // The first route starts the history: a store that is used for keys alone gets no writes from here.
         if self.wait_for_a_route().await.is_err() {
             return;
         }
-        while status.wait_for(|status| status.role == Role::Leader).await.is_ok() {
-            if level::check(&self.store).is_err() {
-                self.undated = self.store.revision();
-            } else if let Err(error) = self.lead().await {
-                tracing::debug!(%error, "cannot record the route history; retrying");
-            }
+        loop {
+            let record = async {
+                if level::check(&self.store).is_err() {
+                    self.undated = self.store.revision();
+                } else if let Err(error) = self.lead().await {
+                    tracing::debug!(%error, "cannot record the route history; retrying");
+                }
+            };
+            singleton::while_leader(&store, record).await;
             tokio::time::sleep(RETRY_DELAY).await;
         }
     }
@@ -98,7 +100,7 @@ impl Recorder {
         Ok(())
     }
 
-    /// Records changes until this node is no longer the leader.
+    /// Records changes from the stored cursor on.
     async fn lead(&mut self) -> Result<(), Interrupted> {
         self.cursor = cursor(&self.store, ReadLevel::Linearizable).await?;
         let records = super::records(&self.store).await?;
@@ -116,9 +118,6 @@ impl Recorder {
         };
         loop {
             let (events, revision) = gather(&mut changes).await?;
-            if self.store.status().role != Role::Leader {
-                return Ok(());
-            }
             self.record(&events, revision).await?;
         }
     }
