@@ -9,6 +9,7 @@ use super::conditions::{self, Compare, Facts, Miss};
 use super::rules::Rule;
 use super::spelling::{below, folded};
 use super::upstream_guard::is_same_upstream;
+use crate::fields::keys;
 use crate::message::cookie::cookie;
 use crate::route::key::{PathPrefix, RuleKey};
 use crate::route::policy::{Match, Settings};
@@ -25,6 +26,10 @@ pub(crate) struct Choice {
     pub(super) restricts_access: bool,
     /// Whether a member has a limit or is in maintenance.
     pub(super) has_limits: bool,
+    /// Whether a member has a fixed error response.
+    pub(super) denies: bool,
+    /// Whether a member has a redirect or a fixed response, which may hide a path of another rule's service.
+    pub(super) replies: bool,
     /// Whether all members have `cors`, so that no preflight is forwarded.
     has_cors: bool,
     ring: Ring,
@@ -95,11 +100,14 @@ impl Choice {
         };
         let members: Vec<Member> = all().zip(&excluded).map(member).collect();
         let prefix = rules[0].key().path.clone();
+        let responding = || rules.iter().map(|rule| &rule.entry.route).filter(|route| route.has(keys::RESPOND_STATUS));
         Choice {
             folded_prefix: folded(prefix.without_final_slash()),
             prefix,
             restricts_access: accesses.iter().any(Access::is_restricted),
             has_limits: accesses.iter().any(Access::has_limits),
+            denies: responding().any(|route| route.get(keys::RESPOND_STATUS).as_u16() >= 400),
+            replies: responding().next().is_some() || rules.iter().any(|rule| !rule.settings().redirects.is_empty()),
             has_cors: rules.iter().all(|rule| rule.settings().cors.is_some()),
             ring: Ring::of(shares(&members)),
             members,
@@ -116,7 +124,7 @@ impl Choice {
             !other.access.has_limits_of(&own.access) && (guarded().next().is_none() || guarded().any(is_shared))
         };
         let is_avoided = |own: &Member| other.members.iter().any(|other| avoids(own, other));
-        self.restricts_access || self.has_limits && self.members.iter().any(is_avoided)
+        self.restricts_access || self.denies || self.has_limits && self.members.iter().any(is_avoided)
     }
 
     #[inline]

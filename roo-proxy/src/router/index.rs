@@ -8,7 +8,7 @@ use http::StatusCode;
 use super::choice::Choice;
 use super::conditions::{Compare, Facts, tests_path};
 use super::rules::Rule;
-use super::spelling::{Scanned, any_reading, below, folded};
+use super::spelling::{Scanned, any_reading, below, cleaned, folded};
 use super::upstream_guard::{self, UpstreamGuard};
 use crate::map::Map;
 use crate::message::failure::{Failure, Refusal};
@@ -79,7 +79,7 @@ impl Index {
             guards: upstream_guard::guards(&choices),
             spelling: choices
                 .iter()
-                .filter(|choice| choice.restricts_access || choice.has_limits)
+                .filter(|choice| choice.restricts_access || choice.has_limits || choice.denies)
                 .map(check)
                 .max()
                 .unwrap_or(SpellingCheck::None),
@@ -125,6 +125,11 @@ impl Index {
     /// path has too many readings to tell.
     #[inline]
     pub(crate) fn bypassed(&self, own: usize, facts: &Facts<'_>) -> Option<&Choice> {
+        if !facts.target.is_regular()
+            && let Some(choice) = self.replying_to_cleaned(own, facts)
+        {
+            return Some(choice);
+        }
         let needs_check = match self.spelling {
             SpellingCheck::None => return None,
             _ if self.choices[own].preflight(facts).is_some() => return None,
@@ -138,6 +143,16 @@ impl Index {
             .iter()
             .map(|guard| (guard, &self.choices[guard.restricted]))
             .find_map(|(guard, choice)| guard.is_entered(choice, facts).then_some(choice))
+    }
+
+    /// A choice before `own` that takes the cleaned path, and has a redirect or a fixed response.
+    #[cold]
+    fn replying_to_cleaned(&self, own: usize, facts: &Facts<'_>) -> Option<&Choice> {
+        let earlier = Some(&self.choices[..own]).filter(|earlier| earlier.iter().any(|choice| choice.replies))?;
+        cleaned(facts.target.path).into_iter().find_map(|path| {
+            let place = self.find(&facts.with_target(&(path + facts.target.query)))?;
+            earlier.get(place).filter(|choice| choice.replies)
+        })
     }
 
     #[cold]

@@ -8,7 +8,7 @@ use regex_automata::util::interpolate;
 
 use super::Entry;
 use super::index::AMBIGUOUS_PATH;
-use super::spelling::Scanned;
+use super::spelling::{Scanned, cleaned};
 use crate::message::failure::Failure;
 use crate::message::path::climbs;
 use crate::route::origin::Scheme;
@@ -52,7 +52,10 @@ fn stripped<'a>(path: &'a str, prefix: &str) -> &'a str {
 
 /// The new path, if the rewrite applies. `query` is empty or starts with `?`.
 fn replaced(rewrite: &Rewrite, path: &str, query: &mut Cow<'_, str>) -> Result<Option<String>, Failure> {
-    let path = Scanned::new(path).canonical();
+    let matches = |path: &str| rewrite.from.regex().is_match(path.as_bytes());
+    let own = Scanned::new(path).canonical();
+    let clean = cleaned(path).into_iter().find(|clean| matches(clean)).filter(|_| !matches(&own));
+    let path = clean.map_or(own, Cow::Owned);
     let Some(groups) = rewrite.from.regex().captures(path.as_bytes()) else { return Ok(None) };
     if rewrite.to.matches('$').count().max(1) * path.len() > PATH_BYTES_MAX {
         return Err(TOO_LONG);
@@ -127,7 +130,11 @@ fn location(redirect: &Redirect, url: &Url<'_>) -> Option<String> {
         Some(from) => {
             let is_for_path = from.as_str().trim_start_matches("(?i)").trim_start_matches('^').starts_with('/');
             let origin = if is_for_path { String::new() } else { url.origin() };
-            subject = format!("{origin}{}{}", target.canonical(), target.query);
+            let with_path = |path: &str| format!("{origin}{path}{}", target.query);
+            let matches = |text: &String| from.regex().is_match(text.as_bytes());
+            let own = with_path(&target.canonical());
+            let clean = cleaned(target.path).iter().map(|path| with_path(path)).find(matches);
+            subject = clean.filter(|_| !matches(&own)).unwrap_or(own);
             Some(from.regex().captures(subject.as_bytes())?)
         }
     };

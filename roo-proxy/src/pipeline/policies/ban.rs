@@ -19,7 +19,7 @@ use crate::pipeline::response::ResponseHead;
 use crate::route::policy::ban::BanSettings;
 use crate::route::policy::duration_text;
 use crate::router::Entry;
-use crate::router::spelling::{below, canonical};
+use crate::router::spelling::{below, canonical, cleaned};
 use crate::worker::admission::bans::{BanCause, BanRequest};
 use crate::worker::rate::cluster::LimitId;
 use crate::worker::rate::{Limiter, Rate};
@@ -115,7 +115,8 @@ impl Ban {
     fn trap(&self, request: &Request<'_>) -> Option<&str> {
         let path = request.path.split('?').next()?;
         let path: Cow<'_, str> = if path.contains('%') { canonical(path.as_bytes()).into() } else { path.into() };
-        self.settings.paths.iter().map(String::as_str).find(|trap| below(&path, trap).is_some())
+        let find = |path: &str| self.settings.paths.iter().map(String::as_str).find(|trap| below(path, trap).is_some());
+        find(&path).or_else(|| cleaned(&path).iter().find_map(|path| find(path)))
     }
 
     /// The trigger that this response counts for.

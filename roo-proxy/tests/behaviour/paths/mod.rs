@@ -1,6 +1,7 @@
 //! Path routing, rewrites and redirects.
 
 mod bypass;
+mod cleaned;
 mod explain;
 pub(crate) mod lenient_upstreams;
 mod matching;
