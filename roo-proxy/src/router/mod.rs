@@ -183,7 +183,7 @@ impl RouteTable {
         self.update_asking(&origin.host);
     }
 
-    fn rules_of(&self, origin: &Origin) -> Option<&Arc<Rules>> {
+    pub(crate) fn rules_of(&self, origin: &Origin) -> Option<&Arc<Rules>> {
         self.host(&origin.host)?.scheme(origin.scheme).own(port_of(origin))
     }
 

@@ -5,6 +5,7 @@ mod paths;
 mod policies;
 mod serving;
 mod streaming;
+mod variants;
 
 use std::path::{Path, PathBuf};
 

@@ -142,6 +142,12 @@ fn failure(errno: Errno) -> DiskError {
     if errno == Errno::NOSYS { DiskError::Unsupported } else { DiskError::Io(errno.into()) }
 }
 
+/// The file of which `path` may be a compressed variant.
+pub(super) fn original_of(path: &str) -> Option<&str> {
+    let mut suffixes = [Encoding::Zstd, Encoding::Brotli, Encoding::Gzip].into_iter().map(suffix);
+    suffixes.find_map(|suffix| path.strip_suffix(suffix)).filter(|original| MediaType::of(original).is_compressible)
+}
+
 fn suffix(encoding: Encoding) -> &'static str {
     match encoding {
         Encoding::Zstd => ".zst",

@@ -6,6 +6,7 @@ mod disk;
 mod response;
 
 use std::borrow::Cow;
+use std::fmt::Display;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -30,6 +31,7 @@ use crate::route::files::{FileSource, SiteName};
 use crate::router::Entry;
 use crate::router::conditions::Facts;
 use crate::router::index::AMBIGUOUS_PATH;
+use crate::router::spelling::{below, canonical};
 
 const NOT_FOUND: Refusal =
     Refusal { status: StatusCode::NOT_FOUND, reason: "file-not-found", message: "there is no such file" };
@@ -185,23 +187,38 @@ impl Files {
             if let Some(reply) = add_final_slash(context) {
                 return reply;
             }
-            if self.is_guarded(context, &self.index[place]) {
+            if self.is_guarded_index(context, &self.index[place]) {
                 return context.refuse(&AMBIGUOUS_PATH);
             }
+        }
+        if role == Role::Requested && self.is_guarded_variant(context) {
+            return context.refuse(&AMBIGUOUS_PATH);
         }
         let varies_by_accept = self.fallback.is_some() && matches!(role, Role::Fallback | Role::NotFound);
         let reason = (role == Role::NotFound).then_some(NOT_FOUND.reason);
         LocalReply { response: Box::new(representation.respond(context, reason.is_some(), varies_by_accept)), reason }
     }
 
-    /// Whether a request that names this index file of the requested directory would meet a restriction that this rule lacks.
-    fn is_guarded(&self, context: &RequestContext<'_>, name: &str) -> bool {
-        let Some(key) = context.entry.key.as_ref().filter(|_| !self.access.is_public()) else { return false };
-        let routes = context.client.worker.shared.routes.load();
-        let rules = routes.find_rules(&context.target.host, context.target.port, key.origin.scheme);
-        let Some(rules) = rules.filter(|rules| rules.only().is_none()) else { return false };
+    fn is_guarded_index(&self, context: &RequestContext<'_>, name: &str) -> bool {
+        let directory = without_query(&context.request.path).trim_end_matches('/');
+        !self.access.is_public() && self.is_guarded(context, format_args!("{directory}/{name}"))
+    }
+
+    /// A rule whose prefix names the variant serves it on purpose.
+    fn is_guarded_variant(&self, context: &RequestContext<'_>) -> bool {
         let path = without_query(&context.request.path);
-        let named = format!("{}/{name}{}", path.trim_end_matches('/'), &context.request.path[path.len()..]);
+        let path: Cow<'_, str> = if path.contains('%') { canonical(path.as_bytes()).into() } else { path.into() };
+        disk::original_of(&path)
+            .filter(|original| below(original, context.entry.prefix().without_final_slash()).is_some())
+            .is_some_and(|original| self.is_guarded(context, original))
+    }
+
+    /// Whether the same request for `path` would meet a restriction that this rule lacks.
+    fn is_guarded(&self, context: &RequestContext<'_>, path: impl Display) -> bool {
+        let Some(key) = &context.entry.key else { return false };
+        let routes = context.client.worker.shared.routes.load();
+        let Some(rules) = routes.rules_of(&key.origin).filter(|rules| rules.only().is_none()) else { return false };
+        let named = format!("{path}{}", &context.request.path[without_query(&context.request.path).len()..]);
         let client = || Some(context.client_ip());
         rules.index().is_stricter_for(&Facts::new(context.request, &client).with_target(&named), key, &self.access)
     }
