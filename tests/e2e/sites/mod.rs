@@ -1,6 +1,7 @@
 //! `roo site`, `file:` and `respond` on the real binary.
 
 mod directory;
+mod private;
 mod publish;
 
 use std::path::Path;

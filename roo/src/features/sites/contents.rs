@@ -19,7 +19,7 @@ pub(super) const CHUNK_OVERHEAD: usize = 128;
 pub(super) struct Record {
     pub(super) current: Version,
     pub(super) previous: Option<Version>,
-    /// When `current` became that, in Unix seconds.
+    /// When `current` was published, in Unix seconds. After a rollback it is 0, so no file of `previous` is served.
     pub(super) switched: i64,
     /// What the chunks of both versions take.
     pub(super) bytes: usize,

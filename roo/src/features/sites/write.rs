@@ -175,7 +175,7 @@ pub(super) async fn roll_back(store: &Store, name: &SiteName) -> Result<(SiteVer
         let mut record = snapshot.take(name).read_record(name)?.ok_or_else(|| SiteError::Unknown(name.clone()))?;
         let previous = record.previous.as_mut().ok_or_else(|| SiteError::NoPrevious(name.clone()))?;
         std::mem::swap(previous, &mut record.current);
-        record.switched = jiff::Timestamp::now().as_second();
+        record.switched = 0;
         if let Some(revision) = snapshot.write(store, vec![put_record(name, &record)]).await? {
             return Ok((record.current.facts, revision));
         }
