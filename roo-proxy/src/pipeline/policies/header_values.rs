@@ -1,7 +1,9 @@
 //! Header edits whose values depend on the request.
 
+use http::header::COOKIE;
 use http::{HeaderName, HeaderValue};
 
+use crate::message::cookie;
 use crate::message::header_edits::HeaderEdits;
 use crate::pipeline::context::RequestContext;
 use crate::route::policy::HeaderRules;
@@ -71,6 +73,9 @@ fn write(piece: &Piece, context: &RequestContext<'_>, out: &mut Vec<u8>) {
         Piece::Path => push(context.request.path.as_bytes()),
         Piece::RequestId => push(context.id.as_str().as_bytes()),
         Piece::User => push(context.user.as_deref().unwrap_or_default().as_bytes()),
+        Piece::Header(name) if name == COOKIE => {
+            push(&context.header(name).flat_map(cookie::without_own).collect::<Vec<_>>().join(&b"; "[..]));
+        }
         Piece::Header(name) => push(&context.header(name).collect::<Vec<_>>().join(&b", "[..])),
     }
 }

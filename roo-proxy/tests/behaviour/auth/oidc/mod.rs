@@ -1,5 +1,6 @@
 //! OpenID Connect, against a provider that can be made to misbehave. `tests/e2e/browser/sso.py` has real ones.
 
+mod bypass;
 mod login;
 mod logout;
 mod sessions;
