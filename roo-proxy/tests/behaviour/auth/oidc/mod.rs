@@ -34,6 +34,7 @@ struct ProviderState {
     /// The PKCE challenge and the ID token of each code that has not been used.
     codes: HashMap<String, (String, String)>,
     userinfo: Value,
+    userinfo_status: Option<u16>,
 }
 
 /// A provider, a service, and a proxy with certificates for `shop.test` and `blog.test`.
@@ -64,7 +65,7 @@ async fn provide(state: Arc<Mutex<ProviderState>>, keys: Value, request: Request
             }),
         ),
         "/keys" => (200, keys),
-        "/userinfo" => (200, state.userinfo.clone()),
+        "/userinfo" => (state.userinfo_status.unwrap_or(200), state.userinfo.clone()),
         "/token" if head.headers["authorization"] != format!("Basic {}", STANDARD.encode("shop:a%3Asecret")) => {
             (401, json!({"error": "invalid_client"}))
         }

@@ -8,6 +8,7 @@ use crate::pipeline::policies::auth::jwt::{claim, claim_header};
 use crate::route::policy::{OidcSettings, email_domain};
 use crate::worker::sessions::OidcUser;
 
+const ADDRESS: [&str; 2] = ["email", "email_verified"];
 const IDENTITY: [&str; 4] = ["sub", "email", "email_verified", "preferred_username"];
 
 /// `None` without a subject that a header can carry.
@@ -75,8 +76,28 @@ pub(super) fn headers(settings: &OidcSettings, claims: &Value) -> HeaderEdits {
 
 /// Whether the rules use a claim that is missing.
 pub(super) fn lacks_any(rules: &[OidcSettings], claims: &Value) -> bool {
-    let groups = rules.iter().filter(|rule| !rule.allow.groups.is_empty()).map(|rule| rule.groups_claim.as_str());
-    groups.chain(mapped(rules)).chain(["email"]).any(|name| claim(claims, name).is_none())
+    lacks_for_allow(rules, claims) || mapped(rules).chain(ADDRESS).any(|name| claim(claims, name).is_none())
+}
+
+/// Whether an allow rule depends on a claim that is missing.
+pub(super) fn lacks_for_allow(rules: &[OidcSettings], claims: &Value) -> bool {
+    let lacks = |name: &str| claim(claims, name).is_none();
+    rules.iter().any(|OidcSettings { allow, groups_claim, .. }| {
+        let uses_address = !allow.emails.is_empty() || !allow.domains.is_empty();
+        uses_address && ADDRESS.into_iter().any(lacks) || !allow.groups.is_empty() && lacks(groups_claim)
+    })
+}
+
+/// Adds the missing claims from UserInfo. The address is unverified if either source says so.
+pub(super) fn complete(claims: &mut Value, userinfo: &Value) {
+    if userinfo["sub"] != claims["sub"] {
+        return;
+    }
+    for (name, value) in userinfo.as_object().into_iter().flatten() {
+        if claims[name].is_null() || name == "email_verified" && is_unverified(userinfo) {
+            claims[name] = value.clone();
+        }
+    }
 }
 
 /// Only the claims and groups that the rules use, so that they fit into a cookie.

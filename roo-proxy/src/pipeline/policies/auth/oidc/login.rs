@@ -129,12 +129,12 @@ impl Oidc {
         let id = claims["sid"].as_str().map_or_else(random::<12>, str::to_owned);
         if claims::lacks_any(&rules, &claims)
             && let Some(token) = tokens["access_token"].as_str()
-            && let Some(Value::Object(mut more)) = endpoints.userinfo(worker, token).await
-            && more.get("sub") == claims.get("sub")
-            && let Value::Object(signed) = &mut claims
         {
-            more.append(signed);
-            claims = more.into();
+            match endpoints.userinfo(worker, token).await {
+                Ok(userinfo) => claims::complete(&mut claims, &userinfo),
+                Err(fault) if claims::lacks_for_allow(&rules, &claims) => return Err(fault),
+                Err(_) => {}
+            }
         }
         let lifetime = rules.iter().map(|rule| rule.session).fold(settings.session, Duration::max);
         Ok(Session {

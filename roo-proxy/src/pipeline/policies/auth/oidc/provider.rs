@@ -164,10 +164,18 @@ impl Endpoints {
         }
     }
 
-    /// `None` if the provider has no such endpoint, or the call fails.
-    pub(super) async fn userinfo(&self, worker: &Rc<Worker>, access_token: &str) -> Option<Value> {
-        let called = self.userinfo.as_ref()?.call(worker, Some(format!("Bearer {access_token}")), None).await;
-        called.ok().filter(|(status, _)| *status == StatusCode::OK).map(|(_, claims)| claims)
+    /// `null` if the provider has no such endpoint, or does not accept this client's tokens there.
+    pub(super) async fn userinfo(&self, worker: &Rc<Worker>, access_token: &str) -> Result<Value, Fault> {
+        let Some(service) = &self.userinfo else { return Ok(Value::Null) };
+        let unavailable =
+            |cause| Fault::Unavailable(format!("The provider's UserInfo endpoint is not available: {cause}."));
+        let (status, claims) =
+            service.call(worker, Some(format!("Bearer {access_token}")), None).await.map_err(unavailable)?;
+        match status.as_u16() {
+            200 => Ok(claims),
+            408 | 429 | 500.. => Err(unavailable(status.to_string())),
+            _ => Ok(Value::Null),
+        }
     }
 
     /// The claims of a token that the provider has signed for one of `audience`. The caller decides whether it needs `exp`.
