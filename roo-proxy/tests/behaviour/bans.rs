@@ -211,3 +211,39 @@ async fn a_trap_path_matches_with_any_percent_encoding() {
     }
     assert_eq!(ask(&bench, "203.0.113.7", "/%2eenvy", "").await, "200");
 }
+
+#[tokio::test]
+async fn a_missing_session_or_an_expired_token_is_no_failure() {
+    let (bench, upstream, secret) = (behind_proxy(), Upstream::echo("shop").await, "k".repeat(32));
+    let expired = |secret: &str| {
+        let (header, key) =
+            (jsonwebtoken::Header::default(), jsonwebtoken::EncodingKey::from_secret(secret.as_bytes()));
+        format!("Authorization: Bearer {}\r\n", jsonwebtoken::encode(&header, &json!({"exp": 1000}), &key).unwrap())
+    };
+    let oidc = json!({"issuer": upstream.url(), "client_id": "a", "client_secret": "b", "allow": "any"});
+    for auth in [json!({"oidc": oidc}), json!({"jwt": {"key": secret, "algorithms": "HS256"}})] {
+        set_route(&bench, &upstream, json!({"auth": auth, "ban": {"after": "1/h", "on": "auth, 401"}}));
+        for lines in [String::new(), expired(&secret)] {
+            assert!(ask(&bench, "192.0.2.7", "/", &lines).await.starts_with("401"));
+            assert_eq!(requested(&bench), [""; 0], "{auth} {lines}");
+        }
+    }
+    ask(&bench, "192.0.2.7", "/", &expired("another key")).await;
+    assert_eq!(requested(&bench), ["192.0.2.7/32 auth"]);
+}
+
+#[tokio::test]
+async fn a_token_that_a_service_refuses_counts_once() {
+    let refuse = async |_| Response::builder().status(401).body(full("")).unwrap();
+    let upstream = Upstream::serve(refuse).await;
+    for mut route in [json!({}), json!({"auth": {"forward": upstream.url()}})] {
+        let bench = behind_proxy();
+        route["ban"] = json!({"after": "3/h"});
+        set_route(&bench, &upstream, route);
+        for token in ["a", "a", "a", "b", "a", "b", "c"] {
+            assert_eq!(requested(&bench), [""; 0], "{token}");
+            ask(&bench, "192.0.2.7", "/", &format!("Authorization: Bearer {token}\r\n")).await;
+        }
+        assert_eq!(requested(&bench), ["192.0.2.7/32 auth"]);
+    }
+}

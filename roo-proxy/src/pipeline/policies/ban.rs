@@ -5,6 +5,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use aws_lc_rs::digest::{SHA256, digest};
 use http::StatusCode;
 use http::header::WWW_AUTHENTICATE;
 use ipnet::IpNet;
@@ -30,8 +31,16 @@ const TRAP: Refusal =
 pub(super) fn compile(entry: &Entry) -> Option<Box<dyn Policy>> {
     let mut settings = BanSettings::of(&entry.route)?;
     settings.paths = settings.paths.iter().map(|path| canonical(path.as_bytes())).collect();
-    Some(Box::new(Ban { settings, failures: OnceLock::new(), cross_site_failures: OnceLock::new() }))
+    Some(Box::new(Ban {
+        settings,
+        failures: OnceLock::new(),
+        cross_site_failures: OnceLock::new(),
+        tokens: OnceLock::new(),
+    }))
 }
+
+/// Kept by an authentication method for a 401 that is no failure: a session is missing, or a valid token has expired.
+pub(super) struct NeedsLogin;
 
 struct Ban {
     settings: BanSettings,
@@ -40,6 +49,8 @@ struct Ban {
     /// A link with a password in it must not get a visitor banned, and a header must not buy unlimited guesses. So wrong
     /// credentials from other sites are only limited to the same rate.
     cross_site_failures: OnceLock<Arc<Limiter>>,
+    /// Admits each pair of a client and a refused token once per period.
+    tokens: OnceLock<Arc<Limiter>>,
 }
 
 impl Policy for Ban {
@@ -122,18 +133,29 @@ impl Ban {
     /// The trigger that this response counts for.
     fn failure(&self, context: &RequestContext<'_>, response: &ResponseHead<'_>) -> Option<&'static str> {
         if response.status == 401 {
+            if context.kept::<NeedsLogin>().is_some() {
+                return None;
+            }
             let has_credentials = has_credentials(context);
-            if has_credentials && self.settings.on_auth {
+            if has_credentials && self.settings.on_auth && !self.repeats_token(context) {
                 return Some("auth");
             }
             // Every browser gets a challenge before it asks for the password.
-            let is_basic = |challenge: &[u8]| challenge.get(..5).is_some_and(|it| it.eq_ignore_ascii_case(b"basic"));
             if !has_credentials && response.header(&WWW_AUTHENTICATE).any(is_basic) {
                 return None;
             }
         }
         let is_listed = self.settings.statuses.iter().any(|range| range.contains(&response.status));
         (is_listed && (!is_from_browser(context) || is_from_own_page(context))).then_some("status")
+    }
+
+    /// A page sends the same stale token with each of its calls. A browser does not repeat a refused password.
+    fn repeats_token(&self, context: &RequestContext<'_>) -> bool {
+        let mut values = context.request.fields.of_kind(Kind::Authorization);
+        let (Some(token), None) = (values.next().filter(|value| !is_basic(value)), values.next()) else { return false };
+        let hash = digest(&SHA256, &[&key(context.client_ip().to_canonical()).to_be_bytes()[..], token].concat());
+        let tokens = self.tokens.get_or_init(|| limiter(context, Rate::of_failures(1, self.settings.after.1, 1)));
+        hash.as_ref().first_chunk().is_some_and(|key| tokens.admit(u64::from_be_bytes(*key)).is_err())
     }
 
     #[cold]
@@ -157,6 +179,10 @@ fn limiter(context: &RequestContext<'_>, rate: Rate) -> Arc<Limiter> {
 
 fn key(client: IpAddr) -> u64 {
     address_key(translated(client).map_or(client, IpAddr::V4))
+}
+
+fn is_basic(value: &[u8]) -> bool {
+    value.get(..5).is_some_and(|scheme| scheme.eq_ignore_ascii_case(b"basic"))
 }
 
 fn has_credentials(context: &RequestContext<'_>) -> bool {

@@ -14,9 +14,11 @@ use serde_json::Value;
 use super::cache::Cache;
 use super::jwks::Jwks;
 use super::{REQUIRED, credentials, unauthorized, unavailable};
+use crate::codec::Kind;
 use crate::message::failure::Refusal;
 use crate::pipeline::context::{LocalReply, RequestContext};
 use crate::pipeline::explain::Explainer;
+use crate::pipeline::policies::ban::NeedsLogin;
 use crate::pipeline::policies::{Decision, Policy};
 use crate::route::policy::{JwtKeys, decoding_key};
 use crate::router::Entry;
@@ -86,6 +88,7 @@ enum Rejected {
     NoKeys,
     /// No known key verifies it; a new one may.
     Signature,
+    Expired,
     /// With the `error_description` for the client.
     Invalid(&'static str),
 }
@@ -102,6 +105,9 @@ impl Policy for Jwt {
 
     fn on_request<'a>(&'a self, context: &'a mut RequestContext<'_>) -> Decision<'a> {
         let Some(token) = credentials(context, "Bearer") else {
+            if context.request.fields.of_kind(Kind::Authorization).next().is_none() {
+                context.keep(NeedsLogin);
+            }
             return Decision::Reply(unauthorized(context, &REQUIRED, HeaderValue::from_static("Bearer")));
         };
         if let Some(verified) = VERIFIED.with_borrow_mut(|cache| cache.get(self.cache_key(context, token)))
@@ -147,7 +153,7 @@ impl Jwt {
         let expires = claims["exp"].as_f64().ok_or(MALFORMED)?;
         let (now, expires) = (now(), Duration::try_from_secs_f64(expires).unwrap_or_default());
         if now >= expires {
-            return Err(EXPIRED);
+            return Err(Rejected::Expired);
         }
         let values = self.claims_to_headers.iter().map(|(name, _)| claim(&claims, name).map(header_value).transpose());
         let verified = Rc::new(Verified {
@@ -179,7 +185,7 @@ impl Jwt {
             };
             return Err(match error.kind() {
                 ErrorKind::InvalidSignature => continue,
-                ErrorKind::ExpiredSignature => EXPIRED,
+                ErrorKind::ExpiredSignature => Rejected::Expired,
                 ErrorKind::ImmatureSignature => Rejected::Invalid("the token is not valid yet"),
                 ErrorKind::InvalidIssuer => WRONG_ISSUER,
                 ErrorKind::InvalidAudience => Rejected::Invalid("the audience is wrong"),
@@ -214,12 +220,15 @@ impl Jwt {
 
 const MALFORMED: Rejected = Rejected::Invalid("the token is malformed");
 const WRONG_ISSUER: Rejected = Rejected::Invalid("the issuer is wrong");
-const EXPIRED: Rejected = Rejected::Invalid("the token has expired");
 
-fn refuse(context: &RequestContext<'_>, rejected: Rejected) -> LocalReply {
+fn refuse(context: &mut RequestContext<'_>, rejected: Rejected) -> LocalReply {
     let description = match rejected {
         Rejected::NoKeys => return unavailable(context),
         Rejected::Signature => "the signature is wrong or the key is unknown",
+        Rejected::Expired => {
+            context.keep(NeedsLogin);
+            "the token has expired"
+        }
         Rejected::Invalid(description) => description,
     };
     let challenge = format!("Bearer error=\"invalid_token\", error_description=\"{description}\"");

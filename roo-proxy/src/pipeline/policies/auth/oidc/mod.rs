@@ -28,6 +28,7 @@ use crate::message::header_edits::SharedEdits;
 use crate::message::local_reply::Form;
 use crate::pipeline::context::{LocalReply, RequestContext};
 use crate::pipeline::explain::Explainer;
+use crate::pipeline::policies::ban::NeedsLogin;
 use crate::pipeline::policies::{Decision, Policy};
 use crate::route::host::HostName;
 use crate::route::policy::OidcSettings;
@@ -120,7 +121,10 @@ impl Policy for Oidc {
             None if is_navigation(request) => {
                 Decision::Wait(Box::pin(async move { Err(self.start_login(context).await) }))
             }
-            None => Decision::Reply(unauthorized(context, &REQUIRED, HeaderValue::from_static("Bearer"))),
+            None => {
+                context.keep(NeedsLogin);
+                Decision::Reply(unauthorized(context, &REQUIRED, HeaderValue::from_static("Bearer")))
+            }
         }
     }
 }
