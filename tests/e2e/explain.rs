@@ -158,3 +158,23 @@ async fn the_command_line_explains_why_others_are_out() -> Result<()> {
     ensure!(page.contains("unknown-host") && !page.contains("INSTANCE"), "{page}");
     Ok(())
 }
+
+#[tokio::test]
+async fn a_url_is_explained_by_the_tcp_route_that_takes_its_connection() -> Result<()> {
+    let context = Context::new();
+    let node = Start::new(&context, "node").args(NO_DNS).secret()?.spawn().await?;
+    node.ready().await?;
+    let port = node.https.port();
+    node.route("*.shop.localhost:https", "http://127.0.0.1:9").await?;
+    for host in ["db.shop.localhost", "alone.localhost"] {
+        let origin = format!("{host}:{port}:tcp");
+        node.route(&origin, "tcp://127.0.0.1:9").await?;
+        told(&node, &origin, "forward").await?;
+        for url in [host.to_owned(), format!("https://{host}:{port}/a")] {
+            let told = explain(&node.api, &url).await?.json()?;
+            ensure!(told["route"]["origin"] == origin, "{told}");
+        }
+    }
+    ensure!(told(&node, "www.shop.localhost", "forward").await?["route"]["origin"] == "*.shop.localhost:https");
+    Ok(())
+}

@@ -44,14 +44,20 @@ pub(crate) async fn explain(
 ) -> Result<Json<model::Explanation>, ApiError> {
     let Query(ExplainQuery { url, method, client }) =
         query.map_err(|rejection| crate::api::query::refusal(&rejection))?;
-    match url.parse::<RuleKey>() {
-        Ok(rule) if rule.transport.is_some() => {
-            let mut told = super::explain_stream::explain(&api, &rights, &rule, client).await?;
-            crate::features::bans::api::explain(&api, &rights, client, &mut told);
-            return Ok(Json(told));
-        }
+    let stream = match url.parse::<RuleKey>() {
+        Ok(rule) if rule.transport.is_some() => Some(rule),
         Err(error @ roo_proxy::RuleKeyError::Stream { .. }) => return Err(bad_url(&url, &error)),
-        _ => {}
+        _ => match Asked::parse(&url)? {
+            Asked { scheme: Scheme::Https, host, url, .. } => {
+                super::explain_stream::tcp_origin(&api.control, &host, url.port()).await
+            }
+            _ => None,
+        },
+    };
+    if let Some(rule) = stream {
+        let mut told = super::explain_stream::explain(&api, &rights, &rule, client).await?;
+        crate::features::bans::api::explain(&api, &rights, client, &mut told);
+        return Ok(Json(told));
     }
     let asked = Asked::parse(&url)?;
     let mut told = begin(&api, asked.url.to_string());

@@ -2,13 +2,24 @@
 
 use std::net::IpAddr;
 
-use roo_proxy::{HostPattern, RuleKey};
+use roo_proxy::{Control, HostName, HostPattern, RuleKey};
 
 use super::explain::{begin, matched_route};
 use crate::api::{Api, ApiError, Rights};
 use crate::features::monitor::model::explain::{Candidate, Explanation, ForwardingSettings};
 use crate::model::name_of;
 use crate::store::keys;
+
+/// The TCP origin of an HTTPS URL, if a TCP route takes its connection. Without a port, that is one of the HTTPS listeners'.
+pub(crate) async fn tcp_origin(control: &Control, host: &HostName, port: Option<u16>) -> Option<RuleKey> {
+    for port in if port.is_some() { port.as_slice() } else { control.https_ports() } {
+        let origin = format!("{host}:{port}:tcp").parse().ok()?;
+        if control.explain_stream(&origin, None).await.is_some() {
+            return Some(origin);
+        }
+    }
+    None
+}
 
 /// What this node would do with a connection to the port of `asked`, with its host as the SNI.
 pub(crate) async fn explain(
