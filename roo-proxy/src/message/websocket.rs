@@ -18,6 +18,11 @@ pub(crate) fn key() -> String {
     STANDARD.encode(fastrand::u128(..).to_ne_bytes())
 }
 
+/// The headers that an extended CONNECT lacks to be an HTTP/1.1 handshake, so that rules match both alike.
+pub(crate) fn handshake_headers(key: &str) -> [(&str, &[u8]); 3] {
+    [(KEY, key.as_bytes()), ("connection", b"Upgrade"), ("upgrade", WEBSOCKET.as_bytes())]
+}
+
 /// What a server answers to a key.
 pub(crate) fn accept(key: &[u8]) -> String {
     const GUID: &[u8] = b"258EAFA5-E914-47DA-95CA-C5AB0DC85B11";

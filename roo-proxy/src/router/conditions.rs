@@ -7,7 +7,7 @@ use std::net::IpAddr;
 use percent_encoding::percent_decode;
 
 use super::spelling::{Scanned, below, folded};
-use crate::codec::Request;
+use crate::codec::{Request, items};
 use crate::message::cors::preflight_method;
 use crate::route::policy::{Match, ValueMatch};
 
@@ -40,6 +40,18 @@ impl<'a> Facts<'a> {
     fn header_values(&self, name: &'a str) -> impl Iterator<Item = Cow<'a, [u8]>> {
         let named = self.request.fields.iter().filter(move |field| field.name.eq_ignore_ascii_case(name.as_bytes()));
         named.map(|field| field.value.into())
+    }
+
+    /// `Upgrade` and `Connection` are lists of tokens, in which case does not matter (RFC 9110 sections 7.6.1, 7.8).
+    fn has_header(&self, name: &'a str, wanted: &ValueMatch) -> bool {
+        let is_wanted = |token: &[u8]| match wanted {
+            ValueMatch::Exact(text) => token.eq_ignore_ascii_case(text.as_bytes()),
+            ValueMatch::Regex(pattern) => pattern.is_match_ignoring_case(token),
+            ValueMatch::Present | ValueMatch::Absent => false,
+        };
+        has(self.header_values(name), wanted)
+            || matches!(name, "upgrade" | "connection")
+                && self.header_values(name).any(|line| items(&line).any(is_wanted))
     }
 
     fn query_values(&self, name: &'a str) -> impl Iterator<Item = Cow<'a, [u8]>> {
@@ -89,8 +101,7 @@ pub(super) fn test<'a>(conditions: &'a Match, facts: &Facts<'a>, path: &str, com
     if !methods.is_empty() && !methods.iter().any(|own| is_method(own.as_str()) || own == "GET" && is_method("HEAD")) {
         return Err(Miss::Method(methods));
     }
-    if let Some((name, wanted)) = headers.iter().find(|(name, wanted)| !has(facts.header_values(name.as_str()), wanted))
-    {
+    if let Some((name, wanted)) = headers.iter().find(|(name, wanted)| !facts.has_header(name.as_str(), wanted)) {
         return Err(Miss::Header(name.as_str(), wanted));
     }
     if let Some((name, wanted)) = query.iter().find(|(name, wanted)| !has(facts.query_values(name), wanted)) {

@@ -50,7 +50,10 @@ pub(super) async fn answer(
         authority: parts.uri.authority().map(http::uri::Authority::as_str),
         path: parts.uri.path_and_query().map_or("/", |path| path.as_str()).into(),
         framing: Framing::None,
-        fields: Fields::with_capacity(parts.headers.len(), lines.chain(key.as_ref().map(|key| (KEY, key.as_bytes())))),
+        fields: Fields::with_capacity(
+            parts.headers.len(),
+            lines.chain(key.as_deref().into_iter().flat_map(websocket::handshake_headers)),
+        ),
     };
     let body = Inflow::new(body);
     let checked = frame(&request, body.has_ended(), key.is_some()).map(|framing| request.framing = framing);

@@ -176,7 +176,7 @@ pub(super) fn headers<'a>(section: &'a Section, key: Option<&'a str>) -> Result<
     let lines = section.fields().skip_while(|(name, _)| is_pseudo(name));
     let lines = lines.map_while(|field| regular(field).map_err(|failure| checked = Err(failure)).ok());
     let lines = lines.filter(|(name, _)| key.is_none() || *name != KEY);
-    let fields = Fields::of(lines.chain(key.map(|key| (KEY, key.as_bytes()))));
+    let fields = Fields::of(lines.chain(key.into_iter().flat_map(websocket::handshake_headers)));
     checked.map(|()| fields)
 }
 

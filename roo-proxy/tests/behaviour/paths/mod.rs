@@ -9,6 +9,7 @@ mod rewrites;
 mod shares;
 mod spelling;
 mod table;
+mod upgrades;
 mod with_policies;
 
 use roo_proxy::{Certificates, Route, RouteTable, RuleKey};
