@@ -271,7 +271,10 @@ pub(crate) fn upgrade_wanted<'a>(request: &Request<'a>) -> Option<&'a [u8]> {
 /// which nobody sees.
 fn is_way_around(protocol: &[u8]) -> bool {
     let name = protocol.split(|byte| *byte == b'/').next().unwrap_or_default();
-    ["h2c", "http", "tls"].iter().any(|other| name.eq_ignore_ascii_case(other.as_bytes()))
+    let is_any = |name: &[u8], all: &[&str]| all.iter().any(|other| name.eq_ignore_ascii_case(other.as_bytes()));
+    // Servers still accept the names of drafts, such as `h2c-14`.
+    let family = name.split(|byte| *byte == b'-').next().unwrap_or_default();
+    is_any(name, &["https", "tls"]) || is_any(family, &["h2", "h2c", "h3", "http", "http2"])
 }
 
 /// Whether these are names of protocols, with or without a version (RFC 9110 §7.8).

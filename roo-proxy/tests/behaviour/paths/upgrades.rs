@@ -29,3 +29,13 @@ async fn every_websocket_meets_the_rule_for_upgrades() {
         assert_eq!(client.open(&connect).await.head().await.status, 403, "{headers}");
     }
 }
+
+#[tokio::test]
+async fn no_name_of_http2_is_passed_on() {
+    let web = Upstream::echo("web").await;
+    let bench = start(&[("shop.test:http", open(&web))]);
+    for name in ["h2", "H2C-14", "h2-16", "HTTP-draft-04/2.0", "websocket, h2", "SPDY/3.1"] {
+        let seen = echoed(&send(&bench, &format!("GET /\nConnection: upgrade\r\nUpgrade: {name}")).await);
+        assert_eq!(seen["headers"]["upgrade"].is_string(), name == "SPDY/3.1", "{name}");
+    }
+}
