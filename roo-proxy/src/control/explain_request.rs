@@ -114,7 +114,10 @@ impl Control {
             upstream_path: None,
             warnings: Vec::new(),
         };
-        let Some(rules) = table.find_rules(&asked.host, asked.port, asked.scheme) else { return (explained, None) };
+        let listener = self.0.listener_for(asked.scheme, asked.port.unwrap_or(asked.scheme.default_port()));
+        let Some(rules) = table.find_on(listener, &asked.host, asked.port, asked.scheme) else {
+            return (explained, None);
+        };
         explained.warnings = table.warnings(&rules.origin().host).into_iter().map(|warning| warning.message).collect();
         let (request, client) = (asked.head(), || asked.client);
         let (facts, index) = (Facts::new(&request, &client), rules.index());

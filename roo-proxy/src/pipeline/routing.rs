@@ -168,7 +168,7 @@ fn forwards_challenges(client: &Client, request: &Request<'_>) -> bool {
     let stream = shared.stream_ports.https.iter().find_map(|port| routes.find_shared_stream(*port, host));
     let is_ordered = routes.wants_certificate(&host.clone().into())
         || stream.map_or_else(|| routes.serves(host, Scheme::Https), |entry| entry.route.terminates_tls());
-    !is_ordered && routes.find_rules(host, target.port, Scheme::Http).is_some()
+    !is_ordered && routes.find_on(client.listener(), host, target.port, Scheme::Http).is_some()
 }
 
 enum Found {
@@ -180,7 +180,7 @@ enum Found {
 fn route(client: &Client, target: &Target, request: &Request<'_>) -> Result<Found, Failure> {
     let (shared, scheme) = (&client.worker.shared, client.peer.client_scheme(&request.fields));
     if scheme != client.peer.scheme
-        && let Some(rules) = shared.routes.load().find_rules(&target.host, target.port, scheme)
+        && let Some(rules) = shared.routes.load().find_on(client.listener(), &target.host, target.port, scheme)
     {
         // Not remembered: the next request on a balancer's connection may have come to it by http. And what a route
         // asks of handshakes was not asked here, whatever the balancer says.
@@ -231,8 +231,14 @@ fn find_rules(client: &Client, target: &Target, version: u64) -> Result<Option<A
     if client.tls.is_some() && [shared.named_port(local), local].iter().any(is_tcp_route) {
         return Err(misdirected(client, target));
     }
-    let Some(rules) = routes.find_rules(&target.host, target.port, client.peer.scheme) else { return Ok(None) };
-    if rules.origin().port.is_some_and(|port| has_avoided_listener(client, port)) {
+    let Some(rules) = routes.find_on(client.listener(), &target.host, target.port, client.peer.scheme) else {
+        return Ok(None);
+    };
+    if rules
+        .origin()
+        .port
+        .is_some_and(|port| client.listener().port() != Some(port) && has_avoided_listener(client, port))
+    {
         return Err(Failure::Misdirected);
     }
     target.routed(version, rules);

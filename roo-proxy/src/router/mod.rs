@@ -6,6 +6,7 @@ pub(crate) mod conditions;
 pub(crate) mod dispatch;
 mod entry;
 pub(crate) mod index;
+pub(crate) mod listener;
 pub(crate) mod metrics;
 pub(crate) mod rewrite;
 pub(crate) mod rules;
@@ -244,11 +245,20 @@ impl RouteTable {
     ///
     /// A wildcard does not lead around a protected name: not over http if the name is protected over https, and not
     /// with an open rule if the name is protected on another port.
-    pub(crate) fn find_rules(&self, host: &HostName, port: Option<u16>, scheme: Scheme) -> Option<&Arc<Rules>> {
+    fn find_rules(&self, host: &HostName, port: Option<u16>, scheme: Scheme) -> Option<&Arc<Rules>> {
         let port = port.filter(|port| *port != scheme.default_port());
+        self.find_by(host, scheme, |routes| routes.find(port))
+    }
+
+    fn find_by(
+        &self,
+        host: &HostName,
+        scheme: Scheme,
+        of_port: impl Fn(&PortRoutes) -> Option<&Arc<Rules>>,
+    ) -> Option<&Arc<Rules>> {
         let mut is_protected = false;
         for routes in self.for_host(host) {
-            let found = routes.scheme(scheme).find(port);
+            let found = of_port(routes.scheme(scheme));
             if found.is_some() || scheme == Scheme::Http && routes.https.is_protected() {
                 return found.filter(|rules| !is_protected || rules.iter().all(Rule::is_protected));
             }
@@ -258,7 +268,8 @@ impl RouteTable {
     }
 
     /// The entry that stands for the origin that [`RouteTable::find_rules`] finds. Not for routing a request.
-    pub(crate) fn find(&self, host: &HostName, port: Option<u16>, scheme: Scheme) -> Option<&Arc<Entry>> {
+    #[cfg(test)]
+    fn find(&self, host: &HostName, port: Option<u16>, scheme: Scheme) -> Option<&Arc<Entry>> {
         self.find_rules(host, port, scheme).map(|rules| rules.first())
     }
 

@@ -35,6 +35,7 @@ pub(crate) async fn serve(worker: Rc<Worker>, mut open: Open, mut socket: TcpStr
     let Ok(local) = socket.local_addr() else { return };
     let mut ends = Ends::new(peer, local);
     open.is_dispatch = worker.shared.dispatch.has_accepted(local);
+    open.listener = worker.shared.listener_at(open.scheme, local.port());
     let is_proxied = !open.is_dispatch && contains(&worker.shared.config.proxy_protocol_from, ends.source.ip());
     if is_proxied {
         match apart(|| announced(&worker, &mut socket, ends)).await {
@@ -88,8 +89,8 @@ async fn serve_plain(worker: Rc<Worker>, open: Open, socket: TcpStream, ends: En
 
 async fn serve_tls(worker: Rc<Worker>, open: Open, socket: TcpStream, ends: Ends, is_proxied: bool) {
     let activity = visit(&worker, Scheme::Https, ends.source);
-    let accepted =
-        apart(|| handshake::accept(&worker, Stream::new(socket, activity.clone()), ends.destination.port())).await;
+    let port = open.listener.port().unwrap_or(ends.destination.port());
+    let accepted = apart(|| handshake::accept(&worker, Stream::new(socket, activity.clone()), port)).await;
     worker.measures.handshake(accepted.as_ref().err().copied().unwrap_or(Handshake::Done));
     let Ok(handshake::Accepted { stream, name, is_default, served, is_http2, asked }) = accepted else {
         return;

@@ -13,6 +13,7 @@ use crate::message::client_ip::behind;
 use crate::message::peer::Peer;
 use crate::net::deadline::Activity;
 use crate::route::origin::Scheme;
+use crate::router::listener::Listener;
 use crate::router::target::RecentHost;
 use crate::tls::ClientTls;
 
@@ -44,6 +45,10 @@ impl Client {
     #[inline(always)]
     pub(crate) fn is_dispatch(&self) -> bool {
         self.open.is_dispatch
+    }
+
+    pub(crate) fn listener(&self) -> Listener {
+        self.open.listener
     }
 
     /// Who asks through this client, if that is a trusted proxy and says so.
@@ -83,6 +88,7 @@ pub(crate) struct Open {
     worker: Rc<Worker>,
     pub(crate) scheme: Scheme,
     pub(crate) is_dispatch: bool,
+    pub(crate) listener: Listener,
 }
 
 impl Open {
@@ -91,7 +97,7 @@ impl Open {
         let max = worker.shared.config.limits.connections.max(1);
         let before = worker.shared.counts.connections.fetch_add(1, Ordering::Relaxed);
         worker.measures.open(scheme).increment(1.0);
-        let open = Open { worker: worker.clone(), scheme, is_dispatch: false };
+        let open = Open { worker: worker.clone(), scheme, is_dispatch: false, listener: Listener::Main };
         (before < max).then_some(open)
     }
 }

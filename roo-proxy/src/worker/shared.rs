@@ -25,6 +25,7 @@ use crate::route::files::Sites;
 use crate::route::origin::Scheme;
 use crate::route::service_table::ServiceTable;
 use crate::router::dispatch::Dispatch;
+use crate::router::listener::Listener;
 use crate::router::{NamedPorts, RouteTable};
 use crate::telemetry::access_log::Writer;
 use crate::telemetry::event::EventSender;
@@ -67,6 +68,8 @@ pub(crate) struct Shared {
     pub(crate) http3: Http3,
     /// Where this process listens itself, apart from those.
     pub(crate) listeners: Vec<SocketAddr>,
+    /// The ports that the proxy was started with.
+    configured_ports: Vec<(Scheme, u16)>,
     /// Listeners of other nodes that routes may not reach either.
     pub(crate) cluster_listeners: ArcSwap<Vec<SocketAddr>>,
     /// The port of the https listener, and the one that clients and redirects name for it.
@@ -121,6 +124,7 @@ impl Shared {
             stream_ports: StreamPorts::new(listeners, config.https_port),
             http3: Http3::new(listeners),
             listeners: own.chain(listeners.dispatch()).collect(),
+            configured_ports: listeners.addresses().map(|(scheme, address)| (scheme, address.port())).collect(),
             cluster_listeners: ArcSwap::default(),
             dispatch: Dispatch::new(listeners.dispatch()),
             daily_limiter: config.daily_limit.map(Limiter::per_day),
@@ -165,6 +169,23 @@ impl Shared {
     /// Whether the service has an instance or can be woken.
     pub(crate) fn has_service(&self, name: &str) -> bool {
         self.services.load().contains(name) || self.scaled.contains(name)
+    }
+
+    /// The listener whose socket has this local port.
+    pub(crate) fn listener_at(&self, scheme: Scheme, port: u16) -> Listener {
+        match self.configured_ports.iter().filter(|(own, _)| *own == scheme).position(|(_, own)| *own == port) {
+            Some(0) => Listener::Main,
+            Some(_) => Listener::Secondary(port),
+            None => Listener::Additional(port),
+        }
+    }
+
+    /// The listener that a client of this port reaches. A port without a socket can only be forwarded to the main one.
+    pub(crate) fn listener_for(&self, scheme: Scheme, port: u16) -> Listener {
+        match self.listener_at(scheme, port) {
+            Listener::Additional(_) if self.ports.load().open.iter().all(|open| open.port() != port) => Listener::Main,
+            listener => listener,
+        }
     }
 
     /// The port that clients name who came to this one over TLS, as far as that is known: what is forwarded to the https

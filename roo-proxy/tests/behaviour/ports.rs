@@ -4,6 +4,7 @@ use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::atomic::{AtomicU16, Ordering};
 
 use roo_proxy::{Config, Listeners, Proxy, RouteTable, Scheme};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::bench::{Bench, SOON, loopback, until};
 use crate::client::{Raw, field, get, raw, status};
@@ -75,7 +76,52 @@ async fn connections_outlive_their_port() {
     until("the port is closed", || !is_open(port)).await;
     client.send(&format!("{ask}Connection: close\r\n\r\n")).await;
     let rest = client.rest().await;
-    assert!(rest.contains("HTTP/1.1 200 OK"), "{rest}");
+    // The route of the main port does not take its place.
+    assert!(rest.contains("HTTP/1.1 404 "), "{rest}");
+}
+
+#[tokio::test]
+async fn the_port_of_the_connection_chooses_the_route() {
+    let (secondary, additional) = (free(), free());
+    let listeners = Listeners::bind_all(&[loopback(), at(secondary)], &[loopback()], 1).unwrap();
+    let trusted_proxies = vec!["127.0.0.1/32".parse().unwrap()];
+    let bench = Bench::on(listeners, Config { opens_ports: true, trusted_proxies, ..Config::default() });
+    let (open, guarded) = (r#"{"respond": "ok"}"#, r#"{"respond": "ok", "allow_clients": []}"#);
+    bench.routes(&[
+        ("a.test:http", open),
+        ("b.test:http", open),
+        ("b.test:https", open),
+        (&format!("b.test:{secondary}:http"), guarded),
+        (&format!("b.test:{additional}:http"), guarded),
+    ]);
+    until("the port is open", || !bench.control.ports().open.is_empty()).await;
+    for (port, expected) in [(bench.http.port(), [200, 200]), (secondary, [200, 403]), (additional, [404, 403])] {
+        for (host, expected) in ["a.test", "b.test"].into_iter().zip(expected) {
+            for host in [host.to_owned(), format!("{host}:80"), format!("{host}:1"), format!("{host}:{port}")] {
+                assert_eq!(status(&get(at(port), &host).await), expected, "{host} on {port}");
+            }
+        }
+    }
+    assert_eq!(status(&get(at(additional), "b.test\r\nX-Forwarded-Proto: https").await), 403);
+    let explained = bench.control.explain(Scheme::Http, &"a.test".parse().unwrap(), Some(additional)).await;
+    assert_eq!(explained, roo_proxy::Explanation::UnknownHost);
+}
+
+#[tokio::test]
+async fn neither_tls_nor_a_proxy_header_changes_the_port_that_chooses() {
+    let (port, proxy_protocol_from) = (free(), vec!["127.0.0.1/32".parse().unwrap()]);
+    let bench = Bench::with(Config { opens_ports: true, proxy_protocol_from, ..Config::default() });
+    bench.routes(&[
+        ("b.test:https", r#"{"respond": "main"}"#),
+        (&format!("b.test:{port}:https"), r#"{"respond": "own"}"#),
+    ]);
+    until("the port is open", || !bench.control.ports().open.is_empty()).await;
+    let mut socket = tokio::net::TcpStream::connect(at(port)).await.unwrap();
+    socket.write_all(b"PROXY TCP4 192.0.2.1 192.0.2.2 5000 443\r\n").await.unwrap();
+    let (mut stream, mut response) = (bench.tls_on(socket, "b.test", &[]).await.unwrap(), String::new());
+    stream.write_all(b"GET / HTTP/1.1\r\nHost: b.test\r\nConnection: close\r\n\r\n").await.unwrap();
+    stream.read_to_string(&mut response).await.unwrap();
+    assert!(response.ends_with("\r\n\r\nown"), "{response}");
 }
 
 #[tokio::test]

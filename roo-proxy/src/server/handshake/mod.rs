@@ -115,8 +115,9 @@ async fn await_domain(worker: &Worker, start: &StartHandshake<Stream>) {
 
 pub(super) fn route_of(shared: &Shared, name: &HostName, port: u16) -> Option<Arc<Entry>> {
     let routes = shared.routes.load();
-    let of_port = routes.find(name, Some(shared.named_port(port)), Scheme::Https);
-    of_port.or_else(|| routes.entry_of(name, Scheme::Https)).cloned()
+    let listener = shared.listener_for(Scheme::Https, port);
+    let of_port = routes.find_on(listener, name, Some(shared.named_port(port)), Scheme::Https);
+    of_port.map(|rules| rules.first()).or_else(|| routes.entry_of(name, Scheme::Https)).cloned()
 }
 
 /// Sends the alert that tells the client what is wrong, if that can be at once.

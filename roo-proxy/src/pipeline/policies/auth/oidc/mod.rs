@@ -218,7 +218,7 @@ fn sessions<'a>(context: &RequestContext<'a>) -> &'a Sessions {
 fn settings_of_origin(context: &RequestContext<'_>) -> Vec<OidcSettings> {
     let (routes, target) = (context.client.worker.shared.routes.load(), context.target);
     let peer = &context.client.peer;
-    let find = |scheme| routes.find_rules(&target.host, target.port, scheme);
+    let find = |scheme| routes.find_on(context.client.listener(), &target.host, target.port, scheme);
     let rules = find(peer.client_scheme(&context.request.fields)).or_else(|| find(peer.scheme));
     let others = rules.into_iter().flat_map(|rules| rules.iter()).map(|rule| &*rule.entry);
     let others = others.filter(|entry| entry.id != context.entry.id);
