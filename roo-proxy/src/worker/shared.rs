@@ -22,6 +22,7 @@ use crate::config::Config;
 use crate::message::static_replies::Replies;
 use crate::net::listener::Listeners;
 use crate::route::files::Sites;
+use crate::route::files::path::FileTest;
 use crate::route::origin::Scheme;
 use crate::route::service_table::ServiceTable;
 use crate::router::dispatch::Dispatch;
@@ -49,6 +50,7 @@ pub(crate) struct Shared {
     pub(crate) services: ArcSwap<ServiceTable>,
     pub(crate) sites: ArcSwap<Sites>,
     pub(crate) file_roots: ArcSwap<Vec<PathBuf>>,
+    pub(crate) is_private_file: OnceLock<FileTest>,
     pub(crate) scaled: ScaledServices,
     pub(crate) dispatch: Dispatch,
     pub(crate) tls: Common,
@@ -137,6 +139,7 @@ impl Shared {
             services: ArcSwap::default(),
             sites: ArcSwap::default(),
             file_roots: ArcSwap::default(),
+            is_private_file: OnceLock::new(),
             scaled: ScaledServices::default(),
             tls: Common {
                 certificates: Arc::default(),

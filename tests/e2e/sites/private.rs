@@ -18,3 +18,29 @@ async fn a_rollback_withdraws_files_at_once() -> Result<()> {
     ensure!(get(&node, "/customers.csv").await?.status == 404);
     Ok(())
 }
+
+#[tokio::test]
+async fn data_directories_and_backups_are_neither_published_nor_served() -> Result<()> {
+    let context = Context::new();
+    let root = directory(&context, "", &[("saved/index.html", b"page")])?;
+    let node = start(Start::new(&context, "node").args(["--file-roots", &root])).await?;
+    let www = directory(&context, "node/www", &[("index.html", b"page")])?;
+    for path in ["", "node", "node/wal"] {
+        roo(&node, &format!("site publish docs {root}{path}"), 1, &["node is a Roo data directory"]).await?;
+    }
+    roo(&node, &format!("backup {root}saved/monday"), 0, &[]).await?;
+    roo(&node, &format!("site publish docs {root}saved"), 1, &["monday is a Roo backup"]).await?;
+    roo(&node, &format!("site publish docs {www}"), 0, &[]).await?;
+
+    std::os::unix::fs::symlink("node/node", context.path("link"))?;
+    roo(&node, &format!("route add docs.test:http file:{root}"), 0, &[]).await?;
+    expect(&node, "/node/www/", 200, "page").await?;
+    let mut paths = ["/node/node", "/link", "/saved/monday"].map(str::to_owned).to_vec();
+    for segment in std::fs::read_dir(context.path("node/wal"))? {
+        paths.push(format!("/node/wal/{}", segment?.file_name().display()));
+    }
+    for path in paths {
+        ensure!(get(&node, &path).await?.status == 404, "{path} is served");
+    }
+    Ok(())
+}

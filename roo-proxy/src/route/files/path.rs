@@ -7,6 +7,9 @@ use percent_encoding::percent_decode_str;
 use crate::route::input::{Input, Result};
 use crate::route::parsed::Parsed;
 
+/// Tests an open file, and its path without links.
+pub(crate) type FileTest = fn(&std::path::Path, &std::fs::File) -> bool;
+
 const PATH_BYTES_MAX: usize = 1024;
 
 /// Whether a file with this path, relative to its root, can be requested. Names that start with a dot are hidden, except

@@ -9,6 +9,7 @@ mod contents;
 mod follow;
 pub(crate) mod manifest;
 pub(crate) mod model;
+mod private;
 mod write;
 
 use std::sync::Arc;
@@ -66,6 +67,7 @@ pub(crate) struct SiteStore {
 impl SiteStore {
     /// Keeps the proxy's sites as the store has them, and removes abandoned uploads while this node leads.
     pub(crate) fn start(context: &Context<'_>) -> SiteStore {
+        context.control.hide_files(private::is_private);
         context.control.set_file_roots(context.config.file_roots.clone());
         let (store, (sender, summary)) = (context.store.clone(), watch::channel(None));
         essential::spawn(follow::run(store.watch(keys::SITE_PREFIX), context.control.clone(), sender));

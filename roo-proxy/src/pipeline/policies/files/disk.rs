@@ -4,7 +4,7 @@
 
 use std::fs::{File, Metadata};
 use std::io;
-use std::os::fd::OwnedFd;
+use std::os::fd::{AsRawFd, OwnedFd};
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -20,6 +20,7 @@ use super::body::{Body, SMALL_BYTES_MAX};
 use super::response::Representation;
 use crate::pipeline::policies::compress::encoding::Encoding;
 use crate::route::files::media_type::MediaType;
+use crate::route::files::path::FileTest;
 use crate::route::files::site::entity_tag;
 
 /// Threads that one worker keeps busy with files at most.
@@ -56,6 +57,7 @@ pub(super) enum DiskError {
 /// The search for the file that answers a request.
 pub(super) struct Lookup {
     pub(super) roots: Arc<Vec<PathBuf>>,
+    pub(super) is_private: Option<FileTest>,
     pub(super) directory: PathBuf,
     /// Paths relative to `directory`. The first regular file wins.
     pub(super) candidates: Vec<(Role, String)>,
@@ -71,11 +73,11 @@ impl Lookup {
     fn find(&self) -> Result<Option<(Role, Representation)>, DiskError> {
         let directory = self.open_directory()?;
         for (role, path) in &self.candidates {
-            let Some((file, metadata)) = open_file(&directory, path)? else { continue };
+            let Some((file, metadata)) = self.open_public(&directory, path)? else { continue };
             let media_type = MediaType::of(path);
             let mut encodings = self.encodings.iter().filter(|_| media_type.is_compressible);
             let variant = encodings.find_map(|encoding| {
-                let (file, own) = open_file(&directory, &format!("{path}{}", suffix(*encoding))).ok()??;
+                let (file, own) = self.open_public(&directory, &format!("{path}{}", suffix(*encoding))).ok()??;
                 // An older variant was made from an older file.
                 (own.mtime() >= metadata.mtime()).then_some((file, own, Some(*encoding)))
             });
@@ -83,6 +85,14 @@ impl Lookup {
             return Ok(Some((*role, represent(file, &metadata, encoding, media_type)?)));
         }
         Ok(None)
+    }
+
+    fn open_public(&self, directory: &OwnedFd, path: &str) -> Result<Option<(File, Metadata)>, DiskError> {
+        let opened = open_file(directory, path)?;
+        let (Some((file, _)), Some(is_private)) = (&opened, self.is_private) else { return Ok(opened) };
+        let location = std::fs::read_link(format!("/proc/self/fd/{}", file.as_raw_fd()))
+            .or_else(|_| self.directory.join(path).canonicalize())?;
+        Ok(if is_private(&location, file) { None } else { opened })
     }
 
     /// It is opened for each request, so that a deployment may replace it.

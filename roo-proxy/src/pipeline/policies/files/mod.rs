@@ -155,6 +155,7 @@ impl Files {
         let candidates = self.candidates(context, path.as_deref()).map(|(role, path)| (role, path.into_owned()));
         let lookup = disk::Lookup {
             roots: context.client.worker.shared.file_roots.load_full(),
+            is_private: context.client.worker.shared.is_private_file.get().copied(),
             directory: directory.to_owned(),
             candidates: candidates.collect(),
             encodings: Encoding::accepted(context.header(&ACCEPT_ENCODING)).collect(),

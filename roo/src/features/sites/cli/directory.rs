@@ -1,5 +1,6 @@
 //! Finds the files of a site in a local directory.
 
+use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -8,6 +9,7 @@ use roo_proxy::files::is_served;
 use super::size;
 use crate::cli::{cause, output};
 use crate::error::Failure;
+use crate::features::sites::private;
 
 pub(super) struct LocalFile {
     /// In the site, without a first slash.
@@ -78,6 +80,10 @@ impl Walk {
         } else if !metadata.is_file() {
             output::warn(format_args!("{} is not a regular file, and is left out", written.display()));
             return Ok(());
+        } else if let Some(data) = private::data_directory_of(&location) {
+            return Err(refusal(data, "is a Roo data directory, which holds secrets: publish a directory without it"));
+        } else if File::open(&location).is_ok_and(|file| private::is_backup(&file)) {
+            return Err(refusal(written, "is a Roo backup: move it out of the directory"));
         }
         self.bytes = self.bytes.saturating_add(metadata.len());
         if self.bytes > self.bytes_max as u64 {
