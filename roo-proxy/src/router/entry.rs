@@ -27,6 +27,8 @@ pub(crate) struct Entry {
     pub(crate) waiters: AtomicUsize,
     /// The compiled policies, set by the first request; `None` if there are none. Their type belongs to `pipeline`.
     pub(crate) policies: OnceLock<Option<Box<dyn Any + Send + Sync>>>,
+    /// The identity headers that only other rules of the host set.
+    pub(crate) foreign_identity: Box<[http::HeaderName]>,
     /// `None` for an entry that is in no table.
     pub(crate) key: Option<RuleKey>,
     measures: OnceLock<RouteMeasures>,
@@ -60,6 +62,7 @@ impl Entry {
             route,
             waiters: AtomicUsize::new(0),
             policies: OnceLock::new(),
+            foreign_identity: Box::default(),
             key: None,
             measures: OnceLock::new(),
         }

@@ -5,6 +5,7 @@ pub(crate) mod choice;
 pub(crate) mod conditions;
 pub(crate) mod dispatch;
 mod entry;
+pub(crate) mod identity;
 pub(crate) mod index;
 pub(crate) mod listener;
 pub(crate) mod metrics;
@@ -175,6 +176,7 @@ impl RouteTable {
     fn replace(&mut self, origin: &Origin, rules: Option<Rules>) {
         let mut routes = self.host(&origin.host).cloned().unwrap_or_default();
         routes.scheme_mut(origin.scheme).replace(port_of(origin), rules.map(Arc::new));
+        routes.share_identity_headers();
         let (hosts, name) = self.hosts_mut(&origin.host);
         if routes.is_empty() {
             hosts.remove_mut(name);

@@ -3,6 +3,8 @@
 use std::borrow::Cow;
 use std::sync::{Arc, OnceLock};
 
+use http::HeaderName;
+
 use super::Entry;
 use super::index::Index;
 use crate::map::Shared;
@@ -41,7 +43,7 @@ impl Rule {
 
     /// By its own policies, or by client certificates.
     pub(super) fn is_protected(&self) -> bool {
-        self.entry.route.restricts_access() || self.entry.route.client_tls.ca.is_some()
+        self.entry.route.is_protected()
     }
 
     pub(super) fn written(&self) -> &RouteDocument {
@@ -79,11 +81,29 @@ impl Rules {
 
     /// The same rules, with the entries of `previous` for those that it serves in the same way.
     pub(super) fn renewed(&self, previous: &Rules) -> Rules {
+        let is_same = |a: &Entry, b: &Entry| a.route == b.route && a.foreign_identity == b.foreign_identity;
         let renew = |rule: &Rule| match previous.get(rule.key()) {
-            Some(old) if old.entry.route == rule.entry.route => Rule { entry: old.entry.clone(), ..rule.clone() },
+            Some(old) if is_same(&old.entry, &rule.entry) => Rule { entry: old.entry.clone(), ..rule.clone() },
             _ => rule.clone(),
         };
         Rules::of(self.list.iter().map(renew).collect())
+    }
+
+    /// The same rules with another [`Entry::foreign_identity`]; `None` if that changes none.
+    pub(super) fn with_foreign_identity(
+        &self,
+        names_for: impl Fn(&RouteDocument) -> Box<[HeaderName]>,
+    ) -> Option<Rules> {
+        let mut changed = None;
+        for (place, rule) in self.list.iter().enumerate() {
+            let names = names_for(&rule.entry.route);
+            if names != rule.entry.foreign_identity {
+                let mut entry = Entry::new(rule.key(), rule.entry.route.clone());
+                entry.foreign_identity = names;
+                changed.get_or_insert_with(|| self.list.clone())[place].entry = Arc::new(entry);
+            }
+        }
+        changed.map(Rules::of)
     }
 
     fn drafts(&self) -> impl Iterator<Item = Draft<'_>> {

@@ -52,6 +52,7 @@ const POLICIES: &[Compile] = &[
     maintenance::compile,
     redirect::compile,
     body_limit::compile,
+    auth::identity::compile,
     auth::basic::compile,
     auth::jwt::compile,
     auth::oidc::compile,

@@ -4,6 +4,7 @@ pub(super) mod basic;
 mod cache;
 pub(super) mod forward;
 mod hashing;
+pub(super) mod identity;
 mod jwks;
 pub(super) mod jwt;
 pub(super) mod oidc;

@@ -41,3 +41,33 @@ async fn no_session_starts_while_userinfo_is_down_and_the_allow_rule_needs_it() 
         assert_eq!((seen.status, browser.session().is_some()), (expected, expected == 302), "{allow}");
     }
 }
+
+#[tokio::test]
+async fn every_rule_of_a_host_removes_its_identity_headers() {
+    let site = Site::start().await;
+    let (to, mapped) = (site.service.url(), json!({"email": "Remote-User"}));
+    let jwt = json!({"key": "k".repeat(32), "algorithms": "HS256", "claims_to_headers": mapped});
+    let forward = json!({"url": to, "copy_headers": ["Remote-User", "Authorization"]});
+    let forwarded = async |table: &roo_proxy::RouteTable| {
+        site.bench.control.set_routes(table.clone());
+        let headers = [("remote-user", "admin"), ("remote_user", "admin"), ("authorization", "Token own")];
+        let seen = send(&site.bench, HOST, "GET /public", &headers, "").await.forwarded();
+        headers.map(|(name, value)| seen[name] == value)
+    };
+    let mut table = roo_proxy::RouteTable::default();
+    table.set_document(&"shop.test:https/public".parse().unwrap(), to.parse().unwrap());
+    for (key, rule) in [
+        ("shop.test:https", site.rule(json!({"claims_to_headers": mapped}))),
+        ("shop.test:8443:https", json!({"to": to, "auth": {"jwt": jwt}}).to_string()),
+        ("shop.test:http", json!({"to": to, "auth": {"forward": forward}}).to_string()),
+        (
+            "shop.test:https/a",
+            json!({"to": to, "headers": {"request": {"set": {"Remote-User": "{user}"}}}}).to_string(),
+        ),
+    ] {
+        table.set_document(&key.parse().unwrap(), rule.parse().unwrap());
+        assert_eq!(forwarded(&table).await, [false, false, true], "{rule}");
+        table.remove_rule(&key.parse().unwrap());
+        assert_eq!(forwarded(&table).await, [true; 3], "{rule}");
+    }
+}

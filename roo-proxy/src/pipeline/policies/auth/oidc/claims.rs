@@ -6,6 +6,7 @@ use serde_json::{Map, Value};
 use crate::message::header_edits::HeaderEdits;
 use crate::pipeline::policies::auth::jwt::{claim, claim_header};
 use crate::route::policy::{OidcSettings, email_domain};
+use crate::router::identity::OIDC_HEADERS;
 use crate::worker::sessions::OidcUser;
 
 const ADDRESS: [&str; 2] = ["email", "email_verified"];
@@ -56,16 +57,11 @@ pub(super) fn is_allowed(settings: &OidcSettings, claims: &Value) -> bool {
 /// Sets each identity header, or removes the client's copy of it.
 pub(super) fn headers(settings: &OidcSettings, claims: &Value) -> HeaderEdits {
     let (email, groups) = (Value::from(email(claims)), Value::from(groups(settings, claims)));
-    let fixed = [
-        ("x-forwarded-user", claims.get("sub")),
-        ("x-forwarded-email", Some(&email)),
-        ("x-forwarded-groups", Some(&groups)),
-        ("x-forwarded-preferred-username", claims.get("preferred_username")),
-    ];
+    let fixed = [claims.get("sub"), Some(&email), Some(&groups), claims.get("preferred_username")];
     let value = |name: &str| if name == "email" { Some(&email) } else { claim(claims, name) };
     let mapped = settings.claims_to_headers.iter().map(|(name, header)| (header.clone(), value(name)));
     let mut edits = HeaderEdits::default();
-    for (name, value) in fixed.into_iter().map(|(name, value)| (HeaderName::from_static(name), value)).chain(mapped) {
+    for (name, value) in OIDC_HEADERS.into_iter().map(HeaderName::from_static).zip(fixed).chain(mapped) {
         match value.filter(|value| !value.is_null()).and_then(claim_header).filter(|value| !value.is_empty()) {
             Some(value) => edits.set(name, value),
             None => edits.remove(name),

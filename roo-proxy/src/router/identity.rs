@@ -1,0 +1,56 @@
+//! The request headers by which the rules of a host name the user to their services.
+
+use std::sync::Arc;
+
+use http::HeaderName;
+
+use super::HostRoutes;
+use crate::codec::{Claim, Field, Kind};
+use crate::fields::keys;
+use crate::route::RouteDocument;
+use crate::route::policy::placeholders::{Piece, pieces};
+
+/// The subject, address, groups and name of a user of `auth.oidc`.
+pub(crate) const OIDC_HEADERS: [&str; 4] =
+    ["x-forwarded-user", "x-forwarded-email", "x-forwarded-groups", "x-forwarded-preferred-username"];
+
+impl HostRoutes {
+    /// Tells each rule which identity headers only other rules of the host set.
+    pub(super) fn share_identity_headers(&mut self) {
+        let rules = self.http.rules().chain(self.https.rules()).flat_map(|rules| rules.iter());
+        // A closed rule has them only as it was written.
+        let mut all: Vec<_> =
+            rules.flat_map(|rule| [&rule.entry.route, rule.written()]).flat_map(identity_headers).collect();
+        all.sort_by(|a, b| a.as_str().cmp(b.as_str()));
+        all.dedup();
+        let foreign = |route: &RouteDocument| {
+            let own = identity_headers(route);
+            all.iter().filter(|name| !own.contains(name)).cloned().collect()
+        };
+        for routes in [&mut self.http, &mut self.https] {
+            for rules in routes.any.iter_mut().chain(routes.ports.iter_mut().map(|(_, rules)| rules)) {
+                if let Some(changed) = rules.with_foreign_identity(foreign) {
+                    *rules = Arc::new(changed);
+                }
+            }
+        }
+    }
+}
+
+fn identity_headers(route: &RouteDocument) -> Vec<HeaderName> {
+    let (settings, mut names) = (route.settings(), Vec::new());
+    if let Some(oidc) = route.get(keys::OIDC) {
+        names.extend(OIDC_HEADERS.map(HeaderName::from_static));
+        names.extend(oidc.claims_to_headers.into_iter().map(|(_, name)| name));
+    }
+    if let Some(auth) = &settings.auth {
+        names.extend(auth.jwt.iter().flat_map(|jwt| &jwt.claims_to_headers).map(|(_, name)| name.clone()));
+        names.extend(auth.forward.iter().flat_map(|forward| &forward.copy_headers).cloned());
+    }
+    for (name, value) in settings.headers.iter().flat_map(|headers| &headers.request.set) {
+        names.extend(pieces(value).filter(|pieces| pieces.contains(&Piece::User)).map(|_| name.clone()));
+    }
+    // A service verifies `Authorization` and `Cookie` itself, and every rule needs the headers that Roo adds.
+    names.retain(|name| matches!(Field::new(name.as_ref(), b"").kind, Kind::EndToEnd | Kind::Claim(Claim::Other)));
+    names
+}
