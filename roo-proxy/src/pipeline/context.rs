@@ -18,6 +18,7 @@ use crate::route::origin::Scheme;
 use crate::router::Entry;
 use crate::router::target::Target;
 use crate::worker::client::Client;
+use crate::worker::login::Login;
 
 /// One request on a route with policies. Lives until the response, or the tunnel, has ended.
 #[cfg_attr(not(test), allow(dead_code, reason = "for policies; only the test policy uses it"))]
@@ -31,6 +32,8 @@ pub(super) struct RequestContext<'a> {
     pub(super) id: &'a RequestId,
     /// The authenticated user, if the method of authentication names one.
     pub(super) user: Option<Rc<str>>,
+    /// Set by `auth.oidc`.
+    pub(super) login: Option<Rc<Login>>,
     pub(super) edits: RequestEdits,
     pub(super) state: Vec<Box<dyn Any>>,
     /// Set by a policy at the end of a wait: the request leaves this route and starts again with this result of routing.

@@ -23,6 +23,7 @@ use crate::message::request_id::{self, RequestId};
 use crate::router::Entry;
 use crate::router::target::Target;
 use crate::worker::client::Client;
+use crate::worker::login::Login;
 use crate::worker::request_record::Record;
 
 /// The state of both phases. Dropping it releases the guards that policies kept.
@@ -65,6 +66,7 @@ impl<'a> PolicyRun<'a> {
                 entry,
                 id,
                 user: None,
+                login: None,
                 edits,
                 state,
                 rerouted: None,
@@ -129,6 +131,11 @@ impl<'a> PolicyRun<'a> {
     /// The new result of routing, if a policy held the request until its route was replaced.
     pub(crate) fn take_reroute(&mut self) -> Option<Result<Verdict, Failure>> {
         self.context.rerouted.take()
+    }
+
+    /// The session whose revocation ends the response.
+    pub(crate) fn login(&self) -> Option<Rc<Login>> {
+        self.context.login.clone()
     }
 
     /// Adds the results of the request phase to the upstream request.

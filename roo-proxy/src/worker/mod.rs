@@ -7,6 +7,7 @@ mod essential;
 pub(crate) mod http3;
 pub(crate) mod inspect;
 pub(crate) mod load;
+pub(crate) mod login;
 pub(crate) mod rate;
 pub(crate) mod request_record;
 pub(crate) mod sessions;

@@ -48,7 +48,7 @@ fn requested(bench: &Bench) -> Vec<String> {
 }
 
 /// Upgrades, or begins a response, and then waits.
-async fn endless() -> Upstream {
+pub(crate) async fn endless() -> Upstream {
     Upstream::listen(|mut socket| async move {
         let response = match read_head(&mut socket).await.contains("/chat") {
             true => "HTTP/1.1 101 Switching Protocols\r\nConnection: upgrade\r\nUpgrade: chat\r\n\r\nbegun",

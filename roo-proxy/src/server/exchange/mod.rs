@@ -22,9 +22,7 @@ use crate::forward::{Answered, Body, Final, Outgoing, Routed, Unanswered, send};
 use crate::message::failure::Failure;
 use crate::message::request_id::RequestId;
 use crate::net::buffer::consume;
-use crate::pipeline::{
-    PolicyRun, StreamedBody, Verdict, enter_route, failure_reply, has_route_changed, judge, route_again,
-};
+use crate::pipeline::{PolicyRun, Verdict, enter_route, failure_reply, has_route_changed, judge, route_again};
 use crate::router::target::Target;
 use crate::telemetry::access_log::End;
 use crate::worker::client::{Client, apart};
@@ -83,6 +81,16 @@ pub(super) async fn serve<D: Responder>(
     apart(|| exchange.send_local(reply, None, closes)).await
 }
 
+/// Runs a response or a tunnel until it ends, its client is banned, or its session is revoked.
+fn while_admitted(
+    client: &Client,
+    request: &Request<'_>,
+    run: Option<&PolicyRun<'_>>,
+    stream: impl Future<Output = ()> + Unpin,
+) -> impl Future<Output = ()> {
+    client.until_banned(request, client.worker.shared.sessions.until_revoked(run.and_then(PolicyRun::login), stream))
+}
+
 struct Exchange<'a, D> {
     client: &'a Client,
     request: &'a Request<'a>,
@@ -135,15 +143,17 @@ impl<D: Responder> Exchange<'_, D> {
         self.record.answered(place);
         // The rare cases are boxed to keep this future small.
         match self
-            .respond(answered, run)
+            .respond(answered, run.as_deref_mut())
             .inspect_err(|unanswered| unanswered.report(&client.worker, routed.entry, place))?
         {
             Remainder::Flush => poll_fn(|context| self.poll_flush(context)).await,
             Remainder::Relay(relay) => {
-                client.until_banned(request, apart(|| relay.run(&client.worker, self.record, self.downstream))).await
+                let relaying = apart(|| relay.run(&client.worker, self.record, self.downstream));
+                while_admitted(client, request, run.as_deref(), relaying).await
             }
             Remainder::Tunnel(answered) => {
-                client.until_banned(request, apart(|| self.downstream.tunnel(client, self.record, *answered))).await
+                let tunnel = apart(|| self.downstream.tunnel(client, self.record, *answered));
+                while_admitted(client, request, run.as_deref(), tunnel).await
             }
         }
         Ok(())
@@ -220,7 +230,7 @@ impl<D: Responder> Exchange<'_, D> {
         self.id = run.response_id(self.id);
         let closes = matches!(unanswered, Unanswered::Failed(failure) if failure.closes());
         match run.local_reply(unanswered, self.record, self.downstream).await {
-            Some(reply) => self.send_local(reply, run.take_streamed_body(), closes).await,
+            Some(reply) => self.send_local(reply, Some(run), closes).await,
             None => End::Left,
         }
     }
@@ -228,9 +238,10 @@ impl<D: Responder> Exchange<'_, D> {
     async fn send_local(
         &mut self,
         mut response: Response<Bytes>,
-        body: Option<Box<StreamedBody>>,
+        mut run: Option<&mut PolicyRun<'_>>,
         closes: bool,
     ) -> End {
+        let body = run.as_mut().and_then(|run| run.take_streamed_body());
         if let Some(value) = self.client.local_alt_svc(&response) {
             response.headers_mut().insert(ALT_SVC, value.clone());
         }
@@ -249,7 +260,7 @@ impl<D: Responder> Exchange<'_, D> {
         match (sent, body.filter(|_| !is_head)) {
             (Ok(()), Some(body)) => {
                 let sending = apart(|| streamed::send(body, self.client, self.record, self.downstream));
-                self.client.until_banned(self.request, sending).await;
+                while_admitted(self.client, self.request, run.as_deref(), sending).await;
             }
             (Ok(()), None) => {
                 self.record.sent = bytes as u64;

@@ -1,6 +1,9 @@
 //! Ways around a login, and ways to a user's session.
 
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
 use super::*;
+use crate::bench::{SOON, until};
 
 #[tokio::test]
 async fn no_header_template_has_the_session_cookie() {
@@ -70,4 +73,36 @@ async fn every_rule_of_a_host_removes_its_identity_headers() {
         table.remove_rule(&key.parse().unwrap());
         assert_eq!(forwarded(&table).await, [true; 3], "{rule}");
     }
+}
+
+#[tokio::test]
+async fn a_revocation_or_a_logout_closes_the_open_streams_of_that_user() {
+    let site = Site { service: crate::bans::endless().await, ..Site::start().await };
+    site.protect(json!({"bearer_audience": "shop"}));
+    site.store_logouts();
+    let open = async |path: &str, credential: &str| {
+        let upgrade = if path == "/chat" { "Connection: upgrade\r\nUpgrade: chat\r\n" } else { "" };
+        let (mut stream, mut seen) = (site.bench.tls(HOST, &[]).await.unwrap(), Vec::new());
+        let head = format!("GET {path} HTTP/1.1\r\nHost: {HOST}\r\n{upgrade}{credential}\r\n\r\n");
+        stream.write_all(head.as_bytes()).await.unwrap();
+        while !seen.ends_with(b"begun") {
+            seen.push(stream.read_u8().await.unwrap());
+        }
+        stream
+    };
+    let mut bob = site.login(json!({"sub": "bob", "email": "bob@shop.example"})).await;
+    let _tunnel = open("/chat", &format!("Cookie: {}", bob.cookies())).await;
+    let cookie = format!("Cookie: {}", site.login(json!({})).await.cookies());
+    let bearer = format!("Authorization: Bearer {}", site.token(json!({})));
+    let streams = [open("/chat", &cookie).await, open("/download", &cookie).await, open("/chat", &bearer).await];
+
+    let (revocation, mut record) = (roo_proxy::Revocation::of_user("ann@shop.example"), RevocationRecord::default());
+    record.add(&revocation);
+    site.bench.control.set_revocations([(revocation.key().to_owned(), record)].into_iter().collect());
+    for mut stream in streams {
+        tokio::time::timeout(SOON, stream.read_u8()).await.unwrap().unwrap_err();
+    }
+    until("only the other user's tunnel is open", || site.bench.control.stats().tunnels == 1).await;
+    bob.open(&site.bench, "/.roo/oidc/logout").await;
+    until("the logout has closed it", || site.bench.control.stats().tunnels == 0).await;
 }

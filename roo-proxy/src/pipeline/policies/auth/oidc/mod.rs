@@ -34,6 +34,7 @@ use crate::route::host::HostName;
 use crate::route::policy::OidcSettings;
 use crate::router::Entry;
 use crate::router::rules::Rules;
+use crate::worker::login::Login;
 use crate::worker::sessions::{Sessions, digest, now};
 
 /// Roo answers these paths itself on a host that has a rule with `auth.oidc`.
@@ -89,7 +90,7 @@ struct Admitted {
     credential: Box<[u8]>,
     host: HostName,
     until: u64,
-    sessions_version: u64,
+    login: Rc<Login>,
     user: Rc<str>,
     headers: SharedEdits,
 }
@@ -139,8 +140,8 @@ impl Oidc {
         let session = self.cookie.open(&*sessions.key()?, &context.target.host, sealed)?;
         let until = session.expires.min(session.started + self.settings.session.as_millis() as u64);
         let user = claims::user(&self.settings, &session.claims)?;
-        let is_live = now() < until && !sessions.is_revoked(&user, Some(&session.id), session.started);
-        is_live.then(|| self.authorize(context, sealed, &session.claims, until, version))
+        let login = Login::new(sessions, version, &user, Some(&session.id), session.started)?;
+        (now() < until).then(|| self.authorize(context, sealed, &session.claims, until, login))
     }
 
     async fn check_token(&self, context: &mut RequestContext<'_>, token: &[u8]) -> Result<(), LocalReply> {
@@ -152,14 +153,15 @@ impl Oidc {
             verified => verified.unwrap_or_default(),
         };
         let until = claims::time(&claims, "exp").min(now() + TOKEN_REMEMBERED_FOR);
-        let is_revoked = |user| sessions.is_revoked(&user, claims["sid"].as_str(), claims::time(&claims, "iat"));
+        let login = claims::user(&self.settings, &claims).and_then(|user| {
+            Login::new(sessions, version, &user, claims["sid"].as_str(), claims::time(&claims, "iat"))
+        });
         // A logout token has `events`.
-        if now() >= until || !claims["events"].is_null() || claims::user(&self.settings, &claims).is_none_or(is_revoked)
-        {
+        let Some(login) = login.filter(|_| now() < until && claims["events"].is_null()) else {
             let challenge = HeaderValue::from_static("Bearer error=\"invalid_token\"");
             return Err(unauthorized(context, &INVALID_TOKEN, challenge));
-        }
-        self.authorize(context, token, &claims, until, version)
+        };
+        self.authorize(context, token, &claims, until, login)
     }
 
     /// Applies the allow rule to verified claims, and remembers a credential that passes.
@@ -169,7 +171,7 @@ impl Oidc {
         credential: &[u8],
         claims: &Value,
         until: u64,
-        sessions_version: u64,
+        login: Rc<Login>,
     ) -> Result<(), LocalReply> {
         let user: Rc<str> = claims::email(claims).or(claims["sub"].as_str()).unwrap_or_default().into();
         context.user = Some(user.clone());
@@ -184,8 +186,8 @@ impl Oidc {
         let bytes = credential.len() + headers.added_bytes(64);
         let (host, headers) = (context.target.host.clone(), headers.into_shared());
         context.edits.headers.extend(&headers);
-        let admitted =
-            Rc::new(Admitted { credential: credential.into(), host, until, sessions_version, user, headers });
+        context.login = Some(login.clone());
+        let admitted = Rc::new(Admitted { credential: credential.into(), host, until, login, user, headers });
         ADMITTED.with_borrow_mut(|cache| cache.insert(self.cache_key(context, credential), admitted, bytes));
         Ok(())
     }
@@ -195,12 +197,13 @@ impl Oidc {
         let Some(known) = known.filter(|known| {
             *known.credential == *credential
                 && known.host == context.target.host
-                && known.sessions_version == sessions(context).version()
+                && known.login.version == sessions(context).version()
                 && now() < known.until
         }) else {
             return false;
         };
         context.user = Some(known.user.clone());
+        context.login = Some(known.login.clone());
         context.edits.headers.extend(&known.headers);
         true
     }
