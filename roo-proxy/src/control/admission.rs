@@ -16,6 +16,12 @@ impl Control {
         self.0.admission.bans.set(cause, networks.into_iter().collect());
     }
 
+    /// Swaps the automatic bans that hold for one route each, by rule key. Their clients' requests get 403 there.
+    pub fn set_route_bans(&self, bans: impl IntoIterator<Item = (String, Vec<IpNet>)>) {
+        let bans = bans.into_iter().map(|(rule, networks)| (rule, Networks::new(&networks)));
+        self.0.admission.bans.of_routes.store(Arc::new(bans.collect()));
+    }
+
     /// Swaps the networks that no ban affects, and the `local` ones that only manual bans affect. Trusted proxies and PROXY
     /// protocol senders always count among the first, loopback and [other nodes](Control::set_cluster_listeners) among
     /// the second.

@@ -21,7 +21,7 @@ use crate::route::policy::ban::BanSettings;
 use crate::route::policy::duration_text;
 use crate::router::Entry;
 use crate::router::spelling::{below, canonical, cleaned};
-use crate::worker::admission::bans::{BanCause, BanRequest};
+use crate::worker::admission::bans::{BANNED, BanCause, BanRequest};
 use crate::worker::rate::cluster::LimitId;
 use crate::worker::rate::{Limiter, Rate};
 
@@ -56,8 +56,12 @@ struct Ban {
 impl Policy for Ban {
     fn explain(&self, explainer: &mut Explainer<'_>) {
         let BanSettings { after, on_auth, statuses, paths, duration, is_dry_run } = &self.settings;
-        let bans =
-            format!("{} a client for {}", if *is_dry_run { "would ban" } else { "bans" }, duration_text(*duration));
+        let scope = if explainer.entry.route.is_scoped() { " from this route" } else { "" };
+        let bans = format!(
+            "{} a client{scope} for {}",
+            if *is_dry_run { "would ban" } else { "bans" },
+            duration_text(*duration)
+        );
         if !paths.is_empty() {
             explainer.effect("ban.paths", format!("{bans} that requests {}", listed(paths)));
             if !is_dry_run && self.trap(explainer.request).is_some() {
@@ -79,6 +83,9 @@ impl Policy for Ban {
     }
 
     fn on_request<'a>(&'a self, context: &'a mut RequestContext<'_>) -> Decision<'a> {
+        if refuses_banned(context) {
+            return Decision::Reply(context.refuse(&BANNED));
+        }
         let refusal = match self.trap(context.request) {
             Some(path) => {
                 if let Some(client) = bannable(context).filter(|_| !is_from_browser(context)) {
@@ -168,9 +175,22 @@ impl Ban {
             reason,
             duration: self.settings.duration,
             is_dry_run: self.settings.is_dry_run,
+            is_route_only: context.entry.route.is_scoped(),
         };
         let _ = context.client.worker.shared.admission.bans.requests.try_send(request);
     }
+}
+
+/// Whether the client is banned from this route. If so, a refusal is counted.
+fn refuses_banned(context: &RequestContext<'_>) -> bool {
+    let bans = &context.client.worker.shared.admission.bans;
+    let of_routes = bans.of_routes.load();
+    let Some(networks) = of_routes.get(&*context.entry.origin) else { return false };
+    let is_banned = bannable(context).is_some_and(|client| networks.contains(client));
+    if is_banned {
+        bans.count_refusal(BanCause::Automatic);
+    }
+    is_banned
 }
 
 fn limiter(context: &RequestContext<'_>, rate: Rate) -> Arc<Limiter> {

@@ -12,6 +12,7 @@ use metrics::Counter;
 use tokio::sync::{Mutex, mpsc, watch};
 
 use super::networks::Networks;
+use crate::map::Map;
 use crate::message::failure::Refusal;
 
 pub(crate) const BANNED: Refusal =
@@ -61,6 +62,8 @@ pub struct BanRequest {
     pub duration: Duration,
     /// Whether the route only wants it reported.
     pub is_dry_run: bool,
+    /// Whether the ban is from this route only: see [`Control::set_route_bans`](crate::Control::set_route_bans).
+    pub is_route_only: bool,
 }
 
 #[derive(Default)]
@@ -74,6 +77,8 @@ pub(crate) struct Exempt {
 pub(crate) struct Bans {
     /// By cause, so that a change of one does not rebuild the others.
     networks: [ArcSwap<Networks>; BanCause::ALL.len()],
+    /// The automatic bans from single routes, by rule key.
+    pub(crate) of_routes: ArcSwap<Map<String, Networks>>,
     /// A bit for each cause that has networks.
     causes: AtomicU8,
     /// 0 until the first ban.
@@ -90,6 +95,7 @@ impl Default for Bans {
         let (requests, requested) = mpsc::channel(QUEUED_MAX);
         Bans {
             networks: Default::default(),
+            of_routes: ArcSwap::default(),
             causes: AtomicU8::new(0),
             version: AtomicU64::new(0),
             changed: watch::Sender::new(()),
@@ -130,7 +136,7 @@ impl Bans {
         has_any && self.networks[cause as usize].load().contains(address)
     }
 
-    pub(super) fn count_refusal(&self, cause: BanCause) {
+    pub(crate) fn count_refusal(&self, cause: BanCause) {
         let register = || metrics::counter!("roo_ban_refusals_total", "cause" => cause.as_str());
         self.refusals[cause as usize].get_or_init(register).increment(1);
     }

@@ -122,10 +122,13 @@ pub(crate) async fn remove(
 ) -> Result<(HeaderMap, Json<Written>), ApiError> {
     let Path(text) = path.map_err(|rejection| key::bad_path(&rejection))?;
     let network = client_network(&text).map_err(bad_ban)?;
-    let was_unwritten = api.bans.drop_unwritten(&network);
-    let deletes =
-        [BanCause::Manual, BanCause::Automatic].map(|cause| Op::Delete { key: keys::ban(cause.as_str(), &network) });
-    let outcome = api.store.txn(Txn { success: deletes.into(), ..Txn::default() }).await?;
+    let (targets, mut was_unwritten) = (api.bans.table().automatic_targets(network), false);
+    let mut deletes = vec![Op::Delete { key: keys::ban(BanCause::Manual.as_str(), &network) }];
+    for target in targets.iter().take(roo_kv::TXN_OPS_MAX - 1) {
+        was_unwritten |= api.bans.drop_unwritten(target);
+        deletes.push(Op::Delete { key: keys::ban(BanCause::Automatic.as_str(), target) });
+    }
+    let outcome = api.store.txn(Txn { success: deletes, ..Txn::default() }).await?;
     let was_stored = outcome.results.contains(&OpResult::Delete { existed: true });
     if was_stored {
         api.bans.applied(outcome.revision).await;
@@ -158,15 +161,19 @@ fn remaining(api: &Api, network: IpNet) -> Vec<String> {
 pub(crate) fn explain(api: &Api, rights: &Rights, client: Option<IpAddr>, told: &mut Explanation) {
     let Some(client) = client.map(|client| client.to_canonical()) else { return };
     let table = api.bans.table();
-    let effective = table.covering(client).filter(|ban| !api.control.is_ban_exempt(ban.cause, client));
+    let rule = told.route.as_ref().map(|route| route.origin.clone());
+    let effective = table
+        .covering(client)
+        .filter(|ban| ban.route.is_none() || ban.route == rule.as_deref())
+        .filter(|ban| !api.control.is_ban_exempt(ban.cause, client));
     let Some(longest) = effective.max_by_key(|ban| ban.until.unwrap_or(i64::MAX)).map(|ban| ban.describe()) else {
         return;
     };
     let ban = if rights.admin { longest } else { Ban { by: String::new(), reason: String::new(), ..longest } };
     told.outcome = "refuse".to_owned();
     told.why = Some(Some(ban.to_string()));
-    // Only a trusted proxy gets a status.
-    (told.status, told.location, told.refused_by) = (Some(None), None, None);
+    // With a ban from all routes, only a trusted proxy gets a status.
+    (told.status, told.location, told.refused_by) = (Some(ban.route.is_some().then_some(403)), None, None);
     told.ban = Some(ban);
 }
 

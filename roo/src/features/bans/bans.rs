@@ -12,7 +12,7 @@ use tokio::sync::{Notify, watch};
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
 pub(crate) use super::table::Record;
-use super::table::Table;
+use super::table::{Table, Target};
 use crate::context::Context;
 use crate::input::address::network_text;
 use crate::store::keys;
@@ -63,11 +63,11 @@ impl BanBook {
     }
 
     /// Drops an automatic ban that is not stored yet, and returns whether there was one.
-    pub(crate) fn drop_unwritten(&self, network: &IpNet) -> bool {
+    pub(super) fn drop_unwritten(&self, target: &Target) -> bool {
         let mut table = self.table();
         table.changed.insert(BanCause::Automatic);
         self.0.has_changed.notify_one();
-        table.unwritten.remove(network).is_some()
+        table.unwritten.remove(target).is_some()
     }
 
     pub(super) async fn wait_for_unwritten(&self) {
@@ -116,7 +116,17 @@ impl BanBook {
                 count += 1;
                 next_end = next_end.into_iter().chain(ban.until).min();
             });
-            self.0.control.set_bans(cause, bans.map(|ban| ban.network));
+            let (mut of_all, mut of_routes) = (Vec::new(), BTreeMap::<String, Vec<IpNet>>::new());
+            for ban in bans {
+                match ban.route {
+                    Some(rule) => of_routes.entry(rule.to_owned()).or_default().push(ban.network),
+                    None => of_all.push(ban.network),
+                }
+            }
+            self.0.control.set_bans(cause, of_all);
+            if cause == BanCause::Automatic {
+                self.0.control.set_route_bans(of_routes);
+            }
             metrics::gauge!("roo_bans", "cause" => cause.as_str()).set(count);
             ends.remove(&cause);
             ends.extend(next_end.map(|end| (cause, end)));
@@ -124,13 +134,14 @@ impl BanBook {
     }
 
     fn add(&self, request: BanRequest) {
-        let BanRequest { network, rule, trigger, reason, duration, is_dry_run, .. } = request;
+        let BanRequest { network, rule, trigger, reason, duration, is_dry_run, is_route_only, .. } = request;
+        let target = Target::new(network, is_route_only.then_some(&*rule));
         let record = Record::new(&rule, reason.clone(), Some(duration), Timestamp::now());
         let result = if is_dry_run {
             tracing::info!(network = network_text(network), route = %rule, reason, "would ban a client (dry run)");
             "dry-run"
         } else {
-            let Some(has_room) = self.table().add_automatic(network, record) else { return };
+            let Some(has_room) = self.table().add_automatic(target, record) else { return };
             if has_room {
                 tracing::info!(network = network_text(network), route = %rule, reason, "banned a client");
                 self.0.has_unwritten.notify_one();

@@ -78,7 +78,9 @@ fn checked(network: &str) -> Result<String, Failure> {
 
 fn print(BanList { bans, total }: &BanList) {
     let row = |ban: &Ban| {
-        cells![ban.network, ban.cause, ban.until.as_ref().map_or("removed", |it| &it.0), ban.by, ban.reason]
+        let scope = if ban.route.is_some() { "; from this route only" } else { "" };
+        let reason = format!("{}{scope}", ban.reason);
+        cells![ban.network, ban.cause, ban.until.as_ref().map_or("removed", |it| &it.0), ban.by, reason]
     };
     output::table(&["NETWORK", "CAUSE", "UNTIL", "BY", "REASON"], &bans.iter().map(row).collect::<Vec<_>>());
     if bans.len() < *total {

@@ -34,7 +34,15 @@ impl Chunk {
     pub(super) fn views(&self) -> impl Iterator<Item = BanView<'_>> {
         self.decisions.iter().filter_map(|&(address, prefix_len, until, scenario)| {
             let (network, reason) = (IpNet::new(address, prefix_len).ok()?, self.scenarios.get(usize::from(scenario))?);
-            Some(BanView { network, cause: BanCause::CrowdSec, by: "", reason, since: None, until: Some(until.into()) })
+            Some(BanView {
+                network,
+                cause: BanCause::CrowdSec,
+                route: None,
+                by: "",
+                reason,
+                since: None,
+                until: Some(until.into()),
+            })
         })
     }
 

@@ -26,6 +26,9 @@ pub(crate) struct Ban {
     pub(crate) network: String,
     #[schemars(extend("enum" = ["manual", "automatic", "crowdsec"]))]
     pub(crate) cause: String,
+    /// Set if the ban is from this route only.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) route: Option<String>,
     /// The token of a manual ban, or the rule of an automatic one.
     pub(crate) by: String,
     /// For CrowdSec, the scenario.
@@ -37,7 +40,9 @@ pub(crate) struct Ban {
 impl fmt::Display for Ban {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} ban of {}", self.cause, self.network)?;
-        if !self.by.is_empty() {
+        if let Some(route) = &self.route {
+            write!(f, " from {route}")?;
+        } else if !self.by.is_empty() {
             write!(f, " by {}", self.by)?;
         }
         match &self.until {

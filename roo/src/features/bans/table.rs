@@ -1,10 +1,12 @@
 //! All bans that a node knows, in memory. Times are Unix seconds, so a ban ends without a write.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use aws_lc_rs::digest::{SHA256, digest};
 use jiff::Timestamp;
 use roo_kv::{Batch, Event, Key, Revision};
 use roo_proxy::{BanCause, IpNet};
@@ -19,6 +21,39 @@ pub(super) const CAUSES: [BanCause; 3] = [BanCause::Manual, BanCause::Automatic,
 
 /// Bounds what clients can make every node store.
 const AUTOMATIC_MAX: usize = 20_000;
+
+/// Whom a manual or automatic ban keeps from what. Its text is the name in the ban's key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Target {
+    pub(super) network: IpNet,
+    /// For a ban from one route, a hash of its rule, which may be as long as a whole key. [`Record::by`] has the rule.
+    route: Option<u64>,
+}
+
+impl Target {
+    pub(super) fn new(network: IpNet, rule: Option<&str>) -> Target {
+        let hash = |rule: &str| digest(&SHA256, rule.as_bytes()).as_ref().first_chunk().copied().unwrap_or_default();
+        Target { network, route: rule.map(hash).map(u64::from_be_bytes) }
+    }
+
+    fn parse(text: &str) -> Option<Target> {
+        Some(match text.split_once('@') {
+            Some((network, route)) => Target { network: network.parse().ok()?, route: Some(route.parse().ok()?) },
+            None => Target::new(text.parse().ok()?, None),
+        })
+    }
+
+    fn view(self, cause: BanCause, record: &Record) -> BanView<'_> {
+        BanView { route: self.route.map(|_| record.by.as_str()), ..record.view(cause, self.network) }
+    }
+}
+
+impl fmt::Display for Target {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}", self.network)?;
+        self.route.map_or(Ok(()), |route| write!(f, "@{route}"))
+    }
+}
 
 /// The stored value of a manual or automatic ban, in JSON.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -39,7 +74,15 @@ impl Record {
     }
 
     pub(crate) fn view(&self, cause: BanCause, network: IpNet) -> BanView<'_> {
-        BanView { network, cause, by: &self.by, reason: &self.reason, since: Some(self.since), until: self.until }
+        BanView {
+            network,
+            cause,
+            route: None,
+            by: &self.by,
+            reason: &self.reason,
+            since: Some(self.since),
+            until: self.until,
+        }
     }
 }
 
@@ -48,6 +91,8 @@ impl Record {
 pub(crate) struct BanView<'a> {
     pub(crate) network: IpNet,
     pub(crate) cause: BanCause,
+    /// The rule, if the ban is from one route only.
+    pub(crate) route: Option<&'a str>,
     pub(crate) by: &'a str,
     pub(crate) reason: &'a str,
     pub(crate) since: Option<i64>,
@@ -64,6 +109,7 @@ impl BanView<'_> {
         Ban {
             network: address::network_text(self.network),
             cause: self.cause.as_str().to_owned(),
+            route: self.route.map(str::to_owned),
             by: self.by.to_owned(),
             reason: self.reason.to_owned(),
             since: self.since.map(time),
@@ -74,10 +120,10 @@ impl BanView<'_> {
 
 #[derive(Default)]
 pub(crate) struct Table {
-    manual: BTreeMap<IpNet, (Record, Revision)>,
-    automatic: BTreeMap<IpNet, (Record, Revision)>,
+    manual: BTreeMap<Target, (Record, Revision)>,
+    automatic: BTreeMap<Target, (Record, Revision)>,
     /// Automatic bans of this node that are not stored yet.
-    pub(super) unwritten: BTreeMap<IpNet, Record>,
+    pub(super) unwritten: BTreeMap<Target, Record>,
     pub(super) chunks: BTreeMap<u8, Arc<Chunk>>,
     /// The causes that the proxy has yet to be told.
     pub(super) changed: BTreeSet<BanCause>,
@@ -112,24 +158,24 @@ impl Table {
             };
             return Some(());
         }
-        let (network, bans) =
-            (name.parse().ok()?, if cause == BanCause::Manual { &mut self.manual } else { &mut self.automatic });
+        let (target, bans) =
+            (Target::parse(name)?, if cause == BanCause::Manual { &mut self.manual } else { &mut self.automatic });
         match entry {
-            Some(entry) => bans.insert(network, (serde_json::from_slice(&entry.value).ok()?, entry.mod_revision)),
-            None => bans.remove(&network),
+            Some(entry) => bans.insert(target, (serde_json::from_slice(&entry.value).ok()?, entry.mod_revision)),
+            None => bans.remove(&target),
         };
         Some(())
     }
 
-    /// Adds an automatic ban. Returns `None` if the network has one, and otherwise whether there was room.
-    pub(super) fn add_automatic(&mut self, network: IpNet, record: Record) -> Option<bool> {
-        let known = self.unwritten.get(&network).or(self.automatic.get(&network).map(|(record, _)| record));
+    /// Adds an automatic ban. Returns `None` if the target has one, and otherwise whether there was room.
+    pub(super) fn add_automatic(&mut self, target: Target, record: Record) -> Option<bool> {
+        let known = self.unwritten.get(&target).or(self.automatic.get(&target).map(|(record, _)| record));
         if known.is_some_and(|known| known.until > Some(record.since)) {
             return None;
         }
         let has_room = self.automatic.len() + self.unwritten.len() < AUTOMATIC_MAX;
         if has_room {
-            self.unwritten.insert(network, record);
+            self.unwritten.insert(target, record);
             self.changed.insert(BanCause::Automatic);
         }
         Some(has_room)
@@ -140,8 +186,9 @@ impl Table {
         let bans: Box<dyn Iterator<Item = BanView<'_>>> = match cause {
             BanCause::Manual => Box::new(views(&self.manual, cause)),
             BanCause::Automatic => {
-                let stored = views(&self.automatic, cause).filter(|ban| !self.unwritten.contains_key(&ban.network));
-                Box::new(stored.chain(self.unwritten.iter().map(move |(network, record)| record.view(cause, *network))))
+                let stored = self.automatic.iter().map(|(target, (record, _))| (target, record));
+                let stored = stored.filter(|(target, _)| !self.unwritten.contains_key(*target));
+                Box::new(stored.chain(&self.unwritten).map(move |(target, record)| target.view(cause, record)))
             }
             _ => Box::new(self.chunks.values().flat_map(|chunk| chunk.views())),
         };
@@ -159,6 +206,12 @@ impl Table {
         self.all().filter(move |ban| ban.network.contains(&address))
     }
 
+    /// The targets of the automatic bans that exactly this network may have.
+    pub(super) fn automatic_targets(&self, network: IpNet) -> BTreeSet<Target> {
+        let known = self.automatic.keys().chain(self.unwritten.keys()).filter(|target| target.network == network);
+        known.copied().chain([Target::new(network, None)]).collect()
+    }
+
     pub(crate) fn manual_count(&self) -> usize {
         self.manual.len()
     }
@@ -168,13 +221,13 @@ impl Table {
         let stored = [(BanCause::Manual, &self.manual), (BanCause::Automatic, &self.automatic)];
         stored.into_iter().flat_map(move |(cause, bans)| {
             let ended = bans.iter().filter(move |(_, (record, _))| record.until.is_some_and(|until| until <= now));
-            ended.map(move |(network, (_, revision))| (keys::ban(cause.as_str(), network), *revision))
+            ended.map(move |(target, (_, revision))| (keys::ban(cause.as_str(), target), *revision))
         })
     }
 }
 
-fn views(bans: &BTreeMap<IpNet, (Record, Revision)>, cause: BanCause) -> impl Iterator<Item = BanView<'_>> {
-    bans.iter().map(move |(network, (record, _))| record.view(cause, *network))
+fn views(bans: &BTreeMap<Target, (Record, Revision)>, cause: BanCause) -> impl Iterator<Item = BanView<'_>> {
+    bans.iter().map(move |(target, (record, _))| target.view(cause, record))
 }
 
 #[cfg(test)]
@@ -188,8 +241,8 @@ mod tests {
         Record::new("a", String::new(), Some(Duration::from_millis(1500)), now)
     }
 
-    fn network(number: u32) -> IpNet {
-        IpAddr::from(Ipv4Addr::from_bits(number)).into()
+    fn network(number: u32) -> Target {
+        Target::new(IpAddr::from(Ipv4Addr::from_bits(number)).into(), None)
     }
 
     #[test]

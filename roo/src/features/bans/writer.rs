@@ -27,9 +27,9 @@ async fn write(store: Store, bans: BanBook) {
     loop {
         bans.wait_for_unwritten().await;
         let batch: Vec<_> =
-            bans.table().unwritten.iter().take(BATCH_MAX).map(|(network, record)| (*network, record.clone())).collect();
-        let puts = batch.iter().map(|(network, record)| Op::Put {
-            key: keys::ban(BanCause::Automatic.as_str(), network),
+            bans.table().unwritten.iter().take(BATCH_MAX).map(|(target, record)| (*target, record.clone())).collect();
+        let puts = batch.iter().map(|(target, record)| Op::Put {
+            key: keys::ban(BanCause::Automatic.as_str(), target),
             value: json!(record).to_string().into(),
             lease: None,
         });
@@ -37,10 +37,10 @@ async fn write(store: Store, bans: BanBook) {
         match store.txn(txn).await {
             Ok(outcome) => {
                 bans.applied(outcome.revision).await;
-                for (network, record) in &batch {
-                    let is_same = bans.table().unwritten.get(network) == Some(record);
+                for (target, record) in &batch {
+                    let is_same = bans.table().unwritten.get(target) == Some(record);
                     if is_same {
-                        bans.drop_unwritten(network);
+                        bans.drop_unwritten(target);
                     }
                 }
             }
