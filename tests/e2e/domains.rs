@@ -13,7 +13,7 @@ use hyper::body::Incoming;
 use serde_json::{Value, json};
 
 use crate::pebble::{common_port, ordering_at};
-use crate::support::api::{request, send};
+use crate::support::api::{Api, request, send};
 use crate::support::cli::{ok, roo, text};
 use crate::support::cluster::{Cluster, Node, Start, formed};
 use crate::support::context::Context;
@@ -253,4 +253,35 @@ async fn only_approved_names_are_served_and_with_all_rules() -> Result<()> {
     node.ready().await?;
     ok(&node, &["domain", "rm", "shop1.example"]).await?;
     refused(&https, &node, "shop1.example").await
+}
+
+#[tokio::test]
+async fn a_scoped_token_claims_no_name_below_another_host() -> Result<()> {
+    let (context, app) = (Context::new(), App::start().await?);
+    let node = Start::new(&context, "node").secret()?.spawn().await?;
+    node.ready().await?;
+    let https = node.https_client().await?;
+    let token = ok(&node, &["token", "add", "app", "--write", "com.roo.host:app.bank.example:"]).await?;
+    let scoped = Api { token: Some(token.trim().to_owned()), ..node.api.clone() };
+    for origin in ["bank.example:https", "*.wild.example:http"] {
+        node.route(origin, &app.server.url()).await?;
+    }
+    scoped.put("com.roo.host:app.bank.example:https", app.route("/check")).await?;
+    ok(&node, &["domain", "add", "branch.example", "--route", "bank.example"]).await?;
+    for (api, name, status) in [
+        (&scoped, "login.bank.example", 403),
+        (&scoped, "a.b.wild.example", 403),
+        (&scoped, "login.branch.example", 403),
+        (&scoped, "www.app.bank.example", 200),
+        (&scoped, "mybank.example", 200),
+        (&scoped, "www.mybank.example", 200),
+        (&node.api, "login.bank.example", 200),
+        (&scoped, "login.bank.example", 200),
+    ] {
+        let body = r#"{"route": "app.bank.example"}"#;
+        let answer = api.call(Method::PUT, &format!("/roo/v1/domains/{name}"), body).await?;
+        ensure!(answer.status == status, "{name}: {}", answer.text());
+    }
+    served(&https, &node, "shop.example").await?;
+    refused(&https, &node, "shop.bank.example").await
 }

@@ -24,6 +24,16 @@ impl RouteTable {
             || self.has_named_stream(name)
     }
 
+    /// Whether any HTTP or TCP rule has exactly this host.
+    pub fn has_host(&self, host: &HostPattern) -> bool {
+        self.host(host).is_some() || self.streams.has_host(host)
+    }
+
+    /// Whether the rule of `host` that has `domains.ask` is [scoped](crate::RouteDocument::is_scoped).
+    pub fn is_asking_scoped(&self, host: &HostPattern) -> bool {
+        self.asking_entry(host).is_some_and(|entry| entry.route.is_scoped())
+    }
+
     /// The host whose HTTPS rules serve `name` as an alias.
     pub fn alias(&self, name: &HostName) -> Option<&HostPattern> {
         if self.aliases.is_empty() {

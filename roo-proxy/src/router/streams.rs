@@ -37,6 +37,10 @@ impl Streams {
         self.ports.values().flat_map(|hosts| hosts.values())
     }
 
+    pub(super) fn has_host(&self, host: &HostPattern) -> bool {
+        self.ports.values().any(|hosts| hosts.contains_key(host))
+    }
+
     fn replace(&mut self, key: &RuleKey, rules: Option<Rules>) {
         let Some(port) = key.stream_port() else { return };
         let ports = Arc::make_mut(&mut self.ports);

@@ -8,6 +8,7 @@ use roo_kv::{Expect, ReadLevel};
 use roo_proxy::{HostName, HostPattern, RuleKey, Scheme};
 use serde::Deserialize;
 
+use super::parents::foreign_parent;
 use crate::api::entry::revision_header;
 use crate::api::{Api, ApiError, Json, Rights, Shared};
 use crate::api::{key, query};
@@ -104,6 +105,15 @@ pub(crate) async fn put(
     if state.table.has_own_route(&name) {
         let message = format!("{name} has a route of its own, or a wildcard route");
         return Err(ApiError::new(StatusCode::CONFLICT, "domain-routed", message).hint("remove that route first"));
+    }
+    let may_write = |host: &HostPattern| rights.may_write(&scope(host));
+    if former.is_none()
+        && !may_write(&name.clone().into())
+        && let Some(parent) = foreign_parent(&state, &name, may_write)
+    {
+        let message = format!("{name} is below {parent}, whose route the token may not write");
+        let hint = "have an administrator add it, or give the token write access to that route";
+        return Err(ApiError::new(StatusCode::FORBIDDEN, "not-allowed", message).hint(hint));
     }
     if let Some(max) = state.reached_domains_max(&host).filter(|_| former.is_none()) {
         let message = format!("{host} has reached its limit of {max} domains");

@@ -7,6 +7,7 @@ use roo_kv::{Error, Expect};
 use roo_proxy::{DomainVerdict, HostName, HostPattern};
 
 use super::CustomerDomains;
+use super::parents::foreign_parent;
 use crate::context::problems::Problem;
 use crate::features::routes::domains::{self, FEATURE_LEVEL, Record};
 use crate::model::domains::Source;
@@ -34,7 +35,10 @@ impl CustomerDomains {
         if state.table.has_own_route(&name) || self.store.require_feature_level(FEATURE_LEVEL).is_err() {
             return Outcome::Deferred;
         }
-        let hosts: Vec<HostPattern> = state.table.asking_hosts().cloned().collect();
+        let may_claim = |host: &&HostPattern| {
+            !state.table.is_asking_scoped(host) || foreign_parent(&state, &name, |other| other == *host).is_none()
+        };
+        let hosts: Vec<HostPattern> = state.table.asking_hosts().filter(may_claim).cloned().collect();
         let asked: Vec<_> = hosts.iter().map(|host| self.ask_and_verify(host, &name)).collect();
         let verdicts = join_all(asked).await;
         let approving = hosts.into_iter().zip(&verdicts).filter(|(_, verdict)| **verdict == DomainVerdict::Approved);

@@ -5,6 +5,7 @@ mod ask;
 pub(crate) mod cli;
 mod dns;
 mod gate;
+mod parents;
 
 use std::collections::HashMap;
 use std::pin::Pin;
