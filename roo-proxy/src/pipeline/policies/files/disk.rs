@@ -18,6 +18,7 @@ use tokio::sync::Semaphore;
 use super::Role;
 use super::body::{Body, SMALL_BYTES_MAX};
 use super::response::Representation;
+use crate::net::descriptors::outside_reserve;
 use crate::pipeline::policies::compress::encoding::Encoding;
 use crate::route::files::media_type::MediaType;
 use crate::route::files::path::FileTest;
@@ -137,7 +138,7 @@ fn open_file(directory: &OwnedFd, path: &str) -> Result<Option<(File, Metadata)>
     // Without `NONBLOCK`, opening a FIFO waits for a writer.
     let flags = OFlags::RDONLY | OFlags::NONBLOCK | OFlags::NOCTTY | OFlags::CLOEXEC;
     let file = match open_beneath(directory, Path::new(path), flags) {
-        Ok(file) => File::from(file),
+        Ok(file) => File::from(outside_reserve(file)?),
         Err(Errno::NOENT | Errno::NOTDIR | Errno::XDEV | Errno::LOOP | Errno::NAMETOOLONG | Errno::NXIO) => {
             return Ok(None);
         }
