@@ -2,6 +2,7 @@
 #![allow(missing_docs, clippy::unwrap_used)]
 
 mod calls;
+mod damage;
 mod departure;
 mod expected;
 mod kin;

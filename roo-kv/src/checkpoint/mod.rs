@@ -19,6 +19,7 @@
 //! | `m` | | [`Meta`] of the newest step |
 
 mod checksum;
+pub(crate) mod deadline;
 pub(crate) mod engine;
 mod page;
 
@@ -61,6 +62,9 @@ const RECOVERY_MAX: Duration = Duration::from_secs(30);
 
 /// Before the next attempt after a fault.
 const FAULT_PAUSE: Duration = Duration::from_secs(30);
+
+/// How long a stop waits for the last save.
+const FINISH_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// What an engine holds: the state of some moment, or `None` if it holds no whole one.
 ///
@@ -139,6 +143,10 @@ impl Persister {
         self.wait_for_recovery();
         while self.wait() {
             if let Err(error) = self.save().and_then(|()| self.release_cache_if_idle()) {
+                if error.kind() == io::ErrorKind::TimedOut {
+                    // The abandoned call may still write, and each further attempt could leave another thread behind.
+                    return tracing::warn!(%error, "giving up the checkpoint until the next start, which replays the log");
+                }
                 tracing::warn!(%error, "cannot update the checkpoint; it will be rewritten");
                 let unsaved = self.view.unsaved();
                 let waiting = self.view.changed().0.wait_timeout_while(unsaved, FAULT_PAUSE, |u| !u.closing);
@@ -290,15 +298,15 @@ impl Persisting {
     /// Saves what is left and closes the engine, so that it can be opened again. Blocking.
     ///
     /// # Errors
-    /// If the thread has failed; the log then brings the copy up to date.
+    /// If the thread has failed or does not end in time; the log then brings the copy up to date.
     pub(crate) fn finish(&self) -> io::Result<()> {
         self.view.unsaved().closing = true;
         self.view.changed().0.notify_one();
         let thread = self.thread.lock().unwrap_or_else(PoisonError::into_inner).take();
-        match thread.map(JoinHandle::join) {
-            Some(Err(_)) => Err(io::Error::other("the checkpoint thread panicked")),
-            Some(Ok(())) | None => Ok(()),
-        }
+        let Some(thread) = thread else { return Ok(()) };
+        deadline::within(FINISH_TIMEOUT, || {
+            thread.join().map_err(|_| io::Error::other("the checkpoint thread panicked"))
+        })
     }
 }
 

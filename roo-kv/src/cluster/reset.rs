@@ -13,7 +13,7 @@ use crate::raft::{LogEntry, LogStore};
 use crate::types::command::{Command, Requests};
 use crate::types::txn::{Op, Scan};
 use crate::view::View;
-use crate::wal::newest_path;
+use crate::wal::side_files;
 
 /// The log on its way out: without it, what remains does not count.
 const FORGOTTEN: &str = "wal.forgotten";
@@ -54,7 +54,9 @@ fn adds_nothing(entry: &LogEntry, identity: &Identity, is_negligible: fn(&str) -
 /// Forgets log and state; the node is free when it returns. May be repeated. Blocking.
 pub(crate) fn forget(dir: &Path, identity: &Arc<Identity>) -> io::Result<()> {
     // First: a log that is not there must not be missed.
-    absent(fs::remove_file(newest_path(&dir.join("wal"))))?;
+    for file in side_files(&dir.join("wal")) {
+        absent(fs::remove_file(file))?;
+    }
     File::open(dir)?.sync_all()?;
     absent(fs::rename(dir.join("wal"), dir.join(FORGOTTEN)))?;
     File::open(dir)?.sync_all()?;

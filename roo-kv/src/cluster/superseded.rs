@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 
 use crate::peer::identity::Identity;
 use crate::types::id::ClusterId;
-use crate::wal::newest_path;
+use crate::wal::side_files;
 
 /// Moves log, snapshots and state away, unless that was done before. May be repeated after a crash. Blocking.
 pub(crate) fn set_aside(dir: &Path, identity: &Identity) -> io::Result<()> {
@@ -17,8 +17,9 @@ pub(crate) fn set_aside(dir: &Path, identity: &Identity) -> io::Result<()> {
     let aside = path(dir, cluster);
     fs::create_dir_all(&aside)?;
     identity.write_former_self(&aside, cluster)?;
-    let parts = |dir: &Path| [newest_path(&dir.join("wal")), dir.join("wal"), dir.join("snapshots"), dir.join("db")];
-    for (from, to) in parts(dir).into_iter().zip(parts(&aside)) {
+    let parts =
+        |dir: &Path| side_files(&dir.join("wal")).into_iter().chain(["wal", "snapshots", "db"].map(|it| dir.join(it)));
+    for (from, to) in parts(dir).zip(parts(&aside)) {
         match fs::rename(from, to) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
             _ => {}

@@ -6,9 +6,35 @@ use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::thread;
-use std::time::Instant;
+use std::time::{Duration, Instant};
+
+use rustix::io::Errno;
 
 use super::{Disk, File};
+
+/// How long an open waits for a free file descriptor. Its failure would stop the store.
+const DESCRIPTOR_WAIT: Duration = Duration::from_secs(60);
+const DESCRIPTOR_RETRY: Duration = Duration::from_millis(10);
+
+/// Retries `open` while the process or the system has no free file descriptor.
+fn with_descriptor<T>(path: &Path, open: impl Fn() -> io::Result<T>) -> io::Result<T> {
+    let mut since = None;
+    loop {
+        match open() {
+            Err(error) if matches!(Errno::from_io_error(&error), Some(Errno::MFILE | Errno::NFILE)) => {
+                let since = since.get_or_insert_with(|| {
+                    tracing::warn!(path = %path.display(), %error, "the store is waiting for a free file descriptor");
+                    Instant::now()
+                });
+                if since.elapsed() >= DESCRIPTOR_WAIT {
+                    return Err(error);
+                }
+                thread::sleep(DESCRIPTOR_RETRY);
+            }
+            result => return result,
+        }
+    }
+}
 
 /// The file systems of the machine.
 #[derive(Clone, Copy, Debug)]
@@ -20,18 +46,21 @@ impl Disk for RealDisk {
     }
 
     fn list(&self, dir: &Path) -> io::Result<Vec<PathBuf>> {
-        let mut paths = fs::read_dir(dir)?.map(|item| Ok(item?.path())).collect::<io::Result<Vec<_>>>()?;
+        let mut paths =
+            with_descriptor(dir, || fs::read_dir(dir))?.map(|item| Ok(item?.path())).collect::<io::Result<Vec<_>>>()?;
         paths.sort();
         Ok(paths)
     }
 
     fn create(&self, path: &Path) -> io::Result<Arc<dyn File>> {
-        let file = fs::File::options().read(true).write(true).create(true).truncate(true).mode(0o600).open(path)?;
+        let file = with_descriptor(path, || {
+            fs::File::options().read(true).write(true).create(true).truncate(true).mode(0o600).open(path)
+        })?;
         Ok(RealFile::shared(file))
     }
 
     fn open(&self, path: &Path) -> io::Result<Arc<dyn File>> {
-        Ok(RealFile::shared(fs::File::options().read(true).write(true).open(path)?))
+        Ok(RealFile::shared(with_descriptor(path, || fs::File::options().read(true).write(true).open(path))?))
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
@@ -44,7 +73,7 @@ impl Disk for RealDisk {
 
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
         let dir = if dir.as_os_str().is_empty() { Path::new(".") } else { dir };
-        fs::File::open(dir)?.sync_all()
+        with_descriptor(dir, || fs::File::open(dir))?.sync_all()
     }
 
     fn free_bytes(&self, dir: &Path) -> io::Result<u64> {

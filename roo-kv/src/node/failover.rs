@@ -13,7 +13,7 @@ use std::time::Duration;
 use openraft::async_runtime::WatchReceiver;
 
 use crate::node::{Lifecycle, RaftHandle};
-use crate::raft::ELECTION_MS;
+use crate::raft::{ELECTION_MS, LogStore};
 use crate::types::id::NodeId;
 
 /// Between the campaigns of two voters: enough for the first to win and to be heard of.
@@ -56,12 +56,13 @@ impl Callers {
 pub(crate) struct Failover {
     raft: RaftHandle,
     lifecycle: Arc<Lifecycle>,
+    log: LogStore,
     callers: Callers,
 }
 
 impl Failover {
-    pub(crate) fn new(raft: RaftHandle, lifecycle: Arc<Lifecycle>) -> Self {
-        Self { raft, lifecycle, callers: Callers::default() }
+    pub(crate) fn new(raft: RaftHandle, lifecycle: Arc<Lifecycle>, log: LogStore) -> Self {
+        Self { raft, lifecycle, log, callers: Callers::default() }
     }
 
     /// A peer has connected itself with this node.
@@ -71,7 +72,7 @@ impl Failover {
 
     /// A connection from a peer has ended. Each call belongs to one of [`reached_by`](Self::reached_by).
     pub(crate) fn left_by(self: &Arc<Self>, peer: NodeId) {
-        if !self.callers.left(peer) {
+        if !self.callers.left(peer) || self.log.is_damaged() {
             return;
         }
         let Some((term, turn)) = self.succession(peer) else { return };

@@ -5,6 +5,7 @@ pub(crate) mod backup;
 mod batch;
 pub(crate) mod disk_usage;
 pub(crate) mod failover;
+pub(crate) mod freshness;
 pub(crate) mod hello;
 pub(crate) mod join_policy;
 pub(crate) mod lease_clock;
@@ -26,6 +27,7 @@ use std::time::Duration;
 use advertise::OwnAddress;
 use backup::Backups;
 use failover::Failover;
+use freshness::Freshness;
 use hello::Handshake;
 use lessor::Lessor;
 use propose::Proposer;
@@ -79,6 +81,7 @@ pub(crate) struct Node {
     // Consensus.
     pub(crate) raft: RaftHandle,
     pub(crate) failover: Arc<Failover>,
+    pub(crate) freshness: Arc<Freshness>,
     pub(crate) quorum: Arc<Quorum>,
     pub(crate) member_state: Arc<MemberState>,
     pub(crate) lifecycle: Arc<Lifecycle>,

@@ -92,7 +92,7 @@ impl Status {
         if reachable >= needed {
             return Some(format!(
                 "no leader is elected, although {reachable} of {voters} voters responded in the last seconds. If this \
-                 lasts, check their logs, their disks and the network between them"
+                 lasts, check their logs, their disks and the network between them. A voter with a damaged log does not vote"
             ));
         }
         let missing: Vec<String> = down.iter().map(|member| format!("{} at {}", member.id, member.address)).collect();

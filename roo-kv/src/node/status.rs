@@ -9,6 +9,7 @@ use openraft::async_runtime::WatchReceiver;
 use tokio::time::Instant;
 
 use super::advertise::OwnAddress;
+use super::freshness::Freshness;
 use super::level::ReadinessGate;
 use super::member_state::FIRST_WAIT;
 use super::quorum::Quorum;
@@ -27,12 +28,18 @@ const STATUS_PAUSE: Duration = Duration::from_millis(500);
 /// Between two descriptions at least: under load something changes with every entry of the log.
 const STATUS_PAUSE_MIN: Duration = Duration::from_millis(20);
 
+/// What a member waits for while it is not current.
+const CATCH_UP: &str = "this node to catch up with the leader";
+const REFILL: &str = "a leader to refill this node's damaged log; if the other members cannot elect one, run `roo rescue` \
+                      on the node with the most data";
+
 /// The only writer of the published [`Status`].
 pub(crate) struct StatusReporter {
     raft: RaftHandle,
     lifecycle: Arc<Lifecycle>,
     member_state: Arc<MemberState>,
     quorum: Arc<Quorum>,
+    freshness: Arc<Freshness>,
     identity: Arc<Identity>,
     own_address: Arc<OwnAddress>,
     book: Arc<AddressBook>,
@@ -49,6 +56,7 @@ impl StatusReporter {
             lifecycle: Arc::clone(&node.lifecycle),
             member_state: Arc::clone(&node.member_state),
             quorum: Arc::clone(&node.quorum),
+            freshness: Arc::clone(&node.freshness),
             identity: Arc::clone(&node.identity),
             own_address: Arc::clone(&node.own_address),
             book: Arc::clone(&node.book),
@@ -63,6 +71,7 @@ impl StatusReporter {
     pub(crate) async fn run(mut self) {
         let mut metrics = self.raft.metrics();
         let mut progress = self.view.progress();
+        let mut is_current = self.freshness.is_current.subscribe();
         loop {
             let described = Instant::now();
             // Outside of the watch's lock, which everybody who asks for the status takes; nobody else writes it.
@@ -71,6 +80,8 @@ impl StatusReporter {
             // Among others a node has more to do while its disk is at work, or hangs: it sends entries, or passes writes on.
             self.log.let_block(now.members.len() == 1);
             self.quorum.observe(&now);
+            self.note_peers(&now);
+            self.require_current(&mut now);
             self.gate.apply(&mut now);
             if before != now {
                 self.lifecycle.status.send_replace(now);
@@ -82,9 +93,28 @@ impl StatusReporter {
                 changed = WatchReceiver::changed(&mut metrics) => if changed.is_err() { tokio::time::sleep(STATUS_PAUSE).await },
                 // It never ends before this task does.
                 _ = progress.changed() => {}
+                _ = is_current.changed() => {}
                 () = tokio::time::sleep(STATUS_PAUSE) => {}
             }
             tokio::time::sleep_until(described + STATUS_PAUSE_MIN).await;
+        }
+    }
+
+    /// Records whether another node could refill this one. A damaged log may hold an outdated membership.
+    fn note_peers(&self, status: &Status) {
+        if !status.members.is_empty() && !self.log.is_damaged() {
+            let has_peers = status.members.iter().any(|member| member.id != status.node_id);
+            self.log.watermark().update(|watermark| watermark.has_peers = Some(has_peers));
+        }
+    }
+
+    /// Takes readiness out of `status` while the node is not current.
+    fn require_current(&self, status: &mut Status) {
+        if status.leader.is_none() {
+            self.freshness.set_stale();
+        }
+        if status.is_ready() && !*self.freshness.is_current.borrow() {
+            status.phase = Phase::Forming { waiting_for: CATCH_UP.to_owned() };
         }
     }
 
@@ -164,6 +194,7 @@ impl StatusReporter {
     fn phase(&self, standing: &Standing, leader: Option<NodeId>, has_members: bool) -> Phase {
         let belongs = has_members && !self.member_state.excluded.load(Ordering::Relaxed);
         match (standing, leader) {
+            _ if self.log.is_damaged() => Phase::Forming { waiting_for: REFILL.to_owned() },
             (Standing::Member { .. }, Some(_)) if belongs => Phase::Ready,
             (Standing::Member { .. }, None) if belongs => Phase::NoLeader,
             _ => {

@@ -12,9 +12,10 @@ use openraft::{LogState, OptionalSend};
 
 use super::{LogEntry, LogId, Types, Vote};
 use crate::disk::Disk;
+use crate::runtime::blocking;
 use crate::types::error::StartError;
 use crate::types::log::{EntryForm, LogIdForm, VoteForm};
-use crate::wal::{Driver, Record, Wal};
+use crate::wal::{Driver, Record, Wal, WatermarkFile, salvage};
 
 /// At most about this many bytes of entries are read at once for replication: they are one message, whose answer is due in
 /// time over a narrow link too.
@@ -32,6 +33,7 @@ pub(crate) struct LogStore {
     dir: Arc<Path>,
     /// There was little room when it was last looked at.
     is_short: Arc<AtomicBool>,
+    is_damaged: Arc<AtomicBool>,
 }
 
 /// How much may be written.
@@ -49,9 +51,31 @@ impl LogStore {
     /// Opens or creates the log in a directory. Blocking. See [`Wal::open`].
     pub(crate) fn open(disk: Arc<dyn Disk>, dir: &Path, driver: Driver) -> Result<Self, StartError> {
         let wal = Wal::open(Arc::clone(&disk), dir, driver)?;
-        let log = Self { wal, disk, dir: dir.into(), is_short: Arc::default() };
+        let is_damaged =
+            salvage::has_marker(&*disk, dir).map_err(|source| StartError::Io { path: dir.to_owned(), source })?;
+        let log =
+            Self { wal, disk, dir: dir.into(), is_short: Arc::default(), is_damaged: Arc::new(is_damaged.into()) };
         log.look_for_room();
         Ok(log)
+    }
+
+    /// Whether the log has lost entries that this node had acknowledged. The node must not take part in elections then.
+    pub(crate) fn is_damaged(&self) -> bool {
+        self.is_damaged.load(Ordering::Acquire)
+    }
+
+    /// Records that a leader has sent everything that was lost.
+    pub(crate) async fn set_refilled(&self) -> io::Result<()> {
+        self.wal.flush().await?;
+        let (disk, dir) = (Arc::clone(&self.disk), Arc::clone(&self.dir));
+        blocking(move || salvage::remove_damaged(&*disk, &dir).and_then(|()| salvage::clear_marker(&*disk, &dir)))
+            .await?;
+        self.is_damaged.store(false, Ordering::Release);
+        Ok(())
+    }
+
+    pub(crate) fn watermark(&self) -> &WatermarkFile {
+        self.wal.watermark()
     }
 
     /// The last purged and the last present entry.
@@ -157,7 +181,7 @@ impl RaftLogStorage<Types> for LogStore {
         self.wal.change(Record::Vote(VoteForm::from(vote))).await
     }
 
-    // A hint that saves work after a restart: it may ride along with the next write.
+    // Called before the entries are applied, so a restart applies at least what this run has served.
     async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
         if let Some(committed) = committed {
             self.wal.set_committed(LogIdForm::from(&committed));

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use super::damage::Damage;
 use super::host::{Crash, DISK_MS};
 use super::sabotage::Sabotage;
 use super::world::World;
@@ -43,6 +44,8 @@ const HAPPENINGS: &[(&str, Happening)] = &[
     ("full disk", Faults::full_disk),
     ("disk error", Faults::disk_error),
     ("lost disk", Faults::lost_disk),
+    ("lost tail", |faults, world, host, _| faults.damage(world, host, &Damage::TAILS)),
+    ("deleted file", |faults, world, host, _| faults.damage(world, host, &Damage::FILES)),
     ("orderly stop", Faults::stop),
     ("reset connection", |_, world, _, _| world.network.reset_one()),
     ("hand-over", Faults::hand_over),
@@ -157,6 +160,16 @@ impl Faults {
         }
         self.lost_a_disk = self.crash(world, host, Crash::LostDisk);
         self.lost_a_disk
+    }
+
+    /// The host comes back with damaged files, under the same conditions as with a lost disk.
+    fn damage(&mut self, world: &mut World, host: usize, kinds: &[Damage]) -> bool {
+        if self.lost_a_disk || !world.is_whole() || !world.survives_without(host) {
+            return false;
+        }
+        self.lost_a_disk = self.crash(world, host, Crash::Kill);
+        world.hosts[host].damage(kinds[fastrand::usize(..kinds.len())]);
+        true
     }
 
     fn stop(&mut self, world: &mut World, host: usize, _: usize) -> bool {

@@ -11,6 +11,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::client::Client;
+use super::damage::Damage;
 use super::network::{Dialer, Network, Port};
 use super::sabotage::Sabotage;
 use crate::checkpoint::engine::{Engine, Memory};
@@ -22,9 +23,10 @@ use crate::node::advertise::OwnAddress;
 use crate::node::join_policy::Clearance;
 use crate::peer::address_book::AddressBook;
 use crate::peer::identity::Identity;
-use crate::raft::{LogId, LogStore};
+use crate::raft::LogId;
 use crate::runtime::set_disk_time;
 use crate::snapshot::{LogMeter, Shelf};
+use crate::store::damage::LogCheck;
 use crate::store::data_dir::Opened;
 use crate::store::rpc_handler::Answering;
 use crate::store::start::{Around, assemble, raft_config};
@@ -70,6 +72,7 @@ pub(super) struct Host {
     pub(super) disk_fails: bool,
     /// It takes snapshots and purges its log every few seconds.
     pub(super) trims_often: bool,
+    was_damaged: bool,
     /// What a sabotaged disk comes back as.
     image: Option<SimulatedDisk>,
 }
@@ -92,6 +95,7 @@ impl Host {
             frozen: false,
             disk_fails: false,
             trims_often: true,
+            was_damaged: false,
             image: None,
         }
     }
@@ -186,12 +190,22 @@ impl Host {
         disk.create_dir(&dir).expect("a directory needs no room");
         disk.sync_dir(&PathBuf::from("/")).expect("a disk without faults syncs");
         let identity = Identity::load_or_create(Arc::clone(&disk), &dir).expect("the identity survives everything");
-        let log =
-            LogStore::open(Arc::clone(&disk), &dir.join("wal"), Driver::Task).expect("the log survives everything");
         let shelf = Shelf::open(Arc::clone(&disk), &dir.join("snapshots")).expect("snapshots survive everything");
-        let (shelf, book) = (Arc::new(shelf), AddressBook::load(disk, &dir));
-        let (purged, last) = log.bounds();
+        let (shelf, book) = (Arc::new(shelf), AddressBook::load(Arc::clone(&disk), &dir));
         let copied = checkpoint::load(&self.copy).expect("the copy can be read");
+        let checkpoint = copied.as_ref().map(|(records, meta, _)| (records, meta));
+        let check = LogCheck {
+            disk: &disk,
+            dir: &dir,
+            driver: Driver::Task,
+            identity: &identity,
+            book: &book,
+            shelf: &shelf,
+            checkpoint,
+        };
+        let log = check.open().expect("the log survives everything");
+        assert!(self.was_damaged || !log.is_damaged(), "host {}: a crash was taken for damage", self.number);
+        let (purged, last) = log.bounds();
         let fits = |applied: Option<LogIdForm>| applied >= purged && applied <= last;
         let (records, meta, tally) = copied.filter(|(_, meta, _)| fits(meta.applied)).unwrap_or_else(|| {
             self.copy.clone().clear().expect("a map can be emptied");
@@ -250,6 +264,20 @@ impl Host {
             self.copy = Memory::default();
         }
         self.disk_fails = false;
+    }
+
+    /// Damages the files of a host that is down.
+    pub(super) fn damage(&mut self, damage: Damage) {
+        damage.apply(&self.disk);
+        self.disk = self.disk.settled();
+        self.was_damaged = true;
+        if fastrand::bool() {
+            self.lose_checkpoint();
+        }
+    }
+
+    pub(super) fn lose_checkpoint(&mut self) {
+        self.copy = Memory::default();
     }
 
     /// Runs a task in the program.

@@ -11,6 +11,7 @@
 
 mod client;
 mod connection;
+mod damage;
 mod faults;
 mod history;
 mod host;

@@ -8,6 +8,7 @@ use futures_util::{FutureExt, StreamExt, stream};
 use openraft::async_runtime::WatchReceiver;
 use openraft::storage::RaftLogReader;
 
+use super::damage::Damage;
 use super::host::{Crash, Host};
 use super::invariants::Observer;
 use super::world::{Setup, World};
@@ -219,4 +220,91 @@ fn a_voter_whose_disk_is_full_gives_its_vote_to_a_learner() {
 #[test]
 fn a_voter_whose_disk_hangs_gives_its_vote_to_a_learner() {
     loses_its_vote_and_stays(|host| host.disk_ms = 1000 * PATIENCE_MS);
+}
+
+#[test]
+fn a_voter_with_a_damaged_log_elects_nobody_until_it_is_refilled() {
+    for damage in Damage::TAILS.into_iter().chain([Damage::DeletedSegment, Damage::DeletedLog]) {
+        play_with(Duration::ZERO, move |scene, leader, follower| {
+            let behind = (0..4).find(|host| *host != follower && scene.status(*host).role == Role::Follower).unwrap();
+            scene.world.crash(behind, Crash::Kill);
+            scene.pass(1000);
+            let (applied, term) = (scene.status(follower).applied, scene.status(follower).term);
+            scene.world.crash(leader, Crash::Kill);
+            scene.world.crash(follower, Crash::Kill);
+            scene.world.hosts[follower].damage(damage);
+            scene.world.start(behind);
+            // The second start finds a valid log.
+            for _ in 0..2 {
+                scene.world.crash(follower, Crash::Power);
+                scene.world.start(follower);
+                scene.pass(4000);
+                assert_eq!((scene.status(behind).leader, scene.status(follower).term), (None, term), "{damage:?}");
+                assert!(scene.ask(follower, |node| node.freshness.serving_revision.borrow().is_none()));
+            }
+            assert!(scene.ask(behind, |node| node.freshness.serving_revision.borrow().is_some()));
+            scene.world.start(leader);
+            scene.until("all are ready", |scene| scene.world.is_whole());
+            assert!(scene.status(follower).applied > applied);
+            scene.world.crash(leader, Crash::Kill);
+            scene.until("it votes again", |scene| {
+                [follower, behind].iter().any(|it| scene.status(*it).role == Role::Leader)
+            });
+        });
+    }
+}
+
+#[test]
+fn a_damaged_member_of_any_role_is_refilled_without_a_write() {
+    play(|scene, _, _| {
+        scene.world.pause_clients(true);
+        for damage in Damage::TAILS.into_iter().chain(Damage::FILES) {
+            for role in [Role::Follower, Role::Learner, Role::Leader] {
+                let host = scene.host_with(role);
+                let applied = scene.status(host).applied;
+                scene.world.crash(host, Crash::Kill);
+                scene.world.hosts[host].damage(damage);
+                scene.world.start(host);
+                scene.until("all are ready", |scene| scene.world.is_whole());
+                assert!(scene.status(host).applied >= applied, "{role:?}, {damage:?}");
+                scene.world.hosts[host].trim();
+                scene.pass(300);
+            }
+        }
+    });
+}
+
+#[test]
+fn a_restart_without_a_quorum_serves_the_last_applied_state() {
+    for crash in [Crash::Kill, Crash::Power] {
+        play(move |scene, _, follower| {
+            scene.world.pause_clients(true);
+            scene.pass(if crash == Crash::Kill { 100 } else { 10_000 });
+            let revision = scene.status(follower).revision;
+            (0..4).for_each(|host| scene.world.crash(host, crash));
+            scene.world.hosts[follower].lose_checkpoint();
+            scene.world.start(follower);
+            scene.pass(4000);
+            assert!(scene.ask(follower, |node| *node.freshness.serving_revision.borrow()) >= Some(revision));
+        });
+    }
+}
+
+#[test]
+fn a_node_that_lags_is_ready_only_once_it_has_caught_up() {
+    play_with(Duration::ZERO, |scene, leader, follower| {
+        for other in 0..4 {
+            scene.world.network.cut(other, follower);
+        }
+        scene.until("it is not ready", |scene| !scene.status(follower).is_ready());
+        let committed = scene.status(leader).applied;
+        scene.world.network.heal();
+        scene.world.network.slow_down(leader, follower, 40);
+        for _ in 0..5000 {
+            scene.pass(1);
+            let status = scene.status(follower);
+            assert!(!status.is_ready() || status.applied >= committed, "{status:?}");
+        }
+        scene.until("all are ready", |scene| scene.world.is_whole());
+    });
 }

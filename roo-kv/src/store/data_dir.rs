@@ -6,7 +6,10 @@ use std::os::unix::fs::DirBuilderExt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
+use super::damage::LogCheck;
+use crate::checkpoint::deadline::within;
 use crate::checkpoint::engine::{Engine, Sled};
 use crate::checkpoint::{self, Persister, Persisting, Tally};
 use crate::cluster::{reset, superseded};
@@ -17,12 +20,17 @@ use crate::raft::LogStore;
 use crate::snapshot::{LogMeter, Shelf};
 use crate::state::{Meta, Tree};
 use crate::types::error::StartError;
-use crate::types::log::LogIdForm;
 use crate::view::View;
 use crate::wal::Driver;
 
 const LOCK_FILE: &str = "lock";
-const WAL: &str = "wal";
+pub(super) const WAL: &str = "wal";
+pub(super) const SNAPSHOTS: &str = "snapshots";
+
+/// A checkpoint that takes longer to load is rebuilt.
+const LOAD_TIMEOUT: Duration = Duration::from_secs(30);
+
+type Checkpoint = (Sled, (Tree, Meta, Tally));
 
 /// What a node has on its disk.
 pub(crate) struct Opened {
@@ -53,9 +61,20 @@ impl Opened {
         let lock = lock(dir)?;
         let identity = Identity::load_or_create(Arc::clone(&disk), dir)?;
         superseded::set_aside(dir, &identity).map_err(|e| io_fault(dir, e))?;
-        let (log, shelf) = open_log(&disk, dir)?;
-        let (engine, (records, meta, tally)) = open_engine(&dir.join("db"), &log)?;
-        check_recoverable(dir, &log, &shelf, &meta)?;
+        let (shelf, book) = (open_shelf(&disk, dir)?, AddressBook::load(Arc::clone(&disk), dir));
+        let loaded = load_checkpoint(&dir.join("db"));
+        let checkpoint = loaded.as_ref().ok().map(|(_, (records, meta, _))| (records, meta));
+        let check = LogCheck {
+            disk: &disk,
+            dir,
+            driver: Driver::Thread,
+            identity: &identity,
+            book: &book,
+            shelf: &shelf,
+            checkpoint,
+        };
+        let log = check.open()?;
+        let (engine, (records, meta, tally)) = keep_or_discard(loaded, &dir.join("db"), &log)?;
         let wal = dir.join(WAL);
         let log_bytes = bytes_in(&*disk, &wal).map_err(|e| io_fault(&wal, e))?;
         let meter = LogMeter::new(meta.applied.map_or(0, |id| id.index), log_bytes);
@@ -63,7 +82,6 @@ impl Opened {
         let last = log.bounds().1.map(|id| id.index);
         let persister = Persister::new(Arc::clone(&view), Box::new(engine), tally).after(last);
         let persisting = persister.start().map_err(|e| io_fault(dir, e))?;
-        let book = AddressBook::load(disk, dir);
         Ok(Self { lock: Some(lock), identity, book, log, shelf, view, persisting, meter })
     }
 
@@ -89,11 +107,9 @@ impl Opened {
     }
 }
 
-fn open_log(disk: &Arc<dyn Disk>, dir: &Path) -> Result<(LogStore, Arc<Shelf>), StartError> {
-    let log = LogStore::open(Arc::clone(disk), &dir.join(WAL), Driver::Thread)?;
-    let snapshots = dir.join("snapshots");
-    let shelf = Shelf::open(Arc::clone(disk), &snapshots).map_err(|e| fault(&snapshots, e))?;
-    Ok((log, Arc::new(shelf)))
+fn open_shelf(disk: &Arc<dyn Disk>, dir: &Path) -> Result<Arc<Shelf>, StartError> {
+    let snapshots = dir.join(SNAPSHOTS);
+    Shelf::open(Arc::clone(disk), &snapshots).map(Arc::new).map_err(|e| fault(&snapshots, e))
 }
 
 /// The bytes of all files in a directory.
@@ -114,20 +130,27 @@ fn create_private(dir: &Path) -> io::Result<()> {
     }
 }
 
-/// Reads the copy of the state on disk; one that is broken, behind the log's beginning or ahead of its end is thrown
-/// away, and openraft fills the state from snapshot and log, as it does where there is none.
-fn open_engine(dir: &Path, log: &LogStore) -> Result<(Sled, (Tree, Meta, Tally)), StartError> {
-    let (purged, last) = log.bounds();
-    let usable = Sled::open(dir).and_then(|mut engine| {
-        let fits = |applied: Option<_>| applied.is_none() || (purged..=last).contains(&applied);
+fn load_checkpoint(dir: &Path) -> io::Result<Checkpoint> {
+    let dir = dir.to_owned();
+    within(LOAD_TIMEOUT, move || {
+        let mut engine = Sled::open(&dir)?;
         match load_copy(&mut engine) {
-            Ok(found) if fits(found.1.applied) => Ok((engine, found)),
-            found => {
+            Ok(found) => Ok((engine, found)),
+            Err(error) => {
                 // It waits for a thread of its own when it is dropped, which may have met the same damage.
                 std::mem::forget(engine);
-                Err(found.err().unwrap_or_else(|| io::Error::other("the checkpoint does not match the log")))
+                Err(error)
             }
         }
+    })
+}
+
+/// Discards a checkpoint that is broken or outside of the log. openraft then fills the state from snapshot and log.
+fn keep_or_discard(loaded: io::Result<Checkpoint>, dir: &Path, log: &LogStore) -> Result<Checkpoint, StartError> {
+    let (purged, last) = log.bounds();
+    let usable = loaded.and_then(|(engine, found)| {
+        let fits = found.1.applied.is_none() || (purged..=last).contains(&found.1.applied);
+        if fits { Ok((engine, found)) } else { Err(io::Error::other("the checkpoint does not match the log")) }
     });
     match usable {
         Ok(usable) => Ok(usable),
@@ -150,17 +173,6 @@ fn load_copy(engine: &mut dyn Engine) -> io::Result<(Tree, Meta, Tally)> {
     loaded.unwrap_or_else(|_| Err(io::Error::other("the database is damaged")))
 }
 
-fn check_recoverable(dir: &Path, log: &LogStore, shelf: &Shelf, meta: &Meta) -> Result<(), StartError> {
-    let purged: Option<LogIdForm> = log.bounds().0;
-    let snapshot = shelf.newest().and_then(|(header, _)| header.meta.applied);
-    match purged {
-        Some(purged) if meta.applied.max(snapshot) < Some(purged) => {
-            Err(StartError::Unrecoverable { path: dir.to_owned(), log_starts: purged.index })
-        }
-        _ => Ok(()),
-    }
-}
-
 fn lock(dir: &Path) -> Result<File, StartError> {
     let path = dir.join(LOCK_FILE);
     let file = File::options().create(true).truncate(false).write(true).open(&path).map_err(|e| io_fault(&path, e))?;
@@ -176,7 +188,9 @@ pub(crate) async fn check(dir: &Path) -> Result<(), StartError> {
     let dir = dir.to_owned();
     blocking(move || {
         let _lock = lock(&dir)?;
-        open_log(&(Arc::new(RealDisk) as Arc<dyn Disk>), &dir).map(drop)
+        let disk: Arc<dyn Disk> = Arc::new(RealDisk);
+        LogStore::open(Arc::clone(&disk), &dir.join(WAL), Driver::Thread)?;
+        open_shelf(&disk, &dir).map(drop)
     })
     .await
 }
@@ -257,13 +271,13 @@ mod tests {
             persister.save().unwrap();
             drop(persister);
 
-            let (mut engine, (records, ..)) = open_engine(&db, &log).unwrap();
+            let (mut engine, (records, ..)) = keep_or_discard(load_checkpoint(&db), &db, &log).unwrap();
             assert_eq!(records.get(b"k"), Some(&b"v"[..]));
             let lost = keys(&engine).into_iter().find(|key| key[0] == part).unwrap();
             engine.write(&vec![(&lost[..], None)]).unwrap();
             drop(engine);
 
-            let (engine, (records, ..)) = open_engine(&db, &log).unwrap();
+            let (engine, (records, ..)) = keep_or_discard(load_checkpoint(&db), &db, &log).unwrap();
             assert_eq!(records.get(b"k"), None);
             assert!(keys(&engine).is_empty(), "what is left would be taken for a part of the next copy");
         }

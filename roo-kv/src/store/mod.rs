@@ -2,10 +2,12 @@
 
 mod calls;
 pub(crate) mod config;
+pub(crate) mod damage;
 pub(crate) mod data_dir;
 mod leases;
 mod level;
 pub(crate) mod rpc_handler;
+mod serving;
 pub(crate) mod start;
 
 use std::fmt;

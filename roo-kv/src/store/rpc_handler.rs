@@ -57,9 +57,14 @@ impl Answering {
         }
         let raft = &self.node.raft;
         match envelope.ask {
+            // Rescues and membership changes count the nodes that answer `LastLog` as able to vote.
+            Ask::Vote(_) | Ask::PreVote(_) | Ask::Transfer { .. } | Ask::LastLog if self.node.log.is_damaged() => {
+                Err(unable("its log is damaged, and no leader has refilled it yet"))
+            }
             Ask::Vote(ask) => vote_answer(raft.vote(vote_request(ask)).await.map_err(unable)?),
             Ask::PreVote(ask) => vote_answer(raft.pre_vote(vote_request(ask)).await.map_err(unable)?),
             Ask::Append(form) => {
+                self.node.freshness.observe(&form);
                 let response = self.ingest.append(append_request(form).map_err(unable)?).await.map_err(unable)?;
                 Ok(Answer::Append(append_answer(response)))
             }
@@ -243,10 +248,10 @@ impl Handler for Answering {
         appends: Messages<AppendForm>,
     ) -> Result<Messages<StreamAnswer>, Refusal> {
         self.admit_leader(peer, cluster).await?;
-        let log = self.node.log.clone();
+        let (log, freshness) = (self.node.log.clone(), Arc::clone(&self.node.freshness));
         // A fault ends the stream; what was stored before it stays answered.
         let requests = appends
-            .map(move |form| match form? {
+            .map(move |form| match form.inspect(|form| freshness.observe(form))? {
                 // The leader sends again and again what is not answered, and all of it would wait in memory.
                 form if !form.entries.is_empty() && log.room() == Room::None => Err(io::ErrorKind::StorageFull.into()),
                 form => append_request(form),

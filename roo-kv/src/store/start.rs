@@ -22,6 +22,7 @@ use crate::disk::RealDisk;
 use crate::node::advertise::OwnAddress;
 use crate::node::backup::Backups;
 use crate::node::failover::Failover;
+use crate::node::freshness::Freshness;
 use crate::node::hello::{Encounters, Handshake};
 use crate::node::join_policy::Clearance;
 use crate::node::lease_clock::LeaseClock;
@@ -37,7 +38,9 @@ use crate::raft::{ELECTION_MS, Machine, Raft};
 use crate::runtime::coalesce::Rounds;
 use crate::runtime::random;
 use crate::secret::keyring::Keyring;
-use crate::tasks::{disk_full, feature_level, history_compaction, leader, log_compaction, snapshot_repair};
+use crate::tasks::{
+    catch_up, disk_full, feature_level, history_compaction, leader, log_compaction, snapshot_repair, watermark,
+};
 use crate::types::error::StartError;
 use crate::types::id::NodeId;
 use crate::types::membership::{Peers, VotersMax};
@@ -133,11 +136,13 @@ pub(crate) struct Around {
 pub(crate) async fn assemble(mut opened: Opened, around: Around) -> Result<(Arc<Node>, Arc<Cluster>), StartError> {
     let Around { dialer, own_address, peers, start_delay, clearance, raft: config, tracker, stop, .. } = around;
     let node_id = opened.identity.node;
+    let config = openraft::Config { enable_elect: !opened.log.is_damaged(), ..config };
     let config = config.validate().map_err(|e| StartError::Raft { reason: e.to_string() })?;
     let levels = Levels::new(Arc::clone(&opened.identity), Arc::clone(&opened.view), around.level);
     let links = Links::new(dialer, Arc::clone(&opened.identity), Arc::clone(&opened.book), Arc::clone(&levels));
     let finished = rescue::finish(&opened.identity, &mut opened.log, own_address.current()).await;
     finished.map_err(|source| io_fault(&around.data_dir, source))?;
+    let freshness = Arc::new(Freshness::new(opened.log.clone(), Arc::clone(&opened.view)));
     let meter = Arc::new(opened.meter);
     let machine = Machine::new(Arc::clone(&opened.view), Arc::clone(&opened.shelf), Arc::clone(&meter));
     let stalls = Arc::<Stalls>::default();
@@ -150,7 +155,9 @@ pub(crate) async fn assemble(mut opened: Opened, around: Around) -> Result<(Arc<
     let raft = Raft::new(node_id.0, Arc::new(config), network, opened.log.clone(), machine)
         .await
         .map_err(|e| StartError::Raft { reason: e.to_string() })?;
-    lead_alone(&raft, node_id).await;
+    if !opened.log.is_damaged() {
+        lead_alone(&raft, node_id).await;
+    }
     let origin = random().map_err(|e| StartError::Raft { reason: e.to_string() })?;
     let raft = RaftHandle::new(node_id, raft);
     let status = first_status(node_id, own_address.current());
@@ -193,7 +200,8 @@ pub(crate) async fn assemble(mut opened: Opened, around: Around) -> Result<(Arc<
             shelf: Arc::clone(&opened.shelf),
         },
         lessor: Lessor { raft: raft.clone(), lifecycle: Arc::clone(&lifecycle), links: Arc::clone(&links), clock },
-        failover: Arc::new(Failover::new(raft.clone(), Arc::clone(&lifecycle))),
+        failover: Arc::new(Failover::new(raft.clone(), Arc::clone(&lifecycle), opened.log.clone())),
+        freshness,
         quorum: Arc::new(Quorum::new()),
         data_dir: around.data_dir,
         log: opened.log,
@@ -222,6 +230,8 @@ pub(crate) async fn assemble(mut opened: Opened, around: Around) -> Result<(Arc<
     node.lifecycle.spawn_essential("snapshot repair", snapshot_repair::run(Arc::clone(&node)));
     node.lifecycle.spawn_essential("disk space", disk_full::watch(Arc::clone(&node)));
     node.lifecycle.spawn_essential("history compaction", history_compaction::run(Arc::clone(&node)));
+    node.lifecycle.spawn_essential("catch-up", catch_up::run(Arc::clone(&node)));
+    node.lifecycle.spawn_essential("watermark", watermark::run(Arc::clone(&node)));
     node.lifecycle.spawn_essential("read", Arc::clone(&node.reader).run(readers));
     node.lifecycle.spawn_essential("status", StatusReporter::new(&node).run());
     Ok((node, cluster))
@@ -263,6 +273,8 @@ pub(crate) fn raft_config() -> openraft::Config {
         max_in_snapshot_log_to_keep: u64::MAX,
         enable_pre_vote: Some(true),
         enable_leader_restore: Some(false),
+        // The leader refills a follower that has lost entries.
+        allow_log_reversion: Some(true),
         backoff: "50ms 100ms 200ms ...500ms".to_owned(),
         ..openraft::Config::default()
     }

@@ -224,7 +224,7 @@ pub enum StartError {
         /// What is wrong with it.
         fault: String,
     },
-    /// The state is gone and neither log nor snapshot can bring it back.
+    /// The state is gone and neither log nor snapshot can bring it back. No longer returned: see `Damaged`.
     #[error("the state in {} cannot be rebuilt: the log begins after entry {log_starts} and no snapshot reaches it. Empty the data directory: the node then joins as a new member", path.display())]
     Unrecoverable {
         /// The data directory.

@@ -54,14 +54,14 @@ impl Status {
 #[serde(rename_all = "snake_case", tag = "state")]
 #[non_exhaustive]
 pub enum Phase {
-    /// Belongs to no cluster yet. Next: `Ready`, `Failed`.
+    /// Belongs to no cluster yet, or is catching up with it. Next: `Ready`, `NoLeader`, `Failed`.
     Forming {
         /// A sentence for a person: what is waited for.
         waiting_for: String,
     },
-    /// Member of a cluster that has a leader. Next: `NoLeader`, `Failed`.
+    /// Member of a cluster that has a leader, and current. Next: `Forming`, `NoLeader`, `Failed`.
     Ready,
-    /// Member of a cluster without a known leader. Next: `Ready`, `Failed`.
+    /// Member of a cluster without a known leader. Next: `Forming`, `Ready`, `Failed`.
     NoLeader,
     /// Must be restarted; the state is on disk. Final.
     Failed {

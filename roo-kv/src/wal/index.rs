@@ -95,6 +95,12 @@ impl Index {
         self.first_index() > self.state.purged.map_or(0, |purged| purged.index + 1)
     }
 
+    /// Whether the entries after `id` are here and follow that very entry. `None` is the start of the log.
+    pub(super) fn continues(&self, id: Option<LogIdForm>) -> bool {
+        let slot = |id: LogIdForm| self.slots.get(usize::try_from(id.index.checked_sub(self.first_index())?).ok()?);
+        (self.state.purged == id && !self.has_hole()) || id.and_then(slot).is_some_and(|slot| Some(slot.log_id) == id)
+    }
+
     pub(super) fn set_committed(&mut self, committed: LogIdForm) {
         self.state.committed = self.state.committed.max(Some(committed));
     }

@@ -11,6 +11,7 @@ use tokio::sync::{Notify, mpsc, oneshot};
 use super::index::{Found, Index};
 use super::record::{Record, State};
 use super::recovery;
+use super::watermark::{self, Watermark, WatermarkFile};
 use super::writer::{self, Done, Job, Writer};
 use crate::disk::Disk;
 use crate::runtime::blocking;
@@ -57,6 +58,7 @@ impl Default for Options {
 /// What the writer and the others share.
 pub(super) struct Shared {
     index: Mutex<Index>,
+    pub(super) watermark: WatermarkFile,
     /// There was no room for the last write.
     pub(super) is_full: AtomicBool,
     /// The last write took long.
@@ -109,7 +111,13 @@ impl Wal {
         options: Options,
     ) -> Result<Self, StartError> {
         let (index, tail) = recovery::open(&*disk, dir, options)?;
+        let first = Watermark { is_joining: index.last().is_none(), ..Watermark::default() };
+        let found = Watermark::read(&*disk, dir).unwrap_or(first);
+        let watermark =
+            WatermarkFile::open(&*disk, dir, Watermark { sequence: tail.sequence, vote: tail.state.vote, ..found })
+                .map_err(|source| StartError::Io { path: watermark::path(dir), source })?;
         let shared = Arc::new(Shared {
+            watermark,
             index: Mutex::new(index),
             is_full: AtomicBool::new(false),
             is_slow: AtomicBool::new(true),
@@ -205,9 +213,21 @@ impl Wal {
         outcome.await.map_err(|_| stopped())?
     }
 
-    /// A hint that is written along with the next thing that is.
+    /// Goes into the watermark at once, and into the log with the next frame.
     pub(crate) fn set_committed(&self, committed: LogIdForm) {
         self.0.shared.index().change(&Record::Committed(committed));
+        self.watermark().update(|watermark| watermark.committed = Some(committed));
+    }
+
+    pub(crate) fn watermark(&self) -> &WatermarkFile {
+        &self.0.shared.watermark
+    }
+
+    /// Returns when everything that was appended so far is durable.
+    pub(crate) async fn flush(&self) -> io::Result<()> {
+        let (done, outcome) = waiter();
+        self.send(Job { records: Vec::new(), ticket: 0, bytes: 0, done: Some(done), is_last: false });
+        outcome.await.map_err(|_| stopped())?
     }
 
     /// The entries from `from` to before `to`, as long as they are not more than about `bytes_max`, but at least one.
@@ -275,7 +295,7 @@ impl Drop for Inner {
 }
 
 impl Found {
-    fn entry(self) -> io::Result<EntryForm> {
+    pub(super) fn entry(self) -> io::Result<EntryForm> {
         match self {
             Self::Here(entry) => Ok(entry),
             Self::On(log_id, place) => place.read(log_id),

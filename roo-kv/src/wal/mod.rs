@@ -29,7 +29,8 @@
 //! proves that all before it were durable: that is how a torn end is told from damage. A frame's header lies within one
 //! sector, so it is there or it is not; what a power cut has left out of a frame are whole sectors of zeros, since it was
 //! written over zeros. Hence: a frame that fails its checksums is *torn* if it is the last, and a sector of it or its end is
-//! missing; else it is *damaged*. What remains undetected is damage of the very last frame that looks like that.
+//! missing; else it is *damaged*. A log that has lost its end looks the same, so the sequence of the last durable
+//! frame is also kept beside the log (`watermark`).
 //!
 //! The space ahead of the end is filled with zeros along with the write that needs it: a write over bytes that are there
 //! already, and its sync, take about a third less time than one that makes the file longer.
@@ -44,7 +45,9 @@ mod log;
 mod newest;
 mod record;
 mod recovery;
+pub(crate) mod salvage;
 mod segment;
+mod watermark;
 mod writer;
 
 #[cfg(any(test, feature = "fuzz"))]
@@ -52,6 +55,25 @@ pub(crate) mod fuzz;
 #[cfg(test)]
 mod power_test;
 
+use std::path::{Path, PathBuf};
+
 pub(crate) use log::{Driver, Wal};
-pub(crate) use newest::path as newest_path;
 pub(crate) use record::Record;
+pub(crate) use watermark::{Watermark, WatermarkFile};
+
+use crate::disk::Disk;
+
+/// The files beside the log's directory that belong to the log.
+pub(crate) fn side_files(dir: &Path) -> [PathBuf; 3] {
+    [newest::path(dir), watermark::path(dir), salvage::marker_path(dir)]
+}
+
+/// Whether there is no trace of a log in `dir` or among the files `beside` it.
+pub(crate) fn is_absent(disk: &dyn Disk, dir: &Path, beside: &[PathBuf]) -> bool {
+    !side_files(dir).iter().any(|file| beside.contains(file)) && disk.list(dir).unwrap_or_default().is_empty()
+}
+
+/// The file with the end of the log, for messages.
+pub(crate) fn newest_segment(disk: &dyn Disk, dir: &Path) -> PathBuf {
+    segment::path(dir, newest::read(disk, dir).unwrap_or(0).max(1))
+}

@@ -11,6 +11,7 @@ use super::log::Options;
 use super::newest;
 use super::record::Outline;
 use super::segment::{self, HeaderFault, SEGMENT_HEADER_BYTES};
+use super::watermark::Watermark;
 use super::writer::{Segment, Tail};
 use crate::disk::{Disk, File};
 use crate::types::error::StartError;
@@ -31,7 +32,8 @@ pub(super) fn open(disk: &dyn Disk, dir: &Path, options: Options) -> Result<(Ind
         let fault = "it is missing, although it was written to; check that all volumes are mounted";
         return Err(whole(&segment::path(dir, newest), fault.to_owned()));
     }
-    let mut reader = Reader { disk, dir, options, index: None, segments: VecDeque::new(), sequence: 1, end: None };
+    let watermark = Watermark::read(disk, dir).unwrap_or_default();
+    let mut reader = Reader::new(disk, dir, options, watermark);
     let last = files.len().saturating_sub(1);
     for (at, (number, path)) in files.into_iter().enumerate() {
         reader.read(number, path, at == last)?;
@@ -43,6 +45,25 @@ pub(super) fn open(disk: &dyn Disk, dir: &Path, options: Options) -> Result<(Ind
         newest::write(disk, dir, last).map_err(|e| unusable(&newest::path(dir), e))?;
     }
     Ok(opened)
+}
+
+/// Reads each run of frames that begins with a segment and ends at damage, oldest first. Changes nothing.
+pub(super) fn readable_parts(
+    disk: &dyn Disk,
+    dir: &Path,
+    mut files: &[(u64, PathBuf)],
+) -> Result<Vec<Index>, StartError> {
+    let mut parts = Vec::new();
+    while !files.is_empty() {
+        let mut reader = Reader::new(disk, dir, Options::default(), Watermark::default());
+        match files.iter().try_for_each(|(number, path)| reader.read(*number, path.clone(), false)) {
+            Ok(()) | Err(StartError::Damaged { .. }) => {}
+            Err(error) => return Err(error),
+        }
+        files = &files[reader.segments.len().max(1)..];
+        parts.extend(reader.index);
+    }
+    Ok(parts)
 }
 
 /// The files of the log, without gap.
@@ -65,6 +86,7 @@ struct Reader<'a> {
     disk: &'a dyn Disk,
     dir: &'a Path,
     options: Options,
+    watermark: Watermark,
     /// From the first segment on.
     index: Option<Index>,
     segments: VecDeque<Segment>,
@@ -81,7 +103,19 @@ struct End {
     leftover: u64,
 }
 
-impl Reader<'_> {
+impl<'a> Reader<'a> {
+    fn new(disk: &'a dyn Disk, dir: &'a Path, options: Options, watermark: Watermark) -> Self {
+        Self { disk, dir, options, watermark, index: None, segments: VecDeque::new(), sequence: 1, end: None }
+    }
+
+    /// Fails if the log, which ends at this place, once had more durable frames.
+    fn check_end(&self, path: &Path, offset: usize) -> Result<(), StartError> {
+        match self.watermark.sequence.saturating_sub(self.sequence) {
+            0 => Ok(()),
+            lost => Err(damaged(path, offset, &format!("the log ends there, and its last {lost} frames are missing"))),
+        }
+    }
+
     fn read(&mut self, number: u64, path: PathBuf, is_last: bool) -> Result<(), StartError> {
         let file = self.disk.open(&path).map_err(|e| unusable(&path, e))?;
         let bytes = file.read_all().map_err(|e| unusable(&path, e))?;
@@ -167,6 +201,7 @@ impl Reader<'_> {
         if self.segments.is_empty() && number != 1 {
             return Err(damaged(path, 0, "the first frame of the oldest segment is missing"));
         }
+        self.check_end(path, 0)?;
         tracing::debug!(path = %path.display(), "removing an uninitialized log segment");
         newest::write(self.disk, self.dir, number - 1).map_err(|e| unusable(&newest::path(self.dir), e))?;
         self.disk.remove(path).map_err(|e| unusable(path, e))
@@ -212,12 +247,19 @@ impl Reader<'_> {
     }
 
     fn finish(self) -> Result<(Index, Tail), StartError> {
+        match self.segments.back() {
+            Some(last) => self.check_end(&last.path, last.end as usize)?,
+            None => self.check_end(self.dir, 0)?,
+        }
         let mut index = self.index.unwrap_or_else(|| Index::new(Default::default(), self.options.warm_bytes));
         let is_begun_elsewhere = self.segments.front().is_some_and(|oldest| oldest.number != 1);
         if is_begun_elsewhere && index.has_hole() {
             return Err(whole(self.dir, "entries are missing at the beginning of the log".to_owned()));
         }
         index.clamp_committed();
+        if let Some(committed) = self.watermark.committed.filter(|id| index.continues(Some(*id))) {
+            index.set_committed(committed);
+        }
         if let (Some(end), Some(segment)) = (&self.end, self.segments.back()) {
             make_sound(&*segment.file, end, segment.end).map_err(|e| unusable(&segment.path, e))?;
         }

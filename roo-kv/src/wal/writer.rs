@@ -274,6 +274,7 @@ impl Writer {
         let records: Vec<&Record> = jobs.iter().flat_map(|job| &job.records).chain(&news).collect();
         let places = self.write_frame(&records)?;
         self.is_marked = false;
+        self.shared.watermark.update(|it| (it.sequence, it.vote) = (self.tail.sequence, self.tail.state.vote));
 
         let tail = self.tail.segments.back().map(|segment| (Arc::clone(&segment.path), Arc::clone(&segment.file)));
         let Some((path, file)) = tail else { return Ok(()) };
@@ -398,6 +399,7 @@ impl Writer {
 
     /// Says in the log that all of it is whole, so that no damage to the last frame is taken for a torn end.
     fn end(&mut self) {
+        self.shared.watermark.sync();
         if self.is_marked || self.failure.is_some() || self.pause.is_some() {
             return;
         }

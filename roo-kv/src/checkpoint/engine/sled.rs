@@ -11,6 +11,10 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use super::{Batch, Engine};
+use crate::checkpoint::deadline::within;
+
+/// A call that takes longer counts as hung.
+const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Nothing is read back while the store runs, so little need be kept; the library's default is 1 GiB.
 const CACHE_BYTES: u64 = 8 << 20;
@@ -48,9 +52,25 @@ impl Sled {
         }
     }
 
-    fn close(&mut self) {
+    /// Runs a call with a time limit. After a failure the database is dropped in the background, because that may hang too.
+    fn call(&mut self, call: impl FnOnce(&sled::Db) -> sled::Result<()> + Send + 'static) -> io::Result<()> {
+        let db = self.db()?.clone();
+        within(CALL_TIMEOUT, move || Ok(call(&db)?)).inspect_err(|_| drop(self.close(Duration::ZERO)))
+    }
+
+    fn close(&mut self, timeout: Duration) -> io::Result<()> {
         self.cached_bytes.set(0);
-        drop(self.db.take());
+        let Some(db) = self.db.take() else { return Ok(()) };
+        within(timeout, move || {
+            drop(db);
+            Ok(())
+        })
+    }
+}
+
+impl Drop for Sled {
+    fn drop(&mut self) {
+        drop(self.close(CALL_TIMEOUT));
     }
 }
 
@@ -96,18 +116,15 @@ impl Engine for Sled {
                 None => changes.remove(*key),
             }
         }
-        Ok(self.db()?.apply_batch(changes)?)
+        self.call(move |db| db.apply_batch(changes))
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        if let Some(db) = self.db.get() {
-            db.flush()?;
-        }
-        Ok(())
+        if self.db.get().is_some() { self.call(|db| db.flush().map(drop)) } else { Ok(()) }
     }
 
     fn clear(&mut self) -> io::Result<()> {
-        self.close();
+        self.close(CALL_TIMEOUT)?;
         match fs::remove_dir_all(&self.dir) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
             _ => {}
@@ -122,7 +139,7 @@ impl Engine for Sled {
     fn release_cache(&mut self) -> io::Result<()> {
         if self.cached_bytes.get() >= RELEASE_AFTER_BYTES {
             self.flush()?;
-            self.close();
+            self.close(CALL_TIMEOUT)?;
         }
         Ok(())
     }

@@ -56,14 +56,16 @@ impl Former {
         let start_delay = if peers == Peers::Alone { Duration::ZERO } else { start_delay };
         let by_name = matches!(peers, Peers::Dns { .. });
         // Only a name can hide nodes from each other.
-        node.member_state.settled.store(!by_name, Ordering::Relaxed);
+        node.member_state.settled.store(!by_name || node.log.is_damaged(), Ordering::Relaxed);
         let (targets, words) = (Targets::new(peers), Words::default());
         Self { node, targets, by_name, start_delay, is_negligible, words, is_new: false }
     }
 
     /// Runs until the node stops.
     pub(crate) async fn run(mut self) {
-        if let Standing::Member { founders: Some(founders), .. } = self.node.identity.standing() {
+        if let Standing::Member { founders: Some(founders), .. } = self.node.identity.standing()
+            && !self.node.log.is_damaged()
+        {
             // The process may have died between claiming the cluster and writing its first entry.
             self.node.raft.bootstrap(&founders).await;
         }

@@ -25,9 +25,10 @@ use openraft::async_runtime::WatchReceiver;
 use openraft::storage::{RaftLogReader, RaftLogStorage, RaftLogStorageExt};
 
 use crate::node::{Ending, Lifecycle, Node, RaftHandle};
+use crate::peer::address_book::AddressBook;
 use crate::peer::identity::{Errand, Identity};
 use crate::peer::{Answer, Ask, Links};
-use crate::raft::{LogEntry, LogId, Membership, Types, Vote};
+use crate::raft::{LogEntry, LogId, LogStore, Membership, Types, Vote};
 use crate::runtime::{blocking, random};
 use crate::types::command::{Command, Request, Requests};
 use crate::types::error::{Error, RescueError};
@@ -58,6 +59,10 @@ impl Wreck {
             let answering = voters.iter().filter(|id| self.answering.contains_key(id)).count();
             return Err(RescueError::QuorumThere { voters: voters.len(), answering });
         }
+        self.check_newest(own)
+    }
+
+    fn check_newest(&self, own: NodeId) -> Result<(), RescueError> {
         let newest = self.answering.iter().max_by_key(|(id, last)| (**last, **id == own));
         match newest {
             Some((id, last)) if *id != own => Err(RescueError::Newer {
@@ -76,6 +81,8 @@ pub(crate) struct Rescuer {
     lifecycle: Arc<Lifecycle>,
     identity: Arc<Identity>,
     links: Arc<Links>,
+    book: Arc<AddressBook>,
+    log: LogStore,
 }
 
 impl Rescuer {
@@ -85,6 +92,8 @@ impl Rescuer {
             lifecycle: Arc::clone(&node.lifecycle),
             identity: Arc::clone(&node.identity),
             links: Arc::clone(&node.links),
+            book: Arc::clone(&node.book),
+            log: node.log.clone(),
         }
     }
 
@@ -92,7 +101,13 @@ impl Rescuer {
     /// again. If the future is dropped it may or may not happen.
     pub(crate) async fn rescue(&self) -> Result<ClusterId, Error> {
         self.lifecycle.check_running()?;
-        self.wreck().await.check(self.raft.id())?;
+        let wreck = self.wreck().await;
+        // A damaged log may have lost the membership, and its node is no part of a quorum.
+        if self.log.is_damaged() && self.lifecycle.status.borrow().leader.is_none() {
+            wreck.check_newest(self.raft.id())?;
+        } else {
+            wreck.check(self.raft.id())?;
+        }
         let identity = Arc::clone(&self.identity);
         let begun = blocking(move || identity.begin_rescue()).await;
         let cluster = begun
@@ -112,7 +127,12 @@ impl Rescuer {
         let membership = self.raft.metrics().borrow_watched().membership_config.clone();
         let sets = membership.get_joint_config().iter();
         let voters = sets.map(|set| set.iter().map(|id| NodeId(*id)).collect()).collect();
-        let others = self.raft.members().into_iter().filter(|(id, _)| *id != self.raft.id());
+        let mut members = self.raft.members();
+        if self.log.is_damaged() {
+            let known = self.book.reachable().into_iter();
+            members.extend(known.filter_map(|address| Some((self.book.node_at(&address)?, Peer::at(address)))));
+        }
+        let others = members.into_iter().filter(|(id, _)| *id != self.raft.id());
         let asked = stream::iter(others.collect::<Vec<_>>()).map(|(id, peer)| async move {
             match self.links.ask(id, Some(&peer.address), Ask::LastLog, ASK_TIMEOUT).await {
                 Ok(Answer::LastLog(last)) => Some((id, last)),

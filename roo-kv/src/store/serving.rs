@@ -1,0 +1,24 @@
+//! When the state of a node may be served to clients.
+
+use tokio::sync::watch;
+
+use super::Store;
+use crate::types::id::Revision;
+
+impl Store {
+    /// The revision that a cache of the state must reach before it is served; `None` while the state must not be served.
+    ///
+    /// It is set each time the node has caught up with a leader, before the status becomes ready. A node that finds no
+    /// leader for three seconds after its start calls [`serve_own_state`](Self::serve_own_state).
+    #[must_use]
+    pub fn serving_revision(&self) -> watch::Receiver<Option<Revision>> {
+        self.node.freshness.serving_revision.subscribe()
+    }
+
+    /// Sets the [`serving_revision`](Self::serving_revision) without waiting for a leader. Returns `false` if the node
+    /// has never caught up, or has lost a part of the state that it had.
+    #[must_use]
+    pub fn serve_own_state(&self) -> bool {
+        self.node.freshness.serve_own_state()
+    }
+}

@@ -1,0 +1,21 @@
+//! Syncs the log's watermark in the background.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::node::Node;
+use crate::runtime::blocking;
+
+const INTERVAL: Duration = Duration::from_secs(1);
+
+/// Runs until the node stops.
+pub(crate) async fn run(node: Arc<Node>) {
+    while node.lifecycle.stop.run_until_cancelled(tokio::time::sleep(INTERVAL)).await.is_some() {
+        let log = node.log.clone();
+        let syncing = blocking(move || {
+            log.watermark().sync();
+            Ok(())
+        });
+        drop(syncing.await);
+    }
+}
