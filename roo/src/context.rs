@@ -12,6 +12,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::config::Config;
 use crate::process::essential;
+use crate::store::loading::Loading;
 use crate::store::vault::Vault;
 
 /// How long the API's open requests and the other tasks may take after the drain.
@@ -21,6 +22,7 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(3);
 pub(crate) struct Context<'a> {
     pub(crate) config: &'a Config,
     pub(crate) store: Store,
+    pub(crate) loading: Loading,
     pub(crate) vault: Arc<Vault>,
     pub(crate) control: Control,
     /// Cancelled when the node begins to stop, before the proxy drains.

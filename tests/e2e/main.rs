@@ -62,6 +62,7 @@ mod profile;
 mod proxy;
 mod quorum;
 mod rate_limits;
+mod recovery;
 mod registry;
 mod released_data;
 mod resources;

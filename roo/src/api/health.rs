@@ -22,31 +22,19 @@ pub(crate) async fn live() -> (StatusCode, &'static str) {
     (StatusCode::OK, "ok\n")
 }
 
-/// What has to be in memory before a request can be served.
-#[derive(Clone, Copy)]
-struct Loaded {
-    routes: bool,
-    services: bool,
-    certificates: bool,
-}
-
 /// `GET /readyz`: a line per check, 503 if one fails.
 pub(crate) async fn ready(State(api): Shared) -> (StatusCode, String) {
-    let loaded = Loaded {
-        routes: api.routes.is_loaded(),
-        services: api.catalog.is_loaded(),
-        certificates: api.certificates.is_loaded(),
-    };
+    // The status first: the store raises the revision that the caches must reach before it becomes ready.
     let status = api.store.status();
     let advice = status.quorum_advice().unwrap_or_default();
-    readiness(&status.phase, &advice, status.disk_full, loaded, api.stopping.is_cancelled())
+    readiness(&status.phase, &advice, status.disk_full, api.loading.report(), api.stopping.is_cancelled())
 }
 
 fn readiness(
     phase: &Phase,
     advice: &str,
     is_disk_full: bool,
-    loaded: Loaded,
+    loaded: impl IntoIterator<Item = (&'static str, bool)>,
     is_stopping: bool,
 ) -> (StatusCode, String) {
     let store = match phase {
@@ -59,14 +47,8 @@ fn readiness(
     let in_memory = |is_loaded| if is_loaded { Ok("loaded".to_owned()) } else { Err("not loaded yet".to_owned()) };
     let process = if is_stopping { Err("stopping".to_owned()) } else { Ok("running".to_owned()) };
     let disk = if is_disk_full { Err(DISK_FULL.to_owned()) } else { Ok("enough free space".to_owned()) };
-    let checks = [
-        ("process", process),
-        ("store", store),
-        ("disk", disk),
-        ("routes", in_memory(loaded.routes)),
-        ("services", in_memory(loaded.services)),
-        ("certificates", in_memory(loaded.certificates)),
-    ];
+    let mut checks = vec![("process", process), ("store", store), ("disk", disk)];
+    checks.extend(loaded.into_iter().map(|(name, is_loaded)| (name, in_memory(is_loaded))));
     let failed = checks.iter().any(|(_, check)| check.is_err());
     let text = checks.iter().map(|(name, check)| match check {
         Ok(text) => format!("[+] {name}: {text}\n"),
@@ -81,12 +63,11 @@ mod tests {
 
     #[test]
     fn a_node_is_ready_when_all_that_it_serves_is_in_memory() {
-        let all = Loaded { routes: true, services: true, certificates: true };
+        let all = [("routes", true), ("certificates", true)];
         assert_eq!(readiness(&Phase::Ready, "", false, all, false).0, StatusCode::OK);
         for (loaded, part) in [
-            (Loaded { certificates: false, ..all }, "[-] certificates: not loaded yet"),
-            (Loaded { routes: false, ..all }, "[-] routes: not loaded yet"),
-            (Loaded { services: false, ..all }, "[-] services: not loaded yet"),
+            ([all[0], ("certificates", false)], "[-] certificates: not loaded yet"),
+            ([("routes", false), all[1]], "[-] routes: not loaded yet"),
         ] {
             let (status, text) = readiness(&Phase::Ready, "", false, loaded, false);
             assert_eq!(status, StatusCode::SERVICE_UNAVAILABLE, "{text}");

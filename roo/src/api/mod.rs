@@ -6,6 +6,7 @@ pub(crate) mod auth;
 pub(crate) mod condition;
 pub(crate) mod entry;
 pub(crate) mod error;
+mod gate;
 pub(crate) mod health;
 pub(crate) mod json;
 pub(crate) mod key;
@@ -99,6 +100,7 @@ fn state(context: &Context<'_>, subsystems: Subsystems) -> Api {
     let transit = Arc::new(Transit::beside(config.store_bytes));
     Api {
         store: store.clone(),
+        loading: context.loading.clone(),
         store_bytes: config.store_bytes,
         compat: Compat { dialects: discovery.dialects, transit: transit.clone(), shutdown: shutdown.clone() },
         transit,
@@ -122,11 +124,11 @@ fn state(context: &Context<'_>, subsystems: Subsystems) -> Api {
             token: config.token.clone(),
             keyring: Arc::clone(store.keyring()),
             enforced: config.secret.is_some() || config.token.is_some(),
-            tokens: TokenBook::follow(store, vault.clone()),
+            tokens: TokenBook::follow(&context.loading, vault.clone()),
             attempts: Attempts::default(),
         },
         lock: ApiLock::start(store, &config.data_dir, config.api_locked),
-        dashboard: Dashboard::start(store, control.clone(), config.dashboard_login.clone()),
+        dashboard: Dashboard::start(&context.loading, control.clone(), config.dashboard_login.clone()),
         rotation,
         audit: AuditLog::start(&config.audit),
         legacy: crate::features::cluster::api::legacy::Legacy::start(config.legacy.clone(), store),

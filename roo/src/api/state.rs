@@ -29,6 +29,7 @@ use crate::store::vault::Vault;
 /// What the handlers work on. Everything in it is cheap to clone or shared.
 pub(crate) struct Api {
     pub(crate) store: roo_kv::Store,
+    pub(crate) loading: crate::store::loading::Loading,
     /// How far callers may fill it.
     pub(crate) store_bytes: usize,
     pub(crate) transit: Arc<Transit>,

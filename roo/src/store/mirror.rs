@@ -3,13 +3,15 @@
 use std::collections::BTreeMap;
 
 use roo_kv::{Batch, Entry, Event, Key, Store, Watch};
+use tokio_util::either::Either;
 
+use super::loading::{Loading, Tracked};
 use crate::process::essential;
 
 /// The decoded entries under one key prefix. An entry's name is its key without the prefix.
 pub(crate) struct Mirror<T> {
     prefix: &'static str,
-    watch: Watch,
+    watch: Either<Watch, Tracked>,
     decode: Decode<T>,
     entries: BTreeMap<Key, T>,
 }
@@ -26,7 +28,22 @@ impl<T: Send + 'static> Mirror<T> {
         prefix: &'static str,
         decode: impl Fn(&str, &Key, Entry) -> Option<T> + Send + 'static,
     ) -> Self {
-        Self { prefix, watch: store.watch(prefix), decode: Box::new(decode), entries: BTreeMap::new() }
+        Self { prefix, watch: Either::Left(store.watch(prefix)), decode: Box::new(decode), entries: BTreeMap::new() }
+    }
+
+    /// As [`Self::new`], for a cache that the node needs before it serves: see [`Loading::watch`].
+    pub(crate) fn tracked(
+        loading: &Loading,
+        name: &'static str,
+        prefix: &'static str,
+        decode: impl Fn(&str, &Key, Entry) -> Option<T> + Send + 'static,
+    ) -> Self {
+        Self {
+            prefix,
+            watch: Either::Right(loading.watch(name, prefix)),
+            decode: Box::new(decode),
+            entries: BTreeMap::new(),
+        }
     }
 
     /// Calls `publish` in a background task after the first load and after every change, until the store stops.
@@ -40,7 +57,11 @@ impl<T: Send + 'static> Mirror<T> {
 
     /// Waits for changes and applies all that are pending. Returns `false` once the store has stopped. Cancel safe.
     pub(crate) async fn update(&mut self) -> bool {
-        let Ok(batch) = self.watch.next_all().await else { return false };
+        let batch = match &mut self.watch {
+            Either::Left(watch) => watch.next_all().await,
+            Either::Right(tracked) => tracked.next_all().await,
+        };
+        let Ok(batch) = batch else { return false };
         apply(&mut self.entries, batch, |key, entry| (self.decode)(name(self.prefix, key), key, entry));
         true
     }

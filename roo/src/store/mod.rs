@@ -2,6 +2,7 @@
 
 pub(crate) mod envelope;
 pub(crate) mod keys;
+pub(crate) mod loading;
 pub(crate) mod lock;
 pub(crate) mod mirror;
 pub(crate) mod revocations;

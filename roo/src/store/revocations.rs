@@ -10,6 +10,7 @@ use serde_json::json;
 use tokio::sync::{mpsc, watch};
 
 use super::keys;
+use super::loading::Loading;
 use super::mirror::Mirror;
 
 /// The level at which every node enforces revocations.
@@ -24,14 +25,14 @@ const SWEEP_INTERVAL: Duration = Duration::from_hours(1);
 const SWEEP_RECORDS_MAX: usize = 1000;
 
 /// How many records there are, and some that have expired; `None` until the proxy has them.
-pub(crate) type Loaded = watch::Receiver<Option<(usize, Vec<(Key, Revision)>)>>;
+type Loaded = watch::Receiver<Option<(usize, Vec<(Key, Revision)>)>>;
 
 /// Keeps the proxy's revocations current, stores its logouts, and deletes expired records.
-pub(crate) fn start(store: &Store, control: &Control) -> Loaded {
+pub(crate) fn start(store: &Store, loading: &Loading, control: &Control) {
     let (sender, loaded) = watch::channel(None);
     let decode = |_: &str, _: &Key, entry: Entry| Some((decode(&entry), entry.mod_revision));
     let proxy = control.clone();
-    Mirror::new(store, keys::REVOCATION_PREFIX, decode).spawn(move |stored| {
+    Mirror::tracked(loading, "sessions", keys::REVOCATION_PREFIX, decode).spawn(move |stored| {
         proxy.set_revocations(stored.iter().map(|(name, (record, _))| (name.to_owned(), record.clone())).collect());
         let expired = stored.iter().filter(|(_, (record, _))| record.has_expired()).take(SWEEP_RECORDS_MAX);
         let expired = expired.map(|(name, (_, revision))| (keys::revocation(name), *revision)).collect();
@@ -40,8 +41,7 @@ pub(crate) fn start(store: &Store, control: &Control) -> Loaded {
     let (requests, logouts) = mpsc::channel(WRITES_AT_ONCE);
     control.send_revocations_to(requests);
     tokio::spawn(store_logouts(store.clone(), logouts, loaded.clone()));
-    tokio::spawn(sweep(store.clone(), loaded.clone()));
-    loaded
+    tokio::spawn(sweep(store.clone(), loaded));
 }
 
 /// Stores a revocation, and returns its revision.

@@ -20,6 +20,7 @@ use crate::api::{Rights, Scope};
 use crate::model::Time;
 use crate::model::access::Token;
 use crate::store::keys;
+use crate::store::loading::Loading;
 use crate::store::mirror::Mirror;
 use crate::store::vault::Vault;
 
@@ -116,14 +117,14 @@ impl TokenBook {
     }
 
     /// Keeps a book as the store has the tokens, until the store ends.
-    pub(crate) fn follow(store: &Store, vault: Arc<Vault>) -> Self {
+    pub(crate) fn follow(loading: &Loading, vault: Arc<Vault>) -> Self {
         let (sender, tokens) = watch::channel(Tokens::default());
         let decode = move |_: &str, key: &Key, entry: Entry| {
             let record = open(&vault, key, &entry.value)
                 .inspect_err(|error| tracing::error!(%key, error, "cannot read a stored token; it grants no access"));
             Some((key.clone(), record.ok()?))
         };
-        Mirror::new(store, keys::TOKEN_PREFIX, decode).spawn(move |records| {
+        Mirror::tracked(loading, "tokens", keys::TOKEN_PREFIX, decode).spawn(move |records| {
             sender.send_replace(Arc::new(records.values().filter_map(|(key, record)| known(key, record)).collect()));
         });
         Self { tokens }
@@ -215,7 +216,7 @@ fn is_reserved(name: &str) -> bool {
 }
 
 /// Whether `token` has the form of those from [`add`], which are too long to be guessed.
-pub(super) fn looks_issued(token: &str) -> bool {
+pub(crate) fn looks_issued(token: &str) -> bool {
     token.strip_prefix(PREFIX).is_some_and(|random| Some(random.len()) == base64::encoded_len(RANDOM_BYTES, false))
 }
 

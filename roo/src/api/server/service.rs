@@ -16,7 +16,7 @@ use hyper_util::service::TowerToHyperService;
 use super::Client;
 use crate::api::auth::{Caller, browser};
 use crate::api::entry::REVISION;
-use crate::api::{Api, error};
+use crate::api::{Api, error, gate};
 use crate::features::dashboard;
 use crate::features::kv::api::kv;
 
@@ -72,6 +72,12 @@ impl Responder {
             if self.is_for_dashboard_host { api.dashboard.client(client.peer, request.headers()) } else { client };
         if let Some(page) = dashboard::page(client, &request) {
             return Ok(page);
+        }
+        // Boxed, so that it does not enlarge the future of every request.
+        if !api.loading.has_loaded()
+            && let Err(refusal) = Box::pin(gate::wait(api, request.uri().path(), request.headers())).await
+        {
+            return Ok(refusal.into_response());
         }
         let caller = Caller::new(api, client, dashboard::identify(api, client, &request));
         if client.at_dashboard_host

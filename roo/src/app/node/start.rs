@@ -18,23 +18,22 @@ use crate::context::{Context, Tasks};
 use crate::error::Failure;
 use crate::features::certs::status::CertificateBook;
 use crate::features::cluster::restore;
-use crate::features::discovery::catalog::CatalogBook;
 use crate::features::monitor::Monitor;
-use crate::features::routes::{self, RouteBook};
+use crate::features::routes;
 use crate::features::sites::SiteStore;
 use crate::features::{certs, discovery};
 use crate::metrics::Metrics;
 use crate::process::upgrade::Waiting;
 use crate::process::{allocator, essential, fd_limit, profile, signals};
+use crate::store::loading::Loading;
 use crate::store::rotation::Rotation;
 use crate::store::vault::Vault;
 use crate::{otlp, store};
 
 /// How long a process that takes over may load routes and certificates.
 const LOAD_TIMEOUT: Duration = Duration::from_secs(50);
-/// After so long the proxy lets clients in, whether or not the store has told of routes.
-const OPEN_WITHIN: Duration = Duration::from_secs(10);
-const LOOK_AGAIN: Duration = Duration::from_millis(10);
+/// How long it waits for a leader if the node has no state that may be served.
+const REFILL_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Node {
     /// Binds the ports, opens the store and starts everything else over it.
@@ -64,6 +63,7 @@ impl Node {
         let (stopping, shutdown) = (CancellationToken::new(), CancellationToken::new());
         let mut context = Context {
             config: &config,
+            loading: Loading::new(&store),
             store,
             vault,
             control: proxy.control(),
@@ -84,22 +84,13 @@ impl Node {
         let discovery = discovery::start(&mut context, &routes, bound.dns)?;
         let rotation = Rotation::follow(&context.store, context.vault.clone(), context.shutdown.clone());
         rate_usage::start(&mut context);
-        let admission = crate::features::bans::start(&mut context);
-        let bans = admission.bans.clone();
+        let bans = crate::features::bans::start(&mut context);
         essential::spawn(proxy::handle_events(events, certs.on_demand.clone()));
         context.tasks.spawn(proxy::reopen_when_asked(reopen, context.control.clone(), context.shutdown.clone()));
 
-        let caches = Caches {
-            routes: routes.clone(),
-            sites: sites.clone(),
-            admission,
-            catalog: discovery.catalog.clone(),
-            scaled: discovery.scaled.clone(),
-            certificates: certs.certificates.clone(),
-            revocations: store::revocations::start(&context.store, &context.control),
-            sticky_key_loaded: certs.sticky_key_loaded.clone(),
-        };
-        start_issuer(&mut context, issuer.with_customers(domains.clone()), caches.clone());
+        store::revocations::start(&context.store, &context.loading, &context.control);
+        let (certificates, scaled) = (certs.certificates.clone(), discovery.scaled.clone());
+        let issuer = issuer.with_customers(domains.clone());
         routes::apply::follow::start(&context, &routes, restore::is_awaited);
         let (upgrades, upgrade_requests) = upgrade::channel();
         let monitor = Monitor::start(&mut context, &routes, &certs, &discovery, &metrics, &listeners);
@@ -117,8 +108,9 @@ impl Node {
             upgrades,
         };
         api::start(&mut context, bound.api, bound.api_address, dashboard, subsystems)?;
+        start_issuer(&mut context, issuer, certificates.clone());
         let is_upgrade = waiting.is_some();
-        open_proxy(&proxy, &context.store, caches.clone(), waiting).await?;
+        open_proxy(&proxy, &context.store, context.loading.clone(), scaled, waiting).await?;
         if is_upgrade {
             level::announce_after_handover(&config, context.store.clone());
         }
@@ -135,7 +127,7 @@ impl Node {
             vault,
             proxy,
             https,
-            certificates: caches.certificates,
+            certificates,
             internal: config.authority == Authority::Internal,
             stopping,
             shutdown,
@@ -184,11 +176,11 @@ async fn open_store(
 }
 
 /// Runs the issuer once the routes are loaded. Before that, every certificate would seem unused.
-fn start_issuer(context: &mut Context<'_>, issuer: Issuer<Vault>, caches: Caches) {
-    let restored =
-        context.config.await_restore.then(|| restore::hold_orders(context.store.clone(), caches.certificates.clone()));
+fn start_issuer(context: &mut Context<'_>, issuer: Issuer<Vault>, certificates: CertificateBook) {
+    let restored = context.config.await_restore.then(|| restore::hold_orders(context.store.clone(), certificates));
+    let loading = context.loading.clone();
     let may_begin = async move {
-        caches.wait_loaded().await;
+        loading.wait().await;
         if let Some(restored) = restored {
             restored.await;
         }
@@ -202,59 +194,29 @@ fn start_issuer(context: &mut Context<'_>, issuer: Issuer<Vault>, caches: Caches
     });
 }
 
-/// Lets the proxy accept connections once it can route them, so that clients in the backlog get no 404.
-async fn open_proxy(proxy: &Proxy, store: &Store, caches: Caches, waiting: Option<Waiting>) -> Result<(), Failure> {
-    if let Some(waiting) = waiting {
-        // In an upgrade the previous process serves until this one is ready.
-        let late = |_| {
-            Failure::Failed(format!("the routes were not loaded from the store within {} s", LOAD_TIMEOUT.as_secs()))
-        };
-        tokio::time::timeout(LOAD_TIMEOUT, caches.wait_loaded()).await.map_err(late)?;
-        caches.scaled.load().await;
-        allocator::purge().await;
-        proxy.open();
-        return waiting.ready().await;
-    }
-    let mut status = store.status_changes();
-    let loaded = async move {
-        caches.wait_loaded().await;
-        // A node without routes may be about to join a cluster that has some.
-        if caches.routes.len() == 0 {
-            drop(status.wait_for(roo_kv::Status::is_ready).await);
-            caches.wait_loaded().await;
-        }
-        caches.scaled.load().await;
+/// Lets the proxy accept connections once all caches are loaded. Until then clients wait in the backlog.
+async fn open_proxy(
+    proxy: &Proxy,
+    store: &Store,
+    loading: Loading,
+    scaled: discovery::docker::scale::Board,
+    waiting: Option<Waiting>,
+) -> Result<(), Failure> {
+    let opened = tokio::spawn(proxy.open_after(async move {
+        loading.wait().await;
+        scaled.load().await;
         // Loading has decrypted and parsed everything into temporary copies.
         allocator::purge().await;
-    };
-    tokio::spawn(proxy.open_after(async move { drop(tokio::time::timeout(OPEN_WITHIN, loaded).await) }));
-    Ok(())
-}
-
-/// What the proxy needs from the store before it serves requests.
-#[derive(Clone)]
-struct Caches {
-    routes: RouteBook,
-    sites: SiteStore,
-    admission: crate::features::bans::Admission,
-    catalog: CatalogBook,
-    scaled: discovery::docker::scale::Board,
-    certificates: CertificateBook,
-    revocations: store::revocations::Loaded,
-    sticky_key_loaded: watch::Receiver<bool>,
-}
-
-impl Caches {
-    async fn wait_loaded(&self) {
-        while !(self.routes.is_loaded()
-            && self.sites.is_loaded()
-            && self.catalog.is_loaded()
-            && self.admission.is_loaded()
-            && self.certificates.is_loaded()
-            && self.revocations.borrow().is_some()
-            && *self.sticky_key_loaded.borrow())
-        {
-            tokio::time::sleep(LOOK_AGAIN).await;
-        }
+    }));
+    let Some(waiting) = waiting else { return Ok(()) };
+    // In an upgrade the previous process serves until this one is ready, from a state that is no newer than the stored one.
+    if !store.serve_own_state() {
+        drop(tokio::time::timeout(REFILL_TIMEOUT, opened).await);
+    } else if tokio::time::timeout(LOAD_TIMEOUT, opened).await.is_err() {
+        return Err(Failure::Failed(format!(
+            "the routes were not loaded from the store within {} s",
+            LOAD_TIMEOUT.as_secs()
+        )));
     }
+    waiting.ready().await
 }

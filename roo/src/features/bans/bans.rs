@@ -6,16 +6,16 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 use parking_lot::{Mutex, MutexGuard};
-use roo_kv::{Revision, Watch};
+use roo_kv::Revision;
 use roo_proxy::{BanCause, BanRequest, Control, IpNet};
 use tokio::sync::{Notify, watch};
-use tokio_util::task::task_tracker::TaskTrackerToken;
 
 pub(crate) use super::table::Record;
 use super::table::{Table, Target};
 use crate::context::Context;
 use crate::input::address::network_text;
 use crate::store::keys;
+use crate::store::loading::Tracked;
 
 /// After an update of the proxy, the next one waits this many times as long as it took.
 const PAUSE_FACTOR: u32 = 10;
@@ -38,7 +38,7 @@ struct Inner {
 }
 
 impl BanBook {
-    pub(super) fn start(context: &mut Context<'_>, loading: TaskTrackerToken) -> BanBook {
+    pub(super) fn start(context: &mut Context<'_>) -> BanBook {
         let book = BanBook(Arc::new(Inner {
             control: context.control.clone(),
             table: Mutex::default(),
@@ -46,8 +46,8 @@ impl BanBook {
             has_unwritten: Notify::new(),
             has_changed: Notify::new(),
         }));
-        let watch = context.store.watch(keys::BAN_PREFIX);
-        super::spawn(context, book.clone().enforce(watch, loading));
+        let watch = context.loading.watch("bans", keys::BAN_PREFIX);
+        super::spawn(context, book.clone().enforce(watch));
         book
     }
 
@@ -77,8 +77,8 @@ impl BanBook {
     }
 
     /// Outlives a store that has stopped, since bans must still end.
-    async fn enforce(self, mut watch: Watch, loading: TaskTrackerToken) {
-        let (mut loading, mut is_watching) = (Some(loading), true);
+    async fn enforce(self, mut watch: Tracked) {
+        let mut is_watching = true;
         // When the next ban of each cause ends.
         let mut ends = BTreeMap::<BanCause, i64>::new();
         loop {
@@ -99,7 +99,6 @@ impl BanBook {
             self.publish(&mut ends);
             if let Some(revision) = revision {
                 self.0.applied.send_replace(revision);
-                drop(loading.take());
             }
             tokio::time::sleep((began.elapsed() * PAUSE_FACTOR).clamp(PAUSE_MIN, PAUSE_MAX)).await;
         }

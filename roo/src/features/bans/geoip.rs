@@ -4,24 +4,24 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use roo_proxy::{Control, Countries};
-use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use super::attempts::Attempts;
 use crate::context::Context;
 use crate::context::problems::Problems;
 use crate::input::text;
+use crate::store::loading::Token;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 const FILE_BYTES_MAX: usize = 512 << 20;
 
-pub(super) fn start(context: &mut Context<'_>, loading: TaskTrackerToken) {
+pub(super) fn start(context: &mut Context<'_>) {
     if let Some(path) = context.config.admission.geoip.clone() {
-        let following = follow(path, context.control.clone(), context.problems.clone(), loading);
+        let following = follow(path, context.control.clone(), context.problems.clone(), context.loading.token("bans"));
         super::spawn(context, following);
     }
 }
 
-async fn follow(path: PathBuf, control: Control, problems: Problems, loading: TaskTrackerToken) {
+async fn follow(path: PathBuf, control: Control, problems: Problems, loading: Token) {
     let attempts = Attempts::new(problems, format!("the country database {}", path.display()), "roo_geoip_loads_total");
     let (mut loading, mut seen) = (Some(loading), None);
     loop {

@@ -11,7 +11,6 @@ use http::HeaderMap;
 use roo_kv::{Op, ReadLevel, Store};
 use roo_proxy::{Control, IpNet};
 use serde_json::Value;
-use tokio_util::task::task_tracker::TaskTrackerToken;
 use url::Url;
 
 use super::attempts::Attempts;
@@ -32,7 +31,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(30);
 /// The stored value, in postcard: addresses with their prefix lengths.
 type Stored = Vec<(IpAddr, u8)>;
 
-pub(super) fn start(context: &mut Context<'_>, loading: TaskTrackerToken) {
+pub(super) fn start(context: &mut Context<'_>) {
     let config = context.config.admission.clone();
     let urls: BTreeSet<Url> = config.lists.values().flatten().chain(&config.proxy_lists).cloned().collect();
     if urls.is_empty() {
@@ -48,10 +47,9 @@ pub(super) fn start(context: &mut Context<'_>, loading: TaskTrackerToken) {
         let stored: Stored = postcard::from_bytes(&entry.value).ok()?;
         stored.into_iter().map(|(address, prefix_len)| IpNet::new(address, prefix_len).ok()).collect::<Option<Vec<_>>>()
     };
-    let (control, mut loading) = (context.control.clone(), Some(loading));
-    Mirror::new(&context.store, keys::ADDRESS_LIST_PREFIX, decode).spawn(move |mirror| {
+    let control = context.control.clone();
+    Mirror::tracked(&context.loading, "bans", keys::ADDRESS_LIST_PREFIX, decode).spawn(move |mirror| {
         publish(&control, &config, &mirror.iter().collect());
-        drop(loading.take());
     });
 }
 

@@ -14,8 +14,6 @@ pub(crate) mod model;
 mod table;
 mod writer;
 
-use tokio_util::task::TaskTracker;
-
 use crate::context::Context;
 use crate::store::lock::{Lock, Locks};
 use crate::store::singleton;
@@ -25,30 +23,14 @@ use bans::BanBook;
 pub(crate) const FEATURE_LEVEL: u8 = 3;
 
 /// Starts the tasks.
-pub(crate) fn start(context: &mut Context<'_>) -> Admission {
-    let loading = TaskTracker::new();
+pub(crate) fn start(context: &mut Context<'_>) -> BanBook {
     exemptions::start(context);
-    let bans = BanBook::start(context, loading.token());
+    let bans = BanBook::start(context);
     writer::start(context, &bans);
     crowdsec::start(context, &bans);
-    lists::start(context, loading.token());
-    geoip::start(context, loading.token());
-    loading.close();
-    Admission { bans, loading }
-}
-
-#[derive(Clone)]
-pub(crate) struct Admission {
-    pub(crate) bans: BanBook,
-    /// Each task holds a token until the proxy has its first snapshot.
-    loading: TaskTracker,
-}
-
-impl Admission {
-    /// Whether the proxy has what the store and the disk hold. It does not wait for a fetch.
-    pub(crate) fn is_loaded(&self) -> bool {
-        self.loading.is_empty()
-    }
+    lists::start(context);
+    geoip::start(context);
+    bans
 }
 
 /// Runs a task until the node shuts down.

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 use roo_acme::{Authority, Facts, Inventory, Names, Wishes, wildcard_above};
-use roo_kv::{Batch, Event, Store};
+use roo_kv::{Batch, Event};
 use roo_proxy::{Certificates, Control, HostPattern};
 use rustls::sign::CertifiedKey;
 use tokio::sync::watch;
@@ -16,6 +16,7 @@ use tokio::time::{Instant, interval_at};
 use super::status::CertificateBook;
 use crate::process::essential;
 use crate::store::keys;
+use crate::store::loading::Loading;
 use crate::store::vault::Vault;
 
 /// How often to look for certificates that have ended.
@@ -25,7 +26,7 @@ const LOOK_FOR_ENDS_AFTER: Duration = Duration::from_secs(60);
 
 /// Keeps the proxy's certificates as the store has them. Ends when the store does.
 pub(super) fn publish(
-    store: &Store,
+    loading: &Loading,
     vault: Arc<Vault>,
     control: Control,
     wanted: watch::Receiver<Names>,
@@ -35,7 +36,7 @@ pub(super) fn publish(
 ) -> CertificateBook {
     let (sender, have) = watch::channel(Inventory::default());
     let needed = wanted.clone();
-    let mut changes = store.watch(keys::CERTIFICATE_PREFIX);
+    let mut changes = loading.watch("certificates", keys::CERTIFICATE_PREFIX);
     essential::spawn(async move {
         let mut known = Known::default();
         let mut look = interval_at(Instant::now() + LOOK_FOR_ENDS_AFTER, LOOK_FOR_ENDS_EVERY);

@@ -11,6 +11,7 @@ use tokio::sync::watch;
 use super::import;
 use crate::features::certs::model::ClientCertificate;
 use crate::store::keys;
+use crate::store::loading::Loading;
 use crate::store::mirror::Mirror;
 use crate::store::vault::Vault;
 
@@ -100,14 +101,14 @@ fn is_name(name: &str) -> bool {
 }
 
 /// Keeps the proxy's as the store has them. Ends when the store does.
-pub(super) fn publish(store: &Store, vault: Arc<Vault>, control: Control) -> ClientCertificateBook {
+pub(super) fn publish(loading: &Loading, vault: Arc<Vault>, control: Control) -> ClientCertificateBook {
     let (sender, book) = watch::channel(Arc::default());
     let decode = move |name: &str, key: &Key, entry: Entry| {
         open(&vault, key, &entry.value)
             .inspect_err(|error| tracing::error!(name, error, "cannot use a stored client certificate"))
             .ok()
     };
-    Mirror::new(store, keys::CLIENT_CERTIFICATE_PREFIX, decode).spawn(move |all| {
+    Mirror::tracked(loading, "certificates", keys::CLIENT_CERTIFICATE_PREFIX, decode).spawn(move |all| {
         let keys = all.iter().map(|(name, (_, key))| (name.to_owned(), Arc::clone(key)));
         control.set_client_certificates(ClientCertificates::new(keys));
         let facts = all.iter().map(|(name, (facts, _))| (name.to_owned(), Facts::clone(facts)));

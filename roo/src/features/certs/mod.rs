@@ -34,16 +34,14 @@ pub(crate) struct Certs {
     pub(crate) client_certificates: ClientCertificateBook,
     pub(crate) on_demand: Arc<Visits>,
     pub(crate) issuing: Settings,
-    /// Turns true once the proxy has the stored key of sticky sessions, if there is one.
-    pub(crate) sticky_key_loaded: watch::Receiver<bool>,
 }
 
 /// Starts everything but the issuer, which the caller runs once `wanted`, the names that need a certificate, is complete.
 pub(crate) fn start(context: &mut Context<'_>, wanted: watch::Receiver<Names>) -> (Certs, Issuer<Vault>) {
-    let Context { config, store, vault, control, shutdown, tasks, .. } = context;
+    let Context { config, store, loading, vault, control, shutdown, tasks, .. } = context;
     let requests = requests::follow(store, vault.clone());
     let certificates = certificates::publish(
-        store,
+        loading,
         vault.clone(),
         control.clone(),
         wanted.clone(),
@@ -56,13 +54,14 @@ pub(crate) fn start(context: &mut Context<'_>, wanted: watch::Receiver<Names>) -
         store.clone(),
         vault.clone(),
         &certificates,
+        loading.token("certificates"),
         shutdown.clone(),
     ));
     tasks.spawn(certificates.clone().warn_of_ends(shutdown.clone()));
-    let client_certificates = client_certificates::publish(store, vault.clone(), control.clone());
+    let client_certificates = client_certificates::publish(loading, vault.clone(), control.clone());
     challenges::publish(store, control.clone());
     tickets::publish(store, vault.clone(), control.clone());
-    let sticky_key_loaded = sticky_key::publish(store, vault.clone(), control.clone());
+    sticky_key::publish(store, loading, vault.clone(), control.clone());
 
     let (urgent, nudges) = mpsc::channel(NUDGES_MAX);
     let on_demand = Arc::new(Visits {
@@ -84,5 +83,5 @@ pub(crate) fn start(context: &mut Context<'_>, wanted: watch::Receiver<Names>) -
     let issuer = Issuer::new(vault.clone(), config.authority.clone(), wanted, certificates.inventory(), nudges)
         .with_wishes(requests)
         .with_settings(issuing.clone());
-    (Certs { certificates, client_certificates, on_demand, issuing, sticky_key_loaded }, issuer)
+    (Certs { certificates, client_certificates, on_demand, issuing }, issuer)
 }

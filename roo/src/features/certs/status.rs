@@ -3,7 +3,6 @@
 mod selection;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use aws_lc_rs::digest::{SHA256, digest};
@@ -14,7 +13,6 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 pub(crate) use self::selection::Problem;
-use super::directory::FirstImport;
 use crate::features::certs::model::{Certificate, CertificateDetails, Issued, STATES, SecondCertificate};
 use crate::features::monitor::model::explain::ServedCertificate;
 use crate::model::Time;
@@ -34,7 +32,6 @@ pub(crate) struct CertificateBook {
     authority: Authority,
     /// Whether visits have names ordered below wildcards that can have no certificate.
     orders_visited: bool,
-    first_import: Arc<OnceLock<FirstImport>>,
 }
 
 impl CertificateBook {
@@ -45,18 +42,7 @@ impl CertificateBook {
         authority: Authority,
         orders_visited: bool,
     ) -> Self {
-        Self { have, wanted, wishes, authority, orders_visited, first_import: Arc::default() }
-    }
-
-    /// Whether the store's certificates were read at least once, and those in files were imported.
-    pub(crate) fn is_loaded(&self) -> bool {
-        // Nobody has looked at this receiver. An error means that the store has stopped.
-        self.have.has_changed().unwrap_or(true) && !self.first_import.get().is_some_and(FirstImport::is_running)
-    }
-
-    /// Has [`Self::is_loaded`] wait for `import`.
-    pub(super) fn wait_for_files(&self, import: FirstImport) {
-        self.first_import.get_or_init(|| import);
+        Self { have, wanted, wishes, authority, orders_visited }
     }
 
     /// How many certificates there are.

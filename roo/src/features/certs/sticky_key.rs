@@ -9,21 +9,21 @@ use std::time::Duration;
 use aws_lc_rs::hmac;
 use roo_kv::{Entry, Expect, NodeId, PutOptions, Store};
 use roo_proxy::Control;
-use tokio::sync::watch;
 
 use crate::process::essential;
 use crate::store::keys;
+use crate::store::loading::Loading;
 use crate::store::mirror::Mirror;
 use crate::store::vault::Vault;
 
 const RETRY_AFTER: Duration = Duration::from_secs(5);
 
-/// Gives the stored key to the proxy, and creates it if there is none. The result turns true once the store has been read.
-pub(super) fn publish(store: &Store, vault: Arc<Vault>, control: Control) -> watch::Receiver<bool> {
-    let (loaded, is_loaded) = watch::channel(false);
+/// Gives the stored key to the proxy, and creates it if there is none.
+pub(super) fn publish(store: &Store, loading: &Loading, vault: Arc<Vault>, control: Control) {
+    let mut mirror =
+        Mirror::tracked(loading, "sessions", keys::STICKY, |name, _, entry| name.is_empty().then_some(entry));
     let store = store.clone();
     essential::spawn(async move {
-        let mut mirror = Mirror::new(&store, keys::STICKY, |name, _, entry| name.is_empty().then_some(entry));
         let (mut is_running, mut last_error) = (mirror.update().await, None);
         while is_running {
             let stored = mirror.values().next().map(|entry| open(&vault, entry));
@@ -41,7 +41,6 @@ pub(super) fn publish(store: &Store, vault: Arc<Vault>, control: Control) -> wat
                 }
                 _ => {}
             }
-            loaded.send_replace(true);
             let retry = async {
                 match stored {
                     Some(Ok(_)) => std::future::pending().await,
@@ -56,7 +55,6 @@ pub(super) fn publish(store: &Store, vault: Arc<Vault>, control: Control) -> wat
             }
         }
     });
-    is_loaded
 }
 
 /// With one key for all nodes, any node would reveal the reset tokens of the others' connections.

@@ -15,6 +15,7 @@ use tokio::sync::watch;
 use super::Session;
 use crate::api::ApiError;
 use crate::store::keys;
+use crate::store::loading::Loading;
 use crate::store::mirror::Mirror;
 
 /// Sessions in one list. One more logout ends the token's oldest sessions too.
@@ -59,10 +60,10 @@ type Lists = Arc<HashMap<String, Ended>>;
 pub(super) struct Logouts(watch::Receiver<Option<Lists>>);
 
 impl Logouts {
-    pub(super) fn follow(store: &Store) -> Self {
+    pub(super) fn follow(loading: &Loading) -> Self {
         let (sender, lists) = watch::channel(None);
         let decode = |_: &str, _: &Key, entry: Entry| Some(Ended::decode(&entry));
-        Mirror::new(store, keys::LOGOUT_PREFIX, decode).spawn(move |stored| {
+        Mirror::tracked(loading, "sessions", keys::LOGOUT_PREFIX, decode).spawn(move |stored| {
             let lists = stored.iter().map(|(name, ended)| (name.to_owned(), ended.clone()));
             sender.send_replace(Some(Arc::new(lists.collect())));
         });

@@ -19,7 +19,6 @@ use axum::http::header::{ACCEPT, UPGRADE, VARY};
 use axum::http::{HeaderMap, HeaderValue, Method, Request, StatusCode, Uri};
 use axum::response::Response;
 use axum::routing::get;
-use roo_kv::Store;
 use roo_proxy::Control;
 
 use self::logouts::Logouts;
@@ -29,6 +28,7 @@ use crate::api::auth::{self, browser};
 use crate::api::server::Client;
 use crate::api::{Api, ApiError, Rights, Routes, error};
 use crate::config::DashboardLogin;
+use crate::store::loading::Loading;
 
 const ASSETS_PATH: &str = "/roo/ui/";
 const SESSION_PATH: &str = "/roo/v1/session";
@@ -42,8 +42,8 @@ pub(crate) struct Dashboard {
 }
 
 impl Dashboard {
-    pub(crate) fn start(store: &Store, control: Control, login: Option<DashboardLogin>) -> Self {
-        Self { attempts: Attempts::default(), logouts: Logouts::follow(store), control, login }
+    pub(crate) fn start(loading: &Loading, control: Control, login: Option<DashboardLogin>) -> Self {
+        Self { attempts: Attempts::default(), logouts: Logouts::follow(loading), control, login }
     }
 
     /// The client of a request that the proxy forwarded: the last address in `X-Forwarded-For` that is not a trusted

@@ -18,6 +18,7 @@ use self::table::{Evidence, Usable};
 use super::docker::{self, Local, SwarmBook};
 use crate::process::essential;
 use crate::store::keys;
+use crate::store::loading::Loading;
 
 /// How long the first catalog waits for the Docker daemon's list of containers.
 const DAEMON_WAIT: Duration = Duration::from_secs(1);
@@ -29,11 +30,6 @@ pub(crate) struct CatalogBook {
 }
 
 impl CatalogBook {
-    /// Whether the store's instances were read at least once.
-    pub(crate) fn is_loaded(&self) -> bool {
-        self.pages.borrow().is_some()
-    }
-
     /// The catalog now; empty until it is loaded.
     pub(crate) fn now(&self) -> Arc<Catalog> {
         self.pages.borrow().clone().unwrap_or_default()
@@ -60,6 +56,7 @@ struct Known {
 /// machine are for the proxy of that machine alone, which the `swarm` knows; without it they are for others.
 pub(super) fn publish(
     store: &Store,
+    loading: &Loading,
     control: Control,
     swarm: Option<&SwarmBook>,
     mut unstored: watch::Receiver<Unstored>,
@@ -67,7 +64,7 @@ pub(super) fn publish(
 ) -> CatalogBook {
     let (mut services, mut containers) = (swarm.map(SwarmBook::services), swarm.map(SwarmBook::containers));
     let (sender, pages) = watch::channel(None);
-    let mut changes = store.watch(keys::INSTANCE_PREFIX);
+    let mut changes = loading.watch("services", keys::INSTANCE_PREFIX);
     let mut status = store.status_changes();
     let (leases, leases_in_use) = watch::channel(BTreeSet::new());
     let mut confirmed = confirmation::follow(store.clone(), leases_in_use);

@@ -42,7 +42,7 @@ pub(crate) fn start(
 ) -> Result<Discovery, Failure> {
     let registrar = Registrar::new(context.store.clone());
     let registry = stored::start(context, registrar.clone());
-    let Context { config, store, vault, control, shutdown, handover, tasks, .. } = context;
+    let Context { config, store, loading, vault, control, shutdown, handover, tasks, .. } = context;
     let swarm = config.swarm.then(|| {
         if config.label_sources.traefik && !config.trusted_proxies.is_empty() {
             tracing::warn!("{}", roo_docker::TRAEFIK_CLIENT_ADDRESS);
@@ -60,6 +60,7 @@ pub(crate) fn start(
     let scaled = docker::scale::start(store, control, swarm.as_ref(), &config.docker, shutdown);
     let catalog = catalog::publish(
         store,
+        loading,
         control.clone(),
         swarm.as_ref(),
         registry.unstored(),

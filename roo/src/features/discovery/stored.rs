@@ -8,7 +8,9 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use roo_discovery::registry::{self, Cause, Feed, Leadership, Registry, StoreError, StoreFuture};
 use roo_discovery::{Address, Host, HostRecord, Instance, Record, RecordId};
-use roo_kv::{Batch, Entry, Error, Event, Expect, Key, LeaseId, PutOptions, ReadLevel, Store};
+use roo_kv::{
+    Batch, Entry, Error, Event, Expect, Key, LeaseId, PutOptions, ReadLevel, Revision, Store, Watch, WatchError,
+};
 use serde::{Deserialize, Serialize};
 
 use super::protocol;
@@ -16,6 +18,7 @@ use super::registrar::Registrar;
 use crate::context::Context;
 use crate::process::essential;
 use crate::store::keys;
+use crate::store::loading::{Source, Tracked};
 
 const HOST_VERSION: u32 = 1;
 const EVENT_TOPIC: &str = "discovery-event-1";
@@ -31,7 +34,8 @@ pub(super) fn start(context: &mut Context<'_>, registrar: Registrar) -> Registry
         let delivered = serde_json::from_slice(&request).map(&deliver);
         std::future::ready(delivered.map(|()| Bytes::new()).map_err(|error| format!("invalid event: {error}")))
     });
-    essential::spawn(follow(feed, store));
+    let watch = |prefix| context.loading.track("services", Unmerged(store.watch(prefix)));
+    essential::spawn(follow(feed, watch(keys::HOST_PREFIX), watch(keys::INSTANCE_PREFIX)));
     context.tasks.spawn(writer);
     registry
 }
@@ -111,14 +115,30 @@ fn had_lease<T>(result: Result<T, Error>) -> Result<bool, StoreError> {
     }
 }
 
+/// Delivers each batch by itself, so that subscribers of the registry see every change.
+struct Unmerged(Watch);
+
+impl Source for Unmerged {
+    type Changes = Batch;
+
+    async fn changes(&mut self) -> Result<(Batch, Revision), WatchError> {
+        let batch = self.0.next().await?;
+        let revision = batch.revision;
+        Ok((batch, revision))
+    }
+
+    fn is_idle(&self) -> bool {
+        self.0.is_idle()
+    }
+}
+
 /// Ends when the store does.
-async fn follow(feed: Feed, store: Store) {
-    let (mut hosts, mut instances) = (store.watch(keys::HOST_PREFIX), store.watch(keys::INSTANCE_PREFIX));
+async fn follow(feed: Feed, mut hosts: Tracked<Unmerged>, mut instances: Tracked<Unmerged>) {
     let (mut has_hosts, mut has_instances) = (false, false);
     loop {
         let (batch, is_of_hosts) = tokio::select! {
-            batch = hosts.next() => (batch, true),
-            batch = instances.next() => (batch, false),
+            batch = hosts.next_all() => (batch, true),
+            batch = instances.next_all() => (batch, false),
         };
         let Ok(batch) = batch else { return };
         apply(&feed, batch, is_of_hosts);

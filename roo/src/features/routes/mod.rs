@@ -48,6 +48,7 @@ use self::watches::Watches;
 use crate::context::Context;
 use crate::error::Failure;
 use crate::process::essential;
+use crate::store::loading::Tracked;
 use crate::store::vault::Vault;
 
 /// How long the response to a write waits for this node to serve it.
@@ -78,11 +79,6 @@ pub(crate) struct Stored {
 }
 
 impl RouteBook {
-    /// Whether the store's routes were read at least once.
-    pub(crate) fn is_loaded(&self) -> bool {
-        self.pages.borrow().is_some()
-    }
-
     /// How many routes there are.
     pub(crate) fn len(&self) -> usize {
         self.pages.borrow().as_ref().map_or(0, |routes| routes.size())
@@ -166,20 +162,20 @@ pub(crate) fn publish(
         let served = known.serve_dashboard(host, listener, context.config.dashboard_login.clone());
         served.map_err(|error| Failure::Failed(format!("--dashboard-host: {error}")))?;
     }
-    essential::spawn(follow(context.store.clone(), known, visited, send));
+    let watches = context.loading.track("routes", Watches::new(&context.store, Known::PREFIXES));
+    essential::spawn(follow(watches, known, visited, send));
     history::start(context);
     let book = RouteBook { pages, state, applying: Arc::default() };
     Ok(book)
 }
 
 async fn follow(
-    store: roo_kv::Store,
+    mut watches: Tracked<Watches<4>>,
     mut known: Known,
     mut visited: watch::Receiver<BTreeSet<String>>,
     send: impl Fn(&Known, bool),
 ) -> Result<(), WatchError> {
-    let mut watches = Watches::new(&store, Known::PREFIXES);
-    known.apply_all(watches.next().await?);
+    known.apply_all(watches.next_all().await?);
     send(&known, !known.names.is_empty());
     let mut retry = tokio::time::interval(RETRY_INTERVAL);
     retry.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
@@ -199,7 +195,7 @@ async fn follow(
                 }
                 names_changed = true;
             }
-            batches = watches.next() => names_changed = known.apply_all(batches?),
+            batches = watches.next_all() => names_changed = known.apply_all(batches?),
         }
         send(&known, names_changed);
     }

@@ -7,7 +7,9 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::select_all;
-use roo_kv::{Batch, Store, Watch, WatchError};
+use roo_kv::{Batch, Revision, Store, Watch, WatchError};
+
+use crate::store::loading::Source;
 
 /// The wait while the store has handed a revision to only some watches. A watch without events gets no wake-up.
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
@@ -39,6 +41,20 @@ impl<const N: usize> Watches<N> {
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
+    }
+}
+
+impl<const N: usize> Source for Watches<N> {
+    type Changes = [Vec<Batch>; N];
+
+    async fn changes(&mut self) -> Result<(Self::Changes, Revision), WatchError> {
+        let batches = self.next().await?;
+        let revision = batches.iter().flatten().map(|batch| batch.revision).max().unwrap_or_default();
+        Ok((batches, revision))
+    }
+
+    fn is_idle(&self) -> bool {
+        self.pending.iter().all(Vec::is_empty) && self.watches.iter().all(Source::is_idle)
     }
 }
 

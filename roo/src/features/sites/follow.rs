@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
-use roo_kv::{Event, Revision, Watch};
+use roo_kv::{Event, Revision};
 use roo_proxy::Control;
 use roo_proxy::files::{Content, Site, SiteFile, SiteName, Sites};
 use tokio::sync::watch;
@@ -13,6 +13,7 @@ use super::SiteError;
 use super::contents::{Contents, Entries, Record, Version};
 use super::manifest::IDENTITY;
 use crate::features::sites::model::{self as model, Blob};
+use crate::store::loading::Tracked;
 
 /// How long after a switch the files of the previous version are still served.
 const PREVIOUS_FOR: Duration = Duration::from_hours(1);
@@ -24,7 +25,7 @@ pub(super) struct Summary {
 }
 
 /// Ends when the store does.
-pub(super) async fn run(mut watch: Watch, control: Control, summary: watch::Sender<Option<Summary>>) {
+pub(super) async fn run(mut watch: Tracked, control: Control, summary: watch::Sender<Option<Summary>>) {
     let (mut contents, mut served) = (Contents::default(), BTreeMap::<SiteName, (Record, Arc<Site>)>::new());
     while let Ok(batch) = watch.next_all().await {
         let mut changed = BTreeSet::new();

@@ -70,7 +70,11 @@ impl SiteStore {
         context.control.hide_files(private::is_private);
         context.control.set_file_roots(context.config.file_roots.clone());
         let (store, (sender, summary)) = (context.store.clone(), watch::channel(None));
-        essential::spawn(follow::run(store.watch(keys::SITE_PREFIX), context.control.clone(), sender));
+        essential::spawn(follow::run(
+            context.loading.watch("sites", keys::SITE_PREFIX),
+            context.control.clone(),
+            sender,
+        ));
         let cleaned = store.clone();
         let cleanup = singleton::on_leader(store.clone(), move || remove_abandoned(cleaned.clone()));
         tokio::spawn(context.shutdown.clone().run_until_cancelled_owned(cleanup));
@@ -80,10 +84,6 @@ impl SiteStore {
             uploads: Arc::new(Semaphore::new(UPLOADS_MAX)),
             bytes_max: context.config.site_bytes,
         }
-    }
-
-    pub(crate) fn is_loaded(&self) -> bool {
-        self.summary.borrow().is_some()
     }
 
     /// All sites as this node serves them, sorted by name.

@@ -9,7 +9,6 @@ mod pairs;
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use jiff::Timestamp;
@@ -17,58 +16,47 @@ use roo_acme::{Certificate, Inventory, Managed};
 use roo_kv::{Compare, Expect, ReadLevel, Store, Test};
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::import::{self, Checked, Import, read_pem};
 use super::status::CertificateBook;
 use crate::store::keys;
+use crate::store::loading::Token;
 use crate::store::vault::Vault;
 use files::Files;
 use notice::Notice;
 use pairs::Pair;
 
-/// Imports the certificates in `dirs` and in Docker's secrets until `shutdown`. From this call until the first import has ended,
-/// `certificates` does not count as loaded, so the node is not ready.
+/// Imports the certificates in `dirs` and in Docker's secrets until `shutdown`. Holds `loading` during the first import.
 pub(super) fn start(
     dirs: Vec<PathBuf>,
     store: Store,
     vault: Arc<Vault>,
     certificates: &CertificateBook,
+    loading: Token,
     shutdown: CancellationToken,
 ) -> impl Future<Output = ()> + use<> {
-    let first = FirstImport { has_ended: Arc::default(), store: store.clone(), began: Instant::now() };
-    certificates.wait_for_files(first.clone());
+    let first = CancellationToken::new();
+    tokio::spawn(first.clone().run_until_cancelled_owned(hold_while_writable(store.clone(), loading)));
     let (files, inventory) = (Files::new(dirs, PathBuf::from(SECRETS)), certificates.inventory());
     let importer = Importer { store, vault, inventory, first, done: HashSet::new() };
     async move { shutdown.run_until_cancelled(importer.run(files)).await.unwrap_or_default() }
 }
 
-/// The first import after the start.
-#[derive(Clone)]
-pub(super) struct FirstImport {
-    has_ended: Arc<AtomicBool>,
-    store: Store,
-    began: Instant,
-}
-
-impl FirstImport {
-    /// Whether it is worth waiting for. A node without a quorum cannot import, and must serve the certificates it has.
-    pub(super) fn is_running(&self) -> bool {
-        !self.has_ended.load(Ordering::Acquire)
-            && (self.began.elapsed() < QUORUM_WAIT || self.store.status().is_ready())
-    }
-
-    fn end(&self) {
-        self.has_ended.store(true, Ordering::Release);
-    }
+/// A node without a quorum cannot import, and must serve the certificates it has.
+async fn hold_while_writable(store: Store, _loading: Token) {
+    sleep(QUORUM_WAIT).await;
+    drop(store.serving_revision().wait_for(Option::is_some).await);
+    drop(store.status_changes().wait_for(|status| status.leader.is_none()).await);
 }
 
 struct Importer {
     store: Store,
     vault: Arc<Vault>,
     inventory: watch::Receiver<Inventory>,
-    first: FirstImport,
+    /// Cancelled when the first import has ended.
+    first: CancellationToken,
     /// Pairs that were imported, were not needed, or cannot be used.
     done: HashSet<Pair>,
 }
@@ -88,11 +76,11 @@ impl Importer {
                 let (pairs, unused) = pairs::find(&files.by_path);
                 (files, pairs, skipped.into_iter().chain(unused).collect::<BTreeSet<Notice>>())
             });
-            let Ok((scanned, pairs, notices)) = scanned.await else { return self.first.end() };
+            let Ok((scanned, pairs, notices)) = scanned.await else { return self.first.cancel() };
             notices.difference(&logged).for_each(Notice::log);
             (files, logged) = (scanned, notices);
             if self.import_all(pairs).await || quick_retries == 0 {
-                self.first.end();
+                self.first.cancel();
                 sleep(SCAN_INTERVAL).await;
             } else {
                 quick_retries -= 1;

@@ -1,0 +1,56 @@
+//! Holds API requests while a node that has just started may have old or no data.
+
+use std::time::Duration;
+
+use axum::http::HeaderMap;
+use roo_kv::Phase;
+
+use super::auth::{bearer, token_cache};
+use super::{Api, ApiError};
+
+/// As long as a call to the store waits for a leader.
+const HOLD_MAX: Duration = Duration::from_secs(5);
+
+const HEALTH_CHECKS: [&str; 3] = ["/livez", "/readyz", "/roo/ping"];
+
+/// Paths that diagnose or repair a node, or use no stored data.
+fn is_local(path: &str) -> bool {
+    match path.strip_prefix("/roo/v1/").and_then(|rest| rest.split('/').next()) {
+        Some(name) => [
+            "status",
+            "nodes",
+            "doctor",
+            "attention",
+            "rescue",
+            "upgrade",
+            "join",
+            "swarm",
+            "session",
+            "connections",
+            "access-log",
+            "fields",
+            "password-hash",
+            "openapi.json",
+        ]
+        .contains(&name),
+        None => path == "/metrics" || path.starts_with("/debug/"),
+    }
+}
+
+/// Waits for the caches that a request needs. Fails if the store has no state that may be served.
+pub(super) async fn wait(api: &Api, path: &str, headers: &HeaderMap) -> Result<(), ApiError> {
+    let needs_tokens = bearer(headers).is_some_and(token_cache::looks_issued);
+    if HEALTH_CHECKS.contains(&path) || (is_local(path) && !needs_tokens) {
+        return Ok(());
+    }
+    // Many certificates may take longer to load, and most requests do not need them.
+    let _ = tokio::time::timeout(HOLD_MAX, api.loading.wait()).await;
+    if api.store.serving_revision().borrow().is_some() {
+        return Ok(());
+    }
+    Err(ApiError::from(match api.store.status().phase {
+        Phase::Forming { waiting_for } => roo_kv::Error::NotReady { reason: format!("waiting for {waiting_for}") },
+        Phase::Failed { reason } => roo_kv::Error::Failed { reason },
+        _ => roo_kv::Error::NoLeader { waited: HOLD_MAX },
+    }))
+}
