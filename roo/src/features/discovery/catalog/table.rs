@@ -64,7 +64,10 @@ impl Usable {
                     stale_tasks.push(instance);
                     None
                 }
-                PLAIN_SOURCE if containers.is_some() && local.has_written(instance) => None,
+                // Replaced below if the container still runs.
+                PLAIN_SOURCE if containers.is_some() && local.has_written(instance) => {
+                    has_leader.then(|| Arc::new(docker::awaited_after(instance)))
+                }
                 PLAIN_SOURCE if is_stale(key) => by_container_id(instance),
                 _ => Some(instance.clone()),
             };
@@ -72,11 +75,12 @@ impl Usable {
         }
         for mut instance in tasks.into_iter().chain(containers).flatten() {
             let key = keys::instance(&instance.service, &instance.id);
-            // The stored routes lack the guards of a new container until they can be written.
+            // A new container is stored after its routes. Without a leader, it must have the guards of a stored one.
             let guards = docker::guards_of(&instance);
             let is_alike =
                 |stored: &Arc<Instance>| stored.service == instance.service && docker::guards_of(stored) == guards;
-            if guards.is_some() && !known.records.contains_key(&key) && !known.records.values().any(is_alike) {
+            let is_new = instance.source.as_str() == PLAIN_SOURCE && !known.records.contains_key(&key);
+            if is_new && (*has_leader || guards.is_some() && !known.records.values().any(is_alike)) {
                 continue;
             }
             // An operator or another node's daemon may have stopped it.

@@ -219,6 +219,12 @@ pub(crate) fn container_host(id: &str) -> Option<Host> {
     format!("{short}.:{PORT}").parse::<Address>().ok().map(|address| address.host)
 }
 
+/// A placeholder for the successor of a container.
+pub(crate) fn awaited_after(gone: &Instance) -> Instance {
+    let address = Address { host: Host::Name(NOWHERE.into()), port: gone.address.port };
+    Instance { address, state: State::Stopping, ..gone.clone() }
+}
+
 /// Whether an instance stands for a task that is awaited.
 pub(crate) fn is_awaited(instance: &Instance) -> bool {
     matches!(&instance.address.host, Host::Name(name) if name.as_ref() == NOWHERE)

@@ -48,7 +48,7 @@ use containers::Plain;
 pub(crate) use containers::SOURCE_PREFIX as PLAIN_SOURCE_PREFIX;
 pub(crate) use document::rule as rule_of;
 use images::Images;
-pub(crate) use instances::{CONFIRMED_FOR, PLAIN_SOURCE, SOURCE, container_host, is_awaited};
+pub(crate) use instances::{CONFIRMED_FOR, PLAIN_SOURCE, SOURCE, awaited_after, container_host, is_awaited};
 pub(crate) use local::Local;
 pub(crate) use origins::{Near, guards_of, own_tasks};
 pub(crate) use pem::install_pem_reader;
