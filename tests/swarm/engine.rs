@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, SocketAddr};
+use std::os::fd::AsRawFd as _;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
@@ -35,6 +36,8 @@ pub struct Engine {
     namespace: String,
     run: Run,
     daemon: Option<Child>,
+    /// The mount namespace that a restarted daemon needs to restore running containers.
+    mounts: Option<std::fs::File>,
 }
 
 impl Engine {
@@ -44,7 +47,7 @@ impl Engine {
         std::fs::create_dir_all(&directory)?;
         let namespace = format!("{}-{number}", run.bridge());
         let address = run.address(10 + u8::try_from(number)?);
-        let engine = Self { number, address, directory, namespace, run, daemon: None };
+        let engine = Self { number, address, directory, namespace, run, daemon: None, mounts: None };
         engine.lay_cable()?;
         let path = |name: &str| engine.directory.join(name);
         engine.write_certificates()?;
@@ -109,14 +112,30 @@ impl Engine {
         // `ip netns exec` would hide the control groups. Containers that mount /var/run/docker.sock are to get this engine's.
         let mut daemon = Command::new("nsenter");
         daemon.arg(format!("--net=/run/netns/{}", self.namespace));
-        daemon.args(["unshare", "--mount", "--propagation", "private", "sh", "-c", IN_OWN_RUN, "sh"]);
-        daemon.args([self.path("run"), self.path("daemon.json")]);
+        if let Some(mounts) = &self.mounts {
+            daemon.arg(format!("--mount=/proc/{}/fd/{}", std::process::id(), mounts.as_raw_fd()));
+            daemon.args(["dockerd", "--config-file"]).arg(self.path("daemon.json"));
+        } else {
+            daemon.args(["unshare", "--mount", "--propagation", "private", "sh", "-c", IN_OWN_RUN, "sh"]);
+            daemon.args([self.path("run"), self.path("daemon.json")]);
+        }
         // Of its own group: an interrupt from the keyboard ends the test, which then ends the engines in order.
         daemon.process_group(0).stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
         self.daemon = Some(daemon.spawn().context("dockerd")?);
         until("the engine answers", async || self.docker(&["info"]).await.map(drop))
             .await
             .with_context(|| format!("engine {}:\n{}", self.number, self.log_end()))
+    }
+
+    /// Restarts the daemon with `live-restore`, so that containers outlive its later stops.
+    pub async fn enable_live_restore(&mut self) -> Result<()> {
+        let mut settings: Value = serde_json::from_slice(&std::fs::read(self.path("daemon.json"))?)?;
+        settings["live-restore"] = true.into();
+        std::fs::write(self.path("daemon.json"), settings.to_string())?;
+        let id = self.daemon.as_ref().and_then(Child::id).context("the engine is down")?;
+        self.mounts = Some(std::fs::File::open(format!("/proc/{id}/ns/mnt"))?);
+        self.stop().await?;
+        self.start().await
     }
 
     /// Joins the swarm of a manager, as another one or as a worker.

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use http::Method;
-use serde_json::Value;
 
 use crate::engine::Engine;
 use crate::fleet::{Fleet, step};
@@ -19,11 +18,7 @@ const COMPOSE: &str = "-l com.docker.compose.project=shop -l com.docker.compose.
 
 pub async fn get_only_their_requests(fleet: &mut Fleet) -> Result<()> {
     let node = fleet.node_mut(1);
-    let mut settings: Value = serde_json::from_slice(&std::fs::read(node.path("daemon.json"))?)?;
-    settings["live-restore"] = true.into();
-    std::fs::write(node.path("daemon.json"), settings.to_string())?;
-    node.stop().await?;
-    node.start().await?;
+    node.enable_live_restore().await?;
     one_machine::prepare(node).await?;
     sh(node, "DOCKER_CONFIG=$PWD/client ROO_ACME_DIRECTORY=off docker compose -f misc/compose.yaml up -d --wait")
         .await?;
