@@ -1,17 +1,9 @@
-//! How entries and revisions appear in answers: in headers and in JSON.
-
-use std::sync::Arc;
+//! How entries and revisions appear in response headers.
 
 use axum::body::Bytes;
 use axum::http::header::ETAG;
 use axum::http::{HeaderMap, HeaderName, HeaderValue};
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
-use roo_kv::{Entry, Key, Revision};
-
-use super::key;
-use crate::api::Api;
-use crate::model::{Id, store};
+use roo_kv::{Entry, Revision};
 
 /// The store's revision that an answer shows, or that a write made.
 pub(crate) const REVISION: HeaderName = HeaderName::from_static("x-roo-revision");
@@ -50,16 +42,4 @@ pub(crate) fn entry_headers(revision: Revision, entry: &Entry) -> HeaderMap {
         headers.insert(LEASE, lease);
     }
     headers
-}
-
-/// An entry as the caller may see it.
-pub(crate) fn facts(api: &Arc<Api>, key: &Key, entry: &Entry) -> store::Entry {
-    store::Entry {
-        key: key.to_string(),
-        value: STANDARD.encode(key::shown(api, key, entry)),
-        create_revision: entry.create_revision.0,
-        mod_revision: entry.mod_revision.0,
-        version: entry.version,
-        lease: entry.lease.map(Id::of),
-    }
 }

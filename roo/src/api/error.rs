@@ -153,3 +153,9 @@ pub(crate) fn finish(response: &mut Response, is_head: bool) {
         response.headers_mut().insert(REQUEST_ID, id);
     }
 }
+
+impl From<roo_kv::SealError> for ApiError {
+    fn from(error: roo_kv::SealError) -> Self {
+        Self::new(StatusCode::INTERNAL_SERVER_ERROR, "internal", format!("cannot encrypt the value: {error}"))
+    }
+}

@@ -38,7 +38,7 @@ fn is_local(path: &str) -> bool {
 }
 
 /// Waits for the caches that a request needs. Fails if the store has no state that may be served.
-pub(super) async fn wait(api: &Api, path: &str, headers: &HeaderMap) -> Result<(), ApiError> {
+pub(crate) async fn wait(api: &Api, path: &str, headers: &HeaderMap) -> Result<(), ApiError> {
     let needs_tokens = bearer(headers).is_some_and(token_cache::looks_issued);
     if HEALTH_CHECKS.contains(&path) || (is_local(path) && !needs_tokens) {
         return Ok(());

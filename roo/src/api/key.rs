@@ -1,16 +1,11 @@
-//! The keys that callers name: how they are spelled, who may write them, and what is shown of their values.
+//! The keys that callers name: how they are spelled and who may write them.
 
-use std::sync::Arc;
-
-use axum::body::Bytes;
-use axum::extract::rejection::PathRejection;
 use axum::http::StatusCode;
 use percent_encoding::percent_decode_str;
-use roo_kv::{Entry, Key};
+use roo_kv::Key;
 use roo_proxy::RuleKey;
 
-use crate::api::{Api, ApiError, Rights};
-use crate::features::routes::value;
+use crate::api::{Api, ApiError};
 use crate::store::keys::{self, Access};
 
 /// The key in the path of a call.
@@ -71,37 +66,7 @@ pub(crate) fn reserved(message: &str) -> ApiError {
         .hint("keys that start with `com.roo.` are Roo's own, except routes: com.roo.host:<host>[:<port>]:<scheme>")
 }
 
-/// What a caller sees of a value. Of a route: all but its secrets. Of a certificate: its facts. Of an instance: all. Of
-/// anything else of Roo's own: nothing.
-pub(crate) fn shown(api: &Arc<Api>, key: &Key, entry: &Entry) -> Bytes {
-    match keys::access(key.as_str()) {
-        Access::Ordinary => entry.value.clone(),
-        Access::Route => value::redacted(&entry.value),
-        Access::Reserved if key.as_str().starts_with(keys::INSTANCE_PREFIX) => entry.value.clone(),
-        Access::Reserved => match key.as_str().strip_prefix(keys::CERTIFICATE_PREFIX) {
-            Some(name) => Bytes::from(api.vault.facts_json(name, &entry.value)),
-            None => Bytes::new(),
-        },
-    }
-}
-
-/// As [`shown`], for a read of this one key: an administrator gets a route with its secrets.
-pub(crate) fn shown_alone(api: &Arc<Api>, rights: &Rights, key: &Key, entry: &Entry) -> Bytes {
-    if rights.admin
-        && keys::access(key.as_str()) == Access::Route
-        && let Ok(route) = value::decode(&api.vault, key, &entry.value)
-        && route.has_secrets()
-    {
-        return route.to_json().into();
-    }
-    shown(api, key, entry)
-}
-
-pub(crate) fn bad_path(_: &PathRejection) -> ApiError {
-    unreadable()
-}
-
-fn unreadable() -> ApiError {
+pub(super) fn unreadable() -> ApiError {
     ApiError::bad_request("bad-key", "the key in the path is not valid UTF-8")
         .hint("a key is UTF-8 text, percent-encoded where a URL needs it")
 }

@@ -1,10 +1,8 @@
 //! What several calls take behind `?`.
 
-use axum::extract::rejection::QueryRejection;
 use roo_kv::ReadLevel;
 use serde::{Deserialize, Deserializer};
 
-use crate::api::ApiError;
 use crate::input::{boolean, json, quote};
 
 /// `level=linearizable|leader|stale`.
@@ -35,13 +33,8 @@ pub(crate) fn flag<'de, D: Deserializer<'de>>(deserializer: D) -> Result<bool, D
     }
 }
 
-/// The response to a query string that does not parse.
-pub(crate) fn refusal(rejection: &QueryRejection) -> ApiError {
-    ApiError::bad_request("bad-query", explain(&rejection.body_text()))
-}
-
 /// `text` is axum's prefix, the parameter if it is known, and the message of serde or of a standard parser.
-fn explain(text: &str) -> String {
+pub(super) fn explain(text: &str) -> String {
     let text = text.split_once("query string: ").map_or(text, |(_, rest)| rest);
     let Some((name, message)) = text.split_once(": ").filter(|(name, _)| !name.contains(' ')) else {
         return format!("invalid query: {}", json::reword(text));

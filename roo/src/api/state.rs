@@ -1,74 +1,86 @@
 //! The state that all handlers share.
 
-use std::net::SocketAddr;
 use std::sync::Arc;
 
-use tokio::sync::{Semaphore, mpsc};
+use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
 use super::audit::AuditLog;
 use super::auth::Policy;
+use super::auth::attempts::Attempts;
 use super::auth::lock::ApiLock;
+use super::auth::session::request::Sessions;
+use super::auth::token_cache::TokenBook;
 use super::server::body_budget::Transit;
-use crate::features::bans::bans::BanBook;
-use crate::features::certs::client_certificates::ClientCertificateBook;
-use crate::features::certs::status::CertificateBook;
-use crate::features::cluster::api::legacy::Legacy;
-use crate::features::dashboard::Dashboard;
-use crate::features::discovery::api::compat::Compat;
-use crate::features::discovery::catalog::CatalogBook;
-use crate::features::discovery::docker::SwarmBook;
-use crate::features::discovery::registrar::Registrar;
-use crate::features::monitor::Monitor;
-use crate::features::routes::RouteBook;
-use crate::metrics::Metrics;
-use crate::process::upgrade;
-use crate::store::rotation::Rotation;
+use crate::context::Context;
 use crate::store::vault::Vault;
 
-/// What the handlers work on. Everything in it is cheap to clone or shared.
+/// The store, the limits and authentication.
 pub(crate) struct Api {
     pub(crate) store: roo_kv::Store,
     pub(crate) loading: crate::store::loading::Loading,
     /// How far callers may fill it.
     pub(crate) store_bytes: usize,
     pub(crate) transit: Arc<Transit>,
-    pub(crate) compat: Compat,
     pub(crate) vault: Arc<Vault>,
-    pub(crate) control: roo_proxy::Control,
-    pub(crate) routes: RouteBook,
-    pub(crate) sites: crate::features::sites::SiteStore,
-    pub(crate) bans: BanBook,
-    pub(crate) domains: Arc<crate::features::domains::CustomerDomains>,
-    pub(crate) catalog: CatalogBook,
-    pub(crate) registrar: Registrar,
-    pub(crate) certificates: CertificateBook,
-    /// Who signs certificates, and how it is asked.
-    pub(crate) authority: roo_acme::Authority,
-    pub(crate) issuing: roo_acme::Settings,
-    pub(crate) client_certificates: ClientCertificateBook,
-    pub(crate) swarm: Option<SwarmBook>,
-    pub(crate) scaled: crate::features::discovery::docker::scale::Board,
-    pub(crate) metrics: Metrics,
-    pub(crate) monitor: Arc<Monitor>,
     pub(crate) policy: Policy,
     pub(crate) lock: Arc<ApiLock>,
-    pub(crate) dashboard: Dashboard,
-    pub(crate) rotation: Rotation,
+    pub(crate) sessions: Sessions,
     pub(crate) audit: AuditLog,
-    pub(crate) legacy: Legacy,
-    pub(crate) debug: bool,
     /// Places for watchers.
     pub(crate) watchers: Arc<Semaphore>,
-    /// The listeners, by name, for the status page.
-    pub(crate) listeners: Vec<(&'static str, SocketAddr)>,
     /// Cancelled when the node begins to stop: it is not ready from then on.
     pub(crate) stopping: CancellationToken,
-    /// Asks for another process to take over.
-    pub(crate) upgrades: mpsc::Sender<upgrade::Request>,
 }
 
 /// How many watches of the store a node serves at a time. Each is a connection with its buffers; what it is sent is shared.
 pub(crate) const WATCHERS_MAX: usize = 16_384;
 
 pub(crate) type Shared = axum::extract::State<Arc<Api>>;
+
+impl Api {
+    pub(crate) fn start(context: &Context<'_>) -> Arc<Self> {
+        let Context { config, store, vault, control, stopping, .. } = context;
+        Arc::new(Self {
+            store: store.clone(),
+            store_bytes: config.store_bytes,
+            transit: Arc::new(Transit::beside(config.store_bytes)),
+            vault: vault.clone(),
+            policy: Policy {
+                token: config.token.clone(),
+                keyring: Arc::clone(store.keyring()),
+                enforced: config.secret.is_some() || config.token.is_some(),
+                tokens: TokenBook::follow(&context.loading, vault.clone()),
+                attempts: Attempts::default(),
+            },
+            loading: context.loading.clone(),
+            lock: ApiLock::start(store, &config.data_dir, config.api_locked),
+            sessions: Sessions::start(&context.loading, control.clone(), config.dashboard_login.clone()),
+            audit: AuditLog::start(&config.audit),
+            watchers: Arc::new(Semaphore::new(WATCHERS_MAX)),
+            stopping: stopping.clone(),
+        })
+    }
+}
+
+/// Declares the state of a feature's handlers: these fields, and the [`Api`], to which it dereferences. `Shared` is its
+/// extractor.
+macro_rules! api_state {
+    ($name:ident { $($field:ident: $type:ty),* $(,)? }) => {
+        pub(crate) struct $name {
+            api: std::sync::Arc<$crate::api::Api>,
+            $(pub(crate) $field: $type,)*
+        }
+
+        impl std::ops::Deref for $name {
+            type Target = $crate::api::Api;
+
+            fn deref(&self) -> &Self::Target {
+                &self.api
+            }
+        }
+
+        pub(crate) type Shared = axum::extract::State<std::sync::Arc<$name>>;
+    };
+}
+pub(crate) use api_state;

@@ -21,11 +21,13 @@ use serde::de::DeserializeOwned;
 
 use super::{cause, output, stdio, tls};
 use crate::api::api_ca;
-use crate::app::cli::usage::CONNECTION;
 use crate::config::Process;
 use crate::error::Failure;
 use crate::http_client::{ConnectError, Connection, RequestBody};
 use crate::input::{address, text};
+
+/// The heading of [`ClientArgs`] in the help.
+pub(crate) const CONNECTION: &str = "Connection options";
 
 /// The options of every command that calls a node. If one is repeated, the last counts.
 #[derive(Debug, Clone, Args)]

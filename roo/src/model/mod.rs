@@ -152,7 +152,7 @@ pub(crate) struct ErrorDetails {
     pub(crate) routes: Option<Vec<String>>,
     /// With `bad-apply` and `apply-conflict`: at most 100.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) problems: Option<Vec<crate::features::routes::apply::model::EntryProblem>>,
+    pub(crate) problems: Option<Vec<EntryProblem>>,
     /// With `protection-lost`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) losses: Option<Vec<String>>,
@@ -161,4 +161,39 @@ pub(crate) struct ErrorDetails {
 /// The name that a variant of a library's enum has in JSON.
 pub(crate) fn name_of(variant: impl Serialize) -> String {
     serde_json::json!(variant).as_str().unwrap_or_default().to_owned()
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum EntryKind {
+    Policy,
+    Route,
+}
+
+impl fmt::Display for EntryKind {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(if *self == Self::Route { "route" } else { "policy" })
+    }
+}
+
+/// Why an entry cannot be applied.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub(crate) struct EntryProblem {
+    pub(crate) kind: EntryKind,
+    /// As in the request.
+    pub(crate) name: String,
+    pub(crate) field: Option<String>,
+    pub(crate) message: String,
+}
+
+impl EntryProblem {
+    pub(crate) fn new(kind: EntryKind, name: &str, message: impl ToString) -> Self {
+        Self { kind, name: name.to_owned(), field: None, message: message.to_string() }
+    }
+}
+
+impl fmt::Display for EntryProblem {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} {}: {}", self.kind, crate::input::quote(&self.name), self.message)
+    }
 }

@@ -9,6 +9,7 @@ pub(crate) mod browser;
 pub(crate) mod lock;
 mod recheck;
 pub(crate) mod rights;
+pub(crate) mod session;
 pub(crate) mod token_cache;
 
 use std::hash::{DefaultHasher, Hash, Hasher};

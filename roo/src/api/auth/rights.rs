@@ -8,8 +8,8 @@ use axum::extract::FromRequestParts;
 use axum::http::StatusCode;
 use axum::http::request::Parts;
 
+use super::session::Session;
 use crate::api::ApiError;
-use crate::features::dashboard::Session;
 use crate::store::keys;
 
 /// Keys by what they begin with.

@@ -16,51 +16,16 @@
 
 mod schemas;
 
-use std::sync::LazyLock;
-
-use axum::http::StatusCode;
-use axum::http::header::CONTENT_TYPE;
-use axum::response::IntoResponse;
 use serde_json::{Map, Value, json};
 
-use super::ApiError;
+pub(crate) use self::schemas::{Schemas, bodies};
 
-macro_rules! sources {
-    ($($name:literal),* $(,)?) => { &[$(($name, include_str!($name))),*] };
-}
-
-/// The document's head, then the areas.
-const SOURCES: &[(&str, &str)] = sources![
-    "document.yaml",
-    "../../features/monitor/diagnostics.yaml",
-    "../../features/routes/openapi.yaml",
-    "../../features/sites/openapi.yaml",
-    "../../features/domains/openapi.yaml",
-    "../../features/monitor/openapi.yaml",
-    "../../features/bans/openapi.yaml",
-    "../../features/discovery/openapi.yaml",
-    "../../features/kv/openapi.yaml",
-    "../../features/certs/openapi.yaml",
-    "../../features/cluster/openapi.yaml",
-    "../../features/access/openapi.yaml",
-    "../../features/discovery/api/compat/lobby.yaml",
-    "../../features/discovery/api/compat/hound-dog.yaml",
-    "../../features/discovery/api/compat/gossip.yaml",
-];
-
-static DOCUMENT: LazyLock<Result<String, String>> = LazyLock::new(|| assemble().map(|document| document.to_string()));
-
-/// `GET /roo/v1/openapi.json`.
-pub(crate) async fn document() -> Result<impl IntoResponse, ApiError> {
-    let invalid = |error: &str| ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, "internal", error);
-    Ok(([(CONTENT_TYPE, "application/json")], DOCUMENT.as_deref().map_err(|error| invalid(error))?))
-}
-
-pub(crate) fn assemble() -> Result<Value, String> {
-    let parse = |(name, text): &(&str, &str)| serde_saphyr::from_str(text).map_err(|error| format!("{name}: {error}"));
-    let mut sources = SOURCES.iter().map(parse).collect::<Result<Vec<Value>, String>>()?.into_iter();
-    let mut document = sources.next().unwrap_or_default();
-    for area in sources {
+/// The document with these area files, and the schemas that `add_schemas` adds.
+pub(crate) fn assemble(areas: &[&str], add_schemas: fn(&mut Schemas)) -> Result<Value, String> {
+    let parse = |text: &str| serde_saphyr::from_str::<Value>(text).map_err(|error| error.to_string());
+    let mut document = parse(include_str!("document.yaml"))?;
+    for area in areas {
+        let area = parse(area)?;
         for (section, components) in entries(&area["components"]) {
             for (name, component) in entries(components) {
                 document["components"][section][name] = component.clone();
@@ -74,7 +39,7 @@ pub(crate) fn assemble() -> Result<Value, String> {
         }
     }
     document["info"]["version"] = env!("CARGO_PKG_VERSION").into();
-    for (name, schema) in schemas::derived().chain(schemas::of_fields()) {
+    for (name, schema) in schemas::derived(add_schemas).chain(schemas::of_fields()) {
         let slot = &mut document["components"]["schemas"][&name];
         if !slot.is_null() && *slot != schema {
             return Err(format!("two different schemas have the name {name}"));

@@ -1,82 +1,42 @@
 //! The schemas of the document that are derived from Rust types.
 
-use roo_discovery::lobby::Packet;
-use roo_discovery::lobby::targets::TargetGroup;
 use roo_proxy::fields;
 use schemars::generate::SchemaSettings;
 use schemars::transform::RecursiveTransform;
 use schemars::{Schema, SchemaGenerator};
 use serde_json::{Map, Value, json};
 
-use crate::features::certs::model as certs;
-use crate::features::cluster::model::{self as cluster, status};
-use crate::features::discovery::api::compat::model as compat;
-use crate::features::discovery::model as services;
-use crate::features::monitor::doctor::Diagnosis;
-use crate::features::monitor::finding::Findings;
-use crate::features::monitor::model::{diagnostics, explain};
-use crate::features::routes::apply::model as apply;
-use crate::features::routes::model as routes;
-use crate::model::{self, access, store, traffic};
+use crate::model;
 
-/// Adds the schemas of types, and of the types that they contain, to a generator.
-macro_rules! add {
-    ($generator:expr, [$($body:ty),* $(,)?]) => { $($generator.subschema_for::<$body>();)* };
+/// The generators of the schemas of request and response bodies.
+pub(crate) struct Schemas {
+    pub(crate) requests: SchemaGenerator,
+    pub(crate) responses: SchemaGenerator,
 }
 
-fn add_requests(generator: &mut SchemaGenerator) {
-    add! { generator, [
-        access::Login, access::NewSecret, access::NewToken, access::Password, access::Permission,
-        access::PermissionCheck,
-        apply::ApplyRequest,
-        crate::features::bans::model::NewBan, model::domains::NewDomain,
-        certs::Import, certs::KeyPair, certs::Revoke,
-        cluster::Join, cluster::NodeRemoval, cluster::Rescue,
-        compat::NewAddress, compat::NewEvent,
-        services::Registration, services::StateChange,
-        crate::features::sites::model::Manifest,
-        store::NewLease, store::Transaction,
-    ] }
+/// A function that adds the schemas of these types, and of the types that they contain.
+macro_rules! bodies {
+    (requests: [$($request:ty),* $(,)?], responses: [$($response:ty),* $(,)?] $(,)?) => {
+        |schemas: &mut $crate::api::openapi::Schemas| {
+            $(schemas.requests.subschema_for::<$request>();)*
+            $(schemas.responses.subschema_for::<$response>();)*
+        }
+    };
 }
-
-fn add_responses(generator: &mut SchemaGenerator) {
-    add! { generator, [
-        model::Done, model::Error, model::Written,
-        access::Caller, access::LockChange, access::PasswordHash, access::Revoked, access::RotationStatus, access::Token,
-        access::TokenCreated,
-        apply::Applied, apply::RouteExport,
-        crate::features::bans::model::BanAdded, crate::features::bans::model::BanList, model::domains::DomainList,
-        certs::Ca, certs::Certificate, certs::CertificateDeleted, certs::CertificateDetails, certs::ClientCertificate,
-        certs::Exported, certs::Imported, certs::Requested, certs::RolledOver,
-        cluster::Node, cluster::NodeDetails, cluster::Rescued, cluster::Restored, cluster::Upgraded,
-        compat::ApiVersion, compat::Application, compat::Endpoints, compat::GossipError, compat::GossipRound, compat::Leader,
-        compat::LobbyTargetGroup, compat::RegisteredAddress, compat::ServiceNames, Packet, TargetGroup,
-        diagnostics::Connection, diagnostics::Upstream,
-        explain::Explanation,
-        routes::Pause, routes::PauseChanged, routes::Policy, routes::PolicyChanged, routes::PolicyDetails,
-        routes::RolledBack, routes::Route, routes::RouteDetails, routes::RouteField, routes::Validation,
-        routes::PolicyValidation, routes::Version,
-        services::Registered, services::ServiceList,
-        crate::features::sites::model::SiteList, crate::features::sites::model::SitePublished,
-        status::Status,
-        store::KeyChanged, store::KeyPage, store::LeasePage, store::LeaseState,
-        store::TransactionResult, store::WatchEvent,
-        traffic::RouteHealth, traffic::Traffic,
-        crate::features::monitor::model::requests::LiveRequests, crate::features::monitor::model::requests::Top,
-        Diagnosis, Findings,
-    ] }
-}
+pub(crate) use bodies;
 
 /// Each schema with the name of its type. A type that is in requests and in responses appears twice.
-pub(super) fn derived() -> impl Iterator<Item = (String, Value)> {
+pub(super) fn derived(add: fn(&mut Schemas)) -> impl Iterator<Item = (String, Value)> {
     let settings = SchemaSettings::draft2020_12()
         .with(|settings| settings.definitions_path = "/components/schemas".into())
         .with_transform(RecursiveTransform(drop_number_format));
-    let mut requests = settings.clone().for_deserialize().into_generator();
-    let mut responses = settings.for_serialize().with_transform(RecursiveTransform(as_sent)).into_generator();
-    add_requests(&mut requests);
-    add_responses(&mut responses);
-    requests.take_definitions(true).into_iter().chain(responses.take_definitions(true))
+    let requests = settings.clone().for_deserialize().into_generator();
+    let responses = settings.for_serialize().with_transform(RecursiveTransform(as_sent)).into_generator();
+    let mut all = Schemas { requests, responses };
+    let add_shared = bodies! { requests: [], responses: [model::Done, model::Error, model::Written] };
+    add_shared(&mut all);
+    add(&mut all);
+    all.requests.take_definitions(true).into_iter().chain(all.responses.take_definitions(true))
 }
 
 /// The schemas that come from the table of route fields.

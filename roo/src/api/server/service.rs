@@ -14,28 +14,27 @@ use hyper::service::Service;
 use hyper_util::service::TowerToHyperService;
 
 use super::Client;
+use crate::api::auth::session::request::{check_path, identify};
 use crate::api::auth::{Caller, browser};
 use crate::api::entry::REVISION;
-use crate::api::{Api, error, gate};
-use crate::features::dashboard;
-use crate::features::kv::api::kv;
+use crate::api::{ApiRouter, error, gate, headers};
 
 /// Answers requests.
 #[derive(Clone)]
 pub(crate) struct Responder {
     router: TowerToHyperService<Router>,
     /// `None`: the router finds the [`Client`] in the request and authenticates it itself.
-    api: Option<Arc<Api>>,
+    api: Option<Arc<ApiRouter>>,
     /// Whether it serves the listener behind `--dashboard-host`.
     is_for_dashboard_host: bool,
 }
 
 impl Responder {
-    pub(crate) fn new(router: Router, api: Option<Arc<Api>>) -> Self {
+    pub(crate) fn new(router: Router, api: Option<Arc<ApiRouter>>) -> Self {
         Self { router: TowerToHyperService::new(router), api, is_for_dashboard_host: false }
     }
 
-    pub(crate) fn for_dashboard_host(router: Router, api: Arc<Api>) -> Self {
+    pub(crate) fn for_dashboard_host(router: Router, api: Arc<ApiRouter>) -> Self {
         Self { is_for_dashboard_host: true, ..Self::new(router, Some(api)) }
     }
 
@@ -57,20 +56,21 @@ impl Responder {
             }
         };
         error::finish(&mut response, is_head);
-        dashboard::headers::protect(response.headers_mut(), is_for_browser);
+        headers::protect(response.headers_mut(), is_for_browser);
         Ok(response)
     }
 
     /// Finds out who asks, and tells the store's revision to whoever is let in.
     async fn answer_for(
         &self,
-        api: &Arc<Api>,
+        endpoints: &ApiRouter,
         client: Client,
         mut request: Request<Incoming>,
     ) -> Result<Response, Infallible> {
+        let api = &endpoints.api;
         let client =
-            if self.is_for_dashboard_host { api.dashboard.client(client.peer, request.headers()) } else { client };
-        if let Some(page) = dashboard::page(client, &request) {
+            if self.is_for_dashboard_host { api.sessions.client(client.peer, request.headers()) } else { client };
+        if let Some(page) = (endpoints.page)(client, &request) {
             return Ok(page);
         }
         // Boxed, so that it does not enlarge the future of every request.
@@ -79,18 +79,17 @@ impl Responder {
         {
             return Ok(refusal.into_response());
         }
-        let caller = Caller::new(api, client, dashboard::identify(api, client, &request));
+        let caller = Caller::new(api, client, identify(api, client, &request));
         if client.at_dashboard_host
-            && let Err(refusal) = dashboard::check_path(&request, &caller.rights)
+            && let Err(refusal) = check_path(&request, &caller.rights)
         {
             return Ok(refusal.into_response());
         }
         let is_let_in = caller.is_let_in();
         let is_get = *request.method() == Method::GET;
-        let mut response = if kv::key_in(request.uri()).is_some() {
-            // Most calls are these, and the way through the router costs more than they do. Boxed: watchers need none of it.
-            let handler = |rights, request| kv::answer(api, rights, request);
-            Box::pin(caller.ask(api, request.map(Body::new), handler)).await
+        let direct = endpoints.direct.as_ref().filter(|direct| (direct.matches)(request.uri()));
+        let mut response = if let Some(direct) = direct {
+            (direct.answer)(caller, request.map(Body::new)).await
         } else {
             request.extensions_mut().insert(caller);
             request.extensions_mut().insert(client);

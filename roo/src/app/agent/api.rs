@@ -14,8 +14,10 @@ use roo_discovery::registry::Registry;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
+use crate::api::endpoints::Dialect;
 use crate::api::server::{self, Client, Server, read_timeout};
-use crate::api::{ApiError, Responder, Rights, Scope, Transit, auth, error, health};
+use crate::api::{ApiError, Responder, Rights, Scope, Transit, auth, error};
+use crate::features::cluster::api::health;
 use crate::features::discovery::api::compat::{self, Compat};
 use crate::features::discovery::dialects::Dialects;
 
@@ -39,7 +41,7 @@ pub(crate) async fn serve(listener: TcpListener, dialects: Dialects, access: Acc
         .fallback(unknown_path)
         .method_not_allowed_fallback(error::wrong_method)
         .with_state(registry)
-        .merge(compat::router(compat, |routes| routes.layer(identified.clone())));
+        .merge(Dialect::merge(compat::apis(&compat), |routes| routes.layer(identified.clone())));
     server::serve(listener, Server::new(Responder::new(router, None), None), shutdown).await;
 }
 

@@ -3,7 +3,7 @@
 mod agent;
 mod completion;
 mod flags;
-pub(crate) mod usage;
+mod usage;
 
 use std::panic;
 use std::process::ExitCode;
@@ -11,38 +11,19 @@ use std::process::ExitCode;
 use clap::error::ErrorKind;
 use clap::{Parser, Subcommand};
 
-use crate::cli::client;
-use crate::cli::client::{ClientArgs, WithClient};
+use crate::cli::client::{self, ClientArgs, WithClient};
 use crate::cli::output;
 use crate::error::Failure;
-use crate::features::access::cli::api;
-use crate::features::access::cli::secret;
-use crate::features::access::cli::session;
-use crate::features::access::cli::token;
+use crate::features::access::cli::{api, secret, session, token};
 use crate::features::bans::cli as ban;
-use crate::features::certs::cli::ca;
-use crate::features::certs::cli::cert;
-use crate::features::cluster::cli::backup;
-use crate::features::cluster::cli::healthcheck;
-use crate::features::cluster::cli::node;
-use crate::features::cluster::cli::rescue;
-use crate::features::cluster::cli::status;
-use crate::features::cluster::cli::upgrade;
+use crate::features::certs::cli::{ca, cert};
+use crate::features::cluster::cli::{backup, healthcheck, node, rescue, status, upgrade};
 use crate::features::discovery::check;
-use crate::features::discovery::cli::host;
-use crate::features::discovery::cli::lobbyctl;
-use crate::features::discovery::cli::service;
+use crate::features::discovery::cli::{host, lobbyctl, service};
 use crate::features::domains::cli as domain;
-use crate::features::kv::cli::kv;
-use crate::features::kv::cli::lease;
-use crate::features::kv::cli::txn;
-use crate::features::monitor::cli::connections;
-use crate::features::monitor::cli::doctor;
-use crate::features::monitor::cli::notify;
-use crate::features::monitor::cli::requests;
-use crate::features::routes::cli::apply;
-use crate::features::routes::cli::policy;
-use crate::features::routes::cli::route;
+use crate::features::kv::cli::{kv, lease, txn};
+use crate::features::monitor::cli::{connections, doctor, explain, notify, requests};
+use crate::features::routes::cli::{apply, policy, route};
 use crate::features::sites::cli as site;
 use flags::Flags;
 
@@ -143,6 +124,18 @@ enum Command {
     Man(usage::manual::Args),
 }
 
+/// Top-level commands by task, in the order of the help.
+const GROUPS: [(&str, &[&str]); 8] = [
+    ("Run Roo", &["run", "agent", "dev", "demo", "check"]),
+    ("Route traffic", &["route", "policy", "ban", "domain", "site", "apply", "export", "service", "cert", "ca"]),
+    ("Discover hosts", &["host", "label"]),
+    ("Inspect a node", &["status", "doctor", "tail", "top", "notify", "upstream", "connection", "healthcheck"]),
+    ("Manage the cluster", &["node", "backup", "restore", "rescue", "upgrade"]),
+    ("Control API access", &["api", "token", "session", "secret"]),
+    ("Use the key-value store", &["kv", "txn", "lease"]),
+    ("Other", &["completion", "version"]),
+];
+
 /// Parses the arguments of the process and does what they say.
 pub(crate) fn main() -> ExitCode {
     end_when_nobody_reads();
@@ -209,7 +202,7 @@ fn run(command: Command) -> Result<(), Failure> {
         Command::Kv(args) => client::block_on(kv::run(&args.client, &args.command)),
         Command::Txn(args) => client::block_on(txn::run(&args)),
         Command::Lease(args) => client::block_on(lease::run(&args.client, &args.command)),
-        Command::Route(args) => client::block_on(route::run(&args.client, &args.command)),
+        Command::Route(args) => client::block_on(route::run(&args.client, &args.command, explain::print)),
         Command::Policy(args) => client::block_on(policy::run(&args.client, &args.command)),
         Command::Site(args) => client::block_on(site::run(&args.client, &args.command)),
         Command::Domain(args) => client::block_on(domain::run(&args.client, &args.command)),

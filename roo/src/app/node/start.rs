@@ -12,16 +12,15 @@ use tokio_util::sync::CancellationToken;
 
 use super::bound::Bound;
 use super::{Before, Node, level, member_listeners, proxy, rate_usage, trust, upgrade};
-use crate::api::{self, Subsystems};
+use crate::api::{self, Api, ApiRouter};
 use crate::config::{Config, Mode};
 use crate::context::{Context, Tasks};
 use crate::error::Failure;
 use crate::features::certs::status::CertificateBook;
-use crate::features::cluster::restore;
-use crate::features::monitor::Monitor;
-use crate::features::routes;
-use crate::features::sites::SiteStore;
-use crate::features::{certs, discovery};
+use crate::features::cluster::{self, restore};
+use crate::features::monitor::{self, Monitor};
+use crate::features::sites::{self, SiteStore};
+use crate::features::{access, bans, certs, dashboard, discovery, domains, kv, routes};
 use crate::metrics::Metrics;
 use crate::process::upgrade::Waiting;
 use crate::process::{allocator, essential, fd_limit, profile, signals};
@@ -94,20 +93,28 @@ impl Node {
         routes::apply::follow::start(&context, &routes, restore::is_awaited);
         let (upgrades, upgrade_requests) = upgrade::channel();
         let monitor = Monitor::start(&mut context, &routes, &certs, &discovery, &metrics, &listeners);
-        let subsystems = Subsystems {
-            routes,
-            sites,
-            certs,
-            bans,
-            domains,
-            discovery,
-            rotation,
-            metrics,
-            monitor,
-            listeners: listeners.clone(),
-            upgrades,
-        };
-        api::start(&mut context, bound.api, bound.api_address, dashboard, subsystems)?;
+
+        let api = &Api::start(&context);
+        let routes_api = routes::api::state(api, &context, &routes);
+        let domains_api = domains::api::state(api, &domains, &routes, &certs);
+        let discovery_api = discovery::api::state(api, &context, &discovery);
+        let monitor_api = monitor::api::state(api, &context, &monitor, &metrics, &bans, &domains_api);
+        let cluster_api = cluster::api::state(api, &context, &monitor, &discovery, &listeners, &upgrades);
+        let router = ApiRouter::new(api, dashboard::page)
+            .mount(routes::api::endpoints(), &routes_api)
+            .mount(sites::api::endpoints(), &sites::api::state(api, &context, &sites, &routes))
+            .mount(kv::api::endpoints(), &routes_api)
+            .scoped_direct(|uri| kv::api::kv::key_in(uri).is_some(), kv::api::kv::answer, &routes_api)
+            .mount(certs::api::endpoints(), &certs::api::state(api, &context, &certs, &routes))
+            .mount(domains::api::endpoints(), &domains_api)
+            .mount(bans::api::endpoints(), &bans::api::state(api, &context, &bans))
+            .mount(access::api::endpoints(), &access::api::state(api, &context, &rotation))
+            .mount(discovery::api::endpoints(), &discovery_api)
+            .scoped_dialects(discovery::api::compat::apis(&discovery_api.compat))
+            .mount(monitor::api::endpoints(), &monitor_api)
+            .mount(cluster::api::endpoints(), &cluster_api)
+            .mount(dashboard::endpoints(), api);
+        api::start(&mut context, bound.api, bound.api_address, dashboard, router)?;
         start_issuer(&mut context, issuer, certificates.clone());
         let is_upgrade = waiting.is_some();
         open_proxy(&proxy, &context.store, context.loading.clone(), scaled, waiting).await?;

@@ -1,26 +1,25 @@
 //! `/roo/v1/bans`: the networks that all nodes refuse.
 
 use std::cmp::Reverse;
-use std::net::IpAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
-use axum::extract::rejection::{PathRejection, QueryRejection};
 use axum::extract::{Path, Query, State};
 use axum::http::{HeaderMap, StatusCode};
+use axum::routing::{delete, get};
 use jiff::Timestamp;
 use roo_kv::{Op, OpResult, PutOptions, Txn};
-use roo_proxy::{BanCause, IpNet};
+use roo_proxy::{BanCause, Control, IpNet};
 use serde::Deserialize;
 use serde_json::json;
 
 use crate::api::entry::revision_header;
-use crate::api::{Api, ApiError, Json, Rights, Shared};
-use crate::api::{key, query};
+use crate::api::{Api, ApiError, Endpoints, InPath, InQuery, Json, Rights, api_state, key};
+use crate::context::Context;
 use crate::features::bans::FEATURE_LEVEL;
-use crate::features::bans::bans::Record;
-use crate::features::bans::model::{Ban, BanAdded, BanList, NewBan};
-use crate::features::monitor::model::explain::Explanation;
+use crate::features::bans::bans::{BanBook, Record};
+use crate::features::bans::model::{BanAdded, BanList, NewBan};
 use crate::features::routes::api::route_write;
 use crate::input::address::{client_network, network_text};
 use crate::input::json::{self, JsonDuration};
@@ -36,7 +35,7 @@ const WARNINGS_MAX: usize = 5;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct ListQuery {
+struct ListQuery {
     network: Option<String>,
     cause: Option<Cause>,
     limit: Option<usize>,
@@ -50,12 +49,19 @@ enum Cause {
     CrowdSec,
 }
 
+api_state!(BansApi { bans: BanBook, control: Control });
+
+pub(crate) fn state(api: &Arc<Api>, context: &Context<'_>, bans: &BanBook) -> Arc<BansApi> {
+    Arc::new(BansApi { api: api.clone(), bans: bans.clone(), control: context.control.clone() })
+}
+
+pub(crate) fn endpoints() -> Endpoints<BansApi> {
+    Endpoints::new().admin("/roo/v1/bans", get(list).post(add)).admin("/roo/v1/bans/{*network}", delete(remove))
+}
+
 /// `GET /roo/v1/bans`. It needs no quorum.
-pub(crate) async fn list(
-    State(api): Shared,
-    query: Result<Query<ListQuery>, QueryRejection>,
-) -> Result<Json<BanList>, ApiError> {
-    let Query(ListQuery { network, cause, limit }) = query.map_err(|rejection| query::refusal(&rejection))?;
+async fn list(State(api): Shared, query: InQuery<ListQuery>) -> Result<Json<BanList>, ApiError> {
+    let Query(ListQuery { network, cause, limit }) = query?;
     let network = network
         .map(|text| client_network(&text))
         .transpose()
@@ -75,7 +81,7 @@ pub(crate) async fn list(
 }
 
 /// `POST /roo/v1/bans`. It replaces a manual ban of the same network.
-pub(crate) async fn add(
+async fn add(
     State(api): Shared,
     rights: Rights,
     body: Body,
@@ -116,11 +122,8 @@ pub(crate) async fn add(
 }
 
 /// `DELETE /roo/v1/bans/{network}`: the manual and the automatic ban of exactly this network.
-pub(crate) async fn remove(
-    State(api): Shared,
-    path: Result<Path<String>, PathRejection>,
-) -> Result<(HeaderMap, Json<Written>), ApiError> {
-    let Path(text) = path.map_err(|rejection| key::bad_path(&rejection))?;
+async fn remove(State(api): Shared, path: InPath) -> Result<(HeaderMap, Json<Written>), ApiError> {
+    let Path(text) = path?;
     let network = client_network(&text).map_err(bad_ban)?;
     let (targets, mut was_unwritten) = (api.bans.table().automatic_targets(network), false);
     let mut deletes = vec![Op::Delete { key: keys::ban(BanCause::Manual.as_str(), &network) }];
@@ -142,7 +145,7 @@ pub(crate) async fn remove(
 }
 
 /// The bans that still affect `network`, each with the command that ends it.
-fn remaining(api: &Api, network: IpNet) -> Vec<String> {
+fn remaining(api: &BansApi, network: IpNet) -> Vec<String> {
     let table = api.bans.table();
     let others = table.all().filter(|ban| overlap(network, ban.network)).take(WARNINGS_MAX).map(|ban| {
         let is_address = ban.network.prefix_len() == ban.network.max_prefix_len();
@@ -155,26 +158,6 @@ fn remaining(api: &Api, network: IpNet) -> Vec<String> {
         format!("the {ban} remains; `{command} {}` ends it", ban.network)
     });
     others.collect()
-}
-
-/// Adds the ban that refuses `client`. Only administrators see its author and its reason.
-pub(crate) fn explain(api: &Api, rights: &Rights, client: Option<IpAddr>, told: &mut Explanation) {
-    let Some(client) = client.map(|client| client.to_canonical()) else { return };
-    let table = api.bans.table();
-    let rule = told.route.as_ref().map(|route| route.origin.clone());
-    let effective = table
-        .covering(client)
-        .filter(|ban| ban.route.is_none() || ban.route == rule.as_deref())
-        .filter(|ban| !api.control.is_ban_exempt(ban.cause, client));
-    let Some(longest) = effective.max_by_key(|ban| ban.until.unwrap_or(i64::MAX)).map(|ban| ban.describe()) else {
-        return;
-    };
-    let ban = if rights.admin { longest } else { Ban { by: String::new(), reason: String::new(), ..longest } };
-    told.outcome = "refuse".to_owned();
-    told.why = Some(Some(ban.to_string()));
-    // With a ban from all routes, only a trusted proxy gets a status.
-    (told.status, told.location, told.refused_by) = (Some(ban.route.is_some().then_some(403)), None, None);
-    told.ban = Some(ban);
 }
 
 fn overlap(a: IpNet, b: IpNet) -> bool {

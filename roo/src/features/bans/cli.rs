@@ -9,6 +9,7 @@ use crate::cli::client::{self, ClientArgs, escape};
 use crate::cli::output;
 use crate::cli::response::{body, cells};
 use crate::error::Failure;
+use crate::features::Examples;
 use crate::features::bans::model::{Ban, BanAdded, BanList};
 use crate::features::routes::cli::route::print_warnings;
 use crate::input::address::{client_network, network_text};
@@ -87,3 +88,9 @@ fn print(BanList { bans, total }: &BanList) {
         output::report(format_args!("{} of {total} bans; --limit shows more", bans.len()));
     }
 }
+
+pub(super) const EXAMPLES: &[Examples] = &[
+    ("ban add", &["roo ban add 192.0.2.7 --for 4h --reason scraping", "roo ban add 2001:db8::/32"]),
+    ("ban ls", &["roo ban ls", "roo ban ls 192.0.2.7", "roo ban ls --cause automatic"]),
+    ("ban rm", &["roo ban rm 192.0.2.7"]),
+];

@@ -14,6 +14,8 @@ pub(crate) mod model;
 mod table;
 mod writer;
 
+use super::Feature;
+use crate::api::openapi::bodies;
 use crate::context::Context;
 use crate::store::lock::{Lock, Locks};
 use crate::store::singleton;
@@ -52,3 +54,14 @@ where
         shutdown.clone().run_until_cancelled_owned(job(locks, lock))
     }));
 }
+
+pub(super) const FEATURE: Feature = Feature {
+    openapi: &[include_str!("openapi.yaml")],
+    schemas: bodies! {
+        requests: [model::NewBan],
+        responses: [model::BanAdded, model::BanList],
+    },
+    examples: cli::EXAMPLES,
+    #[cfg(test)]
+    paths: || api::endpoints().paths(),
+};

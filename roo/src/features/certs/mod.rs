@@ -22,6 +22,8 @@ use tokio::sync::{mpsc, watch};
 use self::client_certificates::ClientCertificateBook;
 use self::on_demand::Visits;
 use self::status::CertificateBook;
+use super::Feature;
+use crate::api::openapi::bodies;
 use crate::context::Context;
 use crate::store::vault::Vault;
 
@@ -85,3 +87,17 @@ pub(crate) fn start(context: &mut Context<'_>, wanted: watch::Receiver<Names>) -
         .with_settings(issuing.clone());
     (Certs { certificates, client_certificates, on_demand, issuing }, issuer)
 }
+
+pub(super) const FEATURE: Feature = Feature {
+    openapi: &[include_str!("openapi.yaml")],
+    schemas: bodies! {
+        requests: [model::Import, model::KeyPair, model::Revoke],
+        responses: [
+            model::Ca, model::Certificate, model::CertificateDeleted, model::CertificateDetails,
+            model::ClientCertificate, model::Exported, model::Imported, model::Requested, model::RolledOver,
+        ],
+    },
+    examples: cli::EXAMPLES,
+    #[cfg(test)]
+    paths: || api::endpoints().paths(),
+};

@@ -192,3 +192,17 @@ pub(crate) struct ClientCertificate {
     pub(crate) not_after: Time,
     pub(crate) serial: String,
 }
+
+/// The certificate that is served, or a `note` on why there is none.
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub(crate) struct ServedCertificate {
+    pub(crate) state: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) name: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) issuer: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) not_after: Option<Time>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) note: Option<String>,
+}

@@ -13,8 +13,9 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 pub(crate) use self::selection::Problem;
-use crate::features::certs::model::{Certificate, CertificateDetails, Issued, STATES, SecondCertificate};
-use crate::features::monitor::model::explain::ServedCertificate;
+use crate::features::certs::model::{
+    Certificate, CertificateDetails, Issued, STATES, SecondCertificate, ServedCertificate,
+};
 use crate::model::Time;
 use crate::store::vault::Vault;
 

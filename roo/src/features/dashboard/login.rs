@@ -10,8 +10,9 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use jiff::Timestamp;
 
-use super::{Session, check_csrf, cookie};
 use crate::api::auth::Caller;
+use crate::api::auth::session::request::check_csrf;
+use crate::api::auth::session::{Session, cookie};
 use crate::api::server::{Client, read_timeout};
 use crate::api::{Api, ApiError, Json, Rights, Scope, Shared};
 use crate::input::json;
@@ -79,7 +80,7 @@ fn check_token(api: &Api, client: Client, token: &str) -> Result<Option<Rights>,
     if let Some(rights) = api.policy.tokens.rights(token) {
         return Ok(Some(rights));
     }
-    let (attempts, address, now) = (&api.dashboard.attempts, client.peer.ip(), Instant::now());
+    let (attempts, address, now) = (&api.sessions.attempts, client.peer.ip(), Instant::now());
     attempts.check(address, now)?;
     let rights = api.policy.rights_of(token);
     if rights.is_none() {
@@ -109,7 +110,7 @@ pub(super) async fn log_out(
     let rights = Session::of(&api, client, request.headers()).map_err(failed)?;
     let Some(rights @ Rights { session: Some(session), .. }) = &rights else { return Ok(done()) };
     let end = async {
-        let stored = api.dashboard.logouts.add(&api.store, rights.name(), session).await;
+        let stored = api.sessions.logouts.add(&api.store, rights.name(), session).await;
         stored.map(|()| done()).map_err(|error| failed(error.into()))
     };
     Ok(audited(&api, client, request, Some(rights), end).await)

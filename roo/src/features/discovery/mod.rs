@@ -16,10 +16,13 @@ pub(crate) mod protocol;
 pub(crate) mod registrar;
 mod stored;
 
+use self::api::compat;
 use self::catalog::CatalogBook;
 use self::dialects::{Dialects, Setup};
 use self::docker::{SwarmBook, departure};
 use self::registrar::Registrar;
+use super::Feature;
+use crate::api::openapi::bodies;
 use crate::context::Context;
 use crate::error::Failure;
 use crate::features::routes::RouteBook;
@@ -79,3 +82,24 @@ pub(crate) fn start(
     };
     Ok(Discovery { catalog, registrar, dialects: dialects::start(setup)?, swarm, scaled })
 }
+
+pub(super) const FEATURE: Feature = Feature {
+    openapi: &[
+        include_str!("openapi.yaml"),
+        include_str!("api/compat/lobby.yaml"),
+        include_str!("api/compat/hound-dog.yaml"),
+        include_str!("api/compat/gossip.yaml"),
+    ],
+    schemas: bodies! {
+        requests: [compat::model::NewAddress, compat::model::NewEvent, model::Registration, model::StateChange],
+        responses: [
+            compat::model::ApiVersion, compat::model::Application, compat::model::Endpoints, compat::model::GossipError,
+            compat::model::GossipRound, compat::model::Leader, compat::model::LobbyTargetGroup,
+            compat::model::RegisteredAddress, compat::model::ServiceNames, roo_discovery::lobby::Packet,
+            roo_discovery::lobby::targets::TargetGroup, model::Registered, model::ServiceList,
+        ],
+    },
+    examples: cli::EXAMPLES,
+    #[cfg(test)]
+    paths: || api::endpoints().paths(),
+};

@@ -1,20 +1,24 @@
 //! `/roo/v1/domains`: customers' names. A token has the same rights on a domain as on the HTTPS route of its host.
 
+use std::sync::Arc;
+
 use axum::body::Body;
-use axum::extract::rejection::{PathRejection, QueryRejection};
 use axum::extract::{Path, Query, State};
 use axum::http::{HeaderMap, StatusCode};
+use axum::routing::get;
 use roo_kv::{Expect, ReadLevel};
 use roo_proxy::{HostName, HostPattern, RuleKey, Scheme};
 use serde::Deserialize;
 
 use super::parents::foreign_parent;
 use crate::api::entry::revision_header;
-use crate::api::{Api, ApiError, Json, Rights, Shared};
-use crate::api::{key, query};
+use crate::api::{Api, ApiError, Endpoints, InPath, InQuery, Json, Rights, api_state, key};
+use crate::features::certs::Certs;
+use crate::features::certs::status::CertificateBook;
+use crate::features::domains::CustomerDomains;
 use crate::features::routes::api::route_write;
-use crate::features::routes::domains::{Domain, FEATURE_LEVEL, check_syntax};
-use crate::features::routes::{self, domains};
+use crate::features::routes::domains::{self, Domain, FEATURE_LEVEL, check_syntax};
+use crate::features::routes::{self, RouteBook};
 use crate::input::{json, quote};
 use crate::model::Written;
 use crate::model::domains::{self as model, DomainList, DomainStatus, NewDomain};
@@ -25,20 +29,38 @@ const LIMIT_DEFAULT: usize = 1000;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct ListQuery {
+struct ListQuery {
     route: Option<String>,
     status: Option<DomainStatus>,
     after: Option<String>,
     limit: Option<usize>,
 }
 
+api_state!(DomainsApi { domains: Arc<CustomerDomains>, routes: RouteBook, certificates: CertificateBook });
+
+pub(crate) fn state(
+    api: &Arc<Api>,
+    domains: &Arc<CustomerDomains>,
+    routes: &RouteBook,
+    certs: &Certs,
+) -> Arc<DomainsApi> {
+    Arc::new(DomainsApi {
+        api: api.clone(),
+        domains: domains.clone(),
+        routes: routes.clone(),
+        certificates: certs.certificates.clone(),
+    })
+}
+
+pub(crate) fn endpoints() -> Endpoints<DomainsApi> {
+    Endpoints::new()
+        .scoped("/roo/v1/domains", get(list))
+        .scoped("/roo/v1/domains/{name}", get(show).put(put).delete(remove))
+}
+
 /// `GET /roo/v1/domains`. It needs no quorum.
-pub(crate) async fn list(
-    State(api): Shared,
-    rights: Rights,
-    query: Result<Query<ListQuery>, QueryRejection>,
-) -> Result<Json<DomainList>, ApiError> {
-    let Query(ListQuery { route, status, after, limit }) = query.map_err(|rejection| query::refusal(&rejection))?;
+async fn list(State(api): Shared, rights: Rights, query: InQuery<ListQuery>) -> Result<Json<DomainList>, ApiError> {
+    let Query(ListQuery { route, status, after, limit }) = query?;
     let (host, state) = (route.as_deref().map(host_of).transpose()?, api.routes.state());
     let (after, limit) = (after.unwrap_or_default(), limit.unwrap_or(LIMIT_DEFAULT));
     let mut list = DomainList { domains: Vec::new(), total: 0, next: None };
@@ -64,11 +86,7 @@ pub(crate) async fn list(
 }
 
 /// `GET /roo/v1/domains/{name}`.
-pub(crate) async fn show(
-    State(api): Shared,
-    rights: Rights,
-    path: Result<Path<String>, PathRejection>,
-) -> Result<Json<model::Domain>, ApiError> {
+async fn show(State(api): Shared, rights: Rights, path: InPath) -> Result<Json<model::Domain>, ApiError> {
     let (name, state) = (name_in(path)?, api.routes.state());
     let domain = state.domains.all.get(&name).ok_or_else(|| not_found(&name))?;
     rights.check_read(&scope(&domain.host))?;
@@ -76,10 +94,10 @@ pub(crate) async fn show(
 }
 
 /// `PUT /roo/v1/domains/{name}`: adds a domain, or checks its DNS again.
-pub(crate) async fn put(
+async fn put(
     State(api): Shared,
     rights: Rights,
-    path: Result<Path<String>, PathRejection>,
+    path: InPath,
     body: Body,
 ) -> Result<(HeaderMap, Json<model::Domain>), ApiError> {
     let body = api.transit.receive(body, "a domain as JSON", BODY_BYTES_MAX).await?;
@@ -127,11 +145,7 @@ pub(crate) async fn put(
 }
 
 /// `DELETE /roo/v1/domains/{name}`.
-pub(crate) async fn remove(
-    State(api): Shared,
-    rights: Rights,
-    path: Result<Path<String>, PathRejection>,
-) -> Result<(HeaderMap, Json<Written>), ApiError> {
+async fn remove(State(api): Shared, rights: Rights, path: InPath) -> Result<(HeaderMap, Json<Written>), ApiError> {
     let name = name_in(path)?;
     rights.check_write_any()?;
     let (state, key) = (current(&api, &name).await?, domains::key(&name));
@@ -146,7 +160,7 @@ pub(crate) async fn remove(
 }
 
 /// Why a stored domain is not served, if the caller may read it.
-pub(crate) async fn why_unserved(api: &Api, rights: &Rights, name: &HostName) -> Option<String> {
+pub(crate) async fn why_unserved(api: &DomainsApi, rights: &Rights, name: &HostName) -> Option<String> {
     let state = api.routes.state();
     let domain = state.domains.all.get(name).filter(|domain| rights.may_read(&scope(&domain.host)))?;
     let detail = status_of(api, &state, name, domain).await.1.filter(|_| state.table.alias(name).is_none())?;
@@ -154,7 +168,7 @@ pub(crate) async fn why_unserved(api: &Api, rights: &Rights, name: &HostName) ->
 }
 
 /// What this node serves once it has the last write of `name`, which may have come through another node.
-async fn current(api: &Api, name: &HostName) -> Result<routes::State, ApiError> {
+async fn current(api: &DomainsApi, name: &HostName) -> Result<routes::State, ApiError> {
     let key = domains::key(name);
     Ok(match api.store.get(&key, ReadLevel::Linearizable).await? {
         Some(entry) => api.routes.state_after(&key, entry.mod_revision).await,
@@ -162,7 +176,7 @@ async fn current(api: &Api, name: &HostName) -> Result<routes::State, ApiError> 
     })
 }
 
-async fn describe(api: &Api, state: &routes::State, name: &HostName, domain: &Domain) -> model::Domain {
+async fn describe(api: &DomainsApi, state: &routes::State, name: &HostName, domain: &Domain) -> model::Domain {
     let (status, detail) = status_of(api, state, name, domain).await;
     model::Domain {
         name: name.to_string(),
@@ -174,7 +188,7 @@ async fn describe(api: &Api, state: &routes::State, name: &HostName, domain: &Do
 }
 
 async fn status_of(
-    api: &Api,
+    api: &DomainsApi,
     state: &routes::State,
     name: &HostName,
     domain: &Domain,
@@ -211,8 +225,8 @@ fn host_of(route: &str) -> Result<HostPattern, ApiError> {
     Ok(rule.origin.host)
 }
 
-fn name_in(path: Result<Path<String>, PathRejection>) -> Result<HostName, ApiError> {
-    let Path(text) = path.map_err(|rejection| key::bad_path(&rejection))?;
+fn name_in(path: InPath) -> Result<HostName, ApiError> {
+    let Path(text) = path?;
     HostName::parse(&text).map_err(|error| {
         bad_domain(format!("invalid domain {}: {error}", quote(&text))).hint("write one name, such as shop.example")
     })

@@ -9,6 +9,7 @@ use crate::cli::client::{self, ClientArgs, escape};
 use crate::cli::output;
 use crate::cli::response::{body, cells};
 use crate::error::Failure;
+use crate::features::Examples;
 use crate::features::routes::cli::route::print_warnings;
 use crate::model::domains::{Domain, DomainList};
 use crate::model::name_of;
@@ -76,3 +77,9 @@ fn print(DomainList { domains, total, .. }: &DomainList) {
         output::report(format_args!("{} of {total} domains; --limit shows more", domains.len()));
     }
 }
+
+pub(super) const EXAMPLES: &[Examples] = &[
+    ("domain add", &["roo domain add shop.example --route app.example"]),
+    ("domain ls", &["roo domain ls", "roo domain ls --route app.example --status waiting_for_dns"]),
+    ("domain rm", &["roo domain rm shop.example"]),
+];

@@ -17,6 +17,8 @@ use roo_kv::{Error, Expect, PutOptions, Revision, Store};
 use roo_proxy::{Control, DomainVerdict, HostName, HostPattern};
 use tokio::time::{Instant, sleep};
 
+use super::Feature;
+use crate::api::openapi::bodies;
 use crate::context::Context;
 use crate::context::problems::Problems;
 use crate::features::routes::RouteBook;
@@ -132,3 +134,14 @@ impl roo_acme::Customers for CustomerDomains {
         })
     }
 }
+
+pub(super) const FEATURE: Feature = Feature {
+    openapi: &[include_str!("openapi.yaml")],
+    schemas: bodies! {
+        requests: [crate::model::domains::NewDomain],
+        responses: [crate::model::domains::DomainList],
+    },
+    examples: cli::EXAMPLES,
+    #[cfg(test)]
+    paths: || api::endpoints().paths(),
+};

@@ -2,3 +2,21 @@
 
 pub(crate) mod api;
 pub(crate) mod cli;
+
+use super::Feature;
+use crate::api::openapi::bodies;
+use crate::model::store;
+
+pub(super) const FEATURE: Feature = Feature {
+    openapi: &[include_str!("openapi.yaml")],
+    schemas: bodies! {
+        requests: [store::NewLease, store::Transaction],
+        responses: [
+            store::KeyChanged, store::KeyPage, store::LeasePage, store::LeaseState, store::TransactionResult,
+            store::WatchEvent,
+        ],
+    },
+    examples: cli::EXAMPLES,
+    #[cfg(test)]
+    paths: || api::endpoints().paths(),
+};

@@ -28,6 +28,8 @@ use roo_kv::{NodeId, Store};
 use roo_proxy::Control;
 use serde::{Deserialize, Serialize};
 
+use super::Feature;
+use crate::api::openapi::bodies;
 use crate::context::Context;
 use crate::context::problems::Problems;
 use crate::features::certs::Certs;
@@ -44,9 +46,9 @@ pub(crate) struct Monitor {
     store: Store,
     vault: Arc<Vault>,
     control: Control,
-    routes: RouteBook,
+    pub(crate) routes: RouteBook,
     problems: Problems,
-    certificates: CertificateBook,
+    pub(crate) certificates: CertificateBook,
     swarm: Option<SwarmBook>,
     scaled: scale::Board,
     traffic: Mutex<traffic::Recorder>,
@@ -132,3 +134,18 @@ impl Selection {
         }
     }
 }
+
+pub(super) const FEATURE: Feature = Feature {
+    openapi: &[include_str!("openapi.yaml"), include_str!("diagnostics.yaml")],
+    schemas: bodies! {
+        requests: [],
+        responses: [
+            model::diagnostics::Connection, model::diagnostics::Upstream, model::explain::Explanation,
+            crate::model::traffic::RouteHealth, crate::model::traffic::Traffic, model::requests::LiveRequests,
+            model::requests::Top, doctor::Diagnosis, finding::Findings,
+        ],
+    },
+    examples: cli::EXAMPLES,
+    #[cfg(test)]
+    paths: || api::endpoints().paths(),
+};

@@ -1,28 +1,15 @@
 //! The built-in route of `--dashboard-host`. No stored route is served for that host, on any scheme, port or path.
 
 use std::net::SocketAddr;
-use std::sync::LazyLock;
 
-use base64::Engine;
-use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use roo_proxy::policy::PolicyName;
 use roo_proxy::{HostName, HostPattern, Route, RouteDocument, RuleKey};
 use serde_json::{Value, json};
 
 use super::State;
 use super::known::Known;
+use crate::api::auth::session::sso::{ISSUER_HEADER, PROOF, PROOF_HEADER};
 use crate::config::DashboardLogin;
-
-/// The route sends [`PROOF`] in this header if, and only if, it has a single sign-on.
-pub(crate) const PROOF_HEADER: &str = "x-roo-login";
-pub(crate) const ISSUER_HEADER: &str = "x-roo-issuer";
-
-/// A secret of this process.
-pub(crate) static PROOF: LazyLock<String> = LazyLock::new(|| {
-    let mut bytes = [0; 32];
-    aws_lc_rs::rand::fill(&mut bytes).expect("AWS-LC aborts instead of failing to return random bytes");
-    URL_SAFE_NO_PAD.encode(bytes)
-});
 
 /// The built-in route, if it follows a named policy.
 pub(super) struct SsoRoute {

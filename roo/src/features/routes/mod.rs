@@ -45,6 +45,8 @@ pub(crate) use self::prepare::{Prepared, Writer, prepare};
 pub(crate) use self::state::{State, StoredPolicy};
 pub(crate) use self::validate::{Invalid, check_policy_size, check_policy_users};
 use self::watches::Watches;
+use super::Feature;
+use crate::api::openapi::bodies;
 use crate::context::Context;
 use crate::error::Failure;
 use crate::process::essential;
@@ -225,3 +227,18 @@ impl Decoder for Arc<Vault> {
         value::decode_policy(self, key, value)
     }
 }
+
+pub(super) const FEATURE: Feature = Feature {
+    openapi: &[include_str!("openapi.yaml")],
+    schemas: bodies! {
+        requests: [apply::model::ApplyRequest],
+        responses: [
+            apply::model::Applied, apply::model::RouteExport, model::Pause, model::PauseChanged, model::Policy,
+            model::PolicyChanged, model::PolicyDetails, model::RolledBack, model::Route, model::RouteDetails,
+            model::RouteField, model::Validation, model::PolicyValidation, model::Version,
+        ],
+    },
+    examples: cli::EXAMPLES,
+    #[cfg(test)]
+    paths: || api::endpoints().paths(),
+};

@@ -1,19 +1,22 @@
 //! `/roo/v1/sites`: published sites. Token scopes apply to their keys, `com.roo.site:<name>:…`.
 
+use std::sync::Arc;
+
 use axum::body::Body;
-use axum::extract::rejection::{PathRejection, QueryRejection};
 use axum::extract::{Path, Query, State};
 use axum::http::StatusCode;
-use roo_proxy::RouteDocument;
+use axum::routing::{get, post, put};
 use roo_proxy::files::SiteName;
+use roo_proxy::{Control, RouteDocument};
 use serde::Deserialize;
 
-use crate::api::{Api, ApiError, Json, Rights, Shared};
-use crate::api::{key, query};
+use crate::api::{Api, ApiError, Endpoints, InPath, InQuery, Json, Rights, api_state, key, query};
+use crate::context::Context;
+use crate::features::routes::RouteBook;
 use crate::features::routes::api::route_write;
-use crate::features::sites::SiteError;
 use crate::features::sites::manifest::{CHUNK_BYTES, MANIFEST_BYTES_MAX};
 use crate::features::sites::model::{Manifest, Site, SiteList, SitePublished, SiteVersion};
+use crate::features::sites::{SiteError, SiteStore};
 use crate::input::json;
 use crate::model::{DONE, Done, ErrorDetails};
 use crate::store::keys;
@@ -26,38 +29,57 @@ const NAMED_MAX: usize = 10;
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct PublishQuery {
+struct PublishQuery {
     #[serde(default, deserialize_with = "query::flag")]
     discard_previous: bool,
 }
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct RemoveQuery {
+struct RemoveQuery {
     #[serde(default, deserialize_with = "query::flag")]
     force: bool,
 }
 
+api_state!(SitesApi { sites: SiteStore, routes: RouteBook, control: Control });
+
+pub(crate) fn state(api: &Arc<Api>, context: &Context<'_>, sites: &SiteStore, routes: &RouteBook) -> Arc<SitesApi> {
+    Arc::new(SitesApi {
+        api: api.clone(),
+        sites: sites.clone(),
+        routes: routes.clone(),
+        control: context.control.clone(),
+    })
+}
+
+pub(crate) fn endpoints() -> Endpoints<SitesApi> {
+    Endpoints::new()
+        .scoped("/roo/v1/sites", get(list))
+        .scoped("/roo/v1/sites/{name}", put(publish).delete(remove))
+        .scoped("/roo/v1/sites/{name}/chunks/{hash}", put(upload))
+        .scoped("/roo/v1/sites/{name}/rollback", post(roll_back))
+}
+
 /// `GET /roo/v1/sites`.
-pub(crate) async fn list(State(api): Shared, rights: Rights) -> Json<SiteList> {
+async fn list(State(api): Shared, rights: Rights) -> Json<SiteList> {
     let is_readable = |site: &Site| site.name.parse().is_ok_and(|name| rights.may_read(keys::site(&name).as_str()));
     let sites = api.sites.list().into_iter().filter(is_readable).collect();
     Json(SiteList { sites, stored_bytes: api.sites.stored_bytes(), bytes_max: api.sites.bytes_max })
 }
 
 /// `PUT /roo/v1/sites/{name}`.
-pub(crate) async fn publish(
+async fn publish(
     State(api): Shared,
     rights: Rights,
-    path: Result<Path<String>, PathRejection>,
-    query: Result<Query<PublishQuery>, QueryRejection>,
+    path: InPath,
+    query: InQuery<PublishQuery>,
     body: Body,
 ) -> Result<(StatusCode, Json<SitePublished>), ApiError> {
     let body =
         api.transit.receive(body, "the manifest of a site, with about 10,000 files,", MANIFEST_BYTES_MAX).await?;
-    let Path(name) = path.map_err(|rejection| key::bad_path(&rejection))?;
+    let Path(name) = path?;
     let name = writable(&api, &rights, &name)?;
-    let Query(query) = query.map_err(|rejection| query::refusal(&rejection))?;
+    let Query(query) = query?;
     let manifest: Manifest = json::parse(&body).map_err(|error| bad_site(format!("invalid manifest: {error}")))?;
     key::fits(&api)?;
     let published = api.sites.publish(&name, &manifest, rights.name(), !query.discard_previous).await?;
@@ -65,14 +87,14 @@ pub(crate) async fn publish(
 }
 
 /// `PUT /roo/v1/sites/{name}/chunks/{hash}`.
-pub(crate) async fn upload(
+async fn upload(
     State(api): Shared,
     rights: Rights,
-    path: Result<Path<(String, String)>, PathRejection>,
+    path: InPath<(String, String)>,
     body: Body,
 ) -> Result<Json<Done>, ApiError> {
     let chunk = api.transit.receive(body, "a chunk", CHUNK_BYTES).await?;
-    let Path((name, hash)) = path.map_err(|rejection| key::bad_path(&rejection))?;
+    let Path((name, hash)) = path?;
     let name = writable(&api, &rights, &name)?;
     key::fits(&api)?;
     api.sites.upload(&name, &hash, chunk).await?;
@@ -80,26 +102,22 @@ pub(crate) async fn upload(
 }
 
 /// `POST /roo/v1/sites/{name}/rollback`.
-pub(crate) async fn roll_back(
-    State(api): Shared,
-    rights: Rights,
-    path: Result<Path<String>, PathRejection>,
-) -> Result<Json<SiteVersion>, ApiError> {
-    let Path(name) = path.map_err(|rejection| key::bad_path(&rejection))?;
+async fn roll_back(State(api): Shared, rights: Rights, path: InPath) -> Result<Json<SiteVersion>, ApiError> {
+    let Path(name) = path?;
     let name = writable(&api, &rights, &name)?;
     Ok(Json(api.sites.roll_back(&name).await?))
 }
 
 /// `DELETE /roo/v1/sites/{name}`.
-pub(crate) async fn remove(
+async fn remove(
     State(api): Shared,
     rights: Rights,
-    path: Result<Path<String>, PathRejection>,
-    query: Result<Query<RemoveQuery>, QueryRejection>,
+    path: InPath,
+    query: InQuery<RemoveQuery>,
 ) -> Result<Json<Done>, ApiError> {
-    let Path(name) = path.map_err(|rejection| key::bad_path(&rejection))?;
+    let Path(name) = path?;
     let name = writable(&api, &rights, &name)?;
-    let Query(query) = query.map_err(|rejection| query::refusal(&rejection))?;
+    let Query(query) = query?;
     if !query.force {
         check_unused(&api, &rights, &name)?;
     }
@@ -107,14 +125,14 @@ pub(crate) async fn remove(
     Ok(Json(DONE))
 }
 
-fn writable(api: &Api, rights: &Rights, name: &str) -> Result<SiteName, ApiError> {
+fn writable(api: &SitesApi, rights: &Rights, name: &str) -> Result<SiteName, ApiError> {
     let name = name.parse().map_err(bad_site)?;
     rights.check_write(keys::site(&name).as_str())?;
     route_write::require(api, LEVEL)?;
     Ok(name)
 }
 
-fn check_unused(api: &Api, rights: &Rights, name: &SiteName) -> Result<(), ApiError> {
+fn check_unused(api: &SitesApi, rights: &Rights, name: &SiteName) -> Result<(), ApiError> {
     let state = api.routes.state();
     let serves =
         |route: &RouteDocument| route.files().is_some_and(|it| it.site() == Some(name) && api.control.has_files(it));
@@ -132,17 +150,6 @@ fn check_unused(api: &Api, rights: &Rights, name: &SiteName) -> Result<(), ApiEr
     Err(ApiError::new(StatusCode::CONFLICT, "site-in-use", message)
         .hint("remove them first; with --force (`?force=true`) they answer 503 until it is published again")
         .details(ErrorDetails { routes: Some(rules), ..Default::default() }))
-}
-
-/// A warning for a route whose site is not published, or whose directory this node may not serve.
-pub(crate) fn warning(api: &Api, route: &RouteDocument) -> Option<String> {
-    let files = route.files().filter(|files| !api.control.has_files(files))?;
-    Some(match files.site() {
-        Some(name) => format!("answers 503 until the site is published: `roo site publish {name} DIR`"),
-        None => {
-            format!("answers 503 on this node, since {files} is not below its --file-roots: add the directory there")
-        }
-    })
 }
 
 fn bad_site(error: impl ToString) -> ApiError {

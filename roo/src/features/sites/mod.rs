@@ -21,6 +21,8 @@ use roo_proxy::files::SiteName;
 use tokio::sync::{Semaphore, watch};
 
 use self::follow::Summary;
+use super::Feature;
+use crate::api::openapi::bodies;
 use crate::context::Context;
 use crate::features::sites::model::{Manifest, Site, SitePublished, SiteVersion};
 use crate::process::essential;
@@ -167,3 +169,14 @@ async fn remove_abandoned(store: Store) {
         }
     }
 }
+
+pub(super) const FEATURE: Feature = Feature {
+    openapi: &[include_str!("openapi.yaml")],
+    schemas: bodies! {
+        requests: [model::Manifest],
+        responses: [model::SiteList, model::SitePublished],
+    },
+    examples: cli::EXAMPLES,
+    #[cfg(test)]
+    paths: || api::endpoints().paths(),
+};

@@ -5,7 +5,8 @@ use std::path::Path;
 
 use clap::{Arg, Command};
 
-use super::{CONNECTION, plural};
+use super::plural;
+use crate::cli::client::CONNECTION;
 
 /// Commands that never connect. They ignore connection options that precede them, so that a shell alias with
 /// `--addr` works for every command. `run` and `dev` refuse them, since there `--addr` looks like a listen address.

@@ -1,142 +1,30 @@
 //! The examples in the help, the man pages and the CLI reference.
 
+use crate::features::{self, Examples};
+
 /// The examples of the command at `path`. A command with subcommands also shows the first example of each.
 pub(super) fn of(path: &str) -> Vec<&'static str> {
     let prefix = format!("{path} ");
-    let children = EXAMPLES.iter().filter(|(command, _)| command.starts_with(&prefix));
+    let children = all().filter(|(command, _)| command.starts_with(&prefix));
     own(path).iter().chain(children.filter_map(|(_, examples)| examples.first())).copied().collect()
 }
 
 /// The examples that run the command at `path` itself.
 pub(super) fn own(path: &str) -> &'static [&'static str] {
-    EXAMPLES.iter().find(|(command, _)| *command == path).map_or(&[], |(_, examples)| examples)
+    all().find(|(command, _)| *command == path).map_or(&[], |(_, examples)| examples)
 }
 
-pub(super) const EXAMPLES: &[(&str, &[&str])] = &[
+pub(super) fn all() -> impl Iterator<Item = &'static Examples> {
+    EXAMPLES.iter().chain(features::ALL.iter().flat_map(|feature| feature.examples))
+}
+
+/// Of the commands that belong to no feature.
+const EXAMPLES: &[Examples] = &[
     ("", &["roo dev", "roo route add shop.localhost localhost:3000", "roo --addr 10.0.0.5 status"]),
     ("run", &["roo run --data-dir /var/lib/roo --acme-email ops@shop.example", "roo run config.json"]),
     ("agent", &["roo agent --join 10.0.0.1,10.0.0.2 --labels service:shop:8080"]),
     ("dev", &["roo dev"]),
     ("demo", &["roo demo --listen 127.0.0.1:9002"]),
-    ("check", &["roo check --strict compose.yml", "roo check sites.yml"]),
-    (
-        "apply",
-        &[
-            "roo apply sites.yml",
-            "roo apply sites/ --name shop --prune --dry-run --exit-code",
-            "roo apply --from traefik dynamic.toml",
-        ],
-    ),
-    ("export", &["roo export > sites.yml"]),
-    ("route ls", &["roo route ls"]),
-    ("route show", &["roo route show shop.example"]),
-    (
-        "route add",
-        &[
-            "roo route add https://shop.example localhost:3000",
-            "roo route add '*.shop.example' http://10.0.0.7:8080 http://10.0.0.8:8080",
-            "roo route add admin.example localhost:3001 --client-ca ca.pem --min-tls 1.3",
-            "roo route add shop.example/api localhost:4000 --strip-prefix --rate-limit 100/m",
-            "roo route add shop.example/admin localhost:3000 --basic-auth-user ann",
-            "roo route add docs.example site:docs",
-            "roo route add www.shop.example --redirect https://shop.example{path}",
-        ],
-    ),
-    (
-        "route explain",
-        &[
-            "roo route explain https://shop.example/cart",
-            "roo route explain shop.example/api -X POST --client 10.0.0.7",
-        ],
-    ),
-    ("route set", &["roo route set shop.example compress=true response_timeout=5m"]),
-    ("route unset", &["roo route unset shop.example response_timeout"]),
-    ("route pause", &["roo route pause shop.example", "roo route pause shop.example/api --hold 30s"]),
-    ("route resume", &["roo route resume shop.example"]),
-    ("route history", &["roo route history shop.example", "roo route history"]),
-    ("route rollback", &["roo route rollback shop.example", "roo route rollback shop.example/api 3"]),
-    ("route rm", &["roo route rm shop.example"]),
-    ("policy ls", &["roo policy ls"]),
-    ("policy show", &["roo policy show staff"]),
-    ("policy add", &["roo policy add staff --basic-auth-file users.htpasswd --allow-client 10.0.0.0/8"]),
-    ("policy set", &["roo policy set staff allow_clients=10.0.0.0/8,192.0.2.0/24"]),
-    ("policy unset", &["roo policy unset staff rate_limit"]),
-    ("policy rm", &["roo policy rm staff"]),
-    ("site publish", &["roo site publish docs ./public"]),
-    ("site ls", &["roo site ls"]),
-    ("site rollback", &["roo site rollback docs"]),
-    ("site rm", &["roo site rm docs"]),
-    ("domain add", &["roo domain add shop.example --route app.example"]),
-    ("domain ls", &["roo domain ls", "roo domain ls --route app.example --status waiting_for_dns"]),
-    ("domain rm", &["roo domain rm shop.example"]),
-    ("ban add", &["roo ban add 192.0.2.7 --for 4h --reason scraping", "roo ban add 2001:db8::/32"]),
-    ("ban ls", &["roo ban ls", "roo ban ls 192.0.2.7", "roo ban ls --cause automatic"]),
-    ("ban rm", &["roo ban rm 192.0.2.7"]),
-    ("service ls", &["roo service ls", "roo service ls shop"]),
-    ("service add", &["roo service add shop 10.0.0.7:8080 --id web1 --ttl 15s"]),
-    ("service stop", &["roo service stop shop web1"]),
-    ("service resume", &["roo service resume shop web1"]),
-    ("service rm", &["roo service rm shop web1"]),
-    ("host ls", &["roo host ls", "roo host ls --prefix service:smtp"]),
-    ("host show", &["roo host show mail.example"]),
-    ("label add", &["roo label add service:smtp:25 location:prague"]),
-    ("label rm", &["roo label rm location:prague"]),
-    ("cert ls", &["roo cert ls"]),
-    ("cert show", &["roo cert show shop.example"]),
-    ("cert renew", &["roo cert renew shop.example"]),
-    ("cert revoke", &["roo cert revoke shop.example --reason keyCompromise"]),
-    (
-        "cert import",
-        &["roo cert import --cert fullchain.pem --key privkey.pem", "roo cert import --from certbot /etc/letsencrypt"],
-    ),
-    ("cert export", &["roo cert export shop.example --cert fullchain.pem --key privkey.pem"]),
-    ("cert rm", &["roo cert rm shop.example"]),
-    ("cert account rollover", &["roo cert account rollover"]),
-    ("cert client add", &["roo cert client add billing --cert client.pem --key client.key"]),
-    ("cert client ls", &["roo cert client ls"]),
-    ("cert client rm", &["roo cert client rm billing"]),
-    ("ca", &["roo ca"]),
-    ("ca root", &["roo ca root > root.pem"]),
-    ("ca api", &["roo ca api --data-dir /var/lib/roo > api-ca.pem"]),
-    ("status", &["roo status", "roo status --addr 10.0.0.5 --json"]),
-    ("doctor", &["roo doctor", "roo doctor --strict --skip dns --json"]),
-    ("upstream ls", &["roo upstream ls"]),
-    ("tail", &["roo tail", "roo tail shop.example --status 5xx", "roo tail --client 10.0.0.0/8 --json"]),
-    ("top", &["roo top", "roo top shop.example --status 404 --limit 20"]),
-    ("notify test", &["roo notify test"]),
-    ("connection ls", &["roo connection ls --limit 20"]),
-    ("healthcheck", &["roo healthcheck --timeout 2s"]),
-    ("node ls", &["roo node ls"]),
-    ("node remove", &["roo node remove 10.0.0.7"]),
-    ("node promote", &["roo node promote 10.0.0.7"]),
-    ("node demote", &["roo node demote 10.0.0.7"]),
-    ("node transfer", &["roo node transfer", "roo node transfer 10.0.0.6"]),
-    ("backup", &["roo backup roo.backup", "docker exec CONTAINER roo backup - > roo.backup"]),
-    ("restore", &["roo restore roo.backup", "docker exec -i CONTAINER roo restore - < roo.backup"]),
-    ("rescue", &["roo rescue --yes"]),
-    ("upgrade", &["roo upgrade"]),
-    ("api lock", &["roo api lock"]),
-    ("api unlock", &["roo api unlock"]),
-    ("session revoke", &["roo session revoke ann@shop.example"]),
-    ("token", &["roo token --data-dir /var/lib/roo"]),
-    ("token add", &["roo token add deploy --write com.roo.host:shop. --ttl 90d"]),
-    ("token ls", &["roo token ls"]),
-    ("token rm", &["roo token rm deploy"]),
-    ("secret rotate", &["roo secret rotate --to new-secret"]),
-    ("secret status", &["roo secret status"]),
-    ("secret finish", &["roo secret finish"]),
-    ("secret show", &["roo secret show --data-dir /var/lib/roo"]),
-    ("kv get", &["roo kv get shop/colour"]),
-    ("kv put", &["roo kv put shop/colour red", "roo kv put com.roo.host:shop.example:https - < route.json"]),
-    ("kv del", &["roo kv del shop/colour"]),
-    ("kv ls", &["roo kv ls shop/"]),
-    ("kv watch", &["roo kv watch shop/ --from now"]),
-    ("txn", &["roo txn transfer.json"]),
-    ("lease grant", &["roo lease grant 1m30s"]),
-    ("lease keepalive", &["roo lease keepalive 1f"]),
-    ("lease revoke", &["roo lease revoke 1f"]),
-    ("lease ls", &["roo lease ls"]),
-    ("lease show", &["roo lease show 1f"]),
     ("completion", &["roo completion bash > /etc/bash_completion.d/roo"]),
     ("version", &["roo version"]),
     ("man", &["roo man /usr/local/share/man/man1", "roo man --markdown > cli.md"]),

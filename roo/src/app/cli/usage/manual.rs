@@ -8,7 +8,8 @@ use clap::{Arg, Command};
 use clap_mangen::Man;
 use clap_mangen::roff::{Roff, roman};
 
-use super::{CONNECTION, EXIT_CODES, GROUPS, about, examples, walk};
+use super::{EXIT_CODES, GROUPS, about, examples, walk};
+use crate::cli::client::CONNECTION;
 use crate::cli::output;
 use crate::error::Failure;
 

@@ -15,26 +15,11 @@ use std::fmt::Write;
 use clap::builder::Styles;
 use clap::{Args, Command, CommandFactory, FromArgMatches};
 
-use super::Cli;
+use super::{Cli, GROUPS};
 use crate::cli::client::ClientArgs;
-
-/// Top-level commands by task, in the order of the help.
-const GROUPS: [(&str, &[&str]); 8] = [
-    ("Run Roo", &["run", "agent", "dev", "demo", "check"]),
-    ("Route traffic", &["route", "policy", "ban", "domain", "site", "apply", "export", "service", "cert", "ca"]),
-    ("Discover hosts", &["host", "label"]),
-    ("Inspect a node", &["status", "doctor", "tail", "top", "notify", "upstream", "connection", "healthcheck"]),
-    ("Manage the cluster", &["node", "backup", "restore", "rescue", "upgrade"]),
-    ("Control API access", &["api", "token", "session", "secret"]),
-    ("Use the key-value store", &["kv", "txn", "lease"]),
-    ("Other", &["completion", "version"]),
-];
 
 /// Subcommand names that mean the same. A subcommand with one of them answers to the others.
 const SYNONYMS: [&[&str]; 3] = [&["ls", "list"], &["rm", "del", "delete", "remove"], &["show", "get", "inspect"]];
-
-/// The heading of [`ClientArgs`] in the help.
-pub(crate) const CONNECTION: &str = "Connection options";
 
 const EXIT_CODES: &str = "Exit codes: 0 success, 1 failure, 2 usage error, 3 the node is unreachable.";
 

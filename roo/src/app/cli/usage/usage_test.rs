@@ -1,6 +1,5 @@
 use std::collections::BTreeSet;
 
-use super::examples::EXAMPLES;
 use super::*;
 
 fn words(line: &str) -> Vec<OsString> {
@@ -47,7 +46,7 @@ fn every_command_has_a_description_and_an_example_in_its_help() {
 
 #[test]
 fn every_example_parses_and_runs_its_command() {
-    for (path, examples) in EXAMPLES {
+    for (path, examples) in examples::all() {
         for example in *examples {
             let start = example.find("roo ").expect("an example runs roo");
             let line = example[start..].split(['<', '>']).next().unwrap_or_default();
@@ -55,7 +54,7 @@ fn every_example_parses_and_runs_its_command() {
             assert!(path.is_empty() || resolved(line).is_ok_and(|found| found == *path), "{example}");
         }
     }
-    assert_eq!(EXAMPLES.iter().map(|(path, _)| path).collect::<BTreeSet<_>>().len(), EXAMPLES.len());
+    assert_eq!(examples::all().map(|(path, _)| path).collect::<BTreeSet<_>>().len(), examples::all().count());
 }
 
 #[test]

@@ -7,9 +7,10 @@ use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
 use roo_kv::Revision;
 
+use super::{AccessApi, Shared};
 use crate::api::auth::lock::FEATURE_LEVEL;
 use crate::api::entry::revision_header;
-use crate::api::{Api, ApiError, Rights, Shared};
+use crate::api::{ApiError, Rights};
 use crate::model::access::LockChange;
 
 /// How long a change waits for the reachable nodes to apply it.
@@ -32,7 +33,7 @@ pub(crate) async fn unlock(State(api): Shared) -> Result<(HeaderMap, Json<LockCh
     Ok(applied(&api, api.lock.unlock().await?).await)
 }
 
-async fn applied(api: &Api, revision: Revision) -> (HeaderMap, Json<LockChange>) {
+async fn applied(api: &AccessApi, revision: Revision) -> (HeaderMap, Json<LockChange>) {
     let status = api.store.status();
     let unreachable = status.members.iter().filter(|member| !member.reachable).count();
     let unconfirmed = unreachable + api.store.wait_applied_everywhere(revision, APPLY_TIMEOUT).await;

@@ -6,8 +6,9 @@ use axum::extract::{Path, State};
 use axum::http::{HeaderMap, StatusCode};
 use roo_proxy::Revocation;
 
+use super::Shared;
 use crate::api::entry::revision_header;
-use crate::api::{ApiError, Json, Shared};
+use crate::api::{ApiError, Json};
 use crate::model::access::Revoked;
 use crate::store::revocations::{self, FEATURE_LEVEL};
 

@@ -5,7 +5,8 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::http::StatusCode;
 
-use crate::api::{ApiError, Shared};
+use super::Shared;
+use crate::api::ApiError;
 use crate::input::json;
 use crate::model::access::{NewSecret, RotationStatus};
 use crate::model::{DONE, Done};

@@ -4,9 +4,10 @@ use axum::body::Body;
 use axum::extract::{Path, State};
 use axum::http::{HeaderMap, StatusCode};
 
+use super::Shared;
 use crate::api::auth::token_cache::{self, Grant, TokenError};
 use crate::api::entry::revision_header;
-use crate::api::{ApiError, Json, Rights, Shared};
+use crate::api::{ApiError, Json, Rights};
 use crate::input::json::{self, JsonDuration};
 use crate::model::access::{NewToken, Token, TokenCreated};
 use crate::model::{DONE, Done};

@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
 use axum::http::StatusCode;
 use roo_acme::RollOverError;
 use serde::Deserialize;
 
-use crate::api::{ApiError, Json, Shared};
+use super::Shared;
+use crate::api::{ApiError, InQuery, Json};
 use crate::features::certs::model::RolledOver;
 use crate::model::OK;
 
@@ -26,11 +26,8 @@ fn a_while() -> u64 {
 }
 
 /// `POST /roo/v1/accounts/rollover`: gives them other keys.
-pub(crate) async fn roll_over(
-    State(api): Shared,
-    patience: Result<Query<Patience>, QueryRejection>,
-) -> Result<Json<RolledOver>, ApiError> {
-    let patience = patience.map_err(|rejection| crate::api::query::refusal(&rejection));
+pub(crate) async fn roll_over(State(api): Shared, patience: InQuery<Patience>) -> Result<Json<RolledOver>, ApiError> {
+    let patience = patience.map_err(ApiError::from);
     let Query(Patience { wait }) = patience?;
     let wait = Duration::from_secs(wait.min(WAIT_MAX));
     let accounts = Box::pin(roo_acme::roll_over(&api.vault, &api.authority, &api.issuing, wait)).await?;

@@ -5,7 +5,8 @@ use axum::extract::State;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::IntoResponse;
 
-use crate::api::{ApiError, Shared};
+use super::Shared;
+use crate::api::ApiError;
 use crate::features::certs::model::{Ca, CaCertificate};
 
 /// `GET /roo/v1/ca`: PEM.

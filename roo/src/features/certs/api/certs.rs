@@ -1,7 +1,6 @@
 //! `/roo/v1/certs`: certificates at hand, names that wait for one, and what can be done about them.
 
 use axum::body::Body;
-use axum::extract::rejection::QueryRejection;
 use axum::extract::{Path, Query, State};
 use axum::http::header::CACHE_CONTROL;
 use axum::http::{HeaderMap, StatusCode};
@@ -11,8 +10,9 @@ use roo_kv::{Op, OpResult, Txn};
 use roo_proxy::HostPattern;
 use serde::Deserialize;
 
+use super::{CertsApi, Shared};
 use crate::api::entry::revision_header;
-use crate::api::{Api, ApiError, Json, Rights, Shared};
+use crate::api::{ApiError, InQuery, Json, Rights};
 use crate::features::certs::import::{self, Import, NotImported};
 use crate::features::certs::model::{
     self as certs, Certificate, CertificateDeleted, CertificateDetails, Exported, Imported, KeyPair, Requested, Revoke,
@@ -47,9 +47,9 @@ pub(crate) struct ListQuery {
 pub(crate) async fn list(
     State(api): Shared,
     rights: Rights,
-    query: Result<Query<ListQuery>, QueryRejection>,
+    query: InQuery<ListQuery>,
 ) -> Result<(HeaderMap, Json<Vec<Certificate>>), ApiError> {
-    let Query(query) = query.map_err(|rejection| crate::api::query::refusal(&rejection))?;
+    let Query(query) = query?;
     if query.limit == Some(0) {
         return Err(ApiError::bad_request("bad-query", "`limit` must be at least 1"));
     }
@@ -191,7 +191,11 @@ pub(crate) async fn remove(
     }
 }
 
-async fn ask(api: &Api, name: &str, revoke: Option<Revocation>) -> Result<(StatusCode, Json<Requested>), ApiError> {
+async fn ask(
+    api: &CertsApi,
+    name: &str,
+    revoke: Option<Revocation>,
+) -> Result<(StatusCode, Json<Requested>), ApiError> {
     let wish = requests::ask(&api.store, &api.vault, name, revoke).await?;
     Ok((StatusCode::ACCEPTED, Json(Requested { name: name.to_owned(), asked: wish.told() })))
 }

@@ -4,9 +4,10 @@ use axum::body::Body;
 use axum::extract::{Path, State};
 use axum::http::{HeaderMap, StatusCode};
 
+use super::Shared;
 use super::certs::{BODY_BYTES_MAX, NOT_A_PAIR};
 use crate::api::entry::revision_header;
-use crate::api::{ApiError, Json, Shared};
+use crate::api::{ApiError, Json};
 use crate::features::certs::client_certificates::{self, ClientCertificateError};
 use crate::features::certs::model::{ClientCertificate, KeyPair};
 use crate::input::json;

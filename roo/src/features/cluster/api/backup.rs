@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use axum::body::Body;
-use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
 use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
 use axum::http::{HeaderMap, StatusCode};
@@ -12,9 +11,10 @@ use futures_util::TryStreamExt;
 use roo_kv::{RestoreError, RestoreOptions};
 use serde::Deserialize;
 
+use super::Shared;
 use crate::api::entry::revision_header;
-use crate::api::query::{flag, refusal};
-use crate::api::{ApiError, Json, Shared};
+use crate::api::query::flag;
+use crate::api::{ApiError, InQuery, Json};
 use crate::features::cluster::model::Restored;
 use crate::features::cluster::restore::Policy;
 use crate::model::{Id, OK};
@@ -42,10 +42,10 @@ pub(crate) struct Options {
 /// `POST /roo/v1/restore`: puts a backup into a cluster that holds only what Roo wrote by itself.
 pub(crate) async fn restore(
     State(api): Shared,
-    options: Result<Query<Options>, QueryRejection>,
+    options: InQuery<Options>,
     body: Body,
 ) -> Result<(HeaderMap, Json<Restored>), ApiError> {
-    let Query(options) = options.map_err(|rejection| refusal(&rejection))?;
+    let Query(options) = options?;
     let texts = |texts: &[&str]| texts.iter().map(|text| (*text).to_owned()).collect();
     let options = RestoreOptions {
         own: texts(&[keys::ROO_PREFIX]),

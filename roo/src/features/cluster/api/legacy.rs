@@ -12,8 +12,8 @@ use axum::http::header::{
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use roo_kv::{Status, Store};
 
-use super::nodes;
-use crate::api::{Api, ApiError, Rights, Shared};
+use super::{ClusterApi, Shared, nodes};
+use crate::api::{ApiError, Rights};
 use crate::config::LegacyConfig;
 use crate::features::cluster::model::Join;
 use crate::features::cluster::model::status::LegacyStatus;
@@ -67,7 +67,7 @@ impl Legacy {
 }
 
 /// The original's fields of the status.
-pub(crate) fn status(api: &Api, rights: &Rights, status: &Status, conns: usize) -> LegacyStatus {
+pub(crate) fn status(api: &ClusterApi, rights: &Rights, status: &Status, conns: usize) -> LegacyStatus {
     let ready_at = match status.is_ready() {
         true => Some(api.legacy.ready_at.get_or_init(SystemTime::now)),
         false => api.legacy.ready_at.get(),

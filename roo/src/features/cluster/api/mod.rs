@@ -1,8 +1,83 @@
 //! The API handlers.
 
 pub(crate) mod backup;
+pub(crate) mod health;
 pub(crate) mod legacy;
 pub(crate) mod nodes;
 pub(crate) mod rescue;
 pub(crate) mod status;
 pub(crate) mod upgrade;
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use axum::routing::{delete, get, options, post};
+use roo_proxy::Control;
+use tokio::sync::mpsc;
+
+use self::legacy::Legacy;
+use crate::api::{Api, Endpoints, api_state};
+use crate::context::Context;
+use crate::features::certs::status::CertificateBook;
+use crate::features::discovery::Discovery;
+use crate::features::discovery::docker::SwarmBook;
+use crate::features::monitor::Monitor;
+use crate::features::routes::RouteBook;
+use crate::process::upgrade::Request;
+
+api_state!(ClusterApi {
+    monitor: Arc<Monitor>,
+    routes: RouteBook,
+    certificates: CertificateBook,
+    swarm: Option<SwarmBook>,
+    control: Control,
+    authority: roo_acme::Authority,
+    legacy: Legacy,
+    listeners: Vec<(&'static str, SocketAddr)>,
+    upgrades: mpsc::Sender<Request>,
+});
+
+pub(crate) fn state(
+    api: &Arc<Api>,
+    context: &Context<'_>,
+    monitor: &Arc<Monitor>,
+    discovery: &Discovery,
+    listeners: &[(&'static str, SocketAddr)],
+    upgrades: &mpsc::Sender<Request>,
+) -> Arc<ClusterApi> {
+    Arc::new(ClusterApi {
+        api: api.clone(),
+        monitor: monitor.clone(),
+        routes: monitor.routes.clone(),
+        certificates: monitor.certificates.clone(),
+        swarm: discovery.swarm.clone(),
+        control: context.control.clone(),
+        authority: context.config.authority.clone(),
+        legacy: Legacy::start(context.config.legacy.clone(), &context.store),
+        listeners: listeners.to_vec(),
+        upgrades: upgrades.clone(),
+    })
+}
+
+pub(crate) fn endpoints() -> Endpoints<ClusterApi> {
+    Endpoints::new()
+        .public("/roo/ping", get(health::ping))
+        .public("/livez", get(health::live))
+        .public("/healthz", get(health::live))
+        .public("/readyz", get(health::ready))
+        .open("/roo/v1", options(status::options))
+        .open("/roo/v1/openapi.json", get(crate::features::openapi))
+        .scoped("/roo/v1/status", get(status::show))
+        .scoped("/roo/v1/join", post(legacy::join))
+        .scoped("/roo/v1/nodes", get(nodes::list))
+        .admin("/roo/v1/nodes/{id}", delete(nodes::remove))
+        .admin("/roo/v1/nodes/{id}/promote", post(nodes::promote))
+        .admin("/roo/v1/nodes/{id}/demote", post(nodes::demote))
+        .admin("/roo/v1/nodes/{id}/transfer", post(nodes::transfer))
+        .admin("/roo/v1/nodes/transfer", post(nodes::transfer_to_any))
+        .admin("/roo/v1/remove", post(nodes::remove_named))
+        .admin("/roo/v1/rescue", post(rescue::rescue))
+        .admin("/roo/v1/upgrade", post(upgrade::upgrade))
+        .admin("/roo/v1/backup", get(backup::take))
+        .admin("/roo/v1/restore", post(backup::restore))
+}

@@ -3,13 +3,13 @@
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use axum::body::Body;
-use axum::extract::rejection::QueryRejection;
 use axum::extract::{Path, Query, State};
 use roo_kv::{FeatureLevels, MemberChange, NodeId, Status};
 use serde::Deserialize;
 
-use crate::api::query::{flag, refusal};
-use crate::api::{ApiError, Json, Shared};
+use super::Shared;
+use crate::api::query::flag;
+use crate::api::{ApiError, InQuery, Json};
 use crate::features::cluster::model::{Node, NodeDetails, NodeRemoval};
 use crate::input;
 use crate::model::{DONE, Done, Id};
@@ -41,9 +41,9 @@ pub(crate) async fn list(State(api): Shared) -> Json<Vec<NodeDetails>> {
 pub(crate) async fn remove(
     state: Shared,
     Path(id): Path<String>,
-    removal: Result<Query<Removal>, QueryRejection>,
+    removal: InQuery<Removal>,
 ) -> Result<Json<Done>, ApiError> {
-    let Query(Removal { force }) = removal.map_err(|rejection| refusal(&rejection))?;
+    let Query(Removal { force }) = removal?;
     change(state, MemberChange::Remove { node: node(&id)?, force }).await
 }
 

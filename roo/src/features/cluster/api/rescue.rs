@@ -3,7 +3,8 @@
 use axum::body::Body;
 use axum::extract::State;
 
-use crate::api::{ApiError, Json, Shared};
+use super::Shared;
+use crate::api::{ApiError, Json};
 use crate::features::cluster::model::{Rescue, Rescued};
 use crate::model::{Id, OK};
 

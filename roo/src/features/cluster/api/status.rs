@@ -7,8 +7,8 @@ use axum::http::header::ALLOW;
 use axum::response::IntoResponse;
 use roo_kv::Phase;
 
-use super::{legacy, nodes};
-use crate::api::{Api, Rights, Shared};
+use super::{ClusterApi, Shared, legacy, nodes};
+use crate::api::Rights;
 use crate::features::cluster::model::status::{Disk, Listener, Ports, Snapshot, Status};
 use crate::features::discovery::model::{DockerView, Swarm};
 use crate::model::{Id, name_of};
@@ -85,14 +85,14 @@ pub(crate) async fn show(State(api): Shared, rights: Rights) -> Json<Status> {
 }
 
 /// The routes that the caller may list.
-fn route_count(api: &Api, rights: &Rights) -> usize {
+fn route_count(api: &ClusterApi, rights: &Rights) -> usize {
     match rights.may_list(keys::ROUTE_PREFIX) {
         true => api.routes.len(),
         false => api.routes.state().routes.iter().filter(|(key, _)| rights.may_list(key.as_str())).count(),
     }
 }
 
-fn certificate_count(api: &Api, rights: &Rights) -> usize {
+fn certificate_count(api: &ClusterApi, rights: &Rights) -> usize {
     match rights.limits_lists {
         true => api.certificates.not_after().iter().filter(|(name, _)| rights.may_list_certificate(name)).count(),
         false => api.certificates.len(),
@@ -122,12 +122,12 @@ fn within_scope(mut swarm: Swarm, rights: &Rights) -> Swarm {
 }
 
 /// All that is listened on from start to end.
-fn addresses(api: &Api) -> Vec<Listener> {
+fn addresses(api: &ClusterApi) -> Vec<Listener> {
     api.listeners.iter().map(|(name, address)| Listener::new(name, address, None)).collect()
 }
 
 /// The ports that routes name besides, and what is in the way of those that are not listened on.
-fn ports(api: &Api) -> Ports {
+fn ports(api: &ClusterApi) -> Ports {
     let ports = api.control.ports();
     let mut failed: Vec<_> = ports
         .failed

@@ -4,7 +4,8 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use tokio::sync::oneshot;
 
-use crate::api::{ApiError, Json, Shared};
+use super::Shared;
+use crate::api::{ApiError, Json};
 use crate::features::cluster::model::Upgraded;
 use crate::model::OK;
 

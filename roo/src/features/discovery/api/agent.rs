@@ -18,7 +18,8 @@ use roo_kv::Store;
 use roo_proxy::{Control, RemoteUsage, ScaledService, ServiceUsage};
 use tokio::time::{Instant, timeout, timeout_at};
 
-use crate::api::{ApiError, Rights, Scope, Shared};
+use super::Shared;
+use crate::api::{ApiError, Rights, Scope};
 use crate::features::discovery::api::compat::{audited, check_publish, check_write};
 use crate::features::discovery::api::socket::{self, Admission, Handshake};
 use crate::features::discovery::protocol::{ToAgent, ToNode, Update, encode};

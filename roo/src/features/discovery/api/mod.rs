@@ -6,3 +6,54 @@ pub(crate) mod latency;
 pub(crate) mod services;
 pub(crate) mod socket;
 pub(crate) mod swarm;
+
+use std::sync::Arc;
+
+use axum::routing::get;
+use roo_proxy::Control;
+
+use self::compat::Compat;
+use crate::api::{Api, Endpoints, api_state};
+use crate::context::Context;
+use crate::features::discovery::Discovery;
+use crate::features::discovery::catalog::CatalogBook;
+use crate::features::discovery::docker::SwarmBook;
+use crate::features::discovery::docker::scale::Board;
+use crate::features::discovery::registrar::Registrar;
+
+api_state!(DiscoveryApi {
+    catalog: CatalogBook,
+    registrar: Registrar,
+    swarm: Option<SwarmBook>,
+    scaled: Board,
+    compat: Compat,
+    control: Control,
+});
+
+pub(crate) fn state(api: &Arc<Api>, context: &Context<'_>, discovery: &Discovery) -> Arc<DiscoveryApi> {
+    Arc::new(DiscoveryApi {
+        api: api.clone(),
+        catalog: discovery.catalog.clone(),
+        registrar: discovery.registrar.clone(),
+        swarm: discovery.swarm.clone(),
+        scaled: discovery.scaled.clone(),
+        compat: Compat {
+            dialects: discovery.dialects.clone(),
+            transit: api.transit.clone(),
+            shutdown: context.shutdown.clone(),
+        },
+        control: context.control.clone(),
+    })
+}
+
+pub(crate) fn endpoints() -> Endpoints<DiscoveryApi> {
+    Endpoints::new()
+        .scoped("/roo/v1/services", get(services::list))
+        .scoped("/roo/v1/services/{service}", get(services::instances))
+        .scoped(
+            "/roo/v1/services/{service}/{instance}",
+            get(services::show).put(services::register).patch(services::mark).delete(services::remove),
+        )
+        .socket("/roo/v1/agent", get(agent::connect))
+        .admin("/roo/v1/swarm", get(swarm::show).post(swarm::rescan))
+}

@@ -5,16 +5,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
-use axum::extract::rejection::{PathRejection, QueryRejection};
+use axum::extract::rejection::PathRejection;
 use axum::extract::{Path, Query, State};
 use axum::http::HeaderMap;
 use roo_discovery::{Instance, InstanceId, NodeName, RECORD_BYTES_MAX, ServiceName, Source};
 use serde::Deserialize;
 
+use super::Shared;
 use super::latency::Latencies;
 use crate::api::entry::revision_header;
-use crate::api::{ApiError, Json, Rights, Shared};
-use crate::api::{key, query};
+use crate::api::{ApiError, InPath, InQuery, Json, Rights, key};
 use crate::features::discovery::latency;
 use crate::features::discovery::model::{self as services, Registration, Service, ServiceList, StateChange};
 use crate::features::discovery::registrar::Registered;
@@ -38,9 +38,9 @@ pub(crate) struct FindQuery {
 pub(crate) async fn list(
     State(api): Shared,
     rights: Rights,
-    query: Result<Query<ListQuery>, QueryRejection>,
+    query: InQuery<ListQuery>,
 ) -> Result<Json<ServiceList>, ApiError> {
-    let Query(ListQuery { node }) = query.map_err(|rejection| query::refusal(&rejection))?;
+    let Query(ListQuery { node }) = query?;
     let catalog = api.catalog.now();
     let listed = |instance: &&Arc<Instance>| is_listed(&rights, instance);
     Ok(Json(match node {
@@ -70,11 +70,11 @@ pub(crate) async fn list(
 pub(crate) async fn instances(
     State(api): Shared,
     rights: Rights,
-    service: Result<Path<ServiceName>, PathRejection>,
-    query: Result<Query<FindQuery>, QueryRejection>,
+    service: InPath<ServiceName>,
+    query: InQuery<FindQuery>,
 ) -> Result<Json<Vec<services::Instance>>, ApiError> {
     let Path(service) = service.map_err(|rejection| bad_path(&rejection))?;
-    let Query(FindQuery { key }) = query.map_err(|rejection| query::refusal(&rejection))?;
+    let Query(FindQuery { key }) = query?;
     let catalog = api.catalog.now();
     let latencies = Latencies::of(&api.control, service.as_str());
     let row = |instance: &Instance| services::Instance { latency: latencies.of_instance(instance), ..row(instance) };
@@ -89,7 +89,7 @@ pub(crate) async fn instances(
 pub(crate) async fn show(
     State(api): Shared,
     rights: Rights,
-    path: Result<Path<(ServiceName, InstanceId)>, PathRejection>,
+    path: InPath<(ServiceName, InstanceId)>,
 ) -> Result<Json<services::Instance>, ApiError> {
     let Path((service, id)) = path.map_err(|rejection| bad_path(&rejection))?;
     let key = keys::instance(&service, &id);
@@ -104,7 +104,7 @@ pub(crate) async fn show(
 pub(crate) async fn register(
     State(api): Shared,
     rights: Rights,
-    path: Result<Path<(ServiceName, InstanceId)>, PathRejection>,
+    path: InPath<(ServiceName, InstanceId)>,
     body: Body,
 ) -> Result<(HeaderMap, Json<services::Registered>), ApiError> {
     let body = api.transit.receive(body, "an instance", RECORD_BYTES_MAX).await;
@@ -135,7 +135,7 @@ pub(crate) async fn register(
 pub(crate) async fn mark(
     State(api): Shared,
     rights: Rights,
-    path: Result<Path<(ServiceName, InstanceId)>, PathRejection>,
+    path: InPath<(ServiceName, InstanceId)>,
     body: Body,
 ) -> Result<(HeaderMap, Json<services::Registered>), ApiError> {
     let body = api.transit.receive(body, "an instance", RECORD_BYTES_MAX).await;
@@ -155,7 +155,7 @@ pub(crate) async fn mark(
 pub(crate) async fn remove(
     State(api): Shared,
     rights: Rights,
-    path: Result<Path<(ServiceName, InstanceId)>, PathRejection>,
+    path: InPath<(ServiceName, InstanceId)>,
 ) -> Result<(HeaderMap, Json<Written>), ApiError> {
     let Path((service, id)) = path.map_err(|rejection| bad_path(&rejection))?;
     rights.check_write(keys::instance(&service, &id).as_str())?;

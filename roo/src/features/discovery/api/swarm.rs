@@ -3,7 +3,8 @@
 use axum::extract::State;
 use axum::http::StatusCode;
 
-use crate::api::{ApiError, Json, Shared};
+use super::Shared;
+use crate::api::{ApiError, Json};
 use crate::features::discovery::model::Swarm;
 
 /// `GET /roo/v1/swarm`: services with routes and tasks, what is wrong, and which node writes it into the store.

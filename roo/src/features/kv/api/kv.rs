@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use axum::body::{Body, Bytes};
-use axum::extract::rejection::{PathRejection, QueryRejection};
 use axum::extract::{Path, Query, Request, State};
 use axum::http::header::{ALLOW, CONTENT_LENGTH, CONTENT_TYPE};
 use axum::http::request::Parts;
@@ -16,11 +15,11 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
 use crate::api::condition::{self, Condition};
-use crate::api::entry::{entry_headers, facts, revision_header, written_headers};
-use crate::api::key;
+use crate::api::entry::{entry_headers, revision_header, written_headers};
 use crate::api::query::{LevelName, flag};
-use crate::api::{Api, ApiError, Json, Rights, Shared, error};
-use crate::features::routes::api::route_write;
+use crate::api::{ApiError, InPath, InQuery, Json, Rights, error, key};
+use crate::features::kv::api::visible::{self, facts};
+use crate::features::routes::api::{RoutesApi, Shared, route_write};
 use crate::model::OK;
 use crate::model::store::{KeyChanged, KeyPage, Listed};
 
@@ -63,7 +62,8 @@ pub(crate) fn key_in(uri: &Uri) -> Option<&str> {
 }
 
 /// `/roo/v1/kv/{key}`, by any method.
-pub(crate) async fn answer(api: &Arc<Api>, rights: Rights, request: Request) -> Response {
+pub(crate) async fn answer(api: Arc<RoutesApi>, rights: Rights, request: Request) -> Response {
+    let api = &*api;
     let (head, body) = request.into_parts();
     let answered = match head.method {
         Method::GET | Method::HEAD => read(api, &rights, &head).await,
@@ -82,7 +82,7 @@ fn key_of(head: &Parts) -> Result<Key, ApiError> {
 }
 
 fn query_of<T: DeserializeOwned>(head: &Parts) -> Result<T, ApiError> {
-    Query::try_from_uri(&head.uri).map(|Query(query)| query).map_err(bad_query)
+    Query::try_from_uri(&head.uri).map(|Query(query)| query).map_err(ApiError::from)
 }
 
 fn response(mut headers: HeaderMap, content_type: HeaderValue, body: Bytes) -> Response {
@@ -93,7 +93,7 @@ fn response(mut headers: HeaderMap, content_type: HeaderValue, body: Bytes) -> R
 }
 
 /// `GET /roo/v1/kv/{key}`: the raw bytes, or of Roo's own entries the facts that may be seen.
-async fn read(api: &Arc<Api>, rights: &Rights, head: &Parts) -> Result<Response, ApiError> {
+async fn read(api: &RoutesApi, rights: &Rights, head: &Parts) -> Result<Response, ApiError> {
     let key = key_of(head)?;
     rights.check_read(key.as_str())?;
     let query: ReadQuery = query_of(head)?;
@@ -107,7 +107,7 @@ async fn read(api: &Arc<Api>, rights: &Rights, head: &Parts) -> Result<Response,
     if !condition.is_news(&entry) {
         return Ok((StatusCode::NOT_MODIFIED, headers).into_response());
     }
-    let mut shown = key::shown_alone(api, rights, &key, &entry);
+    let mut shown = visible::shown_alone(api, rights, &key, &entry);
     headers.insert(CONTENT_LENGTH, shown.len().into());
     if head.method == Method::HEAD {
         shown.clear();
@@ -116,7 +116,7 @@ async fn read(api: &Arc<Api>, rights: &Rights, head: &Parts) -> Result<Response,
 }
 
 /// `PUT /roo/v1/kv/{key}`.
-async fn write(api: &Arc<Api>, rights: &Rights, head: &Parts, body: Body) -> Result<Response, ApiError> {
+async fn write(api: &RoutesApi, rights: &Rights, head: &Parts, body: Body) -> Result<Response, ApiError> {
     // Before anything is refused: a connection ends with a body that nobody has read.
     let body = api.transit.receive(body, "a value", roo_kv::VALUE_BYTES_MAX).await;
     let key = key_of(head)?;
@@ -141,7 +141,7 @@ async fn write(api: &Arc<Api>, rights: &Rights, head: &Parts, body: Body) -> Res
 }
 
 /// `DELETE /roo/v1/kv/{key}`.
-async fn delete(api: &Arc<Api>, rights: &Rights, head: &Parts) -> Result<Response, ApiError> {
+async fn delete(api: &RoutesApi, rights: &Rights, head: &Parts) -> Result<Response, ApiError> {
     let key = key_of(head)?;
     rights.check_write(key.as_str())?;
     let query: WriteQuery = query_of(head)?;
@@ -169,7 +169,7 @@ struct Done {
 }
 
 impl Done {
-    async fn respond(&self, api: &Arc<Api>, rights: &Rights, key: &Key, prev: bool, headers: HeaderMap) -> Response {
+    async fn respond(&self, api: &RoutesApi, rights: &Rights, key: &Key, prev: bool, headers: HeaderMap) -> Response {
         let warnings = route_write::warnings(api, rights, &[key], self.revision).await;
         let prev = prev.then(|| self.previous.as_ref().map(|entry| facts(api, key, entry)));
         // Strings and numbers always serialize.
@@ -180,7 +180,7 @@ impl Done {
 }
 
 async fn conditionally(
-    api: &Api,
+    api: &RoutesApi,
     rights: &Rights,
     key: &Key,
     condition: &Condition,
@@ -205,11 +205,7 @@ async fn conditionally(
 }
 
 /// `GET /roo/v1/kvs`: everything that the caller may read.
-pub(crate) async fn scan_all(
-    state: Shared,
-    rights: Rights,
-    query: Result<Query<PageQuery>, QueryRejection>,
-) -> Result<Response, ApiError> {
+pub(crate) async fn scan_all(state: Shared, rights: Rights, query: InQuery<PageQuery>) -> Result<Response, ApiError> {
     page(state, &rights, String::new(), query).await
 }
 
@@ -217,10 +213,10 @@ pub(crate) async fn scan_all(
 pub(crate) async fn scan(
     state: Shared,
     rights: Rights,
-    prefix: Result<Path<String>, PathRejection>,
-    query: Result<Query<PageQuery>, QueryRejection>,
+    prefix: InPath,
+    query: InQuery<PageQuery>,
 ) -> Result<Response, ApiError> {
-    let Path(prefix) = prefix.map_err(|rejection| key::bad_path(&rejection))?;
+    let Path(prefix) = prefix?;
     page(state, &rights, prefix, query).await
 }
 
@@ -228,9 +224,9 @@ async fn page(
     State(api): Shared,
     rights: &Rights,
     prefix: String,
-    query: Result<Query<PageQuery>, QueryRejection>,
+    query: InQuery<PageQuery>,
 ) -> Result<Response, ApiError> {
-    let Query(query) = query.map_err(bad_query)?;
+    let Query(query) = query?;
     let limit = match query.limit {
         None => LIMIT_DEFAULT,
         Some(0) => return Err(ApiError::bad_request("bad-query", "`limit` must be at least 1")),
@@ -242,7 +238,7 @@ async fn page(
     let cursor = page.entries.last().filter(|_| page.more).map(|(key, _)| key.to_string());
     let result = |key: &Key, entry: &Entry| match query.meta {
         true => Listed::Entry(facts(&api, key, entry)),
-        false => Listed::Value(STANDARD.encode(key::shown(&api, key, entry))),
+        false => Listed::Value(STANDARD.encode(visible::shown(&api, key, entry))),
     };
     let results = page.entries.iter().map(|(key, entry)| (key.to_string(), result(key, entry))).collect();
     let body = KeyPage { results, query: prefix, revision: page.revision.0, cursor };
@@ -251,8 +247,4 @@ async fn page(
 
 fn absent(key: &Key, revision: Revision) -> ApiError {
     ApiError::not_found(format!("there is no key `{key}`")).headers(revision_header(revision))
-}
-
-fn bad_query(rejection: QueryRejection) -> ApiError {
-    crate::api::query::refusal(&rejection)
 }

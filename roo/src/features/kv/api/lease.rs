@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use axum::body::Body;
-use axum::extract::rejection::{PathRejection, QueryRejection};
 use axum::extract::{Path, Query, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
@@ -12,11 +11,10 @@ use serde::Deserialize;
 use serde_json::Number;
 
 use crate::api::entry::revision_header;
-use crate::api::key;
 use crate::api::query::{LevelName, flag};
-use crate::api::{Api, ApiError, Json, Rights, Scope, Shared};
-use crate::input::json;
-use crate::input::quote;
+use crate::api::{ApiError, InPath, InQuery, Json, Rights, Scope, key};
+use crate::features::routes::api::{RoutesApi, Shared};
+use crate::input::{json, quote};
 use crate::model::store::{self, LeasePage, LeaseState, NewLease};
 use crate::model::{Id, Written};
 use crate::store::keys::{self, Access};
@@ -58,12 +56,8 @@ pub(crate) async fn grant(State(api): Shared, rights: Rights, body: Body) -> Res
 }
 
 /// `GET /roo/v1/leases`.
-pub(crate) async fn list(
-    State(api): Shared,
-    rights: Rights,
-    query: Result<Query<PageQuery>, QueryRejection>,
-) -> Result<Response, ApiError> {
-    let Query(query) = query.map_err(|rejection| crate::api::query::refusal(&rejection))?;
+pub(crate) async fn list(State(api): Shared, rights: Rights, query: InQuery<PageQuery>) -> Result<Response, ApiError> {
+    let Query(query) = query?;
     let limit = query.limit.unwrap_or(LIMIT_DEFAULT);
     if limit == 0 {
         return Err(ApiError::bad_request("bad-query", "`limit` must be at least 1"));
@@ -85,11 +79,11 @@ pub(crate) async fn list(
 pub(crate) async fn show(
     State(api): Shared,
     rights: Rights,
-    path: Result<Path<String>, PathRejection>,
-    query: Result<Query<ShowQuery>, QueryRejection>,
+    path: InPath,
+    query: InQuery<ShowQuery>,
 ) -> Result<Response, ApiError> {
     let id = in_path(path)?;
-    let Query(query) = query.map_err(|rejection| crate::api::query::refusal(&rejection))?;
+    let Query(query) = query?;
     let lease = api.store.lease(id).await?;
     let is_listed = !rights.limits_lists || lease.keys.is_empty() || has_key_in_scope(&rights, &lease.keys);
     rights.check_listed(is_listed, &format!("lease {id}"))?;
@@ -100,11 +94,7 @@ pub(crate) async fn show(
 }
 
 /// `POST /roo/v1/leases/{id}/keepalive`.
-pub(crate) async fn keep_alive(
-    State(api): Shared,
-    rights: Rights,
-    path: Result<Path<String>, PathRejection>,
-) -> Result<Response, ApiError> {
+pub(crate) async fn keep_alive(State(api): Shared, rights: Rights, path: InPath) -> Result<Response, ApiError> {
     let id = in_path(path)?;
     takes(&api, &rights, id).await?;
     let ttl = api.store.lease_keep_alive(id).await?;
@@ -112,11 +102,7 @@ pub(crate) async fn keep_alive(
 }
 
 /// `DELETE /roo/v1/leases/{id}`.
-pub(crate) async fn revoke(
-    State(api): Shared,
-    rights: Rights,
-    path: Result<Path<String>, PathRejection>,
-) -> Result<Response, ApiError> {
+pub(crate) async fn revoke(State(api): Shared, rights: Rights, path: InPath) -> Result<Response, ApiError> {
     let id = in_path(path)?;
     let Lease { keys, .. } = api.store.lease(id).await?;
     ours(&rights, id, &keys)?;
@@ -134,13 +120,13 @@ pub(crate) fn id(text: &str) -> Result<LeaseId, ApiError> {
     text.parse().map_err(|_| ApiError::bad_request("bad-lease", format!("invalid lease ID {}: {invalid}", quote(text))))
 }
 
-fn in_path(path: Result<Path<String>, PathRejection>) -> Result<LeaseId, ApiError> {
-    let Path(text) = path.map_err(|rejection| key::bad_path(&rejection))?;
+fn in_path(path: InPath) -> Result<LeaseId, ApiError> {
+    let Path(text) = path?;
     id(&text)
 }
 
 /// Whether callers may keep a lease alive, or put another key on it: from then on, who keeps it needs the right to that one too.
-pub(crate) async fn takes(api: &Api, rights: &Rights, id: LeaseId) -> Result<(), ApiError> {
+pub(crate) async fn takes(api: &RoutesApi, rights: &Rights, id: LeaseId) -> Result<(), ApiError> {
     // A lease may have many, and of who may write all only Roo's own can stand in the way.
     let doubtful = if rights.write == Scope::All { keys::ROO_PREFIX } else { "" };
     ours(rights, id, &api.store.lease_keys(id, doubtful).await?)
@@ -176,7 +162,7 @@ fn row(id: LeaseId, ttl: Duration) -> store::Lease {
 }
 
 /// An answer that changed no key: with what this node knows of the store's revision.
-fn answer(api: &Api, id: LeaseId, ttl: Duration) -> Response {
+fn answer(api: &RoutesApi, id: LeaseId, ttl: Duration) -> Response {
     let revision = api.store.revision();
     let facts = LeaseState { lease: row(id, ttl), left: None, keys: None, revision: revision.0 };
     (StatusCode::OK, revision_header(revision), Json(facts)).into_response()

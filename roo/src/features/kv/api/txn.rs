@@ -1,7 +1,6 @@
 //! `/roo/v1/txn`: several reads and writes at once, all or none, if conditions hold.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 use axum::Extension;
 use axum::body::{Body, Bytes};
@@ -13,10 +12,10 @@ use roo_kv::{Compare, Expect, Fact, Key, Op, OpResult, Operator, PAGE_ENTRIES_MA
 
 use super::lease;
 use crate::api::audit::Steps;
-use crate::api::entry::{facts, revision_header};
-use crate::api::key;
-use crate::api::{Api, ApiError, Json, Rights, Shared};
-use crate::features::routes::api::route_write;
+use crate::api::entry::revision_header;
+use crate::api::{ApiError, Json, Rights, key};
+use crate::features::kv::api::visible::facts;
+use crate::features::routes::api::{RoutesApi, Shared, route_write};
 use crate::input::json;
 use crate::model::store::{self, Comparison, Operation, OperationResult, Transaction, TransactionResult};
 
@@ -85,7 +84,7 @@ pub(crate) async fn run(
 }
 
 /// `txn` with its author for the route history, if it has room for that.
-fn attributed(api: &Api, rights: &Rights, mut txn: Txn) -> Txn {
+fn attributed(api: &RoutesApi, rights: &Rights, mut txn: Txn) -> Txn {
     if txn.success.len().max(txn.failure.len()) < roo_kv::TXN_OPS_MAX {
         route_write::attribute(api, rights, "txn", &mut txn.success);
         route_write::attribute(api, rights, "txn", &mut txn.failure);
@@ -211,7 +210,7 @@ fn bytes(value: Option<String>, text: Option<String>) -> Result<Bytes, ApiError>
     }
 }
 
-fn shown(api: &Arc<Api>, op: &Op, result: &OpResult) -> OperationResult {
+fn shown(api: &RoutesApi, op: &Op, result: &OpResult) -> OperationResult {
     match (op, result) {
         (Op::Get { key }, OpResult::Get(entry)) => {
             OperationResult::Get { key: key.to_string(), entry: entry.as_ref().map(|entry| facts(api, key, entry)) }

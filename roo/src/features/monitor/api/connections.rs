@@ -1,12 +1,12 @@
 //! `/roo/v1/connections`, `/roo/v1/upstreams`: what this node's proxy does right now.
 
 use axum::Json;
-use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
 use roo_proxy::{ConnectionView, UpstreamDetails, UpstreamView};
 use serde::Deserialize;
 
-use crate::api::{ApiError, Shared};
+use super::Shared;
+use crate::api::{ApiError, InQuery};
 use crate::features::monitor::model::diagnostics::{Connection, Upstream};
 
 /// Entries of an answer where nobody says how many.
@@ -20,8 +20,8 @@ pub(crate) struct Bound {
     limit: Option<usize>,
 }
 
-fn limit(query: Result<Query<Bound>, QueryRejection>) -> Result<usize, ApiError> {
-    let Query(bound) = query.map_err(|rejection| crate::api::query::refusal(&rejection))?;
+fn limit(query: InQuery<Bound>) -> Result<usize, ApiError> {
+    let Query(bound) = query?;
     match bound.limit.unwrap_or(LIMIT) {
         limit @ 1..=LIMIT_MAX => Ok(limit),
         _ => Err(ApiError::bad_request("bad-query", format!("`limit` must be a number from 1 to {LIMIT_MAX}"))),
@@ -29,10 +29,7 @@ fn limit(query: Result<Query<Bound>, QueryRejection>) -> Result<usize, ApiError>
 }
 
 /// `GET /roo/v1/connections?limit=N`: the open connections of clients.
-pub(crate) async fn connections(
-    State(api): Shared,
-    query: Result<Query<Bound>, QueryRejection>,
-) -> Result<Json<Vec<Connection>>, ApiError> {
+pub(crate) async fn connections(State(api): Shared, query: InQuery<Bound>) -> Result<Json<Vec<Connection>>, ApiError> {
     let row = |view: ConnectionView| Connection {
         peer: view.peer.to_string(),
         listener: view.listener.into(),
@@ -51,10 +48,7 @@ pub(crate) async fn connections(
 }
 
 /// `GET /roo/v1/upstreams?limit=N`: the instances that routes lead to, as far as they were asked.
-pub(crate) async fn upstreams(
-    State(api): Shared,
-    query: Result<Query<Bound>, QueryRejection>,
-) -> Result<Json<Vec<Upstream>>, ApiError> {
+pub(crate) async fn upstreams(State(api): Shared, query: InQuery<Bound>) -> Result<Json<Vec<Upstream>>, ApiError> {
     let row = |UpstreamDetails { view, retried, waiting, .. }| {
         let UpstreamView { route, upstream, address, state, active, idle, cause, ejections, out_seconds } = view;
         let (route, upstream, state) = (route.to_string(), upstream.to_string(), state.to_owned());

@@ -3,14 +3,14 @@
 use std::time::Duration;
 
 use axum::body::Body;
-use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
 use axum::http::StatusCode;
 use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS};
 use axum::response::{Html, IntoResponse, Response};
 use serde::Deserialize;
 
-use crate::api::{Api, ApiError, Shared};
+use super::{MonitorApi, Shared};
+use crate::api::{ApiError, InQuery};
 use crate::input::quote;
 use crate::process::profile::{self, HeapView, Profile, ProfileError};
 
@@ -54,7 +54,7 @@ enum Format {
     HeapText,
 }
 
-type Parsed = Result<Query<Parameters>, QueryRejection>;
+type Parsed = InQuery<Parameters>;
 
 /// `GET /debug/pprof/`.
 pub(crate) async fn index(State(api): Shared) -> Result<Html<&'static str>, ApiError> {
@@ -99,16 +99,16 @@ async fn memory(name: &str, view: HeapView, parameters: Parameters) -> Result<Re
     respond(name, format, profile::heap(view, parameters.seconds.map(Duration::from_secs)).await).await
 }
 
-fn parameters(api: &Api, query: Parsed) -> Result<Parameters, ApiError> {
+fn parameters(api: &MonitorApi, query: Parsed) -> Result<Parameters, ApiError> {
     check_enabled(api)?;
-    let Query(parameters) = query.map_err(|rejection| crate::api::query::refusal(&rejection))?;
+    let Query(parameters) = query?;
     if parameters.seconds.is_some_and(|seconds| !(1..=SECONDS_MAX).contains(&seconds)) {
         return Err(ApiError::bad_request("bad-query", format!("`seconds` must be a number from 1 to {SECONDS_MAX}")));
     }
     Ok(parameters)
 }
 
-fn check_enabled(api: &Api) -> Result<(), ApiError> {
+fn check_enabled(api: &MonitorApi) -> Result<(), ApiError> {
     if api.debug {
         return Ok(());
     }

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
 use axum::http::{HeaderName, Method, Uri};
 use roo_proxy::policy::PolicyName;
@@ -15,12 +14,15 @@ use serde::Deserialize;
 use serde_json::Value;
 use url::Url;
 
-use crate::api::{Api, ApiError, Json, Rights, Shared};
+use super::{MonitorApi, Shared};
+use crate::api::{ApiError, InQuery, Json, Rights};
+use crate::features::bans::model::Ban;
 use crate::features::discovery::docker::{SwarmBook, scale};
 use crate::features::discovery::model::Outage;
 use crate::features::monitor::model::explain::{
     self as model, Candidate, EjectionSettings, ForwardingSettings, MatchedRoute, NearOrigin, TriedRule,
 };
+use crate::features::routes::api::route_write;
 use crate::features::routes::suggest::near;
 use crate::features::routes::{self, Stored};
 use crate::input::quote;
@@ -40,10 +42,9 @@ pub(crate) async fn explain(
     State(api): Shared,
     rights: Rights,
     uri: Uri,
-    query: Result<Query<ExplainQuery>, QueryRejection>,
+    query: InQuery<ExplainQuery>,
 ) -> Result<Json<model::Explanation>, ApiError> {
-    let Query(ExplainQuery { url, method, client }) =
-        query.map_err(|rejection| crate::api::query::refusal(&rejection))?;
+    let Query(ExplainQuery { url, method, client }) = query?;
     let stream = match url.parse::<RuleKey>() {
         Ok(rule) if rule.transport.is_some() => Some(rule),
         Err(error @ roo_proxy::RuleKeyError::Stream { .. }) => return Err(bad_url(&url, &error)),
@@ -56,7 +57,7 @@ pub(crate) async fn explain(
     };
     if let Some(rule) = stream {
         let mut told = super::explain_stream::explain(&api, &rights, &rule, client).await?;
-        crate::features::bans::api::explain(&api, &rights, client, &mut told);
+        add_ban(&api, &rights, client, &mut told);
         return Ok(Json(told));
     }
     let asked = Asked::parse(&url)?;
@@ -84,7 +85,7 @@ pub(crate) async fn explain(
             told.outcome = "unknown-host".to_owned();
             // Over https there is no connection on which a status could be told.
             told.status = Some((asked.scheme == Scheme::Http).then_some(404));
-            let domain = crate::features::domains::api::why_unserved(&api, &rights, &asked.host).await;
+            let domain = crate::features::domains::api::why_unserved(&api.domains, &rights, &asked.host).await;
             told.why = Some(Some(domain.unwrap_or_else(|| "no route has this host, port and scheme".to_owned())));
             told.near = Some(nearest(&api, &rights, asked.origin()).await);
             if rights.may_read(keys::route(&asked.origin()).as_str()) {
@@ -94,7 +95,7 @@ pub(crate) async fn explain(
         }
     }
     rules_and_policies(&api, &rights, &explained, reply, &mut told);
-    crate::features::bans::api::explain(&api, &rights, client, &mut told);
+    add_ban(&api, &rights, client, &mut told);
     Ok(Json(told))
 }
 
@@ -118,7 +119,7 @@ fn headers_in(uri: &Uri) -> Result<Vec<(String, String)>, ApiError> {
 
 /// Adds which of the readable rules were tried, and what the policies of the matching one do.
 fn rules_and_policies(
-    api: &Api,
+    api: &MonitorApi,
     rights: &Rights,
     explained: &RequestExplanation,
     reply: Option<PolicyReply>,
@@ -160,7 +161,7 @@ fn rules_and_policies(
     told.refused_by = Some(refusal.map(|reply| reply.policy));
     told.upstream_path = Some(explained.upstream_path.clone().filter(|_| !hidden.contains_key("rewrite")));
     told.paused = Some(state.pauses.of(&rule).map(|(target, pause)| pause.describe(target)));
-    let files = state.table.document(&rule).and_then(|route| crate::features::sites::api::warning(api, route));
+    let files = state.table.document(&rule).and_then(|route| route_write::files_warning(&api.control, route));
     let files = files.map(|warning| format!("route {rule} {warning}"));
     told.warnings = Some(files.into_iter().chain(state.warnings(&rule, |key| rights.may_read(key.as_str()))).collect());
 }
@@ -218,7 +219,7 @@ fn bad_url(text: &str, fault: &dyn std::fmt::Display) -> ApiError {
 }
 
 async fn forward(
-    api: &Api,
+    api: &MonitorApi,
     rights: &Rights,
     asked: &Asked,
     forwarding: &Forwarding,
@@ -274,7 +275,7 @@ async fn forward(
     Ok(())
 }
 
-pub(crate) fn begin(api: &Api, url: String) -> model::Explanation {
+pub(crate) fn begin(api: &MonitorApi, url: String) -> model::Explanation {
     model::Explanation { url, node: Id::of(api.store.status().node_id), ..Default::default() }
 }
 
@@ -296,8 +297,28 @@ fn text(duration: std::time::Duration) -> String {
 }
 
 /// Among many routes this takes a while: it is done apart from the calls that do not.
-async fn nearest(api: &Api, rights: &Rights, asked: Origin) -> Vec<NearOrigin> {
+async fn nearest(api: &MonitorApi, rights: &Rights, asked: Origin) -> Vec<NearOrigin> {
     let origins = api.routes.origins(|key| rights.may_read(key.as_str()));
     let found = tokio::task::spawn_blocking(move || near(&asked, origins.into_iter())).await.unwrap_or_default();
     found.into_iter().map(|near| NearOrigin { origin: near.origin.to_string(), why: near.why }).collect()
+}
+
+/// Adds the ban that refuses `client`. Only administrators see its author and its reason.
+fn add_ban(api: &MonitorApi, rights: &Rights, client: Option<IpAddr>, told: &mut model::Explanation) {
+    let Some(client) = client.map(|client| client.to_canonical()) else { return };
+    let table = api.bans.table();
+    let rule = told.route.as_ref().map(|route| route.origin.clone());
+    let effective = table
+        .covering(client)
+        .filter(|ban| ban.route.is_none() || ban.route == rule.as_deref())
+        .filter(|ban| !api.control.is_ban_exempt(ban.cause, client));
+    let Some(longest) = effective.max_by_key(|ban| ban.until.unwrap_or(i64::MAX)).map(|ban| ban.describe()) else {
+        return;
+    };
+    let ban = if rights.admin { longest } else { Ban { by: String::new(), reason: String::new(), ..longest } };
+    told.outcome = "refuse".to_owned();
+    told.why = Some(Some(ban.to_string()));
+    // With a ban from all routes, only a trusted proxy gets a status.
+    (told.status, told.location, told.refused_by) = (Some(ban.route.is_some().then_some(403)), None, None);
+    told.ban = Some(ban);
 }

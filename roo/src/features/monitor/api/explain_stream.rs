@@ -4,8 +4,9 @@ use std::net::IpAddr;
 
 use roo_proxy::{Control, HostName, HostPattern, RuleKey};
 
+use super::MonitorApi;
 use super::explain::{begin, matched_route};
-use crate::api::{Api, ApiError, Rights};
+use crate::api::{ApiError, Rights};
 use crate::features::monitor::model::explain::{Candidate, Explanation, ForwardingSettings};
 use crate::model::name_of;
 use crate::store::keys;
@@ -23,7 +24,7 @@ pub(crate) async fn tcp_origin(control: &Control, host: &HostName, port: Option<
 
 /// What this node would do with a connection to the port of `asked`, with its host as the SNI.
 pub(crate) async fn explain(
-    api: &Api,
+    api: &MonitorApi,
     rights: &Rights,
     asked: &RuleKey,
     client: Option<IpAddr>,

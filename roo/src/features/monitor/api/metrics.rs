@@ -11,7 +11,8 @@ use roo_acme::Attempts;
 use roo_kv::Role;
 use tokio::sync::Semaphore;
 
-use crate::api::{Api, Rights, Shared, WATCHERS_MAX};
+use super::{MonitorApi, Shared};
+use crate::api::{Rights, WATCHERS_MAX};
 use crate::features::discovery::docker::SwarmBook;
 use crate::features::discovery::docker::scale::Status;
 use crate::store::keys;
@@ -70,7 +71,7 @@ fn is_listed(rights: &Rights, key: &Key) -> bool {
 }
 
 /// The gauges of the services that are scaled now.
-fn of_scaled_services(api: &Api, rights: &Rights) -> String {
+fn of_scaled_services(api: &MonitorApi, rights: &Rights) -> String {
     let service = |name: &str| format!("service=\"{}\"", escaped(name));
     let (mut all, mut usage) = (api.scaled.services(), api.control.scaled_usage());
     all.retain(|name, _| rights.may_list_service(name));

@@ -9,3 +9,80 @@ pub(crate) mod metrics;
 pub(crate) mod monitor;
 pub(crate) mod notify;
 pub(crate) mod requests;
+mod route_list;
+
+use std::sync::Arc;
+
+use axum::routing::{get, post};
+use roo_proxy::Control;
+
+use crate::api::{Api, Endpoints, api_state};
+use crate::context::Context;
+use crate::features::bans::bans::BanBook;
+use crate::features::certs::status::CertificateBook;
+use crate::features::discovery::docker::SwarmBook;
+use crate::features::discovery::docker::scale::Board;
+use crate::features::domains::api::DomainsApi;
+use crate::features::monitor::Monitor;
+use crate::features::routes::RouteBook;
+use crate::metrics::Metrics;
+
+api_state!(MonitorApi {
+    monitor: Arc<Monitor>,
+    metrics: Metrics,
+    debug: bool,
+    control: Control,
+    routes: RouteBook,
+    certificates: CertificateBook,
+    swarm: Option<SwarmBook>,
+    scaled: Board,
+    bans: BanBook,
+    domains: Arc<DomainsApi>,
+});
+
+pub(crate) fn state(
+    api: &Arc<Api>,
+    context: &Context<'_>,
+    monitor: &Arc<Monitor>,
+    metrics: &Metrics,
+    bans: &BanBook,
+    domains: &Arc<DomainsApi>,
+) -> Arc<MonitorApi> {
+    Arc::new(MonitorApi {
+        api: api.clone(),
+        monitor: monitor.clone(),
+        metrics: metrics.clone(),
+        debug: context.config.debug,
+        control: context.control.clone(),
+        routes: monitor.routes.clone(),
+        certificates: monitor.certificates.clone(),
+        swarm: monitor.swarm.clone(),
+        scaled: monitor.scaled.clone(),
+        bans: bans.clone(),
+        domains: domains.clone(),
+    })
+}
+
+pub(crate) fn endpoints() -> Endpoints<MonitorApi> {
+    Endpoints::new()
+        .scoped("/metrics", get(metrics::render))
+        .scoped("/roo/v1/routes", get(route_list::list))
+        .scoped("/roo/v1/traffic", get(monitor::traffic))
+        .scoped("/roo/v1/traffic/{*rule}", get(monitor::traffic_of_rule))
+        .scoped("/roo/v1/instances/{*rule}", get(monitor::instances))
+        .scoped("/roo/v1/requests", get(requests::tail))
+        .scoped("/roo/v1/top", get(requests::top))
+        .scoped("/roo/v1/attention", get(monitor::attention))
+        .scoped("/roo/v1/explain", get(explain::explain))
+        .admin("/roo/v1/access-log/reopen", post(access_log::reopen))
+        .admin("/roo/v1/notify/test", post(notify::test))
+        .admin("/roo/v1/doctor", get(monitor::doctor))
+        .admin("/roo/v1/connections", get(connections::connections))
+        .admin("/roo/v1/upstreams", get(connections::upstreams))
+        .admin("/debug/pprof", get(debug::index))
+        .admin("/debug/pprof/", get(debug::index))
+        .admin("/debug/pprof/profile", get(debug::profile))
+        .admin("/debug/pprof/heap", get(debug::heap))
+        .admin("/debug/pprof/allocs", get(debug::allocs))
+        .admin("/debug/pprof/symbol", post(debug::symbol))
+}

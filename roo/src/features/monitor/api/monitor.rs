@@ -1,12 +1,12 @@
 //! `/roo/v1/traffic`, `/roo/v1/instances`, `/roo/v1/attention` and `/roo/v1/doctor`: views of the whole cluster.
 
 use axum::Json;
-use axum::extract::rejection::{PathRejection, QueryRejection};
-use axum::extract::{Path, Query, State};
+use axum::extract::{Query, State};
 use axum::http::{HeaderMap, HeaderName};
 use serde::Deserialize;
 
-use crate::api::{Api, ApiError, Rights, Shared};
+use super::{MonitorApi, Shared};
+use crate::api::{ApiError, InPath, InQuery, Rights};
 use crate::features::monitor::Selection;
 use crate::features::monitor::doctor::{self, Diagnosis};
 use crate::features::monitor::finding::Findings;
@@ -29,17 +29,13 @@ pub(crate) async fn traffic(State(api): Shared, rights: Rights) -> Json<Traffic>
 pub(crate) async fn traffic_of_rule(
     State(api): Shared,
     rights: Rights,
-    path: Result<Path<String>, PathRejection>,
+    path: InPath,
 ) -> Result<Json<Traffic>, ApiError> {
     Ok(Json(api.monitor.traffic(Selection::Rule(readable_rule(&api, &rights, path)?)).await))
 }
 
 /// `GET /roo/v1/instances/{rule}`.
-pub(crate) async fn instances(
-    State(api): Shared,
-    rights: Rights,
-    path: Result<Path<String>, PathRejection>,
-) -> Result<Json<RouteHealth>, ApiError> {
+pub(crate) async fn instances(State(api): Shared, rights: Rights, path: InPath) -> Result<Json<RouteHealth>, ApiError> {
     Ok(Json(api.monitor.instances(readable_rule(&api, &rights, path)?).await))
 }
 
@@ -67,11 +63,8 @@ pub(crate) struct DoctorQuery {
 }
 
 /// `GET /roo/v1/doctor`.
-pub(crate) async fn doctor(
-    State(api): Shared,
-    query: Result<Query<DoctorQuery>, QueryRejection>,
-) -> Result<Json<Diagnosis>, ApiError> {
-    let Query(DoctorQuery { skip }) = query.map_err(|rejection| crate::api::query::refusal(&rejection))?;
+pub(crate) async fn doctor(State(api): Shared, query: InQuery<DoctorQuery>) -> Result<Json<Diagnosis>, ApiError> {
+    let Query(DoctorQuery { skip }) = query?;
     let skip: Result<Vec<_>, _> = skip.split(',').filter(|name| !name.is_empty()).map(doctor::check_named).collect();
     Ok(Json(api.monitor.doctor(&skip.map_err(|error| ApiError::bad_request("bad-query", error))?).await))
 }
@@ -88,7 +81,7 @@ pub(crate) fn page_limit(limit: Option<usize>) -> Result<usize, ApiError> {
 }
 
 /// Adds `traffic` and `health` to the rows of a page of routes.
-pub(crate) async fn add_traffic(api: &Api, rows: &mut [Route], headers: &mut HeaderMap) {
+pub(crate) async fn add_traffic(api: &MonitorApi, rows: &mut [Route], headers: &mut HeaderMap) {
     let rules: Vec<String> = rows.iter().map(|row| row.rule.clone()).collect();
     let ((traffic, missing), health) = tokio::join!(api.monitor.recent_traffic(&rules), api.monitor.health(&rules));
     for ((row, traffic), health) in rows.iter_mut().zip(traffic).zip(health) {
@@ -99,7 +92,7 @@ pub(crate) async fn add_traffic(api: &Api, rows: &mut [Route], headers: &mut Hea
     }
 }
 
-fn readable_rule(api: &Api, rights: &Rights, path: Result<Path<String>, PathRejection>) -> Result<String, ApiError> {
+fn readable_rule(api: &MonitorApi, rights: &Rights, path: InPath) -> Result<String, ApiError> {
     let rule = rule_in(path)?;
     let key = keys::rule(&rule);
     rights.check_read(key.as_str())?;

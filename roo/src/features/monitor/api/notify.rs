@@ -4,7 +4,8 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 
-use crate::api::{ApiError, Shared};
+use super::Shared;
+use crate::api::ApiError;
 use crate::model::{DONE, Done};
 
 /// `POST /roo/v1/notify/test`: this node posts one message, without retries.

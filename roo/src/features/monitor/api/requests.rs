@@ -1,12 +1,12 @@
 //! `/roo/v1/requests` and `/roo/v1/top`: the requests of all nodes.
 
 use axum::Json;
-use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
 use serde::Deserialize;
 
-use crate::api::query::{flag, refusal};
-use crate::api::{Api, ApiError, Rights, Shared};
+use super::{MonitorApi, Shared};
+use crate::api::query::flag;
+use crate::api::{ApiError, InQuery, Rights};
 use crate::features::monitor::Selection;
 use crate::features::monitor::model::requests::{LiveRequests, Top};
 use crate::features::monitor::requests::filter::{self, Filter};
@@ -42,9 +42,9 @@ pub(crate) struct TopQuery {
 pub(crate) async fn tail(
     State(api): Shared,
     rights: Rights,
-    query: Result<Query<TailQuery>, QueryRejection>,
+    query: InQuery<TailQuery>,
 ) -> Result<Json<LiveRequests>, ApiError> {
-    let Query(TailQuery { rule, status, client, tail, query }) = query.map_err(|rejection| refusal(&rejection))?;
+    let Query(TailQuery { rule, status, client, tail, query }) = query?;
     let filter = filter(&api, &rights, &rule, &status, &client)?;
     if query {
         rights.check_admin()?;
@@ -56,12 +56,8 @@ pub(crate) async fn tail(
 }
 
 /// `GET /roo/v1/top`.
-pub(crate) async fn top(
-    State(api): Shared,
-    rights: Rights,
-    query: Result<Query<TopQuery>, QueryRejection>,
-) -> Result<Json<Top>, ApiError> {
-    let Query(TopQuery { rule, status, client, limit }) = query.map_err(|rejection| refusal(&rejection))?;
+pub(crate) async fn top(State(api): Shared, rights: Rights, query: InQuery<TopQuery>) -> Result<Json<Top>, ApiError> {
+    let Query(TopQuery { rule, status, client, limit }) = query?;
     let filter = filter(&api, &rights, &rule, &status, &client)?;
     match limit.unwrap_or(LIMIT) {
         limit @ 1..=LIMIT_MAX => Ok(Json(api.monitor.top(&filter, limit).await)),
@@ -69,7 +65,7 @@ pub(crate) async fn top(
     }
 }
 
-fn filter(api: &Api, rights: &Rights, rule: &str, status: &str, client: &str) -> Result<Filter, ApiError> {
+fn filter(api: &MonitorApi, rights: &Rights, rule: &str, status: &str, client: &str) -> Result<Filter, ApiError> {
     // Addresses and paths are personal data, so they are not among what an unlocked API lets everybody read.
     if rights.is_anonymous() {
         rights.check_admin()?;
@@ -84,7 +80,7 @@ fn filter(api: &Api, rights: &Rights, rule: &str, status: &str, client: &str) ->
 }
 
 /// The prefix of the rules that `text` names. The caller must be allowed to read one of them.
-fn target(api: &Api, rights: &Rights, text: &str) -> Result<String, ApiError> {
+fn target(api: &MonitorApi, rights: &Rights, text: &str) -> Result<String, ApiError> {
     let invalid = |error| ApiError::bad_request("bad-origin", format!("invalid origin {}: {error}", quote(text)));
     let target: Target = text.strip_prefix(keys::ROUTE_PREFIX).unwrap_or(text).parse().map_err(invalid)?;
     let (prefix, state) = (target.prefix(), api.routes.state());

@@ -1,41 +1,12 @@
 //! `roo route explain`: the answer of the API as a page for people.
 
-use std::net::IpAddr;
-
-use crate::cli::client::ClientArgs;
 use crate::cli::output;
 use crate::cli::response::cells;
-use crate::error::Failure;
+use crate::features::certs::model::ServedCertificate;
 use crate::features::discovery::model::Scale;
-use crate::features::monitor::model::explain::{EjectionSettings, Explanation, ServedCertificate};
+use crate::features::monitor::model::explain::{EjectionSettings, Explanation};
 
-#[derive(Debug, clap::Args)]
-pub(crate) struct Args {
-    /// A URL or an origin; without a scheme, https is assumed
-    pub(crate) url: String,
-    /// The request method [default: GET]
-    #[arg(long, short = 'X')]
-    method: Option<String>,
-    /// A request header; may be repeated
-    #[arg(long, short = 'H', value_name = "NAME: VALUE")]
-    header: Vec<String>,
-    /// The client's address, for client lists and matches
-    #[arg(long = "client", value_name = "IP")]
-    client_address: Option<IpAddr>,
-}
-
-/// Asks a node what would become of a request for `url`, and prints it.
-pub(crate) async fn run(client: &ClientArgs, url: &str, args: &Args) -> Result<(), Failure> {
-    let mut query = url::form_urlencoded::Serializer::new(String::new());
-    query.append_pair("url", url);
-    query.extend_pairs(args.method.iter().map(|method| ("method", method)));
-    query.extend_pairs(args.client_address.map(|address| ("client", address.to_string())));
-    query.extend_pairs(args.header.iter().map(|header| ("header", header)));
-    client.print(&client.get(&format!("/roo/v1/explain?{}", query.finish())).await?, print);
-    Ok(())
-}
-
-fn print(told: &Explanation) {
+pub(crate) fn print(told: &Explanation) {
     output::table(&["FIELD", "VALUE"], &facts(told));
     // The only rule of an origin is in the table above.
     let rules = told.rules.iter().filter(|rules| rules.len() > 1 || told.route.is_none()).flatten();

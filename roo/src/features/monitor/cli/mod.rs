@@ -5,3 +5,14 @@ pub(crate) mod doctor;
 pub(crate) mod explain;
 pub(crate) mod notify;
 pub(crate) mod requests;
+
+use crate::features::Examples;
+
+pub(super) const EXAMPLES: &[Examples] = &[
+    ("doctor", &["roo doctor", "roo doctor --strict --skip dns --json"]),
+    ("upstream ls", &["roo upstream ls"]),
+    ("tail", &["roo tail", "roo tail shop.example --status 5xx", "roo tail --client 10.0.0.0/8 --json"]),
+    ("top", &["roo top", "roo top shop.example --status 404 --limit 20"]),
+    ("notify test", &["roo notify test"]),
+    ("connection ls", &["roo connection ls --limit 20"]),
+];

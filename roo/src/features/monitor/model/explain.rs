@@ -4,9 +4,10 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::features::bans::model::Ban;
+use crate::features::certs::model::ServedCertificate;
 use crate::features::discovery::model::{LabelProblem, Outage, Scale};
 use crate::features::routes::model::Pause;
-use crate::model::{Id, Time};
+use crate::model::Id;
 
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
@@ -93,20 +94,6 @@ pub(crate) struct MatchedRoute {
 pub(crate) struct PolicyEffect {
     pub(crate) policy: String,
     pub(crate) effect: String,
-}
-
-/// The certificate that is served, or a `note` on why there is none.
-#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
-pub(crate) struct ServedCertificate {
-    pub(crate) state: String,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) name: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) issuer: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) not_after: Option<Time>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) note: Option<String>,
 }
 
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]

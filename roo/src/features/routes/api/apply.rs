@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use axum::Extension;
 use axum::body::Body;
-use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
@@ -12,11 +11,10 @@ use roo_kv::{Key, Op, Revision, Txn};
 use roo_proxy::RuleKey;
 use serde::Deserialize;
 
-use super::route_write;
+use super::{RoutesApi, Shared, route_write};
 use crate::api::audit::Steps;
 use crate::api::entry::revision_header;
-use crate::api::query;
-use crate::api::{Api, ApiError, Json, Rights, Shared};
+use crate::api::{ApiError, InQuery, Json, Rights};
 use crate::features::routes::Writer;
 use crate::features::routes::apply::model::{Applied, ApplyRequest, EntryKind};
 use crate::features::routes::apply::{self, Applier, Caller, Error, wanted};
@@ -72,27 +70,26 @@ pub(crate) async fn apply(
 pub(crate) async fn export(
     State(api): Shared,
     rights: Rights,
-    query: Result<Query<ExportQuery>, QueryRejection>,
+    query: InQuery<ExportQuery>,
 ) -> Result<Response, ApiError> {
-    let Query(ExportQuery { name }) = query.map_err(|rejection| query::refusal(&rejection))?;
+    let Query(ExportQuery { name }) = query?;
     let set = name.map(|name| apply::set_name(Some(&name))).transpose()?;
     let export = applier(&api).export(set, move |key| rights.may_read(key.as_str())).await?;
     Ok(api.transit.send(Json(export).into_response()).await)
 }
 
 /// Names the written routes whose files this node cannot serve.
-async fn file_warnings(api: &Api, applied: &Applied) -> Vec<String> {
+async fn file_warnings(api: &RoutesApi, applied: &Applied) -> Vec<String> {
     let written = applied.changes.iter().filter(|change| change.kind == EntryKind::Route && change.action != "remove");
     let rules: Vec<RuleKey> = written.filter_map(|change| change.name.parse().ok()).collect();
     let (Some(first), Some(revision)) = (rules.first(), applied.revision) else { return Vec::new() };
     let state = api.routes.state_after(&keys::rule(first), Revision(revision)).await;
-    let warning = |rule| {
-        Some(format!("route {rule} {}", crate::features::sites::api::warning(api, state.table.document(rule)?)?))
-    };
+    let warning =
+        |rule| Some(format!("route {rule} {}", route_write::files_warning(&api.control, state.table.document(rule)?)?));
     rules.iter().filter_map(warning).take(FILE_WARNINGS_MAX).collect()
 }
 
-fn applier(api: &Api) -> Applier {
+fn applier(api: &RoutesApi) -> Applier {
     let (store, vault, routes) = (api.store.clone(), api.vault.clone(), api.routes.clone());
     Applier { store, vault, routes, store_bytes: api.store_bytes }
 }

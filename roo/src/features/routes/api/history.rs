@@ -2,20 +2,18 @@
 
 use std::cmp::Reverse;
 
-use axum::extract::rejection::{PathRejection, QueryRejection};
-use axum::extract::{Path, Query, State};
+use axum::extract::{Query, State};
 use axum::http::{HeaderMap, StatusCode};
 use roo_kv::{Op, OpResult, ReadLevel, Revision, Txn};
 use roo_proxy::RuleKey;
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::route_write;
 use super::routes::rule_in;
+use super::{Shared, route_write};
 use crate::api::condition::{self, Condition};
 use crate::api::entry::revision_header;
-use crate::api::{ApiError, Json, Rights, Shared};
-use crate::api::{key, query};
+use crate::api::{ApiError, InPath, InQuery, Json, Rights, key};
 use crate::features::routes::history::{self, History, Version};
 use crate::features::routes::model::{self as routes, RolledBack};
 use crate::features::routes::value;
@@ -43,9 +41,9 @@ pub(crate) struct RollbackQuery {
 pub(crate) async fn recent(
     State(api): Shared,
     rights: Rights,
-    query: Result<Query<RecentQuery>, QueryRejection>,
+    query: InQuery<RecentQuery>,
 ) -> Result<Json<Vec<routes::Version>>, ApiError> {
-    let Query(RecentQuery { limit }) = query.map_err(|rejection| query::refusal(&rejection))?;
+    let Query(RecentQuery { limit }) = query?;
     let limit = limit.unwrap_or(LIMIT_DEFAULT);
     if !(1..=LIMIT_MAX).contains(&limit) {
         return Err(ApiError::bad_request("bad-query", format!("`limit` must be from 1 to {LIMIT_MAX}")));
@@ -73,7 +71,7 @@ pub(crate) async fn recent(
 pub(crate) async fn of_rule(
     State(api): Shared,
     rights: Rights,
-    path: Result<Path<String>, PathRejection>,
+    path: InPath,
 ) -> Result<Json<Vec<routes::Version>>, ApiError> {
     let rule = rule_in(path)?;
     let key = keys::rule(&rule);
@@ -87,14 +85,14 @@ pub(crate) async fn of_rule(
 pub(crate) async fn rollback(
     State(api): Shared,
     rights: Rights,
-    path: Result<Path<String>, PathRejection>,
-    query: Result<Query<RollbackQuery>, QueryRejection>,
+    path: InPath,
+    query: InQuery<RollbackQuery>,
 ) -> Result<(HeaderMap, Json<RolledBack>), ApiError> {
     let rule = rule_in(path)?;
     let key = keys::rule(&rule);
     rights.check_read(key.as_str())?;
     rights.check_write(key.as_str())?;
-    let Query(query) = query.map_err(|rejection| query::refusal(&rejection))?;
+    let Query(query) = query?;
     route_write::require_level(&api)?;
     history::catch_up(&api.store, Some(&key)).await;
     let current = api.store.get(&key, ReadLevel::Linearizable).await?;

@@ -8,3 +8,36 @@ pub(crate) mod pauses;
 pub(crate) mod policies;
 pub(crate) mod route_write;
 pub(crate) mod routes;
+
+use std::sync::Arc;
+
+use axum::routing::{get, post, put};
+use roo_proxy::Control;
+
+use crate::api::{Api, Endpoints, api_state};
+use crate::context::Context;
+use crate::features::routes::RouteBook;
+
+api_state!(RoutesApi { routes: RouteBook, control: Control });
+
+pub(crate) fn state(api: &Arc<Api>, context: &Context<'_>, routes: &RouteBook) -> Arc<RoutesApi> {
+    Arc::new(RoutesApi { api: api.clone(), routes: routes.clone(), control: context.control.clone() })
+}
+
+pub(crate) fn endpoints() -> Endpoints<RoutesApi> {
+    Endpoints::new()
+        .scoped("/roo/v1/routes/{*rule}", get(routes::show))
+        .scoped("/roo/v1/fields", get(fields::list))
+        .scoped("/roo/v1/validate/{*rule}", post(routes::validate))
+        .scoped("/roo/v1/validate-policy/{name}", post(policies::validate))
+        .scoped("/roo/v1/password-hash", post(password::hash))
+        .scoped("/roo/v1/apply", post(apply::apply))
+        .scoped("/roo/v1/export", get(apply::export))
+        .scoped("/roo/v1/policies", get(policies::list))
+        .scoped("/roo/v1/policies/{name}", get(policies::show).put(policies::put).delete(policies::remove))
+        .scoped("/roo/v1/pauses", get(pauses::list))
+        .scoped("/roo/v1/pauses/{*target}", put(pauses::pause).delete(pauses::resume))
+        .scoped("/roo/v1/history", get(history::recent))
+        .scoped("/roo/v1/history/{*rule}", get(history::of_rule))
+        .scoped("/roo/v1/rollback/{*rule}", post(history::rollback))
+}

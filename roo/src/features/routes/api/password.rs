@@ -4,7 +4,8 @@ use axum::body::Body;
 use axum::extract::State;
 use tokio::sync::Mutex;
 
-use crate::api::{ApiError, Json, Rights, Shared};
+use super::Shared;
+use crate::api::{ApiError, Json, Rights};
 use crate::input::{json, password};
 use crate::model::access::{Password, PasswordHash};
 

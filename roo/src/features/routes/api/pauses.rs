@@ -1,16 +1,14 @@
 //! `/roo/v1/pauses`: maintenance mode for a host, a path or a named rule, whoever writes its routes.
 
 use axum::body::Body;
-use axum::extract::rejection::PathRejection;
 use axum::extract::{Path, State};
 use axum::http::HeaderMap;
 use roo_kv::{Key, Op, PutOptions, ReadLevel, Scan, Txn};
 use serde_json::json;
 
-use super::route_write;
+use super::{Shared, route_write};
 use crate::api::entry::revision_header;
-use crate::api::key;
-use crate::api::{ApiError, Json, Rights, Shared};
+use crate::api::{ApiError, InPath, Json, Rights};
 use crate::features::routes::model::PauseChanged;
 use crate::features::routes::pause::{self, Pause, Target};
 use crate::features::routes::{self, history};
@@ -31,7 +29,7 @@ pub(crate) async fn list(State(api): Shared, rights: Rights) -> Json<Vec<crate::
 pub(crate) async fn pause(
     State(api): Shared,
     rights: Rights,
-    path: Result<Path<String>, PathRejection>,
+    path: InPath,
     body: Body,
 ) -> Result<(HeaderMap, Json<PauseChanged>), ApiError> {
     let body = api.transit.receive(body, "a pause as JSON", BODY_BYTES_MAX).await?;
@@ -59,7 +57,7 @@ pub(crate) async fn pause(
 pub(crate) async fn resume(
     State(api): Shared,
     rights: Rights,
-    path: Result<Path<String>, PathRejection>,
+    path: InPath,
 ) -> Result<(HeaderMap, Json<PauseChanged>), ApiError> {
     let target = target_in(path)?;
     rights.check_write(&scope(&target))?;
@@ -98,8 +96,8 @@ fn covered(state: &routes::State, target: &Target) -> usize {
     rules.filter(|rule| target.covers(rule)).count()
 }
 
-fn target_in(path: Result<Path<String>, PathRejection>) -> Result<Target, ApiError> {
-    let Path(text) = path.map_err(|rejection| key::bad_path(&rejection))?;
+fn target_in(path: InPath) -> Result<Target, ApiError> {
+    let Path(text) = path?;
     text.parse::<Target>().map_err(|error| ApiError::bad_request("bad-origin", error.to_string()))
 }
 

@@ -1,7 +1,6 @@
 //! `/roo/v1/policies`: named policies. Token scopes apply to their keys, `com.roo.policy:<name>`.
 
 use axum::body::Body;
-use axum::extract::rejection::{PathRejection, QueryRejection};
 use axum::extract::{Path, Query, State};
 use axum::http::{HeaderMap, StatusCode};
 use roo_kv::{Key, Op, OpResult, Revision, Txn};
@@ -9,11 +8,10 @@ use roo_proxy::policy::{NamedPolicy, PolicyName};
 use roo_proxy::{RouteDocument, RuleKey};
 use serde::Deserialize;
 
-use super::route_write;
+use super::{RoutesApi, Shared, route_write};
 use crate::api::condition::{self, Condition};
 use crate::api::entry::{revision_header, written_headers};
-use crate::api::{Api, ApiError, Json, Rights, Shared};
-use crate::api::{key, query};
+use crate::api::{ApiError, InPath, InQuery, Json, Rights, key, query};
 use crate::features::routes::apply::diff;
 use crate::features::routes::model::{Policy, PolicyChanged, PolicyDetails, PolicyValidation};
 use crate::features::routes::{self, StoredPolicy, literals, prepare, protections, secrets, value};
@@ -41,11 +39,7 @@ pub(crate) async fn list(State(api): Shared, rights: Rights) -> Json<Vec<Policy>
 }
 
 /// `GET /roo/v1/policies/{name}`.
-pub(crate) async fn show(
-    State(api): Shared,
-    rights: Rights,
-    path: Result<Path<String>, PathRejection>,
-) -> Result<Json<PolicyDetails>, ApiError> {
+pub(crate) async fn show(State(api): Shared, rights: Rights, path: InPath) -> Result<Json<PolicyDetails>, ApiError> {
     let name = name_in(path)?;
     rights.check_read(keys::policy(&name).as_str())?;
     let state = api.routes.state();
@@ -58,8 +52,8 @@ pub(crate) async fn show(
 pub(crate) async fn put(
     State(api): Shared,
     rights: Rights,
-    path: Result<Path<String>, PathRejection>,
-    query: Result<Query<WriteQuery>, QueryRejection>,
+    path: InPath,
+    query: InQuery<WriteQuery>,
     headers: HeaderMap,
     body: Body,
 ) -> Result<(HeaderMap, Json<PolicyChanged>), ApiError> {
@@ -67,7 +61,7 @@ pub(crate) async fn put(
     let name = name_in(path)?;
     let key = keys::policy(&name);
     rights.check_write(key.as_str())?;
-    let Query(query) = query.map_err(|rejection| query::refusal(&rejection))?;
+    let Query(query) = query?;
     let policy = checked(&api, &rights, &name, &body).await?;
     key::fits(&api)?;
     let put = Op::Put { key: key.clone(), value: api.vault.seal(&key, policy.to_json().as_bytes())?, lease: None };
@@ -81,7 +75,7 @@ pub(crate) async fn put(
 pub(crate) async fn validate(
     State(api): Shared,
     rights: Rights,
-    path: Result<Path<String>, PathRejection>,
+    path: InPath,
     body: Body,
 ) -> Result<Json<PolicyValidation>, ApiError> {
     let body = api.transit.receive(body, "a policy as JSON", roo_kv::VALUE_BYTES_MAX).await?;
@@ -104,14 +98,14 @@ pub(crate) async fn validate(
 pub(crate) async fn remove(
     State(api): Shared,
     rights: Rights,
-    path: Result<Path<String>, PathRejection>,
-    query: Result<Query<WriteQuery>, QueryRejection>,
+    path: InPath,
+    query: InQuery<WriteQuery>,
     headers: HeaderMap,
 ) -> Result<(HeaderMap, Json<PolicyChanged>), ApiError> {
     let name = name_in(path)?;
     let key = keys::policy(&name);
     rights.check_write(key.as_str())?;
-    let Query(query) = query.map_err(|rejection| query::refusal(&rejection))?;
+    let Query(query) = query?;
     let state = api.routes.state();
     let users = state.users(&name);
     if !users.is_empty() && !query.force && state.policies.contains_key(&name) {
@@ -128,7 +122,7 @@ pub(crate) async fn remove(
 }
 
 /// The policy that a write of `body` would store.
-async fn checked(api: &Api, rights: &Rights, name: &PolicyName, body: &[u8]) -> Result<NamedPolicy, ApiError> {
+async fn checked(api: &RoutesApi, rights: &Rights, name: &PolicyName, body: &[u8]) -> Result<NamedPolicy, ApiError> {
     let (key, text) = (keys::policy(name), text::decode(body).map_err(bad_policy)?);
     let stored = route_write::replaced(api, &key, text.as_bytes()).await?;
     let stored =
@@ -163,7 +157,7 @@ pub(crate) fn check_new_user(state: &routes::State, rule: &RuleKey, route: &Rout
 
 /// Returns the result of the last operation.
 async fn write(
-    api: &Api,
+    api: &RoutesApi,
     key: &Key,
     condition: &Condition,
     success: Vec<Op>,
@@ -227,8 +221,8 @@ fn in_use(name: &PolicyName, count: usize, rules: Vec<String>) -> ApiError {
         .details(ErrorDetails { routes: Some(rules), ..Default::default() })
 }
 
-fn name_in(path: Result<Path<String>, PathRejection>) -> Result<PolicyName, ApiError> {
-    let Path(name) = path.map_err(|rejection| key::bad_path(&rejection))?;
+fn name_in(path: InPath) -> Result<PolicyName, ApiError> {
+    let Path(name) = path?;
     name.parse().map_err(bad_policy)
 }
 

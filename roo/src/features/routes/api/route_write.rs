@@ -4,9 +4,10 @@ use std::borrow::Cow;
 
 use axum::body::Bytes;
 use axum::http::StatusCode;
-use roo_kv::{Key, Op, ReadLevel, Revision, SealError};
-use roo_proxy::{RouteDocument, RuleKey, fields};
+use roo_kv::{Key, Op, ReadLevel, Revision};
+use roo_proxy::{Control, RouteDocument, RuleKey, fields};
 
+use super::RoutesApi;
 use crate::api::{Api, ApiError, Rights};
 use crate::features::routes::history::{self, Author};
 use crate::features::routes::prepare::Refusal;
@@ -17,13 +18,13 @@ use crate::store::keys;
 
 /// The value to store for a write to `key`. Other keys than routes keep their value, and so does a route without secrets
 /// that is in UTF-8.
-pub(crate) async fn prepare(api: &Api, rights: &Rights, key: &Key, value: Bytes) -> Result<Bytes, ApiError> {
+pub(crate) async fn prepare(api: &RoutesApi, rights: &Rights, key: &Key, value: Bytes) -> Result<Bytes, ApiError> {
     Ok(prepare_measured(api, rights, key, value).await?.0)
 }
 
 /// As [`prepare`], with the memory that the route's regular expressions take on every node.
 pub(crate) async fn prepare_measured(
-    api: &Api,
+    api: &RoutesApi,
     rights: &Rights,
     key: &Key,
     value: Bytes,
@@ -35,7 +36,7 @@ pub(crate) async fn prepare_measured(
 
 /// The route that a write of `value` would store, its text in UTF-8, and the size of its regular expressions.
 pub(super) async fn validate(
-    api: &Api,
+    api: &RoutesApi,
     rights: &Rights,
     rule: &RuleKey,
     mut value: Bytes,
@@ -60,7 +61,7 @@ pub(super) async fn validate(
 }
 
 /// The stored value that a write of `text` replaces, or nothing. It is the newest one if its secrets are to be kept.
-pub(super) async fn replaced(api: &Api, key: &Key, text: &[u8]) -> Result<Bytes, ApiError> {
+pub(super) async fn replaced(api: &RoutesApi, key: &Key, text: &[u8]) -> Result<Bytes, ApiError> {
     let level = if secrets::with_placeholders(text).is_some() { ReadLevel::Linearizable } else { ReadLevel::Stale };
     Ok(api.store.get(key, level).await?.map(|entry| entry.value).unwrap_or_default())
 }
@@ -86,7 +87,7 @@ pub(crate) fn require(api: &Api, level: u8) -> Result<(), ApiError> {
 }
 
 /// Appends the operation that tells the history who is writing, if `ops` change a route. Its result comes last.
-pub(crate) fn attribute(api: &Api, rights: &Rights, via: &str, ops: &mut Vec<Op>) {
+pub(crate) fn attribute(api: &RoutesApi, rights: &Rights, via: &str, ops: &mut Vec<Op>) {
     let changes_route = |op: &Op| match op {
         Op::Put { key, .. } | Op::Delete { key } => key.as_str().starts_with(keys::ROUTE_PREFIX),
         Op::DeletePrefix { prefix } => prefix.starts_with(keys::ROUTE_PREFIX),
@@ -107,12 +108,12 @@ pub(crate) fn author(rights: &Rights, via: &str) -> Author {
 }
 
 /// The warnings about the routes among `written`, which were written at `revision`.
-pub(crate) async fn warnings(api: &Api, rights: &Rights, written: &[&Key], revision: Revision) -> Vec<String> {
+pub(crate) async fn warnings(api: &RoutesApi, rights: &Rights, written: &[&Key], revision: Revision) -> Vec<String> {
     let mut warnings = Vec::new();
     for key in written {
         let Some(rule) = keys::rule_of(key.as_str()) else { continue };
         let state = api.routes.state_after(key, revision).await;
-        let files = state.table.document(&rule).and_then(|route| crate::features::sites::api::warning(api, route));
+        let files = state.table.document(&rule).and_then(|route| files_warning(&api.control, route));
         warnings.extend(files.map(|warning| format!("route {rule} {warning}")));
         for warning in state.warnings(&rule, |key| rights.may_read(key.as_str())) {
             if !warnings.contains(&warning) {
@@ -136,8 +137,13 @@ pub(crate) fn invalid_document(code: &'static str, Invalid { field, message, hin
     hint.into_iter().fold(error, |error, hint| error.hint(hint))
 }
 
-impl From<SealError> for ApiError {
-    fn from(error: SealError) -> Self {
-        Self::new(StatusCode::INTERNAL_SERVER_ERROR, "internal", format!("cannot encrypt the value: {error}"))
-    }
+/// A warning for a route whose site is not published, or whose directory this node may not serve.
+pub(crate) fn files_warning(control: &Control, route: &RouteDocument) -> Option<String> {
+    let files = route.files().filter(|files| !control.has_files(files))?;
+    Some(match files.site() {
+        Some(name) => format!("answers 503 until the site is published: `roo site publish {name} DIR`"),
+        None => {
+            format!("answers 503 on this node, since {files} is not below its --file-roots: add the directory there")
+        }
+    })
 }

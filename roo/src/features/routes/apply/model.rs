@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::model::Success;
+pub(crate) use crate::model::{EntryKind, EntryProblem};
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
@@ -43,19 +44,6 @@ pub(crate) struct Applied {
     pub(crate) warnings: Vec<String>,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "lowercase")]
-pub(crate) enum EntryKind {
-    Policy,
-    Route,
-}
-
-impl std::fmt::Display for EntryKind {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(if *self == Self::Route { "route" } else { "policy" })
-    }
-}
-
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub(crate) struct EntryChange {
     pub(crate) kind: EntryKind,
@@ -75,28 +63,6 @@ pub(crate) struct FieldChange {
     pub(crate) from: Value,
     /// Null if it is no longer set.
     pub(crate) to: Value,
-}
-
-/// Why an entry cannot be applied.
-#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
-pub(crate) struct EntryProblem {
-    pub(crate) kind: EntryKind,
-    /// As in the request.
-    pub(crate) name: String,
-    pub(crate) field: Option<String>,
-    pub(crate) message: String,
-}
-
-impl EntryProblem {
-    pub(crate) fn new(kind: EntryKind, name: &str, message: impl ToString) -> Self {
-        Self { kind, name: name.to_owned(), field: None, message: message.to_string() }
-    }
-}
-
-impl std::fmt::Display for EntryProblem {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{} {}: {}", self.kind, crate::input::quote(&self.name), self.message)
-    }
 }
 
 /// Routes and policies as `POST /roo/v1/apply` takes them, with their secrets redacted.

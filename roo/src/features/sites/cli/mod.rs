@@ -13,6 +13,7 @@ use crate::cli::client::{self, ClientArgs};
 use crate::cli::output;
 use crate::cli::response::cells;
 use crate::error::Failure;
+use crate::features::Examples;
 use crate::features::sites::model::{Site, SiteList, SiteVersion};
 
 const SITES: &str = "/roo/v1/sites";
@@ -74,3 +75,10 @@ async fn list(client: &ClientArgs) -> Result<(), Failure> {
 fn size(bytes: usize) -> String {
     HumanBytes(bytes as u64).to_string()
 }
+
+pub(super) const EXAMPLES: &[Examples] = &[
+    ("site publish", &["roo site publish docs ./public"]),
+    ("site ls", &["roo site ls"]),
+    ("site rollback", &["roo site rollback docs"]),
+    ("site rm", &["roo site rm docs"]),
+];

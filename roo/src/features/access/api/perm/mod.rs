@@ -7,7 +7,6 @@ mod grant;
 use std::collections::BTreeMap;
 
 use axum::body::Body;
-use axum::extract::rejection::PathRejection;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
@@ -17,8 +16,8 @@ use serde::de::DeserializeOwned;
 
 use crate::api::audit::Steps;
 use crate::api::entry::revision_header;
-use crate::api::key;
-use crate::api::{Api, ApiError, Rights, Shared};
+use crate::api::{ApiError, InPath, Rights, key};
+use crate::features::access::api::{AccessApi, Shared};
 use crate::input::{json, quote};
 use crate::model::DONE;
 use crate::model::access::{Permission, PermissionCheck, PermissionName};
@@ -61,7 +60,7 @@ pub(crate) async fn check(State(api): Shared, rights: Rights, body: Body) -> Res
     if missing.iter().all(|byte| *byte == 0) {
         return Err(ApiError::bad_request("bad-body", "`Right` has no bit set, so there is nothing to check"));
     }
-    let contexts = grant::contexts(&resource.val, api.legacy.config.authorize_subpaths)?;
+    let contexts = grant::contexts(&resource.val, api.authorize_subpaths)?;
     check_count((entities.len() + 1).saturating_mul(contexts.len()), "grants to look up")?;
     let mut reads = Vec::new();
     for entity in std::iter::once(&user).chain(&entities) {
@@ -88,7 +87,7 @@ pub(crate) async fn revoke(
     State(api): Shared,
     rights: Rights,
     steps: Option<Extension<Steps>>,
-    user: Result<Path<String>, PathRejection>,
+    user: InPath,
 ) -> Result<Response, ApiError> {
     let Path(user) = user.map_err(|rejection| ApiError::bad_request("bad-key", rejection.body_text()))?;
     let prefix = grant::prefix(&user)?;
@@ -96,7 +95,7 @@ pub(crate) async fn revoke(
     write(&api, steps, vec![Op::DeletePrefix { prefix }]).await
 }
 
-async fn receive<T: DeserializeOwned>(api: &Api, body: Body) -> Result<T, ApiError> {
+async fn receive<T: DeserializeOwned>(api: &AccessApi, body: Body) -> Result<T, ApiError> {
     let body = api.transit.receive(body, "permissions as JSON", BODY_BYTES_MAX).await?;
     json::parse(&body).map_err(|error| ApiError::bad_request("bad-body", format!("cannot read the body: {error}")))
 }
@@ -109,7 +108,7 @@ fn check_count(count: usize, what: &str) -> Result<(), ApiError> {
     Err(ApiError::new(StatusCode::PAYLOAD_TOO_LARGE, "too-large", text).hint("split it into several calls"))
 }
 
-async fn write(api: &Api, steps: Option<Extension<Steps>>, ops: Vec<Op>) -> Result<Response, ApiError> {
+async fn write(api: &AccessApi, steps: Option<Extension<Steps>>, ops: Vec<Op>) -> Result<Response, ApiError> {
     let txn = Txn { success: ops, ..Txn::default() };
     steps.iter().for_each(|steps| steps.begin(&txn));
     let outcome = api.store.txn(txn).await?;

@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 
 use axum::Router;
 use axum::body::Body;
-use axum::extract::rejection::PathRejection;
 use axum::extract::{Path, State};
 use axum::http::header::{CONTENT_TYPE, VARY, X_CONTENT_TYPE_OPTIONS};
 use axum::http::{HeaderValue, StatusCode, Uri};
@@ -16,7 +15,7 @@ use roo_discovery::{HostRecord, Label, Labels, Record, RecordId};
 use serde::Serialize;
 
 use super::{Compat, Routes, check_write};
-use crate::api::{ApiError, Rights};
+use crate::api::{ApiError, InPath, Rights};
 use crate::features::discovery::api::compat::model::LobbyTargetGroup;
 use crate::input::text;
 use crate::store::keys;
@@ -90,11 +89,7 @@ async fn resolve(State(compat): State<Compat>, rights: Rights, uri: Uri) -> Resu
 }
 
 /// `GET /v1/prometheus/{name}`: one target group per host.
-async fn prometheus(
-    State(compat): State<Compat>,
-    rights: Rights,
-    name: Result<Path<String>, PathRejection>,
-) -> Result<Response, ApiError> {
+async fn prometheus(State(compat): State<Compat>, rights: Rights, name: InPath) -> Result<Response, ApiError> {
     let Path(name) = name.map_err(|_| ApiError::bad_request("bad-query", "the group name is not UTF-8 text"))?;
     compat.check_loaded()?;
     let (snapshot, port) = (compat.snapshot(&rights), compat.dialects.lobby.node_exporter_port);

@@ -11,14 +11,13 @@ use std::sync::Arc;
 
 use axum::Router;
 use axum::http::StatusCode;
-use axum::middleware::map_response;
-use axum::response::Response;
 use roo_discovery::registry::{Event, RegistryError, Snapshot};
 use roo_discovery::{Record, RecordId, ServiceName};
 use tokio_util::sync::CancellationToken;
 
+use crate::api::endpoints::Dialect;
 use crate::api::server::body_budget::Transit;
-use crate::api::{ApiError, Rights, Scope, error};
+use crate::api::{ApiError, Rights, Scope};
 use crate::features::discovery::dialects::Dialects;
 use crate::store::keys;
 
@@ -56,25 +55,20 @@ impl Compat {
     }
 }
 
-/// All routes. `authenticate` adds the layer that puts the caller's [`Rights`] into the request.
-pub(crate) fn router(compat: Compat, authenticate: impl Fn(Routes) -> Routes) -> Router {
-    let dialect = |routes: Routes, form: fn(ApiError) -> Response| {
-        let reword = move |mut response: Response| async move {
-            response.extensions_mut().remove::<ApiError>().map_or(response, form)
-        };
-        authenticate(routes).method_not_allowed_fallback(error::wrong_method).layer(map_response(reword))
-    };
-    Router::new()
-        .merge(dialect(lobby::routes(), lobby::error))
-        .merge(dialect(prometheus::routes(), prometheus::error))
-        .merge(dialect(hound_dog::routes(), hound_dog::error))
-        .merge(dialect(gossip::routes(), gossip::error))
-        .with_state(compat)
+pub(crate) fn apis(compat: &Compat) -> [Dialect; 4] {
+    [
+        Dialect { routes: lobby::routes().with_state(compat.clone()), format_error: lobby::error },
+        Dialect { routes: prometheus::routes().with_state(compat.clone()), format_error: prometheus::error },
+        Dialect { routes: hound_dog::routes().with_state(compat.clone()), format_error: hound_dog::error },
+        Dialect { routes: gossip::routes().with_state(compat.clone()), format_error: gossip::error },
+    ]
 }
 
 #[cfg(test)]
-pub(crate) fn routes() -> [Routes; 4] {
-    [lobby::routes(), prometheus::routes(), hound_dog::routes(), gossip::routes()]
+pub(crate) fn paths() -> Vec<String> {
+    // A router lists its paths only in its `Debug` output.
+    let listed = format!("{:?}", [lobby::routes(), prometheus::routes(), hound_dog::routes(), gossip::routes()]);
+    listed.split('"').filter(|text| text.starts_with('/') && !text.contains("__private__")).map(Into::into).collect()
 }
 
 /// Checks the caller's right to the record's key, and for a host also to the instances that its labels give.

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
@@ -12,8 +11,7 @@ use roo_discovery::{Address, HostRecord, Instance, ServiceName};
 use serde::Deserialize;
 
 use super::{Compat, Routes};
-use crate::api::query;
-use crate::api::{ApiError, Rights};
+use crate::api::{ApiError, InQuery, Rights};
 use crate::features::discovery::docker;
 
 /// The metadata of an instance that says where its metrics are.
@@ -41,9 +39,9 @@ struct Filter {
 async fn list(
     State(compat): State<Compat>,
     rights: Rights,
-    filter: Result<Query<Filter>, QueryRejection>,
+    filter: InQuery<Filter>,
 ) -> Result<Json<Vec<TargetGroup>>, ApiError> {
-    let Query(Filter { service, group }) = filter.map_err(|rejection| query::refusal(&rejection))?;
+    let Query(Filter { service, group }) = filter?;
     // After an error Prometheus keeps its targets. After an empty list it drops them.
     compat.check_loaded()?;
     let (snapshot, is_all) = (compat.snapshot(&rights), service.is_none() && group.is_none());

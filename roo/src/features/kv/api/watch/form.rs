@@ -1,15 +1,14 @@
 //! How events are written: the same JSON as server-sent events and as messages of a websocket.
 
 use std::ops::Range;
-use std::sync::Arc;
 
 use axum::body::Bytes;
 use roo_kv::{Batch, Event, Revision};
 use serde_json::json;
 
 use super::reader::Message;
-use crate::api::entry;
 use crate::api::{Api, Rights};
+use crate::features::kv::api::visible;
 use crate::model::store::{Entry, WatchEvent};
 
 /// Which of the forms of a batch is wanted.
@@ -30,7 +29,7 @@ impl Form {
     }
 
     /// Writes a message.
-    pub(super) fn write(&self, api: &Arc<Api>, message: &Message) -> Bytes {
+    pub(super) fn write(&self, api: &Api, message: &Message) -> Bytes {
         match message {
             Message::Events(batch, range) if range.len() == batch.events.len() && self.only.is_none() => {
                 // What all watchers of a prefix get is written once.
@@ -51,7 +50,7 @@ impl Form {
         }
     }
 
-    fn events(&self, api: &Arc<Api>, batch: &Batch, range: &Range<usize>) -> Bytes {
+    fn events(&self, api: &Api, batch: &Batch, range: &Range<usize>) -> Bytes {
         let mut out = Vec::new();
         let Some(events) = batch.events.get(range.clone()) else { return Bytes::new() };
         let shown = |event: &&Event| self.only.as_ref().is_none_or(|rights| rights.may_read(event.key().as_str()));
@@ -69,16 +68,16 @@ impl Form {
         Bytes::from(out)
     }
 
-    fn facts(&self, api: &Arc<Api>, event: &Event) -> (&'static str, WatchEvent) {
+    fn facts(&self, api: &Api, event: &Event) -> (&'static str, WatchEvent) {
         let mut data = WatchEvent {
             key: Some(event.key().to_string()),
             mod_revision: Some(event.revision().0),
-            prev: self.prev.then(|| event.previous().map(|previous| entry::facts(api, event.key(), previous))),
+            prev: self.prev.then(|| event.previous().map(|previous| visible::facts(api, event.key(), previous))),
             ..Default::default()
         };
         match event {
             Event::Put { key, entry, .. } => {
-                let Entry { value, create_revision, version, lease, .. } = entry::facts(api, key, entry);
+                let Entry { value, create_revision, version, lease, .. } = visible::facts(api, key, entry);
                 (data.value, data.create_revision) = (Some(value), Some(create_revision));
                 (data.version, data.lease) = (Some(version), lease);
                 ("put", data)

@@ -8,7 +8,6 @@ mod sse;
 
 use std::time::Duration;
 
-use axum::extract::rejection::{PathRejection, QueryRejection};
 use axum::extract::{Extension, Path, Query, State};
 use axum::http::header::{AUTHORIZATION, ORIGIN};
 use axum::http::{HeaderMap, HeaderName, StatusCode};
@@ -18,9 +17,9 @@ use serde::Deserialize;
 use tokio_util::sync::CancellationToken;
 
 use crate::api::entry::revision_header;
-use crate::api::key;
-use crate::api::query::{flag, refusal};
-use crate::api::{ApiError, Rights, Shared};
+use crate::api::query::flag;
+use crate::api::{ApiError, InPath, InQuery, Rights};
+use crate::features::routes::api::Shared;
 use crate::model::ErrorDetails;
 use form::Form;
 use reader::Reader;
@@ -50,7 +49,7 @@ type Close = Option<Extension<CancellationToken>>;
 pub(crate) async fn all(
     state: Shared,
     rights: Rights,
-    query: Result<Query<WatchQuery>, QueryRejection>,
+    query: InQuery<WatchQuery>,
     headers: HeaderMap,
     upgrade: Upgrade,
     close: Close,
@@ -63,13 +62,13 @@ pub(crate) async fn all(
 pub(crate) async fn prefix(
     state: Shared,
     rights: Rights,
-    prefix: Result<Path<String>, PathRejection>,
-    query: Result<Query<WatchQuery>, QueryRejection>,
+    prefix: InPath,
+    query: InQuery<WatchQuery>,
     headers: HeaderMap,
     upgrade: Upgrade,
     close: Close,
 ) -> Result<Response, ApiError> {
-    let Path(prefix) = prefix.map_err(|rejection| key::bad_path(&rejection))?;
+    let Path(prefix) = prefix?;
     begin(state, rights, &prefix, query, &headers, upgrade, close)
 }
 
@@ -77,12 +76,12 @@ fn begin(
     State(api): Shared,
     rights: Rights,
     prefix: &str,
-    query: Result<Query<WatchQuery>, QueryRejection>,
+    query: InQuery<WatchQuery>,
     headers: &HeaderMap,
     upgrade: Upgrade,
     close: Close,
 ) -> Result<Response, ApiError> {
-    let Query(query) = query.map_err(|rejection| refusal(&rejection))?;
+    let Query(query) = query?;
     let since = since(&query, headers)?;
     let progress = query.progress.as_deref().map_or(Ok(PROGRESS_DEFAULT), progress)?;
     // Browsers let any page open a websocket to anywhere, and tell only here whose page it is.

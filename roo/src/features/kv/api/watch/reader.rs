@@ -12,7 +12,8 @@ use tokio_util::sync::CancellationToken;
 
 use super::budget::{Budget, Hold};
 use super::form::Form;
-use crate::api::{Api, Rights};
+use crate::api::Rights;
+use crate::features::routes::api::RoutesApi;
 
 /// Events that are written at once: a large batch goes out in parts, so that a slow watcher holds no more than one.
 const PART_EVENTS: usize = 500;
@@ -41,7 +42,7 @@ pub(super) enum Message {
 
 /// A watcher.
 pub(super) struct Reader {
-    api: Arc<Api>,
+    api: Arc<RoutesApi>,
     follow: Follow,
     form: Form,
     rights: Arc<Rights>,
@@ -60,7 +61,7 @@ pub(super) struct Reader {
 
 impl Reader {
     pub(super) fn new(
-        api: Arc<Api>,
+        api: Arc<RoutesApi>,
         follow: Follow,
         form: Form,
         rights: Rights,

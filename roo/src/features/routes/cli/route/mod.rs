@@ -5,6 +5,7 @@ mod change;
 mod credentials;
 mod document;
 pub(crate) mod edit;
+mod explain;
 mod fields;
 mod flags;
 mod history;
@@ -13,6 +14,7 @@ mod show;
 
 use clap::Subcommand;
 use roo_proxy::{Origin, RuleKey, Scheme};
+use serde::de::DeserializeOwned;
 
 pub(crate) use self::change::{Change, print_warnings, refuse_private_key, write};
 pub(crate) use self::document::Document;
@@ -22,7 +24,6 @@ use crate::cli::client::ClientArgs;
 use crate::cli::entry::WriteOptions;
 use crate::cli::prompt::Consent;
 use crate::error::Failure;
-use crate::features::monitor::cli::explain;
 use crate::input::quote;
 use crate::store::keys::ROUTE_PREFIX;
 
@@ -80,7 +81,12 @@ pub(crate) enum Command {
     },
 }
 
-pub(crate) async fn run(client: &ClientArgs, command: &Command) -> Result<(), Failure> {
+/// `print_explanation` comes from the monitor, since an explanation covers the features above this one.
+pub(crate) async fn run<T: DeserializeOwned>(
+    client: &ClientArgs,
+    command: &Command,
+    print_explanation: fn(&T),
+) -> Result<(), Failure> {
     match command {
         Command::Ls { search } => show::list(client, search.as_deref().unwrap_or_default()).await,
         Command::Show { rule } => show::one(client, &parse_rule(rule)?).await,
@@ -89,7 +95,7 @@ pub(crate) async fn run(client: &ClientArgs, command: &Command) -> Result<(), Fa
         | Command::Unset { rule, args: edit::UnsetArgs { edits, consent } } => {
             edit::edit(client, edit::Target::Route(&parse_rule(rule)?), edits, *consent).await
         }
-        Command::Explain(args) => explain::run(client, &request_url(&args.url), args).await,
+        Command::Explain(args) => explain::run(client, &request_url(&args.url), args, print_explanation).await,
         Command::Pause(args) => pause::pause(client, args).await,
         Command::Resume { target } => pause::resume(client, target).await,
         Command::History(args) => history::list(client, args).await,

@@ -4,7 +4,6 @@ mod event;
 mod socket;
 mod wire;
 
-use axum::extract::rejection::{PathRejection, QueryRejection};
 use axum::extract::{Path, Query, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
@@ -13,8 +12,8 @@ use axum::{Json, Router};
 use serde::Deserialize;
 
 use super::{Compat, Routes};
-use crate::api::query::{flag, refusal};
-use crate::api::{ApiError, Rights};
+use crate::api::query::flag;
+use crate::api::{ApiError, InPath, InQuery, Rights};
 use crate::features::discovery::api::compat::model::{ApiVersion, Application, Endpoints, Leader, ServiceNames};
 use crate::store::keys;
 
@@ -61,11 +60,11 @@ struct InstancesQuery {
 async fn instances(
     State(compat): State<Compat>,
     rights: Rights,
-    service: Result<Path<String>, PathRejection>,
-    query: Result<Query<InstancesQuery>, QueryRejection>,
+    service: InPath,
+    query: InQuery<InstancesQuery>,
 ) -> Result<Json<Endpoints>, ApiError> {
     let Path(service) = service.map_err(|rejection| wire::invalid(rejection.body_text()))?;
-    let Query(InstancesQuery { bare }) = query.map_err(|rejection| refusal(&rejection))?;
+    let Query(InstancesQuery { bare }) = query?;
     let service = wire::service(&service)?;
     rights.check_read(&keys::service_prefix(&service))?;
     compat.check_loaded()?;

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use axum::extract::rejection::QueryRejection;
 use axum::extract::ws::{Message, WebSocket, close_code};
 use axum::extract::{Query, State};
 use axum::response::Response;
@@ -14,7 +13,7 @@ use roo_discovery::{Address, Host, Instance, InstanceId, Record, ServiceName, So
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::wire::{self, invalid};
-use crate::api::{ApiError, Rights};
+use crate::api::{ApiError, InQuery, Rights};
 use crate::features::discovery::api::compat::{Compat, audited, check_write};
 use crate::features::discovery::api::socket::{self, Admission, Handshake};
 use crate::input::quote;
@@ -42,7 +41,7 @@ enum End {
 pub(super) async fn register(
     State(compat): State<Compat>,
     rights: Rights,
-    query: Result<Query<Parameters>, QueryRejection>,
+    query: InQuery<Parameters>,
     handshake: Result<Handshake, ApiError>,
 ) -> Result<Response, ApiError> {
     let Query(query) = query.map_err(|rejection| invalid(rejection.body_text()))?;
@@ -66,7 +65,7 @@ pub(super) async fn register(
 pub(super) async fn monitor(
     State(compat): State<Compat>,
     rights: Rights,
-    query: Result<Query<Parameters>, QueryRejection>,
+    query: InQuery<Parameters>,
     handshake: Result<Handshake, ApiError>,
 ) -> Result<Response, ApiError> {
     let Query(query) = query.map_err(|rejection| invalid(rejection.body_text()))?;

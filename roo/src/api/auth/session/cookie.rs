@@ -15,7 +15,7 @@ fn form(client: Client) -> (&'static str, &'static str) {
 }
 
 /// The value that a request carries.
-pub(super) fn value(client: Client, request: &HeaderMap) -> Option<&[u8]> {
+pub(crate) fn value(client: Client, request: &HeaderMap) -> Option<&[u8]> {
     let (name, _) = form(client);
     // As bytes: another application's cookie need not be ASCII.
     let mut pairs = request.get_all(COOKIE).iter().flat_map(|line| line.as_bytes().split(|byte| *byte == b';'));
@@ -23,13 +23,13 @@ pub(super) fn value(client: Client, request: &HeaderMap) -> Option<&[u8]> {
 }
 
 /// The header that sets the cookie for so many seconds.
-pub(super) fn set(client: Client, value: &str, seconds: i64) -> HeaderMap {
+pub(crate) fn set(client: Client, value: &str, seconds: i64) -> HeaderMap {
     let (name, attributes) = form(client);
     let cookie = HeaderValue::try_from(format!("{name}={value}; Max-Age={seconds}; {attributes}"));
     cookie.into_iter().map(|cookie| (SET_COOKIE, cookie)).collect()
 }
 
 /// The header that removes the cookie.
-pub(super) fn remove(client: Client) -> HeaderMap {
+pub(crate) fn remove(client: Client) -> HeaderMap {
     set(client, "", 0)
 }

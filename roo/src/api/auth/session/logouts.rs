@@ -26,7 +26,7 @@ const APPLY_TIMEOUT: Duration = Duration::from_secs(2);
 /// The ended sessions of one token.
 #[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub(super) struct Ended {
+pub(crate) struct Ended {
     /// All sessions that expire at or before this time have ended.
     until: i64,
     /// The expiry time and ID of later ones.
@@ -34,7 +34,7 @@ pub(super) struct Ended {
 }
 
 impl Ended {
-    pub(super) fn contains(&self, session: &Session) -> bool {
+    pub(crate) fn contains(&self, session: &Session) -> bool {
         session.expires <= self.until || self.sessions.iter().any(|(_, id)| *id == session.id)
     }
 
@@ -57,10 +57,10 @@ impl Ended {
 type Lists = Arc<HashMap<String, Ended>>;
 
 /// The logouts as this node knows them; `None` until they are loaded.
-pub(super) struct Logouts(watch::Receiver<Option<Lists>>);
+pub(crate) struct Logouts(watch::Receiver<Option<Lists>>);
 
 impl Logouts {
-    pub(super) fn follow(loading: &Loading) -> Self {
+    pub(crate) fn follow(loading: &Loading) -> Self {
         let (sender, lists) = watch::channel(None);
         let decode = |_: &str, _: &Key, entry: Entry| Some(Ended::decode(&entry));
         Mirror::tracked(loading, "sessions", keys::LOGOUT_PREFIX, decode).spawn(move |stored| {
@@ -70,13 +70,13 @@ impl Logouts {
         Self(lists)
     }
 
-    pub(super) fn current(&self) -> Result<Lists, ApiError> {
+    pub(crate) fn current(&self) -> Result<Lists, ApiError> {
         let not_loaded = || ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "store-not-ready", "this node is starting");
         self.0.borrow().clone().ok_or_else(not_loaded)
     }
 
     /// Ends a session of the token `name` on all nodes.
-    pub(super) async fn add(&self, store: &Store, name: &str, session: &Session) -> Result<(), roo_kv::Error> {
+    pub(crate) async fn add(&self, store: &Store, name: &str, session: &Session) -> Result<(), roo_kv::Error> {
         let key = keys::logout(name);
         loop {
             let entry = store.get(&key, ReadLevel::Linearizable).await?;

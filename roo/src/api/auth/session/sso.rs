@@ -1,20 +1,33 @@
 //! Users of `--dashboard-host` whom the proxy has logged in with OpenID Connect.
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::{Duration, SystemTime};
 
 use aws_lc_rs::constant_time::verify_slices_are_equal;
 use axum::http::HeaderMap;
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 
 use super::Session;
 use crate::api::{Api, Rights, Scope};
-use crate::features::routes::dashboard::{ISSUER_HEADER, PROOF, PROOF_HEADER};
 
 /// The proxy checks the session at each request. A response that streams ends after this time.
 const REQUEST_LIFETIME: Duration = Duration::from_hours(1);
 
+pub(crate) const ISSUER_HEADER: &str = "x-roo-issuer";
+
+/// The route sends [`PROOF`] in this header if, and only if, it has a single sign-on.
+pub(crate) const PROOF_HEADER: &str = "x-roo-login";
+
+/// A secret of this process.
+pub(crate) static PROOF: LazyLock<String> = LazyLock::new(|| {
+    let mut bytes = [0; 32];
+    aws_lc_rs::rand::fill(&mut bytes).expect("AWS-LC aborts instead of failing to return random bytes");
+    URL_SAFE_NO_PAD.encode(bytes)
+});
+
 /// The user of one request.
-pub(super) struct User {
+pub(crate) struct User {
     issuer: String,
     subject: String,
     email: Option<String>,
@@ -24,8 +37,8 @@ pub(super) struct User {
 
 /// The rights of the user in the proxy's headers. `None` unless the request has passed the login: any local process can
 /// reach the listener, and without the login the proxy passes on the client's own headers.
-pub(super) fn rights(api: &Api, headers: &HeaderMap) -> Option<Rights> {
-    let login = api.dashboard.login.as_ref()?;
+pub(crate) fn rights(api: &Api, headers: &HeaderMap) -> Option<Rights> {
+    let login = api.sessions.login.as_ref()?;
     verify_slices_are_equal(headers.get(PROOF_HEADER)?.as_bytes(), PROOF.as_bytes()).ok()?;
     let text = |name: &str| String::from_utf8(headers.get(name)?.as_bytes().to_vec()).ok();
     let groups = text("x-forwarded-groups")?;
@@ -45,8 +58,9 @@ pub(super) fn rights(api: &Api, headers: &HeaderMap) -> Option<Rights> {
 
 impl User {
     /// `None` once the user has been revoked.
-    pub(super) fn rights(&self, api: &Api) -> Option<Rights> {
-        let is_revoked = api.control.is_user_revoked(&self.issuer, &self.subject, self.email.as_deref(), self.seen);
+    pub(crate) fn rights(&self, api: &Api) -> Option<Rights> {
+        let is_revoked =
+            api.sessions.control.is_user_revoked(&self.issuer, &self.subject, self.email.as_deref(), self.seen);
         if is_revoked || self.seen.elapsed().is_ok_and(|elapsed| elapsed > REQUEST_LIFETIME) {
             return None;
         }

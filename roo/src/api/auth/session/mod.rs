@@ -1,6 +1,11 @@
 //! Sessions. A session lives in its cookie, encrypted with the cluster secret, so every node accepts it at once and a
 //! login needs no quorum. It has the rights of its token for as long as the token is valid.
 
+pub(crate) mod cookie;
+mod logouts;
+pub(crate) mod request;
+pub(crate) mod sso;
+
 use std::fmt;
 use std::sync::Arc;
 
@@ -12,7 +17,6 @@ use roo_kv::SealError;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::{cookie, sso};
 use crate::api::server::Client;
 use crate::api::{Api, ApiError, Rights};
 
@@ -24,11 +28,11 @@ pub(crate) struct Session {
     /// Identifies the session in the audit log and in the list of logouts. It is not a secret.
     pub(crate) id: String,
     /// Seconds since 1970.
-    pub(super) expires: i64,
+    pub(crate) expires: i64,
     token: String,
     /// Set in place of the token for a request with a single sign-on. Such a session has no cookie of this kind.
     #[serde(skip)]
-    pub(super) user: Option<sso::User>,
+    pub(crate) user: Option<sso::User>,
 }
 
 /// Omits the token.
@@ -39,23 +43,23 @@ impl fmt::Debug for Session {
 }
 
 impl Session {
-    pub(super) fn new(token: &str) -> Self {
+    pub(crate) fn new(token: &str) -> Self {
         let expires = Timestamp::now().as_second() + LIFETIME_SECONDS;
         Self { id: format!("{:016x}", fastrand::u64(..)), expires, token: token.to_owned(), user: None }
     }
 
-    pub(super) fn of_user(user: sso::User) -> Self {
+    pub(crate) fn of_user(user: sso::User) -> Self {
         Self { id: "oidc".to_owned(), expires: i64::MAX, token: String::new(), user: Some(user) }
     }
 
     /// The header that gives the session to a browser.
-    pub(super) fn set_cookie(&self, api: &Api, client: Client) -> Result<HeaderMap, SealError> {
+    pub(crate) fn set_cookie(&self, api: &Api, client: Client) -> Result<HeaderMap, SealError> {
         let sealed = api.vault.sealer().seal(audience(client), json!(self).to_string().as_bytes())?;
         Ok(cookie::set(client, &URL_SAFE_NO_PAD.encode(sealed), LIFETIME_SECONDS))
     }
 
     /// The rights of the session that a request carries; `None` if it has none, or one that has ended.
-    pub(super) fn of(api: &Api, client: Client, request: &HeaderMap) -> Result<Option<Rights>, ApiError> {
+    pub(crate) fn of(api: &Api, client: Client, request: &HeaderMap) -> Result<Option<Rights>, ApiError> {
         let open = |value: &[u8]| {
             let plain = api.vault.sealer().open(audience(client), &URL_SAFE_NO_PAD.decode(value).ok()?).ok()?;
             serde_json::from_slice::<Self>(&plain).ok()
@@ -65,7 +69,7 @@ impl Session {
 
     /// `None` after a logout, and once the session or its token has expired or the token was revoked.
     pub(crate) fn rights(self: &Arc<Self>, api: &Api) -> Result<Option<Rights>, ApiError> {
-        let logouts = api.dashboard.logouts.current()?;
+        let logouts = api.sessions.logouts.current()?;
         let is_live = |rights: &Rights| {
             Timestamp::now().as_second() < self.expires
                 && !logouts.get(rights.name()).is_some_and(|logouts| logouts.contains(self))

@@ -1,0 +1,100 @@
+//! Identifies requests by their session, and has the rules for requests to `--dashboard-host`.
+//!
+//! The proxy forwards that host to a loopback listener of its own. Every request on that listener needs a session,
+//! whatever its address and headers are.
+
+use std::net::{IpAddr, SocketAddr};
+
+use axum::http::header::UPGRADE;
+use axum::http::{HeaderMap, Method, Request, StatusCode};
+use roo_proxy::Control;
+
+use super::logouts::Logouts;
+use super::{Session, sso};
+use crate::api::auth::attempts::Attempts;
+use crate::api::auth::{self, browser};
+use crate::api::server::Client;
+use crate::api::{Api, ApiError, Rights};
+use crate::config::DashboardLogin;
+use crate::store::loading::Loading;
+
+pub(crate) const ASSETS_PATH: &str = "/roo/ui/";
+
+const SESSION_PATH: &str = "/roo/v1/session";
+
+/// The state of logins on this node.
+pub(crate) struct Sessions {
+    pub(crate) attempts: Attempts,
+    pub(crate) logouts: Logouts,
+    pub(crate) control: Control,
+    pub(crate) login: Option<DashboardLogin>,
+}
+
+impl Sessions {
+    pub(crate) fn start(loading: &Loading, control: Control, login: Option<DashboardLogin>) -> Self {
+        Self { attempts: Attempts::default(), logouts: Logouts::follow(loading), control, login }
+    }
+
+    /// The client of a request that the proxy forwarded: the last address in `X-Forwarded-For` that is not a trusted
+    /// proxy. `X-Real-IP` would not do, because a trusted proxy may pass on the client's own value.
+    pub(crate) fn client(&self, proxy: SocketAddr, headers: &HeaderMap) -> Client {
+        let lines = headers.get_all("x-forwarded-for").iter();
+        let items = lines.flat_map(|line| line.as_bytes().split(|byte| *byte == b','));
+        let mut address = proxy.ip();
+        for forwarded in items.rev().map_while(forwarded_address) {
+            address = forwarded;
+            if !self.control.is_trusted_proxy(address) {
+                break;
+            }
+        }
+        Client { peer: SocketAddr::new(address, 0), over_tls: false, at_dashboard_host: true }
+    }
+}
+
+fn forwarded_address(item: &[u8]) -> Option<IpAddr> {
+    let text = std::str::from_utf8(item).ok()?.trim();
+    let address = text.trim_matches(['[', ']']).parse().or_else(|_| text.parse::<SocketAddr>().map(|full| full.ip()));
+    address.ok().map(|address: IpAddr| address.to_canonical())
+}
+
+/// The rights of a request: by its session, or on the API port by its bearer token or address.
+pub(crate) fn identify<B>(api: &Api, client: Client, request: &Request<B>) -> Result<Rights, ApiError> {
+    let headers = request.headers();
+    let has_token = !client.at_dashboard_host && auth::bearer(headers).is_some();
+    let user = client.at_dashboard_host.then(|| sso::rights(api, headers)).flatten();
+    let session = if has_token || user.is_some() { user } else { Session::of(api, client, headers)? };
+    match session {
+        Some(rights) => check_csrf(request.method(), headers).map(|()| rights),
+        None if client.at_dashboard_host => {
+            Err(ApiError::token_needed().hint("log in to the dashboard; this host does not accept bearer tokens"))
+        }
+        None => api.policy.identify(client.peer.ip(), headers),
+    }
+}
+
+/// Refuses a request that a page of another origin could have made the browser send.
+pub(crate) fn check_csrf(method: &Method, headers: &HeaderMap) -> Result<(), ApiError> {
+    let reason = if browser::is_cross_origin(headers) {
+        "the request comes from a page of another origin"
+    } else if headers.contains_key(UPGRADE) {
+        "a session cannot open a WebSocket"
+    } else if !auth::is_read(method) && !browser::has_csrf_header(headers) {
+        "the header `X-Roo-CSRF: 1` is missing"
+    } else {
+        return Ok(());
+    };
+    Err(ApiError::new(StatusCode::FORBIDDEN, "csrf", format!("refused to prevent request forgery: {reason}")))
+}
+
+/// Lets only the dashboard's own paths through on its host. Refusing here keeps strangers out of the audit log.
+pub(crate) fn check_path<B>(request: &Request<B>, rights: &Result<Rights, ApiError>) -> Result<(), ApiError> {
+    let path = request.uri().path();
+    if path.starts_with(ASSETS_PATH) || path == SESSION_PATH {
+        return Ok(());
+    }
+    let is_api = path.starts_with("/roo/v1/") || path.starts_with("/debug/pprof");
+    if !is_api && !["/metrics", "/v1/discovery", "/v1/discoveries"].contains(&path) {
+        return Err(ApiError::not_found(format!("there is no {path} here")).hint("the dashboard is at /"));
+    }
+    rights.as_ref().map(drop).map_err(ApiError::clone)
+}
