@@ -5,7 +5,7 @@ use percent_encoding::percent_decode_str;
 use roo_kv::Key;
 use roo_proxy::RuleKey;
 
-use crate::api::{Api, ApiError};
+use crate::api::ApiError;
 use crate::store::keys::{self, Access};
 
 /// The key in the path of a call.
@@ -32,17 +32,6 @@ pub(crate) fn writable(key: &Key) -> Result<(), ApiError> {
         Access::Ordinary | Access::Route => Ok(()),
         Access::Reserved => Err(reserved(&format!("`{key}` belongs to Roo and cannot be written"))),
     }
-}
-
-/// Whether callers may store anything more. Roo itself may: the store is to hold the next certificates, whatever else is in it.
-pub(crate) fn fits(api: &Api) -> Result<(), ApiError> {
-    let (bytes, max) = (api.store.state_bytes(), api.store_bytes);
-    if bytes < max {
-        return Ok(());
-    }
-    let text = format!("the store has {bytes} bytes, and the limit for API writes is {max}; nothing was changed");
-    Err(ApiError::new(StatusCode::INSUFFICIENT_STORAGE, "store-full", text)
-        .hint("delete keys, or raise --store-bytes on all nodes if they have the memory"))
 }
 
 /// Whether callers may delete everything under the prefix.

@@ -16,6 +16,7 @@ pub(crate) mod openapi;
 pub(crate) mod query;
 pub(crate) mod server;
 pub(crate) mod state;
+mod write;
 
 use std::net::SocketAddr;
 use std::sync::Arc;

@@ -13,9 +13,6 @@ use super::keys;
 use super::loading::Loading;
 use super::mirror::Mirror;
 
-/// The level at which every node enforces revocations.
-pub(crate) const FEATURE_LEVEL: u8 = 3;
-
 /// Logouts create no record beyond this number, so that clients cannot fill the store. An administrator still can.
 const RECORDS_MAX: usize = 100_000;
 const WRITES_AT_ONCE: usize = 16;

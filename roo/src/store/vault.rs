@@ -165,8 +165,8 @@ impl Vault {
 
     /// Seals anew what was not sealed with the present secret, so that every node that knows it can open it.
     pub(crate) async fn seal_anew(&self) -> Result<(), roo_kv::Error> {
-        for prefix in keys::SEALED_PREFIXES.iter().chain([&keys::ROUTE_PREFIX]) {
-            let mut scan = Scan::prefix(*prefix);
+        for prefix in keys::prefixes(|row| row.value != keys::Value::Plain) {
+            let mut scan = Scan::prefix(prefix);
             loop {
                 let page = self.store.scan(scan.clone(), ReadLevel::Linearizable).await?;
                 scan.after = page.entries.last().map(|(key, _)| key.clone());
@@ -333,7 +333,7 @@ impl roo_acme::Vault for Vault {
     }
 
     async fn names(&self) -> Result<Vec<String>, VaultError> {
-        self.names_under(keys::KEPT_PREFIXES).await
+        self.names_under(&keys::prefixes(|row| row.writer == keys::Writer::Issuer)).await
     }
 
     async fn unused(&self) -> Result<Vec<String>, VaultError> {

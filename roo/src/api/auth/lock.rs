@@ -14,7 +14,7 @@ use crate::process::essential;
 use crate::store::keys;
 
 /// Earlier releases ignore the key.
-pub(crate) const FEATURE_LEVEL: u8 = 3;
+pub(crate) const FEATURE_LEVEL: u8 = keys::level::API_LOCK;
 /// An empty file in the data directory of a locked node. After a crash the state lacks the last writes until there is a quorum.
 const MARKER: &str = "api-locked";
 const RETRY_PAUSE: Duration = Duration::from_secs(1);

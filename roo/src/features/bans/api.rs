@@ -9,18 +9,16 @@ use axum::extract::{Path, Query, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::routing::{delete, get};
 use jiff::Timestamp;
-use roo_kv::{Op, OpResult, PutOptions, Txn};
+use roo_kv::{Op, OpResult, Txn};
 use roo_proxy::{BanCause, Control, IpNet};
 use serde::Deserialize;
 use serde_json::json;
 
 use crate::api::entry::revision_header;
-use crate::api::{Api, ApiError, Endpoints, InPath, InQuery, Json, Rights, api_state, key};
+use crate::api::{Api, ApiError, Endpoints, InPath, InQuery, Json, Rights, api_state};
 use crate::context::Context;
-use crate::features::bans::FEATURE_LEVEL;
 use crate::features::bans::bans::{BanBook, Record};
 use crate::features::bans::model::{BanAdded, BanList, NewBan};
-use crate::features::routes::api::route_write;
 use crate::input::address::{client_network, network_text};
 use crate::input::json::{self, JsonDuration};
 use crate::model::Written;
@@ -105,11 +103,9 @@ async fn add(
             bad_ban(format!("there are {MANUAL_MAX} manual bans already")).hint("remove some, or use an address list")
         );
     }
-    route_write::require(&api, FEATURE_LEVEL)?;
-    key::fits(&api)?;
     let record = Record::new(rights.name(), reason, duration, Timestamp::now());
     let (key, value) = (keys::ban(BanCause::Manual.as_str(), &network), json!(record).to_string().into());
-    let revision = api.store.put(key, value, PutOptions::default()).await?;
+    let revision = api.put(key, value).await?;
     api.bans.applied(revision).await;
     let exempt = [network.network(), network.broadcast()]
         .into_iter()
@@ -131,7 +127,7 @@ async fn remove(State(api): Shared, path: InPath) -> Result<(HeaderMap, Json<Wri
         was_unwritten |= api.bans.drop_unwritten(target);
         deletes.push(Op::Delete { key: keys::ban(BanCause::Automatic.as_str(), target) });
     }
-    let outcome = api.store.txn(Txn { success: deletes, ..Txn::default() }).await?;
+    let outcome = api.write(Txn { success: deletes, ..Txn::default() }).await?;
     let was_stored = outcome.results.contains(&OpResult::Delete { existed: true });
     if was_stored {
         api.bans.applied(outcome.revision).await;

@@ -18,11 +18,11 @@ use super::Feature;
 use crate::api::openapi::bodies;
 use crate::context::Context;
 use crate::store::lock::{Lock, Locks};
-use crate::store::singleton;
+use crate::store::{keys, singleton};
 use bans::BanBook;
 
 /// Earlier releases would ignore the stored bans and lists.
-pub(crate) const FEATURE_LEVEL: u8 = 3;
+pub(crate) const FEATURE_LEVEL: u8 = keys::level::BAN_PREFIX;
 
 /// Starts the tasks.
 pub(crate) fn start(context: &mut Context<'_>) -> BanBook {

@@ -74,7 +74,7 @@ async fn create(store: &Store, vault: &Vault) {
         return;
     }
     // An older node would not re-encrypt the key in a secret rotation.
-    store.feature_level_reached(2).await;
+    store.feature_level_reached(keys::level::STICKY).await;
     let mut key = [0; 32];
     let sealed = aws_lc_rs::rand::fill(&mut key).ok().and_then(|()| vault.seal(&keys::sticky(), &key).ok());
     let Some(sealed) = sealed else { return tracing::warn!("cannot create the key of sticky sessions") };

@@ -43,7 +43,7 @@ impl RestorePolicy for Policy {
                 Instance::parse(value).is_ok_and(|instance| docker::writes(instance.source.as_str()))
             }
             key if key.starts_with(keys::ROUTE_PREFIX) => has_source(value, PLAIN_SOURCE_PREFIX),
-            key => keys::is_of_running_nodes(key),
+            key => keys::row(key).restore == keys::Restore::Skipped,
         }
     }
 

@@ -12,12 +12,11 @@ use serde::Deserialize;
 
 use super::parents::foreign_parent;
 use crate::api::entry::revision_header;
-use crate::api::{Api, ApiError, Endpoints, InPath, InQuery, Json, Rights, api_state, key};
+use crate::api::{Api, ApiError, Endpoints, InPath, InQuery, Json, Rights, api_state};
 use crate::features::certs::Certs;
 use crate::features::certs::status::CertificateBook;
 use crate::features::domains::CustomerDomains;
-use crate::features::routes::api::route_write;
-use crate::features::routes::domains::{self, Domain, FEATURE_LEVEL, check_syntax};
+use crate::features::routes::domains::{self, Domain, check_syntax};
 use crate::features::routes::{self, RouteBook};
 use crate::input::{json, quote};
 use crate::model::Written;
@@ -106,8 +105,7 @@ async fn put(
     let host = host_of(&route)?;
     rights.check_write(&scope(&host))?;
     check_syntax(&name).map_err(|why| bad_domain(format!("{name} cannot get a certificate: {why}")))?;
-    route_write::require(&api, FEATURE_LEVEL)?;
-    key::fits(&api)?;
+    api.check_put(keys::DOMAIN_PREFIX)?;
     let state = current(&api, &name).await?;
     let former = state.domains.all.get(&name);
     if let Some(former) = former.filter(|former| former.host != host) {

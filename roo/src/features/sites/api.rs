@@ -10,19 +10,15 @@ use roo_proxy::files::SiteName;
 use roo_proxy::{Control, RouteDocument};
 use serde::Deserialize;
 
-use crate::api::{Api, ApiError, Endpoints, InPath, InQuery, Json, Rights, api_state, key, query};
+use crate::api::{Api, ApiError, Endpoints, InPath, InQuery, Json, Rights, api_state, query};
 use crate::context::Context;
 use crate::features::routes::RouteBook;
-use crate::features::routes::api::route_write;
 use crate::features::sites::manifest::{CHUNK_BYTES, MANIFEST_BYTES_MAX};
 use crate::features::sites::model::{Manifest, Site, SiteList, SitePublished, SiteVersion};
 use crate::features::sites::{SiteError, SiteStore};
 use crate::input::json;
 use crate::model::{DONE, Done, ErrorDetails};
 use crate::store::keys;
-
-/// The feature level from which every node serves sites.
-const LEVEL: u8 = 3;
 
 /// The most routes that an error message names.
 const NAMED_MAX: usize = 10;
@@ -81,7 +77,7 @@ async fn publish(
     let name = writable(&api, &rights, &name)?;
     let Query(query) = query?;
     let manifest: Manifest = json::parse(&body).map_err(|error| bad_site(format!("invalid manifest: {error}")))?;
-    key::fits(&api)?;
+    api.check_put(keys::SITE_PREFIX)?;
     let published = api.sites.publish(&name, &manifest, rights.name(), !query.discard_previous).await?;
     Ok((if published.missing.is_empty() { StatusCode::OK } else { StatusCode::ACCEPTED }, Json(published)))
 }
@@ -96,7 +92,7 @@ async fn upload(
     let chunk = api.transit.receive(body, "a chunk", CHUNK_BYTES).await?;
     let Path((name, hash)) = path?;
     let name = writable(&api, &rights, &name)?;
-    key::fits(&api)?;
+    api.check_put(keys::SITE_PREFIX)?;
     api.sites.upload(&name, &hash, chunk).await?;
     Ok(Json(DONE))
 }
@@ -128,7 +124,7 @@ async fn remove(
 fn writable(api: &SitesApi, rights: &Rights, name: &str) -> Result<SiteName, ApiError> {
     let name = name.parse().map_err(bad_site)?;
     rights.check_write(keys::site(&name).as_str())?;
-    route_write::require(api, LEVEL)?;
+    api.require_level(keys::level::SITE_PREFIX)?;
     Ok(name)
 }
 

@@ -4,14 +4,14 @@ use std::time::Duration;
 
 use axum::Json;
 use axum::extract::State;
-use axum::http::{HeaderMap, StatusCode};
+use axum::http::HeaderMap;
 use roo_kv::Revision;
 
 use super::{AccessApi, Shared};
-use crate::api::auth::lock::FEATURE_LEVEL;
 use crate::api::entry::revision_header;
 use crate::api::{ApiError, Rights};
 use crate::model::access::LockChange;
+use crate::store::keys;
 
 /// How long a change waits for the reachable nodes to apply it.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(5);
@@ -23,8 +23,7 @@ pub(crate) async fn lock(State(api): Shared, rights: Rights) -> Result<(HeaderMa
             "without a token you would lock yourself out; run `roo api lock` in a task of Roo, or on a node with --data-dir",
         ));
     }
-    let level = api.store.require_feature_level(FEATURE_LEVEL);
-    level.map_err(|error| ApiError::new(StatusCode::CONFLICT, "feature-level", error.to_string()))?;
+    api.check_put(keys::API_LOCK)?;
     Ok(applied(&api, api.lock.lock().await?).await)
 }
 

@@ -182,7 +182,7 @@ pub(crate) async fn remove(
     on_demand::let_go(&api.store, &name).await?;
     let delete = |key| Op::Delete { key };
     let success = vec![delete(keys::certificate(&name)), delete(keys::wish(&name))];
-    let outcome = api.store.txn(Txn { compare: Vec::new(), success, failure: Vec::new() }).await?;
+    let outcome = api.write(Txn { compare: Vec::new(), success, failure: Vec::new() }).await?;
     match outcome.results.first() {
         Some(OpResult::Delete { existed: true }) => {
             Ok((revision_header(outcome.revision), Json(CertificateDeleted { ok: OK, name })))

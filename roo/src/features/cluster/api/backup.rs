@@ -49,8 +49,8 @@ pub(crate) async fn restore(
     let texts = |texts: &[&str]| texts.iter().map(|text| (*text).to_owned()).collect();
     let options = RestoreOptions {
         own: texts(&[keys::ROO_PREFIX]),
-        counted: texts(keys::WRITTEN_BY_PEOPLE),
-        sealed: texts(keys::SEALED_PREFIXES),
+        counted: texts(&keys::prefixes(|row| row.restore == keys::Restore::Checked)),
+        sealed: texts(&keys::prefixes(|row| row.value == keys::Value::Sealed)),
         sealer: api.vault.sealer(),
         without_sealed: options.without_sealed,
     };

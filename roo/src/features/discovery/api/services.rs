@@ -14,7 +14,7 @@ use serde::Deserialize;
 use super::Shared;
 use super::latency::Latencies;
 use crate::api::entry::revision_header;
-use crate::api::{ApiError, InPath, InQuery, Json, Rights, key};
+use crate::api::{ApiError, InPath, InQuery, Json, Rights};
 use crate::features::discovery::latency;
 use crate::features::discovery::model::{self as services, Registration, Service, ServiceList, StateChange};
 use crate::features::discovery::registrar::Registered;
@@ -125,7 +125,7 @@ pub(crate) async fn register(
     };
     // Whoever is there already only says so again.
     if api.catalog.now().instance(instance.service.as_str(), instance.id.as_str()).is_none() {
-        key::fits(&api)?;
+        api.check_put(keys::INSTANCE_PREFIX)?;
     }
     let Registered { revision, written } = api.registrar.register(instance, said.state).await?;
     Ok((revision_header(revision), Json(services::Registered { write: Written::new(revision, Vec::new()), written })))

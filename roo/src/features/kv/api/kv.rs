@@ -131,7 +131,6 @@ async fn write(api: &RoutesApi, rights: &Rights, head: &Parts, body: Body) -> Re
     let body = body?;
     key::writable(&key)?;
     let value = route_write::prepare(api, rights, &key, Bytes::copy_from_slice(&body)).await?;
-    key::fits(api)?;
     if let Some(lease) = lease {
         super::lease::takes(api, rights, lease).await?;
     }
@@ -192,7 +191,7 @@ async fn conditionally(
     let asked = success.len();
     route_write::attribute(api, rights, "api", &mut success);
     let txn = Txn { compare: condition.compare(key), success, failure: vec![get] };
-    let mut outcome = api.store.txn(txn).await?;
+    let mut outcome = api.write(txn).await?;
     outcome.results.truncate(asked);
     let result = outcome.results.pop();
     let found = |result: Option<OpResult>| if let Some(OpResult::Get(entry)) = result { entry } else { None };

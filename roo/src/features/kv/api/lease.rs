@@ -50,7 +50,7 @@ pub(crate) async fn grant(State(api): Shared, rights: Rights, body: Body) -> Res
     let too_large = || ApiError::bad_request("bad-body", format!("a lease request has at most {BODY_BYTES_MAX} bytes"));
     let body = body.map_err(|error| if error.code == "too-large" { too_large() } else { error })?;
     let ttl = ttl(&body)?;
-    key::fits(&api)?;
+    api.check_quota()?;
     let id = api.store.lease_grant(ttl).await?;
     Ok(answer(&api, id, ttl))
 }

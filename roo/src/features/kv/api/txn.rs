@@ -49,7 +49,7 @@ pub(crate) async fn run(
     let body = api.transit.receive(body, "a transaction as JSON", BODY_BYTES_MAX).await?;
     let mut txn = parse(&body)?;
     check(&rights, &txn)?;
-    let (mut puts, mut leases, mut regex_bytes) = (false, BTreeSet::new(), 0);
+    let (mut leases, mut regex_bytes) = (BTreeSet::new(), 0);
     for op in txn.success.iter_mut().chain(&mut txn.failure) {
         let Op::Put { key, value, lease } = op else { continue };
         let (prepared, bytes) = route_write::prepare_measured(&api, &rights, key, value.clone()).await?;
@@ -59,17 +59,13 @@ pub(crate) async fn run(
             let error = roo_kv::Error::TooLarge { what, bytes: regex_bytes, max: REGEX_BYTES_MAX };
             return Err(ApiError::from(error).hint("split it, or use ASCII classes such as [0-9a-z_] instead of \\w"));
         }
-        puts = true;
         leases.extend(*lease);
-    }
-    if puts {
-        key::fits(&api)?;
     }
     for id in leases {
         lease::takes(&api, &rights, id).await?;
     }
     steps.iter().for_each(|steps| steps.begin(&txn));
-    let outcome = api.store.txn(attributed(&api, &rights, txn.clone())).await?;
+    let outcome = api.write(attributed(&api, &rights, txn.clone())).await?;
     steps.iter().for_each(|steps| steps.end(outcome.succeeded));
     let ops = if outcome.succeeded { &txn.success } else { &txn.failure };
     let results = ops.iter().zip(&outcome.results).map(|(op, result)| shown(&api, op, result)).collect();

@@ -15,7 +15,7 @@ use crate::store::{keys, singleton};
 
 const LOCK: &str = "notify";
 /// The feature level from which nodes know the stored outbox.
-const LEVEL: u8 = 3;
+const LEVEL: u8 = keys::level::NOTIFY;
 /// The lock of a lost node expires after this many intervals, but not before [`LOCK_TTL_MIN`].
 const LOCK_TTL_INTERVALS: u32 = 3;
 const LOCK_TTL_MIN: Duration = Duration::from_secs(5);

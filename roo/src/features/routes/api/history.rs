@@ -13,7 +13,7 @@ use super::routes::rule_in;
 use super::{Shared, route_write};
 use crate::api::condition::{self, Condition};
 use crate::api::entry::revision_header;
-use crate::api::{ApiError, InPath, InQuery, Json, Rights, key};
+use crate::api::{ApiError, InPath, InQuery, Json, Rights};
 use crate::features::routes::history::{self, History, Version};
 use crate::features::routes::model::{self as routes, RolledBack};
 use crate::features::routes::value;
@@ -93,7 +93,7 @@ pub(crate) async fn rollback(
     rights.check_read(key.as_str())?;
     rights.check_write(key.as_str())?;
     let Query(query) = query?;
-    route_write::require_level(&api)?;
+    api.require_level(keys::level::HISTORY_PREFIX)?;
     history::catch_up(&api.store, Some(&key)).await;
     let current = api.store.get(&key, ReadLevel::Linearizable).await?;
     let history = History::load(&api.store, &api.vault, &keys::history(&rule)).await?;
@@ -105,14 +105,13 @@ pub(crate) async fn rollback(
         None => Op::Delete { key: key.clone() },
         Some(route) => {
             let value = route_write::prepare(&api, &rights, &key, route.to_string().into()).await?;
-            key::fits(&api)?;
             Op::Put { key: key.clone(), value, lease: current.as_ref().and_then(|entry| entry.lease) }
         }
     }];
     route_write::attribute(&api, &rights, "rollback", &mut success);
     let seen = current.map_or(Revision(0), |entry| entry.mod_revision);
     let compare = Condition::default().and_previous(query.prev_revision.or(Some(seen.0))).compare(&key);
-    let outcome = api.store.txn(Txn { compare, success, failure: vec![Op::Get { key: key.clone() }] }).await?;
+    let outcome = api.write(Txn { compare, success, failure: vec![Op::Get { key: key.clone() }] }).await?;
     if let Some(OpResult::Get(found)) = outcome.results.first() {
         return Err(condition::failed(&key, outcome.revision, found.as_ref()));
     }

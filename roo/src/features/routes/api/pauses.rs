@@ -3,10 +3,10 @@
 use axum::body::Body;
 use axum::extract::{Path, State};
 use axum::http::HeaderMap;
-use roo_kv::{Key, Op, PutOptions, ReadLevel, Scan, Txn};
+use roo_kv::{Key, Op, ReadLevel, Scan, Txn};
 use serde_json::json;
 
-use super::{Shared, route_write};
+use super::Shared;
 use crate::api::entry::revision_header;
 use crate::api::{ApiError, InPath, Json, Rights};
 use crate::features::routes::model::PauseChanged;
@@ -40,14 +40,14 @@ pub(crate) async fn pause(
         return Err(bad_pause("the body must be empty or a JSON object, such as {\"hold\": \"10s\"}"));
     }
     pause::maintenance(&maintenance).map_err(bad_pause)?;
-    route_write::require_level(&api)?;
+    api.require_level(keys::level::PAUSE_PREFIX)?;
     let routes = covered(&api.routes.state(), &target);
     if routes == 0 {
         return Err(ApiError::not_found(format!("there is no route for {target}")).hint("`roo route ls` lists them"));
     }
     let key = keys::pause(&target.to_string());
     let pause = Pause { by: rights.name().to_owned(), since: history::now(), maintenance };
-    let revision = api.store.put(key.clone(), json!(pause).to_string().into(), PutOptions::default()).await?;
+    let revision = api.put(key.clone(), json!(pause).to_string().into()).await?;
     api.routes.state_after(&key, revision).await;
     let body = PauseChanged { written: Written::new(revision, Vec::new()), routes, target: target.to_string() };
     Ok((revision_header(revision), Json(body)))
@@ -79,7 +79,7 @@ pub(crate) async fn resume(
     let mut revision = api.store.revision();
     for chunk in ended.chunks(roo_kv::TXN_OPS_MAX) {
         let success = chunk.iter().map(|(key, _)| Op::Delete { key: key.clone() }).collect();
-        revision = api.store.txn(Txn { success, ..Txn::default() }).await?.revision;
+        revision = api.write(Txn { success, ..Txn::default() }).await?.revision;
     }
     let routes = covered(&api.routes.state_after(first, revision).await, &target);
     let body = PauseChanged { written: Written::new(revision, warnings), routes, target: target.to_string() };

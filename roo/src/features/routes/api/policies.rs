@@ -11,7 +11,7 @@ use serde::Deserialize;
 use super::{RoutesApi, Shared, route_write};
 use crate::api::condition::{self, Condition};
 use crate::api::entry::{revision_header, written_headers};
-use crate::api::{ApiError, InPath, InQuery, Json, Rights, key, query};
+use crate::api::{ApiError, InPath, InQuery, Json, Rights, query};
 use crate::features::routes::apply::diff;
 use crate::features::routes::model::{Policy, PolicyChanged, PolicyDetails, PolicyValidation};
 use crate::features::routes::{self, StoredPolicy, literals, prepare, protections, secrets, value};
@@ -63,7 +63,6 @@ pub(crate) async fn put(
     rights.check_write(key.as_str())?;
     let Query(query) = query?;
     let policy = checked(&api, &rights, &name, &body).await?;
-    key::fits(&api)?;
     let put = Op::Put { key: key.clone(), value: api.vault.seal(&key, policy.to_json().as_bytes())?, lease: None };
     let condition = Condition::of(&headers)?.and_previous(query.prev_revision);
     let (revision, _) = write(&api, &key, &condition, vec![put]).await?;
@@ -129,7 +128,7 @@ async fn checked(api: &RoutesApi, rights: &Rights, name: &PolicyName, body: &[u8
         || value::decode_policy(&api.vault, &key, &stored).as_ref().map(value::policy_document).unwrap_or_default();
     let policy = prepare::prepare_policy(route_write::writer(&api.store, rights), text.as_bytes(), Some(&stored))
         .map_err(|refusal| route_write::refused(rights, "bad-policy", refusal))?;
-    route_write::require(api, policy.feature_level())?;
+    api.require_level(policy.feature_level())?;
     check_merged_size(&api.routes.state(), name, &policy)?;
     Ok(policy)
 }
@@ -163,7 +162,7 @@ async fn write(
     success: Vec<Op>,
 ) -> Result<(Revision, Option<OpResult>), ApiError> {
     let txn = Txn { compare: condition.compare(key), success, failure: vec![Op::Get { key: key.clone() }] };
-    let mut outcome = api.store.txn(txn).await?;
+    let mut outcome = api.write(txn).await?;
     match outcome.results.pop() {
         Some(OpResult::Get(current)) => Err(condition::failed(key, outcome.revision, current.as_ref())),
         result => Ok((outcome.revision, result)),

@@ -8,7 +8,7 @@ use roo_kv::{Key, Op, ReadLevel, Revision};
 use roo_proxy::{Control, RouteDocument, RuleKey, fields};
 
 use super::RoutesApi;
-use crate::api::{Api, ApiError, Rights};
+use crate::api::{ApiError, Rights};
 use crate::features::routes::history::{self, Author};
 use crate::features::routes::prepare::Refusal;
 use crate::features::routes::{self, Invalid, Prepared, Writer, level, secrets, value};
@@ -55,7 +55,7 @@ pub(super) async fn validate(
     let route = routes::prepare::parse(&value, Some(&stored), &mut regex_bytes)?;
     let prepared = routes::prepare(writer(&api.store, rights), rule, route)
         .map_err(|refusal| refused(rights, "bad-route", refusal))?;
-    require(api, prepared.level)?;
+    api.require_level(prepared.level)?;
     super::policies::check_new_user(&state, rule, &prepared.route)?;
     Ok((prepared, value, regex_bytes))
 }
@@ -75,15 +75,6 @@ pub(super) fn refused(rights: &Rights, code: &'static str, refusal: Refusal) -> 
         Refusal::Invalid(invalid) => invalid_document(code, invalid),
         Refusal::AdminOnly(field) => rights.admin_only(field.path()),
     }
-}
-
-pub(crate) fn require_level(api: &Api) -> Result<(), ApiError> {
-    require(api, 2)
-}
-
-pub(crate) fn require(api: &Api, level: u8) -> Result<(), ApiError> {
-    let outcome = if level > 1 { api.store.require_feature_level(level) } else { Ok(()) };
-    outcome.map_err(|error| ApiError::new(StatusCode::CONFLICT, "feature-level", error.to_string()))
 }
 
 /// Appends the operation that tells the history who is writing, if `ops` change a route. Its result comes last.

@@ -16,7 +16,7 @@ use serde::de::DeserializeOwned;
 
 use crate::api::audit::Steps;
 use crate::api::entry::revision_header;
-use crate::api::{ApiError, InPath, Rights, key};
+use crate::api::{ApiError, InPath, Rights};
 use crate::features::access::api::{AccessApi, Shared};
 use crate::input::{json, quote};
 use crate::model::DONE;
@@ -45,9 +45,6 @@ pub(crate) async fn put(
             false => Op::Put { key: key.clone(), value: grant::bits(action.as_ref(), right)?.into(), lease: None },
         };
         ops.insert(key, op);
-    }
-    if ops.values().any(|op| matches!(op, Op::Put { .. })) {
-        key::fits(&api)?;
     }
     write(&api, steps, ops.into_values().collect()).await
 }
@@ -111,7 +108,7 @@ fn check_count(count: usize, what: &str) -> Result<(), ApiError> {
 async fn write(api: &AccessApi, steps: Option<Extension<Steps>>, ops: Vec<Op>) -> Result<Response, ApiError> {
     let txn = Txn { success: ops, ..Txn::default() };
     steps.iter().for_each(|steps| steps.begin(&txn));
-    let outcome = api.store.txn(txn).await?;
+    let outcome = api.write(txn).await?;
     steps.iter().for_each(|steps| steps.end(outcome.succeeded));
     Ok((revision_header(outcome.revision), Json(DONE)).into_response())
 }

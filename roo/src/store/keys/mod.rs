@@ -1,55 +1,6 @@
 //! The names Roo uses in the store. Every `com.roo.…` key is built and taken apart here, nowhere else.
-//!
-//! | key | value | who writes |
-//! |---|---|---|
-//! | `com.roo.host:<host>[:<port>]:<scheme>[<path>][;<name>]` | a destination URL or a route document, its secrets sealed | people, the Swarm watcher |
-//! | `com.roo.host-author` | who last changed a route through the API | the API |
-//! | `com.roo.policy:<name>` | a named policy, sealed | `roo policy` |
-//! | `com.roo.policy-set:<name>` | the set that owns a named policy | `roo apply` |
-//! | `com.roo.apply.last` | empty; it serialises applies, and has a lease during a large one | `roo apply` |
-//! | `com.roo.apply.joint` | empty; written with routes and policies in one transaction | `roo apply` |
-//! | `com.roo.apply.file` | which file of `--apply` is the current one, sealed | nodes with `--apply` |
-//! | `com.roo.pause:<host or rule>` | a pause | `roo route pause` |
-//! | `com.roo.domain:<name>` | a customer domain | `roo domain`, the node that asked |
-//! | `com.roo.ban:manual:<network>` | a ban | `roo ban` |
-//! | `com.roo.ban:automatic:<network>` | a ban | the node that saw the offence |
-//! | `com.roo.ban:crowdsec:<number>` | a chunk of CrowdSec's decisions | the holder of the lock `crowdsec` |
-//! | `com.roo.address-list:<hash of the URL>` | the networks that it listed last | the holder of its lock |
-//! | `com.roo.history:<rule>` | the latest versions of a route, sealed | the leader |
-//! | `com.roo.history-cursor` | the revision up to which the history is recorded | the leader |
-//! | `com.roo.site:<name>:versions` | the current and the previous version of a site | `roo site` |
-//! | `com.roo.site:<name>:chunk:<hash>` | a part of a file or of a manifest | `roo site publish` |
-//! | `com.roo.site-change` | nothing; its revision orders the changes of sites | `roo site`, the leader |
-//! | `com.roo.service:<service>:<instance>` | an instance of a service | the registrar |
-//! | `com.roo.registry.host:<name>` | a host and its labels, bound to a lease | the node that holds it |
-//! | `com.roo.cache:<name>` | certificate and key, sealed | the issuer |
-//! | `com.roo.client-certificate:<name>` | what upstreams are shown, with its key, sealed | `roo cert client` |
-//! | `com.roo.acme.account:<directory>` | the ACME account, sealed | the issuer |
-//! | `com.roo.acme.ledger:<directory>` | what is known of the CA, sealed | the issuer |
-//! | `com.roo.acme.order:<name>` | the order in flight, sealed | the issuer |
-//! | `com.roo.acme.spent:<name>` | what the name has spent of the limits of CAs, sealed | the issuer |
-//! | `com.roo.acme.attempts:<name>` | failures and the next try, sealed | the issuer |
-//! | `com.roo.acme.wish:<name>` | what a person asks for a certificate, sealed | `roo cert renew`, `roo cert revoke` |
-//! | `com.roo.acme.renewal:<name>` | when the CA would like a renewal, sealed | the issuer |
-//! | `com.roo.acme.unused:<name>` | since when nobody wants the name, sealed | the issuer |
-//! | `com.roo.acme.visited:<domain>` | names below wildcards that were visited | the node where |
-//! | `com.roo.acme.answer:<token>` | an http-01 key authorization | the issuer |
-//! | `com.roo.acme.probe:<name>` | what seemed wrong with the name, sealed | the issuer |
-//! | `com.roo.acme.dns-account:<name>:<server>` | the name's account at an acme-dns server, sealed | the issuer |
-//! | `com.roo.acme.tls-answer:<name>` | a tls-alpn-01 key authorization | the issuer |
-//! | `com.roo.ca` | the internal certificate authority, sealed | the issuer |
-//! | `com.roo.tickets` | the keys of session tickets, sealed | whichever node finds them due |
-//! | `com.roo.sticky` | the key of sticky session cookies, sealed | whichever node finds it missing |
-//! | `com.roo.token:<name>` | what a token of the API may do, sealed | `roo token` |
-//! | `com.roo.api-lock` | present while every call of the API needs a token | `roo api lock` |
-//! | `com.roo.logout:<name>` | the dashboard sessions of a token that were logged out | the API |
-//! | `com.roo.revocation:<hash>` | the single sign-on sessions of a user that have ended | logouts, `roo session revoke` |
-//! | `com.roo.secret` | how far a change of the secret is; the new one sealed with the old one | `roo secret` |
-//! | `com.roo.secret.node:<id>` | how far this node has followed it | the node |
-//! | `com.roo.image:<image>` | the ports that it exposes, once a node has told | managers that lack it, nodes that have it |
-//! | `com.roo.swarm.report` | label problems and service outages | the holder of the lock `swarm` |
-//! | `com.roo.notify` | the problems that were reported, and undelivered notifications | the holder of the lock `notify` |
-//! | `com.roo.lock:<what>` | who holds it, bound to a lease | whoever holds it |
+
+mod table;
 
 use roo_discovery::{InstanceId, RecordId, ServiceName};
 use roo_kv::Key;
@@ -57,113 +8,10 @@ use roo_proxy::files::SiteName;
 use roo_proxy::policy::PolicyName;
 use roo_proxy::{Origin, RuleKey};
 
-/// Routes: `com.roo.host:<rule>`.
-pub(crate) const ROUTE_PREFIX: &str = "com.roo.host:";
-/// Who last changed a route through the API.
-pub(crate) const ROUTE_AUTHOR: &str = "com.roo.host-author";
+pub(crate) use self::table::*;
+
 /// One watch of this prefix sees a change of a route together with its author.
 pub(crate) const ROUTES_AND_AUTHOR_PREFIX: &str = "com.roo.host";
-/// Named policies: `com.roo.policy:<name>`.
-pub(crate) const POLICY_PREFIX: &str = "com.roo.policy:";
-/// The sets that own them: `com.roo.policy-set:<name>`.
-pub(crate) const POLICY_SET_PREFIX: &str = "com.roo.policy-set:";
-/// How applies are coordinated.
-const APPLY_PREFIX: &str = "com.roo.apply.";
-const APPLIED_FILE: &str = "com.roo.apply.file";
-/// Pauses: `com.roo.pause:<host or rule>`.
-pub(crate) const PAUSE_PREFIX: &str = "com.roo.pause:";
-/// Customer domains: `com.roo.domain:<name>`.
-pub(crate) const DOMAIN_PREFIX: &str = "com.roo.domain:";
-/// Bans: `com.roo.ban:<cause>:<name>`.
-pub(crate) const BAN_PREFIX: &str = "com.roo.ban:";
-/// Fetched address lists: `com.roo.address-list:<id>`.
-pub(crate) const ADDRESS_LIST_PREFIX: &str = "com.roo.address-list:";
-/// Versions of routes: `com.roo.history:<rule>`.
-pub(crate) const HISTORY_PREFIX: &str = "com.roo.history:";
-/// The revision up to which they are recorded.
-pub(crate) const HISTORY_CURSOR: &str = "com.roo.history-cursor";
-/// Sites: `com.roo.site:<name>:…`.
-pub(crate) const SITE_PREFIX: &str = "com.roo.site:";
-const SITE_CHANGE: &str = "com.roo.site-change";
-/// Instances: `com.roo.service:<service>:<instance>`. The values are for everybody to read.
-pub(crate) const INSTANCE_PREFIX: &str = "com.roo.service:";
-/// Hosts that announce themselves: `com.roo.registry.host:<name>`.
-pub(crate) const HOST_PREFIX: &str = "com.roo.registry.host:";
-/// What images expose: `com.roo.image:<image>`.
-pub(crate) const IMAGE_PREFIX: &str = "com.roo.image:";
-/// What the Swarm watcher reports to other nodes.
-const SWARM_PREFIX: &str = "com.roo.swarm.";
-/// The problems that were reported, and undelivered notifications.
-const NOTIFY: &str = "com.roo.notify";
-/// Locks: `com.roo.lock:<what>`.
-const LOCK_PREFIX: &str = "com.roo.lock:";
-/// Certificates: `com.roo.cache:<name>`.
-pub(crate) const CERTIFICATE_PREFIX: &str = "com.roo.cache:";
-/// Certificates that upstreams are shown: `com.roo.client-certificate:<name>`.
-pub(crate) const CLIENT_CERTIFICATE_PREFIX: &str = "com.roo.client-certificate:";
-/// What people ask for certificates: `com.roo.acme.wish:<name>`.
-pub(crate) const WISH_PREFIX: &str = "com.roo.acme.wish:";
-/// Accounts at acme-dns servers, which people's records point at: `com.roo.acme.dns-account:<name>:<server>`.
-const DNS_ACCOUNT_PREFIX: &str = "com.roo.acme.dns-account:";
-/// Names of a registered domain that visits have ordered: `com.roo.acme.visited:<domain>`.
-pub(crate) const VISITED_PREFIX: &str = "com.roo.acme.visited:";
-/// Answers to http-01 challenges: `com.roo.acme.answer:<token>`.
-pub(crate) const ANSWER_PREFIX: &str = "com.roo.acme.answer:";
-/// Answers to tls-alpn-01 challenges: `com.roo.acme.tls-answer:<name>`.
-pub(crate) const TLS_ANSWER_PREFIX: &str = "com.roo.acme.tls-answer:";
-const LEDGER_PREFIX: &str = "com.roo.acme.ledger:";
-const ORDER_PREFIX: &str = "com.roo.acme.order:";
-const SPENT_PREFIX: &str = "com.roo.acme.spent:";
-/// Failures of names: `com.roo.acme.attempts:<name>`.
-pub(crate) const ATTEMPTS_PREFIX: &str = "com.roo.acme.attempts:";
-const RENEWAL_PREFIX: &str = "com.roo.acme.renewal:";
-/// Marks of disuse: `com.roo.acme.unused:<name>`.
-pub(crate) const UNUSED_PREFIX: &str = "com.roo.acme.unused:";
-const PROBE_PREFIX: &str = "com.roo.acme.probe:";
-/// What the issuer keeps of a name besides its certificate: `<prefix><name>`.
-pub(crate) const KEPT_PREFIXES: &[&str] =
-    &[ORDER_PREFIX, SPENT_PREFIX, ATTEMPTS_PREFIX, RENEWAL_PREFIX, UNUSED_PREFIX, PROBE_PREFIX];
-/// The keys of session tickets.
-pub(crate) const TICKETS: &str = "com.roo.tickets";
-/// The key of sticky session cookies.
-pub(crate) const STICKY: &str = "com.roo.sticky";
-/// Tokens of the API: `com.roo.token:<name>`.
-pub(crate) const TOKEN_PREFIX: &str = "com.roo.token:";
-/// Present while the API is locked.
-pub(crate) const API_LOCK: &str = "com.roo.api-lock";
-/// Dashboard sessions that were logged out, by token: `com.roo.logout:<name>`.
-pub(crate) const LOGOUT_PREFIX: &str = "com.roo.logout:";
-/// Single sign-on sessions that have ended, by user: `com.roo.revocation:<hash>`.
-pub(crate) const REVOCATION_PREFIX: &str = "com.roo.revocation:";
-/// How far a change of the secret is. Also the name under which the new one is sealed.
-pub(crate) const SECRET: &str = "com.roo.secret";
-/// How far nodes have followed it: `com.roo.secret.node:<id>`.
-pub(crate) const SECRET_NODE_PREFIX: &str = "com.roo.secret.node:";
-/// What is sealed with the cluster's secret begins with one of these.
-pub(crate) const SEALED_PREFIXES: &[&str] = &[
-    CERTIFICATE_PREFIX,
-    CLIENT_CERTIFICATE_PREFIX,
-    TOKEN_PREFIX,
-    POLICY_PREFIX,
-    APPLIED_FILE,
-    HISTORY_PREFIX,
-    "com.roo.acme.account:",
-    LEDGER_PREFIX,
-    SPENT_PREFIX,
-    ORDER_PREFIX,
-    ATTEMPTS_PREFIX,
-    PROBE_PREFIX,
-    DNS_ACCOUNT_PREFIX,
-    WISH_PREFIX,
-    RENEWAL_PREFIX,
-    UNUSED_PREFIX,
-    "com.roo.ca",
-    TICKETS,
-    STICKY,
-];
-/// Of what belongs to Roo, what people write too: a restore checks each of these entries.
-pub(crate) const WRITTEN_BY_PEOPLE: &[&str] =
-    &[ROUTE_PREFIX, POLICY_PREFIX, SITE_PREFIX, DOMAIN_PREFIX, CERTIFICATE_PREFIX, CLIENT_CERTIFICATE_PREFIX, API_LOCK];
 /// Everything that belongs to Roo.
 pub(crate) const ROO_PREFIX: &str = "com.roo.";
 
@@ -196,35 +44,7 @@ pub(crate) fn reserves_under(prefix: &str) -> bool {
 
 /// Whether Roo writes the key by itself and makes it anew when it is gone.
 pub(crate) fn is_made_anew(key: &str) -> bool {
-    // Certificates may be people's own, whose key is nowhere else.
-    let begins = |prefixes: &[&str]| prefixes.iter().any(|prefix| key.starts_with(prefix));
-    ["com.roo.ca", TICKETS, STICKY].contains(&key)
-        || begins(&[
-            "com.roo.acme.",
-            ROUTE_AUTHOR,
-            APPLY_PREFIX,
-            POLICY_SET_PREFIX,
-            HISTORY_PREFIX,
-            HISTORY_CURSOR,
-            LOCK_PREFIX,
-            ADDRESS_LIST_PREFIX,
-            "com.roo.ban:automatic:",
-            "com.roo.ban:crowdsec:",
-            LOGOUT_PREFIX,
-            REVOCATION_PREFIX,
-            IMAGE_PREFIX,
-            NOTIFY,
-            SITE_CHANGE,
-            SWARM_PREFIX,
-            HOST_PREFIX,
-        ]) && !begins(&[DNS_ACCOUNT_PREFIX, WISH_PREFIX])
-}
-
-/// Whether the entry only describes what the nodes were doing at the time, so that a restore leaves it out.
-pub(crate) fn is_of_running_nodes(key: &str) -> bool {
-    [ROUTE_AUTHOR, APPLY_PREFIX, HISTORY_CURSOR, LOCK_PREFIX, SWARM_PREFIX, HOST_PREFIX, NOTIFY]
-        .iter()
-        .any(|prefix| key.starts_with(prefix))
+    matches!(row(key).writer, Writer::Roo | Writer::Issuer)
 }
 
 /// The key of the route for `origin`.
@@ -398,7 +218,7 @@ pub(crate) fn client_certificate(name: &str) -> Key {
 
 /// The key of the ACME account at `directory`.
 pub(crate) fn account(directory: &str) -> Key {
-    known(format!("com.roo.acme.account:{directory}"))
+    known(format!("{ACCOUNT_PREFIX}{directory}"))
 }
 
 /// The key of what is known of the CA with this directory.
@@ -463,7 +283,7 @@ pub(crate) fn dns_account(name: &str, server: &str) -> Key {
 
 /// The key of the internal certificate authority.
 pub(crate) fn internal_ca() -> Key {
-    known("com.roo.ca".to_owned())
+    known(INTERNAL_CA.to_owned())
 }
 
 /// The key of the keys of session tickets.

@@ -1,0 +1,193 @@
+//! One row for each key or key prefix of Roo. A key has the row with the longest matching prefix.
+
+/// How a value is stored.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Value {
+    Plain,
+    /// Encrypted with the cluster secret.
+    Sealed,
+    /// A document in which only the secrets are encrypted.
+    SealedSecrets,
+}
+
+/// Whose data it is.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Writer {
+    /// A write is refused once the store has reached `--store-bytes`.
+    User,
+    /// Credentials and security settings. Roo cannot recreate them, and a full store still takes them.
+    Admin,
+    /// Roo writes it by itself, and recreates it when it is gone.
+    Roo,
+    /// As `Roo`: the issuer's state of one certificate name.
+    Issuer,
+}
+
+/// What a restore does with it.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Restore {
+    Copied,
+    /// Copied, after a check of each entry that the new cluster already has.
+    Checked,
+    /// It describes only what the nodes were doing at the time.
+    Skipped,
+}
+
+pub(crate) struct Row {
+    prefix: &'static str,
+    pub(crate) value: Value,
+    pub(crate) writer: Writer,
+    pub(crate) restore: Restore,
+    pub(crate) level: u8,
+}
+
+macro_rules! table {
+    ($($(#[$doc:meta])+ $name:ident = $prefix:literal, $value:ident, $writer:ident, $restore:ident, $level:literal;)*) => {
+        $($(#[$doc])+ pub(crate) const $name: &str = $prefix;)*
+
+        /// The feature level that the cluster needs before a key is written.
+        pub(crate) mod level {
+            $(pub(crate) const $name: u8 = $level;)*
+        }
+
+        const ROWS: &[Row] = &[$(Row {
+            prefix: $name,
+            value: Value::$value,
+            writer: Writer::$writer,
+            restore: Restore::$restore,
+            level: level::$name,
+        }),*];
+    };
+}
+
+table! {
+    /// `<host>[:<port>]:<scheme>[<path>][;<name>]`: a destination URL or a route document. The Docker watchers write it too.
+    ROUTE_PREFIX = "com.roo.host:", SealedSecrets, User, Checked, 1;
+    /// Who last changed a route through the API.
+    ROUTE_AUTHOR = "com.roo.host-author", Plain, Roo, Skipped, 2;
+    /// `<name>`: a named policy.
+    POLICY_PREFIX = "com.roo.policy:", Sealed, User, Checked, 2;
+    /// `<name>`: the set of `roo apply` that owns a named policy.
+    POLICY_SET_PREFIX = "com.roo.policy-set:", Plain, Roo, Copied, 2;
+    /// Empty keys whose revisions coordinate applies.
+    APPLY_PREFIX = "com.roo.apply.", Plain, Roo, Skipped, 1;
+    /// Which file of `--apply` is the current one.
+    APPLIED_FILE = "com.roo.apply.file", Sealed, Roo, Skipped, 1;
+    /// `<host or rule>`: a pause.
+    PAUSE_PREFIX = "com.roo.pause:", Plain, User, Copied, 2;
+    /// `<name>`: a customer domain, from `roo domain` or from the node that asked for approval.
+    DOMAIN_PREFIX = "com.roo.domain:", Plain, User, Checked, 3;
+    /// `manual:<network>`: a ban from `roo ban`.
+    BAN_PREFIX = "com.roo.ban:", Plain, User, Copied, 3;
+    /// `<network>`: a ban from the node that saw the offence.
+    AUTOMATIC_BAN_PREFIX = "com.roo.ban:automatic:", Plain, Roo, Copied, 3;
+    /// `<number>`: a chunk of CrowdSec's decisions, from the holder of the lock `crowdsec`.
+    CROWDSEC_PREFIX = "com.roo.ban:crowdsec:", Plain, Roo, Copied, 3;
+    /// `<hash of the URL>`: the networks that it listed last, from the holder of its lock.
+    ADDRESS_LIST_PREFIX = "com.roo.address-list:", Plain, Roo, Copied, 3;
+    /// `<rule>`: the latest versions of a route, from the leader.
+    HISTORY_PREFIX = "com.roo.history:", Sealed, Roo, Copied, 2;
+    /// The revision up to which the history is recorded.
+    HISTORY_CURSOR = "com.roo.history-cursor", Plain, Roo, Skipped, 2;
+    /// `<name>:versions`: the current and the previous version. `<name>:chunk:<hash>`: a part of a file or a manifest.
+    SITE_PREFIX = "com.roo.site:", Plain, User, Checked, 3;
+    /// Empty; its revision orders the changes of sites.
+    SITE_CHANGE = "com.roo.site-change", Plain, Roo, Copied, 3;
+    /// `<service>:<instance>`: an instance, from the registrar. Callers can read the value.
+    INSTANCE_PREFIX = "com.roo.service:", Plain, User, Copied, 1;
+    /// `<name>`: a host and its labels, bound to a lease.
+    HOST_PREFIX = "com.roo.registry.host:", Plain, Roo, Skipped, 1;
+    /// `<image>`: the ports that it exposes, from a node that has the image.
+    IMAGE_PREFIX = "com.roo.image:", Plain, Roo, Copied, 1;
+    /// `report`: label problems and service outages, from the holder of the lock `swarm`.
+    SWARM_PREFIX = "com.roo.swarm.", Plain, Roo, Skipped, 1;
+    /// Reported problems and undelivered notifications, from the holder of the lock `notify`.
+    NOTIFY = "com.roo.notify", Plain, Roo, Skipped, 3;
+    /// `<what>`: the holder of a lock, bound to a lease.
+    LOCK_PREFIX = "com.roo.lock:", Plain, Roo, Skipped, 1;
+    /// `<name>`: a certificate and its key, issued or imported.
+    CERTIFICATE_PREFIX = "com.roo.cache:", Sealed, Admin, Checked, 1;
+    /// `<name>`: a client certificate for upstreams, and its key.
+    CLIENT_CERTIFICATE_PREFIX = "com.roo.client-certificate:", Sealed, Admin, Checked, 1;
+    /// `<directory>`: the ACME account.
+    ACCOUNT_PREFIX = "com.roo.acme.account:", Sealed, Roo, Copied, 1;
+    /// `<directory>`: what is known of the CA.
+    LEDGER_PREFIX = "com.roo.acme.ledger:", Sealed, Roo, Copied, 1;
+    /// `<name>`: the order in flight.
+    ORDER_PREFIX = "com.roo.acme.order:", Sealed, Issuer, Copied, 1;
+    /// `<name>`: its usage of the CAs' rate limits.
+    SPENT_PREFIX = "com.roo.acme.spent:", Sealed, Issuer, Copied, 1;
+    /// `<name>`: failures and the next retry.
+    ATTEMPTS_PREFIX = "com.roo.acme.attempts:", Sealed, Issuer, Copied, 1;
+    /// `<name>`: the CA's renewal window.
+    RENEWAL_PREFIX = "com.roo.acme.renewal:", Sealed, Issuer, Copied, 1;
+    /// `<name>`: since when it is unused.
+    UNUSED_PREFIX = "com.roo.acme.unused:", Sealed, Issuer, Copied, 1;
+    /// `<name>`: the problems that its probe found.
+    PROBE_PREFIX = "com.roo.acme.probe:", Sealed, Issuer, Copied, 1;
+    /// `<name>`: a request of `roo cert renew` or `roo cert revoke`.
+    WISH_PREFIX = "com.roo.acme.wish:", Sealed, Admin, Copied, 1;
+    /// `<name>:<server>`: an acme-dns account, which the user's CNAME record points at.
+    DNS_ACCOUNT_PREFIX = "com.roo.acme.dns-account:", Sealed, Admin, Copied, 1;
+    /// `<domain>`: the visited names below wildcards.
+    VISITED_PREFIX = "com.roo.acme.visited:", Plain, Roo, Copied, 1;
+    /// `<token>`: an http-01 key authorization.
+    ANSWER_PREFIX = "com.roo.acme.answer:", Plain, Roo, Copied, 1;
+    /// `<name>`: a tls-alpn-01 key authorization.
+    TLS_ANSWER_PREFIX = "com.roo.acme.tls-answer:", Plain, Roo, Copied, 1;
+    /// The internal CA.
+    INTERNAL_CA = "com.roo.ca", Sealed, Roo, Copied, 1;
+    /// The keys of session tickets.
+    TICKETS = "com.roo.tickets", Sealed, Roo, Copied, 1;
+    /// The key of sticky session cookies.
+    STICKY = "com.roo.sticky", Sealed, Roo, Copied, 2;
+    /// `<name>`: the rights of an API token.
+    TOKEN_PREFIX = "com.roo.token:", Sealed, Admin, Copied, 1;
+    /// Present while every API call needs a token.
+    API_LOCK = "com.roo.api-lock", Plain, Admin, Checked, 3;
+    /// `<name>`: the dashboard sessions of a token that were logged out.
+    LOGOUT_PREFIX = "com.roo.logout:", Plain, Roo, Copied, 1;
+    /// `<hash>`: the single sign-on sessions of a user that have ended.
+    REVOCATION_PREFIX = "com.roo.revocation:", Plain, Roo, Copied, 3;
+    /// The progress of a secret rotation. It contains the new secret, sealed with the old one under this name.
+    SECRET = "com.roo.secret", Plain, Admin, Copied, 1;
+    /// `<id>`: the progress of one node.
+    SECRET_NODE_PREFIX = "com.roo.secret.node:", Plain, Admin, Copied, 1;
+}
+
+/// The row of all other keys.
+const OTHER: Row = Row { prefix: "", value: Value::Plain, writer: Writer::User, restore: Restore::Copied, level: 1 };
+
+pub(crate) fn row(key: &str) -> &'static Row {
+    if !key.starts_with(super::ROO_PREFIX) {
+        return &OTHER;
+    }
+    ROWS.iter().filter(|row| key.starts_with(row.prefix)).max_by_key(|row| row.prefix.len()).unwrap_or(&OTHER)
+}
+
+/// The prefixes of the rows that `matches` accepts.
+pub(crate) fn prefixes(matches: fn(&Row) -> bool) -> Vec<&'static str> {
+    ROWS.iter().filter(|row| matches(row)).map(|row| row.prefix).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_row_is_reachable_and_has_a_known_level() {
+        for own in ROWS {
+            assert_eq!(ROWS.iter().filter(|row| row.prefix == own.prefix).count(), 1, "{}", own.prefix);
+            assert_eq!(row(&format!("{}x", own.prefix)).prefix, own.prefix);
+            assert!((1..=roo_kv::FEATURE_LEVEL).contains(&own.level), "{}", own.prefix);
+        }
+    }
+
+    /// A restore and a secret rotation go by prefix, so they would try to decrypt such a value.
+    #[test]
+    fn no_plain_row_is_below_a_sealed_one() {
+        for sealed in prefixes(|row| row.value == Value::Sealed) {
+            assert!(ROWS.iter().all(|row| !row.prefix.starts_with(sealed) || row.value == Value::Sealed), "{sealed}");
+        }
+    }
+}
