@@ -1,7 +1,7 @@
 //! No module of a crate imports a higher layer. Test code is exempt.
 //!
 //! The documentation of each crate's root file lists its top-level modules in a paragraph that starts with
-//! "Layers, lowest first:".
+//! "Layers, lowest first:". The features of `roo` are layers too, in the order of `features::ALL`.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -16,12 +16,50 @@ const ROOTS: [&str; 6] = [
     "roo-proxy/src/lib.rs",
 ];
 const LAYERS_MAX: usize = 18;
+/// The files outside `features/` that may name any feature. With `features/mod.rs`, the table of store keys and the
+/// tags of the OpenAPI document, a feature has lines in five shared files.
+const WIRING: [&str; 2] = ["app/node/start.rs", "app/cli/mod.rs"];
+/// The features that the rest of `app/` is built on: the agent, `roo dev` and the proxy's events.
+const USED_BY_APP: [&str; 4] = ["routes", "certs", "discovery", "cluster"];
 
 #[test]
 fn no_module_imports_a_higher_layer() {
     let repository = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
     let errors: Vec<String> = ROOTS.iter().flat_map(|root| violations(&repository.join(root))).collect();
     assert!(errors.is_empty(), "\n{}", errors.join("\n"));
+}
+
+#[test]
+fn a_feature_is_imported_only_by_later_features_and_by_the_wiring() {
+    let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("../roo/src");
+    let list = product_code(&read(&source.join("features/mod.rs")));
+    let order: Vec<&str> = list.lines().filter_map(|line| line.trim().strip_suffix("::FEATURE,")).collect();
+    let mut errors = Vec::new();
+    for file in files(&source).iter().filter(|file| !is_test(file)) {
+        let path = file.strip_prefix(&source).ok().and_then(Path::to_str).expect("found below it");
+        let module: Vec<&str> = path.split('/').filter(|part| *part != "mod.rs").collect();
+        let allowed = match module[..] {
+            ["features", own, ..] => {
+                let position = order.iter().position(|name| *name == own);
+                &order[..=position.unwrap_or_else(|| panic!("`{own}` is not in features::ALL"))]
+            }
+            _ if WIRING.contains(&path) => &order[..],
+            ["app" | "main.rs", ..] => &USED_BY_APP[..],
+            _ => &[],
+        };
+        for name in feature_names(&read(file), &module) {
+            if order.contains(&name.as_str()) && !allowed.contains(&name.as_str()) {
+                errors.push(format!("{path}: imports the feature `{name}`"));
+            }
+        }
+    }
+    assert!(errors.is_empty(), "\n{}", errors.join("\n"));
+}
+
+#[test]
+fn every_form_of_import_of_a_feature_is_found() {
+    let code = "use crate::features::{a::X, b};\nuse crate::{features::c, y};\nuse super::super::d;\nuse super::own;";
+    assert_eq!(feature_names(code, &["features", "e", "api.rs"]), ["a", "b", "c", "d"]);
 }
 
 #[test]
@@ -81,6 +119,15 @@ fn reexports(root: &str) -> BTreeMap<String, String> {
 fn root_names(source: &str, depth: usize) -> Vec<String> {
     let code = product_code(source).replace(&"super::".repeat(depth), "crate::");
     code.split("crate::").skip(1).flat_map(first_segments).collect()
+}
+
+/// The first segments of all paths below `features`, in the source of `module`.
+fn feature_names(source: &str, module: &[&str]) -> Vec<String> {
+    let mut code = product_code(source);
+    if let ["features", _, ..] = module {
+        code = code.replace(&"super::".repeat(module.len() - 1), "features::");
+    }
+    code.split("features::").skip(1).flat_map(first_segments).collect()
 }
 
 fn first_segments(path: &str) -> Vec<String> {

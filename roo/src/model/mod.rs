@@ -1,5 +1,5 @@
-//! The JSON bodies of the API. Handlers build them, the CLI reads them, and the OpenAPI document derives its schemas
-//! from them, with their doc comments as descriptions.
+//! The JSON bodies that features share; the others are in each feature's `model`. Handlers build them, the CLI reads
+//! them, and the OpenAPI document derives its schemas from them, with their doc comments as descriptions.
 //!
 //! - An `Option` is `null`. With `skip_serializing_if`, or in a flattened `Option`, it is absent instead; a field that
 //!   can be both has `extend("x-nullable" = true)`.
@@ -16,7 +16,7 @@ use std::fmt;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// Stand-ins, for `#[schemars(with)]`, of the schemas in `api/openapi/` that describe users' documents and the
+/// Stand-ins, for `#[schemars(with)]`, of the schemas in the YAML files that describe users' documents and the
 /// libraries' types.
 pub(crate) mod external {
     use std::borrow::Cow;
