@@ -237,6 +237,7 @@ async fn callers_cannot_fill_the_memory() -> Result<()> {
     let context = Context::new();
     let node = Start::new(&context, "node").args(["--store-bytes", &STORE_BYTES.to_string()]).spawn().await?;
     node.ready().await?;
+    node.api.put("com.roo.host:a.test:http", "http://127.0.0.1:1").await?;
     let value = "x".repeat(1 << 20);
     let mut written = 0;
     let refused = loop {
@@ -251,6 +252,10 @@ async fn callers_cannot_fill_the_memory() -> Result<()> {
     let txn = r#"{"success":[{"op":"put","key":"small","text":"x"}]}"#;
     ensure!(node.api.call(Method::POST, "/roo/v1/txn", txn).await?.status == 507);
     ensure!(node.api.call(Method::POST, "/roo/v1/leases", r#"{"ttl": "1h"}"#).await?.status == 507);
+    ensure!(node.api.call(Method::PUT, "/roo/v1/pauses/a.test", "").await?.status == 507);
+    ensure!(node.api.call(Method::PUT, "/roo/v1/policies/p", r#"{"compress": true}"#).await?.status == 507);
+    ensure!(node.api.call(Method::POST, "/roo/v1/bans", r#"{"network": "192.0.2.7"}"#).await?.status == 507);
+    ensure!(node.api.call(Method::PUT, "/roo/v1/revocations/ann", "").await?.status == 200);
     let txn = r#"{"success":[{"op":"delete-prefix","prefix":"large/"}]}"#;
     ensure!(node.api.call(Method::POST, "/roo/v1/txn", txn).await?.status == 200);
     ensure!(node.api.call(Method::PUT, "/roo/v1/kv/small", "x").await?.status == 200);
