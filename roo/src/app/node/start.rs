@@ -78,12 +78,12 @@ impl Node {
         let (certs, issuer) = certs::start(&mut context, wanted);
         let routes = routes::publish(&context, certs.on_demand.visited.clone(), wanted_sender, dashboard_address)?;
         let http_port = listeners.iter().find(|(name, _)| *name == "http").map(|(_, address)| address.port());
-        let domains = crate::features::domains::CustomerDomains::start(&mut context, &routes, http_port);
+        let domains = domains::CustomerDomains::start(&mut context, &routes, http_port);
         let sites = SiteStore::start(&context);
         let discovery = discovery::start(&mut context, &routes, bound.dns)?;
         let rotation = Rotation::follow(&context.store, context.vault.clone(), context.shutdown.clone());
         rate_usage::start(&mut context);
-        let bans = crate::features::bans::start(&mut context);
+        let bans = bans::start(&mut context);
         essential::spawn(proxy::handle_events(events, certs.on_demand.clone()));
         context.tasks.spawn(proxy::reopen_when_asked(reopen, context.control.clone(), context.shutdown.clone()));
 
