@@ -21,7 +21,6 @@ use crate::worker::client::Client;
 use crate::worker::login::Login;
 
 /// One request on a route with policies. Lives until the response, or the tunnel, has ended.
-#[cfg_attr(not(test), allow(dead_code, reason = "for policies; only the test policy uses it"))]
 pub(super) struct RequestContext<'a> {
     /// The connection, and through it the worker.
     pub(super) client: &'a Client,
@@ -56,7 +55,6 @@ impl RequestContext<'_> {
     }
 }
 
-#[cfg_attr(not(test), allow(dead_code, reason = "for policies; only the test policy uses it"))]
 impl RequestContext<'_> {
     /// The address of the client, behind any trusted proxies.
     pub(super) fn client_ip(&self) -> IpAddr {

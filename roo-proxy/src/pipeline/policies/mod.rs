@@ -102,7 +102,6 @@ pub(super) trait Policy: Send + Sync {
 }
 
 /// The result of a policy's request phase.
-#[cfg_attr(not(test), allow(dead_code, reason = "for policies; only the test policy uses it"))]
 pub(super) enum Decision<'a> {
     Continue,
     Reply(LocalReply),
