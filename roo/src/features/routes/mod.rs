@@ -207,14 +207,8 @@ async fn follow(
 impl RouteBook {
     /// One that follows no store.
     fn detached() -> Self {
-        let (file_error, domain_problems, applying) = Default::default();
-        Self {
-            pages: watch::channel(None).1,
-            state: watch::channel(State::default()).1,
-            file_error,
-            domain_problems,
-            applying,
-        }
+        let applying = Default::default();
+        Self { pages: watch::channel(None).1, state: watch::channel(State::default()).1, applying }
     }
 }
 
