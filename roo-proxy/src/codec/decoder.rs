@@ -9,7 +9,7 @@ use crate::codec::limits::EXTENSIONS_BYTES_MAX;
 use crate::codec::limits::TRAILERS_BYTES_MAX;
 
 /// Finds the content in what a connection brings. Holds no bytes itself.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Decoder {
     state: State,
     /// Bytes of content so far.
@@ -30,7 +30,7 @@ enum Syntax {
     Irregular,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 enum State {
     /// So many bytes of content, then the end.
     Length(u64),

@@ -8,7 +8,7 @@ use super::scan::empty_line;
 pub(crate) use crate::codec::limits::FIELDS_MAX;
 
 /// Looks for the empty line that ends a head, going on where it stopped when more has come.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct HeadEnd {
     /// Everything before this was looked at.
     seen: usize,

@@ -21,6 +21,7 @@ mod request;
 mod response;
 mod scan;
 mod trailers;
+pub(crate) mod websocket;
 
 pub(crate) use capitals::write_capitalized;
 pub(crate) use decoder::{Decoder, Step};

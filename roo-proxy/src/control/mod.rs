@@ -1,6 +1,7 @@
 //! The handle by which snapshots come in.
 
 mod admission;
+mod buffers;
 mod domains;
 pub(crate) mod explain;
 pub(crate) mod explain_request;

@@ -129,6 +129,7 @@ impl Proxy {
         self.sockets.clear();
         self.http3_sockets.clear();
         self.shared.ports.store(Arc::default());
+        self.shared.drain_timeout.get_or_init(|| deadline);
         self.stop.drain.cancel();
         let mut ended = join_all(std::mem::take(&mut self.workers));
         if tokio::time::timeout(deadline, &mut ended).await.is_err() {

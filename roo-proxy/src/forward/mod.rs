@@ -1,5 +1,6 @@
 //! Passing a request on to an upstream and its response back.
 
+pub(crate) mod buffer;
 pub(crate) mod connect;
 pub(crate) mod domains;
 pub(crate) mod edits;

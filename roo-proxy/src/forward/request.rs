@@ -32,6 +32,8 @@ pub(crate) struct Outgoing<'a> {
     pub(crate) began: Instant,
     /// Set on routes with policies.
     pub(crate) edits: Option<&'a RequestEdits>,
+    /// Set if the body was read first: how it is framed now. Roo has then answered any `Expect`.
+    pub(crate) buffered: Option<Framing>,
 }
 
 /// What the fields that passed by say together.
@@ -69,6 +71,7 @@ impl<'a> Outgoing<'a> {
             trace,
             began,
             edits: None,
+            buffered: None,
         }
     }
 
@@ -77,10 +80,12 @@ impl<'a> Outgoing<'a> {
         self.write_line(out, upstream);
         self.write_target(out);
         let passed = self.write_fields(out, self.request.version >= Version::HTTP_2 && !upstream.is_http2);
-        match self.request.framing {
+        match self.buffered.unwrap_or(self.request.framing) {
             // No digits but those that were understood.
             Framing::Length(length) => write_number(out, "Content-Length", length),
             Framing::Chunked => write_field(out, "Transfer-Encoding", b"chunked"),
+            // Strict servers answer 411 without it (RFC 9110 §8.6).
+            Framing::None if self.needs_length() && !upstream.is_http2 => write_number(out, "Content-Length", 0),
             Framing::None | Framing::UntilClose => {}
         }
         self.write_identity(out, upstream);
@@ -91,11 +96,19 @@ impl<'a> Outgoing<'a> {
         out.put_slice(b"\r\n");
     }
 
+    /// Whether a request without a body gets `Content-Length: 0`. One from HTTP/1 that had no framing stays as it is.
+    #[inline(always)]
+    fn needs_length(&self) -> bool {
+        (self.request.version >= Version::HTTP_2 || self.buffered.is_some())
+            && !matches!(self.request.method, "GET" | "HEAD" | "OPTIONS" | "DELETE" | "TRACE")
+    }
+
     /// Whether the client waits for leave to send its body, and the upstream is told so (RFC 9110 §10.1.1).
     pub(crate) fn expects(&self) -> bool {
         let mut fields = self.request.fields.of_kind(Kind::Expect);
         !self.request.is_http10()
             && !self.request.framing.is_empty()
+            && self.buffered.is_none()
             && fields.any(|value| value.eq_ignore_ascii_case(b"100-continue"))
     }
 
@@ -179,7 +192,7 @@ impl<'a> Outgoing<'a> {
             write_field(&mut lines, "Host", &target.field);
             lines.extend_from_slice(peer.lines.as_bytes());
             write_field(&mut lines, "X-Forwarded-Host", &target.field);
-            write_number(&mut lines, "X-Forwarded-Port", target.port_of(peer.scheme).into());
+            write_number(&mut lines, "X-Forwarded-Port", target.port_of(peer.reported_scheme).into());
             lines.as_ref().into()
         }));
     }
@@ -190,7 +203,7 @@ impl<'a> Outgoing<'a> {
         let given = |claim| fields.of_kind(Kind::Claim(claim)).next().is_some();
         self.write_forwarded_for(out);
         if !given(Claim::XForwardedProto) {
-            write_field(out, "X-Forwarded-Proto", peer.scheme.as_str().as_bytes());
+            write_field(out, "X-Forwarded-Proto", peer.reported_scheme.as_str().as_bytes());
         }
         if !given(Claim::XRealIp) {
             match self.behind {
@@ -231,7 +244,7 @@ impl<'a> Outgoing<'a> {
 
     /// What is for the next hop alone.
     fn write_hop(&self, out: &mut BytesMut, passed: &Passed) {
-        if passed.expects && !self.request.is_http10() && !self.request.framing.is_empty() {
+        if passed.expects && self.expects() {
             write_field(out, "Expect", b"100-continue");
         }
         match self.upgrade {
@@ -318,6 +331,7 @@ mod tests {
             id: &id,
             behind: None,
             edits: None,
+            buffered: None,
             peer: &Peer::new(
                 1,
                 Ends::new(([192, 0, 2, 7], 1).into(), ([192, 0, 2, 1], 443).into()),

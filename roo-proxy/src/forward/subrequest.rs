@@ -149,6 +149,7 @@ impl SubrequestClient {
         };
         let target = Target::of(&request, &RecentHost::default())?;
         let outgoing = Outgoing {
+            buffered: None,
             request: &request,
             target: &target,
             id,
@@ -226,7 +227,7 @@ struct Caller<'a> {
 impl<'a> Caller<'a> {
     fn new(worker: &'a Rc<Worker>) -> Caller<'a> {
         let address = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
-        let ends = Ends { source: address, destination: address };
+        let ends = Ends::new(address, address);
         Caller { worker, peer: Peer::new(worker.next_client(), ends, false, Scheme::Http) }
     }
 }

@@ -3,14 +3,20 @@
 use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use bytes::BytesMut;
 use tokio::io::AsyncWrite;
+use tokio::time::{Sleep, sleep};
 
+use super::buffer::BUFFER_FULL;
 use crate::codec::Response;
 use crate::message::failure::Failure;
+use crate::net::budget::{ReceiveBuffer, Stall};
 use crate::net::buffer::{BUFFER_BYTES, Buffers, consume};
+use crate::net::stream::{BLOCKED_BYTES, HasSocket};
 use crate::upstream::connection::{Connection, UpstreamStream};
+use crate::upstream::keepalive::UNSENT_BYTES_MAX;
 
 /// The client's side of an exchange, whichever protocol it speaks.
 pub(crate) trait Downstream {
@@ -26,6 +32,18 @@ pub(crate) trait Downstream {
 
     /// Passes on a head that is followed by another one, if the client can take it.
     fn interim(&mut self, response: &Response<'_>);
+
+    /// Sends Roo's own `100 Continue`.
+    fn send_continue(&mut self) {
+        if let Ok(response) = Response::parse(b"HTTP/1.1 100 Continue\r\n\r\n") {
+            self.interim(&response);
+        }
+    }
+
+    /// The memory that the request body takes while it is not read.
+    fn unread_bytes(&mut self, _: &mut ReceiveBuffer) -> usize {
+        0
+    }
 }
 
 /// Whether a body goes on.
@@ -78,7 +96,20 @@ pub(crate) struct Upload {
     /// Whether the upstream could take more than the client has sent.
     pub(crate) starved: bool,
     done: bool,
+    waiting: Option<Box<Waiting>>,
 }
+
+/// The state of an upload that has had to wait.
+#[derive(Default)]
+struct Waiting {
+    stall: Stall,
+    source: ReceiveBuffer,
+    continue_timer: Option<Pin<Box<Sleep>>>,
+    has_sent_continue: bool,
+}
+
+/// How long an upstream may take to answer `Expect: 100-continue`. Some never do.
+const CONTINUE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Why a request could not be sent whole.
 #[derive(Debug)]
@@ -107,6 +138,7 @@ impl Upload {
             lacks_leave: false,
             starved: false,
             done: false,
+            waiting: None,
         }
     }
 
@@ -146,6 +178,7 @@ impl Upload {
     /// Sends no more: the upstream has closed its ear. What it says may still be heard.
     pub(crate) fn refuse(&mut self) {
         self.refused = true;
+        self.clear_stall();
     }
 
     /// The buffer, for its owner.
@@ -173,7 +206,10 @@ impl Upload {
             let waits = self.more && self.fill(context, client)?;
             if !self.out.is_empty() {
                 self.starved = false;
-                match ready!(Pin::new(&mut *upstream).poll_write(context, &self.out)) {
+                let Poll::Ready(written) = Pin::new(&mut *upstream).poll_write(context, &self.out) else {
+                    return self.poll_evicted(context, client, upstream);
+                };
+                match written {
                     Ok(0) | Err(_) => {
                         // Below TLS, some of what it failed to write may have gone.
                         self.written |= matches!(upstream, UpstreamStream::Tls(_));
@@ -187,11 +223,59 @@ impl Upload {
             ready!(Pin::new(&mut *upstream).poll_flush(context)).map_err(|_: io::Error| UploadFault::Upstream)?;
             self.starved = waits;
             if waits {
-                return Poll::Pending;
+                return self.poll_evicted(context, client, upstream);
             }
+            self.clear_stall();
             self.done = !self.more;
         }
         Poll::Ready(Ok(()))
+    }
+
+    /// Charges the buffers of an upload that waits to the memory budget.
+    #[cold]
+    fn poll_evicted<D: Downstream>(
+        &mut self,
+        context: &Context<'_>,
+        client: &mut D,
+        upstream: &UpstreamStream,
+    ) -> Poll<Result<(), UploadFault>> {
+        if self.body_bytes < BUFFER_BYTES {
+            return Poll::Pending;
+        }
+        let waiting = self.waiting.get_or_insert_default();
+        let mut bytes = self.kept.as_ref().map_or(0, BytesMut::capacity);
+        if self.starved {
+            self.out = BytesMut::new();
+        } else {
+            bytes += client.unread_bytes(&mut waiting.source) + UNSENT_BYTES_MAX as usize + BLOCKED_BYTES;
+        }
+        if bytes == 0 {
+            waiting.stall.clear();
+            return Poll::Pending;
+        }
+        ready!(waiting.stall.poll_evicted(context, self.body_bytes as u64, bytes));
+        upstream.reset_on_close();
+        Poll::Ready(Err(UploadFault::Client(Failure::Policy(&BUFFER_FULL))))
+    }
+
+    /// Sends `100 Continue` once the upstream has taken too long to.
+    #[cold]
+    pub(crate) fn poll_continue<D: Downstream>(&mut self, context: &mut Context<'_>, client: &mut D) -> Poll<()> {
+        let waiting = self.waiting.get_or_insert_default();
+        ready!(waiting.continue_timer.get_or_insert_with(|| Box::pin(sleep(CONTINUE_TIMEOUT))).as_mut().poll(context));
+        waiting.has_sent_continue = true;
+        client.send_continue();
+        Poll::Ready(())
+    }
+
+    pub(crate) fn has_sent_continue(&self) -> bool {
+        self.waiting.as_ref().is_some_and(|waiting| waiting.has_sent_continue)
+    }
+
+    fn clear_stall(&mut self) {
+        if let Some(waiting) = &mut self.waiting {
+            waiting.stall.clear();
+        }
     }
 
     /// Whether the request goes on behind a complete response with this status: who answers early may want all of it
@@ -250,7 +334,6 @@ impl Upload {
 mod tests {
     #![allow(clippy::unwrap_used)]
     use std::future::poll_fn;
-    use std::time::Duration;
 
     use tokio::io::AsyncReadExt;
     use tokio::net::{TcpListener, TcpStream};

@@ -13,5 +13,6 @@ pub(crate) mod path;
 pub(crate) mod peer;
 pub(crate) mod request_id;
 pub(crate) mod static_replies;
+pub(crate) mod streaming;
 pub(crate) mod trace;
 pub(crate) mod websocket;

@@ -20,6 +20,8 @@ pub(crate) struct Peer {
     pub(crate) id: u64,
     pub(crate) ends: Ends,
     pub(crate) scheme: Scheme,
+    /// As `scheme`, but HTTPS if the PROXY header reports TLS.
+    pub(crate) reported_scheme: Scheme,
     /// The field lines that are the same for all requests of somebody who is not trusted.
     pub(crate) lines: Box<str>,
     /// The field line that tells of the certificate it has shown, and which was verified (RFC 9440 §2.2).
@@ -31,7 +33,9 @@ pub(crate) struct Peer {
 impl Peer {
     pub(crate) fn new(id: u64, ends: Ends, trusted: bool, scheme: Scheme) -> Peer {
         let address = ends.source.ip();
-        let lines = format!("X-Forwarded-For: {address}\r\nX-Real-IP: {address}\r\nX-Forwarded-Proto: {scheme}\r\n");
+        let reported_scheme = if ends.has_tls { Scheme::Https } else { scheme };
+        let lines =
+            format!("X-Forwarded-For: {address}\r\nX-Real-IP: {address}\r\nX-Forwarded-Proto: {reported_scheme}\r\n");
         let (certificate, is_pinned) = (None, Cell::new(false));
         Peer {
             address: address.to_string().into(),
@@ -39,6 +43,7 @@ impl Peer {
             id,
             ends,
             scheme,
+            reported_scheme,
             lines: lines.into(),
             certificate,
             is_pinned,
@@ -58,7 +63,7 @@ impl Peer {
         if self.trusted && told.next().is_some_and(|scheme| scheme.eq_ignore_ascii_case(b"https")) {
             Scheme::Https
         } else {
-            self.scheme
+            self.reported_scheme
         }
     }
 

@@ -142,6 +142,11 @@ impl Activity {
         (self.received.get(), self.sent.get())
     }
 
+    /// The `TCP_NOTSENT_LOWAT` for a client that reads, under the current load.
+    pub(crate) fn unsent_max(&self) -> u32 {
+        self.worker.unsent_max.get()
+    }
+
     /// Exchanges under way.
     pub(crate) fn exchanges(&self) -> u32 {
         self.exchanges.get()
@@ -327,6 +332,7 @@ struct Shared {
     /// Milliseconds since the sweep began, as of the last tick.
     now: Cell<u64>,
     draining: Cell<bool>,
+    unsent_max: Cell<u32>,
 }
 
 /// All activities of one worker.
@@ -378,6 +384,11 @@ impl Sweep {
             }
         });
         due
+    }
+
+    /// Sets [`Activity::unsent_max`].
+    pub(crate) fn allow_unsent(&self, bytes: u32) {
+        self.worker.unsent_max.set(bytes);
     }
 
     /// From now on every connection knows that no new requests are to be taken.

@@ -35,6 +35,11 @@ impl Inflow {
         self.gathered.is_empty() && self.fault.is_none() && self.stream.is_end_stream()
     }
 
+    /// Bytes that have arrived and were not taken yet.
+    pub(crate) fn arrived(&mut self) -> usize {
+        self.stream.flow_control().used_capacity()
+    }
+
     /// Takes in what has come, and has the task woken for more. To be called whenever something else is waited for.
     pub(crate) fn gather(&mut self, context: &mut Context<'_>) {
         while let Poll::Ready(Some(data)) = self.poll_frame(context) {

@@ -1,12 +1,16 @@
 //! Sockets, buffers, deadlines and HTTP/2 flow control, for both the client and the upstream side.
 
+pub(crate) mod budget;
 pub(crate) mod buffer;
+pub(crate) mod copy;
 pub(crate) mod deadline;
 pub(crate) mod descriptors;
 pub(crate) mod h2_recv;
 pub(crate) mod h2_send;
 pub(crate) mod idle_timeouts;
+pub(crate) mod keepalive;
 pub(crate) mod listener;
+pub(crate) mod spool;
 pub(crate) mod stream;
 mod udp_listener;
 pub(crate) mod visit;

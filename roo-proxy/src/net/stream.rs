@@ -14,7 +14,50 @@ use socket2::SockRef;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
+use super::budget::Stall;
 use super::deadline::Activity;
+
+/// The largest `TCP_NOTSENT_LOWAT` of a client that has not yet taken [`PROVEN_BYTES`].
+pub(crate) const INITIAL_UNSENT_BYTES: u32 = 32 * 1024;
+
+/// More than fits into the receive buffer of a client that does not read.
+const PROVEN_BYTES: u64 = 512 * 1024;
+
+/// What a blocked connection holds beyond that mark: one more segment, and the buffers of TLS and HTTP/2.
+pub(crate) const BLOCKED_BYTES: usize = 96 * 1024;
+
+/// The unsent bytes of a client's connection, from its first blocked write on.
+struct Backlog {
+    stall: Stall,
+    unsent_max: u32,
+}
+
+/// A stream that may have a TCP socket of its own.
+pub(crate) trait HasSocket {
+    fn tcp(&self) -> Option<&TcpStream> {
+        None
+    }
+
+    /// Makes the kernel discard unsent bytes when the socket is closed.
+    fn reset_on_close(&self) {
+        if let Some(socket) = self.tcp() {
+            // It fails only on a socket that is broken anyway.
+            let _ = SockRef::from(socket).set_linger(Some(Duration::ZERO));
+        }
+    }
+}
+
+impl HasSocket for TcpStream {
+    fn tcp(&self) -> Option<&TcpStream> {
+        Some(self)
+    }
+}
+
+impl HasSocket for Stream {
+    fn tcp(&self) -> Option<&TcpStream> {
+        Some(&self.socket)
+    }
+}
 
 /// A socket, client's or upstream's, below TLS if there is any.
 pub(crate) struct Stream<S: AsFd = TcpStream> {
@@ -27,10 +70,11 @@ pub(crate) struct Stream<S: AsFd = TcpStream> {
     is_full: bool,
     /// Whether all that had come was read, and nobody has waited for more since.
     is_drained: bool,
+    backlog: Option<Box<Backlog>>,
 }
 
 /// Bytes in both directions, which can tell cheaply that there is nothing to read.
-pub(crate) trait Wire: AsyncRead + AsyncWrite + Unpin {
+pub(crate) trait Wire: HasSocket + AsyncRead + AsyncWrite + Unpin {
     /// Pending where a read would be, and the task is woken likewise. Ready says no more than that a read is worth trying.
     fn poll_readable(&mut self, context: &mut Context<'_>) -> Poll<()>;
 }
@@ -48,7 +92,15 @@ impl Wire for Stream {
 
 impl<S: AsFd> Stream<S> {
     pub(crate) fn new(socket: S, activity: Rc<Activity>) -> Stream<S> {
-        Stream { socket, activity, held: BytesMut::new(), holds: false, is_full: false, is_drained: false }
+        Stream {
+            socket,
+            activity,
+            held: BytesMut::new(),
+            holds: false,
+            is_full: false,
+            is_drained: false,
+            backlog: None,
+        }
     }
 
     /// Holds what is written back from now on, flushed or not, until there is nothing to read: of a handshake's last
@@ -67,6 +119,38 @@ impl<S: AsFd> Stream<S> {
             self.activity.wrote(bytes);
         }
         result
+    }
+
+    /// Charges a client's blocked write to the memory budget, and fails it on eviction.
+    #[inline(always)]
+    fn charged(&mut self, context: &Context<'_>, result: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
+        if result.is_pending() {
+            return self.poll_evicted(context).map(|()| Err(io::ErrorKind::OutOfMemory.into()));
+        }
+        if let Some(backlog) = &mut self.backlog {
+            backlog.stall.clear();
+        }
+        result
+    }
+
+    #[cold]
+    fn poll_evicted(&mut self, context: &Context<'_>) -> Poll<()> {
+        if self.activity.visit().is_none() {
+            return Poll::Pending;
+        }
+        let new = || Box::new(Backlog { stall: Stall::default(), unsent_max: INITIAL_UNSENT_BYTES });
+        let backlog = self.backlog.get_or_insert_with(new);
+        let (sent, allowed, before) = (self.activity.bytes().1, self.activity.unsent_max(), backlog.unsent_max);
+        if sent >= PROVEN_BYTES
+            && allowed != before
+            && SockRef::from(&self.socket).set_tcp_notsent_lowat(allowed).is_ok()
+        {
+            backlog.unsent_max = allowed;
+        }
+        ready!(backlog.stall.poll_evicted(context, sent, before as usize + BLOCKED_BYTES));
+        // After a plain close the kernel would keep the unsent bytes.
+        self.activity.resets.set(true);
+        Poll::Ready(())
     }
 
     /// Has the system keep the last bytes until the connection is shut down, if these are the last: answer, TLS's goodbye
@@ -106,7 +190,10 @@ impl<S: AsyncWrite + AsFd + Unpin> Stream<S> {
         let sent =
             if self.is_full { Err(Errno::AGAIN) } else { rustix::net::send(&self.socket, bytes, SendFlags::NOSIGNAL) };
         let result = match sent {
-            Err(Errno::AGAIN) => Pin::new(&mut self.socket).poll_write(context, bytes),
+            Err(Errno::AGAIN) => {
+                let result = Pin::new(&mut self.socket).poll_write(context, bytes);
+                self.charged(context, result)
+            }
             sent => Poll::Ready(sent.map_err(io::Error::from)),
         };
         self.is_full = !matches!(result, Poll::Ready(Ok(sent)) if sent == bytes.len());
@@ -198,6 +285,8 @@ impl<S: AsyncWrite + AsFd + Unpin> AsyncWrite for Stream<S> {
             return self.poll_write(context, only);
         }
         let result = Pin::new(&mut self.socket).poll_write_vectored(context, slices);
+        let result = self.charged(context, result);
+        self.is_full |= result.is_pending();
         self.wrote(result)
     }
 

@@ -49,6 +49,9 @@ impl From<io::Error> for Truncated {
 }
 
 impl TransformedBody {
+    /// An estimate of a compressor, for the memory budget.
+    pub(crate) const MEMORY_BYTES: usize = 1 << 20;
+
     pub(super) fn new(transform: Box<dyn BodyTransform>) -> TransformedBody {
         TransformedBody { transform, output: BytesMut::new(), needs_flush: false, turn_bytes: 0, sent: 0, end: None }
     }
@@ -113,7 +116,7 @@ impl TransformedBody {
                 self.turn_bytes += bytes;
             }
             Step::End => self.finish()?,
-            Step::More => match upstream.poll_read(buffers, context, BUFFER_BYTES) {
+            Step::More => match upstream.poll_read_body(buffers, context, BUFFER_BYTES) {
                 Poll::Ready(Ok(0)) if body.closed() => self.finish()?,
                 Poll::Ready(Ok(0) | Err(_)) => return Poll::Ready(Err(Truncated(None))),
                 Poll::Ready(Ok(_)) => {}

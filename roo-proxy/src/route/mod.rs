@@ -1,6 +1,7 @@
 //! The route document: where requests of one origin go, and how.
 
 mod access;
+pub(crate) mod buffering;
 mod ca;
 pub(crate) mod destination;
 mod document;

@@ -16,9 +16,10 @@ use tokio_util::sync::CancellationToken;
 
 use super::{connection, http3, stream};
 use crate::forward::health;
-use crate::net::deadline;
 use crate::net::descriptors::outside_reserve;
+use crate::net::{budget, deadline, keepalive};
 use crate::route::origin::Scheme;
+use crate::telemetry::metrics;
 use crate::worker::admission::banned;
 use crate::worker::client::Open;
 use crate::worker::inspect::{self, Inquiry};
@@ -85,6 +86,7 @@ pub(crate) async fn run(
 /// Registers a socket with the event loop that it is called on.
 pub(crate) fn register(door: Door) -> io::Result<Door<TcpListener>> {
     let Door { scheme, listener, closed } = door;
+    keepalive::enable(&listener)?;
     Ok(Door { scheme, listener: TcpListener::from_std(listener)?, closed })
 }
 
@@ -183,10 +185,17 @@ const TURNED_AWAY_MAX: usize = 64;
 /// The worker's one clock: deadlines, stale pool entries, handles of former routes.
 async fn sweep(worker: Rc<Worker>) {
     let timeouts = &worker.shared.config.timeouts;
+    let gauges = (worker.index == 0).then(metrics::BufferGauges::new);
     loop {
         let due = worker.sweep.tick(timeouts);
         worker.date.replace(date());
-        worker.buffers.allow(Crowd::of(&worker).read_bytes_max());
+        budget::enforce();
+        let crowd = Crowd::of(&worker);
+        worker.buffers.allow(crowd.read_bytes_max());
+        worker.sweep.allow_unsent(crowd.unsent_bytes_max());
+        if let Some(gauges) = &gauges {
+            gauges.set(&worker.shared.budget, &worker.shared.spools);
+        }
         worker.pool.sweep(timeouts.idle_upstream);
         worker.links.sweep(timeouts.idle_upstream, timeouts.connect);
         worker.names.sweep();

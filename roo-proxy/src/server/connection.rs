@@ -31,7 +31,7 @@ use crate::worker::load::Crowd;
 pub(crate) async fn serve(worker: Rc<Worker>, mut open: Open, mut socket: TcpStream, peer: SocketAddr) {
     // Without it small responses would wait for acknowledgements; a socket that cannot is on its way out.
     let _ = socket.set_nodelay(true);
-    let _ = SockRef::from(&socket).set_tcp_notsent_lowat(Crowd::of(&worker).unsent_bytes_max());
+    let _ = SockRef::from(&socket).set_tcp_notsent_lowat(Crowd::of(&worker).initial_unsent_bytes());
     let Ok(local) = socket.local_addr() else { return };
     let mut ends = Ends::new(peer, local);
     open.is_dispatch = worker.shared.dispatch.has_accepted(local);
@@ -62,7 +62,10 @@ pub(crate) async fn serve(worker: Rc<Worker>, mut open: Open, mut socket: TcpStr
 pub(super) async fn announced(worker: &Worker, socket: &mut TcpStream, own: Ends) -> Option<Ends> {
     let within = worker.shared.config.timeouts.header;
     let why = match tokio::time::timeout(within, proxy_protocol::receive(socket)).await {
-        Ok(Ok(ends)) => return Some(ends.unwrap_or(own)),
+        Ok(Ok(None)) => return Some(own),
+        Ok(Ok(Some(ends))) => {
+            return Some(Ends { has_tls: ends.has_tls && worker.shared.is_trusted_proxy(own.source.ip()), ..ends });
+        }
         Ok(Err(fault)) if fault.kind() == io::ErrorKind::InvalidData => fault.to_string(),
         // It only looked whether somebody listens.
         Ok(Err(_)) => return None,

@@ -140,6 +140,7 @@ pub(super) fn forwarded(request: &Request<'_>, trusted: bool) -> Option<BytesMut
     let upgrade = upgrade_wanted(request);
     let began = tokio::time::Instant::now();
     let outgoing = Outgoing {
+        buffered: None,
         request,
         target: &target,
         id: &id,

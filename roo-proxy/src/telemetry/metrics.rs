@@ -9,6 +9,8 @@ use http::Version;
 use metrics::{Counter, Gauge, Histogram, Unit};
 
 use crate::map::Map;
+use crate::net::budget::{Budget, EVICTIONS};
+use crate::net::spool::Storage;
 use crate::route::origin::Scheme;
 use crate::router::Entry;
 use crate::router::metrics::{
@@ -19,6 +21,10 @@ use crate::router::metrics::{
 const REQUESTS: &str = "roo_requests_total";
 const REFUSALS: &str = "roo_refusals_total";
 const OPEN_CONNECTIONS: &str = "roo_open_connections";
+const BUFFER_MEMORY: &str = "roo_buffer_memory_bytes";
+const BUFFER_DISK: &str = "roo_buffer_disk_bytes";
+const STALLED: &str = "roo_stalled_bytes";
+const MEMORY_BUDGET: &str = "roo_memory_budget_bytes";
 const TASKS: &str = "roo_proxy_tasks";
 const HANDSHAKES: &str = "roo_tls_handshakes_total";
 const FLOODS: &str = "roo_http2_floods_total";
@@ -37,6 +43,14 @@ pub(crate) fn describe() {
     );
     metrics::describe_counter!(REFUSALS, "Requests that Roo refused or could not forward, by route and reason");
     metrics::describe_gauge!(OPEN_CONNECTIONS, "Open client connections by listener");
+    metrics::describe_gauge!(BUFFER_MEMORY, "Buffered bodies in memory");
+    metrics::describe_gauge!(BUFFER_DISK, "Disk space reserved for buffered bodies");
+    metrics::describe_gauge!(
+        STALLED,
+        "Estimated memory of transfers that wait for a slow peer, socket buffers included"
+    );
+    metrics::describe_gauge!(MEMORY_BUDGET, "The limit of roo_stalled_bytes");
+    metrics::describe_counter!(EVICTIONS, "Stalled transfers and connections closed to stay within the memory budget");
     metrics::describe_gauge!(TASKS, "Tasks of the proxy's threads");
     metrics::describe_counter!(HANDSHAKES, "TLS handshakes by result");
     metrics::describe_counter!(FLOODS, "HTTP/2 connections closed because of a frame flood");
@@ -73,6 +87,24 @@ pub(crate) fn access_lines_lost(lines: u64) {
 pub(crate) fn route_ports(open: usize, failed: usize) {
     metrics::gauge!(ROUTE_PORTS, "state" => "open").set(open as f64);
     metrics::gauge!(ROUTE_PORTS, "state" => "failed").set(failed as f64);
+}
+
+/// The node's use of memory and disk for slow clients.
+pub(crate) struct BufferGauges([Gauge; 4]);
+
+impl BufferGauges {
+    pub(crate) fn new() -> BufferGauges {
+        metrics::counter!(EVICTIONS).increment(0);
+        BufferGauges([BUFFER_MEMORY, BUFFER_DISK, STALLED, MEMORY_BUDGET].map(|name| metrics::gauge!(name)))
+    }
+
+    pub(crate) fn set(&self, budget: &Budget, spools: &Storage) {
+        let [memory, disk, stalled, limit] = &self.0;
+        memory.set(spools.memory_bytes() as f64);
+        disk.set(spools.disk_bytes() as f64);
+        stalled.set(budget.used() as f64);
+        limit.set(budget.limit() as f64);
+    }
 }
 
 /// The handles of one worker: a request finds its counter by a small key, without a lock and without

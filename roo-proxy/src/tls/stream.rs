@@ -8,7 +8,7 @@ use rustls::ServerConnection;
 use tokio::io::{AsyncBufRead, AsyncRead, AsyncWrite, ReadBuf};
 use tokio_rustls::server::TlsStream;
 
-use crate::net::stream::{Stream, Wire};
+use crate::net::stream::{HasSocket, Stream, Wire};
 
 /// A connection that gives what has been decrypted at once, and looks for more only when that is used up: most requests come
 /// in one piece, and a look in vain would send what is [held](Stream::hold).
@@ -22,6 +22,12 @@ impl Secured {
 
     pub(crate) fn session(&self) -> &ServerConnection {
         self.0.get_ref().1
+    }
+}
+
+impl HasSocket for Secured {
+    fn tcp(&self) -> Option<&tokio::net::TcpStream> {
+        self.0.get_ref().0.tcp()
     }
 }
 

@@ -19,13 +19,16 @@ use super::{http2, keepalive};
 use crate::message::failure::Failure;
 use crate::net::buffer::{Buffers, poll_more};
 use crate::net::deadline::Activity;
-use crate::net::stream::{Stream, Wire};
+use crate::net::spool::Spool;
+use crate::net::stream::{HasSocket, Stream, Wire};
 
 /// A connection in use. Dropping it closes it; [`Pool::put`](super::pool::Pool::put) keeps it.
 pub(crate) struct Connection {
     pub(crate) stream: UpstreamStream,
     /// What was read and not used yet.
     pub(crate) input: BytesMut,
+    /// What was read ahead of a slow client. It comes after `input` and before the rest of `stream`.
+    pub(crate) spool: Option<Box<Spool>>,
     pub(crate) activity: Rc<Activity>,
     pub(crate) key: Key,
     /// How long the upstream keeps it when it is idle, if it has said so.
@@ -51,6 +54,16 @@ pub(crate) enum UpstreamStream {
     Tls(Box<TlsStream<Stream>>),
     Unix(Stream<UnixStream>),
     Http2(Box<http2::Exchange>),
+    /// In place of a stream whose response was read ahead. Reads end as they did there.
+    Released {
+        has_failed: bool,
+    },
+}
+
+impl HasSocket for UpstreamStream {
+    fn tcp(&self) -> Option<&TcpStream> {
+        self.socket()
+    }
 }
 
 impl UpstreamStream {
@@ -58,7 +71,7 @@ impl UpstreamStream {
         match self {
             UpstreamStream::Plain(stream) => Some(stream.socket()),
             UpstreamStream::Tls(stream) => Some(stream.get_ref().0.socket()),
-            UpstreamStream::Unix(_) | UpstreamStream::Http2(_) => None,
+            UpstreamStream::Unix(_) | UpstreamStream::Http2(_) | UpstreamStream::Released { .. } => None,
         }
     }
 }
@@ -72,6 +85,7 @@ impl Connection {
         Connection {
             stream,
             input: BytesMut::new(),
+            spool: None,
             activity,
             key,
             kept_for: Cell::default(),
@@ -128,11 +142,36 @@ impl Connection {
         poll_more(context, &mut self.stream, &mut self.input, room)
     }
 
+    /// As [`Connection::poll_read`], for a response body that may have been read ahead.
+    pub(crate) fn poll_read_body(
+        &mut self,
+        buffers: &Buffers,
+        context: &mut Context<'_>,
+        room: usize,
+    ) -> Poll<io::Result<usize>> {
+        if let Some(spool) = &mut self.spool {
+            let bytes = ready!(spool.poll_pop(context))?;
+            if let length @ 1.. = bytes.len() {
+                self.input.unsplit(bytes);
+                return Poll::Ready(Ok(length));
+            }
+            self.spool = None;
+        }
+        self.poll_read(buffers, context, room)
+    }
+
+    /// Moves all that was read to a connection without a socket.
+    pub(crate) fn split_off_response(&mut self, activity: Rc<Activity>, has_failed: bool) -> Connection {
+        let mut response = Connection::new(UpstreamStream::Released { has_failed }, activity, self.key.clone());
+        (response.input, response.spool) = (std::mem::take(&mut self.input), self.spool.take());
+        response
+    }
+
     /// The exchange of HTTP/2 that it is, if it is one.
     pub(crate) fn http2(&mut self) -> Option<&mut http2::Exchange> {
         match &mut self.stream {
             UpstreamStream::Http2(exchange) => Some(exchange),
-            UpstreamStream::Plain(_) | UpstreamStream::Tls(_) | UpstreamStream::Unix(_) => None,
+            _ => None,
         }
     }
 
@@ -193,6 +232,8 @@ impl AsyncRead for UpstreamStream {
             UpstreamStream::Tls(stream) => Pin::new(stream).poll_read(context, buffer),
             UpstreamStream::Unix(stream) => Pin::new(stream).poll_read(context, buffer),
             UpstreamStream::Http2(exchange) => Pin::new(exchange).poll_read(context, buffer),
+            UpstreamStream::Released { has_failed: true } => Poll::Ready(Err(io::ErrorKind::ConnectionReset.into())),
+            UpstreamStream::Released { has_failed: false } => Poll::Ready(Ok(())),
         }
     }
 }
@@ -204,6 +245,7 @@ impl AsyncWrite for UpstreamStream {
             UpstreamStream::Tls(stream) => Pin::new(stream).poll_write(context, bytes),
             UpstreamStream::Unix(stream) => Pin::new(stream).poll_write(context, bytes),
             UpstreamStream::Http2(exchange) => Pin::new(exchange).poll_write(context, bytes),
+            UpstreamStream::Released { .. } => Poll::Ready(Ok(0)),
         }
     }
 
@@ -213,6 +255,7 @@ impl AsyncWrite for UpstreamStream {
             UpstreamStream::Tls(stream) => Pin::new(stream).poll_flush(context),
             UpstreamStream::Unix(stream) => Pin::new(stream).poll_flush(context),
             UpstreamStream::Http2(exchange) => Pin::new(exchange).poll_flush(context),
+            UpstreamStream::Released { .. } => Poll::Ready(Ok(())),
         }
     }
 
@@ -222,6 +265,7 @@ impl AsyncWrite for UpstreamStream {
             UpstreamStream::Tls(stream) => Pin::new(stream).poll_shutdown(context),
             UpstreamStream::Unix(stream) => Pin::new(stream).poll_shutdown(context),
             UpstreamStream::Http2(exchange) => Pin::new(exchange).poll_shutdown(context),
+            UpstreamStream::Released { .. } => Poll::Ready(Ok(())),
         }
     }
 }

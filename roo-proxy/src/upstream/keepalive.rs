@@ -8,11 +8,7 @@ use nix::poll::{PollFd, PollFlags, poll};
 use socket2::{SockRef, TcpKeepalive};
 use tokio::net::TcpStream;
 
-/// Below the 900 s after which Swarm's virtual addresses forget a silent connection.
-const IDLE: Duration = Duration::from_secs(60);
-
-/// Linux's default.
-const INTERVAL: Duration = Duration::from_secs(75);
+pub(crate) use crate::net::keepalive::enable;
 
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -24,11 +20,6 @@ const TIMEOUT_MAX: Duration = Duration::from_hours(1);
 
 /// What the kernel takes of a request before the upstream has room for it.
 pub(crate) const UNSENT_BYTES_MAX: u32 = 128 * 1024;
-
-/// Sets the keepalive of a new connection.
-pub(crate) fn enable(socket: &TcpStream) -> io::Result<()> {
-    SockRef::from(socket).set_tcp_keepalive(&TcpKeepalive::new().with_time(IDLE))
-}
 
 /// Makes reads fail once the peer has acknowledged nothing for `timeout`: neither data nor keepalive probes.
 pub(crate) fn start_probing(socket: &TcpStream, timeout: Duration) -> io::Result<()> {
@@ -49,7 +40,6 @@ pub(crate) fn has_sent_all(socket: &TcpStream) -> io::Result<bool> {
 
 /// Undoes [`start_probing`].
 pub(crate) fn stop_probing(socket: &TcpStream) -> io::Result<()> {
-    let socket = SockRef::from(socket);
-    socket.set_tcp_user_timeout(None)?;
-    socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(IDLE).with_interval(INTERVAL))
+    SockRef::from(socket).set_tcp_user_timeout(None)?;
+    enable(socket)
 }

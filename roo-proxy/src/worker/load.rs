@@ -3,7 +3,9 @@
 use std::sync::atomic::Ordering;
 
 use super::Worker;
+use crate::net::budget::Budget;
 use crate::net::buffer::BUFFER_BYTES;
+use crate::net::stream::INITIAL_UNSENT_BYTES;
 
 /// The number of clients, as far as it matters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,27 +23,43 @@ const MANY_MAX: usize = 4_096;
 /// It is requests under way for which the kernel holds something: half a megabyte each, if their clients do not read.
 const MANY_REQUESTS_MAX: usize = 1_024;
 
+/// What the memory budget must have for each of few clients, and for each of many requests.
+const FEW_BYTES_EACH: usize = 2 << 20;
+const MANY_BYTES_EACH: usize = 512 << 10;
+
 impl Crowd {
-    /// The clients of all workers at the moment.
+    /// The load of all workers at the moment.
     pub(crate) fn of(worker: &Worker) -> Crowd {
-        let counts = &worker.shared.counts;
-        Crowd::by(counts.connections.load(Ordering::Relaxed), || counts.under_way())
+        Crowd::with_margin(worker, 1)
     }
 
     /// Whether there are no [`Crowd::Thousands`], nor will be in a moment: requests come and go much faster than clients.
     pub(crate) fn has_dispersed(worker: &Worker) -> bool {
-        let counts = &worker.shared.counts;
-        Crowd::by(counts.connections.load(Ordering::Relaxed), || 4 * counts.under_way()) != Crowd::Thousands
+        Crowd::with_margin(worker, 4) != Crowd::Thousands
     }
 
-    fn by(connected: usize, requests: impl FnOnce() -> usize) -> Crowd {
-        if connected <= FEW_MAX {
+    fn with_margin(worker: &Worker, margin: usize) -> Crowd {
+        let (counts, budget) = (&worker.shared.counts, &worker.shared.budget);
+        Crowd::by(counts.connections.load(Ordering::Relaxed), || margin * counts.under_way(), budget)
+    }
+
+    fn by(connected: usize, requests: impl FnOnce() -> usize, budget: &Budget) -> Crowd {
+        let limit = budget.limit();
+        if connected <= FEW_MAX.min(limit / FEW_BYTES_EACH) && budget.used() <= limit / 4 {
             Crowd::Few
-        } else if connected <= MANY_MAX && requests() <= MANY_REQUESTS_MAX {
+        } else if connected <= MANY_MAX
+            && !budget.is_tight()
+            && requests() <= MANY_REQUESTS_MAX.min(limit / MANY_BYTES_EACH)
+        {
             Crowd::Many
         } else {
             Crowd::Thousands
         }
+    }
+
+    /// As [`Crowd::unsent_bytes_max`], until the client has shown that it reads.
+    pub(crate) fn initial_unsent_bytes(self) -> u32 {
+        self.unsent_bytes_max().min(INITIAL_UNSENT_BYTES)
     }
 
     /// What the kernel takes of a response before the client has room for it. Without a bound it is 4 MiB, and the first
@@ -77,8 +95,12 @@ mod tests {
 
     #[test]
     fn busy_clients_are_a_crowd_sooner_than_idle_ones() {
-        assert_eq!(Crowd::by(2_000, || 10), Crowd::Many);
-        assert_eq!(Crowd::by(2_000, || 2_000), Crowd::Thousands);
-        assert_eq!(Crowd::by(5_000, || 10), Crowd::Thousands);
+        let budget = Budget::unlimited(1);
+        assert_eq!(Crowd::by(2_000, || 10, &budget), Crowd::Many);
+        assert_eq!(Crowd::by(2_000, || 2_000, &budget), Crowd::Thousands);
+        assert_eq!(Crowd::by(5_000, || 10, &budget), Crowd::Thousands);
+        budget.set_limit(64 << 20);
+        assert_eq!(Crowd::by(200, || 10, &budget), Crowd::Many);
+        assert_eq!(Crowd::by(200, || 200, &budget), Crowd::Thousands);
     }
 }

@@ -95,6 +95,7 @@ impl Worker {
     /// The worker, and what it will be asked.
     pub(crate) fn new(seed: Seed) -> (Rc<Worker>, mpsc::Receiver<Inquiry>) {
         let Seed { index, shared, tls, stop, names, inquiries } = seed;
+        shared.budget.install();
         let pool = Pool::new(shared.config.limits.idle_upstream_connections);
         let worker = Rc::new(Worker {
             index,

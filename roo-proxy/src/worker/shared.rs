@@ -4,6 +4,7 @@ use std::net::{SocketAddr, TcpListener};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use tokio::sync::{mpsc, watch};
@@ -20,7 +21,9 @@ use super::stream_ports::StreamPorts;
 use super::versioned::Snapshot;
 use crate::config::Config;
 use crate::message::static_replies::Replies;
+use crate::net::budget::Budget;
 use crate::net::listener::Listeners;
+use crate::net::spool::Storage;
 use crate::route::files::Sites;
 use crate::route::files::path::FileTest;
 use crate::route::origin::Scheme;
@@ -78,6 +81,10 @@ pub(crate) struct Shared {
     own_https_port: u16,
     pub(crate) https_port: u16,
     pub(crate) counts: Counts,
+    pub(crate) budget: Arc<Budget>,
+    pub(crate) spools: Arc<Storage>,
+    /// Set before the drain begins.
+    pub(crate) drain_timeout: OnceLock<Duration>,
     pub(crate) cluster_limiters: ClusterLimiters,
     pub(crate) admission: Admission,
     /// For `Config::daily_limit`.
@@ -120,7 +127,13 @@ impl Shared {
         let own = config.other_listeners.iter().copied().chain(listeners.addresses().map(|(_, address)| address));
         let https = listeners.addresses().find(|(scheme, _)| *scheme == Scheme::Https);
         let own_https_port = https.map_or(0, |(_, address)| address.port());
+        let budget = Arc::new(Budget::unlimited(listeners.workers()));
+        // Files must leave the descriptors to connections and to the store.
+        let files_max = (config.limits.connections as u64 / 8).max(16);
         Shared {
+            spools: Arc::new(Storage::new(budget.clone(), files_max)),
+            budget,
+            drain_timeout: OnceLock::new(),
             wanted_ports: watch::Sender::default(),
             ports: ArcSwap::default(),
             stream_ports: StreamPorts::new(listeners, config.https_port),

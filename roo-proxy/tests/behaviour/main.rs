@@ -45,6 +45,7 @@ mod resilience;
 mod respond;
 mod routing;
 mod services;
+mod slow_clients;
 mod streams;
 mod tcp_udp;
 mod together;

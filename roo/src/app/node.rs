@@ -1,6 +1,7 @@
 //! One running node: everything started in order, watched, and stopped in order.
 
 mod bound;
+mod buffers;
 mod disk;
 mod level;
 mod member_listeners;

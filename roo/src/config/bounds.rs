@@ -17,10 +17,22 @@ const STORE_BYTES_MIN: usize = 16 << 20;
 /// Every node holds them in memory.
 const SITE_BYTES: RangeInclusive<usize> = 1 << 20..=1 << 30;
 const CONNECTIONS: RangeInclusive<usize> = 1..=10_000_000;
+/// Twice the memory of an idle connection, since the other half is the budget for stalled transfers.
+const CONNECTION_BYTES: usize = 32 << 10;
+
+fn memory() -> usize {
+    memory_limit::usable().and_then(|bytes| bytes.try_into().ok()).unwrap_or(usize::MAX)
+}
+
+pub(super) fn memory_budget() -> usize {
+    memory() / 2
+}
 
 pub(super) fn limits(reader: &mut Reader<'_>) -> Limits {
+    let parse = |text: &str| count(text, CONNECTIONS);
+    let affordable = reader.default("connections", parse).min(memory() / CONNECTION_BYTES);
     Limits {
-        connections: reader.value("connections", |text| count(text, CONNECTIONS)),
+        connections: reader.read("connections", parse).unwrap_or(affordable),
         header_bytes: reader.value("header-bytes", |text| bytes(text, HEADER_BYTES)),
         ..Limits::default()
     }

@@ -140,6 +140,7 @@ fn each_wrong_value_is_refused() {
         ("unix-upstreams", "/run/app,app"),
         ("file-roots", "www"),
         ("site-bytes", "2GB"),
+        ("buffer-bytes", "much"),
         ("resolver", "dns.example"),
         ("start-delay", "soon"),
         ("expect", "0"),

@@ -3,16 +3,21 @@
 use std::fs;
 use std::path::Path;
 
-/// Bytes: what the machine has, or less if a control group says so (cgroup v2, `memory.max`). `None` if neither tells.
+/// Bytes: what the machine has, or less if a control group says so (cgroup v1 or v2). `None` if neither tells.
 pub(crate) fn usable() -> Option<u64> {
     let machine = fs::read_to_string("/proc/meminfo").ok().and_then(|text| total(&text));
     let own = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
-    let own = own.lines().find_map(|line| line.strip_prefix("0::/")).unwrap_or_default();
-    // The limits of those around count as well.
-    let groups = Path::new("/sys/fs/cgroup").join(own);
-    let groups = groups.ancestors().take_while(|path| path.starts_with("/sys/fs/cgroup"));
-    let limits = groups.filter_map(|path| fs::read_to_string(path.join("memory.max")).ok()?.trim().parse().ok());
-    machine.into_iter().chain(limits).min()
+    machine.into_iter().chain(group_limit(Path::new("/sys/fs/cgroup"), &own)).min()
+}
+
+/// The lowest limit of the groups in `own`, which is the text of `/proc/self/cgroup`, and of their parents.
+fn group_limit(mount: &Path, own: &str) -> Option<u64> {
+    let lowest = |root: &Path, marker: &str, file: &str| {
+        let group = root.join(own.lines().find_map(|line| line.split_once(marker)).map_or("", |(_, path)| path));
+        let groups = group.ancestors().take_while(|path| path.starts_with(root));
+        groups.filter_map(|path| fs::read_to_string(path.join(file)).ok()?.trim().parse::<u64>().ok()).min()
+    };
+    lowest(mount, "0::/", "memory.max").or_else(|| lowest(&mount.join("memory"), ":memory:/", "memory.limit_in_bytes"))
 }
 
 /// From the text of proc_meminfo(5).
@@ -24,6 +29,20 @@ fn total(text: &str) -> Option<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn both_cgroup_versions_are_read() -> std::io::Result<()> {
+        for (file, own) in
+            [("a/memory.max", "0::/a/b\n"), ("memory/memory.limit_in_bytes", "4:memory:/docker/1\n0::/\n")]
+        {
+            let mount = tempfile::tempdir()?;
+            let file = mount.path().join(file);
+            fs::create_dir_all(file.with_file_name(""))?;
+            fs::write(file, "268435456\n")?;
+            assert_eq!(group_limit(mount.path(), own), Some(256 << 20));
+        }
+        Ok(())
+    }
 
     #[test]
     fn the_machines_memory_is_read() {

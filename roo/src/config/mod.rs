@@ -139,6 +139,9 @@ pub(crate) struct Config {
     pub(crate) store_bytes: usize,
     /// What all published sites may take in it.
     pub(crate) site_bytes: usize,
+    pub(crate) buffer_bytes: u64,
+    /// For transfers that wait for a slow peer.
+    pub(crate) memory_budget: usize,
     /// The shared secret, if a person gave one.
     pub(crate) secret: Option<Secret>,
     /// Whether the secret was read without decoding, as the data directory of an earlier release needs it.
@@ -265,6 +268,8 @@ impl Config {
             dead_after: reader.read("dead-after", duration).unwrap_or(dead_after),
             store_bytes: bounds::store_bytes(reader),
             site_bytes: bounds::site_bytes(reader),
+            buffer_bytes: reader.value("buffer-bytes", crate::input::size),
+            memory_budget: bounds::memory_budget(),
             voters_max: reader.value("voters-max", voters_max),
             feature_level: reader.read("feature-level", feature_level).unwrap_or(FEATURE_LEVEL),
             secret_is_verbatim: secret.as_ref().is_some_and(|given| given.verbatim.is_some()),

@@ -231,7 +231,7 @@ pub(crate) const SETTINGS: &[Setting] = &[
     BANS.setting("address-list-interval", "TIME", "Time between fetches of an address list")
         .default("1h"),
 
-    LIMITS.setting("connections", "N", "Maximum concurrent client connections of this node")
+    LIMITS.setting("connections", "N", "Maximum concurrent client connections of this node; unless set, at most 32 per MiB of memory")
         .original(&["MaximumConnections"]).also(&["max-connections"]).default("20000"),
     LIMITS.setting("header-bytes", "SIZE", "Maximum total size of a request's headers, 1024 to 1048576 bytes")
         .original(&["MaxHeaderBytes"]).default("65536"),
@@ -292,6 +292,8 @@ pub(crate) const SETTINGS: &[Setting] = &[
         .if_unset("a quarter of the memory"),
     STORAGE.setting("site-bytes", "SIZE", "Total size of all published sites, from 1MB to 1GB")
         .default("32MB").see("../how-to/static-sites.md#size-limit"),
+    STORAGE.setting("buffer-bytes", "SIZE", "Disk space in the data directory for buffered request and response bodies; 0 for none")
+        .default("2GiB").see("../how-to/slow-clients.md#limits"),
     STORAGE.setting("await-restore", "BOOL", "Order no certificates until `roo restore` has run; for a new cluster that will be restored from a backup")
         .switch().see("../how-to/backup.md#restore"),
 

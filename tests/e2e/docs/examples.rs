@@ -61,6 +61,7 @@ pages! {
     service_discovery: "docs/how-to/service-discovery.md",
     single_sign_on: "docs/how-to/single-sign-on.md",
     sites_in_a_file: "docs/how-to/sites-in-a-file.md",
+    slow_clients: "docs/how-to/slow-clients.md",
     static_sites: "docs/how-to/static-sites.md",
     tcp_udp: "docs/how-to/tcp-udp.md",
     troubleshooting: "docs/how-to/troubleshooting.md",

@@ -39,11 +39,13 @@ impl ProxyProtocol {
 pub(crate) struct Ends {
     pub(crate) source: SocketAddr,
     pub(crate) destination: SocketAddr,
+    /// Whether a load balancer reports that it has terminated the client's TLS.
+    pub(crate) has_tls: bool,
 }
 
 impl Ends {
     pub(crate) fn new(source: SocketAddr, destination: SocketAddr) -> Ends {
-        Ends { source: canonical(source), destination: canonical(destination) }
+        Ends { source: canonical(source), destination: canonical(destination), has_tls: false }
     }
 }
 
@@ -86,6 +88,7 @@ pub fn fuzz(input: &[u8]) {
     let Ok(Some(Header { length, ends })) = whole else { return };
     assert_eq!(parse(&input[..length]), whole);
     let Some(ends) = ends.filter(|ends| ends.source.is_ipv4() == ends.destination.is_ipv4()) else { return };
+    let ends = Ends { has_tls: false, ..ends };
     for header in [ProxyProtocol::V1.header(&ends), ProxyProtocol::V2.header(&ends)] {
         assert_eq!(parse(&header), Ok(Some(Header { length: header.len(), ends: Some(ends) })));
     }

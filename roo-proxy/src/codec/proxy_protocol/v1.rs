@@ -60,7 +60,7 @@ fn port(text: &str) -> Result<u16, BadHeader> {
 }
 
 pub(super) fn write(ends: &Ends) -> Vec<u8> {
-    let Ends { source, destination } = ends;
+    let Ends { source, destination, .. } = ends;
     let family = match (source.ip(), destination.ip()) {
         (IpAddr::V4(_), IpAddr::V4(_)) => "TCP4",
         (IpAddr::V6(_), IpAddr::V6(_)) => "TCP6",

@@ -18,6 +18,9 @@ const TCP_6: u8 = 0x21;
 const UNIX_STREAM: u8 = 0x31;
 /// The type of the value that is a checksum (§2.2.4).
 const CRC32C: u8 = 0x03;
+/// `PP2_TYPE_SSL`, and `PP2_CLIENT_SSL` in its first byte.
+const SSL: u8 = 0x20;
+const CLIENT_SSL: u8 = 0x01;
 
 pub(super) fn parse(bytes: &[u8]) -> Result<Option<Header>, BadHeader> {
     let Some(start) = bytes.get(..START_BYTES) else { return Ok(None) };
@@ -52,8 +55,8 @@ fn ends(header: &[u8]) -> Result<Option<Ends>, BadHeader> {
         UNIX_STREAM => (None, split(216)?.1),
         _ => return Err(BadHeader("the PROXY header's transport protocol is not STREAM")),
     };
-    check_values(header, values)?;
-    Ok(ends)
+    let has_tls = check_values(header, values)?;
+    Ok(ends.map(|ends| Ends { has_tls, ..ends }))
 }
 
 /// Both addresses, then both ports.
@@ -68,8 +71,9 @@ where
     Some(Ends::new(end(source, *from), end(destination, to.try_into().ok()?)))
 }
 
-/// Walks over type, length and value to the very end. None of them matters but the checksum.
-fn check_values(header: &[u8], mut values: &[u8]) -> Result<(), BadHeader> {
+/// Checks the TLVs, and returns whether they report that the client uses TLS.
+fn check_values(header: &[u8], mut values: &[u8]) -> Result<bool, BadHeader> {
+    let mut has_tls = false;
     while let Some((kind, rest)) = values.split_first() {
         let torn = BadHeader("a TLV of the PROXY header is truncated");
         let (length, rest) = rest.split_first_chunk::<2>().ok_or(torn)?;
@@ -83,9 +87,10 @@ fn check_values(header: &[u8], mut values: &[u8]) -> Result<(), BadHeader> {
                 return Err(BadHeader("the PROXY header's checksum does not match"));
             }
         }
+        has_tls |= *kind == SSL && value.first().is_some_and(|client| client & CLIENT_SSL != 0);
         values = rest;
     }
-    Ok(())
+    Ok(has_tls)
 }
 
 /// RFC 3720 §12.1. Bit by bit: headers are short, and few carry one.
@@ -95,7 +100,7 @@ fn crc32c(bytes: &[u8]) -> u32 {
 }
 
 pub(super) fn write(ends: &Ends) -> Vec<u8> {
-    let Ends { source, destination } = ends;
+    let Ends { source, destination, .. } = ends;
     let mut addresses = Vec::with_capacity(36);
     let family = match (source.ip(), destination.ip()) {
         (IpAddr::V4(source), IpAddr::V4(destination)) => {

@@ -62,6 +62,9 @@ impl Attempt<'_> {
             Poll::Ready(Ok(())) if self.upload.is_complete() => self.upload.release_buffer(self.buffers),
             Poll::Ready(Ok(())) | Poll::Pending => {}
         }
+        if self.needs_leave && !self.upload.begun && self.upload.poll_continue(context, client).is_ready() {
+            self.needs_leave = false;
+        }
         let is_asked = !self.needs_leave || self.interims > 0 || self.upload.begun;
         self.connection.activity.starves(self.upload.starved && is_asked && !self.upload.is_over());
         loop {
@@ -116,7 +119,10 @@ impl Attempt<'_> {
         if !response.is_interim() {
             return Ok(Some(length));
         }
-        client.interim(&response);
+        self.needs_leave &= response.status != 100;
+        if response.status != 100 || !self.upload.has_sent_continue() {
+            client.interim(&response);
+        }
         input.advance(length);
         self.end = HeadEnd::default();
         self.interims += 1;

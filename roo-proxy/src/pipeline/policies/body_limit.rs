@@ -1,19 +1,11 @@
 //! `max_body_bytes`: refuses a larger request body with 413.
 
-use http::StatusCode;
-
 use super::{Decision, Policy};
+use crate::forward::buffer::TOO_LARGE;
 use crate::forward::edits::BodyLimit;
-use crate::message::failure::Refusal;
 use crate::pipeline::context::RequestContext;
 use crate::pipeline::explain::Explainer;
 use crate::router::Entry;
-
-const TOO_LARGE: Refusal = Refusal {
-    status: StatusCode::PAYLOAD_TOO_LARGE,
-    reason: "body-too-large",
-    message: "the request body is too large",
-};
 
 pub(super) fn compile(entry: &Entry) -> Option<Box<dyn Policy>> {
     let bytes_max = entry.route.settings().max_body_bytes?;

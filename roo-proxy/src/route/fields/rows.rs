@@ -86,7 +86,7 @@ fn forwarding() -> Vec<Field> {
             .falls_back_to("15s").with_label("roo.timeout.replacement").with_stream_label("replacement-timeout").on(HTTP_AND_TCP).example("1m"),
         row("body_timeout", TIMEOUT, "idle timeout of request and response bodies")
             .falls_back_to("60s").with_label("roo.timeout.body").example("10m"),
-        row("tunnel_timeout", TIMEOUT, "idle timeout of WebSockets")
+        row("tunnel_timeout", TIMEOUT, "idle timeout of WebSockets, and of gRPC and event streams unless `body_timeout` is set")
             .falls_back_to("1h").with_label("roo.timeout.tunnel").example("12h"),
         row("idle_timeout", TIMEOUT, "idle timeout of pooled upstream connections, TCP connections or UDP sessions; for HTTP keep it below the upstream's keep-alive timeout")
             .falls_back_to("55s").if_unset("`55s`; TCP `1h`; UDP `30s`").with_label("roo.timeout.idle").with_stream_label("idle-timeout").on(ALL).example("4s"),
@@ -377,6 +377,7 @@ fn headers() -> Vec<Field> {
         row("cors.expose_headers", HeaderNames, "response headers that scripts may read").example(r#"["etag"]"#).read_by(cors::header),
         row("cors.credentials", Flag, "allow cookies and other credentials; not with the origin `*`"),
         row("cors.max_age", duration(Duration::ZERO, days(365)), "how long browsers cache a preflight").example("1h"),
+        row("interim_responses", Flag, "pass 102 and 103 responses to HTTP/1.1 clients too").since_level(4),
         row("compress", Flag, "compress responses with zstd, Brotli or gzip"),
         row("compress_types", Words, "media types to compress, such as `application/json` or `text/*`; switches compression on")
             .if_unset("text formats").with_label("roo.compress.types").with_flag("compress-type").value("TYPE").since_level(3).example(r#"["text/*"]"#)
@@ -388,6 +389,12 @@ fn headers() -> Vec<Field> {
 fn availability() -> Vec<Field> {
     const HEALTH_TIME: Kind = duration(Duration::from_millis(10), HOUR);
     vec![
+        row("buffer", Switch, "[buffer](../how-to/slow-clients.md) bodies of any size; `false` streams all")
+            .if_unset("small bodies").since_level(4),
+        row("buffer.request", Flag, "read each request body before an instance is picked; `false` streams all").if_unset("up to 64 KiB"),
+        row("buffer.response", Flag, "read each response ahead of a slow client; `false` streams all").if_unset("up to 32 MiB"),
+        row("buffer.max", Size, "the most that is buffered of one body; larger requests get 413")
+            .if_unset("`1GiB`, or `max_body_bytes`").example("100MB"),
         row("sticky", Switch, "sticky sessions: keep each client on one instance, by cookie"),
         row("sticky.cookie", Text, "name of the cookie").if_unset("chosen by Roo").value("NAME").example("instance").read_by(affinity::cookie),
         row("sticky.max_age", duration(SECOND, days(400)), "lifetime of the cookie").if_unset("the browser session").example("1d"),

@@ -2,6 +2,8 @@
 //!
 //! Each version parses its request, implements [`Responder`] and calls [`serve`].
 
+mod buffering;
+mod read_ahead;
 mod relay;
 mod responder;
 mod streamed;
@@ -27,7 +29,7 @@ use crate::router::target::Target;
 use crate::telemetry::access_log::End;
 use crate::worker::client::{Client, apart};
 use crate::worker::request_record::{Observed, Record};
-use relay::Relay;
+use relay::{BodyKind, Relay};
 pub(super) use responder::{Abort, LocalResponse, Responder, UpstreamResponse};
 
 /// Serves one request, and returns how its response ended. `checked` is the result of the protocol's own validation.
@@ -125,12 +127,18 @@ impl<D: Responder> Exchange<'_, D> {
             Some(run) => apart(|| run.on_request(routed, self.record, self.downstream)).await?,
             None => None,
         };
-        self.downstream.begin_forwarding(body_rules);
+        self.downstream.begin_forwarding(body_rules, &routed.entry.route);
         let (upgrade, trace) = (self.downstream.upgrade(request), self.record.trace.as_ref());
         let mut outgoing = Outgoing::new(client, request, target, self.id, upgrade, trace, began);
         if let Some(run) = &run {
             run.edit_request(&mut outgoing);
             self.id = run.response_id(self.id);
+        }
+        if !request.framing.is_empty()
+            && let Some(plan) = buffering::plan(self.downstream, &mut outgoing, routed)?
+        {
+            apart(|| buffering::read(client, self.downstream, &mut self.record.received, plan, &mut outgoing, routed))
+                .await?;
         }
         let answered = {
             // Until the response head arrives, only the upstream's timeouts apply.
@@ -148,7 +156,7 @@ impl<D: Responder> Exchange<'_, D> {
         {
             Remainder::Flush => poll_fn(|context| self.poll_flush(context)).await,
             Remainder::Relay(relay) => {
-                let relaying = apart(|| relay.run(&client.worker, self.record, self.downstream));
+                let relaying = apart(|| relay.run(client, routed.entry, self.record, self.downstream));
                 while_admitted(client, request, run.as_deref(), relaying).await
             }
             Remainder::Tunnel(answered) => {
@@ -206,18 +214,14 @@ impl<D: Responder> Exchange<'_, D> {
             reusable,
         });
         let sent = sent.map_err(|_| Unanswered::Gone);
-        consume(&mut answered.connection.input, answered.head + whole.unwrap_or(0));
         let Some(bytes) = whole else {
+            let kind = BodyKind::of(&response, framing);
+            consume(&mut answered.connection.input, answered.head);
             sent?;
             let transformed = run.and_then(PolicyRun::take_transform);
-            return Ok(Remainder::Relay(Box::new(Relay::new(
-                answered,
-                framing,
-                transformed,
-                reusable,
-                ends_with_head,
-            ))));
+            return Ok(Remainder::Relay(Box::new(Relay::new(answered, kind, transformed, reusable, ends_with_head))));
         };
+        consume(&mut answered.connection.input, answered.head + bytes);
         self.record.ended = Some(answered.answered);
         worker.release(answered.connection, reusable && answered.upload.is_complete());
         sent?;

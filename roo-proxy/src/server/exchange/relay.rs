@@ -5,14 +5,21 @@ use std::task::{Context, Poll, ready};
 
 use tokio::time::Instant;
 
+use super::read_ahead::{self, Ending, ReadAhead};
 use super::{Abort, Responder};
-use crate::codec::{Decoder, Framing, Step};
+use crate::codec::{Decoder, Framing, Response, Step};
 use crate::forward::{Answered, More, Upload, UploadFault};
-use crate::net::buffer::Buffers;
+use crate::message::streaming;
+use crate::net::budget::{ReceiveBuffer, STREAM_WINDOW_BYTES, Stall};
+use crate::net::buffer::BUFFER_BYTES;
+use crate::net::deadline::Phase;
+use crate::net::idle_timeouts::Patience;
 use crate::pipeline::TransformedBody;
+use crate::router::Entry;
 use crate::telemetry::access_log::End;
 use crate::upstream::connection::Connection;
 use crate::worker::Worker;
+use crate::worker::client::Client;
 use crate::worker::request_record::Record;
 
 /// Bytes of one response after which other connections get their turn.
@@ -30,26 +37,84 @@ pub(super) struct Relay {
     has_ended: bool,
     /// When the response head arrived.
     answered: Instant,
+    kind: BodyKind,
+    /// Whether the client has not taken the last bytes that it was offered.
+    is_blocked: bool,
+    /// The size of the last read.
+    room: usize,
+    slow: Option<Box<SlowClient>>,
+}
+
+/// What the response headers say about buffering and timeouts.
+#[derive(Clone, Copy)]
+pub(super) struct BodyKind {
+    framing: Framing,
+    is_stream: bool,
+    may_buffer: bool,
+}
+
+impl BodyKind {
+    #[inline(never)]
+    pub(super) fn of(response: &Response<'_>, framing: Framing) -> BodyKind {
+        let is_stream = streaming::is_stream(&response.fields);
+        BodyKind { framing, is_stream, may_buffer: !is_stream && !streaming::forbids_buffering(&response.fields) }
+    }
+}
+
+/// The state of a response whose client has blocked at least once.
+struct SlowClient {
+    stall: Stall,
+    source: ReceiveBuffer,
+    read_ahead: Option<ReadAhead>,
 }
 
 impl Relay {
     pub(super) fn new(
         answered: Answered,
-        framing: Framing,
+        kind: BodyKind,
         transformed: Option<Box<TransformedBody>>,
         reusable: bool,
         has_ended: bool,
     ) -> Relay {
         let Answered { connection: upstream, upload, answered, .. } = answered;
-        Relay { upstream, upload, body: Decoder::tolerant(framing), transformed, reusable, has_ended, answered }
+        let body = Decoder::tolerant(kind.framing);
+        Relay {
+            upstream,
+            upload,
+            body,
+            transformed,
+            reusable,
+            has_ended,
+            answered,
+            kind,
+            is_blocked: false,
+            room: 0,
+            slow: None,
+        }
     }
 
     /// Sends the response body and the rest of the request body, then releases the upstream connection.
-    pub(super) async fn run<D: Responder>(mut self: Box<Self>, worker: &Worker, record: &mut Record, client: &mut D) {
+    pub(super) async fn run<D: Responder>(
+        mut self: Box<Self>,
+        connection: &Client,
+        entry: &Entry,
+        record: &mut Record,
+        client: &mut D,
+    ) {
+        let worker = &*connection.worker;
+        // A stream may be silent for as long as a WebSocket, but its client must still read.
+        let stream_timeouts = (self.kind.is_stream && entry.route.body_timeout.is_none()).then(|| {
+            let blocked = Patience::of(&entry.route, &worker.shared.config.timeouts);
+            (blocked, Patience { body: blocked.body.max(blocked.tunnel), ..blocked })
+        });
+        let _waiting = (D::HAS_END_STREAM && stream_timeouts.is_some()).then(|| connection.activity.wait());
+        if let Some((_, silent)) = stream_timeouts.filter(|_| !D::HAS_END_STREAM) {
+            connection.activity.allow(silent);
+        }
         // Saves reading the clock if nothing has to be waited for.
         record.ended = Some(self.answered);
         let sent = poll_fn(|context| {
-            let polled = self.poll_bodies(context, &worker.buffers, client);
+            let polled = self.poll_bodies(context, connection, client);
             if polled.is_ready() {
                 return polled;
             }
@@ -58,9 +123,21 @@ impl Relay {
             if let Poll::Ready(abort) = client.poll_aborted(context) {
                 return Poll::Ready(Err(abort));
             }
+            if self.is_blocked || self.upstream.spool.is_some() {
+                if self.poll_slow_client(context, worker, entry, D::QUEUED_BYTES).is_ready() {
+                    return Poll::Ready(Err(Abort::Timeout));
+                }
+            } else if let Some(slow) = &mut self.slow {
+                slow.stall.clear();
+            }
+            if let Some((blocked, silent)) = stream_timeouts {
+                self.upstream.activity.allow(if self.is_blocked { blocked } else { silent });
+            }
             self.upstream.activity.poll_expired(context).map(|()| Err(Abort::Timeout))
         })
         .await;
+        self.slow = None;
+        self.reusable &= self.upstream.spool.take().is_none();
         record.received = client.received();
         record.sent = self.transformed.as_ref().map_or(self.body.content(), |transformed| transformed.sent());
         record.end = sent.map_or_else(End::from, |()| End::Whole);
@@ -82,11 +159,51 @@ impl Relay {
         worker.release(self.upstream, is_complete && self.reusable);
     }
 
+    /// Reads ahead, and charges the buffers to the memory budget. Ready if the response is evicted.
+    #[inline(never)]
+    fn poll_slow_client(
+        &mut self,
+        context: &mut Context<'_>,
+        worker: &Worker,
+        entry: &Entry,
+        queued: usize,
+    ) -> Poll<()> {
+        let has_length = matches!(self.kind.framing, Framing::Length(_));
+        let slow = self.slow.get_or_insert_with(|| {
+            let limit = read_ahead::limit(entry.route.response_buffering(), self.kind.framing);
+            let reads_ahead = limit > 0 && self.kind.may_buffer && self.upstream.http2().is_none();
+            let read_ahead = reads_ahead.then(|| ReadAhead::new(limit, has_length));
+            Box::new(SlowClient { stall: Stall::default(), source: ReceiveBuffer::default(), read_ahead })
+        });
+        if let Some(read_ahead) = slow.read_ahead.as_mut().filter(|_| self.upload.is_over())
+            && let Poll::Ready(ending) = read_ahead.poll(context, worker, &mut self.upstream, &self.body)
+        {
+            slow.read_ahead = None;
+            let activity = worker.sweep.activity();
+            activity.allow(Patience::of(&entry.route, &worker.shared.config.timeouts));
+            activity.enter(Phase::Exchange);
+            let response = Box::new(self.upstream.split_off_response(activity, ending == Ending::Failed));
+            let reusable =
+                std::mem::take(&mut self.reusable) && ending == Ending::Complete && self.upload.is_complete();
+            worker.release(std::mem::replace(&mut self.upstream, response), reusable);
+        }
+        let unread = match self.upstream.stream.socket() {
+            Some(socket) => slow.source.measure(socket, self.upstream.activity.bytes().0),
+            None => self.upstream.http2().map_or(0, |_| STREAM_WINDOW_BYTES),
+        };
+        self.upstream.is_narrow |= slow.source.is_shrunk;
+        let unread = if has_length { self.body.expects().min(unread as u64) as usize } else { unread };
+        let spooled = self.upstream.spool.as_ref().map_or(0, |spool| spool.memory_bytes());
+        let transform = self.transformed.as_ref().map_or(0, |_| TransformedBody::MEMORY_BYTES);
+        let input = self.room.max(self.upstream.input.capacity()) + BUFFER_BYTES;
+        slow.stall.poll_evicted(context, self.body.content(), unread + spooled + transform + input + queued)
+    }
+
     /// Ready once the response is sent.
     fn poll_bodies<D: Responder>(
         &mut self,
         context: &mut Context<'_>,
-        buffers: &Buffers,
+        connection: &Client,
         client: &mut D,
     ) -> Poll<Result<(), Abort>> {
         match self.upload.poll(context, client, &mut self.upstream.stream) {
@@ -95,11 +212,14 @@ impl Relay {
             Poll::Ready(Err(UploadFault::Upstream)) => self.upload.refuse(),
             Poll::Ready(Ok(())) | Poll::Pending => {}
         }
+        let buffers = &connection.worker.buffers;
         let turn_end = self.body.content() + TURN_BYTES;
         while !self.has_ended {
+            self.is_blocked = false;
             if let Some(transformed) = &mut self.transformed {
                 match transformed.poll_output(context, buffers, &mut self.body, &mut self.upstream) {
                     Poll::Ready(Ok(More::Yes)) => {
+                        self.is_blocked = true;
                         ready!(client.poll_send_transformed(context, transformed))?;
                         self.upstream.activity.moved();
                     }
@@ -111,6 +231,7 @@ impl Relay {
             }
             match self.body.step(&mut self.upstream.input)? {
                 Step::Content(bytes) => {
+                    self.is_blocked = true;
                     let before = self.body.content();
                     let sent = client.poll_send_body(context, &mut self.body, &mut self.upstream.input, bytes);
                     if self.body.content() > before {
@@ -124,8 +245,10 @@ impl Relay {
                     return Poll::Pending;
                 }
                 Step::More => {
-                    let room = buffers.room(self.body.expects().min(D::READ_BYTES_MAX));
-                    match self.upstream.poll_read(buffers, context, room) {
+                    // Reads grow with what the client has taken.
+                    let proven = (connection.activity.bytes().1 / 2).max(2 * BUFFER_BYTES as u64);
+                    self.room = buffers.room(self.body.expects().min(D::READ_BYTES_MAX).min(proven));
+                    match self.upstream.poll_read_body(buffers, context, self.room) {
                         // Only an orderly close ends a body without a length.
                         Poll::Ready(Ok(0)) if self.body.closed() => self.end(client)?,
                         Poll::Ready(Ok(0) | Err(_)) => return Poll::Ready(Err(Abort::Truncated(None))),
@@ -135,6 +258,7 @@ impl Relay {
                 }
             }
         }
+        self.is_blocked = true;
         client.poll_flush(context)
     }
 

@@ -7,10 +7,12 @@ use bytes::{Bytes, BytesMut};
 use http::HeaderMap;
 
 use crate::codec::{Decoder, Framing, Malformed, Request, Response};
+use crate::forward::buffer::BufferedBody;
 use crate::forward::{Answered, BodyRules, Downstream, More};
 use crate::message::failure::Failure;
 use crate::message::request_id::RequestId;
 use crate::pipeline::TransformedBody;
+use crate::route::RouteDocument;
 use crate::telemetry::access_log::End;
 use crate::upstream::connection::Connection;
 use crate::worker::client::Client;
@@ -24,6 +26,9 @@ pub(crate) trait Responder: Downstream {
     /// How much of a response body may be read at once. It stays in memory until the client takes it.
     const READ_BYTES_MAX: u64;
 
+    /// About how much of a blocked response is queued for its stream. A blocked TCP connection has its own charge.
+    const QUEUED_BYTES: usize;
+
     /// Bytes of the request body that were read.
     fn received(&self) -> u64;
 
@@ -31,7 +36,15 @@ pub(crate) trait Responder: Downstream {
     fn is_truncated(&self) -> bool;
 
     /// The request phase has passed, and has set these rules for the request body.
-    fn begin_forwarding(&mut self, body_rules: Option<Rc<BodyRules>>);
+    fn begin_forwarding(&mut self, body_rules: Option<Rc<BodyRules>>, route: &RouteDocument);
+
+    fn body_rules(&self) -> Option<Rc<BodyRules>>;
+
+    /// Bytes of a request body with a length that are known to have arrived, and were not read yet.
+    fn arrived(&mut self) -> usize;
+
+    /// What [`Downstream::poll_body`] returns before it reads from the client.
+    fn buffered(&mut self) -> &mut Option<Box<BufferedBody>>;
 
     /// The protocols to ask the upstream for in `Upgrade`.
     fn upgrade<'r>(&self, request: &Request<'r>) -> Option<&'r [u8]>;

@@ -7,15 +7,20 @@ use std::task::{Context, Poll, ready};
 use bytes::Bytes;
 
 use super::{Abort, Responder};
+use crate::codec::Framing;
+use crate::net::budget::Stall;
 use crate::net::deadline::{Activity, Phase};
 use crate::net::idle_timeouts::Patience;
-use crate::pipeline::StreamedBody;
+use crate::pipeline::{StreamedBody, TransformedBody};
 use crate::telemetry::access_log::End;
 use crate::worker::client::Client;
 use crate::worker::request_record::Record;
 
 /// Bytes of one response after which other connections get their turn.
 const TURN_BYTES: u64 = 1 << 20;
+
+/// The memory behind a piece, however little of it is left.
+const PIECE_BYTES: usize = 64 * 1024;
 
 struct Transfer {
     body: Box<StreamedBody>,
@@ -33,13 +38,21 @@ pub(super) async fn send<D: Responder>(body: Box<StreamedBody>, client: &Client,
     let (activity, timeout) = (client.worker.sweep.activity(), client.activity.pause_max());
     activity.allow(Patience { body: timeout, tunnel: timeout });
     activity.enter(Phase::Exchange);
+    let transform = if body.framing() == Framing::Chunked { TransformedBody::MEMORY_BYTES } else { 0 };
+    let held = PIECE_BYTES + D::QUEUED_BYTES + transform;
     let mut transfer = Transfer { body, piece: Bytes::new(), sent: 0, has_ended: false, activity };
+    let mut stall = Stall::default();
     let sent = poll_fn(|context| {
         if let Poll::Ready(sent) = transfer.poll_send(context, to) {
             return Poll::Ready(sent);
         }
         if let Poll::Ready(abort) = to.poll_aborted(context) {
             return Poll::Ready(Err(abort));
+        }
+        if transfer.piece.is_empty() {
+            stall.clear();
+        } else if stall.poll_evicted(context, transfer.sent, held).is_ready() {
+            return Poll::Ready(Err(Abort::Timeout));
         }
         transfer.activity.poll_expired(context).map(|()| Err(Abort::Timeout))
     })

@@ -10,8 +10,10 @@ use tokio::time::{Instant, Sleep, sleep};
 
 use super::{AfterResponse, Connection};
 use crate::codec::{Decoder, Encoder, Framing, Request, Response, Step};
+use crate::forward::buffer::BufferedBody;
 use crate::forward::{BodyRules, Downstream, More, write_interim};
 use crate::message::failure::Failure;
+use crate::net::budget::ReceiveBuffer;
 use crate::net::buffer::BUFFER_BYTES;
 use crate::net::stream::Wire;
 
@@ -23,6 +25,9 @@ pub(super) struct Http1Downstream<'a, S> {
     pub(super) body: Decoder,
     /// What policies enforce on it.
     pub(super) body_rules: Option<Rc<BodyRules>>,
+    pub(super) buffered: Option<Box<BufferedBody>>,
+    /// Whether 1xx responses other than 100 are sent. Many HTTP/1.1 clients take them for the final one.
+    pub(super) passes_interim: bool,
     /// Whether the client's side ended before the request body.
     pub(super) is_truncated: bool,
     /// Queued bytes of the response.
@@ -47,6 +52,8 @@ impl<'a, S: Wire> Http1Downstream<'a, S> {
             request,
             body: Decoder::new(request.framing),
             body_rules: None,
+            buffered: None,
+            passes_interim: false,
             is_truncated: false,
             output: BytesMut::new(),
             response_framing: Framing::None,
@@ -107,6 +114,9 @@ where
 {
     /// A body that breaks off has no client any more that could be told: that it has gone is said where that is asked.
     fn poll_body(&mut self, context: &mut Context<'_>, out: &mut BytesMut) -> Poll<Result<More, Failure>> {
+        if let Some(buffered) = self.buffered.as_mut().filter(|buffered| !buffered.is_exhausted()) {
+            return buffered.poll_body(context, out);
+        }
         let encoder = Encoder::new(self.request.framing);
         loop {
             let input = &mut self.connection.input;
@@ -167,8 +177,12 @@ where
         self.closed.as_mut().map_or(Poll::Pending, |closed| closed.poll_gone(context, sent))
     }
 
+    fn unread_bytes(&mut self, buffer: &mut ReceiveBuffer) -> usize {
+        self.connection.stream.tcp().map_or(0, |socket| buffer.measure(socket, self.body.content()))
+    }
+
     fn interim(&mut self, response: &Response<'_>) {
-        if !self.request.is_http10() {
+        if !self.request.is_http10() && (response.status == 100 || self.passes_interim) {
             write_interim(&mut self.output, response, None);
         }
     }

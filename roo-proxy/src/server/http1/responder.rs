@@ -13,15 +13,18 @@ use super::AfterResponse;
 use super::downstream::Http1Downstream;
 use super::local::write_local;
 use crate::codec::{Decoder, Encoder, Framing, Kind, Request, Response, items};
+use crate::forward::buffer::BufferedBody;
 use crate::forward::{
     Answered, BodyRules, Downstream, Incoming, More, client_framing, tunnel, upgrade_wanted, write_interim,
 };
 use crate::message::failure::Failure;
 use crate::message::request_id::RequestId;
+use crate::message::websocket::WEBSOCKET;
 use crate::net::buffer::{BUFFER_BYTES, consume};
 use crate::net::deadline::Phase;
 use crate::net::stream::Wire;
 use crate::pipeline::TransformedBody;
+use crate::route::RouteDocument;
 use crate::server::exchange::{Abort, LocalResponse, Responder, UpstreamResponse};
 use crate::telemetry::access_log::End;
 use crate::upstream::connection::{Connection, UpstreamStream};
@@ -88,6 +91,7 @@ impl<S: Wire> Http1Downstream<'_, S> {
 impl<S: Wire> Responder for Http1Downstream<'_, S> {
     const HAS_END_STREAM: bool = false;
     const READ_BYTES_MAX: u64 = u64::MAX;
+    const QUEUED_BYTES: usize = BUFFER_BYTES;
 
     fn received(&self) -> u64 {
         self.body.content()
@@ -98,8 +102,21 @@ impl<S: Wire> Responder for Http1Downstream<'_, S> {
     }
 
     #[inline(always)]
-    fn begin_forwarding(&mut self, body_rules: Option<Rc<BodyRules>>) {
+    fn begin_forwarding(&mut self, body_rules: Option<Rc<BodyRules>>, route: &RouteDocument) {
         (self.body_rules, self.skips_disconnect_check, self.closed) = (body_rules, true, None);
+        self.passes_interim = route.passes_interim_responses();
+    }
+
+    fn body_rules(&self) -> Option<Rc<BodyRules>> {
+        self.body_rules.clone()
+    }
+
+    fn arrived(&mut self) -> usize {
+        self.connection.input.len()
+    }
+
+    fn buffered(&mut self) -> &mut Option<Box<BufferedBody>> {
+        &mut self.buffered
     }
 
     #[inline(always)]
@@ -128,7 +145,10 @@ impl<S: Wire> Responder for Http1Downstream<'_, S> {
         if is_uploaded && self.connection.flush(&mut self.output).await {
             record.end = End::Whole;
             client.worker.buffers.give(std::mem::take(&mut self.output));
-            tunnel(client, &mut self.connection.stream, &mut self.connection.input, upstream.connection).await;
+            let is_websocket =
+                upgrade_wanted(self.request).is_some_and(|asked| asked.eq_ignore_ascii_case(WEBSOCKET.as_bytes()));
+            let input = std::mem::take(&mut self.connection.input);
+            tunnel(client, &mut self.connection.stream, input, upstream.connection, is_websocket).await;
             client.activity.enter(Phase::Untimed);
         }
     }

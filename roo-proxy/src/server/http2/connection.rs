@@ -56,7 +56,7 @@ const WINDOW_BYTES: u32 = 6 * BODY_WINDOW_BYTES;
 pub(super) const CROWDED_WINDOW_BYTES: (u32, u32) = (64 << 10, 128 << 10);
 
 /// What one stream may have on its way out before the client has taken it.
-const SEND_BUFFER_BYTES: usize = 64 * 1024;
+pub(super) const SEND_BUFFER_BYTES: usize = 64 * 1024;
 
 /// Looks at everything that calls before other connections have their turn.
 const ROUNDS_MAX: usize = 16;

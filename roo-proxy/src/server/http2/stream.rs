@@ -1,8 +1,10 @@
 //! One stream of HTTP/2, as the shared exchange uses it.
 
+use std::future::poll_fn;
 use std::pin::pin;
 use std::rc::Rc;
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use bytes::Bytes;
 use h2::ext::Protocol;
@@ -10,11 +12,13 @@ use h2::server::SendResponse;
 use h2::{Reason, RecvStream, SendStream};
 use http::header::COOKIE;
 use http::{HeaderMap, Method, Request, Response};
+use tokio::time::{Instant, timeout};
 
 use super::batch::Batch;
 use super::uploads::Uploads;
 use crate::codec::{self, FIELDS_MAX, Fields, Framing};
 use crate::forward::{each_header, header_map};
+use crate::message::grpc;
 use crate::message::header_cache::{HeaderCache, HeaderList};
 use crate::message::request_id::{NAME, RequestId};
 use crate::message::websocket::{self, KEY, WEBSOCKET};
@@ -22,7 +26,8 @@ use crate::net::h2_recv::Inflow;
 use crate::net::h2_send::poll_room;
 use crate::server::exchange;
 use crate::server::multiplexed::{Head, Headers, RequestStream, StreamDownstream, StreamError, frame};
-use crate::worker::client::Client;
+use crate::telemetry::access_log::End;
+use crate::worker::client::{Client, apart};
 
 /// Answers one request. Dropping the future means that the client is gone; the upstream is let go.
 pub(super) async fn answer(
@@ -59,7 +64,24 @@ pub(super) async fn answer(
     let checked = frame(&request, body.has_ended(), key.is_some()).map(|framing| request.framing = framing);
     let stream = Stream { body, respond, sending: None, uploads, batch, header_cache: &client.worker.header_cache };
     let mut downstream = StreamDownstream::new(stream, request.framing, key.as_deref());
-    pin!(exchange::serve(&client, &request, checked, &mut downstream)).await;
+    let end = pin!(exchange::serve(&client, &request, checked, &mut downstream)).await;
+    let body = &mut downstream.stream.body;
+    if !body.has_ended() && !body.is_end() && end == End::Whole && key.is_none() && !grpc::is_call(&request.fields) {
+        apart(|| discard(body)).await;
+    }
+}
+
+/// How long the rest of a request is discarded after the response, and how long it may pause.
+const LINGER_MAX: Duration = Duration::from_secs(30);
+const LINGER_PAUSE_MAX: Duration = Duration::from_secs(1);
+
+/// Reads the rest of a request that was answered early. RFC 9113 §8.1 allows a reset at once, but curl and Node.js then
+/// lose the response.
+async fn discard(body: &mut Inflow) {
+    let deadline = Instant::now() + LINGER_MAX;
+    while Instant::now() < deadline
+        && matches!(timeout(LINGER_PAUSE_MAX, poll_fn(|context| body.poll_data(context))).await, Ok(Ok(Some(_))))
+    {}
 }
 
 /// A key towards the upstream, since the client sends none, if a WebSocket is what a request asks for.
@@ -138,6 +160,8 @@ fn response(head: Head<'_>, cache: &HeaderCache) -> Response<()> {
 }
 
 impl RequestStream for Stream<'_> {
+    const QUEUED_BYTES: usize = super::connection::SEND_BUFFER_BYTES;
+
     fn poll_data(&mut self, context: &mut Context<'_>) -> Poll<Result<Option<Bytes>, StreamError>> {
         self.body.poll_data(context).map_err(Into::into)
     }
@@ -148,6 +172,10 @@ impl RequestStream for Stream<'_> {
 
     fn is_end(&self) -> bool {
         self.body.is_end()
+    }
+
+    fn arrived(&mut self) -> usize {
+        self.body.arrived()
     }
 
     fn note_upload(&self, bytes: u64) {

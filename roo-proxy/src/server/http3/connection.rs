@@ -211,6 +211,11 @@ impl Connection {
         }
     }
 
+    /// What the client may send on one stream before it is read.
+    pub(super) fn stream_window(&self) -> usize {
+        self.upload_window.get().map_or(RECEIVE_WINDOW_BYTES, |_| STREAM_WINDOW_BYTES) as usize
+    }
+
     /// Keeps the send window at twice the congestion window, as TCP does: a client that acknowledges nothing holds little.
     pub(super) fn adjust_send_window(&self) {
         let is_crowded = Crowd::of(&self.client.worker) == Crowd::Thousands;

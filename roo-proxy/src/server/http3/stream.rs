@@ -312,6 +312,8 @@ impl Drop for Stream {
 }
 
 impl RequestStream for Stream {
+    const QUEUED_BYTES: usize = DATA_BYTES_MAX + super::connection::SEND_WINDOW_BYTES as usize;
+
     fn poll_data(&mut self, context: &mut Context<'_>) -> Poll<Result<Option<Bytes>, StreamError>> {
         self.poll_body(context).map_err(|error| self.fail_body(error))
     }
@@ -322,6 +324,15 @@ impl RequestStream for Stream {
 
     fn is_end(&self) -> bool {
         matches!(self.next, Next::End)
+    }
+
+    /// quinn does not report it.
+    fn arrived(&mut self) -> usize {
+        0
+    }
+
+    fn unread_bytes(&mut self) -> usize {
+        self.connection().stream_window()
     }
 
     fn note_upload(&self, bytes: u64) {

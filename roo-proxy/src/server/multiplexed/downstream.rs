@@ -7,8 +7,10 @@ use bytes::BytesMut;
 
 use super::stream::{Head, Headers, RequestStream, StreamError};
 use crate::codec::{self, Encoder, Framing, only_passable};
+use crate::forward::buffer::BufferedBody;
 use crate::forward::{BodyRules, Downstream, More};
 use crate::message::failure::Failure;
+use crate::net::budget::ReceiveBuffer;
 
 /// The client's side of a stream. Dropped before the response has ended, it is reset.
 pub(crate) struct StreamDownstream<'a, S> {
@@ -23,18 +25,30 @@ pub(crate) struct StreamDownstream<'a, S> {
     pub(super) is_truncated: bool,
     /// What policies enforce on the request body.
     pub(super) body_rules: Option<Rc<BodyRules>>,
+    pub(super) buffered: Option<Box<BufferedBody>>,
 }
 
 impl<'a, S: RequestStream> StreamDownstream<'a, S> {
     pub(crate) fn new(stream: S, framing: Framing, websocket_key: Option<&'a str>) -> StreamDownstream<'a, S> {
         let encoder = Encoder::new(framing);
-        StreamDownstream { stream, websocket_key, encoder, content: 0, is_truncated: false, body_rules: None }
+        StreamDownstream {
+            stream,
+            websocket_key,
+            encoder,
+            content: 0,
+            is_truncated: false,
+            body_rules: None,
+            buffered: None,
+        }
     }
 }
 
 impl<S: RequestStream> Downstream for StreamDownstream<'_, S> {
     /// A body that breaks off has no client any more that could be told: that it has gone is said where that is asked.
     fn poll_body(&mut self, context: &mut Context<'_>, out: &mut BytesMut) -> Poll<Result<More, Failure>> {
+        if let Some(buffered) = self.buffered.as_mut().filter(|buffered| !buffered.is_exhausted()) {
+            return buffered.poll_body(context, out);
+        }
         if self.is_truncated {
             return Poll::Pending;
         }
@@ -53,6 +67,10 @@ impl<S: RequestStream> Downstream for StreamDownstream<'_, S> {
     fn poll_gone(&mut self, context: &mut Context<'_>) -> Poll<()> {
         self.stream.gather(context);
         if self.is_truncated { Poll::Ready(()) } else { self.stream.poll_reset(context) }
+    }
+
+    fn unread_bytes(&mut self, _: &mut ReceiveBuffer) -> usize {
+        self.stream.unread_bytes()
     }
 
     fn interim(&mut self, response: &codec::Response<'_>) {

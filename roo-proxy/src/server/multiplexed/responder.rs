@@ -9,11 +9,13 @@ use http::{HeaderMap, HeaderValue, StatusCode};
 
 use super::{Head, Headers, RequestStream, StreamDownstream, StreamError, websocket};
 use crate::codec::{Decoder, Framing, Request, Response, Step};
+use crate::forward::buffer::BufferedBody;
 use crate::forward::{Answered, BodyRules, Downstream, More};
 use crate::message::failure::Failure;
 use crate::message::request_id::RequestId;
 use crate::message::websocket::{ACCEPT, WEBSOCKET};
 use crate::pipeline::TransformedBody;
+use crate::route::RouteDocument;
 use crate::server::exchange::{Abort, LocalResponse, Responder, UpstreamResponse};
 use crate::telemetry::access_log::End;
 use crate::upstream::connection::Connection;
@@ -30,6 +32,7 @@ impl<S: RequestStream> Responder for StreamDownstream<'_, S> {
     const HAS_END_STREAM: bool = true;
     /// Small, because a client may have many streams.
     const READ_BYTES_MAX: u64 = 64 * 1024;
+    const QUEUED_BYTES: usize = S::QUEUED_BYTES;
 
     fn received(&self) -> u64 {
         self.content
@@ -39,8 +42,20 @@ impl<S: RequestStream> Responder for StreamDownstream<'_, S> {
         self.is_truncated
     }
 
-    fn begin_forwarding(&mut self, body_rules: Option<Rc<BodyRules>>) {
+    fn begin_forwarding(&mut self, body_rules: Option<Rc<BodyRules>>, _: &RouteDocument) {
         self.body_rules = body_rules;
+    }
+
+    fn body_rules(&self) -> Option<Rc<BodyRules>> {
+        self.body_rules.clone()
+    }
+
+    fn arrived(&mut self) -> usize {
+        self.stream.arrived()
+    }
+
+    fn buffered(&mut self) -> &mut Option<Box<BufferedBody>> {
+        &mut self.buffered
     }
 
     fn upgrade<'r>(&self, _: &Request<'r>) -> Option<&'r [u8]> {

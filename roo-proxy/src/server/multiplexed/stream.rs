@@ -40,6 +40,9 @@ pub(crate) enum Headers<'a> {
 /// The `send_` methods only queue. The queue moves whenever [`poll_room`](Self::poll_room),
 /// [`poll_flush`](Self::poll_flush) or [`poll_reset`](Self::poll_reset) is called, and after the exchange.
 pub(crate) trait RequestStream {
+    /// About how much of a blocked response is queued.
+    const QUEUED_BYTES: usize;
+
     /// The next part of the request body; `None` after the last.
     fn poll_data(&mut self, context: &mut Context<'_>) -> Poll<Result<Option<Bytes>, StreamError>>;
 
@@ -48,6 +51,14 @@ pub(crate) trait RequestStream {
 
     /// Whether the whole request was read, and no trailers follow.
     fn is_end(&self) -> bool;
+
+    /// Bytes of the request body that are known to have arrived, and were not read yet.
+    fn arrived(&mut self) -> usize;
+
+    /// The memory that the unread request body may take.
+    fn unread_bytes(&mut self) -> usize {
+        self.arrived()
+    }
 
     /// Reports how many bytes of the request body were read so far, so that a large upload can get a larger window.
     fn note_upload(&self, bytes: u64);

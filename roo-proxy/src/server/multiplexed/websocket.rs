@@ -15,6 +15,7 @@ use crate::codec::{Kind, Response};
 use crate::forward::tunnel_stream;
 use crate::message::failure::Failure;
 use crate::message::websocket::{ACCEPT, WEBSOCKET, accept};
+use crate::net::stream::HasSocket;
 use crate::upstream::connection::Connection;
 use crate::worker::client::Client;
 
@@ -65,6 +66,8 @@ struct Duplex<'a, 'b, S> {
     /// What has come and was not read yet.
     input: Bytes,
 }
+
+impl<S> HasSocket for Duplex<'_, '_, S> {}
 
 impl<S: RequestStream> AsyncRead for Duplex<'_, '_, S> {
     fn poll_read(

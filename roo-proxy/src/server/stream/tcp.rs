@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use socket2::SockRef;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 
@@ -18,13 +19,14 @@ use crate::codec::proxy_protocol::Ends;
 use crate::forward::stream;
 use crate::message::failure::Failure;
 use crate::net::descriptors::outside_reserve;
-use crate::net::stream::Stream;
+use crate::net::stream::{HasSocket, Stream};
 use crate::route::stream::Transport;
 use crate::router::Entry;
 use crate::server::accept::is_of_one_connection;
 use crate::server::connection::{announced, contains};
 use crate::server::handshake::terminate;
 use crate::telemetry::metrics::Handshake;
+use crate::upstream::keepalive;
 use crate::worker::Worker;
 use crate::worker::client::apart;
 use crate::worker::stream_ports::Port;
@@ -133,6 +135,9 @@ pub(crate) async fn serve_shared_port(
 
 async fn serve(worker: &Rc<Worker>, entry: Arc<Entry>, socket: TcpStream, ends: Ends, is_postgres: bool) {
     let Some(record) = Record::admit(worker, entry, Transport::Tcp, ends, false) else { return };
+    // These fail only on a socket that is broken anyway.
+    let _ = keepalive::enable(&socket);
+    let _ = SockRef::from(&socket).set_tcp_notsent_lowat(keepalive::UNSENT_BYTES_MAX);
     if record.entry.route.terminates_tls() {
         record.run(apart(|| forward_tls(&record, socket))).await;
     } else {
@@ -150,7 +155,7 @@ async fn forward_tls(record: &Record, socket: TcpStream) -> Result<(), &'static 
 /// With `is_postgres`, the upstream must first agree to the TLS that is passed through.
 async fn forward(
     record: &Record,
-    mut client: impl AsyncRead + AsyncWrite + Unpin,
+    mut client: impl AsyncRead + AsyncWrite + HasSocket + Unpin,
     is_postgres: bool,
 ) -> Result<(), &'static str> {
     let (worker, entry) = (&record.worker, &record.entry);

@@ -73,6 +73,7 @@ impl Node {
             tasks: Tasks::default(),
         };
 
+        super::buffers::start(&mut context);
         member_listeners::start(&mut context, own_listeners, bound.api_address.port());
         let (wanted_sender, wanted) = watch::channel(Names::default());
         let (certs, issuer) = certs::start(&mut context, wanted);

@@ -147,10 +147,15 @@ pub(super) fn outage(Outage { service, cause, message }: &Outage) -> Finding {
         .about(service)
 }
 
+/// The free space that the data directory of a store of this size needs.
+pub(crate) fn disk_reserve(state_bytes: usize) -> u64 {
+    DISK_RESERVE + 2 * state_bytes as u64
+}
+
 /// Whether the data directory of `node`, whose store holds `state_bytes`, is short of space.
 pub(crate) fn disk(node: &str, directory: &Path, state_bytes: usize, is_full: bool) -> Option<Finding> {
     let free = statvfs(directory).ok().map(|disk| disk.f_bavail.saturating_mul(disk.f_frsize))?;
-    let needed = DISK_RESERVE + 2 * state_bytes as u64;
+    let needed = disk_reserve(state_bytes);
     (is_full || free < needed).then(|| {
         let effect = if is_full { "; it refuses writes while it is the leader" } else { "" };
         let message = format!("{node} has {} MiB free in {}{effect}", free >> 20, directory.display());

@@ -1,0 +1,25 @@
+//! Recognizes streams by their headers.
+
+use crate::codec::Fields;
+
+/// Whether the `Content-Type` starts with one of `prefixes`.
+pub(crate) fn has_type(fields: &Fields<'_>, prefixes: &[&str]) -> bool {
+    let Some(field) = fields.iter().find(|field| field.name.eq_ignore_ascii_case(b"content-type")) else {
+        return false;
+    };
+    prefixes.iter().any(|prefix| {
+        field.value.get(..prefix.len()).is_some_and(|start| start.eq_ignore_ascii_case(prefix.as_bytes()))
+    })
+}
+
+/// Whether the body is a stream of messages: gRPC, gRPC-Web, Connect or server-sent events.
+pub(crate) fn is_stream(fields: &Fields<'_>) -> bool {
+    has_type(fields, &["application/grpc", "application/connect+", "text/event-stream"])
+}
+
+/// Whether a response has `X-Accel-Buffering: no`.
+pub(crate) fn forbids_buffering(fields: &Fields<'_>) -> bool {
+    fields
+        .iter()
+        .any(|field| field.name.eq_ignore_ascii_case(b"x-accel-buffering") && field.value.eq_ignore_ascii_case(b"no"))
+}

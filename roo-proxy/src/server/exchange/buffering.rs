@@ -1,0 +1,46 @@
+//! Runs the [buffer step](buffer) of a request, once for all routes that it takes.
+
+use tokio::time::Instant;
+
+use super::Responder;
+use crate::forward::buffer::{self, Plan};
+use crate::forward::{Outgoing, Routed, Unanswered};
+use crate::message::failure::Failure;
+use crate::worker::client::Client;
+
+/// How to buffer the request body, if at all. What was read for a former route must meet the rules of this one.
+#[inline(never)]
+pub(super) fn plan(
+    downstream: &mut impl Responder,
+    outgoing: &mut Outgoing<'_>,
+    routed: &Routed<'_>,
+) -> Result<Option<Plan>, Failure> {
+    let received = downstream.received();
+    outgoing.buffered = downstream.buffered().as_ref().map(|body| body.framing);
+    if received == 0 && outgoing.buffered.is_none() {
+        return Ok(buffer::plan(outgoing, routed.entry, downstream.arrived()));
+    }
+    if let Some(rules) = downstream.body_rules() {
+        rules.check_size(received)?;
+        downstream.buffered().iter_mut().for_each(|body| body.filter_trailers(&rules));
+    }
+    Ok(None)
+}
+
+/// Sets `received` to the bytes that were read, also if it fails.
+pub(super) async fn read(
+    client: &Client,
+    downstream: &mut impl Responder,
+    received: &mut u64,
+    plan: Plan,
+    outgoing: &mut Outgoing<'_>,
+    routed: &Routed<'_>,
+) -> Result<(), Unanswered> {
+    // The step has its own timeout.
+    let _waiting = client.activity.wait();
+    let read = buffer::read(&client.worker, outgoing, routed.entry, plan, downstream).await;
+    *received = downstream.received();
+    outgoing.buffered = Some(downstream.buffered().insert(read?).framing);
+    outgoing.began = Instant::now();
+    if (routed.has_changed)() { Err(Unanswered::Rerouted) } else { Ok(()) }
+}

@@ -1,0 +1,131 @@
+//! Reads a response into a spool once its client falls behind, so that the upstream is released early.
+
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use bytes::{Buf, BytesMut};
+use tokio::time::{Instant, Sleep, sleep};
+
+use crate::codec::{Decoder, Framing, Malformed, Step};
+use crate::net::buffer::poll_more;
+use crate::net::spool::{MEMORY_BYTES_MAX, Spool};
+use crate::route::buffering::Buffering;
+use crate::upstream::connection::Connection;
+use crate::worker::Worker;
+
+/// The largest response that is read ahead by default.
+const SMALL_BYTES_MAX: u64 = 32 << 20;
+
+/// A client that takes the response within this time of its first stall costs no file.
+const DELAY: Duration = Duration::from_millis(100);
+
+/// Until the next try, if the node's limit is reached.
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+
+/// How much of a response may be read ahead; 0 for nothing.
+pub(super) fn limit(buffering: Buffering, framing: Framing) -> u64 {
+    match (buffering, framing) {
+        (Buffering::Small, Framing::Length(length @ ..=SMALL_BYTES_MAX)) => length,
+        (Buffering::UpTo(bytes), _) => bytes,
+        _ => 0,
+    }
+}
+
+/// How the upstream's part of a response has ended.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Ending {
+    /// The connection can take another request.
+    Complete,
+    /// The client's decoder finds out whether the body is complete.
+    Closed,
+    Failed,
+}
+
+/// Fills [`Connection::spool`] with the bytes of the connection, still framed.
+pub(super) struct ReadAhead {
+    limit: u64,
+    has_length: bool,
+    delay: Pin<Box<Sleep>>,
+    /// Runs ahead of the client's decoder to find the end of the body.
+    decoder: Decoder,
+    undecoded: BytesMut,
+    /// Bytes that the current spool may still take.
+    room: u64,
+    is_spooling: bool,
+}
+
+impl ReadAhead {
+    pub(super) fn new(limit: u64, has_length: bool) -> ReadAhead {
+        let (delay, decoder) = (Box::pin(sleep(DELAY)), Decoder::new(Framing::None));
+        ReadAhead { limit, has_length, delay, decoder, undecoded: BytesMut::new(), room: 0, is_spooling: false }
+    }
+
+    /// Ready once the upstream has nothing more to send. While the spool is full, the client's pace applies again.
+    /// `body` is the client's decoder.
+    pub(super) fn poll(
+        &mut self,
+        context: &mut Context<'_>,
+        worker: &Worker,
+        upstream: &mut Connection,
+        body: &Decoder,
+    ) -> Poll<Ending> {
+        let spool = match &mut upstream.spool {
+            Some(spool) => spool,
+            none => none.insert(Box::new(ready!(self.poll_start(context, worker, &upstream.input, body)))),
+        };
+        loop {
+            match self.decode() {
+                Ok(false) => {}
+                Ok(true) if self.undecoded.is_empty() && !self.decoder.is_irregular() => {
+                    return Poll::Ready(Ending::Complete);
+                }
+                Ok(true) | Err(_) => return Poll::Ready(Ending::Closed),
+            }
+            let expected = if self.has_length { self.decoder.expects() } else { u64::MAX };
+            let wanted = expected.min(self.room).min(MEMORY_BYTES_MAX as u64) as usize;
+            if wanted == 0 || ready!(spool.poll_ready(context, wanted)).is_err() {
+                return Poll::Pending;
+            }
+            let mut read = BytesMut::new();
+            match ready!(poll_more(context, &mut upstream.stream, &mut read, wanted)) {
+                Ok(0) => return Poll::Ready(Ending::Closed),
+                Ok(bytes) => self.room = self.room.saturating_sub(bytes as u64),
+                Err(_) => return Poll::Ready(Ending::Failed),
+            }
+            spool.push(&read);
+            self.undecoded.unsplit(read);
+        }
+    }
+
+    fn poll_start(&mut self, context: &mut Context<'_>, worker: &Worker, input: &[u8], body: &Decoder) -> Poll<Spool> {
+        if std::mem::take(&mut self.is_spooling) {
+            // The client had caught up.
+            self.delay.as_mut().reset(Instant::now() + DELAY);
+        }
+        loop {
+            ready!(self.delay.as_mut().poll(context));
+            let mut spool = Spool::new(worker.shared.spools.clone());
+            // Reserved at once: parts of many responses would fill the disk and release no upstream.
+            let rest = body.expects().saturating_sub(input.len() as u64).min(self.limit);
+            if !self.has_length || rest <= MEMORY_BYTES_MAX as u64 || spool.reserve(rest).is_ok() {
+                (self.decoder, self.undecoded) = (body.clone(), input.into());
+                (self.room, self.is_spooling) = (self.limit, true);
+                return Poll::Ready(spool);
+            }
+            self.delay.as_mut().reset(Instant::now() + RETRY_INTERVAL);
+        }
+    }
+
+    /// Returns whether the body has ended.
+    fn decode(&mut self) -> Result<bool, Malformed> {
+        while let Step::Content(bytes) = self.decoder.step(&mut self.undecoded)? {
+            self.undecoded.advance(bytes);
+            self.decoder.took(bytes);
+        }
+        if self.undecoded.is_empty() {
+            self.undecoded = BytesMut::new();
+        }
+        Ok(self.decoder.is_end())
+    }
+}

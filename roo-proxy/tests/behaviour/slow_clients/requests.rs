@@ -1,0 +1,169 @@
+//! Request bodies that are read before an instance is picked.
+
+use std::time::Duration;
+
+use roo_proxy::Config;
+use serde_json::json;
+use tokio::io::AsyncWriteExt;
+
+use super::{Call, HOST, VERSIONS, content, start};
+use crate::bench::until;
+use crate::client::{Raw, json, request2, status};
+use crate::upstream::{Upstream, read_head};
+
+#[tokio::test]
+async fn a_stalled_upload_reaches_no_upstream() {
+    for version in VERSIONS {
+        let upstream = Upstream::echo("a").await;
+        let (bench, _directory) = start(Config::default(), &json!({"to": upstream.url()}));
+        let call = Call::open(&bench, version, "POST", &[("content-length", "5")]).await.send(b"abc").await;
+        until("the start is buffered", || bench.control.buffered_bytes() == 3).await;
+        assert_eq!(upstream.connections(), 0);
+        assert_eq!(call.send(b"de").await.seen().await["body"], "abcde");
+    }
+}
+
+#[tokio::test]
+async fn an_upload_that_stays_stalled_gets_408() {
+    let upstream = Upstream::echo("a").await;
+    let (bench, _directory) = start(Config::default(), &json!({"to": upstream.url(), "body_timeout": "100ms"}));
+    for version in VERSIONS {
+        let call = Call::open(&bench, version, "POST", &[("content-length", "5")]).await.send(b"abc").await;
+        assert_eq!((call.response().await.0, upstream.connections()), (408, 0));
+    }
+}
+
+#[tokio::test]
+async fn buffered_bodies_get_a_length_and_others_stay_whole() {
+    let upstream = Upstream::echo("a").await;
+    for (buffer, kind, bytes, has_length) in [
+        (json!({"response": false}), "application/json", 65_536, true),
+        (json!({"response": false}), "application/json", 200_000, false),
+        (json!(true), "image/png", 300_000, true),
+        (json!(true), "application/grpc-web", 10, false),
+        (json!(false), "application/json", 10, false),
+    ] {
+        let (bench, _directory) = start(Config::default(), &json!({"to": upstream.url(), "buffer": buffer}));
+        for version in VERSIONS {
+            let (call, body) = (Call::open(&bench, version, "PUT", &[("content-type", kind)]).await, content(bytes));
+            let seen = call.send(&body[..3]).await.send(&body[3..]).await.seen().await;
+            assert!(seen["body"].as_str().unwrap().as_bytes() == body, "{version} {buffer} {bytes}");
+            let length = json!(has_length.then(|| bytes.to_string()));
+            assert_eq!(seen["headers"]["content-length"], length, "{version} {buffer} {bytes}");
+        }
+        until("the buffers are freed", || bench.control.buffered_bytes() == 0).await;
+    }
+}
+
+#[tokio::test]
+async fn a_stream_without_pauses_reaches_the_upstream_before_its_end() {
+    let upstream = Upstream::echo("a").await;
+    let (bench, _directory) = start(Config::default(), &json!({"to": upstream.url()}));
+    let (mut call, mut sent) = (Call::open(&bench, 1, "POST", &[]).await, 0);
+    while upstream.connections() == 0 {
+        assert!(sent < 200, "the stream is held back");
+        (call, sent) = (call.send(b"x").await, sent + 1);
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+    assert_eq!(call.send(b"y").await.seen().await["body"], "x".repeat(sent) + "y");
+}
+
+#[tokio::test]
+async fn an_empty_body_has_a_length_only_where_servers_want_one() {
+    let upstream = Upstream::echo("a").await;
+    let (bench, _directory) = start(Config::default(), &json!({"to": upstream.url()}));
+    for (method, length) in [("POST", json!("0")), ("PATCH", json!("0")), ("GET", json!(null))] {
+        let mut all =
+            vec![json(bench.https2(HOST).await.send_request(request2(method, HOST, "/")).await.unwrap()).await];
+        for version in VERSIONS {
+            all.push(Call::open(&bench, version, method, &[]).await.seen().await);
+        }
+        for seen in all {
+            assert!(
+                seen["headers"]["content-length"] == length && seen["headers"]["transfer-encoding"].is_null(),
+                "{seen}"
+            );
+        }
+    }
+}
+
+#[tokio::test]
+async fn limits_and_disk_errors_never_truncate_a_body() {
+    let upstream = Upstream::echo("a").await;
+    let (bench, directory) = start(Config::default(), &json!({"to": upstream.url(), "buffer": {"max": 400_000}}));
+    for (folder, bytes_max, reserve, bytes, has_length, expected) in [
+        ("", 1 << 30, 0, 400_001, true, 413),
+        ("", 1 << 30, 0, 400_001, false, 413),
+        ("", 100_000, 0, 300_000, true, 503),
+        ("", 1 << 30, u64::MAX, 300_000, true, 200),
+        ("missing", 1 << 30, 0, 300_000, true, 200),
+        ("missing", 1 << 30, 0, 300_000, false, 503),
+    ] {
+        bench.control.set_buffer_directory(directory.path().join(folder), bytes_max, reserve);
+        let length = bytes.to_string();
+        let headers = has_length.then_some(("content-length", length.as_str()));
+        let call = Call::open(&bench, 2, "PUT", headers.as_slice()).await.send(&content(bytes)).await;
+        match expected {
+            200 => assert!(call.seen().await["body"].as_str().unwrap().as_bytes() == content(bytes)),
+            _ => assert_eq!(call.end().response().await.0, expected, "{folder} {bytes_max} {has_length}"),
+        }
+        until("the buffers are freed", || bench.control.buffered_bytes() == 0).await;
+    }
+}
+
+#[tokio::test]
+async fn a_buffered_request_takes_the_route_that_holds_at_its_end() {
+    let (old, new) = (Upstream::echo("old").await, Upstream::echo("new").await);
+    for limit in [5, 4] {
+        let (bench, _directory) = start(Config::default(), &json!({"to": old.url(), "buffer": true}));
+        let call = Call::open(&bench, 1, "POST", &[]).await.send(b"abc").await;
+        until("the start is buffered", || bench.control.buffered_bytes() == 3).await;
+        bench.only_routes(&[("shop.test:https", json!({"to": new.url(), "max_body_bytes": limit}).to_string())]);
+        let call = call.send(b"de").await.end();
+        match limit {
+            5 => assert_eq!(call.seen().await["body"], "abcde"),
+            _ => assert_eq!(call.response().await.0, 413),
+        }
+    }
+    assert_eq!(old.connections(), 0);
+}
+
+#[tokio::test]
+async fn roo_sends_100_if_the_upstream_does_not() {
+    let upstream = Upstream::listen(async |mut socket| {
+        if !read_head(&mut socket).await.ends_with("!\r\n\r\n") {
+            read_head(&mut socket).await;
+        }
+        socket.write_all(b"HTTP/1.1 204 No Content\r\nConnection: close\r\n\r\n").await.unwrap();
+    })
+    .await;
+    for buffer in [false, true] {
+        let (bench, _directory) = start(Config::default(), &json!({"to": upstream.url(), "buffer": buffer}));
+        let mut client = Raw::connect(bench.http).await;
+        client.send("PUT / HTTP/1.1\r\nHost: shop.test\r\nExpect: 100-continue\r\nContent-Length: 5\r\n\r\n").await;
+        assert_eq!(status(&client.read_until("\r\n\r\n").await), 100);
+        client.send("!\r\n\r\n").await;
+        assert_eq!(status(&client.read_until("\r\n\r\n").await), 204);
+
+        let mut call = Call::open(&bench, 3, "PUT", &[("expect", "100-continue"), ("content-length", "5")]).await;
+        let Call::Quic(quic) = &mut call else { unreachable!() };
+        assert_eq!(quic.0.head().await.status, 100);
+        assert_eq!(call.send(b"!\r\n\r\n").await.end().response().await.0, 204);
+    }
+}
+
+#[tokio::test]
+async fn an_http2_upload_can_finish_after_it_was_refused() {
+    let upstream = Upstream::echo("a").await;
+    let (bench, _directory) = start(Config::default(), &json!({"to": upstream.url(), "max_body_bytes": 10}));
+    let request = http::Request::put("https://shop.test/").header("content-length", 3 << 20).body(()).unwrap();
+    let (response, mut body) = bench.h2(HOST).await.send_request(request, false).unwrap();
+    let mut left = 3 << 20;
+    while left > 0 {
+        body.reserve_capacity(left);
+        let room = std::future::poll_fn(|context| body.poll_capacity(context)).await.expect("no reset").unwrap();
+        left -= room;
+        body.send_data(vec![0; room].into(), left == 0).unwrap();
+    }
+    assert_eq!(response.await.unwrap().status(), 413);
+}
