@@ -109,7 +109,7 @@ struct Waiting {
 }
 
 /// How long an upstream may take to answer `Expect: 100-continue`. Some never do.
-const CONTINUE_TIMEOUT: Duration = Duration::from_secs(1);
+pub(super) const CONTINUE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Why a request could not be sent whole.
 #[derive(Debug)]

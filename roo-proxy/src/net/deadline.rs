@@ -187,6 +187,11 @@ impl Activity {
         self.enter(Phase::Response);
     }
 
+    /// The limit of [`Activity::await_response`].
+    pub(crate) fn response_timeout(&self) -> Duration {
+        Duration::from_millis(self.response.get())
+    }
+
     /// Whether a response head has been due for more than a tick. From then on the task is woken at every tick.
     pub(crate) fn is_response_slow(&self) -> bool {
         self.noticed.get().is_some_and(|noticed| noticed < self.worker.now.get()) && self.phase() == Phase::Response

@@ -115,8 +115,8 @@ async fn how_it_ended_is_told() {
     let silent = Upstream::serve(|_| std::future::pending()).await;
     let early = early().await;
     bench.routes(&[
-        ("early.test:http", early.url()),
-        ("early.test:https", early.url()),
+        ("early.test:http", early.unbuffered()),
+        ("early.test:https", early.unbuffered()),
         ("half.test:http", upstream.url()),
         ("silent.test:http", silent.url()),
         ("none.test:http", "http://127.0.0.1:1".to_owned()),

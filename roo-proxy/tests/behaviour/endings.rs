@@ -27,7 +27,7 @@ pub(crate) async fn early() -> Upstream {
 async fn a_request_that_does_not_end_behind_its_answer_is_the_last_of_its_connection() {
     let timeouts = Timeouts { body: Duration::from_secs(1), ..Timeouts::default() };
     let (bench, upstream) = (Bench::with(Config { timeouts, ..Config::default() }), early().await);
-    bench.routes(&[("shop.test:http", upstream.url())]);
+    bench.routes(&[("shop.test:http", upstream.unbuffered())]);
     let mut client = Raw::connect(bench.http).await;
     client.send("POST / HTTP/1.1\r\nHost: shop.test\r\nContent-Length: 10\r\n\r\nhalf").await;
     // The rest is waited for as long as for any body.
@@ -147,7 +147,7 @@ async fn what_came_with_an_interim_head_is_kept() {
         }
     })
     .await;
-    bench.routes(&[("shop.test:http", upstream.url())]);
+    bench.routes(&[("shop.test:http", upstream.with_interim_responses())]);
     let mut client = Raw::connect(bench.http).await;
     client.send("GET / HTTP/1.1\r\nHost: shop.test\r\nConnection: close\r\n\r\n").await;
     client.read_until("103 Early Hints").await;
@@ -174,7 +174,7 @@ async fn a_client_that_closes_its_side_behind_its_request_has_its_answer() {
         }
     })
     .await;
-    bench.routes(&[("shop.test:http", upstream.url())]);
+    bench.routes(&[("shop.test:http", upstream.with_interim_responses())]);
     let mut client = Raw::connect(bench.http).await;
     client.send("GET / HTTP/1.1\r\nHost: shop.test\r\n\r\n").await;
     client.0.shutdown().await.unwrap();
@@ -198,7 +198,7 @@ async fn an_answer_may_come_byte_by_byte() {
         }
     })
     .await;
-    bench.routes(&[("shop.test:http", upstream.url())]);
+    bench.routes(&[("shop.test:http", upstream.with_interim_responses())]);
     let response = get(bench.http, "shop.test").await;
     assert!(response.starts_with("HTTP/1.1 103 ") && response.contains("HTTP/1.1 200 OK\r\n"), "{response}");
     assert!(response.ends_with("ok"), "{response}");

@@ -463,7 +463,10 @@ async fn an_upstream_that_stops_taking_the_body_is_504() {
 #[tokio::test]
 async fn a_slow_upload_is_not_a_slow_answer() {
     let (bench, upstream) = (Bench::start(), Upstream::echo("a").await);
-    bench.routes(&[("shop.test:http", format!(r#"{{"to":"{}","response_timeout":"400ms"}}"#, upstream.url()))]);
+    bench.routes(&[(
+        "shop.test:http",
+        format!(r#"{{"to":"{}","response_timeout":"400ms","buffer":false}}"#, upstream.url()),
+    )]);
     let mut client = Raw::connect(bench.http).await;
     client.send("POST / HTTP/1.1\r\nHost: shop.test\r\nContent-Length: 8\r\nConnection: close\r\n\r\n").await;
     for _ in 0..8 {

@@ -363,7 +363,7 @@ async fn interim_responses_pass_and_a_refusal_needs_no_body() {
                  HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok";
     let bench = Bench::start();
     let upstream = Upstream::says(&[EARLY, EARLY, "HTTP/1.1 417 No\r\nContent-Length: 0\r\n\r\n"]).await;
-    bench.routes(&[("shop.test:http", upstream.url())]);
+    bench.routes(&[("shop.test:http", upstream.with_interim_responses())]);
     let response = raw(bench.http, "GET / HTTP/1.1\r\nHost: shop.test\r\nConnection: close\r\n\r\n").await;
     assert!(
         response.starts_with("HTTP/1.1 103 Early Hints\r\nLink: </a.css>\r\n\r\nHTTP/1.1 200 OK\r\n"),

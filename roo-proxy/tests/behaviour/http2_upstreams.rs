@@ -555,7 +555,7 @@ async fn interim_responses_reach_clients() {
         say(respond, bytes);
     })
     .await;
-    let bench = bench(upstream.h2c());
+    let bench = bench(format!(r#"{{"to":"{}","interim_responses":true}}"#, upstream.h2c()));
     let mut client = Raw::connect(bench.http).await;
     client.send("POST / HTTP/1.1\r\nHost: shop.test\r\nExpect: 100-continue\r\nContent-Length: 4\r\n\r\n").await;
     let interim = client.read_until("HTTP/1.1 100 Continue\r\n\r\n").await;

@@ -271,7 +271,7 @@ async fn a_lost_request_goes_to_another_instance_if_it_may_be_repeated() {
 async fn a_request_that_is_lost_with_half_its_body_goes_on_at_another_instance() {
     let ((bad, _), good) = (hanging_up().await, Upstream::echo("good").await);
     let bench = Bench::start();
-    route(&bench, &json!({ "to": [bad.url(), good.url()] }));
+    route(&bench, &json!({ "to": [bad.url(), good.url()], "buffer": false }));
     let mut client = Raw::connect(bench.http).await;
     client.send("PUT / HTTP/1.1\r\nHost: shop.test\r\nContent-Length: 5\r\nConnection: close\r\n\r\nhe").await;
     until("the other one is asked", || good.connections() == 1).await;

@@ -35,7 +35,7 @@ fn assert_has_headers(head: &str, names: &[&str]) {
 #[tokio::test]
 async fn headers_reach_http1_upstreams_in_their_usual_capitals() {
     let (bench, upstream) = (Bench::start(), mirror().await);
-    bench.routes(&[("shop.test:http", upstream.url()), ("shop.test:https", upstream.url())]);
+    bench.routes(&[("shop.test:http", upstream.unbuffered()), ("shop.test:https", upstream.url())]);
     let (_, head) = mirrored(&bench, "shop.test", "content-length: 2\r\ncookie: a=1\r\nmy-OWN: 1\r\n", "hi").await;
     assert_has_headers(&head, &["Host", "Content-Length", "Cookie", "my-OWN", "X-Request-Id", "X-Origin-Host"]);
     assert_has_headers(

@@ -64,7 +64,7 @@ async fn deaf(bench: &Bench, status: &'static str, body_timeout: &str) -> Upstre
         std::future::pending().await
     })
     .await;
-    let route = format!(r#"{{"to":"{}","body_timeout":"{body_timeout}"}}"#, upstream.url());
+    let route = format!(r#"{{"to":"{}","body_timeout":"{body_timeout}","buffer":false}}"#, upstream.url());
     bench.routes(&[("shop.test:http", &route), ("shop.test:https", &route)]);
     upstream
 }
@@ -107,7 +107,7 @@ async fn answered_http2(bench: &Bench) -> (SendRequest<Bytes>, SendStream<Bytes>
 async fn a_service_that_has_answered_still_gets_the_rest() {
     let (heard, mut bodies) = unbounded_channel();
     let (one, two) = (early(heard.clone()).await, early_http2(heard).await);
-    for (route, told) in [(one.url(), Some("close")), (two.h2c(), None)] {
+    for (route, told) in [(one.unbuffered(), Some("close")), (two.h2c(), None)] {
         let bench = Bench::start();
         bench.routes(&[("shop.test:http", &route), ("shop.test:https", &route)]);
         let mut client = Raw::connect(bench.http).await;
@@ -125,7 +125,7 @@ async fn a_service_that_has_answered_still_gets_the_rest() {
 async fn a_client_that_leaves_with_its_answer_ends_its_request() {
     let (heard, mut bodies) = unbounded_channel();
     let (one, two) = (early(heard.clone()).await, early_http2(heard).await);
-    for route in [one.url(), two.h2c()] {
+    for route in [one.unbuffered(), two.h2c()] {
         let bench = Bench::start();
         bench.routes(&[("shop.test:http", &route), ("shop.test:https", &route)]);
         let mut client = Raw::connect(bench.http).await;
@@ -143,7 +143,7 @@ async fn a_client_that_leaves_with_its_answer_ends_its_request() {
 async fn a_service_that_ends_with_its_answer_wants_no_more() {
     let one = Upstream::says(&["HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"]).await;
     let two = Upstream::streams(100, |_, respond| async move { say(respond, "ok") }).await;
-    for route in [one.url(), two.h2c()] {
+    for route in [one.unbuffered(), two.h2c()] {
         let bench = Bench::start();
         bench.routes(&[("shop.test:http", &route)]);
         let mut client = Raw::connect(bench.http).await;
@@ -197,7 +197,7 @@ async fn a_body_that_comes_without_leave_reaches_a_service_that_is_answering() {
 #[tokio::test]
 async fn a_client_that_goes_on_behind_an_early_answer_can_ask_again() {
     let (bench, upstream) = (Bench::start(), endings::early().await);
-    bench.routes(&[("shop.test:http", upstream.url())]);
+    bench.routes(&[("shop.test:http", upstream.unbuffered())]);
     let mut client = Raw::connect(bench.http).await;
     for connections in 1..=2 {
         assert_eq!(ask(&mut client).await, None);
@@ -212,7 +212,7 @@ async fn what_is_left_of_a_body_never_passes_for_a_request() {
     // It does not say that it ends with its answer.
     let upstream = Upstream::says(&["HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"]).await;
     let bench = Bench::start();
-    bench.routes(&[("shop.test:http", upstream.url())]);
+    bench.routes(&[("shop.test:http", upstream.unbuffered())]);
     let mut client = Raw::connect(bench.http).await;
     client.send("POST / HTTP/1.1\r\nHost: shop.test\r\nContent-Length: 99\r\n\r\nfirst").await;
     client.read_until("\r\n\r\nok").await;

@@ -37,6 +37,16 @@ impl Upstream {
         format!("http://{}", self.address)
     }
 
+    /// A route that streams even small bodies.
+    pub(crate) fn unbuffered(&self) -> String {
+        format!(r#"{{"to":"{}","buffer":false}}"#, self.url())
+    }
+
+    /// A route that passes all 1xx responses to HTTP/1.1 clients.
+    pub(crate) fn with_interim_responses(&self) -> String {
+        format!(r#"{{"to":"{}","interim_responses":true}}"#, self.url())
+    }
+
     pub(crate) fn h2c(&self) -> String {
         format!("h2c://{}", self.address)
     }

@@ -9,7 +9,7 @@ use tokio::time::Instant;
 use crate::codec::limits::HEAD_BYTES_MAX;
 use crate::codec::limits::INTERIMS_MAX;
 use crate::codec::{HeadEnd, Malformed, Response, may_be_response, repair_response};
-use crate::forward::upload::{Downstream, Upload, UploadFault};
+use crate::forward::upload::{CONTINUE_TIMEOUT, Downstream, Upload, UploadFault};
 use crate::message::failure::Failure;
 use crate::net::buffer::{BUFFER_BYTES, Buffers};
 use crate::upstream::connection::Connection;
@@ -62,7 +62,11 @@ impl Attempt<'_> {
             Poll::Ready(Ok(())) if self.upload.is_complete() => self.upload.release_buffer(self.buffers),
             Poll::Ready(Ok(())) | Poll::Pending => {}
         }
-        if self.needs_leave && !self.upload.begun && self.upload.poll_continue(context, client).is_ready() {
+        if self.needs_leave
+            && !self.upload.begun
+            && self.connection.activity.response_timeout() > CONTINUE_TIMEOUT
+            && self.upload.poll_continue(context, client).is_ready()
+        {
             self.needs_leave = false;
         }
         let is_asked = !self.needs_leave || self.interims > 0 || self.upload.begun;

@@ -134,7 +134,9 @@ impl<D: Responder> Exchange<'_, D> {
             run.edit_request(&mut outgoing);
             self.id = run.response_id(self.id);
         }
+        // The dispatch listener has no slow clients, and no route that could switch buffering off.
         if !request.framing.is_empty()
+            && !client.is_dispatch()
             && let Some(plan) = buffering::plan(self.downstream, &mut outgoing, routed)?
         {
             apart(|| buffering::read(client, self.downstream, &mut self.record.received, plan, &mut outgoing, routed))
