@@ -11,7 +11,7 @@ use super::{Api, ApiError};
 /// As long as a call to the store waits for a leader.
 const HOLD_MAX: Duration = Duration::from_secs(5);
 
-const HEALTH_CHECKS: [&str; 3] = ["/livez", "/readyz", "/roo/ping"];
+const HEALTH_CHECKS: [&str; 4] = ["/livez", "/healthz", "/readyz", "/roo/ping"];
 
 /// Paths that diagnose or repair a node, or use no stored data.
 fn is_local(path: &str) -> bool {
