@@ -217,7 +217,7 @@ async fn a_missing_session_or_an_expired_token_is_no_failure() {
     let (bench, upstream, secret) = (behind_proxy(), Upstream::echo("shop").await, "k".repeat(32));
     let expired = |secret: &str| {
         let (header, key) =
-            (jsonwebtoken::Header::default(), jsonwebtoken::EncodingKey::from_secret(secret.as_bytes()));
+            (jsonwebtoken::Header::default(), jsonwebtoken::EncodingKey::from_secret(secret.as_bytes()).unwrap());
         format!("Authorization: Bearer {}\r\n", jsonwebtoken::encode(&header, &json!({"exp": 1000}), &key).unwrap())
     };
     let oidc = json!({"issuer": upstream.url(), "client_id": "a", "client_secret": "b", "allow": "any"});
@@ -228,7 +228,7 @@ async fn a_missing_session_or_an_expired_token_is_no_failure() {
             assert_eq!(requested(&bench), [""; 0], "{auth} {lines}");
         }
     }
-    ask(&bench, "192.0.2.7", "/", &expired("another key")).await;
+    ask(&bench, "192.0.2.7", "/", &expired(&"x".repeat(32))).await;
     assert_eq!(requested(&bench), ["192.0.2.7/32 auth"]);
 }
 
