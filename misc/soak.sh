@@ -14,7 +14,7 @@ export ROO_SEED=${ROO_SEED:-$SRANDOM}
 export PROPTEST_RNG_SEED=$ROO_SEED
 echo "repeat with ROO_SEED=$ROO_SEED"
 
-all="build units apps issuers membership released arm64 siege chaos swarm stack"
+all="build units apps issuers membership safety released arm64 siege chaos swarm stack"
 
 # The stack file on this machine's own Docker daemon.
 stack() {
@@ -63,6 +63,7 @@ run() {
     apps) misc/install-apps.sh && cargo_test --test e2e -- --ignored --test-threads=1 apps:: ;;
     issuers) cargo_test --test e2e -- issuers --nocapture ;;
     membership) cargo_test --test e2e -- --ignored membership:: ;;
+    safety) cargo_test --test e2e -- --nocapture safety:: ;;
     released) beside 8c5efe6 feature_level::released:: && beside 4b42354 feature_level::rolling:: && beside 407ebbe1 feature_level::rolling:: ;;
     arm64) arm64 ;;
     siege) cargo_test --test siege -- --nocapture --test-threads=1 ;;

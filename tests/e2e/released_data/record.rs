@@ -175,7 +175,14 @@ async fn write_applied_set(context: &Context, node: &Node, name: &str) -> Result
         "routes": {
             format!("{files}:http"): format!("site:{name}"),
             format!("{fixed}:http"): { "respond": { "body": name }, "ban": { "paths": ["/.env"] } },
-            format!("{paused}:http"): "http://127.0.0.1:9",
+            format!("{paused}:http"): {
+                "to": "http://127.0.0.1:9",
+                "buffer": true,
+                "queue": { "timeout": "5s" },
+                "max_in_flight_per_instance": 4,
+                "fail_fast": true,
+                "scoped": true,
+            },
         },
     });
     let file = context.path("set.json");
