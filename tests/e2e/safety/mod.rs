@@ -220,7 +220,7 @@ impl<'a> World<'a> {
     /// Adds an open host. The two before it have a password, which moves between the routes and their policy.
     fn write_file(&mut self) -> Result<()> {
         self.version += 1;
-        let (auth, is_in_policy) = (json!({ "basic": { "users": [ANN] } }), self.rng.bool());
+        let (auth, is_in_policy) = (json!({ "basic": [ANN] }), self.rng.bool());
         let policy = if is_in_policy { json!({ "auth": auth }) } else { json!({ "allow_clients": ["127.0.0.0/8"] }) };
         let mut file = json!({ "policies": { "staff": policy } });
         let hosts = [0, 1, 2].map(|age| site(self.version - age));
