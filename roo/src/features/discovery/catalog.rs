@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use roo_discovery::registry::Unstored;
 use roo_discovery::{Address, Catalog, Instance, Node, State};
-use roo_kv::{Batch, Entry, Event, Key, LeaseId, Member, NodeId, Store};
+use roo_kv::{Batch, Entry, Event, Key, LeaseId, Member, NodeId, Revision, Store};
 use roo_proxy::{Control, LatencyLimits};
 use tokio::sync::watch;
 
@@ -63,6 +63,7 @@ pub(super) fn publish(
     latency_defaults: LatencyLimits,
 ) -> CatalogBook {
     let (mut services, mut containers) = (swarm.map(SwarmBook::services), swarm.map(SwarmBook::containers));
+    let loaded = swarm.map(|swarm| swarm.loaded_instances.clone());
     let (sender, pages) = watch::channel(None);
     let mut changes = loading.watch("services", keys::INSTANCE_PREFIX);
     let mut status = store.status_changes();
@@ -75,12 +76,14 @@ pub(super) fn publish(
             let _ = tokio::time::timeout(DAEMON_WAIT, listed).await;
         }
         let (mut known, mut published) = (Known::default(), None::<Usable>);
+        let mut revision = Revision(0);
         let mut seen = status.borrow_and_update().clone();
         let mut is_loaded = false;
         loop {
             let is_catalog_new = tokio::select! {
                 batch = changes.next_all() => {
                     let Ok(batch) = batch else { return };
+                    revision = batch.revision;
                     known.apply(batch);
                     is_loaded = true;
                     let in_use: BTreeSet<LeaseId> = known.leases.values().copied().collect();
@@ -128,6 +131,9 @@ pub(super) fn publish(
                 control.set_services(usable.table().with_latency_limits(usable.latency_limits(latency_defaults)));
                 log_fallback(published.as_ref(), &usable);
                 published = Some(usable);
+            }
+            if let Some(loaded) = &loaded {
+                loaded.send_replace(revision);
             }
             if is_catalog_new {
                 let instances = known.unstored.values().chain(known.records.values()).cloned();

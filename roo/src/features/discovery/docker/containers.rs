@@ -75,6 +75,7 @@ pub(super) struct Plain {
     /// The routes that this node's proxy has loaded.
     served: watch::Receiver<Option<Routes>>,
     addresses: watch::Receiver<Addresses>,
+    writes: rollout::Writes,
 }
 
 /// Containers that this node's engine said to end or to be ill. They may be well again; those that a person has stopped stay so.
@@ -120,6 +121,7 @@ impl Plain {
         conflicts: watch::Sender<Vec<Conflict>>,
         served: watch::Receiver<Option<Routes>>,
         addresses: watch::Receiver<Addresses>,
+        loaded: watch::Receiver<Revision>,
     ) -> Self {
         Self {
             instances: store.watch(keys::INSTANCE_PREFIX),
@@ -135,6 +137,7 @@ impl Plain {
             ill: Ill::default(),
             served,
             addresses,
+            writes: rollout::Writes::new(loaded),
         }
     }
 
@@ -160,14 +163,18 @@ impl Plain {
                             // After a restore the id may be that of another lease.
                             self.lease = None;
                         }
+                        self.writes.saw_instances(&batch);
                         instances::apply(self.records.get_or_insert_default(), batch, PLAIN_SOURCE);
                     }
                     Err(_) => return,
                 },
                 batch = self.routes.next() => match batch {
-                    Ok(batch) => mirror::apply(self.known.get_or_insert_default(), batch, |key, entry| {
-                        Some(Stored::of(&self.vault, key, &entry))
-                    }),
+                    Ok(batch) => {
+                        self.writes.saw_routes(&batch);
+                        mirror::apply(self.known.get_or_insert_default(), batch, |key, entry| {
+                            Some(Stored::of(&self.vault, key, &entry))
+                        });
+                    }
                     Err(_) => return,
                 },
             }
@@ -213,6 +220,9 @@ impl Plain {
             self.store.lease_keep_alive(lease).await?;
             self.lease = Some(lease);
         }
+        if !self.writes.are_reported() {
+            return Ok(());
+        }
         let own = records.iter().filter(|(_, record)| record.lease == Some(lease) || is_own(record));
         let own: Records = own.map(|(key, record)| (key.clone(), record.clone())).collect();
         self.ill.follow(&snapshot, records);
@@ -227,13 +237,12 @@ impl Plain {
         let mut changes = instances::plan(&admitted, &own, lease, &door, |key| self.ill.contains(key));
         // Another node that asks the same engine may have been first. It is relieved when it is gone.
         changes.retain(|change| own.contains_key(change.key()) || !records.contains_key(change.key()));
-        if rollout::write_instances(&self.store, changes, lease).await? && !routes.is_empty() {
+        if self.writes.instances(&self.store, changes, lease).await? && !routes.is_empty() {
             let parts: Result<(Vec<_>, Vec<_>), _> =
                 routes.iter().map(|change| change.parts(&self.vault, Some(lease))).collect();
             match parts {
-                // After a conflict, the watch reports the other write and the plan is made again.
                 Ok((compare, success)) => {
-                    drop(self.store.large_txn(Txn { compare, success, failure: Vec::new() }).await?)
+                    self.writes.routes(&self.store, Txn { compare, success, failure: Vec::new() }).await?;
                 }
                 Err(error) => tracing::warn!(%error, "cannot encrypt a route; retrying"),
             }

@@ -32,7 +32,7 @@ mod writer;
 use std::sync::Arc;
 
 use roo_docker::{LabelSources, Service, Snapshot, State};
-use roo_kv::Store;
+use roo_kv::{Revision, Store};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
@@ -74,6 +74,8 @@ pub(crate) struct SwarmBook {
     locks: Locks,
     containers: watch::Receiver<Arc<Snapshot>>,
     plain_conflicts: watch::Receiver<Vec<Conflict>>,
+    /// The catalog reports here which revision of the instances the proxy has loaded.
+    pub(super) loaded_instances: watch::Sender<Revision>,
 }
 
 impl SwarmBook {
@@ -177,6 +179,7 @@ pub(super) fn publish(
     essential::spawn(step_down::give_up(store.clone(), containers.snapshots.clone(), shutdown.clone()));
     let (address_sender, addresses) = watch::channel(daemon::Addresses::Valid);
     essential::spawn(daemon::follow(config.clone(), containers.snapshots.clone(), address_sender));
+    let (loaded_instances, loaded) = watch::channel(Revision(0));
     let (plain_sender, plain_conflicts) = watch::channel(Vec::new());
     essential::spawn(
         Plain::new(
@@ -186,6 +189,7 @@ pub(super) fn publish(
             plain_sender,
             routes.follow(),
             addresses,
+            loaded,
         )
         .run(shutdown.clone()),
     );
@@ -201,6 +205,7 @@ pub(super) fn publish(
         locks,
         containers: containers.snapshots,
         plain_conflicts,
+        loaded_instances,
     };
     let images = Images {
         store: store.clone(),

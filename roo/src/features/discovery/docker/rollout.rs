@@ -4,11 +4,16 @@
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use roo_docker::{Service, Snapshot};
-use roo_kv::{Error, LeaseId, Store, Txn};
+use roo_kv::{Batch, Error, LeaseId, Revision, Store, Txn};
+use tokio::sync::watch;
 
 use super::instances::{self, Change, Records};
+
+/// Far below the TTL of the lease, which is not renewed during the wait.
+const LOAD_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The snapshot without the new containers of `unsettled` services, whose routes are still changing.
 pub(super) fn admitted<'a>(snapshot: &'a Snapshot, own: &Records, unsettled: &BTreeSet<&str>) -> Cow<'a, Snapshot> {
@@ -33,18 +38,72 @@ pub(super) fn admitted<'a>(snapshot: &'a Snapshot, own: &Records, unsettled: &BT
     Cow::Owned(admitted)
 }
 
-/// Writes each change by itself, since another node may have been first with one. Returns whether all deletions succeeded.
-pub(super) async fn write_instances(store: &Store, mut changes: Vec<Change>, lease: LeaseId) -> Result<bool, Error> {
-    // Held requests would fail if a service had no instance between two writes.
-    changes.sort_by_key(|change| match change {
-        Change::Put { instance, .. } => u8::from(!instances::is_awaited(instance)),
-        Change::Delete { .. } => 2,
-    });
-    let mut are_deleted = true;
-    for change in changes {
-        let (condition, op) = change.parts(lease);
-        let outcome = store.txn(Txn { compare: vec![condition], success: vec![op], failure: Vec::new() }).await?;
-        are_deleted &= outcome.succeeded || matches!(change, Change::Put { .. });
+/// Writes instances and routes, and tracks the writes that a watch has yet to report.
+pub(super) struct Writes {
+    instances: Unreported,
+    routes: Unreported,
+    /// The revision of the last write of an instance.
+    latest: Revision,
+    /// The revision of the instances that this node's proxy has loaded.
+    loaded: watch::Receiver<Revision>,
+}
+
+/// The revision of the last write, until the watch reports it.
+type Unreported = Option<Revision>;
+
+impl Writes {
+    pub(super) fn new(loaded: watch::Receiver<Revision>) -> Self {
+        Self { instances: None, routes: None, latest: Revision(0), loaded }
     }
-    Ok(are_deleted)
+
+    /// Whether a plan would see all earlier writes. Otherwise it could overlook a container that has just joined.
+    pub(super) fn are_reported(&self) -> bool {
+        self.instances.is_none() && self.routes.is_none()
+    }
+
+    pub(super) fn saw_instances(&mut self, batch: &Batch) {
+        self.instances.take_if(|written| batch.reset || *written <= batch.revision);
+        if batch.reset {
+            self.latest = Revision(0);
+        }
+    }
+
+    pub(super) fn saw_routes(&mut self, batch: &Batch) {
+        self.routes.take_if(|written| batch.reset || *written <= batch.revision);
+    }
+
+    /// Writes each change by itself, since another node may have been first with one. Returns whether all deletions succeeded.
+    pub(super) async fn instances(
+        &mut self,
+        store: &Store,
+        mut changes: Vec<Change>,
+        lease: LeaseId,
+    ) -> Result<bool, Error> {
+        // Held requests would fail if a service had no instance between two writes.
+        changes.sort_by_key(|change| match change {
+            Change::Put { instance, .. } => u8::from(!instances::is_awaited(instance)),
+            Change::Delete { .. } => 2,
+        });
+        let mut are_deleted = true;
+        for change in changes {
+            let (condition, op) = change.parts(lease);
+            let outcome = store.txn(Txn { compare: vec![condition], success: vec![op], failure: Vec::new() }).await?;
+            if outcome.succeeded {
+                (self.instances, self.latest) = (Some(outcome.revision), outcome.revision);
+            }
+            are_deleted &= outcome.succeeded || matches!(change, Change::Put { .. });
+        }
+        Ok(are_deleted)
+    }
+
+    /// Writes routes once the proxy has loaded the written instances. After a timeout or a conflict, the next plan has them again.
+    pub(super) async fn routes(&mut self, store: &Store, txn: Txn) -> Result<(), Error> {
+        let (latest, loaded) = (self.latest, &mut self.loaded);
+        let is_loaded = async move { loaded.wait_for(|loaded| *loaded >= latest).await.is_ok() };
+        if tokio::time::timeout(LOAD_TIMEOUT, is_loaded).await.unwrap_or(false) {
+            let outcome = store.large_txn(txn).await?;
+            self.routes = outcome.succeeded.then_some(outcome.revision);
+        }
+        Ok(())
+    }
 }
