@@ -414,7 +414,7 @@ async fn a_slow_answer_outlives_the_idle_timeouts() {
 #[tokio::test]
 async fn a_client_that_stops_sending_its_body_is_408() {
     let (bench, upstream) = (Bench::start(), Upstream::echo("a").await);
-    let route = |timeouts: &str| format!(r#"{{"to":"{}",{timeouts}}}"#, upstream.url());
+    let route = |timeouts: &str| format!(r#"{{"to":"{}","buffer":false,{timeouts}}}"#, upstream.url());
     bench.routes(&[
         ("shop.test:http", route(r#""response_timeout":"100ms","body_timeout":"100ms""#)),
         ("patient.test:http", route(r#""response_timeout":"1s""#)),

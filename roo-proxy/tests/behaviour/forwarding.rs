@@ -464,7 +464,7 @@ async fn a_client_that_leaves_a_quiet_response_is_noticed() {
     })
     .await;
     let bench = Bench::quick_to_notice_hangups(Config::default());
-    bench.routes(&[("shop.test:http", upstream.url()), ("shop.test:https", upstream.url())]);
+    bench.routes(&[("shop.test:http", upstream.unbuffered()), ("shop.test:https", upstream.url())]);
     // Of the second one the rest of its body would still be due.
     for rest in ["\r\n", "Content-Length: 10\r\n\r\nhalf"] {
         let mut plain = Raw::connect(bench.http).await;
