@@ -3,7 +3,8 @@
 use super::*;
 use crate::support::cluster::Cluster;
 
-const ROUTES: usize = 1200;
+/// More than the operations of an ordinary transaction.
+const ROUTES: usize = 520;
 
 /// The routes get their password from the policy or by themselves. A new route beside the old policy would be open.
 fn request(upstream: &Upstream, from_policy: bool) -> String {

@@ -67,7 +67,8 @@ pub(crate) fn parse(text: &[u8], replaced: Replaced<'_>, regex_bytes: &mut usize
     let (route, bytes) = RouteDocument::parse_measured(&with_secrets(text, replaced)?);
     *regex_bytes += bytes;
     let route = route.map_err(Invalid::located)?;
-    if let Some(replaced) = replaced.filter(|_| route.settings.is_some()) {
+    let has_urls = !route.settings().redirects.is_empty() || !route.settings().rewrites.is_empty();
+    if let Some(replaced) = replaced.filter(|_| has_urls) {
         placeholders::check(&value::document(&route), replaced)?;
     }
     Ok(route)
