@@ -34,7 +34,7 @@ pub(crate) struct Progress {
     unanswered: AtomicU32,
     /// The time of the route's last response when `unanswered` last grew.
     counted_at: AtomicU64,
-    /// When `unanswered` reached its minimum, and the path of that request.
+    /// When `unanswered` last grew, up to its minimum, and the path of that request.
     silent_since: AtomicU64,
     silent_path: AtomicU32,
     /// The time and latency of its last response, and how many other requests it had then.
@@ -96,13 +96,18 @@ impl Progress {
 impl Upstreams {
     /// Records that a request now waits only for the instance.
     #[inline]
-    pub(crate) fn record_request(&self, instance: &Instance, path: PathId) {
+    pub(crate) fn record_request(&self, instance: &Instance, path: PathId, arrived: Instant) {
         let (progress, answered_at) = (&instance.progress, self.answered_at.load(Relaxed));
         let unanswered = progress.unanswered.load(Relaxed);
-        if !self.options.detects_stalls || unanswered > 0 && progress.counted_at.load(Relaxed) == answered_at {
+        // A peer with a small weight responds rarely, so up to the minimum a pause ends a burst too.
+        let follows_pause = || self.clock(arrived) > progress.silent_since.load(Relaxed) + SILENCE_MIN_MS;
+        let is_burst = unanswered > 0 && progress.counted_at.load(Relaxed) == answered_at;
+        if !self.options.detects_stalls || is_burst && (unanswered >= UNANSWERED_MIN || !follows_pause()) {
             return;
         }
-        if unanswered == UNANSWERED_MIN - 1 {
+        if unanswered == 0 {
+            progress.silent_since.store(self.clock(arrived), Relaxed);
+        } else if unanswered == UNANSWERED_MIN - 1 {
             progress.silent_since.store(self.clock(Instant::now()), Relaxed);
             progress.silent_path.store(path.0, Relaxed);
             progress.is_logged.store(false, Relaxed);

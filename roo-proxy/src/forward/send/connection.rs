@@ -33,7 +33,7 @@ impl<'a> Sending<'a> {
             note.tries(&instance.upstream.url, &instance.address);
         }
         if let Some(path) = picked.path.filter(|_| self.outgoing.request.framing.is_empty()) {
-            self.entry.upstreams.record_request(instance, path);
+            self.entry.upstreams.record_request(instance, path, self.outgoing.began);
         }
         let key = connect::key(self.worker, &instance.upstream, &instance.address, self.outgoing.peer);
         if instance.upstream.is_http2 {
@@ -176,7 +176,7 @@ impl<'a> Sending<'a> {
             && !self.outgoing.request.framing.is_empty()
             && attempt.upload.is_complete()
         {
-            self.entry.upstreams.record_request(picked.instance(), path);
+            self.entry.upstreams.record_request(picked.instance(), path, attempt.began);
         }
         polled
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
-use super::{Site, counter, eventually, outcome, start};
+use super::{Site, counter, eventually, outcome, set_route, start};
 use crate::bench::until;
 use crate::client::Raw;
 
@@ -61,6 +61,19 @@ async fn one_probe_at_a_time_brings_a_stalled_instance_back() {
     site.apps[0].state.is_frozen.store(false, SeqCst);
     site.apps[0].resume(1000);
     eventually("it is back", async || site.shares("GET /", 10).await == [5, 5] && site.state(0).await == "in").await;
+}
+
+#[tokio::test]
+async fn one_response_of_a_peer_with_a_small_weight_reveals_a_stall() {
+    let (site, mut route) = (Site::start(2, json!({})).await, without_timed_probes());
+    route["to"] =
+        json!([{"url": site.apps[0].upstream.url(), "weight": 9}, {"url": site.apps[1].upstream.url(), "weight": 1}]);
+    set_route(&site.bench, &route);
+    site.apps[0].state.is_frozen.store(true, SeqCst);
+    while site.shares("GET /", 1).await == [1, 0] {
+        sleep(2 * PAUSE).await;
+    }
+    assert_eq!(site.shares("GET /", 9).await, [0, 9]);
 }
 
 #[tokio::test]
