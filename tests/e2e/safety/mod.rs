@@ -155,13 +155,15 @@ impl<'a> World<'a> {
                 self.apply_file(other).await
             }
             Step::Lag => {
-                // Writes must still reach the leader.
-                let is_leader = self.api(target).status().await?["role"] == "leader";
-                let (target, other) = if is_leader { (other, target) } else { (target, other) };
-                self.members[target].link.set(Speed::Stalled);
-                self.apply(other).await?;
-                self.pause(200..1_500).await;
-                self.members[target].link.set(Speed::Slow);
+                self.write_file()?;
+                let (stall, link) = (self.pause(500..2_000), &self.members[target].link);
+                link.set(Speed::Stalled);
+                // If the node is the leader, the apply waits for the end of the stall.
+                let resume = async {
+                    stall.await;
+                    link.set(Speed::Slow);
+                };
+                tokio::join!(self.apply_file(other), resume).0?;
                 self.fill_and_apply(other).await
             }
             Step::ReuseAddress => {
