@@ -40,8 +40,10 @@ const PAUSE_MAX: Duration = Duration::from_secs(1);
 
 /// After this time it is streamed even without a pause, unless it has one of the [`DOCUMENT_TYPES`].
 const DELAY_MAX: Duration = Duration::from_secs(2);
-const DOCUMENT_TYPES: &[&str] =
-    &["application/x-www-form-urlencoded", "multipart/form-data", "application/json", "application/xml", "text/xml"];
+const DOCUMENT_TYPES: &[&str] = &["application/json", "application/xml", "text/xml"];
+
+/// A form is never a duplex stream, so it may pause.
+const FORM_TYPES: &[&str] = &["application/x-www-form-urlencoded", "multipart/form-data"];
 
 /// How much of a request body is read first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -61,7 +63,7 @@ pub(crate) fn plan(outgoing: &Outgoing<'_>, entry: &Entry, arrived: usize) -> Op
         (Buffering::Small, Framing::Length(length)) if length <= arrived as u64 || length > SMALL_BYTES_MAX => {
             return None;
         }
-        (Buffering::Small, _) if outgoing.expects() || announces_trailers() => return None,
+        (Buffering::Small, _) if announces_trailers() => return None,
         (Buffering::Small, _) => Plan::Small,
         (Buffering::UpTo(bytes), _) => Plan::Whole(bytes),
     };
@@ -122,7 +124,9 @@ pub(crate) async fn read<D: Downstream>(
     if outgoing.expects() {
         client.send_continue();
     }
-    let may_be_duplex = plan == Plan::Small && framing == Framing::Chunked;
+    let may_be_duplex = plan == Plan::Small
+        && framing == Framing::Chunked
+        && !streaming::has_type(&outgoing.request.fields, FORM_TYPES);
     let body_timeout = entry.route.body_timeout.unwrap_or(worker.shared.config.timeouts.body);
     let pause_max = if may_be_duplex { PAUSE_MAX } else { body_timeout };
     let began = Instant::now();

@@ -26,6 +26,7 @@ const MANY_REQUESTS_MAX: usize = 1_024;
 /// What the memory budget must have for each of few clients, and for each of many requests.
 const FEW_BYTES_EACH: usize = 2 << 20;
 const MANY_BYTES_EACH: usize = 512 << 10;
+const TCP_BYTES_EACH: usize = 256 << 10;
 
 impl Crowd {
     /// The load of all workers at the moment.
@@ -87,6 +88,12 @@ impl Crowd {
     pub(crate) fn unread_bytes_max(self) -> Option<u32> {
         (self == Crowd::Thousands).then_some(32 * 1024)
     }
+}
+
+/// [`Crowd::unread_bytes_max`] for a TCP route. Its connections may last for days, so only a lack of memory limits them.
+pub(crate) fn tcp_unread_bytes_max(worker: &Worker) -> Option<u32> {
+    let connected = worker.shared.counts.connections.load(Ordering::Relaxed);
+    Crowd::Thousands.unread_bytes_max().filter(|_| connected > worker.shared.budget.limit() / TCP_BYTES_EACH)
 }
 
 #[cfg(test)]

@@ -80,7 +80,7 @@ async fn leave_that_is_never_given_is_the_upstreams_fault() {
     .await;
     bench.routes(&[("shop.test:http", format!(r#"{{"to":"{}","response_timeout":"100ms"}}"#, upstream.url()))]);
     let mut client = Raw::connect(bench.http).await;
-    client.send("POST / HTTP/1.1\r\nHost: shop.test\r\nContent-Length: 5\r\nExpect: 100-continue\r\n\r\n").await;
+    client.send("POST / HTTP/1.1\r\nHost: shop.test\r\nContent-Length: 500000\r\nExpect: 100-continue\r\n\r\n").await;
     let response = client.rest().await;
     assert_eq!((status(&response), field(&response, "roo-error")), (504, Some("upstream-timeout")));
     told(&mut bench, "upstream-timeout").await;
@@ -98,7 +98,7 @@ async fn leave_that_was_given_and_not_used_is_the_clients_fault() {
     .await;
     bench.routes(&[("shop.test:http", format!(r#"{{"to":"{}",{TIMEOUTS}}}"#, upstream.url()))]);
     let mut client = Raw::connect(bench.http).await;
-    client.send("POST / HTTP/1.1\r\nHost: shop.test\r\nContent-Length: 5\r\nExpect: 100-continue\r\n\r\n").await;
+    client.send("POST / HTTP/1.1\r\nHost: shop.test\r\nContent-Length: 500000\r\nExpect: 100-continue\r\n\r\n").await;
     let response = client.rest().await;
     assert!(response.starts_with("HTTP/1.1 100 ") && response.contains("HTTP/1.1 408 "), "{response}");
 }
@@ -106,7 +106,7 @@ async fn leave_that_was_given_and_not_used_is_the_clients_fault() {
 #[tokio::test]
 async fn a_body_that_waits_for_leave_is_not_waited_for_behind_the_answer() {
     let (bench, upstream) = (Bench::start(), early().await);
-    bench.routes(&[("shop.test:http", upstream.url())]);
+    bench.routes(&[("shop.test:http", upstream.unbuffered())]);
     let mut client = Raw::connect(bench.http).await;
     client.send("POST / HTTP/1.1\r\nHost: shop.test\r\nContent-Length: 5\r\nExpect: 100-continue\r\n\r\n").await;
     assert_eq!(status(&client.rest().await), 200);

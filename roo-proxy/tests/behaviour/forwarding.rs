@@ -348,7 +348,7 @@ async fn trailers_pass_both_ways() {
 #[tokio::test]
 async fn a_client_that_waits_for_100_continue_gets_it() {
     let (bench, upstream) = (Bench::start(), Upstream::echo("a").await);
-    bench.routes(&[("shop.test:http", upstream.url())]);
+    bench.routes(&[("shop.test:http", upstream.unbuffered())]);
     let mut client = Raw::connect(bench.http).await;
     client.send("POST / HTTP/1.1\r\nHost: shop.test\r\nExpect: 100-continue\r\nContent-Length: 5\r\nConnection: close\r\n\r\n").await;
     client.read_until("100 Continue\r\n\r\n").await;
@@ -372,7 +372,7 @@ async fn interim_responses_pass_and_a_refusal_needs_no_body() {
     let response = raw(bench.http, "GET / HTTP/1.0\r\nHost: shop.test\r\n\r\n").await;
     assert!(response.starts_with("HTTP/1.0 200 OK\r\n"), "{response}");
     let mut client = Raw::connect(bench.http).await;
-    client.send("POST / HTTP/1.1\r\nHost: shop.test\r\nExpect: 100-continue\r\nContent-Length: 5\r\n\r\n").await;
+    client.send("POST / HTTP/1.1\r\nHost: shop.test\r\nExpect: 100-continue\r\nContent-Length: 500000\r\n\r\n").await;
     assert_eq!(status(&client.rest().await), 417);
 }
 

@@ -139,7 +139,7 @@ async fn a_slow_upload_is_not_held_against_the_instance() {
     let (one, two) = (Delayed::start("one", 0).await, Delayed::start("two", 0).await);
     let bench = start("1h", &[&one, &two], HARD);
     let mut client = Raw::connect(bench.http).await;
-    client.send("POST / HTTP/1.1\r\nHost: shop.test\r\nExpect: 100-continue\r\nContent-Length: 2\r\n\r\na").await;
+    client.send("POST / HTTP/1.1\r\nHost: shop.test\r\nTrailer: x-not-buffered\r\nContent-Length: 2\r\n\r\na").await;
     tokio::time::sleep(2 * LIMIT).await;
     client.send("b").await;
     client.read_until("done").await;

@@ -186,7 +186,7 @@ async fn a_body_that_comes_without_leave_reaches_a_service_that_is_answering() {
     })
     .await;
     let bench = Bench::start();
-    bench.routes(&[("shop.test:http", upstream.url())]);
+    bench.routes(&[("shop.test:http", upstream.unbuffered())]);
     let mut client = Raw::connect(bench.http).await;
     client.send("POST / HTTP/1.1\r\nHost: shop.test\r\nExpect: 100-continue\r\nContent-Length: 5\r\n\r\n").await;
     client.read_until("\r\n\r\n").await;

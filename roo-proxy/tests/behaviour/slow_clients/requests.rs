@@ -167,3 +167,18 @@ async fn an_http2_upload_can_finish_after_it_was_refused() {
     }
     assert_eq!(response.await.unwrap().status(), 413);
 }
+
+#[tokio::test]
+async fn a_chunked_form_gets_a_length_despite_expect_and_a_pause() {
+    let upstream = Upstream::echo("a").await;
+    let (bench, _directory) = start(Config::default(), &json!({"to": upstream.url()}));
+    let mut client = Raw::connect(bench.http).await;
+    client.send("PUT / HTTP/1.1\r\nHost: shop.test\r\nExpect: 100-continue\r\nTransfer-Encoding: chunked\r\n").await;
+    client.send("Content-Type: application/x-www-form-urlencoded\r\nConnection: close\r\n\r\n").await;
+    assert_eq!(status(&client.read_until("\r\n\r\n").await), 100);
+    tokio::time::sleep(Duration::from_millis(1_500)).await;
+    assert_eq!(upstream.connections(), 0);
+    client.send("3\r\na=b\r\n0\r\n\r\n").await;
+    let response = client.rest().await;
+    assert!(response.contains(r#""content-length":"3""#) && !response.contains("expect"), "{response}");
+}
