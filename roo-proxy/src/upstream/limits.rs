@@ -91,7 +91,7 @@ impl Group {
         self.in_rotation().any(|instance| instance.slowness.exceeded() != Some(LatencyLimit::Hard))
     }
 
-    pub(super) fn in_rotation(&self) -> impl Iterator<Item = &Instance> {
+    pub(super) fn in_rotation(&self) -> impl Iterator<Item = &Instance> + Clone {
         self.members.iter().filter(|member| member.takes() && !member.instance.is_out()).map(|member| &*member.instance)
     }
 }

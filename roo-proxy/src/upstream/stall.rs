@@ -154,7 +154,10 @@ impl Upstreams {
         let responses = peers
             .filter(|peer| !peer.is_stalled() && peer.answered_at() >= since)
             .map(|peer| PeerResponse { latency: peer.latency.load(Relaxed), backlog: peer.backlog.load(Relaxed) });
-        if !is_stall(suspect, responses) {
+        // Once a stall has lasted a while, a brief backlog on one peer must not end it.
+        let is_confirmed = progress.is_stalled() && suspect.silence >= LATE_MS;
+        let holds = is_confirmed && responses.clone().any(|peer| is_stall(suspect, std::iter::once(peer)));
+        if !holds && !is_stall(suspect, responses) {
             progress.probe_at.store(0, Relaxed);
             return false;
         }
