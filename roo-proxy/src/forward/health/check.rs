@@ -20,7 +20,7 @@ use crate::route::policy::placeholders::pieces;
 use crate::route::policy::{Health, HealthProbe};
 use crate::router::Entry;
 use crate::upstream::address::Address;
-use crate::upstream::connection::UpstreamStream;
+use crate::upstream::connection::{ConnectError, UpstreamStream};
 use crate::upstream::instance::Instance;
 use crate::upstream::pool::Key;
 use crate::worker::Worker;
@@ -49,6 +49,11 @@ pub(super) async fn run(
     let local = SocketAddr::from((Ipv4Addr::LOCALHOST, 1));
     let key = Key { address, profile: 0, apart: 0, client: 0 };
     let connected = connect(worker, upstream, &Ends::new(local, local), key, deadline).await;
+    if settings.port.is_none() && matches!(connected, Err(ConnectError::Refused(_))) && is_last(entry, instance) {
+        // An unhealthy instance gets no request that could notice the restart.
+        let timeout = entry.route.replacement_timeout.unwrap_or(worker.shared.config.timeouts.replacement);
+        entry.upstreams.begin_outage(timeout, Instant::now());
+    }
     let stream = connected.map_err(|error| error.to_string())?.stream;
     let host = host(entry, settings, instance);
     let mut headers: Vec<(HeaderName, HeaderValue)> = entry.route.get(keys::HEALTH_HEADERS);
@@ -86,6 +91,15 @@ pub(super) async fn run(
     };
     let timed_out = |_| format!("no response within {:?}", settings.timeout);
     tokio::time::timeout_at(deadline, exchange).await.map_err(timed_out)?
+}
+
+/// Whether no other instance takes requests.
+fn is_last(entry: &Entry, instance: &Instance) -> bool {
+    let group = entry.upstreams.group();
+    group
+        .iter()
+        .flat_map(|group| &group.members)
+        .all(|member| !member.takes() || std::ptr::eq(&*member.instance, instance))
 }
 
 /// The configured host, else the one that the instance gets with requests.

@@ -78,6 +78,7 @@ async fn monitor(worker: Rc<Worker>, entry: Arc<Entry>, instance: Arc<Instance>,
             Box::pin(check::run(&worker, &entry, settings, &instance)).await
         };
         metrics::health_check(route, result.is_ok());
+        let is_passing = result.is_ok() && settings.port.is_none();
         if health.record(result.clone(), (settings.rise, settings.fall), Instant::now()) {
             match result {
                 Ok(()) => tracing::info!(%route, %destination, %address, "an instance passes its health checks again"),
@@ -87,6 +88,9 @@ async fn monitor(worker: Rc<Worker>, entry: Arc<Entry>, instance: Arc<Instance>,
             }
         }
         pick::renew(&worker, &entry);
+        if is_passing && entry.upstreams.group().as_deref().is_some_and(|group| group.taking() > 0) {
+            entry.upstreams.end_outage();
+        }
         // With jitter, so that the nodes do not check in step.
         let interval = health.interval(settings.interval, Instant::now());
         tokio::time::sleep(interval.mul_f64(0.9 + 0.2 * fastrand::f64())).await;

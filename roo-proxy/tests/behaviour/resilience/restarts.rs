@@ -7,8 +7,8 @@ use serde_json::{Value, json};
 use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, UnixListener};
 
-use super::{outcome, proxy, set_route, start, tail, until_waiting};
-use crate::bench::Bench;
+use super::{eventually, outcome, proxy, set_route, start, tail, until_waiting};
+use crate::bench::{Bench, until};
 use crate::ports::{at, free};
 use crate::upstream::{Upstream, read_head};
 
@@ -93,5 +93,19 @@ async fn requests_wait_while_the_socket_file_is_missing() {
     let request = start(&bench, "POST /");
     until_waiting(&bench, 1).await;
     let _new = Upstream::echo_on_socket(UnixListener::bind(&path).unwrap(), "new");
+    assert_eq!(outcome(request).await, "200");
+}
+
+#[tokio::test]
+async fn requests_wait_for_a_restart_that_a_health_check_notices_first() {
+    let address = at(free());
+    let old = Upstream::echo_at(address, "old").await;
+    let bench = proxy(&json!({"to": old.url(), "health": {"tcp": true, "interval": "100ms"}}));
+    until("a check has passed", || !bench.control.contacted_routes().is_empty()).await;
+    drop(old);
+    eventually("it is unhealthy", async || bench.control.upstreams(1).await[0].state == "unhealthy").await;
+    let request = start(&bench, "POST /");
+    until_waiting(&bench, 1).await;
+    let _restarted = Upstream::echo_at(address, "new").await;
     assert_eq!(outcome(request).await, "200");
 }
