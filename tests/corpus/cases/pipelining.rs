@@ -44,10 +44,10 @@ cases! {
     a_request_behind_http_1_0: sends(format!("GET /one HTTP/1.0\r\nHost: shop.test\r\n\r\n{TWO}"))
         .passes().line("GET /one HTTP/1.1").closes();
     a_body_that_never_comes: early().cut();
-    a_refusal_before_the_body_has_ended: post("Content-Length: 100\r\n", "hello")
+    a_refusal_before_the_body_has_ended: post("Content-Length: 100000\r\n", "hello")
         .early("HTTP/1.1 413 Content Too Large\r\nConnection: close\r\nContent-Length: 2\r\n\r\nno", Then::Close)
         .then(Step::Answers(1)).then(Step::HalfClose).cut();
-    a_refusal_before_the_body_has_ended_and_a_request: post("Content-Length: 100\r\n", "")
+    a_refusal_before_the_body_has_ended_and_a_request: post("Content-Length: 100000\r\n", "")
         .early("HTTP/1.1 413 Content Too Large\r\nConnection: close\r\nContent-Length: 2\r\n\r\nno", Then::Close)
         .then(Step::Answers(1)).send("GET /evil HTTP/1.1\r\nHost: shop.test\r\n\r\n").then(Step::HalfClose).cut();
     the_upstream_closes_after_the_first: sends(ONE)
