@@ -81,6 +81,8 @@ pub(super) fn publish(
         let mut is_loaded = false;
         loop {
             let is_catalog_new = tokio::select! {
+                // A confirmation holds only for the records that were written before it.
+                biased;
                 batch = changes.next_all() => {
                     let Ok(batch) = batch else { return };
                     revision = batch.revision;

@@ -12,6 +12,7 @@ use roo_docker::{LabelRoute, Service, Snapshot, State};
 use roo_kv::{Entry, Error, Key, LeaseId, Revision, Store, Txn, Watch};
 use roo_proxy::RouteDocument;
 use tokio::sync::watch;
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::change::Change;
@@ -28,6 +29,8 @@ use crate::store::{keys, mirror};
 pub(crate) const SOURCE_PREFIX: &str = crate::features::routes::value::CONTAINER_SOURCE_PREFIX;
 /// How often the lease is kept.
 const TICK: Duration = Duration::from_secs(2);
+/// Below [`instances::CONFIRMED_FOR`], after which other nodes stop using the stored addresses.
+const RENEWAL_GAP: Duration = Duration::from_secs(10);
 
 /// The routes in the store, by key.
 type Known = BTreeMap<Key, Stored>;
@@ -70,6 +73,7 @@ pub(super) struct Plain {
     records: Option<Records>,
     known: Option<Known>,
     lease: Option<LeaseId>,
+    renewed_at: Option<Instant>,
     fading: BTreeSet<LeaseId>,
     ill: Ill,
     /// The routes that this node's proxy has loaded.
@@ -133,6 +137,7 @@ impl Plain {
             records: None,
             known: None,
             lease: None,
+            renewed_at: None,
             fading: BTreeSet::new(),
             ill: Ill::default(),
             served,
@@ -216,9 +221,14 @@ impl Plain {
             }
             return Ok(());
         };
-        if due || self.lease.is_none() {
+        // A renewal confirms the stored addresses to other nodes. After a gap they may have been reused, so they are corrected first.
+        let had_gap = self.lease.is_none() || self.renewed_at.is_none_or(|at| at.elapsed() > RENEWAL_GAP);
+        self.lease = Some(lease);
+        if had_gap {
+            self.renewed_at = None;
+        } else if due {
             self.store.lease_keep_alive(lease).await?;
-            self.lease = Some(lease);
+            self.renewed_at = Some(Instant::now());
         }
         if !self.writes.are_reported() {
             return Ok(());
@@ -237,7 +247,12 @@ impl Plain {
         let mut changes = instances::plan(&admitted, &own, lease, &door, |key| self.ill.contains(key));
         // Another node that asks the same engine may have been first. It is relieved when it is gone.
         changes.retain(|change| own.contains_key(change.key()) || !records.contains_key(change.key()));
-        if self.writes.instances(&self.store, changes, lease).await? && !routes.is_empty() {
+        let are_deleted = self.writes.instances(&self.store, changes, lease).await?;
+        if had_gap && are_deleted {
+            self.store.lease_keep_alive(lease).await?;
+            self.renewed_at = Some(Instant::now());
+        }
+        if are_deleted && !routes.is_empty() {
             let parts: Result<(Vec<_>, Vec<_>), _> =
                 routes.iter().map(|change| change.parts(&self.vault, Some(lease))).collect();
             match parts {

@@ -281,16 +281,17 @@ impl Writer {
             self.lease = None;
             return Ok(());
         }
-        let lease = match self.lease(due).await {
-            Ok(lease) => lease,
-            Err(error) => {
-                tracing::debug!(%error, "cannot renew the lease of Swarm tasks; retrying");
-                return Ok(());
-            }
-        };
+        // A renewal confirms the stored addresses to all nodes, so a lease that is taken over is renewed only once they are correct.
+        let taken_over =
+            if self.lease.is_none() { self.records.values().find_map(|record| record.lease) } else { None };
+        let lease = if taken_over.is_some() { taken_over } else { self.renew(due).await };
+        let Some(lease) = lease else { return Ok(()) };
         let mut changes = instances::plan(&snapshot, &self.records, lease, &Door::SWARM, |_| false);
         changes.retain(|change| !change.is_early(&snapshot, &self.records, &self.led));
         changes.retain(|change| !self.is_foreign(change.key()));
+        if changes.is_empty() && taken_over.is_some() {
+            self.renew(true).await;
+        }
         if changes.is_empty() {
             return Ok(());
         }
@@ -310,6 +311,15 @@ impl Writer {
             tracing::warn!(%key, "cannot register a Swarm task because another instance has its key; remove that instance");
         }
         foreign
+    }
+
+    /// After a failure the lease must be taken over again.
+    async fn renew(&mut self, due: bool) -> Option<LeaseId> {
+        let renewed = self.lease(due).await;
+        self.lease = renewed
+            .inspect_err(|error| tracing::debug!(%error, "cannot renew the lease of Swarm tasks; retrying"))
+            .ok();
+        self.lease
     }
 
     /// What the tasks hang on: the lease that they have already, or a new one.
