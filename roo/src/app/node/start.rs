@@ -91,7 +91,6 @@ impl Node {
         store::revocations::start(&context.store, &context.loading, &context.control);
         let (certificates, scaled) = (certs.certificates.clone(), discovery.scaled.clone());
         let issuer = issuer.with_customers(domains.clone());
-        routes::apply::follow::start(&context, &routes, restore::is_awaited);
         let (upgrades, upgrade_requests) = upgrade::channel();
         let monitor = Monitor::start(&mut context, &routes, &certs, &discovery, &metrics, &listeners);
 
@@ -117,6 +116,8 @@ impl Node {
             .mount(dashboard::endpoints(), api);
         api::start(&mut context, bound.api, bound.api_address, dashboard, router)?;
         start_issuer(&mut context, issuer, certificates.clone());
+        // Only now does `is_awaited` reflect --await-restore.
+        routes::apply::follow::start(&context, &routes, restore::is_awaited);
         let is_upgrade = waiting.is_some();
         open_proxy(&proxy, &context.store, context.loading.clone(), scaled, waiting).await?;
         if is_upgrade {
