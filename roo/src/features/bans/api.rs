@@ -17,7 +17,7 @@ use serde_json::json;
 use crate::api::entry::revision_header;
 use crate::api::{Api, ApiError, Endpoints, InPath, InQuery, Json, Rights, api_state};
 use crate::context::Context;
-use crate::features::bans::bans::{BanBook, Record};
+use crate::features::bans::enforce::{BanBook, Record};
 use crate::features::bans::model::{BanAdded, BanList, NewBan};
 use crate::input::address::{client_network, network_text};
 use crate::input::json::{self, JsonDuration};

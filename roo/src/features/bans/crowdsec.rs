@@ -9,8 +9,8 @@ use roo_proxy::BanCause;
 use tokio::time::Instant;
 
 use super::attempts::Attempts;
-use super::bans::BanBook;
 use super::decisions::{Chunk, Update};
+use super::enforce::BanBook;
 use super::fetch;
 use crate::config::CrowdSecConfig;
 use crate::context::Context;

@@ -2,10 +2,10 @@
 
 pub(crate) mod api;
 mod attempts;
-pub(crate) mod bans;
 pub(crate) mod cli;
 mod crowdsec;
 mod decisions;
+pub(crate) mod enforce;
 mod exemptions;
 mod fetch;
 mod geoip;
@@ -19,7 +19,7 @@ use crate::api::openapi::bodies;
 use crate::context::Context;
 use crate::store::lock::{Lock, Locks};
 use crate::store::{keys, singleton};
-use bans::BanBook;
+use enforce::BanBook;
 
 /// Earlier releases would ignore the stored bans and lists.
 pub(crate) const FEATURE_LEVEL: u8 = keys::level::BAN_PREFIX;

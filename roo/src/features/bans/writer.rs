@@ -7,7 +7,7 @@ use roo_kv::{Compare, Expect, Op, Store, Test, Txn};
 use roo_proxy::BanCause;
 use serde_json::json;
 
-use super::bans::BanBook;
+use super::enforce::BanBook;
 use crate::context::Context;
 use crate::store::{keys, singleton};
 

@@ -18,7 +18,7 @@ use roo_proxy::Control;
 
 use crate::api::{Api, Endpoints, api_state};
 use crate::context::Context;
-use crate::features::bans::bans::BanBook;
+use crate::features::bans::enforce::BanBook;
 use crate::features::certs::status::CertificateBook;
 use crate::features::discovery::docker::SwarmBook;
 use crate::features::discovery::docker::scale::Board;
