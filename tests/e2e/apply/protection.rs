@@ -48,8 +48,7 @@ async fn no_request_passes_while_a_protection_moves_between_a_route_and_a_policy
         (admin["to"], admin["policies"]) = (upstream.url().into(), json!(["office"]));
         let mut routes = json!({ "z.test:http": upstream.url(), "z.test:http/admin": admin });
         for n in 0..others {
-            routes[format!("{n}.test:http")] =
-                json!({ "to": format!("127.0.0.1:{}", 9 + round), "deny_clients": "::1" });
+            routes[format!("{n}.test:http")] = json!(format!("127.0.0.1:{}", 9 + round));
         }
         let body = json!({ "policies": { "office": policy }, "routes": routes }).to_string();
         let answer = node.api.call(Method::POST, "/roo/v1/apply", body).await?;
