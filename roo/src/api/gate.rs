@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use axum::http::HeaderMap;
+use axum::http::header::COOKIE;
 use roo_kv::Phase;
 
 use super::auth::{bearer, token_cache};
@@ -40,7 +41,9 @@ fn is_local(path: &str) -> bool {
 /// Waits for the caches that a request needs. Fails if the store has no state that may be served.
 pub(crate) async fn wait(api: &Api, path: &str, headers: &HeaderMap) -> Result<(), ApiError> {
     let needs_tokens = bearer(headers).is_some_and(token_cache::looks_issued);
-    if HEALTH_CHECKS.contains(&path) || (is_local(path) && !needs_tokens) {
+    // Authentication answers these with 401.
+    let is_locked_out = bearer(headers).is_none() && !headers.contains_key(COOKIE) && api.lock.is_locked();
+    if is_locked_out || HEALTH_CHECKS.contains(&path) || (is_local(path) && !needs_tokens) {
         return Ok(());
     }
     // Many certificates may take longer to load, and most requests do not need them.
