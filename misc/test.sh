@@ -36,7 +36,7 @@ run() {
     docker) suite engine --test-threads=4 ;;
     acme) suite issuing --test-threads=4 ;;
     raft) suite cluster --test-threads=4 ;;
-    e2e) suite e2e --test-threads=6 ;;
+    e2e) suite e2e --test-threads=4 ;;
     corpus) suite corpus --nocapture --test-threads=8 ;;
     tls) misc/isolate.sh misc/tls-test.sh ;;
     siege) suite siege --nocapture --test-threads=1 ;;
@@ -49,6 +49,8 @@ all="${lanes[*]} $alone"
 check_parts "$all" "$@"
 
 export ROO_BIN=${CARGO_TARGET_DIR:-$PWD/target}/debug/roo
+# Tests poll until an attempt succeeds. With RUST_BACKTRACE set, each failed one would capture a backtrace.
+export RUST_LIB_BACKTRACE=${RUST_LIB_BACKTRACE:-0}
 if may_skip && ! misc/isolate.sh true 2>/dev/null; then export ROO_TEST_NETWORK=host; fi
 # Tests send signals with kill(1), which minimal systems have only as a shell builtin.
 if ! type -P kill >/dev/null; then
