@@ -217,7 +217,7 @@ pub enum StartError {
         source: io::Error,
     },
     /// A file was written by something newer, or is damaged beyond its tail.
-    #[error("{} cannot be read: {fault}. Restore the data directory from a backup, or empty it: the node then joins as a new member", path.display())]
+    #[error("{} cannot be read: {fault}. Keep this data directory, which may hold the secret. With an empty one, the node joins as a new member if its cluster still runs; otherwise restore a backup into that one", path.display())]
     Damaged {
         /// Which one.
         path: PathBuf,
@@ -225,7 +225,7 @@ pub enum StartError {
         fault: String,
     },
     /// The state is gone and neither log nor snapshot can bring it back. No longer returned: see `Damaged`.
-    #[error("the state in {} cannot be rebuilt: the log begins after entry {log_starts} and no snapshot reaches it. Empty the data directory: the node then joins as a new member", path.display())]
+    #[error("the state in {} cannot be rebuilt: the log begins after entry {log_starts} and no snapshot reaches it. Keep this data directory, which may hold the secret. With an empty one, the node joins as a new member if its cluster still runs; otherwise restore a backup into that one", path.display())]
     Unrecoverable {
         /// The data directory.
         path: PathBuf,
