@@ -21,6 +21,14 @@ use roo_kv::{Orchestrator, Secret, Store};
 use crate::config::Config;
 use crate::error::Failure;
 
+/// The free space that a data directory should have besides room for two snapshots.
+const DISK_RESERVE: u64 = 256 << 20;
+
+/// The free space that the data directory of a store of this size needs.
+pub(crate) fn disk_reserve(state_bytes: usize) -> u64 {
+    DISK_RESERVE + 2 * state_bytes as u64
+}
+
 /// Opens the store on its own thread. It has no leader yet when this returns. `level` is the feature level to announce.
 pub(crate) async fn start(
     config: &Config,

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::context::Context;
-use crate::features::monitor::attention::disk_reserve;
+use crate::store::disk_reserve;
 
 /// The reserve grows with the store.
 const UPDATE_INTERVAL: Duration = Duration::from_secs(10);

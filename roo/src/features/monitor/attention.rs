@@ -24,8 +24,6 @@ const TOPIC: &str = "attention/1";
 
 /// A node with more log entries missing than this is lagging.
 const LAG_MAX: u64 = 10_000;
-/// The free space that a data directory should have besides room for two snapshots.
-const DISK_RESERVE: u64 = 256 << 20;
 /// Keeps a report below the size limit of calls.
 pub(super) const ITEMS_MAX: usize = 500;
 pub(super) const PORT_FIX: &str = "free the port, or give the route another one";
@@ -147,15 +145,10 @@ pub(super) fn outage(Outage { service, cause, message }: &Outage) -> Finding {
         .about(service)
 }
 
-/// The free space that the data directory of a store of this size needs.
-pub(crate) fn disk_reserve(state_bytes: usize) -> u64 {
-    DISK_RESERVE + 2 * state_bytes as u64
-}
-
 /// Whether the data directory of `node`, whose store holds `state_bytes`, is short of space.
 pub(crate) fn disk(node: &str, directory: &Path, state_bytes: usize, is_full: bool) -> Option<Finding> {
     let free = statvfs(directory).ok().map(|disk| disk.f_bavail.saturating_mul(disk.f_frsize))?;
-    let needed = disk_reserve(state_bytes);
+    let needed = crate::store::disk_reserve(state_bytes);
     (is_full || free < needed).then(|| {
         let effect = if is_full { "; it refuses writes while it is the leader" } else { "" };
         let message = format!("{node} has {} MiB free in {}{effect}", free >> 20, directory.display());
