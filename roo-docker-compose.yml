@@ -206,6 +206,7 @@ services:
       ROO_START_DELAY:
       ROO_STOP_DELAY:
       ROO_STORE_BYTES:
+      ROO_BUFFER_BYTES:
       ROO_TOKEN:
       ROO_TOKEN_FILE:
       ROO_TRACE:
