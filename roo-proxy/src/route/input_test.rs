@@ -1,4 +1,5 @@
 //! Lists and keys as people write them.
+#![allow(clippy::unwrap_used)]
 
 use serde_json::{Value, json};
 

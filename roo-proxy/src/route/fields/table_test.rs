@@ -1,4 +1,5 @@
 //! The columns that decide how a value is read.
+#![allow(clippy::unwrap_used)]
 
 use serde_json::json;
 
