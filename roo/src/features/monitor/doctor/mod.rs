@@ -37,7 +37,7 @@ const TIMEOUT: Duration = Duration::from_secs(12);
 /// All checks in the order of the output, each with its summary if it passes.
 const CHECKS: [(&str, &str); 23] = [
     ("quorum", "the cluster has a leader"),
-    ("node", "all nodes answer and are up to date"),
+    ("node", "all nodes answer"),
     ("peers", "every node reaches every other node"),
     ("mtu", "full-size packets pass between the nodes"),
     ("clock", "the clocks agree within a second"),
