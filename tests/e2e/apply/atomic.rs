@@ -5,8 +5,9 @@ use crate::support::cluster::Cluster;
 
 /// More than the operations of an ordinary transaction.
 const ROUTES: usize = 520;
+const NEW_URL: &str = "http://127.0.0.1:10";
 
-/// The routes get their password from the policy or by themselves. A new route beside the old policy would be open.
+/// The first route gets its password from the policy or by itself. Its new version beside the old policy would be open.
 fn request(upstream: &Upstream, from_policy: bool) -> String {
     let password = json!({ "auth": { "basic": [ANN] } });
     let (policy, mut route) = match from_policy {
@@ -14,7 +15,9 @@ fn request(upstream: &Upstream, from_policy: bool) -> String {
         false => (json!({ "allow_clients": ["127.0.0.0/8"] }), password),
     };
     route["to"] = upstream.url().into();
-    let routes: Value = (0..ROUTES).map(|n| (format!("h{n:04}.test:http"), route.clone())).collect();
+    let other = if from_policy { NEW_URL } else { "http://127.0.0.1:9" };
+    let mut routes: Value = (1..ROUTES).map(|n| (format!("h{n:04}.test:http"), other)).collect();
+    routes["h0000.test:http"] = route;
     json!({ "policies": { "staff": policy }, "routes": routes }).to_string()
 }
 
@@ -55,7 +58,8 @@ async fn a_leader_that_is_killed_at_the_first_change_leaves_all_of_them() -> Res
         export["routes"].as_object().cloned().ok_or_else(|| anyhow::anyhow!("{export}"))
     })
     .await?;
-    let changed = routes.values().filter(|route| route.get("policies").is_some()).count();
+    let changed =
+        routes.values().filter(|route| route.as_str() == Some(NEW_URL) || route.get("policies").is_some()).count();
     ensure!(changed == ROUTES, "{changed} of {ROUTES} routes are changed");
     // The kill may come after the last change, but no moment could have split a single revision.
     until("the follower serves one revision", async || {
