@@ -110,7 +110,7 @@ proptest! {
     #[test]
     fn http2_to_http1(request in http2_requests()) {
         if let Some((out, framing)) = request.forwarded() {
-            is_one_request(&out, "POST", framing);
+            is_one_request(&out, "POST", if framing == Framing::None { Framing::Length(0) } else { framing });
         }
     }
 
