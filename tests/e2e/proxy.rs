@@ -236,9 +236,9 @@ async fn requests_go_on_without_a_quorum_and_end_well_at_a_stop() -> Result<()> 
 async fn a_node_that_waits_for_others_does_not_keep_clients_waiting_for_ever() -> Result<()> {
     let context = Context::new();
     let node = Cluster::plan(&context, 3, &[])?[0].spawn().await?;
-    until("it lets clients in", async || {
+    until("it refuses clients", async || {
         let answer = send(node.http, request(Method::GET, "unknown.localhost", "/", "")).await?;
-        ensure!(answer.status == 404, "{answer:?}");
+        ensure!(answer.status == 503, "{answer:?}");
         Ok(())
     })
     .await

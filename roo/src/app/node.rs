@@ -1,5 +1,6 @@
 //! One running node: everything started in order, watched, and stopped in order.
 
+mod backlog;
 mod bound;
 mod buffers;
 mod disk;

@@ -203,7 +203,7 @@ fn start_issuer(context: &mut Context<'_>, issuer: Issuer<Vault>, certificates: 
     });
 }
 
-/// Lets the proxy accept connections once all caches are loaded. Until then clients wait in the backlog.
+/// Lets the proxy accept connections once all caches are loaded.
 async fn open_proxy(
     proxy: &Proxy,
     store: &Store,
@@ -211,8 +211,10 @@ async fn open_proxy(
     scaled: discovery::docker::scale::Board,
     waiting: Option<Waiting>,
 ) -> Result<(), Failure> {
+    // In an upgrade, the previous process serves the clients of these sockets.
+    let sockets = if waiting.is_none() { proxy.sockets().unwrap_or_default() } else { Vec::new() };
     let opened = tokio::spawn(proxy.open_after(async move {
-        loading.wait().await;
+        super::backlog::refuse_until(sockets, loading.wait()).await;
         scaled.load().await;
         // Loading has decrypted and parsed everything into temporary copies.
         allocator::purge().await;
