@@ -39,6 +39,8 @@ async fn a_member_that_lags_or_is_down_holds_the_level_and_is_named() {
         tokio::join!(places[1].start(listen(), peers.clone()), places[2].start(listen(), peers.clone()));
     let (_, down) = tokio::join!(ready(&second), ready(&third));
     voters(&first, 3).await;
+    // Commits a joint configuration, whose old half may need the third node.
+    put(&first, "key", "value").await;
     let refusal = first.require_feature_level(2).unwrap_err().to_string();
     assert!(
         refusal.ends_with(&format!("upgrade or remove node {} ({}, level 1)", status.node_id, status.address)),

@@ -20,8 +20,14 @@ async fn set_body(node: &Node, body: &str) -> Result<()> {
     until("the route is written", async || node.route("app.test:http", &route).await).await
 }
 
+/// The body of the first response that is not the 503 of a node that still loads.
 async fn body(node: &Node) -> Result<String> {
-    Ok(send(node.http, request(Method::GET, "app.test", "/", "")).await?.text())
+    until("the node serves", async || {
+        let answer = send(node.http, request(Method::GET, "app.test", "/", "")).await?;
+        ensure!(answer.status != 503);
+        Ok(answer.text())
+    })
+    .await
 }
 
 async fn serves(node: &Node, expected: &str) -> Result<()> {
