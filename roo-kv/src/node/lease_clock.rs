@@ -29,6 +29,8 @@ struct Clock {
 struct Running {
     ttl: Duration,
     ends: Instant,
+    /// The earliest end after a quorum loss. It is not reported, because observers would take it for a keep-alive.
+    held_until: Instant,
     /// Its end was decided; a keep-alive comes too late.
     ending: bool,
     /// Whether that has yet to be written, or written once more: what became of it may not be known.
@@ -37,7 +39,7 @@ struct Running {
 
 impl Running {
     fn new(ttl: Duration, now: Instant) -> Self {
-        Self { ttl, ends: now + ttl, ending: false, unwritten: false }
+        Self { ttl, ends: now + ttl, held_until: now, ending: false, unwritten: false }
     }
 }
 
@@ -131,7 +133,7 @@ impl LeaseClock {
     pub(crate) fn hold(&self, now: Instant) {
         let mut clock = self.lock();
         for running in clock.leases.values_mut().filter(|running| !running.ending) {
-            running.ends = now + running.ttl;
+            running.held_until = now + running.ttl;
         }
     }
 
@@ -140,7 +142,8 @@ impl LeaseClock {
         let mut clock = self.lock();
         let mut ended = Vec::new();
         for (id, running) in &mut clock.leases {
-            if std::mem::take(&mut running.unwritten) || !running.ending && running.ends <= now {
+            if std::mem::take(&mut running.unwritten) || !running.ending && running.ends.max(running.held_until) <= now
+            {
                 running.ending = true;
                 ended.push(*id);
             }
@@ -203,6 +206,16 @@ mod tests {
         assert_eq!(clock.ended(start + TTL * 4), [ID]);
         clock.hold(start + TTL * 5);
         assert_eq!(clock.keep_alive(ID, start + TTL * 5), Some(None));
+    }
+
+    #[test]
+    fn a_quorum_loss_does_not_look_like_a_keep_alive() {
+        let (clock, start) = (LeaseClock::default(), Instant::now());
+        clock.begin(1);
+        clock.take_over(1, [(ID, TTL)], start);
+        clock.keep_alive(ID, start);
+        clock.hold(start + TTL / 2);
+        assert_eq!(clock.left(ID, start + TTL / 2), Some(Some((TTL, TTL / 2))));
     }
 
     #[test]
