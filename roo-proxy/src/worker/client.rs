@@ -27,6 +27,8 @@ pub(crate) struct Client {
     pub(crate) activity: Rc<Activity>,
     /// Requests that have come in.
     pub(crate) asked: Cell<u64>,
+    /// Each response that is read ahead holds a clone.
+    pub(crate) read_aheads: std::cell::OnceCell<Rc<()>>,
     open: Open,
 }
 
@@ -38,7 +40,8 @@ impl Client {
         activity: Rc<Activity>,
         tls: Option<ClientTls>,
     ) -> Rc<Client> {
-        Rc::new(Client { worker, peer, recent: RecentHost::default(), tls, activity, asked: Cell::new(0), open })
+        let (recent, asked, read_aheads) = Default::default();
+        Rc::new(Client { worker, peer, recent, tls, activity, asked, read_aheads, open })
     }
 
     /// Whether it is connected to the dispatch listener.

@@ -1,6 +1,7 @@
 //! Reads a response into a spool once its client falls behind, so that the upstream is released early.
 
 use std::pin::Pin;
+use std::rc::Rc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -13,6 +14,7 @@ use crate::net::spool::{MEMORY_BYTES_MAX, Spool};
 use crate::route::buffering::Buffering;
 use crate::upstream::connection::Connection;
 use crate::worker::Worker;
+use crate::worker::client::Client;
 
 /// The largest response that is read ahead by default.
 const SMALL_BYTES_MAX: u64 = 32 << 20;
@@ -22,6 +24,17 @@ const DELAY: Duration = Duration::from_millis(100);
 
 /// Until the next try, if the node's limit is reached.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Otherwise the streams of one HTTP/2 or HTTP/3 connection could fill the node's buffers.
+const PER_CONNECTION_MAX: usize = 6;
+
+/// Counts a response towards the limit of its connection, until it is dropped.
+pub(super) type Permit = Rc<()>;
+
+pub(super) fn permit(connection: &Client) -> Option<Permit> {
+    let permits = connection.read_aheads.get_or_init(Rc::default);
+    (Rc::strong_count(permits) <= PER_CONNECTION_MAX).then(|| permits.clone())
+}
 
 /// How much of a response may be read ahead; 0 for nothing.
 pub(super) fn limit(buffering: Buffering, framing: Framing) -> u64 {

@@ -18,7 +18,6 @@ use crate::pipeline::TransformedBody;
 use crate::router::Entry;
 use crate::telemetry::access_log::End;
 use crate::upstream::connection::Connection;
-use crate::worker::Worker;
 use crate::worker::client::Client;
 use crate::worker::request_record::Record;
 
@@ -66,6 +65,7 @@ struct SlowClient {
     stall: Stall,
     source: ReceiveBuffer,
     read_ahead: Option<ReadAhead>,
+    permit: Option<read_ahead::Permit>,
 }
 
 impl Relay {
@@ -124,7 +124,7 @@ impl Relay {
                 return Poll::Ready(Err(abort));
             }
             if self.is_blocked || self.upstream.spool.is_some() {
-                if self.poll_slow_client(context, worker, entry, D::QUEUED_BYTES).is_ready() {
+                if self.poll_slow_client(context, connection, entry, D::QUEUED_BYTES).is_ready() {
                     return Poll::Ready(Err(Abort::Timeout));
                 }
             } else if let Some(slow) = &mut self.slow {
@@ -164,18 +164,23 @@ impl Relay {
     fn poll_slow_client(
         &mut self,
         context: &mut Context<'_>,
-        worker: &Worker,
+        connection: &Client,
         entry: &Entry,
         queued: usize,
     ) -> Poll<()> {
+        let worker = &*connection.worker;
         let has_length = matches!(self.kind.framing, Framing::Length(_));
         let slow = self.slow.get_or_insert_with(|| {
             let limit = read_ahead::limit(entry.route.response_buffering(), self.kind.framing);
             let reads_ahead = limit > 0 && self.kind.may_buffer && self.upstream.http2().is_none();
             let read_ahead = reads_ahead.then(|| ReadAhead::new(limit, has_length));
-            Box::new(SlowClient { stall: Stall::default(), source: ReceiveBuffer::default(), read_ahead })
+            Box::new(SlowClient { stall: Stall::default(), source: ReceiveBuffer::default(), read_ahead, permit: None })
         });
+        if slow.read_ahead.is_some() && slow.permit.is_none() {
+            slow.permit = read_ahead::permit(connection);
+        }
         if let Some(read_ahead) = slow.read_ahead.as_mut().filter(|_| self.upload.is_over())
+            && slow.permit.is_some()
             && let Poll::Ready(ending) = read_ahead.poll(context, worker, &mut self.upstream, &self.body)
         {
             slow.read_ahead = None;
