@@ -3,12 +3,48 @@
 use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
+
+use rustix::fs::{OFlags, ResolveFlags};
 
 use super::Control;
+use crate::route::RouteDocument;
+use crate::route::files::directory::{BENEATH, blocking, open, open_directory};
 use crate::route::files::source::Location;
 use crate::route::files::{FileSource, Sites};
 
+/// A check of directories that takes longer reports nothing.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(1);
+
 impl Control {
+    /// Why this node cannot open the directory of a route's `file:` or `files.root`, and the fix.
+    pub async fn directory_fault(&self, route: &RouteDocument) -> Option<(String, String)> {
+        self.check_directories(vec![((), directory_of(route)?)]).await.pop().map(|((), cause, fix)| (cause, fix))
+    }
+
+    /// The rules that have a [`Control::directory_fault`], each with the cause and the fix.
+    pub async fn directory_faults(&self) -> Vec<(Arc<str>, String, String)> {
+        let routes = Arc::clone(&self.0.routes.load());
+        let all =
+            routes.entries().filter_map(|entry| Some((entry.origin.clone(), directory_of(&entry.route)?))).collect();
+        self.check_directories(all).await
+    }
+
+    async fn check_directories<K: Send + 'static>(&self, all: Vec<(K, PathBuf)>) -> Vec<(K, String, String)> {
+        if all.is_empty() {
+            return Vec::new();
+        }
+        let roots = self.0.file_roots.load_full();
+        let check = move |(key, path): (K, PathBuf)| {
+            // Unlike opening the directory, a lookup in it needs the permission to search it.
+            let search = |directory| Ok(open(directory, Path::new("."), OFlags::PATH, BENEATH)?);
+            let error = open_directory(&roots, &path, ResolveFlags::empty()).and_then(search).err()?;
+            Some((key, format!("{} cannot be served: {error}", path.display()), error.fix().to_owned()))
+        };
+        let faults = blocking(move || all.into_iter().filter_map(check).collect());
+        tokio::time::timeout(CHECK_TIMEOUT, faults).await.ok().and_then(Result::ok).unwrap_or_default()
+    }
+
     /// Swaps the sites; the next request sees them. A response that has begun ends with the file that it began with.
     pub fn set_sites(&self, sites: Sites) {
         self.0.sites.store(Arc::new(sites));
@@ -32,4 +68,8 @@ impl Control {
             Location::Directory(path) => self.0.file_roots.load().iter().any(|root| path.starts_with(root)),
         }
     }
+}
+
+fn directory_of(route: &RouteDocument) -> Option<PathBuf> {
+    route.files().or(route.files_root())?.directory().map(Path::to_owned)
 }

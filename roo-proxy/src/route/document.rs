@@ -31,6 +31,7 @@ pub struct RouteDocument {
     pub(super) extension: Extension,
     /// Set if `to` is a site or a directory. [`Route::to`] is empty then.
     files: Option<Arc<FileSource>>,
+    files_root: Option<Arc<FileSource>>,
 }
 
 /// The feature level of `site:` and `file:` destinations.
@@ -94,6 +95,11 @@ impl RouteDocument {
         self.files.as_deref()
     }
 
+    /// The directory of `files.root`, whose files it serves before it asks an upstream.
+    pub fn files_root(&self) -> Option<&FileSource> {
+        self.files_root.as_deref().filter(|_| !self.to.is_empty())
+    }
+
     /// Its destinations as they are written, also a site or a directory.
     pub fn urls(&self) -> impl Iterator<Item = String> {
         self.to.iter().map(|to| self.url_of(&to.destination)).chain(self.files().map(ToString::to_string))
@@ -101,7 +107,10 @@ impl RouteDocument {
 
     /// Its destinations, to compare them with those of another rule. A site or a directory counts as an upstream.
     pub(crate) fn upstreams(&self) -> impl Iterator<Item = &Destination> {
-        self.to.iter().map(|to| &to.destination).chain(self.files().map(|files| &files.as_upstream))
+        self.to
+            .iter()
+            .map(|to| &to.destination)
+            .chain(self.files().or(self.files_root()).map(|files| &files.as_upstream))
     }
 
     /// The lowest feature level at which every node understands it.
@@ -211,7 +220,12 @@ impl RouteDocument {
         let settings = Settings { stream: self.settings().stream, ..Settings::read(tree)? };
         let extension = Extension::of(tree, !settings.policies.is_empty());
         let route = Route { settings: boxed(settings), ..self.route.clone() };
-        keys::fit(tree).then(|| RouteDocument { route, extension, files: self.files.clone() })
+        keys::fit(tree).then(|| RouteDocument {
+            route,
+            extension,
+            files: self.files.clone(),
+            files_root: FileSource::root_of(tree),
+        })
     }
 
     pub(super) fn read(bytes: &[u8], source: Source) -> Result<RouteDocument> {
@@ -254,6 +268,11 @@ impl RouteDocument {
         if to.is_none() && files.is_none() && !is_answered() {
             return Err(RouteError::Document { fault: r#""to" is missing: add "to": "http://service:80""#.to_owned() });
         }
+        let files_root = FileSource::root_of(&parsed);
+        if let (Some(files), Some(_)) = (&files, &files_root) {
+            let fault = format!("is for a route to an upstream, and this one serves {files}: remove it");
+            return Err(RouteError::Setting { field: keys::FILES_ROOT.path().to_owned(), fault });
+        }
         // Hashing is a policy on top of a balancing algorithm, which serves the requests that lack the key.
         if parsed["balance"].as_str() == Some("hash") {
             parsed.take("balance");
@@ -270,7 +289,8 @@ impl RouteDocument {
             Some(Route { to: to.unwrap_or_default(), settings, ..Route::read(&parsed)? })
         };
         let route = views().filter(|_| keys::fit(&parsed)).ok_or_else(view_mismatch)?;
-        let route = RouteDocument { route, extension: Extension::of(&parsed, parsed["policies"].is_on()), files };
+        let route =
+            RouteDocument { route, extension: Extension::of(&parsed, parsed["policies"].is_on()), files, files_root };
         if route.has_only_error_pages() && !route.settings().error_pages.as_ref().is_some_and(|pages| pages.covers(404))
         {
             let fix = r#"add "to": "http://service:80", or 404 to error_pages.status for a page for unknown paths"#;
@@ -313,7 +333,7 @@ choice_view!(TlsVersion { "1.2" => Tls12, "1.3" => Tls13 } or Tls12);
 
 impl From<Route> for RouteDocument {
     fn from(route: Route) -> RouteDocument {
-        RouteDocument { route, extension: Extension::default(), files: None }
+        RouteDocument { route, extension: Extension::default(), files: None, files_root: None }
     }
 }
 

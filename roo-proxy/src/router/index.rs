@@ -109,6 +109,16 @@ impl Index {
             && members().any(|member| !access.is_as_strict_as(&member.access))
     }
 
+    /// As [`Index::is_stricter_for`], where a limit and a fixed error response count too.
+    pub(crate) fn is_guarded_for(&self, facts: &Facts<'_>, own: &RuleKey, access: &Access) -> bool {
+        let Ok(choice) = self.select(facts) else { return true };
+        let covers = |other: &Access| access.is_as_strict_as(other) && access.has_limits_of(other);
+        choice.is_some_and(|choice| {
+            choice.members.iter().all(|member| member.entry.key.as_ref() != Some(own))
+                && (choice.denies || choice.members.iter().any(|member| !covers(&member.access)))
+        })
+    }
+
     /// The place of the first choice that matches.
     #[inline]
     pub(crate) fn find(&self, facts: &Facts<'_>) -> Option<usize> {

@@ -24,7 +24,12 @@ keys! {
 
     REWRITE_LOCATION: bool = "rewrite_location";
 
+    FILES_ROOT: Option<String> = "files.root";
     FILES_INDEX: Vec<String> = "files.index";
+    FILES_TRY: Option<Vec<String>> = "files.try";
+    FILES_LIST: bool = "files.list";
+    FILES_IMMUTABLE: Vec<String> = "files.immutable";
+    FILES_TYPES: Vec<(String, HeaderValue)> = "files.types";
     FILES_FALLBACK: Option<String> = "files.fallback";
     FILES_NOT_FOUND: String = "files.not_found";
     RESPOND_BODY: Option<String> = "respond.body";

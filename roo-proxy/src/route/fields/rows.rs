@@ -198,9 +198,19 @@ fn paths() -> Vec<Field> {
 #[rustfmt::skip]
 fn content() -> Vec<Field> {
     vec![
-        row("files", Object, "how `site:` and `file:` destinations serve [static files](../how-to/static-sites.md)").merged(Children).since_level(3),
+        row("files", Object, "how `site:`, `file:` and `files.root` serve [static files](../how-to/static-sites.md)").merged(Children).since_level(3)
+            .checked_by(files::media_type::check_names),
+        row("files.root", Text, "a directory below `--file-roots` whose files are served; all other requests go to the upstream")
+            .value("DIR").example("/srv/shop/public").read_by(files::source::root).since_level(4),
         row("files.index", Words, "files that answer for their directory; the first that exists is served")
             .falls_back_to("index.html").example(r#"["index.htm"]"#).read_by(files::path::index_name),
+        row("files.try", Words, "other paths to try for a missing file, such as `{path}.html`").if_unset("`{path}.html` for a site")
+            .value("PATH").up_to(8).example(r#"["{path}.html"]"#).read_by(files::path::try_item).since_level(4),
+        row("files.list", Flag, "list a directory that has no index file").since_level(4),
+        row("files.immutable", Words, "directories whose files never change, so that caches keep them for a year")
+            .value("PATH").example(r#"["/assets"]"#).read_by(files::path::prefix).since_level(4),
+        row("files.types", Map, "extensions or paths, each with its media type").entry("extension").merged(Entries)
+            .value("EXTENSION=TYPE").example(r#"{"gpx": "application/gpx+xml"}"#).read_by(respond::media_type).since_level(4),
         row("files.fallback", Text, "the page that browsers get for a missing file, for single-page applications").value("PATH").example("/index.html")
             .read_by(files::path::page),
         row("files.not_found", Text, "the page that is sent with a 404, if it exists").falls_back_to("/404.html").value("PATH").example("/missing.html")

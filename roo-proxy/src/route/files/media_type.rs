@@ -1,5 +1,48 @@
 //! Media types by file extension.
 
+use std::cmp::Reverse;
+
+use http::HeaderValue;
+
+use super::is_served;
+use crate::route::input::{self, Input};
+use crate::route::parsed::Parsed;
+
+/// `files.types`: paths with their first slash, then extensions with their dot, the longest first.
+pub(crate) struct MediaTypes(Vec<(String, HeaderValue)>);
+
+impl MediaTypes {
+    pub(crate) fn new(mut types: Vec<(String, HeaderValue)>) -> MediaTypes {
+        types.iter_mut().filter(|(name, _)| !name.starts_with(['/', '.'])).for_each(|(name, _)| name.insert(0, '.'));
+        types.sort_by_key(|(name, _)| Reverse((name.starts_with('/'), name.len())));
+        MediaTypes(types)
+    }
+
+    /// `path` has no first slash.
+    pub(crate) fn of(&self, path: &str) -> Option<&HeaderValue> {
+        let matches = |name: &str| match name.strip_prefix('/') {
+            Some(name) => name == path,
+            None => path.get(path.len().saturating_sub(name.len())..).is_some_and(|end| end.eq_ignore_ascii_case(name)),
+        };
+        self.0.iter().find(|(name, _)| matches(name)).map(|(_, value)| value)
+    }
+}
+
+/// Checks the names in `types` of the object `files`.
+pub(in crate::route) fn check_names(files: &Input<'_>, _parsed: &Parsed) -> input::Result<()> {
+    let Some(types) = files.get("types") else { return Ok(()) };
+    let is_valid = |name: &str| match name.strip_prefix('/') {
+        Some(path) => is_served(path) && !path.contains('*'),
+        None => is_served(name.strip_prefix('.').unwrap_or(name)) && !name.contains(['/', '*', ' ', ',']),
+    };
+    match types.entries()?.into_iter().find(|(name, _)| !is_valid(name)) {
+        Some((_, entry)) => {
+            Err(entry.fault("is not a valid name: write one extension such as crt, or a path such as /feed"))
+        }
+        None => Ok(()),
+    }
+}
+
 #[derive(Clone, Copy)]
 pub(crate) struct MediaType {
     pub(crate) name: &'static str,
@@ -14,7 +57,7 @@ impl MediaType {
         let name = path.rsplit('/').next().unwrap_or_default();
         let extension = match name.rsplit_once('.') {
             Some((_, extension)) => extension,
-            None if name == "apple-app-site-association" => "json",
+            None if name == "apple-app-site-association" || path.contains(".well-known/matrix/") => "json",
             None => "",
         };
         let extension = extension.to_ascii_lowercase();
@@ -93,10 +136,12 @@ fn binary(extension: &str) -> &'static str {
         "webm" => "video/webm",
         "ogv" => "video/ogg",
         "mov" => "video/quicktime",
+        "3gp" => "video/3gpp",
         "mkv" => "video/matroska",
         "avi" => "video/x-msvideo",
         "glb" => "model/gltf-binary",
         "pdf" => "application/pdf",
+        "crt" | "der" => "application/x-x509-ca-cert",
         "epub" => "application/epub+zip",
         "zip" => "application/zip",
         "gz" | "tgz" => "application/gzip",

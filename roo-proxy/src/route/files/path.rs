@@ -12,6 +12,9 @@ pub(crate) type FileTest = fn(&std::path::Path, &std::fs::File) -> bool;
 
 const PATH_BYTES_MAX: usize = 1024;
 
+/// Stands for the request's path in `files.try`.
+pub(crate) const PLACEHOLDER: &str = "{path}";
+
 /// Whether a file with this path, relative to its root, can be requested. Names that start with a dot are hidden, except
 /// `.well-known`.
 pub fn is_served(path: &str) -> bool {
@@ -32,6 +35,39 @@ pub(crate) fn requested(path: &str) -> Option<Cow<'_, str>> {
     let has_encoded_slash = decoded.len() < path.len() && decoded.matches('/').count() > path.matches('/').count();
     let is_valid = decoded.is_empty() || is_served(decoded.strip_suffix('/').unwrap_or(&decoded));
     (is_valid && !has_encoded_slash).then_some(decoded)
+}
+
+/// The file that an item of `files.try` names for a [requested] path. `None` unless it [is served](is_served).
+pub(crate) fn tried(item: &str, path: &str) -> Option<String> {
+    let filled = item.replacen(PLACEHOLDER, &format!("/{path}"), 1).replace("//", "/");
+    filled.strip_prefix('/').filter(|path| is_served(path)).map(str::to_owned)
+}
+
+/// Whether the file may hold PHP source, as `config.php.bak` and `UP.PHP` do.
+pub(crate) fn is_script_source(path: &str) -> bool {
+    let starts = |part: &str, with: &str| part.get(..with.len()).is_some_and(|start| start.eq_ignore_ascii_case(with));
+    let name = path.rsplit('/').next().unwrap_or(path);
+    name.split('.').skip(1).any(|part| ["php", "phtml", "phar"].iter().any(|extension| starts(part, extension)))
+}
+
+/// An item of `files.try`.
+pub(in crate::route) fn try_item(input: &Input<'_>) -> Result<Parsed> {
+    let item = input.text()?.trim();
+    if tried(item, "a").is_some_and(|path| !path.contains(['{', '}', '$', '?'])) {
+        return Ok(item.into());
+    }
+    Err(input
+        .error("write the path of a file with {path} at most once and no query, such as {path}.html or /index.html"))
+}
+
+/// An item of `files.immutable`.
+pub(in crate::route) fn prefix(input: &Input<'_>) -> Result<Parsed> {
+    let text = input.text()?.trim();
+    let path = text.trim_matches('/');
+    if text == "/" || is_served(path) && !path.contains('*') {
+        return Ok(format!("/{path}").into());
+    }
+    Err(input.error("write the path of a directory or a file without wildcards, such as /assets"))
 }
 
 /// An item of `files.index`.

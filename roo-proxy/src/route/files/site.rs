@@ -32,28 +32,45 @@ impl Sites {
 /// The files of one site, by their paths without a first slash.
 pub struct Site {
     files: Map<String, SiteFile>,
-    /// Files that only the previous version has, and until when they are served.
-    former: Option<(Map<String, SiteFile>, SystemTime)>,
+    /// Files that only earlier versions have, and until when they are served.
+    former: Map<String, (SiteFile, SystemTime)>,
 }
 
 impl Site {
     /// A site with these files.
     pub fn new(files: impl IntoIterator<Item = (String, SiteFile)>) -> Site {
-        Site { files: files.into_iter().collect(), former: None }
+        Site { files: files.into_iter().collect(), former: Map::default() }
     }
 
     /// Also serves the files of the previous version for a while, since open pages may still load them. Its pages are left out.
+    /// Further calls add the files of older versions.
     #[must_use]
-    pub fn with_previous(self, files: impl IntoIterator<Item = (String, SiteFile)>, until: SystemTime) -> Site {
-        let is_kept = |(path, _): &(String, SiteFile)| !self.files.contains_key(path) && !MediaType::of(path).is_html();
-        Site { former: Some((files.into_iter().filter(is_kept).collect(), until)), ..self }
+    pub fn with_previous(mut self, files: impl IntoIterator<Item = (String, SiteFile)>, until: SystemTime) -> Site {
+        for (path, file) in files {
+            if !self.files.contains_key(&path) && Site::outlasts_version(&path) {
+                self.former.entry(path).or_insert((file, until));
+            }
+        }
+        self
+    }
+
+    /// Whether [`Site::with_previous`] keeps a deleted file with this path.
+    pub fn outlasts_version(path: &str) -> bool {
+        !MediaType::of(path).is_html()
     }
 
     pub(crate) fn file(&self, path: &str) -> Option<&SiteFile> {
-        self.files.get(path).or_else(|| {
-            let (files, until) = self.former.as_ref()?;
-            files.get(path).filter(|_| SystemTime::now() < *until)
-        })
+        let former = || self.former.get(path).filter(|(_, until)| SystemTime::now() < *until).map(|(file, _)| file);
+        self.files.get(path).or_else(former)
+    }
+
+    /// The names and sizes of a directory's entries. `directory` is empty or ends with a slash, as do the names of directories.
+    pub(crate) fn list(&self, directory: &str) -> Vec<(String, u64)> {
+        let entries = self.files.iter().filter_map(|(path, file)| {
+            let rest = path.strip_prefix(directory)?;
+            Some(rest.find('/').map_or((rest, file.identity.length), |slash| (&rest[..=slash], 0)))
+        });
+        entries.collect::<Map<_, _>>().into_iter().map(|(name, size)| (name.to_owned(), size)).collect()
     }
 }
 

@@ -11,13 +11,15 @@ use serde_json::Value;
 use crate::parse::shortened;
 use crate::route::RouteError;
 use crate::route::destination::{Destination, DestinationHost};
+use crate::route::input::Input;
 use crate::route::origin::Scheme;
+use crate::route::parsed::Parsed;
 
 const NAME_BYTES_MAX: usize = 64;
 const DIRECTORY_BYTES_MAX: usize = 2048;
 
 /// Characters of a directory's name that have a meaning in a URL's path.
-const SPECIAL: &AsciiSet = &CONTROLS.add(b' ').add(b'%').add(b'?').add(b'#').add(b';').add(b'\\');
+pub(crate) const SPECIAL: &AsciiSet = &CONTROLS.add(b' ').add(b'%').add(b'?').add(b'#').add(b';').add(b'\\');
 
 /// The name of a site, in lower case. It starts with a letter, since `site:8080` is a host and a port.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -71,6 +73,11 @@ impl FileSource {
         if let Location::Directory(path) = &self.location { Some(path) } else { None }
     }
 
+    /// The directory in `files.root` of a document.
+    pub(in crate::route) fn root_of(document: &Parsed) -> Option<Arc<FileSource>> {
+        FileSource::parse(&format!("file:{}", document.at("files.root").as_str()?)).ok()?.map(Arc::new)
+    }
+
     /// Reads `to`. `None` if it has only other destinations.
     pub(in crate::route) fn read(to: &Value) -> Result<Option<FileSource>, RouteError> {
         match to {
@@ -112,6 +119,14 @@ impl fmt::Display for FileSource {
             Location::Directory(path) => write!(f, "file:{}", path.display()),
         }
     }
+}
+
+/// `files.root`.
+pub(in crate::route) fn root(input: &Input<'_>) -> Result<Parsed, RouteError> {
+    let fix =
+        "write an absolute path of up to 2048 bytes without . and .. segments or commas, such as /srv/shop/public";
+    let names = directory_names(input.text()?.trim()).map_err(|_| input.error(fix))?;
+    Ok(format!("/{}", names.join("/")).into())
 }
 
 /// The scheme and the rest. Before a digit, `site` and `file` are host names.

@@ -1,6 +1,5 @@
 //! The bytes of a file, whole or in pieces.
 
-use std::fs::File;
 use std::io;
 use std::ops::Range;
 use std::sync::Arc;
@@ -8,19 +7,19 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 
-use super::disk;
+use super::disk::OpenFile;
 use crate::pipeline::StreamedBody;
 
 /// A body up to this size is queued with its head.
 pub(super) const SMALL_BYTES_MAX: u64 = 16 * 1024;
 
 /// What a streamed response holds in memory at a time.
-const PIECE_BYTES: u64 = 64 * 1024;
+pub(super) const PIECE_BYTES: u64 = 64 * 1024;
 
 #[derive(Clone)]
 pub(super) enum Body {
     Memory(Arc<[Bytes]>),
-    Disk(Arc<File>),
+    Disk(Arc<OpenFile>),
 }
 
 impl Body {
@@ -47,7 +46,7 @@ impl Body {
     async fn read(&self, start: u64, length: u64) -> io::Result<Bytes> {
         let piece = match self {
             Body::Memory(chunks) => slice(chunks, start, length),
-            Body::Disk(file) => disk::read(file.clone(), start, length).await?,
+            Body::Disk(file) => file.read(start, length).await?,
         };
         if piece.is_empty() { Err(io::ErrorKind::UnexpectedEof.into()) } else { Ok(piece) }
     }

@@ -20,7 +20,7 @@ pub(super) enum Outcome {
 }
 
 pub(super) fn evaluate(context: &RequestContext<'_>, file: &Representation) -> Outcome {
-    let own = file.tag.as_bytes();
+    let (own, modified) = (file.tag.as_bytes(), file.modified.as_ref().map(|(time, _)| *time));
     // `None` without the header.
     let lists = |name: &HeaderName, is_weak: bool| {
         let mut values = context.header(name).peekable();
@@ -28,7 +28,7 @@ pub(super) fn evaluate(context: &RequestContext<'_>, file: &Representation) -> O
         let matches = |tag: &[u8]| tag == b"*" || tag == own || is_weak && tag.strip_prefix(b"W/") == Some(own);
         Some(values.flat_map(items).any(matches))
     };
-    let times = |name: &HeaderName| Some((file.modified?, date(context.header(name).next()?)?));
+    let times = |name: &HeaderName| Some((modified?, date(context.header(name).next()?)?));
     let is_unmodified = || times(&IF_UNMODIFIED_SINCE).is_none_or(|(modified, since)| modified <= since);
     if !lists(&IF_MATCH, false).unwrap_or_else(is_unmodified) {
         return Outcome::Failed;
@@ -38,7 +38,7 @@ pub(super) fn evaluate(context: &RequestContext<'_>, file: &Representation) -> O
     if lists(&IF_NONE_MATCH, true).unwrap_or_else(is_cached) {
         return Outcome::NotModified;
     }
-    let is_current = |value: &[u8]| value == own || file.modified.is_some() && date(value) == file.modified;
+    let is_current = |value: &[u8]| value == own || modified.is_some() && date(value) == modified;
     let range = context.header(&RANGE).next().filter(|_| context.request.method == "GET" && file.length > 0);
     let range = range.filter(|_| context.header(&IF_RANGE).all(is_current));
     range.and_then(|range| select(range, file.length)).unwrap_or(Outcome::Whole)

@@ -1,37 +1,40 @@
-//! Serves static files from a published site or a directory. It runs last, in place of the upstream.
+//! Serves static files from a published site or a directory. It runs last, in place of the upstream or before it.
 
 mod body;
 mod conditions;
 mod disk;
+mod guard;
+mod listing;
 mod response;
+mod search;
+mod source;
 
-use std::borrow::Cow;
-use std::fmt::Display;
-use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use http::header::{ACCEPT, ACCEPT_ENCODING, ALLOW, CACHE_CONTROL};
+use futures_util::FutureExt;
+use http::header::{ALLOW, CACHE_CONTROL, UPGRADE};
 use http::{HeaderValue, StatusCode};
 
-use self::body::Body;
-use self::disk::DiskError;
-use self::response::Representation;
-use super::compress::encoding::Encoding;
+use self::disk::Disk;
+pub(super) use self::disk::Kind;
+pub(super) use self::guard::Guard;
+use self::response::Presentation;
+use self::search::{Found, Role};
+use self::source::Source;
 use super::{Decision, Policy, redirect};
+use crate::codec::items;
 use crate::fields::keys;
 use crate::message::failure::Refusal;
-use crate::message::local_reply::Form;
 use crate::pipeline::context::{LocalReply, RequestContext};
-use crate::pipeline::explain::Explainer;
-use crate::route::Access;
-use crate::route::files::media_type::MediaType;
+use crate::pipeline::explain::{Explainer, listed};
+use crate::pipeline::response::ResponseHead;
+use crate::route::files::FileSource;
+use crate::route::files::directory::DiskError;
+use crate::route::files::media_type::{MediaType, MediaTypes};
 use crate::route::files::path::requested;
-use crate::route::files::source::Location;
-use crate::route::files::{FileSource, SiteName};
 use crate::router::Entry;
-use crate::router::conditions::Facts;
 use crate::router::index::AMBIGUOUS_PATH;
-use crate::router::spelling::{below, canonical};
+use crate::router::spelling::below;
 
 const NOT_FOUND: Refusal =
     Refusal { status: StatusCode::NOT_FOUND, reason: "file-not-found", message: "there is no such file" };
@@ -51,119 +54,190 @@ const UNAVAILABLE: Refusal = Refusal {
     message: "the files of this site are not available",
 };
 
-struct Files {
+/// `files.try` of a site, unless it is set.
+const CLEAN_URLS: &str = "{path}.html";
+
+pub(super) struct Files {
     source: FileSource,
+    /// `None` for a site.
+    disk: Option<Disk>,
+    /// Whether the source is `files.root`, so that a request without a file is forwarded.
+    has_upstream: bool,
     index: Vec<String>,
-    /// Without the first slash, as `not_found`.
+    tries: Vec<String>,
+    lists: bool,
+    /// Without the first slash, as `not_found` and `immutable`.
     fallback: Option<String>,
     not_found: String,
-    access: Access,
+    immutable: Vec<String>,
+    types: MediaTypes,
+    guard: Guard,
     /// Whether the log already says why the source is unavailable.
     is_reported: AtomicBool,
 }
 
-/// Why a file is tried for a request.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Role {
-    Requested,
-    /// By its place in `files.index`.
-    Index(usize),
-    Fallback,
-    NotFound,
-}
-
 pub(super) fn compile(entry: &Entry) -> Option<Box<dyn Policy>> {
-    let route = &entry.route;
-    let page = |path: String| path.trim_start_matches('/').to_owned();
-    Some(Box::new(Files {
-        source: route.files()?.clone(),
-        index: route.get(keys::FILES_INDEX),
-        fallback: route.get(keys::FILES_FALLBACK).map(page),
-        not_found: page(route.get(keys::FILES_NOT_FOUND)),
-        access: route.access(),
-        is_reported: AtomicBool::new(false),
-    }))
+    Some(Box::new(Files::of(entry)?))
 }
 
 impl Policy for Files {
     fn explain(&self, explainer: &mut Explainer<'_>) {
+        let (source, field) = (&self.source, if self.has_upstream { "files.root" } else { "files" });
         if matches!(explainer.request.method, "GET" | "HEAD") {
-            let fallback = self.fallback.as_ref().map(|path| format!("; browsers get /{path} for a missing one"));
-            explainer.effect("files", format!("serves the files of {}{}", self.source, fallback.unwrap_or_default()));
+            let rest = match &self.fallback {
+                _ if self.has_upstream => "; a request for a missing one is forwarded".to_owned(),
+                Some(path) => format!("; browsers get /{path} for a missing one"),
+                None => String::new(),
+            };
+            let tries =
+                if self.tries.is_empty() { String::new() } else { format!(", also as {}", listed(&self.tries)) };
+            explainer.effect(field, format!("serves the files of {source}{tries}{rest}"));
+        } else if self.has_upstream {
+            explainer.effect(field, format!("serves the files of {source} only for GET and HEAD"));
         } else {
-            explainer.effect("files", format!("answers 405: {}", WRONG_METHOD.message));
+            explainer.effect(field, format!("answers 405: {}", WRONG_METHOD.message));
             explainer.refuse(&WRONG_METHOD);
         }
     }
 
     fn on_request<'a>(&'a self, context: &'a mut RequestContext<'_>) -> Decision<'a> {
-        if !matches!(context.request.method, "GET" | "HEAD") {
-            let mut reply = context.refuse(&WRONG_METHOD);
-            reply.response.headers_mut().insert(ALLOW, HeaderValue::from_static("GET, HEAD"));
-            return Decision::Reply(reply);
-        }
-        match &self.source.location {
-            Location::Site(name) => {
-                let found = self.find_in_site(context, name);
-                Decision::Reply(self.reply(context, found))
-            }
-            Location::Directory(directory) => Decision::Wait(Box::pin(async move {
-                let found = self.find_on_disk(context, directory).await;
-                Err(self.reply(context, found))
-            })),
+        decide(self.serve(context))
+    }
+
+    /// A lifetime from `headers.response` is meant for the files, and would make caches keep an error.
+    fn on_response(&self, _context: &RequestContext<'_>, response: &mut ResponseHead<'_>) {
+        let is_lifetime = |item: &[u8]| {
+            let item = item.to_ascii_lowercase();
+            item.starts_with(b"max-age") || item.starts_with(b"s-maxage")
+        };
+        if response.status >= 400
+            && response.instance.is_none()
+            && response.header(&CACHE_CONTROL).flat_map(items).any(is_lifetime)
+        {
+            response.headers.set(CACHE_CONTROL, HeaderValue::from_static("no-store"));
         }
     }
 }
 
-type Found = Result<(Role, Representation), &'static Refusal>;
+/// Waits only if `future` is not ready at once.
+pub(super) fn decide<'a>(future: impl Future<Output = Result<(), LocalReply>> + 'a) -> Decision<'a> {
+    let mut future = Box::pin(future);
+    match future.as_mut().now_or_never() {
+        Some(Ok(())) => Decision::Continue,
+        Some(Err(reply)) => Decision::Reply(reply),
+        None => Decision::Wait(future),
+    }
+}
 
 impl Files {
-    /// The files that may answer a request for `path`, in the order in which they are tried.
-    fn candidates<'a>(
-        &'a self,
-        context: &'a RequestContext<'_>,
-        path: Option<&'a str>,
-    ) -> impl Iterator<Item = (Role, Cow<'a, str>)> {
-        let is_directory = |path: &str| path.is_empty() || path.ends_with('/');
-        let file = path.filter(|path| !is_directory(path)).map(|path| (Role::Requested, path.into()));
-        let indexes = path.into_iter().flat_map(move |path| {
-            let (slash, names) = (if is_directory(path) { "" } else { "/" }, self.index.iter().enumerate());
-            names.map(move |(place, name)| (Role::Index(place), format!("{path}{slash}{name}").into()))
-        });
-        // A missing script must not get a page.
-        let wants_page = move || path.is_some() && Form::accepted(context.header(&ACCEPT).next()) == Form::Html;
-        let fallback = self.fallback.iter().filter(move |_| wants_page()).map(|path| (Role::Fallback, path.into()));
-        file.into_iter().chain(indexes).chain(fallback).chain([(Role::NotFound, Cow::from(&self.not_found))])
+    pub(super) fn of(entry: &Entry) -> Option<Files> {
+        let route = &entry.route;
+        let (source, has_upstream) = (route.files().or(route.files_root())?, route.files().is_none());
+        let relative = |path: String| path.trim_start_matches('/').to_owned();
+        Some(Files {
+            source: source.clone(),
+            disk: source.directory().map(Disk::new),
+            has_upstream,
+            index: if has_upstream && !route.has(keys::FILES_INDEX) {
+                Vec::new()
+            } else {
+                route.get(keys::FILES_INDEX)
+            },
+            tries: route
+                .get(keys::FILES_TRY)
+                .or(source.site().map(|_| vec![CLEAN_URLS.to_owned()]))
+                .unwrap_or_default(),
+            lists: route.get(keys::FILES_LIST),
+            fallback: route.get(keys::FILES_FALLBACK).map(relative),
+            not_found: relative(route.get(keys::FILES_NOT_FOUND)),
+            immutable: route.get(keys::FILES_IMMUTABLE).into_iter().map(relative).collect(),
+            types: MediaTypes::new(route.get(keys::FILES_TYPES)),
+            guard: Guard::of(entry),
+            is_reported: AtomicBool::new(false),
+        })
     }
 
-    fn find_in_site(&self, context: &RequestContext<'_>, name: &SiteName) -> Found {
-        let sites = context.client.worker.shared.sites.load();
-        let site = sites.get(name).ok_or_else(|| self.unavailable(context, "the site is not published"))?;
+    /// `Ok` if the request is for the upstream.
+    pub(super) async fn serve(&self, context: &mut RequestContext<'_>) -> Result<(), LocalReply> {
+        let is_read = matches!(context.request.method, "GET" | "HEAD");
+        // A client that offers h2c also takes a plain response.
+        if self.has_upstream && (!is_read || context.original_header(&UPGRADE).any(|protocol| protocol != b"h2c")) {
+            return Ok(());
+        }
+        if !is_read {
+            let mut reply = context.refuse(&WRONG_METHOD);
+            reply.response.headers_mut().insert(ALLOW, HeaderValue::from_static("GET, HEAD"));
+            return Err(reply);
+        }
         let path = requested(without_query(context.path_and_query()));
-        let mut candidates = self.candidates(context, path.as_deref());
-        let (role, file, path) =
-            candidates.find_map(|(role, path)| Some((role, site.file(&path)?, path))).ok_or(&NOT_FOUND)?;
-        let variant = Encoding::accepted(context.header(&ACCEPT_ENCODING))
-            .find_map(|encoding| Some((Some(encoding), file.variant(encoding.name())?)));
-        let (encoding, content) = variant.unwrap_or((None, &file.identity));
-        let (body, length, tag) = (Body::Memory(content.chunks.clone()), content.length, content.tag.clone());
-        Ok((role, Representation { body, length, tag, modified: None, encoding, media_type: MediaType::of(&path) }))
-    }
-
-    async fn find_on_disk(&self, context: &RequestContext<'_>, directory: &Path) -> Found {
-        let path = requested(without_query(context.path_and_query()));
-        let candidates = self.candidates(context, path.as_deref()).map(|(role, path)| (role, path.into_owned()));
-        let lookup = disk::Lookup {
-            roots: context.client.worker.shared.file_roots.load_full(),
-            is_private: context.client.worker.shared.is_private_file.get().copied(),
-            directory: directory.to_owned(),
-            candidates: candidates.collect(),
-            encodings: Encoding::accepted(context.header(&ACCEPT_ENCODING)).collect(),
+        let Found { role, path, file } = match self.find(context, path.as_deref()).await {
+            Ok(found) => found,
+            Err(_) if self.has_upstream => return Ok(()),
+            Err(refusal) => return Err(context.refuse(refusal)),
         };
-        match lookup.run().await {
-            Ok(found) => found.ok_or(&NOT_FOUND),
-            Err(DiskError::NotReadable) => Err(&NOT_READABLE),
-            Err(error) => Err(self.unavailable(context, &error.to_string())),
+        if self.is_reported.load(Ordering::Relaxed) {
+            self.is_reported.store(false, Ordering::Relaxed);
+        }
+        if matches!(role, Role::Index | Role::Listing)
+            && let Some(reply) = add_final_slash(context)
+        {
+            return Err(reply);
+        }
+        if self.guard.is_bypassed(context, role, &path) {
+            return Err(context.refuse(&AMBIGUOUS_PATH));
+        }
+        let (presentation, reason) =
+            (self.presentation(role, &path), (role == Role::NotFound).then_some(NOT_FOUND.reason));
+        Err(LocalReply { response: Box::new(file.respond(context, presentation)), reason })
+    }
+
+    /// What a decoded path below the directory names.
+    pub(super) async fn kind(&self, context: &RequestContext<'_>, path: &str) -> Result<Kind, &'static Refusal> {
+        let Some(disk) = &self.disk else { return Ok(Kind::Missing) };
+        disk.kind(&context.client.worker.shared, path).await.map_err(|error| self.refusal(context, &error))
+    }
+
+    async fn find<'a>(
+        &'a self,
+        context: &RequestContext<'_>,
+        path: Option<&'a str>,
+    ) -> Result<Found<'a>, &'static Refusal> {
+        let sites;
+        let source = match &self.disk {
+            Some(disk) => Source::Disk(disk),
+            None => {
+                sites = context.client.worker.shared.sites.load();
+                let site = self.source.site().and_then(|name| sites.get(name));
+                Source::Site(site.ok_or_else(|| self.unavailable(context, "the site is not published"))?)
+            }
+        };
+        let found = self.search(context, source, path).await.map_err(|error| self.refusal(context, &error))?;
+        if found.is_none() && !self.has_upstream {
+            // A missing directory is an error, and no 404.
+            self.kind(context, "").await?;
+        }
+        found.ok_or(&NOT_FOUND)
+    }
+
+    fn presentation(&self, role: Role, path: &str) -> Presentation {
+        let path = if role == Role::Listing { ".html" } else { path };
+        let built_in = MediaType::of(path);
+        let own = self.types.of(path).filter(|_| role != Role::Listing);
+        let covers = |prefix: &String| prefix.is_empty() || below(path, prefix).is_some();
+        Presentation {
+            media_type: own.cloned().unwrap_or_else(|| HeaderValue::from_static(built_in.name)),
+            varies_by_encoding: built_in.is_compressible,
+            varies_by_accept: self.fallback.is_some() && matches!(role, Role::Fallback | Role::NotFound),
+            is_immutable: matches!(role, Role::Requested | Role::Index | Role::Tried)
+                && self.immutable.iter().any(covers),
+            is_404_page: role == Role::NotFound,
+        }
+    }
+
+    fn refusal(&self, context: &RequestContext<'_>, error: &DiskError) -> &'static Refusal {
+        match error {
+            DiskError::NotReadable => &NOT_READABLE,
+            _ => self.unavailable(context, &format!("{error}: {}", error.fix())),
         }
     }
 
@@ -175,54 +249,6 @@ impl Files {
         }
         &UNAVAILABLE
     }
-
-    fn reply(&self, context: &mut RequestContext<'_>, found: Found) -> LocalReply {
-        let (role, representation) = match found {
-            Ok(found) => found,
-            Err(refusal) => return context.refuse(refusal),
-        };
-        if self.is_reported.load(Ordering::Relaxed) {
-            self.is_reported.store(false, Ordering::Relaxed);
-        }
-        if let Role::Index(place) = role {
-            if let Some(reply) = add_final_slash(context) {
-                return reply;
-            }
-            if self.is_guarded_index(context, &self.index[place]) {
-                return context.refuse(&AMBIGUOUS_PATH);
-            }
-        }
-        if role == Role::Requested && self.is_guarded_variant(context) {
-            return context.refuse(&AMBIGUOUS_PATH);
-        }
-        let varies_by_accept = self.fallback.is_some() && matches!(role, Role::Fallback | Role::NotFound);
-        let reason = (role == Role::NotFound).then_some(NOT_FOUND.reason);
-        LocalReply { response: Box::new(representation.respond(context, reason.is_some(), varies_by_accept)), reason }
-    }
-
-    fn is_guarded_index(&self, context: &RequestContext<'_>, name: &str) -> bool {
-        let directory = without_query(&context.request.path).trim_end_matches('/');
-        !self.access.is_public() && self.is_guarded(context, format_args!("{directory}/{name}"))
-    }
-
-    /// A rule whose prefix names the variant serves it on purpose.
-    fn is_guarded_variant(&self, context: &RequestContext<'_>) -> bool {
-        let path = without_query(&context.request.path);
-        let path: Cow<'_, str> = if path.contains('%') { canonical(path.as_bytes()).into() } else { path.into() };
-        disk::original_of(&path)
-            .filter(|original| below(original, context.entry.prefix().without_final_slash()).is_some())
-            .is_some_and(|original| self.is_guarded(context, original))
-    }
-
-    /// Whether the same request for `path` would meet a restriction that this rule lacks.
-    fn is_guarded(&self, context: &RequestContext<'_>, path: impl Display) -> bool {
-        let Some(key) = &context.entry.key else { return false };
-        let routes = context.client.worker.shared.routes.load();
-        let Some(rules) = routes.rules_of(&key.origin).filter(|rules| rules.only().is_none()) else { return false };
-        let named = format!("{path}{}", &context.request.path[without_query(&context.request.path).len()..]);
-        let client = || Some(context.client_ip());
-        rules.index().is_stricter_for(&Facts::new(context.request, &client).with_target(&named), key, &self.access)
-    }
 }
 
 fn without_query(target: &str) -> &str {
@@ -230,7 +256,7 @@ fn without_query(target: &str) -> &str {
 }
 
 /// Redirects `/docs` to `/docs/`, so that relative links work. The location is relative, and cannot name another host.
-fn add_final_slash(context: &RequestContext<'_>) -> Option<LocalReply> {
+pub(super) fn add_final_slash(context: &RequestContext<'_>) -> Option<LocalReply> {
     let path = without_query(&context.request.path);
     if path.ends_with('/') || without_query(context.path_and_query()).ends_with('/') {
         return None;

@@ -12,35 +12,42 @@ use super::body::Body;
 use super::conditions::{self, Outcome};
 use crate::pipeline::context::RequestContext;
 use crate::pipeline::policies::compress::encoding::Encoding;
-use crate::route::files::media_type::MediaType;
 
 /// Caches revalidate each time. Without it they would guess a lifetime, and keep old pages after a publish.
 pub(super) const NO_CACHE: HeaderValue = HeaderValue::from_static("no-cache");
+
+/// Without `public`, which would let shared caches keep a response that needed a password.
+const IMMUTABLE: HeaderValue = HeaderValue::from_static("max-age=31536000, immutable");
 
 /// A file in one content coding.
 pub(super) struct Representation {
     pub(super) body: Body,
     pub(super) length: u64,
     pub(super) tag: HeaderValue,
-    /// In whole seconds.
-    pub(super) modified: Option<SystemTime>,
+    /// In whole seconds, and as `Last-Modified`.
+    pub(super) modified: Option<(SystemTime, HeaderValue)>,
+    /// The modification time on disk in Unix seconds, also if it is not sent.
+    pub(super) mtime: i64,
     pub(super) encoding: Option<Encoding>,
-    pub(super) media_type: MediaType,
+}
+
+/// What the route's settings say about a file.
+pub(super) struct Presentation {
+    pub(super) media_type: HeaderValue,
+    pub(super) varies_by_encoding: bool,
+    pub(super) varies_by_accept: bool,
+    pub(super) is_immutable: bool,
+    pub(super) is_404_page: bool,
 }
 
 impl Representation {
     /// A large body goes to `context`. A 404 page has no validators, and ignores conditions and ranges.
-    pub(super) fn respond(
-        self,
-        context: &mut RequestContext<'_>,
-        is_404_page: bool,
-        varies_by_accept: bool,
-    ) -> Response<Bytes> {
+    pub(super) fn respond(self, context: &mut RequestContext<'_>, presentation: Presentation) -> Response<Bytes> {
+        let Presentation { media_type, varies_by_encoding, varies_by_accept, is_immutable, is_404_page } = presentation;
         let mut response = Response::new(Bytes::new());
         let headers = response.headers_mut();
         headers.reserve(8);
-        headers.insert(CACHE_CONTROL, NO_CACHE);
-        match (varies_by_accept, self.media_type.is_compressible) {
+        match (varies_by_accept, varies_by_encoding) {
             (true, _) => drop(headers.insert(VARY, HeaderValue::from_static("Accept, Accept-Encoding"))),
             (false, true) => drop(headers.insert(VARY, HeaderValue::from_static("Accept-Encoding"))),
             (false, false) => {}
@@ -63,8 +70,9 @@ impl Representation {
                 }
             }
         };
+        headers.insert(CACHE_CONTROL, if is_immutable && !status.is_client_error() { IMMUTABLE } else { NO_CACHE });
         if let Some(range) = range {
-            headers.insert(CONTENT_TYPE, HeaderValue::from_static(self.media_type.name));
+            headers.insert(CONTENT_TYPE, media_type);
             if let Some(encoding) = self.encoding {
                 headers.insert(CONTENT_ENCODING, HeaderValue::from_static(encoding.name()));
             }
@@ -80,8 +88,8 @@ impl Representation {
     fn add_validators(&self, headers: &mut HeaderMap) {
         headers.insert(ETAG, self.tag.clone());
         headers.insert(ACCEPT_RANGES, HeaderValue::from_static("bytes"));
-        if let Some(date) = self.modified.and_then(|time| httpdate::fmt_http_date(time).try_into().ok()) {
-            headers.insert(LAST_MODIFIED, date);
+        if let Some((_, date)) = &self.modified {
+            headers.insert(LAST_MODIFIED, date.clone());
         }
     }
 

@@ -1,0 +1,126 @@
+//! The lookups that may block.
+
+use std::fs::{File, Metadata};
+use std::os::fd::{AsRawFd, OwnedFd};
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use rustix::fs::{Dir, OFlags, ResolveFlags};
+use rustix::io::Errno;
+
+use super::super::body::SMALL_BYTES_MAX;
+use super::super::listing::ENTRIES_MAX;
+use super::read::read_at;
+use super::{Body, Kind, OpenFile, Representation, Status};
+use crate::net::descriptors::outside_reserve;
+use crate::route::files::directory::{BENEATH, DiskError, FOR_READING, open, open_directory};
+use crate::route::files::is_served;
+use crate::route::files::path::FileTest;
+use crate::route::files::site::entity_tag;
+
+/// A younger file is not cached and has no `Last-Modified`: it may change again within the second, and `Date` lags by up to one.
+const AGE_MIN: Duration = Duration::from_secs(2);
+
+/// The magic numbers of ext4, XFS, Btrfs, ZFS, F2FS, bcachefs, tmpfs, overlayfs, SquashFS and EROFS.
+const LOCAL_FILE_SYSTEMS: [u32; 10] = [
+    0xef53,
+    0x5846_5342,
+    0x9123_683e,
+    0x2fc1_2fc1,
+    0xf2f5_2010,
+    0xca45_1a4e,
+    0x0102_1994,
+    0x794c_7630,
+    0x7371_7368,
+    0xe0f5_e1e2,
+];
+
+pub(super) struct Lookup {
+    directory: OwnedFd,
+    location: PathBuf,
+    is_private: Option<FileTest>,
+}
+
+impl Lookup {
+    pub(super) fn new(roots: &[PathBuf], location: PathBuf, is_private: Option<FileTest>) -> Result<Lookup, DiskError> {
+        Ok(Lookup { directory: open_directory(roots, &location, ResolveFlags::empty())?, location, is_private })
+    }
+
+    pub(super) fn kind(&self, path: &str) -> Result<Kind, DiskError> {
+        Ok(self.open(path, OFlags::PATH)?.map_or(Kind::Missing, |(_, metadata)| Status::of(&metadata).kind))
+    }
+
+    /// With the file's status if it may be cached.
+    ///
+    /// A small file is read at once, and tagged by its content, which is the same on every node. The tag of a large one includes the
+    /// time of its last status change, because reproducible builds keep size and modification time.
+    pub(super) fn file(&self, path: &str) -> Result<Option<(Representation, Option<Status>)>, DiskError> {
+        let now = SystemTime::now();
+        let if_old = |seconds: i64| {
+            let time = UNIX_EPOCH.checked_add(Duration::from_secs(seconds.try_into().ok()?))?;
+            now.duration_since(time).is_ok_and(|age| age >= AGE_MIN).then_some(time)
+        };
+        let Some((file, metadata)) = self.open_public(path)?.filter(|(_, it)| it.is_file()) else { return Ok(None) };
+        let is_local = rustix::fs::fstatfs(&file).is_ok_and(|it| LOCAL_FILE_SYSTEMS.contains(&(it.f_type as u32)));
+        let mtime = metadata.mtime();
+        let (length, tag, body) = if metadata.len() <= SMALL_BYTES_MAX {
+            let content = read_at(&file, 0, metadata.len())?;
+            (content.len() as u64, entity_tag(&content), Body::Memory(Arc::from([content])))
+        } else {
+            let status = (metadata.len(), metadata.ino(), mtime, metadata.ctime(), metadata.ctime_nsec());
+            let body = Body::Disk(Arc::new(OpenFile::new(file, is_local)));
+            (metadata.len(), entity_tag(format!("{status:?}").as_bytes()), body)
+        };
+        // Reproducible builds set the time to 0 or 1.
+        let modified = if_old(mtime).filter(|_| mtime > 1);
+        let modified = modified.and_then(|time| Some((time, httpdate::fmt_http_date(time).try_into().ok()?)));
+        let is_stable = is_local && length == metadata.len() && if_old(metadata.ctime()).is_some();
+        let file = Representation { body, length, tag, modified, mtime, encoding: None };
+        Ok(Some((file, is_stable.then(|| Status::of(&metadata)))))
+    }
+
+    /// The names and sizes of the entries that may be served, and at most one more than [`ENTRIES_MAX`]. `path` is empty or
+    /// ends with a slash, as does the name of a directory.
+    pub(super) fn list(&self, path: &str) -> Result<Vec<(String, u64)>, DiskError> {
+        let mut entries = Vec::new();
+        let Some((directory, _)) = self.open_public(path)? else { return Ok(entries) };
+        for entry in Dir::new(directory)? {
+            let entry = entry?;
+            let Some(name) = entry.file_name().to_str().ok().filter(|name| is_served(name)) else { continue };
+            match self.open_public(&format!("{path}{name}")) {
+                Ok(Some((_, metadata))) if metadata.is_dir() => entries.push((format!("{name}/"), 0)),
+                Ok(Some((_, metadata))) => entries.push((name.to_owned(), metadata.len())),
+                Ok(None) | Err(DiskError::NotReadable) => {}
+                Err(error) => return Err(error),
+            }
+            if entries.len() > ENTRIES_MAX {
+                break;
+            }
+        }
+        Ok(entries)
+    }
+
+    fn open_public(&self, path: &str) -> Result<Option<(File, Metadata)>, DiskError> {
+        let opened = self.open(path, FOR_READING)?;
+        let (Some((file, _)), Some(is_private)) = (&opened, self.is_private) else { return Ok(opened) };
+        let location = std::fs::read_link(format!("/proc/self/fd/{}", file.as_raw_fd()))
+            .or_else(|_| self.location.join(path).canonicalize())?;
+        Ok(if is_private(&location, file) { None } else { opened })
+    }
+
+    /// `None` unless it is a regular file or a directory.
+    fn open(&self, path: &str, flags: OFlags) -> Result<Option<(File, Metadata)>, DiskError> {
+        let file = match open(&self.directory, Path::new(path), flags, BENEATH) {
+            Ok(file) => File::from(outside_reserve(file)?),
+            Err(Errno::NOENT | Errno::NOTDIR | Errno::XDEV | Errno::LOOP | Errno::NAMETOOLONG | Errno::NXIO) => {
+                return Ok(None);
+            }
+            Err(Errno::ACCESS) => return Err(DiskError::NotReadable),
+            Err(errno) => return Err(errno.into()),
+        };
+        let metadata = file.metadata()?;
+        Ok((metadata.is_file() || metadata.is_dir()).then_some((file, metadata)))
+    }
+}

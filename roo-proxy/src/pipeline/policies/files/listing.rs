@@ -1,0 +1,65 @@
+//! `files.list`: a directory as a page.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
+
+use super::body::Body;
+use super::response::Representation;
+use super::{Files, without_query};
+use crate::pipeline::context::RequestContext;
+use crate::route::files::site::entity_tag;
+
+pub(super) const ENTRIES_MAX: usize = 10_000;
+
+/// Entries after which other connections get their turn.
+const TURN_ENTRIES: usize = 256;
+
+const ESCAPED_IN_LINKS: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'/');
+
+impl Files {
+    /// `directory` is empty or ends with a slash, as do the names of directories among `entries`.
+    pub(super) async fn listing(
+        &self,
+        context: &RequestContext<'_>,
+        directory: &str,
+        mut entries: Vec<(String, u64)>,
+    ) -> Representation {
+        entries.sort_unstable_by(|(a, _), (b, _)| (!a.ends_with('/'), a).cmp(&(!b.ends_with('/'), b)));
+        let title = escaped(&percent_decode_str(without_query(&context.request.path)).decode_utf8_lossy());
+        let mut page = format!(
+            "<!doctype html>\n<html lang=\"en\">\n<meta name=\"viewport\" content=\"width=device-width\">\n\
+             <meta name=\"color-scheme\" content=\"light dark\">\n<title>Index of {title}</title>\n<h1>Index of {title}</h1>\n\
+             <table>\n<tr><th align=\"left\">Name<th align=\"right\">Bytes\n"
+        );
+        if !directory.is_empty() {
+            page += &row("../", 0);
+        }
+        for (place, (name, size)) in entries.iter().take(ENTRIES_MAX).enumerate() {
+            if !self.guard.is_guarded(context, &format!("{directory}{name}")) {
+                page += &row(name, *size);
+            }
+            if (place + 1).is_multiple_of(TURN_ENTRIES) {
+                tokio::task::yield_now().await;
+            }
+        }
+        page += "</table>\n";
+        if entries.len() > ENTRIES_MAX {
+            page += &format!("<p>The list is incomplete: the directory has more than {ENTRIES_MAX} entries.\n");
+        }
+        let (length, tag) = (page.len() as u64, entity_tag(page.as_bytes()));
+        let body = Body::Memory(Arc::from([Bytes::from(page)]));
+        Representation { body, length, tag, modified: None, mtime: 0, encoding: None }
+    }
+}
+
+fn row(name: &str, size: u64) -> String {
+    let size = if name.ends_with('/') { String::new() } else { size.to_string() };
+    let (link, name) = (utf8_percent_encode(name, ESCAPED_IN_LINKS), escaped(name));
+    format!("<tr><td><a href=\"{link}\">{name}</a><td align=\"right\">{size}\n")
+}
+
+fn escaped(text: &str) -> String {
+    text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;")
+}

@@ -1,0 +1,79 @@
+//! Finds a file, in the best coding for a request, in a site or a directory.
+
+use http::header::ACCEPT_ENCODING;
+
+use super::body::Body;
+use super::disk::{Disk, Kind};
+use super::response::Representation;
+use crate::pipeline::context::RequestContext;
+use crate::pipeline::policies::compress::encoding::Encoding;
+use crate::route::files::Site;
+use crate::route::files::directory::DiskError;
+use crate::route::files::media_type::MediaType;
+
+#[derive(Clone, Copy)]
+pub(super) enum Source<'a> {
+    Site(&'a Site),
+    Disk(&'a Disk),
+}
+
+impl Source<'_> {
+    pub(super) async fn file(
+        self,
+        context: &RequestContext<'_>,
+        path: &str,
+    ) -> Result<Option<Representation>, DiskError> {
+        let accepted = || Encoding::accepted(context.header(&ACCEPT_ENCODING));
+        match self {
+            Source::Site(site) => Ok(site.file(path).map(|file| {
+                let variant = accepted().find_map(|encoding| Some((Some(encoding), file.variant(encoding.name())?)));
+                let (encoding, content) = variant.unwrap_or((None, &file.identity));
+                let (body, length, tag) = (Body::Memory(content.chunks.clone()), content.length, content.tag.clone());
+                Representation { body, length, tag, modified: None, mtime: 0, encoding }
+            })),
+            Source::Disk(disk) => {
+                let shared = &context.client.worker.shared;
+                let Some(file) = disk.file(shared, path).await? else { return Ok(None) };
+                for encoding in accepted().take_while(|_| MediaType::of(path).is_compressible) {
+                    // An older variant was made from an older file.
+                    if let Ok(Some(variant)) = disk.file(shared, &[path, suffix(encoding)].concat()).await
+                        && variant.mtime >= file.mtime
+                    {
+                        return Ok(Some(Representation { encoding: Some(encoding), ..variant }));
+                    }
+                }
+                Ok(Some(file))
+            }
+        }
+    }
+
+    /// The names and sizes of the entries, or `None` if there is no such directory. `path` is empty or ends with a slash.
+    pub(super) async fn list(
+        self,
+        context: &RequestContext<'_>,
+        path: &str,
+    ) -> Result<Option<Vec<(String, u64)>>, DiskError> {
+        let shared = &context.client.worker.shared;
+        match self {
+            Source::Site(site) => Ok(Some(site.list(path)).filter(|entries| !entries.is_empty())),
+            Source::Disk(disk) if disk.kind(shared, path).await? == Kind::Directory => {
+                disk.list(shared, path).await.map(Some)
+            }
+            Source::Disk(_) => Ok(None),
+        }
+    }
+}
+
+/// The file of which `path` may be a compressed variant.
+pub(super) fn original_of(path: &str) -> Option<&str> {
+    let mut suffixes = [Encoding::Zstd, Encoding::Brotli, Encoding::Gzip].into_iter().map(suffix);
+    suffixes.find_map(|suffix| path.strip_suffix(suffix)).filter(|original| MediaType::of(original).is_compressible)
+}
+
+fn suffix(encoding: Encoding) -> &'static str {
+    match encoding {
+        Encoding::Zstd => ".zst",
+        Encoding::Brotli => ".br",
+        Encoding::Gzip => ".gz",
+    }
+}
