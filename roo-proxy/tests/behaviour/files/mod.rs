@@ -1,9 +1,11 @@
 //! Static files from a site and from a directory, and fixed responses, over all three protocols.
 
+mod cached;
 mod documents;
 mod paths;
 mod policies;
 mod serving;
+mod settings;
 mod streaming;
 mod variants;
 

@@ -51,7 +51,7 @@ async fn index_files_fallback_404_page_and_media_types() {
         let page = server.get("/orders/7", AS_BROWSER).await;
         assert_eq!((outcome(&page), page.header("vary")), ((200, "home"), Some("Accept, Accept-Encoding")));
         assert_eq!(outcome(&server.get("/assets/old.js", &[("accept", "*/*")]).await), (404, "gone"));
-        assert_eq!(outcome(&server.get("/.env", AS_BROWSER).await), (404, "gone"));
+        assert_eq!(outcome(&server.get("/.env", &[]).await), (404, "gone"));
 
         server.rules(&source, &[("", json!({"files": {"not_found": "/none.html"}}))]);
         assert_eq!(outcome(&server.get("/none", &[]).await), (404, "file-not-found"));
