@@ -9,9 +9,12 @@ debian_packages() {
     test) printf '%s\n' 'curl curl' 'openssl openssl' 'pebble pebble' 'caddy caddy' 'knot knotd' 'knot-dnsutils knsupdate' 'golang-go go' \
       'haproxy haproxy' 'binutils objcopy' 'gcc cc' 'iproute2 ip' 'systemd systemd-analyze' 'shellcheck shellcheck' 'nats-server nats-server' \
       'prometheus prometheus' 'bind9-dnsutils dig' 'redis-server redis-server' 'apache2-utils htpasswd' 'nginx-light nginx' 'jq jq' \
+      'php-fpm php-fpm' \
       'chromium chromium' 'glewlwyd glewlwyd' 'postgresql-client psql' 'postgresql pg_createcluster' 'bsdutils script' 'dpkg dpkg-deb' ;;
     bench) printf '%s\n' 'nginx-light nginx' 'haproxy haproxy' 'caddy caddy' 'etcd-server etcd' 'wrk wrk' 'nghttp2-client h2load' \
-      'valgrind valgrind' 'pebble pebble' 'iproute2 ss' ;;
+      'valgrind valgrind' 'pebble pebble' 'iproute2 ss' 'php-fpm php-fpm' ;;
+    apps) printf '%s\n' 'php-fpm php-fpm' 'mariadb-server-core mariadbd' 'wordpress /usr/share/wordpress' 'dokuwiki /usr/share/dokuwiki' \
+      'wordpress-theme-twentytwentythree /usr/share/wordpress/wp-content/themes/twentytwentythree' ;;
     arm64) printf '%s\n' 'gcc-aarch64-linux-gnu aarch64-linux-gnu-gcc' 'libc6-dev-arm64-cross /usr/aarch64-linux-gnu/lib/libc.so' \
       'qemu-user qemu-aarch64' ;;
     fuzz) echo 'g++ g++' ;;
@@ -19,6 +22,8 @@ debian_packages() {
 }
 
 has() {
+  # Debian adds the version to this program's name.
+  if [ "$1" = php-fpm ] && compgen -G '/usr/sbin/php-fpm*' >/dev/null; then return; fi
   command -v "$1" >/dev/null || [ -x "/usr/sbin/$1" ] || [[ $1 == /* && -e $1 ]]
 }
 

@@ -57,6 +57,7 @@ mod openapi;
 mod package;
 mod pebble;
 mod pem;
+mod php;
 mod postgres;
 mod profile;
 mod proxy;

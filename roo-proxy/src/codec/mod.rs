@@ -4,11 +4,12 @@
 //! reaches the other side but the names and values of fields that are for it. What two readers might understand
 //! differently is refused. Only responses may deviate from the syntax, where they have one meaning: see `repair`.
 //!
-//! `proxy_protocol` is the header that may precede HTTP on a connection.
+//! `proxy_protocol` is the header that may precede HTTP on a connection. `fastcgi` replaces HTTP towards PHP.
 
 mod capitals;
 mod decoder;
 mod encoder;
+pub(crate) mod fastcgi;
 mod field;
 mod fields;
 mod framing;

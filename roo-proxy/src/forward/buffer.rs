@@ -56,6 +56,9 @@ pub(crate) enum Plan {
 
 /// `None` if the body is streamed. `arrived` is how much of it can be read without waiting.
 pub(crate) fn plan(outgoing: &Outgoing<'_>, entry: &Entry, arrived: usize) -> Option<Plan> {
+    if entry.route.is_fastcgi() {
+        return fastcgi_plan(outgoing.request.framing, entry, arrived);
+    }
     let fields = &outgoing.request.fields;
     let announces_trailers = || fields.iter().any(|field| field.name.eq_ignore_ascii_case(b"trailer"));
     let plan = match (entry.route.request_buffering(), outgoing.request.framing) {
@@ -71,6 +74,16 @@ pub(crate) fn plan(outgoing: &Outgoing<'_>, entry: &Entry, arrived: usize) -> Op
         || streaming::is_stream(fields)
         || entry.upstreams.list.iter().all(|upstream| upstream.is_http2);
     (!is_streamed).then_some(plan)
+}
+
+/// FastCGI needs the length before the body, so only a body that states it can be streamed.
+fn fastcgi_plan(framing: Framing, entry: &Entry, arrived: usize) -> Option<Plan> {
+    let bytes_max = entry.route.request_buffer_max();
+    match (entry.route.request_buffering(), framing) {
+        (Buffering::Off, Framing::Length(_)) => None,
+        (_, Framing::Length(length)) if length <= bytes_max.min(arrived as u64) => None,
+        _ => Some(Plan::Whole(bytes_max)),
+    }
 }
 
 /// The part of a request body that was read ahead. The client's [`Downstream`] replays it before it reads on.

@@ -110,7 +110,10 @@ async fn open(
                 connected => connected,
             };
             let socket = socket.map_err(ConnectError::Refused)?;
-            tune(&socket).map_err(ConnectError::Refused)?;
+            // FastCGI connects for each request, and only one with a body needs these system calls.
+            if !upstream.is_fastcgi {
+                tune(&socket).map_err(ConnectError::Refused)?;
+            }
             let mut stream = Stream::new(socket, activity.clone());
             announce(&mut stream, upstream, ends).await?;
             match &upstream.tls {
@@ -172,7 +175,7 @@ async fn announce<S: AsyncWrite + Unpin>(stream: &mut S, upstream: &Upstream, en
     }
 }
 
-fn tune(socket: &TcpStream) -> io::Result<()> {
+pub(super) fn tune(socket: &TcpStream) -> io::Result<()> {
     socket.set_nodelay(true)?;
     // A full buffer has room again only once much of it is gone: who reads slowly would seem to have stopped.
     SockRef::from(socket).set_tcp_notsent_lowat(keepalive::UNSENT_BYTES_MAX)?;

@@ -4,6 +4,7 @@ use std::rc::Rc;
 
 use http::{HeaderMap, HeaderName};
 
+use super::fastcgi::Script;
 use crate::codec::{Framing, Request};
 use crate::message::failure::{Failure, Refusal};
 use crate::message::header_edits::{HeaderEdits, remove_all};
@@ -17,6 +18,8 @@ pub(crate) struct RequestEdits {
     pub(crate) headers: HeaderEdits,
     pub(crate) body_limit: Option<BodyLimit>,
     pub(crate) affinity: Option<Box<Affinity>>,
+    /// Set on FastCGI routes.
+    pub(crate) script: Option<Box<Script>>,
 }
 
 /// Scores an instance for one request. Each attempt goes to the healthy, untried instance with the highest score. If none

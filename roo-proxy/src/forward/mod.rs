@@ -4,6 +4,7 @@ pub(crate) mod buffer;
 pub(crate) mod connect;
 pub(crate) mod domains;
 pub(crate) mod edits;
+pub(crate) mod fastcgi;
 pub(crate) mod health;
 pub(crate) mod pick;
 mod request;

@@ -4,7 +4,7 @@
 //! |---|---|---|
 //! | pick | [`pick`] | chooses an instance, without waiting |
 //! | queue | [`queue`] | waits while no instance is available |
-//! | attempt | [`connection`], [`http2`], [`attempt`] | gets a connection and exchanges the heads |
+//! | attempt | [`connection`], [`http2`], [`fastcgi`], [`attempt`] | gets a connection and exchanges the heads |
 //! | retry | [`retry`] | decides what follows a failed attempt |
 //!
 //! [`outcome`] reports each attempt to the passive health checks. The caller buffers the body first.
@@ -15,6 +15,7 @@
 mod answered;
 mod attempt;
 mod connection;
+mod fastcgi;
 mod http2;
 mod outcome;
 mod queue;

@@ -21,9 +21,9 @@ use crate::message::failure::Failure;
 use crate::message::peer::Peer;
 use crate::message::request_id::RequestId;
 use crate::net::buffer::{BUFFER_BYTES, consume};
-use crate::route::Route;
 use crate::route::destination::{Destination, DestinationHost};
 use crate::route::origin::Scheme;
+use crate::route::{Route, RouteDocument};
 use crate::router::Entry;
 use crate::router::target::{RecentHost, Target};
 use crate::upstream::connection::Connection;
@@ -33,7 +33,7 @@ use crate::worker::Worker;
 /// by all workers.
 pub(crate) struct SubrequestClient {
     origin: Arc<str>,
-    route: Route,
+    route: RouteDocument,
     host: HeaderValue,
     /// Built off the worker by the first subrequest, since an `https` destination reads the system's roots from disk.
     entry: OnceCell<Entry>,
@@ -54,7 +54,7 @@ pub(crate) struct Subrequest<'a> {
 impl SubrequestClient {
     /// A client that takes `allow_addresses` and `tls.ca` from the route, and none of its other settings.
     pub(crate) fn new(entry: &Entry, destination: &Destination) -> SubrequestClient {
-        let mut route = Route::from(destination.clone());
+        let mut route = RouteDocument::from(Route::from(destination.clone()));
         route.allow_addresses.clone_from(&entry.route.allow_addresses);
         route.tls.ca.clone_from(&entry.route.tls.ca);
         let host = match destination.host {
@@ -67,7 +67,7 @@ impl SubrequestClient {
 
     /// A client for the route's own destinations, without its policies.
     pub(crate) fn for_route(entry: &Entry, host: HeaderValue) -> SubrequestClient {
-        let route = Route { settings: None, client_tls: Default::default(), ..Route::clone(&entry.route) };
+        let route = entry.route.without_policies();
         SubrequestClient { origin: entry.origin.clone(), route, host, entry: OnceCell::new() }
     }
 

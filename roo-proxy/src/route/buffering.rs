@@ -17,9 +17,15 @@ pub(crate) enum Buffering {
 
 impl RouteDocument {
     pub(crate) fn request_buffering(&self) -> Buffering {
-        self.extension.at("buffer").map_or(Buffering::Small, |buffer| {
-            buffering(buffer, "request", self.settings().max_body_bytes.unwrap_or(BYTES_MAX))
-        })
+        self.extension
+            .at("buffer")
+            .map_or(Buffering::Small, |buffer| buffering(buffer, "request", self.request_buffer_max()))
+    }
+
+    /// The largest request body that is read whole.
+    pub(crate) fn request_buffer_max(&self) -> u64 {
+        let configured = self.extension.at("buffer").and_then(|buffer| buffer.get("max"));
+        configured.or(self.settings().max_body_bytes).unwrap_or(BYTES_MAX)
     }
 
     pub(crate) fn response_buffering(&self) -> Buffering {

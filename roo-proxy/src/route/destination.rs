@@ -5,6 +5,7 @@ use std::net::{IpAddr, Ipv6Addr};
 use std::str::FromStr;
 use std::sync::Arc;
 
+use super::fastcgi;
 use super::host::{self, NameError};
 use super::origin::{OriginError, Scheme, parse_port};
 
@@ -127,7 +128,7 @@ pub enum DestinationError {
     #[error("it has no scheme: write a URL such as http://service:80")]
     SchemeMissing,
     /// None of `http`, `https` and `h2c`.
-    #[error("the scheme {scheme:?} is not supported: use http, https or h2c")]
+    #[error("the scheme {scheme:?} is not supported: use http, https or h2c, or fastcgi in \"to\"")]
     Scheme {
         /// The scheme as found.
         scheme: String,
@@ -211,7 +212,7 @@ pub(crate) fn split_list(text: &str) -> Vec<&str> {
 
 fn has_scheme(word: &str) -> bool {
     let starts_with = |scheme: &&str| word.get(..scheme.len()).is_some_and(|start| start.eq_ignore_ascii_case(scheme));
-    ["http://", "https://", "h2c://", "unix:/"].iter().any(starts_with)
+    ["http://", "https://", "h2c://", "unix:/", fastcgi::TCP, fastcgi::UNIX].iter().any(starts_with)
 }
 
 fn has_path(url: &str) -> bool {

@@ -16,7 +16,9 @@ use super::parsed::Parsed;
 use super::policy::{RegexBudget, Settings};
 use super::stream::{self, StreamSettings, Transport};
 use super::view::{View, choice_view, view};
-use super::{Balance, RequestIdPolicy, Route, RouteError, TlsPolicy, TlsVersion, UpstreamTls, ca, json, parser, to};
+use super::{
+    Balance, RequestIdPolicy, Route, RouteError, TlsPolicy, TlsVersion, UpstreamTls, ca, fastcgi, json, parser, to,
+};
 use crate::codec::proxy_protocol::ProxyProtocol;
 use crate::fields::{self, Key, keys};
 use crate::route::protocol::Protocol;
@@ -32,6 +34,7 @@ pub struct RouteDocument {
     /// Set if `to` is a site or a directory. [`Route::to`] is empty then.
     files: Option<Arc<FileSource>>,
     files_root: Option<Arc<FileSource>>,
+    is_fastcgi: bool,
 }
 
 /// The feature level of `site:` and `file:` destinations.
@@ -87,6 +90,9 @@ impl RouteDocument {
         if let Some(files) = &self.files {
             all.set("to", Parsed::List(vec![files.to_string().into()]));
         }
+        if self.is_fastcgi {
+            all.set("to", to::write(self, fastcgi::url_of));
+        }
         all.to_json(fields::root())
     }
 
@@ -98,6 +104,16 @@ impl RouteDocument {
     /// The directory of `files.root`, whose files it serves before it asks an upstream.
     pub fn files_root(&self) -> Option<&FileSource> {
         self.files_root.as_deref().filter(|_| !self.to.is_empty())
+    }
+
+    /// Whether its destinations are FastCGI servers.
+    pub fn is_fastcgi(&self) -> bool {
+        self.is_fastcgi
+    }
+
+    /// As [`Route::url_of`], with `fastcgi://` or `fastcgi+unix:` if the route is for those.
+    pub fn url_of(&self, destination: &Destination) -> String {
+        if self.is_fastcgi { fastcgi::url_of(destination) } else { self.route.url_of(destination) }
     }
 
     /// Its destinations as they are written, also a site or a directory.
@@ -117,6 +133,7 @@ impl RouteDocument {
     pub fn feature_level(&self) -> u8 {
         let levels = self.extension.fields().into_iter().map(|field| field.level());
         let levels = levels.chain(self.has_only_error_pages().then_some(3)).chain(self.files().map(|_| FILES_LEVEL));
+        let levels = levels.chain(self.is_fastcgi.then_some(fastcgi::LEVEL));
         levels.fold(if self.route.needs_level_2() { self.settings().feature_level() } else { 1 }, u8::max)
     }
 
@@ -200,7 +217,7 @@ impl RouteDocument {
     /// A field that is set and that [`Route`] has no member for.
     pub(super) fn later_field(&self) -> Option<&'static fields::Field> {
         let later = self.extension.fields().into_iter().find(|field| field.level() > VIEW_LEVEL);
-        later.or_else(|| self.files().and(fields::get("to")))
+        later.or_else(|| fields::get("to").filter(|_| self.files.is_some() || self.is_fastcgi))
     }
 
     /// Fails instead of dropping a field.
@@ -215,6 +232,13 @@ impl RouteDocument {
         self.extension.added_to(self.route.settings().write())
     }
 
+    /// Only what is needed to reach its upstreams.
+    pub(crate) fn without_policies(&self) -> RouteDocument {
+        let route = Route { settings: None, client_tls: TlsPolicy::default(), ..self.route.clone() };
+        let kept = Parsed::object([("fastcgi", self.extension.at("fastcgi").cloned().unwrap_or_default())]);
+        RouteDocument { route, extension: Extension::of(&kept, false), ..self.clone() }
+    }
+
     /// This route with other conditions and policies.
     pub(super) fn with_settings(&self, tree: &Parsed) -> Option<RouteDocument> {
         let settings = Settings { stream: self.settings().stream, ..Settings::read(tree)? };
@@ -225,6 +249,7 @@ impl RouteDocument {
             extension,
             files: self.files.clone(),
             files_root: FileSource::root_of(tree),
+            is_fastcgi: self.is_fastcgi,
         })
     }
 
@@ -289,8 +314,17 @@ impl RouteDocument {
             Some(Route { to: to.unwrap_or_default(), settings, ..Route::read(&parsed)? })
         };
         let route = views().filter(|_| keys::fit(&parsed)).ok_or_else(view_mismatch)?;
-        let route =
-            RouteDocument { route, extension: Extension::of(&parsed, parsed["policies"].is_on()), files, files_root };
+        let is_fastcgi = fastcgi::is_in(&value["to"]);
+        let route = RouteDocument {
+            route,
+            extension: Extension::of(&parsed, parsed["policies"].is_on()),
+            files,
+            files_root,
+            is_fastcgi,
+        };
+        if is_fastcgi {
+            fastcgi::check_route(&route)?;
+        }
         if route.has_only_error_pages() && !route.settings().error_pages.as_ref().is_some_and(|pages| pages.covers(404))
         {
             let fix = r#"add "to": "http://service:80", or 404 to error_pages.status for a page for unknown paths"#;
@@ -313,7 +347,7 @@ impl Route {
     pub(super) fn write_all(&self) -> Parsed {
         let mut all = self.settings.as_ref().map_or_else(|| Parsed::object([]), |settings| settings.write());
         self.write().members().for_each(|(name, value)| all.set(name, value.clone()));
-        all.set("to", to::write(self));
+        all.set("to", to::write(self, |destination| self.url_of(destination)));
         self.settings().stream.iter().for_each(|stream| stream.write(&mut all));
         all
     }
@@ -333,7 +367,7 @@ choice_view!(TlsVersion { "1.2" => Tls12, "1.3" => Tls13 } or Tls12);
 
 impl From<Route> for RouteDocument {
     fn from(route: Route) -> RouteDocument {
-        RouteDocument { route, extension: Extension::default(), files: None, files_root: None }
+        RouteDocument { route, extension: Extension::default(), files: None, files_root: None, is_fastcgi: false }
     }
 }
 

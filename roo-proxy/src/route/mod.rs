@@ -8,6 +8,7 @@ mod document;
 mod ejection;
 mod error;
 mod extension;
+pub(crate) mod fastcgi;
 pub mod fields;
 pub mod files;
 pub(crate) mod host;

@@ -8,7 +8,7 @@ use super::origin::parse_port;
 use super::parsed::Parsed;
 use super::stream::Transport;
 use super::view::View;
-use super::{Route, RouteError, Weighted};
+use super::{Route, RouteError, Weighted, fastcgi};
 use crate::codec::limits::DESTINATIONS_MAX;
 use crate::parse::shortened;
 
@@ -23,25 +23,29 @@ pub(super) fn transport(to: &Value) -> Option<Transport> {
 }
 
 pub(super) fn read(input: &Input<'_>, transport: Option<Transport>) -> Result<Vec<Weighted>> {
-    checked(input.list(usize::MAX, |entry| read_entry(entry, transport))?.concat())
+    let is_fastcgi = fastcgi::is_in(input.value);
+    checked(input.list(usize::MAX, |entry| read_entry(entry, transport, is_fastcgi))?.concat())
 }
 
 /// The destinations of a route that is only a URL, or a list of URLs.
 pub(super) fn parse(urls: &str, transport: Option<Transport>) -> Result<Vec<Weighted>> {
-    checked(destinations(urls, None, transport)?)
+    if fastcgi::is_in_list(urls) {
+        return Err(fastcgi::missing_root());
+    }
+    checked(destinations(urls, None, transport, false)?)
 }
 
-pub(super) fn write(route: &Route) -> Parsed {
-    let entry = |to: &Weighted| match (route.url_of(&to.destination).into(), to.weight) {
+pub(super) fn write(route: &Route, url_of: impl Fn(&Destination) -> String) -> Parsed {
+    let entry = |to: &Weighted| match (url_of(&to.destination).into(), to.weight) {
         (url, None) => url,
         (url, weight) => Parsed::object([("url", url), ("weight", weight.write())]),
     };
     if route.to.is_empty() { Parsed::Unset } else { Parsed::List(route.to.iter().map(entry).collect()) }
 }
 
-fn read_entry(entry: &Input<'_>, transport: Option<Transport>) -> Result<Vec<Weighted>> {
+fn read_entry(entry: &Input<'_>, transport: Option<Transport>, is_fastcgi: bool) -> Result<Vec<Weighted>> {
     match entry.value {
-        Value::String(urls) => return destinations(urls, None, transport),
+        Value::String(urls) => return destinations(urls, None, transport, is_fastcgi),
         Value::Object(_) => entry.check_names(["url", "weight"].into_iter())?,
         _ => return Err(entry.error(r#"write a URL or a list of URLs, each alone or as {"url": …, "weight": …}"#)),
     }
@@ -53,13 +57,19 @@ fn read_entry(entry: &Input<'_>, transport: Option<Transport>) -> Result<Vec<Wei
     });
     let missing = || format!(r#""{}.url" is missing: add "url": "http://service:80""#, entry.path);
     let url = member("url").ok_or_else(|| RouteError::Document { fault: missing() })?;
-    destinations(url.text()?, weight.transpose()?, transport)
+    destinations(url.text()?, weight.transpose()?, transport, is_fastcgi)
 }
 
-fn destinations(urls: &str, weight: Option<u8>, transport: Option<Transport>) -> Result<Vec<Weighted>> {
+fn destinations(
+    urls: &str,
+    weight: Option<u8>,
+    transport: Option<Transport>,
+    is_fastcgi: bool,
+) -> Result<Vec<Weighted>> {
     let weighted = |destination| Weighted { destination, weight };
     let Some(transport) = transport else {
-        return split_list(urls).into_iter().map(|url| destination(url, url).map(weighted)).collect();
+        let read = |url| if is_fastcgi { fastcgi::destination(url) } else { destination(url, url) };
+        return split_list(urls).into_iter().map(|url| read(url).map(weighted)).collect();
     };
     let words = urls.split(|c: char| c == ',' || c == ';' || c.is_whitespace()).filter(|url| !url.is_empty());
     words.map(|url| stream_destination(transport, url).map(weighted)).collect()

@@ -162,7 +162,7 @@ fn has<'a>(mut values: impl Iterator<Item = Cow<'a, [u8]>>, wanted: &ValueMatch)
 }
 
 /// Whether any condition, at any depth, is about the path.
-pub(super) fn tests_path(conditions: &Match) -> bool {
+pub(crate) fn tests_path(conditions: &Match) -> bool {
     let Match { exact, prefix, regex, not, any, all, .. } = conditions;
     exact.is_some() || prefix.is_some() || regex.is_some() || not.iter().chain(any).chain(all).any(tests_path)
 }

@@ -7,6 +7,7 @@ use http::HeaderMap;
 
 pub use super::http3::fuzz::{http3_frames, qpack};
 pub use super::stream::hello::fuzz as client_hello;
+pub use crate::codec::fastcgi::fuzz::fastcgi;
 use crate::codec::proxy_protocol::Ends;
 pub use crate::codec::proxy_protocol::fuzz as proxy_protocol;
 use crate::codec::{Decoder, Encoder, Framing, HeadEnd, Kind, Request, Response, Step, repair_response};
@@ -153,7 +154,7 @@ pub(super) fn forwarded(request: &Request<'_>, trusted: bool) -> Option<BytesMut
     };
     let route: Route = "http://192.0.2.1:81/base".parse().unwrap();
     let mut out = BytesMut::new();
-    outgoing.write(&mut out, &Upstreams::new(&route, "shop.test:http".into()).list[0]);
+    outgoing.write(&mut out, &Upstreams::new(&route.into(), "shop.test:http".into()).list[0]);
     Some(out)
 }
 
@@ -178,6 +179,7 @@ replay::tests!(
     http1_response,
     chunked,
     proxy_protocol,
+    fastcgi,
     client_hello,
     http3_frames,
     qpack,

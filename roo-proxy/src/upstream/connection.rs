@@ -15,7 +15,7 @@ use tokio_rustls::client::TlsStream;
 
 use super::instance::InFlight;
 use super::pool::Key;
-use super::{http2, keepalive};
+use super::{fastcgi, http2, keepalive};
 use crate::message::failure::Failure;
 use crate::net::buffer::{Buffers, poll_more};
 use crate::net::deadline::Activity;
@@ -54,6 +54,7 @@ pub(crate) enum UpstreamStream {
     Tls(Box<TlsStream<Stream>>),
     Unix(Stream<UnixStream>),
     Http2(Box<http2::Exchange>),
+    FastCgi(Box<fastcgi::Exchange>),
     /// In place of a stream whose response was read ahead. Reads end as they did there.
     Released {
         has_failed: bool,
@@ -71,6 +72,7 @@ impl UpstreamStream {
         match self {
             UpstreamStream::Plain(stream) => Some(stream.socket()),
             UpstreamStream::Tls(stream) => Some(stream.get_ref().0.socket()),
+            UpstreamStream::FastCgi(exchange) => exchange.stream.socket(),
             UpstreamStream::Unix(_) | UpstreamStream::Http2(_) | UpstreamStream::Released { .. } => None,
         }
     }
@@ -232,6 +234,7 @@ impl AsyncRead for UpstreamStream {
             UpstreamStream::Tls(stream) => Pin::new(stream).poll_read(context, buffer),
             UpstreamStream::Unix(stream) => Pin::new(stream).poll_read(context, buffer),
             UpstreamStream::Http2(exchange) => Pin::new(exchange).poll_read(context, buffer),
+            UpstreamStream::FastCgi(exchange) => Pin::new(exchange).poll_read(context, buffer),
             UpstreamStream::Released { has_failed: true } => Poll::Ready(Err(io::ErrorKind::ConnectionReset.into())),
             UpstreamStream::Released { has_failed: false } => Poll::Ready(Ok(())),
         }
@@ -245,6 +248,7 @@ impl AsyncWrite for UpstreamStream {
             UpstreamStream::Tls(stream) => Pin::new(stream).poll_write(context, bytes),
             UpstreamStream::Unix(stream) => Pin::new(stream).poll_write(context, bytes),
             UpstreamStream::Http2(exchange) => Pin::new(exchange).poll_write(context, bytes),
+            UpstreamStream::FastCgi(exchange) => Pin::new(exchange).poll_write(context, bytes),
             UpstreamStream::Released { .. } => Poll::Ready(Ok(0)),
         }
     }
@@ -255,6 +259,7 @@ impl AsyncWrite for UpstreamStream {
             UpstreamStream::Tls(stream) => Pin::new(stream).poll_flush(context),
             UpstreamStream::Unix(stream) => Pin::new(stream).poll_flush(context),
             UpstreamStream::Http2(exchange) => Pin::new(exchange).poll_flush(context),
+            UpstreamStream::FastCgi(exchange) => Pin::new(exchange).poll_flush(context),
             UpstreamStream::Released { .. } => Poll::Ready(Ok(())),
         }
     }
@@ -265,6 +270,7 @@ impl AsyncWrite for UpstreamStream {
             UpstreamStream::Tls(stream) => Pin::new(stream).poll_shutdown(context),
             UpstreamStream::Unix(stream) => Pin::new(stream).poll_shutdown(context),
             UpstreamStream::Http2(exchange) => Pin::new(exchange).poll_shutdown(context),
+            UpstreamStream::FastCgi(exchange) => Pin::new(exchange).poll_shutdown(context),
             UpstreamStream::Released { .. } => Poll::Ready(Ok(())),
         }
     }

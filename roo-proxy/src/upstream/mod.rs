@@ -6,6 +6,7 @@ pub(crate) mod affinity;
 pub(crate) mod balance;
 pub(crate) mod client_cert;
 pub(crate) mod connection;
+pub(crate) mod fastcgi;
 pub(crate) mod group;
 pub(crate) mod health;
 pub(crate) mod http2;
@@ -40,7 +41,7 @@ use crate::route::origin::Scheme;
 use crate::route::protocol::Protocol;
 use crate::route::service_table::orchestrated;
 use crate::route::stream::Transport;
-use crate::route::{Balance, Ejection, Route, Weighted};
+use crate::route::{Balance, Ejection, RouteDocument, Weighted};
 use group::{Group, Sources, Tried};
 use instance::{Cause, Chosen, Instance, Out};
 use options::Options;
@@ -125,6 +126,7 @@ pub(crate) struct Upstream {
     pub(crate) idle_timeout: Option<Duration>,
     /// Whether it is spoken to by HTTP/2.
     pub(crate) is_http2: bool,
+    pub(crate) is_fastcgi: bool,
     /// Whether it is `localhost` over TCP. That is one instance: 127.0.0.1, or `::1` if that refuses.
     pub(crate) is_localhost: bool,
 }
@@ -134,7 +136,7 @@ pub(crate) struct Upstream {
 pub(crate) struct Up(pub(crate) usize);
 
 impl Upstreams {
-    pub(crate) fn new(route: &Route, origin: Arc<str>) -> Upstreams {
+    pub(crate) fn new(route: &RouteDocument, origin: Arc<str>) -> Upstreams {
         Upstreams {
             list: (0..route.to.len()).map(|place| Arc::new(Upstream::new(route, place))).collect(),
             has_path: route.to.iter().any(|to| !to.destination.path.is_empty()),
@@ -326,7 +328,7 @@ impl Upstream {
     }
 
     /// The destination of `route` at this place.
-    fn new(route: &Route, place: usize) -> Upstream {
+    fn new(route: &RouteDocument, place: usize) -> Upstream {
         static APART: AtomicU64 = AtomicU64::new(1);
         let Weighted { destination, weight } = &route.to[place];
         let is_http2 = destination.is_h2c || route.protocol == Protocol::Http2;
@@ -341,6 +343,7 @@ impl Upstream {
             origin_host: format!("X-Origin-Host: {}\r\n", destination.authority()),
             tls: (destination.scheme == Scheme::Https).then(|| Profile::of(&route.tls, &destination.host, is_http2)),
             is_http2,
+            is_fastcgi: route.is_fastcgi(),
             send_proxy: route.send_proxy,
             allowed_addresses: route.allow_addresses.clone(),
             idle_timeout: route.idle_timeout,

@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::address::Address;
-use super::connection::Connection;
+use super::connection::{Connection, UpstreamStream};
 use crate::map::Map;
 use crate::net::deadline::Phase;
 
@@ -90,7 +90,7 @@ impl Pool {
 
     /// Keeps a connection whose exchange is complete in both directions.
     pub(crate) fn put(&self, mut connection: Box<Connection>) {
-        if connection.is_irregular {
+        if connection.is_irregular || matches!(connection.stream, UpstreamStream::FastCgi(_)) {
             return;
         }
         if let Some(timeout) = connection.idle_timeout {

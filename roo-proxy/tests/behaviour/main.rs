@@ -37,6 +37,7 @@ mod limits;
 mod metrics;
 mod names;
 mod paths;
+mod php;
 mod policy_limits;
 mod ports;
 mod proxy_protocol;

@@ -8,6 +8,7 @@ pub mod counter;
 pub mod dns;
 pub mod events;
 pub mod files;
+pub mod fpm;
 pub mod https;
 pub mod knot;
 pub mod page;

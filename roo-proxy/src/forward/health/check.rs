@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use http::header::{CONTENT_TYPE, HOST, TE, USER_AGENT};
-use http::{HeaderMap, HeaderName, HeaderValue, Request};
+use http::{HeaderMap, HeaderName, HeaderValue, Request, Version};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::Instant;
 
@@ -15,12 +15,15 @@ use crate::codec::proxy_protocol::Ends;
 use crate::codec::{FIELDS_MAX, write_capitalized};
 use crate::fields::keys;
 use crate::forward::connect::connect;
+use crate::forward::fastcgi::{CgiRequest, Script};
 use crate::route::host::HostPattern;
+use crate::route::origin::Scheme;
 use crate::route::policy::placeholders::pieces;
 use crate::route::policy::{Health, HealthProbe};
 use crate::router::Entry;
 use crate::upstream::address::Address;
 use crate::upstream::connection::{ConnectError, UpstreamStream};
+use crate::upstream::fastcgi::Exchange;
 use crate::upstream::instance::Instance;
 use crate::upstream::pool::Key;
 use crate::worker::Worker;
@@ -70,8 +73,10 @@ pub(super) async fn run(
             HealthProbe::Http { path, status: passing } => {
                 let status = if upstream.is_http2 {
                     http2(stream, request(path), None).await?.status
+                } else if upstream.is_fastcgi && settings.port.is_none() {
+                    fastcgi(worker, entry, stream, (&host, path), &headers).await?
                 } else {
-                    http1(stream, &host, path, &headers).await?
+                    status_of(stream, &http1_head(&host, path, &headers)).await?
                 };
                 if passing.iter().any(|range| range.contains(&status)) {
                     Ok(())
@@ -118,19 +123,45 @@ fn host(entry: &Entry, settings: &Health, instance: &Instance) -> String {
     }
 }
 
-/// The status of the final response.
-async fn http1(
-    mut stream: UpstreamStream,
-    host: &str,
-    path: &str,
+async fn fastcgi(
+    worker: &Worker,
+    entry: &Entry,
+    stream: UpstreamStream,
+    (host, target): (&str, &str),
     headers: &[(HeaderName, HeaderValue)],
 ) -> Result<u16, String> {
+    let script = Script::for_own_request(worker, entry, target).await;
+    let script = script.ok_or("the script is missing, outside --file-roots, or not in fastcgi.scripts")?;
+    let scheme = entry.key.as_ref().map_or(Scheme::Http, |key| key.origin.scheme);
+    let request = CgiRequest {
+        http_head: &http1_head(host, target, headers),
+        method: "GET",
+        original_target: target,
+        target,
+        version: Version::HTTP_11,
+        scheme,
+        host,
+        server: (Ipv4Addr::LOCALHOST, scheme.default_port()).into(),
+        client: (Ipv4Addr::LOCALHOST, 0).into(),
+        body_bytes: 0,
+    };
+    let mut records = BytesMut::new();
+    let shape = request.write(&script, &mut records).map_err(|failure| failure.to_string())?;
+    status_of(Exchange::wrap(stream, shape, entry.origin.clone()), &records).await
+}
+
+fn http1_head(host: &str, path: &str, headers: &[(HeaderName, HeaderValue)]) -> BytesMut {
     let mut request = BytesMut::from(format!("GET {path} HTTP/1.1\r\nHost: {host}\r\n").as_bytes());
     for (name, value) in headers {
         write_capitalized(&mut request, name.as_ref(), value.as_bytes());
     }
     request.extend_from_slice(b"Connection: close\r\n\r\n");
-    stream.write_all(&request).await.map_err(|error| error.to_string())?;
+    request
+}
+
+/// The status of the final response.
+async fn status_of(mut stream: UpstreamStream, request: &[u8]) -> Result<u16, String> {
+    stream.write_all(request).await.map_err(|error| error.to_string())?;
     stream.flush().await.map_err(|error| error.to_string())?;
     let (mut stream, mut input) = (stream.take(RESPONSE_BYTES_MAX as u64), Vec::with_capacity(1024));
     loop {

@@ -148,6 +148,6 @@ fn lost_by(error: &io::Error) -> Lost {
         io::ErrorKind::TimedOut | io::ErrorKind::HostUnreachable | io::ErrorKind::NetworkUnreachable => {
             Lost::Unreachable
         }
-        _ => Lost::Closed,
+        _ => error.get_ref().and_then(|cause| cause.downcast_ref()).copied().map_or(Lost::Closed, Lost::Malformed),
     }
 }

@@ -39,6 +39,9 @@ impl<'a> Sending<'a> {
         if instance.upstream.is_http2 {
             return apart(|| self.attempt_http2(key, picked, client)).await;
         }
+        if instance.upstream.is_fastcgi {
+            return apart(|| self.attempt_fastcgi(key, picked, client)).await;
+        }
         while let Some(connection) = self.worker.pool.take(&key).filter(|connection| self.may_reuse(connection)) {
             // As `converse`, but in place: nearly all requests go this way.
             let mut attempt = self.begin(connection, self.head(picked));
@@ -73,6 +76,16 @@ impl<'a> Sending<'a> {
         picked: &Picked,
         client: &mut D,
     ) -> Result<Answered, Missed> {
+        let connection = self.new_connection(key, picked, client).await?;
+        self.converse(connection, self.head(picked), picked, client, false).await
+    }
+
+    pub(super) async fn new_connection<D: Downstream>(
+        &mut self,
+        key: Key,
+        picked: &Picked,
+        client: &mut D,
+    ) -> Result<Box<Connection>, Missed> {
         let began = Instant::now();
         let deadline = self.connect_deadline(picked, began);
         let (upstream, ends) = (&picked.instance().upstream, &self.outgoing.peer.ends);
@@ -82,7 +95,7 @@ impl<'a> Sending<'a> {
         let mut connection = connected.map_err(|error| self.not_connected(picked, &error))?;
         connection.unreachable_after = self.connect_timeout();
         self.connected(picked, began)?;
-        self.converse(connection, self.head(picked), picked, client, false).await
+        Ok(connection)
     }
 
     pub(super) fn connect_deadline(&mut self, picked: &Picked, now: Instant) -> Instant {

@@ -68,6 +68,7 @@ const POLICIES: &[Compile] = &[
     // In place of the upstream.
     respond::compile,
     files::compile,
+    files::script::compile,
     #[cfg(test)]
     super::policy_test::compile,
     #[cfg(test)]

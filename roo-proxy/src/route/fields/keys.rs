@@ -5,8 +5,8 @@ use std::time::Duration;
 use http::{HeaderName, HeaderValue, StatusCode};
 
 use super::key::{Key, keys};
-use crate::route::policy::OidcSettings;
 use crate::route::policy::ban::{Rate, Trigger};
+use crate::route::policy::{OidcSettings, Pattern};
 
 keys! {
     EJECTION_FAILURES: u32 = "ejection.failures";
@@ -35,6 +35,11 @@ keys! {
     RESPOND_BODY: Option<String> = "respond.body";
     RESPOND_STATUS: StatusCode = "respond.status";
     RESPOND_TYPE: HeaderValue = "respond.type";
+
+    FASTCGI_ROOT: Option<String> = "fastcgi.root";
+    FASTCGI_INDEX: String = "fastcgi.index";
+    FASTCGI_SCRIPTS: Option<Pattern> = "fastcgi.scripts";
+    FASTCGI_PARAMS: Vec<(String, String)> = "fastcgi.params";
 
     DOMAINS_ASK: Option<String> = "domains.ask";
     DOMAINS_MAX: u32 = "domains.max";

@@ -13,7 +13,7 @@ use crate::route::policy::{
     affinity, auth, ban, basic_auth, client_rules, compress, cors, domains, error_pages, forward_auth, health, jwt,
     matching, named, oidc, placeholders, rate_limit, redirect, respond, rewrite,
 };
-use crate::route::{files, tls};
+use crate::route::{fastcgi, files, tls};
 
 /// The rows by section and heading.
 pub(super) fn groups() -> Vec<(Section, &'static str, Vec<Field>)> {
@@ -24,6 +24,7 @@ pub(super) fn groups() -> Vec<(Section, &'static str, Vec<Field>)> {
         (Section::Rule, "Matching", rule()),
         (Section::Policy, "Rewrites and redirects", paths()),
         (Section::Policy, "Static files and fixed responses", content()),
+        (Section::Policy, "PHP and FastCGI", php()),
         (Section::Policy, "Customer domains", domains()),
         (Section::Policy, "Authentication", authentication()),
         (Section::Policy, "Client lists and limits", limits()),
@@ -221,6 +222,22 @@ fn content() -> Vec<Field> {
         row("respond.status", number(200, 599), "status of the fixed response").defaults_to("200").value("STATUS").example("410"),
         row("respond.type", Text, "its `Content-Type`").falls_back_to("text/plain; charset=utf-8").value("TYPE").example("application/json")
             .read_by(respond::media_type),
+    ]
+}
+
+#[rustfmt::skip]
+fn php() -> Vec<Field> {
+    vec![
+        row("fastcgi", Object, "how `fastcgi://` and `fastcgi+unix:` destinations run [PHP](../how-to/php.md)")
+            .merged(Children).since_level(4).checked_by(fastcgi::check),
+        row("fastcgi.root", Text, "the directory of the scripts on the FastCGI server; administrators only")
+            .if_unset("`files.root`").value("PATH").example("/var/www/html").read_by(fastcgi::root).admin_only(),
+        row("fastcgi.index", Text, "the script of a directory; the one in the root gets all paths that are no file")
+            .falls_back_to("index.php").value("NAME").example("app.php").read_by(fastcgi::index),
+        row("fastcgi.scripts", Regex, "regular expression for the scripts that may run, by their path from the root")
+            .if_unset("all").example(r"^/index\.php$").limiting(),
+        row("fastcgi.params", Map, "parameters to add or replace; administrators only")
+            .entry("name").value("NAME=VALUE").merged(Entries).example(r#"{"APP_ENV": "prod"}"#).read_by(fastcgi::param).admin_only(),
     ]
 }
 

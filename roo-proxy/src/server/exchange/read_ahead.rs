@@ -11,6 +11,7 @@ use tokio::time::{Instant, Sleep, sleep};
 use crate::codec::{Decoder, Framing, Malformed, Step};
 use crate::net::buffer::poll_more;
 use crate::net::spool::{MEMORY_BYTES_MAX, Spool};
+use crate::route::RouteDocument;
 use crate::route::buffering::Buffering;
 use crate::upstream::connection::Connection;
 use crate::worker::Worker;
@@ -37,9 +38,11 @@ pub(super) fn permit(connection: &Client) -> Option<Permit> {
 }
 
 /// How much of a response may be read ahead; 0 for nothing.
-pub(super) fn limit(buffering: Buffering, framing: Framing) -> u64 {
-    match (buffering, framing) {
+pub(super) fn limit(route: &RouteDocument, framing: Framing) -> u64 {
+    match (route.response_buffering(), framing) {
         (Buffering::Small, Framing::Length(length @ ..=SMALL_BYTES_MAX)) => length,
+        // Scripts rarely state a length.
+        (Buffering::Small, Framing::UntilClose) if route.is_fastcgi() => SMALL_BYTES_MAX,
         (Buffering::UpTo(bytes), _) => bytes,
         _ => 0,
     }

@@ -171,7 +171,7 @@ impl Relay {
         let worker = &*connection.worker;
         let has_length = matches!(self.kind.framing, Framing::Length(_));
         let slow = self.slow.get_or_insert_with(|| {
-            let limit = read_ahead::limit(entry.route.response_buffering(), self.kind.framing);
+            let limit = read_ahead::limit(&entry.route, self.kind.framing);
             let reads_ahead = limit > 0 && self.kind.may_buffer && self.upstream.http2().is_none();
             let read_ahead = reads_ahead.then(|| ReadAhead::new(limit, has_length));
             Box::new(SlowClient { stall: Stall::default(), source: ReceiveBuffer::default(), read_ahead, permit: None })

@@ -265,7 +265,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn old_keys_are_used_only_while_the_provider_is_down() {
-        let entry = Entry::for_subrequests("test".into(), "http://127.0.0.1:9".parse().unwrap());
+        let entry = Entry::for_subrequests("test".into(), "http://127.0.0.1:9".parse::<Route>().unwrap());
         let jwks = Jwks::new(&entry, &"http://127.0.0.1:9/keys".parse().unwrap());
         let keys = KeySet { keys: Vec::new(), skipped: Vec::new(), fetched: Instant::now() };
         // Minutes that pass, whether a fetch then fails, and the result.

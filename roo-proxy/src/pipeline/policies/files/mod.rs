@@ -6,6 +6,7 @@ mod disk;
 mod guard;
 mod listing;
 mod response;
+pub(super) mod script;
 mod search;
 mod source;
 

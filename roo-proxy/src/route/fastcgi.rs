@@ -1,0 +1,160 @@
+//! The destinations `fastcgi://` and `fastcgi+unix:`, and the fields under `fastcgi`.
+//!
+//! [`Destination`] is released and has no such scheme. It holds the address, and the document says that it is FastCGI.
+
+use serde_json::Value;
+
+use super::destination::{Destination, DestinationHost, split_list};
+use super::files::is_served;
+use super::input::{Input, Result};
+use super::origin::parse_port;
+use super::parsed::Parsed;
+use super::policy::{HealthProbe, Pattern};
+use super::protocol::Protocol;
+use super::{RouteDocument, RouteError};
+use crate::fields::keys;
+use crate::parse::shortened;
+
+pub(super) const TCP: &str = "fastcgi://";
+pub(super) const UNIX: &str = "fastcgi+unix:";
+
+/// The feature level of these destinations.
+pub(super) const LEVEL: u8 = 4;
+
+pub(crate) const SCRIPT_SUFFIX: &str = ".php";
+
+/// The settings of a FastCGI route.
+pub(crate) struct Application {
+    /// The directory of the scripts on the FastCGI server, without a final slash.
+    pub(crate) root: String,
+    pub(crate) index: String,
+    pub(crate) params: Vec<(String, String)>,
+    scripts: Option<Pattern>,
+}
+
+impl Application {
+    /// `None` if the route names no directory.
+    pub(crate) fn of(route: &RouteDocument) -> Option<Application> {
+        let own_root = || Some(route.files_root()?.directory()?.to_str()?.to_owned());
+        Some(Application {
+            root: route.get(keys::FASTCGI_ROOT).or_else(own_root)?.trim_end_matches('/').to_owned(),
+            index: route.get(keys::FASTCGI_INDEX),
+            params: route.get(keys::FASTCGI_PARAMS),
+            scripts: route.get(keys::FASTCGI_SCRIPTS),
+        })
+    }
+
+    /// Whether `fastcgi.scripts` admits this path, which is relative to the root.
+    pub(crate) fn may_run(&self, script: &str) -> bool {
+        self.scripts.as_ref().is_none_or(|scripts| scripts.regex().is_match(["/", script].concat().as_bytes()))
+    }
+}
+
+/// Whether `to` has a FastCGI destination.
+pub(super) fn is_in(to: &Value) -> bool {
+    match to {
+        Value::String(urls) => is_in_list(urls),
+        Value::Array(items) => items.iter().any(is_in),
+        _ => to.get("url").is_some_and(is_in),
+    }
+}
+
+pub(super) fn is_in_list(urls: &str) -> bool {
+    split_list(urls).into_iter().any(|url| as_http(url).is_some())
+}
+
+/// The same address in the form that [`Destination`] parses.
+fn as_http(url: &str) -> Option<String> {
+    [(TCP, "http://"), (UNIX, "unix:")].into_iter().find_map(|(scheme, plain)| {
+        let (start, rest) = url.trim().split_at_checked(scheme.len())?;
+        start.eq_ignore_ascii_case(scheme).then(|| format!("{plain}{rest}"))
+    })
+}
+
+pub(super) fn destination(url: &str) -> Result<Destination> {
+    let invalid = |why: &str| {
+        let fix = "write fastcgi://php:9000 or fastcgi+unix:/run/php/fpm.sock";
+        error("to", &format!("contains {:?}, which {why}: {fix}", shortened(url)))
+    };
+    let plain = as_http(url).ok_or_else(|| invalid("is not FastCGI as the other destinations are"))?;
+    let destination: Destination =
+        plain.parse().map_err(|source| RouteError::Destination { url: shortened(url), source })?;
+    let has_port = plain.trim_end_matches('/').rsplit_once(':').is_some_and(|(_, port)| parse_port(port).is_ok());
+    match destination.host {
+        _ if !destination.path.is_empty() => Err(invalid("has a path, whose place is fastcgi.root")),
+        DestinationHost::Address(_) | DestinationHost::Name(_) if !has_port => Err(invalid("has no port")),
+        _ => Ok(destination),
+    }
+}
+
+pub(super) fn url_of(destination: &Destination) -> String {
+    match &destination.host {
+        DestinationHost::Unix(path) => format!("{UNIX}{path}"),
+        DestinationHost::Service(_) => format!("{TCP}{}", destination.authority()),
+        host => format!("{TCP}{host}:{}", destination.port_or_default()),
+    }
+}
+
+/// Checks the other fields of a FastCGI route.
+pub(super) fn check_route(route: &RouteDocument) -> Result<()> {
+    let settings = route.settings();
+    let health = settings.health.as_ref().filter(|health| health.port.is_none());
+    if route.protocol == Protocol::Http2 {
+        Err(error("protocol", "is h2, but the destination is FastCGI: remove it"))
+    } else if health.is_some_and(|health| matches!(health.probe, HealthProbe::Grpc { .. })) {
+        Err(error("health", "is a gRPC check, but the destination is FastCGI: check a path"))
+    } else if Application::of(route).is_none() && settings.policies.is_empty() && settings.closed.is_none() {
+        Err(missing_root())
+    } else {
+        Ok(())
+    }
+}
+
+pub(super) fn missing_root() -> RouteError {
+    let fix = "set files.root, such as /srv/shop, or fastcgi.root if only the FastCGI server has the files";
+    error("to", &format!("is FastCGI, which needs the directory of the scripts: {fix}"))
+}
+
+fn error(field: &str, fault: &str) -> RouteError {
+    RouteError::Setting { field: field.to_owned(), fault: fault.to_owned() }
+}
+
+/// `fastcgi.root`.
+pub(super) fn root(input: &Input<'_>) -> Result<Parsed> {
+    let path = input.text()?.trim();
+    if !path.starts_with('/') || path.contains(char::is_control) {
+        return Err(input.error("write an absolute path such as /var/www/html"));
+    }
+    Ok(format!("/{}", path.trim_matches('/')).into())
+}
+
+/// `fastcgi.index`.
+pub(super) fn index(input: &Input<'_>) -> Result<Parsed> {
+    let name = input.text()?.trim().trim_start_matches('/');
+    if !is_served(name) || name.contains('/') || !name.ends_with(SCRIPT_SUFFIX) {
+        return Err(input.error("write a file name that ends in .php, without a directory"));
+    }
+    Ok(name.into())
+}
+
+/// A value of `fastcgi.params`.
+pub(super) fn param(input: &Input<'_>) -> Result<Parsed> {
+    match input.value {
+        Value::Bool(_) | Value::Number(_) => Ok(input.value.to_string().into()),
+        _ => Ok(input.text()?.into()),
+    }
+}
+
+/// Checks the names in `fastcgi.params`.
+pub(super) fn check(input: &Input<'_>, parsed: &Parsed) -> Result<()> {
+    for (name, _) in parsed["params"].members() {
+        let is_word = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_-.".contains(&byte));
+        let fix = match name {
+            "CONTENT_LENGTH" => "remove it, since Roo sets the length of each body",
+            _ if is_word && (1..=128).contains(&name.len()) => continue,
+            _ => "write a name of up to 128 letters, digits and _-. such as APP_ENV",
+        };
+        return Err(input.fault(format!("has the parameter {:?}: {fix}", shortened(name))));
+    }
+    Ok(())
+}

@@ -1,0 +1,164 @@
+//! Which script a path runs, and which it must not.
+
+use serde_json::json;
+
+use super::Php;
+
+const INDEX: &str = "/index.php -";
+const NOT_FOUND: &str = "404 file-not-found";
+const AMBIGUOUS: &str = "400 ambiguous-path";
+
+#[tokio::test]
+async fn a_path_is_a_script_a_file_a_directory_or_goes_to_the_index() {
+    let php = Php::start(&["index.php", "app.php", "blog/index.php", "ä b.php", "folder.php/inner.php"]);
+    php.write("css/site.css", "p {}");
+    php.expect(&[
+        ("GET /", INDEX),
+        ("GET /orders/7?next=/app.php", INDEX),
+        ("DELETE /orders/a%2Fb//c/%FF", INDEX),
+        ("GET /css/", INDEX),
+        ("GET /css/site.css", "200 p {}"),
+        ("PUT /css/site.css", INDEX),
+        ("GET /app.php", "/app.php -"),
+        ("GET /app%2ep%68p", "/app.php -"),
+        ("GET /%C3%A4%20b.php", "/ä b.php -"),
+        ("GET /app.php/", "/app.php /"),
+        ("PROPFIND /app.php/dav/.git/a%20b%2541/index.php", "/app.php /dav/.git/a b%41/index.php"),
+        ("GET /blog/", "/blog/index.php -"),
+        ("GET /blog?page=2", "301 ./blog/?page=2"),
+        ("POST /blog", "/blog/index.php -"),
+        ("GET /missing.php", NOT_FOUND),
+        ("GET /folder.php/inner.php", NOT_FOUND),
+        ("GET /app.php/../index.php", NOT_FOUND),
+        ("GET /app.php/a%2F%2e%2e%2Fb", NOT_FOUND),
+        ("GET /app.php/a%0Ab", NOT_FOUND),
+    ])
+    .await;
+    php.route(json!({"fastcgi": {"index": "app.php"}}));
+    php.expect(&[("GET /orders", "/app.php -"), ("GET /blog/", "/app.php -")]).await;
+    php.route(json!({"fastcgi": {"index": "missing.php"}}));
+    php.expect(&[("GET /orders", NOT_FOUND)]).await;
+    php.bench.control.set_file_roots(Vec::new());
+    php.expect(&["GET /app.php", "POST /", "POST /.a"].map(|request| (request, "503 files-unavailable"))).await;
+}
+
+#[tokio::test]
+async fn no_source_is_served() {
+    let sources = ["UP.PHP", "config.php.bak", "config.php~", "a.php5", "view.phtml", "tool.PhAr", "a.php.gz", ".env"];
+    let php = Php::start(&[&sources[..], &["index.php", "a.php", ".git/hook.php"]].concat());
+    for name in sources.into_iter().chain(["config%2Ephp.bak", "%2Eenv", "a.php.", "a.php%20", "a.php;", "a.php%2F"]) {
+        php.expect(&[(&format!("GET /{name}"), INDEX)]).await;
+    }
+    php.expect(&[("GET /.git/hook.php", NOT_FOUND)]).await;
+    php.route(json!({"files": {"root": php.root.path(), "index": "a.php", "try": "{path}.php"}}));
+    php.expect(&[("GET /", INDEX), ("GET /a", INDEX)]).await;
+}
+
+#[tokio::test]
+async fn no_upload_is_run() {
+    let php = Php::start(&["index.php", "uploads/x.jpg", "uploads/x.php.jpg", "uploads/x.php", "uploads/index.php"]);
+    let outside = tempfile::NamedTempFile::new().unwrap();
+    std::os::unix::fs::symlink(outside.path(), php.root.path().join("link.php")).unwrap();
+    for path in ["x.jpg/y.php", "x.jpg/.php", "x.jpg%2Fy.php", "x.jpg%3F.php", "x.jpg%00.php", "x.php.jpg/y.php"] {
+        php.expect(&[(&format!("POST /uploads/{path}"), NOT_FOUND)]).await;
+    }
+    php.expect(&[
+        ("GET /uploads/x.jpg/", INDEX),
+        ("GET /uploads/x.php.jpg", INDEX),
+        ("GET /link.php", NOT_FOUND),
+        ("GET /uploads/x.php", "/uploads/x.php -"),
+    ])
+    .await;
+    php.route(json!({"fastcgi": {"scripts": r"^/index\.php$"}}));
+    php.expect(&[
+        ("GET /uploads/x.php", NOT_FOUND),
+        ("GET /uploads/x.php/index.php", NOT_FOUND),
+        ("GET /uploads/", INDEX),
+        ("GET /index.php/uploads/x.php", "/index.php /uploads/x.php"),
+    ])
+    .await;
+}
+
+#[tokio::test]
+async fn no_spelling_runs_a_protected_script() {
+    let php = Php::start(&["index.php", "admin.php", "admin/index.php"]);
+    let guards = [json!({"allow_clients": []}), json!({"respond": {"status": 404}}), json!({"maintenance": true})];
+    let spellings = "/admin.php /admin.php/ /admin.php/x /%61dmin.php/x /admin%2Ephp/x /admin.php/x.css /admin.php/index.php \
+        //admin.php /./admin.php /x/../admin.php /ADMIN.php /admin.php%2Fx /admin.php;x /admin /admin/ /%61dmin/ /admin// \
+        /admin/. /admin/index.php/x /admin%2Findex.php";
+    let by_other_prefixes = "/app/admin.php /app/admin.php/x /app/admin/ /old/admin.php/x /old/admin/";
+    let open = [
+        ("", json!({"auth": "none"})),
+        ("/;assets", json!({"match": {"regex": r"\.css$"}, "auth": "none"})),
+        ("/app", json!({"strip_prefix": true})),
+        ("/old", json!({"rewrite": {"from": "^/old/(.*)", "to": "/$1"}})),
+    ];
+    php.rules(&open);
+    php.expect(&[("GET /old/admin.php/x", "/admin.php /x"), ("GET /app/admin/", "/admin/index.php -")]).await;
+    let mut bypasses = Vec::new();
+    for mut guard in guards {
+        guard["match"] = json!({"regex": r"^/admin(/index)?\.php$"});
+        php.rules(&[&open[..], &[("/;guard", guard.clone())]].concat());
+        // As for HTTP upstreams, only a restriction reaches into a rule that changes the path.
+        let restricts = guard.get("allow_clients").is_some();
+        for path in spellings.split(' ').chain(by_other_prefixes.split(' ').filter(|_| restricts)) {
+            if php.send(&format!("POST {path}"), "").await.contains("X-Ran: /admin") {
+                bypasses.push(format!("{path} passes {guard}"));
+            }
+        }
+        php.expect(&[("GET /admin.php/x", AMBIGUOUS), ("GET /admin/", AMBIGUOUS), ("GET /app/shop", INDEX)]).await;
+    }
+    assert!(bypasses.is_empty(), "{bypasses:#?}");
+}
+
+/// Frameworks take `/index.php/admin` for `/admin`.
+#[tokio::test]
+async fn the_index_script_is_no_way_around_a_rule() {
+    let php = Php::start(&["index.php"]);
+    for open in [json!({}), json!({"files": null, "fastcgi": {"root": php.root.path()}})] {
+        let mut closed = open.clone();
+        closed["allow_clients"] = json!([]);
+        php.rules(&[("", open.clone()), ("/admin", closed.clone()), ("/index.php/staff", closed.clone())]);
+        for path in [
+            "/index.php/admin",
+            "/index%2Ephp/%61dmin/x",
+            "/index.php//admin",
+            "/index.php%2Fadmin",
+            "/index.phpadmin",
+            "/staff/x",
+        ] {
+            php.expect(&[(&format!("GET {path}"), AMBIGUOUS)]).await;
+        }
+        php.expect(&[("GET /index.php/shop", "/index.php /shop"), ("GET /shop", INDEX)]).await;
+        closed["match"] = json!({"regex": r"\.php$"});
+        php.rules(&[("", open), ("/;scripts", closed)]);
+        php.expect(&["GET /", "GET /shop", "GET /index.php/shop"].map(|request| (request, AMBIGUOUS))).await;
+    }
+}
+
+#[tokio::test]
+async fn a_rule_can_open_a_part_of_a_protected_application() {
+    let php = Php::start(&["index.php", "api.php"]);
+    php.rules(&[
+        ("", json!({"allow_clients": []})),
+        ("/hooks", json!({"auth": "none"})),
+        ("/api.php/public", json!({"auth": "none"})),
+        ("/;feeds", json!({"match": {"regex": r"\.rss$"}, "auth": "none"})),
+    ]);
+    php.expect(&[
+        ("POST /hooks/paid", INDEX),
+        ("GET /api.php/public/a", "/api.php /public/a"),
+        ("GET /news.rss", INDEX),
+        ("GET /api.php/news.rss", AMBIGUOUS),
+        ("GET /hooks/../api.php", AMBIGUOUS),
+    ])
+    .await;
+}
+
+#[tokio::test]
+async fn without_files_every_request_runs_the_index_script() {
+    let php = Php::start(&["index.php", "other.php", "x.jpg"]);
+    php.bench.control.set_file_roots(Vec::new());
+    php.route(json!({"files": null, "fastcgi": {"root": php.root.path()}}));
+    php.expect(&["GET /", "GET /other.php", "GET /x.jpg", "GET /x.jpg/y.php"].map(|request| (request, INDEX))).await;
+}
