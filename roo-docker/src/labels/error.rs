@@ -91,7 +91,7 @@ pub(crate) enum Fault {
     Target { value: String },
     #[error("is '{value}': write https, http, or both with a comma between")]
     OriginScheme { value: String },
-    #[error("is '{value}': write http, https or h2c")]
+    #[error("is '{value}': write http, https, h2c or fastcgi")]
     ServiceScheme { value: String },
     #[error("is ignored because '{because}' sets the destination: remove one of the two")]
     Unused { because: String },

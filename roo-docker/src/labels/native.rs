@@ -23,7 +23,7 @@ const BASIC: [Row; 6] = [
     row(HOST, "required", "comma-separated hosts: `shop.example, *.shop.example, shop.example:8443`"),
     row(PATH, "`/`", "comma-separated [path prefixes](#paths-and-canaries), matched by whole segments"),
     row(PORT, "[detected](#port-detection)", "the port the service listens on inside its container"),
-    row(SCHEME, "`http`", "upstream scheme: `http`, `https` or `h2c`"),
+    row(SCHEME, "`http`", "upstream scheme: `http`, `https`, `h2c` or `fastcgi`"),
     row(ORIGIN_SCHEME, "`https`", "client-facing scheme: `https`, `http`, or `https, http` for both"),
     row(
         TO,

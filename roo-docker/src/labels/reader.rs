@@ -186,7 +186,7 @@ impl Reader<'_> {
 fn parse_service_scheme(value: &str) -> Result<String, Fault> {
     let lower = value.to_ascii_lowercase();
     match lower.as_str() {
-        "http" | "https" | "h2c" => Ok(lower),
+        "http" | "https" | "h2c" | "fastcgi" => Ok(lower),
         _ => Err(Fault::ServiceScheme { value: value.to_owned() }),
     }
 }

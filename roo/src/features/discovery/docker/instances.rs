@@ -236,6 +236,11 @@ pub(super) fn led_to(routes: &Routes) -> BTreeSet<String> {
     routes.flat_map(|(_, route)| &route.to).filter_map(|to| service_of(&to.destination)).collect()
 }
 
+/// As [`service_of`], for a URL of any scheme.
+pub(super) fn service_of_url(url: &str) -> Option<String> {
+    service_of(&format!("http://{}", url.split_once("://")?.1).parse().ok()?)
+}
+
 pub(crate) fn service_of(destination: &Destination) -> Option<String> {
     match &destination.host {
         DestinationHost::Service(name) => Some(name.to_string()),

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use roo_docker::{Outage, Problem, Snapshot, State};
 use roo_kv::{ReadLevel, Store};
-use roo_proxy::{Destination, Origin};
+use roo_proxy::Origin;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
@@ -74,7 +74,7 @@ impl Report {
 
     /// Why the service behind a destination URL has no running task.
     pub(crate) fn outage_of(&self, destination: &str) -> Option<&Outage> {
-        let service = instances::service_of(&destination.parse::<Destination>().ok()?)?;
+        let service = instances::service_of_url(destination)?;
         self.outages.iter().find(|outage| outage.service.eq_ignore_ascii_case(&service))
     }
 

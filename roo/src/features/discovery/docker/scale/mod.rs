@@ -51,5 +51,5 @@ pub(crate) fn start(
 
 /// The scaled service behind a destination URL.
 pub(crate) fn status_of<'a>(services: &'a BTreeMap<String, Status>, destination: &str) -> Option<&'a Status> {
-    services.get(&instances::service_of(&destination.parse().ok()?)?)
+    services.get(&instances::service_of_url(destination)?)
 }
