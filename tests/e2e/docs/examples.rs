@@ -52,6 +52,7 @@ pages! {
     mtls: "docs/how-to/mtls.md",
     notifications: "docs/how-to/notifications.md",
     path_routing: "docs/how-to/path-routing.md",
+    php: "docs/how-to/php.md",
     policies: "docs/how-to/policies.md",
     profiling: "docs/how-to/profiling.md",
     rate_limits: "docs/how-to/rate-limits.md",

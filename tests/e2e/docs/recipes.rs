@@ -1,8 +1,10 @@
 //! Applies the file of each recipe to a node and checks its effect. Its labels must give the same routes.
 //!
 //! Services, the identity provider, Cloudflare's address lists and the far end of the tunnel are stand-ins on loopback.
+//! PHP-FPM is real, with stand-in scripts.
 
 use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 use http::{Method, Request, Response};
@@ -15,6 +17,7 @@ use super::repository::read;
 use crate::support::api::{Answer, exchange, request, send};
 use crate::support::cluster::{Node, Start};
 use crate::support::context::Context;
+use crate::support::fpm::Fpm;
 use crate::support::https::Https;
 use crate::support::page::blocks;
 use crate::support::ports::free_address;
@@ -30,7 +33,7 @@ const TRUSTED: &str = "127.0.0.2";
 #[tokio::test]
 async fn every_recipe_works_as_a_file_and_as_labels() -> Result<()> {
     let (context, page) = (Context::new(), read(PAGE)?);
-    let stand_ins = StandIns::start().await?;
+    let stand_ins = StandIns::start(&context).await?;
     let mut start = Start::new(&context, "node");
     for block in blocks(&page)?.iter().filter(|block| block.fence == "ini") {
         for (name, value) in block.body.lines().filter_map(|line| line.split_once('=')) {
@@ -120,10 +123,28 @@ struct StandIns {
     ranges: Upstream,
     /// Roo's listener for the database.
     database: SocketAddr,
+    fpm: Fpm,
+    /// In place of `/srv`. PHP-FPM reaches `shop` in it by the link `html`.
+    files: PathBuf,
+}
+
+fn write_applications(files: &Path) -> Result<()> {
+    let script =
+        r#"<?php echo "ran $_SERVER[SCRIPT_FILENAME] ", @$_SERVER['PATH_INFO'], @$_SERVER['front_controller_active'];"#;
+    let paths = "index.php remote.php console.php wp-admin/index.php wp-content/uploads/a.php data/a.txt public/index.php \
+        public/other.php public/assets/a.css storage/app/public/a.txt";
+    for path in paths.split(' ') {
+        let file = files.join("shop").join(path);
+        std::fs::create_dir_all(file.parent().context(path)?)?;
+        std::fs::write(file, if path.ends_with(".php") { script } else { "static" })?;
+    }
+    Ok(std::os::unix::fs::symlink("shop", files.join("html"))?)
 }
 
 impl StandIns {
-    async fn start() -> Result<Self> {
+    async fn start(context: &Context) -> Result<Self> {
+        let files = context.path("files");
+        write_applications(&files)?;
         let discovery = |request: Request<Incoming>| async move {
             let issuer = format!("http://{}", request.headers()["host"].to_str().unwrap_or_default());
             let document = json!({
@@ -138,13 +159,17 @@ impl StandIns {
             provider: Upstream::serve(discovery).await?,
             ranges: Upstream::saying(TRUSTED).await?,
             database: free_address()?,
+            fpm: Fpm::start(free_address()?)?,
+            files,
         })
     }
 
     /// Replaces the addresses of the page, and fails if a URL is left that is not on loopback.
     fn fill(&self, text: &str) -> Result<String> {
         let (web, second) = (self.web.address.to_string(), self.second.address.to_string());
-        let replacements: [(&[&str], String); 8] = [
+        let replacements: [(&[&str], String); 10] = [
+            (&["/srv", "/var/www"], self.files.display().to_string()),
+            (&["localhost:9000", "tasks.php:9000"], self.fpm.address.to_string()),
             (&["localhost:3000", "tasks.web:3000", "db.internal:5432", "tasks.db:5432"], web),
             (&["localhost:4000", "tasks.api:4000", "tasks.canary:3000", "10.8.0.2:3000"], second),
             (&["*:5432:"], format!("*:{}:", self.database.port())),
@@ -185,6 +210,31 @@ impl Client<'_> {
                 expect(&self.get("/missing.js", &[]).await?, 404, "")?;
                 expect(&self.get("/api/orders", &[]).await?, 200, "second")
             }
+            "Application with a public directory" => {
+                let asset = self.get("/assets/a.css", &[]).await?;
+                ensure!(asset.header("cache-control").contains("immutable"), "{:?}", asset.headers);
+                expect(&asset, 200, "static")?;
+                expect(&self.get("/cart", &[]).await?, 200, "GET /cart ")
+            }
+            "WordPress" => {
+                expect(&self.get("/first-post/", &[]).await?, 200, "/html/index.php")?;
+                expect(&self.get("/wp-admin/", &[]).await?, 200, "/html/wp-admin/index.php")?;
+                expect(&self.get("/wp-content/uploads/a.php", &[]).await?, 404, "")
+            }
+            "Laravel" => {
+                expect(&self.get("/orders/7", &[]).await?, 200, "/html/public/index.php")?;
+                expect(&self.get("/assets/a.css", &[]).await?, 200, "static")?;
+                expect(&self.get("/storage/a.txt", &[]).await?, 200, "static")?;
+                expect(&self.get("/other.php", &[]).await?, 404, "")
+            }
+            "Nextcloud" => {
+                expect(&self.get("/apps/files/", &[]).await?, 200, "/html/index.php true")?;
+                expect(&self.get("/remote.php/dav/data/.a.php", &[]).await?, 200, "/remote.php /dav/data/.a.php")?;
+                let moved = self.get("/.well-known/caldav", &[]).await?;
+                ensure!(moved.header("location") == "/remote.php/dav/", "{:?}", moved.headers);
+                expect(&self.get("/console.php", &[]).await?, 404, "")?;
+                expect(&self.get("/%64ata/a.txt", &[]).await?, 404, "")
+            }
             "Password" => {
                 expect(&self.get("/", &[]).await?, 401, "")?;
                 // anna:open sesame
@@ -214,7 +264,7 @@ impl Client<'_> {
             "Behind Cloudflare" => {
                 let visitor = [("x-forwarded-for", "203.0.113.7")];
                 expect(&self.get_from(TRUSTED, "/", &visitor).await?, 200, "x-real-ip: 203.0.113.7")?;
-                expect(&self.get("/", &visitor).await?, 403, "")
+                expect(&self.get("/", &visitor).await?, 200, "x-real-ip: 127.0.0.1")
             }
             "Behind a port forward" => {
                 // The client names no port, and its connection arrives on another one than 80 or 443.
