@@ -8,6 +8,7 @@
 //! a new route and the loss of a leader. `keys`, `overwrites`, `watchers` and `learners`, together `scale`, measure what many
 //! of these cost. `policies` compares routes with policies to nginx and Traefik, and `tcp` TCP forwarding to HAProxy.
 //! `sampling` counts the instructions of the traffic history. `domains` times a customer's first response beside Caddy.
+//! `php` compares requests to PHP-FPM with nginx.
 //! `discovery` measures registrations, renewals and an agent's memory, and `wake` the start of a sleeping container.
 //! Everything runs on loopback, rounds of the programs alternate, and what is printed is a section for
 //! BENCHMARKS.md. `ROO_BIN` names the binary; without it the release build of this workspace is used.
@@ -40,6 +41,7 @@ mod nginx;
 mod options;
 mod overwrites;
 mod peers;
+mod php;
 mod policies;
 mod ports;
 mod program;
@@ -115,6 +117,7 @@ async fn run(options: &Options) -> Result<()> {
             Part::Sampling => sampling::run().await,
             Part::Policies => policies::run(options).await,
             Part::Tcp => tcp::run(options).await,
+            Part::Php => php::run(options).await,
             Part::Wake => wake::run(options).await,
             Part::Discovery => discovery::run(options).await,
             Part::Names => names::run(options).await,

@@ -16,6 +16,7 @@ pub enum Part {
     Sampling,
     Policies,
     Tcp,
+    Php,
     Wake,
     Discovery,
     Store,
@@ -31,7 +32,7 @@ pub enum Part {
 }
 
 impl Part {
-    pub const ALL: [Self; 20] = [
+    pub const ALL: [Self; 21] = [
         Self::Proxy,
         Self::Http3,
         Self::Memory,
@@ -40,6 +41,7 @@ impl Part {
         Self::Sampling,
         Self::Policies,
         Self::Tcp,
+        Self::Php,
         Self::Wake,
         Self::Discovery,
         Self::Names,
@@ -66,6 +68,7 @@ impl Part {
             Self::Sampling => "sampling",
             Self::Policies => "policies",
             Self::Tcp => "tcp",
+            Self::Php => "php",
             Self::Wake => "wake",
             Self::Discovery => "discovery",
             Self::Store => "store",
@@ -85,6 +88,7 @@ impl Part {
     pub fn compared_with(self) -> Option<Peer> {
         match self {
             Self::Tcp => Some(Peer::Haproxy),
+            Self::Php => Some(Peer::Nginx),
             Self::Issuing | Self::Domains => Some(Peer::Caddy),
             _ => None,
         }
@@ -118,7 +122,7 @@ pub struct Options {
 
 const USAGE: &str = "usage: cargo bench -p roo-tests --bench peers -- [PART]... [--rounds N] [--seconds N] [--quick]\n\
                      \x20      [--without nginx|haproxy|traefik|caddy]... [--names N] [--learners N]\n\
-                     parts: proxy, http3, memory, access-log, instructions, sampling, policies, tcp, wake, discovery, names, \
+                     parts: proxy, http3, memory, access-log, instructions, sampling, policies, tcp, php, wake, discovery, names, \
                      certificates, issuing, domains, store, cluster, keys, overwrites, watchers, learners; scale is the last four";
 
 impl Options {
@@ -180,7 +184,7 @@ impl Options {
         if self.wants(Part::Instructions) {
             programs.extend(["nginx", "h2load", "valgrind", "callgrind_control"]);
         }
-        if [Part::Policies, Part::Tcp, Part::Names, Part::Domains].into_iter().any(|part| self.wants(part)) {
+        if [Part::Policies, Part::Tcp, Part::Php, Part::Names, Part::Domains].into_iter().any(|part| self.wants(part)) {
             programs.extend(["nginx", "wrk", "taskset"]);
         }
         if self.wants(Part::Issuing) || self.wants(Part::Domains) {
