@@ -5,6 +5,8 @@ set -euo pipefail
 requirements=$(dirname "$0")/../tests/e2e/apps/requirements.txt
 tools=$HOME/.cache/roo/tools
 
+"$(dirname "$0")/install.sh" apps || exit 77
+
 if ! command -v gitea >/dev/null && [ ! -x "$tools/gitea/bin/gitea" ]; then
   if ! command -v micromamba >/dev/null; then
     echo "put gitea on the PATH, or install micromamba to get it from conda-forge"

@@ -1,11 +1,11 @@
 #!/usr/bin/env bash
-# Installs what a task needs and is missing: `misc/install.sh test|bench|deny|arm64|fuzz`.
+# Installs what a task needs and is missing: `misc/install.sh test|apps|bench|deny|arm64|fuzz`.
 # Debian packages are installed when run as root; otherwise it prints the command, installs the rest and exits with 1.
 set -euo pipefail
 task=${1:-}
 requirements=$(dirname "$0")/../tests/requirements.txt
 
-[[ $task =~ ^(test|bench|deny|arm64|fuzz)$ ]] || { echo "usage: misc/install.sh test|bench|deny|arm64|fuzz" >&2; exit 2; }
+[[ $task =~ ^(test|apps|bench|deny|arm64|fuzz)$ ]] || { echo "usage: misc/install.sh test|apps|bench|deny|arm64|fuzz" >&2; exit 2; }
 
 # shellcheck source=misc/needs.sh
 . "$(dirname "$0")/needs.sh"

@@ -23,7 +23,7 @@ ORIGIN_WITH_PASSWORD = ORIGIN.replace("//", f"//{USER}:{PASSWORD}@")
 PATIENCE = 180
 
 TOOLS = Path.home() / ".cache/roo/tools"
-PATH = os.pathsep.join([str(TOOLS / "apps/bin"), os.environ["PATH"], str(TOOLS / "gitea/bin")])
+PATH = os.pathsep.join([str(TOOLS / "apps/bin"), os.environ["PATH"], str(TOOLS / "gitea/bin"), "/usr/sbin"])
 ENVIRONMENT = {"PATH": PATH, "HOME": str(HERE), "SSL_CERT_FILE": str(CA), "GIT_SSL_CAINFO": str(CA), "LANG": "C.UTF-8"}
 
 

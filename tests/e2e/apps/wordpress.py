@@ -1,0 +1,74 @@
+"""Installs WordPress on MariaDB, logs in, switches permalinks on, publishes a post and uploads an image."""
+
+import contextlib
+import getpass
+import json
+import re
+import shutil
+import subprocess
+from pathlib import Path
+
+from harness import HERE, ORIGIN, PASSWORD, USER, command, run, until
+from php import ROOT, curl, hidden_field, serve, write_image
+
+SOCKET = HERE / "db.sock"
+RECIPE = (Path(__file__).parents[3] / "docs/recipes.md").read_text().split("## WordPress")[1]
+CONFIG = f"""<?php
+define('DB_HOST', 'localhost:{SOCKET}');
+define('DB_NAME', 'blog');
+define('DB_USER', 'root');
+define('DB_PASSWORD', '');
+define('WP_HTTP_BLOCK_EXTERNAL', true);
+define('DISABLE_WP_CRON', true);
+function wp_mail() {{ return true; }}
+$table_prefix = 'wp_';
+defined('ABSPATH') || define('ABSPATH', __DIR__ . '/');
+require_once ABSPATH . 'wp-settings.php';
+"""
+
+
+@contextlib.contextmanager
+def mariadb():
+    (HERE / "db/blog").mkdir(parents=True)
+    options = [f"--datadir={HERE}/db", f"--socket={SOCKET}", f"--user={getpass.getuser()}", "--skip-networking"]
+    with subprocess.Popen(command("mariadbd", "--no-defaults", "--skip-grant-tables", *options)) as server:
+        try:
+            until("MariaDB listens", lambda: server.poll() is not None or SOCKET.exists())
+            run("mariadb", "--no-defaults", f"--socket={SOCKET}", "--execute=SELECT 1", "blog")
+            yield
+        finally:
+            server.kill()
+
+
+# Debian's links leave the directory, so their targets are copied.
+run("cp", "-rL", "/usr/share/wordpress", ROOT)
+(ROOT / "wp-config.php").write_text(CONFIG)
+shutil.copy(ROOT / "wp-config.php", ROOT / "wp-config.php.bak")
+serve("", fastcgi={"scripts": re.search("scripts: '(.*)'", RECIPE)[1]})
+with mariadb():
+    assert curl("/").url == f"{ORIGIN}/wp-admin/install.php"
+    account = {"user_name": USER, "admin_password": PASSWORD, "admin_password2": PASSWORD}
+    site = {"weblog_title": "Blog", "admin_email": "ann@shop.example"}
+    assert "Success!" in curl("/wp-admin/install.php?step=2", form=account | site).text
+
+    assert "/wp-login.php" in curl("/wp-admin").url
+    assert curl("/wp-login.php", form={"log": USER, "pwd": PASSWORD}).url == f"{ORIGIN}/wp-admin/"
+
+    settings = curl("/wp-admin/options-permalink.php")
+    structure = {"selection": "/%postname%/", "permalink_structure": "/%postname%/"}
+    curl(settings.url, form={"_wpnonce": hidden_field(settings, "_wpnonce"), **structure})
+    nonce = ["-H", "X-WP-Nonce: " + curl("/wp-admin/admin-ajax.php?action=rest-nonce").text]
+    post = {"title": "First post", "content": "Served by FastCGI", "status": "publish"}
+    link = json.loads(curl("/wp-json/wp/v2/posts", *nonce, form=post, status=201).text)["link"]
+    assert link == f"{ORIGIN}/first-post/", link
+    assert "Served by FastCGI" in curl(link).text
+
+    image = write_image("noise.png")
+    for length in ([], ["-H", "Content-Length:"]):
+        media = curl("/wp-json/wp/v2/media", *nonce, *length, "-F", "file=@noise.png", status=201)
+        url = json.loads(media.text)["source_url"]
+        assert curl(url).body == image
+
+    (ROOT / "wp-content/uploads/upload.php").write_text("<?php echo 'ran';")
+    for path in (f"{url}/x.php", "/wp-content/uploads/upload.php", "/wp-config.php.bak", "/no-such-post/"):
+        curl(path, status=404)
