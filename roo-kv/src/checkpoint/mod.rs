@@ -42,6 +42,10 @@ const LAG: Duration = Duration::from_secs(1);
 /// Of a larger state no copy is kept, until it has shrunk by a quarter.
 const STATE_BYTES_MAX: usize = 64 << 20;
 
+/// The same for a state with more bytes in large values, such as the files of sites. sled takes several times their size in memory
+/// to write them, and the log replays them quickly, since they are few.
+const LARGE_BYTES_MAX: usize = 8 << 20;
+
 /// Bytes that are written at once when the copy is begun anew.
 const BATCH_BYTES: usize = 1 << 20;
 
@@ -208,8 +212,8 @@ impl Persister {
         if unsaved.is_empty() {
             return Ok(());
         }
-        let bytes_max = if self.saved.is_some() { STATE_BYTES_MAX } else { STATE_BYTES_MAX / 4 * 3 };
-        if state.records.bytes() > bytes_max {
+        let limit = |bytes: usize| if self.saved.is_some() { bytes } else { bytes / 4 * 3 };
+        if state.records.bytes() > limit(STATE_BYTES_MAX) || state.records.large_bytes() > limit(LARGE_BYTES_MAX) {
             return self.give_up();
         }
         match self.saved.clone() {
@@ -440,12 +444,19 @@ mod tests {
 
     #[test]
     fn of_a_large_state_there_is_no_copy_until_it_has_shrunk() {
+        has_no_copy_above(STATE_BYTES_MAX, 4 << 10);
+        has_no_copy_above(LARGE_BYTES_MAX, 256 << 10);
+    }
+
+    fn has_no_copy_above(bytes_max: usize, value_bytes: usize) {
         let engine = Memory::default();
         let view = View::new(Tree::default(), Meta::default());
         let mut persister = Persister::new(Arc::clone(&view), Box::new(engine.clone()), Tally::default());
-        let sizes = [(1, true), (STATE_BYTES_MAX, false), (STATE_BYTES_MAX - 100, false), (1, true), (2, true)];
-        for (revision, (bytes, is_copied)) in (1..).zip(sizes) {
-            let changes = vec![(b"k".to_vec(), Some(vec![0; bytes])), (vec![revision as u8], Some(Vec::new()))];
+        let most = bytes_max / value_bytes;
+        let counts = [(1, true), (most + 1, false), (most / 8 * 7, false), (1, true), (2, true)];
+        for (revision, (count, is_copied)) in (1..).zip(counts) {
+            let changes =
+                (0..=most).map(|n| (n.to_be_bytes().to_vec(), (n < count).then(|| vec![0; value_bytes]))).collect();
             view.change(changes, at(revision));
             persister.save().unwrap();
             let copy = load(&engine).unwrap().map(|(records, ..)| content(&records));

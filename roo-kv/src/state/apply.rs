@@ -218,7 +218,7 @@ impl<'a> Step<'a> {
                     lease: *lease,
                 };
                 self.attach(key, before.as_ref().and_then(|e| e.lease), *lease)?;
-                self.records.write(&entry_key(key.as_str()), &entry)?;
+                let entry = self.records.write_entry(&entry_key(key.as_str()), entry)?;
                 let previous = before.and_then(|before| self.told(before));
                 self.events.push(Event::Put { key: key.clone(), entry, previous });
                 Ok(OpResult::Put)
@@ -298,7 +298,7 @@ impl<'a> Step<'a> {
     }
 
     fn entry(&self, key: &Key) -> io::Result<Option<Entry>> {
-        self.records.read(&entry_key(key.as_str()))
+        super::entry(self.records, key.as_str())
     }
 
     /// The revision of what this request changes; called only when it does change something.

@@ -34,7 +34,8 @@ use crate::types::txn::{Entry, PAGE_ENTRIES_MAX, Page, Scan};
 
 /// The entry under a key.
 pub(crate) fn entry(records: &Tree, key: &str) -> io::Result<Option<Entry>> {
-    records.read(&entry_key(key))
+    let key = entry_key(key);
+    records.get(&key).map(|record| records.decode_entry(&key, record)).transpose()
 }
 
 /// A page of entries; the one that passes `bytes_max` of values is the last. The caller fills in the revision.
@@ -51,7 +52,7 @@ pub(crate) fn page(records: &Tree, range: &Scan, bytes_max: usize) -> io::Result
             page.more = true;
             break;
         }
-        let item = key_and_entry(raw_key, raw_entry)?;
+        let item = key_and_entry(records, raw_key, raw_entry)?;
         bytes += item.1.value.len();
         page.entries.push(item);
     }
@@ -61,13 +62,13 @@ pub(crate) fn page(records: &Tree, range: &Scan, bytes_max: usize) -> io::Result
 /// Everything under a prefix.
 pub(crate) fn all(records: &Tree, prefix: &str) -> io::Result<Vec<(Key, Entry)>> {
     let prefix = entry_prefix(prefix);
-    records.prefix(&prefix).map(|(key, entry)| key_and_entry(key, entry)).collect()
+    records.prefix(&prefix).map(|(key, entry)| key_and_entry(records, key, entry)).collect()
 }
 
 /// The key and entry in a record, if it is one of an entry.
 pub(crate) fn entry_of(raw_key: &[u8], raw_entry: &[u8]) -> io::Result<Option<(Key, Entry)>> {
     let is_entry = raw_key.starts_with(&entry_prefix(""));
-    is_entry.then(|| key_and_entry(raw_key, raw_entry)).transpose()
+    is_entry.then(|| Ok((layout::key_of(raw_key)?, decode(raw_entry)?))).transpose()
 }
 
 /// Checks that the record of a lease, or of a key that is attached to one, can be read.
@@ -79,8 +80,8 @@ pub(crate) fn check_lease_record(raw_key: &[u8], raw_value: &[u8]) -> io::Result
     }
 }
 
-fn key_and_entry(raw_key: &[u8], raw_entry: &[u8]) -> io::Result<(Key, Entry)> {
-    Ok((layout::key_of(raw_key)?, decode(raw_entry)?))
+fn key_and_entry(records: &Tree, raw_key: &[u8], raw_entry: &[u8]) -> io::Result<(Key, Entry)> {
+    Ok((layout::key_of(raw_key)?, records.decode_entry(raw_key, raw_entry)?))
 }
 
 /// The first `limit` leases after one; `None`: from the first.

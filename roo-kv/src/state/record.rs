@@ -2,11 +2,13 @@
 
 use std::io;
 
+use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::tree::Tree;
+use super::tree::{LARGE_BYTES_MIN, Tree};
 use crate::types::id::Revision;
 use crate::types::log::{LogIdForm, StoredMembershipForm};
+use crate::types::txn::Entry;
 
 const VERSION: u8 = 1;
 
@@ -52,6 +54,24 @@ impl Tree {
         self.get(key).map(decode).transpose()
     }
 
+    /// Decodes the entry in `record`, which is stored under `key`. A large value shares the record's memory.
+    pub(super) fn decode_entry(&self, key: &[u8], record: &[u8]) -> io::Result<Entry> {
+        let Some(shared) = (record.len() >= LARGE_BYTES_MIN).then(|| self.get_shared(key)).flatten() else {
+            return decode(record);
+        };
+        let record = Bytes::from_owner(shared.clone());
+        // postcard writes a struct as the tuple of its fields.
+        let (value, create_revision, mod_revision, version, lease) = decode(&record)?;
+        Ok(Entry { value: record.slice_ref(value), create_revision, mod_revision, version, lease })
+    }
+
+    /// Writes an entry. Returns it with a large value in the record's memory, so that watchers hold no second copy.
+    pub(super) fn write_entry(&mut self, key: &[u8], entry: Entry) -> io::Result<Entry> {
+        let record = encode(&entry)?;
+        self.insert(key, &record);
+        if record.len() < LARGE_BYTES_MIN { Ok(entry) } else { self.decode_entry(key, &record) }
+    }
+
     /// Writes a record.
     pub(super) fn write<T: Serialize>(&mut self, key: &[u8], record: &T) -> io::Result<()> {
         self.insert(key, &encode(record)?);
@@ -81,5 +101,32 @@ pub(crate) fn decode<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> io::Result<T> {
         Some((&VERSION, body)) => postcard::from_bytes(body).map_err(|e| damaged(e.to_string())),
         Some((version, _)) => Err(damaged(format!("unknown format {version}"))),
         None => Err(damaged("empty".to_owned())),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+    use crate::state::{all, entry, entry_key};
+    use crate::types::id::LeaseId;
+
+    #[test]
+    fn readers_share_a_large_value() {
+        let value = Bytes::from(vec![7; LARGE_BYTES_MIN]);
+        let given = Entry {
+            value,
+            create_revision: Revision(1),
+            mod_revision: Revision(2),
+            version: 3,
+            lease: Some(LeaseId(4)),
+        };
+        let mut records = Tree::default();
+        let written = records.write_entry(&entry_key("a"), given.clone()).unwrap();
+        for read in [entry(&records, "a").unwrap().unwrap(), all(&records, "").unwrap().remove(0).1] {
+            assert!(read == given && read.value.as_ptr() == written.value.as_ptr());
+        }
+        records.remove(&entry_key("a"));
+        assert_eq!(records.large_bytes(), 0);
     }
 }

@@ -19,11 +19,15 @@ use super::keys::{Keys, WIDTH};
 const SPARSE: usize = WIDTH / 4;
 const JOINED_MAX: usize = WIDTH * 3 / 4;
 
+/// A value of this size or more is large.
+pub(super) const LARGE_BYTES_MIN: usize = 8 << 10;
+
 /// An ordered map of bytes. Cloning costs nothing and copies nothing.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Tree {
     root: Arc<Node>,
     bytes: usize,
+    large_bytes: usize,
     written: u64,
 }
 
@@ -31,6 +35,11 @@ impl Tree {
     /// Bytes of all keys and values.
     pub(crate) fn bytes(&self) -> usize {
         self.bytes
+    }
+
+    /// Bytes of all large values.
+    pub(crate) fn large_bytes(&self) -> usize {
+        self.large_bytes
     }
 
     /// Bytes of all keys and values that were ever put in.
@@ -45,10 +54,15 @@ impl Tree {
 
     /// The value under a key.
     pub(crate) fn get(&self, key: &[u8]) -> Option<&[u8]> {
+        self.get_shared(key).map(AsRef::as_ref)
+    }
+
+    /// The value under a key, to be kept without a copy.
+    pub(super) fn get_shared(&self, key: &[u8]) -> Option<&Arc<[u8]>> {
         let mut node = &*self.root;
         loop {
             match &node.below {
-                Below::Values(values) => return node.keys.find(key).ok().map(|at| &*values[at]),
+                Below::Values(values) => return node.keys.find(key).ok().map(|at| &values[at]),
                 Below::Children(children) => node = &children[node.keys.child_for(key)],
             }
         }
@@ -84,6 +98,8 @@ impl Tree {
         let Inserted { replaced, split } = insert(&mut self.root, key, value.into());
         self.written += (key.len() + value.len()) as u64;
         self.bytes += key.len() + value.len();
+        self.large_bytes += large_bytes(value);
+        self.large_bytes -= replaced.as_deref().map_or(0, large_bytes);
         self.bytes -= replaced.map_or(0, |before| key.len() + before.len());
         if let Some((first, right)) = split {
             let left = std::mem::take(&mut self.root);
@@ -97,6 +113,7 @@ impl Tree {
     /// Removes a key; gives the value if it was there.
     pub(crate) fn remove(&mut self, key: &[u8]) -> Option<Arc<[u8]>> {
         let removed = remove(&mut self.root, key);
+        self.large_bytes -= removed.as_deref().map_or(0, large_bytes);
         self.bytes -= removed.as_ref().map_or(0, |removed| key.len() + removed.len());
         while let Below::Children(children) = &self.root.below
             && children.len() <= 1
@@ -154,6 +171,10 @@ impl Node {
             }
         }
     }
+}
+
+fn large_bytes(value: &[u8]) -> usize {
+    if value.len() >= LARGE_BYTES_MIN { value.len() } else { 0 }
 }
 
 fn split_off<T>(items: &mut Vec<T>, at: usize) -> Vec<T> {
