@@ -22,7 +22,7 @@ fn read_by_worker(node: &Node) -> Result<u64> {
 }
 
 #[tokio::test]
-async fn a_directory_is_served_only_below_the_roots_and_read_off_the_worker() -> Result<()> {
+async fn a_directory_is_served_only_below_the_roots_and_read_from_the_page_cache_by_the_worker() -> Result<()> {
     let context = Context::new();
     let large = noise(1, 4_000_000);
     let www = directory(&context, "www", &[("index.html", b"home"), ("large.bin", &large)])?;
@@ -38,12 +38,42 @@ async fn a_directory_is_served_only_below_the_roots_and_read_off_the_worker() ->
     expect(&node, "/", 200, "home").await?;
     let before = read_by_worker(&node)?;
     ensure!(get(&node, "/large.bin").await?.body == large);
-    ensure!(read_by_worker(&node)? - before < 64 * 1024);
+    // overlayfs and tmpfs refuse reads that must not wait.
+    let probe = "import os, sys; os.preadv(os.open(sys.argv[1], os.O_RDONLY), [bytearray(1)], 0, os.RWF_NOWAIT)";
+    let probe = Command::new(python()).args(["-c", probe, &format!("{www}/large.bin")]).output().await?;
+    ensure!((read_by_worker(&node)? - before > 2_000_000) == probe.status.success());
     roo(&node, "route explain http://docs.test/", 0, &["respond", &format!("serves the files of file:{www}")]).await?;
 
     roo(&node, "route add docs.test:http/gone --respond Gone --respond-status 410", 0, &["a fixed response"]).await?;
     expect(&node, "/gone", 410, "Gone").await?;
     roo(&node, "route explain http://docs.test/gone", 0, &["answers 410"]).await.map(drop)
+}
+
+#[tokio::test]
+async fn a_directory_that_cannot_be_opened_is_reported_with_its_cause() -> Result<()> {
+    let context = Context::new();
+    let www = directory(&context, "www", &[("v1/index.html", b"home")])?;
+    std::os::unix::fs::symlink(format!("{www}/v1"), format!("{www}/current"))?;
+    let node = start(Start::new(&context, "node").args(["--file-roots", &www])).await?;
+    let app = std::net::TcpListener::bind("127.0.0.1:0")?;
+    for (to, cause) in [
+        (format!("file:{www}/typo"), "no such directory"),
+        (format!("file:{www}/current"), "a link that is absolute"),
+        (format!("file:{www}/v1/index.html"), "no such directory"),
+        (format!("http://{} --files-root {www}-other", app.local_addr()?), "not below --file-roots"),
+    ] {
+        for line in [&format!("route add docs.test:http {to}"), "route ls --json", "route explain http://docs.test/"] {
+            until(line, async || {
+                let text = cli::text(&cli::roo(Some(&node), &line.split(' ').collect::<Vec<_>>()).await?);
+                ensure!(text.contains(cause), "{to}: {text}");
+                Ok(())
+            })
+            .await?;
+        }
+    }
+    roo(&node, &format!("route add docs.test:http file:{www}/v1"), 0, &[]).await?;
+    ensure!(!roo(&node, "route ls --json", 0, &[]).await?.contains("cannot be served"));
+    Ok(())
 }
 
 #[tokio::test]

@@ -54,7 +54,8 @@ struct Report {
 pub(super) fn serve(monitor: &Arc<Monitor>) {
     calls::serve(monitor, TOPIC, |monitor, selection: Selection| async move {
         let control = &monitor.control;
-        let unavailable = control.unavailable_routes().into_iter().filter(|(rule, ..)| selection.includes(rule));
+        let unavailable = control.directory_faults().await.into_iter().chain(control.unavailable_routes());
+        let unavailable = unavailable.filter(|(rule, ..)| selection.includes(rule));
         let contacted = control.contacted_routes().into_iter().filter(|rule| selection.includes(rule));
         let http = control.ports();
         let http = http.failed.iter().map(|port| ("http".to_owned(), port.address.port(), port.reason.clone()));

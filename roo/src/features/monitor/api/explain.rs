@@ -94,7 +94,7 @@ pub(crate) async fn explain(
             }
         }
     }
-    rules_and_policies(&api, &rights, &explained, reply, &mut told);
+    rules_and_policies(&api, &rights, &explained, reply, &mut told).await;
     add_ban(&api, &rights, client, &mut told);
     Ok(Json(told))
 }
@@ -118,7 +118,7 @@ fn headers_in(uri: &Uri) -> Result<Vec<(String, String)>, ApiError> {
 }
 
 /// Adds which of the readable rules were tried, and what the policies of the matching one do.
-fn rules_and_policies(
+async fn rules_and_policies(
     api: &MonitorApi,
     rights: &Rights,
     explained: &RequestExplanation,
@@ -161,8 +161,7 @@ fn rules_and_policies(
     told.refused_by = Some(refusal.map(|reply| reply.policy));
     told.upstream_path = Some(explained.upstream_path.clone().filter(|_| !hidden.contains_key("rewrite")));
     told.paused = Some(state.pauses.of(&rule).map(|(target, pause)| pause.describe(target)));
-    let files = state.table.document(&rule).and_then(|route| route_write::files_warning(&api.control, route));
-    let files = files.map(|warning| format!("route {rule} {warning}"));
+    let files = route_write::files_warning(&api.control, &rule, state.table.document(&rule)).await;
     told.warnings = Some(files.into_iter().chain(state.warnings(&rule, |key| rights.may_read(key.as_str()))).collect());
 }
 

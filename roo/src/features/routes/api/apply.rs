@@ -84,9 +84,8 @@ async fn file_warnings(api: &RoutesApi, applied: &Applied) -> Vec<String> {
     let rules: Vec<RuleKey> = written.filter_map(|change| change.name.parse().ok()).collect();
     let (Some(first), Some(revision)) = (rules.first(), applied.revision) else { return Vec::new() };
     let state = api.routes.state_after(&keys::rule(first), Revision(revision)).await;
-    let warning =
-        |rule| Some(format!("route {rule} {}", route_write::files_warning(&api.control, state.table.document(rule)?)?));
-    rules.iter().filter_map(warning).take(FILE_WARNINGS_MAX).collect()
+    let warnings = rules.iter().map(|rule| route_write::files_warning(&api.control, rule, state.table.document(rule)));
+    futures_util::future::join_all(warnings).await.into_iter().flatten().take(FILE_WARNINGS_MAX).collect()
 }
 
 fn applier(api: &RoutesApi) -> Applier {

@@ -104,8 +104,7 @@ pub(crate) async fn warnings(api: &RoutesApi, rights: &Rights, written: &[&Key],
     for key in written {
         let Some(rule) = keys::rule_of(key.as_str()) else { continue };
         let state = api.routes.state_after(key, revision).await;
-        let files = state.table.document(&rule).and_then(|route| files_warning(&api.control, route));
-        warnings.extend(files.map(|warning| format!("route {rule} {warning}")));
+        warnings.extend(files_warning(&api.control, &rule, state.table.document(&rule)).await);
         for warning in state.warnings(&rule, |key| rights.may_read(key.as_str())) {
             if !warnings.contains(&warning) {
                 warnings.push(warning);
@@ -128,13 +127,16 @@ pub(crate) fn invalid_document(code: &'static str, Invalid { field, message, hin
     hint.into_iter().fold(error, |error, hint| error.hint(hint))
 }
 
-/// A warning for a route whose site is not published, or whose directory this node may not serve.
-pub(crate) fn files_warning(control: &Control, route: &RouteDocument) -> Option<String> {
-    let files = route.files().filter(|files| !control.has_files(files))?;
-    Some(match files.site() {
-        Some(name) => format!("answers 503 until the site is published: `roo site publish {name} DIR`"),
-        None => {
-            format!("answers 503 on this node, since {files} is not below its --file-roots: add the directory there")
-        }
-    })
+/// A warning for a route whose site is not published, or whose directory this node cannot serve.
+pub(crate) async fn files_warning(control: &Control, rule: &RuleKey, route: Option<&RouteDocument>) -> Option<String> {
+    let route = route?;
+    let Some(files) = route.files().filter(|files| !control.has_files(files)) else {
+        let (cause, fix) = control.directory_fault(route).await?;
+        return Some(format!("route {rule} has no files on this node, since {cause}; {fix}"));
+    };
+    let why = match files.site() {
+        Some(name) => format!("until the site is published: `roo site publish {name} DIR`"),
+        None => format!("on this node, since {files} is not below its --file-roots: add the directory there"),
+    };
+    Some(format!("route {rule} answers 503 {why}"))
 }

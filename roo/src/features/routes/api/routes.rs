@@ -68,7 +68,7 @@ pub(crate) async fn validate(
     };
     let weakens = stored.map(|stored| protections::weakened_route(stored, &route, policy));
     let weakens = weakens.iter().flatten().map(ToString::to_string).collect();
-    let files = route_write::files_warning(&api.control, &route).map(|warning| format!("route {rule} {warning}"));
+    let files = route_write::files_warning(&api.control, &rule, Some(&route)).await;
     state.table.set_document(&rule, route);
     let warnings = files.into_iter().chain(state.warnings(&rule, |key| rights.may_read(key.as_str()))).collect();
     let (rule, key) = (rule.to_string(), key.to_string());
