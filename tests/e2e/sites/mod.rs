@@ -1,8 +1,10 @@
 //! `roo site`, `file:` and `respond` on the real binary.
 
+mod archive;
 mod directory;
 mod private;
 mod publish;
+mod versions;
 
 use std::path::Path;
 

@@ -77,7 +77,7 @@ async fn all_nodes_switch_without_a_failed_request_and_a_backup_has_the_site() -
     tokio::try_join!(load, changes)?;
     let sixth = everywhere("/", 200, "version 6").await?;
     everywhere("/app-5.js", 200, "script").await?;
-    everywhere("/app-2.js", 404, "").await?;
+    everywhere("/app-2.js", 200, "script").await?;
     ensure!(!stored_keys(&nodes[0]).await?.contains(&sha256(b"version 2")));
 
     publish(6, &["site docs is unchanged"]).await?;

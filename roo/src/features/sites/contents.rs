@@ -8,6 +8,7 @@ use roo_proxy::files::SiteName;
 use serde::{Deserialize, Serialize};
 
 use super::SiteError;
+use super::retired::Retired;
 use crate::features::sites::model::{Manifest, SiteVersion};
 use crate::store::keys;
 
@@ -23,6 +24,9 @@ pub(super) struct Record {
     pub(super) switched: i64,
     /// What the chunks of both versions take.
     pub(super) bytes: usize,
+    /// The newest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) retired: Vec<Retired>,
 }
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -85,8 +89,11 @@ impl Entries {
     }
 
     pub(super) fn manifest(&self, name: &SiteName, version: &Version) -> Result<Manifest, SiteError> {
-        let parse = |chunks: Vec<Bytes>| serde_json::from_slice(&chunks.concat()).ok();
-        self.chunks_of(&version.manifest).and_then(parse).ok_or_else(|| SiteError::Unreadable(name.clone()))
+        self.manifest_in(&version.manifest).ok_or_else(|| SiteError::Unreadable(name.clone()))
+    }
+
+    pub(super) fn manifest_in(&self, hashes: &[String]) -> Option<Manifest> {
+        serde_json::from_slice(&self.chunks_of(hashes)?.concat()).ok()
     }
 
     /// The hashes of the chunks that a version needs, with those of its manifest.

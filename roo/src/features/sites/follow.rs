@@ -10,13 +10,11 @@ use roo_proxy::files::{Content, Site, SiteFile, SiteName, Sites};
 use tokio::sync::watch;
 
 use super::SiteError;
-use super::contents::{Contents, Entries, Record, Version};
+use super::contents::{Contents, Entries, Record};
 use super::manifest::IDENTITY;
-use crate::features::sites::model::{self as model, Blob};
+use crate::features::sites::model::{self as model, Blob, Manifest};
+use crate::store::keys;
 use crate::store::loading::Tracked;
-
-/// How long after a switch the files of the previous version are still served.
-const PREVIOUS_FOR: Duration = Duration::from_hours(1);
 
 /// What this node serves.
 pub(super) struct Summary {
@@ -35,7 +33,8 @@ pub(super) async fn run(mut watch: Tracked, control: Control, summary: watch::Se
         for event in batch.events {
             changed.extend(match event {
                 Event::Put { key, entry, .. } => contents.apply(&key, Some(entry)),
-                Event::Delete { key, .. } => contents.apply(&key, None),
+                // A loaded site holds the chunks of expired versions in memory.
+                Event::Delete { key, .. } => contents.apply(&key, None).or_else(|| Some(keys::site_part(&key)?.0)),
             });
         }
         for name in &changed {
@@ -66,21 +65,25 @@ pub(super) async fn run(mut watch: Tracked, control: Control, summary: watch::Se
 
 fn load(name: &SiteName, entries: &Entries) -> Result<Option<(Record, Arc<Site>)>, SiteError> {
     let Some(record) = entries.read_record(name)? else { return Ok(None) };
-    let mut site = Site::new(files(name, entries, &record.current)?);
-    let until = UNIX_EPOCH.checked_add(Duration::from_secs(record.switched.unsigned_abs()) + PREVIOUS_FOR);
-    if let (Some(previous), Some(until)) = (&record.previous, until) {
-        site = site.with_previous(files(name, entries, previous)?, until);
+    let current = entries.manifest(name, &record.current)?;
+    let former: Vec<_> = record.outlasting().iter().map(|it| (it.assets(entries, &current), it.until)).collect();
+    let current: Option<Vec<_>> = files(entries, current).into_iter().collect();
+    let mut site = Site::new(current.ok_or_else(|| SiteError::Unreadable(name.clone()))?);
+    for (assets, until) in former {
+        if let Some(until) = UNIX_EPOCH.checked_add(Duration::from_secs(until.unsigned_abs())) {
+            site = site.with_previous(files(entries, assets).into_iter().flatten(), until);
+        }
     }
     Ok(Some((record, Arc::new(site))))
 }
 
-fn files(name: &SiteName, entries: &Entries, version: &Version) -> Result<Vec<(String, SiteFile)>, SiteError> {
+/// `None` for a file that lacks a chunk.
+fn files(entries: &Entries, manifest: Manifest) -> Vec<Option<(String, SiteFile)>> {
     let content = |blob: Blob| Some(Content::new(entries.chunks_of(&blob.chunks)?, blob.chunks.concat().as_bytes()));
     let file = |(path, mut codings): (String, BTreeMap<String, Blob>)| {
         let identity = content(codings.remove(IDENTITY)?)?;
         let variants = codings.into_iter().map(|(coding, blob)| Some((coding, content(blob)?)));
         Some((path, SiteFile::new(identity, variants.collect::<Option<Vec<_>>>()?)))
     };
-    let files: Option<_> = entries.manifest(name, version)?.files.into_iter().map(file).collect();
-    files.ok_or_else(|| SiteError::Unreadable(name.clone()))
+    manifest.files.into_iter().map(file).collect()
 }

@@ -10,6 +10,7 @@ mod follow;
 pub(crate) mod manifest;
 pub(crate) mod model;
 mod private;
+mod retired;
 mod write;
 
 use std::sync::Arc;

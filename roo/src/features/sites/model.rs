@@ -41,7 +41,7 @@ pub(crate) struct Site {
     /// `null` until a publish has finished.
     pub(crate) current: Option<SiteVersion>,
     pub(crate) previous: Option<SiteVersion>,
-    /// Both versions with their compressed variants, and unfinished uploads.
+    /// Both versions with their compressed variants, recently deleted files, and unfinished uploads.
     pub(crate) stored_bytes: usize,
 }
 
@@ -65,4 +65,7 @@ pub(crate) struct SitePublished {
     pub(crate) version: String,
     /// Whether this request changed the site.
     pub(crate) changed: bool,
+    /// Set if the new version lacks the `index.html` of the one that it replaced.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) warnings: Vec<String>,
 }

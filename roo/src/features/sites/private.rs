@@ -6,7 +6,7 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 
 /// The first bytes of a backup of any format version.
-const BACKUP_MAGIC: [u8; 8] = *b"ROOBACK\n";
+pub(super) const BACKUP_MAGIC: [u8; 8] = *b"ROOBACK\n";
 
 /// `path` has no links.
 pub(super) fn is_private(path: &Path, file: &File) -> bool {

@@ -88,19 +88,28 @@ impl Publish<'_> {
         self.manifest.check().map_err(SiteError::Invalid)?;
         let json = serde_json::to_vec(self.manifest).map_err(|error| SiteError::Invalid(error.to_string()))?;
         let (blob, new) = (Blob::of(&json), self.version(&json));
-        let outcome = |missing, changed| SitePublished { missing, version: new.facts.id.clone(), changed };
+        let outcome =
+            |missing, changed| SitePublished { missing, version: new.facts.id.clone(), changed, warnings: Vec::new() };
         loop {
             let mut snapshot = Snapshot::read(store).await?;
             let entries = snapshot.take(self.name);
             let Some(mut record) = self.next_record(&entries, &new)? else {
                 return Ok((outcome(Vec::new(), false), None));
             };
-            record.bytes = self.bytes(&entries, &blob, record.previous.as_ref())?;
+            let sizes = self.sizes(&entries, &blob, record.previous.as_ref())?;
+            record.bytes = sizes.values().map(|size| size + CHUNK_OVERHEAD).sum();
             self.check_limit(&snapshot.contents, record.bytes)?;
             let missing = self.missing(&entries)?;
             if !missing.is_empty() {
                 return Ok((outcome(missing, false), None));
             }
+            let stored = record.bytes + snapshot.contents.0.values().map(|other| other.bytes).sum::<usize>();
+            record.trim_retired(
+                &entries,
+                self.manifest,
+                sizes.into_keys().collect(),
+                self.bytes_max.saturating_sub(stored),
+            );
             let put = |(hash, chunk): (&String, &[u8])| Op::Put {
                 key: keys::site_chunk(self.name, hash),
                 value: Bytes::copy_from_slice(chunk),
@@ -109,9 +118,20 @@ impl Publish<'_> {
             let mut ops: Vec<Op> = blob.chunks.iter().zip(json.chunks(CHUNK_BYTES)).map(put).collect();
             ops.push(put_record(self.name, &record));
             if let Some(revision) = snapshot.write(store, ops).await? {
-                return Ok((outcome(Vec::new(), true), Some(revision)));
+                let warnings = self.lost_index(&entries).into_iter().collect();
+                return Ok((SitePublished { warnings, ..outcome(Vec::new(), true) }, Some(revision)));
             }
         }
+    }
+
+    /// A warning if the version in `entries` has a home page, and the new one has none.
+    fn lost_index(&self, entries: &Entries) -> Option<String> {
+        let has_index = |manifest: &Manifest| manifest.files.contains_key("index.html");
+        let replaced = entries.read_record(self.name).ok()?.filter(|_| !has_index(self.manifest))?.current;
+        entries.manifest_in(&replaced.manifest).filter(has_index)?;
+        let undo =
+            if self.keeps_previous { format!(", or run `roo site rollback {}`", self.name) } else { String::new() };
+        Some(format!("the site has lost its index.html: publish the directory that holds it{undo}"))
     }
 
     fn version(&self, json: &[u8]) -> Version {
@@ -129,22 +149,29 @@ impl Publish<'_> {
     /// `None` if nothing changes. Publishing the same files again keeps the version to roll back to.
     fn next_record(&self, entries: &Entries, new: &Version) -> Result<Option<Record>, SiteError> {
         Ok(match entries.read_record(self.name)? {
-            Some(record) if record.current.manifest == new.manifest => {
-                (record.previous.is_some() && !self.keeps_previous).then_some(Record { previous: None, ..record })
-            }
+            Some(record) if record.current.manifest == new.manifest => (record.previous.is_some()
+                && !self.keeps_previous)
+                .then_some(Record { previous: None, retired: Vec::new(), ..record }),
             record => {
-                let previous = record.map(|record| record.current).filter(|_| self.keeps_previous);
-                Some(Record { current: new.clone(), previous, switched: jiff::Timestamp::now().as_second(), bytes: 0 })
+                let record = record.filter(|_| self.keeps_previous);
+                let retired = record.as_ref().map(Record::outlasting).unwrap_or_default();
+                let (previous, switched) = (record.map(|record| record.current), jiff::Timestamp::now().as_second());
+                Some(Record { current: new.clone(), previous, switched, bytes: 0, retired })
             }
         })
     }
 
-    /// What the new version and `previous` take together.
-    fn bytes(&self, entries: &Entries, manifest: &Blob, previous: Option<&Version>) -> Result<usize, SiteError> {
+    /// The size of each chunk of the new version and of `previous`.
+    fn sizes(
+        &self,
+        entries: &Entries,
+        manifest: &Blob,
+        previous: Option<&Version>,
+    ) -> Result<BTreeMap<String, usize>, SiteError> {
         let kept = previous.map(|version| entries.used_by(self.name, version)).transpose()?.unwrap_or_default();
         let kept = kept.iter().filter_map(|hash| Some((hash.as_str(), entries.chunks.get(hash)?.len())));
-        let sizes: BTreeMap<&str, usize> = self.manifest.parts().chain(manifest.parts()).chain(kept).collect();
-        Ok(sizes.values().map(|size| size + CHUNK_OVERHEAD).sum())
+        let all = self.manifest.parts().chain(manifest.parts()).chain(kept);
+        Ok(all.map(|(hash, size)| (hash.to_owned(), size)).collect())
     }
 
     fn check_limit(&self, others: &Contents, own: usize) -> Result<(), SiteError> {
@@ -176,6 +203,7 @@ pub(super) async fn roll_back(store: &Store, name: &SiteName) -> Result<(SiteVer
         let previous = record.previous.as_mut().ok_or_else(|| SiteError::NoPrevious(name.clone()))?;
         std::mem::swap(previous, &mut record.current);
         record.switched = 0;
+        record.retired.clear();
         if let Some(revision) = snapshot.write(store, vec![put_record(name, &record)]).await? {
             return Ok((record.current.facts, revision));
         }
@@ -195,7 +223,7 @@ pub(super) async fn remove(store: &Store, name: &SiteName) -> Result<Revision, S
     }
 }
 
-/// Deletes the chunks of a site that neither version needs, and returns the revision of the last deletion. A publish of the same
+/// Deletes the chunks of a site that no version needs, and returns the revision of the last deletion. A publish of the same
 /// site that is still uploading is told that they are missing, and sends them again.
 pub(super) async fn collect(store: &Store, name: &SiteName) -> Result<Option<Revision>, SiteError> {
     let mut last = None;
@@ -213,10 +241,12 @@ pub(super) async fn collect(store: &Store, name: &SiteName) -> Result<Option<Rev
 
 fn unused<'a>(name: &SiteName, entries: &'a Entries) -> Result<Vec<&'a String>, SiteError> {
     let mut used = BTreeSet::new();
-    for version in
-        entries.read_record(name)?.into_iter().flat_map(|record| record.previous.into_iter().chain([record.current]))
-    {
-        used.append(&mut entries.used_by(name, &version)?);
+    if let Some(record) = entries.read_record(name)? {
+        for version in record.previous.iter().chain([&record.current]) {
+            used.append(&mut entries.used_by(name, version)?);
+        }
+        let current = entries.manifest(name, &record.current)?;
+        used.extend(record.outlasting().iter().flat_map(|version| version.chunks(entries, &current)));
     }
     Ok(entries.chunks.keys().filter(|hash| !used.contains(*hash)).collect())
 }
@@ -243,6 +273,29 @@ mod tests {
 
     use super::*;
     use crate::store::testing;
+
+    #[test]
+    fn a_retired_version_keeps_its_assets_until_its_time_ends() {
+        let (name, mut entries) = ("docs".parse().unwrap(), Entries::default());
+        let [old, new] = [["old.js", "old.html"], ["new.js", "new.html"]].map(|paths| {
+            let file =
+                |path: &str| (path.to_owned(), [(manifest::IDENTITY.to_owned(), Blob::of(path.as_bytes()))].into());
+            let files = Manifest { files: paths.map(file).into() };
+            let json = serde_json::to_string(&files).unwrap();
+            entries
+                .chunks
+                .extend([paths[0], paths[1], &json].map(|it| (manifest::hash(it.as_bytes()), it.to_owned().into())));
+            Publish { name: &name, manifest: &files, by: "ci", keeps_previous: true, bytes_max: 0 }
+                .version(json.as_bytes())
+        });
+        for (seconds_left, unused_chunks) in [(600, 1), (-1, 3)] {
+            let until = jiff::Timestamp::now().as_second() + seconds_left;
+            let retired = serde_json::json!([{"manifest": old.manifest, "until": until}]);
+            let record = serde_json::json!({"current": new, "switched": 0, "bytes": 0, "retired": retired});
+            entries.record = Some(record.to_string().into());
+            assert_eq!(unused(&name, &entries).unwrap().len(), unused_chunks);
+        }
+    }
 
     #[tokio::test]
     async fn abandoned_chunks_are_collected_and_a_running_upload_is_not() {

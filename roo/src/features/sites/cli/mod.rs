@@ -1,7 +1,9 @@
 //! `roo site publish|ls|rollback|rm`.
 
+mod archive;
 mod directory;
 mod publish;
+mod selection;
 
 use bytes::Bytes;
 use clap::Subcommand;
@@ -20,7 +22,7 @@ const SITES: &str = "/roo/v1/sites";
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Upload a directory, and switch all nodes to it
+    /// Upload a directory or a tar archive, and switch all nodes to it
     Publish(publish::Args),
     /// List the sites and their sizes
     Ls,

@@ -1,15 +1,16 @@
 //! `roo site publish`: sends the manifest, and uploads the chunks that the cluster lacks.
 
 use std::collections::{BTreeMap, HashMap};
-use std::path::PathBuf;
+use std::io::{self, IsTerminal};
+use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use http::Method;
 use roo_proxy::files::{SiteName, precompress};
 
-use super::directory::{self, LocalFile};
-use super::{SITES, size};
+use super::selection::Content;
+use super::{SITES, archive, directory, size};
 use crate::cli::client::{self, ClientArgs};
 use crate::cli::{cause, output, progress, response};
 use crate::error::Failure;
@@ -25,7 +26,7 @@ const ROUNDS_MAX: usize = 8;
 pub(crate) struct Args {
     /// The name of the site; a route serves it as site:NAME
     name: SiteName,
-    /// The directory with its files; names that start with a dot are left out, except .well-known
+    /// The directory with its files, or - for a tar archive on stdin; names that start with a dot are left out, except .well-known
     #[arg(value_name = "DIR")]
     directory: PathBuf,
     /// Keep no previous version: deleted files vanish at once, and there is no rollback
@@ -43,13 +44,21 @@ struct Bundle {
 
 pub(super) async fn run(client: &ClientArgs, Args { name, directory, discard_previous }: &Args) -> Result<(), Failure> {
     let bytes_max = client.get::<SiteList>(SITES).await?.bytes_max;
-    let bundle = Bundle::read(&directory::list(directory, bytes_max)?)?;
+    let selection = if directory != Path::new("-") {
+        directory::list(directory, bytes_max)?
+    } else if io::stdin().is_terminal() {
+        return Err(Failure::Usage(format!("stdin is a terminal; pipe an archive to it, as in {}", archive::EXAMPLE)));
+    } else {
+        archive::list(io::stdin().lock(), bytes_max)?
+    };
+    let bundle = Bundle::read(selection.finish()?)?;
     let (path, manifest) =
         (format!("{SITES}/{name}?discard_previous={discard_previous}"), response::body(&bundle.manifest));
     let mut uploaded = 0;
     for _ in 0..ROUNDS_MAX {
         let response = client.send(Method::PUT, &path, manifest.clone()).await?;
-        let SitePublished { missing, version, changed } = client::parse(&response)?;
+        let SitePublished { missing, version, changed, warnings } = client::parse(&response)?;
+        warnings.iter().for_each(output::warn);
         if !missing.is_empty() {
             uploaded += bundle.upload(client, name, &missing).await?;
         } else if changed {
@@ -65,16 +74,17 @@ pub(super) async fn run(client: &ClientArgs, Args { name, directory, discard_pre
 }
 
 impl Bundle {
-    fn read(files: &[LocalFile]) -> Result<Bundle, Failure> {
+    fn read(files: Vec<(String, Content)>) -> Result<Bundle, Failure> {
         let (mut bundle, bar) = (Bundle::default(), progress::items("compressing", files.len()));
-        for LocalFile { path, location } in files {
-            let unreadable = |error: std::io::Error| directory::unreadable(location, &error);
-            let content = std::fs::read(location).map_err(unreadable)?;
-            let variants = precompress(path, &content).map_err(unreadable)?;
-            let codings = variants.into_iter().chain([(IDENTITY, content)]);
-            let codings: BTreeMap<_, _> =
-                codings.map(|(name, bytes)| (name.to_owned(), bundle.add(bytes.into()))).collect();
-            bundle.manifest.files.insert(path.clone(), codings);
+        for (path, content) in files {
+            let content = match content {
+                Content::OnDisk(file) => std::fs::read(&file).map_err(|it| directory::unreadable(&file, &it))?.into(),
+                Content::InMemory(bytes) => bytes,
+            };
+            let variants = precompress(&path, &content).map_err(|it| directory::unreadable(Path::new(&path), &it))?;
+            let codings = variants.into_iter().map(|(name, bytes)| (name, bytes.into())).chain([(IDENTITY, content)]);
+            let codings: BTreeMap<_, _> = codings.map(|(name, bytes)| (name.to_owned(), bundle.add(bytes))).collect();
+            bundle.manifest.files.insert(path, codings);
             bar.inc(1);
         }
         Ok(bundle)

@@ -1,0 +1,186 @@
+//! Finds the files of a site in a tar archive, by the rules for a directory. It writes nothing to disk.
+
+use std::collections::BTreeMap;
+use std::io::{self, Read};
+
+use bytes::Bytes;
+use flate2::read::MultiGzDecoder;
+use roo_proxy::files::is_served;
+use tar::EntryType;
+
+use super::selection::{
+    BACKUP, BAD_NAME, Content, DATA_DIRECTORY, LINK_LOOP, LINK_OUT, Selection, refusal, warn_of_special_file,
+};
+use crate::error::Failure;
+use crate::features::sites::private;
+use crate::input::quote;
+
+pub(super) const EXAMPLE: &str = "`tar -C public -cf - . | roo site publish NAME -`";
+
+const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
+
+/// As in Linux.
+const LINKS_MAX: usize = 40;
+
+const PADDING_BYTES_MAX: u64 = 4 << 20;
+
+const NO_TARGET: &str = "is a link to something hidden, or not in the archive: remove it, or copy what it points to";
+
+#[derive(Clone)]
+enum Node {
+    File(Bytes),
+    Link(String),
+}
+
+/// By path. Directories are implied.
+struct Tree(BTreeMap<String, Node>);
+
+/// The archive may be compressed with gzip.
+pub(super) fn list(mut input: impl Read, bytes_max: usize) -> Result<Selection, Failure> {
+    let mut start = [0; GZIP_MAGIC.len()];
+    input.read_exact(&mut start).map_err(invalid)?;
+    let (mut input, mut selection) = (start.chain(input), Selection::new("the archive", bytes_max));
+    let tree = match start {
+        GZIP_MAGIC => Tree::read(&mut MultiGzDecoder::new(input), &mut selection)?,
+        _ => Tree::read(&mut input, &mut selection)?,
+    };
+    let is_data =
+        |path: &&str| (path.is_empty() || path.ends_with('/')) && tree.below(&format!("{path}wal/")).next().is_some();
+    if let Some(data) = tree.0.keys().filter_map(|path| path.strip_suffix("node")).find(is_data) {
+        return Err(refusal(quote(&format!("./{data}")), DATA_DIRECTORY));
+    }
+    tree.select("", "", &mut Vec::new(), &mut selection)?;
+    Ok(selection)
+}
+
+impl Tree {
+    fn read(input: &mut dyn Read, selection: &mut Selection) -> Result<Tree, Failure> {
+        let (mut archive, mut nodes, mut bytes) = (tar::Archive::new(input), BTreeMap::new(), 0u64);
+        for entry in archive.entries().map_err(invalid)? {
+            let mut entry = entry.map_err(invalid)?;
+            let (kind, written) =
+                (entry.header().entry_type(), String::from_utf8_lossy(&entry.path_bytes()).into_owned());
+            if kind.is_pax_global_extensions() {
+                continue;
+            }
+            let refused = |why| refusal(quote(&written), why);
+            let path =
+                relative(&written).ok_or_else(|| refused("leaves the site: archive relative paths without .."))?;
+            if selection.hides(&path) || kind.is_dir() {
+                continue;
+            } else if !is_served(&path) || *entry.path_bytes() != *written.as_bytes() {
+                return Err(refused(BAD_NAME));
+            } else if path.contains("GNUSparseFile.") {
+                return Err(refused("is a sparse file in pax format: archive it without --sparse"));
+            }
+            bytes = bytes.saturating_add(entry.size());
+            selection.check_limits(nodes.len(), bytes)?;
+            let target = String::from_utf8_lossy(&entry.link_name_bytes().unwrap_or_default()).into_owned();
+            let node = match kind {
+                EntryType::Regular | EntryType::Continuous | EntryType::GNUSparse => {
+                    let mut content = vec![0; entry.size() as usize];
+                    entry.read_exact(&mut content).map_err(invalid)?;
+                    if content.starts_with(&private::BACKUP_MAGIC) {
+                        return Err(refused(BACKUP));
+                    }
+                    Node::File(content.into())
+                }
+                EntryType::Symlink => Node::Link(target),
+                EntryType::Link => {
+                    let target = relative(&target).ok_or_else(|| refused(LINK_OUT))?;
+                    nodes.get(&target).cloned().ok_or_else(|| refused(NO_TARGET))?
+                }
+                _ => {
+                    warn_of_special_file(quote(&written));
+                    continue;
+                }
+            };
+            nodes.insert(path, node);
+        }
+        check_end(archive.into_inner()).map_err(invalid)?;
+        Ok(Tree(nodes))
+    }
+
+    /// Adds the files below `directory` under the site's path `prefix`. Both are empty or end with a slash. `links` have led here.
+    fn select<'a>(
+        &'a self,
+        directory: &str,
+        prefix: &str,
+        links: &mut Vec<&'a str>,
+        selection: &mut Selection,
+    ) -> Result<(), Failure> {
+        for (own, _) in self.below(directory) {
+            let (path, refused) = (format!("{prefix}{}", &own[directory.len()..]), |why| refusal(quote(own), why));
+            let target = self.resolve(own).map_err(refused)?;
+            let inner = format!("{target}/");
+            if !is_served(&path) {
+                return Err(refused(BAD_NAME));
+            } else if let Some(Node::File(content)) = self.0.get(&target) {
+                selection.add(path, content.len() as u64, Content::InMemory(content.clone()))?;
+            } else if target.is_empty() || links.contains(&own.as_str()) {
+                return Err(refused(LINK_LOOP));
+            } else if self.below(&inner).next().is_none() {
+                return Err(refused(NO_TARGET));
+            } else {
+                links.push(own);
+                self.select(&inner, &format!("{path}/"), links, selection)?;
+                links.pop();
+            }
+        }
+        Ok(())
+    }
+
+    fn below(&self, directory: &str) -> impl Iterator<Item = (&String, &Node)> {
+        self.0.range(directory.to_owned()..).take_while(move |(path, _)| path.starts_with(directory))
+    }
+
+    /// The same path without links.
+    fn resolve(&self, path: &str) -> Result<String, &'static str> {
+        let (mut resolved, mut pending, mut links) = (Vec::new(), path.rsplit('/').collect::<Vec<_>>(), 0);
+        while let Some(name) = pending.pop() {
+            match name {
+                "" | "." => {}
+                ".." => resolved.truncate(resolved.len().checked_sub(1).ok_or(LINK_OUT)?),
+                name => resolved.push(name),
+            }
+            match self.0.get(&resolved.join("/")) {
+                Some(Node::Link(target)) if target.starts_with('/') => return Err(LINK_OUT),
+                Some(Node::Link(_)) if links == LINKS_MAX => return Err("is in a loop of links: remove it"),
+                Some(Node::Link(target)) => {
+                    links += 1;
+                    resolved.pop();
+                    pending.extend(target.rsplit('/'));
+                }
+                _ => {}
+            }
+        }
+        Ok(resolved.join("/"))
+    }
+}
+
+/// Without `.` and empty names. `None` if it is absolute or has `..`.
+fn relative(path: &str) -> Option<String> {
+    let names: Vec<&str> = path.split('/').filter(|name| !matches!(*name, "" | ".")).collect();
+    (!path.starts_with('/') && !names.contains(&"..")).then(|| names.join("/"))
+}
+
+/// An archive ends with two blocks of zeros, of which one has been read. Without this check, a transfer that broke off between two
+/// files would publish a part of the site.
+fn check_end(rest: impl Read) -> io::Result<()> {
+    let mut padding = Vec::new();
+    if rest.take(PADDING_BYTES_MAX).read_to_end(&mut padding)? == 0 {
+        return Err(io::ErrorKind::UnexpectedEof.into());
+    }
+    if padding.iter().all(|byte| *byte == 0) { Ok(()) } else { Err(io::Error::other("data follows its end")) }
+}
+
+fn invalid(error: io::Error) -> Failure {
+    let cause = if error.kind() == io::ErrorKind::UnexpectedEof {
+        "it ends early".to_owned()
+    } else {
+        quote(&error.to_string()).to_string()
+    };
+    Failure::Failed(format!(
+        "stdin is not a complete tar or tar.gz archive ({cause}); nothing was published. Use {EXAMPLE}"
+    ))
+}
