@@ -98,13 +98,16 @@ impl<'a> Input<'a> {
             return Ok(());
         };
         let field = self.member(name, self.value).path;
-        let mut fault = format!("is not a known field: use {}", list());
         // A label written as nested objects, such as `clients.allow`.
         let mut members = object[name].as_object().into_iter().flat_map(|inner| inner.keys());
         let nested = members.next().and_then(|member| fields::find(&format!("{field}.{}", shortened(member))));
-        if let Some(meant) = nested.or_else(|| fields::suggest(&field)).filter(|meant| meant.path() != field) {
-            fault = format!("{fault}. Did you mean {}?", meant.path());
-        }
+        let meant = nested.or_else(|| fields::suggest(&field)).map(|meant| meant.path()).filter(|path| *path != field);
+        // `suggest` allows no edit in a short name, since it compares with all names of all levels.
+        let is_near = |known: &&str| known.len().abs_diff(name.len()) <= 1 && strsim::osa_distance(known, name) == 1;
+        let fault = match meant.or_else(|| known.clone().find(is_near)) {
+            Some(meant) => format!("is not a known field. Did you mean {meant}?"),
+            None => format!("is not a known field: use {}", list()),
+        };
         let is_route = self.path.is_empty() && known.clone().any(|known| known == "to");
         if is_route || self.is_forwarding() {
             return Err(RouteError::Document { fault: format!("\"{field}\" {fault}") });

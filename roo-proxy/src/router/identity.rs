@@ -45,7 +45,7 @@ fn identity_headers(route: &RouteDocument) -> Vec<HeaderName> {
     }
     if let Some(auth) = &settings.auth {
         names.extend(auth.jwt.iter().flat_map(|jwt| &jwt.claims_to_headers).map(|(_, name)| name.clone()));
-        names.extend(auth.forward.iter().flat_map(|forward| &forward.copy_headers).cloned());
+        names.extend(route.auth_services().into_iter().flat_map(|service| service.copy_headers));
     }
     for (name, value) in settings.headers.iter().flat_map(|headers| &headers.request.set) {
         names.extend(pieces(value).filter(|pieces| pieces.contains(&Piece::User)).map(|_| name.clone()));

@@ -6,7 +6,7 @@ use http::{HeaderName, HeaderValue, StatusCode};
 
 use super::key::{Key, keys};
 use crate::route::policy::ban::{Rate, Trigger};
-use crate::route::policy::{OidcSettings, Pattern};
+use crate::route::policy::{ForwardAuth, OidcSettings, Pattern};
 
 keys! {
     EJECTION_FAILURES: u32 = "ejection.failures";
@@ -45,6 +45,7 @@ keys! {
     DOMAINS_MAX: u32 = "domains.max";
 
     AUTH_REALM: String = "auth.realm";
+    FORWARD_AUTH_FIRST: Vec<ForwardAuth> = "auth.forward_first";
     FORWARD_AUTH_TIMEOUT: Duration = "auth.forward.timeout";
     OIDC: Option<OidcSettings> = "auth.oidc";
     OIDC_CLIENT_ID: Option<String> = "auth.oidc.client_id";

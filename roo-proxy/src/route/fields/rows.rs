@@ -216,7 +216,8 @@ fn content() -> Vec<Field> {
             .read_by(files::path::page),
         row("files.not_found", Text, "the page that is sent with a 404, if it exists").falls_back_to("/404.html").value("PATH").example("/missing.html")
             .read_by(files::path::page),
-        row("respond", Object, "answers with a [fixed response](../how-to/static-sites.md#fixed-responses)").short_for("body").limiting().instead_of_to().since_level(3),
+        row("respond", Object, "answers with a [fixed response](../how-to/static-sites.md#fixed-responses)").short_for("body").limiting().instead_of_to().since_level(3)
+            .checked_by(respond::check),
         row("respond.body", Text, "answer every request with this text, of up to 8 KiB")
             .with_label("roo.respond").with_flag("respond").example("Hello").template(&[]),
         row("respond.status", number(200, 599), "status of the fixed response").defaults_to("200").value("STATUS").example("410"),
@@ -271,6 +272,15 @@ fn authentication() -> Vec<Field> {
             .with_flag("forward-auth-copy-header").example(r#"["x-user"]"#),
         row("auth.forward.timeout", SHORT_TIMEOUT, "longest wait for its response")
             .falls_back_to("10s").with_flag("forward-auth-timeout").example("3s"),
+        row("auth.forward_first", Object, "further authentication services, which are asked in order before `auth.forward`")
+            .short_for("url").up_to(STEPS_MAX).restricting().merged(Append).confirm_loss("forward-auth-first", "its further forward authentication").since_level(4),
+        row("auth.forward_first.url", Text, "the URL of a service that is asked before that of forward auth")
+            .required().with_label("roo.auth.forward-first").with_flag("forward-auth-first").value("URL").example("http://bouncer:8080/check")
+            .read_by(forward_auth::url),
+        row("auth.forward_first.copy_headers", HeaderNames, "headers to copy from its response to the request")
+            .with_flag("forward-auth-first-copy-header").example(r#"["x-score"]"#),
+        row("auth.forward_first.timeout", SHORT_TIMEOUT, "longest wait for its response")
+            .if_unset("as `auth.forward.timeout`").with_flag("forward-auth-first-timeout").example("3s"),
         row("auth.jwt", Object, "a signed bearer token")
             .with_one_of(&["auth.jwt.jwks_url", "auth.jwt.key"]).merged(Equal).confirm_loss("JWT", "JWT authentication").checked_by(jwt::check),
         row("auth.jwt.jwks_url", Text, "JWT: the URL of the key set")

@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use http::HeaderName;
 
+use crate::fields::keys;
+use crate::route::RouteDocument;
 use crate::route::destination::DestinationError;
 use crate::route::input::{Input, Result};
 use crate::route::parsed::Parsed;
@@ -23,6 +25,14 @@ pub struct ForwardAuth {
 
 view!(ForwardAuth { url, copy_headers, timeout });
 text_view!(ServiceUrl);
+
+impl RouteDocument {
+    /// Its forward auth services, in the order in which they are asked.
+    pub(crate) fn auth_services(&self) -> Vec<ForwardAuth> {
+        let Some(auth) = &self.settings().auth else { return Vec::new() };
+        self.get(keys::FORWARD_AUTH_FIRST).into_iter().chain(auth.forward.clone()).collect()
+    }
+}
 
 pub(in crate::route) fn url(input: &Input<'_>) -> Result<Parsed> {
     let text = input.text()?;

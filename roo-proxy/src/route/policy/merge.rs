@@ -48,7 +48,8 @@ impl Route {
 }
 
 impl RouteDocument {
-    /// This route with its named policies merged in, each field by its [rule](Merge).
+    /// This route with its named policies merged in, each field by its [rule](Merge). Forward auth services add up: those
+    /// of the policies are asked first.
     ///
     /// # Errors
     ///
@@ -61,13 +62,39 @@ impl RouteDocument {
         let Some(last) = names.last() else { return Ok(self.clone()) };
         let mut tree = self.settings_tree();
         tree.take("policies");
+        let (own_services, mut services) = (take_auth_services(&mut tree), Vec::new());
         for (_, name) in names.iter().enumerate().filter(|(at, name)| !names[..*at].contains(name)) {
             let policy = find(name).ok_or_else(|| MergeError::Missing { name: name.clone() })?;
             merge(fields::root(), &mut tree, policy.tree())
                 .map_err(|field| MergeError::Conflict { name: name.clone(), field })?;
+            services.extend(take_auth_services(&mut tree));
         }
+        set_auth_services(&mut tree, [services, own_services].concat());
         self.with_settings(&tree).ok_or_else(|| MergeError::Conflict { name: last.clone(), field: "policies" })
     }
+}
+
+/// Removes the forward auth services, and returns them in the order in which they are asked.
+fn take_auth_services(tree: &mut Parsed) -> Vec<Parsed> {
+    if !matches!(tree["auth"], Parsed::Object(_)) {
+        return Vec::new();
+    }
+    let mut auth = tree.take("auth");
+    let services = [auth.take("forward_first").items(), auth.take("forward").items()].concat();
+    tree.set("auth", auth);
+    services
+}
+
+fn set_auth_services(tree: &mut Parsed, services: Vec<Parsed>) {
+    let distinct = services.iter().enumerate().filter(|(at, service)| !services[..*at].contains(service));
+    let mut distinct: Vec<Parsed> = distinct.map(|(_, service)| service.clone()).collect();
+    let Some(last) = distinct.pop() else { return };
+    let mut auth = tree.take("auth");
+    auth.set("forward", last);
+    if !distinct.is_empty() {
+        auth.set("forward_first", Parsed::List(distinct));
+    }
+    tree.set("auth", auth);
 }
 
 /// The error is the field that conflicts.

@@ -2,8 +2,20 @@
 
 use http::HeaderValue;
 
+use crate::route::document::Source;
 use crate::route::input::{Input, Result};
 use crate::route::parsed::Parsed;
+
+/// In Caddy, `respond 403` sets the status.
+pub(in crate::route) fn check(input: &Input<'_>, respond: &Parsed) -> Result<()> {
+    let is_ambiguous = input.budget.source == Source::New && respond["status"].is_unset();
+    match respond["body"].as_str().map(|body| body.trim().parse::<u16>()) {
+        Some(Ok(status @ 201..=599)) if is_ambiguous => Err(input.fault(format!(
+            "would send the text {status} with status 200: set respond.status to {status}, or to 200 if that is meant"
+        ))),
+        _ => Ok(()),
+    }
+}
 
 pub(in crate::route) fn media_type(input: &Input<'_>) -> Result<Parsed> {
     let text = input.text()?.trim();

@@ -4,7 +4,8 @@ use std::sync::{Arc, Mutex};
 
 use http::Response;
 use http::request::Parts;
-use roo_proxy::{Config, ServiceTable};
+use roo_proxy::policy::NamedPolicy;
+use roo_proxy::{Config, RouteDocument, ServiceTable};
 use serde_json::{Value, json};
 
 use super::{ask, check_all_protocols, outcome, protect, seen};
@@ -184,5 +185,38 @@ async fn it_works_on_every_protocol() {
     let (bench, auth) = (Bench::start(), AuthService::start().await);
     for (cookie, refused) in [("as=nobody", (302, "16")), ("as=banned", (403, "7"))] {
         check_all_protocols(&bench, route(&auth.server.url()), ["cookie", "as=ann", cookie], refused).await;
+    }
+}
+
+#[tokio::test]
+async fn the_services_of_policies_and_of_the_route_are_all_asked_in_order() {
+    let (login, upstream) = (AuthService::start().await, Upstream::echo("shop").await);
+    let bouncer = Upstream::serve(|request| {
+        let status = if request.headers().contains_key("x-bot") { 403 } else { 200 };
+        let response = Response::builder().status(status).header("set-cookie", "seen=1");
+        std::future::ready(response.body(full("")).unwrap())
+    });
+    let bouncer = bouncer.await;
+    let first = json!({"auth": {"forward": {"url": bouncer.url(), "copy_headers": ["X-Score"]}}});
+    let second = route(&login.server.url());
+    let [first, second] = [first, second].map(|policy| NamedPolicy::parse(policy.to_string().as_bytes()).unwrap());
+    for (mut own, names) in [
+        (route(&login.server.url()), "first"),
+        (json!({}), "first, second"),
+        (route(&login.server.url()), "first, second"),
+    ] {
+        own["policies"] = names.into();
+        own["to"] = upstream.url().into();
+        let own: RouteDocument = own.to_string().parse().unwrap();
+        let merged = own.with_policies(|name| Some(if name.as_str() == "first" { &first } else { &second })).unwrap();
+        let bench = Bench::with(Config::default());
+        protect(&bench, &upstream, merged.to_json().parse().unwrap());
+
+        assert_eq!(outcome(&ask(&bench, &["X-Bot: 1", "Cookie: as=ann"]).await), (403, "auth-denied"));
+        assert_eq!(outcome(&ask(&bench, &[]).await), (302, "auth-required"));
+        let response = ask(&bench, &["Cookie: as=ann", "X-Score: forged"]).await;
+        assert!(!seen(&response).to_string().contains("forged"), "{response}");
+        assert!(response.contains("seen=1") && response.contains("Max-Age=60"), "{response}");
+        assert_eq!(std::mem::take(&mut *login.asked.lock().unwrap()).len(), 2);
     }
 }

@@ -78,7 +78,7 @@ fn errors_name_the_field_and_the_fix() {
             r#"deny_clients[1] is "10.0.0.0/33": write a network"#,
         ),
         (json!({"auth": {}}), "auth has no method"),
-        (json!({"auth": {"basik": []}}), "auth.basik is not a known field: use basic"),
+        (json!({"auth": {"basik": []}}), "auth.basik is not a known field. Did you mean auth.basic?"),
         (json!({"match": {}}), "match has no condition"),
         (json!({"match": {"clients": []}}), "match.clients is empty"),
         (json!({"match": {"regex": "("}}), "match.regex is \"(\": write a valid regular expression (unclosed group)"),

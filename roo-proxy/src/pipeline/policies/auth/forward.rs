@@ -21,6 +21,7 @@ use crate::pipeline::explain::Explainer;
 use crate::pipeline::policies::{Decision, Policy};
 use crate::pipeline::response::ResponseHead;
 use crate::pipeline::routing::DOT_SEGMENT;
+use crate::route::policy::ForwardAuth;
 use crate::route::url::ServiceUrl;
 use crate::router::Entry;
 
@@ -34,15 +35,19 @@ const USER_HEADERS: [&str; 5] =
     ["remote-user", "x-authentik-username", "x-auth-request-user", "x-forwarded-user", "x-auth-request-email"];
 
 pub(in crate::pipeline::policies) fn compile(entry: &Entry) -> Option<Box<dyn Policy>> {
-    let settings = entry.route.settings().auth.as_ref()?.forward.as_ref()?;
-    Some(Box::new(Forward {
+    let compile = |settings: ForwardAuth| Forward {
         client: SubrequestClient::new(entry, &settings.url.destination),
         url: settings.url.destination.to_string().into(),
-        service: settings.url.clone(),
-        copy_headers: settings.copy_headers.clone(),
-        timeout: entry.route.get(keys::FORWARD_AUTH_TIMEOUT),
-    }))
+        service: settings.url,
+        copy_headers: settings.copy_headers,
+        timeout: settings.timeout.unwrap_or_else(|| entry.route.get(keys::FORWARD_AUTH_TIMEOUT)),
+    };
+    let services: Vec<Forward> = entry.route.auth_services().into_iter().map(compile).collect();
+    (!services.is_empty()).then(|| Box::new(Services(services)) as Box<dyn Policy>)
 }
+
+/// Each must allow the request.
+struct Services(Vec<Forward>);
 
 struct Forward {
     client: SubrequestClient,
@@ -56,13 +61,15 @@ struct Forward {
 /// Cookies that the auth service set while it allowed the request, such as a refreshed session.
 struct SessionCookies(Vec<HeaderValue>);
 
-impl Policy for Forward {
+impl Policy for Services {
     fn explain(&self, explainer: &mut Explainer<'_>) {
         if climbs(explainer.url.target) {
             explainer.effect("auth.forward", format!("answers 400: {DOT_SEGMENT}"));
             return explainer.end(Err(DOT_SEGMENT));
         }
-        explainer.effect("auth.forward", format!("passes only if {} answers 2xx", self.service));
+        for Forward { service, .. } in &self.0 {
+            explainer.effect("auth.forward", format!("passes only if {service} answers 2xx"));
+        }
     }
 
     fn on_request<'a>(&'a self, context: &'a mut RequestContext<'_>) -> Decision<'a> {
@@ -71,26 +78,10 @@ impl Policy for Forward {
             return Decision::Reply(context.fail(DOT_SEGMENT));
         }
         Decision::Wait(Box::pin(async move {
-            let subrequest = Subrequest {
-                path_and_query: &self.service.path_and_query,
-                headers: self.headers(context),
-                id: context.id,
-                timeout: self.timeout,
-                body_bytes_max: BODY_BYTES_MAX,
-            };
-            match self.client.send(&context.client.worker, subrequest).await {
-                Ok(response) if response.status().is_success() => {
-                    self.allow(context, &response);
-                    Ok(())
-                }
-                Ok(response) if response.status().as_u16() < 500 => Err(refuse(context, response)),
-                Ok(_) => {
-                    let failure = Failure::InvalidResponse { why: "the auth service responded with a 5xx status" };
-                    context.client.worker.tell(context.entry, &self.url, failure);
-                    Err(unavailable(context))
-                }
-                Err(_) => Err(unavailable(context)),
+            for service in &self.0 {
+                service.ask(context).await?;
             }
+            Ok(())
         }))
     }
 
@@ -102,6 +93,29 @@ impl Policy for Forward {
 }
 
 impl Forward {
+    async fn ask(&self, context: &mut RequestContext<'_>) -> Result<(), LocalReply> {
+        let subrequest = Subrequest {
+            path_and_query: &self.service.path_and_query,
+            headers: self.headers(context),
+            id: context.id,
+            timeout: self.timeout,
+            body_bytes_max: BODY_BYTES_MAX,
+        };
+        match self.client.send(&context.client.worker, subrequest).await {
+            Ok(response) if response.status().is_success() => {
+                self.allow(context, &response);
+                Ok(())
+            }
+            Ok(response) if response.status().as_u16() < 500 => Err(refuse(context, response)),
+            Ok(_) => {
+                let failure = Failure::InvalidResponse { why: "the auth service responded with a 5xx status" };
+                context.client.worker.tell(context.entry, &self.url, failure);
+                Err(unavailable(context))
+            }
+            Err(_) => Err(unavailable(context)),
+        }
+    }
+
     /// The client's end-to-end headers, and Roo's own description of the request. No forwarding header of the client or
     /// of a trusted proxy is passed on: the auth service chooses its rules by them.
     fn headers(&self, context: &RequestContext<'_>) -> Vec<(HeaderName, HeaderValue)> {
@@ -169,7 +183,9 @@ impl Forward {
             context.user = Some(Rc::from(String::from_utf8_lossy(user.as_bytes())));
         }
         if headers.contains_key(SET_COOKIE) {
-            context.keep(SessionCookies(headers.get_all(SET_COOKIE).iter().cloned().collect()));
+            let earlier = context.kept::<SessionCookies>().into_iter().flat_map(|cookies| &cookies.0);
+            let all = earlier.chain(headers.get_all(SET_COOKIE)).cloned().collect();
+            context.keep(SessionCookies(all));
         }
     }
 }
