@@ -153,7 +153,7 @@ async fn check_lists_the_routes_of_labels_and_names_invalid_ones() -> Result<()>
     for (labels, cause) in [
         ("roo.tcp.port: 5432, roo.tcp.clients.allow: office", "roo.tcp.clients.allow: allow_clients"),
         ("roo.tcp.port: 5432, roo.tcp.balance: latency", "roo.tcp.balance: balance"),
-        ("roo.tcp.port: 5432, roo.tcp.tls: terminate, roo.tcp.host: '*'", "needs a host name"),
+        ("roo.tcp.port: 5432, roo.tcp.tls: terminate", "roo.tcp.host"),
     ] {
         let (is_valid, output) = check(labels).await?;
         ensure!(!is_valid && output.contains(cause), "{labels}: {output}");

@@ -181,9 +181,6 @@ impl RuleKey {
         let written = settings.write();
         let mut names = written.members().map(|(name, _)| name).filter(|name| *name != "maintenance");
         names.try_for_each(|name| check_field(Some(transport), name))?;
-        if stream.terminate_tls && self.origin.host.is_any() {
-            return Err(error(TERMINATE_TLS, "needs a host name for the certificate, as in db.example:5432:tcp"));
-        }
         let tls = [
             ("client_tls", route.client_tls != TlsPolicy::default()),
             ("certificate_key", route.certificate_key.is_some()),

@@ -90,12 +90,13 @@ async fn serve_own_port(counted: Counted, port: Arc<Port>, mut socket: TcpStream
                 ends = apart(|| announced(worker, &mut socket, ends)).await?;
             }
             let find = |name| worker.shared.routes.load().find_stream((Transport::Tcp, number), name).cloned();
-            if worker.shared.routes.load().has_sni_rules(number) {
+            let terminates_all = find(None).map(|any| any.route.terminates_tls());
+            if terminates_all == Some(true) || worker.shared.routes.load().has_sni_rules(number) {
                 let timeout = worker.shared.config.timeouts.handshake;
                 // The server of a `*` route may have no TLS, so Roo cannot agree to it in that server's place.
-                let takes_postgres = find(None).is_none();
+                let takes_postgres = terminates_all != Some(false);
                 hello = apart(|| hello::peek(&mut socket, takes_postgres, timeout)).await.unwrap_or_default();
-                if takes_postgres && hello.name.is_none() {
+                if terminates_all.is_none() && hello.name.is_none() {
                     return None;
                 }
             }

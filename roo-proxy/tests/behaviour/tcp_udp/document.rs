@@ -53,7 +53,6 @@ fn what_would_be_ignored_is_refused() {
         ("*:1:tcp", json!({"to": "tcp://a:1", "rate_limit": "1/s"}), "rate_limit does not apply"),
         ("*:1:tcp", json!({"to": "tcp://a:1", "balance": "hash"}), "is for HTTP"),
         ("*:1:tcp", json!({"to": "tcp://a:1", "max_connections": 0}), "from 1 to"),
-        ("*:1:tcp", json!({"to": "tcp://a:1", "terminate_tls": true}), "needs a host name"),
         ("a.test:1:tcp", json!({"to": "tcp://a:1", "client_tls": {"min_version": "1.3"}}), "terminate_tls"),
         ("*:1:tcp", json!({"to": "udp://a:1"}), "must be tcp://"),
         ("*:1:tcp", json!({"to": "http://a:1"}), "must be tcp://"),

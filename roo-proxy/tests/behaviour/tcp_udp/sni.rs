@@ -110,3 +110,24 @@ async fn postgres_clients_are_told_to_use_tls_unless_the_port_has_a_default_rout
     socket.write_u64(SSL_REQUEST).await.unwrap();
     assert_eq!((line(&mut socket).await.as_str(), socket.read_u64().await.unwrap()), ("other", SSL_REQUEST));
 }
+
+#[tokio::test]
+async fn a_route_for_all_names_terminates_tls_with_the_certificates_that_exist() {
+    let (bench, port, upstream) = (opening(Config::default()), free(), greeter("any").await);
+    let routes = table(&[(&format!("*:{port}:tcp"), json!({"to": url(&upstream), "terminate_tls": true}))]);
+    assert!(!routes.wants_certificate(&"*:1:tcp".parse::<roo_proxy::RuleKey>().unwrap().origin.host));
+    bench.control.set_routes(routes);
+    let names = ["one.test", "two.test"];
+    bench.control.set_certificates(Certificates::new(names.map(|name| bench.authority.issue(&[name]))));
+    until("the port is open", || is_open(&bench, Transport::Tcp, port)).await;
+    let connect = async || TcpStream::connect(at(port)).await.unwrap();
+    for name in names {
+        assert_eq!(line(&mut bench.tls_on(connect().await, name, &[]).await.unwrap()).await, "any");
+    }
+    assert!(bench.tls_on(connect().await, "unknown.test", &[]).await.is_err());
+
+    let mut postgres = connect().await;
+    postgres.write_all(&[0, 0, 0, 8, 4, 210, 22, 47]).await.unwrap();
+    assert_eq!(postgres.read_u8().await.unwrap(), b'S');
+    assert_eq!(line(&mut bench.tls_on(postgres, "one.test", &[]).await.unwrap()).await, "any");
+}

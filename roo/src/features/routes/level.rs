@@ -10,5 +10,6 @@ pub(crate) fn check(store: &Store) -> Result<(), LevelError> {
 
 /// The lowest level at which every node understands this rule.
 pub(crate) fn needed(rule: &RuleKey, route: &RouteDocument) -> u8 {
-    route.feature_level().max(if rule.needs_level_2() { 2 } else { 1 })
+    let of_rule = if rule.needs_level_2() { 2 } else { 1 };
+    route.feature_level().max(if rule.origin.host.is_any() && route.terminates_tls() { 4 } else { of_rule })
 }

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use bytes::Bytes;
 use roo_kv::{Key, SealError};
-use roo_proxy::fields::Field;
+use roo_proxy::fields::{self, Field};
 use roo_proxy::policy::NamedPolicy;
 use roo_proxy::{RouteDocument, RuleKey};
 use serde_json::Value;
@@ -52,6 +52,8 @@ pub(crate) fn prepare(writer: Writer, rule: &RuleKey, mut route: RouteDocument) 
         return Err(Invalid { field: None, message, hint: Some(hint.to_owned()) }.into());
     }
     writer.check(|| route.admin_field())?;
+    // Such a route would use the certificates of all hosts.
+    writer.check(|| fields::get("terminate_tls").filter(|_| rule.origin.host.is_any() && route.terminates_tls()))?;
     // Below level 4 the field would make the write fail.
     if matches!(writer, Writer::Scoped { cluster_level: 4.. })
         && rule.transport.is_none()
@@ -140,6 +142,17 @@ mod tests {
             let writers = [Writer::Admin, Writer::Scoped { cluster_level: 4 }, Writer::Labels];
             assert_eq!(writers.map(|writer| refusal(writer, "a.example:http", fields).is_some()), expected, "{fields}");
         }
+    }
+
+    #[test]
+    fn terminating_tls_for_every_name_needs_an_administrator_and_level_4() {
+        let level = |writer, rule: &str| {
+            let route = r#"{"to": "tcp://a:1", "terminate_tls": true}"#.parse().expect("a route");
+            prepare(writer, &rule.parse().expect("a rule"), route).ok().map(|prepared| prepared.level)
+        };
+        let scoped = Writer::Scoped { cluster_level: 4 };
+        let levels = [level(Writer::Admin, "*:1:tcp"), level(scoped, "*:1:tcp"), level(scoped, "a.test:1:tcp")];
+        assert_eq!(levels, [Some(4), None, Some(2)]);
     }
 
     #[test]
