@@ -11,6 +11,8 @@ const DEPTH_MAX: usize = 64;
 pub(crate) const EXPANDED_BYTES_MAX: usize = 64 << 20;
 /// What a value counts towards that limit besides its text.
 pub(crate) const NODE_BYTES: usize = 8;
+/// The keys and values of a file. Each takes about 100 bytes of memory, however short its text is.
+const NODES_MAX: usize = 1_000_000;
 
 /// A value. Clones share their content, so an alias costs nothing.
 #[derive(Debug, Clone, Default)]
@@ -123,6 +125,7 @@ struct Builder {
     open: Vec<Open>,
     anchors: HashMap<usize, Node>,
     expanded_bytes: usize,
+    nodes: usize,
 }
 
 /// A list or mapping whose end is still to come.
@@ -184,6 +187,10 @@ impl Builder {
 
     fn count(&mut self, bytes: usize, depth: usize) -> Result<(), String> {
         self.expanded_bytes += bytes;
+        self.nodes += 1;
+        if self.nodes > NODES_MAX {
+            return Err(format!("the file has more than {NODES_MAX} keys and values; split it"));
+        }
         if self.open.len() + depth > DEPTH_MAX {
             return Err(too_deep());
         }
@@ -351,6 +358,7 @@ mod tests {
             ("[".repeat(100_000), "more than 64 levels"),
             ("- ".repeat(100_000), "more than 64 levels"),
             (aliased(1000, 1), "more than 64 levels"),
+            (format!("a: [{}]", "a,".repeat(NODES_MAX)), "more than 1000000 keys and values"),
             (aliased(12, 10), "larger than 64 MiB"),
         ] {
             let error = parse(&text).expect_err(expected);
