@@ -43,7 +43,8 @@ pub use snapshot::{
 };
 pub use subnets::Subnets;
 pub use translate::{
-    EntryPoints, LabelSources, TRAEFIK_CLIENT_ADDRESS, TraefikConversion, Translation, convert_traefik_files, translate,
+    DefaultRule, EntryPoints, LabelSources, TRAEFIK_CLIENT_ADDRESS, TraefikConversion, Translation, Transports,
+    convert_traefik_files, translate,
 };
 pub use watch::config::Config;
 pub use watch::containers::{Containers, Started, follow_containers};

@@ -171,3 +171,29 @@ async fn the_whole_tree_is_read_and_a_client_list_is_warned_of() -> Result<()> {
     ensure!(output.status.success() && has_all, "{printed}");
     Ok(())
 }
+
+#[tokio::test]
+async fn a_users_file_is_read_and_a_named_transport_is_printed_for_labels() -> Result<()> {
+    let context = Context::new();
+    let roo = Cli::offline(&context);
+    let file = "http:\n  middlewares: {staff: {basicAuth: {usersFile: users.txt}}}\n  \
+                serversTransports: {own: {insecureSkipVerify: true, forwardingTimeouts: {dialTimeout: 3}}}";
+    roo.write("dynamic.yml", file)?;
+    let apply = "apply --from traefik dynamic.yml --print";
+    contains(&roo.run(apply, 1).await?, &["usersFile is 'users.txt'", "refuses all clients"])?;
+    roo.write("users.txt", format!("\u{feff}# staff\r\n\r\n{ANN}\r\n"))?;
+    contains(&roo.run(apply, 0).await?, &[HASH, "--traefik-transports own=insecure+connect:3s"])
+}
+
+#[tokio::test]
+async fn a_policy_with_only_a_login_is_not_explained_as_open() -> Result<()> {
+    let context = Context::new();
+    let node = start(Start::new(&context, "node")).await?;
+    let roo = Cli::new(&context, &node.api);
+    let login = "--oidc-issuer https://127.0.0.1:9 --oidc-client-id shop --oidc-client-secret SECRET";
+    roo.run(&format!("policy add login {login} --oidc-allow-groups GROUP"), 0).await?;
+    roo.run("route add wiki.test 127.0.0.1:9 --policy login", 0).await?;
+    let said = roo.run("route explain https://wiki.test/", 0).await?;
+    ensure!(said.contains("auth.oidc") && !said.contains("open on purpose"), "{said}");
+    Ok(())
+}

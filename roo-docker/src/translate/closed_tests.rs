@@ -128,3 +128,21 @@ fn large_but_usual_services_are_translated() {
     let lines: Vec<String> = (0..200).flat_map(router).chain(headers).collect();
     assert_eq!(routes(vec![service("web", &lines.iter().map(String::as_str).collect::<Vec<_>>())]).0.len(), 400);
 }
+
+#[test]
+fn an_oidc_plugin_is_closed_with_the_command_for_its_policy() {
+    for (options, issuer) in [
+        (&["Provider.Url=https://id.example", "Provider.ClientId=shop"][..], "https://id.example"),
+        (&["providerURL=https://id.example/$(x)", "clientID=shop"], "'https://id.example/$(x)'"),
+        (&["KeycloakURL=https://id.example/", "KeycloakRealm=a", "ClientID=shop"], "https://id.example/realms/a"),
+    ] {
+        let options = options.iter().chain(&["clientSecret=hunter2"]);
+        let options: Vec<String> = options.map(|option| format!("m.login.plugin.sso.{option}")).collect();
+        let mut lines = vec!["r.web.rule=Host(`a.example`)", "r.web.middlewares=login"];
+        lines.extend(options.iter().map(String::as_str));
+        let (routes, problems) = routes(vec![service("web", &lines)]);
+        let command = format!("roo policy add login --oidc-issuer {issuer} --oidc-client-id shop");
+        assert!(routes[0].contains("closed=") && problems[0].contains(&command), "{problems:?}");
+        assert!(!problems.concat().contains("hunter2"));
+    }
+}

@@ -8,8 +8,10 @@ mod traefik;
 
 use std::collections::BTreeMap;
 
+pub use traefik::default_rule::DefaultRule;
 pub use traefik::entry_points::EntryPoints;
 pub use traefik::file::{TraefikConversion, convert_traefik_files};
+pub use traefik::transports::Transports;
 
 use crate::labels::description::Description;
 use crate::labels::{conflicts, limits};
@@ -158,6 +160,8 @@ fn items(list: &str) -> impl Iterator<Item = &str> {
 
 #[cfg(test)]
 mod closed_tests;
+#[cfg(test)]
+mod static_tests;
 #[cfg(test)]
 mod stream_tests;
 #[cfg(test)]

@@ -122,7 +122,7 @@ fn fields(route: DraftRoute, overrides: Fields) -> Fields {
     let mut fields = route.fields;
     if let Some(Protocol::Tcp | Protocol::Udp) = route.protocol {
         let hosts = route.origins.iter().filter_map(|origin| origin.strip_prefix("tcp://")?.split(':').next());
-        let hosts = hosts.filter(|host| *host != "*").collect::<Vec<_>>().join(", ");
+        let hosts = hosts.filter(|host| *host != "*" || fields.contains_key("tcp.tls")).collect::<Vec<_>>().join(", ");
         fields.extend((!hosts.is_empty()).then(|| ("tcp.host".to_owned(), hosts)));
     } else {
         let hosts: Vec<&str> = route.origins.iter().map(|origin| origin.trim_start_matches("https://")).collect();

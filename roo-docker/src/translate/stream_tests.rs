@@ -22,6 +22,7 @@ fn db(labels: &str) -> Description {
 fn tcp_and_udp_routers_become_routes() {
     for (labels, expected) in [
         ("", "tcp://*:5432"),
+        ("r.db.tls=true", "tcp://*:5432 terminate_tls=true"),
         ("r.db.entrypoints=; r.db.tls.passthrough=true", "tcp://*:5432"),
         (
             "r.db.rule=HostSNI(`A.example`) || HostSNI(`b.example`); r.db.tls.passthrough=true; r.db.entrypoints=websecure",
@@ -79,7 +80,6 @@ fn a_tcp_router_that_cannot_be_expressed_is_reported() {
         ("r.db.entrypoints=dns", "NAME=tcp:PORT"),
         ("r.db.entrypoints=websecure", "only with HTTPS"),
         ("r.db.rule=", "without a rule"),
-        ("r.db.tls=true", "needs one to terminate TLS"),
         ("r.db.rule=HostSNI(`a.example`)", "needs `tls`"),
         ("r.db.rule=HostSNI(`*`) && !ClientIP(`::1`)", "a list of ClientIP"),
         ("r.db.rule=HostSNI(`a.example`) || ClientIP(`::1`)", "a list of ClientIP"),

@@ -40,6 +40,8 @@ pub(super) fn label_sources(reader: &mut Reader<'_>) -> LabelSources {
     let sources: LabelSources = reader.read("labels-from", str::parse).unwrap_or_default();
     let entry_points: EntryPoints = reader.read("traefik-entrypoints", str::parse).unwrap_or_default();
     let entry_points = entry_points.exposed_by_default(reader.value("traefik-exposed-by-default", boolean));
+    let entry_points = entry_points.with_default_rule(reader.read("traefik-default-rule", str::parse));
+    let entry_points = entry_points.with_transports(reader.read("traefik-transports", str::parse).unwrap_or_default());
     LabelSources { entry_points, has_dns_01: reader.read("acme-dns", |_| Ok(())).is_some(), ..sources }
 }
 

@@ -348,7 +348,7 @@ pub(crate) const SETTINGS: &[Setting] = &[
     DOCKER.setting("docker-host", "URL", "Address of the Docker daemon")
         .text().if_unset("unix:///var/run/docker.sock"),
     DOCKER.setting("docker-ca", "FILE", "PEM file with the CA certificates to trust for a remote Docker daemon")
-        .text().also(&["docker-ca-file"]).if_unset("the system's").see("../how-to/swarm.md#remote-docker-daemon"),
+        .text().also(&["docker-ca-file"]).if_unset("the system's").see("../how-to/docker-access.md#remote-docker-daemon"),
     DOCKER.setting("docker-cert", "FILE", "PEM file with the client certificate for a remote Docker daemon")
         .text().also(&["docker-cert-file"]),
     DOCKER.setting("docker-key", "FILE", "PEM file with the private key of --docker-cert")
@@ -357,6 +357,10 @@ pub(crate) const SETTINGS: &[Setting] = &[
         .list().see("../how-to/migrate-from-traefik.md"),
     DOCKER.setting("traefik-entrypoints", "LIST", "What Traefik's entry points mean, as in web=redirect,websecure=https+sso@file,db=tcp:5432,metrics=off")
         .list().if_unset("by their names"),
+    DOCKER.setting("traefik-default-rule", "TEMPLATE", "The rule of Traefik routers that have none, as in Traefik's defaultRule")
+        .text().see("../reference/traefik.md#default-rule"),
+    DOCKER.setting("traefik-transports", "LIST", "What Traefik's serversTransports mean, as in default=insecure,slow=response:5m")
+        .list().see("../reference/traefik.md#transports"),
     DOCKER.setting("traefik-exposed-by-default", "BOOL", "Also serve the Traefik routers of services without traefik.enable")
         .switch().see("../how-to/migrate-from-traefik.md#carry-over-the-static-configuration"),
 

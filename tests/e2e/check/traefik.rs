@@ -224,3 +224,51 @@ async fn static_options_under_which_roo_would_admit_more_are_warnings() -> Resul
     ensure!(!printed.contains("https://shop"), "{printed}");
     Ok(())
 }
+
+#[tokio::test]
+async fn the_default_rule_and_transport_are_found_wherever_they_are_set() -> Result<()> {
+    let rule = "Host(`{{ .ContainerName }}.example`)";
+    let flags = format!("--traefik-default-rule '{rule}' --traefik-transports default=insecure");
+    for traefik in [
+        format!("command: ['--providers.docker.defaultRule={rule}', --serversTransport.insecureSkipVerify]"),
+        format!("command: '--providers.swarm.defaultRule=\"{rule}\" --serverstransport.insecureskipverify=true'"),
+        format!(
+            "environment: ['TRAEFIK_PROVIDERS_DOCKER_DEFAULTRULE={rule}', TRAEFIK_SERVERSTRANSPORT_INSECURESKIPVERIFY=true]"
+        ),
+    ] {
+        stack(RULE, &traefik)?.expect(CHECK, 0, &[&flags]).await?;
+    }
+    let file =
+        format!("providers: {{docker: {{defaultRule: '{rule}'}}}}\nserversTransport: {{insecureSkipVerify: true}}");
+    let shop = "services: {web: {container_name: front, ports: [80], labels: [traefik.enable=true]}}";
+    let project = Project::with(&[("shop.yml", shop), ("traefik.yml", &file)])?;
+    project.expect(&format!("{CHECK} --traefik-file traefik.yml"), 0, &[&flags]).await?;
+    let given = format!("{CHECK} --traefik-default-rule {}", rule.replace(' ', ""));
+    project.expect(&given, 0, &["https://front.example"]).await.map(drop)
+}
+
+#[tokio::test]
+async fn separate_stacks_share_middlewares_and_not_services() -> Result<()> {
+    let stack = |name: &str, more: &str| {
+        format!(
+            "services: {{app: {{labels: [traefik.enable=true, traefik.http.routers.{name}.rule=Host(`{name}.example`), \
+             traefik.http.services.{name}.loadbalancer.server.port=80, {more}]}}}}"
+        )
+    };
+    let shop = stack("shop", "traefik.http.middlewares.zip.compress=true");
+    let wiki = stack("wiki", "traefik.http.routers.wiki.middlewares=zip");
+    let project = Project::with(&[("shop.yml", &shop), ("wiki/compose.yml", &wiki)])?;
+    project.expect(&format!("wiki {CHECK} --separate"), 0, &["tasks.shop_app:80", "tasks.wiki_app:80"]).await?;
+    project.expect(&format!("shop.yml {CHECK} --separate"), 2, &["two stacks are called 'shop'"]).await.map(drop)
+}
+
+#[tokio::test]
+async fn a_router_that_traefik_v3_ignores_gets_one_warning() -> Result<()> {
+    let labels = "'traefik.http.routers.old.rule=HostRegexp(`{s:[a-z]+}.t.example`) && PathPrefix(`/cb/`)', \
+                  traefik.http.routers.web.rule=Host(`a.t.example`) || Host(`b.t.example`), \
+                  traefik.http.routers.web.middlewares=sso@file";
+    stack(labels, "")?.expect(CHECK, 0, &["Traefik v3 ignores this router", "roo: 1 warning"]).await?;
+    let printed = stack(labels, "command: [--core.defaultRuleSyntax=v2]")?.expect(CHECK, 0, &[]).await?;
+    ensure!(!printed.contains("v3 ignores"), "{printed}");
+    Ok(())
+}

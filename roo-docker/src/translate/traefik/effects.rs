@@ -5,6 +5,7 @@ use serde_json::{Value, json};
 use super::super::{Fields, problem};
 use super::budget::{self, Budget};
 use super::declared::{Label, Options};
+use super::transports::Transports;
 use crate::labels::{guards, path};
 use crate::snapshot::{Problem, Severity};
 
@@ -37,6 +38,9 @@ pub(super) struct Effects {
     pub(super) fields: Fields,
     pub(super) redirects: Vec<Value>,
     pub(super) limits: Vec<Value>,
+    /// The forward auth services before the last one.
+    pub(super) auth_services: Vec<Value>,
+    pub(super) transports: Transports,
     pub(super) steps: Vec<PathStep>,
     /// Why the router must not be served.
     pub(super) closed: Option<String>,
@@ -160,6 +164,9 @@ impl Effects {
         write(&mut fields, "rewrite", None, &rewrites);
         write(&mut fields, "redirect", Some("to"), &self.redirects);
         write(&mut fields, "limit", Some("rate"), &self.limits);
+        if !self.auth_services.is_empty() {
+            fields.insert("auth.forward-first".to_owned(), json!(self.auth_services).to_string());
+        }
         fields
     }
 }

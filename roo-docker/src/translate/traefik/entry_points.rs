@@ -3,20 +3,24 @@
 use std::collections::BTreeMap;
 
 use super::super::{Protocol, items};
+use super::default_rule::DefaultRule;
+use super::transports::Transports;
 use crate::labels::origin::parse_port;
 
 const HTTP_NAMES: [&str; 6] = ["web", "http", "insecure", "webinsecure", "web-insecure", "unsecure"];
 const HTTPS_NAMES: [&str; 8] =
     ["websecure", "https", "secure", "web-secure", "web_secure", "websecured", "web-secured", "ssl"];
 
-/// What the names of Traefik's entry points mean, besides the usual ones such as `web` and `websecure`, and which services
-/// are exposed on them.
+/// What the names of Traefik's entry points mean, besides the usual ones such as `web` and `websecure`, and the rest of
+/// its static configuration.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct EntryPoints {
     meanings: BTreeMap<String, Meaning>,
     /// By entry point; each is `name@provider`.
     middlewares: BTreeMap<String, Vec<String>>,
     is_exposed_by_default: bool,
+    pub(super) default_rule: Option<DefaultRule>,
+    transports: Transports,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -57,6 +61,24 @@ impl EntryPoints {
     #[must_use]
     pub fn exposed_by_default(self, is_exposed_by_default: bool) -> Self {
         Self { is_exposed_by_default, ..self }
+    }
+
+    /// Sets the rule of routers whose labels have none.
+    #[must_use]
+    pub fn with_default_rule(self, default_rule: Option<DefaultRule>) -> Self {
+        Self { default_rule, ..self }
+    }
+
+    /// The transports that services may name.
+    #[must_use]
+    pub fn transports(&self) -> &Transports {
+        &self.transports
+    }
+
+    /// Sets [`Self::transports`].
+    #[must_use]
+    pub fn with_transports(self, transports: Transports) -> Self {
+        Self { transports, ..self }
     }
 
     /// The middlewares of the entry point with this name, as `name@provider` in lower case.

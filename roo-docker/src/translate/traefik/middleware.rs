@@ -44,14 +44,14 @@ pub(super) fn apply(all: &All<'_>, label: &str, names: &[&str], effects: &mut Ef
                         other.name()
                     ),
                 ),
-                None => pending.extend(one(all, options, effects).into_iter().rev()),
+                None => pending.extend(one(all, &name, options, effects).into_iter().rev()),
             },
         }
     }
 }
 
 /// Applies one middleware. Returns the members if it is a chain.
-fn one<'a>(all: &All<'a>, declared: &Options<'a>, effects: &mut Effects) -> Vec<&'a str> {
+fn one<'a>(all: &All<'a>, name: &str, declared: &Options<'a>, effects: &mut Effects) -> Vec<&'a str> {
     if effects.pay_for(declared).is_none() {
         return Vec::new();
     }
@@ -100,8 +100,10 @@ fn one<'a>(all: &All<'a>, declared: &Options<'a>, effects: &mut Effects) -> Vec<
                 true => "remove it from the files, and add a Roo policy of that name",
                 false => "replace it with a Roo policy, named as `name@file`",
             };
-            effects
-                .close(label, &format!("is a middleware that Roo does not support, and may restrict access: {advice}"));
+            let command = oidc_command(name, &options).filter(|_| kind == "plugin").unwrap_or_default();
+            let reason =
+                format!("is a middleware that Roo does not support, and may restrict access: {advice}{command}");
+            effects.close(label, &reason);
             return members;
         }
     };
@@ -112,12 +114,38 @@ fn one<'a>(all: &All<'a>, declared: &Options<'a>, effects: &mut Effects) -> Vec<
     members
 }
 
+/// The command for the policy that replaces an OpenID Connect plugin. The plugins differ in how they name their options.
+fn oidc_command(name: &str, options: &Options<'_>) -> Option<String> {
+    let find = |ends: &[&str]| {
+        let is_it = |option: &str| ends.iter().any(|end| option.replace(['.', '_', '-'], "").ends_with(end));
+        options.0.iter().find(|(option, _)| is_it(option)).map(|(_, label)| label.value)
+    };
+    let word = |text: &str| match text.chars().all(|c| c.is_ascii_alphanumeric() || "-_.:/@".contains(c)) {
+        true => text.to_owned(),
+        false => format!("'{}'", text.replace('\'', r"'\''")),
+    };
+    let keycloak = || Some(format!("{}/realms/{}", find(&["keycloakurl"])?.trim_end_matches('/'), find(&["realm"])?));
+    let issuer = find(&["providerurl", "issuer", "issuerurl"]).map(str::to_owned).or_else(keycloak)?;
+    let [name, issuer, client] = [name, &issuer, find(&["clientid"])?].map(word);
+    Some(format!(
+        ": `roo policy add {name} --oidc-issuer {issuer} --oidc-client-id {client} --oidc-client-secret SECRET \
+         --oidc-allow-groups GROUP`, with the users that the plugin admits"
+    ))
+}
+
 /// `false` if the value is empty, or if the router has another one: Roo cannot require both.
 fn set_once(effects: &mut Effects, name: &str, value: &str) -> bool {
     !value.is_empty() && effects.fields.entry(name.to_owned()).or_insert_with(|| value.to_owned()) == value
 }
 
 fn basic_auth(options: &mut Options<'_>, effects: &mut Effects) -> bool {
+    if let Some(file) = options.take("usersfile") {
+        let advice =
+            "list the users in `users`, or convert the middleware with `roo apply --from traefik` where the file is";
+        effects.close(file.name, &format!("is '{}', which Roo cannot read: {advice}", file.value));
+        options.0.clear();
+        return true;
+    }
     effects.copy(options, "realm", "auth.realm");
     if options.flag("removeheader") == Some(true) {
         effects.append("headers.request.remove", "Authorization");
@@ -126,6 +154,14 @@ fn basic_auth(options: &mut Options<'_>, effects: &mut Effects) -> bool {
 }
 
 fn forward_auth(options: &mut Options<'_>, effects: &mut Effects) -> bool {
+    let address = options.text("address").unwrap_or_default();
+    if effects.fields.get("auth.forward").is_some_and(|earlier| earlier != address) {
+        let mut earlier = json!({ "url": effects.fields.remove("auth.forward") });
+        if let Some(headers) = effects.fields.remove("auth.forward.copy-headers") {
+            earlier["copy_headers"] = json!(headers);
+        }
+        effects.auth_services.push(earlier);
+    }
     for header in options.list("authresponseheaders") {
         effects.append("auth.forward.copy-headers", header);
     }
@@ -136,7 +172,7 @@ fn forward_auth(options: &mut Options<'_>, effects: &mut Effects) -> bool {
     for prefix in ["tls.", "authrequestheaders", "addauthcookiestoresponse"] {
         effects.ignore(options.take_all(prefix).into_iter().map(|(_, label)| label));
     }
-    set_once(effects, "auth.forward", options.text("address").unwrap_or_default())
+    set_once(effects, "auth.forward", address)
 }
 
 /// Traefik answers 301 or 302 to `GET` and 308 or 307 to other methods. The latter are right for all.

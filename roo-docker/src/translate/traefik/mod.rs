@@ -5,6 +5,7 @@
 
 mod budget;
 mod declared;
+pub(super) mod default_rule;
 mod domains;
 mod effects;
 pub(super) mod entry_points;
@@ -20,6 +21,7 @@ mod stand_ins;
 mod stream;
 mod stream_rule;
 mod terms;
+pub(super) mod transports;
 mod upstream;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -40,6 +42,11 @@ use crate::snapshot::{Problem, Severity};
 
 /// The routes of the services with `traefik.enable=true`. A service that uses up its budget is marked as refused.
 pub(super) fn translate(services: &mut [Description], sources: &LabelSources, problems: &mut Vec<Problem>) -> Drafts {
+    if let Some(rule) = &sources.entry_points.default_rule {
+        for service in services.iter_mut().filter(|service| limits::exceeded(service).is_none()) {
+            rule.apply(service, sources.entry_points.is_exposed_by_default());
+        }
+    }
     loop {
         let within_limits = services.iter().filter(|service| limits::exceeded(service).is_none());
         let mut all = All(within_limits

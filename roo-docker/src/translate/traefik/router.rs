@@ -49,6 +49,7 @@ impl<'a> Router<'a> {
             service: owner.name().to_owned(),
             router: name.clone(),
             budget: budget.clone(),
+            transports: entry_points.transports().clone(),
             ..Effects::default()
         };
         let mut report =
@@ -57,7 +58,7 @@ impl<'a> Router<'a> {
             Some(Ok(rule)) => (Some(rule), None),
             Some(Err(reason)) => (None, Some(reason)),
             None => {
-                report(label, "belongs to a router without a rule, and Roo has no default rule: add one");
+                report(label, "belongs to a router without a rule: add one, or for labels set --traefik-default-rule");
                 (None, None)
             }
         };
@@ -67,7 +68,17 @@ impl<'a> Router<'a> {
         let names = options.list("entrypoints");
         let (mut listeners, unknown) = listeners(&names, entry_points, has_tls);
         let named_listeners = if names.is_empty() { BTreeSet::new() } else { listeners.clone() };
-        if listeners.is_empty() && !unknown.is_empty() {
+        let plain = unknown.iter().find_map(|name| {
+            let meaning = entry_points.meaning(name).filter(|meaning| meaning.starts_with("http"))?;
+            Some((name, meaning.replacen("http", "https", 1)))
+        });
+        if let Some((name, secure)) = plain {
+            let fix = format!("it needs --traefik-entrypoints {name}={secure}");
+            report(
+                named,
+                &format!("names '{name}', which is plain HTTP, so the router with `tls` is not served: {fix}"),
+            );
+        } else if listeners.is_empty() && !unknown.is_empty() {
             report(
                 named,
                 &format!(

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::super::Protocol;
-use super::declared::{All, Declared, Options, duration};
+use super::declared::{All, Declared, Options};
 use super::effects::Effects;
 use super::upstream;
 
@@ -49,13 +49,8 @@ pub(super) fn apply(all: &All<'_>, files: &Declared<'_>, service: &Options<'_>, 
     set_destinations(label, &destinations, effects);
 }
 
-/// Sets the destinations and the transport of a load balancer, and returns the `host:port` of its first server.
-pub(super) fn destinations(
-    files: &Declared<'_>,
-    label: &str,
-    options: &mut Options<'_>,
-    effects: &mut Effects,
-) -> String {
+/// Sets the destinations of a load balancer, and returns the `host:port` of its first server.
+pub(super) fn destinations(label: &str, options: &mut Options<'_>, effects: &mut Effects) -> String {
     let mut servers = Vec::new();
     while let Some(url) = options.text(&format!("servers[{}].url", servers.len())) {
         let server = format!("servers[{}]", servers.len());
@@ -63,12 +58,6 @@ pub(super) fn destinations(
         servers.push(((if keeps_path { url } else { without_path(url) }).to_owned(), weight(options, &server)));
     }
     set_destinations(label, &servers, effects);
-    if let Some(named) = options.take("serverstransport") {
-        match files.transports.get(named.value.to_ascii_lowercase().trim_end_matches("@file")) {
-            Some(declared) => transport(declared, effects),
-            None => effects.warn(named.name, "is not in the files, and is ignored"),
-        }
-    }
     let authority = |url: &str| without_path(url).rsplit('/').next().unwrap_or_default().to_owned();
     let authorities: BTreeSet<String> = servers.iter().map(|(url, _)| authority(url)).collect();
     if let Some(label) = options.0.get("passhostheader").filter(|label| label.value == "false" && authorities.len() > 1)
@@ -118,23 +107,4 @@ fn set_destinations(label: &str, servers: &[(String, f64)], effects: &mut Effect
         (false, false) => format!("{url} 0"),
     };
     effects.set("to", servers.iter().map(write).collect::<Vec<_>>().join(", "));
-}
-
-/// Applies a `serversTransport`. Without the options that are ignored, a server is trusted less and never more.
-fn transport(declared: &Options<'_>, effects: &mut Effects) {
-    let mut options = declared.clone();
-    if effects.pay_for(declared).is_none() {
-        return;
-    }
-    if options.flag("insecureskipverify") == Some(true) {
-        effects.set("tls.insecure", true);
-    }
-    effects.copy(&mut options, "servername", "tls.server-name");
-    for (option, name) in
-        [("dialtimeout", "connect"), ("responseheadertimeout", "response"), ("idleconntimeout", "idle")]
-    {
-        let value = options.text(&format!("forwardingtimeouts.{option}")).map(duration).filter(|value| value != "0s");
-        effects.fields.extend(value.map(|value| (format!("timeout.{name}"), value)));
-    }
-    effects.ignore(options.0.into_values());
 }

@@ -194,9 +194,6 @@ impl<'a> StreamRouter<'a> {
             self.leave_unserved("names a host, which needs `tls`, as in Traefik: set it, or use HostSNI(`*`)");
         } else if has_tls && passthrough != Some(true) {
             self.effects.set("tls", "terminate");
-            if self.takes_any_host() {
-                self.leave_unserved("takes every name, but Roo needs one to terminate TLS: use HostSNI(`db.example`)");
-            }
             if let Some(label) = named.filter(|label| bare_name(label.value) != "default") {
                 let reason = "names options that Roo cannot read, and which may require client certificates: use roo.tcp.* labels";
                 self.effects.close(label.name, reason);

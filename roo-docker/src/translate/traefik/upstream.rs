@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::declared::{All, Declared, Label, Options, duration};
 use super::effects::Effects;
-use super::servers;
+use super::{servers, transports};
 use crate::snapshot::Exposed;
 
 const HEADERS: &str = "healthcheck.headers.";
@@ -110,7 +110,7 @@ pub(super) fn load_balancer(backend: &Declared<'_>, declared: &Options<'_>, effe
     }
     effects.close_for(&others);
     let address = match backend.is_file {
-        true => servers::destinations(backend, declared.any_label(), &mut options, effects),
+        true => servers::destinations(declared.any_label(), &mut options, effects),
         false => own_tasks(backend, &mut options, effects),
     };
     if options.flag("passhostheader") == Some(false) {
@@ -118,9 +118,7 @@ pub(super) fn load_balancer(backend: &Declared<'_>, declared: &Options<'_>, effe
     }
     sticky(&mut options, effects);
     health_check(&mut options, effects);
-    if let Some(transport) = options.take("serverstransport") {
-        effects.warn(transport.name, "is ignored: set roo.tls.ca, roo.tls.insecure or roo.timeout.* labels instead");
-    }
+    transports::apply(&backend.transports, options.take("serverstransport"), effects);
     // Roo flushes every piece of a response.
     options.take_all("responseforwarding");
     effects.ignore(options.0.into_values());

@@ -14,6 +14,7 @@ use super::budget::Budget;
 use super::declared::{All, Declared, Label, Options};
 use super::effects::Effects;
 use super::middleware;
+use super::transports::Transports;
 use crate::labels::description::Description;
 use crate::labels::{document, guards};
 use crate::snapshot::{Problem, Severity};
@@ -66,6 +67,14 @@ pub fn convert_traefik_files(files: &[Value], sources: &LabelSources) -> Result<
     }
     for (name, options) in tls_options {
         converter.add_tls_options(name, options);
+    }
+    let unknown = all.0[0].transports.iter().filter(|(name, _)| !sources.entry_points.transports().has(name));
+    for (name, options) in unknown.filter(|(name, _)| *name != "default") {
+        let values = options.0.iter().map(|(option, label)| (option.as_str(), label.value));
+        if let Some(item) = Transports::item(name, values) {
+            let message = format!("applies to labels that name this transport only with --traefik-transports {item}");
+            converter.report(options.any_label(), Severity::Warning, &message);
+        }
     }
     let drafts = super::attempt(&all, sources, &mut converter.problems);
     if all.0[0].budget.is_used_up() {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-use roo_docker::{EntryPoints, Problem, Service, Severity, TRAEFIK_CLIENT_ADDRESS};
+use roo_docker::{DefaultRule, EntryPoints, Problem, Service, Severity, TRAEFIK_CLIENT_ADDRESS, Transports};
 use serde_json::Value;
 
 use super::ports::Port;
@@ -34,6 +34,11 @@ pub(super) struct Traefik {
     is_exposed_by_default: Option<bool>,
     /// The providers' `constraints`, by option.
     constraints: BTreeMap<String, String>,
+    default_rule: Option<String>,
+    /// The options of `serversTransport`, in lower case.
+    transport: BTreeMap<String, String>,
+    /// Whether rules have the syntax of Traefik v3, by the image and `core.defaultRuleSyntax`.
+    pub(super) is_v3: Option<bool>,
     ports: Vec<Port>,
 }
 
@@ -60,9 +65,18 @@ impl Traefik {
         traefik
     }
 
+    pub(super) fn with_image(self, image: &str) -> Self {
+        let name = image.split('@').next().and_then(|name| name.rsplit('/').next()).unwrap_or_default();
+        let tag = name.split_once(':').map_or("latest", |(_, tag)| tag.trim_start_matches('v'));
+        let is_v3 =
+            if tag == "latest" || tag.starts_with('3') { Some(true) } else { tag.starts_with('2').then_some(false) };
+        Self { is_v3: self.is_v3.or(is_v3), ..self }
+    }
+
     /// Takes the options of a configuration file. Traefik then ignores its arguments and variables.
     pub(super) fn read_file(&mut self, documents: &[Value]) {
         (self.entry_points, self.is_exposed_by_default, self.constraints) = Default::default();
+        (self.default_rule, self.transport) = Default::default();
         let mut open: Vec<(String, &Value)> = documents.iter().map(|document| (String::new(), document)).collect();
         while let Some((path, value)) = open.pop() {
             let text = match value {
@@ -90,6 +104,12 @@ impl Traefik {
                 self.is_exposed_by_default.get_or_insert(true);
                 self.constraints.insert(name.to_ascii_lowercase(), value);
             }
+            ["providers", "docker" | "swarm", "defaultrule"] => {
+                self.is_exposed_by_default.get_or_insert(true);
+                self.default_rule = Some(value.trim().to_owned());
+            }
+            ["serverstransport", ref option @ ..] => drop(self.transport.insert(option.join("."), value)),
+            ["core", "defaultrulesyntax"] => self.is_v3 = Some(value == "v3"),
             ["providers", "docker" | "swarm", ..] => drop(self.is_exposed_by_default.get_or_insert(true)),
             _ => {}
         }
@@ -112,7 +132,47 @@ impl Traefik {
         let items: Vec<String> = self.entry_points.iter().filter_map(item).collect();
         let list = (!items.is_empty()).then(|| format!("--traefik-entrypoints {}", items.join(",")));
         let exposed = (self.is_exposed_by_default == Some(true)).then(|| "--traefik-exposed-by-default".to_owned());
-        Some(list.into_iter().chain(exposed).collect::<Vec<_>>().join(" ")).filter(|flags| !flags.is_empty())
+        let rule = self.default_rule.as_ref().filter(|rule| rule.parse::<DefaultRule>().is_ok());
+        let rule = rule.map(|rule| format!("--traefik-default-rule '{}'", rule.replace('\'', r"'\''")));
+        let flags: Vec<String> = [list, exposed, rule, self.transport_flag()].into_iter().flatten().collect();
+        (!flags.is_empty()).then(|| flags.join(" "))
+    }
+
+    fn transport_flag(&self) -> Option<String> {
+        let options = self.transport.iter().map(|(option, value)| (option.as_str(), value.as_str()));
+        Transports::item("default", options).map(|item| format!("--traefik-transports {item}"))
+    }
+
+    /// `message` continues a sentence that starts with the option.
+    fn warning(&self, option: &str, message: &str) -> Problem {
+        let (service, label) = (self.service.clone(), option.to_owned());
+        Problem { service, label, message: format!("{option} {message}"), severity: Severity::Warning }
+    }
+
+    /// The warnings about what is outside the entry points.
+    fn check_providers(&self, given: &EntryPoints) -> Vec<Problem> {
+        let mut problems = Vec::new();
+        if self.is_exposed_by_default == Some(false) && given.is_exposed_by_default() {
+            let message = "is false, so Roo would serve more than Traefik: remove --traefik-exposed-by-default";
+            problems.push(self.warning("providers.docker.exposedByDefault", message));
+        }
+        for (option, value) in &self.constraints {
+            let message = format!(
+                "is {value}, and Roo has no constraints, so the routers of excluded services become public: \
+                 give those services the label roo.enable=false"
+            );
+            problems.push(self.warning(option, &message));
+        }
+        if let Some(Err(error)) = self.default_rule.as_deref().map(str::parse::<DefaultRule>) {
+            problems.push(self.warning("providers.docker.defaultRule", &format!("cannot be used: {error}")));
+        }
+        if let Some(flag) = self.transport_flag().filter(|_| !given.transports().has("default")) {
+            problems.push(self.warning("serversTransport", &format!("is in no label: set {flag}")));
+        }
+        if self.transport.contains_key("rootcas") {
+            problems.push(self.warning("serversTransport.rootCAs", "is ignored: set roo.tls.ca on each HTTPS service"));
+        }
+        problems
     }
 
     /// Warns of settings without which `services` would be served differently, and notes the others. `given` is what
@@ -128,34 +188,14 @@ impl Traefik {
         notes.extend(
             self.flags(given).map(|flags| format!("to match Traefik's static configuration, run Roo with {flags}")),
         );
-        let mut problems = Vec::new();
-        if self.is_exposed_by_default == Some(false) && given.is_exposed_by_default() {
-            let label = "providers.docker.exposedByDefault".to_owned();
-            let message =
-                format!("{label} is false, so Roo would serve more than Traefik: remove --traefik-exposed-by-default");
-            problems.push(Problem { service: self.service.clone(), label, message, severity: Severity::Warning });
-        }
-        for (label, value) in &self.constraints {
-            let message = format!(
-                "{label} is {value}, and Roo has no constraints, so the routers of excluded services become public: \
-                 give those services the label roo.enable=false"
-            );
-            problems.push(Problem {
-                service: self.service.clone(),
-                label: label.clone(),
-                message,
-                severity: Severity::Warning,
-            });
-        }
+        let mut problems = self.check_providers(given);
         for (name, options) in &self.entry_points {
             let restricted_to = self.restricted_to(options);
             if restricted_to.is_some() && given.meaning(name).as_deref() == Some("off") {
                 continue;
             }
             let mut warn = |option: &str, message: String| {
-                let label = format!("entrypoints.{name}.{option}");
-                let message = format!("{label} {message}");
-                problems.push(Problem { service: self.service.clone(), label, message, severity: Severity::Warning });
+                problems.push(self.warning(&format!("entrypoints.{name}.{option}"), &message));
             };
             let has_own_guard = given.middlewares(name).iter().any(|one| !middlewares(options).contains(one));
             let exposed = restricted_to.filter(|_| !has_own_guard);

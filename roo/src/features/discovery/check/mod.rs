@@ -10,16 +10,18 @@ mod networks;
 mod ports;
 mod print;
 mod route_file;
+mod rule_syntax;
 mod scope;
 mod service;
+mod stacks;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use clap::Args as ClapArgs;
 use roo_docker::{
-    Description, EntryPoints, LabelRoute, LabelSources, Problem, Service, SettingValue, Severity, Snapshot,
-    look_at_images,
+    DefaultRule, Description, EntryPoints, LabelRoute, LabelSources, Problem, Service, SettingValue, Severity,
+    Snapshot, Transports, look_at_images,
 };
 use serde_json::json;
 
@@ -51,6 +53,9 @@ pub(crate) struct Args {
     /// The stack's name, which prefixes the names of its services [default: the file's `name`, or none]
     #[arg(long, value_name = "NAME")]
     stack: Option<String>,
+    /// Take each FILE as a stack of its own, named by its `name`, its file or its directory
+    #[arg(long, conflicts_with_all = ["stack", "print_labels"])]
+    separate: bool,
     /// Ask this Docker daemon which ports the images expose, for example unix:///var/run/docker.sock
     #[arg(long, value_name = "URL")]
     docker_host: Option<String>,
@@ -63,6 +68,12 @@ pub(crate) struct Args {
     /// Also serve the Traefik routers of services without traefik.enable, as for `roo run`
     #[arg(long, requires = "labels_from")]
     traefik_exposed_by_default: bool,
+    /// The rule of Traefik routers that have none, as for `roo run`
+    #[arg(long, value_name = "TEMPLATE", requires = "labels_from")]
+    traefik_default_rule: Option<DefaultRule>,
+    /// What Traefik's serversTransports mean, as for `roo run`
+    #[arg(long, value_name = "LIST", requires = "labels_from")]
+    traefik_transports: Option<Transports>,
     /// Read the entry points from this static configuration file of Traefik, in YAML or TOML
     #[arg(long, value_name = "FILE", requires = "labels_from")]
     traefik_file: Option<PathBuf>,
@@ -121,62 +132,63 @@ struct Report {
 
 impl Report {
     fn of(args: &Args, read: Vec<Source>) -> Result<Self, Failure> {
-        let given = [&args.files[..], &args.flagged_files].concat();
-        let files = files::resolve(&given).map_err(Failure::Usage)?;
-        let Project { name, services: declared, ports, mut networks, mut traefiks, mut problems, mut notes } =
-            compose::load(&files, read, &args.env_file, &|name| std::env::var(name).ok())?;
-        if files != given {
-            let names: Vec<String> = files.iter().map(|file| file.display().to_string()).collect();
-            notes.insert(0, format!("checking {}", names.join(", ")));
-        }
-        let entry_points = args.traefik_entrypoints.clone().unwrap_or_default();
-        let entry_points = entry_points.exposed_by_default(args.traefik_exposed_by_default);
+        let mut projects = stacks::load(args, read)?;
+        let entry_points = (args.traefik_entrypoints.clone().unwrap_or_default())
+            .exposed_by_default(args.traefik_exposed_by_default)
+            .with_default_rule(args.traefik_default_rule.clone())
+            .with_transports(args.traefik_transports.clone().unwrap_or_default());
         let sources = LabelSources { entry_points, ..args.labels_from.clone().unwrap_or_default() };
-        problems.retain(|problem| sources.traefik || !labels::is_traefik_label(&problem.label));
-        notes.extend(labels::note(&declared, &sources));
-        let written = declared.clone();
-        let stack = args.stack.clone().or(name);
-        let full = |name: &str| stack.as_ref().map_or_else(|| name.to_owned(), |stack| format!("{stack}_{name}"));
-        for problem in &mut problems {
-            problem.service = full(&problem.service);
+        let (mut problems, mut notes, mut traefiks, mut ports) = (Vec::new(), Vec::new(), Vec::new(), BTreeMap::new());
+        for project in &mut projects {
+            let named = |problem: &Problem| Problem { service: project.full_name(&problem.service), ..problem.clone() };
+            problems.extend(project.problems.iter().map(named));
+            ports.extend(
+                project.ports.iter().map(|(name, own)| (project.full_name(name).to_ascii_lowercase(), own.clone())),
+            );
+            notes.append(&mut project.notes);
+            for mut traefik in std::mem::take(&mut project.traefiks).into_iter().filter(|_| sources.traefik) {
+                project.networks.replace_proxy(&traefik.service);
+                traefik.service = project.full_name(&traefik.service);
+                traefiks.push(traefik);
+            }
         }
-        let named = |description: Description| Description {
-            name: full(&description.name),
-            stack: stack.clone(),
-            ..description
-        };
-        let mut declared: Vec<Description> = declared.into_iter().map(named).collect();
+        problems.retain(|problem| sources.traefik || !labels::is_traefik_label(&problem.label));
+        let mut declared: Vec<Description> = projects.iter().flat_map(Project::deployed).collect();
+        notes.extend(labels::note(&declared, &sources));
         if let Some(host) = &args.docker_host {
             block_on(async { look_at_images(host, &mut declared).await.map_err(Failure::Failed) })?;
         }
         let mut translation = roo_docker::translate(&mut declared, &sources);
         problems.append(&mut translation.problems);
-        let translated = |service: &Description| {
-            Some(print::Translated::new(service, translation.labels.remove(&full(&service.name))?))
+        let served: Vec<Description> =
+            declared.iter().filter(|one| translation.labels.contains_key(&one.name)).cloned().collect();
+        let translated = |(written, deployed): (&Description, &Description)| {
+            Some(print::Translated::new(written, translation.labels.remove(&deployed.name)?))
         };
-        let translated = written.iter().filter_map(translated).collect();
+        let translated =
+            projects.iter().flat_map(|project| &project.services).zip(&declared).filter_map(translated).collect();
         let (services, found) = roo_docker::read_labels(declared);
         problems.extend(found);
-        if let Some(path) = &args.traefik_file {
-            let documents = crate::features::routes::cli::apply::traefik::read(std::slice::from_ref(path))?;
+        if let Some(path) = args.traefik_file.as_ref().filter(|_| sources.traefik) {
+            let documents = crate::features::routes::cli::apply::traefik::read_static(path)?;
             if traefiks.is_empty() {
                 traefiks.push(entry_points::Traefik::new("traefik", &[], &BTreeMap::new(), &[]));
             }
             traefiks.iter_mut().for_each(|traefik| traefik.read_file(&documents));
         }
-        for mut traefik in traefiks.into_iter().filter(|_| sources.traefik) {
-            networks.replace_proxy(&traefik.service);
-            traefik.service = full(&traefik.service);
+        for traefik in &traefiks {
             problems.extend(traefik.check(&sources.entry_points, &services, &mut notes));
         }
         let policies = services.iter().flat_map(|service| &service.routes).flat_map(policies_of);
         for name in policies.filter(|_| sources.traefik).collect::<BTreeSet<_>>() {
             notes.push(format!("routes with the policy '{name}' answer 503 until it exists: roo policy add {name} …, or roo apply --from traefik FILE"));
         }
-        problems.extend(networks.problems(&services, &full));
-        let ports = ports.into_iter().map(|(name, ports)| (full(&name).to_ascii_lowercase(), ports)).collect();
+        for project in &projects {
+            problems.extend(project.networks.problems(&services, &|name| project.full_name(name)));
+        }
         problems.extend(ports::problems(&services, &ports));
         let services = settle(services, &mut problems);
+        rule_syntax::report(&served, traefiks.iter().find_map(|traefik| traefik.is_v3), &mut problems);
         problems.sort();
         problems.dedup();
         Ok(Self { services, problems, notes, translated })

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use roo_docker::{Description, Exposed, Ports, is_proxy_variable};
+use roo_docker::{DefaultRule, Description, Exposed, Ports, is_proxy_variable};
 
 use super::entry_points::Traefik;
 use super::labels::{self, Finding};
@@ -14,14 +14,21 @@ use crate::input::yaml::{Merge, Node, Value};
 
 /// The variables of Traefik's static configuration that matter for routes.
 fn is_traefik_variable(name: &str) -> bool {
-    ["TRAEFIK_ENTRYPOINTS_", "TRAEFIK_PROVIDERS_DOCKER", "TRAEFIK_PROVIDERS_SWARM"]
-        .iter()
-        .any(|start| name.starts_with(start))
+    [
+        "TRAEFIK_ENTRYPOINTS_",
+        "TRAEFIK_PROVIDERS_DOCKER",
+        "TRAEFIK_PROVIDERS_SWARM",
+        "TRAEFIK_SERVERSTRANSPORT_",
+        "TRAEFIK_CORE_",
+    ]
+    .iter()
+    .any(|start| name.starts_with(start))
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Declared {
     image: String,
+    container_name: Option<String>,
     /// The words of `command`.
     command: Vec<String>,
     labels: BTreeMap<String, String>,
@@ -45,10 +52,15 @@ impl Declared {
         if let Some(image) = merged(node.get("image"), &mut self.image) {
             self.image = scope.text(Some(image))?.unwrap_or_default();
         }
+        if let Some(name) = merged(node.get("container_name"), &mut self.container_name) {
+            self.container_name = scope.text(Some(name))?;
+        }
         if let Some(command) = merged(node.get("command"), &mut self.command) {
             self.command.clear();
             for item in command.items() {
-                self.command.extend(scope.text(Some(item))?.unwrap_or_default().split_whitespace().map(str::to_owned));
+                let text = scope.text(Some(item))?.unwrap_or_default();
+                let is_one_flag = command.text().is_none() && text.starts_with("--") && text.contains('=');
+                self.command.extend(if is_one_flag { vec![text.trim().to_owned()] } else { words(&text) });
             }
         }
         if let Some(mode) = merged(node.get("network_mode"), &mut self.has_network_mode) {
@@ -124,7 +136,7 @@ impl Declared {
         let has_flags = self.command.iter().any(|word| word.to_ascii_lowercase().starts_with("--entrypoints."));
         let has_variables = self.environment.keys().any(|name| is_traefik_variable(name));
         (self.image_name() == "traefik" || has_flags || has_variables)
-            .then(|| Traefik::new(name, &self.command, &self.environment, &self.ports))
+            .then(|| Traefik::new(name, &self.command, &self.environment, &self.ports).with_image(&self.image))
     }
 
     /// The image without registry and tag.
@@ -136,16 +148,33 @@ impl Declared {
         let published: BTreeSet<u16> = self.ports.iter().map(|port| port.target).collect();
         let mut container_labels = self.file_labels;
         container_labels.extend(self.labels);
+        let mut environment = self.environment;
+        environment.retain(|name, _| is_proxy_variable(name));
+        environment.extend(self.container_name.map(|name| (DefaultRule::CONTAINER_NAME.to_owned(), name)));
         Description {
             name,
             service_labels: self.deploy_labels,
             container_labels,
-            environment: self.environment.into_iter().filter(|(name, _)| is_proxy_variable(name)).collect(),
+            environment,
             image: self.image,
             ports: Ports { published: published.into_iter().collect(), exposed: Exposed::Unseen },
             ..Description::default()
         }
     }
+}
+
+/// Splits at spaces, except within a Go template.
+fn words(command: &str) -> Vec<String> {
+    let mut words: Vec<String> = Vec::new();
+    let mut is_in_template = false;
+    for word in command.split_whitespace() {
+        match words.last_mut().filter(|_| is_in_template) {
+            Some(last) => last.extend([" ", word]),
+            None => words.push(word.to_owned()),
+        }
+        is_in_template = word.rfind("{{") > word.rfind("}}") || is_in_template && !word.contains("}}");
+    }
+    words
 }
 
 /// Clears `earlier` if `node` is tagged `!reset` or `!override`. Returns `node` if it has a value to apply.

@@ -50,6 +50,9 @@ pub(crate) struct Args {
     /// What Traefik's entry points mean, as for `roo run`
     #[arg(long, value_name = "LIST", requires = "from")]
     traefik_entrypoints: Option<EntryPoints>,
+    /// What Traefik's default serversTransport means, as for `roo run`
+    #[arg(long, value_name = "LIST", requires = "from")]
+    traefik_transports: Option<roo_docker::Transports>,
     /// Apply the rest if a router or a middleware cannot be converted; it is then closed or left out
     #[arg(long, requires = "from")]
     partial: bool,
@@ -70,7 +73,11 @@ pub(crate) async fn run(args: &Args) -> Result<(), Failure> {
     }
     let paths = [&args.files[..], &args.flagged_files].concat();
     let (file, entries) = if args.from.is_some() {
-        let entry_points = args.traefik_entrypoints.clone().unwrap_or_default();
+        let entry_points = args
+            .traefik_entrypoints
+            .clone()
+            .unwrap_or_default()
+            .with_transports(args.traefik_transports.clone().unwrap_or_default());
         (RouteFile::default(), traefik::convert(&paths, entry_points, args.partial || args.print)?)
     } else {
         let file = RouteFile::load(&paths).map_err(Failure::Usage)?;

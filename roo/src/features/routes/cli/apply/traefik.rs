@@ -1,7 +1,7 @@
 //! Reads Traefik's configuration files, and converts the dynamic ones.
 
 use std::collections::BTreeSet;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use roo_docker::{EntryPoints, LabelSources, Severity, TRAEFIK_CLIENT_ADDRESS};
 use serde_json::Value;
@@ -10,7 +10,7 @@ use crate::cli::output::{self, counted};
 use crate::error::Failure;
 use crate::features::routes::apply::model::ApplyRequest;
 use crate::features::routes::file::{self, Source};
-use crate::input::quote;
+use crate::input::{quote, text};
 
 const EXTENSIONS: [&str; 3] = ["yml", "yaml", "toml"];
 
@@ -39,7 +39,7 @@ pub(super) fn convert(paths: &[PathBuf], entry_points: EntryPoints, partial: boo
 }
 
 /// The documents of files and directories in YAML or TOML.
-pub(crate) fn read(paths: &[PathBuf]) -> Result<Vec<Value>, Failure> {
+fn read(paths: &[PathBuf]) -> Result<Vec<Value>, Failure> {
     let mut documents = Vec::new();
     for mut source in
         file::sources(&with_subdirectories(paths).map_err(Failure::Usage)?, &EXTENSIONS).map_err(Failure::Usage)?
@@ -47,7 +47,40 @@ pub(crate) fn read(paths: &[PathBuf]) -> Result<Vec<Value>, Failure> {
         source.text = render(&source.text).map_err(|fault| Failure::Usage(format!("{}: {fault}", source.name)))?;
         documents.extend(parse(&source).map_err(Failure::Usage)?);
     }
+    documents.iter_mut().for_each(read_users_files);
     Ok(documents)
+}
+
+/// The static configuration is no template, although its `defaultRule` is one.
+pub(crate) fn read_static(path: &Path) -> Result<Vec<Value>, Failure> {
+    let sources = file::sources(&[path.to_owned()], &EXTENSIONS).map_err(Failure::Usage)?;
+    Ok(sources.iter().map(parse).collect::<Result<Vec<_>, _>>().map_err(Failure::Usage)?.concat())
+}
+
+/// Moves the users of each `basicAuth.usersFile` into `users`. One that cannot be read stays, and closes its middleware.
+fn read_users_files(value: &mut Value) {
+    for (name, member) in value.as_object_mut().into_iter().flatten() {
+        let Some(options) = member.as_object_mut().filter(|_| name.eq_ignore_ascii_case("basicAuth")) else {
+            read_users_files(member);
+            continue;
+        };
+        let key = |name: &str| options.keys().find(|key| key.eq_ignore_ascii_case(name)).cloned();
+        let (Some(file), list) = (key("usersFile"), key("users").unwrap_or_else(|| "users".to_owned())) else {
+            continue;
+        };
+        let Some(Ok(bytes)) =
+            options[&file].as_str().map(|path| text::read_bytes(Path::new(path), text::FILE_BYTES_MAX))
+        else {
+            continue;
+        };
+        let mut users: Vec<Value> = code_lines(&text::decode_lossy(&bytes)).map(Value::from).collect();
+        match options.remove(&list) {
+            Some(Value::Array(listed)) => users.extend(listed),
+            other => users.extend(other),
+        }
+        options.remove(&file);
+        options.insert(list, users.into());
+    }
 }
 
 /// Replaces each directory with the files of its whole tree, in Traefik's order.
