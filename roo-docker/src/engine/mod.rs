@@ -102,7 +102,8 @@ impl Engine {
     /// All services of the swarm. Bounded by [`CALL_TIMEOUT`]; may be dropped at any time.
     pub(crate) async fn services(&self) -> Result<Vec<Description>, EngineError> {
         // Each is read for itself: one that is odd must not hide the others.
-        let listed: Vec<Value> = self.list("list services", "/services").await?;
+        let listed: Vec<Value> =
+            self.list("list services", "/services").await.map_err(|error| self.without_swarm(error))?;
         Ok(listed.iter().filter_map(Description::of).collect())
     }
 
@@ -133,16 +134,26 @@ impl Engine {
 
     /// The ports that a container exposes and publishes when it runs.
     pub(crate) async fn container_ports(&self, id: &str) -> Result<Vec<container::Port>, EngineError> {
-        let inspected: Value = self.get("inspect a container", &format!("/containers/{id}/json")).await?;
-        let port = |name: &String| {
-            let (number, protocol) = name.split_once('/').unwrap_or((name, "tcp"));
-            let private_port = number.parse().ok()?;
-            // Docker may choose the public port at the start; only whether there is one matters.
-            let public_port = inspected["HostConfig"]["PortBindings"].get(name).map(|_| private_port);
-            Some(container::Port { private_port, public_port, protocol: protocol.to_owned() })
-        };
-        let exposed = inspected["Config"]["ExposedPorts"].as_object().into_iter().flat_map(|ports| ports.keys());
-        Ok(exposed.filter_map(port).collect())
+        Ok(container::exposed_ports(&self.container_json(id).await?))
+    }
+
+    pub(crate) async fn container_json(&self, id: &str) -> Result<Value, EngineError> {
+        self.get("inspect a container", &format!("/containers/{id}/json")).await
+    }
+
+    /// Known after the first call.
+    pub(crate) fn is_podman(&self) -> bool {
+        self.wire.is_podman()
+    }
+
+    /// Podman has no swarm, and refuses the calls for one as unknown.
+    fn without_swarm(&self, error: EngineError) -> EngineError {
+        match error {
+            EngineError::Refused { .. } if self.is_podman() => {
+                EngineError::NotManager { message: "Podman has no swarm mode".to_owned() }
+            }
+            error => error,
+        }
     }
 
     async fn list<T: DeserializeOwned>(&self, call: &'static str, path: &str) -> Result<Vec<T>, EngineError> {
@@ -251,7 +262,7 @@ impl Engine {
         let kinds = vec!["service".to_owned(), "node".to_owned()];
         let filters = HashMap::from([("scope", only("swarm")), ("type", kinds)]);
         let options = EventsOptionsBuilder::new().filters(&filters).build();
-        let refined = |error| refine(&self.host, "send events", error);
+        let refined = |error| self.without_swarm(refine(&self.host, "send events", error));
         self.docker.events(Some(options)).map(move |event| event.map(drop).map_err(refined))
     }
 
@@ -285,7 +296,7 @@ impl Engine {
 
     /// Whether the daemon starts the container again after it fails.
     pub(crate) async fn has_restart_policy(&self, id: &str) -> Result<bool, EngineError> {
-        let inspected: Value = self.get("inspect a container", &format!("/containers/{id}/json")).await?;
+        let inspected = self.container_json(id).await?;
         Ok(matches!(inspected["HostConfig"]["RestartPolicy"]["Name"].as_str(), Some("always" | "unless-stopped")))
     }
 

@@ -24,8 +24,14 @@ use crate::engine::tls::{Tls, TlsError};
 #[derive(Clone)]
 pub(crate) struct Wire {
     socket: Socket,
-    /// `/v1.44`, from the first `/_ping`; empty if the daemon reports no version.
-    version: Arc<OnceCell<String>>,
+    version: Arc<OnceCell<Version>>,
+}
+
+/// From the first `/_ping`.
+struct Version {
+    /// `/v1.44`; empty if the daemon reports no version.
+    prefix: String,
+    is_podman: bool,
 }
 
 /// Where the engine listens.
@@ -96,7 +102,7 @@ impl Wire {
     async fn request(&self, path_and_query: &str, body: Option<Bytes>) -> Result<Response<Incoming>, WireError> {
         let version = match path_and_query {
             PING => "",
-            _ => self.version.get_or_try_init(|| self.read_version()).await?,
+            _ => &self.version.get_or_try_init(|| self.read_version()).await?.prefix,
         };
         let response = self.socket.send(&format!("{version}{path_and_query}"), body.clone()).await?;
         // A socket proxy may allow only the paths without a version.
@@ -106,12 +112,17 @@ impl Wire {
         Ok(response)
     }
 
-    async fn read_version(&self) -> Result<String, WireError> {
+    pub(crate) fn is_podman(&self) -> bool {
+        self.version.get().is_some_and(|version| version.is_podman)
+    }
+
+    async fn read_version(&self) -> Result<Version, WireError> {
         let response = self.socket.send(PING, None).await?;
         let version = response.headers().get("api-version").and_then(|value| value.to_str().ok());
         let parts = version.and_then(|version| version.split_once('.'));
         let numbers = parts.and_then(|(major, minor)| major.parse::<u16>().ok().zip(minor.parse::<u16>().ok()));
-        Ok(numbers.map(|(major, minor)| format!("/v{major}.{minor}")).unwrap_or_default())
+        let prefix = numbers.map(|(major, minor)| format!("/v{major}.{minor}")).unwrap_or_default();
+        Ok(Version { prefix, is_podman: response.headers().contains_key("libpod-api-version") })
     }
 }
 

@@ -15,14 +15,14 @@ use crate::engine::model::container::{Endpoint, Listed};
 use crate::engine::{Engine, EngineError};
 use crate::labels::description::Description;
 use crate::snapshot::{Exposed, LocalTask, Outage, OutageCause, Ports, Service, Snapshot, State, Task, TaskState};
-use crate::translate::{self, LabelSources};
+use crate::translate::{self, DefaultRule, LabelSources};
 use crate::watch::backoff::Backoff;
 use crate::watch::config::Config;
 use crate::watch::environments::Environments;
 use crate::watch::events::{Stopping, stopping};
 use crate::watch::stopped::{self, StoppedContainers};
 use crate::watch::tasks::{Attachment, address, problem};
-use crate::watch::{backoff, keep_alive, replicas, unix_ms};
+use crate::watch::{backoff, keep_alive, network_mode, podman, replicas, unix_ms};
 
 /// What is followed of an engine's own containers.
 #[derive(Debug)]
@@ -153,6 +153,10 @@ async fn follow(
                 {
                     return error;
                 }
+                if let Err(error) = podman::complete(engine, &mut listed, &config.label_sources).await {
+                    return error;
+                }
+                network_mode::share_addresses(&mut listed);
                 let bridges = bridges(engine, &listed, &mut networks).await;
                 let (signalled, ending) = (ending.signalled.among(&listed), ending.all.among(&listed));
                 let around = Around {
@@ -420,11 +424,13 @@ fn services(listed: Vec<Listed>, around: &Around, ending: &BTreeSet<String>) -> 
     let outdated: Vec<crate::Problem> = outdated.collect();
     let describe = |(name, containers): (&String, &Vec<Listed>)| {
         let first = containers.iter().min_by_key(|container| container.is_stopped())?;
+        let mut environment = first.environment.clone();
+        environment.extend(first.name().map(|name| (DefaultRule::CONTAINER_NAME.to_owned(), name.to_owned())));
         Some(Description {
             id: name.clone(),
             name: name.clone(),
             container_labels: first.labels.clone().unwrap_or_default(),
-            environment: first.environment.clone(),
+            environment,
             ports: first.ports(),
             ..Description::default()
         })
@@ -453,7 +459,7 @@ fn services(listed: Vec<Listed>, around: &Around, ending: &BTreeSet<String>) -> 
                 }
                 (None, _) if container.is_restarting() => {}
                 (None, _) => {
-                    let problem = problem(service, &attachments);
+                    let problem = network_mode::explain(container, problem(service, &attachments));
                     outage = Some(Outage::unreachable(&problem));
                     problems.push(problem);
                 }

@@ -23,12 +23,12 @@ impl Listed {
         compose_service(|label| self.label(label)).or_else(|| self.name().map(without_dots))
     }
 
-    fn name(&self) -> Option<&str> {
+    pub(super) fn name(&self) -> Option<&str> {
         self.names.first().map(|name| name.trim_start_matches('/'))
     }
 
     /// The labels and variables that Roo reads, misspelled ones included.
-    fn routing(&self, sources: &LabelSources) -> Vec<(&String, &String)> {
+    pub(super) fn routing(&self, sources: &LabelSources) -> Vec<(&String, &String)> {
         let is_read =
             |label: &str| match label.to_ascii_lowercase().trim_start_matches("com.").split(['.', '-', '_']).next() {
                 Some("roo") => true,

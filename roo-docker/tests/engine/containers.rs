@@ -6,7 +6,7 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use crate::fake::{Answer, FakeEngine, container, plain_event};
-use crate::watched::{PATIENCE, config, eventually, hosts};
+use crate::watched::{PATIENCE, Watched, config, eventually, hosts};
 
 /// Advances the clock by the 10 s for which a container may come back.
 async fn skip_the_restart_window() {
@@ -70,4 +70,50 @@ async fn containers_come_and_go_with_the_events_of_any_engine() {
     let told = timeout(PATIENCE, followed.stopping.recv()).await.unwrap();
     assert_eq!(told, Some(Stopping { service: "api-v1".to_owned(), task: "c2".to_owned() }));
     shutdown.cancel();
+}
+
+async fn first_snapshot(engine: &FakeEngine) -> Snapshot {
+    let shutdown = CancellationToken::new();
+    let _stop = shutdown.clone().drop_guard();
+    let mut followed = roo_docker::follow_containers(config(engine), shutdown);
+    let first = followed.snapshots.wait_for(|snapshot| snapshot.state == State::Watching);
+    Snapshot::clone(&timeout(PATIENCE, first).await.unwrap().unwrap())
+}
+
+#[tokio::test]
+async fn a_container_has_the_address_of_the_one_whose_network_it_uses() {
+    for (mode, expected) in [
+        ("container:c1", "10.0.1.1"),
+        ("container:vpn", "10.0.1.1"),
+        ("container:gone", "start that container"),
+        ("host", "set roo.to"),
+        ("none", "remove network_mode"),
+    ] {
+        let engine = FakeEngine::started(&json!([]));
+        let mut side = container("c2", "side", "b.example", "");
+        side["HostConfig"] = json!({ "NetworkMode": mode });
+        engine.script().running = vec![container("c1", "vpn", "a.example", "10.0.1.1"), side];
+        let snapshot = first_snapshot(&engine).await;
+        let found = format!("{:?} {:?}", snapshot.services[0].tasks, snapshot.problems);
+        assert!(found.contains(expected), "{mode}: {found}");
+    }
+}
+
+#[tokio::test]
+async fn podman_has_no_swarm_and_its_containers_are_inspected_for_health_and_ports() {
+    let engine = FakeEngine::started(&json!([]));
+    engine.script().is_podman = true;
+    for (id, health) in [("a", ""), ("b", "healthy"), ("c", "starting"), ("d", "unhealthy")] {
+        let mut listed = container(id, id, &format!("{id}.example"), "10.0.1.1");
+        listed["Ports"] = json!([]);
+        let inspected = json!({"State": {"Health": {"Status": health}}, "Config": {"ExposedPorts": {"81/tcp": {}}}});
+        engine.script().running.push(listed);
+        engine.script().containers.insert(id.to_owned(), Answer::json(&inspected));
+    }
+    let services = first_snapshot(&engine).await.services;
+    assert_eq!(services.iter().map(|service| service.tasks.len()).collect::<Vec<_>>(), [1, 1, 0, 0]);
+    assert_eq!(services[0].routes[0].to[0].url, "http://tasks.a:81");
+
+    engine.script().services = Answer::error(404, "Not Found");
+    Watched::new(&engine).until("no swarm", |snapshot| matches!(snapshot.state, State::NotManager { .. })).await;
 }

@@ -47,6 +47,7 @@ pub(crate) struct Script {
     pub(crate) ping: Answer,
     /// Sent as `Api-Version`, and accepted in front of paths.
     pub(crate) api_version: Option<&'static str>,
+    pub(crate) is_podman: bool,
     /// All tasks, of which those are told that are asked for.
     pub(crate) tasks: Vec<Value>,
     /// Said instead of them.
@@ -81,6 +82,7 @@ impl FakeEngine {
             services: Answer::json(services),
             ping: Answer::raw("OK"),
             api_version: None,
+            is_podman: false,
             tasks: Vec::new(),
             tasks_refused: None,
             running: Vec::new(),
@@ -213,6 +215,9 @@ async fn answer(request: Request<Incoming>, script: Arc<Mutex<Script>>) -> Resul
             response.headers_mut().insert("content-type", "application/json".parse().unwrap());
             if let Some(version) = api_version {
                 response.headers_mut().insert("api-version", version.parse().unwrap());
+            }
+            if script.lock().unwrap().is_podman {
+                response.headers_mut().insert("libpod-api-version", "4.3.1".parse().unwrap());
             }
             Ok(response)
         }

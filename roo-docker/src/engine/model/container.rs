@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde::Deserialize;
+use serde_json::Value;
 
 /// A running container as the engine lists it.
 #[derive(Debug, Clone, Deserialize)]
@@ -24,11 +25,13 @@ pub(crate) struct Listed {
     /// `running`, `paused`.
     #[serde(default)]
     pub(crate) state: String,
-    /// Listed by Podman and by Docker 29 and later.
+    /// Listed by Podman 5 and by Docker 29 and later.
     #[serde(default)]
     pub(crate) health: Option<Health>,
     #[serde(default)]
     pub(crate) network_settings: Option<NetworkSettings>,
+    #[serde(default)]
+    pub(crate) host_config: Option<HostConfig>,
     /// Not listed: see [`crate::engine::Engine::environment`].
     #[serde(skip)]
     pub(crate) environment: BTreeMap<String, String>,
@@ -66,4 +69,24 @@ pub(crate) struct Endpoint {
     pub(crate) ip: String,
     #[serde(rename = "GlobalIPv6Address", default)]
     pub(crate) ipv6: String,
+}
+
+#[derive(Debug, Clone, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub(crate) struct HostConfig {
+    #[serde(default)]
+    pub(crate) network_mode: String,
+}
+
+/// The ports in the response to `GET /containers/ID/json`.
+pub(crate) fn exposed_ports(inspected: &Value) -> Vec<Port> {
+    let port = |name: &String| {
+        let (number, protocol) = name.split_once('/').unwrap_or((name, "tcp"));
+        let private_port = number.parse().ok()?;
+        // Docker may choose the public port at the start; only whether there is one matters.
+        let public_port = inspected["HostConfig"]["PortBindings"].get(name).map(|_| private_port);
+        Some(Port { private_port, public_port, protocol: protocol.to_owned() })
+    };
+    let exposed = inspected["Config"]["ExposedPorts"].as_object().into_iter().flat_map(|ports| ports.keys());
+    exposed.filter_map(port).collect()
 }
