@@ -1,5 +1,5 @@
 # Runs Roo on one machine: `docker compose up -d`. See docs/tutorials/one-machine.md.
-# The variables are optional, and come from the shell or from a .env file beside this one.
+# Put settings into a .env file beside this one. Those that are named below may also come from the shell.
 services:
   roo:
     image: "${ROO_IMAGE:-roo:latest}"
@@ -16,16 +16,20 @@ services:
     volumes:
       - roo-data:/data # store, secret and certificates
       - ${ROO_DOCKER_SOCKET:-/var/run/docker.sock}:/var/run/docker.sock:ro # to read labels and events
-    environment: # docs/reference/configuration.md has all settings
-      ROO_SWARM: "true" # create routes from Docker labels
-      ROO_API_LOCKED: "true" # containers on forenet need a token
-      ROO_RAFT: 127.0.0.1:6300 # there are no other nodes
+      # - ./sites:/sites:ro # for ROO_APPLY=/sites
+    env_file: # docs/reference/configuration.md has all settings
+      - path: .env
+        required: false
+    environment:
+      ROO_SWARM: "${ROO_SWARM:-true}" # create routes from Docker labels
+      ROO_API_LOCKED: "${ROO_API_LOCKED:-true}" # containers on forenet need a token
+      ROO_RAFT: "${ROO_RAFT:-127.0.0.1:6300}" # there are no other nodes
       ROO_ACME_EMAIL: "${ROO_ACME_EMAIL:-}" # contact address for the Let's Encrypt account
       ROO_ACME_STAGING: "${ROO_ACME_STAGING:-}" # true uses Let's Encrypt's staging CA, for testing
       ROO_ACME_DIRECTORY: "${ROO_ACME_DIRECTORY:-}" # another ACME directory URL, internal (Roo's own CA) or off
       ROO_ACME_CHALLENGE: "${ROO_ACME_CHALLENGE:-}" # dns-01 skips the challenges on ports 80 and 443
       ROO_ACME_DNS: "${ROO_ACME_DNS:-}" # DNS-01 provider, such as cloudflare
-      CF_DNS_API_TOKEN: "${CF_DNS_API_TOKEN:-}" # for cloudflare; add another provider's variables here
+      CF_DNS_API_TOKEN: "${CF_DNS_API_TOKEN:-}" # for cloudflare
       ROO_TRUSTED_PROXIES: "${ROO_TRUSTED_PROXIES:-}" # networks of a CDN or load balancer, or URLs that list them
       ROO_HTTP3: "${ROO_HTTP3:-}" # true also serves HTTP/3
       ROO_ACCESS_LOG: "${ROO_ACCESS_LOG:-}" # stdout or a file; default off

@@ -20,8 +20,10 @@ pub async fn get_only_their_requests(fleet: &mut Fleet) -> Result<()> {
     let node = fleet.node_mut(1);
     node.enable_live_restore().await?;
     one_machine::prepare(node).await?;
+    std::fs::write(node.path("misc/.env"), "ROO_BAN_EXEMPT=192.0.2.0/24\n")?;
     sh(node, "DOCKER_CONFIG=$PWD/client ROO_ACME_DIRECTORY=off docker compose -f misc/compose.yaml up -d --wait")
         .await?;
+    ensure!(sh(node, "docker inspect roo").await?.contains("ROO_BAN_EXEMPT=192.0.2.0/24"), ".env is not passed on");
     ipv6_clients_get_no_private_address(node).await?;
     replicas_keep_their_labels(node).await?;
     successors_take_over(node).await?;
