@@ -3,8 +3,12 @@
 use anyhow::{Context as _, Result, ensure};
 
 /// The pages whose `sh swarm` blocks run on a real swarm, in this order.
-pub const SWARM_GUIDE: [&str; 3] =
-    ["docs/tutorials/docker-swarm.md", "docs/how-to/swarm.md", "docs/how-to/swarm-cli.md"];
+pub const SWARM_GUIDE: [&str; 4] = [
+    "docs/tutorials/docker-swarm.md",
+    "docs/how-to/swarm.md",
+    "docs/how-to/docker-access.md",
+    "docs/how-to/swarm-cli.md",
+];
 
 /// The pages that have a scenario of their own in `tests/swarm/`, each with the headings whose blocks it runs, in order.
 pub const SWARM_SCENARIOS: [(&str, &[&str]); 5] = [

@@ -62,7 +62,9 @@ impl<'a> Page<'a> {
 
     /// As [`Page::run`], and returns the standard output of the blocks.
     pub async fn output(&self, heading: &str) -> Result<String> {
-        let function = self.text.lines().find(|line| line.starts_with(guide::FUNCTION)).unwrap_or_default();
+        let shared = include_str!("../../../docs/how-to/swarm-cli.md");
+        let function =
+            self.text.lines().chain(shared.lines()).find(|line| line.starts_with(guide::FUNCTION)).unwrap_or_default();
         self.headings_run.borrow_mut().push(heading.to_owned());
         let mut sections = swarm_sections(&self.text)?;
         sections.retain(|(own, _)| *own == heading);
