@@ -54,8 +54,7 @@ pub(crate) async fn connect(
 
 /// Whether the entry's rule was changed or removed.
 fn is_replaced(worker: &Worker, entry: &Entry) -> bool {
-    let routes = worker.shared.routes.load();
-    entry.key.as_ref().is_some_and(|key| routes.entry(key).is_none_or(|current| current.id != entry.id))
+    !worker.shared.routes.load().is_current(entry)
 }
 
 /// The route that has replaced `entry`, if any.

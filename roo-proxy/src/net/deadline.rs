@@ -239,6 +239,16 @@ impl Activity {
         }
     }
 
+    /// The start of the current idle time, for [`Activity::set_idle_since`].
+    pub(crate) fn idle_since(&self) -> (u64, Option<u64>) {
+        (self.since.get(), self.noticed.get())
+    }
+
+    pub(crate) fn set_idle_since(&self, (since, noticed): (u64, Option<u64>)) {
+        self.since.set(since);
+        self.noticed.set(noticed);
+    }
+
     /// A part of a body moved, or of a head, however small.
     pub(crate) fn moved(&self) {
         if self.phase() == Phase::Exchange {

@@ -35,8 +35,13 @@ pub(crate) struct Entry {
 }
 
 impl Entry {
-    pub(super) fn new(key: &RuleKey, route: RouteDocument) -> Entry {
-        Entry { key: Some(key.clone()), ..Entry::named(key.to_string().into(), route) }
+    /// `previous` is the rule's entry before an edit.
+    pub(super) fn new(key: &RuleKey, route: RouteDocument, previous: Option<&Arc<Entry>>) -> Entry {
+        let mut entry = Entry { key: Some(key.clone()), ..Entry::named(key.to_string().into(), route) };
+        if let Some(previous) = previous {
+            entry.upstreams.inherit(&previous.upstreams);
+        }
+        entry
     }
 
     /// An entry in no table and without metrics, for requests that a policy makes itself.
@@ -83,5 +88,12 @@ impl Entry {
     /// The route's metric handles, registered by its first request: most of many routes are quiet.
     pub(crate) fn measures(&self) -> &RouteMeasures {
         self.measures.get_or_init(|| RouteMeasures::new(&self.origin))
+    }
+}
+
+impl super::RouteTable {
+    /// Whether the entry's rule was neither changed nor removed.
+    pub(crate) fn is_current(&self, entry: &Entry) -> bool {
+        entry.key.as_ref().is_none_or(|key| self.entry(key).is_some_and(|current| current.id == entry.id))
     }
 }

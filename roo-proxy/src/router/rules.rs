@@ -98,7 +98,7 @@ impl Rules {
         for (place, rule) in self.list.iter().enumerate() {
             let names = names_for(&rule.entry.route);
             if names != rule.entry.foreign_identity {
-                let mut entry = Entry::new(rule.key(), rule.entry.route.clone());
+                let mut entry = Entry::new(rule.key(), rule.entry.route.clone(), Some(&rule.entry));
                 entry.foreign_identity = names;
                 changed.get_or_insert_with(|| self.list.clone())[place].entry = Arc::new(entry);
             }
@@ -172,7 +172,7 @@ impl Draft<'_> {
         };
         let entry = match self.previous.map(|rule| &rule.entry) {
             Some(entry) if std::ptr::eq(&entry.route, &*served) || entry.route == *served => entry.clone(),
-            _ => Arc::new(Entry::new(self.key, served.into_owned())),
+            previous => Arc::new(Entry::new(self.key, served.into_owned(), previous)),
         };
         Rule { entry, written }
     }

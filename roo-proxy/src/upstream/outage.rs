@@ -18,6 +18,8 @@ pub(super) struct Outage {
     /// When requests stop waiting; zero if there is no outage. Only a response resets it.
     deadline: AtomicU64,
     connect_at: AtomicU64,
+    /// Whether these destinations responded before the route was edited.
+    responded_before: bool,
 }
 
 impl Upstreams {
@@ -30,8 +32,20 @@ impl Upstreams {
 
     /// Whether a refusal would count as a restart. An address that has never responded is more likely wrong.
     pub(crate) fn may_restart(&self) -> bool {
-        self.options.waits_for_restart
-            && self.group().iter().flat_map(|group| &group.members).any(|member| member.instance.is_contacted())
+        self.options.waits_for_restart && self.has_responded()
+    }
+
+    fn has_responded(&self) -> bool {
+        self.outage.responded_before
+            || self.group().iter().flat_map(|group| &group.members).any(|member| member.instance.is_contacted())
+    }
+
+    /// Keeps the wait for a restart across an edit of the route, since a deployment often does both.
+    pub(crate) fn inherit(&mut self, previous: &Upstreams) {
+        if self.list.iter().map(|one| &one.url).eq(previous.list.iter().map(|one| &one.url)) {
+            self.outage.responded_before = previous.has_responded() && previous.outage.deadline.load(Relaxed) == 0;
+            self.inherit_outage(previous, Instant::now());
+        }
     }
 
     /// Records that a request was refused and has no instance left to try.

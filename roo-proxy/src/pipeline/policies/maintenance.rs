@@ -87,8 +87,11 @@ async fn next_route(context: &RequestContext<'_>) -> Result<Verdict, Failure> {
         let maintenance = entry.route.settings().maintenance.as_ref();
         maintenance.is_some_and(|settings| settings.hold.is_some() && !is_exempt(settings, context.client_ip()))
     };
+    // Routing again at once would draw among weighted rules a second time.
+    if context.client.worker.shared.routes.load().is_current(context.entry) {
+        let _ = changes.changed().await;
+    }
     loop {
-        // Also before the first change: one may have come since the request was routed.
         match judge(context.client, context.request, context.id) {
             Ok(Verdict::Forward { entry, .. }) if holds(&entry) => {}
             verdict => return verdict,

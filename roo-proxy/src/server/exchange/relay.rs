@@ -179,6 +179,7 @@ impl Relay {
         if slow.read_ahead.is_some() && slow.permit.is_none() {
             slow.permit = read_ahead::permit(connection);
         }
+        let idle_since = self.upstream.activity.idle_since();
         if let Some(read_ahead) = slow.read_ahead.as_mut().filter(|_| self.upload.is_over())
             && slow.permit.is_some()
             && let Poll::Ready(ending) = read_ahead.poll(context, worker, &mut self.upstream, &self.body)
@@ -191,6 +192,10 @@ impl Relay {
             let reusable =
                 std::mem::take(&mut self.reusable) && ending == Ending::Complete && self.upload.is_complete();
             worker.release(std::mem::replace(&mut self.upstream, response), reusable);
+        }
+        if self.is_blocked {
+            // Reading ahead is no progress of the client.
+            self.upstream.activity.set_idle_since(idle_since);
         }
         let unread = match self.upstream.stream.socket() {
             Some(socket) => slow.source.measure(socket, self.upstream.activity.bytes().0),

@@ -109,3 +109,28 @@ async fn requests_wait_for_a_restart_that_a_health_check_notices_first() {
     let _restarted = Upstream::echo_at(address, "new").await;
     assert_eq!(outcome(request).await, "200");
 }
+
+#[tokio::test]
+async fn requests_wait_for_a_restart_that_follows_an_edit_of_the_route() {
+    let (bench, address, listener) = served_once(json!({})).await;
+    let mut table = roo_proxy::RouteTable::new([]);
+    let mut edit = |timeout: &str| {
+        let route = json!({"to": format!("http://{address}"), "response_timeout": timeout});
+        table.set_document(&"app.test:http".parse().unwrap(), route.to_string().parse().unwrap());
+        bench.control.set_routes(table.clone());
+    };
+    edit("1m");
+    let request = start(&bench, "GET /");
+    let (mut socket, _) = listener.accept().await.unwrap();
+    read_head(&mut socket).await;
+    socket.write_all(OK).await.unwrap();
+    assert_eq!(outcome(request).await, "200");
+
+    drop((listener, socket));
+    edit("2m");
+    edit("3m");
+    let request = start(&bench, "POST /");
+    until_waiting(&bench, 1).await;
+    let _restarted = Upstream::echo_at(address, "new").await;
+    assert_eq!(outcome(request).await, "200");
+}

@@ -161,3 +161,28 @@ async fn http1_clients_get_interim_responses_only_on_request() {
         assert_eq!(status(&get(bench.http, "shop.test").await), first);
     }
 }
+
+#[tokio::test]
+async fn reading_ahead_does_not_extend_the_timeout_of_a_stalled_client() {
+    let stall = async |version| {
+        let closed = Arc::new(AtomicUsize::new(0));
+        let count = closed.clone();
+        let upstream = Upstream::listen(move |mut socket| {
+            let count = count.clone();
+            async move {
+                read_head(&mut socket).await;
+                let mut piece = [b"HTTP/1.1 200 OK\r\n", length(3 * BYTES).as_bytes(), &content(BYTES)].concat();
+                while socket.write_all(&piece).await.is_ok() {
+                    piece = content(1000);
+                    tokio::time::sleep(Duration::from_millis(50)).await;
+                }
+                count.fetch_add(1, SeqCst);
+            }
+        });
+        let upstream = upstream.await;
+        let (bench, _directory) = start(Config::default(), &json!({"to": upstream.url(), "body_timeout": "1s"}));
+        let _stalled = Call::get(&bench, version).await;
+        until("the response is given up", || closed.load(SeqCst) == 1).await;
+    };
+    join_all(VERSIONS.map(stall)).await;
+}

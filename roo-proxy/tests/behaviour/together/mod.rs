@@ -62,9 +62,6 @@ async fn check(site: &mut Site, rules: &[Rule], request: &Request) -> Result<u16
         let outcome = site.send(protocol, request).await;
         let fault = |fault: String| format!("{fault}\n{protocol:?}: {outcome:?}");
         check_guards(rules, &outcome).map_err(fault)?;
-        if is_passed_to_sibling(rules, &prediction, &outcome) {
-            return Ok(outcome.status);
-        }
         if !prediction.allows(&outcome) {
             return Err(fault(format!("explain predicts {prediction:?}")));
         }
@@ -74,16 +71,6 @@ async fn check(site: &mut Site, rules: &[Rule], request: &Request) -> Result<u16
         seen.push((prediction.rule, outcome));
     }
     Ok(seen[0].1.status)
-}
-
-/// A rule in maintenance routes a held request again, so a rule that shares the requests by weight can take it.
-fn is_passed_to_sibling(rules: &[Rule], prediction: &Prediction, outcome: &Outcome) -> bool {
-    let predicted = rules.iter().find(|rule| Some(rule.key.to_string()) == prediction.rule);
-    let is_shared =
-        |own: &Rule| rules.iter().any(|rule| rule.prefix == own.prefix && rule.document["weight"].is_number());
-    outcome.error.as_deref() != Some("maintenance")
-        && matches!(prediction.expected, Expected::Status(503))
-        && predicted.is_some_and(|own| own.document["maintenance"]["hold"].is_string() && is_shared(own))
 }
 
 /// A forwarded request must not be one that a rule with a guard is there to refuse, for any model of an upstream.
