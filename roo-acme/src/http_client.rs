@@ -1,21 +1,29 @@
 //! Clients of web servers, and plain exchanges, bounded in time and size, for what is no ACME.
 
-use std::sync::Arc;
+mod network;
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::header::{CONTENT_TYPE, USER_AGENT};
-use http::{HeaderValue, Request, StatusCode};
+use http::header::{CONTENT_TYPE, RETRY_AFTER, USER_AGENT};
+use http::{HeaderMap, HeaderValue, Method, Request, StatusCode};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Body;
 use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::client::legacy::Client;
-use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioExecutor;
+use jiff::Timestamp;
 use rustls::client::danger::ServerCertVerifier;
 use rustls::{ClientConfig, RootCertStore};
 
 use crate::error::{AuthorityError, with_sources};
+pub(crate) use network::Connector;
+pub use network::{Connecting, Network, set_network};
+
+/// The end of the last `Retry-After` in response to a `POST`, by URL. Only the configured acme-dns server gets those.
+static PAUSES: Mutex<BTreeMap<String, Timestamp>> = Mutex::new(BTreeMap::new());
 
 /// Verifies the certificate of a server. Equal to its clones only.
 #[derive(Debug, Clone)]
@@ -43,7 +51,7 @@ pub(crate) enum Plain {
 }
 
 /// A client that verifies servers by `trust` and speaks HTTP/1.1 or HTTP/2, as servers like. It follows no redirect.
-pub(crate) fn client<B>(trust: Trust, plain: Plain) -> Client<HttpsConnector<HttpConnector>, B>
+pub(crate) fn client<B>(trust: Trust, plain: Plain) -> Client<HttpsConnector<Connector>, B>
 where
     B: Body<Data: Send> + Send,
 {
@@ -56,20 +64,33 @@ where
         Trust::Verifier(Verifier(verifier)) => tls.dangerous().with_custom_certificate_verifier(verifier),
     };
     let tls = tls.with_no_client_auth();
-    let mut tcp = HttpConnector::new();
-    tcp.enforce_http(false);
-    tcp.set_connect_timeout(Some(CONNECT_TIMEOUT));
-    tcp.set_nodelay(true);
     let builder = HttpsConnectorBuilder::new().with_tls_config(tls);
     let builder = match plain {
         Plain::Allowed => builder.https_or_http(),
         Plain::Refused => builder.https_only(),
     };
-    Client::builder(TokioExecutor::new()).build(builder.enable_http1().enable_http2().wrap_connector(tcp))
+    Client::builder(TokioExecutor::new()).build(builder.enable_http1().enable_http2().wrap_connector(Connector))
+}
+
+/// `Retry-After`: seconds or a date (RFC 9110 section 10.2.3).
+pub(crate) fn retry_at(headers: &HeaderMap, now: Timestamp) -> Option<Timestamp> {
+    let value = headers.get(RETRY_AFTER)?.to_str().ok()?.trim();
+    match value.parse::<u64>() {
+        Ok(seconds) => now.saturating_add(Duration::from_secs(seconds)).ok(),
+        Err(_) => {
+            let date = jiff::fmt::rfc2822::parse(value).ok()?;
+            Some(date.timestamp())
+        }
+    }
+}
+
+/// For a server without a CA file of its own.
+pub(crate) fn default_trust() -> Result<Trust, AuthorityError> {
+    network::trust().map_or_else(|| system_roots().map(Trust::Roots), Ok)
 }
 
 /// What the system trusts, from its disk.
-pub(crate) fn system_roots() -> Result<RootCertStore, AuthorityError> {
+fn system_roots() -> Result<RootCertStore, AuthorityError> {
     let found = rustls_native_certs::load_native_certs();
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(found.certs);
@@ -87,7 +108,7 @@ pub(crate) fn system_roots() -> Result<RootCertStore, AuthorityError> {
 
 /// A client for a few exchanges.
 pub(crate) struct Web {
-    client: Client<HttpsConnector<HttpConnector>, Full<Bytes>>,
+    client: Client<HttpsConnector<Connector>, Full<Bytes>>,
     timeout: Duration,
 }
 
@@ -95,7 +116,7 @@ impl Web {
     /// A client that gives an exchange `timeout`. Without `trust` it reads the system's roots from disk.
     pub(crate) fn new(trust: Option<Trust>, timeout: Duration) -> Self {
         // Without any root, only what is encrypted is out of reach.
-        let trust = trust.unwrap_or_else(|| Trust::Roots(system_roots().unwrap_or_else(|_| RootCertStore::empty())));
+        let trust = trust.or_else(|| default_trust().ok()).unwrap_or(Trust::Roots(RootCertStore::empty()));
         Self { client: client(trust, Plain::Allowed), timeout }
     }
 
@@ -107,9 +128,17 @@ impl Web {
         let agent = HeaderValue::from_static(concat!("roo/", env!("CARGO_PKG_VERSION")));
         request.headers_mut().insert(USER_AGENT, agent);
         request.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
+        let (url, is_post, now) = (request.uri().to_string(), request.method() == Method::POST, Timestamp::now());
+        let pauses = || PAUSES.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(until) = pauses().get(&url).filter(|until| now < **until) {
+            return Err(format!("its Retry-After allows no request before {until:.0}"));
+        }
         let exchange = async {
             let answer = self.client.request(request).await.map_err(|error| with_sources(&error))?;
             let status = answer.status();
+            if is_post && matches!(status.as_u16(), 429 | 503) {
+                pauses().extend(retry_at(answer.headers(), now).map(|until| (url, until.min(now + PAUSE_MAX))));
+            }
             let body = Limited::new(answer.into_body(), BODY_BYTES_MAX).collect().await;
             Ok((status, body.map_err(|error| error.to_string())?.to_bytes()))
         };
@@ -118,6 +147,30 @@ impl Web {
     }
 }
 
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+const PAUSE_MAX: Duration = Duration::from_hours(24);
 
 const BODY_BYTES_MAX: usize = 64 * 1024;
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_post_is_not_repeated_before_retry_after() {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("http://{}/limited", listener.local_addr().unwrap());
+        let post = async || {
+            Web::new(None, Duration::from_secs(30)).send(Request::post(&url).body(Full::default()).unwrap()).await
+        };
+        let respond = async {
+            let (mut stream, _) = listener.accept().await.unwrap();
+            assert!(stream.read(&mut [0; 1024]).await.unwrap() > 0);
+            stream.write_all(b"HTTP/1.1 429 Busy\r\nRetry-After: 1800\r\nContent-Length: 0\r\n\r\n").await.unwrap();
+        };
+        assert_eq!(tokio::join!(post(), respond).0.unwrap().0, 429);
+        assert!(post().await.unwrap_err().contains("Retry-After"));
+    }
+}

@@ -64,7 +64,7 @@ pub use dns::{
     TsigAlgorithm, addresses_of, leads_somewhere,
 };
 pub use error::AuthorityError;
-pub use http_client::Verifier;
+pub use http_client::{Connecting, Network, Verifier, set_network};
 pub use issuer::account::rollover::{RollOverError, roll_over};
 pub use issuer::{CLAIM, Issuer};
 pub use probe::Probe;

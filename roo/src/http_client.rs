@@ -47,7 +47,10 @@ impl Connection {
         address: impl ToSocketAddrs,
         tls: Option<(&TlsConnector, &str)>,
     ) -> Result<Self, ConnectError> {
-        let tcp = TcpStream::connect(address).await.map_err(ConnectError::Tcp)?;
+        Self::over(TcpStream::connect(address).await.map_err(ConnectError::Tcp)?, tls).await
+    }
+
+    async fn over(tcp: TcpStream, tls: Option<(&TlsConnector, &str)>) -> Result<Self, ConnectError> {
         let local = tcp.set_nodelay(true).and_then(|()| tcp.local_addr()).map_err(ConnectError::Tcp)?;
         let stream: Box<dyn Stream> = match tls {
             Some((connector, name)) => {

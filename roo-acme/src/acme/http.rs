@@ -12,7 +12,6 @@ use http_body_util::{BodyExt, Limited};
 use hyper::body::Incoming;
 use hyper_rustls::HttpsConnector;
 use hyper_util::client::legacy::Client;
-use hyper_util::client::legacy::connect::HttpConnector;
 use instant_acme::{BodyWrapper, BytesResponse, Error, HttpClient};
 use jiff::Timestamp;
 use rustls::CertificateError as Rejected;
@@ -22,7 +21,7 @@ use crate::config::clock::Clock;
 use crate::config::settings::Settings;
 use crate::config::transport::Transport;
 use crate::error::AuthorityError;
-use crate::http_client::{Plain, Trust, client, system_roots};
+use crate::http_client::{Connector, Plain, client, default_trust, retry_at};
 
 /// The client handed to the ACME library.
 #[derive(Clone)]
@@ -35,7 +34,7 @@ pub(super) struct Https {
 /// How a request gets to the CA.
 #[derive(Clone)]
 enum Way {
-    Network(Box<Client<HttpsConnector<HttpConnector>, BodyWrapper<Bytes>>>),
+    Network(Box<Client<HttpsConnector<Connector>, BodyWrapper<Bytes>>>),
     Given(Arc<dyn Transport>),
 }
 
@@ -72,7 +71,7 @@ impl Way {
     fn network(config: &AcmeConfig) -> Result<Self, AuthorityError> {
         let trust = match config.trust()? {
             Some(trust) => trust,
-            None => Trust::Roots(system_roots()?),
+            None => default_trust()?,
         };
         Ok(Self::Network(Box::new(client(trust, Plain::Refused))))
     }
@@ -177,18 +176,6 @@ fn judge(status: StatusCode, headers: &HeaderMap, body: &[u8], now: Timestamp) -
         return Err(HttpError::Busy { status: status.as_u16(), detail, limited, retry_after });
     }
     if is_problem { Ok(()) } else { Err(HttpError::NotAcme { status: status.as_u16() }) }
-}
-
-/// `Retry-After`: seconds or a date (RFC 9110 section 10.2.3).
-fn retry_at(headers: &HeaderMap, now: Timestamp) -> Option<Timestamp> {
-    let value = headers.get(RETRY_AFTER)?.to_str().ok()?.trim();
-    match value.parse::<u64>() {
-        Ok(seconds) => now.saturating_add(Duration::from_secs(seconds)).ok(),
-        Err(_) => {
-            let date = jiff::fmt::rfc2822::parse(value).ok()?;
-            Some(date.timestamp())
-        }
-    }
 }
 
 async fn collect(body: Incoming) -> Result<Bytes, HttpError> {

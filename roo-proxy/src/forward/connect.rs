@@ -109,10 +109,14 @@ async fn open(
                 }
                 connected => connected,
             };
-            let socket = socket.map_err(ConnectError::Refused)?;
+            let mut socket = socket.map_err(ConnectError::Refused)?;
             // FastCGI connects for each request, and only one with a body needs these system calls.
             if !upstream.is_fastcgi {
                 tune(&socket).map_err(ConnectError::Refused)?;
+            }
+            if let Some(tunnel) = &upstream.tunnel {
+                tunnel.address().map_or(Ok(()), |server| check_address(worker, upstream, server))?;
+                Box::pin(tunnel.open(&mut socket)).await.map_err(ConnectError::Refused)?;
             }
             let mut stream = Stream::new(socket, activity.clone());
             announce(&mut stream, upstream, ends).await?;

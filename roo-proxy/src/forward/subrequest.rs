@@ -8,8 +8,9 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use arc_swap::ArcSwapOption;
 use bytes::{Bytes, BytesMut};
-use http::header::{CONTENT_LENGTH, HOST};
+use http::header::{AUTHORIZATION, CONTENT_LENGTH, HOST};
 use http::{HeaderName, HeaderValue, Response, StatusCode, Version};
 use tokio::sync::OnceCell;
 use tokio::time::Instant;
@@ -21,6 +22,7 @@ use crate::message::failure::Failure;
 use crate::message::peer::Peer;
 use crate::message::request_id::RequestId;
 use crate::net::buffer::{BUFFER_BYTES, consume};
+use crate::outgoing::{self, Tunnel};
 use crate::route::destination::{Destination, DestinationHost};
 use crate::route::origin::Scheme;
 use crate::route::{Route, RouteDocument};
@@ -37,6 +39,10 @@ pub(crate) struct SubrequestClient {
     host: HeaderValue,
     /// Built off the worker by the first subrequest, since an `https` destination reads the system's roots from disk.
     entry: OnceCell<Entry>,
+    /// Set if `route` leads to the forward proxy.
+    tunnel: Option<Tunnel>,
+    /// For an outside service, the end and the status of its last `Retry-After`.
+    pause: Option<ArcSwapOption<(Instant, StatusCode)>>,
 }
 
 /// A `GET`, or a `POST` if it is sent with a body.
@@ -62,13 +68,48 @@ impl SubrequestClient {
             _ => HeaderValue::try_from(destination.authority()).ok(),
         };
         let host = host.unwrap_or(HeaderValue::from_static(LOCALHOST));
-        SubrequestClient { origin: entry.origin.clone(), route, host, entry: OnceCell::new() }
+        SubrequestClient {
+            origin: entry.origin.clone(),
+            route,
+            host,
+            entry: OnceCell::new(),
+            tunnel: None,
+            pause: None,
+        }
+    }
+
+    /// As [`SubrequestClient::new`], for an outside service such as an identity provider: see [`outgoing`].
+    pub(crate) fn outgoing(entry: &Entry, destination: &Destination) -> SubrequestClient {
+        let mut client = SubrequestClient { pause: Some(ArcSwapOption::empty()), ..Self::new(entry, destination) };
+        let route = &mut client.route;
+        if let Some(ca) = outgoing::ca() {
+            route.tls.ca = Some(ca.certificates_pem() + route.tls.ca.as_deref().unwrap_or_default());
+        }
+        let name = match (&destination.host, destination.scheme) {
+            (DestinationHost::Address(address), Scheme::Https) => address.to_string(),
+            (DestinationHost::Name(name), Scheme::Https) => name.trim_end_matches('.').to_owned(),
+            _ => return client,
+        };
+        client.tunnel = outgoing::tunnel(&name, destination.port_or_default());
+        if let Some(tunnel) = &client.tunnel {
+            let proxy = format!("https://{}{}", tunnel.proxy(), destination.path).parse::<Destination>();
+            route.to = proxy.map(|proxy| Route::from(proxy).to).unwrap_or_default();
+            route.tls.server_name = Some(name);
+        }
+        client
     }
 
     /// A client for the route's own destinations, without its policies.
     pub(crate) fn for_route(entry: &Entry, host: HeaderValue) -> SubrequestClient {
         let route = entry.route.without_policies();
-        SubrequestClient { origin: entry.origin.clone(), route, host, entry: OnceCell::new() }
+        SubrequestClient {
+            origin: entry.origin.clone(),
+            route,
+            host,
+            entry: OnceCell::new(),
+            tunnel: None,
+            pause: None,
+        }
     }
 
     /// Returns the status of the response, and ignores its body.
@@ -103,6 +144,16 @@ impl SubrequestClient {
         request: Subrequest<'_>,
         body: Option<Bytes>,
     ) -> Result<Response<Bytes>, Failure> {
+        // A limit on a request with credentials may be that of one user, and Roo never repeats such a request.
+        let is_anonymous = body.is_none() && request.headers.iter().all(|(name, _)| name != AUTHORIZATION);
+        let pause = self.pause.as_ref().filter(|_| is_anonymous);
+        if let Some(&(until, status)) = pause.and_then(ArcSwapOption::load_full).as_deref()
+            && Instant::now() < until
+        {
+            let mut response = Response::default();
+            *response.status_mut() = status;
+            return Ok(response);
+        }
         let (deadline, bytes_max) = (Instant::now() + request.timeout, request.body_bytes_max);
         let entry = self.entry.get_or_try_init(|| self.build_entry()).await?;
         let caller = Caller::new(worker);
@@ -111,12 +162,23 @@ impl SubrequestClient {
             Err(elapsed) => Err(elapsed),
         };
         let response = read.unwrap_or(Err(Failure::Timeout));
+        if let (Some(pause), Ok(response)) = (pause, &response)
+            && matches!(response.status().as_u16(), 429 | 503)
+        {
+            let until = Instant::now() + outgoing::retry_after(response.headers()).min(PAUSE_MAX);
+            pause.store(Some(Arc::new((until, response.status()))));
+        }
         response.inspect_err(|failure| Unanswered::Failed(*failure).report(worker, entry, 0))
     }
 
     async fn build_entry(&self) -> Result<Entry, Failure> {
         let (origin, route) = (self.origin.clone(), self.route.clone());
-        tokio::task::spawn_blocking(|| Entry::for_subrequests(origin, route)).await.map_err(|_| Failure::NoUpstream)
+        let built = tokio::task::spawn_blocking(|| Entry::for_subrequests(origin, route)).await;
+        let mut entry = built.map_err(|_| Failure::NoUpstream)?;
+        if let Some(tunnel) = &self.tunnel {
+            entry.upstreams.set_tunnel(tunnel);
+        }
+        Ok(entry)
     }
 
     async fn head(
@@ -254,6 +316,9 @@ impl Downstream for NoClient {
 
     fn interim(&mut self, _: &codec::Response<'_>) {}
 }
+
+/// Limits `Retry-After`, since nobody can log in meanwhile.
+const PAUSE_MAX: Duration = Duration::from_mins(5);
 
 const LOCALHOST: &str = "localhost";
 

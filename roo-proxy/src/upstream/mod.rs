@@ -36,6 +36,7 @@ use tokio::time::Instant;
 pub(crate) use crate::codec::limits::TRIES;
 use crate::codec::limits::WAITING_MAX;
 use crate::codec::proxy_protocol::ProxyProtocol;
+use crate::outgoing::Tunnel;
 use crate::route::destination::{Destination, DestinationHost};
 use crate::route::origin::Scheme;
 use crate::route::protocol::Protocol;
@@ -117,6 +118,8 @@ pub(crate) struct Upstream {
     pub(crate) tls: Option<Arc<Profile>>,
     /// The header that each connection begins with.
     pub(crate) send_proxy: Option<ProxyProtocol>,
+    /// Set if `destination` is a forward proxy.
+    pub(crate) tunnel: Option<Box<Tunnel>>,
     /// Where it may lead although nobody else's may.
     pub(crate) allowed_addresses: Vec<IpNet>,
     /// An id of its own if its connections are for nobody else, since it may go where others may not or has its own idle
@@ -164,6 +167,13 @@ impl Upstreams {
 
     pub(crate) fn with_options(self, options: Options) -> Upstreams {
         Upstreams { options, ..self }
+    }
+
+    /// Makes each connection a tunnel, which no other route shares. Call it before the first request.
+    pub(crate) fn set_tunnel(&mut self, tunnel: &Tunnel) {
+        for upstream in self.list.iter_mut().filter_map(Arc::get_mut) {
+            (upstream.tunnel, upstream.apart) = (Some(Box::new(tunnel.clone())), tls::next_id());
+        }
     }
 
     /// Milliseconds since the route was created; never zero.
@@ -344,6 +354,7 @@ impl Upstream {
             tls: (destination.scheme == Scheme::Https).then(|| Profile::of(&route.tls, &destination.host, is_http2)),
             is_http2,
             is_fastcgi: route.is_fastcgi(),
+            tunnel: None,
             send_proxy: route.send_proxy,
             allowed_addresses: route.allow_addresses.clone(),
             idle_timeout: route.idle_timeout,

@@ -19,6 +19,7 @@ mod memory_limit;
 mod nats;
 mod notify;
 mod otlp;
+mod outgoing;
 mod reader;
 pub(crate) mod reference;
 mod secret;
@@ -158,6 +159,7 @@ pub(crate) struct Config {
     pub(crate) otlp: Option<OtlpConfig>,
     /// Where problems are reported, if they are.
     pub(crate) notify: Option<NotifyConfig>,
+    pub(crate) outgoing: roo_proxy::outgoing::Settings,
     pub(crate) authority: Authority,
     /// Which keys new certificates have.
     pub(crate) keys: roo_acme::Keys,
@@ -281,6 +283,7 @@ impl Config {
             trace,
             otlp,
             notify: notify::read(reader),
+            outgoing: outgoing::read(reader),
             authority: authority::read(mode, reader, surroundings, resolver),
             keys: reader.value("acme-key", |text| text.parse::<roo_acme::Keys>().map_err(|error| error.to_string())),
             retire_after: Some(reader.value("retire-after", duration)).filter(|time| !time.is_zero()),

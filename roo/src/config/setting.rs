@@ -305,6 +305,8 @@ pub(crate) const SETTINGS: &[Setting] = &[
         .switch().original(&["AcmeStaging"]).also(&["staging"]),
     CERTIFICATES.setting("acme-ca-file", "FILE", "PEM file with the CA certificates to trust for the ACME directory instead of the system's; URL=FILE for one directory")
         .list().text().if_unset("the system's"),
+    CERTIFICATES.setting("outgoing-ca-file", "FILE", "PEM file with CA certificates to trust besides the system's, for the ACME CA, address lists, CrowdSec, webhooks and identity providers")
+        .text().see("../how-to/outbound-proxy.md#private-cas"),
     CERTIFICATES.setting("acme-eab", "KID:HMAC", "External account binding (EAB): key ID and HMAC key; URL=KID:HMAC for one directory")
         .list().secret().see("../how-to/automatic-https.md#other-cas"),
     CERTIFICATES.setting("acme-challenge", "LIST", "Challenge types in order of preference (comma-separated)")

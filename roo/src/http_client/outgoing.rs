@@ -12,11 +12,32 @@ use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Incoming;
 use hyper::client::conn::http1::SendRequest;
 use percent_encoding::percent_decode_str;
+use roo_acme::{Connecting, Verifier};
+use roo_proxy::outgoing::{self, Settings};
+use roo_proxy::trust::{Roots, server_verifier};
 use tokio_rustls::TlsConnector;
 use url::{Position, Url};
 
 use super::{BoxError, Connection};
 use crate::input::ca_file;
+
+/// Applies the forward proxy and the CA file to the outgoing calls of all crates.
+pub(crate) fn install(settings: &Settings) {
+    settings.install();
+    roo_acme::set_network(AcmeNetwork);
+}
+
+struct AcmeNetwork;
+
+impl roo_acme::Network for AcmeNetwork {
+    fn tunnel(&self, host: &str, port: u16) -> Option<Connecting> {
+        Some(Box::pin(outgoing::tunnel(host, port)?.connect()))
+    }
+
+    fn verifier(&self) -> Option<Verifier> {
+        server_verifier(&outgoing::ca()?.certificates, Roots::ListedAndSystem).ok().map(Verifier)
+    }
+}
 
 /// A client for one URL. Callers set their own timeouts.
 pub(crate) struct UrlClient {
@@ -32,7 +53,7 @@ pub(crate) fn authority(url: &Url) -> &str {
 }
 
 impl UrlClient {
-    /// Trusts `ca_file`, or else the system's roots.
+    /// Trusts `ca_file`, or else the system's roots and `--outgoing-ca-file`.
     pub(crate) fn new(url: &Url, ca_file: Option<&Path>) -> Result<Self, String> {
         let tls = (url.scheme() == "https").then(|| ca_file::client_config(ca_file)).transpose()?;
         Ok(Self { url: url.clone(), tls: tls.map(|config| Arc::new(config).into()), idle: None })
@@ -79,7 +100,12 @@ impl UrlClient {
             return Ok(idle);
         }
         let host = self.url.host_str().unwrap_or_default().trim_matches(['[', ']']);
-        let address = (host, self.url.port_or_known_default().unwrap_or_default());
-        Ok(Connection::open(address, self.tls.as_ref().map(|tls| (tls, host))).await?.keep_alive().await?)
+        let (port, tls) =
+            (self.url.port_or_known_default().unwrap_or_default(), self.tls.as_ref().map(|tls| (tls, host)));
+        let connection = match tls.and_then(|_| outgoing::tunnel(host, port)) {
+            Some(tunnel) => Connection::over(tunnel.connect().await?, tls).await,
+            None => Connection::open((host, port), tls).await,
+        };
+        Ok(connection?.keep_alive().await?)
     }
 }

@@ -3,13 +3,12 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::header::{CONTENT_ENCODING, CONTENT_TYPE, RETRY_AFTER};
+use http::header::{CONTENT_ENCODING, CONTENT_TYPE};
 use http::{HeaderValue, Method, Response};
 use http_body_util::Full;
-use jiff::Timestamp;
-use jiff::fmt::rfc2822;
 use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceResponse;
 use prost::Message;
+use roo_proxy::outgoing::retry_after;
 
 use crate::config::OtlpConfig;
 use crate::http_client::BoxError;
@@ -69,8 +68,7 @@ impl Client {
         if !matches!(response.status().as_u16(), 429 | 502..=504) {
             return Err(ExportError::Permanent { cause });
         }
-        let retry_after = response.headers().get(RETRY_AFTER).and_then(retry_after).unwrap_or_default();
-        Err(ExportError::Temporary { cause, retry_after })
+        Err(ExportError::Temporary { cause, retry_after: retry_after(response.headers()) })
     }
 
     async fn exchange(&mut self, body: Bytes) -> Result<Response<Bytes>, BoxError> {
@@ -82,25 +80,5 @@ impl Client {
         request.headers_mut().extend(self.config.headers.clone());
         // The status decides, even if the body is too long.
         Ok(self.http.exchange(request, RESPONSE_BYTES_MAX).await?.map(Option::unwrap_or_default))
-    }
-}
-
-/// The wait that a `Retry-After` header asks for, in seconds or as a date.
-fn retry_after(value: &HeaderValue) -> Option<Duration> {
-    let text = value.to_str().ok()?;
-    let until = || Timestamp::now().duration_until(rfc2822::parse(text).ok()?.timestamp()).try_into().ok();
-    text.parse().map(Duration::from_secs).ok().or_else(until)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn retry_after_is_seconds_or_a_date() {
-        let seconds = |text: &str| retry_after(&text.parse().expect("a header value")).map(|wait| wait.as_secs());
-        let in_an_hour = (Timestamp::now() + Duration::from_hours(1)).strftime("%a, %d %b %Y %T GMT").to_string();
-        assert!(matches!(seconds(&in_an_hour), Some(3500..=3600)));
-        assert_eq!(["7", "Sun, 06 Nov 1994 08:49:37 GMT", "soon"].map(seconds), [Some(7), None, None]);
     }
 }

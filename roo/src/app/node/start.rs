@@ -45,6 +45,7 @@ impl Node {
             tracing::warn!("{warning}");
         }
         let metrics = Metrics::install().map_err(|error| Failure::Failed(format!("cannot set up metrics: {error}")))?;
+        crate::http_client::outgoing::install(&config.outgoing);
         let reopen = signals::reopen()?;
         prepare_process(&config, mode).await;
         let stream_sockets = std::mem::take(&mut handed.streams);

@@ -77,7 +77,7 @@ impl Jwks {
             template: Entry::for_subrequests(entry.origin.clone(), Route { allow_addresses, tls, ..Route::default() }),
             route: entry.origin.clone(),
             url: url.clone(),
-            client: SubrequestClient::new(entry, &url.destination),
+            client: SubrequestClient::outgoing(entry, &url.destination),
             keys: ArcSwapOption::empty(),
             version: AtomicU64::new(0),
             failed: ArcSwapOption::empty(),
@@ -158,7 +158,7 @@ impl Jwks {
                 (status, Some(location)) if status.is_redirection() => redirected(&url, location)?,
                 (status, _) => return Err(format!("the status is {status} instead of 200")),
             };
-            moved = Some(SubrequestClient::new(&self.template, &url.destination));
+            moved = Some(SubrequestClient::outgoing(&self.template, &url.destination));
         }
         Err(format!("it redirects more than {REDIRECTS_MAX} times"))
     }

@@ -226,7 +226,7 @@ fn decode(token: &[u8], header: &Header, keys: &KeySet, audience: &[String]) -> 
 
 impl Service {
     fn new(entry: &Entry, url: ServiceUrl) -> Service {
-        Service { client: SubrequestClient::new(entry, &url.destination), url }
+        Service { client: SubrequestClient::outgoing(entry, &url.destination), url }
     }
 
     /// A `GET`, or a `POST` of `form`. A body that is not JSON is returned as `null`.

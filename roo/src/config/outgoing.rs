@@ -1,0 +1,30 @@
+//! Outgoing calls: `HTTPS_PROXY`, `NO_PROXY` and `--outgoing-ca-file`.
+
+use std::path::Path;
+
+use roo_proxy::outgoing::Settings;
+use roo_proxy::parse::PemBundle;
+use roo_proxy::trust::{Roots, server_verifier};
+
+use super::Reader;
+
+pub(super) fn read(reader: &mut Reader<'_>) -> Settings {
+    let (mut settings, surroundings) = (Settings::default(), reader.sources.surroundings);
+    let variable = |names: [&'static str; 2]| {
+        names.into_iter().find_map(|name| Some((name, surroundings.env(name).filter(|text| !text.trim().is_empty())?)))
+    };
+    let (_, no_proxy) = variable(["NO_PROXY", "no_proxy"]).unwrap_or_default();
+    if let Some((name, url)) = variable(["HTTPS_PROXY", "https_proxy"])
+        && let Err(error) = settings.set_proxy(&url, &no_proxy)
+    {
+        reader.mistakes.push(format!("{name}: {error}; correct or unset it"));
+    }
+    reader.read("outgoing-ca-file", |path| {
+        let bytes = surroundings.read_bytes(Path::new(path)).map_err(|error| error.to_string())?;
+        let bundle = PemBundle::parse(bytes).map_err(|error| format!("{path}: {error}"))?;
+        server_verifier(&bundle.certificates, Roots::Listed).map_err(|error| format!("{path}: {error}"))?;
+        settings.set_ca(bundle);
+        Ok(())
+    });
+    settings
+}
