@@ -36,7 +36,7 @@ pub(crate) struct CrowdSecConfig {
 }
 
 pub(super) fn read(reader: &mut Reader<'_>) -> AdmissionConfig {
-    let proxy_lists = |text: &str| words(text).filter(|word| is_url(word)).map(url).collect();
+    let proxy_lists = |text: &str| words(text).filter(|word| is_url(word)).map(list_url).collect();
     AdmissionConfig {
         exempt: reader
             .read("ban-exempt", |text| words(text).map(address::client_network).collect())
@@ -78,13 +78,23 @@ fn lists(text: &str) -> Result<BTreeMap<String, Vec<Url>>, String> {
                 shown(word)
             ));
         };
-        lists.entry(name.to_ascii_lowercase()).or_default().push(url(text)?);
+        lists.entry(name.to_ascii_lowercase()).or_default().push(list_url(text)?);
     }
     Ok(lists)
 }
 
 fn is_url(word: &str) -> bool {
     word.contains("://")
+}
+
+/// Its fragment is a filter.
+fn list_url(text: &str) -> Result<Url, String> {
+    let url = url(text)?;
+    let filter = url.fragment().unwrap_or_default();
+    if url::form_urlencoded::parse(filter.as_bytes()).any(|(name, value)| name.is_empty() || value.is_empty()) {
+        return Err(format!("invalid filter {}: write URL#MEMBER=VALUE, as in #service=CLOUDFRONT", quote(filter)));
+    }
+    Ok(url)
 }
 
 fn url(text: &str) -> Result<Url, String> {

@@ -97,6 +97,14 @@ async fn one_node_polls_for_all_another_takes_over_and_an_outage_keeps_the_bans(
     // A second one only if the first has lost its lock on a stalled machine.
     ensure!(matches!(pollers.len(), 1 | 2), "{pollers:?}");
     cluster.nodes.remove(pollers[0]).stop().await?;
+    // Once the new ban holds, Roo has also seen the deletion before it.
+    for (change, marker) in
+        [("add --type ban --duration 1h", "198.51.100.1"), ("delete --type captcha", "198.51.100.2")]
+    {
+        crowdsec.decisions(&format!("{change} --range 2001:db8::/32")).await?;
+        crowdsec.decisions(&format!("add --ip {marker}")).await?;
+        all_answer(&cluster.nodes, marker, "shop.test", BANNED).await?;
+    }
     crowdsec.decisions("delete --ip 192.0.2.7").await?;
     all_answer(&cluster.nodes, "192.0.2.7", "shop.test", "200").await?;
 

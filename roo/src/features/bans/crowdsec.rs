@@ -2,16 +2,16 @@
 
 use std::time::Duration;
 
-use http::{HeaderMap, HeaderName};
+use http::{HeaderMap, HeaderName, StatusCode};
 use jiff::Timestamp;
 use roo_kv::Op;
 use roo_proxy::BanCause;
 use tokio::time::Instant;
 
 use super::attempts::Attempts;
-use super::decisions::{Chunk, Update};
+use super::decisions::{Chunk, Poll, Update};
 use super::enforce::BanBook;
-use super::fetch;
+use super::fetch::{self, UpdateError};
 use crate::config::CrowdSecConfig;
 use crate::context::Context;
 use crate::context::problems::Problems;
@@ -44,39 +44,50 @@ impl Poller {
         let subject = format!("the CrowdSec decisions from {}", fetch::shown(&self.config.url));
         let attempts = Attempts::new(problems, subject, "roo_crowdsec_polls_total");
         // A former holder of the lock, or a failed poll, may have taken changes from the stream that were never stored.
-        let mut synced: Option<Instant> = None;
+        let (mut poll, mut synced) = (Poll::All, Instant::now());
         loop {
-            let is_complete = synced.is_none_or(|synced| synced.elapsed() >= RESYNC_INTERVAL);
-            if !attempts.note(self.poll(is_complete).await) {
-                synced = None;
-            } else if is_complete {
-                synced = Some(Instant::now());
+            if poll != Poll::Changes {
+                synced = Instant::now();
             }
-            tokio::time::sleep(self.config.interval).await;
+            let result = self.poll(poll).await;
+            let (next, delay) = match &result {
+                // A deletion waits for this poll.
+                Ok(Poll::All) if poll == Poll::Changes => (Poll::All, Duration::ZERO),
+                Ok(Poll::Changes) if synced.elapsed() >= RESYNC_INTERVAL => (Poll::All, self.config.interval),
+                Ok(next) => (*next, self.config.interval),
+                Err(error) => (Poll::All, self.config.interval.max(error.retry_after)),
+            };
+            attempts.note(result.map(drop).map_err(|UpdateError { message, status, .. }| match status {
+                Some(StatusCode::FORBIDDEN) => {
+                    format!("{message}; --crowdsec-key must be a key from `cscli bouncers add`")
+                }
+                _ => message,
+            }));
+            poll = next;
+            tokio::time::sleep(delay).await;
         }
     }
 
-    async fn poll(&self, is_complete: bool) -> Result<(), String> {
+    /// Returns the next poll.
+    async fn poll(&self, poll: Poll) -> Result<Poll, UpdateError> {
         let mut url = self.config.url.clone();
         url.set_path(&format!("{}/v1/decisions/stream", self.config.url.path().trim_end_matches('/')));
-        url.set_query(Some(&format!("startup={is_complete}")));
+        url.set_query(Some(&format!("startup={}", poll != Poll::Changes)));
         let headers = HeaderMap::from_iter([(HeaderName::from_static("x-api-key"), self.config.key.clone())]);
-        let body =
-            fetch::get(&url, headers, RESPONSE_BYTES_MAX).await.map_err(|error| match error.contains("is 403") {
-                true => format!("{error}; --crowdsec-key must be a key from `cscli bouncers add`"),
-                false => error,
-            })?;
+        let body = fetch::get(&url, headers, RESPONSE_BYTES_MAX).await?;
         let stored = self.bans.table().chunks.clone();
-        let changes = tokio::task::spawn_blocking(move || {
+        let plan = tokio::task::spawn_blocking(move || {
             serde_json::from_slice::<Update>(&body)
-                .map(|update| update.changes(&stored, is_complete, Timestamp::now().as_second()))
+                .map(|update| update.plan(poll, &stored, Timestamp::now().as_second()))
         });
-        let changes = changes.await.map_err(|error| error.to_string())?;
-        let changes = changes.map_err(|error| format!("the response is no list of decisions: {error}"))?;
+        let (changes, next) = plan
+            .await
+            .map_err(|error| error.to_string())?
+            .map_err(|error| format!("the response is no list of decisions: {error}"))?;
         for part in changes.chunks(CHUNKS_PER_WRITE) {
             self.write(part).await?;
         }
-        Ok(())
+        Ok(next)
     }
 
     async fn write(&self, chunks: &[(u8, Chunk)]) -> Result<(), String> {

@@ -1,6 +1,6 @@
 //! CrowdSec's decisions: its stream format, and the chunks in which they are stored.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -18,6 +18,9 @@ const CHUNK_DECISIONS_MAX: usize = 4096;
 const SCENARIO_BYTES_MAX: usize = 80;
 /// CrowdSec sends the remaining time, so the same end is computed a little differently each time.
 const END_TOLERANCE_SECONDS: u64 = 60;
+
+/// A ban with less time left counts as expired when CrowdSec drops it.
+const EXPIRY_TOLERANCE_SECONDS: i64 = 5;
 
 /// Stored in postcard, which cannot take another field: a new format needs new keys.
 #[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -90,9 +93,42 @@ struct Decision {
     scenario: String,
 }
 
+/// What a poll asks for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Poll {
+    Changes,
+    All,
+    /// All decisions again, since the last response omitted some without deleting them.
+    Confirmation,
+}
+
 impl Update {
+    /// The chunks to write after this response to `poll`, and the next poll.
+    pub(super) fn plan(mut self, poll: Poll, stored: &BTreeMap<u8, Arc<Chunk>>, now: i64) -> (Vec<(u8, Chunk)>, Poll) {
+        let networks =
+            |list| by_chunk(list).into_values().flatten().map(|(network, _)| network).collect::<HashSet<_>>();
+        let (new, deleted) = (networks(&self.new), networks(&self.deleted));
+        let bans = stored.values().flat_map(|chunk| chunk.views());
+        let mut running = bans.filter(|ban| ban.until > Some(now + EXPIRY_TOLERANCE_SECONDS)).map(|ban| ban.network);
+        let (is_complete, next) = match poll {
+            // A network may have several decisions, and only the longest is stored.
+            Poll::Changes if !deleted.is_empty() && running.any(|network| deleted.contains(&network)) => {
+                self.deleted = None;
+                (false, Poll::All)
+            }
+            Poll::Changes => (false, Poll::Changes),
+            // When its database fails, CrowdSec has sent status 200 already, and ends the lists early.
+            Poll::All if running.any(|network| !new.contains(&network) && !deleted.contains(&network)) => {
+                (false, Poll::Confirmation)
+            }
+            _ if new.is_empty() && deleted.is_empty() => (true, Poll::All),
+            _ => (true, Poll::Changes),
+        };
+        (self.changes(stored, is_complete, now), next)
+    }
+
     /// The chunks that differ from `stored` after this update. One that `is_complete` replaces all decisions.
-    pub(super) fn changes(&self, stored: &BTreeMap<u8, Arc<Chunk>>, is_complete: bool, now: i64) -> Vec<(u8, Chunk)> {
+    fn changes(&self, stored: &BTreeMap<u8, Arc<Chunk>>, is_complete: bool, now: i64) -> Vec<(u8, Chunk)> {
         let (mut new, mut deleted, empty) = (by_chunk(&self.new), by_chunk(&self.deleted), Chunk::default());
         let changed = |number: u8| {
             let (new, deleted) = (new.remove(&number).unwrap_or_default(), deleted.remove(&number).unwrap_or_default());
@@ -190,5 +226,30 @@ mod tests {
         let mut stored = BTreeMap::new();
         assert_eq!(apply(&mut stored, json!({"new": new}), true, 0), usize::from(CHUNKS));
         assert!(stored.values().all(|chunk| chunk.decisions.len() < 150 && chunk.scenarios.len() == 1));
+    }
+
+    #[test]
+    fn a_running_ban_ends_only_after_a_full_fetch_that_deletes_it_or_two_that_omit_it() {
+        let [a, b, ended] =
+            [("192.0.2.7", "4h"), ("192.0.2.8", "4h"), ("192.0.2.7", "-1s")].map(|(ip, left)| decision("Ip", ip, left));
+        let (mut stored, mut poll) = (BTreeMap::new(), Poll::All);
+        for (step, now, update, bans, next) in [
+            ("start", 0, json!({"new": [a, b]}), 2, Poll::Changes),
+            ("a captcha ends", 0, json!({"new": [], "deleted": [ended]}), 2, Poll::All),
+            ("truncated", 0, json!({"new": [b]}), 2, Poll::Confirmation),
+            ("its ban remains", 0, json!({"new": [a, b], "deleted": [ended]}), 2, Poll::Changes),
+            ("the ban is deleted", 0, json!({"new": [], "deleted": [ended]}), 2, Poll::All),
+            ("nothing remains", 0, json!({"new": [b], "deleted": [ended]}), 1, Poll::Changes),
+            ("another deletion", 0, json!({"new": [a], "deleted": [b]}), 2, Poll::All),
+            ("a database error", 0, json!({"new": [], "deleted": []}), 2, Poll::Confirmation),
+            ("a second one", 0, json!({"new": [], "deleted": []}), 0, Poll::All),
+            ("recovery", 0, json!({"new": [a]}), 1, Poll::Changes),
+            ("expiry", 14_399, json!({"new": [], "deleted": [ended]}), 0, Poll::Changes),
+        ] {
+            let changes;
+            (changes, poll) = Update::deserialize(update).expect("an update").plan(poll, &stored, now);
+            stored.extend(changes.into_iter().map(|(number, chunk)| (number, Arc::new(chunk))));
+            assert_eq!((stored.values().flat_map(|chunk| chunk.views()).count(), poll), (bans, next), "{step}");
+        }
     }
 }

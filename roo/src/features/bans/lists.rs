@@ -10,23 +10,22 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use http::HeaderMap;
 use roo_kv::{Op, ReadLevel, Store};
 use roo_proxy::{Control, IpNet};
-use serde_json::Value;
 use url::Url;
 
 use super::attempts::Attempts;
-use super::fetch;
+use super::fetch::{self, UpdateError};
+use super::list_format;
 use crate::config::AdmissionConfig;
 use crate::context::Context;
 use crate::context::problems::Problems;
-use crate::input::{address, json, text};
 use crate::store::keys;
 use crate::store::lock::{Lock, Locks};
 use crate::store::mirror::Mirror;
 
-/// So many IPv6 networks fit in one stored value.
-const NETWORKS_MAX: usize = 50_000;
 const RESPONSE_BYTES_MAX: usize = 16 << 20;
 const RETRY_INTERVAL: Duration = Duration::from_secs(30);
+/// While the server is unreachable, retries cost its publisher nothing.
+const UNREACHABLE_INTERVAL_MAX: Duration = Duration::from_mins(5);
 
 /// The stored value, in postcard: addresses with their prefix lengths.
 type Stored = Vec<(IpAddr, u8)>;
@@ -75,16 +74,24 @@ struct Fetcher {
 
 impl Fetcher {
     async fn run(self, problems: Problems, interval: Duration) {
-        let subject = format!("the address list {}", fetch::shown(&self.url));
-        let attempts = Attempts::new(problems, subject, "roo_address_list_fetches_total");
+        let filter = self.url.fragment().map(|filter| format!("#{filter}")).unwrap_or_default();
+        let subject = format!("the address list {}{filter}", fetch::shown(&self.url));
+        let (attempts, mut failures) = (Attempts::new(problems, subject, "roo_address_list_fetches_total"), 0);
         loop {
-            let is_fetched = attempts.note(self.update().await);
-            tokio::time::sleep(if is_fetched { interval } else { interval.min(RETRY_INTERVAL) }).await;
+            let result = self.update().await;
+            let delay = result.as_ref().err().map_or(interval, |error| retry_delay(error, failures, interval));
+            failures = if attempts.note(result.map_err(|error| error.message)) { 0 } else { failures + 1 };
+            tokio::time::sleep(delay).await;
         }
     }
 
-    async fn update(&self) -> Result<(), String> {
-        let networks = parse(&fetch::get(&self.url, HeaderMap::new(), RESPONSE_BYTES_MAX).await?)?;
+    async fn update(&self) -> Result<(), UpdateError> {
+        let body = fetch::get(&self.url, HeaderMap::new(), RESPONSE_BYTES_MAX).await?;
+        let filter = self.url.fragment().unwrap_or_default().to_owned();
+        let parsed = tokio::task::spawn_blocking(move || list_format::parse(&body, &filter))
+            .await
+            .map_err(|error| error.to_string())?;
+        let networks = parsed.map_err(UpdateError::invalid)?;
         let stored: Stored = networks.iter().map(|network| (network.addr(), network.prefix_len())).collect();
         let (key, value) =
             (keys::address_list(&id(&self.url)), postcard::to_stdvec(&stored).map_err(|error| error.to_string())?);
@@ -97,35 +104,10 @@ impl Fetcher {
     }
 }
 
-/// Reads networks that are separated by white space or commas, or all strings of a JSON document that are networks.
-fn parse(body: &[u8]) -> Result<BTreeSet<IpNet>, String> {
-    let text = text::decode(body).map_err(|error| error.to_string())?;
-    let mut networks = BTreeSet::new();
-    if text.trim_start().starts_with(['{', '[']) {
-        collect(&json::parse(text.as_bytes()).map_err(|error| error.to_string())?, &mut networks);
-    } else {
-        for (line, number) in text.lines().zip(1..) {
-            let words =
-                line.split(['#', ';']).next().unwrap_or_default().split(|c: char| c == ',' || c.is_whitespace());
-            for word in words.filter(|word| !word.is_empty()) {
-                networks.insert(address::client_network(word).map_err(|error| format!("line {number}: {error}"))?);
-            }
-        }
-    }
-    match networks.len() {
-        0 => Err("the response lists no network".to_owned()),
-        1..=NETWORKS_MAX => Ok(networks),
-        count => Err(format!("the response lists {count} networks, and a URL may have {NETWORKS_MAX}")),
-    }
-}
-
-fn collect(value: &Value, networks: &mut BTreeSet<IpNet>) {
-    match value {
-        Value::String(text) => networks.extend(address::client_network(text).ok()),
-        Value::Array(items) => items.iter().for_each(|item| collect(item, networks)),
-        Value::Object(members) => members.values().for_each(|member| collect(member, networks)),
-        _ => {}
-    }
+/// The delay after an error that follows `failures` others.
+fn retry_delay(error: &UpdateError, failures: u32, interval: Duration) -> Duration {
+    let longest = if error.status.is_some() { interval } else { interval.min(UNREACHABLE_INTERVAL_MAX) };
+    RETRY_INTERVAL.saturating_mul(4_u32.saturating_pow(failures)).min(longest).max(error.retry_after)
 }
 
 #[cfg(test)]
@@ -133,30 +115,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn text_and_json_in_any_encoding_give_the_same_list() {
-        let expected = ["192.0.2.0/24", "2001:db8::1/128"].map(|text| text.parse().expect("a network"));
-        for list in [
-            "# ranges\n192.0.2.0/24 ; SBL1\n\n2001:db8::1\n",
-            "2001:db8::1, 192.0.2.9/24",
-            r#"{"version": "7", "prefixes": [{"ip": "192.0.2.0/24"}], "ipv6": ["2001:db8::1"]}"#,
-        ] {
-            for (name, bytes) in text::variants(list) {
-                assert_eq!(parse(&bytes), Ok(BTreeSet::from(expected)), "{name}: {list}");
-            }
-        }
-    }
-
-    #[test]
-    fn an_error_page_and_an_empty_or_oversized_list_are_refused() {
-        let long: String =
-            (0..=NETWORKS_MAX as u32).map(|n| format!("{}\n", std::net::Ipv4Addr::from_bits(n))).collect();
-        for (list, error) in [
-            ("192.0.2.1\n<html>", "line 2: invalid network `<html>`"),
-            ("# nothing\n", "no network"),
-            (r#"{"error": "busy"}"#, "no network"),
-            (long.as_str(), "50001 networks"),
-        ] {
-            assert!(parse(list.as_bytes()).is_err_and(|message| message.contains(error)), "{error}");
-        }
+    fn retries_back_off_and_obey_retry_after() {
+        let delays =
+            |error| [0, 1, 2, 99].map(|failures| retry_delay(&error, failures, Duration::from_hours(1)).as_secs());
+        let invalid = || UpdateError::invalid(String::new());
+        assert_eq!(delays(invalid()), [30, 120, 480, 3600]);
+        assert_eq!(delays(String::new().into()), [30, 120, 300, 300]);
+        assert_eq!(delays(UpdateError { retry_after: Duration::from_hours(2), ..invalid() }), [7200; 4]);
     }
 }

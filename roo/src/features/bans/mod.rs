@@ -9,6 +9,7 @@ pub(crate) mod enforce;
 mod exemptions;
 mod fetch;
 mod geoip;
+mod list_format;
 mod lists;
 pub(crate) mod model;
 mod table;
