@@ -7,6 +7,7 @@ tools=$HOME/.cache/roo/tools
 debian_packages() {
   case $1 in
     test) printf '%s\n' 'curl curl' 'openssl openssl' 'pebble pebble' 'caddy caddy' 'knot knotd' 'knot-dnsutils knsupdate' 'golang-go go' \
+      'tinyproxy-bin tinyproxy' \
       'haproxy haproxy' 'binutils objcopy' 'gcc cc' 'iproute2 ip' 'systemd systemd-analyze' 'shellcheck shellcheck' 'nats-server nats-server' \
       'prometheus prometheus' 'bind9-dnsutils dig' 'redis-server redis-server' 'apache2-utils htpasswd' 'nginx-light nginx' 'jq jq' \
       'php-fpm php-fpm' \

@@ -54,6 +54,7 @@ mod migrates;
 mod monitor;
 mod neighbours;
 mod openapi;
+mod outgoing;
 mod package;
 mod pebble;
 mod pem;

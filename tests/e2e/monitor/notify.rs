@@ -9,7 +9,7 @@ use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
 use serde_json::{Value, json};
 
-use super::{id, route, start};
+use super::{id, route, start, visit};
 use crate::support::cli::{self, ok};
 use crate::support::cluster::{Cluster, Node, Start};
 use crate::support::context::Context;
@@ -117,6 +117,7 @@ async fn a_cluster_reports_a_problem_once_also_if_the_sender_or_the_quorum_is_lo
 
     cluster.formed().await?;
     cluster.nodes[last].route("empty.test:http", &server.url()).await?;
+    assert_eq!(visit(&cluster.nodes[last], "empty.test", "/").await?, 200);
     inbox.ends_with("empty.test:http", "resolved").await?;
     assert_eq!(inbox.statuses("empty.test:http"), ["firing", "resolved"]);
     Ok(())
@@ -175,4 +176,42 @@ async fn text_for_ntfy_is_retried_across_a_restart_and_the_url_stays_secret() ->
     let invalid = Start::new(&context, "invalid").args(["--notify", "ftp://127.0.0.1/private-topic"]).refused().await?;
     ensure!(invalid.contains("--notify") && !invalid.contains("private-topic"), "{invalid}");
     Ok(())
+}
+
+#[tokio::test]
+async fn failing_updates_are_reported_and_only_a_response_resolves_an_outage() -> Result<()> {
+    let (context, (server, inbox), dead) = (Context::new(), webhook().await?, format!("http://{}", free_address()?));
+    let flags = format!(
+        "--notify {} --notify-after 1s --address-lists a={dead}/a --crowdsec {dead} --crowdsec-key k",
+        server.url()
+    );
+    let node = start(Start::new(&context, "node").args(flags.split(' '))).await?;
+    node.route("fixed.test:http", r#"{"respond": {"status": 503}}"#).await?;
+    for _ in 0..6 {
+        assert_eq!(visit(&node, "fixed.test", "/").await?, 503);
+    }
+    let rules = ["edited.test:http", "paused.test:http", "removed.test:http"];
+    for rule in rules {
+        node.route(rule, &json!({"to": dead, "ejection": {"failures": 1}}).to_string()).await?;
+    }
+    futures_util::future::try_join_all(rules.map(|rule| visit(&node, rule.trim_end_matches(":http"), "/"))).await?;
+    node.route("listed.test:http", r#"{"respond": "a", "deny_lists": "typo"}"#).await?;
+    let updates = [format!("the address list {dead}/a"), format!("the CrowdSec decisions from {dead}/")];
+    for subject in rules.into_iter().chain([&updates[0], &updates[1], "listed.test:http"]) {
+        inbox.ends_with(subject, "firing").await?;
+    }
+
+    ok(&node, &["route", "set", rules[0], "compress=true"]).await?;
+    ok(&node, &["route", "pause", rules[1]]).await?;
+    ok(&node, &["route", "rm", rules[2]]).await?;
+    inbox.ends_with(rules[2], "resolved").await?;
+    assert!(inbox.messages().iter().any(|(_, body)| body.contains("; the route was removed")));
+    assert_eq!(
+        [rules[0], rules[1], "fixed.test:http"].map(|rule| inbox.statuses(rule).concat()),
+        ["firing", "firing", ""]
+    );
+
+    node.route(rules[0], &server.url()).await?;
+    assert_eq!(visit(&node, "edited.test", "/").await?, 200);
+    inbox.ends_with(rules[0], "resolved").await
 }

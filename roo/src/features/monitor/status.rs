@@ -242,6 +242,13 @@ impl Statuses {
         decide(rule, self.facts(state, rule, stored)).0
     }
 
+    /// Whether a route is known to be free of the problem that `check` has found.
+    pub(super) fn has_recovered(&self, check: &str, state: &State, rule: &str, stored: &Stored) -> bool {
+        let facts = self.facts(state, rule, stored);
+        let is_up = facts.is_confirmed && facts.pause.is_none() && facts.down_on.is_none_or(|(down, _)| down == 0);
+        facts.closed.is_none() && facts.unavailable.is_none() && (check == "route" || is_up || facts.is_sleeping)
+    }
+
     /// The findings about routes that are down, degraded or failing.
     pub(super) fn findings(&self, state: &State, selection: &Selection) -> Vec<Finding> {
         let suspects = self.down_on.keys().chain(self.unavailable.keys()).map(|rule| &**rule);
@@ -277,6 +284,10 @@ impl Statuses {
         let needs_certificate =
             if rule.transport.is_some() { route.terminates_tls() } else { rule.origin.scheme == Scheme::Https };
         let count = |counts: &HashMap<String, u64>| counts.get(name).copied().unwrap_or_default();
+        let is_fixed = || {
+            let served = state.table.document(&rule).map(value::document).unwrap_or_default();
+            ["respond", "maintenance"].iter().any(|field| served.get(field).is_some_and(|value| *value != false))
+        };
         Facts {
             closed: state.reserved(&rule).or_else(|| state.closed(&rule).map(str::to_owned)).and_then(closed),
             pause: state.pauses.of(&rule).map(|(target, _)| target.to_string()),
@@ -292,7 +303,7 @@ impl Statuses {
             is_sleeping: all_in(&|service| self.sleeping.contains(service)),
             is_confirmed: route.to.is_empty() || self.contacted.contains(name),
             requests: count(&self.requests),
-            errors: count(&self.errors),
+            errors: Some(count(&self.errors)).filter(|errors| *errors > 0 && !is_fixed()).unwrap_or_default(),
         }
     }
 }

@@ -8,8 +8,9 @@ use tokio_util::sync::CancellationToken;
 use super::debounce::Debounce;
 use super::outbox::{Backoff, Outbox};
 use super::{Notifier, QUEUED};
-use crate::features::monitor::Selection;
 use crate::features::monitor::finding::{Finding, Severity};
+use crate::features::monitor::{Monitor, Selection};
+use crate::features::routes::{State, Stored};
 use crate::store::lock::{Fenced, Lock, Locks};
 use crate::store::{keys, singleton};
 
@@ -56,15 +57,16 @@ async fn report(notifier: &Notifier, locks: &Locks, lock: &Lock, stopping: &Canc
     let mut stored: Outbox = entry.and_then(|entry| serde_json::from_slice(&entry.value).ok()).unwrap_or_default();
     let (mut outbox, mut debounce, mut backoff) = (stored.clone(), Debounce::new(notifier.checks), Backoff::default());
     loop {
-        let Some(mut problems) = stopping.run_until_cancelled(monitor.attention(&Selection::All)).await else { return };
+        let Some(problems) = stopping.run_until_cancelled(open_problems(monitor, &outbox)).await else { return };
         let status = monitor.store.status();
         // Without a quorum the list is incomplete, and another node may have the lock.
         if status.is_ready() {
-            problems.retain(is_reported);
             outbox.update(&problems, &mut debounce, |problem| {
                 let is_member = status.members.iter().any(|member| problem.subject == Some(member.id.to_string()));
                 if problem.check == "node" && !is_member {
                     problem.message.push_str("; it was removed from the cluster");
+                } else if rule_of(problem).is_some_and(|rule| route(&monitor.routes.state(), rule).is_none()) {
+                    problem.message.push_str("; the route was removed");
                 }
             });
             // A message is stored before it is sent, and its removal before the next one is.
@@ -87,10 +89,38 @@ async fn report(notifier: &Notifier, locks: &Locks, lock: &Lock, stopping: &Canc
     }
 }
 
+/// The current problems, and the reported ones of routes that have not recovered. An edit, a pause, a restart or a worse
+/// problem removes a route's finding too.
+async fn open_problems(monitor: &Monitor, outbox: &Outbox) -> Vec<Finding> {
+    let mut problems = monitor.attention(&Selection::All).await;
+    problems.retain(is_reported);
+    let is_gone = |old: &&Finding| !problems.iter().any(|new| new.check == old.check && new.subject == old.subject);
+    let gone: Vec<_> = outbox.reported.values().filter(is_gone).filter_map(|old| Some((rule_of(old)?, old))).collect();
+    if gone.is_empty() {
+        return problems;
+    }
+    let selection = Selection::Prefixes(gone.iter().map(|(rule, _)| (*rule).to_owned()).collect());
+    let (statuses, state) = (monitor.statuses(&selection).await, monitor.routes.state());
+    for (rule, old) in gone {
+        if route(&state, rule).is_some_and(|stored| !statuses.has_recovered(&old.check, &state, rule, stored)) {
+            problems.push(old.clone());
+        }
+    }
+    problems
+}
+
+fn rule_of(finding: &Finding) -> Option<&str> {
+    finding.subject.as_deref().filter(|_| matches!(finding.check.as_str(), "instances" | "errors" | "route"))
+}
+
+fn route<'a>(state: &'a State, rule: &str) -> Option<&'a Stored> {
+    state.routes.get(&keys::rule(&rule.parse().ok()?))
+}
+
 fn is_reported(finding: &Finding) -> bool {
     match finding.check.as_str() {
-        "certificate" | "errors" => true,
-        "instances" | "node" => finding.severity == Severity::Error,
+        "certificate" | "errors" | "update" => true,
+        "instances" | "node" | "route" => finding.severity == Severity::Error,
         _ => false,
     }
 }

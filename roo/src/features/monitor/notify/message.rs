@@ -9,6 +9,8 @@ use crate::input::printable;
 /// These two keep a message below ntfy's limit of 4,096 bytes.
 const PROBLEMS_MAX: usize = 10;
 const TEXT_BYTES_MAX: usize = 380;
+/// Discord refuses a text of more than 2,000 characters.
+const CHAT_BYTES_MAX: usize = 2000;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -46,6 +48,26 @@ impl Message {
         }
     }
 
+    /// The title and the body for a chat service. If that is too long, each line is shortened to an equal share.
+    pub(super) fn chat_text(&self) -> String {
+        // Slack reads `<…>` as a link or a mention.
+        let text = format!("{}\n{}", self.title(), self.body())
+            .replace('&', "&amp;")
+            .replace('<', "&lt;")
+            .replace('>', "&gt;");
+        if text.len() <= CHAT_BYTES_MAX {
+            return text;
+        }
+        let share = (CHAT_BYTES_MAX / text.lines().count()).saturating_sub("…\n".len());
+        let short = |line: &str| {
+            let start = &line[..line.floor_char_boundary(share)];
+            let before_cut_entity = start.rsplit_once('&').filter(|(_, entity)| !entity.contains(';'));
+            before_cut_entity.map_or(start, |(before, _)| before).to_owned()
+                + if line.len() > share { "…" } else { "" }
+        };
+        text.lines().map(short).collect::<Vec<_>>().join("\n")
+    }
+
     pub(super) fn body(&self) -> String {
         let line = |mark, problem: &Finding| format!("{mark}{}", problem.message);
         let mut lines = match (self.status, &self.problems[..]) {
@@ -69,4 +91,24 @@ pub(super) fn shortened(finding: &Finding) -> Finding {
         if end < text.len() { format!("{}…", &text[..end]) } else { text }
     };
     Finding { message: short(&finding.message), fix: short(&finding.fix), ..finding.clone() }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::features::monitor::finding::Severity;
+
+    #[test]
+    fn the_chat_text_fits_discord_after_escaping_and_names_each_problem() {
+        for (count, filler, status) in
+            [(20, "x", Status::Firing), (1, "&", Status::Firing), (10, "é<", Status::Resolved)]
+        {
+            let long = filler.repeat(999);
+            let problem =
+                |n| shortened(&Finding::new("certificate", Severity::Error, format!("site{n} {long}"), &long));
+            let text = Message::new(status, (0..count).map(problem).collect()).chat_text();
+            assert!(text.len() <= 2000 && text.matches('&').count() == text.matches(';').count(), "{text}");
+            assert_eq!((text.matches("site").count(), text.ends_with("and 10 more")), (count.min(10), count == 20));
+        }
+    }
 }

@@ -83,6 +83,7 @@ impl Outbox {
             }
             Err(error) => {
                 let delay = notifier.interval.saturating_mul(1 << backoff.failures.min(16)).min(BACKOFF_MAX);
+                let delay = delay.max(error.retry_after());
                 *backoff = Backoff { failures: backoff.failures + 1, until: Some(Instant::now() + delay) };
                 tracing::warn!(%error, retry_in = ?delay, "cannot send a notification; check --notify");
                 return false;

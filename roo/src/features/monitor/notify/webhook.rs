@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::header::CONTENT_TYPE;
-use http::{Method, Request, StatusCode};
+use http::{Method, Request, StatusCode, response};
 use http_body_util::Full;
 use jiff::Timestamp;
+use roo_proxy::outgoing::retry_after;
 use serde_json::json;
 use url::Url;
 
@@ -28,10 +29,14 @@ pub(crate) enum DeliveryError {
     #[error("cannot post to {authority}: {cause}")]
     Unreachable { authority: String, cause: String },
     #[error("{authority} responded with {status}")]
-    Refused { authority: String, status: StatusCode },
+    Refused { authority: String, status: StatusCode, retry_after: Duration },
 }
 
 impl DeliveryError {
+    pub(super) fn retry_after(&self) -> Duration {
+        if let Self::Refused { retry_after, .. } = self { *retry_after } else { Duration::ZERO }
+    }
+
     /// Whether the message itself is at fault. After other errors a corrected URL can still deliver it.
     pub(super) fn is_permanent(&self) -> bool {
         matches!(self, Self::Refused { status, .. } if matches!(status.as_u16(), 400 | 413 | 415 | 422))
@@ -47,18 +52,24 @@ impl Webhook {
     pub(super) async fn post(&self, message: &Message, sender: &Monitor) -> Result<(), DeliveryError> {
         let authority = authority(&self.url).to_owned();
         let cause = match tokio::time::timeout(TIMEOUT, self.exchange(message, sender)).await {
-            Ok(Ok(status)) if status.is_success() => return Ok(()),
-            Ok(Ok(status)) => return Err(DeliveryError::Refused { authority, status }),
+            Ok(Ok(head)) if head.status.is_success() => return Ok(()),
+            Ok(Ok(head)) => {
+                return Err(DeliveryError::Refused {
+                    authority,
+                    status: head.status,
+                    retry_after: retry_after(&head.headers),
+                });
+            }
             Ok(Err(error)) => error.to_string(),
             Err(_) => format!("no response within {TIMEOUT:?}"),
         };
         Err(DeliveryError::Unreachable { authority, cause })
     }
 
-    async fn exchange(&self, message: &Message, sender: &Monitor) -> Result<StatusCode, BoxError> {
+    async fn exchange(&self, message: &Message, sender: &Monitor) -> Result<response::Parts, BoxError> {
         let client = UrlClient::new(&self.url, None)?;
         let request = self.request(&client, message, sender)?;
-        Ok(client.send(request).await?.status())
+        Ok(client.send(request).await?.into_parts().0)
     }
 
     fn request(
@@ -78,10 +89,8 @@ impl Webhook {
                 request.header(CONTENT_TYPE, "text/plain; charset=utf-8").body(message.body().into())
             }
             NotifyFormat::Json => {
-                // Slack reads `<…>` as a link or a mention.
-                let text = format!("{}\n{}", message.title(), message.body());
                 let body = json!({
-                    "text": text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;"),
+                    "text": message.chat_text(),
                     "status": message.status,
                     "time": Timestamp::from_second(message.time).unwrap_or_default().to_string(),
                     "cluster": sender.store.status().cluster_id.map(|id| id.to_string()),
