@@ -164,6 +164,18 @@ async fn customers_leave_orders_for_ordinary_routes() -> Result<()> {
     served(&https, &node, "other.example").await?;
     let page = node.api.get("/roo/v1/domains?status=ordering&limit=1&after=b.example").await?.json()?;
     ensure!(page["total"] == 3 && page["next"] == "c.example" && pebble.orders() == 3, "{page}");
+
+    pebble.dns.set_for("www.a.example", Vec::new());
+    ok(&node, &["domain", "add", "www.a.example", "--route", "app.example"]).await?;
+    ensure!(with_status(&node, "www.a.example", "waiting_for_dns").await?.to_string().contains("add a CNAME record"));
+    // A renewal finds that the records of a served apex are gone.
+    pebble.dns.set_for("a.example", Vec::new());
+    node.api.call(Method::POST, "/roo/v1/certs/a.example/renew", "").await?;
+    let moved = with_status(&node, "a.example", "waiting_for_dns").await?.to_string();
+    ensure!(moved.contains("add the A record 127.0.0.1") && !moved.contains("CNAME"), "{moved}");
+    served(&https, &node, "a.example").await?;
+    pebble.dns.set_for("a.example", vec![Ipv4Addr::LOCALHOST]);
+    with_status(&node, "a.example", "ready").await?;
     Ok(())
 }
 
@@ -253,6 +265,32 @@ async fn only_approved_names_are_served_and_with_all_rules() -> Result<()> {
     node.ready().await?;
     ok(&node, &["domain", "rm", "shop1.example"]).await?;
     refused(&https, &node, "shop1.example").await
+}
+
+#[tokio::test]
+async fn one_application_on_several_hosts_serves_a_first_visit_by_http_with_narrow_hsts() -> Result<()> {
+    let (context, app) = (Context::new(), App::start().await?);
+    let node = Start::new(&context, "node").spawn().await?;
+    node.ready().await?;
+    let hsts = json!({"max_age": "365d", "include_subdomains": true, "preload": true});
+    let mut route = json!({"to": app.server.url(), "domains": {"ask": "/check"}, "hsts": hsts});
+    for rule in ["*.app.example:https", "a.app.example:https", "app.example:https"] {
+        node.route(rule, &route.to_string()).await?;
+    }
+    let plain = async |name| send(node.http, request(Method::GET, name, "/a", "")).await;
+    ensure!(plain("shop1.example").await?.header("location").starts_with("https://shop1.example"));
+    ensure!(plain("stranger.example").await?.header("roo-error") == "unknown-host");
+    ensure!(with_status(&node, "shop1.example", "ready").await?["route"] == "app.example");
+    let (https, wide) = (node.https_client().await?, "; includeSubDomains; preload");
+    for (name, rest) in [("shop1.example", ""), ("app.example", wide), ("b.app.example", wide)] {
+        let answer = https.get(node.https, name, "/").await?;
+        assert_eq!(answer.header("strict-transport-security"), format!("max-age=31536000{rest}"), "{name}");
+    }
+
+    route["scoped"] = true.into();
+    let written = node.api.call(Method::PUT, "/roo/v1/kv/com.roo.host:x.example:https", route.to_string()).await?;
+    ensure!(written.text().contains("have the same domains.ask"), "{written:?}");
+    refused(&https, &node, "shop2.example").await
 }
 
 #[tokio::test]

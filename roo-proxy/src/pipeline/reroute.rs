@@ -2,6 +2,7 @@
 
 use std::cell::Cell;
 
+use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use super::routing::{Verdict, judge};
@@ -9,6 +10,7 @@ use crate::codec::Request;
 use crate::message::failure::Failure;
 use crate::message::request_id::RequestId;
 use crate::router::Entry;
+use crate::router::target::Target;
 use crate::worker::client::Client;
 
 /// Whether the request no longer leads to `entry`. `version` is a version of the route table in which it did.
@@ -48,4 +50,26 @@ pub(crate) fn route_again(
         _ => {}
     }
     verdict
+}
+
+/// Starts `domains.ask` for the unknown host of a plain HTTP request. With TLS, the handshake does that.
+#[cold]
+pub(crate) fn request_domain(client: &Client, request: &Request<'_>) -> Option<oneshot::Receiver<()>> {
+    if client.tls.is_some() || client.is_dispatch() {
+        return None;
+    }
+    client.worker.shared.request_domain(Some(Target::of(request, &client.recent).ok()?.host.as_str()))
+}
+
+/// As [`judge`], once the result of [`request_domain`] is ready.
+pub(crate) async fn route_new_domain(
+    client: &Client,
+    request: &Request<'_>,
+    id: &RequestId,
+    decided: oneshot::Receiver<()>,
+) -> Result<Verdict, Failure> {
+    let _waiting = client.activity.wait();
+    let decided = tokio::time::timeout(client.worker.shared.config.certificate_wait, decided);
+    client.worker.stop.drain.run_until_cancelled(decided).await;
+    judge(client, request, id)
 }

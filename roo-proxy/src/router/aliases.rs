@@ -47,6 +47,23 @@ impl RouteTable {
         self.asking.keys()
     }
 
+    /// Whether the `domains.ask` of two hosts is the same URL, or the same path of the same destinations.
+    pub fn asks_same_endpoint(&self, a: &HostPattern, b: &HostPattern) -> bool {
+        let (Some(a), Some(b)) = (self.asking_entry(a), self.asking_entry(b)) else { return false };
+        let ask = a.route.get(keys::DOMAINS_ASK);
+        ask == b.route.get(keys::DOMAINS_ASK)
+            && (a.route.to == b.route.to || ask.is_some_and(|ask| !ask.starts_with('/')))
+    }
+
+    /// Whether either host can serve a name that both approve. A scoped route must not take another's customers.
+    pub fn asks_for_same_application(&self, a: &HostPattern, b: &HostPattern) -> bool {
+        let application = |host| {
+            let route = &self.asking_entry(host)?.route;
+            (!route.is_scoped()).then(|| (&route.to, route.files(), route.is_protected()))
+        };
+        self.asks_same_endpoint(a, b) && application(a).is_some_and(|own| Some(own) == application(b))
+    }
+
     /// The `domains.max` of a host, if one of its rules sets it.
     pub fn domains_max(&self, host: &HostPattern) -> Option<u32> {
         let entry = self.host(host)?.entries().find(|entry| entry.route.has(keys::DOMAINS_MAX))?;

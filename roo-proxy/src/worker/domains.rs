@@ -9,7 +9,7 @@ use crate::route::host::{HostName, HostPattern};
 
 const QUESTIONS_MAX: usize = 256;
 
-/// A handshake waits for a name without a route. It goes on when this value is dropped, and looks the name up again.
+/// A handshake or an HTTP request waits for a name without a route. It looks the name up again when this is dropped.
 #[derive(Debug)]
 pub struct DomainRequest {
     name: HostName,
@@ -17,7 +17,7 @@ pub struct DomainRequest {
 }
 
 impl DomainRequest {
-    /// The SNI.
+    /// The SNI or the host.
     pub fn name(&self) -> &HostName {
         &self.name
     }

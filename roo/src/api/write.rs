@@ -1,11 +1,11 @@
-//! The write path of the API: the feature level and the quota, by the [row](keys::row) of each key.
+//! The write path of the API, with the checks of [`write_check`].
 
 use axum::body::Bytes;
 use axum::http::StatusCode;
 use roo_kv::{Key, Op, Revision, Txn, TxnOutcome};
 
 use super::{Api, ApiError};
-use crate::store::keys::{self, Writer};
+use crate::store::write_check::{self, Refusal};
 
 impl Api {
     /// Runs a caller's transaction. Deletes are accepted at any level and in a full store.
@@ -25,23 +25,23 @@ impl Api {
 
     /// The checks of [`write`](Self::write), for a key or prefix that a feature's own state writes.
     pub(crate) fn check_put(&self, key: &str) -> Result<(), ApiError> {
-        let row = keys::row(key);
-        self.require_level(row.level)?;
-        if row.writer == Writer::User { self.check_quota() } else { Ok(()) }
+        write_check::put(&self.store, self.store_bytes, key).map_err(refused)
     }
 
     pub(crate) fn require_level(&self, level: u8) -> Result<(), ApiError> {
-        let outcome = if level > 1 { self.store.require_feature_level(level) } else { Ok(()) };
-        outcome.map_err(|error| ApiError::new(StatusCode::CONFLICT, "feature-level", error.to_string()))
+        write_check::level(&self.store, level).map_err(refused)
     }
 
     pub(crate) fn check_quota(&self) -> Result<(), ApiError> {
-        let (bytes, max) = (self.store.state_bytes(), self.store_bytes);
-        if bytes < max {
-            return Ok(());
+        write_check::quota(&self.store, self.store_bytes).map_err(refused)
+    }
+}
+
+fn refused(refusal: Refusal) -> ApiError {
+    match refusal {
+        Refusal::Level(message) => ApiError::new(StatusCode::CONFLICT, "feature-level", message),
+        Refusal::Full { .. } => {
+            ApiError::new(StatusCode::INSUFFICIENT_STORAGE, "store-full", refusal.to_string()).hint(refusal.fix())
         }
-        let text = format!("the store has {bytes} bytes, and the limit for API writes is {max}; nothing was changed");
-        Err(ApiError::new(StatusCode::INSUFFICIENT_STORAGE, "store-full", text)
-            .hint("delete keys, or raise --store-bytes on all nodes if they have the memory"))
     }
 }

@@ -12,6 +12,7 @@ pub(crate) mod singleton;
 pub(crate) mod testing;
 mod thread;
 pub(crate) mod vault;
+pub(crate) mod write_check;
 
 use std::net::TcpListener;
 use std::sync::Arc;

@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Mutex};
 
-use http::Response;
+use http::{Method, Response};
 use http_body_util::Full;
 use serde_json::json;
 
@@ -25,9 +25,11 @@ async fn publish(first: &'static str) -> Result<(Upstream, impl Fn(&'static str)
 #[tokio::test]
 async fn one_node_fetches_lists_for_all_and_they_outlast_outages_and_restarts() -> Result<()> {
     let (context, upstream) = (Context::new(), Upstream::saying("here").await?);
-    let (cdn, set_cdn) = publish(r#"{"addresses": ["127.0.0.0/8"]}"#).await?;
+    let (cdn, set_cdn) =
+        publish(r#"[{"use": "edge", "addresses": ["127.0.0.0/8"]}, {"addresses": ["203.0.113.9"]}]"#).await?;
     let (office, set_office) = publish("<html>busy</html>").await?;
-    let (proxies, lists) = (format!("10.0.0.1,{}", cdn.url()), format!("office={}/list?key=hidden", office.url()));
+    let (proxies, lists) =
+        (format!("10.0.0.1,{}#use=edge", cdn.url()), format!("office={}/list?key=hidden", office.url()));
     let settings = ["--trusted-proxies", &proxies, "--address-lists", &lists, "--address-list-interval", "1s"];
     let mut cluster = Cluster::start(&context, 2, &settings).await?;
     for field in ["allow", "deny"] {
@@ -35,12 +37,22 @@ async fn one_node_fetches_lists_for_all_and_they_outlast_outages_and_restarts() 
         cluster.nodes[0].route(&format!("{field}.test:http"), &route.to_string()).await?;
         all_answer(&cluster.nodes, "192.0.2.7", &format!("{field}.test"), "503 address-list-unavailable").await?;
     }
+    for (method, path, body, is_warned) in [
+        (Method::PUT, "kv/com.roo.host:typo.test:http", json!({"respond": "a", "deny_lists": "Office"}), false),
+        (Method::PUT, "kv/com.roo.host:typo.test:http", json!({"respond": "a", "deny_lists": "office,ofice"}), true),
+        (Method::POST, "validate/typo.test:https", json!({"respond": "a", "allow_lists": "ofice"}), true),
+        (Method::PUT, "policies/typo", json!({"allow_lists": "ofice"}), true),
+    ] {
+        let answer = cluster.nodes[0].api.call(method, &format!("/roo/v1/{path}"), body.to_string()).await?;
+        ensure!(answer.status == 200 && answer.text().contains("use one of [office]") == is_warned, "{answer:?}");
+    }
     logged(&cluster.nodes, "line 1: invalid network").await?;
 
     // These pass only if the forwarded address counts.
     set_office("# office\r\n192.0.2.0/24\r\n");
     all_answer(&cluster.nodes, "192.0.2.7", "allow.test", "200").await?;
     all_answer(&cluster.nodes, "192.0.2.7", "deny.test", DENIED).await?;
+    ensure!(visit(&cluster.nodes[0], "192.0.2.7, 203.0.113.9", "allow.test").await? == DENIED, "the filter applies");
     set_office("198.51.100.0/24");
     all_answer(&cluster.nodes, "192.0.2.7", "allow.test", DENIED).await?;
     ensure!(

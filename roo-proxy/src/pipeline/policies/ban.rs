@@ -197,7 +197,8 @@ fn limiter(context: &RequestContext<'_>, rate: Rate) -> Arc<Limiter> {
     context.client.worker.shared.cluster_limiters.get(&LimitId::of_failures(&context.entry.origin, rate))
 }
 
-fn key(client: IpAddr) -> u64 {
+/// The key under which the failures of a client are counted.
+pub(crate) fn key(client: IpAddr) -> u64 {
     address_key(translated(client).map_or(client, IpAddr::V4))
 }
 

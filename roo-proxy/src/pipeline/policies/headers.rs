@@ -21,6 +21,8 @@ struct EditHeaders {
     response: SharedEdits,
     /// With HSTS, which is never sent over plain HTTP (RFC 6797 §7.2).
     https_response: Option<SharedEdits>,
+    /// For customer domains, if HSTS has `includeSubDomains` or `preload`. Those would bind the customer's other names.
+    alias_response: Option<SharedEdits>,
     /// They follow the other edits.
     request_templates: Option<Templates>,
     response_templates: Option<Templates>,
@@ -36,12 +38,15 @@ pub(super) fn compile(entry: &Entry) -> Option<Box<dyn Policy>> {
     }
     let mut headers = settings.headers.clone().unwrap_or_default();
     let hsts = settings.hsts.as_ref().and_then(hsts_value);
+    let wide = settings.hsts.as_ref().filter(|hsts| hsts.include_subdomains || hsts.preload);
+    let alias_hsts = wide.and_then(|hsts| hsts_value(&Hsts { max_age: hsts.max_age, ..Hsts::default() }));
     Some(Box::new(EditHeaders {
         request_templates: Templates::take(&mut headers.request),
         response_templates: Templates::take(&mut headers.response),
         request: prepare(&headers.request, None),
         response: prepare(&headers.response, None),
         https_response: hsts.map(|hsts| prepare(&headers.response, Some(hsts))),
+        alias_response: alias_hsts.map(|hsts| prepare(&headers.response, Some(hsts))),
         keeps_no_store: entry.route.has(keys::OIDC),
     }))
 }
@@ -76,7 +81,9 @@ impl Policy for EditHeaders {
         let is_uncached = self.keeps_no_store
             && response.instance.is_none()
             && response.header(&CACHE_CONTROL).any(|value| value == b"no-store");
-        let https = self.https_response.as_ref().filter(|_| context.is_https());
+        let is_alias = || context.entry.key.as_ref().is_some_and(|key| !key.origin.host.matches(&context.target.host));
+        let alias = self.alias_response.as_ref().filter(|_| is_alias());
+        let https = alias.or(self.https_response.as_ref()).filter(|_| context.is_https());
         response.headers.extend(https.unwrap_or(&self.response));
         if let Some(templates) = &self.response_templates {
             templates

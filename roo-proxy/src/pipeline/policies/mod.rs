@@ -2,7 +2,7 @@
 
 mod affinity;
 mod auth;
-mod ban;
+pub(super) mod ban;
 mod body_limit;
 mod client_rules;
 mod clients;

@@ -24,7 +24,10 @@ use crate::forward::{Answered, Body, Final, Outgoing, Routed, Unanswered, send};
 use crate::message::failure::Failure;
 use crate::message::request_id::RequestId;
 use crate::net::buffer::consume;
-use crate::pipeline::{PolicyRun, Verdict, enter_route, failure_reply, has_route_changed, judge, route_again};
+use crate::pipeline::{
+    PolicyRun, Verdict, enter_route, failure_reply, has_route_changed, judge, request_domain, route_again,
+    route_new_domain,
+};
 use crate::router::target::Target;
 use crate::telemetry::access_log::End;
 use crate::worker::client::{Client, apart};
@@ -44,6 +47,11 @@ pub(super) async fn serve<D: Responder>(
     let version = Cell::new(client.worker.shared.routes.version());
     let mut body = Body::untouched(!request.framing.is_empty(), request.is_idempotent());
     let (mut routed, mut began) = (checked.and_then(|()| judge(client, request, id)), record.began);
+    if matches!(routed, Err(Failure::UnknownHost))
+        && let Some(decided) = request_domain(client, request)
+    {
+        routed = apart(|| route_new_domain(client, request, id, decided)).await;
+    }
     let (reply, closes) = loop {
         let (entry, target) = match routed {
             Ok(Verdict::Forward { entry, target }) => (entry, target),

@@ -197,8 +197,8 @@ async fn status_of(
     if !state.table.has_https(&domain.host) {
         return (DomainStatus::Failed, Some(format!("the route {} does not exist", domain.host)));
     }
-    if domain.record.dns.is_some() {
-        return (DomainStatus::WaitingForDns, domain.record.dns.clone());
+    if let Some(problem) = domain.record.dns_problem() {
+        return (DomainStatus::WaitingForDns, Some(problem.clone()));
     }
     let certificate = api.certificates.explain(name, &api.vault).await;
     let note = certificate.note.filter(|note| !note.is_empty());

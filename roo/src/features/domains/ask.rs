@@ -11,6 +11,7 @@ use super::parents::foreign_parent;
 use crate::context::problems::Problem;
 use crate::features::routes::domains::{self, FEATURE_LEVEL, Record};
 use crate::model::domains::Source;
+use crate::store::{keys, write_check};
 
 const CHECK: &str = "domain";
 
@@ -28,7 +29,7 @@ impl CustomerDomains {
         let state = self.routes.state();
         if let Some(domain) = state.domains.all.get(&name).cloned() {
             if domain.record.dns.is_some() {
-                self.clone().check_again(name, domain).await;
+                self.check_again(name, domain).await;
             }
             return Outcome::Deferred;
         }
@@ -43,7 +44,10 @@ impl CustomerDomains {
         let verdicts = join_all(asked).await;
         let approving = hosts.into_iter().zip(&verdicts).filter(|(_, verdict)| **verdict == DomainVerdict::Approved);
         let mut approving: Vec<HostPattern> = approving.map(|(host, _)| host).collect();
-        approving.sort();
+        approving.sort_by_cached_key(|host| {
+            (matches!(host, HostPattern::Wildcard(_)), host.to_string().len(), host.clone())
+        });
+        approving.dedup_by(|other, first| state.table.asks_for_same_application(first, other));
         match approving.as_slice() {
             [] if verdicts.iter().all(|verdict| *verdict == DomainVerdict::Refused) => Outcome::Refused,
             [] => Outcome::Deferred,
@@ -100,11 +104,11 @@ impl CustomerDomains {
             self.report(host, format!("{host} has {max} domains, so {name} is not served"), "raise domains.max");
             return Outcome::Deferred;
         }
-        if self.store.state_bytes() >= self.store_bytes {
-            self.report(host, format!("the store is full, so {name} is not served"), "raise --store-bytes");
+        if let Err(refusal) = write_check::put(&self.store, self.store_bytes, keys::DOMAIN_PREFIX) {
+            self.report(host, format!("{name} is not served: {refusal}"), refusal.fix());
             return Outcome::Deferred;
         }
-        let record = Record { route: host.to_string(), source: Source::Ask, dns: None };
+        let record = Record::new(host, Source::Ask);
         match self.write(name, &record, Expect::Absent).await {
             Ok(_) => tracing::info!(%name, route = %host, "added a domain that its application approves"),
             // Another node was faster.

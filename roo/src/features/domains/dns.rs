@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use http_body_util::Empty;
-use roo_acme::{Authority, addresses_of};
+use roo_acme::{Authority, addresses_of, registered_domain};
 use roo_proxy::{HostName, HostPattern};
 
 use crate::http_client::{Connection, may_dial};
@@ -36,25 +36,40 @@ impl Checker {
         let Ok(mut found) = found else {
             return Some(format!("the DNS lookup of {name} fails: check its name servers"));
         };
-        if found.is_empty() {
-            return Some(format!("{name} has no A or AAAA record: add a CNAME record that points to {target}"));
-        }
         let expected = expected.unwrap_or_default();
+        let records = needed_records(name, &target, &expected);
+        if found.is_empty() {
+            return Some(format!("{name} has no A or AAAA record: add {records}"));
+        }
         found.retain(|address| !expected.contains(address));
         found.sort();
         found.truncate(ADDRESSES_MAX);
         let probes: Vec<_> = found.iter().map(|address| self.is_roo(*address, name)).collect();
         let (wrong, _) = found.iter().zip(join_all(probes).await).find(|(_, is_roo)| !is_roo)?;
-        let kind = if wrong.is_ipv6() { "AAAA" } else { "A" };
-        Some(format!(
-            "the {kind} record {wrong} of {name} points elsewhere: replace it with a CNAME record to {target}"
-        ))
+        Some(format!("the {} of {name} points elsewhere: replace it with {records}", record(*wrong)))
     }
 
     async fn is_roo(&self, address: IpAddr, name: &HostName) -> bool {
         let probes: Vec<_> = self.ports.iter().map(|port| probe(SocketAddr::new(address, *port), name)).collect();
         may_dial(address) && join_all(probes).await.contains(&Some(true))
     }
+}
+
+/// The records that point `name` to `target`, which has `addresses`. An apex cannot have a CNAME record.
+fn needed_records(name: &HostName, target: &str, addresses: &[IpAddr]) -> String {
+    if registered_domain(name.as_str()) != name.as_str() {
+        return format!("a CNAME record that points to {target}");
+    }
+    // Sorted, since each change of the text is a write.
+    let mut records: Vec<_> = addresses.iter().map(|address| format!("the {}", record(*address))).collect();
+    records.sort();
+    records.truncate(ADDRESSES_MAX);
+    let records = if records.is_empty() { format!("the addresses of {target}") } else { records.join(" and ") };
+    format!("{records}, or an ALIAS record that points to {target}")
+}
+
+fn record(address: IpAddr) -> String {
+    format!("{} record {address}", if address.is_ipv6() { "AAAA" } else { "A" })
 }
 
 /// Whether the server refuses an unknown ACME challenge as Roo does. That needs no write to the store.

@@ -65,8 +65,8 @@ impl CustomerDomains {
     /// Stores a domain of the API, which waits if its DNS records are wrong.
     pub(crate) async fn add(&self, name: &HostName, host: &HostPattern, expect: Expect) -> Result<Revision, Error> {
         let is_served = self.routes.state().table.alias(name).is_some();
-        let dns = if is_served { None } else { self.dns.problem(name, host).await };
-        self.write(name, &Record { route: host.to_string(), source: Source::Api, dns }, expect).await
+        let record = Record::new(host, Source::Api).checked(self.dns.problem(name, host).await, is_served);
+        self.write(name, &record, expect).await
     }
 
     /// Returns once this node serves the change.
@@ -91,27 +91,29 @@ impl CustomerDomains {
                 let (since, due) = times.entry(name.clone()).or_insert((now, now));
                 if let Some(domain) = all.all.get(name).filter(|_| *due <= now) {
                     *due = now + ((now - *since) / 10).min(DNS_INTERVAL_MAX);
-                    checks.push(self.clone().check_again(name.clone(), domain.clone()));
+                    checks.push(self.check_again(name.clone(), domain.clone()));
                 }
             }
             stream::iter(checks).buffer_unordered(DNS_CHECKS_MAX).count().await;
         }
     }
 
-    async fn check_again(self: Arc<Self>, name: HostName, domain: Domain) {
-        let dns = self.dns.problem(&name, &domain.host).await;
-        if dns != domain.record.dns
-            && let Err(error) =
-                self.write(&name, &Record { dns, ..domain.record }, Expect::Revision(domain.revision)).await
+    async fn check_again(&self, name: HostName, domain: Domain) {
+        let problem = self.dns.problem(&name, &domain.host).await;
+        let record = domain.record.clone().checked(problem, domain.record.dns.is_none());
+        if record != domain.record
+            && let Err(error) = self.write(&name, &record, Expect::Revision(domain.revision)).await
         {
             tracing::debug!(%name, %error, "cannot store the DNS status of a domain; will retry");
         }
     }
 
-    /// Asks about a stored domain again, and removes it after a clear refusal. Returns whether it stays.
+    /// Asks about a stored domain again, and removes it after a clear refusal. Returns whether it stays; if so,
+    /// its DNS is checked again.
     async fn ask_again(&self, name: &HostName) -> bool {
         let Some(domain) = self.routes.state().domains.all.get(name).cloned() else { return false };
         if domain.record.source != Source::Ask || self.ask(&domain.host, name).await != DomainVerdict::Refused {
+            self.check_again(name.clone(), domain).await;
             return true;
         }
         match self.store.delete(&domains::key(name), Some(Expect::Revision(domain.revision))).await {

@@ -22,6 +22,25 @@ pub(crate) struct Record {
     /// What is wrong with its DNS records. It is no alias until this is gone.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) dns: Option<String>,
+    /// What has become wrong with its DNS records since. It stays an alias, since the check may be mistaken.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) changed_dns: Option<String>,
+}
+
+impl Record {
+    pub(crate) fn new(host: &HostPattern, source: Source) -> Self {
+        Self { route: host.to_string(), source, dns: None, changed_dns: None }
+    }
+
+    /// With the result of a DNS check.
+    pub(crate) fn checked(self, problem: Option<String>, is_served: bool) -> Self {
+        let (dns, changed_dns) = if is_served { (None, problem) } else { (problem, None) };
+        Self { dns, changed_dns, ..self }
+    }
+
+    pub(crate) fn dns_problem(&self) -> Option<&String> {
+        self.dns.as_ref().or(self.changed_dns.as_ref())
+    }
 }
 
 /// A stored domain.
@@ -67,7 +86,7 @@ impl Domains {
         self.waiting.remove_mut(name);
         let Some(domain) = domain else { return };
         self.counts.insert_mut(domain.host.clone(), self.count(&domain.host) + 1);
-        if domain.record.dns.is_some() {
+        if domain.record.dns_problem().is_some() {
             self.waiting.insert_mut(name.clone());
         }
         self.all.insert_mut(name.clone(), domain);
@@ -108,6 +127,20 @@ impl State {
         Some(format!(
             "route {rule} overrides the customer domain {name}, which loses all rules and policies of its route; \
              remove one of them"
+        ))
+    }
+
+    /// Two applications with one `domains.ask` endpoint both approve each name, so neither gets it.
+    pub(super) fn shared_endpoint_warning(&self, rule: &RuleKey, shown: impl Fn(&Key) -> bool) -> Option<String> {
+        let (host, table) = (&rule.origin.host, &self.table);
+        let other = table.asking_hosts().find(|other| {
+            *other != host
+                && table.asks_same_endpoint(host, other)
+                && !table.asks_for_same_application(host, other)
+                && self.under(&format!("{other}:")).any(|(key, _)| shown(key))
+        })?;
+        Some(format!(
+            "{host} and {other} have the same domains.ask, and a name that both approve is refused; remove it from one"
         ))
     }
 

@@ -54,6 +54,19 @@ pub(super) fn in_rule(rule: &RuleKey) -> Option<String> {
         .then(|| "is an HTTP route: write a TCP or UDP route as *:5432:tcp or db.example:5432:tcp".to_owned())
 }
 
+/// As [`in_document`], for the address lists that are not `known`.
+pub(super) fn unknown_lists(document: &Value, known: &[String]) -> Vec<String> {
+    let names = ["allow_lists", "deny_lists"].into_iter().filter_map(|field| document[field].as_array()).flatten();
+    let unknown = names.filter_map(Value::as_str).filter(|name| !known.iter().any(|known| known == name));
+    let warning = |name| {
+        let others = if known.is_empty() { String::new() } else { format!("use one of [{}], or ", known.join(", ")) };
+        format!(
+            "refuses all clients, since this node has no address list {name}: {others}set --address-lists {name}=URL"
+        )
+    };
+    unknown.map(warning).collect()
+}
+
 /// As [`warnings`], for the Unix sockets outside `directories`.
 pub(super) fn forbidden_sockets(route: &RouteDocument, directories: &[PathBuf]) -> Vec<String> {
     let sockets = route.to.iter().filter_map(|to| match &to.destination.host {

@@ -158,6 +158,7 @@ pub(crate) fn publish(
         page_sender.send_replace(Some(known.state.routes.clone()));
     };
     let mut known = Known::new(context.vault.clone());
+    known.state.address_lists = context.config.admission.lists.keys().cloned().collect();
     known.state.unix_upstreams = context.config.unix_upstreams.as_slice().into();
     known.state.table.set_https_ports(context.control.https_ports());
     if let Some((host, listener)) = context.config.dashboard_host.as_ref().zip(dashboard) {

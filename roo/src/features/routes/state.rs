@@ -22,6 +22,8 @@ pub(crate) struct State {
     pub(crate) domains: super::domains::Domains,
     pub(crate) table: RouteTable,
     pub(super) dashboard_host: Option<HostName>,
+    /// The names in `--address-lists`.
+    pub(super) address_lists: Arc<[String]>,
     pub(super) unix_upstreams: Arc<[PathBuf]>,
     pub(super) revisions: Revisions,
 }
@@ -93,12 +95,14 @@ impl State {
             [
                 Vec::from_iter(literals::in_rule(rule)),
                 literals::warnings(route),
+                literals::unknown_lists(&super::value::document(route), &self.address_lists),
                 literals::forbidden_sockets(route, &self.unix_upstreams),
             ]
             .concat()
         });
         let literals = literals.into_iter().flatten().map(|warning| format!("route {rule} {warning}"));
         let notes = closed.into_iter().chain(paused).chain(self.unshared_weight_warning(rule));
+        let notes = notes.chain(self.shared_endpoint_warning(rule, &shown));
         notes.chain(self.domain_warning(rule)).chain(literals).chain(open).take(WARNINGS_MAX).collect()
     }
 

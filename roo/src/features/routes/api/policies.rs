@@ -87,7 +87,7 @@ pub(crate) async fn validate(
     let stored = stored.and_then(|stored| stored.parsed.as_ref().ok());
     let (before, after) = (stored.map(value::policy_document).unwrap_or_default(), value::policy_document(&policy));
     let weakens = protections::weakened(&before, &after).iter().map(ToString::to_string).collect();
-    let (changes, mut warnings) = (diff::fields(&before, &after), value_warnings(&name, &policy));
+    let (changes, mut warnings) = (diff::fields(&before, &after), value_warnings(&state, &name, &policy));
     state.table.set_policy(&name, policy);
     warnings.extend(closed_warnings(&state, &rights, &state.users(&name)));
     Ok(Json(PolicyValidation { ok: OK, name: name.to_string(), weakens, changes, warnings }))
@@ -177,13 +177,15 @@ fn written(state: &routes::State, rights: &Rights, name: &PolicyName, revision: 
         .get(name)
         .filter(|stored| stored.revision == revision)
         .and_then(|stored| stored.parsed.as_ref().ok());
-    let mut warnings = policy.map(|policy| value_warnings(name, policy)).unwrap_or_default();
+    let mut warnings = policy.map(|policy| value_warnings(state, name, policy)).unwrap_or_default();
     warnings.extend(closed_warnings(state, rights, &users));
     PolicyChanged { written: Written::new(revision, warnings), used_by: users.len() }
 }
 
-fn value_warnings(name: &PolicyName, policy: &NamedPolicy) -> Vec<String> {
-    literals::in_document(&value::policy_document(policy))
+fn value_warnings(state: &routes::State, name: &PolicyName, policy: &NamedPolicy) -> Vec<String> {
+    let document = value::policy_document(policy);
+    [literals::in_document(&document), literals::unknown_lists(&document, &state.address_lists)]
+        .concat()
         .iter()
         .map(|warning| format!("policy {name} {warning}"))
         .collect()

@@ -1,0 +1,39 @@
+//! Whether a write may proceed: the feature level and the quota, by the [row](keys::row) of its key.
+
+use roo_kv::Store;
+
+use super::keys::{self, Writer};
+
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Refusal {
+    #[error("{0}")]
+    Level(String),
+    #[error("the store has {bytes} bytes, and the limit for API writes is {max}; nothing was changed")]
+    Full { bytes: usize, max: usize },
+}
+
+impl Refusal {
+    pub(crate) fn fix(&self) -> &'static str {
+        match self {
+            Self::Level(_) => "finish the upgrade on all nodes",
+            Self::Full { .. } => "delete keys, or raise --store-bytes on all nodes if they have the memory",
+        }
+    }
+}
+
+/// Checks a put of a key, or below a prefix. `bytes_max` is `--store-bytes`.
+pub(crate) fn put(store: &Store, bytes_max: usize, key: &str) -> Result<(), Refusal> {
+    let row = keys::row(key);
+    level(store, row.level)?;
+    if row.writer == Writer::User { quota(store, bytes_max) } else { Ok(()) }
+}
+
+pub(crate) fn level(store: &Store, level: u8) -> Result<(), Refusal> {
+    let outcome = if level > 1 { store.require_feature_level(level) } else { Ok(()) };
+    outcome.map_err(|error| Refusal::Level(error.to_string()))
+}
+
+pub(crate) fn quota(store: &Store, max: usize) -> Result<(), Refusal> {
+    let bytes = store.state_bytes();
+    if bytes < max { Ok(()) } else { Err(Refusal::Full { bytes, max }) }
+}
