@@ -22,6 +22,11 @@ impl Control {
         self.0.admission.bans.of_routes.store(Arc::new(bans.collect()));
     }
 
+    /// Forgets the failures that count towards an automatic ban of `client`, or of its /64.
+    pub fn forget_failures(&self, client: IpAddr) {
+        self.0.cluster_limiters.forget_failures(crate::pipeline::failure_key(client));
+    }
+
     /// Swaps the networks that no ban affects, and the `local` ones that only manual bans affect. Trusted proxies and PROXY
     /// protocol senders always count among the first, loopback and [other nodes](Control::set_cluster_listeners) among
     /// the second.

@@ -63,6 +63,16 @@ async fn bans_hold_on_all_nodes_survive_a_restart_and_end_without_a_quorum() -> 
         has_metric(b, r#"roo_automatic_bans_total{route="counted.test:http",trigger="status",result="banned"}"#)
             .await?
     );
+    ok(a, &["ban", "rm", &client]).await?;
+    all_answer(&cluster.nodes, &client, "shop.test", "200").await?;
+    // Bans are requested in order, so the other client's ban shows that this failure has caused none.
+    for client in [&client, "203.0.113.9", "203.0.113.9"] {
+        visit(b, client, "counted.test").await?;
+    }
+    all_answer(&cluster.nodes, "203.0.113.9", "shop.test", BANNED).await?;
+    ensure!(visit(b, &client, "shop.test").await? == "200", "a removed ban forgets the failures");
+    visit(b, &client, "counted.test").await?;
+    all_answer(&cluster.nodes, &client, "shop.test", BANNED).await?;
 
     // A stored ban and one that cannot be stored both end, on a node that is alone.
     ok(a, &["ban", "add", "203.0.113.1", "--for", "4s"]).await?;
@@ -129,5 +139,19 @@ async fn bad_bans_are_refused_and_exemptions_dry_runs_and_scopes_hold() -> Resul
 
     ok(node, &["ban", "rm", "192.0.2.0/24"]).await?;
     ensure!(visit(node, "192.0.2.1", "dry.test").await? == "200");
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_ban_of_the_callers_own_address_warns() -> Result<()> {
+    let context = Context::new();
+    let node = Start::new(&context, "node").spawn().await?;
+    node.ready().await?;
+    for (network, is_own) in [("192.0.2.7", false), ("127.0.0.0/8", true), ("::ffff:127.0.0.1", true)] {
+        let before = node.api.get(&format!("/roo/v1/bans?network={network}")).await?.json()?;
+        ensure!((before["own_address"] == "127.0.0.1") == is_own, "{before}");
+        let added = text(&roo(Some(&node), &["ban", "add", network]).await?);
+        ensure!(added.contains("covers your own address 127.0.0.1") == is_own, "{added}");
+    }
     Ok(())
 }

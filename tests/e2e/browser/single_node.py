@@ -110,6 +110,17 @@ def a_ban_is_added_explained_and_removed(page):
     button(dialog, "Remove").click()
     expect(page.get_by_text("No ban matches")).to_be_visible()
 
+    # The browser's real address is a trusted proxy, which no ban affects.
+    page.route(lambda url: "bans?limit=0" in url, lambda route: route.fulfill(json={"own_address": "192.0.2.9"}), times=1)
+    button(page, "Add ban").click()
+    page.get_by_label("Address or network").fill("192.0.2.9")
+    button(dialog, "Ban").click()
+    expect(dialog).to_contain_text("your own address, 192.0.2.9")
+    expect(page.get_by_text("No ban matches")).to_be_visible()
+    button(dialog, "Ban anyway").click()
+    expect(row(page, "192.0.2.9")).to_be_visible()
+    NODE.call("DELETE", "/roo/v1/bans/192.0.2.9")
+
 
 def the_doctor_reports(page):
     go(page, "/nodes")

@@ -66,6 +66,11 @@ impl ClusterLimiters {
         limiters.entry(id.clone()).insert_entry(Arc::new(limiter)).get().clone()
     }
 
+    /// Forgets the failures of one client, on all routes.
+    pub(crate) fn forget_failures(&self, key: u64) {
+        self.limiters.lock().iter().filter(|(id, _)| id.by == FAILURES).for_each(|(_, limiter)| limiter.reset(key));
+    }
+
     /// Waits until the next report is due. Without limiters, that is never.
     pub(crate) async fn report_due(&self) {
         while self.is_empty() {

@@ -116,6 +116,13 @@ impl Limiter {
         let _ = self.table.slot(key, now).time.fetch_update(SeqCst, SeqCst, advance);
     }
 
+    /// Forgets the requests of `key`.
+    fn reset(&self, key: u64) {
+        let slot = self.table.slot(key, self.now());
+        slot.time.store(0, SeqCst);
+        slot.unreported.store(0, SeqCst);
+    }
+
     /// The requests admitted since the last call, by key.
     fn take_unreported(&self) -> Vec<(u64, u32)> {
         if !self.has_unreported.swap(false, SeqCst) {

@@ -1,6 +1,7 @@
 //! `/roo/v1/bans`: the networks that all nodes refuse.
 
 use std::cmp::Reverse;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -58,7 +59,7 @@ pub(crate) fn endpoints() -> Endpoints<BansApi> {
 }
 
 /// `GET /roo/v1/bans`. It needs no quorum.
-async fn list(State(api): Shared, query: InQuery<ListQuery>) -> Result<Json<BanList>, ApiError> {
+async fn list(State(api): Shared, rights: Rights, query: InQuery<ListQuery>) -> Result<Json<BanList>, ApiError> {
     let Query(ListQuery { network, cause, limit }) = query?;
     let network = network
         .map(|text| client_network(&text))
@@ -75,7 +76,8 @@ async fn list(State(api): Shared, query: InQuery<ListQuery>) -> Result<Json<BanL
         of_cause.filter(|ban| network.is_none_or(|network| overlap(network, ban.network))).collect();
     found.sort_by_key(|ban| (ban.cause, Reverse(ban.since)));
     let bans = found.iter().take(limit.unwrap_or(LIMIT_DEFAULT)).map(|ban| ban.describe()).collect();
-    Ok(Json(BanList { bans, total: found.len() }))
+    let own_address = network.and_then(|network| own_address(&api, &rights, network)).map(|own| own.to_string());
+    Ok(Json(BanList { bans, total: found.len(), own_address }))
 }
 
 /// `POST /roo/v1/bans`. It replaces a manual ban of the same network.
@@ -112,8 +114,14 @@ async fn add(
         .find(|address| api.control.is_ban_exempt(BanCause::Manual, *address));
     let warning =
         exempt.map(|address| format!("the ban does not affect {address}, which is a trusted proxy or in --ban-exempt"));
+    let own = own_address(&api, &rights, network).map(|own| {
+        format!(
+            "the ban covers your own address {own}, on all routes and --dashboard-host; `roo ban rm {}` ends it",
+            network_text(network)
+        )
+    });
     let ban = record.view(BanCause::Manual, network).describe();
-    let body = BanAdded { written: Written::new(revision, warning.into_iter().collect()), ban };
+    let body = BanAdded { written: Written::new(revision, own.into_iter().chain(warning).collect()), ban };
     Ok((StatusCode::CREATED, revision_header(revision), Json(body)))
 }
 
@@ -127,6 +135,9 @@ async fn remove(State(api): Shared, path: InPath) -> Result<(HeaderMap, Json<Wri
         was_unwritten |= api.bans.drop_unwritten(target);
         deletes.push(Op::Delete { key: keys::ban(BanCause::Automatic.as_str(), target) });
     }
+    if was_unwritten {
+        api.control.forget_failures(network.addr());
+    }
     let outcome = api.write(Txn { success: deletes, ..Txn::default() }).await?;
     let was_stored = outcome.results.contains(&OpResult::Delete { existed: true });
     if was_stored {
@@ -138,6 +149,11 @@ async fn remove(State(api): Shared, path: InPath) -> Result<(HeaderMap, Json<Wri
         return Err(ApiError::not_found(format!("{} has no manual or automatic ban", network_text(network))).hint(hint));
     }
     Ok((revision_header(outcome.revision), Json(Written::new(outcome.revision, others))))
+}
+
+/// The caller's address, if a manual ban of `network` would affect it.
+fn own_address(api: &BansApi, rights: &Rights, network: IpNet) -> Option<IpAddr> {
+    rights.address.filter(|own| network.contains(own) && !api.control.is_ban_exempt(BanCause::Manual, *own))
 }
 
 /// The bans that still affect `network`, each with the command that ends it.

@@ -77,7 +77,7 @@ fn checked(network: &str) -> Result<String, Failure> {
     client_network(network).map(network_text).map_err(Failure::Usage)
 }
 
-fn print(BanList { bans, total }: &BanList) {
+fn print(BanList { bans, total, .. }: &BanList) {
     let row = |ban: &Ban| {
         let scope = if ban.route.is_some() { "; from this route only" } else { "" };
         let reason = format!("{}{scope}", ban.reason);

@@ -106,6 +106,7 @@ impl BanBook {
 
     fn publish(&self, ends: &mut BTreeMap<BanCause, i64>) {
         let (mut table, now) = (self.table(), Timestamp::now().as_second());
+        table.removed.drain(..).for_each(|network| self.0.control.forget_failures(network.addr()));
         let mut changed = std::mem::take(&mut table.changed);
         changed.extend(ends.iter().filter(|(_, end)| **end <= now).map(|(cause, _)| *cause));
         table.unwritten.retain(|_, record| record.until > Some(now));

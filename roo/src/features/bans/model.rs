@@ -59,6 +59,9 @@ pub(crate) struct BanList {
     pub(crate) bans: Vec<Ban>,
     /// How many match, also beyond the limit.
     pub(crate) total: usize,
+    /// The caller's address, if a ban of the queried `network` would affect it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) own_address: Option<String>,
 }
 
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]

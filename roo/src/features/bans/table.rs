@@ -125,6 +125,8 @@ pub(crate) struct Table {
     /// Automatic bans of this node that are not stored yet.
     pub(super) unwritten: BTreeMap<Target, Record>,
     pub(super) chunks: BTreeMap<u8, Arc<Chunk>>,
+    /// The networks whose ban was removed before its end. The proxy has yet to forget their failures.
+    pub(super) removed: Vec<IpNet>,
     /// The causes that the proxy has yet to be told.
     pub(super) changed: BTreeSet<BanCause>,
 }
@@ -162,7 +164,10 @@ impl Table {
             (Target::parse(name)?, if cause == BanCause::Manual { &mut self.manual } else { &mut self.automatic });
         match entry {
             Some(entry) => bans.insert(target, (serde_json::from_slice(&entry.value).ok()?, entry.mod_revision)),
-            None => bans.remove(&target),
+            None => bans.remove(&target).inspect(|(record, _)| {
+                let is_early = target.view(cause, record).holds_at(Timestamp::now().as_second());
+                self.removed.extend(is_early.then_some(target.network));
+            }),
         };
         Some(())
     }

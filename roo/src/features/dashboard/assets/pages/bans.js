@@ -4,6 +4,7 @@ import {
   button,
   empty,
   loaded,
+  notice,
   pageHeader,
   ruleLink,
   searchField,
@@ -36,19 +37,31 @@ export function openBanForm(network = "") {
     const input = h("input", { id: `ban-${name}`, value: ban[name], placeholder, oninput, ...VERBATIM });
     return h("div.field", h("label", { for: `ban-${name}` }, label), input);
   };
+  // A ban of the user's own address may close the connection before its response, so the warning comes first.
+  let own = { network: "", address: "" };
+  const isWarned = () => own.address !== "" && own.network === ban.network;
+  const warning = () =>
+    `This covers your own address, ${own.address}. You lose access to all routes, and to the dashboard except on the API port.`;
   openForm({
     title: "Add a ban",
-    action: "Ban",
+    action: () => (isWarned() ? "Ban anyway" : "Ban"),
     isDestructive: true,
     fields: () => [
       field("network", "Address or network", "192.0.2.0/24"),
       field("for", "Duration", "Until it is removed"),
       field("reason", "Reason (optional)", ""),
+      isWarned() && notice("warning", warning()),
     ],
     submit: async () => {
       const body = { ...ban, for: ban.for.trim() || null };
+      if (!isWarned()) {
+        const { data } = await call("GET", url`/roo/v1/bans?limit=0&network=${body.network}`);
+        own = { network: body.network, address: data.own_address ?? "" };
+        if (own.address) return false;
+      }
       const { data } = await call("POST", "/roo/v1/bans", { body });
       reportWrite(`Banned ${data.ban.network}`, data);
+      return true;
     },
   });
 }
