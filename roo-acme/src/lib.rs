@@ -48,7 +48,7 @@ pub use cert::inventory::{ByName, Inventory, Names};
 pub use cert::keys::{KeyKind, Keys, UnknownKey};
 pub use cert::links::{CertificateLinks, public_key_of};
 pub use cert::renewal::{Renewal, Window, renew_at};
-pub use cert::tls_alpn::{TlsAlpnError, tls_alpn_certificate};
+pub use cert::tls_alpn::{TlsAlpnError, temporary_certificate, tls_alpn_certificate};
 pub use cert::{Certificate, CertificateError, Details, Facts, Managed, Pair, Reason, Revoked};
 pub use config::authority::{AcmeConfig, Authority};
 pub use config::ca_list::{Cas, ExternalAccount};
@@ -66,6 +66,7 @@ pub use dns::{
 pub use error::AuthorityError;
 pub use http_client::{Connecting, Network, Verifier, set_network};
 pub use issuer::account::rollover::{RollOverError, roll_over};
+pub use issuer::order::stored::order_waits_for;
 pub use issuer::{CLAIM, Issuer};
 pub use probe::Probe;
 pub use schedule::attempts::Attempts;

@@ -172,8 +172,14 @@ impl Session {
             Ok((info, retry_after)) => {
                 let at = |time: i64| Timestamp::from_second(time).unwrap_or(Timestamp::MAX);
                 let (start, end) = (info.suggested_window.start, info.suggested_window.end);
+                // RFC 9773 section 4.2: such a window counts as no response.
+                if end <= start {
+                    return Err(Fault::Unreachable {
+                        reason: "its renewal window does not end after its start".into(),
+                    });
+                }
                 let (start, end) = (at(start.unix_timestamp()), at(end.unix_timestamp()));
-                Ok(Some((Window { start, end: end.max(start) }, retry_after)))
+                Ok(Some((Window { start, end }, retry_after)))
             }
             Err(Error::Unsupported(_)) => Err(Fault::Silent),
             Err(error) => Err(error.into()),

@@ -124,7 +124,7 @@ impl Order {
     }
 
     /// Asks the CA to validate, and waits until the order is no longer pending. If the validation has failed, the error has
-    /// the CA's reason and the stage is [`Stage::Invalid`]. After any other error the CA may still be validating.
+    /// the CA's reason, and the stage is [`Stage::Invalid`] unless the CA retries it. After any other error the CA may still be validating.
     pub(crate) async fn validate(&mut self, kind: Challenge, timeout: Duration) -> Result<(), Fault> {
         // A CA may refuse the request because it is validating already, so only the order tells what a failure means.
         let (mut retries, mut is_retry) = (Retries::long(), false);
@@ -134,6 +134,21 @@ impl Order {
             with_retries!(self.refresh())?;
             is_retry = true;
         }
+        let polled = tokio::time::timeout(CA_RETRIES_FOR.min(timeout / 3), self.poll_validation(timeout)).await;
+        if matches!(polled, Err(_) | Ok(Err(Fault::Slow { .. })))
+            && let Some(fault @ (Fault::Refused { .. } | Fault::Unwilling { .. })) =
+                self.challenge_error(Some(kind)).await
+        {
+            return Err(fault);
+        }
+        match polled {
+            Ok(result) => result?,
+            Err(_) => self.poll_validation(timeout).await?,
+        }
+        if self.stage() == Stage::Invalid { Err(self.refusal().await) } else { Ok(()) }
+    }
+
+    async fn poll_validation(&mut self, timeout: Duration) -> Result<(), Fault> {
         while self.stage() == Stage::Pending {
             let polled = with_nonces!(self.inner.poll_ready(&patience(timeout))).map_err(Fault::from);
             if let Err(fault) = polled
@@ -143,7 +158,7 @@ impl Order {
                 with_retries!(self.refresh())?;
             }
         }
-        if self.stage() == Stage::Invalid { Err(self.refusal().await) } else { Ok(()) }
+        Ok(())
     }
 
     /// Starts the challenges of this kind that are pending (RFC 8555 section 7.5.1).
@@ -204,19 +219,25 @@ impl Order {
         if let Some(problem) = &self.inner.state().error {
             return Fault::from(problem);
         }
-        // What is not learnt is not told.
+        let unknown = || Fault::Refused { reason: "the order became invalid, no reason was given".to_owned() };
+        self.challenge_error(None).await.unwrap_or_else(unknown)
+    }
+
+    /// The error of a challenge that has not succeeded, of this `kind` or of any.
+    async fn challenge_error(&mut self, kind: Option<Challenge>) -> Option<Fault> {
         self.learn_authorizations().await.ok();
         let mut authorizations = self.inner.authorizations();
         while let Some(Ok(mut authorization)) = authorizations.next().await {
             if with_nonces!(async { authorization.refresh().await.map(drop) }).is_err() {
                 break;
             }
-            let mut errors = authorization.challenges.iter().filter_map(|challenge| challenge.error.as_ref());
-            if let Some(problem) = errors.next() {
-                return Fault::from(problem);
+            let failed = authorization.challenges.iter().filter(|challenge| challenge.status != ChallengeStatus::Valid);
+            let mut failed = failed.filter(|challenge| kind.is_none_or(|kind| challenge.r#type == type_of(kind)));
+            if let Some(problem) = failed.find_map(|challenge| challenge.error.as_ref()) {
+                return Some(Fault::from(problem));
             }
         }
-        Fault::Refused { reason: "the order became invalid, no reason was given".to_owned() }
+        None
     }
 }
 
@@ -233,6 +254,9 @@ fn is_token(text: &str) -> bool {
     let allowed = |b: u8| b.is_ascii_alphanumeric() || b == b'-' || b == b'_';
     (1..=TOKEN_BYTES_MAX).contains(&text.len()) && text.bytes().all(allowed)
 }
+
+/// How long a CA may retry a failed challenge (RFC 8555 section 8.2) before its error ends the attempt.
+const CA_RETRIES_FOR: Duration = Duration::from_mins(1);
 
 /// CAs use a few dozen.
 const TOKEN_BYTES_MAX: usize = 512;

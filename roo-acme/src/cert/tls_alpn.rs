@@ -1,7 +1,7 @@
-//! What answers a tls-alpn-01 challenge (RFC 8737).
+//! Self-signed certificates for challenges: tls-alpn-01 (RFC 8737), and http-01 after a redirect to HTTPS.
 
 use aws_lc_rs::digest::{SHA256, digest};
-use rcgen::{CertificateParams, CustomExtension, DistinguishedName, KeyPair, PKCS_ECDSA_P256_SHA256};
+use rcgen::{CertificateParams, CustomExtension, DistinguishedName, DnType, KeyPair, PKCS_ECDSA_P256_SHA256};
 
 /// Chain and private key, both PEM, for the handshake in which a CA is shown `key_authorization` for `name`
 /// (RFC 8737 section 3). Its key is made for it: each node may show one of its own.
@@ -15,6 +15,15 @@ pub fn tls_alpn_certificate(name: &str, key_authorization: &str) -> Result<(Stri
     let digest = digest(&SHA256, key_authorization.as_bytes());
     params.custom_extensions.push(CustomExtension::new_acme_identifier(digest.as_ref()));
     Ok((params.self_signed(&key)?.pem(), key.serialize_pem()))
+}
+
+/// Chain and private key, both PEM, for the handshakes that carry an http-01 challenge before the name has a certificate.
+/// `None` if no key can be generated.
+pub fn temporary_certificate() -> Option<(String, String)> {
+    let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).ok()?;
+    let mut params = CertificateParams::new(["acme-challenge.invalid".to_owned()]).ok()?;
+    params.distinguished_name.push(DnType::CommonName, "Roo temporary certificate");
+    Some((params.self_signed(&key).ok()?.pem(), key.serialize_pem()))
 }
 
 /// The certificate cannot be made.

@@ -6,6 +6,7 @@ use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 use std::str::FromStr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
@@ -69,6 +70,8 @@ pub struct Challenges {
     preference: Vec<Challenge>,
     /// How dns-01 is done, if it can be.
     dns: Option<Arc<DnsConfig>>,
+    /// The fixed delay after a TXT record is written.
+    pub(crate) dns_delay: Duration,
     /// Whether each name is proven, though a wildcard's certificate would do for it.
     each_name: bool,
     /// How names are looked at, if they are.
@@ -91,6 +94,14 @@ impl Challenges {
     #[must_use]
     pub fn with_dns(mut self, dns: DnsConfig) -> Self {
         self.dns = Some(Arc::new(dns));
+        self
+    }
+
+    /// Waits for `delay` after a TXT record is written, before [`DnsConfig::wait`] begins. If no name server responds then,
+    /// the CA validates at once.
+    #[must_use]
+    pub fn with_dns_delay(mut self, delay: Duration) -> Self {
+        self.dns_delay = delay;
         self
     }
 
@@ -174,8 +185,6 @@ pub(crate) enum Unprovable {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-
-    use std::time::Duration;
 
     use super::*;
     use crate::dns::{DnsHook, DnsWriter};

@@ -3,6 +3,7 @@
 //! A record is stored with its order before it is written, so that whoever continues the order takes it back.
 
 mod acme_dns;
+mod authoritative;
 mod hook;
 mod lookup;
 mod propagation;
@@ -22,7 +23,9 @@ pub use lookup::{addresses_of, leads_somewhere};
 pub use provider::{DnsProvider, DnsProviderKind, DnsVariables};
 pub use update::{DnsUpdate, TsigAlgorithm};
 
+pub(crate) use authoritative::uncached_addresses;
 pub(crate) use lookup::{Lookup, parse};
+pub(crate) use propagation::{Propagation, TxtSet};
 
 /// How dns-01 is done.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -50,6 +53,16 @@ pub enum DnsWriter {
     Hook(DnsHook),
     /// The API of a built-in DNS provider.
     Provider(DnsProvider),
+}
+
+impl DnsWriter {
+    /// How long its records may need to reach all name servers: the default for [`DnsConfig::wait`].
+    pub fn propagation_timeout(&self) -> Duration {
+        match self {
+            Self::Provider(provider) => provider.propagation_timeout(),
+            Self::Update(_) | Self::AcmeDns(_) | Self::Hook(_) => Duration::from_mins(1),
+        }
+    }
 }
 
 /// A TXT record that proves a name.
@@ -105,9 +118,14 @@ impl DnsConfig {
         }
     }
 
-    /// Waits until all servers of the zone show `record`; [`DnsError::NotVisible`] when one does not in time.
-    pub(crate) async fn visible(&self, record: &DnsRecord) -> Result<(), DnsError> {
-        if self.wait.is_zero() { Ok(()) } else { propagation::wait(self, record).await }
+    /// Checks once whether the name servers have `record`.
+    pub(crate) async fn propagation(&self, record: &DnsRecord) -> Result<Propagation, DnsError> {
+        propagation::check(self, record).await
+    }
+
+    /// Whether the writer keeps a single TXT value, so that orders must take turns.
+    pub(crate) fn keeps_one_value(&self) -> bool {
+        matches!(&self.writer, DnsWriter::Provider(provider) if !provider.hosts_zones())
     }
 }
 
@@ -140,7 +158,7 @@ pub(crate) enum DnsError {
     Key { reason: String },
     #[error("after {} s, the TXT record at {name} has not propagated to {missing}", waited.as_secs())]
     NotVisible { name: String, missing: String, waited: Duration },
-    #[error("the TXT record was not written and propagated within {} s", waited.as_secs())]
+    #[error("the TXT record was not written within {} s", waited.as_secs())]
     Slow { waited: Duration },
     #[error("the request to the acme-dns server {url} failed: {reason}")]
     Api { url: String, reason: String },

@@ -1,119 +1,84 @@
-//! Whether a record is where the CA will look: at every name server of its zone.
+//! Whether a TXT record has reached every name server of its zone.
 
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use hickory_proto::rr::{RData, Record, RecordType};
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep};
 
-use super::lookup::Lookup;
-use super::server::Server;
+use super::authoritative::NameServer;
+use super::lookup::{Lookup, parse};
 use super::{DnsConfig, DnsError, DnsRecord};
 
-/// A name server, with its addresses: one of them is enough.
-struct NameServer {
-    name: String,
-    addresses: Vec<SocketAddr>,
-    /// How often in a row it did not answer.
-    silences: u32,
+/// The TTL that is assumed where no name server reports one.
+const DEFAULT_TTL: Duration = Duration::from_mins(1);
+
+/// The result of one check.
+pub(crate) enum Propagation {
+    /// Every server that responds has the record. The others do not count: the CA may reach what this node cannot.
+    Complete(TxtSet),
+    /// These servers lack it.
+    Missing(String),
+    /// No server responds, and the resolver lacks it.
+    Unknown,
 }
 
-/// What a name server shows.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Sight {
-    Shown,
-    Absent,
-    Silent,
+/// The TXT values that a resolver gets at one name, and how long it may cache them.
+pub(crate) struct TxtSet {
+    pub(crate) values: BTreeSet<String>,
+    pub(crate) ttl: Duration,
 }
 
-/// Returns when all servers show `record`. One that does not answer at all does not count: this node may be kept from
-/// asking it, where the CA is not.
-pub(super) async fn wait(config: &DnsConfig, record: &DnsRecord) -> Result<(), DnsError> {
-    let began = Instant::now();
-    let mut servers = servers(config, record).await?;
-    let mut pause = Duration::from_millis(200);
-    loop {
-        let sights = look(&servers, record).await;
-        for (server, sight) in servers.iter_mut().zip(&sights) {
-            server.silences = if *sight == Sight::Silent { server.silences + 1 } else { 0 };
-        }
-        let pending = |(server, sight): &(&NameServer, &Sight)| match sight {
-            Sight::Shown => false,
-            Sight::Absent => true,
-            Sight::Silent => server.silences < SILENCES_MAX,
-        };
-        let missing: Vec<&str> =
-            servers.iter().zip(&sights).filter(pending).map(|(server, _)| server.name.as_str()).collect();
-        if missing.is_empty() {
-            let silent = sights.iter().filter(|sight| **sight == Sight::Silent).count();
-            if silent > 0 {
-                tracing::warn!(record = record.name, silent, "cannot query every name server; continuing");
-            }
-            return Ok(());
-        }
-        if began.elapsed() + pause > config.wait {
-            let missing = missing.join(", ");
-            return Err(DnsError::NotVisible { name: record.name.clone(), missing, waited: began.elapsed() });
-        }
-        sleep(pause).await;
-        pause = (pause * 2).min(PAUSE_MAX);
+impl TxtSet {
+    /// The set of a record that could not be queried.
+    pub(crate) fn assumed(record: &DnsRecord) -> Self {
+        Self { values: BTreeSet::from([record.value.clone()]), ttl: DEFAULT_TTL }
+    }
+
+    fn of(records: &[Record]) -> Self {
+        let ttl = Duration::from_secs(records.first().map_or(0, |record| record.ttl.into()));
+        Self { values: records.iter().filter_map(|record| value(&record.data)).collect(), ttl }
     }
 }
 
-/// Those configured, or else those of the zone.
-async fn servers(config: &DnsConfig, record: &DnsRecord) -> Result<Vec<NameServer>, DnsError> {
-    if !config.servers.is_empty() {
-        let server =
-            |address: &SocketAddr| NameServer { name: address.to_string(), addresses: vec![*address], silences: 0 };
-        return Ok(config.servers.iter().map(server).collect());
+/// Queries the configured servers, or else those of the zone.
+pub(super) async fn check(config: &DnsConfig, record: &DnsRecord) -> Result<Propagation, DnsError> {
+    let (lookup, owner) = (Lookup::new(config.resolver)?, parse(&record.name)?);
+    let configured = |address: &SocketAddr| NameServer { name: address.to_string(), addresses: vec![*address] };
+    let servers = match config.servers.as_slice() {
+        [] => NameServer::of_zone(&lookup, &record.name, config.port).await,
+        addresses => addresses.iter().map(configured).collect(),
+    };
+    let mut queries = JoinSet::new();
+    for server in servers {
+        let owner = owner.clone();
+        queries.spawn(async move { (server.records(&owner, RecordType::TXT).await, server.name) });
     }
-    let lookup = Lookup::new(config.resolver)?;
-    let mut servers = Vec::new();
-    for name in lookup.name_servers(&record.name).await?.into_iter().take(SERVERS_MAX) {
-        // One whose address nobody knows is as silent to the CA.
-        let addresses = lookup.addresses(&name).await.unwrap_or_default();
-        let addresses = addresses.into_iter().take(ADDRESSES_MAX).map(|ip| SocketAddr::new(ip, config.port)).collect();
-        servers.push(NameServer { name, addresses, silences: 0 });
-    }
-    Ok(servers)
-}
-
-/// Asks all at once.
-async fn look(servers: &[NameServer], record: &DnsRecord) -> Vec<Sight> {
-    let mut asking = JoinSet::new();
-    for (k, server) in servers.iter().enumerate() {
-        for address in server.addresses.clone() {
-            let record = record.clone();
-            asking.spawn(async move { (k, sight(address, &record).await) });
+    let (mut missing, mut silent, mut sets) = (Vec::new(), Vec::new(), Vec::new());
+    for (records, server) in queries.join_all().await {
+        match records.as_deref().map(TxtSet::of) {
+            Some(set) if set.values.contains(&record.value) => sets.push(set),
+            Some(_) => missing.push(server),
+            None => silent.push(server),
         }
     }
-    let mut sights = vec![Sight::Silent; servers.len()];
-    while let Some(asked) = asking.join_next().await {
-        let Ok((k, sight)) = asked else { continue };
-        // An address that shows it stands for its server; one that denies it says more than one that is silent.
-        sights[k] = match (sights[k], sight) {
-            (Sight::Shown, _) | (_, Sight::Shown) => Sight::Shown,
-            (Sight::Absent, _) | (_, Sight::Absent) => Sight::Absent,
-            _ => Sight::Silent,
-        };
+    if !missing.is_empty() {
+        missing.sort();
+        return Ok(Propagation::Missing(missing.join(", ")));
     }
-    sights
-}
-
-async fn sight(address: SocketAddr, record: &DnsRecord) -> Sight {
-    let asked = async { Server::connect(address, None).await?.texts(&record.name).await };
-    match asked.await {
-        Ok(texts) if texts.contains(&record.value) => Sight::Shown,
-        Ok(_) => Sight::Absent,
-        Err(error) => {
-            tracing::debug!(%address, %error, "cannot query a name server");
-            Sight::Silent
+    if let Some(set) = sets.into_iter().reduce(|a, b| TxtSet { values: &a.values & &b.values, ttl: a.ttl.max(b.ttl) }) {
+        if !silent.is_empty() {
+            tracing::warn!(record = record.name, ?silent, "cannot query every name server; continuing");
         }
+        return Ok(Propagation::Complete(set));
     }
+    let resolved = lookup.records(&owner, RecordType::TXT, "the TXT records").await.unwrap_or_default();
+    let is_resolved = resolved.iter().filter_map(value).any(|value| value == record.value);
+    Ok(if is_resolved { Propagation::Complete(TxtSet::assumed(record)) } else { Propagation::Unknown })
 }
 
-/// A server that is silent so often is left out.
-const SILENCES_MAX: u32 = 3;
-const SERVERS_MAX: usize = 16;
-const ADDRESSES_MAX: usize = 4;
-const PAUSE_MAX: Duration = Duration::from_secs(3);
+fn value(data: &RData) -> Option<String> {
+    let RData::TXT(txt) = data else { return None };
+    Some(String::from_utf8_lossy(&txt.txt_data.concat()).into_owned())
+}

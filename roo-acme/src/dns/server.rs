@@ -8,11 +8,11 @@ use hickory_net::client::{Client, ClientHandle};
 use hickory_net::runtime::TokioRuntimeProvider;
 use hickory_net::tcp::TcpClientStream;
 use hickory_proto::op::DnsResponse;
-use hickory_proto::rr::{DNSClass, Name, RData, RecordType, TSigner};
+use hickory_proto::rr::{DNSClass, Name, RecordType, TSigner};
 use tokio::task::AbortHandle;
 
 use super::DnsError;
-use super::lookup::{parse, text};
+use super::lookup::parse;
 
 /// A connection to a name server over TCP, by which updates are not cut and no source can be forged.
 pub(super) struct Server {
@@ -57,19 +57,7 @@ impl Server {
         }
     }
 
-    /// The texts at `name`.
-    pub(super) async fn texts(&mut self, name: &str) -> Result<Vec<String>, DnsError> {
-        let asked = parse(name)?;
-        let answer = self.query(&asked, RecordType::TXT).await?;
-        let texts = answer.answers.iter().filter(|record| text(&record.name) == text(&asked));
-        let texts = texts.filter_map(|record| match &record.data {
-            RData::TXT(txt) => Some(String::from_utf8_lossy(&txt.txt_data.concat()).into_owned()),
-            _ => None,
-        });
-        Ok(texts.collect())
-    }
-
-    async fn query(&mut self, name: &Name, kind: RecordType) -> Result<DnsResponse, DnsError> {
+    pub(super) async fn query(&mut self, name: &Name, kind: RecordType) -> Result<DnsResponse, DnsError> {
         let answer = self.client.query(name.clone(), DNSClass::IN, kind).await;
         answer.map_err(|error| DnsError::Silent { server: self.address, reason: error.to_string() })
     }

@@ -9,6 +9,7 @@ use crate::config::authority::Authority;
 use crate::config::customers::Customers;
 use crate::config::settings::Settings;
 use crate::issuer::account::Accounts;
+use crate::issuer::dns_watch::DnsWatch;
 use crate::issuer::failures::FailureRecorder;
 use crate::issuer::job::Reconciler;
 use crate::issuer::key_policy::KeyPolicy;
@@ -34,6 +35,7 @@ pub(crate) struct Components<V> {
     pub(crate) ledgers: Arc<LedgerCache<V>>,
     pub(crate) placer: Arc<OrderPlacer<V>>,
     pub(crate) prober: Arc<Prober<V>>,
+    pub(crate) dns_watch: Arc<DnsWatch<V>>,
 }
 
 impl<V: Vault> Components<V> {
@@ -58,7 +60,12 @@ impl<V: Vault> Components<V> {
         ));
         let accounts = Arc::new(Accounts::new(store.clone(), settings.clone()));
         let placer = Arc::new(OrderPlacer::new(orders.clone()));
-        let dns01 = Arc::new(Dns01Solver { store: store.clone(), orders: orders.clone() });
+        let dns01 = Arc::new(Dns01Solver {
+            store: store.clone(),
+            orders: orders.clone(),
+            ledgers: ledgers.clone(),
+            clock: settings.clock.clone(),
+        });
         let authorizer = Authorizer {
             store: store.clone(),
             orders: orders.clone(),
@@ -123,6 +130,7 @@ impl<V: Vault> Components<V> {
             clock: settings.clock.clone(),
             order_timeout: settings.order_timeout,
         };
-        Self { reconciler, retirer, accounts, ledgers, placer, prober }
+        let dns_watch = Arc::new(DnsWatch { store, prober: prober.clone(), authority, clock: settings.clock.clone() });
+        Self { reconciler, retirer, accounts, ledgers, placer, prober, dns_watch }
     }
 }

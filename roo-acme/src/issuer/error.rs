@@ -12,9 +12,9 @@ use crate::config::challenge::Challenge;
 use crate::config::rate_limits::later;
 use crate::dns::DnsError;
 use crate::error::with_sources;
-use crate::schedule::attempts::{Failure, FailureKind};
+use crate::schedule::attempts::{Cause, Failure, FailureKind};
 use crate::schedule::backoff::Backoff;
-use crate::schedule::ca_selection::Scope;
+use crate::schedule::ca_selection::{Held, Scope};
 use crate::schedule::limit_scope;
 use crate::storage::record::RecordError;
 use crate::storage::{Item, VaultError};
@@ -42,6 +42,9 @@ pub(crate) enum IssueError {
         another: bool,
         fault: DnsError,
     },
+    /// No failure: the order is stored, and waits for the DNS without an order slot.
+    #[error("waiting for {}", .0.why)]
+    Suspended(Held),
     #[error(transparent)]
     Vault(#[from] VaultError),
     #[error("the stored {item} is not readable: {source}")]
@@ -111,6 +114,30 @@ impl IssueError {
             },
             Self::Unproven { .. } | Self::Key(_) | Self::Certificate(_) => true,
             _ => false,
+        }
+    }
+
+    /// What the order waits for, if it has not failed.
+    pub(crate) fn suspension(&self) -> Option<&Held> {
+        match self {
+            Self::Suspended(held) => Some(held),
+            Self::Rehearsal { error, .. } => error.suspension(),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn failure_cause(&self) -> Option<Cause> {
+        match self {
+            Self::Unproven {
+                challenge: Challenge::Http01 | Challenge::TlsAlpn01,
+                fault: Fault::Refused { .. },
+                ..
+            } => Some(Cause::Validation),
+            Self::Acme(Fault::Slow { .. })
+            | Self::TooSlow { .. }
+            | Self::Dns { fault: DnsError::NotVisible { .. }, .. } => Some(Cause::Timeout),
+            Self::Rehearsal { error, .. } => error.failure_cause(),
+            _ => None,
         }
     }
 

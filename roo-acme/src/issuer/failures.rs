@@ -6,10 +6,11 @@ use std::time::Duration;
 use crate::config::authority::{AcmeConfig, Authority};
 use crate::config::clock::Clock;
 use crate::error::with_sources;
+use crate::issuer::dns_watch;
 use crate::issuer::error::{ClaimLost, IssueError};
 use crate::issuer::ledger_cache::LedgerCache;
 use crate::issuer::store::{FencedStore, attempts_of, wish_of};
-use crate::schedule::attempts::Attempts;
+use crate::schedule::attempts::{Attempts, Cause};
 use crate::schedule::ca_selection::{Choice, Seeker, choose};
 use crate::schedule::request::Wish;
 use crate::storage::{Vault, VaultError};
@@ -49,6 +50,10 @@ impl<V: Vault> FailureRecorder<V> {
         let left = certificate.and_then(|found| Duration::try_from(found.not_after.duration_since(now)).ok());
         let left = left.filter(|left| !left.is_zero());
         let mut attempts = Attempts::after(earlier.as_ref(), &failure, now, fastrand::f64(), left);
+        attempts.cause = error.failure_cause();
+        if let Some(config) = ca.filter(|_| attempts.cause == Some(Cause::Validation) && attempts.dns.is_none()) {
+            attempts.dns = dns_watch::initial_state(config, name).await;
+        }
         if let Some(config) = ca.filter(|_| error.concerns_all_names(name)) {
             self.ledgers.note_outage(config, now, attempts.next_at).await?;
         }

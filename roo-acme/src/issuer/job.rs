@@ -82,6 +82,11 @@ impl<V: Vault> Reconciler<V> {
             }
             return Ok(Outcome::Current { facts, attempts: None, renewal });
         }
+        if let Authority::Acme(cas) = self.authority.for_name(name)
+            && let Some(held) = self.runner.dns01.still_suspended(cas.first(), name).await?
+        {
+            return Ok(Outcome::Held(held));
+        }
         if let Some(customers) = &self.customers
             && (facts.is_some() || attempts.is_some())
             && customers.contains(name)
@@ -118,6 +123,9 @@ impl<V: Vault> Reconciler<V> {
             Err(error) => {
                 if let Some((config, purpose)) = ca {
                     self.ledgers.refund_order(config, name, purpose, &error).await?;
+                }
+                if let Some(held) = error.suspension() {
+                    return Ok(Outcome::Held(held.clone()));
                 }
                 return Ok(self.fail(name, ca.map(|(config, _)| config), &error).await?);
             }

@@ -19,6 +19,7 @@ use crate::issuer::store::FencedStore;
 use crate::schedule::attempts::Attempts;
 use crate::schedule::ca_selection::{Choice, Scope, Seeker, choose};
 use crate::schedule::ledger::{Ledger, Ledgers, Purpose, Spent, SpentBy, correct};
+use crate::schedule::txt_usage::TxtUsage;
 use crate::storage::{Item, Vault, VaultError, record};
 
 /// The rate-limit ledgers of all CAs. Only the holder of the issuer lock changes them.
@@ -143,6 +144,21 @@ impl<V: Vault> LedgerCache<V> {
         };
         let changed = ledger(&mut self.lock());
         if changed { self.write_ledger(config).await } else { Ok(()) }
+    }
+
+    /// Reads or changes what dns-01 orders share. A change is stored.
+    pub(crate) async fn txt_usage<T>(&self, access: impl FnOnce(&mut TxtUsage) -> T) -> Result<T, ClaimLost> {
+        let Authority::Acme(cas) = &*self.authority else { return Ok(access(&mut TxtUsage::default())) };
+        let (result, has_changed) = {
+            let mut ledgers = self.lock();
+            let usage = &mut ledgers.entry(cas.first().directory.clone()).or_default().txt;
+            let before = usage.clone();
+            (access(usage), *usage != before)
+        };
+        if has_changed {
+            self.write_ledger(cas.first()).await?;
+        }
+        Ok(result)
     }
 
     /// Counts a certificate of exactly this name.

@@ -6,6 +6,7 @@
 pub(crate) mod account;
 pub(crate) mod components;
 pub(crate) mod debounce;
+pub(crate) mod dns_watch;
 pub(crate) mod error;
 pub(crate) mod failures;
 pub(crate) mod job;
@@ -159,6 +160,7 @@ impl<V: Vault> Issuer<V> {
         let mut jobs = Jobs::default();
         // Beside the orders, so that a fallback CA that does not respond delays none of them.
         let mut registration = JoinSet::new();
+        let mut watch = JoinSet::new();
         let mut lost = match components.ledgers.load().await {
             Ok(()) => false,
             Err(error) => {
@@ -187,14 +189,22 @@ impl<V: Vault> Issuer<V> {
                 let (accounts, authority) = (components.accounts.clone(), self.authority.clone());
                 registration.spawn(async move { accounts.register_with_eab(&authority).await });
             }
+            if notes.memory.is_watch_due() && watch.is_empty() && claimed_at.elapsed() < TURN {
+                watch.spawn(components.dns_watch.clone().round(notes.memory.start_watch()));
+            }
             // After the turn no order starts until the claim is released, so a registration is not waited for.
             let is_registering = !registration.is_empty() && claimed_at.elapsed() < TURN;
-            if jobs.len() == 0 && components.prober.is_idle() && !is_registering {
+            let is_idle = jobs.len() == 0 && watch.is_empty() && !is_registering;
+            if is_idle && components.prober.is_idle() {
                 break;
             }
             let pause = self.pause(notes);
             tokio::select! {
-                () = components.prober.idle(), if jobs.len() == 0 && !is_registering => {}
+                () = components.prober.idle(), if is_idle => {}
+                Some(released) = watch.join_next() => {
+                    notes.memory.forget_attempts(released.unwrap_or_default());
+                    notes.agenda.touch();
+                }
                 Some(all_exist) = registration.join_next() => notes.eab.ran(all_exist.unwrap_or(false)),
                 () = shutdown.cancelled() => break,
                 () = &mut kept => lost = true,
@@ -219,6 +229,7 @@ impl<V: Vault> Issuer<V> {
         };
         jobs.stop().await;
         registration.shutdown().await;
+        watch.shutdown().await;
         drop(settled);
         if lost {
             tracing::warn!("lost the issuer lock; its next holder resumes the orders in flight");

@@ -39,6 +39,11 @@ impl<V: Vault> Prober<V> {
         let _ = self.busy.subscribe().wait_for(BTreeMap::is_empty).await;
     }
 
+    /// The text by which a request recognizes this cluster.
+    pub(crate) async fn self_check(&self) -> Option<&SelfCheck> {
+        self.check.get_or_try_init(|| published(self.store.vault.as_ref(), &self.store.claim)).await.ok()
+    }
+
     /// Begins to look at `name`, unless too many are looked at; what is found is stored. Who is being looked at is looked at
     /// once more afterwards. Never waits, never fails.
     pub(crate) fn start(&self, name: &str) {

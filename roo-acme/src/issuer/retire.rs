@@ -58,6 +58,7 @@ impl<V: Vault> Retirer<V> {
             if !is_kept {
                 return Ok(Outcome::Retired);
             }
+            self.take_records_back(name).await?;
             self.store.save(&mark, record::encode(&Unused { since: now })).await?;
             return Ok(Outcome::Unused { look_at: later(now, grace) });
         };
@@ -89,9 +90,9 @@ impl<V: Vault> Retirer<V> {
     /// Takes back what an order that nobody will finish has left in the DNS.
     pub(crate) async fn take_records_back(&self, name: &str) -> Result<(), IssueError> {
         if let Authority::Acme(cas) = self.authority.for_name(name)
-            && let Some(stored) = self.orders.load(name).await?
+            && let Some(mut stored) = self.orders.load(name).await?
         {
-            self.dns01.clean_up(cas.first(), name, &stored.records).await;
+            self.dns01.withdraw(cas.first(), name, &mut stored).await?;
         }
         Ok(())
     }

@@ -11,6 +11,7 @@ use crate::cert::inventory::{Inventory, Names};
 use crate::cert::renewal::Renewal;
 use crate::config::authority::Authority;
 use crate::config::clock::Clock;
+use crate::issuer::dns_watch;
 use crate::issuer::outcome::Outcome;
 use crate::schedule::attempts::Attempts;
 use crate::schedule::ca_selection::{Held, Scope};
@@ -36,6 +37,8 @@ pub(crate) struct Memory {
     fresh: BTreeMap<String, Facts>,
     fresh_since: Option<Instant>,
     attempts: BTreeMap<String, Attempts>,
+    /// When to check the names that wait for a DNS switch; `None` if none does.
+    watch_at: Option<Timestamp>,
     renewals: BTreeMap<String, Renewal>,
     /// CAs that do not tell when to renew, and until when they are not asked.
     silent: BTreeMap<String, Timestamp>,
@@ -150,7 +153,27 @@ impl Memory {
 
     /// Whether there is work.
     pub(crate) fn is_due(&self) -> bool {
-        self.queue.peek(self.clock.now(), &BTreeSet::new()).is_some()
+        self.queue.peek(self.clock.now(), &BTreeSet::new()).is_some() || self.is_watch_due()
+    }
+
+    pub(crate) fn is_watch_due(&self) -> bool {
+        self.watch_at.is_some_and(|at| at <= self.clock.now())
+    }
+
+    /// The names that wait for a DNS switch. Schedules their next check.
+    pub(crate) fn start_watch(&mut self) -> Vec<String> {
+        let watched = self.attempts.iter().filter(|(_, attempts)| attempts.is_watched());
+        let names: Vec<String> = watched.map(|(name, _)| name.clone()).collect();
+        self.watch_at = (!names.is_empty()).then(|| later(self.clock.now(), dns_watch::INTERVAL));
+        names
+    }
+
+    /// Forgets the failures of `names`, so that they are read from the store again.
+    pub(crate) fn forget_attempts(&mut self, names: Vec<String>) {
+        for name in names {
+            self.attempts.remove(&name);
+            self.changed.insert(name);
+        }
     }
 
     /// The name to work on next, while others are `busy`.
@@ -168,7 +191,8 @@ impl Memory {
 
     /// When there is work, if there is none now and nothing changes.
     pub(crate) fn wakes_at(&self) -> Option<Timestamp> {
-        self.queue.wakes_at(self.clock.now())
+        let now = self.clock.now();
+        self.queue.wakes_at(now).into_iter().chain(self.watch_at.filter(|at| *at > now)).min()
     }
 
     /// Whether it is time to ask the store what is kept of names.
@@ -267,6 +291,9 @@ impl Memory {
     }
 
     fn note_attempts(&mut self, name: &str, attempts: Option<Attempts>) {
+        if attempts.as_ref().is_some_and(Attempts::is_watched) {
+            self.watch_at.get_or_insert(later(self.clock.now(), dns_watch::INTERVAL));
+        }
         match attempts {
             Some(attempts) => self.attempts.insert(name.to_owned(), attempts),
             None => self.attempts.remove(name),

@@ -4,6 +4,7 @@
 //! proves nothing, and no finding neither.
 
 pub(crate) mod reachability;
+mod request;
 
 use std::time::Duration;
 

@@ -5,13 +5,10 @@
 use std::net::{IpAddr, Ipv6Addr, UdpSocket};
 use std::time::Duration;
 
-use bytes::Bytes;
-use http::Request;
-use http_body_util::Full;
-use rustls::RootCertStore;
 use tokio::task::JoinSet;
 
-use crate::http_client::{Trust, Web};
+use super::request;
+use crate::error::with_sources;
 
 /// The text that any node of the cluster gives at `/.well-known/acme-challenge/<token>`.
 #[derive(Clone)]
@@ -30,6 +27,43 @@ enum Outcome {
     NoIpv6,
 }
 
+/// Where a name leads, with the finding if not to this cluster.
+pub(crate) enum Reach {
+    Cluster,
+    Elsewhere(String),
+    /// An address does not respond to this node. It may respond to the CA.
+    Unknown(String),
+}
+
+impl Reach {
+    pub(crate) async fn of(name: &str, addresses: &[IpAddr], port: u16, check: &SelfCheck) -> Self {
+        let outcomes = outcomes(name, addresses, port, check).await;
+        let decisive = outcomes.iter().min_by_key(|(_, outcome)| match outcome {
+            Outcome::Foreign(_) => 0,
+            Outcome::NoResponse(_) => 1,
+            Outcome::Ours => 2,
+            Outcome::NoIpv6 => 3,
+        });
+        let Some((address, outcome)) = decisive else { return Self::no_address(name) };
+        match (finding(name, *address, port, outcome, true), outcome) {
+            (None, _) => Self::Cluster,
+            (Some(finding), Outcome::Foreign(_)) => Self::Elsewhere(finding),
+            (Some(finding), _) => Self::Unknown(finding),
+        }
+    }
+
+    pub(crate) fn no_address(name: &str) -> Self {
+        Self::Elsewhere(format!("the DNS has no address for {name}"))
+    }
+
+    pub(crate) fn problem(self) -> Option<String> {
+        match self {
+            Self::Cluster => None,
+            Self::Elsewhere(finding) | Self::Unknown(finding) => Some(finding),
+        }
+    }
+}
+
 /// One finding for each address that does not serve `check`, IPv6 first. An address that cannot be checked is reported only
 /// if the name `has_failed`.
 pub(crate) async fn findings(
@@ -39,6 +73,11 @@ pub(crate) async fn findings(
     check: &SelfCheck,
     has_failed: bool,
 ) -> Vec<String> {
+    let outcomes = outcomes(name, addresses, port, check).await;
+    outcomes.iter().filter_map(|(address, outcome)| finding(name, *address, port, outcome, has_failed)).collect()
+}
+
+async fn outcomes(name: &str, addresses: &[IpAddr], port: u16, check: &SelfCheck) -> Vec<(IpAddr, Outcome)> {
     let family = |is_ipv6| addresses.iter().filter(move |ip| ip.is_ipv6() == is_ipv6).take(ADDRESSES_MAX);
     let mut requests = JoinSet::new();
     for &address in family(true).chain(family(false)) {
@@ -47,7 +86,7 @@ pub(crate) async fn findings(
     }
     let mut outcomes = requests.join_all().await;
     outcomes.sort_by_key(|(address, _)| (address.is_ipv4(), *address));
-    outcomes.iter().filter_map(|(address, outcome)| finding(name, *address, port, outcome, has_failed)).collect()
+    outcomes
 }
 
 async fn fetch(name: &str, address: IpAddr, port: u16, check: &SelfCheck) -> Outcome {
@@ -56,15 +95,12 @@ async fn fetch(name: &str, address: IpAddr, port: u16, check: &SelfCheck) -> Out
     if address.is_ipv6() && route().is_err() {
         return Outcome::NoIpv6;
     }
-    let url = format!("http://{}/.well-known/acme-challenge/{}", std::net::SocketAddr::new(address, port), check.token);
-    let request = match Request::get(url).header(http::header::HOST, name).body(Full::new(Bytes::new())) {
-        Ok(request) => request,
-        Err(error) => return Outcome::NoResponse(error.to_string()),
-    };
-    match Web::new(Some(Trust::Roots(RootCertStore::empty())), TIMEOUT).send(request).await {
-        Ok((_, body)) if body == check.text.as_bytes() => Outcome::Ours,
-        Ok((status, _)) => Outcome::Foreign(status.as_u16()),
-        Err(reason) => Outcome::NoResponse(reason),
+    let path = format!("/.well-known/acme-challenge/{}", check.token);
+    match tokio::time::timeout(TIMEOUT, request::get(name, (address, port).into(), &path)).await {
+        Ok(Ok(response)) if response.body() == check.text.as_bytes() => Outcome::Ours,
+        Ok(Ok(response)) => Outcome::Foreign(response.status().as_u16()),
+        Ok(Err(error)) => Outcome::NoResponse(with_sources(&*error)),
+        Err(_) => Outcome::NoResponse(format!("no response within {} s", TIMEOUT.as_secs())),
     }
 }
 
@@ -86,7 +122,8 @@ fn finding(name: &str, address: IpAddr, port: u16, outcome: &Outcome, has_failed
 
 /// Of each family.
 const ADDRESSES_MAX: usize = 4;
-const TIMEOUT: Duration = Duration::from_secs(5);
+/// A CDN waits some seconds for the temporary certificate.
+const TIMEOUT: Duration = Duration::from_secs(8);
 
 #[cfg(test)]
 mod tests {

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::config::challenge::Challenge;
 use crate::schedule::backoff::Backoff;
 use crate::schedule::ca_selection::TRIES;
+use crate::schedule::dns_switch::DnsState;
 use crate::schedule::request::Wish;
 use crate::storage::record::{self, RecordError};
 use crate::storage::timestamp;
@@ -43,6 +44,21 @@ pub struct Attempts {
     /// What went wrong last was a revocation that will not be tried again.
     #[serde(default, skip_serializing_if = "is_false")]
     pub revocation: bool,
+    /// The cause of the last failure, where it changes the next attempt.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) cause: Option<Cause>,
+    /// Set at the first failed validation, if the probe is on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) dns: Option<Box<DnsState>>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Cause {
+    /// The CA did not find the challenge response at the name's addresses.
+    Validation,
+    /// The order made no progress at the CA or in the DNS.
+    Timeout,
 }
 
 fn is_false(flag: &bool) -> bool {
@@ -191,6 +207,8 @@ impl Attempts {
             challenge: failure.challenge.or_else(|| earlier.and_then(|attempts| attempts.challenge)),
             cas,
             revocation: failure.revocation,
+            cause: None,
+            dns: earlier.and_then(|attempts| attempts.dns.clone()),
         }
     }
 

@@ -11,6 +11,7 @@ use crate::config::authority::Authority;
 use crate::config::rate_limits::{Limit, Limits, later, registered_domain};
 use crate::schedule::backoff::Backoff;
 use crate::schedule::ca_selection::Scope;
+use crate::schedule::txt_usage::TxtUsage;
 use crate::storage::record::{self, RecordError};
 use crate::storage::timestamp;
 
@@ -51,6 +52,9 @@ pub struct Ledger {
     /// Until when the CA has said that it refuses new names, by registered domain.
     #[serde(with = "timestamp::by_name", default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) rate_limits: BTreeMap<String, Timestamp>,
+    /// Kept in the ledger of the first CA, for all CAs.
+    #[serde(default, skip_serializing_if = "TxtUsage::is_empty")]
+    pub(crate) txt: TxtUsage,
 }
 
 /// What one name has spent at one CA. Stored with the name.
@@ -114,6 +118,7 @@ impl Default for Ledger {
             domains: BTreeMap::new(),
             silent_until: long_ago,
             rate_limits: BTreeMap::new(),
+            txt: TxtUsage::default(),
         }
     }
 }

@@ -3,11 +3,13 @@
 pub(crate) mod attempts;
 pub(crate) mod backoff;
 pub(crate) mod ca_selection;
+pub(crate) mod dns_switch;
 pub(crate) mod ledger;
 pub(crate) mod limit_scope;
 pub(crate) mod on_demand;
 pub(crate) mod queue;
 pub(crate) mod request;
+pub(crate) mod txt_usage;
 pub(crate) mod waiting;
 pub(crate) mod wildcard;
 

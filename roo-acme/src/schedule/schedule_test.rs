@@ -43,6 +43,8 @@ fn attempts(next_at: i64) -> Attempts {
         challenge: None,
         cas: BTreeMap::new(),
         revocation: false,
+        cause: None,
+        dns: None,
     }
 }
 

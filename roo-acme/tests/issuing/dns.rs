@@ -309,7 +309,7 @@ fn answer(knot: &Knot, request: &str, calls: &Mutex<Vec<String>>) -> (&'static s
     ("200 OK", format!(r#"{{"txt":"{text}"}}"#))
 }
 
-fn write_program(path: &Path, script: &str) {
+pub(crate) fn write_program(path: &Path, script: &str) {
     std::fs::write(path, script).unwrap();
     std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o700)).unwrap();
 }

@@ -3,6 +3,7 @@
 mod failure;
 mod hetzner;
 mod kind;
+mod namecheap;
 mod one_value;
 mod ovh;
 mod route53;
@@ -14,6 +15,7 @@ mod variables;
 
 use std::fmt;
 use std::sync::Arc;
+use std::time::Duration;
 
 use dns_update::{DnsRecordType, DnsUpdater};
 use tokio::sync::Mutex;
@@ -23,10 +25,10 @@ pub use variables::DnsVariables;
 
 use super::{DnsConfig, DnsError, DnsRecord, Lookup, parse};
 use hetzner::Hetzner;
-use one_value::OneValue;
+use namecheap::Namecheap;
 use ovh::Ovh;
 use route53::Route53;
-use table::{PROVIDERS, Row};
+use table::{PROVIDERS, Row, SLOW_PROVIDERS};
 use variables::{Values, Variable};
 
 /// A client for the API of a DNS provider, with its credentials.
@@ -44,7 +46,8 @@ struct Inner {
 #[allow(clippy::large_enum_variant, reason = "a process has one")]
 enum Client {
     Library(DnsUpdater),
-    OneValue(OneValue),
+    OneValue(DnsUpdater),
+    Namecheap(Namecheap),
     Hetzner(Hetzner),
     Ovh(Ovh),
     Route53(Route53),
@@ -85,6 +88,11 @@ impl DnsProvider {
         Ok(Self(Arc::new(Inner { row, values, client, write_lock: Mutex::default() })))
     }
 
+    pub(super) fn propagation_timeout(&self) -> Duration {
+        let slow = SLOW_PROVIDERS.iter().find(|(_, names)| names.contains(&self.0.row.name));
+        Duration::from_mins(slow.map_or(2, |(minutes, _)| *minutes))
+    }
+
     /// Whether it can write at any name of a zone. A dynamic DNS service has only its own names.
     pub(super) fn hosts_zones(&self) -> bool {
         !matches!(self.0.client, Client::OneValue(_))
@@ -103,8 +111,7 @@ impl DnsProvider {
     async fn apply(&self, config: &DnsConfig, record: &DnsRecord, change: Change) -> Result<(), DnsError> {
         let Inner { row, values, client, write_lock } = &*self.0;
         let zone = Lookup::new(config.resolver)?.zone(&record.name).await?;
-        // Orders that take turns must not block the removal that ends a turn.
-        let write_lock = if self.hosts_zones() { Some(write_lock.lock().await) } else { None };
+        let write_lock = write_lock.lock().await;
         let applied = match client {
             Client::Library(updater) => {
                 // Cloudflare names its zones in Unicode.
@@ -112,7 +119,8 @@ impl DnsProvider {
                 let origin = if is_unicode { parse(&zone)?.to_utf8() } else { zone.clone() };
                 Box::pin(update(updater, &origin, record, row.ttl, change)).await
             }
-            Client::OneValue(service) => Box::pin(service.apply(record, row.ttl, change)).await,
+            Client::OneValue(updater) => Box::pin(one_value::apply(updater, record, row.ttl, change)).await,
+            Client::Namecheap(namecheap) => namecheap.apply(&zone, record, row.ttl, change).await,
             Client::Hetzner(hetzner) => hetzner.apply(&zone, record, row.ttl, change).await,
             Client::Ovh(ovh) => ovh.apply(&zone, record, row.ttl, change).await,
             Client::Route53(route53) => {

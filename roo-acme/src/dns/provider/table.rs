@@ -18,7 +18,7 @@ use dns_update::providers::yandexcloud::YandexCloudConfig;
 
 use super::Client;
 use super::hetzner::Hetzner;
-use super::one_value::OneValue;
+use super::namecheap::Namecheap;
 use super::ovh::Ovh;
 use super::route53::Route53;
 use super::sigv4::AwsKeys;
@@ -52,6 +52,15 @@ const AWS_KEY_ID: Variable = token("AWS_ACCESS_KEY_ID");
 const AWS_SECRET: Variable = token("AWS_SECRET_ACCESS_KEY");
 const AWS_SESSION: Variable = token("AWS_SESSION_TOKEN").optional();
 const AWS_ADVICE: &str = "Use an access key; IAM roles, profiles and credentials files are not supported";
+
+/// Propagation timeouts in minutes, where two are not enough. None is shorter than the default that lego documents.
+#[rustfmt::skip]
+pub(super) const SLOW_PROVIDERS: &[(u64, &[&str])] = &[
+    (6, &["cloudns", "desec", "domeneshop", "dynu", "edgedns", "gcloud", "gcore", "hurricane", "inwx", "simply", "volcengine", "zoneee"]),
+    (10, &["porkbun", "transip"]),
+    (20, &["gandiv5", "glesys", "ionos", "linode", "namedotcom", "namesilo", "netcup"]),
+    (60, &["dreamhost", "namecheap"]),
+];
 
 /// Sorted by name.
 #[rustfmt::skip]
@@ -124,7 +133,7 @@ pub(super) const PROVIDERS: &[Row] = &[
     row("linode", 300, &[token("LINODE_TOKEN")], |v| library(Updater::new_linode(v.at(0), None))),
     row("luadns", 300, &[plain("LUADNS_API_USERNAME"), token("LUADNS_API_TOKEN")], |v| library(Updater::new_luadns(v.at(0), v.at(1), None))),
     row("mythicbeasts", 120, &[plain("MYTHICBEASTS_USERNAME"), secret("MYTHICBEASTS_PASSWORD")], |v| library(Updater::new_mythicbeasts(v.at(0), v.at(1), None))),
-    row("namecheap", 120, &[plain("NAMECHEAP_API_USER"), token("NAMECHEAP_API_KEY"), plain("NAMECHEAP_CLIENT_IP")], |v| library(Updater::new_namecheap(v.at(0), v.at(1), v.at(2), None::<&str>, None)))
+    row("namecheap", 120, &[plain("NAMECHEAP_API_USER"), token("NAMECHEAP_API_KEY"), plain("NAMECHEAP_CLIENT_IP")], |v| Ok(Client::Namecheap(Namecheap::new(v.at(0), v.at(1), v.at(2)))))
         .advice("Unlike lego, Roo needs the public IPv4 address that the account allows"),
     row("namedotcom", 300, &[plain("NAMECOM_USERNAME"), token("NAMECOM_API_TOKEN")], |v| library(Updater::new_namedotcom(v.at(0), v.at(1), None))),
     row("namesilo", 3600, &[token("NAMESILO_API_KEY")], |v| library(Updater::new_namesilo(v.at(0), None))),
@@ -170,7 +179,7 @@ fn library(built: dns_update::Result<Updater>) -> Built {
 }
 
 fn one_value(built: dns_update::Result<Updater>) -> Built {
-    built.map(|updater| Client::OneValue(OneValue::new(updater))).map_err(|error| error.to_string())
+    built.map(Client::OneValue).map_err(|error| error.to_string())
 }
 
 /// A key in PEM form, which may be given in base64.

@@ -1,4 +1,4 @@
-use super::table::{PROVIDERS, Row};
+use super::table::{PROVIDERS, Row, SLOW_PROVIDERS};
 use super::variables::Variable;
 
 const MANUAL: &str = include_str!("../../../../docs/how-to/dns-providers.md");
@@ -27,5 +27,14 @@ fn every_key_token_and_password_counts_as_a_credential() {
     for variable in PROVIDERS.iter().flat_map(|row| row.variables) {
         let is_named_so = ["TOKEN", "KEY", "SECRET", "PASS"].iter().any(|word| variable.name.contains(word));
         assert!(variable.is_credential() || !is_named_so, "{}", variable.name);
+    }
+}
+
+#[test]
+fn the_manual_lists_the_propagation_timeouts() {
+    for (minutes, names) in SLOW_PROVIDERS {
+        let line = format!("| {minutes}m | `{}` |", names.join("`, `"));
+        assert!(MANUAL.contains(&line), "dns-providers.md lacks {line}");
+        assert!(names.iter().all(|name| PROVIDERS.iter().any(|row| row.name == *name)), "{names:?}");
     }
 }

@@ -10,7 +10,7 @@ use tokio::time::timeout;
 use crate::acme::{Fault, Proof, Stage};
 use crate::config::authority::AcmeConfig;
 use crate::config::challenge::Challenge;
-use crate::dns::DnsError;
+use crate::dns::{DnsConfig, DnsError};
 use crate::error::with_sources;
 use crate::issuer::error::IssueError;
 use crate::issuer::order::dns_records::Dns01Solver;
@@ -41,11 +41,19 @@ impl<V: Vault> Authorizer<V> {
             }
         };
         let result = result.await;
-        // After a DNS error the CA was not asked to validate.
-        let is_over = |error: &IssueError| error.ends_order() || matches!(error, IssueError::Dns { .. });
-        if result.as_ref().err().is_none_or(is_over) {
-            self.retract(answers).await;
-            self.dns01.clean_up(config, name, work.records()).await;
+        match &result {
+            // The record may still be propagating, unless another order needs its place.
+            Err(IssueError::Dns { .. })
+                if work.stored.written_at.is_none()
+                    || config.challenges.dns().is_some_and(DnsConfig::keeps_one_value) =>
+            {
+                self.dns01.withdraw(config, name, &mut work.stored).await?;
+            }
+            Err(error) if !error.ends_order() => {}
+            _ => {
+                self.retract(answers).await;
+                self.dns01.clean_up(config, name, work.records()).await;
+            }
         }
         result
     }
@@ -63,6 +71,7 @@ impl<V: Vault> Authorizer<V> {
             let written = timeout(within, self.dns01.write_records(config, name, proofs, work)).await;
             let late = |_| Err(IssueError::Dns { another, fault: DnsError::Slow { waited: within } });
             written.unwrap_or_else(late)?;
+            self.dns01.await_propagation(config, name, work).await?;
             self.orders.note_records_visible(name, work).await?;
         }
         let awaited = proofs.iter().filter(|proof| proof.awaited);

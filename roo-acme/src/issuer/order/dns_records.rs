@@ -1,13 +1,18 @@
-//! The records of an order in the DNS: stored, written, seen, and taken back.
+//! The records of an order in the DNS: stored, written and removed.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use tokio::task::AbortHandle;
+
 use crate::acme::Proof;
 use crate::config::authority::AcmeConfig;
+use crate::config::clock::Clock;
 use crate::dns::{AcmeDnsAccount, DnsConfig, DnsError, DnsRecord, DnsWriter, challenge_name};
 use crate::issuer::error::IssueError;
-use crate::issuer::order::stored::{OrderStore, Work};
+use crate::issuer::ledger_cache::LedgerCache;
+use crate::issuer::order::dns_wait::{propagation_time, turn_of};
+use crate::issuer::order::stored::{OrderStore, StoredOrder, Work};
 use crate::issuer::store::FencedStore;
 use crate::storage::{Item, Vault, record};
 
@@ -15,10 +20,12 @@ use crate::storage::{Item, Vault, record};
 pub(crate) struct Dns01Solver<V> {
     pub(crate) store: Arc<FencedStore<V>>,
     pub(crate) orders: Arc<OrderStore<V>>,
+    pub(crate) ledgers: Arc<LedgerCache<V>>,
+    pub(crate) clock: Clock,
 }
 
 impl<V: Vault> Dns01Solver<V> {
-    /// Has the DNS show the awaited `proofs`; returns when the CA may look.
+    /// Writes the record of the awaited proof, unless an earlier attempt has written it.
     pub(crate) async fn write_records(
         &self,
         config: &AcmeConfig,
@@ -35,17 +42,25 @@ impl<V: Vault> Dns01Solver<V> {
             let (challenge, target) = (challenge_name(name), account.fulldomain.clone());
             return Err(failed(DnsError::NotDelegated { challenge, target }));
         }
-        let awaited = proofs.iter().filter(|proof| proof.awaited);
-        let records = awaited.map(|proof| DnsRecord { name: place.clone(), value: proof.dns_value.clone() });
-        let records: Vec<DnsRecord> = records.collect();
-        self.orders.note_records(name, work, &records).await?;
-        for record in &records {
-            dns.present(name, record, account.as_ref()).await.map_err(failed)?;
+        let Some(proof) = proofs.iter().find(|proof| proof.awaited) else { return Ok(()) };
+        let (record, stored) = (DnsRecord { name: place, value: proof.dns_value.clone() }, &mut work.stored);
+        if stored.written().is_some_and(|(written, _)| *written == record) {
+            return Ok(());
         }
-        for record in &records {
-            dns.visible(record).await.map_err(failed)?;
+        let (now, time) = (self.clock.now(), propagation_time(config));
+        if dns.keeps_one_value()
+            && let Some(other) = self.ledgers.txt_usage(|usage| usage.take_turn(name, now, time)).await?
+        {
+            return Err(IssueError::Suspended(self.suspend(name, stored, turn_of(&other)).await?));
         }
-        Ok(())
+        // Stored first, so that the next issuer removes it after a crash.
+        stored.records.retain(|known| *known != record);
+        stored.records.push(record.clone());
+        stored.written_at = None;
+        self.orders.save(name, stored).await?;
+        dns.present(name, &record, account.as_ref()).await.map_err(failed)?;
+        stored.written_at = Some(self.clock.now());
+        Ok(self.orders.save(name, stored).await?)
     }
 
     /// The account for `name`, where the writer needs one: from the file, or else the cluster's, registered if there
@@ -66,21 +81,62 @@ impl<V: Vault> Dns01Solver<V> {
         self.store.read(item, record::decode).await
     }
 
-    /// Best effort, a few times: a record left behind proves nothing to anybody else.
+    /// Removes the records of an order that stays stored. Its next attempt writes them again.
+    pub(crate) async fn withdraw(
+        &self,
+        config: &AcmeConfig,
+        name: &str,
+        stored: &mut StoredOrder,
+    ) -> Result<(), IssueError> {
+        if stored.records.is_empty() {
+            return Ok(());
+        }
+        (stored.written_at, stored.records_visible, stored.waits_for) = (None, false, None);
+        self.orders.save(name, stored).await?;
+        // A removal that went on could delete the same value after it is written again.
+        if let Some(unfinished) = self.start_removal(config, name, &stored.records).await {
+            unfinished.abort();
+        }
+        Ok(())
+    }
+
+    /// Removes the records of an order that no longer needs them. A slow removal continues in the background.
     pub(crate) async fn clean_up(&self, config: &AcmeConfig, name: &str, records: &[DnsRecord]) {
-        let Some(dns) = config.challenges.dns() else { return };
-        for record in records {
-            for last in [false, false, true] {
-                match dns.clean_up(name, record).await {
-                    Ok(()) => break,
-                    Err(error) if last => {
-                        tracing::warn!(record = record.name, value = record.value, %error, "cannot remove the TXT record from the DNS");
-                    }
-                    Err(_) => tokio::time::sleep(CLEAN_UP_PAUSE).await,
+        self.start_removal(config, name, records).await;
+    }
+
+    /// Returns the task if it has not finished within [`REMOVAL_WAIT`].
+    async fn start_removal(&self, config: &AcmeConfig, name: &str, records: &[DnsRecord]) -> Option<AbortHandle> {
+        let (dns, now) = (config.challenges.dns().filter(|_| !records.is_empty())?, self.clock.now());
+        // The single value is another order's by now.
+        if self.ledgers.txt_usage(|usage| usage.other_turn(name, now)).await.ok()?.is_some() {
+            return None;
+        }
+        let mut task = tokio::spawn(remove(dns.clone(), name.to_owned(), records.to_vec()));
+        let is_finished = tokio::time::timeout(REMOVAL_WAIT, &mut task).await.is_ok();
+        if dns.keeps_one_value() {
+            task.abort();
+            self.ledgers.txt_usage(|usage| usage.end_turn(name)).await.ok()?;
+        }
+        (!is_finished).then(|| task.abort_handle())
+    }
+}
+
+/// Best effort, a few times: a record left behind proves nothing to anybody else.
+async fn remove(dns: DnsConfig, name: String, records: Vec<DnsRecord>) {
+    for record in &records {
+        for last in [false, false, true] {
+            match dns.clean_up(&name, record).await {
+                Ok(()) => break,
+                Err(error) if last => {
+                    tracing::warn!(record = record.name, value = record.value, %error, "cannot remove the TXT record from the DNS");
                 }
+                Err(_) => tokio::time::sleep(CLEAN_UP_PAUSE).await,
             }
         }
     }
 }
 
+/// How long an order waits for a removal. Meanwhile it is still stored, so a crash leaves no record behind.
+const REMOVAL_WAIT: Duration = Duration::from_secs(8);
 const CLEAN_UP_PAUSE: Duration = Duration::from_millis(500);

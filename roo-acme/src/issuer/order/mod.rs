@@ -14,6 +14,7 @@
 
 pub(crate) mod authorize;
 pub(crate) mod dns_records;
+mod dns_wait;
 pub(crate) mod intent;
 pub(crate) mod staging;
 pub(crate) mod stored;
@@ -21,12 +22,15 @@ pub(crate) mod stored;
 use std::sync::Arc;
 use std::time::Duration;
 
+use jiff::Timestamp;
+
 use crate::acme::{Fault, Order, Session, Stage};
 use crate::cert::keys::{self, KeyKind};
 use crate::cert::{Certificate, CertificateError};
 use crate::config::authority::AcmeConfig;
 use crate::config::challenge::Challenge;
 use crate::config::clock::Clock;
+use crate::config::rate_limits::later;
 use crate::issuer::account::Accounts;
 use crate::issuer::error::IssueError;
 use crate::issuer::failures::FailureRecorder;
@@ -36,8 +40,13 @@ use crate::issuer::order::authorize::Authorizer;
 use crate::issuer::order::dns_records::Dns01Solver;
 use crate::issuer::order::intent::OrderPlacer;
 use crate::issuer::order::stored::{ORDER_AGE_MAX, OrderStore, StoredOrder, Work, order_of};
-use crate::issuer::store::FencedStore;
+use crate::issuer::store::{FencedStore, wish_of};
+use crate::schedule::attempts::Cause;
+use crate::schedule::request::Wish;
 use crate::storage::Vault;
+
+/// An order that keeps timing out is replaced after this time, not counting DNS propagation.
+const STUCK_AFTER: Duration = Duration::from_hours(1);
 
 /// Drives an order from its creation to the stored certificate.
 pub(crate) struct OrderRunner<V> {
@@ -163,14 +172,21 @@ impl<V: Vault> OrderRunner<V> {
         let Some(mut stored) = self.orders.load(name).await? else { return Ok(None) };
         let age = self.clock.now().duration_since(stored.created_at);
         if stored.directory == config.directory && age < ORDER_AGE_MAX {
-            let order = match stored.url.clone() {
+            let beside = former.and_then(Certificate::beside);
+            let former = if stored.first.is_some() { beside.as_ref() } else { former };
+            let mut order = match stored.url.clone() {
                 Some(url) => self.resumed(session, config, name, &stored, &url).await?,
-                None => {
-                    let beside = former.and_then(Certificate::beside).filter(|_| stored.first.is_some());
-                    let former = if stored.first.is_some() { beside.as_ref() } else { former };
-                    Some(self.placer.recover(session, config, name, former, &mut stored).await?)
-                }
+                None => Some(self.placer.recover(session, config, name, former, &mut stored).await?),
             };
+            if let Some(Stage::Pending | Stage::Processing) = order.as_mut().map(Order::stage)
+                && self.is_stuck(config, name, &stored).await?
+            {
+                tracing::info!(name, url = stored.url, "the order makes no progress; creating a new one");
+                self.dns01.withdraw(config, name, &mut stored).await?;
+                (stored.url, stored.records, stored.created_at) = (None, Vec::new(), self.clock.now());
+                stored.requested_at = self.requested_at(name).await?;
+                order = Some(self.placer.place(session, config, name, former, &mut stored).await?);
+            }
             match order {
                 Some(order) => {
                     let failed = self.store.attempts(name).await?.and_then(|attempts| attempts.challenge);
@@ -188,6 +204,22 @@ impl<V: Vault> OrderRunner<V> {
         self.dns01.clean_up(config, name, &stored.records).await;
         self.store.remove(&order_of(name)).await?;
         Ok(None)
+    }
+
+    /// Whether the order's last attempt has timed out, and it is old or a renewal was requested since its creation.
+    async fn is_stuck(&self, config: &AcmeConfig, name: &str, stored: &StoredOrder) -> Result<bool, IssueError> {
+        let since = stored.written_at.unwrap_or(stored.created_at);
+        let attempts = self.store.attempts(name).await?;
+        if !attempts.is_some_and(|attempts| attempts.cause == Some(Cause::Timeout) && attempts.last_at > since) {
+            return Ok(false);
+        }
+        let propagation = stored.written_at.map_or(Duration::ZERO, |_| dns_wait::propagation_time(config));
+        let is_old = later(since, STUCK_AFTER.saturating_add(propagation)) < self.clock.now();
+        Ok(is_old || self.requested_at(name).await?.is_some_and(|at| Some(at) != stored.requested_at))
+    }
+
+    async fn requested_at(&self, name: &str) -> Result<Option<Timestamp>, IssueError> {
+        Ok(self.store.read(wish_of(name), Wish::decode).await?.map(|wish| wish.at))
     }
 
     /// The CA's view of a stored order, if it can still be completed.
@@ -247,6 +279,9 @@ impl<V: Vault> OrderRunner<V> {
             first,
             records: Vec::new(),
             records_visible: false,
+            written_at: None,
+            waits_for: None,
+            requested_at: self.requested_at(name).await?,
         };
         let order = self.placer.place(session, config, name, former, &mut stored).await?;
         Ok(Work { order, stored, kinds })

@@ -32,7 +32,7 @@ impl<V: Vault> Staging<V> {
     /// A rehearsal that does not come about tells nothing of the name, and stands in no order's way.
     ///
     /// # Errors
-    /// [`IssueError::Rehearsal`] if the name is refused there as well.
+    /// [`IssueError::Rehearsal`] if the name is refused there as well, or the order there is suspended.
     pub(crate) async fn try_staging(
         &self,
         config: &AcmeConfig,
@@ -56,7 +56,7 @@ impl<V: Vault> Staging<V> {
         match tried.unwrap_or(Err(IssueError::TooSlow { timeout: within })) {
             Ok(()) => Ok(()),
             Err(error) if error.is_claim_lost() || error.is_of_store() => Err(error),
-            Err(error) if error.is_of_name() => {
+            Err(error) if error.is_of_name() || error.suspension().is_some() => {
                 Err(IssueError::Rehearsal { directory: stage.directory.clone(), error: Box::new(error) })
             }
             Err(error) => {

@@ -39,6 +39,20 @@ pub(crate) struct StoredOrder {
     /// The name servers have shown the records, so the CA may be validating and they are not written again.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) records_visible: bool,
+    /// When the last of the records was written. It is not written again, so propagation continues across attempts.
+    #[serde(with = "timestamp::optional", default, skip_serializing_if = "Option::is_none")]
+    pub(crate) written_at: Option<Timestamp>,
+    /// Set while the order is suspended.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) waits_for: Option<String>,
+    /// The manual request that was pending when the order was created: [`crate::Wish::at`].
+    #[serde(with = "timestamp::optional", default, skip_serializing_if = "Option::is_none")]
+    pub(crate) requested_at: Option<Timestamp>,
+}
+
+/// What the order in a stored [`Item::Order`] waits for, as a phrase that follows "waiting for".
+pub fn order_waits_for(stored: &[u8]) -> Option<String> {
+    record::decode::<StoredOrder>(stored).ok()?.waits_for
 }
 
 /// An order being worked on.
@@ -61,6 +75,11 @@ impl Work {
 }
 
 impl StoredOrder {
+    /// The record that is in the DNS, and since when. An order has one name, so it needs one record.
+    pub(crate) fn written(&self) -> Option<(&DnsRecord, Timestamp)> {
+        self.records.last().zip(self.written_at)
+    }
+
     pub(crate) fn challenge(&self) -> Challenge {
         self.challenge.unwrap_or(Challenge::Http01)
     }
@@ -90,23 +109,18 @@ impl<V: Vault> OrderStore<V> {
         Ok(())
     }
 
-    /// Remembers what is about to be written to the DNS, for whoever has to take it back.
-    pub(crate) async fn note_records(
+    /// Stores what the order waits for, if that has changed.
+    pub(crate) async fn note_wait(
         &self,
         name: &str,
-        work: &mut Work,
-        records: &[DnsRecord],
-    ) -> Result<(), IssueError> {
-        let known = work.stored.records.len();
-        for record in records {
-            if !work.stored.records.contains(record) {
-                work.stored.records.push(record.clone());
-            }
+        stored: &mut StoredOrder,
+        what: Option<String>,
+    ) -> Result<(), VaultError> {
+        if stored.waits_for == what {
+            return Ok(());
         }
-        if work.stored.records.len() > known {
-            self.save(name, &work.stored).await?;
-        }
-        Ok(())
+        stored.waits_for = what;
+        self.save(name, stored).await
     }
 
     /// Remembers that the name servers show the records.

@@ -115,6 +115,10 @@ struct State {
     validations: BTreeMap<usize, Timestamp>,
     /// Failed validations are reported as internal errors.
     blames_itself: bool,
+    /// The first order stays `processing` after it is finalized.
+    stalls_first_order: bool,
+    /// The challenge of the first order fails, and is retried for ever.
+    retries_first_challenge: bool,
 }
 
 struct Order {
@@ -163,6 +167,14 @@ impl Ca {
     /// It comes to no decision on any order from now on.
     pub(crate) fn hang(&self) {
         self.state().hangs = true;
+    }
+
+    pub(crate) fn stall_first_order(&self) {
+        self.state().stalls_first_order = true;
+    }
+
+    pub(crate) fn retry_first_challenge(&self) {
+        self.state().retries_first_challenge = true;
     }
 
     /// Validations take this long. The challenge stays `pending` meanwhile, as at Boulder.
@@ -258,6 +270,10 @@ impl Ca {
                 reply(200, "", &state.challenge(self.0.base, number))
             }
             "finalize" if state.orders[number].status != "ready" => problem(403, "orderNotReady", "not ready", 0),
+            "finalize" if state.stalls_first_order && number == 0 => {
+                state.orders[number].status = "processing";
+                reply(200, "", &state.order(self.0.base, number))
+            }
             "finalize" => {
                 let request = URL_SAFE_NO_PAD.decode(payload["csr"].as_str().unwrap()).unwrap();
                 self.sign(&mut state, number, request, now);
@@ -477,6 +493,10 @@ impl State {
 
     fn challenge(&self, base: &str, number: usize) -> Value {
         let (status, error) = match self.orders[number].status {
+            "pending" if self.retries_first_challenge && number == 0 => (
+                "processing",
+                json!({ "type": "urn:ietf:params:acme:error:connection", "detail": "port 80 is closed" }),
+            ),
             "pending" => ("pending", Value::Null),
             "invalid" if self.forbidden.contains(&self.orders[number].name) => {
                 ("invalid", json!({ "type": "urn:ietf:params:acme:error:caa", "detail": "CAA forbids" }))

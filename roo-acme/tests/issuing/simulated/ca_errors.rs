@@ -208,7 +208,7 @@ async fn a_rate_limit_on_new_orders_outlasts_a_restart_and_delays_no_renewal() {
 
 impl World {
     /// One node, and a CA that takes `time` to validate.
-    fn validating(challenges: Challenges, time: Duration) -> Self {
+    pub(super) fn validating(challenges: Challenges, time: Duration) -> Self {
         let rules = Rules { life: 90 * DAY, latency: Duration::ZERO, gives_advice: true, limits: &[] };
         let mut world = Self::new(0, |clock| Ca::new(rules, clock));
         world.ca.validate_for(time);

@@ -4,11 +4,14 @@
 
 mod ca;
 mod ca_errors;
+mod dns_waits;
 mod fallback;
 mod many;
+mod name_server;
 mod orders;
 mod profiles;
 mod registration;
+mod stalled;
 mod wishes;
 mod year;
 
