@@ -29,7 +29,7 @@ use crate::route::service_table::ServiceTable;
 use crate::router::RouteTable;
 use crate::telemetry::access_log::Writer;
 use crate::tls::certificate::Certificates;
-use crate::tls::{TicketKeys, TlsAnswers};
+use crate::tls::{TemporaryCertificate, TicketKeys, TlsAnswers};
 use crate::upstream::affinity::StickyKey;
 use crate::upstream::client_cert::ClientCertificates;
 use crate::worker::inspect::ConnectionView;
@@ -103,6 +103,11 @@ impl Control {
     /// Swaps the fixed answers of the plain listener.
     pub fn set_replies(&self, replies: Replies) {
         self.0.replies.store(replies);
+    }
+
+    /// Swaps the certificate for challenges that arrive by HTTPS before a name has its own.
+    pub fn set_temporary_certificate(&self, certificate: TemporaryCertificate) {
+        self.0.temporary_certificate.store(Arc::new(certificate));
     }
 
     /// Swaps the answers to handshakes of the protocol `acme-tls/1`.

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use http::HeaderValue;
 
 /// Exact path → content, answered on the http listener before any route is looked at, whatever the
-/// `Host`. The answers to http-01 challenges live here.
+/// `Host`. The answers to http-01 challenges live here; they are served by HTTPS too.
 #[derive(Clone, Debug, Default)]
 pub struct Replies(HashMap<String, Reply>);
 

@@ -46,7 +46,10 @@ pub(crate) enum Verdict {
 ///
 /// Why the request is not served.
 pub(crate) fn judge(client: &Client, request: &Request<'_>, id: &RequestId) -> Result<Verdict, Failure> {
-    if client.peer.scheme == Scheme::Http
+    if client.tls.as_ref().is_some_and(|tls| tls.served.is_temporary) {
+        return challenge_only(client, request);
+    }
+    if (client.peer.scheme == Scheme::Http || request.path.starts_with(CHALLENGES))
         && !client.is_dispatch()
         && let Some(answer) = fixed_reply(client, request)
     {
@@ -134,7 +137,15 @@ fn check_upgrade_body(request: &Request<'_>) -> Result<(), Failure> {
     Err(Failure::BadRequest { why })
 }
 
-/// The answer from [`Replies`](crate::Replies), or 404 for an unknown challenge.
+/// A connection with the temporary certificate serves one challenge response and reaches no route.
+#[cold]
+fn challenge_only(client: &Client, request: &Request<'_>) -> Result<Verdict, Failure> {
+    client.activity.retire();
+    let reply = request.path.starts_with(CHALLENGES).then(|| fixed_reply(client, request)).flatten();
+    reply.unwrap_or(Err(Failure::Misdirected)).map(Verdict::Answer)
+}
+
+/// The answer from [`Replies`](crate::Replies), or 404 for an unknown challenge by HTTP.
 fn fixed_reply(client: &Client, request: &Request<'_>) -> Option<Result<Response<Bytes>, Failure>> {
     let path_and_query = &*request.path;
     let (worker, all) = (&client.worker, &client.worker.shared.replies);
@@ -153,7 +164,10 @@ fn fixed_reply(client: &Client, request: &Request<'_>) -> Option<Result<Response
             }
             Some(Ok(response))
         }
-        None if path.starts_with(CHALLENGES) && !forwards_challenges(client, request) => {
+        None if client.peer.scheme == Scheme::Http
+            && path.starts_with(CHALLENGES)
+            && !forwards_challenges(client, request) =>
+        {
             Some(Err(Failure::UnknownChallenge))
         }
         None => None,

@@ -93,7 +93,8 @@ async fn serve_plain(worker: Rc<Worker>, open: Open, socket: TcpStream, ends: En
 async fn serve_tls(worker: Rc<Worker>, open: Open, socket: TcpStream, ends: Ends, is_proxied: bool) {
     let activity = visit(&worker, Scheme::Https, ends.source);
     let port = open.listener.port().unwrap_or(ends.destination.port());
-    let accepted = apart(|| handshake::accept(&worker, Stream::new(socket, activity.clone()), port)).await;
+    let accepted =
+        apart(|| handshake::accept(&worker, Stream::new(socket, activity.clone()), port, ends.source.ip())).await;
     worker.measures.handshake(accepted.as_ref().err().copied().unwrap_or(Handshake::Done));
     let Ok(handshake::Accepted { stream, name, is_default, served, is_http2, asked }) = accepted else {
         return;

@@ -31,6 +31,8 @@ pub(crate) struct Served {
     second: Option<Arc<CertifiedKey>>,
     /// Whether a handshake has used it since somebody asked.
     used: AtomicBool,
+    /// See [`TemporaryCertificate`](crate::TemporaryCertificate).
+    pub(crate) is_temporary: bool,
 }
 
 impl Certificates {
@@ -50,7 +52,7 @@ impl Certificates {
 
     /// As [`Certificates::set`], with a `second` one for clients whose signature algorithms the first one's key lacks.
     pub fn set_both(&mut self, names: Vec<HostPattern>, key: Arc<CertifiedKey>, second: Option<Arc<CertifiedKey>>) {
-        let served = Arc::new(Served { names, key, second, used: AtomicBool::new(false) });
+        let served = Arc::new(Served { names, key, second, used: AtomicBool::new(false), is_temporary: false });
         for name in &served.names {
             let (map, name) = self.map_mut(name);
             map.insert_mut(name.clone(), served.clone());
@@ -99,6 +101,10 @@ impl Certificates {
 }
 
 impl Served {
+    pub(crate) fn temporary(key: Arc<CertifiedKey>) -> Arc<Served> {
+        Arc::new(Served { names: Vec::new(), key, second: None, used: AtomicBool::new(false), is_temporary: true })
+    }
+
     /// The certificate for a client that knows these signature algorithms.
     pub(crate) fn key_for(&self, schemes: &[SignatureScheme]) -> &Arc<CertifiedKey> {
         match &self.second {

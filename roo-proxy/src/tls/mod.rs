@@ -6,6 +6,7 @@ mod compact;
 mod configs;
 mod policy;
 mod stream;
+mod temporary;
 mod tickets;
 
 use std::sync::Arc;
@@ -16,6 +17,7 @@ use certificate::Served;
 pub(crate) use configs::{Common, Configs};
 pub(crate) use policy::Asked;
 pub(crate) use stream::Secured;
+pub use temporary::TemporaryCertificate;
 pub(crate) use tickets::Tickets;
 pub use tickets::{TICKET_LIFE_SECONDS, TicketKeys};
 

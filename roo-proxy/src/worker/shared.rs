@@ -34,7 +34,7 @@ use crate::router::{NamedPorts, RouteTable};
 use crate::telemetry::access_log::Writer;
 use crate::telemetry::event::EventSender;
 use crate::telemetry::spans::Queue;
-use crate::tls::{Common, Tickets, TlsAnswers};
+use crate::tls::{Common, TemporaryCertificate, Tickets, TlsAnswers};
 use crate::upstream::affinity::StickyKey;
 use crate::upstream::client_cert::ClientCertificates;
 use crate::upstream::health::HealthStates;
@@ -61,6 +61,7 @@ pub(crate) struct Shared {
     pub(crate) client_certificates: ArcSwap<ClientCertificates>,
     pub(crate) replies: Snapshot<Replies>,
     pub(crate) tls_answers: watch::Sender<TlsAnswers>,
+    pub(crate) temporary_certificate: ArcSwap<TemporaryCertificate>,
     pub(crate) events: EventSender,
     /// Set before the first worker starts.
     pub(crate) names: OnceLock<Arc<Names>>,
@@ -163,6 +164,7 @@ impl Shared {
             client_certificates: ArcSwap::default(),
             replies: Snapshot::default(),
             tls_answers: watch::Sender::default(),
+            temporary_certificate: ArcSwap::default(),
             events,
             names: OnceLock::new(),
             own_https_port,

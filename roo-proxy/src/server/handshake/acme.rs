@@ -31,7 +31,7 @@ pub(crate) async fn answer(worker: &Worker, start: StartHandshake<Stream>, withi
         refuse(start.io).await;
         return Handshake::NoCertificate;
     };
-    let Ok(config) = config(key) else { return Handshake::Failed };
+    let Ok(config) = config(key, PROTOCOL) else { return Handshake::Failed };
     let shown = async {
         let mut stream = start.into_stream(Arc::new(config)).await?;
         stream.shutdown().await
@@ -60,13 +60,14 @@ async fn pending(worker: &Worker, start: &StartHandshake<Stream>) -> Option<Arc<
     snapshot.0.get(&name).cloned()
 }
 
-fn config(key: Arc<CertifiedKey>) -> Result<ServerConfig, rustls::Error> {
+/// A configuration with one certificate and one protocol, and without resumption.
+pub(super) fn config(key: Arc<CertifiedKey>, protocol: &[u8]) -> Result<ServerConfig, rustls::Error> {
     let provider = rustls::crypto::aws_lc_rs::default_provider();
     let mut config = ServerConfig::builder_with_provider(Arc::new(provider))
         .with_safe_default_protocol_versions()?
         .with_no_client_auth()
         .with_cert_resolver(Arc::new(Only(key)));
-    config.alpn_protocols = vec![PROTOCOL.to_vec()];
+    config.alpn_protocols = vec![protocol.to_vec()];
     config.session_storage = Arc::new(NoServerSessionStorage {});
     config.send_tls13_tickets = 0;
     Ok(config)

@@ -4,9 +4,11 @@ pub(super) mod acme;
 pub(super) mod terminate;
 
 use std::io;
+use std::net::IpAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
 use futures_util::FutureExt;
 use rustls::server::Acceptor;
@@ -47,7 +49,12 @@ pub(crate) struct Accepted {
 /// # Errors
 ///
 /// How it ended otherwise; the client has been told by an alert where it can be.
-pub(crate) async fn accept(worker: &Rc<Worker>, stream: Stream, port: u16) -> Result<Accepted, Handshake> {
+pub(crate) async fn accept(
+    worker: &Rc<Worker>,
+    stream: Stream,
+    port: u16,
+    source: IpAddr,
+) -> Result<Accepted, Handshake> {
     let (began, within) = (Instant::now(), worker.shared.config.timeouts.handshake);
     let mut start = tokio::time::timeout(within, LazyConfigAcceptor::new(Acceptor::default(), stream))
         .await
@@ -71,16 +78,24 @@ pub(crate) async fn accept(worker: &Rc<Worker>, stream: Stream, port: u16) -> Re
             return Err(Handshake::UnknownName);
         }
     };
-    let Some(served) = certificate(worker, &name, entry.as_deref()).await else {
+    let mut served = worker.shared.tls.certificates.load().find(&name).cloned();
+    if served.is_none() {
+        // Browsers always send ALPN; nginx and many load balancers do not.
+        let is_proxy = start.client_hello().alpn().is_none() || worker.shared.is_trusted_proxy(source);
+        served = apart(|| first_certificate(worker, &name, entry.as_deref(), is_proxy)).await;
+    }
+    let Some(served) = served else {
         refuse(start.io).await;
         return Err(Handshake::NoCertificate);
     };
-    let asked = entry.and_then(|entry| entry.asked.clone());
-    let configs = match &asked {
-        None => &*worker.tls,
-        Some(asked) => asked.configs(&worker.shared.tls).ok_or(Handshake::Failed)?,
+    let asked = entry.filter(|_| !served.is_temporary).and_then(|entry| entry.asked.clone());
+    let config = match &asked {
+        _ if served.is_temporary => {
+            Arc::new(acme::config(served.key_for(&[]).clone(), b"http/1.1").map_err(|_| Handshake::Failed)?)
+        }
+        None => worker.tls.of(&start.client_hello()),
+        Some(asked) => asked.configs(&worker.shared.tls).ok_or(Handshake::Failed)?.of(&start.client_hello()),
     };
-    let config = configs.of(&start.client_hello());
     start.io.hold();
     let shaken = tokio::time::timeout(within, start.into_stream(config).into_fallible()).await;
     let mut stream = match shaken.map_err(|_| Handshake::Timeout)? {
@@ -138,6 +153,32 @@ async fn refuse(mut stream: Stream) {
         stream.shutdown().await
     }
     .await;
+}
+
+/// Most orders that do not depend on this handshake end sooner, and CAs wait longer for a challenge response.
+const TEMPORARY_AFTER: Duration = Duration::from_secs(3);
+
+/// Waits for a name's first certificate. A handshake that may carry the CA's own request gets the temporary one instead.
+async fn first_certificate(
+    worker: &Worker,
+    name: &HostName,
+    entry: Option<&Entry>,
+    is_proxy: bool,
+) -> Option<Arc<Served>> {
+    let shared = &worker.shared;
+    let offered =
+        || shared.temporary_certificate.load().key_for(name, is_proxy).filter(|_| !shared.replies.load().is_empty());
+    let real = certificate(worker, name, entry);
+    if entry.is_none() || offered().is_none() {
+        return real.await;
+    }
+    let mut real = std::pin::pin!(real);
+    match (tokio::time::timeout(TEMPORARY_AFTER, &mut real).await, offered()) {
+        (Ok(Some(served)), _) => Some(served),
+        (_, Some(key)) => Some(Served::temporary(key)),
+        (Ok(None), None) => None,
+        (Err(_), None) => real.await,
+    }
 }
 
 /// The certificate for a name, waited for if it is still to be ordered.
