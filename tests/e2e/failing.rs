@@ -56,6 +56,10 @@ async fn a_name_that_can_not_be_proven_explains_itself_and_is_ordered_all_the_sa
         let listed = ok(&node, &["cert", "ls"]).await?;
         let line = listed.lines().find(|line| line.starts_with(name)).context("a line")?;
         ensure!(line.contains("failed once, next try 2") && line.contains("the ACME CA refused"), "{line}");
+        if !name.starts_with("closed") {
+            let waits = format!("waiting for the name to reach this cluster: the DNS has no address for {name}");
+            ensure!(line.contains(&waits) && shown["waits"]["why"] == waits, "{line}\n{shown}");
+        }
         let metrics = node.api.get("/metrics").await?.text();
         for line in [
             format!("roo_tls_cert_failures{{name=\"{name}\"}} 1"),

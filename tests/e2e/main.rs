@@ -20,6 +20,7 @@ mod browser;
 mod by_dns;
 mod by_records;
 mod ca_errors;
+mod cdn;
 mod certs;
 mod check;
 mod cli;

@@ -177,7 +177,8 @@ fn each_wrong_value_is_refused() {
         ("acme-dns-key", "hmac-md5:roo"),
         ("acme-dns-accounts", "/none"),
         ("acme-dns-servers", "ns1.shop.example"),
-        ("acme-dns-wait", "5m"),
+        ("acme-dns-wait", "3h"),
+        ("acme-dns-delay", "3h"),
         ("acme-resolver", "dns.example"),
         ("config", "/none"),
     ] {
@@ -256,6 +257,18 @@ fn the_directory_follows_mode_and_staging() {
     let dev = Config::resolve(Mode::Dev, &BTreeMap::new(), &Map::default()).expect("valid");
     assert!(matches!(dev.authority, Authority::Internal));
     assert!(dev.http.iter().all(|address| address.ip().is_loopback()));
+}
+
+#[test]
+fn the_propagation_timeout_depends_on_the_provider() {
+    for (provider, wait) in [("dreamhost", "60m"), ("ionos", "20m"), ("vultr", "2m"), ("hook:/hook", "1m")] {
+        let keys = ["DREAMHOST_API_KEY", "IONOS_API_KEY", "VULTR_API_KEY"].map(|name| (name, "key"));
+        let with = |flag| resolve(&[("acme-dns", provider), flag], &keys, &[]).expect("valid").authority;
+        let default = with(("acme-dns-delay", "0"));
+        assert_eq!(default, with(("acme-dns-wait", wait)), "{provider}");
+        assert_ne!(default, with(("acme-dns-wait", "2h")));
+        assert_ne!(default, with(("acme-dns-delay", "5m")));
+    }
 }
 
 #[test]

@@ -323,7 +323,7 @@ pub(crate) const SETTINGS: &[Setting] = &[
         .switch().default("true").see("../how-to/automatic-https.md#wildcard-certificates"),
     CERTIFICATES.setting("acme-visits", "COUNT", "On-demand TLS limit: new certificates per week and registered domain for names under a wildcard route; 0 turns it off")
         .default("10").see("../how-to/automatic-https.md#on-demand-tls"),
-    CERTIFICATES.setting("acme-probe", "BOOL", "Check a name's DNS and reachability before its first order and after failures")
+    CERTIFICATES.setting("acme-probe", "BOOL", "Check a name's DNS and reachability before its first order and while it fails")
         .switch().if_unset("true for Let's Encrypt"),
     CERTIFICATES.setting("acme-resolver", "ADDR", "DNS server for those checks; it should see what the CA sees")
         .if_unset("that of --resolver"),
@@ -342,8 +342,10 @@ pub(crate) const SETTINGS: &[Setting] = &[
         .text().also(&["acme-dns-accounts-file"]).if_unset("registered as needed"),
     DNS_CHALLENGE.setting("acme-dns-servers", "ADDRS", "DNS servers to poll for propagation before validation (comma-separated)")
         .list().if_unset("those of its zone"),
-    DNS_CHALLENGE.setting("acme-dns-wait", "TIME", "Propagation timeout, at most 2m; 0 skips the check")
-        .default("60s"),
+    DNS_CHALLENGE.setting("acme-dns-wait", "TIME", "Propagation timeout, at most 2h; 0 skips the check")
+        .if_unset("1m to 60m, by provider").see("../how-to/dns-providers.md#propagation-timeouts"),
+    DNS_CHALLENGE.setting("acme-dns-delay", "TIME", "Fixed delay before the propagation check, at most 2h; for nodes that reach no name server")
+        .default("0s"),
 
     DOCKER.setting("swarm", "BOOL", "Create routes from the labels of Docker services and containers")
         .switch().original(&["Swarm"]).also(&["docker-swarm"]).if_unset("false, or true in legacy Roo's stack file").see("../how-to/migrate-from-legacy-roo.md#change-only-the-image"),

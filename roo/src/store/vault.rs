@@ -110,6 +110,13 @@ impl Vault {
         roo_acme::Renewal::decode(&plain).ok()
     }
 
+    /// What the order in flight for `name` waits for, as far as this node knows.
+    pub(crate) async fn order_waits_for(&self, name: &str) -> Option<String> {
+        let key = keys::order(name);
+        let entry = self.store.get(&key, ReadLevel::Stale).await.ok()??;
+        roo_acme::order_waits_for(&self.open(&key, &entry.value).ok()?)
+    }
+
     /// What was found when `name` was looked at last, as far as this node knows.
     pub(crate) async fn probe(&self, name: &str) -> Option<roo_acme::Probe> {
         let key = keys::probe(name);

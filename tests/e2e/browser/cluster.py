@@ -161,6 +161,20 @@ def a_certificate_is_renewed(page):
     expect(card(page, "Certificate")).to_contain_text(serial())
 
 
+def a_certificate_says_what_it_waits_for(page):
+    why = "waiting for the name to reach this cluster"
+    # The internal CA never fails, so the response is replaced.
+    shown = FIRST.call("GET", "/roo/v1/certs/secure.test")
+    shown.update(failures=1, last_error="refused", next_try=shown["not_after"], note=why, waits={"why": why})
+    certificates = re.compile("/roo/v1/certs")
+    page.route(certificates, lambda route: route.fulfill(json=[shown] if "?" in route.request.url else shown))
+    go(page, "/certificates")
+    expect(row(page, "secure.test")).to_contain_text(why)
+    page.get_by_role("link", name="secure.test").click()
+    expect(page.locator("main")).to_contain_text(why.capitalize())
+    page.unroute(certificates)
+
+
 def hostile_names_stay_text(page):
     main = page.locator("main")
     FIRST.put(f"../{HOSTILE}", HOSTILE)
@@ -275,6 +289,7 @@ run(
     a_route_is_paused_resumed_removed_and_restored,
     urls_are_explained,
     a_certificate_is_renewed,
+    a_certificate_says_what_it_waits_for,
     hostile_names_stay_text,
     pages_fit_a_phone_and_have_a_dark_theme,
     a_scoped_token_sees_its_routes_until_it_is_revoked,

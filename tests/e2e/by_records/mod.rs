@@ -7,6 +7,7 @@ use std::net::Ipv4Addr;
 use anyhow::Context as _;
 use serde_json::Value;
 
+use crate::support::cli::ok;
 use crate::support::cluster::{Cluster, Node, tail};
 use crate::support::context::Context;
 use crate::support::dns::Dns;
@@ -22,16 +23,12 @@ const CHALLENGE: &str = "_acme-challenge.shop.example";
 /// Where the name above leads, in another zone.
 const PROOF: &str = "shop.proofs.example";
 
-/// The place of the node that issues.
-async fn issuer(nodes: &[Node]) -> Result<usize> {
-    for (place, node) in nodes.iter().enumerate() {
-        // One that is gone tells nothing.
-        let Ok(status) = node.api.status().await else { continue };
-        if status["issuer"].is_string() && status["issuer"] == status["node"] {
-            return Ok(place);
-        }
-    }
-    anyhow::bail!("nobody issues")
+/// The place of the node that has written the record and suspended the order.
+fn writer_of(nodes: &[Node]) -> Result<usize> {
+    nodes
+        .iter()
+        .position(|node| node.process.output().contains("the order waits for the DNS"))
+        .context("no order waits")
 }
 
 #[tokio::test]
@@ -67,10 +64,17 @@ async fn a_record_in_another_zone_proves_a_wildcard_though_its_writer_is_killed(
     let text =
         until("the record is written", async || knot.texts(PROOF)?.first().cloned().context("there is none")).await?;
     ensure!(knot.texts(CHALLENGE)? == [format!("{PROOF}.")], "the alias is as it was");
-    let killed = until("somebody issues", async || issuer(&cluster.nodes).await).await?;
+    until("the list says what the order waits for", async || {
+        let listed = ok(&cluster.nodes[0], &["cert", "ls"]).await?;
+        ensure!(
+            listed.contains(&format!("waiting for the TXT record at {PROOF} to reach {}", late.address)),
+            "{listed}"
+        );
+        Ok(())
+    })
+    .await?;
+    let killed = until("the writer is known", async || writer_of(&cluster.nodes)).await?;
     cluster.nodes[killed].process.kill().await?;
-    let next = until("another one does", async || issuer(&cluster.nodes).await).await?;
-    ensure!(next != killed);
     late.update("proofs.example", &format!("add {PROOF}. 60 TXT \"{text}\""))?;
     let https = Https::trusting(&pebble.root().await?)?;
     for node in cluster.nodes.iter().enumerate().filter(|(place, _)| *place != killed).map(|(_, node)| node) {

@@ -36,8 +36,9 @@ pub(super) fn read(
     } else {
         challenges
     };
+    let delay = reader.read("acme-dns-delay", wait).unwrap_or_default();
     match dns(reader, surroundings, server) {
-        Some(dns) => challenges.with_dns(dns),
+        Some(dns) => challenges.with_dns(dns).with_dns_delay(delay),
         None => {
             if needs_dns && reader.mistakes.is_empty() {
                 let mistake = "--acme-challenge dns-01 needs --acme-dns, which sets how TXT records are written";
@@ -51,7 +52,7 @@ pub(super) fn read(
 fn dns(reader: &mut Reader<'_>, surroundings: &dyn Surroundings, server: Option<SocketAddr>) -> Option<DnsConfig> {
     let resolver = reader.read("acme-resolver", resolver).or(server);
     let servers = reader.read("acme-dns-servers", |text| items(text).map(super::resolver).collect());
-    let wait = reader.value("acme-dns-wait", wait);
+    let wait = reader.read("acme-dns-wait", wait);
     let key = reader.read("acme-dns-key", key);
     let secret = reader.read("acme-dns-secret", |text| Ok(text.to_owned()));
     let accounts = reader.read("acme-dns-accounts", |path| {
@@ -85,6 +86,7 @@ fn dns(reader: &mut Reader<'_>, surroundings: &dyn Surroundings, server: Option<
         Some(("hook", program)) => Err(format!("invalid hook {}: expected an absolute path", quote(program))),
         _ => dns_provider::read(text, surroundings),
     });
+    let wait = wait.unwrap_or(writer.as_ref()?.propagation_timeout());
     writer.map(|writer| DnsConfig { writer, resolver, servers: servers.unwrap_or_default(), port: 53, wait })
 }
 
@@ -109,11 +111,11 @@ fn wait(text: &str) -> Result<Duration, String> {
     if wait <= WAIT_MAX {
         Ok(wait)
     } else {
-        Err(format!("{} is longer than the maximum of {}s", quote(text), WAIT_MAX.as_secs()))
+        Err(format!("{} is longer than the maximum of {}h", quote(text), WAIT_MAX.as_secs() / 3600))
     }
 }
 
-/// An order as a whole takes three minutes at most.
-const WAIT_MAX: Duration = Duration::from_secs(120);
+/// Twice the default of the slowest provider.
+const WAIT_MAX: Duration = Duration::from_hours(2);
 /// How long a hook may take.
 const HOOK_TIMEOUT: Duration = Duration::from_secs(60);

@@ -1,14 +1,16 @@
 //! Answers to challenges: from the store to the proxy (RFC 8555, 8.3, and RFC 8737).
 
 use roo_kv::Store;
-use roo_proxy::{Control, HostName, Replies, Reply, TlsAnswer, TlsAnswers};
+use roo_proxy::{Control, HostName, Replies, Reply, TemporaryCertificate, TlsAnswer, TlsAnswers};
 
+use crate::process::essential;
 use crate::store::keys;
 use crate::store::mirror::Mirror;
 
 /// Keeps the proxy's answers as the store has them. Ends when the store does.
 pub(super) fn publish(store: &Store, control: Control) {
     http(store, control.clone());
+    temporary(store, control.clone());
     tls(store, control);
 }
 
@@ -17,6 +19,20 @@ fn http(store: &Store, control: Control) {
         Some((format!("/.well-known/acme-challenge/{token}"), Reply::text(entry.value)))
     })
     .spawn(move |replies| control.set_replies(Replies::new(replies.values().cloned())));
+}
+
+/// Tells the proxy which names may need the temporary certificate for a challenge that is redirected to HTTPS.
+fn temporary(store: &Store, control: Control) {
+    let key = roo_acme::temporary_certificate().and_then(|(chain, key)| roo_proxy::certified_key(&chain, &key).ok());
+    let Some(key) = key else { return tracing::error!("cannot create the temporary certificate for http-01") };
+    let [mut ordered, mut failed] =
+        [keys::ORDER_PREFIX, keys::ATTEMPTS_PREFIX].map(|prefix| Mirror::new(store, prefix, |_, _, _| Some(())));
+    essential::spawn(async move {
+        while tokio::select! { is_open = ordered.update() => is_open, is_open = failed.update() => is_open } {
+            let [ordered, failed] = [&ordered, &failed].map(|mirror| mirror.iter().map(|(name, ())| name));
+            control.set_temporary_certificate(TemporaryCertificate::new(key.clone(), ordered, failed));
+        }
+    });
 }
 
 fn tls(store: &Store, control: Control) {

@@ -14,7 +14,7 @@ use tokio_util::sync::CancellationToken;
 
 pub(crate) use self::selection::Problem;
 use crate::features::certs::model::{
-    Certificate, CertificateDetails, Issued, STATES, SecondCertificate, ServedCertificate,
+    Certificate, CertificateDetails, Issued, STATES, SecondCertificate, ServedCertificate, Wait,
 };
 use crate::model::Time;
 use crate::store::vault::Vault;
@@ -106,7 +106,8 @@ impl CertificateBook {
             return None;
         }
         let (summary, probe) = (standing.row(name), vault.probe(name).await);
-        let mut shown = CertificateDetails { summary, routes, probe, ..Default::default() };
+        let waits = standing.waits.clone().map(|why| Wait { until: None, why });
+        let mut shown = CertificateDetails { summary, routes, probe, waits, ..Default::default() };
         let Some(certificate) = vault.certificate(name).await else { return Some(shown) };
         if let Some(second) = certificate.beside()
             && let Ok(details) = second.details()
@@ -197,7 +198,9 @@ impl CertificateBook {
 
     async fn standing(&self, name: &str, vault: &Vault) -> Standing<'_> {
         let attempts = vault.attempts(name).await.filter(|attempts| attempts.failures > 0);
-        self.standing_after(name, attempts, vault.renewal(name).await)
+        let waits_for = vault.order_waits_for(name).await.or_else(|| attempts.as_ref()?.waits_for());
+        let waits = waits_for.filter(|_| self.is_wanted(name)).map(|what| format!("waiting for {what}"));
+        Standing { waits, ..self.standing_after(name, attempts, vault.renewal(name).await) }
     }
 
     fn standing_after(&self, name: &str, attempts: Option<Attempts>, renewal: Option<Renewal>) -> Standing<'_> {
@@ -210,6 +213,7 @@ impl CertificateBook {
             wish: self.wishes.borrow().get(name).cloned(),
             served_by: self.served_by(name),
             unprovable: self.unprovable(name),
+            waits: None,
         }
     }
 
@@ -233,6 +237,8 @@ struct Standing<'a> {
     wish: Option<Wish>,
     served_by: Option<String>,
     unprovable: Option<String>,
+    /// The change in the DNS that the next step waits for.
+    waits: Option<String>,
 }
 
 impl Standing<'_> {
@@ -254,7 +260,11 @@ impl Standing<'_> {
         if let Some(attempts) = &self.attempts {
             let next = Timestamp::from_second(attempts.next_at.as_second()).unwrap_or(attempts.next_at);
             let times = if attempts.failures == 1 { "once" } else { &format!("{} times", attempts.failures) };
-            return format!("failed {times}, next try {next}: {}", attempts.last_error);
+            let waits = self.waits.as_ref().map(|waits| format!("{waits}; ")).unwrap_or_default();
+            return format!("{waits}failed {times}, next try {next}: {}", attempts.last_error);
+        }
+        if let Some(waits) = &self.waits {
+            return waits.clone();
         }
         if let Some(why) = self.unprovable.as_ref().filter(|_| self.facts.is_none() && self.served_by.is_none()) {
             return why.clone();

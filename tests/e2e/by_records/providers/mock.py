@@ -58,7 +58,7 @@ def update(zone, change):
 
 def add(zone, value):
     value, number = value.strip('"'), next(IDS)
-    update(zone, f'add _acme-challenge.{zone}. 60 TXT "{value}"')
+    update(zone, f'add _acme-challenge.{zone}. 1 TXT "{value}"')
     RECORDS[number] = zone, value
     return number
 

@@ -92,6 +92,7 @@ pub(crate) async fn show(
     let waiting = roo_acme::waiting(&*api.vault, &api.authority, &pattern.to_string(), now).await;
     shown.waits = match api.certificates.unprovable(&pattern.to_string()) {
         Some(why) if shown.summary.issued.is_none() => Some(Wait { until: None, why }),
+        _ if shown.waits.is_some() => shown.waits,
         _ => waiting.ok().flatten().map(|waiting| Wait { until: Some(waiting.until.into()), why: waiting.why }),
     };
     Ok(Json(shown))

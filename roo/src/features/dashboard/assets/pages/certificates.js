@@ -87,8 +87,10 @@ export function certificatesPage() {
 
 /** @param {Api.Certificate[]} rows */
 function certificateTable(rows) {
-  const note = (/** @type {Api.Certificate} */ { last_error: error, note }) =>
-    h("span", { class: error ? "bad" : "muted", title: error ?? note }, error ?? note);
+  const note = (/** @type {Api.Certificate} */ { last_error: error, note }) => {
+    const text = note?.startsWith("waiting for") ? note : (error ?? note);
+    return h("span", { class: error ? "bad" : "muted", title: text }, text);
+  };
   return table(rows, (row) => row.name, [
     ["Name", ({ name }) => h("a", { href: href("certificates", name) }, name), "grow"],
     ["State", state],
@@ -103,7 +105,7 @@ function certificateTable(rows) {
 function problem({ last_error: error, failures, next_try: nextTry, note, waits }) {
   if (!error) return (note || waits?.why) && notice("info", prose(capitalized(note || (waits?.why ?? ""))));
   const attempts = h("p.hint", `${counted(failures, "failed attempt")}; the next one is `, time(nextTry), ".");
-  return notice("error", [prose(error), attempts]);
+  return notice("error", [waits?.why && h("p", capitalized(waits.why)), prose(error), attempts]);
 }
 
 /** @param {Api.Certificate} certificate @returns {[string, import("../lib/dom.js").Child][]} */
