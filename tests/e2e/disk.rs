@@ -61,7 +61,7 @@ impl Small {
         Ok(file.set_len(file.metadata()?.len().saturating_sub(free))?)
     }
 
-    fn empty(&self) -> Result<()> {
+    pub fn empty(&self) -> Result<()> {
         Ok(std::fs::remove_file(self.ballast())?)
     }
 }

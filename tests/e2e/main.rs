@@ -14,6 +14,7 @@ mod apps;
 mod arm64;
 mod authentication;
 mod backup;
+mod backup_schedule;
 mod bans;
 mod bench_peers;
 mod browser;

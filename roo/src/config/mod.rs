@@ -4,6 +4,7 @@ mod access_log;
 mod admission;
 pub(crate) mod agent;
 mod authority;
+mod backup;
 mod bounds;
 mod challenge;
 mod credentials;
@@ -41,6 +42,7 @@ use crate::input::address::{self, dns_name, dns_server as resolver};
 pub(crate) use crate::input::duration;
 use crate::input::{boolean, quote};
 pub(crate) use admission::{AdmissionConfig, CrowdSecConfig};
+pub(crate) use backup::BackupConfig;
 pub(crate) use credentials::{
     api_tls, api_token, data_dir_token, known_secrets, present_secret, secret_from_flag, secret_path,
 };
@@ -149,6 +151,7 @@ pub(crate) struct Config {
     pub(crate) secret_is_verbatim: bool,
     /// Whether certificates are ordered only after a restore.
     pub(crate) await_restore: bool,
+    pub(crate) backup: Option<BackupConfig>,
     /// The API's token, if a person gave one.
     pub(crate) token: Option<String>,
     pub(crate) audit: Audit,
@@ -277,6 +280,7 @@ impl Config {
             secret_is_verbatim: secret.as_ref().is_some_and(|given| given.verbatim.is_some()),
             secret: secret.map(|given| given.secret),
             await_restore: reader.value("await-restore", boolean),
+            backup: backup::read(reader),
             token: reader.read("token", token),
             audit: reader.value("audit", audit),
             access_log: access_log::read(reader),

@@ -294,6 +294,12 @@ pub(crate) const SETTINGS: &[Setting] = &[
         .default("32MB").see("../how-to/static-sites.md#size-limit"),
     STORAGE.setting("buffer-bytes", "SIZE", "Disk space in the data directory for buffered request and response bodies; 0 for none")
         .default("2GiB").see("../how-to/slow-clients.md#limits"),
+    STORAGE.setting("backup-dir", "DIR", "Write backups of the store to this directory on a schedule")
+        .text().if_unset("off").see("../how-to/backup.md#scheduled-backups"),
+    STORAGE.setting("backup-every", "TIME", "The interval between the backups in --backup-dir")
+        .default("24h"),
+    STORAGE.setting("backup-keep", "N", "How many of its own backups a node keeps in --backup-dir")
+        .default("14"),
     STORAGE.setting("await-restore", "BOOL", "Order no certificates until `roo restore` has run; for a new cluster that will be restored from a backup")
         .switch().see("../how-to/backup.md#restore"),
 

@@ -15,6 +15,7 @@ pub(crate) mod vault;
 pub(crate) mod write_check;
 
 use std::net::TcpListener;
+use std::path::Path;
 use std::sync::Arc;
 
 use roo_kv::{Orchestrator, Secret, Store};
@@ -28,6 +29,12 @@ const DISK_RESERVE: u64 = 256 << 20;
 /// The free space that the data directory of a store of this size needs.
 pub(crate) fn disk_reserve(state_bytes: usize) -> u64 {
     DISK_RESERVE + 2 * state_bytes as u64
+}
+
+/// The free space on the file system of `directory`.
+pub(crate) fn free_bytes(directory: &Path) -> std::io::Result<u64> {
+    let disk = rustix::fs::statvfs(directory)?;
+    Ok(disk.f_bavail.saturating_mul(disk.f_frsize))
 }
 
 /// Opens the store on its own thread. It has no leader yet when this returns. `level` is the feature level to announce.

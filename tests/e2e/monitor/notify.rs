@@ -124,6 +124,18 @@ async fn a_cluster_reports_a_problem_once_also_if_the_sender_or_the_quorum_is_lo
 }
 
 #[tokio::test]
+async fn a_late_backup_is_reported_until_one_is_written() -> Result<()> {
+    let (context, (server, inbox)) = (Context::new(), webhook().await?);
+    let directory = context.path("backups");
+    std::fs::write(&directory, "not a directory")?;
+    let plan = Start::new(&context, "node").args(["--notify", &server.url(), "--notify-after", "1s"]);
+    let _node = start(plan.args(["--backup-dir", &directory.to_string_lossy(), "--backup-every", "1s"])).await?;
+    inbox.ends_with("backup", "firing").await?;
+    std::fs::remove_file(&directory)?;
+    inbox.ends_with("backup", "resolved").await
+}
+
+#[tokio::test]
 async fn text_for_ntfy_is_retried_across_a_restart_and_the_url_stays_secret() -> Result<()> {
     let (context, pki, (server, inbox)) = (Context::new(), Pki::new()?, webhook().await?);
     let url = format!("http://ann:p%40ss@{}/private-topic?auth=private", server.address);

@@ -100,7 +100,7 @@ impl Node {
         let domains_api = domains::api::state(api, &domains, &routes, &certs);
         let discovery_api = discovery::api::state(api, &context, &discovery);
         let monitor_api = monitor::api::state(api, &context, &monitor, &metrics, &bans, &domains_api);
-        let cluster_api = cluster::api::state(api, &context, &monitor, &discovery, &listeners, &upgrades);
+        let cluster_api = cluster::api::state(api, &mut context, &monitor, &discovery, &listeners, &upgrades);
         let router = ApiRouter::new(api, dashboard::page)
             .mount(routes::api::endpoints(), &routes_api)
             .mount(sites::api::endpoints(), &sites::api::state(api, &context, &sites, &routes))

@@ -1,6 +1,7 @@
 //! Membership, status, upgrades, backup and restore.
 
 pub(crate) mod api;
+mod backups;
 pub(crate) mod cli;
 pub(crate) mod model;
 pub(crate) mod restore;

@@ -6,7 +6,6 @@ use std::sync::Arc;
 
 use roo_docker::{Outage, OutageCause};
 use roo_kv::{Key, Phase, Status};
-use rustix::fs::statvfs;
 use serde::{Deserialize, Serialize};
 
 use super::calls::{self, Answers, Node};
@@ -147,7 +146,7 @@ pub(super) fn outage(Outage { service, cause, message }: &Outage) -> Finding {
 
 /// Whether the data directory of `node`, whose store holds `state_bytes`, is short of space.
 pub(crate) fn disk(node: &str, directory: &Path, state_bytes: usize, is_full: bool) -> Option<Finding> {
-    let free = statvfs(directory).ok().map(|disk| disk.f_bavail.saturating_mul(disk.f_frsize))?;
+    let free = crate::store::free_bytes(directory).ok()?;
     let needed = crate::store::disk_reserve(state_bytes);
     (is_full || free < needed).then(|| {
         let effect = if is_full { "; it refuses writes while it is the leader" } else { "" };

@@ -1,5 +1,6 @@
 //! Typed calls between nodes. Messages are in postcard: a change of their types needs a new topic.
 
+use std::collections::HashMap;
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +16,7 @@ use crate::model::Id;
 use crate::model::traffic::{AnsweringNodes, MissingNode};
 
 /// For calls that are answered from memory.
-pub(super) const TIMEOUT: Duration = Duration::from_secs(2);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(2);
 /// A node that is known to be unreachable gets this fraction of the timeout, so that it does not delay every response.
 const UNREACHABLE_DIVISOR: u32 = 4;
 
@@ -58,6 +59,10 @@ pub(crate) struct Answers<T> {
 }
 
 impl<T> Answers<T> {
+    pub(crate) fn by_node(self) -> HashMap<NodeId, T> {
+        self.answered.into_iter().map(|(node, answer)| (node.id, answer)).collect()
+    }
+
     /// The `nodes` field of a response.
     pub(super) fn coverage(&self) -> AnsweringNodes {
         let missing =
@@ -99,7 +104,7 @@ pub(super) async fn ask<A: DeserializeOwned>(
 }
 
 /// Calls all nodes at once, this one included.
-pub(super) async fn ask_all<A: DeserializeOwned>(
+pub(crate) async fn ask_all<A: DeserializeOwned>(
     store: &Store,
     topic: &str,
     question: &impl Serialize,

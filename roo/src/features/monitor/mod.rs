@@ -5,7 +5,7 @@
 
 pub(crate) mod api;
 pub(crate) mod attention;
-mod calls;
+pub(crate) mod calls;
 pub(crate) mod cli;
 pub(crate) mod doctor;
 pub(crate) mod finding;

@@ -16,6 +16,7 @@ use roo_proxy::Control;
 use tokio::sync::mpsc;
 
 use self::legacy::Legacy;
+use super::backups::Backups;
 use crate::api::{Api, Endpoints, api_state};
 use crate::context::Context;
 use crate::features::certs::status::CertificateBook;
@@ -33,13 +34,14 @@ api_state!(ClusterApi {
     control: Control,
     authority: roo_acme::Authority,
     legacy: Legacy,
+    backups: Option<Arc<Backups>>,
     listeners: Vec<(&'static str, SocketAddr)>,
     upgrades: mpsc::Sender<Request>,
 });
 
 pub(crate) fn state(
     api: &Arc<Api>,
-    context: &Context<'_>,
+    context: &mut Context<'_>,
     monitor: &Arc<Monitor>,
     discovery: &Discovery,
     listeners: &[(&'static str, SocketAddr)],
@@ -54,6 +56,7 @@ pub(crate) fn state(
         control: context.control.clone(),
         authority: context.config.authority.clone(),
         legacy: Legacy::start(context.config.legacy.clone(), &context.store),
+        backups: Backups::start(context),
         listeners: listeners.to_vec(),
         upgrades: upgrades.clone(),
     })

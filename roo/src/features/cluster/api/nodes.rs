@@ -10,6 +10,7 @@ use serde::Deserialize;
 use super::Shared;
 use crate::api::query::flag;
 use crate::api::{ApiError, InQuery, Json};
+use crate::features::cluster::backups::Backups;
 use crate::features::cluster::model::{Node, NodeDetails, NodeRemoval};
 use crate::input;
 use crate::model::{DONE, Done, Id};
@@ -28,11 +29,11 @@ pub(crate) struct Removal {
 
 /// `GET /roo/v1/nodes`.
 pub(crate) async fn list(State(api): Shared) -> Json<Vec<NodeDetails>> {
-    let mut identities = api.monitor.identities().await;
+    let (mut identities, mut backups) = tokio::join!(api.monitor.identities(), Backups::of_all_nodes(&api.store));
     let status = api.store.status();
     let details = status.members.iter().zip(rows(&status, &api.store.feature_levels())).map(|(member, row)| {
         let (name, version) = identities.remove(&member.id).map(|known| (known.name, known.version)).unzip();
-        NodeDetails { member: row, name: name.flatten(), version }
+        NodeDetails { member: row, name: name.flatten(), version, backup: backups.remove(&member.id) }
     });
     Json(details.collect())
 }

@@ -64,6 +64,7 @@ pub(crate) async fn show(State(api): Shared, rights: Rights) -> Json<Status> {
         snapshot: status.snapshot,
         last_snapshot: snapshot,
         disk: Disk { log: footprint.log, snapshots: footprint.snapshots, state: footprint.state },
+        backup: api.backups.as_ref().map(|backups| backups.status()),
         voters: of(true),
         learners: of(false),
         revision: status.revision.0,

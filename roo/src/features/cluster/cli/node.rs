@@ -44,7 +44,7 @@ pub(crate) async fn run(client: &ClientArgs, command: &Command) -> Result<(), Fa
     match command {
         Command::Ls => {
             let header = ["ID", "RAFT ADDRESS", "ROLE", "STATE", "LEVEL", "VERSION", "NAME"];
-            let row = |NodeDetails { member: node, name, version }: &_| {
+            let row = |NodeDetails { member: node, name, version, .. }: &_| {
                 cells![node.id, node.address, node.role, node.state, node.feature_level, version, name]
             };
             client.table("/roo/v1/nodes", &header, row).await

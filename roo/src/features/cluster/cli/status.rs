@@ -8,7 +8,7 @@ use crate::cli::output;
 use crate::cli::response::cells;
 use crate::error::Failure;
 use crate::features::cluster::model::Node;
-use crate::features::cluster::model::status::{Disk, Status};
+use crate::features::cluster::model::status::{BackupStatus, Disk, Status};
 
 pub(crate) async fn run(client: &ClientArgs) -> Result<(), Failure> {
     client.print(&client.get("/roo/v1/status").await?, |status| print!("{}", render(status)));
@@ -34,6 +34,7 @@ fn render(status: &Status) -> String {
         ("api", text.to_owned())
     }));
     lines.push(("disk", disk(status)));
+    lines.extend(status.backup.as_ref().map(|status| ("backup", backup(status))));
     for port in &status.ports.failed {
         let error = port.error.as_deref().unwrap_or_default();
         lines.push(("no port", format!("{} for {}: {error}", port.address, port.listener)));
@@ -63,6 +64,13 @@ fn render(status: &Status) -> String {
 fn disk(Status { disk: Disk { log, state, snapshots }, last_snapshot, .. }: &Status) -> String {
     let last = last_snapshot.as_ref().map_or("none yet".to_owned(), |last| format!("at entry {}", last.index));
     format!("log {}, state {}, snapshots {} ({last})", bytes(*log), bytes(*state), bytes(*snapshots))
+}
+
+fn backup(BackupStatus { age_seconds, every_seconds, late }: &BackupStatus) -> String {
+    let duration = |seconds: u64| jiff::SignedDuration::from_secs(seconds.cast_signed());
+    let age = age_seconds.map_or("none yet".to_owned(), |age| format!("{:#} ago", duration(age)));
+    let late = if *late { "; the next one is late, and `roo doctor` shows why" } else { "" };
+    format!("{age}, every {:#}{late}", duration(*every_seconds))
 }
 
 /// A member in a line: who, where, its part, and what is the matter with it.

@@ -85,4 +85,6 @@ pub(crate) struct NodeDetails {
     pub(crate) name: Option<String>,
     /// Null if it has never answered.
     pub(crate) version: Option<String>,
+    /// Null without `--backup-dir`, and if it does not answer.
+    pub(crate) backup: Option<status::BackupStatus>,
 }

@@ -37,6 +37,8 @@ pub(crate) struct Status {
     pub(crate) snapshot: Option<u64>,
     pub(crate) last_snapshot: Option<Snapshot>,
     pub(crate) disk: Disk,
+    /// Null if this node has no `--backup-dir`.
+    pub(crate) backup: Option<BackupStatus>,
     pub(crate) voters: Vec<Id>,
     pub(crate) learners: Vec<Id>,
     pub(crate) revision: u64,
@@ -85,6 +87,17 @@ pub(crate) struct Snapshot {
     pub(crate) bytes: u64,
     /// Unix milliseconds.
     pub(crate) taken: Option<u64>,
+}
+
+/// The scheduled backups of a node.
+// Nodes also send it to each other, so a change needs a new topic.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub(crate) struct BackupStatus {
+    /// The age of the newest one. Null before the first.
+    pub(crate) age_seconds: Option<u64>,
+    pub(crate) every_seconds: u64,
+    /// The next one has failed, or has been due for 10 minutes.
+    pub(crate) late: bool,
 }
 
 /// In bytes.

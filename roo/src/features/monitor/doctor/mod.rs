@@ -35,7 +35,7 @@ const TOPIC: &str = "doctor/1";
 const TIMEOUT: Duration = Duration::from_secs(12);
 
 /// All checks in the order of the output, each with its summary if it passes.
-const CHECKS: [(&str, &str); 23] = [
+const CHECKS: [(&str, &str); 24] = [
     ("quorum", "the cluster has a leader"),
     ("node", "all nodes answer"),
     ("peers", "every node reaches every other node"),
@@ -44,6 +44,7 @@ const CHECKS: [(&str, &str); 23] = [
     ("voters", "the number of voters is odd"),
     ("disk", "all nodes have enough free space"),
     ("store", "the store is below its quota"),
+    ("backup", "no node with --backup-dir is late"),
     ("descriptors", "the open file limits allow --connections"),
     ("api", "the API listens only on loopback; `roo api lock` requires a token there too"),
     ("ingress", "the ingress routing mesh hides no client addresses"),

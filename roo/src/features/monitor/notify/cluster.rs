@@ -119,7 +119,7 @@ fn route<'a>(state: &'a State, rule: &str) -> Option<&'a Stored> {
 
 fn is_reported(finding: &Finding) -> bool {
     match finding.check.as_str() {
-        "certificate" | "errors" | "update" => true,
+        "backup" | "certificate" | "errors" | "update" => true,
         "instances" | "node" | "route" => finding.severity == Severity::Error,
         _ => false,
     }

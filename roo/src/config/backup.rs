@@ -1,0 +1,47 @@
+//! Scheduled backups: `--backup-dir`, `--backup-every` and `--backup-keep`.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use super::{Reader, bounds};
+use crate::input::{boolean, duration, quote};
+
+#[derive(Clone)]
+pub(crate) struct BackupConfig {
+    pub(crate) directory: PathBuf,
+    pub(crate) every: Duration,
+    /// At least 1.
+    pub(crate) keep: usize,
+}
+
+pub(super) fn read(reader: &mut Reader<'_>) -> Option<BackupConfig> {
+    let every = reader.value("backup-every", interval);
+    let keep = reader.value("backup-keep", |text| bounds::count(text, 1..=10_000));
+    Some(BackupConfig { directory: reader.read("backup-dir", directory)??, every, keep })
+}
+
+fn directory(text: &str) -> Result<Option<PathBuf>, String> {
+    match boolean(text) {
+        Ok(false) => Ok(None),
+        Err(_) if !text.contains("://") => Ok(Some(text.into())),
+        _ => Err(format!("{} is not a directory: write a local path, such as /var/backups/roo", quote(text))),
+    }
+}
+
+fn interval(text: &str) -> Result<Duration, String> {
+    let range = Duration::from_secs(1)..=Duration::from_hours(365 * 24);
+    let every = Some(duration(text)?).filter(|every| range.contains(every));
+    every.ok_or_else(|| format!("invalid duration {}: expected 1s to 365d", quote(text)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn urls_switches_and_a_zero_interval_are_refused() {
+        assert_eq!((directory("off"), directory("backups")), (Ok(None), Ok(Some("backups".into()))));
+        assert!(directory("s3://bucket/roo").is_err() && directory("true").is_err());
+        assert!(interval("0s").is_err() && interval("daily").is_err() && interval("7d").is_ok());
+    }
+}

@@ -1,0 +1,200 @@
+//! Scheduled backups. Each node with `--backup-dir` writes and rotates its own files, so no lock is needed.
+
+mod files;
+
+use std::collections::HashMap;
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::StreamExt;
+use jiff::Timestamp;
+use parking_lot::Mutex;
+use roo_kv::{NodeId, Store};
+use tokio::task::spawn_blocking;
+use tokio::time::{Instant, sleep};
+
+use self::files::Files;
+use super::model::status::BackupStatus;
+use super::restore;
+use crate::config::BackupConfig;
+use crate::context::Context;
+use crate::context::problems::{Problem, Problems};
+use crate::features::monitor::calls;
+
+/// The answer is a [`BackupStatus`]. Nodes without `--backup-dir` do not know the topic.
+const TOPIC: &str = "backup-status/1";
+const CHECK: &str = "backup";
+const FIX: &str = "check that --backup-dir is writable and has free space, and that `roo status` shows `ready`; \
+                   Roo retries, and keeps the earlier backups";
+
+const TICK: Duration = Duration::from_secs(1);
+const RETRY_INTERVAL: Duration = Duration::from_secs(60);
+/// A backup that is due and has not failed is late after this time.
+const LATE_AFTER: Duration = Duration::from_secs(600);
+
+pub(crate) struct Backups {
+    config: BackupConfig,
+    data_dir: PathBuf,
+    store: Store,
+    progress: Mutex<Progress>,
+}
+
+#[derive(Default)]
+struct Progress {
+    newest: Option<Timestamp>,
+    due_since: Option<Instant>,
+    /// Why the last attempt failed.
+    error: Option<String>,
+}
+
+impl Progress {
+    fn age(&self, now: Timestamp) -> Option<Duration> {
+        now.duration_since(self.newest?).try_into().ok()
+    }
+
+    /// Also true if the clock was set back to before the newest backup.
+    fn is_due(&self, now: Timestamp, every: Duration) -> bool {
+        self.age(now).is_none_or(|age| age >= every)
+    }
+
+    fn why_late(&self) -> Option<String> {
+        let waited = self.due_since.map(|since| since.elapsed()).filter(|waited| *waited >= LATE_AFTER);
+        self.error.clone().or_else(|| Some(format!("it has been due for {} minutes", waited?.as_secs() / 60)))
+    }
+}
+
+impl Backups {
+    /// `None` without `--backup-dir`.
+    pub(crate) fn start(context: &mut Context<'_>) -> Option<Arc<Self>> {
+        let backups = Arc::new(Self {
+            config: context.config.backup.clone()?,
+            data_dir: context.config.data_dir.clone(),
+            store: context.store.clone(),
+            progress: Mutex::default(),
+        });
+        let weak = Arc::downgrade(&backups);
+        context.store.serve_calls(TOPIC, move |_, _: Bytes| {
+            let status = weak.upgrade().and_then(|backups| postcard::to_stdvec(&backups.status()).ok());
+            std::future::ready(status.map(Bytes::from).ok_or_else(|| "the node is stopping".to_owned()))
+        });
+        let (own, problems, stopping) = (backups.clone(), context.problems.clone(), context.stopping.clone());
+        context.tasks.spawn(async move {
+            // Separate loops, so that a write that hangs is reported too.
+            stopping.run_until_cancelled(futures_util::future::join(own.run(), own.report(&problems))).await;
+        });
+        Some(backups)
+    }
+
+    /// The status of each node that has `--backup-dir` and answers.
+    pub(crate) async fn of_all_nodes(store: &Store) -> HashMap<NodeId, BackupStatus> {
+        calls::ask_all(store, TOPIC, &(), calls::TIMEOUT).await.by_node()
+    }
+
+    pub(crate) fn status(&self) -> BackupStatus {
+        let progress = self.progress.lock();
+        BackupStatus {
+            age_seconds: progress.age(Timestamp::now()).map(|age| age.as_secs()),
+            every_seconds: self.config.every.as_secs(),
+            late: progress.why_late().is_some(),
+        }
+    }
+
+    async fn run(&self) {
+        loop {
+            sleep(TICK).await;
+            if let Err(error) = self.back_up_if_due().await {
+                let error = error.to_string();
+                if self.progress.lock().error.replace(error.clone()).is_none() {
+                    tracing::error!(directory = %self.config.directory.display(), error, "the backup failed; retrying");
+                }
+                sleep(RETRY_INTERVAL.min(self.config.every)).await;
+            }
+        }
+    }
+
+    async fn back_up_if_due(&self) -> io::Result<()> {
+        let now = Timestamp::now();
+        let is_due = || self.progress.lock().is_due(now, self.config.every);
+        if !is_due() {
+            return Ok(());
+        }
+        self.progress.lock().due_since.get_or_insert_with(Instant::now);
+        let status = self.store.status();
+        let Some(cluster) = status.cluster_id else { return Ok(()) };
+        let files = Files::new(&self.config.directory, cluster, status.node_id);
+        if self.progress.lock().newest.is_none() {
+            // A restart continues the schedule. If the directory cannot be read, the write reports that.
+            let files = files.clone();
+            let newest = spawn_blocking(move || files.times(now).ok()?.pop()).await?;
+            self.progress.lock().newest = newest;
+        }
+        if is_due() {
+            if status.leader.is_none() || restore::is_awaited() {
+                return Ok(());
+            }
+            self.back_up(files, now).await?;
+            self.progress.lock().newest = Some(now);
+        }
+        let mut progress = self.progress.lock();
+        (progress.due_since, progress.error) = (None, None);
+        Ok(())
+    }
+
+    async fn back_up(&self, files: Files, now: Timestamp) -> io::Result<()> {
+        let (header, chunks) = self.store.backup().await.map_err(io::Error::other)?;
+        let (data_dir, state_bytes, keep) = (self.data_dir.clone(), self.store.state_bytes(), self.config.keep);
+        let (runtime, mut chunks) = (tokio::runtime::Handle::current(), Box::pin(chunks));
+        spawn_blocking(move || {
+            files.prepare(&data_dir, state_bytes)?;
+            let path = files.write(now, std::iter::from_fn(|| runtime.block_on(chunks.next())))?;
+            tracing::info!(file = %path.display(), revision = header.revision.0, "wrote a backup");
+            if let Err(error) = files.rotate(now, keep) {
+                tracing::warn!(%error, "cannot remove an old backup");
+            }
+            Ok(())
+        })
+        .await?
+    }
+
+    /// Keeps the metrics and the problem current.
+    async fn report(&self, problems: &Problems) {
+        let node = self.store.status().node_id.to_string();
+        loop {
+            if let Some(age) = self.status().age_seconds {
+                metrics::gauge!("roo_backup_age_seconds").set(age as f64);
+            }
+            let cause = self.progress.lock().why_late();
+            metrics::gauge!("roo_backup_late").set(u8::from(cause.is_some()));
+            if let Some(cause) = cause {
+                let message = format!("is late with its backup to {}: {cause}", self.config.directory.display());
+                problems.set(CHECK, &node, Problem { is_error: true, message, fix: FIX, ..Problem::default() });
+            } else {
+                problems.clear(CHECK, &node);
+            }
+            sleep(TICK).await;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_backup_is_due_after_the_interval_and_after_the_clock_was_set_back() {
+        let (now, day) = (Timestamp::now(), Duration::from_hours(24));
+        let progress = Progress { newest: Some(now), ..Progress::default() };
+        assert_eq!([now + day / 2, now + day, now - day].map(|time| progress.is_due(time, day)), [false, true, true]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_backup_that_hangs_becomes_late() {
+        let progress = Progress { due_since: Some(Instant::now()), ..Progress::default() };
+        assert_eq!(progress.why_late(), None);
+        tokio::time::advance(LATE_AFTER).await;
+        assert_eq!(progress.why_late().as_deref(), Some("it has been due for 10 minutes"));
+    }
+}

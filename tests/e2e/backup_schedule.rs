@@ -1,0 +1,103 @@
+//! `--backup-dir`.
+
+use std::path::{Path, PathBuf};
+
+use crate::disk::Small;
+use crate::support::cluster::{Node, Start};
+use crate::support::context::Context;
+use crate::support::wait::until;
+use crate::support::{Result, cli, ensure};
+
+async fn start(context: &Context, directory: &Path, every: &str) -> Result<Node> {
+    let args = ["--backup-dir", &directory.to_string_lossy(), "--backup-every", every, "--backup-keep", "2"];
+    let node = Start::new(context, "node").secret()?.args(args).spawn().await?;
+    node.ready().await?;
+    Ok(node)
+}
+
+/// The finished backups, sorted by name.
+fn backups(directory: &Path) -> Result<Vec<PathBuf>> {
+    let mut files: Vec<_> = std::fs::read_dir(directory)?.flatten().map(|entry| entry.path()).collect();
+    files.retain(|file| file.extension().is_some_and(|extension| extension == "backup"));
+    files.sort();
+    Ok(files)
+}
+
+async fn writes_more(node: &Node, count: usize) -> Result<()> {
+    let written = || node.process.output().matches("wrote a backup").count();
+    let expected = written() + count;
+    until("more backups are written", async || {
+        ensure!(written() >= expected);
+        Ok(())
+    })
+    .await
+}
+
+async fn shows(node: &Node, path: &str, part: &str) -> Result<()> {
+    until(part, async || {
+        let text = node.api.get(path).await?.text();
+        ensure!(text.contains(part), "{text}");
+        Ok(())
+    })
+    .await
+}
+
+#[tokio::test]
+async fn backups_rotate_outlive_their_cluster_and_are_restored() -> Result<()> {
+    let context = Context::new();
+    let directory = context.path("backups/roo");
+    let mut node = start(&context, &directory, "1s").await?;
+    node.api.put("greeting", "hello").await?;
+    writes_more(&node, 3).await?;
+    until("the oldest is removed", async || {
+        ensure!(backups(&directory)?.len() == 2);
+        Ok(())
+    })
+    .await?;
+    node.stop().await?;
+    let old = backups(&directory)?;
+
+    let mut node = start(&context, &directory, "24h").await?;
+    shows(&node, "/metrics", "\nroo_backup_age_seconds ").await?;
+    ensure!(cli::ok(&node, &["status"]).await?.contains(" ago, every 24h\n"));
+    ensure!(node.api.get("/roo/v1/nodes").await?.json()?[0]["backup"]["age_seconds"].is_u64());
+    node.stop().await?;
+    assert_eq!(backups(&directory)?, old, "a restart continues the schedule");
+
+    std::fs::remove_dir_all(context.path("node"))?;
+    let node = start(&context, &directory, "1s").await?;
+    writes_more(&node, 2).await?;
+    ensure!(old.iter().all(|file| file.exists()) && node.api.value("greeting").await?.is_none());
+    cli::ok(&node, &["restore", &old[old.len() - 1].to_string_lossy()]).await?;
+    assert_eq!(node.api.value("greeting").await?.as_deref(), Some("hello"));
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_full_disk_loses_no_backup() -> Result<()> {
+    let context = Context::new();
+    let directory = context.path("backups");
+    let Some(disk) = Small::mount(&directory)? else { return Ok(()) };
+    let node = start(&context, &directory, "1s").await?;
+    writes_more(&node, 2).await?;
+    disk.fill()?;
+    // A rotation during the fill may have freed the space of a small backup.
+    node.api.put("large", (0..20_000u64).map(|n| (n * n * n).to_string()).collect::<String>()).await?;
+    shows(&node, "/roo/v1/attention", "No space left").await?;
+    shows(&node, "/metrics", "roo_backup_late 1").await?;
+    assert_eq!(backups(&directory)?.len(), 2);
+    node.api.put("key", "value").await?;
+    disk.empty()?;
+    shows(&node, "/metrics", "roo_backup_late 0").await
+}
+
+#[tokio::test]
+async fn a_full_disk_keeps_its_last_space_for_the_store() -> Result<()> {
+    let context = Context::new();
+    let Some(_disk) = Small::mount(&context.path("node"))? else { return Ok(()) };
+    let directory = context.path("node/backups");
+    let node = start(&context, &directory, "1s").await?;
+    shows(&node, "/roo/v1/attention", "shares with the store").await?;
+    ensure!(backups(&directory)?.is_empty() && cli::ok(&node, &["status"]).await?.contains("is late"));
+    node.api.put("key", "value").await
+}
