@@ -4,8 +4,8 @@ use std::net::{Ipv4Addr, SocketAddr};
 
 use serde_json::{Value, json};
 
-use super::{FEW_CONNECTIONS, advice, diagnosed, id, status};
-use crate::docker::daemon::{Daemon, State, isolated, service};
+use super::{FEW_CONNECTIONS, advice, diagnosed, id, shows, start, status};
+use crate::docker::daemon::{Daemon, State, container, isolated, service};
 use crate::support::cluster::Start;
 use crate::support::context::Context;
 use crate::support::{Result, ensure};
@@ -63,6 +63,25 @@ async fn published_ports_label_problems_and_a_broken_daemon_are_found() -> Resul
         daemon.change(|state| state.is_broken = true);
         let found = diagnosed(&node, &["--skip", "dns,instances,label,service"], &["warning docker"]).await?;
         assert_eq!(status(&found, "ingress"), "skipped");
+        Ok(())
+    })
+    .await
+}
+
+#[tokio::test]
+async fn advice_about_a_container_has_no_swarm_command() -> Result<()> {
+    isolated(async {
+        let (context, mut unhealthy) = (Context::new(), container("shop", "shop.test", 1));
+        unhealthy["Status"] = json!("Up 9 seconds (unhealthy)");
+        let state = State { containers: vec![unhealthy], is_worker: true, ..State::default() };
+        let daemon = Daemon::start(&context, "docker", state)?;
+        let node = start(Start::new(&context, "node").args(daemon.args())).await?;
+        for path in ["/roo/v1/attention", "/roo/v1/routes?traffic=1"] {
+            let found = shows(&node.api, path, |found| found.to_string().contains("docker logs CONTAINER")).await?;
+            ensure!(!found.to_string().contains("docker service"), "{found}");
+        }
+        let refused = node.api.call(http::Method::POST, "/roo/v1/rollback/shop.test:http", "").await?;
+        ensure!(refused.text().contains("docker compose up"), "{refused:?}");
         Ok(())
     })
     .await

@@ -101,6 +101,10 @@ impl Monitor {
         })
     }
 
+    pub(super) fn outage_finding(&self, of: &Outage) -> Finding {
+        outage(of, self.swarm.as_ref().is_some_and(|docker| docker.is_container(&of.service)))
+    }
+
     async fn services(&self) -> Vec<Finding> {
         let report = SwarmBook::report(self.swarm.as_ref(), &self.store).await;
         // The outage of a service without a shared network has the same message.
@@ -108,7 +112,8 @@ impl Monitor {
             report.outages.iter().any(|it| it.service == problem.service && it.message.ends_with(&problem.message))
         };
         let problems = report.problems.iter().chain(&report.conflicts).filter(|problem| !is_repeated(problem));
-        let mut findings: Vec<Finding> = problems.map(label).chain(report.outages.iter().map(outage)).collect();
+        let outages = report.outages.iter().map(|outage| self.outage_finding(outage));
+        let mut findings: Vec<Finding> = problems.map(label).chain(outages).collect();
         findings.dedup();
         findings
     }
@@ -130,13 +135,20 @@ fn label(LabelProblem { service, label, message, severity, origin }: &LabelProbl
     Finding::new("label", severity, format!("service {service}: {message}"), fix).about(service)
 }
 
-pub(super) fn outage(Outage { service, cause, message }: &Outage) -> Finding {
+fn outage(Outage { service, cause, message }: &Outage, is_container: bool) -> Finding {
     let fix = match cause {
+        OutageCause::Paused => "resume its container with `docker unpause`".to_owned(),
+        OutageCause::NoSharedNetwork if is_container => {
+            "add Roo's network to its `networks` in the Compose file, or run `docker network connect NETWORK CONTAINER`; \
+             with `network_mode: host`, set the label `roo.to`".to_owned()
+        }
+        _ if is_container => {
+            "`docker ps --all` shows the state of its containers, and `docker logs CONTAINER` their errors".to_owned()
+        }
         OutageCause::NoSharedNetwork => {
             format!("attach {service} and Roo to one network: `docker service update --network-add NETWORK {service}`")
         }
         OutageCause::NoReplicas => format!("`docker service scale {service}=1`"),
-        OutageCause::Paused => "resume its container with `docker unpause`".to_owned(),
         _ => format!("`docker service ps --no-trunc {service}` shows its tasks and their errors"),
     };
     let is_expected = matches!(cause, OutageCause::Starting | OutageCause::NoReplicas);
@@ -250,6 +262,17 @@ fn certificate(Problem { name, is_served, is_imported, description }: Problem) -
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_swarm_service_gets_swarm_commands() {
+        use OutageCause::{NoReplicas, NoSharedNetwork, Starting, TaskFailed, Unhealthy};
+        for cause in [NoReplicas, NoSharedNetwork, Starting, TaskFailed, Unhealthy] {
+            let down = Outage { service: "shop_web".to_owned(), cause, message: String::new() };
+            for is_container in [false, true] {
+                assert_eq!(outage(&down, is_container).fix.contains("docker service"), !is_container, "{cause:?}");
+            }
+        }
+    }
 
     #[test]
     fn a_network_problem_does_not_blame_the_label() {

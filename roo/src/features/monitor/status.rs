@@ -205,7 +205,7 @@ impl Monitor {
         let scaled = self.scaled.services();
         // The caller may not be allowed to read about Docker's services.
         for outage in docker.outages.iter().filter(|_| *selection == Selection::All) {
-            let (name, Finding { message, fix, .. }) = (outage.service.to_lowercase(), attention::outage(outage));
+            let (name, Finding { message, fix, .. }) = (outage.service.to_lowercase(), self.outage_finding(outage));
             if scaled.get(&name).is_none_or(|status| status.state == "failed") {
                 statuses.outages.insert(name, (message, fix));
             }

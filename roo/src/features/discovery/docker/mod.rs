@@ -89,6 +89,11 @@ impl SwarmBook {
         self.snapshots.clone()
     }
 
+    /// Whether `name` is a group of this machine's containers, as opposed to a Swarm service.
+    pub(crate) fn is_container(&self, name: &str) -> bool {
+        self.containers.borrow().services.iter().any(|service| service.name == name)
+    }
+
     /// Label problems and outages: of services as this manager or else the lock holder sees them, and of local containers.
     /// `book` is `None` on a node without `--swarm`.
     pub(crate) async fn report(book: Option<&Self>, store: &Store) -> Report {

@@ -52,7 +52,7 @@ fn without_node(client: &ClientArgs, cause: &str) -> Diagnosis {
     let (message, hint) = cause.split_once('\n').unwrap_or((cause, "check the node"));
     let fix = format!(
         "{hint}; any other node can check the cluster too. If the node has exited, its log says why: \
-         `docker service logs SERVICE` or `journalctl -u roo`"
+         `journalctl -u roo`, `docker logs CONTAINER`, or on Swarm `docker service logs SERVICE`"
     );
     let mut findings = vec![Finding::new("node", Severity::Error, message, fix)];
     let directory = client.flags().remove("data-dir").or_else(|| std::env::var("ROO_DATA_DIR").ok()).map(PathBuf::from);

@@ -266,7 +266,7 @@ fn descriptors(node: &Node, connections: u64) -> Option<Finding> {
         return None;
     };
     let fix = format!(
-        "raise the limit to {} (`ulimit -Hn`, systemd's LimitNOFILE=, `ulimits:` in a stack file), or lower --connections",
+        "raise the limit to {} (`ulimit -Hn`, systemd's LimitNOFILE=, `ulimits:` in a Compose file), or lower --connections",
         fd_limit::needed_for(connections).max(2 * open)
     );
     Some(Finding::new("descriptors", Severity::error_if(is_exhausted), message, fix).about(node.id))

@@ -141,6 +141,9 @@ fn refuse_labels(rule: &RuleKey, document: Option<&Value>) -> Result<(), ApiErro
     let source = document.and_then(|document| document["source"].as_str());
     let Some(source) = source.filter(|source| value::is_from_labels(source)) else { return Ok(()) };
     let message = format!("route {rule} comes from the labels of {source}, now or in that version");
-    Err(ApiError::new(StatusCode::CONFLICT, "route-from-labels", message)
-        .hint("change the labels instead, for example with `docker service rollback`"))
+    let hint = match source.starts_with(value::CONTAINER_SOURCE_PREFIX) {
+        true => "change the labels instead, and create the container again, for example with `docker compose up -d`",
+        false => "change the labels instead, for example with `docker service rollback`",
+    };
+    Err(ApiError::new(StatusCode::CONFLICT, "route-from-labels", message).hint(hint))
 }
