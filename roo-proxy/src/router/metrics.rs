@@ -9,6 +9,7 @@ use crate::upstream::instance::Cause;
 use crate::upstream::limits::LatencyLimit;
 
 pub(crate) const REQUEST_DURATION: &str = "roo_request_duration_seconds";
+pub(crate) const HTTP_BYTES: &str = "roo_http_bytes_total";
 pub(crate) const UPSTREAM_DURATION: &str = "roo_upstream_duration_seconds";
 pub(crate) const UPSTREAM_RETRIES: &str = "roo_upstream_retries_total";
 pub(crate) const UPSTREAM_EJECTIONS: &str = "roo_upstream_ejections_total";
@@ -69,6 +70,9 @@ pub(crate) struct RouteMeasures {
     pub(crate) duration: Histogram,
     pub(crate) upstream_duration: Histogram,
     pub(crate) retries: Counter,
+    sent: Counter,
+    /// Registered by the first request with a body.
+    received: OnceLock<Counter>,
     ejections: Counter,
     up: Gauge,
     /// By limit, registered by the first response over it.
@@ -82,6 +86,8 @@ impl RouteMeasures {
             duration: metrics::histogram!(REQUEST_DURATION, "route" => origin.clone()),
             upstream_duration: metrics::histogram!(UPSTREAM_DURATION, "route" => origin.clone()),
             retries: metrics::counter!(UPSTREAM_RETRIES, "route" => origin.clone()),
+            sent: metrics::counter!(HTTP_BYTES, "route" => origin.clone(), "direction" => "sent"),
+            received: OnceLock::new(),
             ejections: metrics::counter!(UPSTREAM_EJECTIONS, "route" => origin.clone()),
             up: metrics::gauge!(UPSTREAM_UP, "route" => origin.clone()),
             slow: Default::default(),
@@ -95,6 +101,8 @@ impl RouteMeasures {
             duration: Histogram::noop(),
             upstream_duration: Histogram::noop(),
             retries: Counter::noop(),
+            sent: Counter::noop(),
+            received: Counter::noop().into(),
             ejections: Counter::noop(),
             up: Gauge::noop(),
             slow: [Counter::noop().into(), Counter::noop().into()],
@@ -102,6 +110,16 @@ impl RouteMeasures {
                 waits: std::array::from_fn(|_| WaitMeasures { total: Counter::noop(), waiting: Gauge::noop() }.into()),
                 avoided: std::array::from_fn(|_| Counter::noop().into()),
             })),
+        }
+    }
+
+    /// Counts the body bytes of a request and its response.
+    #[inline]
+    pub(crate) fn bytes(&self, origin: &Arc<str>, received: u64, sent: u64) {
+        self.sent.increment(sent);
+        if received > 0 {
+            let register = || metrics::counter!(HTTP_BYTES, "route" => origin.clone(), "direction" => "received");
+            self.received.get_or_init(register).increment(received);
         }
     }
 

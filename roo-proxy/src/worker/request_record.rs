@@ -266,6 +266,9 @@ impl Drop for Record {
             protocol: self.protocol,
             duration,
         });
+        if let Some(entry) = &self.entry {
+            entry.measures().bytes(&entry.origin, self.received, self.sent);
+        }
         if let Some(reason) = self.error {
             worker.measures.refusal(self.entry.as_ref(), reason);
         }

@@ -9,6 +9,7 @@ use metrics::{Key, Label};
 use super::{BOUNDS, Buckets, Metrics, ROUTE, Value};
 
 const REQUESTS: &str = "roo_requests_total";
+const BYTES: &str = "roo_http_bytes_total";
 const DURATION: &str = "roo_request_duration_seconds";
 
 /// The buckets of the latency histogram: one per bound, and one above the last.
@@ -17,10 +18,14 @@ pub(crate) const BUCKETS: usize = BOUNDS.len() + 1;
 pub(crate) const CLIENT_ERRORS: usize = BUCKETS;
 /// The position of the 5xx responses in a [`Sample`].
 pub(crate) const ERRORS: usize = BUCKETS + 1;
-pub(crate) const COLUMNS: usize = BUCKETS + 2;
+/// The position of the bytes of request bodies in a [`Sample`].
+pub(crate) const RECEIVED: usize = BUCKETS + 2;
+/// The position of the bytes of response bodies in a [`Sample`].
+pub(crate) const SENT: usize = BUCKETS + 3;
+pub(crate) const COLUMNS: usize = BUCKETS + 4;
 
-/// Requests by latency bucket, then [`CLIENT_ERRORS`] and [`ERRORS`].
-pub(crate) type Sample = [u32; COLUMNS];
+/// Requests by latency bucket, then [`CLIENT_ERRORS`], [`ERRORS`], [`RECEIVED`] and [`SENT`].
+pub(crate) type Sample = [u64; COLUMNS];
 
 /// Follows the routes that have had a request. There must be only one per registry.
 pub(crate) struct Sampler {
@@ -34,13 +39,13 @@ struct Route {
     duration: Weak<Buckets>,
     /// The bucket counts at the last sample. They wrap around.
     previous: [u32; BUCKETS],
-    errors: Vec<ErrorCounter>,
+    counters: Vec<Counter>,
 }
 
-struct ErrorCounter {
-    counter: Weak<AtomicU64>,
+struct Counter {
+    value: Weak<AtomicU64>,
     column: usize,
-    previous: u32,
+    previous: u64,
 }
 
 impl Sampler {
@@ -58,7 +63,7 @@ impl Sampler {
             if sample != Sample::default() {
                 report(name, sample);
             }
-            route.duration.strong_count() > 0 || !route.errors.is_empty()
+            route.duration.strong_count() > 0 || !route.counters.is_empty()
         });
         if self.routes.capacity() > 4 * self.routes.len() {
             self.routes.shrink_to_fit();
@@ -68,7 +73,7 @@ impl Sampler {
     /// The series that were registered since the last call; all of them at the first.
     fn take_added(&self) -> Vec<(Key, Value)> {
         let (mut families, mut added) = (self.metrics.families(), Vec::new());
-        for name in [DURATION, REQUESTS] {
+        for name in [DURATION, REQUESTS, BYTES] {
             let family = families.entry(name.to_owned()).or_default();
             match family.added.replace(Vec::new()) {
                 Some(new) => added.extend(new),
@@ -81,17 +86,23 @@ impl Sampler {
     fn follow(&mut self, key: &Key, value: &Value) {
         let label = |name: &str| key.labels().find(|label| label.key() == name).map(Label::value);
         let Some(name) = label(ROUTE) else { return };
-        match (value, label("code").and_then(|code| code.chars().next())) {
-            (Value::Histogram(buckets), _) => {
+        match value {
+            Value::Histogram(buckets) => {
                 let route = self.routes.entry(name.into()).or_default();
                 (route.duration, route.previous) = (Arc::downgrade(buckets), [0; BUCKETS]);
             }
-            (Value::Counter(counter), Some(class @ ('4' | '5'))) => {
-                let column = if class == '4' { CLIENT_ERRORS } else { ERRORS };
-                let counter = ErrorCounter { counter: Arc::downgrade(counter), column, previous: 0 };
-                self.routes.entry(name.into()).or_default().errors.push(counter);
+            Value::Counter(counter) => {
+                let column = match label("direction").or_else(|| label("code")?.get(..1)) {
+                    Some("4") => CLIENT_ERRORS,
+                    Some("5") => ERRORS,
+                    Some("received") => RECEIVED,
+                    Some("sent") => SENT,
+                    _ => return,
+                };
+                let counter = Counter { value: Arc::downgrade(counter), column, previous: 0 };
+                self.routes.entry(name.into()).or_default().counters.push(counter);
             }
-            _ => {}
+            Value::Gauge(_) => {}
         }
     }
 }
@@ -100,17 +111,16 @@ impl Route {
     fn increase(&mut self) -> Sample {
         let mut sample = Sample::default();
         let advance = |previous: &mut u32, now: u64| (now as u32).wrapping_sub(std::mem::replace(previous, now as u32));
-        // Errors first: a request is in the histogram before it is in a counter, so no error is seen before its request.
-        self.errors.retain_mut(|errors| {
-            let Some(counter) = errors.counter.upgrade() else { return false };
-            let increase = advance(&mut errors.previous, counter.load(Ordering::Relaxed));
-            sample[errors.column] = sample[errors.column].saturating_add(increase);
+        // Counters first: a request is in the histogram before it is in a counter, so no error is seen before its request.
+        self.counters.retain_mut(|Counter { value, column, previous }| {
+            let Some(now) = value.upgrade().map(|value| value.load(Ordering::Relaxed)) else { return false };
+            sample[*column] = sample[*column].saturating_add(now.wrapping_sub(std::mem::replace(previous, now)));
             true
         });
         if let Some(buckets) = self.duration.upgrade() {
             for (bucket, previous) in self.previous.iter_mut().enumerate() {
                 let count = buckets.0.iter().map(|place| place.counts[bucket].load(Ordering::Relaxed)).sum();
-                sample[bucket] = advance(previous, count);
+                sample[bucket] = advance(previous, count).into();
             }
         }
         sample

@@ -12,6 +12,12 @@ pub(crate) struct Totals {
     pub(crate) client_errors: u64,
     /// Status 5xx.
     pub(crate) errors: u64,
+    /// Bytes of request bodies.
+    #[serde(default)]
+    pub(crate) received_bytes: u64,
+    /// Bytes of response bodies.
+    #[serde(default)]
+    pub(crate) sent_bytes: u64,
     /// Percentiles are null without requests.
     pub(crate) p50_ms: Option<f64>,
     pub(crate) p90_ms: Option<f64>,
@@ -19,21 +25,42 @@ pub(crate) struct Totals {
 }
 
 /// Columns of equal length, oldest first; the last point is still filling.
-#[derive(Debug, Default, Serialize, JsonSchema)]
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub(crate) struct Series {
+    /// The recorded time of each point. 0 is a gap: no node has figures.
+    pub(crate) seconds: Vec<u64>,
+    /// How many members of that time lack figures that others have.
+    pub(crate) missing_nodes: Vec<u64>,
     pub(crate) requests: Vec<u64>,
     pub(crate) client_errors: Vec<u64>,
     pub(crate) errors: Vec<u64>,
+    pub(crate) received_bytes: Vec<u64>,
+    pub(crate) sent_bytes: Vec<u64>,
     pub(crate) p50_ms: Vec<Option<f64>>,
     pub(crate) p90_ms: Vec<Option<f64>>,
     pub(crate) p99_ms: Vec<Option<f64>>,
 }
 
 impl Series {
+    pub(crate) fn get(&self, index: usize) -> Option<Totals> {
+        Some(Totals {
+            requests: *self.requests.get(index)?,
+            client_errors: *self.client_errors.get(index)?,
+            errors: *self.errors.get(index)?,
+            received_bytes: *self.received_bytes.get(index)?,
+            sent_bytes: *self.sent_bytes.get(index)?,
+            p50_ms: *self.p50_ms.get(index)?,
+            p90_ms: *self.p90_ms.get(index)?,
+            p99_ms: *self.p99_ms.get(index)?,
+        })
+    }
+
     pub(crate) fn push(&mut self, point: &Totals) {
         self.requests.push(point.requests);
         self.client_errors.push(point.client_errors);
         self.errors.push(point.errors);
+        self.received_bytes.push(point.received_bytes);
+        self.sent_bytes.push(point.sent_bytes);
         self.p50_ms.push(point.p50_ms);
         self.p90_ms.push(point.p90_ms);
         self.p99_ms.push(point.p99_ms);
@@ -62,6 +89,7 @@ pub(crate) struct Traffic {
 pub(crate) struct NodeTraffic {
     pub(crate) id: Id,
     pub(crate) recent: Totals,
+    pub(crate) recent_seconds: u64,
 }
 
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
@@ -71,6 +99,9 @@ pub(crate) struct RecentTraffic {
     pub(crate) seconds: u64,
     /// Requests per minute, oldest first.
     pub(crate) spark: Vec<u64>,
+    /// The recorded time of each of those minutes.
+    #[serde(default)]
+    pub(crate) spark_seconds: Vec<u64>,
 }
 
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]

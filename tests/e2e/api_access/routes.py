@@ -100,6 +100,7 @@ TABLE = {
     "POST /roo/v1/sites/{name}/rollback": Row(N.WRITE),
     "DELETE /roo/v1/sites/{name}": Row(N.WRITE),
     "GET /roo/v1/traffic": Row(N.ANY),
+    "GET /roo/v1/traffic-history": Row(N.ANY),
     "GET /roo/v1/traffic/{rule}": Row(N.READ),
     "GET /roo/v1/requests": Row(N.ANY_TOKEN),
     "GET /roo/v1/top": Row(N.ANY_TOKEN),

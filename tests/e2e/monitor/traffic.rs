@@ -2,17 +2,19 @@
 
 use std::time::Duration;
 
-use http::{Request, Response};
+use http::{Method, Request, Response};
 use http_body_util::Full;
 use serde_json::{Value, json};
 
 use super::{findings, id, route, scoped, shows, start, visit};
+use crate::support::api::{request, send};
 use crate::support::cluster::{Cluster, Start};
 use crate::support::context::Context;
 use crate::support::ports::free_address;
 use crate::support::upstream::Upstream;
-use crate::support::{Result, ensure};
+use crate::support::{Result, cli, ensure};
 
+const HISTORY: &str = "/roo/v1/traffic-history";
 const SLOW: Duration = Duration::from_millis(300);
 
 /// Responds with the status in the path, and to `/slow` after a delay.
@@ -97,6 +99,13 @@ async fn traffic_is_summed_over_all_nodes_within_a_tokens_scope_and_without_a_qu
         assert_eq!(blogger.get(&format!("/roo/v1/{path}")).await?.status, 403, "{path}");
     }
 
+    shows(&api, HISTORY, |all| counts(&all["total"]) == [18, 6, 3]).await?;
+    let own = blogger.get(HISTORY).await?;
+    ensure!(counts(&own.json()?["total"]) == [3, 0, 0] && !own.text().contains("shop.test"), "{own:?}");
+    for query in ["rule=shop.test", "rule=shop.test:http&exact=1"] {
+        assert_eq!(blogger.get(&format!("{HISTORY}?{query}")).await?.status, 403, "{query}");
+    }
+
     let mut gone = Vec::new();
     for node in &mut cluster.nodes[1..] {
         gone.push(json!({ "id": id(node).await?, "address": node.raft }));
@@ -107,6 +116,49 @@ async fn traffic_is_summed_over_all_nodes_within_a_tokens_scope_and_without_a_qu
     let rest = shows(&api, "/roo/v1/traffic", |rest| counts(&rest["hour"]) == [6, 2, 1]).await?;
     assert_eq!(rest["nodes"], json!({ "answered": 1, "missing": gone }));
     assert_eq!(api.get("/roo/v1/routes?traffic=1").await?.header("x-roo-missing-nodes"), "2");
+    shows(&api, HISTORY, |rest| counts(&rest["total"]) == [6, 2, 1] && sum(&rest["series"]["missing_nodes"]) > 0)
+        .await?;
+    Ok(())
+}
+
+#[tokio::test]
+async fn the_history_survives_a_restart_and_damage_costs_nothing_else() -> Result<()> {
+    let (context, upstream) = (Context::new(), Upstream::saying("hello").await?);
+    let plan = Start::new(&context, "node");
+    let mut node = start(plan.clone()).await?;
+    for rule in ["shop.test:http", "shop.test:http/api/"] {
+        route(std::slice::from_ref(&node), rule, &upstream.url()).await?;
+    }
+    route(std::slice::from_ref(&node), "down.test:http", &format!("http://{}", free_address()?)).await?;
+    ensure!(visit(&node, "down.test", "/").await? >= 500);
+    shows(&node.api, "/roo/v1/attention", |found| found.to_string().contains("down.test")).await?;
+    node.api.call(Method::DELETE, "/roo/v1/kv/com.roo.host:down.test:http", "").await?;
+    let sent = send(node.http, request(Method::POST, "shop.test", "/", "1234567")).await?.body.len();
+    assert_eq!(visit(&node, "shop.test", "/api/").await?, 200);
+    node.stop().await?;
+
+    let mut node = start(plan.clone()).await?;
+    for (since, step) in [("24h", 600), ("7d", 3600), ("30d", 14_400)] {
+        let shop: Value = cli::ok(&node, &["traffic", "shop.test", "--since", since, "--json"]).await?.parse()?;
+        let found = json!([shop["step"], shop["total"]["requests"], shop["series"]["seconds"][0], shop["problems"]]);
+        assert_eq!(found, json!([step, 2, 0, []]));
+    }
+    let root = &node.api.get(&format!("{HISTORY}?rule=shop.test:http&exact=1")).await?.json()?["total"];
+    assert_eq!(json!([root["requests"], root["received_bytes"], root["sent_bytes"]]), json!([1, 7, sent]));
+    ensure!(root["p99_ms"].is_f64(), "{root}");
+    let removed = cli::ok(&node, &["traffic", "down.test"]).await?.split_whitespace().collect::<Vec<_>>().join(" ");
+    ensure!(removed.contains("down.test:http 1 0 1") && removed.contains("no healthy instance"), "{removed}");
+    for (query, status) in [("since=31d", 400), ("since=today", 400), ("exact=1", 400), ("rule=typo.test", 404)] {
+        assert_eq!(node.api.get(&format!("{HISTORY}?{query}")).await?.status, status, "{query}");
+    }
+    node.stop().await?;
+
+    for file in std::fs::read_dir(context.path("node/traffic"))? {
+        std::fs::write(file?.path(), "damaged")?;
+    }
+    let node = start(plan).await?;
+    assert_eq!(visit(&node, "shop.test", "/").await?, 200);
+    shows(&node.api, HISTORY, |all| counts(&all["total"]) == [1, 0, 0]).await?;
     Ok(())
 }
 

@@ -227,6 +227,7 @@ def traffic(call, proxy):
     client.request("GET", "/", headers={"Host": "down.localhost"})
     client.getresponse().read()
     until(lambda: call("listUpstreams") and call("getRouteTraffic", "down.localhost:http")["hour"]["requests"])
+    call("getTrafficHistory", since="7d", rule="down.localhost:http", exact="true")
     call("getRouteHealth", "down.localhost:http")
     call("listConnections", limit=10)
     call("listRequests", rule="down.localhost", client="127.0.0.1", tail="a", query="true")

@@ -22,7 +22,7 @@ use crate::features::discovery::check;
 use crate::features::discovery::cli::{host, lobbyctl, service};
 use crate::features::domains::cli as domain;
 use crate::features::kv::cli::{kv, lease, txn};
-use crate::features::monitor::cli::{connections, doctor, explain, notify, requests};
+use crate::features::monitor::cli::{connections, doctor, explain, notify, requests, traffic};
 use crate::features::routes::cli::{apply, policy, route};
 use crate::features::sites::cli as site;
 use flags::Flags;
@@ -57,6 +57,8 @@ enum Command {
     Tail(requests::TailArgs),
     /// Show the busiest clients, routes and paths of the last five minutes
     Top(requests::TopArgs),
+    /// Show the requests, errors, bytes, latency and problems of up to 30 days
+    Traffic(traffic::TrafficArgs),
     /// Test the notifications about problems
     Notify(WithClient<notify::Command>),
     /// Read, write and watch keys
@@ -129,7 +131,10 @@ const GROUPS: [(&str, &[&str]); 8] = [
     ("Run Roo", &["run", "agent", "dev", "demo", "check"]),
     ("Route traffic", &["route", "policy", "ban", "domain", "site", "apply", "export", "service", "cert", "ca"]),
     ("Discover hosts", &["host", "label"]),
-    ("Inspect a node", &["status", "doctor", "tail", "top", "notify", "upstream", "connection", "healthcheck"]),
+    (
+        "Inspect a node",
+        &["status", "doctor", "tail", "top", "traffic", "notify", "upstream", "connection", "healthcheck"],
+    ),
     ("Manage the cluster", &["node", "backup", "restore", "rescue", "upgrade"]),
     ("Control API access", &["api", "token", "session", "secret"]),
     ("Use the key-value store", &["kv", "txn", "lease"]),
@@ -197,6 +202,7 @@ fn run(command: Command) -> Result<(), Failure> {
         Command::Doctor(args) => client::block_on(doctor::run(&args)),
         Command::Tail(args) => client::block_on(requests::tail(&args)),
         Command::Top(args) => client::block_on(requests::top(&args)),
+        Command::Traffic(args) => client::block_on(traffic::run(&args)),
         Command::Notify(args) => client::block_on(notify::run(&args.client, &args.command)),
         Command::Healthcheck(args) => client::block_on(healthcheck::run(&args)),
         Command::Kv(args) => client::block_on(kv::run(&args.client, &args.command)),

@@ -56,6 +56,7 @@ impl Monitor {
         findings.extend(certificates);
         if *selection == Selection::All {
             findings.extend(self.services().await);
+            self.record_problems(&findings);
         }
         findings
     }

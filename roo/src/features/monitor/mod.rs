@@ -1,6 +1,6 @@
 //! The state of the whole cluster, for the dashboard and `roo doctor`: traffic, instance health and problems.
 //!
-//! Each node keeps its own figures in memory. The node that is asked calls all others and merges their answers, so nothing
+//! Each node keeps its own figures. The node that is asked calls all others and merges their answers, so nothing
 //! here needs a quorum.
 
 pub(crate) mod api;
@@ -52,6 +52,7 @@ pub(crate) struct Monitor {
     swarm: Option<SwarmBook>,
     scaled: scale::Board,
     traffic: Mutex<traffic::Recorder>,
+    archive: traffic::archive::Archive,
     settings: doctor::Settings,
     name: String,
     identities: Mutex<HashMap<NodeId, identity::Identity>>,
@@ -85,10 +86,16 @@ impl Monitor {
             certificates: certs.certificates.clone(),
             scaled: discovery.scaled.clone(),
             swarm: discovery.swarm.clone(),
-            traffic: Mutex::new(traffic::Recorder::new(metrics.clone(), context.config.dashboard_host.as_ref())),
+            traffic: Mutex::new(traffic::Recorder::new(
+                metrics.clone(),
+                context.store.clone(),
+                context.config.dashboard_host.as_ref(),
+            )),
+            archive: traffic::archive::Archive::new(&context.config.data_dir),
             settings: doctor::Settings::new(context.config, listeners),
         });
         traffic::serve(&monitor);
+        traffic::archive::start(context, &monitor);
         health::serve(&monitor);
         attention::serve(&monitor);
         status::serve(&monitor);
@@ -142,7 +149,7 @@ pub(super) const FEATURE: Feature = Feature {
         responses: [
             model::diagnostics::Connection, model::diagnostics::Upstream, model::explain::Explanation,
             crate::model::traffic::RouteHealth, crate::model::traffic::Traffic, model::requests::LiveRequests,
-            model::requests::Top, doctor::Diagnosis, finding::Findings,
+            model::requests::Top, doctor::Diagnosis, finding::Findings, model::history::TrafficHistory,
         ],
     },
     examples: cli::EXAMPLES,

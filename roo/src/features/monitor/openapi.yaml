@@ -4,7 +4,7 @@ paths:
   /roo/v1/traffic:
     get:
       operationId: getTraffic
-      summary: requests, errors and latency percentiles of the last hour, summed over all nodes
+      summary: requests, errors, bytes and latency percentiles of the last hour, summed over all nodes
       x-access: key
       responses: {"200": {description: The traffic of the routes that the caller may read., json: {$ref: Traffic}}}
   /roo/v1/traffic/{rule}:
@@ -15,6 +15,17 @@ paths:
       x-access: key
       responses: {"200": {description: The route's traffic., json: {$ref: Traffic}}}
       x-errors: {"400": [bad-origin], "404": [not-found]}
+  /roo/v1/traffic-history:
+    get:
+      operationId: getTrafficHistory
+      summary: the traffic, the busiest routes and the problems of up to 30 days
+      x-access: key
+      parameters:
+        - {name: since, in: query, description: "The period, from `1m` to `30d`.", schema: {type: string, default: 24h}}
+        - {name: rule, in: query, description: "Only this host, origin, path with the routes below it, or named rule.", schema: {type: string}}
+        - {name: exact, in: query, description: Leave out the routes below `rule`., schema: {type: boolean}}
+      responses: {"200": {description: The history of the routes that the caller may read., json: {$ref: TrafficHistory}}}
+      x-errors: {"400": [bad-query, bad-origin], "404": [not-found]}
   /roo/v1/instances/{rule}:
     parameters: [{$ref: Rule}]
     get:

@@ -5,6 +5,7 @@ pub(crate) mod connections;
 pub(crate) mod debug;
 pub(crate) mod explain;
 pub(crate) mod explain_stream;
+mod history;
 pub(crate) mod metrics;
 pub(crate) mod monitor;
 pub(crate) mod notify;
@@ -69,6 +70,7 @@ pub(crate) fn endpoints() -> Endpoints<MonitorApi> {
         .scoped("/roo/v1/routes", get(route_list::list))
         .scoped("/roo/v1/traffic", get(monitor::traffic))
         .scoped("/roo/v1/traffic/{*rule}", get(monitor::traffic_of_rule))
+        .scoped("/roo/v1/traffic-history", get(history::show))
         .scoped("/roo/v1/instances/{*rule}", get(monitor::instances))
         .scoped("/roo/v1/requests", get(requests::tail))
         .scoped("/roo/v1/top", get(requests::top))

@@ -42,16 +42,19 @@ pub(crate) async fn instances(State(api): Shared, rights: Rights, path: InPath) 
 /// `GET /roo/v1/attention`.
 pub(crate) async fn attention(State(api): Shared, rights: Rights) -> Json<Findings> {
     let mut findings = api.monitor.attention(&Selection::readable(rights.read.prefixes())).await;
-    findings.retain(|finding| {
-        let subject = finding.subject.as_deref().unwrap_or_default();
-        match finding.check.as_str() {
-            "certificate" => rights.may_list_certificate(subject),
-            "label" | "service" => rights.may_list_service(subject),
-            "port" => rights.may_list(keys::ROUTE_PREFIX),
-            _ => true,
-        }
-    });
+    findings.retain(|finding| may_see(&rights, &finding.check, finding.subject.as_deref()));
     Json(findings.into())
+}
+
+/// Whether the caller may see a problem whose subject is not a route.
+pub(super) fn may_see(rights: &Rights, check: &str, subject: Option<&str>) -> bool {
+    let subject = subject.unwrap_or_default();
+    match check {
+        "certificate" => rights.may_list_certificate(subject),
+        "label" | "service" => rights.may_list_service(subject),
+        "port" => rights.may_list(keys::ROUTE_PREFIX),
+        _ => true,
+    }
 }
 
 /// `?skip=dns,api`.

@@ -80,9 +80,8 @@ fn filter(api: &MonitorApi, rights: &Rights, rule: &str, status: &str, client: &
 }
 
 /// The prefix of the rules that `text` names. The caller must be allowed to read one of them.
-fn target(api: &MonitorApi, rights: &Rights, text: &str) -> Result<String, ApiError> {
-    let invalid = |error| ApiError::bad_request("bad-origin", format!("invalid origin {}: {error}", quote(text)));
-    let target: Target = text.strip_prefix(keys::ROUTE_PREFIX).unwrap_or(text).parse().map_err(invalid)?;
+pub(super) fn target(api: &MonitorApi, rights: &Rights, text: &str) -> Result<String, ApiError> {
+    let target = parse_target(text)?;
     let (prefix, state) = (target.prefix(), api.routes.state());
     let mut readable = state.under(&prefix).map(|(key, _)| key.as_str()).filter(|key| rights.may_read(key));
     if readable.any(|key| keys::rule_of(key).is_some_and(|rule| rule.transport.is_none() && target.covers(&rule))) {
@@ -90,6 +89,11 @@ fn target(api: &MonitorApi, rights: &Rights, text: &str) -> Result<String, ApiEr
     }
     rights.check_read(&format!("{}{prefix}", keys::ROUTE_PREFIX))?;
     Err(ApiError::not_found(format!("there is no HTTP route for {target}")).hint("`roo route ls` lists the routes"))
+}
+
+pub(super) fn parse_target(text: &str) -> Result<Target, ApiError> {
+    let invalid = |error| ApiError::bad_request("bad-origin", format!("invalid origin {}: {error}", quote(text)));
+    text.strip_prefix(keys::ROUTE_PREFIX).unwrap_or(text).parse().map_err(invalid)
 }
 
 fn bad_query(message: String) -> ApiError {

@@ -5,6 +5,7 @@ pub(crate) mod doctor;
 pub(crate) mod explain;
 pub(crate) mod notify;
 pub(crate) mod requests;
+pub(crate) mod traffic;
 
 use crate::features::Examples;
 
@@ -13,6 +14,7 @@ pub(super) const EXAMPLES: &[Examples] = &[
     ("upstream ls", &["roo upstream ls"]),
     ("tail", &["roo tail", "roo tail shop.example --status 5xx", "roo tail --client 10.0.0.0/8 --json"]),
     ("top", &["roo top", "roo top shop.example --status 404 --limit 20"]),
+    ("traffic", &["roo traffic", "roo traffic shop.example --since 7d", "roo traffic --since 30d --json"]),
     ("notify test", &["roo notify test"]),
     ("connection ls", &["roo connection ls --limit 20"]),
 ];

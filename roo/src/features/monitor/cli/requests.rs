@@ -16,7 +16,7 @@ use crate::features::monitor::requests::filter;
 use crate::model::traffic::{AnsweringNodes, MissingNode};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
-const NO_ROUTE: &str = "(no route)";
+pub(super) const NO_ROUTE: &str = "(no route)";
 
 #[derive(Debug, clap::Args)]
 struct Selection {
@@ -126,7 +126,7 @@ fn line(request: &LiveRequest) -> String {
     format!("{time}Z {style}{status}{style:#} {}\n", printable(&rest))
 }
 
-fn warn_of_missing(nodes: &AnsweringNodes, reported: &[MissingNode]) {
+pub(super) fn warn_of_missing(nodes: &AnsweringNodes, reported: &[MissingNode]) {
     for MissingNode { id, address } in nodes.missing.iter().filter(|node| reported.iter().all(|it| it.id != node.id)) {
         output::warn(format_args!("node {id} ({address}) does not answer, so its requests are missing"));
     }

@@ -40,7 +40,7 @@ impl Filter {
     }
 }
 
-fn covers(target: &str, rule: &str) -> bool {
+pub(crate) fn covers(target: &str, rule: &str) -> bool {
     rule.strip_prefix(target)
         .is_some_and(|rest| rest.is_empty() || target.ends_with([':', '/']) || rest.starts_with(['/', ';']))
 }

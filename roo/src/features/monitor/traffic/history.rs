@@ -1,10 +1,11 @@
-//! One node's traffic of the last hour. Only intervals and routes with requests take memory: 5.3 MB at most.
+//! One node's traffic of the last hour. Only intervals and routes with requests take memory: 10 MB at most.
 
 use std::cmp::Reverse;
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 
 use super::Ranking;
+use super::coverage::Coverage;
 use super::totals::Totals;
 use crate::features::monitor::Selection;
 use crate::metrics::sampler::{BUCKETS, ERRORS, Sample};
@@ -23,21 +24,23 @@ pub(super) struct History {
     /// By the start of the interval, oldest first.
     totals: VecDeque<(u64, Totals)>,
     minutes: VecDeque<(u64, Routes)>,
+    coverage: VecDeque<(u64, Coverage)>,
 }
 
 /// The samples of the busiest routes.
 #[derive(Default)]
 pub(super) struct Routes {
     /// In a [`History`] they are sorted by name.
-    samples: Vec<(Arc<str>, Sample)>,
-    is_truncated: bool,
+    pub(super) samples: Vec<(Arc<str>, Sample)>,
+    pub(super) is_truncated: bool,
 }
 
 /// The increase of all counters between two reads.
 #[derive(Default)]
 pub(super) struct Batch {
-    total: Totals,
-    routes: Routes,
+    pub(super) coverage: Coverage,
+    pub(super) total: Totals,
+    pub(super) routes: Routes,
 }
 
 impl Batch {
@@ -98,6 +101,8 @@ impl History {
     pub(super) fn record(&mut self, time: u64, batch: Batch) {
         expire(&mut self.totals, time);
         expire(&mut self.minutes, time);
+        expire(&mut self.coverage, time);
+        interval(&mut self.coverage, time - time % TOTAL_STEP).add(batch.coverage);
         if batch.total != Totals::default() {
             interval(&mut self.totals, time - time % TOTAL_STEP).add(&batch.total.0);
             interval(&mut self.minutes, time - time % ROUTE_STEP).merge(batch.routes);
@@ -114,6 +119,11 @@ impl History {
         points.filter(|(_, totals)| *totals != Totals::default()).collect()
     }
 
+    /// The recorded intervals that start at `since` or later.
+    pub(super) fn coverage(&self, since: u64) -> Vec<(u64, Coverage)> {
+        self.coverage.iter().filter(|(start, _)| *start >= since).copied().collect()
+    }
+
     /// The routes with requests or errors in the minutes that start at `since` or later, and how many.
     pub(super) fn scores(&self, ranking: Ranking, since: u64) -> HashMap<Arc<str>, u64> {
         let mut scores = HashMap::new();
@@ -121,7 +131,7 @@ impl History {
         for (route, sample) in minutes.flat_map(|(_, routes)| &routes.samples) {
             let score = match ranking {
                 Ranking::Requests => requests(sample),
-                Ranking::Errors => sample[ERRORS].into(),
+                Ranking::Errors => sample[ERRORS],
             };
             if score > 0 {
                 *scores.entry(route.clone()).or_default() += score;
@@ -137,7 +147,7 @@ impl History {
 }
 
 fn requests(sample: &Sample) -> u64 {
-    sample[..BUCKETS].iter().copied().map(u64::from).sum()
+    sample[..BUCKETS].iter().sum()
 }
 
 /// Also drops intervals in the future, which exist after the clock was set back.
@@ -162,7 +172,7 @@ mod tests {
 
     const START: u64 = 600_000;
 
-    fn record(history: &mut History, time: u64, routes: impl IntoIterator<Item = (String, u32)>) {
+    fn record(history: &mut History, time: u64, routes: impl IntoIterator<Item = (String, u64)>) {
         let mut batch = Batch::default();
         for (route, requests) in routes {
             let mut sample = Sample::default();

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::metrics::BOUNDS;
-use crate::metrics::sampler::{BUCKETS, CLIENT_ERRORS, COLUMNS, ERRORS};
+use crate::metrics::sampler::{BUCKETS, CLIENT_ERRORS, COLUMNS, ERRORS, RECEIVED, SENT};
 use crate::model;
 
 /// The columns of a sample, summed over time, routes or nodes.
@@ -11,9 +11,9 @@ use crate::model;
 pub(super) struct Totals(pub(super) [u64; COLUMNS]);
 
 impl Totals {
-    pub(super) fn add<T: Copy + Into<u64>>(&mut self, counts: &[T; COLUMNS]) {
+    pub(super) fn add(&mut self, counts: &[u64; COLUMNS]) {
         for (sum, count) in self.0.iter_mut().zip(counts) {
-            *sum = sum.saturating_add((*count).into());
+            *sum = sum.saturating_add(*count);
         }
     }
 
@@ -44,7 +44,8 @@ impl Totals {
     pub(super) fn summary(&self) -> model::traffic::Totals {
         let [p50_ms, p90_ms, p99_ms] = [0.5, 0.9, 0.99].map(|quantile| self.quantile_ms(quantile));
         let (requests, client_errors, errors) = (self.requests(), self.0[CLIENT_ERRORS], self.0[ERRORS]);
-        model::traffic::Totals { requests, client_errors, errors, p50_ms, p90_ms, p99_ms }
+        let (received_bytes, sent_bytes) = (self.0[RECEIVED], self.0[SENT]);
+        model::traffic::Totals { requests, client_errors, errors, received_bytes, sent_bytes, p50_ms, p90_ms, p99_ms }
     }
 }
 
@@ -62,6 +63,7 @@ mod tests {
         (totals.0[0], totals.0[6], totals.0[BUCKETS - 1], totals.0[ERRORS]) = (80, 15, 5, 5);
         let expected = json!({
             "requests": 100, "client_errors": 0, "errors": 5, "p50_ms": 0.63, "p90_ms": 83.33, "p99_ms": 30_000.0,
+            "received_bytes": 0, "sent_bytes": 0,
         });
         assert_eq!(json!(totals.summary()), expected);
     }

@@ -1,0 +1,165 @@
+//! 30 days of traffic and problems, on each node's disk and outside Raft.
+
+#[cfg(test)]
+mod archive_test;
+mod files;
+mod interval;
+mod problems;
+mod query;
+
+use std::collections::VecDeque;
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::Mutex;
+use tokio::task::spawn_blocking;
+use tokio::time::sleep;
+
+use self::files::{Files, RESOLUTIONS, Resolution};
+use self::interval::{Interval, Row};
+use self::query::Answer;
+pub(crate) use self::query::Query;
+use super::history::Batch;
+use super::now;
+use super::totals::Totals;
+use super::window::Window;
+use crate::context::Context;
+use crate::features::monitor::finding::Finding;
+use crate::features::monitor::model::history::{RouteTotals, TrafficHistory};
+use crate::features::monitor::{Monitor, Selection, calls};
+use crate::input::{duration, quote};
+use crate::store::{disk_reserve, free_bytes};
+
+/// The question is a [`Query`], and the answer an [`Answer`].
+const TOPIC: &str = "traffic-history/1";
+const TIMEOUT: Duration = Duration::from_secs(5);
+/// Between writes, and between checks for problems.
+const INTERVAL: Duration = Duration::from_secs(60);
+/// The intervals that wait in memory while the disk hangs or is short of space.
+const UNSAVED_MAX: usize = 6;
+/// The limits of a response.
+const ROUTES_MAX: usize = 100;
+const PROBLEMS_MAX: usize = 500;
+
+/// The lock is held while figures move from [`Unsaved`] to the files, so that a query counts them once.
+pub(crate) struct Archive(Arc<Mutex<Files>>);
+
+impl Archive {
+    pub(crate) fn new(data_dir: &Path) -> Self {
+        Self(Arc::new(Mutex::new(Files(data_dir.join("traffic")))))
+    }
+}
+
+/// The figures since the last write, by the start of their interval in the finest resolution.
+#[derive(Clone, Default)]
+pub(super) struct Unsaved(VecDeque<(u64, Interval<'static>)>);
+
+impl Unsaved {
+    pub(super) fn record(&mut self, time: u64, batch: &Batch) {
+        let samples = batch.routes.samples.iter();
+        let routes =
+            samples.map(|(rule, sample)| Row { rule: rule.to_string().into(), totals: Totals(*sample) }).collect();
+        let (coverage, total, is_truncated) = (batch.coverage, batch.total, batch.routes.is_truncated);
+        self.add(time, Interval { coverage, total, is_truncated, problems: Vec::new(), routes });
+    }
+
+    fn add(&mut self, time: u64, figures: Interval<'static>) {
+        let start = RESOLUTIONS[0].start_of(time);
+        let index = self.0.iter().position(|(own, _)| *own == start).unwrap_or_else(|| {
+            self.0.push_back((start, Interval::default()));
+            self.0.len() - 1
+        });
+        self.0[index].1.add(figures);
+        if self.0.len() > UNSAVED_MAX {
+            self.0.pop_front();
+        }
+    }
+}
+
+/// Parses the length of a period into seconds.
+pub(crate) fn period(text: &str) -> Result<u64, String> {
+    let seconds = Some(duration(text)?.as_secs()).filter(|seconds| (60..=RESOLUTIONS[2].span).contains(seconds));
+    seconds.ok_or_else(|| format!("invalid period {}: expected 1m to 30d", quote(text)))
+}
+
+pub(crate) fn start(context: &mut Context<'_>, monitor: &Arc<Monitor>) {
+    calls::serve(monitor, TOPIC, |monitor, query: Query| async move {
+        let files = monitor.archive.0.clone().lock_owned().await;
+        let unsaved = {
+            let mut recorder = monitor.traffic.lock();
+            recorder.current();
+            recorder.unsaved.clone()
+        };
+        spawn_blocking(move || query.run(&files, unsaved, now().as_secs())).await.unwrap_or_default()
+    });
+    let (monitor, shutdown) = (monitor.clone(), context.shutdown.clone());
+    context.tasks.spawn(async move {
+        let mut has_failed = false;
+        loop {
+            let is_last = shutdown.run_until_cancelled(wait_and_check(&monitor)).await.is_none();
+            let error = save(&monitor).await.err();
+            if let Some(error) = error.as_ref().filter(|_| !has_failed) {
+                tracing::warn!(%error, "cannot write the traffic history");
+            }
+            has_failed = error.is_some();
+            if is_last {
+                return;
+            }
+        }
+    });
+}
+
+/// A check calls all nodes, so only the voters make it. Several copies outlast the loss of a node.
+async fn wait_and_check(monitor: &Monitor) {
+    sleep(INTERVAL).await;
+    if monitor.store.status().role != roo_kv::Role::Learner {
+        let _ = tokio::time::timeout(INTERVAL, monitor.attention(&Selection::All)).await;
+    }
+}
+
+async fn save(monitor: &Arc<Monitor>) -> io::Result<()> {
+    let (files, monitor) = (monitor.archive.0.clone().lock_owned().await, monitor.clone());
+    spawn_blocking(move || {
+        if free_bytes(&monitor.settings.data_dir)? < disk_reserve(monitor.store.state_bytes()) {
+            return Err(io::Error::other("the store needs the remaining disk space"));
+        }
+        monitor.traffic.lock().sample();
+        let unsaved = std::mem::take(&mut monitor.traffic.lock().unsaved);
+        unsaved.0.iter().try_for_each(|(start, figures)| files.add(*start, figures))
+    })
+    .await?
+}
+
+impl Monitor {
+    pub(crate) fn record_problems(&self, findings: &[Finding]) {
+        let now = now().as_secs();
+        let problems = findings.iter().filter_map(|finding| problems::seen(finding, now)).collect();
+        self.traffic.lock().unsaved.add(now, Interval { problems, ..Interval::default() });
+    }
+
+    /// The response of `/roo/v1/traffic-history`.
+    pub(crate) async fn traffic_history(&self, query: &Query) -> TrafficHistory {
+        let answers = calls::ask_all::<Answer>(&self.store, TOPIC, query, TIMEOUT).await;
+        let all = || answers.answered.iter().map(|(_, answer)| answer);
+        let (now, step) = (now().as_secs(), Resolution::covering(query.seconds).step);
+        let window = Window { now, step, len: (now / step - now.saturating_sub(query.seconds) / step) as usize + 1 };
+        let nodes: Vec<_> = all().map(|answer| &answer.intervals).collect();
+        let merged = window.merge(&nodes, 0);
+        let routes = query::busiest(all().flat_map(|answer| answer.routes.clone())).into_iter().take(ROUTES_MAX);
+        let mut problems = all().flat_map(|answer| answer.problems.clone()).collect();
+        problems::join(&mut problems, PROBLEMS_MAX);
+        TrafficHistory {
+            start: window.start(),
+            step,
+            now,
+            series: window.series(&nodes, &merged),
+            total: Totals::sum(&merged).summary(),
+            routes: routes.map(|(rule, totals)| RouteTotals { rule, totals: totals.summary() }).collect(),
+            problems,
+            complete: nodes.iter().all(|node| node.is_complete),
+            nodes: answers.coverage(),
+        }
+    }
+}

@@ -1,0 +1,96 @@
+//! Reads one node's share of a period.
+
+use std::collections::HashMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::files::{Files, Resolution};
+use super::interval::{Interval, Row, keep_busiest};
+use super::{PROBLEMS_MAX, Unsaved, problems};
+use crate::features::monitor::Selection;
+use crate::features::monitor::model::history::PastProblem;
+use crate::features::monitor::requests::filter::covers;
+use crate::features::monitor::traffic::totals::Totals;
+use crate::features::monitor::traffic::window::Intervals;
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Query {
+    pub(crate) scope: Selection,
+    /// A [`Target::prefix`](crate::features::routes::pause::Target::prefix).
+    pub(crate) target: Option<String>,
+    pub(crate) seconds: u64,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+pub(super) struct Answer {
+    pub(super) intervals: Intervals,
+    pub(super) routes: Vec<(String, Totals)>,
+    pub(super) problems: Vec<PastProblem>,
+}
+
+impl Query {
+    /// Blocks. A file that cannot be read is a gap.
+    pub(super) fn run(&self, files: &Files, unsaved: Unsaved, now: u64) -> Answer {
+        let resolution = Resolution::covering(self.seconds);
+        let first = resolution.start_of(now.saturating_sub(self.seconds.min(resolution.span)));
+        let mut intervals = Intervals { now, is_complete: true, points: vec![Vec::new()], ..Intervals::default() };
+        let (mut routes, mut problems) = (HashMap::<String, Totals>::new(), Vec::new());
+        let mut add = |start: u64, interval: Interval<'_>| {
+            let mut selected = Totals::default();
+            for Row { rule, totals } in interval.routes.iter().filter(|row| self.includes(&row.rule)) {
+                selected.add(&totals.0);
+                if let Some(sum) = routes.get_mut(&**rule) {
+                    sum.add(&totals.0);
+                } else {
+                    routes.insert(rule.to_string(), *totals);
+                }
+            }
+            intervals.points[0].push((start, if self.is_of_all() { interval.total } else { selected }));
+            intervals.coverage.push((start, interval.coverage));
+            intervals.is_complete &= self.is_of_all() || !interval.is_truncated;
+            problems.extend(interval.problems.into_iter().filter_map(|problem| self.select(problem)));
+        };
+        for start in (first..=now).step_by(resolution.step as usize) {
+            if let Some(interval) = Interval::decode(&files.read(resolution, start).unwrap_or_default()) {
+                add(start, interval);
+            }
+        }
+        for (start, interval) in unsaved.0.into_iter().filter(|(start, _)| (first..=now).contains(start)) {
+            add(start, interval);
+        }
+        problems::join(&mut problems, PROBLEMS_MAX);
+        Answer { intervals, routes: busiest(routes), problems }
+    }
+
+    fn is_of_all(&self) -> bool {
+        self.scope == Selection::All && self.target.is_none()
+    }
+
+    fn includes(&self, rule: &str) -> bool {
+        self.scope.includes(rule) && self.target.as_ref().is_none_or(|target| covers(target, rule))
+    }
+
+    /// The problem, if it affects the selected routes.
+    fn select(&self, mut problem: PastProblem) -> Option<PastProblem> {
+        let subject = problem.subject.as_deref().unwrap_or_default();
+        let is_selected = match problem.check.as_str() {
+            "quorum" | "node" => true,
+            "route" | "instances" | "errors" => self.includes(subject),
+            "certificate" => self.includes(&format!("{subject}:https")),
+            "pause" => ["", ":https", ":http"].iter().any(|scheme| self.includes(&format!("{subject}{scheme}"))),
+            _ => self.is_of_all(),
+        };
+        // The cause may describe a Docker service, which is outside a scope of routes.
+        if self.scope != Selection::All && problem.check == "instances" && problem.message.contains(" is down: ") {
+            problem.message = format!("route {subject} is down");
+        }
+        is_selected.then_some(problem)
+    }
+}
+
+/// The sums by rule, the busiest first, within the size limit of a call.
+pub(super) fn busiest(routes: impl IntoIterator<Item = (String, Totals)>) -> Vec<(String, Totals)> {
+    let mut rows = routes.into_iter().map(|(rule, totals)| Row { rule: rule.into(), totals }).collect();
+    keep_busiest(&mut rows);
+    rows.into_iter().map(|row| (row.rule.into_owned(), row.totals)).collect()
+}
