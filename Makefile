@@ -83,10 +83,10 @@ bench-kv: build
 	misc/install.sh bench
 	$(CARGO) bench --locked -p roo-tests --bench peers -- store cluster scale
 
-# The dashboard's load time in Chromium.
+# The dashboard's load time in Chromium, and the size and speed of 30 days of traffic.
 bench-dashboard: build
 	misc/install.sh test
-	misc/isolate.sh ~/.cache/roo/tools/python/bin/python tests/bench/dashboard.py $(BIN)
+	misc/isolate.sh ~/.cache/roo/tools/python/bin/python -B tests/bench/dashboard.py $(BIN)
 
 clean:
 	$(CARGO) clean

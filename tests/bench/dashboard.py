@@ -1,4 +1,7 @@
-"""Measures how fast the dashboard loads in Chromium: `make bench-dashboard`, or `dashboard.py ROO_BINARY`."""
+"""Measures how fast the dashboard loads in Chromium, and the size and speed of a full traffic history.
+
+`make bench-dashboard`, or `dashboard.py ROO_BINARY [ROUNDS]`.
+"""
 
 import http.client
 import shutil
@@ -10,15 +13,32 @@ import tempfile
 import time
 from pathlib import Path
 
-from playwright.sync_api import sync_playwright
+from playwright.sync_api import Browser, sync_playwright
 
-ROUNDS = 9
+sys.path.append(str(Path(__file__).parents[1] / "e2e/browser"))
+import traffic_files
+
+ROUNDS = int(sys.argv[2]) if len(sys.argv) > 2 else 9
+RULES = [f"service-{number:04}.shop.example:http" for number in range(1000)]
+# Per route and second: 100 requests over all latency buckets, 4xx, 5xx, and bytes received and sent.
+RATES = [5, 10, 15, 20, 15, 10, 8, 6, 4, 2, 1, 1, 1, 1, 1, 3, 1, 100_000, 5_000_000]
 
 # Notes when the first frame with the overview's charts is drawn.
 WATCH_CHARTS = """
 window.chartsDrawn = new Promise(resolve => new MutationObserver(() => {
   if (document.querySelector(".chart")) requestAnimationFrame(() => setTimeout(() => resolve(performance.now())));
 }).observe(document, {childList: true, subtree: true}));
+"""
+# The time from a click on a range to the first frame with its charts.
+CHOOSE_RANGE = """
+name => new Promise(resolve => {
+  const began = performance.now();
+  new MutationObserver(() => {
+    if (!document.querySelector(".chart header")?.textContent.includes(name)) return;
+    requestAnimationFrame(() => setTimeout(() => resolve(performance.now() - began)));
+  }).observe(document, {childList: true, characterData: true, subtree: true});
+  [...document.querySelectorAll("button")].find(button => button.textContent === name).click();
+})
 """
 FIRST_PAINT = """
 new Promise(resolve => new PerformanceObserver(entries => {
@@ -72,6 +92,32 @@ def report(rounds):
     print(f"{len(files)} files: {size / 1000:.0f} KB, {gzipped / 1000:.0f} KB with gzip")
 
 
+def history(browser: Browser, api: str, data_dir: Path) -> None:
+    """Generates the files of 30 days, and checks that the node reads all of them."""
+    files = {
+        step: traffic_files.encode(step, {rule: [rate * step for rate in RATES] for rule in RULES})
+        for step in traffic_files.SPANS
+    }
+    for step, start in traffic_files.intervals():
+        traffic_files.write(data_dir, step, start, files[step])
+    size = sum(file.stat().st_blocks * 512 for file in (data_dir / "traffic").glob("*-*"))
+    print(f"30 days of {len(RULES)} routes at 100 requests/s each: {size / 1e6:.0f} MB")
+    page = browser.new_page()
+    assert page.request.put(f"http://{api}/roo/v1/kv/com.roo.host:{RULES[0]}", data="http://127.0.0.1:9").ok
+    total = page.request.get(f"http://{api}/roo/v1/traffic-history?since=30d").json()["total"]
+    assert total["requests"] == len(RULES) * 100 * 30 * traffic_files.DAY, total
+    for title, fragment in ("all routes", "overview"), ("one route", f"routes/{RULES[0]}"):
+        page.goto("about:blank")
+        page.goto(f"http://{api}/#/{fragment}")
+        page.wait_for_selector(".chart")
+        names = ["24 hours", "7 days", "30 days"]
+        rounds = [[page.evaluate(CHOOSE_RANGE, name) for name in names] for _ in range(ROUNDS)]
+        for name, times in zip(names, zip(*rounds, strict=True), strict=True):
+            print(
+                f"charts of {title}, {name}: {statistics.median(times):.0f} ms ({min(times):.0f} to {max(times):.0f})"
+            )
+
+
 def main(binary):
     api = free_address()
     listeners = [f"--{name}=127.0.0.1:0" for name in ("http", "https", "raft")]
@@ -82,6 +128,7 @@ def main(binary):
             wait_until_ready(api)
             browser = playwright.chromium.launch(executable_path=shutil.which("chromium"), args=["--disable-gpu"])
             report([load(browser, api) for _ in range(ROUNDS)])
+            history(browser, api, Path(directory) / "roo-data")
         finally:
             node.kill()
             node.wait()

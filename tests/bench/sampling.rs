@@ -1,4 +1,4 @@
-//! The instructions that the traffic history costs. Requests do no work for it; a timer samples their counters.
+//! The instructions that the traffic history costs. A timer samples the request metrics.
 
 use anyhow::{Context as _, Result, ensure};
 use http::Method;
@@ -38,7 +38,7 @@ pub async fn run() -> Result<String> {
     let per_route = total.trim().parse::<u64>()? / ROUTES;
     ensure!(per_route > 0, "callgrind did not find the sampler; the binary needs its symbols");
     Ok(format!(
-        "\nThe traffic history adds no instruction to a request. Sampling the counters, every 10 s, takes at most {per_route} \
+        "\nThe traffic history reads the request metrics. Sampling the counters, every 10 s, takes at most {per_route} \
          instructions per active route (callgrind, {ROUTES} routes, with the cost of each route's first sample).\n"
     ))
 }

@@ -64,9 +64,10 @@ async fn each_route_shows_its_true_status() -> Result<()> {
     let mut closed = service("admin", "a.admin.test,b.admin.test", 1);
     closed["Spec"]["Labels"]["roo.auth.basic"] = json!("no-hash");
     let daemon = Daemon::start(&context, "manager", State { services: vec![closed], ..State::default() })?;
-    let node = Start::new(&context, "node").args(daemon.args()).spawn().await?;
+    let start = Start::new(&context, "node").args(["--backup-dir", &context.path("backups").to_string_lossy()]);
+    let node = start.args(daemon.args()).spawn().await?;
     node.ready().await?;
-    drive("status.py", &[node], &upstream).await
+    drive_with("status.py", &[node], &upstream, json!({ "data": context.path("node") })).await
 }
 
 #[tokio::test]

@@ -1,8 +1,25 @@
 """One node with a route in each state. The dashboard gives each the same colour, cause and fix on every page."""
 
 import re
+import time
+from pathlib import Path
 
-from harness import NODES, UPSTREAM, button, card, go, row, run, screenshot, send, until
+import traffic_files
+from harness import (
+    HOSTILE,
+    NODES,
+    SETUP,
+    UPSTREAM,
+    button,
+    card,
+    expect_text_only,
+    go,
+    row,
+    run,
+    screenshot,
+    send,
+    until,
+)
 from playwright.sync_api import expect
 
 (NODE,) = NODES
@@ -39,6 +56,8 @@ def each_state_has_its_colour(page):
 def the_list_is_filtered_and_sorted_by_its_url(page):
     button(page, "5xx").click()
     expect(page.locator("tbody tr").first).to_contain_text("flaky.test")
+    button(page, "Failing").click()
+    expect(page.locator("tbody tr")).to_have_text([re.compile("flaky.test")])
     button(page, "Idle").click()
     for _ in range(2):
         button(page, "Route").click()
@@ -75,7 +94,39 @@ def nodes_show_name_version_and_traffic(page):
     (node,) = NODE.call("GET", "/roo/v1/nodes")
     go(page, "/nodes")
     expect(row(page, node["name"])).to_contain_text(re.compile(rf"{node['version']}\d+ in 5 min"))
+    expect(card(page, "Backups")).to_contain_text(re.compile("ago|just now"))
     screenshot(page, "nodes")
+
+
+def a_new_node_draws_nothing_before_its_start(page):
+    go(page, "/routes/up.test:http")
+    expect(page.locator(".marks")).to_contain_text("No figures before")
+    expect(card(page, "Requests").locator("path.line").first).to_have_attribute("d", re.compile(r"^M([5-9]\d|100)\."))
+    expect(card(page, "History")).to_contain_text("Added by a user without a token")
+
+
+def long_ranges_mark_changes_problems_and_gaps(page):
+    now = int(time.time())
+    for step, start in traffic_files.intervals():
+        age = (now - start) // step
+        problems = [("instances", "up.test:http", HOSTILE, start, start + 60)] if age == 30 else []
+        routes = {"up.test:http": [12 * step, *[0] * 17, 2048 * step]}
+        file = traffic_files.encode(step, routes, 2 if age == 50 else 1, problems)
+        traffic_files.write(Path(SETUP["data"]), step, start, b"damaged" if age == 70 else file)
+    chart = card(page, "Requests")
+    for name in ("24 hours", "7 days", "30 days"):
+        button(page, name).click()
+        expect(chart.locator("header")).to_contain_text(f"last {name}")
+        for mark, count in (".gap", 2), (".problem", 1), (".marker", 1):
+            expect(chart.locator(mark)).to_have_count(count)
+        assert chart.locator("path.line").first.get_attribute("d").count("M") == 3
+    expect_text_only(page, card(page, "Past problems"))
+    for _ in range(4):
+        chart.get_by_role("img").press("Shift+ArrowLeft")
+    expect(chart.locator("strong")).to_have_text("12")
+    expect(card(page, "Bandwidth").locator("strong")).to_have_text("2 KiB/s")
+    expect_text_only(page, page.locator(".marks"))
+    screenshot(page, "history")
 
 
 run(
@@ -84,4 +135,6 @@ run(
     a_route_page_has_the_cause_and_the_fix,
     problems_need_attention_and_leave_room_for_charts,
     nodes_show_name_version_and_traffic,
+    a_new_node_draws_nothing_before_its_start,
+    long_ranges_mark_changes_problems_and_gaps,
 )

@@ -22,6 +22,12 @@ declare namespace Api {
     this: boolean;
     name: string | null;
     version: string | null;
+    backup: Backup | null;
+  }
+
+  interface Backup {
+    age_seconds: number | null;
+    late: boolean;
   }
 
   interface Status {
@@ -57,20 +63,40 @@ declare namespace Api {
     requests: number;
     client_errors: number;
     errors: number;
+    received_bytes: number;
+    sent_bytes: number;
     p50_ms: number | null;
     p99_ms: number | null;
   }
 
-  interface Traffic {
+  interface Figures {
     start: number;
     step: number;
     now: number;
-    series: { [Name in keyof Totals]: Totals[Name][] };
+    series: { [Name in keyof Totals]: Totals[Name][] } & { seconds: number[]; missing_nodes: number[] };
+    complete: boolean;
+    nodes: { missing: { id: string; address: string }[] };
+  }
+
+  interface Traffic extends Figures {
     recent: Totals;
     recent_seconds: number;
-    complete: boolean;
-    by_node: { id: string; recent: Totals }[];
-    nodes: { missing: { id: string; address: string }[] };
+    by_node: { id: string; recent: Totals; recent_seconds: number }[];
+  }
+
+  interface TrafficHistory extends Figures {
+    total: Totals;
+    problems: PastProblem[];
+  }
+
+  interface PastProblem extends Omit<Finding, "fix"> {
+    start: number;
+    end: number;
+  }
+
+  interface Spark {
+    spark: number[];
+    spark_seconds: number[];
   }
 
   interface Health {
@@ -101,7 +127,7 @@ declare namespace Api {
     protected?: boolean;
     paused?: { target: string; by: string; since: string } | null;
     error?: string;
-    traffic?: Totals & { seconds: number; spark: number[] };
+    traffic?: Totals & Spark & { seconds: number };
     health?: Health;
     status?: { state: string; level: "ok" | "warning" | "error" | "info"; cause: string | null; fix: string | null };
     url?: string;

@@ -50,6 +50,7 @@ assets! {
     "lib/router.js",
     "lib/session.js",
     "lib/theme.js",
+    "lib/timeline.js",
     "logo.svg",
     "pages/bans.js",
     "pages/certificates.js",

@@ -1,11 +1,11 @@
-// Charts of requests, errors and latency. They share one cursor, and mark the times at which routes changed.
+// Charts of requests, errors, latency and bytes. They share one cursor, and mark route changes, problems and gaps.
 
 import { h } from "../lib/dom.js";
-import { clock, compact, count, counted, milliseconds, NONE, percent } from "../lib/format.js";
-import { param } from "../lib/router.js";
-import { segmented } from "./basics.js";
+import { bytes, clock, compact, count, counted, day, isFew, milliseconds, NONE, percent } from "../lib/format.js";
+import { RANGES, useTimeline } from "../lib/timeline.js";
+import { loaded, segmented } from "./basics.js";
 
-/** @typedef {{time: number, rate: number} & Api.Totals} Point `time` is in seconds, `rate` per second */
+/** @import { Mark, Point, Timeline } from "../lib/timeline.js" */
 /** @typedef {{name: string, color: string, value: (point: Point) => number | null, isFilled?: boolean}} Line */
 /**
  * @typedef {object} Chart
@@ -13,13 +13,13 @@ import { segmented } from "./basics.js";
  * @property {string} unit of the headline, which is the value of the first line
  * @property {(value: number) => string} format
  * @property {number} floor the smallest maximum of the axis
+ * @property {number} [base] the factor between its units
  * @property {Line[]} lines
  */
 
-const POINTS_MAX = 120;
-const COUNTS = /** @type {const} */ (["requests", "errors", "client_errors"]);
-const PERCENTILES = /** @type {const} */ (["p50_ms", "p99_ms"]);
-const NO_TRAFFIC = { rate: 0, requests: 0, errors: 0, client_errors: 0, p50_ms: null, p99_ms: null };
+const MARKS_SHOWN = 3;
+/** @type {Record<string, string>} */
+const LEGEND = { problem: "Problem", gap: "Missing figures", change: "Route change" };
 
 const share = (/** @type {number} */ part, /** @type {number} */ total) => (total ? (100 * part) / total : null);
 
@@ -30,7 +30,7 @@ const CHARTS = [
     unit: "per second",
     format: compact,
     floor: 0.1,
-    lines: [{ name: "requests", color: "blue", value: (point) => point.rate, isFilled: true }],
+    lines: [{ name: "requests", color: "blue", value: (point) => point.requests / point.seconds, isFilled: true }],
   },
   {
     title: "Errors",
@@ -52,89 +52,110 @@ const CHARTS = [
       { name: "p50", color: "teal", value: (point) => point.p50_ms, isFilled: true },
     ],
   },
+  {
+    title: "Bandwidth",
+    unit: "sent",
+    format: (value) => `${bytes(Math.round(value))}/s`,
+    floor: 100,
+    base: 1024,
+    lines: [
+      { name: "sent", color: "blue", value: (point) => point.sent_bytes / point.seconds, isFilled: true },
+      { name: "received", color: "teal", value: (point) => point.received_bytes / point.seconds },
+    ],
+  },
 ];
 
 /** The time under the pointer or the keyboard cursor, in seconds. @type {number | null} */
 let cursor = null;
 
 export function rangePicker() {
-  return segmented("Time range", "range", [
-    ["15m", "15 min"],
-    ["", "1 hour"],
-  ]);
+  const options = RANGES.map(([name, label]) => [name, label]);
+  return segmented("Time range", "range", options);
 }
 
-/** @param {Api.Traffic} traffic @param {Api.Version[]} changes */
-export function trafficCharts(traffic, changes = []) {
-  const { recent, now } = traffic;
-  const range = param("range") === "15m" ? 900 : 3600;
-  const step = traffic.step * Math.ceil(range / POINTS_MAX / traffic.step);
-  const points = toPoints(traffic, step).slice(-Math.round(range / step));
-  const summary = { ...recent, time: now, rate: recent.requests / Math.max(1, traffic.recent_seconds) };
-  const markers = changes.flatMap((change) => {
-    const at = Date.parse(change.time ?? "") / 1000;
-    const index = Math.min(points.length - 1, Math.floor((at - points[0].time) / step));
-    return index >= 0 ? [{ index, text: `${change.rule} ${change.action}` }] : [];
+/** @param {string} rule empty for all routes @param {Api.Version[]} changes */
+export function trafficCharts(rule, changes = []) {
+  return loaded(useTimeline(rule, changes), (timeline) => {
+    const index = timeline.points.findIndex((point) => point.time === cursor);
+    const gaps = gapsIn(timeline.points);
+    const charts = CHARTS.map((chart) => chartView(chart, timeline, gaps, index));
+    const { nodes, complete } = timeline.figures;
+    const notes = [
+      nodes.missing.length > 0 &&
+        `Without the traffic of ${counted(nodes.missing.length, "node")} that did not respond.`,
+      !complete && "Only the busiest routes were counted, so figures for one route may be too low.",
+    ].filter(Boolean);
+    const footnote = notes.length > 0 && h("p.footnote", notes.join(" "));
+    return h("div", h("div.charts", charts), caption(timeline, gaps, index), footnote);
   });
-  const { missing } = traffic.nodes;
-  const gaps = [
-    missing.length > 0 && `Without the traffic of ${counted(missing.length, "node")} that did not respond.`,
-    !traffic.complete && "Only the busiest routes were counted, so figures for one route may be too low.",
-  ].filter(Boolean);
-  const charts = CHARTS.map((chart) => chartView(chart, points, summary, markers));
-  return h("div", h("div.charts", charts), gaps.length > 0 && h("p.footnote", gaps.join(" ")));
 }
 
-/**
- * Merges the API's steps into longer ones. Counts add up; of the percentiles the highest is kept.
- * @param {Api.Traffic} traffic
- * @param {number} step in seconds
- */
-function toPoints({ series, start, step: sourceStep, now }, step) {
-  /** @type {Point[]} */
-  const points = [];
-  series.requests.forEach((_, index) => {
-    const time = Math.floor((start + index * sourceStep) / step) * step;
-    if (points.at(-1)?.time !== time) points.push({ time, ...NO_TRAFFIC });
-    const point = points[points.length - 1];
-    for (const name of COUNTS) point[name] += series[name][index];
-    for (const name of PERCENTILES) {
-      const value = series[name][index];
-      if (value !== null) point[name] = Math.max(value, point[name] ?? 0);
-    }
-    point.rate = point.requests / step;
+/** The runs of points that lack a node's figures, after the first figures. @param {Point[]} points */
+function gapsIn(points) {
+  /** @type {Mark[]} */
+  const gaps = [];
+  const first = points.findIndex((point) => point.seconds);
+  points.forEach(({ seconds, missing }, index) => {
+    if (first < 0 || index < first || (seconds && !missing)) return;
+    const [last, text] = [gaps.at(-1), `no figures from ${seconds ? counted(missing, "node") : "any node"}`];
+    if (last?.to === index - 1 && last.text === text) last.to = index;
+    else gaps.push({ from: index, to: index, text });
   });
-  // The last step is still filling. Alone, its first moments would draw a drop or a spike.
-  const [previous, last] = points.slice(-2);
-  last.rate = (previous.requests + last.requests) / Math.max(step, now - previous.time);
-  return points;
+  return gaps;
 }
 
-/** @param {Chart} chart @param {Point[]} points @param {Point} summary @param {{index: number, text: string}[]} markers */
-function chartView({ title, unit, format, floor, lines }, points, summary, markers) {
-  const index = points.findIndex((point) => point.time === cursor);
+/** The marks at the cursor, or else their legend. @param {Timeline} timeline @param {Mark[]} gaps @param {number} index */
+function caption({ points, changes, problems }, gaps, index) {
+  const reach = points.length / 100;
+  const isNear = (/** @type {Mark} */ { from, to }) => index >= 0 && from - reach <= index && index <= to + reach;
+  const kinds = Object.entries({ problem: problems, gap: gaps, change: changes }).filter(([, marks]) => marks.length);
+  const near = kinds.flatMap(([kind, marks]) => marks.filter(isNear).map(({ text }) => [kind, text]));
+  const items = near.length ? near.slice(0, MARKS_SHOWN) : kinds.map(([kind]) => [kind, LEGEND[kind]]);
+  const first = points.find((point) => point.seconds);
+  return h(
+    "p.footnote.marks",
+    items.map(([kind, text]) => h("span", { class: kind }, text)),
+    near.length > MARKS_SHOWN && h("span", `and ${near.length - MARKS_SHOWN} more`),
+    !near.length && first && first !== points[0] && h("span", `No figures before ${moment(first.time)}`),
+  );
+}
+
+/** @param {number} time in seconds */
+function moment(time) {
+  return `${day(time * 1000)}, ${clock(time * 1000)}`;
+}
+
+/** @param {Chart} chart @param {Timeline} timeline @param {Mark[]} gaps @param {number} index of the cursor, or -1 */
+function chartView({ title, unit, format, floor, lines, base = 1000 }, timeline, gaps, index) {
+  const { points, summary, period, step, changes, problems } = timeline;
   const shown = points[index] ?? summary;
+  const measure = (/** @type {Line} */ line, /** @type {Point} */ point) => (point.seconds ? line.value(point) : null);
   const text = (/** @type {Line} */ line) => {
-    const value = line.value(shown);
+    const value = measure(line, shown);
     return value === null ? NONE : format(value);
   };
-  const max = roundUp(Math.max(floor, ...lines.flatMap((line) => points.map((point) => line.value(point) ?? 0))));
-  const left = (/** @type {number} */ at) => ({ left: `${(100 * at) / (points.length - 1)}%` });
-  const marked = markers.find((marker) => index >= 0 && Math.abs(marker.index - index) <= points.length / 100);
-  const paths = lines.toReversed().flatMap((line) => linePaths(points.map(line.value), max, line));
+  const max = roundUp(Math.max(floor, ...lines.flatMap((line) => points.map((it) => measure(line, it) ?? 0))), base);
+  const position = (/** @type {number} */ at) => Math.max(0, Math.min(100, (100 * at) / (points.length - 1)));
+  const left = (/** @type {number} */ at) => ({ left: `${position(at)}%` });
+  const band = (/** @type {Mark} */ { from, to }) => ({ ...left(from - 0.5), right: `${100 - position(to + 0.5)}%` });
+  const paths = lines.toReversed().flatMap((line) => {
+    const complete = points.map((point) => (point.missing ? null : measure(line, point)));
+    const partial = points.map((point) => (point.missing ? measure(line, point) : null));
+    return [...linePaths(complete, max, line), ...linePaths(partial, max, { color: `${line.color} partial` })];
+  });
   const tick = (/** @type {number} */ level) => h("span", format(max * level), title === "Requests" && "/s");
-  // Below one request per second, a count says more than a rate.
-  const isCount = title === "Requests" && index < 0 && summary.rate < 1;
-  const [value, caption] = isCount ? [count(summary.requests), "in total"] : [text(lines[0]), unit];
-  const label = `${title}: ${value} ${caption}. The arrow keys move through time.`;
+  const isCount = title === "Requests" && index < 0 && (step > 60 || isFew(summary.requests, summary.seconds));
+  const [value, name] = isCount ? [count(summary.requests), "in total"] : [text(lines[0]), unit];
+  const label = `${title}: ${value} ${name}. The arrow keys move through time.`;
+  const time = step > 60 ? moment(shown.time) : clock(shown.time * 1000, true);
   return h(
     "section.card.chart",
     { "aria-label": title },
-    h("header", h("h2", title), h("span.muted", index < 0 ? "last 5 min" : clock(shown.time * 1000, true))),
+    h("header", h("h2", title), h("span.muted", index < 0 ? `last ${period}` : time)),
     h(
       "p.headline",
       h("strong", value),
-      h("span.legend", { class: lines[0].color }, caption),
+      h("span.legend", { class: lines[0].color }, name),
       lines.slice(1).map((line) => h("span.legend.other", { class: line.color }, `${line.name} ${text(line)}`)),
     ),
     h(
@@ -143,18 +164,20 @@ function chartView({ title, unit, format, floor, lines }, points, summary, marke
       [1, 0.5].map((level) => h("span.gridline", { style: { bottom: `${level * 100}%` } }, tick(level))),
       h(
         "div",
-        [...new Set(markers.map((marker) => marker.index))].map((at) => h("span.marker", { style: left(at) })),
+        gaps.map((gap) => h("span.gap", { style: band(gap) })),
+        problems.map((problem) => h("span.problem", { class: problem.tone, style: band(problem) })),
+        [...new Set(changes.map((change) => change.from))].map((at) => h("span.marker", { style: left(at) })),
       ),
       h("svg", { viewBox: "0 0 100 100", preserveAspectRatio: "none", "aria-hidden": "true" }, paths),
       index >= 0 && h("span.cursor", { style: left(index) }),
     ),
-    marked ? h("div.axis.change", marked.text) : timeAxis(points),
+    timeAxis(points, step < 3600 ? clock : day),
   );
 }
 
-/** @param {Point[]} points */
-function timeAxis(points) {
-  const labels = [0, 1, 2].map((third) => clock(points[Math.floor((third * points.length) / 3)].time * 1000));
+/** @param {Point[]} points @param {(time: number) => string} format */
+function timeAxis(points, format) {
+  const labels = [0, 1, 2].map((third) => format(points[Math.floor((third * points.length) / 3)].time * 1000));
   return h(
     "div.axis",
     [...labels, "now"].map((label) => h("span", label)),
@@ -181,8 +204,9 @@ function cursorHandlers(points, index) {
   return { onpointermove: point, onpointerdown: point, onpointerleave: clear, onblur: clear, onkeydown };
 }
 
-/** A round maximum for an axis. @param {number} value */
-function roundUp(value) {
+/** A round maximum for an axis. @param {number} value @param {number} base @returns {number} */
+function roundUp(value, base) {
+  if (value > 800) return base * roundUp(value / base, base);
   const power = 10 ** Math.floor(Math.log10(value));
   return power * ([1, 2, 3, 4, 6, 8].find((factor) => factor * power >= value) ?? 10);
 }
@@ -206,10 +230,10 @@ function linePaths(values, max, { color, isFilled }) {
   return [isFilled && h("path.area", { class: color, d: area }), h("path.line", { class: color, d: line })];
 }
 
-/** Requests per minute. The minute that is still filling is left out. @param {number[]} counts */
-export function sparkline(counts) {
-  const values = counts.slice(0, -1);
-  const max = Math.max(0, ...values);
+/** The request rate by minute. A minute with few recorded seconds is left out. @param {Api.Spark} traffic */
+export function sparkline({ spark, spark_seconds: seconds }) {
+  const values = spark.map((requests, index) => (seconds[index] >= 20 ? requests / seconds[index] : null));
+  const max = Math.max(...values.map((value) => value ?? 0));
   const paths = linePaths(values, max || 1, { color: max ? "blue" : "grey", isFilled: true });
   return h("svg.sparkline", { viewBox: "0 0 100 100", preserveAspectRatio: "none", "aria-hidden": "true" }, paths);
 }

@@ -1,11 +1,14 @@
 // Problems with their fixes, from the attention list or the doctor.
 
 import { h } from "../lib/dom.js";
-import { capitalized, count } from "../lib/format.js";
+import { capitalized, clock, count, day } from "../lib/format.js";
 import { use } from "../lib/resources.js";
 import { href } from "../lib/router.js";
-import { prose } from "./basics.js";
+import { useTrafficHistory } from "../lib/timeline.js";
+import { card, prose } from "./basics.js";
 import { icon } from "./icons.js";
+
+const PAST_SHOWN = 10;
 
 /** @returns {import("../lib/resources.js").Resource<Api.Attention>} */
 export function useAttention() {
@@ -14,7 +17,8 @@ export function useAttention() {
 
 /** The page that shows a finding's subject. @param {Api.Finding} finding */
 export function pageOf({ check, subject }) {
-  if (["quorum", "node", "disk", "store", "port"].includes(check)) return { section: "nodes", link: href("nodes") };
+  if (["quorum", "node", "disk", "store", "port", "backup"].includes(check))
+    return { section: "nodes", link: href("nodes") };
   if (!subject) return undefined;
   if (["route", "instances", "errors"].includes(check)) return { section: "routes", link: href("routes", subject) };
   if (check === "pause") return { section: "routes", link: href("routes", "", { q: subject }) };
@@ -36,6 +40,21 @@ export function findingList(findings, omitted = 0) {
     );
   };
   return h("ul.findings", findings.map(item), omitted > 0 && h("li.muted", `and ${count(omitted)} more`));
+}
+
+/** The problems in the charts' time range that have ended, newest first. @param {string} rule empty for all routes */
+export function pastProblems(rule) {
+  const [history, current] = [useTrafficHistory(rule).data, useAttention().data?.findings];
+  if (!history || !current) return null;
+  const hasEnded = (/** @type {Api.PastProblem} */ { check, subject, end }) =>
+    end < history.now - 150 || !current.some((finding) => finding.check === check && finding.subject === subject);
+  const ended = history.problems.filter(hasEnded).reverse();
+  const shown = ended.slice(0, PAST_SHOWN).map((problem) => {
+    const [start, end] = [problem.start * 1000, problem.end * 1000];
+    const until = day(end) === day(start) ? clock(end) : `${day(end)}, ${clock(end)}`;
+    return { ...problem, fix: `${day(start)}, ${clock(start)} to ${until}` };
+  });
+  return ended.length > 0 && card("Past problems", findingList(shown, ended.length - shown.length));
 }
 
 /** A name at the start of a message keeps its case. @param {Api.Finding} finding */

@@ -2,7 +2,7 @@
 
 import { call, url } from "../lib/api.js";
 import { h } from "../lib/dom.js";
-import { capitalized, flatten, labelSource } from "../lib/format.js";
+import { author, capitalized, flatten, labelSource } from "../lib/format.js";
 import { mayWriteRoute } from "../lib/session.js";
 import { button, empty, ruleLink, tag, time } from "./basics.js";
 import { openForm, showToast } from "./overlays.js";
@@ -11,7 +11,7 @@ import { openForm, showToast } from "./overlays.js";
 function summary({ action, fields, by, via }) {
   const what = via === "rollback" ? "rolled back" : action === "changed" ? `changed ${fields.join(", ")}` : action;
   const service = labelSource(by);
-  const who = service ? ` by the labels of ${service}` : by ? ` by ${by}` : "";
+  const who = service ? ` by the labels of ${service}` : by ? ` by ${author(by)}` : "";
   return capitalized(what) + (via === "lease" ? " when its lease expired" : who);
 }
 

@@ -14,11 +14,16 @@ import { table } from "./table.js";
 /** The share of 5xx responses from which they are pointed out. */
 export const ERROR_SHARE_NOTABLE = 0.01;
 
+/** @param {string} state */
+export function stateName(state) {
+  return capitalized(state.replace("-", " "));
+}
+
 /** The node decides the state and its colour. @param {Api.Route | undefined} route */
 export function routeStatus(route) {
   if (!route?.status) return status("info", "Checking…");
   const { state, level, cause } = route.status;
-  return h("span", { title: cause && capitalized(cause) }, status(level, capitalized(state.replace("-", " "))));
+  return h("span", { title: cause && capitalized(cause) }, status(level, stateName(state)));
 }
 
 /** The list item of one rule, with its status. @param {string} rule @returns {Api.Route | undefined} */
@@ -76,7 +81,7 @@ export function routeTable(routes, isBrief = false, isSortable = false) {
     ["Route", name, "grow", "rule"],
     ["Status", routeStatus, "", "status"],
     ...(isBrief ? [] : details),
-    ["15 min", ({ rule, traffic }) => traffic && parseRule(rule).isHttp && sparkline(traffic.spark), "wider"],
+    ["15 min", ({ rule, traffic }) => traffic && parseRule(rule).isHttp && sparkline(traffic), "wider"],
     ["Requests", measured((traffic) => rate(traffic.requests, traffic.seconds)), "number wide", "requests"],
     ["5xx", measured(errors), "number wide", "errors"],
     ["p99", measured((traffic) => milliseconds(traffic.p99_ms)), "number wide"],

@@ -22,9 +22,14 @@ export function compact(value) {
   return (value < 1 ? small : short).format(value);
 }
 
-/** A rate per second, or below one per second the count. @param {number} requests @param {number} seconds */
+/** Whether a count says more than a rate. @param {number} requests @param {number} seconds */
+export function isFew(requests, seconds) {
+  return requests < Math.max(seconds, 60);
+}
+
+/** A rate per second, or of few requests the count. @param {number} requests @param {number} seconds */
 export function rate(requests, seconds) {
-  return requests < seconds ? `${count(requests)} in 5 min` : `${compact(requests / seconds)}/s`;
+  return isFew(requests, seconds) ? `${count(requests)} in 5 min` : `${compact(requests / seconds)}/s`;
 }
 
 /** A percentage, or of few requests the count. @param {number} part @param {number} total */
@@ -68,6 +73,13 @@ export function clock(time, withSeconds = false) {
   return new Date(time).toTimeString().slice(0, withSeconds ? 8 : 5);
 }
 
+const days = new Intl.DateTimeFormat("en", { month: "short", day: "numeric" });
+
+/** Such as `Mar 5`. @param {number} time milliseconds since 1970 */
+export function day(time) {
+  return days.format(time);
+}
+
 const dates = new Intl.DateTimeFormat(undefined, { dateStyle: "medium", timeStyle: "long" });
 
 /** @param {string | number} time */
@@ -97,6 +109,11 @@ export function parseRule(rule) {
 /** The Docker service or container whose labels wrote a route. @param {unknown} source */
 export function labelSource(source) {
   return /^(?:docker|container):(.*)$/s.exec(String(source))?.[1];
+}
+
+/** Who did something. The API calls a caller without a token `open`. @param {string} name */
+export function author(name) {
+  return name === "open" ? "a user without a token" : name;
 }
 
 /** A document as dotted field names with their values. @param {unknown} value @returns {[string, string][]} */

@@ -16,7 +16,7 @@ import { openForm, showToast } from "../components/overlays.js";
 import { paged, table } from "../components/table.js";
 import { call, url } from "../lib/api.js";
 import { h, withValue } from "../lib/dom.js";
-import { count, counted, NONE, visible } from "../lib/format.js";
+import { author, count, counted, NONE, visible } from "../lib/format.js";
 import { use } from "../lib/resources.js";
 import { param } from "../lib/router.js";
 import { isAdmin } from "../lib/session.js";
@@ -88,7 +88,7 @@ function banTable(rows) {
     ["Network", ({ network }) => h("span.mono", network)],
     ["Cause", ({ cause }) => CAUSES[cause] ?? cause],
     ["Ends", ({ until }) => (until ? time(until) : "Never")],
-    ["By", ({ cause, by }) => (cause === "automatic" ? ruleLink(by) : by || NONE), "wide"],
+    ["By", ({ cause, by }) => (cause === "automatic" ? ruleLink(by) : author(by) || NONE), "wide"],
     ["Reason", ({ reason }) => h("span.muted", { title: visible(reason) }, visible(reason)), "grow wide"],
     ["", removeButton, "number"],
   ]);

@@ -45,7 +45,11 @@ export function nodesPage() {
     h(
       "div.columns",
       card("Doctor", doctorReport(), run),
-      card("This node", loaded(use("/roo/v1/status", { every: 10 }), ownFacts)),
+      h(
+        "div.stack",
+        card("Backups", loaded(nodes, backups)),
+        card("This node", loaded(use("/roo/v1/status", { every: 10 }), ownFacts)),
+      ),
     ),
   ];
 }
@@ -54,10 +58,11 @@ export function nodesPage() {
 function nodeTable(nodes) {
   /** @type {Api.Traffic | undefined} */
   const traffic = use("/roo/v1/traffic").data;
-  const measured = (/** @type {(totals: Api.Totals) => string} */ cell) => (/** @type {Api.Member} */ node) => {
-    const own = traffic?.by_node.find(({ id }) => id === node.id);
-    return own ? cell(own.recent) : NONE;
-  };
+  const measured =
+    (/** @type {(totals: Api.Totals, seconds: number) => string} */ cell) => (/** @type {Api.Member} */ node) => {
+      const own = traffic?.by_node.find(({ id }) => id === node.id);
+      return own ? cell(own.recent, own.recent_seconds) : NONE;
+    };
   const state = (/** @type {Api.Member} */ node) =>
     node.state === "reachable"
       ? status("ok", "Up")
@@ -78,12 +83,25 @@ function nodeTable(nodes) {
     ["Role", ({ role }) => (role === "leader" ? tag("Leader", { class: "accent" }) : capitalized(role))],
     ["State", state],
     ["Version", (node) => node.version ?? NONE, "wide"],
-    ["Requests", measured(({ requests }) => rate(requests, traffic?.recent_seconds ?? 1)), "number"],
+    ["Requests", measured(({ requests }, seconds) => rate(requests, seconds)), "number"],
     ["5xx", measured(({ errors, requests }) => portion(errors, requests)), "number wide"],
     ["ID", (node) => h("span.mono.muted", node.id), "wider"],
     ["Feature level", (node) => node.feature_level ?? NONE, "number wider"],
     ["Lag", lag, "number wide"],
   ]);
+}
+
+/** The newest backup of each node that writes them. @param {Api.Member[]} nodes */
+function backups(nodes) {
+  const newest = (/** @type {Api.Backup} */ { age_seconds: age, late }) =>
+    h(
+      "span.separated",
+      late && status("error", "Late"),
+      h("span", age === null ? "None yet" : time(Date.now() - age * 1000)),
+    );
+  return nodes.some((node) => node.backup)
+    ? facts(nodes.map(({ name, id, backup }) => [visible(name ?? id), backup && newest(backup)]))
+    : empty("No scheduled backups", "Start a node with `--backup-dir` to get one every day.");
 }
 
 /** @param {Api.Status} own */

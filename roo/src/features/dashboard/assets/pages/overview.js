@@ -2,7 +2,7 @@
 
 import { button, card, loaded, notice, prose, segmented } from "../components/basics.js";
 import { rangePicker, trafficCharts } from "../components/charts.js";
-import { findingList, useAttention } from "../components/findings.js";
+import { findingList, pastProblems, useAttention } from "../components/findings.js";
 import { changeList } from "../components/history.js";
 import { icon } from "../components/icons.js";
 import { ERROR_SHARE_NOTABLE, routeTable } from "../components/route-table.js";
@@ -36,8 +36,9 @@ export function overviewPage() {
   return [
     h("header.page-header", headline(attention, traffic.data, routes.headers), rangePicker()),
     attention.data && attentionCard(attention.data),
-    loaded(traffic, (data) => trafficCharts(data, changes.data)),
+    trafficCharts("", changes.data),
     h("div.columns.level", card("Top routes", topRoutes, order), card("Recent changes", recentChanges)),
+    pastProblems(""),
     auth.session?.api_locked === false && notice("info", prose(NOT_LOCKED)),
   ];
 }

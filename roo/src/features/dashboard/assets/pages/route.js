@@ -14,8 +14,9 @@ import {
   tag,
   time,
 } from "../components/basics.js";
-import { trafficCharts } from "../components/charts.js";
+import { rangePicker, trafficCharts } from "../components/charts.js";
 import { explainer } from "../components/explanation.js";
+import { pastProblems } from "../components/findings.js";
 import { versionList } from "../components/history.js";
 import { openForm, report, showToast } from "../components/overlays.js";
 import { openRouteEditor } from "../components/route-editor.js";
@@ -23,7 +24,7 @@ import { routeStatus, siteLink, useRouteRow } from "../components/route-table.js
 import { table } from "../components/table.js";
 import { call, ROUTE_PREFIX, url } from "../lib/api.js";
 import { h, withValue } from "../lib/dom.js";
-import { capitalized, flatten, labelSource, NONE, parseRule } from "../lib/format.js";
+import { author, capitalized, flatten, labelSource, NONE, parseRule } from "../lib/format.js";
 import { use } from "../lib/resources.js";
 import { href } from "../lib/router.js";
 import { mayWriteRoute } from "../lib/session.js";
@@ -66,10 +67,17 @@ function details(route, changes, versions) {
       actions(route),
     ),
     notices(route, row?.status),
-    isHttp && loaded(use(url`/roo/v1/traffic/${rule}`), (traffic) => trafficCharts(traffic, changes)),
+    isHttp && h("div.toolbar", rangePicker()),
+    isHttp && trafficCharts(rule, changes),
     h(
       "div.columns",
-      h("div.stack", card("Instances", instances), card("Explain a URL", explainer(example)), versions),
+      h(
+        "div.stack",
+        card("Instances", instances),
+        isHttp && pastProblems(rule),
+        card("Explain a URL", explainer(example)),
+        versions,
+      ),
       h("div.stack", card("Policies and settings", settings(route)), scheme === "https" && certificateSummary(host)),
     ),
   ];
@@ -101,7 +109,7 @@ function notices({ rule, error, paused, source, warnings }, state) {
     paused &&
       notice(
         "warning",
-        [h("code", paused.target), ` was paused by ${paused.by} `, time(paused.since), "."],
+        [h("code", paused.target), ` was paused by ${author(paused.by)} `, time(paused.since), "."],
         mayWriteRoute(rule) && resume(paused.target),
       ),
     service !== undefined &&

@@ -3,7 +3,7 @@
 import { button, empty, loaded, pageHeader, searchField, segmented } from "../components/basics.js";
 import { icon } from "../components/icons.js";
 import { openRouteEditor } from "../components/route-editor.js";
-import { routeTable } from "../components/route-table.js";
+import { routeTable, stateName } from "../components/route-table.js";
 import { offsetPager, PAGE_SIZE, pageNumber } from "../components/table.js";
 import { url } from "../lib/api.js";
 import { h } from "../lib/dom.js";
@@ -24,15 +24,9 @@ export function noRoutes() {
   return empty("No routes yet", advice, addButton());
 }
 
-/** The states that each choice of the filter stands for. */
-const FILTERS = [
-  ["", "All"],
-  ["closed,down,no-certificate", "Down"],
-  ["failing,degraded", "Degraded"],
-  ["paused", "Paused"],
-  ["sleeping,idle", "Idle"],
-  ["up", "Up"],
-];
+/** Every status of a route, the worst first. */
+const STATES = ["closed", "down", "no-certificate", "failing", "degraded", "paused", "sleeping", "idle", "up"];
+const FILTERS = [["", "All"], ...STATES.map((state) => [state, stateName(state)])];
 
 export function routesPage() {
   const [search, states] = [param("q").trim(), param("status")];

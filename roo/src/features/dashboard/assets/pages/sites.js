@@ -6,7 +6,7 @@ import { siteLink } from "../components/route-table.js";
 import { paged } from "../components/table.js";
 import { call, url } from "../lib/api.js";
 import { h } from "../lib/dom.js";
-import { bytes, counted } from "../lib/format.js";
+import { author, bytes, counted } from "../lib/format.js";
 import { use } from "../lib/resources.js";
 import { mayReadAll, mayWrite } from "../lib/session.js";
 
@@ -19,7 +19,7 @@ function versionText(version) {
   return [
     tag(id.slice(0, 12)),
     ` ${counted(files, "file")}, ${bytes(size)}`,
-    h("p.hint", time(published), ` by ${by}`),
+    h("p.hint", time(published), ` by ${author(by)}`),
   ];
 }
 

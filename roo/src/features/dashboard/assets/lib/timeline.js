@@ -1,0 +1,96 @@
+// The data of the charts: the points of the chosen time range, with its route changes and problems.
+
+import { url } from "./api.js";
+import { use } from "./resources.js";
+import { param } from "./router.js";
+
+/** @import { Resource } from "./resources.js" */
+/** @typedef {{time: number, seconds: number, missing: number} & Api.Totals} Point `seconds` were recorded, 0 in a gap */
+/** @typedef {{from: number, to: number, text: string, tone?: string}} Mark the indexes of its first and last point */
+/**
+ * @typedef {object} Timeline
+ * @property {Point[]} points
+ * @property {Point} summary
+ * @property {string} period what the summary covers
+ * @property {number} step
+ * @property {Mark[]} changes
+ * @property {Mark[]} problems
+ * @property {Api.Figures} figures
+ */
+
+/** The URL parameter, the label and the seconds. @type {[string, string, number][]} */
+export const RANGES = [
+  ["15m", "15 min", 900],
+  ["", "1 hour", 3600],
+  ["24h", "24 hours", 86_400],
+  ["7d", "7 days", 7 * 86_400],
+  ["30d", "30 days", 30 * 86_400],
+];
+
+const LIVE_SECONDS = 3600;
+const LIVE_POINTS_MAX = 120;
+const SUMS = /** @type {const} */ (["seconds", "requests", "errors", "client_errors", "received_bytes", "sent_bytes"]);
+const PERCENTILES = /** @type {const} */ (["p50_ms", "p99_ms"]);
+const NO_TRAFFIC = { requests: 0, errors: 0, client_errors: 0, received_bytes: 0, sent_bytes: 0 };
+
+function range() {
+  const [, label, seconds] = RANGES.find(([name]) => name === param("range")) ?? RANGES[1];
+  return { label, seconds, isLive: seconds <= LIVE_SECONDS };
+}
+
+/** @param {string} rule empty for all routes @returns {Resource<Api.TrafficHistory>} */
+export function useTrafficHistory(rule) {
+  return use(url`/roo/v1/traffic-history?since=${range().seconds}s&rule=${rule}&exact=${rule ? 1 : 0}`, { every: 30 });
+}
+
+/** @param {string} rule empty for all routes @param {Api.Version[]} latest changes @returns {Resource<Timeline>} */
+export function useTimeline(rule, latest) {
+  const { label, seconds, isLive } = range();
+  const history = useTrafficHistory(rule);
+  /** @type {Resource<Api.Traffic | Api.TrafficHistory>} */
+  const { data, error } = isLive ? use(rule ? url`/roo/v1/traffic/${rule}` : "/roo/v1/traffic") : history;
+  /** @type {Api.Version[]} */
+  const versions = (!rule && !isLive && use("/roo/v1/history?limit=1000", { stored: true, every: 60 }).data) || latest;
+  if (!data) return { error };
+  const step = data.step * (isLive ? Math.ceil(seconds / LIVE_POINTS_MAX / data.step) : 1);
+  const points = toPoints(data, step).slice(-seconds / step - 1);
+  const recorded = "recent" in data ? data.recent_seconds : data.series.seconds.reduce((sum, part) => sum + part);
+  const totals = "recent" in data ? data.recent : data.total;
+  const index = (/** @type {number} */ time) => Math.min(points.length - 1, Math.floor((time - points[0].time) / step));
+  const mark = (/** @type {number} */ start, /** @type {number} */ end, /** @type {string} */ text, tone = "") =>
+    index(end) >= 0 ? [{ from: Math.max(0, index(start)), to: index(end), text, tone }] : [];
+  const changes = versions.flatMap((change) => {
+    const time = Date.parse(change.time ?? "") / 1000;
+    return mark(time, time, `${change.rule} ${change.action}`);
+  });
+  const problems = history.data?.problems.flatMap((it) => mark(it.start, it.end, it.message, it.severity)) ?? [];
+  const period = !isLive ? label : recorded < 60 ? `${recorded} s` : `${Math.ceil(recorded / 60)} min`;
+  const summary = { ...totals, time: data.now, seconds: Math.max(1, recorded), missing: 0 };
+  return { data: { points, summary, period, step, changes, problems, figures: data } };
+}
+
+/**
+ * Merges the API's steps into longer ones. Counts add up; of the percentiles the highest is kept.
+ * @param {Api.Figures} figures
+ * @param {number} step in seconds
+ */
+function toPoints({ series, start, step: sourceStep, now }, step) {
+  /** @type {Point[]} */
+  const points = [];
+  // The first seconds of a step would draw a drop or a spike, so they count to the one before.
+  const last = now - Math.min(step / 2, 30);
+  series.requests.forEach((_, index) => {
+    const time = Math.floor(Math.min(last, start + index * sourceStep) / step) * step;
+    if (points.at(-1)?.time !== time) {
+      points.push({ time, seconds: 0, missing: 0, p50_ms: null, p99_ms: null, ...NO_TRAFFIC });
+    }
+    const point = points[points.length - 1];
+    for (const name of SUMS) point[name] += series[name][index];
+    if (start + index * sourceStep <= now - 5) point.missing = Math.max(point.missing, series.missing_nodes[index]);
+    for (const name of PERCENTILES) {
+      const value = series[name][index];
+      if (value !== null) point[name] = Math.max(value, point[name] ?? 0);
+    }
+  });
+  return points;
+}
