@@ -46,7 +46,7 @@ def each_state_has_its_colour(page):
         ("up.test", "ok", "Up"),
     ]:
         expect(row(page, host).locator(f".status.{tone}")).to_have_text(text)
-    expect(row(page, "flaky.test")).to_contain_text("6 in 5 min6 of 6")
+    expect(row(page, "flaky.test")).to_contain_text(re.compile(r"6 in \d+ (s|min)6 of 6"))
     site = f"http://up.test:{NODE.http.split(':')[1]}/"
     expect(row(page, "up.test").locator("a[target]")).to_have_attribute("href", site)
     expect(row(page, "wild.test").locator("a[target]")).to_have_count(0)
@@ -87,13 +87,15 @@ def problems_need_attention_and_leave_room_for_charts(page):
     page.set_viewport_size({"width": 390, "height": 844})
     go(page, "/overview")
     expect(card(page, "Requests")).to_be_in_viewport(ratio=1)
+    go(page, "/traffic")
+    expect(card(page, "Top paths")).to_contain_text("flaky.test", use_inner_text=True)
     page.set_viewport_size({"width": 1280, "height": 720})
 
 
 def nodes_show_name_version_and_traffic(page):
     (node,) = NODE.call("GET", "/roo/v1/nodes")
     go(page, "/nodes")
-    expect(row(page, node["name"])).to_contain_text(re.compile(rf"{node['version']}\d+ in 5 min"))
+    expect(row(page, node["name"])).to_contain_text(re.compile(rf"{node['version']}\d+ in \d+ (s|min)"))
     expect(card(page, "Backups")).to_contain_text(re.compile("ago|just now"))
     screenshot(page, "nodes")
 

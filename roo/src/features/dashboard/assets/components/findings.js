@@ -3,7 +3,7 @@
 import { h } from "../lib/dom.js";
 import { capitalized, clock, count, day } from "../lib/format.js";
 import { use } from "../lib/resources.js";
-import { href } from "../lib/router.js";
+import { href, param } from "../lib/router.js";
 import { useTrafficHistory } from "../lib/timeline.js";
 import { card, prose } from "./basics.js";
 import { icon } from "./icons.js";
@@ -20,7 +20,8 @@ export function pageOf({ check, subject }) {
   if (["quorum", "node", "disk", "store", "port", "backup"].includes(check))
     return { section: "nodes", link: href("nodes") };
   if (!subject) return undefined;
-  if (["route", "instances", "errors"].includes(check)) return { section: "routes", link: href("routes", subject) };
+  if (["route", "instances", "errors"].includes(check))
+    return { section: "routes", link: href("routes", subject, { range: param("range") }) };
   if (check === "pause") return { section: "routes", link: href("routes", "", { q: subject }) };
   if (check === "certificate") return { section: "certificates", link: href("certificates", subject) };
   if (check === "label" || check === "service") return { section: "services", link: href("services", subject) };

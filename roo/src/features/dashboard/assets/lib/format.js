@@ -22,6 +22,11 @@ export function compact(value) {
   return (value < 1 ? small : short).format(value);
 }
 
+/** A time of up to a few minutes. @param {number} seconds */
+export function duration(seconds) {
+  return seconds < 120 ? `${seconds} s` : `${Math.ceil(seconds / 60)} min`;
+}
+
 /** Whether a count says more than a rate. @param {number} requests @param {number} seconds */
 export function isFew(requests, seconds) {
   return requests < Math.max(seconds, 60);
@@ -29,7 +34,7 @@ export function isFew(requests, seconds) {
 
 /** A rate per second, or of few requests the count. @param {number} requests @param {number} seconds */
 export function rate(requests, seconds) {
-  return isFew(requests, seconds) ? `${count(requests)} in 5 min` : `${compact(requests / seconds)}/s`;
+  return isFew(requests, seconds) ? `${count(requests)} in ${duration(seconds)}` : `${compact(requests / seconds)}/s`;
 }
 
 /** A percentage, or of few requests the count. @param {number} part @param {number} total */

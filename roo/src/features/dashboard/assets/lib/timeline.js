@@ -1,6 +1,7 @@
 // The data of the charts: the points of the chosen time range, with its route changes and problems.
 
 import { url } from "./api.js";
+import { duration } from "./format.js";
 import { use } from "./resources.js";
 import { param } from "./router.js";
 
@@ -64,7 +65,7 @@ export function useTimeline(rule, latest) {
     return mark(time, time, `${change.rule} ${change.action}`);
   });
   const problems = history.data?.problems.flatMap((it) => mark(it.start, it.end, it.message, it.severity)) ?? [];
-  const period = !isLive ? label : recorded < 60 ? `${recorded} s` : `${Math.ceil(recorded / 60)} min`;
+  const period = isLive ? duration(recorded) : label;
   const summary = { ...totals, time: data.now, seconds: Math.max(1, recorded), missing: 0 };
   return { data: { points, summary, period, step, changes, problems, figures: data } };
 }

@@ -69,7 +69,10 @@ export function certificatesPage() {
   const path = url`/roo/v1/certs?limit=${PAGE_SIZE}&search=${search}&cursor=${param("cursor")}`;
   const certificates = use(path + (filter && url`&state=${filter}`), { slot: "certificates" });
   const total = certificates.headers && counted(Number(certificates.headers.get("X-Roo-Total")), "certificate");
-  const states = ["failed", "waiting", "expired"].map((name) => [name, capitalized(name)]);
+  const states = ["failed", "expired", "revoked", "waiting", "unused", "ready"].map((name) => [
+    name,
+    capitalized(name),
+  ]);
   const nothing =
     search || filter
       ? empty("No certificate matches", "Change the search or the filter.")

@@ -22,6 +22,16 @@ export function useNodes() {
   return use("/roo/v1/nodes");
 }
 
+/** The name of a member, or else the ID as given. @param {string} id */
+export function nodeName(id) {
+  return visible(useNodes().data?.find((node) => node.id === id)?.name ?? id);
+}
+
+/** @param {Api.Member[]} nodes */
+function sorted(nodes) {
+  return nodes.toSorted((one, other) => one.address.localeCompare(other.address, "en", { numeric: true }));
+}
+
 /** @param {Api.Member[]} nodes */
 function quorum(nodes) {
   const voters = nodes.filter((node) => node.role !== "learner");
@@ -72,8 +82,7 @@ function nodeTable(nodes) {
         ];
   const lag = (/** @type {Api.Member} */ { behind }) =>
     behind === null ? NONE : `${count(behind)} ${behind === 1 ? "entry" : "entries"}`;
-  const sorted = nodes.toSorted((one, other) => one.address.localeCompare(other.address, "en", { numeric: true }));
-  return table(sorted, (node) => node.id, [
+  return table(sorted(nodes), (node) => node.id, [
     [
       "Name",
       (node) => [h("strong", visible(node.name ?? node.id)), " ", node.this && tag("this node", { class: "wide" })],
@@ -100,7 +109,7 @@ function backups(nodes) {
       h("span", age === null ? "None yet" : time(Date.now() - age * 1000)),
     );
   return nodes.some((node) => node.backup)
-    ? facts(nodes.map(({ name, id, backup }) => [visible(name ?? id), backup && newest(backup)]))
+    ? facts(sorted(nodes).map(({ name, id, backup }) => [visible(name ?? id), backup && newest(backup)]))
     : empty("No scheduled backups", "Start a node with `--backup-dir` to get one every day.");
 }
 

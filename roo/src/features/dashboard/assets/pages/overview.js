@@ -37,7 +37,11 @@ export function overviewPage() {
     h("header.page-header", headline(attention, traffic.data, routes.headers), rangePicker()),
     attention.data && attentionCard(attention.data),
     trafficCharts("", changes.data),
-    h("div.columns.level", card("Top routes", topRoutes, order), card("Recent changes", recentChanges)),
+    h(
+      "div.columns.level",
+      card("Top routes", topRoutes, h("div.actions", h("span.hint", "last 5 min"), order)),
+      card("Recent changes", recentChanges),
+    ),
     pastProblems(""),
     auth.session?.api_locked === false && notice("info", prose(NOT_LOCKED)),
   ];

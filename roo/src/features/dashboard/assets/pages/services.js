@@ -9,6 +9,7 @@ import { h } from "../lib/dom.js";
 import { capitalized, count, counted, NONE, visible } from "../lib/format.js";
 import { use } from "../lib/resources.js";
 import { href, param } from "../lib/router.js";
+import { nodeName } from "./nodes.js";
 
 /** @import { Resource } from "../lib/resources.js" */
 
@@ -51,7 +52,7 @@ function serviceTable(services) {
   return table(services, (row) => row.service, [
     ["Service", ({ service }) => h("a", { href: href("services", service) }, service), "grow"],
     ["Status", state],
-    ["Nodes", ({ nodes }) => h("span.muted", nodes.join(", ") || NONE), "grow wide"],
+    ["Nodes", ({ nodes }) => h("span.muted", nodes.map(nodeName).join(", ") || NONE), "grow wide"],
     ["Source", ({ sources }) => sources.flatMap((source) => [tag(source), " "]), "wide"],
     ["Instances up", ({ up, instances }) => `${count(up)} of ${count(instances)}`, "number"],
   ]);
@@ -85,7 +86,7 @@ function instanceTable(instances) {
     ["Instance", (row) => row.id, "limited"],
     ["State", (row) => status(row.state === "up" ? "ok" : "warning", capitalized(row.state))],
     ["Address", (row) => h("span.mono", row.address)],
-    ["Node", (row) => row.node ?? NONE, "wide"],
+    ["Node", (row) => nodeName(row.node ?? NONE), "wide"],
     ["Metadata", (row) => h("div.tags", metadata(row)), "wrap wide"],
     ["Weight", (row) => row.weight, "number wide"],
   ]);

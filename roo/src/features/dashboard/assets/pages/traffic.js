@@ -127,8 +127,11 @@ function clientTable({ clients }) {
 function pathTable({ paths }) {
   if (!paths.length) return empty("No paths", "No request of the last five minutes matches.");
   return table(paths, (row) => `${row.rule} ${row.path}`, [
-    ["Path", ({ path }) => h("span.mono", { title: path }, path || NONE), "grow"],
-    ["Route", ({ rule }) => h("span.muted", { title: rule }, rule ?? "No route"), "grow wide"],
+    [
+      "Path",
+      ({ path, rule }) => [h("span.mono", { title: path }, path || NONE), h("p.hint", rule ?? "No route")],
+      "grow",
+    ],
     ...COUNTS,
   ]);
 }
@@ -145,8 +148,8 @@ function requestTable() {
   return table(requests, keyOf, [
     ["Time", (row) => h("span.muted", clock(Date.parse(row.time), true))],
     ["Status", (row) => status(tone(row), String(row.status))],
-    ["Request", target, "grow"],
-    ["Cause", (row) => row.cause ?? ""],
+    ["Request", (row) => [target(row), h("p.hint.narrow", row.cause)], "grow wraps-narrow"],
+    ["Cause", (row) => row.cause ?? "", "wide"],
     ["Upstream", (row) => h("span.muted", row.upstream ?? NONE), "limited wider"],
     ["Client", (row) => clientLink(row.client), "limited wide"],
     ["Duration", (row) => milliseconds(row.duration_ms), "number wide"],
