@@ -29,7 +29,7 @@ use crate::route::origin::{Origin, Scheme};
 use crate::route::policy::{NamedPolicy, PolicyName};
 use crate::route::{Route, RouteDocument};
 pub(crate) use entry::Entry;
-use rules::{NamedPolicies, Rule, Rules};
+use rules::{Changes, NamedPolicies, Rule, Rules};
 pub use warnings::RuleWarning;
 
 /// A set of routes. A copy costs nothing and shares what is the same in both, so that a change of one among many is
@@ -108,12 +108,30 @@ impl RouteTable {
 
     /// As [`RouteTable::set_rule`], with the fields that a [`Route`] cannot hold.
     pub fn set_document(&mut self, key: &RuleKey, route: RouteDocument) {
-        self.change(key, Some(route));
+        self.change_rules([(key.clone(), Some(route))]);
     }
 
     /// Removes a rule, if it exists.
     pub fn remove_rule(&mut self, key: &RuleKey) {
-        self.change(key, None);
+        self.change_rules([(key.clone(), None)]);
+    }
+
+    /// Sets each rule to its route, or removes it for `None`; the last change of a key wins. A change rebuilds all rules of
+    /// its origin, and consecutive changes of one origin share that work.
+    pub fn change_rules(&mut self, changes: impl IntoIterator<Item = (RuleKey, Option<RouteDocument>)>) {
+        let mut changes = changes.into_iter().peekable();
+        while let Some((key, route)) = changes.next() {
+            if key.transport.is_some() {
+                self.change_stream(&key, route);
+                continue;
+            }
+            let origin = key.origin.clone();
+            let mut batch = Changes::from([(key, route)]);
+            batch.extend(std::iter::from_fn(|| {
+                changes.next_if(|(key, _)| key.origin == origin && key.transport.is_none())
+            }));
+            self.change_origin(&origin, batch);
+        }
     }
 
     /// A rule as it is served: with its named policies merged in, or closed with the reason.
@@ -154,23 +172,22 @@ impl RouteTable {
         }
     }
 
-    fn change(&mut self, key: &RuleKey, route: Option<RouteDocument>) {
-        if key.transport.is_some() {
-            return self.change_stream(key, route);
-        }
-        let before = self.rules_of(&key.origin).cloned();
-        let old = before.as_ref().and_then(|rules| rules.get(key));
-        if old.map(|rule| rule.written()) == route.as_ref() {
+    fn change_origin(&mut self, origin: &Origin, mut changes: Changes) {
+        let before = self.rules_of(origin).cloned();
+        changes
+            .retain(|key, route| before.as_ref().and_then(|rules| rules.get(key)).map(Rule::written) != route.as_ref());
+        if changes.is_empty() {
             return;
         }
-        self.len = self.len + usize::from(route.is_some()) - usize::from(old.is_some());
-        let after = Rules::changed(before.as_deref(), key, route, &self.policies);
-        match (&before, &after, port_of(&key.origin)) {
-            (None, _, Some(port)) => *Arc::make_mut(&mut self.ports).entry((key.origin.scheme, port)).or_default() += 1,
-            (_, None, _) => self.forget_port(&key.origin),
+        let after = Rules::changed(before.as_deref(), changes, &self.policies);
+        let count = |rules: Option<&Rules>| rules.map_or(0, |rules| rules.iter().count());
+        self.len = self.len + count(after.as_ref()) - count(before.as_deref());
+        match (&before, &after, port_of(origin)) {
+            (None, _, Some(port)) => *Arc::make_mut(&mut self.ports).entry((origin.scheme, port)).or_default() += 1,
+            (_, None, _) => self.forget_port(origin),
             _ => {}
         }
-        self.replace(&key.origin, after);
+        self.replace(origin, after);
     }
 
     fn replace(&mut self, origin: &Origin, rules: Option<Rules>) {

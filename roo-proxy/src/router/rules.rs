@@ -1,6 +1,7 @@
 //! The rules of one origin.
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
 use http::HeaderName;
@@ -14,6 +15,9 @@ use crate::route::policy::{NamedPolicy, PolicyName, Settings};
 use crate::route::{RouteDocument, TlsPolicy, TlsVersion};
 
 pub(super) type NamedPolicies = Shared<PolicyName, NamedPolicy>;
+
+/// New routes for rules of one origin. `None` removes the rule.
+pub(super) type Changes = BTreeMap<RuleKey, Option<RouteDocument>>;
 
 /// All rules of one origin. Immutable, and never empty.
 pub(crate) struct Rules {
@@ -59,18 +63,14 @@ struct Draft<'a> {
 }
 
 impl Rules {
-    /// The rules after `key` has been set to `route` or removed; `None` if none is left.
-    pub(super) fn changed(
-        before: Option<&Rules>,
-        key: &RuleKey,
-        route: Option<RouteDocument>,
-        policies: &NamedPolicies,
-    ) -> Option<Rules> {
-        let mut drafts: Vec<_> = before.into_iter().flat_map(Rules::drafts).filter(|draft| draft.key != key).collect();
-        if let Some(route) = route {
-            let draft = Draft { key, route: Cow::Owned(route), previous: before.and_then(|rules| rules.get(key)) };
-            drafts.insert(drafts.partition_point(|other| other.key < key), draft);
-        }
+    /// The rules after each key has been set to its route or removed; `None` if none is left.
+    pub(super) fn changed(before: Option<&Rules>, mut changes: Changes, policies: &NamedPolicies) -> Option<Rules> {
+        let mut drafts: Vec<_> =
+            before.into_iter().flat_map(Rules::drafts).filter(|draft| !changes.contains_key(draft.key)).collect();
+        drafts.extend(changes.iter_mut().filter_map(|(key, route)| {
+            Some(Draft { key, route: Cow::Owned(route.take()?), previous: before.and_then(|rules| rules.get(key)) })
+        }));
+        drafts.sort_by_key(|draft| draft.key);
         (!drafts.is_empty()).then(|| Rules::build(drafts, policies))
     }
 

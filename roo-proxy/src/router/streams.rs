@@ -76,7 +76,7 @@ impl RouteTable {
     pub(super) fn change_stream(&mut self, key: &RuleKey, route: Option<RouteDocument>) {
         let before = self.streams.get(key).cloned();
         self.len = self.len + usize::from(route.is_some()) - usize::from(before.is_some());
-        let after = Rules::changed(before.as_deref(), key, route, &self.policies);
+        let after = Rules::changed(before.as_deref(), [(key.clone(), route)].into(), &self.policies);
         self.streams.replace(key, after);
     }
 

@@ -32,10 +32,14 @@ pub(super) struct UpstreamGuard {
 /// The guards of each choice.
 pub(super) fn guards(choices: &[Choice]) -> Vec<Vec<UpstreamGuard>> {
     let restricted: Vec<_> = choices.iter().enumerate().filter(|(_, choice)| choice.restricts_access).collect();
+    // Without this, an origin with many protected rules would compare every pair.
+    let mapping: Vec<_> =
+        restricted.iter().copied().filter(|(_, choice)| choice.members.iter().any(maps_paths)).collect();
     let of = |(place, choice): (usize, &Choice)| {
         let mut guards = Vec::new();
         for own in &choice.members {
-            for (at, other) in restricted.iter().filter(|(at, _)| *at != place) {
+            let others = if maps_paths(own) { &restricted } else { &mapping };
+            for (at, other) in others.iter().filter(|(at, _)| *at != place) {
                 guards.extend(other.members.iter().flat_map(|other| between(own, other, *at)));
             }
         }
@@ -44,11 +48,13 @@ pub(super) fn guards(choices: &[Choice]) -> Vec<Vec<UpstreamGuard>> {
     choices.iter().enumerate().map(of).collect()
 }
 
+fn maps_paths(member: &Member) -> bool {
+    let route = &member.entry.route;
+    route.upstreams().any(|to| !to.path.is_empty()) || route.settings().changes_path()
+}
+
 fn between(own: &Member, other: &Member, restricted: usize) -> Vec<UpstreamGuard> {
     let mut guards: Vec<UpstreamGuard> = Vec::new();
-    let maps_paths = |it: &Member| {
-        it.entry.route.upstreams().any(|to| !to.path.is_empty()) || it.entry.route.settings().changes_path()
-    };
     if !(maps_paths(own) || maps_paths(other)) || own.access.is_as_strict_as(&other.access) {
         return guards;
     }

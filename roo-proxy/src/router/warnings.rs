@@ -1,5 +1,7 @@
 //! Reports open rules that take requests from protected ones, and rules that no request can pass.
 
+use std::collections::BTreeSet;
+
 use super::choice::shares_requests;
 use super::rules::{Rule, Rules};
 use super::{HostRoutes, RouteTable};
@@ -35,16 +37,17 @@ const FIX: &str = "give it the same protection, or set \"auth\": \"none\" (roo.a
 
 fn of_host(routes: &HostRoutes) -> Vec<RuleWarning> {
     let mut warnings = Vec::new();
-    let protected_https =
-        || routes.https.rules().filter(|rules| rules.restricts_access).flat_map(|rules| protected(rules));
+    let protected_https: Vec<_> =
+        routes.https.rules().filter(|rules| rules.restricts_access).flat_map(|rules| protected(rules)).collect();
     let http = routes.http.rules().map(|rules| (rules, true));
     for (rules, is_http) in http.chain(routes.https.rules().map(|rules| (rules, false))) {
-        if !rules.restricts_access && protected_https().next().is_none() {
+        if !rules.restricts_access && protected_https.is_empty() {
             continue;
         }
+        let (protected, excluded) = (Vec::from_iter(protected(rules)), excluded(rules));
         for rule in rules.iter() {
             let key = rule.key();
-            let message = if is_excluded(rules, rule) {
+            let message = if excluded.contains(&rule.entry.id) {
                 format!(
                     "{key} gets no requests, because another rule of its weighted share restricts access more, or differently: {FIX}"
                 )
@@ -55,12 +58,12 @@ fn of_host(routes: &HostRoutes) -> Vec<RuleWarning> {
                 )
             } else if !is_open(rule) {
                 continue;
-            } else if let Some(other) = protected(rules).find(|other| precedes(rule, other)) {
+            } else if let Some(other) = protected.iter().find(|other| precedes(rule, other)) {
                 format!(
                     "{key} is open, but takes requests from the protected {}; policies are not inherited: {FIX}",
                     other.key()
                 )
-            } else if let Some(other) = protected_https().find(|other| is_http && is_twin(rules, rule, other)) {
+            } else if let Some(other) = protected_https.iter().find(|other| is_http && is_twin(rules, rule, other)) {
                 format!("{key} is open over HTTP, but {} is protected: {FIX}", other.key())
             } else {
                 continue;
@@ -82,9 +85,10 @@ fn is_open(rule: &Rule) -> bool {
     forwards && !rule.entry.route.restricts_access() && !rule.entry.route.access().is_public()
 }
 
-fn is_excluded(rules: &Rules, rule: &Rule) -> bool {
-    let mut members = rules.index().choices.iter().flat_map(|choice| &choice.members);
-    members.any(|member| member.is_excluded && member.entry.id == rule.entry.id)
+/// The ids of the entries that their weighted share gives no requests.
+fn excluded(rules: &Rules) -> BTreeSet<u64> {
+    let members = rules.index().choices.iter().flat_map(|choice| &choice.members);
+    members.filter(|member| member.is_excluded).map(|member| member.entry.id).collect()
 }
 
 fn is_within(inner: &Rule, outer: &Rule) -> bool {

@@ -73,21 +73,9 @@ impl Known {
         self.state.table.set_document(&sso.rule, route);
     }
 
-    /// Sets or removes a stored rule in the table, unless it is for the dashboard's host.
-    pub(super) fn change_rule(&mut self, rule: &RuleKey, route: Option<RouteDocument>) {
-        if self.state.reserved(rule).is_some() {
-            return;
-        }
-        match route {
-            Some(route) => self.state.table.set_document(rule, route),
-            None => self.state.table.remove_rule(rule),
-        }
-        self.guard_tcp_port(rule);
-    }
-
     /// Browsers send cookies to every port of a host, so a wildcard TCP rule must not terminate TLS for the dashboard's
     /// name. A closed rule for the exact name takes precedence over it.
-    fn guard_tcp_port(&mut self, changed: &RuleKey) -> Option<()> {
+    pub(super) fn guard_tcp_port(&mut self, changed: &RuleKey) -> Option<()> {
         let host = self.state.dashboard_host.as_ref()?;
         changed.transport?;
         let on_port = |pattern: &str| format!("{pattern}:{}:tcp", changed.origin.port?).parse::<RuleKey>().ok();

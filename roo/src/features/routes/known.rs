@@ -29,6 +29,8 @@ pub(super) struct Known {
     pub(super) dashboard_sso: Option<SsoRoute>,
     /// Routes and policies that could not be decoded. A node may get a re-encrypted value before the new cluster secret.
     failed: BTreeMap<Key, Entry>,
+    /// Changes of one origin that wait for [`Known::flush_rules`].
+    pending: Vec<(RuleKey, Option<RouteDocument>)>,
 }
 
 impl Known {
@@ -37,7 +39,7 @@ impl Known {
 
     pub(super) fn new(decoder: impl Decoder + 'static) -> Self {
         let (state, names, visited, failed) = Default::default();
-        Self { decoder: Box::new(decoder), state, names, visited, dashboard_sso: None, failed }
+        Self { decoder: Box::new(decoder), state, names, visited, dashboard_sso: None, failed, pending: Vec::new() }
     }
 
     /// Applies the batches of [`Known::PREFIXES`]. Returns whether the names have changed.
@@ -51,9 +53,12 @@ impl Known {
     /// Applies changes of routes. Returns whether the names have changed.
     pub(super) fn apply(&mut self, batch: Batch) -> bool {
         self.state.revisions.routes = batch.revision;
-        let changes = changes(batch, self.state.routes.keys().cloned());
+        let mut changes = changes(batch, self.state.routes.keys().cloned());
+        // Brings the rules of each origin together.
+        changes.sort_by(|a, b| a.0.cmp(&b.0));
         let origins: BTreeSet<Origin> =
             changes.into_iter().filter_map(|(key, entry)| self.set_route(key, entry)).collect();
+        self.flush_rules();
         origins.iter().filter(|origin| self.note_name(origin)).count() > 0
     }
 
@@ -81,6 +86,7 @@ impl Known {
                 self.serve(&rule, route);
             }
         }
+        self.flush_rules();
     }
 
     pub(super) fn has_failed(&self) -> bool {
@@ -89,17 +95,19 @@ impl Known {
 
     /// Decodes again what failed. Returns whether anything succeeded.
     pub(super) fn retry(&mut self) -> bool {
-        let before = self.failed.len();
+        let (before, mut origins) = (self.failed.len(), BTreeSet::new());
         for (key, entry) in self.failed.clone() {
             if key.as_str().starts_with(keys::POLICY_PREFIX) {
                 if self.decoder.policy(&key, &entry.value).is_ok() {
                     self.set_policy(&key, Some(entry));
                 }
-            } else if self.decoder.route(&key, &entry.value).is_ok()
-                && let Some(origin) = self.set_route(key, Some(entry))
-            {
-                self.note_name(&origin);
+            } else if self.decoder.route(&key, &entry.value).is_ok() {
+                origins.extend(self.set_route(key, Some(entry)));
             }
+        }
+        self.flush_rules();
+        for origin in &origins {
+            self.note_name(origin);
         }
         self.failed.len() < before
     }
@@ -148,6 +156,25 @@ impl Known {
             route.settings_mut().maintenance = Some(maintenance);
         }
         self.change_rule(rule, Some(route));
+    }
+
+    /// Queues the change of a stored rule, unless it is for the dashboard's host.
+    fn change_rule(&mut self, rule: &RuleKey, route: Option<RouteDocument>) {
+        if self.state.reserved(rule).is_some() {
+            return;
+        }
+        if self.pending.last().is_some_and(|(last, _)| last.origin != rule.origin) {
+            self.flush_rules();
+        }
+        self.pending.push((rule.clone(), route));
+        if rule.transport.is_some() {
+            self.flush_rules();
+            self.guard_tcp_port(rule);
+        }
+    }
+
+    fn flush_rules(&mut self) {
+        self.state.table.change_rules(std::mem::take(&mut self.pending));
     }
 
     fn set_policy(&mut self, key: &Key, entry: Option<Entry>) {

@@ -141,3 +141,37 @@ fn a_route_that_is_not_understood_is_closed_until_it_decodes() {
     assert!(known.retry() && !known.has_failed());
     assert_eq!(is_closed(&known), Some(false));
 }
+
+/// By the CPU time of this thread. Rebuilding the host for each rule takes over ten times as long.
+#[test]
+fn rules_of_one_host_cost_about_as_much_as_hosts() {
+    let cpu_time = || {
+        let text = std::fs::read_to_string("/proc/thread-self/stat").expect("the thread's statistics");
+        let fields = text.rsplit_once(") ").expect("a name").1.split(' ');
+        fields.skip(11).take(2).map(|ticks| ticks.parse::<u64>().expect("utime and stime")).sum::<u64>()
+    };
+    let cost = |rule: fn(usize) -> String| {
+        let (mut known, before) = (Known::new(Plain), cpu_time());
+        for (route, served) in [(Some("http://a"), 2000), (Some("http://b"), 2000), (None, 0)] {
+            let event = |rule: String| route.map_or_else(|| delete(&rule), |route| put(&rule, route));
+            known.apply(Batch {
+                reset: false,
+                events: (0..2000).map(rule).map(event).collect(),
+                revision: Revision(1),
+            });
+            assert_eq!(known.state.table.len(), served);
+        }
+        cpu_time() - before
+    };
+    let hosts = cost(|number| format!("h{number}.example:http"));
+    let paths = cost(|number| format!("a.example:http/p{number}/"));
+    let interleaved = cost(|number| format!("h{}.example:https/p{number}/", number % 2));
+    assert!(paths.max(interleaved) <= 3 * hosts + 5, "hosts: {hosts}, paths: {paths}, interleaved: {interleaved}");
+}
+
+#[test]
+fn the_last_change_of_a_rule_in_a_batch_wins() {
+    let (set, remove) = (put("a.example:http/a/", "http://a"), delete("a.example:http/a/"));
+    assert_eq!(after(&[(false, &[set.clone(), remove.clone()])]).1, 0);
+    assert_eq!(after(&[(false, &[set.clone(), remove, set])]).1, 1);
+}

@@ -84,6 +84,7 @@ fn check(sources: &[Source]) -> Result<Report, String> {
         report.warnings.extend(warnings.iter().map(|warning| format!("policy {name} {warning}")));
         report.policies.push(name.to_string());
     }
+    let mut rules = Vec::new();
     for (name, rule, Prepared { route, .. }) in routes.into_values() {
         match route.with_policies(|name| policies.get(name).map(|(_, policy)| policy)) {
             Ok(_) => {}
@@ -94,8 +95,9 @@ fn check(sources: &[Source]) -> Result<Report, String> {
         }
         report.warnings.extend(literals::warnings(&route).iter().map(|warning| format!("route {rule} {warning}")));
         report.routes.push((rule.to_string(), route.urls().collect()));
-        table.set_document(&rule, route);
+        rules.push((rule, Some(route)));
     }
+    table.change_rules(rules);
     report.warnings.extend(table.all_warnings().iter().map(|warning| format!("route {}", warning.message)));
     if sources.iter().any(|source| source.text.contains("<redacted>")) {
         report.notes.insert("fields with <redacted> are not checked; the cluster must have their secrets".to_owned());

@@ -47,7 +47,7 @@ pub(super) fn of_conflict(refused: &LabelRoute, winner: &Wish<'_>) -> Option<Str
 
 fn table<'r>(rules: impl Iterator<Item = (&'r RuleKey, RouteDocument)>) -> RouteTable {
     let mut table = RouteTable::default();
-    rules.for_each(|(rule, route)| table.set_document(rule, route));
+    table.change_rules(rules.map(|(rule, route)| (rule.clone(), Some(route))));
     table
 }
 

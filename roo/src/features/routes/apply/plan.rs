@@ -51,7 +51,7 @@ struct Planner<'a> {
     policies_before: Policies,
     policies_after: Policies,
     /// The rules that are written or removed.
-    rules: Vec<RuleKey>,
+    rules: Vec<(RuleKey, Option<RouteDocument>)>,
     conflicts: Vec<EntryProblem>,
     /// Entries of the set that are no longer listed, and stay.
     unlisted: usize,
@@ -110,8 +110,7 @@ impl Planner<'_> {
             let change = change(Route, &rule, "remove", &old, &Value::Null);
             let ops = vec![Op::Delete { key: key.clone() }];
             self.plan.steps.push(Step { change, key: key.clone(), seen: Some(entry.mod_revision), ops });
-            self.state.table.remove_rule(&rule);
-            self.rules.push(rule);
+            self.rules.push((rule, None));
         }
         remaining
     }
@@ -225,8 +224,7 @@ impl Planner<'_> {
         self.state.routes.insert_mut(key.clone(), Stored { revision: seen.unwrap_or(Revision(0)), parsed, served });
         self.plan.steps.push(Step { change, key, seen, ops });
         self.plan.level = self.plan.level.max(prepared.level);
-        self.state.table.set_document(&rule, prepared.route);
-        self.rules.push(rule);
+        self.rules.push((rule, Some(prepared.route)));
         Ok(())
     }
 
@@ -265,7 +263,7 @@ impl Planner<'_> {
     }
 
     fn finish(self) -> Result<Plan, Error> {
-        let Self { mut plan, mut conflicts, state, rules, caller, unlisted, manual, .. } = self;
+        let Self { mut plan, mut conflicts, mut state, mut rules, caller, unlisted, manual, .. } = self;
         if !conflicts.is_empty() {
             conflicts.truncate(ERRORS_MAX);
             return Err(Error::Conflict(conflicts));
@@ -277,10 +275,11 @@ impl Planner<'_> {
         ];
         let counted = counted.into_iter().filter(|(count, ..)| *count > 0);
         plan.warnings.splice(..0, counted.map(|(count, what, fix)| format!("{what}: {count}; {fix}")));
+        state.table.change_rules(rules.iter_mut().map(|(rule, route)| (rule.clone(), route.take())));
         // A rule's warnings include those of its host, which take time in proportion to the host's rules.
         let mut checked: BTreeMap<_, usize> = BTreeMap::new();
         let mut warnings = BTreeSet::new();
-        for rule in &rules {
+        for (rule, _) in &rules {
             let count = checked.entry(&rule.origin.host).or_default();
             *count += 1;
             if *count <= RULES_CHECKED_PER_HOST && warnings.len() < WARNINGS_MAX {
