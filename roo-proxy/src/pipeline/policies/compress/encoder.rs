@@ -1,11 +1,11 @@
 //! Streaming compressors with small windows and fast levels.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::io::{self, Write};
 
 use bytes::BytesMut;
-use flate2::write::GzEncoder;
-use zstd::stream::raw::CParameter;
+use flate2::{Compress, Compression, FlushCompress, Status};
+use zstd::stream::raw::{self, CParameter, InBuffer, Operation, OutBuffer};
 
 use super::encoding::Encoding;
 use crate::pipeline::body::BodyTransform;
@@ -16,26 +16,36 @@ const ZSTD_LEVEL: i32 = 3;
 const ZSTD_TABLE_LOG: u32 = 15;
 const BROTLI_QUALITY: u32 = 4;
 const BROTLI_BUFFER_BYTES: usize = 4096;
-const GZIP_LEVEL: u32 = 4;
+/// Level 1 has no dynamic Huffman codes, so its output is much larger. Higher levels save few bytes for their CPU time.
+const GZIP_LEVEL: u32 = 2;
+const GZIP_WINDOW_LOG: u8 = 15;
+
+/// The output of one call to gzip or zstd.
+const CHUNK_BYTES: usize = 16 * 1024;
 
 /// Responses that one worker compresses at a time. Further ones are sent uncompressed.
 const ENCODERS_MAX: usize = 128;
 
+/// Finished compressors that one worker keeps for reuse.
+const IDLE_MAX: usize = 4;
+
 thread_local! {
     static ENCODERS: Cell<usize> = const { Cell::new(0) };
+    /// The oldest first. Each is reset, so no output depends on an earlier response.
+    static IDLE: RefCell<Vec<(Encoding, Stream)>> = const { RefCell::new(Vec::new()) };
 }
 
 /// Compresses one response. It must stay on its worker, where it counts until it is dropped.
 pub(super) struct Encoder {
     encoding: Encoding,
-    /// Allocated by the first write.
+    /// Set by the first write.
     stream: Option<Stream>,
 }
 
 enum Stream {
-    Zstd(zstd::Encoder<'static, Vec<u8>>),
+    Zstd(raw::Encoder<'static>),
     Brotli(Box<brotli::CompressorWriter<Vec<u8>>>),
-    Gzip(GzEncoder<Vec<u8>>),
+    Gzip(Compress),
 }
 
 impl Encoder {
@@ -48,40 +58,61 @@ impl Encoder {
     }
 
     fn take_stream(&mut self) -> io::Result<Stream> {
-        self.stream.take().map_or_else(|| Stream::new(self.encoding), Ok)
+        let idle = || {
+            IDLE.with_borrow_mut(|idle| {
+                let place = idle.iter().rposition(|(encoding, _)| *encoding == self.encoding)?;
+                Some(idle.remove(place).1)
+            })
+        };
+        self.stream.take().or_else(idle).map_or_else(|| Stream::new(self.encoding), Ok)
     }
 
-    fn apply(&mut self, output: &mut BytesMut, step: impl FnOnce(&mut dyn Write) -> io::Result<()>) -> io::Result<()> {
-        let stream = match &mut self.stream {
-            Some(stream) => stream,
-            none => none.insert(Stream::new(self.encoding)?),
-        };
-        let compressed = match stream {
-            Stream::Zstd(stream) => step(stream).map(|()| stream.get_mut()),
-            Stream::Brotli(stream) => step(stream).map(|()| stream.get_mut()),
-            Stream::Gzip(stream) => step(stream).map(|()| stream.get_mut()),
-        }?;
-        output.extend_from_slice(compressed);
-        compressed.clear();
-        Ok(())
+    fn stream(&mut self) -> io::Result<&mut Stream> {
+        let stream = self.take_stream()?;
+        Ok(self.stream.insert(stream))
     }
 }
 
 impl BodyTransform for Encoder {
     fn write(&mut self, input: &[u8], output: &mut BytesMut) -> io::Result<()> {
-        self.apply(output, |stream| stream.write_all(input))
+        match self.stream()? {
+            Stream::Zstd(stream) => {
+                let mut input = InBuffer::around(input);
+                run_zstd(output, |chunk| stream.run(&mut input, chunk).map(|_| input.src.len() - input.pos()))
+            }
+            Stream::Brotli(stream) => stream.write_all(input).map(|()| drain(stream.get_mut(), output)),
+            Stream::Gzip(stream) => run_gzip(stream, input, FlushCompress::None, output),
+        }
     }
 
     fn flush(&mut self, output: &mut BytesMut) -> io::Result<()> {
-        self.apply(output, |stream| stream.flush())
+        match self.stream()? {
+            Stream::Zstd(stream) => run_zstd(output, |chunk| stream.flush(chunk)),
+            Stream::Brotli(stream) => stream.flush().map(|()| drain(stream.get_mut(), output)),
+            Stream::Gzip(stream) => run_gzip(stream, &[], FlushCompress::Sync, output),
+        }
     }
 
     fn finish(&mut self, output: &mut BytesMut) -> io::Result<()> {
-        output.extend_from_slice(&match self.take_stream()? {
-            Stream::Zstd(stream) => stream.finish(),
-            Stream::Brotli(stream) => (*stream).finish(),
-            Stream::Gzip(stream) => stream.finish(),
-        }?);
+        let mut finished = self.take_stream()?;
+        match finished {
+            Stream::Zstd(ref mut stream) => {
+                run_zstd(output, |chunk| stream.finish(chunk, true))?;
+                stream.reinit()?;
+            }
+            // The brotli crate cannot reset a compressor.
+            Stream::Brotli(stream) => return (*stream).finish().map(|rest| output.extend_from_slice(&rest)),
+            Stream::Gzip(ref mut stream) => {
+                run_gzip(stream, &[], FlushCompress::Finish, output)?;
+                stream.reset();
+            }
+        }
+        IDLE.with_borrow_mut(|idle| {
+            if idle.len() == IDLE_MAX {
+                idle.remove(0);
+            }
+            idle.push((self.encoding, finished));
+        });
         Ok(())
     }
 }
@@ -96,8 +127,8 @@ impl Stream {
     fn new(encoding: Encoding) -> io::Result<Stream> {
         Ok(match encoding {
             Encoding::Zstd => {
-                let mut stream = zstd::Encoder::new(Vec::new(), ZSTD_LEVEL)?;
-                stream.window_log(WINDOW_LOG)?;
+                let mut stream = raw::Encoder::new(ZSTD_LEVEL)?;
+                stream.set_parameter(CParameter::WindowLog(WINDOW_LOG))?;
                 stream.set_parameter(CParameter::HashLog(ZSTD_TABLE_LOG))?;
                 stream.set_parameter(CParameter::ChainLog(ZSTD_TABLE_LOG))?;
                 Stream::Zstd(stream)
@@ -108,8 +139,43 @@ impl Stream {
                 BROTLI_QUALITY,
                 WINDOW_LOG,
             ))),
-            Encoding::Gzip => Stream::Gzip(GzEncoder::new(Vec::new(), flate2::Compression::new(GZIP_LEVEL))),
+            Encoding::Gzip => Stream::Gzip(Compress::new_gzip(Compression::new(GZIP_LEVEL), GZIP_WINDOW_LOG)),
         })
+    }
+}
+
+fn drain(compressed: &mut Vec<u8>, output: &mut BytesMut) {
+    output.extend_from_slice(compressed);
+    compressed.clear();
+}
+
+/// Repeats `step` until it reports that no bytes are left.
+fn run_zstd(
+    output: &mut BytesMut,
+    mut step: impl FnMut(&mut OutBuffer<'_, Vec<u8>>) -> io::Result<usize>,
+) -> io::Result<()> {
+    let mut chunk = Vec::with_capacity(CHUNK_BYTES);
+    loop {
+        let left = step(&mut OutBuffer::around(&mut chunk))?;
+        drain(&mut chunk, output);
+        if left == 0 {
+            return Ok(());
+        }
+    }
+}
+
+fn run_gzip(stream: &mut Compress, mut input: &[u8], flush: FlushCompress, output: &mut BytesMut) -> io::Result<()> {
+    let mut chunk = Vec::with_capacity(CHUNK_BYTES);
+    loop {
+        let before = stream.total_in();
+        let status = stream.compress_vec(input, &mut chunk, flush)?;
+        input = &input[(stream.total_in() - before) as usize..];
+        // zlib stops early only if the output is full.
+        let is_done = chunk.len() < chunk.capacity() || status == Status::StreamEnd;
+        drain(&mut chunk, output);
+        if is_done {
+            return Ok(());
+        }
     }
 }
 
@@ -124,6 +190,32 @@ mod tests {
         assert_eq!(encoders.len(), ENCODERS_MAX);
         encoders.pop();
         assert!(Encoder::try_new(Encoding::Gzip).is_some());
+    }
+
+    #[test]
+    fn a_reused_compressor_gives_the_output_of_a_new_one() {
+        let mut random = fastrand::Rng::with_seed(1);
+        let text: Vec<u8> = std::iter::repeat_with(|| random.alphanumeric() as u8).take(100_000).collect();
+        for encoding in [Encoding::Gzip, Encoding::Zstd] {
+            let compress = |finishes: bool| {
+                let (mut encoder, mut output) = (Encoder::try_new(encoding).unwrap(), BytesMut::new());
+                encoder.write(&text[..60_000], &mut output).unwrap();
+                encoder.flush(&mut output).unwrap();
+                encoder.write(&text[60_000..], &mut output).unwrap();
+                if finishes {
+                    encoder.finish(&mut output).unwrap();
+                }
+                (output, IDLE.with_borrow(Vec::len))
+            };
+            let (first, idle) = compress(true);
+            let decoded = match encoding {
+                Encoding::Gzip => io::read_to_string(flate2::read::GzDecoder::new(&first[..])),
+                _ => io::read_to_string(zstd::Decoder::new(&first[..]).unwrap()),
+            };
+            assert!(decoded.unwrap().as_bytes() == text);
+            assert!(compress(true) == (first, idle));
+            assert_eq!(compress(false).1, idle - 1, "an unfinished compressor is not kept");
+        }
     }
 
     #[test]
