@@ -9,6 +9,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_util::io::poll_read_buf;
 
 use super::budget::{ReceiveBuffer, STREAM_WINDOW_BYTES, Stall};
+use super::fairness::yield_to_sockets;
 use super::stream::{BLOCKED_BYTES, HasSocket};
 
 /// Reads of one direction before the other direction and other connections get their turn.
@@ -112,8 +113,7 @@ impl Direction {
                 }
             }
         }
-        context.waker().wake_by_ref();
-        Poll::Pending
+        yield_to_sockets(context)
     }
 
     fn release(&mut self) {

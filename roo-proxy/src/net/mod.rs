@@ -5,6 +5,7 @@ pub(crate) mod buffer;
 pub(crate) mod copy;
 pub(crate) mod deadline;
 pub(crate) mod descriptors;
+pub(crate) mod fairness;
 pub(crate) mod h2_recv;
 pub(crate) mod h2_send;
 pub(crate) mod idle_timeouts;

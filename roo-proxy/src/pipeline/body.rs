@@ -8,6 +8,7 @@ use bytes::{Bytes, BytesMut};
 use crate::codec::{Decoder, Malformed, Step};
 use crate::forward::More;
 use crate::net::buffer::{BUFFER_BYTES, Buffers, consume};
+use crate::net::fairness::Turns;
 use crate::upstream::connection::Connection;
 
 /// Rewrites a body piece by piece. Each method appends to `output`. An error truncates the response.
@@ -22,16 +23,12 @@ pub(super) trait BodyTransform {
     fn finish(&mut self, output: &mut BytesMut) -> io::Result<()>;
 }
 
-/// Input that is transformed before other connections get their turn.
-const TURN_BYTES: usize = 128 * 1024;
-
 /// Reads an upstream's body through a [`BodyTransform`].
 pub(crate) struct TransformedBody {
     transform: Box<dyn BodyTransform>,
     output: BytesMut,
     needs_flush: bool,
-    /// Input since the last yield.
-    turn_bytes: usize,
+    turns: Turns,
     /// Output that was taken.
     sent: u64,
     /// Reported once `output` is empty.
@@ -53,7 +50,14 @@ impl TransformedBody {
     pub(crate) const MEMORY_BYTES: usize = 1 << 20;
 
     pub(super) fn new(transform: Box<dyn BodyTransform>) -> TransformedBody {
-        TransformedBody { transform, output: BytesMut::new(), needs_flush: false, turn_bytes: 0, sent: 0, end: None }
+        TransformedBody {
+            transform,
+            output: BytesMut::new(),
+            needs_flush: false,
+            turns: Turns::new(),
+            sent: 0,
+            end: None,
+        }
     }
 
     /// [`More::Yes`] if there is output to take, [`More::No`] after the last of it. Reads only while there is no output,
@@ -69,11 +73,7 @@ impl TransformedBody {
             if let Some(end) = self.end {
                 return Poll::Ready(end.map(|()| More::No));
             }
-            if self.turn_bytes >= TURN_BYTES {
-                self.turn_bytes = 0;
-                context.waker().wake_by_ref();
-                return Poll::Pending;
-            }
+            ready!(self.turns.poll_ready(context));
             if let Err(truncated) = ready!(self.advance(context, buffers, body, upstream)) {
                 // The client still gets what arrived. The response is truncated whether or not this works.
                 let _ = self.transform.flush(&mut self.output);
@@ -113,7 +113,7 @@ impl TransformedBody {
                 body.took(bytes);
                 upstream.activity.moved();
                 self.needs_flush = true;
-                self.turn_bytes += bytes;
+                self.turns.spend(bytes);
             }
             Step::End => self.finish()?,
             Step::More => match upstream.poll_read_body(buffers, context, BUFFER_BYTES) {

@@ -16,6 +16,8 @@ mod small_body;
 mod streamed_body;
 
 #[cfg(test)]
+mod fairness_test;
+#[cfg(test)]
 mod policy_test;
 
 pub(crate) use body::TransformedBody;

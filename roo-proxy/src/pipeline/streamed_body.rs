@@ -9,6 +9,8 @@ use futures_util::stream::LocalBoxStream;
 
 use super::body::BodyTransform;
 use crate::codec::Framing;
+use crate::net::buffer::BUFFER_BYTES;
+use crate::net::fairness::Turns;
 
 /// Produces a body piece by piece, and only when it is polled.
 pub(crate) struct StreamedBody {
@@ -17,14 +19,15 @@ pub(crate) struct StreamedBody {
     /// `None` after the last one.
     pieces: Option<LocalBoxStream<'static, io::Result<Bytes>>>,
     pub(super) transform: Option<Box<dyn BodyTransform>>,
-    /// Whether other connections get their turn before the next piece is transformed.
-    must_yield: bool,
+    /// The part of the last piece that is not transformed yet.
+    input: Bytes,
+    turns: Turns,
 }
 
 impl StreamedBody {
     /// `pieces` must add up to `length`, or end with an error, which truncates the response.
     pub(super) fn new(length: u64, pieces: LocalBoxStream<'static, io::Result<Bytes>>) -> StreamedBody {
-        StreamedBody { length, pieces: Some(pieces), transform: None, must_yield: false }
+        StreamedBody { length, pieces: Some(pieces), transform: None, input: Bytes::new(), turns: Turns::new() }
     }
 
     pub(crate) fn framing(&self) -> Framing {
@@ -34,21 +37,24 @@ impl StreamedBody {
     /// The next piece, which may be empty. `None` after the last.
     pub(crate) fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<io::Result<Option<Bytes>>> {
         let Some(pieces) = &mut self.pieces else { return Poll::Ready(Ok(None)) };
-        if std::mem::take(&mut self.must_yield) {
-            context.waker().wake_by_ref();
-            return Poll::Pending;
-        }
-        let piece = ready!(pieces.poll_next_unpin(context)).transpose()?;
+        ready!(self.turns.poll_ready(context));
+        let piece = match std::mem::take(&mut self.input) {
+            input if input.is_empty() => ready!(pieces.poll_next_unpin(context)).transpose()?,
+            input => Some(input),
+        };
         if piece.is_none() {
             self.pieces = None;
         }
         let Some(transform) = &mut self.transform else { return Poll::Ready(Ok(piece)) };
         let mut output = BytesMut::new();
         match piece {
-            Some(piece) => transform.write(&piece, &mut output)?,
+            Some(mut piece) => {
+                self.input = piece.split_off(piece.len().min(BUFFER_BYTES));
+                self.turns.spend(piece.len());
+                transform.write(&piece, &mut output)?;
+            }
             None => transform.finish(&mut output)?,
         }
-        self.must_yield = true;
         Poll::Ready(Ok(Some(output.freeze())))
     }
 }

@@ -13,6 +13,7 @@ use crate::message::streaming;
 use crate::net::budget::{ReceiveBuffer, STREAM_WINDOW_BYTES, Stall};
 use crate::net::buffer::BUFFER_BYTES;
 use crate::net::deadline::Phase;
+use crate::net::fairness::yield_to_sockets;
 use crate::net::idle_timeouts::Patience;
 use crate::pipeline::TransformedBody;
 use crate::router::Entry;
@@ -250,10 +251,7 @@ impl Relay {
                     self.has_ended = ready!(sent)? == More::No;
                 }
                 Step::End => self.end(client)?,
-                Step::More if self.body.content() >= turn_end => {
-                    context.waker().wake_by_ref();
-                    return Poll::Pending;
-                }
+                Step::More if self.body.content() >= turn_end => return yield_to_sockets(context),
                 Step::More => {
                     // Reads grow with what the client has taken.
                     let proven = (connection.activity.bytes().1 / 2).max(2 * BUFFER_BYTES as u64);

@@ -10,6 +10,7 @@ use super::{Abort, Responder};
 use crate::codec::Framing;
 use crate::net::budget::Stall;
 use crate::net::deadline::{Activity, Phase};
+use crate::net::fairness::yield_to_sockets;
 use crate::net::idle_timeouts::Patience;
 use crate::pipeline::{StreamedBody, TransformedBody};
 use crate::telemetry::access_log::End;
@@ -67,8 +68,7 @@ impl Transfer {
         let turn_end = self.sent + TURN_BYTES;
         while !self.has_ended {
             if self.sent >= turn_end {
-                context.waker().wake_by_ref();
-                return Poll::Pending;
+                return yield_to_sockets(context);
             }
             if !self.piece.is_empty() {
                 let before = self.piece.len();

@@ -1,0 +1,58 @@
+//! Keeps long transfers from delaying the other connections of a worker.
+
+use std::pin::pin;
+use std::rc::Rc;
+use std::task::{Context, Poll, ready};
+
+use futures_util::future::LocalBoxFuture;
+use tokio::sync::Mutex;
+use tokio::task::yield_now;
+
+/// Input that a response compresses before it first waits. Most pages never do.
+const FIRST_TURN_BYTES: usize = 64 * 1024;
+/// Input of each further turn: about 0.3 ms of gzip.
+const TURN_BYTES: usize = 32 * 1024;
+
+thread_local! {
+    /// A FIFO queue of this worker's responses that wait for a turn.
+    static QUEUE: Rc<Mutex<()>> = Rc::default();
+}
+
+/// Returns `Pending`, and wakes the task after the event loop has polled its sockets. A task that wakes itself would run
+/// dozens of times before that.
+pub(crate) fn yield_to_sockets<T>(context: &mut Context<'_>) -> Poll<T> {
+    let _ = pin!(yield_now()).poll(context);
+    Poll::Pending
+}
+
+/// Paces the compression of one response. All large responses of a worker together get one turn per poll of the sockets.
+pub(crate) struct Turns {
+    bytes_left: usize,
+    waiting: Option<LocalBoxFuture<'static, ()>>,
+}
+
+impl Turns {
+    pub(crate) fn new() -> Turns {
+        Turns { bytes_left: FIRST_TURN_BYTES, waiting: None }
+    }
+
+    /// Ready if more input may be compressed. After `Pending`, the caller must call it again when it is woken, or drop it,
+    /// since other responses wait behind it.
+    pub(crate) fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<()> {
+        if self.bytes_left == 0 {
+            ready!(self.waiting.get_or_insert_with(|| Box::pin(next_turn())).as_mut().poll(context));
+            *self = Turns { bytes_left: TURN_BYTES, waiting: None };
+        }
+        Poll::Ready(())
+    }
+
+    pub(crate) fn spend(&mut self, bytes: usize) {
+        self.bytes_left = self.bytes_left.saturating_sub(bytes);
+    }
+}
+
+async fn next_turn() {
+    let queue = QUEUE.with(Rc::clone);
+    let _first = queue.lock().await;
+    yield_now().await;
+}
