@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::path::Path;
 
 use anyhow::Result;
-use serde_json::json;
+use serde_json::{Value, json};
 use tokio::process::Command;
 
 use crate::certificate::Certificate;
@@ -16,8 +16,19 @@ use crate::{ports, program};
 
 /// Caddy on one thread in front of `service`.
 pub fn start(context: &Context, service: SocketAddr, certificate: &Certificate, http3: bool) -> Result<Front> {
+    start_with(context, service, certificate, http3, Vec::new())
+}
+
+/// As [`start`], with `routes` before the one to the service.
+pub fn start_with(
+    context: &Context,
+    service: SocketAddr,
+    certificate: &Certificate,
+    http3: bool,
+    mut routes: Vec<Value>,
+) -> Result<Front> {
     let [http, https] = ports::free()?;
-    let routes = json!([{
+    routes.push(json!({
         "match": [{ "host": [HOST] }],
         "handle": [{
             "handler": "reverse_proxy",
@@ -25,7 +36,7 @@ pub fn start(context: &Context, service: SocketAddr, certificate: &Certificate, 
             "headers": { "request": { "set": { "X-Real-IP": ["{http.request.remote.host}"] } } },
             "transport": { "protocol": "http", "keep_alive": { "max_idle_conns_per_host": 64 } },
         }],
-    }]);
+    }));
     let manual = json!({ "disable": true });
     let protocols: &[&str] = if http3 { &["h1", "h2", "h3"] } else { &["h1", "h2"] };
     let config = json!({

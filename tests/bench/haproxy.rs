@@ -14,6 +14,17 @@ use crate::{ports, program};
 
 /// HAProxy in front of `service`.
 pub fn start(context: &Context, service: SocketAddr, certificate: &Certificate, logs: Logs) -> Result<Front> {
+    start_with(context, service, certificate, logs, "")
+}
+
+/// As [`start`], with more `lines` at the end of its frontend.
+pub fn start_with(
+    context: &Context,
+    service: SocketAddr,
+    certificate: &Certificate,
+    logs: Logs,
+    lines: &str,
+) -> Result<Front> {
     let [http, https] = ports::free()?;
     let (target, log, output) = match logs {
         Logs::Off => ("", "", context.path("haproxy.log")),
@@ -41,6 +52,7 @@ frontend clients
   http-request set-header X-Forwarded-Proto https if {{ ssl_fc }}
   http-request set-header X-Forwarded-Proto http if !{{ ssl_fc }}
   default_backend service
+{lines}
 backend service
   server one {service}
 ",

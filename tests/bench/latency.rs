@@ -103,7 +103,7 @@ fn seconds(duration: Duration) -> u64 {
 }
 
 /// How long a request took that succeeded, of a line of h2load's log: when it began, its status, its time.
-fn answered(line: &str) -> Option<u64> {
+pub fn answered(line: &str) -> Option<u64> {
     let fields: Vec<&str> = line.split('\t').collect();
     let [_, "200", time, ..] = fields.as_slice() else { return None };
     time.parse().ok()

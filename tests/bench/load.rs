@@ -110,7 +110,7 @@ pub async fn plain(address: SocketAddr, target: &Target, duration: Duration) -> 
 }
 
 /// Runs a load generator of our own, in a thread on the core of the load generators.
-pub async fn on_load_core(load: impl Future<Output = Result<Answers>> + Send + 'static) -> Result<Answers> {
+pub async fn on_load_core<T: Send + 'static>(load: impl Future<Output = Result<T>> + Send + 'static) -> Result<T> {
     let (sender, outcome) = tokio::sync::oneshot::channel();
     std::thread::Builder::new().name("load".to_owned()).spawn(move || {
         let counted = cpu::pin_thread(LOAD_CORE)
@@ -122,7 +122,7 @@ pub async fn on_load_core(load: impl Future<Output = Result<Answers>> + Send + '
 }
 
 /// Runs a load generator and parses its output.
-async fn count(mut command: Command, duration: Duration, parse: fn(&str) -> Option<Answers>) -> Result<Answers> {
+pub async fn count(mut command: Command, duration: Duration, parse: fn(&str) -> Option<Answers>) -> Result<Answers> {
     let output = tokio::time::timeout(duration + Duration::from_secs(30), command.kill_on_drop(true).output());
     let output = output.await.context("the load generator does not end")?.context("the load generator")?;
     let text = String::from_utf8_lossy(&output.stdout);
@@ -140,7 +140,7 @@ fn wrk(text: &str) -> Option<Answers> {
 }
 
 /// What h2load printed; `None` if it counted a failure or printed something unknown.
-fn h2load(text: &str) -> Option<Answers> {
+pub fn h2load(text: &str) -> Option<Answers> {
     for failure in [" failed,", " errored,", " timeout", " 3xx,", " 4xx,", " 5xx"] {
         if before(text, failure)? > 0.0 {
             return None;

@@ -7,6 +7,7 @@
 //! resolver itself, and `issuing` orders certificates beside Caddy. `store` writes and reads beside etcd, and `cluster` times
 //! a new route and the loss of a leader. `keys`, `overwrites`, `watchers` and `learners`, together `scale`, measure what many
 //! of these cost. `policies` compares routes with policies to nginx and Traefik, and `tcp` TCP forwarding to HAProxy.
+//! `everyday` compares CPU time, latency and bytes of pages, compression and files with nginx, HAProxy and Caddy.
 //! `sampling` counts the instructions of the traffic history. `domains` times a customer's first response beside Caddy.
 //! `php` compares requests to PHP-FPM with nginx.
 //! `discovery` measures registrations, renewals and an agent's memory, and `wake` the start of a sleeping container.
@@ -24,6 +25,7 @@ mod discovery;
 mod disk;
 mod domains;
 mod etcd;
+mod everyday;
 mod footprint;
 mod handshakes;
 mod haproxy;
@@ -110,6 +112,7 @@ async fn run(options: &Options) -> Result<()> {
         }
         let section = match part {
             Part::Proxy => proxy::run(options, Setup::Default).await,
+            Part::Everyday => everyday::run(options).await,
             Part::Http3 => proxy::run(options, Setup::Http3).await,
             Part::Memory => footprint::run(options).await,
             Part::AccessLog => proxy::run(options, Setup::AccessLog).await,

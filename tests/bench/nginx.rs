@@ -22,6 +22,10 @@ pub struct Service {
 
 impl Service {
     pub fn start(context: &Context) -> Result<Self> {
+        Self::with_locations(context, "")
+    }
+
+    pub fn with_locations(context: &Context, locations: &str) -> Result<Self> {
         let [address] = ports::free()?;
         let large = context.path("large");
         std::fs::create_dir(&large)?;
@@ -31,6 +35,7 @@ impl Service {
                listen {address};
                location / {{ return 200 '{BODY}'; }}
                location {LARGE_PATH} {{ root {}; }}
+               {locations}
              }}",
             large.display()
         );
@@ -44,6 +49,16 @@ pub fn start(context: &Context, service: SocketAddr, certificate: &Certificate, 
         Logs::Off => String::new(),
         Logs::On => format!("access_log {} combined buffer=64k flush=1s;", log_file(context, "nginx").display()),
     };
+    start_with(context, service, certificate, &log)
+}
+
+/// As [`start`], with more `directives` in its `server` block.
+pub fn start_with(
+    context: &Context,
+    service: SocketAddr,
+    certificate: &Certificate,
+    directives: &str,
+) -> Result<Front> {
     let [http, https] = ports::free()?;
     let newest = Peer::Nginx.path();
     let version = version(&newest);
@@ -57,7 +72,7 @@ pub fn start(context: &Context, service: SocketAddr, certificate: &Certificate, 
            ssl_certificate {certificate};
            ssl_certificate_key {key};
            ssl_protocols TLSv1.2 TLSv1.3;
-           {log}
+           {directives}
            location / {{ {PROXY_PASS} }}
          }}",
         upstream = upstream(service),

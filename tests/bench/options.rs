@@ -9,6 +9,7 @@ use crate::program;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Part {
     Proxy,
+    Everyday,
     Http3,
     Memory,
     AccessLog,
@@ -32,8 +33,9 @@ pub enum Part {
 }
 
 impl Part {
-    pub const ALL: [Self; 21] = [
+    pub const ALL: [Self; 22] = [
         Self::Proxy,
+        Self::Everyday,
         Self::Http3,
         Self::Memory,
         Self::AccessLog,
@@ -61,6 +63,7 @@ impl Part {
     pub fn name(self) -> &'static str {
         match self {
             Self::Proxy => "proxy",
+            Self::Everyday => "everyday",
             Self::Http3 => "http3",
             Self::Memory => "memory",
             Self::AccessLog => "access-log",
@@ -122,7 +125,7 @@ pub struct Options {
 
 const USAGE: &str = "usage: cargo bench -p roo-tests --bench peers -- [PART]... [--rounds N] [--seconds N] [--quick]\n\
                      \x20      [--without nginx|haproxy|traefik|caddy]... [--names N] [--learners N]\n\
-                     parts: proxy, http3, memory, access-log, instructions, sampling, policies, tcp, php, wake, discovery, names, \
+                     parts: proxy, everyday, http3, memory, access-log, instructions, sampling, policies, tcp, php, wake, discovery, names, \
                      certificates, issuing, domains, store, cluster, keys, overwrites, watchers, learners; scale is the last four";
 
 impl Options {
@@ -172,7 +175,7 @@ impl Options {
     pub fn check(&self) -> Result<(), String> {
         let mut programs = Vec::new();
         // nginx is also the upstream, so it is needed even if it is left out as a peer.
-        if self.wants(Part::Proxy) || self.wants(Part::AccessLog) {
+        if self.wants(Part::Proxy) || self.wants(Part::Everyday) || self.wants(Part::AccessLog) {
             programs.extend(["nginx", "wrk", "h2load", "taskset"]);
         }
         if self.wants(Part::Http3) || self.wants(Part::Memory) {

@@ -1,0 +1,141 @@
+//! The workloads, and one round of each.
+
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use http::Method;
+use tokio::process::Command;
+
+use super::bursts;
+use super::servers::{PAGE_BYTES, SMALL_FILE_BYTES};
+use crate::proxy::{BODY, Front, HOST, LARGE_BYTES, LOAD_CORE};
+use crate::support::api::request;
+use crate::support::https::Https;
+use crate::{latency, load, program};
+
+pub struct Workload {
+    pub name: &'static str,
+    path: &'static str,
+    /// Before compression.
+    body_bytes: usize,
+    clients: Clients,
+    accept_encoding: Option<&'static str>,
+}
+
+enum Clients {
+    /// So many connections.
+    Http1(u32),
+    Http2,
+    /// HTTP/2 with [`BROWSER_HEADERS`] and a cookie.
+    Browsers,
+    Bursts,
+}
+
+const SMALL: Workload = Workload {
+    name: "one client, 100 B",
+    path: "/",
+    body_bytes: BODY.len(),
+    clients: Clients::Http1(1),
+    accept_encoding: None,
+};
+const GZIP: Workload = Workload {
+    name: "the page by gzip",
+    path: "/compressed/page.html",
+    body_bytes: PAGE_BYTES,
+    clients: Clients::Http1(32),
+    accept_encoding: Some("gzip"),
+};
+const SITE: Workload = Workload {
+    name: "`site:` 10 KB",
+    path: "/site/small.jpg",
+    body_bytes: SMALL_FILE_BYTES,
+    clients: Clients::Http1(32),
+    accept_encoding: None,
+};
+
+pub const ALL: [Workload; 9] = [
+    SMALL,
+    Workload { name: "2,000 requests/s in bursts of 20", clients: Clients::Bursts, ..SMALL },
+    Workload {
+        name: "the page by HTTP/2, with a browser's headers",
+        path: "/pages/page.html",
+        clients: Clients::Browsers,
+        accept_encoding: None,
+        ..GZIP
+    },
+    GZIP,
+    Workload { name: "the page with a browser's codings", accept_encoding: Some("gzip, deflate, br, zstd"), ..GZIP },
+    SITE,
+    Workload { name: "`site:` 10 KB by HTTP/2", clients: Clients::Http2, ..SITE },
+    Workload { name: "`file:` 10 KB", path: "/disk/small.jpg", ..SITE },
+    Workload {
+        name: "`file:` 1 MiB, 8 connections",
+        path: "/disk/large.jpg",
+        body_bytes: LARGE_BYTES,
+        clients: Clients::Http1(8),
+        ..SITE
+    },
+];
+
+const BROWSER_HEADERS: [&str; 8] = [
+    "user-agent: Mozilla/5.0 (X11; Linux x86_64; rv:140.0) Gecko/20100101 Firefox/140.0",
+    "accept: text/html,application/xhtml+xml,application/xml;q=0.9,*/*;q=0.8",
+    "accept-language: en-US,en;q=0.5",
+    "referer: https://localhost/",
+    "upgrade-insecure-requests: 1",
+    "sec-fetch-dest: document",
+    "sec-fetch-mode: navigate",
+    "sec-fetch-site: same-origin",
+];
+const COOKIE_BYTES: usize = 800;
+
+impl Workload {
+    pub fn is_served_by(&self, front: &Front) -> bool {
+        front.name != "HAProxy" || !["/site/", "/disk/"].iter().any(|files| self.path.starts_with(files))
+    }
+
+    pub fn is_compressed(&self) -> bool {
+        self.accept_encoding.is_some()
+    }
+
+    /// Checks one response, and returns the size of its body as sent.
+    pub async fn probe(&self, front: &Front) -> Result<usize> {
+        let mut request = request(Method::GET, HOST, self.path, "");
+        if let Some(codings) = self.accept_encoding {
+            request.headers_mut().insert("accept-encoding", codings.parse()?);
+        }
+        let response = Https::trusting(&front.roots)?.send(front.https, HOST, request).await?;
+        let (status, bytes, coding) = (response.status, response.body.len(), response.header("content-encoding"));
+        let is_expected = if self.is_compressed() { !coding.is_empty() } else { bytes == self.body_bytes };
+        ensure!(status == 200 && is_expected, "status {status}, {bytes} bytes, coding `{coding}`");
+        Ok(bytes)
+    }
+
+    /// The latency of each request in microseconds.
+    pub async fn run(&self, front: &Front, duration: Duration, log: &Path) -> Result<Vec<f64>> {
+        let mut command = Command::new(program::path("taskset"));
+        command.arg("-c").arg(LOAD_CORE.to_string()).arg(program::path("h2load"));
+        match self.clients {
+            Clients::Http1(connections) => command.arg("--h1").arg(format!("-c{connections}")),
+            Clients::Http2 => command.args(["-c8", "-m8"]),
+            Clients::Browsers => command
+                .args(["-c8", "-m8"])
+                .args(BROWSER_HEADERS.map(|header| format!("-H{header}")))
+                .arg(format!("-Hcookie: session={}", "c".repeat(COOKIE_BYTES))),
+            Clients::Bursts => {
+                // The proxy is mostly idle, and CPU time is counted in ticks of 10 ms, so these rounds are longer.
+                let bursts = bursts::run(Https::trusting_by_x25519(&front.roots)?, front.https, 3 * duration);
+                return load::on_load_core(bursts).await;
+            }
+        };
+        command.args(self.accept_encoding.map(|codings| format!("-Haccept-encoding: {codings}")));
+        command.arg(format!("-D{}", duration.as_secs())).arg(format!("--log-file={}", log.display()));
+        command.arg(format!("--connect-to={}", front.https));
+        command.arg(format!("https://{HOST}:{}{}", front.https.port(), self.path));
+        std::fs::write(log, "")?;
+        load::count(command, duration, load::h2load).await?;
+        let lines = std::fs::read_to_string(log)?;
+        Ok(lines.lines().filter_map(latency::answered).map(|micros| micros as f64).collect())
+    }
+}
