@@ -46,6 +46,7 @@ pub(crate) async fn connect(
 ) -> Result<Box<Connection>, ConnectError> {
     let unread_max = Crowd::of(worker).unread_bytes_max();
     let (stream, activity) = open_within(worker, upstream, &key.address, ends, unread_max, deadline).await?;
+    enable_keepalive(&stream)?;
     let mut connection = Box::new(Connection::new(stream, activity, key));
     connection.is_narrow = unread_max.is_some();
     let global = worker.shared.config.timeouts.idle_upstream;
@@ -63,6 +64,7 @@ pub(crate) async fn connect_http2(
 ) -> Result<Link, ConnectError> {
     // It carries many streams, and outlives the crowd: what it may hold unread is not bounded.
     let (stream, _) = open_within(worker, upstream, address, ends, None, deadline).await?;
+    enable_keepalive(&stream)?;
     if let UpstreamStream::Tls(stream) = &stream
         && stream.get_ref().1.alpn_protocol() != Some(tls::H2)
     {
@@ -73,6 +75,7 @@ pub(crate) async fn connect_http2(
     starting.await.map_err(|_| ConnectError::Timeout)?.map_err(|fault| ConnectError::Http2(fault.to_string()))
 }
 
+/// The caller enables TCP keepalive if it keeps the connection.
 pub(super) async fn open_within(
     worker: &Rc<Worker>,
     upstream: &Upstream,
@@ -182,8 +185,11 @@ async fn announce<S: AsyncWrite + Unpin>(stream: &mut S, upstream: &Upstream, en
 pub(super) fn tune(socket: &TcpStream) -> io::Result<()> {
     socket.set_nodelay(true)?;
     // A full buffer has room again only once much of it is gone: who reads slowly would seem to have stopped.
-    SockRef::from(socket).set_tcp_notsent_lowat(keepalive::UNSENT_BYTES_MAX)?;
-    keepalive::enable(socket)
+    SockRef::from(socket).set_tcp_notsent_lowat(keepalive::UNSENT_BYTES_MAX)
+}
+
+fn enable_keepalive(stream: &UpstreamStream) -> Result<(), ConnectError> {
+    stream.socket().map_or(Ok(()), keepalive::enable).map_err(ConnectError::Refused)
 }
 
 async fn handshake(

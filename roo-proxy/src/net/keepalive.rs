@@ -11,7 +11,6 @@ const IDLE: Duration = Duration::from_secs(30);
 const INTERVAL: Duration = Duration::from_secs(15);
 const PROBES: u32 = 4;
 
-/// On a listener, it applies to every connection that arrives afterwards.
 pub(crate) fn enable(socket: &impl AsFd) -> io::Result<()> {
     SockRef::from(socket)
         .set_tcp_keepalive(&TcpKeepalive::new().with_time(IDLE).with_interval(INTERVAL).with_retries(PROBES))

@@ -2,10 +2,13 @@
 
 use std::io;
 use std::net::{SocketAddr, TcpListener, UdpSocket};
+use std::os::fd::AsFd;
 
 use rustix::io::Errno;
 use socket2::{Domain, Protocol, SockRef, Socket, Type};
 
+use super::keepalive;
+use super::stream::UNSENT_BYTES_MAX;
 use crate::route::origin::Scheme;
 
 /// Sockets bound for a proxy, not yet listening to by anybody. Connections queue in the kernel from
@@ -238,9 +241,18 @@ fn bind_shared(address: SocketAddr, only_v6: bool) -> io::Result<TcpListener> {
     let socket = unbound(address, only_v6)?;
     socket.set_reuse_port(true)?;
     socket.bind(&address.into())?;
+    set_inherited_options(&socket)?;
     socket.listen(BACKLOG)?;
     socket.set_nonblocking(true)?;
     Ok(socket.into())
+}
+
+/// Sets the options that all later connections inherit from a listener, which saves system calls for each of them.
+pub(crate) fn set_inherited_options(listener: &impl AsFd) -> io::Result<()> {
+    let socket = SockRef::from(listener);
+    socket.set_tcp_nodelay(true)?;
+    socket.set_tcp_notsent_lowat(UNSENT_BYTES_MAX)?;
+    keepalive::enable(listener)
 }
 
 fn unbound(address: SocketAddr, only_v6: bool) -> io::Result<Socket> {

@@ -20,6 +20,9 @@ use super::deadline::Activity;
 /// The largest `TCP_NOTSENT_LOWAT` of a client that has not yet taken [`PROVEN_BYTES`].
 pub(crate) const INITIAL_UNSENT_BYTES: u32 = 32 * 1024;
 
+/// The `TCP_NOTSENT_LOWAT` of upstream connections and of the clients of TCP routes.
+pub(crate) const UNSENT_BYTES_MAX: u32 = 128 * 1024;
+
 /// More than fits into the receive buffer of a client that does not read.
 const PROVEN_BYTES: u64 = 512 * 1024;
 

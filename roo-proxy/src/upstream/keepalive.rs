@@ -9,6 +9,7 @@ use socket2::{SockRef, TcpKeepalive};
 use tokio::net::TcpStream;
 
 pub(crate) use crate::net::keepalive::enable;
+pub(crate) use crate::net::stream::UNSENT_BYTES_MAX;
 
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -17,9 +18,6 @@ const TIMEOUT_MIN: Duration = Duration::from_secs(3);
 
 /// Linux accepts no keepalive time above 32,767 s.
 const TIMEOUT_MAX: Duration = Duration::from_hours(1);
-
-/// What the kernel takes of a request before the upstream has room for it.
-pub(crate) const UNSENT_BYTES_MAX: u32 = 128 * 1024;
 
 /// Makes reads fail once the peer has acknowledged nothing for `timeout`: neither data nor keepalive probes.
 pub(crate) fn start_probing(socket: &TcpStream, timeout: Duration) -> io::Result<()> {

@@ -17,6 +17,7 @@ use std::sync::Arc;
 
 use socket2::Socket;
 
+use crate::net::listener::set_inherited_options;
 use crate::route::stream::Transport;
 use crate::worker::Worker;
 use crate::worker::stream_ports::Port;
@@ -53,6 +54,8 @@ fn start(worker: &Rc<Worker>, port: Arc<Port>, socket: &Socket) -> io::Result<()
     let socket = socket.try_clone()?;
     match port.transport {
         Transport::Tcp => {
+            // An earlier release may have opened it.
+            set_inherited_options(&socket)?;
             let listener = tokio::net::TcpListener::from_std(socket.into())?;
             worker.tracker.spawn_local(tcp::accept(worker.clone(), port, listener));
         }

@@ -25,6 +25,8 @@ pub(super) struct Probing<'a> {
     timeout: Duration,
     /// Runs only while probing is off.
     check: Pin<Box<Sleep>>,
+    /// Keepalive begins with the first check, so short connections save its four system calls.
+    has_keepalive: bool,
     is_on: bool,
     /// The instance was down when probing began, so a write does not end it.
     is_down: bool,
@@ -40,6 +42,7 @@ impl<'a> Probing<'a> {
             picked,
             timeout: connect_timeout.saturating_mul(CONNECT_TIMEOUTS),
             check: Box::pin(sleep(CHECK_INTERVAL)),
+            has_keepalive: false,
             is_on: false,
             is_down: false,
             has_written: false,
@@ -57,6 +60,7 @@ impl<'a> Probing<'a> {
             self.check.as_mut().reset(Instant::now() + CHECK_INTERVAL);
         }
         while !self.is_on && self.check.as_mut().poll(context).is_ready() {
+            self.has_keepalive = self.has_keepalive || keepalive::enable(upstream).is_ok();
             let is_quiet = !std::mem::take(&mut self.has_written) && keepalive::has_sent_all(upstream).unwrap_or(false);
             self.is_down = !std::mem::take(&mut self.has_read) && !is_quiet && self.is_instance_down();
             self.is_on = is_quiet || self.is_down;

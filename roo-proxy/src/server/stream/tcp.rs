@@ -80,7 +80,6 @@ async fn serve_own_port(counted: Counted, port: Arc<Port>, mut socket: TcpStream
     if counted.is_over_limit {
         return None;
     }
-    let _ = socket.set_nodelay(true);
     let mut ends = Ends::new(peer, socket.local_addr().ok()?);
     let mut hello = Hello::default();
     let entry = match port.use_service() {
@@ -130,15 +129,14 @@ pub(crate) async fn serve_shared_port(
     let Some(entry) = entry.filter(|entry| !(hello.is_acme && entry.route.terminates_tls())) else {
         return (!hello.is_postgres).then_some(socket);
     };
+    // It fails only on a socket that is broken anyway.
+    let _ = SockRef::from(&socket).set_tcp_notsent_lowat(keepalive::UNSENT_BYTES_MAX);
     serve(worker, entry, socket, ends, hello.is_postgres).await;
     None
 }
 
 async fn serve(worker: &Rc<Worker>, entry: Arc<Entry>, socket: TcpStream, ends: Ends, is_postgres: bool) {
     let Some(record) = Record::admit(worker, entry, Transport::Tcp, ends, false) else { return };
-    // These fail only on a socket that is broken anyway.
-    let _ = keepalive::enable(&socket);
-    let _ = SockRef::from(&socket).set_tcp_notsent_lowat(keepalive::UNSENT_BYTES_MAX);
     if record.entry.route.terminates_tls() {
         record.run(apart(|| forward_tls(&record, socket))).await;
     } else {

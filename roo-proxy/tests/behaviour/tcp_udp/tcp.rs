@@ -12,7 +12,7 @@ use super::{echo, greeted, greeter, is_open, line, opening, serve, table, url};
 use crate::bench::{Bench, SOON, until};
 use crate::ports::{at, free};
 use crate::services::endpoint;
-use crate::upstream::nobody;
+use crate::upstream::{Upstream, nobody};
 
 #[tokio::test]
 async fn bytes_pass_unchanged_to_a_slow_reader_and_after_a_half_close() {
@@ -32,6 +32,40 @@ async fn bytes_pass_unchanged_to_a_slow_reader_and_after_a_half_close() {
     tokio::time::timeout(SOON, async { tokio::join!(writing, reading) }).await.unwrap();
     assert!(received.strip_suffix(b"bye") == Some(&sent[..]), "{} bytes came back", received.len());
     until("it is not counted any more", || bench.control.stats().connections == 0).await;
+}
+
+#[tokio::test]
+async fn the_client_can_send_after_the_last_bytes_and_the_fin_of_the_upstream() {
+    let (sender, mut received) = tokio::sync::mpsc::unbounded_channel();
+    let upstream = Upstream::listen(move |mut socket| {
+        let sender = sender.clone();
+        async move {
+            socket2::SockRef::from(&socket).set_tcp_cork(true).unwrap();
+            socket.write_all(b"last").await.unwrap();
+            socket.shutdown().await.unwrap();
+            sender.send(line(&mut socket).await).unwrap();
+        }
+    })
+    .await;
+    let bench = opening(Config::default());
+    let (mut socket, greeting) = greeted(serve(&bench, Tcp, json!({"to": url(&upstream)})).await).await;
+    assert_eq!(greeting, "last");
+    socket.write_all(b"more\n").await.unwrap();
+    assert_eq!(tokio::time::timeout(SOON, received.recv()).await.unwrap().unwrap(), "more");
+}
+
+#[tokio::test]
+async fn both_sockets_of_a_lasting_connection_have_keepalive() {
+    let (bench, upstream) = (opening(Config::default()), greeter("a").await);
+    let (socket, _) = greeted(serve(&bench, Tcp, json!({"to": url(&upstream)})).await).await;
+    for peer in [socket.local_addr().unwrap(), upstream.address] {
+        // The timer 02 is keepalive.
+        let is_probed = |line: &str| {
+            let columns: Vec<_> = line.split_whitespace().collect();
+            columns[2].ends_with(&format!(":{:04X}", peer.port())) && columns[5].starts_with("02:")
+        };
+        until("keepalive is on", || std::fs::read_to_string("/proc/net/tcp").unwrap().lines().any(is_probed)).await;
+    }
 }
 
 #[tokio::test]
