@@ -14,10 +14,12 @@
 //! as well, and so is [`settle`], which tells who has an origin that several services ask for.
 //!
 //! Layers, lowest first: `boolean`, `subnets`, `snapshot` (the published types), `labels` (labels to routes, without I/O),
+//! `import` (the files of nginx and Caddy to a route file),
 //! `translate` (the labels of other proxies to Roo's), `engine` (the Docker API client), `peers` (the other tasks of Roo's own service), `watch` (the loops that publish snapshots).
 
 mod boolean;
 mod engine;
+mod import;
 mod labels;
 mod peers;
 mod snapshot;
@@ -30,6 +32,7 @@ pub use engine::model::Endpoint;
 pub use engine::published::Publication;
 pub use engine::scaling::{ScaleError, Scaling};
 pub use engine::tls::{PemReader, Tls};
+pub use import::{Import, ImportFiles, ImportOptions, convert_caddy, convert_nginx};
 pub use labels::conflicts::{Claim, Settled, read_labels, settle};
 pub use labels::description::{Description, is_proxy_variable};
 pub use labels::{Closed, is_secret_label, label_table, led_to};

@@ -5,6 +5,7 @@
 use std::collections::BTreeSet;
 
 use super::{LabelSources, read_labels};
+pub use crate::import::fuzz::{caddy, nginx};
 use crate::labels::description::{Description, environment};
 
 /// The input is `NAME=value` lines, with an empty line between services. They serve as labels and as variables.
@@ -60,4 +61,4 @@ fn check(descriptions: Vec<Description>) {
 mod replay;
 
 #[cfg(test)]
-replay::tests!(labels, traefik_rule);
+replay::tests!(labels, traefik_rule, nginx, caddy);

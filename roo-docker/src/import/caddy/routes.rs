@@ -1,0 +1,174 @@
+//! Follows a request through routes, subroutes and groups, up to the handler that answers.
+
+use std::collections::BTreeMap;
+
+use serde_json::{Value, json};
+
+use super::{Site, matchers};
+use crate::import::condition::{ALWAYS, Condition, NEVER};
+use crate::import::request::{AFTER_REWRITE, Request};
+use crate::import::rule::{self, Outcome, RULES_MAX, Rules};
+use crate::import::template::Piece;
+use crate::import::{items, members, text};
+
+/// What is left of a list.
+#[derive(Clone, Copy)]
+pub(super) enum Frame<'a> {
+    Routes(&'a [Value]),
+    Handlers(&'a [Value]),
+}
+
+/// A request on its way through one site.
+#[derive(Clone)]
+pub(super) struct State<'a> {
+    pub(super) site: &'a Site<'a>,
+    /// The innermost is the last.
+    pub(super) frames: Vec<Frame<'a>>,
+    /// Those of which a route has matched.
+    groups: Vec<&'a str>,
+    pub(super) request: Request,
+    /// What the handlers so far add to the document that answers.
+    pub(super) fields: Value,
+    pub(super) guards: Value,
+    pub(super) root: &'a str,
+    /// The files that `try_files` may have chosen instead of the path.
+    pub(super) tried: Option<Vec<String>>,
+    /// The groups of expressions, by placeholder.
+    pub(super) captures: BTreeMap<String, Piece>,
+    depth: usize,
+}
+
+const DEPTH_MAX: usize = 32;
+
+impl<'a> State<'a> {
+    pub(super) fn new(site: &'a Site<'a>) -> Self {
+        let (groups, request, root, tried, captures, depth) = Default::default();
+        let frames = vec![Frame::Routes(items(&site.server["routes"]))];
+        Self { site, frames, groups, request, fields: json!({}), guards: json!({}), root, tried, captures, depth }
+    }
+
+    pub(super) fn run(self) -> Outcome {
+        let mut branches = Vec::new();
+        let rest = self.run_without_branches(&mut branches);
+        Ok(rule::choose(branches, rest))
+    }
+
+    /// A copy, to follow some of the requests.
+    pub(super) fn fork(&self) -> Result<Self, String> {
+        self.site.context.spend(50 + (self.fields.to_string().len() + self.guards.to_string().len()) / 32)?;
+        self.check_depth(self.depth)?;
+        Ok(Self { depth: self.depth + 1, ..self.clone() })
+    }
+
+    fn check_depth(&self, depth: usize) -> Result<(), String> {
+        match depth > DEPTH_MAX {
+            true => {
+                Err(format!("{}: the site has too many nested routes or matchers; simplify it", self.site.place("")))
+            }
+            false => Ok(()),
+        }
+    }
+
+    /// Follows the requests for which no open condition holds.
+    fn run_without_branches(mut self, branches: &mut Vec<(Condition, Outcome)>) -> Outcome {
+        while let Some(frame) = self.frames.pop() {
+            self.site.context.spend(1)?;
+            self.check_depth(self.frames.len() / 2)?;
+            let answer = match frame {
+                Frame::Routes([route, rest @ ..]) => {
+                    self.frames.push(Frame::Routes(rest));
+                    self.route(route, branches)?
+                }
+                Frame::Handlers([handler, rest @ ..]) => {
+                    self.frames.push(Frame::Handlers(rest));
+                    self.handle(handler)?
+                }
+                _ => None,
+            };
+            if let Some(rules) = answer {
+                return Ok(rules);
+            }
+        }
+        // Caddy's response if no handler answers.
+        self.answer(rule::status(200))
+    }
+
+    fn route(&mut self, route: &'a Value, branches: &mut Vec<(Condition, Outcome)>) -> Result<Option<Rules>, String> {
+        if self.groups.contains(&text(&route["group"])) {
+            return Ok(None);
+        }
+        let (current, unknown) = self.condition(route);
+        self.site.context.spend(self.request.cost(&current) - 1)?;
+        let original = self.request.test(&current, &self.site.context.patterns);
+        if original == Some(NEVER) && self.tried.is_none() {
+            return Ok(None);
+        }
+        // After `try_files`, Caddy tests the file that was chosen.
+        let tests_path = current.leaves().iter().any(|leaf| !matches!(leaf, Condition::Field(..)));
+        let is_chosen = |name: &String| !name.contains("{path}") && !Condition::exact(name).excludes(&current);
+        let is_lost = original.is_none() || tests_path && self.tried.iter().flatten().any(is_chosen);
+        let unknown = unknown.or_else(|| {
+            is_lost.then(|| self.site.fault("rewrite", format!("precedes a matcher that {AFTER_REWRITE}")))
+        });
+        if let Some(fault) = unknown.as_ref().filter(|_| decides_nothing(route)) {
+            if items(&route["handle"]).iter().any(|handler| handler["handler"] == "headers") {
+                self.site.context.warn(format!("{fault}. Its response headers are left out"));
+            }
+            return Ok(None);
+        }
+        let condition = original.filter(|_| !is_lost).unwrap_or(ALWAYS);
+        if condition == ALWAYS {
+            return unknown.map_or_else(|| self.enter(route), Err);
+        }
+        if branches.len() >= RULES_MAX {
+            return Err(format!("{}: the site has more than {RULES_MAX} matchers; simplify it", self.site.place("")));
+        }
+        if condition != NEVER {
+            let mut state = self.fork()?;
+            state.request.assume(condition.clone());
+            let outcome = unknown.map_or_else(|| state.enter(route), Err).transpose().unwrap_or_else(|| state.run());
+            self.request.assume(condition.clone().negated());
+            branches.push((condition, outcome));
+        }
+        Ok(None)
+    }
+
+    /// Goes on in a route whose matchers hold, apart from `file`.
+    fn enter(&mut self, route: &'a Value) -> Result<Option<Rules>, String> {
+        self.site.check_fields(route, "match handle group terminal")?;
+        self.capture(route);
+        match matchers::file(route) {
+            Some((file, must_exist)) => return self.by_file(route, file, must_exist),
+            None => self.take(route),
+        }
+        Ok(None)
+    }
+
+    pub(super) fn take(&mut self, route: &'a Value) {
+        self.groups.extend(route["group"].as_str().filter(|group| !group.is_empty()));
+        if route["terminal"] == true {
+            self.frames.clear();
+        }
+        self.frames.push(Frame::Handlers(items(&route["handle"])));
+    }
+
+    /// `document` with all that was collected on the way.
+    pub(super) fn answer(&self, mut document: Value) -> Outcome {
+        let place = self.site.place("");
+        if !rule::refuses(&document) || document["respond"].get("body").is_some() {
+            members(&self.fields).for_each(|(name, value)| document[name] = value.clone());
+        }
+        let document = rule::guarded(document, &self.guards).map_err(|fault| format!("{place}: the site {fault}"))?;
+        Ok(rule::always(document, &place))
+    }
+}
+
+/// Whether a route only compresses, logs, or adds response headers.
+fn decides_nothing(route: &Value) -> bool {
+    let is_cosmetic = |handler: &Value| match text(&handler["handler"]) {
+        "headers" => handler.get("request").is_none() && handler["response"].get("delete").is_none(),
+        "vars" => handler.get("root").is_none(),
+        name => matches!(name, "encode" | "log_append"),
+    };
+    route.get("group").is_none() && route.get("terminal").is_none() && items(&route["handle"]).iter().all(is_cosmetic)
+}

@@ -1,0 +1,217 @@
+//! The documents that both converters write. `tests/e2e/proxy_files` compares their behaviour with the originals.
+
+#![allow(clippy::unwrap_used)]
+
+use std::path::Path;
+
+use serde_json::{Value, json};
+
+use super::fuzz::{self, Users};
+use super::{Import, ImportOptions, convert_caddy, convert_nginx, members};
+
+const CERTBOT: &str = include_str!("../../../fuzz/inputs/nginx/certbot");
+const PROXY_MANAGER: &str = include_str!("../../../fuzz/inputs/nginx/proxy-manager");
+const DUMP: &str = include_str!("../../../fuzz/inputs/nginx/dump");
+const CADDY: &str = include_str!("../../../fuzz/inputs/caddy/site");
+const PASS: &str = "proxy_pass http://app;";
+
+fn nginx(text: &str) -> Result<Import, String> {
+    convert_nginx(&[("site.conf".into(), text.into())], &Users, &fuzz::options()).inspect(fuzz::check)
+}
+
+fn server(body: &str) -> Import {
+    nginx(&format!("server {{ listen 443 ssl; client_max_body_size 0;\n{body} }}")).unwrap()
+}
+
+fn caddy(routes: &Value) -> Import {
+    let config = json!({ "apps": { "http": { "servers": { "a": { "listen": [":443"], "routes": routes } } } } });
+    convert_caddy(&config, Path::new("caddy.json"), "", &Users, &fuzz::options()).inspect(fuzz::check).unwrap()
+}
+
+/// The rules of `shop.test`, in the order in which Roo tries them.
+fn rules(import: &Import) -> Vec<&Value> {
+    let routes = &import.document["routes"];
+    let named = members(routes).filter(|(key, _)| key.starts_with("shop.test/"));
+    named.map(|(_, rule)| rule).chain([&routes["shop.test"]]).collect()
+}
+
+#[test]
+fn a_site_of_certbot_is_one_route() {
+    let expected = json!({ "shop.test": { "to": "http://127.0.0.1:3000", "max_body_bytes": "20MiB" } });
+    for text in
+        [CERTBOT.to_owned(), CERTBOT.replace(' ', "\t "), CERTBOT.replace(";\n", " ;"), CERTBOT.replace('"', "'")]
+    {
+        assert_eq!(nginx(&text).unwrap().document["routes"], expected);
+    }
+}
+
+#[test]
+fn a_site_of_nginx_proxy_manager_keeps_its_access_list() {
+    let import = nginx(PROXY_MANAGER).unwrap();
+    let [office, others] = rules(&import)[..] else { panic!("{import:?}") };
+    assert_eq!(office["match"], json!({ "clients": ["10.0.0.0/8"] }));
+    assert_eq!(
+        [&others["to"], &others["auth"]["realm"], &others["max_body_bytes"]],
+        ["http://shop:3000", "Staff", "1MiB"]
+    );
+    assert!(import.errors.is_empty() && members(&import.document["routes"]).count() == 2);
+
+    let text = PROXY_MANAGER.replace("letsencrypt-acme-challenge", "block-exploits");
+    assert!(rules(&nginx(&text).unwrap())[0]["closed"].is_string());
+    let options = ImportOptions { ignored: vec!["block-exploits.conf".into()], ..ImportOptions::default() };
+    assert_eq!(convert_nginx(&[("a".into(), text)], &Users, &options).unwrap().document, import.document);
+}
+
+#[test]
+fn a_directive_that_is_not_understood_closes_its_block_at_every_level() {
+    for directive in [
+        "auth_request /auth;",
+        "auth_jwt closed;",
+        "secure_link $arg_md5;",
+        "limit_conn one 1;",
+        "limit_req zone=missing;",
+        "ssl_crl revoked.pem;",
+        "access_by_lua_block { check('}') }",
+        "include missing.conf;",
+        "auth_basic a; auth_basic_user_file missing;",
+        "allow office;",
+        "proxy_set_header X-Role $role;",
+    ] {
+        for text in [
+            format!("\n{directive} server {{ location / {{ {PASS} }} }}"),
+            format!("server {{\n{directive} location / {{ {PASS} }} }}"),
+            format!("server {{ location / {{\n{directive} location /a {{ {PASS} }} }} }}"),
+        ] {
+            let import = nginx(&text).unwrap();
+            assert!(!import.document.to_string().contains("http://app"), "{text}: {import:?}");
+            assert!(import.errors[0].starts_with("site.conf: line 2: "), "{text}: {import:?}");
+        }
+    }
+}
+
+#[test]
+fn a_condition_that_is_not_understood_closes_all_that_it_may_cover() {
+    for body in [
+        "if ($country = XX) { return 403; }",
+        "if (-f /maintenance) { return 503; }",
+        "set $no 0; if ($args ~ select) { set $no 1; } if ($no) { return 403; }",
+        r"location ~ (?<!public)\.pdf$ { deny all; }",
+        "location ~ 'secret files' { deny all; }",
+        "ssl_verify_client on; ssl_client_certificate missing;",
+        "} server { listen 192.0.2.1:443; server_name other.test;",
+    ] {
+        let import = server(&format!("location / {{ {PASS} }} {body}"));
+        assert!(matches!(rules(&import)[..], [only] if only["closed"].is_string()), "{body}: {import:?}");
+    }
+    assert!(nginx("server { listen 127.0.0.1:80; return 200; }").unwrap().errors[0].contains("`listen` is only for"));
+}
+
+#[test]
+fn a_php_root_is_never_served_as_files() {
+    for php in
+        [r"location ~ \.php$ { fastcgi_pass php:9000; }", "index index.php;", "location /a { fastcgi_pass php:9000; }"]
+    {
+        let import = server(&format!("root /srv; location ^~ /uploads/ {{ }} {php}"));
+        let rules = rules(&import);
+        let served: Vec<_> =
+            (0..rules.len()).filter(|at| rules[*at]["to"] == "file:/srv" || rules[*at] == "file:/srv").collect();
+        let refuses_source =
+            |rule: &Value| rule["respond"]["status"] == 404 && rule["match"].to_string().contains("phtml");
+        assert!(!served.is_empty() && served.iter().all(|at| refuses_source(rules[at - 1])), "{php}: {rules:?}");
+    }
+}
+
+#[test]
+fn a_front_controller_runs_only_the_scripts_that_nginx_runs() {
+    for (location, scripts) in [(r"~ \.php$", r"/index\.php$"), ("= /index.php", r"^/index\.php$")] {
+        let import = server(&format!(
+            "root /srv; index index.php; location / {{ try_files $uri $uri/ /index.php?$args; }}
+            location {location} {{ deny 10.0.0.1; fastcgi_pass php:9000; }}"
+        ));
+        let expected = json!({
+            "to": "fastcgi://php:9000", "files": { "root": "/srv" }, "fastcgi": { "scripts": scripts }, "deny_clients": ["10.0.0.1/32"],
+        });
+        assert_eq!(import.document["routes"]["shop.test"], expected);
+    }
+}
+
+#[test]
+fn directives_become_fields() {
+    for (body, field, expected) in [
+        (
+            "root /srv; try_files $uri $uri.html $uri/ /index.html;",
+            "files",
+            json!({ "try": ["{path}.html", "/index.html"] }),
+        ),
+        ("root /srv; allow 10.0.0.1; deny 10.0.0.0/30;", "deny_clients", json!(["10.0.0.0/32", "10.0.0.2/31"])),
+        (
+            "return 308 $scheme://www.$host$request_uri;",
+            "redirect",
+            json!({ "to": "https://www.{host}{path}", "status": 308 }),
+        ),
+        ("proxy_pass http://a:1;", "headers", json!({ "request": { "set": { "Host": "a:1" } } })),
+        ("proxy_pass http://unix:/run/a.sock:/b/;", "rewrite", json!({ "from": "^/", "to": "/b/" })),
+        ("proxy_pass https://a;", "tls", json!({ "insecure": true })),
+        ("grpc_pass a:1; grpc_read_timeout 1m30s;", "response_timeout", json!("90s")),
+    ] {
+        let import = server(&format!("location / {{ {body} }}"));
+        assert_eq!(import.document["routes"]["shop.test"][field], expected, "{body}: {import:?}");
+    }
+    let import = nginx(DUMP).unwrap();
+    assert!(matches!(&import.errors[..], [lua] if lua.starts_with("/etc/nginx/sites/shop: line 12: ")), "{import:?}");
+    assert!(import.document.to_string().contains(r#""rate_limit":[{"burst":10,"rate":"5/s"}]"#));
+}
+
+#[test]
+fn bad_syntax_and_unbounded_work_are_refused() {
+    let doubling: String =
+        (0..20).map(|at| format!("# configuration file /{at}:\ninclude /{0}; include /{0};\n", at + 1)).collect();
+    for (text, fault) in [
+        ("server {\n deny all }".to_owned(), "line 2: the directive does not end"),
+        ("server {\n".to_owned(), "line 1: the block does not end"),
+        ("\nreturn 200 'a;".to_owned(), "line 2: the text does not end"),
+        ("events {}".to_owned(), "no `server`"),
+        ("a {".repeat(100_000), "nested more than 32"),
+        (doubling, "more than 20000"),
+    ] {
+        assert!(nginx(&text).unwrap_err().contains(fault), "{fault}");
+    }
+    let long = format!("set $a a; {} return 200 $a;", "set $a $a$a;".repeat(64));
+    assert!(server(&long).errors[0].contains("too long"));
+    assert!(server("location / { rewrite ^ /a last; }").errors[0].contains("loop"));
+}
+
+#[test]
+fn what_caddy_has_and_roo_lacks_closes_the_requests_that_reach_it() {
+    let proxy = json!({ "handle": [{ "handler": "reverse_proxy", "upstreams": [{ "dial": "app:1" }] }] });
+    let deny = json!([{ "handler": "static_response", "status_code": 403 }]);
+    let path = json!(["/admin*"]);
+    for route in [
+        json!({ "match": [{ "path": path }], "handle": [{ "handler": "waf" }] }),
+        json!({ "match": [{ "path": path }], "handle": [{ "handler": "authentication", "providers": { "jwt": {} } }] }),
+        json!({ "match": [{ "path": path }], "handle": [{ "handler": "headers", "request": { "delete": ["Remote-*"] } }] }),
+        json!({ "match": [{ "path": path, "expression": "true" }], "handle": deny }),
+        json!({ "match": [{ "path": path, "not": [{ "country": ["DE"] }] }], "handle": deny }),
+        json!({ "match": [{ "path": path, "not": [{ "header": { "Key": ["{env.KEY}"] } }] }], "handle": deny }),
+    ] {
+        let import = caddy(&json!([route, proxy]));
+        let [admin, rest] = rules(&import)[..] else { panic!("{import:?}") };
+        assert!(
+            admin["closed"].is_string() && admin["match"]["regex"] == "(?i)^/admin" && rest == "http://app:1",
+            "{import:?}"
+        );
+    }
+}
+
+#[test]
+fn inputs_with_exchanged_words_give_valid_routes() {
+    let mut rng = fastrand::Rng::with_seed(1);
+    for (text, separator, target) in [(DUMP, " ", fuzz::nginx as fn(&[u8])), (CADDY, "\"", fuzz::caddy)] {
+        for _ in 0..40 {
+            let mut words: Vec<_> = text.split(separator).collect();
+            let [a, b] = [(); 2].map(|()| rng.usize(..words.len() - 1) | 1);
+            words.swap(a, b);
+            target(words.join(separator).as_bytes());
+        }
+    }
+}

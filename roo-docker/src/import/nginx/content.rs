@@ -1,0 +1,192 @@
+//! Chooses what a location serves, and converts `root`, `alias`, `index` and `try_files`.
+
+use serde_json::{Value, json};
+
+use super::State;
+use super::locations::head;
+use super::syntax::{Directive, named};
+use crate::import::condition::Condition;
+use crate::import::rule::{self, GUARDS, Outcome};
+use crate::import::template::Template;
+use crate::import::{members, pattern, push, text};
+
+impl State<'_> {
+    pub(super) fn content(self) -> Outcome {
+        // Neither is inherited from an outer location, and `try_files` not even by an `if`.
+        let innermost = self.blocks.last().copied().unwrap_or(self.server);
+        let tried = named(&innermost.block, "try_files").next();
+        let pass = innermost.block.iter().chain(&self.location().block).find(|it| it.name.ends_with("_pass"));
+        for page in self.all(&["error_page"]).into_iter().filter(|page| not_found_page(page).is_none()) {
+            self.context.warn(page.fault("is left out; see `error_pages`"));
+        }
+        match (pass, tried) {
+            (Some(pass), _) if pass.name == "fastcgi_pass" => self.php(pass, tried),
+            (Some(_), Some(tried)) => {
+                Err(tried.fault("limits the upstream to existing files, which Roo cannot; remove it"))
+            }
+            (Some(pass), None) => self.proxy(pass),
+            (None, _) => self.files(tried),
+        }
+    }
+
+    fn files(self, tried: Option<&Directive>) -> Outcome {
+        let Some(source) = self.all(&["root", "alias"]).pop() else {
+            return tried.map_or_else(|| self.answer(rule::status(404)), |tried| self.fallback(tried));
+        };
+        let written = self.constant(source, 0)?;
+        let root = rule::absolute(&written).map_err(|fault| source.fault(fault))?;
+        if source.name == "root" {
+            return self.serve(&root, None, tried);
+        }
+        let owner = self.blocks.iter().rfind(|block| named(&block.block, "alias").next().is_some());
+        let Some((modifier @ ("" | "=" | "^~"), start)) = owner.map(|owner| head(owner)).filter(|_| !self.is_rewritten)
+        else {
+            return Err(source.fault("follows an expression or a rewrite; use `root`"));
+        };
+        let (parent, name) = root.split_at(root.rfind('/').unwrap_or_default());
+        let start = pattern::encode(start);
+        if written.ends_with('/') {
+            self.serve(&root, Some((&start, "/")), tried)
+        } else if modifier == "=" || start.ends_with('/') || name.contains('.') && start.contains('.') {
+            self.serve(parent, Some((&start, name)), tried)
+        } else {
+            // nginx would also serve the neighbours whose names start with that of the directory.
+            let inside = |state: Self| state.serve(&root, Some((&start, "/")), tried);
+            self.branch(Condition::below(&start), inside, |state| state.answer(rule::status(404)))
+        }
+    }
+
+    /// `alias` has the start of the path, and what replaces it.
+    fn serve(&self, root: &str, alias: Option<(&str, &str)>, tried: Option<&Directive>) -> Outcome {
+        let aliased = |path: &str| match alias.and_then(|(start, to)| Some((path.strip_prefix(start)?, to))) {
+            Some((rest, to)) => format!("{to}{rest}").replace("//", "/"),
+            None => path.to_owned(),
+        };
+        let mut names = Vec::new();
+        if let Some(tried) = tried {
+            for name in &tried.args[..tried.args.len().saturating_sub(1)] {
+                names.push(aliased(&self.expand(name).file(self.request.stage()).map_err(|fault| tried.fault(fault))?));
+            }
+        }
+        let (mut request, mut document) = (self.request.clone(), json!({ "to": format!("file:{root}") }));
+        let has_directories = tried.is_none() || names.iter().any(|name| name.ends_with('/'));
+        let fixed =
+            names.first().cloned().filter(|name| !name.contains("{path}")).or(request.fixed_path().map(aliased));
+        match (&fixed, tried, alias) {
+            (Some(_), Some(tried), _)
+                if request.fixed_path().is_none() && tried.args.last().is_some_and(|it| it.starts_with('@')) =>
+            {
+                self.context.warn(tried.fault("starts with a fixed file, which is taken to be missing"));
+                return self.fallback(tried);
+            }
+            (Some(path), ..) => request.rewrites = vec![Template::of(path).with_query().rewrite(0)?],
+            (_, Some(tried), _) if !names.iter().any(|name| name == "{path}") => {
+                return Err(tried.fault("does not try `$uri`, which Roo always does; add it if those files are public"));
+            }
+            (.., Some((start, "/"))) if !start.ends_with('/') => {
+                request.replace(&format!("^{}/?", pattern::escape(start)), "/")
+            }
+            (.., Some((start, to))) => request.replace_start(start, to),
+            _ => {}
+        }
+        for name in
+            names.iter().filter(|name| *name != "{path}" && !name.ends_with('/') && Some(*name) != fixed.as_ref())
+        {
+            push(&mut document["files"]["try"], name.as_str());
+        }
+        let script = if has_directories { self.add_directories(&mut document) } else { None };
+        if let Some(page) =
+            self.all(&["error_page"]).into_iter().find_map(not_found_page).filter(|page| *page != "/404.html")
+        {
+            document["files"]["not_found"] = page.into();
+        }
+        let files = self.with_response_headers(request.sent_to(document));
+        let is_file = fixed.is_some_and(|path| !path.ends_with('/'));
+        match tried.filter(|tried| !is_file && !tried.args.last().is_some_and(|last| last.starts_with('='))) {
+            Some(tried) => {
+                let combined =
+                    |other| self.file_or(&files, other, script, has_directories).map_err(|it| tried.fault(it));
+                Ok(self.beside_internal_script(rule::edit(self.fallback(tried)?, combined)))
+            }
+            None => self.with_index_script(files, script.filter(|_| !is_file)),
+        }
+    }
+
+    /// Adds the index files and the listing. Returns the index script, if there is one.
+    fn add_directories(&self, document: &mut Value) -> Option<&str> {
+        let names = self.all(&["index"]).into_iter().flat_map(|index| &index.args).map(String::as_str);
+        let (scripts, pages): (Vec<_>, Vec<_>) =
+            names.filter(|name| !name.contains('/')).partition(|name| name.contains(".php"));
+        if !pages.is_empty() && pages != ["index.html"] {
+            document["files"]["index"] = pages.into();
+        }
+        // An index script would hide the listing.
+        if self.is("autoindex", "on") && scripts.is_empty() {
+            document["files"]["list"] = true.into();
+        }
+        scripts.first().copied()
+    }
+
+    /// What the last argument of `try_files` leads to.
+    fn fallback(&self, tried: &Directive) -> Outcome {
+        let last = tried.args.last().map_or("", String::as_str);
+        if let Some(status) = last.strip_prefix('=') {
+            return self.answer(rule::status(status.parse().unwrap_or(404)));
+        }
+        if !last.starts_with('@') {
+            // Front controllers read the path from REQUEST_URI.
+            let forms = ["$request_uri", "$uri$is_args$args", "$uri?$args", "$uri?$query_string"];
+            let script = forms.iter().find_map(|end| last.strip_suffix(end)).filter(|it| it.ends_with(".php"));
+            return self.redirect_to(script.unwrap_or(last), tried);
+        }
+        let location = named(&self.server.block, "location").find(|location| location.arg(0) == last);
+        let mut state = Self { is_internal: true, ..self.clone() };
+        state.count_search()?;
+        state.enter(vec![location.ok_or_else(|| tried.fault("names a location that does not exist; add it"))?])
+    }
+
+    /// An internal redirect.
+    pub(super) fn redirect_to(&self, target: &str, cause: &Directive) -> Outcome {
+        let mut state = Self { is_internal: true, blocks: Vec::new(), ..self.within(&true.into())? };
+        state.request.rewrite(&self.expand(target).with_query()).map_err(|fault| cause.fault(fault))?;
+        state.run(&self.server.block)
+    }
+
+    fn file_or(
+        &self,
+        files: &Value,
+        other: Value,
+        script: Option<&str>,
+        has_directories: bool,
+    ) -> Result<Value, String> {
+        let mut files = files.clone();
+        if let Some(root) = rule::directory(&other) {
+            let page = format!("{root}{}", text(&other["rewrite"]["to"]));
+            let own = page.strip_prefix(rule::directory(&files).unwrap_or_default());
+            match own.filter(|own| own.starts_with('/') && !own.contains('$')) {
+                Some(own) => push(
+                    &mut files["files"]["try"],
+                    format!("{own}{}", if own.ends_with('/') { "index.html" } else { "" }),
+                ),
+                None => {
+                    self.context.warn(self.location().fault("falls back to another directory; a missing file gets 404"))
+                }
+            }
+            let guards = members(&other).filter(|(name, _)| GUARDS.contains(name));
+            return rule::guarded(files, &guards.map(|(name, value)| (name, value.clone())).collect());
+        }
+        if rule::is_php(&other) {
+            return self.file_or_script(&files, other, script);
+        }
+        if has_directories && rule::forwards(&other) && files.pointer("/files/index").is_none() {
+            files["files"]["index"] = "index.html".into();
+        }
+        rule::file_or(&files, other)
+    }
+}
+
+/// The page of an `error_page` that Roo's `files.not_found` can serve.
+fn not_found_page(page: &Directive) -> Option<&str> {
+    Some(page.arg(1))
+        .filter(|path| page.args.len() == 2 && page.arg(0) == "404" && path.starts_with('/') && path.ends_with(".html"))
+}

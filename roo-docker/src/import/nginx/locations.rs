@@ -1,0 +1,203 @@
+//! Puts locations in nginx's order: exact ones, expressions unless the longest prefix has `^~`, then the longest prefix.
+
+use std::cmp::Reverse;
+
+use serde_json::json;
+
+use super::syntax::{Directive, named};
+use super::{State, directives};
+use crate::import::condition::{ALWAYS, Condition, NEVER};
+use crate::import::rule::{self, Outcome, RULES_MAX};
+use crate::import::{pattern, quoted};
+
+/// Roo answers these requests itself.
+pub(super) const ACME_PATH: &str = "/.well-known/acme-challenge";
+/// As in nginx.
+const SEARCHES_MAX: usize = 10;
+
+/// A location with those around it, or why its requests are closed.
+type Candidate<'a> = (Condition, Result<Vec<&'a Directive>, String>);
+
+/// The modifier, and the path or the expression. A server counts as the prefix `/`.
+pub(super) fn head(location: &Directive) -> (&str, &str) {
+    match &location.args[..] {
+        [] => ("", "/"),
+        [both] => {
+            both.split_at(["=", "^~", "~*", "~", "@"].iter().find(|it| both.starts_with(**it)).map_or(0, |it| it.len()))
+        }
+        [modifier, path, ..] => (modifier, path),
+    }
+}
+
+/// The expression of a location or a comparison.
+pub(super) fn expression((operator, text): (&str, &str)) -> Option<String> {
+    operator.starts_with('~').then(|| format!("{}{text}", if operator == "~*" { "(?i)" } else { "" }))
+}
+
+pub(super) fn unsupported_expression(text: &str) -> String {
+    format!(
+        "has the expression {}, which Roo cannot match; avoid lookarounds, back references and spaces",
+        quoted(text)
+    )
+}
+
+fn passes(location: &Directive) -> bool {
+    location.block.iter().any(|directive| directive.name.ends_with("_pass"))
+}
+
+impl<'a> State<'a> {
+    /// Searches the location for the current path, and goes on in it.
+    pub(super) fn search(mut self) -> Outcome {
+        self.count_search()?;
+        let (decisive, prefixes) = self.candidates(self.server, &[])?;
+        let mut branches = Vec::new();
+        for (condition, blocks) in decisive.into_iter().chain(prefixes) {
+            let location = blocks.iter().flatten().last().copied().unwrap_or(self.server);
+            let condition = self.test(self.location(), &condition)?;
+            if condition == NEVER {
+                continue;
+            }
+            let outcome = blocks.and_then(|blocks| self.within(&condition)?.enter(blocks));
+            if condition == ALWAYS {
+                return Ok(rule::choose(branches, outcome));
+            }
+            branches.push(self.with_final_slash(location, condition, outcome));
+        }
+        Ok(rule::choose(branches, self.enter(Vec::new())))
+    }
+
+    pub(super) fn count_search(&mut self) -> Result<(), String> {
+        self.searches += 1;
+        match self.searches > SEARCHES_MAX {
+            true => Err(self.location().fault("redirects internally in a loop; end its rewrites with `break`")),
+            false => Ok(()),
+        }
+    }
+
+    /// nginx redirects `/api` to the proxied location `/api/`, unless `/api` is a location too.
+    fn with_final_slash(&self, location: &Directive, condition: Condition, outcome: Outcome) -> (Condition, Outcome) {
+        let path = head(location).1;
+        let is_own = |bare: &&str| !has_location(self.server, bare) && condition == Condition::starts(path);
+        let Some(bare) = path.strip_suffix('/').filter(is_own).filter(|_| passes(location) && !self.is_internal) else {
+            return (condition, outcome);
+        };
+        let redirect =
+            json!({ "from": format!(r"^{}(\?.*)?$", pattern::escape(bare)), "to": format!("{path}$1"), "status": 301 });
+        let redirecting = |mut document: serde_json::Value| {
+            if rule::forwards(&document) {
+                document["redirect"] = redirect.clone();
+            }
+            Ok(document)
+        };
+        (Condition::below(bare), outcome.map(|rules| rule::edit(rules, redirecting)))
+    }
+
+    /// The locations in `parent` that end the search, and those that an outer expression can still replace.
+    fn candidates(
+        &self,
+        parent: &'a Directive,
+        outer: &[&'a Directive],
+    ) -> Result<(Vec<Candidate<'a>>, Vec<Candidate<'a>>), String> {
+        let is_webroot = |it: &Directive| {
+            let path = head(it).1.replace(['\\', '^'], "");
+            path.trim_end_matches('/') == ACME_PATH
+                && named(&it.block, "root").chain(named(&it.block, "alias")).count() > 0
+        };
+        let all: Vec<_> = named(&parent.block, "location").filter(|it| !is_webroot(it)).collect();
+        self.context.spend(all.len() + all.len().min(RULES_MAX).pow(2) / 64)?;
+        if all.len() > RULES_MAX {
+            return Err(parent.fault(format!("has more than {RULES_MAX} locations; split the site")));
+        }
+        if let Some(odd) =
+            all.iter().find(|it| it.args.len() > 2 || !["", "=", "^~", "~", "~*", "@"].contains(&head(it).0))
+        {
+            return Err(odd.fault("is not valid; write a path, or one of = ^~ ~ ~* and a path"));
+        }
+        let with = |modifiers: &'static [&str]| all.iter().copied().filter(|it| modifiers.contains(&head(it).0));
+        let chain = |location: &'a Directive| [outer, &[location]].concat();
+        let starts = |location: &Directive| Condition::starts(&pattern::encode(head(location).1));
+        let inside = |region: &Condition, (own, blocks): Candidate<'a>| (Condition::all([region.clone(), own]), blocks);
+        let exact = |location| (Condition::exact(&pattern::encode(head(location).1)), Ok(chain(location)));
+        let (mut decisive, mut open): (Vec<_>, _) = (with(&["="]).map(exact).collect(), Vec::new());
+        let (mut prefixes, mut for_expressions): (Vec<_>, _) = (with(&["", "^~"]).collect(), ALWAYS);
+        prefixes.sort_by_key(|location| Reverse(head(location).1.len()));
+        for (at, location) in prefixes.iter().copied().enumerate() {
+            let (nested, mut rest) = self.candidates(location, &chain(location))?;
+            rest.push((ALWAYS, Ok(chain(location))));
+            let stops = head(location).0 == "^~" && with(&["~", "~*"]).next().is_some();
+            let longer = prefixes[..at]
+                .iter()
+                .filter(|it| (stops || !nested.is_empty()) && head(it).1.starts_with(head(location).1));
+            let longest = Condition::all([starts(location), Condition::any(longer.map(|it| starts(it))).negated()]);
+            decisive.extend(nested.into_iter().map(|candidate| inside(&longest, candidate)));
+            if stops && outer.is_empty() {
+                decisive.extend(rest.drain(..).map(|candidate| inside(&longest, candidate)));
+            } else if stops {
+                for_expressions = Condition::all([for_expressions, longest.negated()]);
+            }
+            open.extend(rest.into_iter().map(|candidate| inside(&starts(location), candidate)));
+        }
+        for location in with(&["~", "~*"]) {
+            let text = expression(head(location)).unwrap_or_default();
+            let Some(own) = self.path_condition(&text) else {
+                let (flag, rest) = pattern::split_flag(&text);
+                let wider =
+                    Condition::path(&pattern::literal_start(rest).unwrap_or_default().0, false, !flag.is_empty());
+                decisive.push((wider, Err(location.fault(unsupported_expression(&text)))));
+                continue;
+            };
+            let region = Condition::all([for_expressions.clone(), own]);
+            let nested = self.candidates(location, &chain(location))?.0;
+            decisive.extend(nested.into_iter().chain([(ALWAYS, Ok(chain(location)))]).map(|it| inside(&region, it)));
+        }
+        Ok((decisive, open))
+    }
+
+    /// Also reads a `(?!…)` after a fixed start, and the usual expression for hidden files.
+    pub(super) fn path_condition(&self, text: &str) -> Option<Condition> {
+        let (flag, rest) = pattern::split_flag(text);
+        let regex = |text: &str| self.context.patterns.for_path(&format!("{flag}{text}")).map(Condition::regex);
+        let Some((before, excluded, after)) = pattern::split_lookahead(rest) else { return regex(rest) };
+        let exception = match (before, excluded.replace('\\', "").trim_end_matches('/'), after.trim_end_matches('$')) {
+            (r"/\.", "well-known", "" | ".*") => r"^/\.well-known(/[^./][^/]*)*/?$".to_owned(),
+            _ if pattern::literal_start(before)?.1.is_empty() => format!("{before}(?:{excluded})"),
+            _ => return None,
+        };
+        Some(Condition::all([regex(&format!("{before}{after}"))?, regex(&exception)?.negated()]))
+    }
+
+    /// Goes on in the last of these locations, or in the server.
+    pub(super) fn enter(mut self, blocks: Vec<&'a Directive>) -> Outcome {
+        (self.blocks, self.is_rewritten) = (blocks, false);
+        let location = self.location();
+        if let Some(internal) = self.get("internal").filter(|_| !self.is_internal) {
+            self.context.warn(internal.fault("answers 404; Roo does not follow X-Accel-Redirect"));
+            return self.answer(rule::status(404));
+        }
+        if self.blocks.is_empty() {
+            return self.admit();
+        }
+        for block in self.blocks.clone() {
+            directives::check(self.context, &block.block)?;
+            expression(head(block)).iter().for_each(|text| self.capture(text));
+        }
+        let Some(limit) = named(&location.block, "limit_except").next() else { return self.run(&location.block) };
+        let methods = limit.args.join(" ").to_ascii_uppercase();
+        // nginx runs no `return` or `rewrite` for the other methods.
+        let limited = |mut state: Self| {
+            directives::check(state.context, &limit.block)?;
+            state.blocks.push(limit);
+            state.admit()
+        };
+        self.branch(
+            Condition::Field("methods", methods.split(' ').collect()),
+            |state| state.run(&location.block),
+            limited,
+        )
+    }
+}
+
+fn has_location(parent: &Directive, path: &str) -> bool {
+    named(&parent.block, "location")
+        .any(|it| head(it).1 == path && !head(it).0.starts_with('~') || has_location(it, path))
+}

@@ -1,0 +1,166 @@
+//! Converts nginx's configuration. The modules follow its phases: `servers`, `locations`, `script`, `access`, `content`.
+
+mod access;
+mod content;
+mod directives;
+mod headers;
+mod locations;
+mod php;
+mod proxy;
+mod script;
+mod servers;
+mod syntax;
+mod variables;
+
+use std::collections::{BTreeMap, HashMap};
+use std::path::PathBuf;
+
+use self::syntax::{Directive, Reader, named};
+use super::condition::{ALWAYS, Condition, NEVER};
+use super::output::{self, Origin};
+use super::request::{AFTER_REWRITE, Request};
+use super::rule::{self, Outcome};
+use super::template::Template;
+use super::{Context, Import, ImportFiles, ImportOptions};
+
+/// Converts files, each given by its path and its text: `nginx.conf`, those of sites, or the output of `nginx -T`.
+///
+/// # Errors
+/// If the syntax is wrong, includes form a loop, a limit is exceeded, or there is no `server` block.
+pub fn convert_nginx(
+    sources: &[(PathBuf, String)],
+    files: &dyn ImportFiles,
+    options: &ImportOptions,
+) -> Result<Import, String> {
+    let context = Context::new(files, options);
+    let (mut reader, mut http, mut has_main) = (Reader::new(&context), Http::default(), false);
+    for (path, text) in sources {
+        for directive in reader.load(path, text)? {
+            match directive.name.as_str() {
+                "http" => {
+                    has_main = true;
+                    directive.block.into_iter().for_each(|directive| http.add(directive));
+                }
+                "stream" | "mail" | "rtmp" => named(&directive.block, "server").for_each(|server| {
+                    context.error(server.fault("is not for HTTP, and is left out; add a TCP or UDP route for it"));
+                }),
+                _ => http.add(directive),
+            }
+        }
+    }
+    if http.servers.is_empty() {
+        return Err("the configuration has no `server` block for HTTP; import the output of `nginx -T`".into());
+    }
+    if !has_main {
+        context.warn(
+            "no `http` block was read; if that has guards or limits, import nginx.conf or the output of `nginx -T`"
+                .into(),
+        );
+    }
+    output::write(&context, &servers::sites(&context, &http)?, php::is_used(&http.servers))
+}
+
+/// The `http` block.
+#[derive(Default)]
+struct Http {
+    servers: Vec<Directive>,
+    /// By the directive's name and the name that it defines, in lower case.
+    definitions: HashMap<(String, String), Directive>,
+    settings: Vec<Directive>,
+}
+
+impl Http {
+    fn add(&mut self, directive: Directive) {
+        let defined = match directive.name.as_str() {
+            "server" => return self.servers.push(directive),
+            "upstream" => directive.arg(0),
+            "map" => directive.arg(1).trim_start_matches('$'),
+            "limit_req_zone" => directive.option("zone=").and_then(|zone| zone.split(':').next()).unwrap_or_default(),
+            _ => return self.settings.push(directive),
+        };
+        self.definitions.insert((directive.name.clone(), defined.to_ascii_lowercase()), directive);
+    }
+
+    fn definition(&self, kind: &str, name: &str) -> Option<&Directive> {
+        self.definitions.get(&(kind.to_owned(), name.to_ascii_lowercase()))
+    }
+}
+
+/// A request on its way through one server.
+#[derive(Clone)]
+struct State<'a> {
+    context: &'a Context<'a>,
+    http: &'a Http,
+    origin: &'a Origin,
+    server: &'a Directive,
+    /// The locations that it is in, from the outermost, and then an `if` or a `limit_except`.
+    blocks: Vec<&'a Directive>,
+    request: Request,
+    variables: BTreeMap<String, Template>,
+    /// How often a location was searched.
+    searches: usize,
+    /// How many branches enclose it.
+    depth: usize,
+    /// Whether the current location has rewritten the path.
+    is_rewritten: bool,
+    is_internal: bool,
+}
+
+const DEPTH_MAX: usize = 32;
+
+impl<'a> State<'a> {
+    /// The directives with one of these names, from the innermost block that has any. That is how nginx inherits.
+    fn all(&self, names: &[&str]) -> Vec<&'a Directive> {
+        let blocks =
+            self.blocks.iter().rev().map(|block| &block.block).chain([&self.server.block, &self.http.settings]);
+        let own =
+            |block: &'a Vec<Directive>| block.iter().filter(|it| names.contains(&it.name.as_str())).collect::<Vec<_>>();
+        blocks.map(own).find(|found| !found.is_empty()).unwrap_or_default()
+    }
+
+    fn get(&self, name: &str) -> Option<&'a Directive> {
+        self.all(&[name]).pop()
+    }
+
+    fn is(&self, name: &str, value: &str) -> bool {
+        self.get(name).is_some_and(|directive| directive.arg(0).eq_ignore_ascii_case(value))
+    }
+
+    /// The innermost location, or the server.
+    fn location(&self) -> &'a Directive {
+        self.blocks.iter().rfind(|block| block.name == "location").unwrap_or(&self.server)
+    }
+
+    fn answer(&self, document: serde_json::Value) -> Outcome {
+        Ok(rule::always(document, &self.location().place()))
+    }
+
+    /// The condition on the original request.
+    fn test(&self, directive: &Directive, condition: &Condition) -> Result<Condition, String> {
+        self.context.spend(self.request.cost(condition))?;
+        self.request.test(condition, &self.context.patterns).ok_or_else(|| directive.fault(AFTER_REWRITE))
+    }
+
+    /// The state of the requests for which `condition`, a result of [`State::test`], holds.
+    fn within(&self, condition: &Condition) -> Result<Self, String> {
+        self.context.spend(20 + self.variables.len() + (self.server.block.len() + self.http.settings.len()) / 8)?;
+        if self.depth >= DEPTH_MAX {
+            return Err(self.location().fault("has too many conditions that depend on each other; simplify it"));
+        }
+        let mut state = Self { depth: self.depth + 1, ..self.clone() };
+        state.request.assume(condition.clone());
+        Ok(state)
+    }
+
+    fn branch(
+        &self,
+        condition: Condition,
+        yes: impl FnOnce(Self) -> Outcome,
+        no: impl FnOnce(Self) -> Outcome,
+    ) -> Outcome {
+        let condition = self.test(self.location(), &condition)?;
+        let yes = if condition == NEVER { Ok(Vec::new()) } else { yes(self.within(&condition)?) };
+        let no = if condition == ALWAYS { Ok(Vec::new()) } else { no(self.within(&condition.clone().negated())?) };
+        Ok(rule::choose(vec![(condition, yes)], no))
+    }
+}

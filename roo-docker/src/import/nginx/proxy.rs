@@ -1,0 +1,155 @@
+//! `proxy_pass`, `grpc_pass` and `upstream`.
+
+use serde_json::{Value, json};
+
+use super::State;
+use super::locations::head;
+use super::syntax::Directive;
+use crate::import::rule::{self, Outcome};
+use crate::import::template::{Piece, Template};
+use crate::import::{is_listed, pattern, quoted};
+
+impl State<'_> {
+    pub(super) fn proxy(mut self, pass: &Directive) -> Outcome {
+        let (module, url) = (pass.name.trim_end_matches("_pass"), self.expand(pass.arg(0)));
+        let (scheme, rest) = url.start().split_once("://").unwrap_or((module, url.start()));
+        let (address, path) = match rest.strip_prefix("unix:").map(|socket| socket.find(':')) {
+            Some(end) => end.map_or((rest, ""), |end| (&rest[..end + 5], &rest[end + 6..])),
+            None => rest.split_at(rest.find(['/', '?']).unwrap_or(rest.len())),
+        };
+        let target: Template =
+            [Piece::Text(path.to_owned())].into_iter().chain(url.0.iter().skip(1).cloned()).collect();
+        let is_path = |piece: &Piece| [Piece::path(0), Piece::path(self.request.stage())].contains(piece);
+        if address.is_empty() || path.is_empty() && !target.0.first().is_none_or(is_path) {
+            url.constant().map_err(|fault| pass.fault(fault))?;
+        }
+        let scheme = match scheme.to_ascii_lowercase().as_str() {
+            "http" => "http",
+            "https" | "grpcs" => "https",
+            "grpc" => "h2c",
+            _ => return Err(pass.fault("has no URL; write one such as http://localhost:3000")),
+        };
+        match head(self.location()) {
+            _ if target.0.is_empty() => {}
+            // With a variable, the URL has the whole target.
+            _ if pass.arg(0).contains('$') => {
+                if target.0.contains(&Piece::path(0)) {
+                    self.request.rewrites.clear();
+                }
+                self.request.rewrite(&target).map_err(|fault| pass.fault(fault))?;
+            }
+            _ if self.is_rewritten => {}
+            ("" | "=" | "^~", start) if !path.contains('?') || head(self.location()).0 == "=" => {
+                self.request.replace_start(&pattern::encode(start), path);
+            }
+            _ => return Err(pass.fault("has a path that cannot replace that of its location; use `rewrite … break`")),
+        }
+        let mut document = self.request.sent_to(self.upstream(pass, scheme, address)?);
+        self.add_request_headers(
+            &mut document,
+            module,
+            if address.starts_with("unix:") { "localhost" } else { address },
+        )?;
+        if scheme == "https" {
+            self.add_tls(&mut document, module)?;
+        }
+        match self.get("proxy_redirect").filter(|redirect| redirect.arg(0) != "default") {
+            Some(redirect) if redirect.arg(0) != "off" => {
+                self.context.warn(redirect.fault("is left out; see `rewrite_location`"))
+            }
+            None if document.pointer("/headers/request/set/Host").is_some() => {
+                document["rewrite_location"] = true.into()
+            }
+            _ => {}
+        }
+        self.answer(self.with_response_headers(document))
+    }
+
+    fn add_tls(&self, document: &mut Value, module: &str) -> Result<(), String> {
+        match self.get("proxy_ssl_trusted_certificate") {
+            _ if !self.is("proxy_ssl_verify", "on") => document["tls"]["insecure"] = true.into(),
+            Some(ca) if !ca.arg(0).ends_with("/ca-certificates.crt") => document["tls"]["ca"] = self.read(ca)?.into(),
+            _ => {}
+        }
+        if let Some(name) = self.get("proxy_ssl_name").filter(|name| name.arg(0) != "$proxy_host") {
+            document["tls"]["server_name"] = self.constant(name, 0)?.into();
+        }
+        if module == "grpc" {
+            document["protocol"] = "h2".into();
+        }
+        Ok(())
+    }
+
+    /// The destinations for an address or the name of an `upstream`, with the settings that all modules have.
+    pub(super) fn upstream(&self, pass: &Directive, scheme: &str, address: &str) -> Result<Value, String> {
+        let url =
+            |address: &str| rule::destination(scheme, address.trim_start_matches("unix:")).map_err(|it| pass.fault(it));
+        let mut document = match self.http.definition("upstream", address) {
+            Some(group) => self.group(group, &url)?,
+            None => json!({ "to": url(address)? }),
+        };
+        let own = |name: &str| format!("{}{name}", pass.name.trim_end_matches("pass"));
+        let timeouts = [
+            ("connect_timeout", "connect_timeout"),
+            ("read_timeout", "response_timeout"),
+            ("read_timeout", "body_timeout"),
+        ];
+        for (timeout, field) in timeouts.into_iter().filter_map(|(name, field)| Some((self.get(&own(name))?, field))) {
+            let invalid = || timeout.fault(format!("is {}; write a time such as 90s", quoted(timeout.arg(0))));
+            match milliseconds(timeout.arg(0)).ok_or_else(invalid)? {
+                60_000 => {}
+                other => document[field] = rule::duration(other),
+            }
+        }
+        for hidden in self.all(&[&own("hide_header")]) {
+            rule::edit_header(&mut document, "response", "remove", hidden.arg(0), &Template::default())?;
+        }
+        Ok(document)
+    }
+
+    fn group(&self, group: &Directive, url: &dyn Fn(&str) -> Result<String, String>) -> Result<Value, String> {
+        self.context.spend(group.block.len())?;
+        let (mut servers, mut balance) = (Vec::new(), None);
+        for line in &group.block {
+            match (line.name.as_str(), line.arg(0)) {
+                ("server", _) if line.has("down") => {}
+                ("server", _) if line.has("backup") => self.context.warn(line.fault("is a backup, and is left out")),
+                ("server", address) => {
+                    let port = if address.contains(':') && !address.ends_with(']') { "" } else { ":80" };
+                    let weight = line.option("weight=").and_then(|weight| weight.parse::<u32>().ok());
+                    servers.push((url(&format!("{address}{port}"))?, u64::from(weight.unwrap_or(1).max(1))));
+                }
+                ("least_conn", _) => balance = Some(("balance", "least-requests")),
+                ("ip_hash", _) | ("hash", "$remote_addr" | "$binary_remote_addr") => {
+                    balance = Some(("hash_by", "client"))
+                }
+                ("hash", "$request_uri" | "$uri") => balance = Some(("hash_by", "path")),
+                (name, _) if is_listed("keepalive* zone random resolver*", name) => {}
+                _ => self.context.warn(line.fault("is left out; the upstream is balanced round-robin")),
+            }
+        }
+        let most = servers.iter().map(|(_, weight)| *weight).max().unwrap_or(1);
+        let is_even = servers.iter().all(|(_, weight)| *weight == most);
+        let weighted = |(url, weight): (String, u64)| match is_even {
+            true => url.into(),
+            false => json!({ "url": url, "weight": (weight * 100).div_ceil(most.max(100)) }),
+        };
+        let mut document = rule::to(servers.into_iter().map(weighted).collect());
+        balance.into_iter().for_each(|(field, value)| document[field] = value.into());
+        Ok(document)
+    }
+}
+
+/// Reads times such as `90`, `500ms` and `1m30s`.
+fn milliseconds(mut text: &str) -> Option<u64> {
+    let units =
+        [("ms", 1), ("s", 1000), ("m", 60_000), ("h", 3_600_000), ("d", 86_400_000), ("w", 604_800_000), ("", 1000)];
+    let mut total = 0_u64;
+    while !text.is_empty() {
+        let (digits, rest) = text.split_at(text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len()));
+        let (unit, size) = units.into_iter().find(|(unit, _)| rest.starts_with(unit))?;
+        total = total.saturating_add(digits.parse::<u64>().ok()?.saturating_mul(size));
+        text = rest[unit.len()..].trim_start();
+    }
+    Some(total)
+}

@@ -1,0 +1,221 @@
+//! Runs `set`, `if`, `rewrite`, `return` and `break` in their order.
+
+use serde_json::{Value, json};
+
+use super::locations::{ACME_PATH, expression, unsupported_expression};
+use super::syntax::{Directive, named};
+use super::{State, directives};
+use crate::import::condition::{ALWAYS, Condition, NEVER};
+use crate::import::rule::{self, Outcome, RULES_MAX};
+use crate::import::template::{Piece, Template};
+use crate::import::{pattern, quoted};
+
+/// The directives that are still to run, the next one last.
+type Script<'a> = Vec<&'a Directive>;
+
+fn steps(block: &[Directive]) -> impl Iterator<Item = &Directive> {
+    block.iter().rev().filter(|it| matches!(it.name.as_str(), "set" | "if" | "rewrite" | "return" | "break"))
+}
+
+impl<'a> State<'a> {
+    /// Runs the directives of the server or of a location, and goes on from there.
+    pub(super) fn run(self, block: &'a [Directive]) -> Outcome {
+        self.resume(steps(block).collect())
+    }
+
+    fn resume(self, script: Script<'a>) -> Outcome {
+        let mut branches = Vec::new();
+        let rest = self.run_without_branches(script, &mut branches);
+        Ok(rule::choose(branches, rest))
+    }
+
+    /// Follows the requests for which no open condition holds.
+    fn run_without_branches(mut self, mut script: Script<'a>, branches: &mut Vec<(Condition, Outcome)>) -> Outcome {
+        self.context.spend(script.len())?;
+        while let Some(step) = script.pop() {
+            let condition = match step.name.as_str() {
+                "if" => self.condition(step)?,
+                "rewrite" => {
+                    self.path_condition(step.arg(0)).ok_or_else(|| step.fault(unsupported_expression(step.arg(0))))?
+                }
+                _ => ALWAYS,
+            };
+            let condition = self.test(step, &condition)?;
+            if condition == ALWAYS {
+                if let Some(rules) = self.execute(step, &mut script)? {
+                    return Ok(rules);
+                }
+            } else if branches.len() >= RULES_MAX {
+                return Err(step.fault(format!("follows {RULES_MAX} other conditions; simplify the site")));
+            } else if condition != NEVER {
+                let (mut state, mut script) = (self.within(&condition)?, script.clone());
+                let outcome = state.execute(step, &mut script).transpose().unwrap_or_else(|| state.resume(script));
+                self.request.assume(condition.clone().negated());
+                branches.push((condition, outcome));
+            }
+        }
+        if self.blocks.is_empty() || self.is_rewritten { self.search() } else { self.admit() }
+    }
+
+    /// Runs a step whose condition holds. `None` if the script goes on.
+    fn execute(&mut self, step: &'a Directive, script: &mut Script<'a>) -> Result<Option<rule::Rules>, String> {
+        match step.name.as_str() {
+            "set" if step.arg(0) == "$args" => return Err(step.fault("changes the query; use `rewrite` for that")),
+            "set" => self.set(step, self.expand(step.arg(1))),
+            "if" => {
+                directives::check(self.context, &step.block)?;
+                if let ["$uri", operator @ ("~" | "~*"), text] = words(step)[..] {
+                    self.capture(&expression((operator, text)).unwrap_or_default());
+                }
+                // Of the matching blocks in a location, only the last one's settings apply.
+                self.blocks.pop_if(|block| block.name == "if");
+                self.blocks.extend((!self.blocks.is_empty()).then_some(step));
+                script.extend(steps(&step.block));
+            }
+            "return" => return self.reply(self.returned(step).map_err(|fault| step.fault(fault))?).map(Some),
+            "rewrite" => return self.rewrite(step, script),
+            _ => return self.stay(script),
+        }
+        Ok(None)
+    }
+
+    fn set(&mut self, step: &Directive, value: Template) {
+        self.variables.insert(step.arg(0).trim_start_matches('$').to_ascii_lowercase(), value);
+    }
+
+    /// Ends the script without leaving the location.
+    fn stay(&self, script: &mut Script<'a>) -> Result<Option<rule::Rules>, String> {
+        script.clear();
+        (!self.blocks.is_empty()).then(|| self.clone().admit()).transpose()
+    }
+
+    fn rewrite(&mut self, step: &Directive, script: &mut Script<'a>) -> Result<Option<rule::Rules>, String> {
+        self.capture(step.arg(0));
+        let to =
+            step.arg(1).strip_suffix('?').map_or_else(|| self.expand(step.arg(1)).with_query(), |to| self.expand(to));
+        let flag = step.arg(2);
+        if matches!(flag, "permanent" | "redirect")
+            || ["http://", "https://"].iter().any(|it| to.start().starts_with(it))
+        {
+            let redirect =
+                to.redirect(if flag == "permanent" { 301 } else { 302 }).map_err(|fault| step.fault(fault))?;
+            return self.reply(json!({ "redirect": redirect })).map(Some);
+        }
+        self.request.rewrite(&to).map_err(|fault| step.fault(fault))?;
+        (self.is_rewritten, self.is_internal) = (true, true);
+        match flag {
+            "break" => return self.stay(script),
+            "last" => script.clear(),
+            _ => {}
+        }
+        Ok(None)
+    }
+
+    fn returned(&self, step: &Directive) -> Result<Value, String> {
+        let (status, text) = step.arg(0).parse().map_or((302, step.arg(0)), |status| (status, step.arg(1)));
+        if matches!(status, 301..=303 | 307 | 308) {
+            return Ok(json!({ "redirect": self.expand(text).redirect(status)? }));
+        }
+        // 444 closes the connection.
+        let mut document = rule::status(if status == 444 { 403 } else { status });
+        if !text.is_empty() && status != 204 {
+            document["respond"]["body"] = self.expand(text).at_host(&self.origin.host).constant()?.into();
+            if let Some(own) = self.get("default_type").filter(|own| own.arg(0) != "application/octet-stream") {
+                document["respond"]["type"] = own.arg(0).into();
+            }
+        }
+        Ok(document)
+    }
+
+    /// nginx sends these before it checks access.
+    fn reply(&self, document: Value) -> Outcome {
+        self.answer(self.with_response_headers(document))
+    }
+
+    /// The condition of an `if`. One that Roo cannot test is skipped if its block decides nothing.
+    fn condition(&mut self, step: &Directive) -> Result<Condition, String> {
+        let words = words(step);
+        if words.get(1).is_some_and(|operator| operator.contains('~')) {
+            self.forget_groups();
+        }
+        let only_returns_404 = matches!(&step.block[..], [only] if only.name == "return" && only.arg(0) == "404");
+        let condition = match words[..] {
+            // Roo runs only scripts that exist.
+            ["!-f" | "!-e", "$request_filename" | "$document_root$fastcgi_script_name"] if only_returns_404 => {
+                named(&self.location().block, "fastcgi_pass").next().map(|_| NEVER)
+            }
+            [subject] => self.comparison(subject, "~", "^0?$").map(Condition::negated),
+            [subject, operator, value] => match operator.strip_prefix('!') {
+                Some(operator) => self.comparison(subject, operator, value).map(Condition::negated),
+                None => self.comparison(subject, operator, value),
+            },
+            _ => None,
+        };
+        if let Some(condition) = condition {
+            return Ok(condition);
+        }
+        let fault = format!("tests {}, which Roo cannot", quoted(words.first().unwrap_or(&"")));
+        if !step
+            .block
+            .iter()
+            .all(|it| matches!(it.name.as_str(), "set" | "add_header") || directives::is_harmless(&it.name))
+        {
+            return Err(step.fault(format!("{fault}; remove it, or leave an included file out with --ignore")));
+        }
+        named(&step.block, "set").for_each(|set| self.set(set, Template(vec![Piece::Unknown(set.arg(0).to_owned())])));
+        if named(&step.block, "add_header").next().is_some() {
+            self.context.warn(step.fault(format!("{fault}; its headers are left out")));
+        }
+        Ok(NEVER)
+    }
+
+    fn comparison(&self, subject: &str, operator: &str, value: &str) -> Option<Condition> {
+        let exact = match operator {
+            "=" => Some(self.expand(value).at_host(&self.origin.host).constant().ok()?),
+            _ => None,
+        };
+        let text =
+            exact.as_ref().map(|text| format!("^{}$", pattern::escape(text))).or(expression((operator, value)))?;
+        let subject = self.expand(subject).at_host(&self.origin.host);
+        let pattern = || self.context.patterns.get(&text);
+        match &subject.0[..] {
+            [] | [Piece::Text(_)] => Some(pattern()?.matches(subject.start()).into()),
+            [path] if *path == Piece::path(self.request.stage()) => self.path_condition(&text),
+            [path, Piece::Query] if *path == Piece::path(0) && self.request.stage() == 0 => {
+                match self.path_condition(&text)? {
+                    Condition::Path(path) if path.text.starts_with(ACME_PATH) && path.is_whole => Some(NEVER),
+                    Condition::Path(path) if !path.is_whole => Some(Condition::Path(path)),
+                    _ => None,
+                }
+            }
+            [Piece::Unknown(name)] if name == "$request_method" => {
+                let list = pattern::split_flag(&text).1.trim_matches(['^', '$', '(', ')']).trim_start_matches("?:");
+                let names: Vec<_> = list.split('|').collect();
+                let known = "GET HEAD POST PUT PATCH DELETE OPTIONS TRACE TRACK CONNECT PURGE DEBUG PROPFIND";
+                names.iter().all(|name| crate::import::is_listed(known, name)).then(|| Condition::methods(&names))
+            }
+            [Piece::Placeholder(name)] if name == "client_ip" => {
+                Some(Condition::Field("clients", json!([exact?.parse::<std::net::IpAddr>().ok()?])))
+            }
+            [Piece::Placeholder(name)] => {
+                let (name, pattern) = (name.strip_prefix("header.")?, pattern()?);
+                let header = |value: Value| Condition::Field("headers", json!({ name: value }));
+                let present = header(exact.map_or_else(|| json!({ "regex": pattern.as_str() }), Value::from));
+                Some(Condition::any([present, if pattern.matches("") { header(false.into()) } else { NEVER }]))
+            }
+            _ => None,
+        }
+    }
+}
+
+/// The arguments of an `if`, without its parentheses.
+fn words(step: &Directive) -> Vec<&str> {
+    let mut words: Vec<&str> = step.args.iter().map(String::as_str).collect();
+    let last = words.pop().and_then(|last| last.strip_suffix(')'));
+    words.extend(last.filter(|last| !last.is_empty()));
+    match words.first().and_then(|first| first.strip_prefix('(')) {
+        Some("") => words.split_off(1),
+        Some(first) => [&[first], &words[1..]].concat(),
+        None => Vec::new(),
+    }
+}

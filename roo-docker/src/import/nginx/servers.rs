@@ -1,0 +1,138 @@
+//! Finds the server for each origin, by `listen` and `server_name`.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::syntax::{Directive, named};
+use super::{Http, State, directives};
+use crate::import::output::{self, Origin, Sites};
+use crate::import::rule::{self, Outcome};
+use crate::import::{Context, quoted};
+
+/// A server on one port.
+struct Listener<'a> {
+    server: &'a Directive,
+    /// The server itself, if it has no `listen`.
+    listen: &'a Directive,
+    /// `None` for all.
+    address: Option<&'a str>,
+}
+
+pub(super) fn sites<'a>(context: &'a Context<'a>, http: &'a Http) -> Result<Sites, String> {
+    let (mut sites, mut used, given) = (Sites::new(), BTreeSet::new(), output::given_hosts(context)?);
+    let shared = directives::check(context, &http.settings);
+    let is_named = |host: &&String| http.servers.iter().any(|server| is_for(context, server, host));
+    let named_hosts: Vec<_> = given.iter().filter(is_named).collect();
+    for (port, listeners) in listeners(context, http) {
+        let has_ssl =
+            |it: &Listener<'_>| it.listen.has("ssl") || named(&it.server.block, "ssl").any(|ssl| ssl.has("on"));
+        let is_https = listeners.iter().any(has_ssl);
+        let mut by_host = BTreeMap::new();
+        for listener in &listeners {
+            for host in hosts(listener.server) {
+                context.spend(10)?;
+                by_host.entry(host).or_insert(listener);
+            }
+        }
+        let default = listeners.iter().find(|it| it.listen.has("default_server") || it.listen.has("default"));
+        let default = default.or(listeners.first()).filter(|it| !hosts(it.server).any(|host| is_public_name(&host)));
+        for host in &given {
+            let by_wildcard = host.match_indices('.').find_map(|(at, _)| by_host.get(&format!("*{}", &host[at..])));
+            let own = by_wildcard.copied().or_else(|| listeners.iter().find(|it| is_for(context, it.server, host)));
+            if let Some(listener) = own.or(default.filter(|_| !named_hosts.contains(&host))) {
+                by_host.entry(host.clone()).or_insert(listener);
+            }
+        }
+        // nginx serves an address only by the servers that name it, so the others are not public there.
+        let is_loopback = |address: &str| address.starts_with("127.") || matches!(address, "[::1]" | "localhost");
+        let bound = listeners.iter().find(|it| it.address.is_some_and(|address| !is_loopback(address)));
+        for (host, listener) in by_host {
+            let origin = Origin { host, port, is_https };
+            let outcome = match Some(listener).filter(|it| it.address.is_some()).or(bound) {
+                Some(Listener { listen, .. }) => Err(listen.fault(format!(
+                    "is only for {}, but Roo serves a port on all addresses; remove the address, and use `allow` if it is private",
+                    quoted(listen.arg(0))
+                ))),
+                None => shared.clone().and_then(|()| serve(context, http, &origin, listener.server)),
+            };
+            context.spend(0)?;
+            used.insert(std::ptr::from_ref(listener.server));
+            sites.insert(origin, rule::or_closed(outcome));
+        }
+    }
+    for server in &http.servers {
+        let pattern = names(server).find(|name| name.contains(['*', '~']) && output::host(name).is_none());
+        let fault = server.fault("has no host name of its own, and is left out; give its names with --host");
+        match (used.contains(&std::ptr::from_ref(server)), pattern) {
+            (true, None) => {}
+            (true, Some(name)) => {
+                context.warn(server.fault(format!("has {}, which is served only for --host", quoted(name))))
+            }
+            (false, None) if !sites.is_empty() => context.warn(fault),
+            (false, _) => context.error(fault),
+        }
+    }
+    Ok(sites)
+}
+
+/// By port. Those on all addresses come first, and IPv4 before IPv6.
+fn listeners<'a>(context: &Context<'_>, http: &'a Http) -> BTreeMap<u16, Vec<Listener<'a>>> {
+    let mut ports = BTreeMap::<_, Vec<_>>::new();
+    for server in &http.servers {
+        if named(&server.block, "listen").next().is_none() {
+            ports.entry(80).or_default().push(Listener { server, listen: server, address: None });
+        }
+        for listen in named(&server.block, "listen").filter(|listen| !listen.has("quic")) {
+            let (address, port) = match listen.arg(0) {
+                port if port.starts_with('$') || port.bytes().all(|byte| byte.is_ascii_digit()) => ("*", port),
+                both => both.rsplit_once(':').filter(|_| !both.ends_with(']')).unwrap_or((both, "80")),
+            };
+            let address = Some(address).filter(|address| !matches!(*address, "*" | "0.0.0.0" | "[::]"));
+            match port.parse() {
+                Ok(port @ 1..) => ports.entry(port).or_default().push(Listener { server, listen, address }),
+                _ => context.error(listen.fault(format!("on {} is left out; write a TCP port", quoted(listen.arg(0))))),
+            }
+            if listen.has("proxy_protocol") {
+                context.warn(listen.fault("has `proxy_protocol`, which is a setting of Roo's nodes"));
+            }
+        }
+    }
+    ports.values_mut().for_each(|all| all.sort_by_key(|it| (it.address.is_some(), it.listen.arg(0).starts_with('['))));
+    ports
+}
+
+pub(super) fn names(server: &Directive) -> impl Iterator<Item = &str> {
+    named(&server.block, "server_name").flat_map(|names| &names.args).map(String::as_str)
+}
+
+/// Its names that a route can have.
+fn hosts(server: &Directive) -> impl Iterator<Item = String> {
+    let both = |name: &str| [name.strip_prefix('.').unwrap_or(name).to_owned(), format!("*{name}")];
+    names(server).flat_map(both).filter_map(|name| output::host(&name))
+}
+
+fn is_public_name(host: &str) -> bool {
+    host.contains('.') && host.parse::<std::net::IpAddr>().is_err()
+}
+
+fn is_for(context: &Context<'_>, server: &Directive, host: &str) -> bool {
+    names(server).any(|name| match (name.strip_prefix('~'), name.strip_suffix('*')) {
+        (Some(pattern), _) => context.patterns.get(&format!("(?i){pattern}")).is_some_and(|it| it.matches(host)),
+        (_, Some(start)) => host.starts_with(&start.to_ascii_lowercase()),
+        _ => name.eq_ignore_ascii_case(host),
+    })
+}
+
+fn serve<'a>(context: &'a Context<'a>, http: &'a Http, origin: &'a Origin, server: &'a Directive) -> Outcome {
+    directives::check(context, &server.block)?;
+    let (blocks, request, variables, searches, depth, is_rewritten, is_internal) = Default::default();
+    let state =
+        State { context, http, origin, server, blocks, request, variables, searches, depth, is_rewritten, is_internal };
+    if origin.is_https && state.is("ssl_reject_handshake", "on") {
+        return state.answer(rule::status(403));
+    }
+    let guards = state.client_tls()?;
+    Ok(rule::edit(state.run(&server.block)?, |mut document| {
+        guards.iter().for_each(|guards| document["client_tls"] = guards.clone());
+        Ok(document)
+    }))
+}

@@ -1,0 +1,189 @@
+//! Adapts the regular expressions of PCRE and Go to Roo, which matches a percent-encoded path.
+
+use std::cell::RefCell;
+use std::collections::HashMap;
+use std::rc::Rc;
+
+use regex::bytes::{Regex, RegexBuilder};
+
+/// A valid expression. Two are equal if their text is.
+#[derive(Clone, Debug)]
+pub(super) struct Pattern(pub(super) Rc<Regex>);
+
+impl Pattern {
+    pub(super) fn as_str(&self) -> &str {
+        self.0.as_str()
+    }
+
+    pub(super) fn matches(&self, text: &str) -> bool {
+        self.0.is_match(text.as_bytes())
+    }
+}
+
+impl PartialEq for Pattern {
+    fn eq(&self, other: &Self) -> bool {
+        self.as_str() == other.as_str()
+    }
+}
+
+/// Compiles each expression once.
+#[derive(Default)]
+pub(super) struct Patterns(RefCell<HashMap<String, Option<Pattern>>>);
+
+/// The limit of a route document.
+pub(super) const BYTES_MAX: usize = 1024;
+const COUNT_MAX: usize = 5000;
+
+impl Patterns {
+    /// `None` if Roo would not read it in the same way.
+    pub(super) fn get(&self, text: &str) -> Option<Pattern> {
+        let mut known = self.0.borrow_mut();
+        if text.len() > BYTES_MAX || known.len() >= COUNT_MAX && !known.contains_key(text) {
+            return None;
+        }
+        let compile = || RegexBuilder::new(&portable(text)?).unicode(false).size_limit(256 << 10).build().ok();
+        known.entry(text.to_owned()).or_insert_with(|| compile().map(|regex| Pattern(Rc::new(regex)))).clone()
+    }
+
+    /// As [`Patterns::get`]. The originals match the decoded path, so it must name no character that stays encoded.
+    pub(super) fn for_path(&self, text: &str) -> Option<Pattern> {
+        let is_encoded = |token: &Token<'_>| matches!(token.text, r"\s" | r"\x" | r"\n" | r"\r" | r"\t" | r"\p");
+        let is_plain = text.bytes().all(|byte| byte.is_ascii_graphic()) && !text.contains("[:");
+        self.get(text).filter(|_| is_plain && !tokens(text).iter().any(is_encoded))
+    }
+}
+
+/// A character, or an escape.
+struct Token<'a> {
+    text: &'a str,
+    /// After the `[` of a class, up to its `]`.
+    in_class: bool,
+    /// Open groups after this token.
+    depth: usize,
+}
+
+impl Token<'_> {
+    fn is(&self, operator: &str) -> bool {
+        !self.in_class && self.text == operator
+    }
+}
+
+fn tokens(mut rest: &str) -> Vec<Token<'_>> {
+    let (mut tokens, mut class, mut depth) = (Vec::<Token<'_>>::new(), None, 0_usize);
+    while !rest.is_empty() {
+        let length = rest.chars().take(if rest.starts_with('\\') { 2 } else { 1 }).map(char::len_utf8).sum();
+        let (text, in_class) = (&rest[..length], class.is_some());
+        match (text, class) {
+            ("[", None) => class = Some(tokens.len() + 1 + usize::from(rest.starts_with("[^"))),
+            ("]", Some(first)) if tokens.len() > first => class = None,
+            ("(", None) => depth += 1,
+            (")", None) => depth = depth.saturating_sub(1),
+            _ => {}
+        }
+        tokens.push(Token { text, in_class, depth });
+        rest = &rest[length..];
+    }
+    tokens
+}
+
+/// Respells what is text in PCRE and an operator in Rust. `None` for a possessive quantifier or a POSIX class.
+fn portable(text: &str) -> Option<String> {
+    let tokens = tokens(text);
+    let is_possessive = |pair: &[Token<'_>]| ["+", "*", "?", "}"].iter().any(|one| pair[0].is(one)) && pair[1].is("+");
+    let respelled = tokens.iter().map(|token| match (token.text, token.in_class) {
+        (r"\<" | r"\>" | r"\/", _) => &token.text[1..],
+        ("[", true) => r"\[",
+        ("&", true) => r"\&",
+        ("~", true) => r"\~",
+        // Roo's `\w` covers all of Unicode, and takes much of a document's budget.
+        (r"\w", false) => "[0-9A-Za-z_]",
+        (r"\w", true) => "_0-9A-Za-z",
+        (text, _) => text,
+    });
+    (!tokens.windows(2).any(is_possessive) && !text.contains("[[:")).then(|| respelled.collect())
+}
+
+/// A leading `(?i)`, and the rest.
+pub(super) fn split_flag(text: &str) -> (&str, &str) {
+    text.split_at(if text.starts_with("(?i)") { 4 } else { 0 })
+}
+
+fn has_alternatives(text: &str) -> bool {
+    tokens(text).iter().any(|token| token.is("|") && token.depth == 0)
+}
+
+/// The text that every match starts the path with, and the rest of the expression. It must have no flag.
+pub(super) fn literal_start(text: &str) -> Option<(String, &str)> {
+    let mut rest = text.strip_prefix('^').filter(|_| !has_alternatives(text))?;
+    let mut literal = String::new();
+    for Token { text, .. } in tokens(rest) {
+        let is_text =
+            matches!(text, "/" | "-" | "_" | r"\." | r"\-") || text.chars().all(|c| c.is_ascii_alphanumeric());
+        if !is_text || rest[text.len()..].starts_with(['?', '*', '+', '{']) {
+            break;
+        }
+        literal.push_str(text.trim_start_matches('\\'));
+        rest = &rest[text.len()..];
+    }
+    Some((literal, rest))
+}
+
+/// An expression with the same groups whose match is the whole path, from `^` to `$`.
+pub(super) fn whole(text: &str) -> String {
+    let (flag, text) = split_flag(text);
+    if has_alternatives(text) {
+        return format!("{flag}^.*?(?:{text}).*$");
+    }
+    let end = match tokens(text).last() {
+        Some(last) if last.is("$") => "",
+        _ if text.ends_with("(.*)") => "$",
+        _ => ".*$",
+    };
+    format!("{flag}{}{text}{end}", if text.starts_with('^') { "" } else { "^.*?" })
+}
+
+/// The expression for a path that still has `prefix` in front.
+pub(super) fn after(prefix: &str, text: &str) -> Option<String> {
+    let whole = whole(text);
+    let (flag, whole) = split_flag(&whole);
+    let has_anchor = tokens(&whole[1..]).iter().any(|token| token.is("^") || token.is(r"\A"));
+    (!has_anchor).then(|| format!("{flag}^(?i:{}){}", escape(prefix), &whole[1..]))
+}
+
+/// The expression for `redirect.from`, which also sees the query. That becomes the group `query`.
+pub(super) fn with_query(text: &str) -> String {
+    let whole = whole(text);
+    let (flag, whole) = split_flag(&whole);
+    let mut path = String::new();
+    for token in tokens(&whole[1..whole.len() - 1]) {
+        path.push_str(match token.text {
+            "." if !token.in_class => "[^?]",
+            "^" if token.in_class && path.ends_with('[') => "^?",
+            "-" if token.in_class && path.ends_with("[^?") => r"\-",
+            text => text,
+        });
+    }
+    format!(r"{flag}^{}{path}(?<query>\?.*)?$", if path.starts_with('/') { "" } else { "https?://[^/]+" })
+}
+
+/// The parts before, in and after the first `(?!…)`, if that applies to every match.
+pub(super) fn split_lookahead(text: &str) -> Option<(&str, &str, &str)> {
+    let (before, rest) = text.split_at(text.find("(?!").filter(|_| !has_alternatives(text))?);
+    let length: usize = tokens(rest).iter().take_while(|token| token.depth > 0).map(|token| token.text.len()).sum();
+    let is_outermost = tokens(before).last().is_none_or(|token| token.depth == 0);
+    Some((before, rest.get(3..length)?, rest.get(length + 1..)?)).filter(|_| is_outermost)
+}
+
+/// An expression for this text.
+pub(super) fn escape(text: &str) -> String {
+    regex::escape(text).replace(r"\-", "-")
+}
+
+/// A decoded path as Roo matches it.
+pub(super) fn encode(path: &str) -> String {
+    let encoded = |byte: u8| match byte.is_ascii_graphic() && !b"%?#".contains(&byte) {
+        true => char::from(byte).to_string(),
+        false => format!("%{byte:02X}"),
+    };
+    path.bytes().map(encoded).collect()
+}

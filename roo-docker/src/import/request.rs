@@ -1,0 +1,143 @@
+//! What is known of a request at one point of a configuration.
+
+use serde_json::{Value, json};
+
+use super::condition::Condition;
+use super::pattern::{self, Patterns};
+use super::template::{Piece, Template};
+
+#[derive(Clone, Default)]
+pub(super) struct Request {
+    /// What holds for the request as the client sent it.
+    known: Vec<Condition>,
+    pub(super) rewrites: Vec<Value>,
+    path: Path,
+}
+
+/// The path after the rewrites.
+#[derive(Clone, Default)]
+enum Path {
+    #[default]
+    Original,
+    /// The original without this prefix.
+    Stripped(String),
+    Fixed(String),
+    /// Only its start is known.
+    Starts(String),
+}
+
+pub(super) const AFTER_REWRITE: &str = "tests a URL that was rewritten before, which Roo cannot do; test the original URL, or proxy it where it is rewritten";
+
+impl Request {
+    pub(super) fn stage(&self) -> usize {
+        self.rewrites.len()
+    }
+
+    pub(super) fn fixed_path(&self) -> Option<&str> {
+        if let Path::Fixed(path) = &self.path { Some(path) } else { None }
+    }
+
+    pub(super) fn assume(&mut self, condition: Condition) {
+        match condition {
+            Condition::All(parts) => self.known.extend(parts),
+            _ => self.known.push(condition),
+        }
+    }
+
+    /// The work of one [`Request::test`].
+    pub(super) fn cost(&self, condition: &Condition) -> usize {
+        1 + condition.leaves().len() * self.known.iter().map(|known| known.leaves().len()).sum::<usize>() / 8
+    }
+
+    /// Turns a condition on the current request into one on the original, without what is known. `None` if there is none.
+    pub(super) fn test(&self, condition: &Condition, patterns: &Patterns) -> Option<Condition> {
+        let reduced = |original: Condition| decided(&self.known, &original).unwrap_or(original);
+        condition.map(&|leaf| self.original(leaf, patterns).map(reduced)).map(reduced)
+    }
+
+    fn original(&self, leaf: &Condition, patterns: &Patterns) -> Option<Condition> {
+        match (&self.path, leaf) {
+            (Path::Fixed(_) | Path::Starts(_), Condition::Field("query", _)) => None,
+            (Path::Original, _) | (_, Condition::Field(..)) => Some(leaf.clone()),
+            (Path::Fixed(path), _) => decided(&[Condition::exact(path)], leaf),
+            (Path::Starts(start), _) => decided(&[Condition::starts(start)], leaf),
+            (Path::Stripped(prefix), Condition::Path(path)) if path.ignores_case || path.text == "/" => {
+                Some(Condition::path(&format!("{prefix}{}", path.text), path.is_whole, true))
+            }
+            (Path::Stripped(prefix), Condition::Path(path)) => {
+                let own = format!("^{}{}", pattern::escape(&path.text), if path.is_whole { "$" } else { "" });
+                patterns.get(&pattern::after(prefix, &own)?).map(Condition::Regex)
+            }
+            (Path::Stripped(prefix), Condition::Regex(own)) => {
+                patterns.get(&pattern::after(prefix, own.as_str())?).map(Condition::Regex)
+            }
+            _ => None,
+        }
+    }
+
+    /// Replaces the path and the query.
+    pub(super) fn rewrite(&mut self, to: &Template) -> Result<(), String> {
+        if to.0 == [Piece::path(self.stage()), Piece::Query] {
+            return Ok(());
+        }
+        self.rewrites.push(to.rewrite(self.stage())?);
+        let start = to.start().split('?').next().unwrap_or_default();
+        let is_fixed = start != to.start() || matches!(to.0[..], [_] | [_, Piece::Query]);
+        self.path = match start {
+            _ if !start.starts_with('/')
+                || start.contains(['%', ' '])
+                || start.contains("/.")
+                || start.contains("//") =>
+            {
+                Path::Starts(String::new())
+            }
+            _ if is_fixed => Path::Fixed(start.to_owned()),
+            _ => Path::Starts(start.to_owned()),
+        };
+        Ok(())
+    }
+
+    /// Replaces the first match in the path.
+    pub(super) fn replace(&mut self, from: &str, to: &str) {
+        self.rewrites.push(json!({ "from": from, "to": to }));
+        self.path = Path::Starts(String::new());
+    }
+
+    /// Replaces the start of the path.
+    pub(super) fn replace_start(&mut self, start: &str, to: &str) {
+        if start != to {
+            self.replace(&format!("^{}", pattern::escape(start)), &to.replace('$', "$$"));
+        }
+    }
+
+    /// Removes a prefix in any case, if the path has it.
+    pub(super) fn strip(&mut self, prefix: &str) {
+        let whole = match &self.path {
+            Path::Original => Some(prefix.to_owned()),
+            Path::Stripped(first) => Some(format!("{first}{prefix}")),
+            _ => None,
+        };
+        self.replace(&format!("(?i)^{}/*", pattern::escape(prefix)), "/");
+        let is_below = |whole: &String| {
+            self.known.iter().any(|known| known.implies(&Condition::path(&format!("{whole}/"), false, true)))
+        };
+        if let Some(whole) = whole.filter(is_below) {
+            self.path = Path::Stripped(whole);
+        }
+    }
+
+    /// `document` with the rewrites.
+    pub(super) fn sent_to(&self, mut document: Value) -> Value {
+        match &self.rewrites[..] {
+            [] => {}
+            [only] => document["rewrite"] = only.clone(),
+            all => document["rewrite"] = all.into(),
+        }
+        document
+    }
+}
+
+fn decided(known: &[Condition], condition: &Condition) -> Option<Condition> {
+    let holds = known.iter().any(|known| known.implies(condition));
+    (holds || known.iter().any(|known| known.excludes(condition))).then(|| holds.into())
+}
