@@ -4,6 +4,7 @@ mod compose;
 mod dotenv;
 mod entry_points;
 mod files;
+mod imported;
 mod interpolate;
 mod labels;
 mod networks;
@@ -30,11 +31,12 @@ use crate::cli::client::block_on;
 use crate::cli::output::{self, counted};
 use crate::error::Failure;
 use crate::features::discovery::docker::{Conflict, Held, SOURCE_PREFIX as SWARM_SOURCE_PREFIX, Wishes, rule_of};
+use crate::features::routes::cli::apply::import::ImportArgs;
 use crate::features::routes::file::Source;
 
 #[derive(Debug, ClapArgs)]
 pub(crate) struct Args {
-    /// Route files, Compose or stack files, or `-` for standard input; later Compose files override earlier ones [default: compose.yml or docker-compose.yml, and its override file]
+    /// Route files, Compose or stack files, the files of nginx or Caddy, or `-` for standard input; later Compose files override earlier ones [default: compose.yml or docker-compose.yml, and its override file]
     #[arg(value_name = "FILE")]
     files: Vec<PathBuf>,
     /// The same as FILE, as in `docker compose -f`
@@ -80,6 +82,8 @@ pub(crate) struct Args {
     /// Print the equivalent Roo labels as a Compose override file, instead of the routes
     #[arg(long, requires = "labels_from", conflicts_with = "json")]
     print_labels: bool,
+    #[command(flatten)]
+    import: ImportArgs,
     /// Fail on warnings too
     #[arg(long)]
     strict: bool,
@@ -94,8 +98,12 @@ pub(crate) struct Args {
 /// If there are problems: any error, and with `--strict` any warning. A file that can't be read is a fault of usage.
 pub(crate) fn run(args: &Args) -> Result<(), Failure> {
     let sources = route_file::read(&[&args.files[..], &args.flagged_files].concat())?;
+    if let Some(checked) = imported::run(args, &sources) {
+        return checked;
+    }
+    args.import.refuse()?;
     if sources.iter().any(route_file::is_route_file) {
-        return route_file::run(args, &sources);
+        return route_file::print(args, route_file::Report::of(&sources));
     }
     let report = Report::of(args, sources)?;
     if args.json {

@@ -38,18 +38,24 @@ pub(super) fn is_route_file(source: &Source) -> bool {
 }
 
 #[derive(Default)]
-struct Report {
+pub(super) struct Report {
     /// The rule and its destinations.
     routes: Vec<(String, Vec<String>)>,
     policies: Vec<String>,
-    errors: Vec<String>,
-    warnings: Vec<String>,
-    notes: BTreeSet<String>,
+    pub(super) errors: Vec<String>,
+    pub(super) warnings: Vec<String>,
+    pub(super) notes: BTreeSet<String>,
 }
 
-pub(super) fn run(args: &Args, sources: &[Source]) -> Result<(), Failure> {
-    let Report { routes, policies, errors, warnings, notes } = check(sources)
-        .unwrap_or_else(|errors| Report { errors: errors.lines().map(str::to_owned).collect(), ..Report::default() });
+impl Report {
+    pub(super) fn of(sources: &[Source]) -> Self {
+        check(sources)
+            .unwrap_or_else(|errors| Self { errors: errors.lines().map(str::to_owned).collect(), ..Self::default() })
+    }
+}
+
+pub(super) fn print(args: &Args, report: Report) -> Result<(), Failure> {
+    let Report { routes, policies, errors, warnings, notes } = report;
     let problems = errors.iter().map(|text| ("error", text)).chain(warnings.iter().map(|text| ("warning", text)));
     if args.json {
         let routes: Vec<_> = routes.iter().map(|(rule, to)| json!({ "rule": rule, "to": to })).collect();

@@ -12,6 +12,8 @@ pub(super) const EXAMPLES: &[Examples] = &[
         &[
             "roo apply sites.yml",
             "roo apply sites/ --name shop --prune --dry-run --exit-code",
+            "roo apply --from nginx /etc/nginx --print",
+            "roo apply --from caddy Caddyfile",
             "roo apply --from traefik dynamic.toml",
         ],
     ),

@@ -2,6 +2,7 @@
 
 mod diff;
 pub(crate) mod export;
+pub(crate) mod import;
 pub(crate) mod traefik;
 
 use std::path::PathBuf;
@@ -9,6 +10,7 @@ use std::path::PathBuf;
 use http::{Method, StatusCode};
 use roo_docker::EntryPoints;
 
+use self::import::{ImportArgs, Proxy};
 use crate::cli::client::{self, ClientArgs};
 use crate::cli::prompt::Consent;
 use crate::cli::response::{self, Response};
@@ -27,7 +29,7 @@ pub(crate) struct Args {
     /// The same as FILE, as in `kubectl apply -f`
     #[arg(short = 'f', long = "file", value_name = "FILE")]
     flagged_files: Vec<PathBuf>,
-    /// The set that owns the entries [default: default; traefik with --from]
+    /// The set that owns the entries [default: default; the proxy's name with --from]
     #[arg(long, value_name = "SET")]
     name: Option<String>,
     /// Print the difference, and change nothing
@@ -44,16 +46,18 @@ pub(crate) struct Args {
     adopt: bool,
     #[command(flatten)]
     consent: Consent,
-    /// Read the dynamic configuration of this proxy instead: YAML or TOML
-    #[arg(long, value_name = "PROXY", value_parser = ["traefik"])]
+    /// Read the configuration of this proxy instead: nginx's files, a Caddyfile or its JSON, or Traefik's dynamic files
+    #[arg(long, value_name = "PROXY", value_parser = ["nginx", "caddy", "traefik"])]
     from: Option<String>,
+    #[command(flatten)]
+    import: ImportArgs,
     /// What Traefik's entry points mean, as for `roo run`
     #[arg(long, value_name = "LIST", requires = "from")]
     traefik_entrypoints: Option<EntryPoints>,
     /// What Traefik's default serversTransport means, as for `roo run`
     #[arg(long, value_name = "LIST", requires = "from")]
     traefik_transports: Option<roo_docker::Transports>,
-    /// Apply the rest if a router or a middleware cannot be converted; it is then closed or left out
+    /// Apply the rest if a part cannot be converted; it is then closed or left out
     #[arg(long, requires = "from")]
     partial: bool,
     /// Print the converted files as a route file, with their password hashes, and call no node
@@ -72,13 +76,18 @@ pub(crate) async fn run(args: &Args) -> Result<(), Failure> {
         return Ok(());
     }
     let paths = [&args.files[..], &args.flagged_files].concat();
-    let (file, entries) = if args.from.is_some() {
-        let entry_points = args
-            .traefik_entrypoints
-            .clone()
-            .unwrap_or_default()
-            .with_transports(args.traefik_transports.clone().unwrap_or_default());
-        (RouteFile::default(), traefik::convert(&paths, entry_points, args.partial || args.print)?)
+    let partial = args.partial || args.print;
+    let proxy = match args.from.as_deref() {
+        Some("nginx") => Some(Proxy::Nginx),
+        Some("caddy") => Some(Proxy::Caddy),
+        _ => args.import.refuse().map(|()| None)?,
+    };
+    let (file, entries) = if let Some(proxy) = proxy {
+        (RouteFile::default(), import::report(proxy.convert(&proxy.read(&paths)?, &args.import)?, partial)?)
+    } else if args.from.is_some() {
+        let entry_points = args.traefik_entrypoints.clone().unwrap_or_default();
+        let entry_points = entry_points.with_transports(args.traefik_transports.clone().unwrap_or_default());
+        (RouteFile::default(), import::report(traefik::convert(&paths, entry_points)?, partial)?)
     } else {
         let file = RouteFile::load(&paths).map_err(Failure::Usage)?;
         let entries = file.request();
@@ -95,6 +104,9 @@ pub(crate) async fn run(args: &Args) -> Result<(), Failure> {
         yes: args.consent.yes,
         ..entries
     };
+    if proxy.is_some() && !args.prune {
+        import::refuse_stale_rules(&args.client, &request).await?;
+    }
     let stdin_is_used = paths.iter().any(|path| path.as_os_str() == "-");
     let applied = send(args, &file, request, stdin_is_used).await?;
     args.client.print(&applied, |applied| diff::print(applied, args.dry_run));

@@ -6,36 +6,23 @@ use std::path::{Path, PathBuf};
 use roo_docker::{EntryPoints, LabelSources, Severity, TRAEFIK_CLIENT_ADDRESS};
 use serde_json::Value;
 
-use crate::cli::output::{self, counted};
 use crate::error::Failure;
-use crate::features::routes::apply::model::ApplyRequest;
 use crate::features::routes::file::{self, Source};
 use crate::input::{quote, text};
 
 const EXTENSIONS: [&str; 3] = ["yml", "yaml", "toml"];
 
-/// Prints the problems. Errors are a failure, unless the conversion may be `partial`.
-pub(super) fn convert(paths: &[PathBuf], entry_points: EntryPoints, partial: bool) -> Result<ApplyRequest, Failure> {
+pub(super) fn convert(paths: &[PathBuf], entry_points: EntryPoints) -> Result<roo_docker::Import, Failure> {
     let sources = LabelSources { traefik: true, entry_points, ..LabelSources::default() };
     let conversion = roo_docker::convert_traefik_files(&read(paths)?, &sources).map_err(Failure::Usage)?;
-    let mut errors = 0;
-    for problem in &conversion.problems {
-        if problem.severity == Severity::Error {
-            errors += 1;
-            output::error(&problem.message);
-        } else {
-            output::warn(&problem.message);
-        }
+    let mut import = roo_docker::Import::default();
+    for problem in conversion.problems {
+        let list = if problem.severity == Severity::Error { &mut import.errors } else { &mut import.warnings };
+        list.push(problem.message);
     }
-    if tests_client_address(&conversion.document) {
-        output::warn(TRAEFIK_CLIENT_ADDRESS);
-    }
-    if errors > 0 && !partial {
-        let errors = counted(errors, "error");
-        return Err(Failure::Failed(format!("{errors}; nothing was changed. With --partial the rest is applied")));
-    }
-    serde_json::from_value(conversion.document)
-        .map_err(|error| Failure::Failed(format!("cannot convert the files: {error}")))
+    import.warnings.extend(tests_client_address(&conversion.document).then(|| TRAEFIK_CLIENT_ADDRESS.to_owned()));
+    import.document = conversion.document;
+    Ok(import)
 }
 
 /// The documents of files and directories in YAML or TOML.

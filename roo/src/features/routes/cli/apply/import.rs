@@ -1,0 +1,226 @@
+//! Reads the files of nginx and Caddy for their converters, and reports the result of any conversion.
+
+use std::collections::BTreeSet;
+use std::io::Write;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+
+use roo_docker::{Import, ImportFiles, ImportOptions};
+use serde_json::Value;
+
+use crate::cli::client::{ClientArgs, escape};
+use crate::cli::output::{self, counted};
+use crate::error::Failure;
+use crate::features::routes::apply::model::{ApplyRequest, RouteExport};
+use crate::features::routes::file::Source;
+use crate::input::text::{self, FILE_BYTES_MAX};
+use crate::input::{json, printable, quote};
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct ImportArgs {
+    /// Host names for the sites of nginx or Caddy that have none, such as `_` or `:80` (comma-separated)
+    #[arg(long, value_name = "NAMES", value_delimiter = ',')]
+    host: Vec<String>,
+    /// Leave out these directives or included files of nginx or Caddy, even if they restrict access (comma-separated)
+    #[arg(long, value_name = "NAMES", value_delimiter = ',')]
+    ignore: Vec<String>,
+}
+
+impl ImportArgs {
+    /// For files of another format.
+    pub(crate) fn refuse(&self) -> Result<(), Failure> {
+        match self.host.is_empty() && self.ignore.is_empty() {
+            true => Ok(()),
+            false => {
+                Err(Failure::Usage("--host and --ignore are only for the files of nginx and Caddy; remove them".into()))
+            }
+        }
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Proxy {
+    Nginx,
+    Caddy,
+}
+
+impl Proxy {
+    /// Whose configuration this is. Compose files and route files may quote one.
+    pub(crate) fn of(source: &Source) -> Option<Self> {
+        let name = source.path.file_name().unwrap_or_default().to_string_lossy().to_ascii_lowercase();
+        let starts = |words: &[&str]| {
+            source.text.lines().filter_map(|line| line.split_whitespace().next()).any(|first| words.contains(&first))
+        };
+        if name.ends_with(".yml") || name.ends_with(".yaml") || starts(&["services:", "routes:", "policies:"]) {
+            None
+        } else if is_json(&source.text) {
+            let is_caddy = |config: Value| config["apps"].is_object();
+            (source.text.contains("\"apps\"") && json::parse_with_comments(source.text.as_bytes()).is_ok_and(is_caddy))
+                .then_some(Self::Caddy)
+        } else if name.contains("caddyfile")
+            || starts(&["reverse_proxy", "file_server", "php_fastcgi", "redir", "respond"])
+        {
+            Some(Self::Caddy)
+        } else {
+            (source.text.contains(';') && starts(&["server", "server{", "http", "http{", "events", "location"]))
+                .then_some(Self::Nginx)
+        }
+    }
+
+    /// Reads files, standard input for `-`, and the main files of directories.
+    pub(crate) fn read(self, paths: &[PathBuf]) -> Result<Vec<Source>, Failure> {
+        let (mut sources, mut bytes) = (Vec::new(), 0);
+        for path in paths.iter().flat_map(|path| self.main_files(path)) {
+            let (name, text) = match path == Path::new("-") {
+                true => (
+                    "standard input".into(),
+                    text::read_file_or_stdin(&path, FILE_BYTES_MAX).map_err(|it| it.to_string()),
+                ),
+                false => (printable(&path.to_string_lossy()), read_lossy(&path)),
+            };
+            let text = text.map_err(Failure::Usage)?;
+            bytes += text.len();
+            if bytes > FILE_BYTES_MAX {
+                return Err(Failure::Usage(format!(
+                    "the files have more than {} MiB; import them in parts",
+                    FILE_BYTES_MAX >> 20
+                )));
+            }
+            sources.push(Source { path, name, text });
+        }
+        Ok(sources)
+    }
+
+    fn main_files(self, path: &Path) -> Vec<PathBuf> {
+        let choices: &[&[&str]] = match self {
+            _ if !path.is_dir() => &[],
+            Self::Caddy => &[&["Caddyfile"], &["caddy.json"]],
+            Self::Nginx if path.ends_with("sites-enabled") || path.ends_with("sites-available") => &[&["*"]],
+            Self::Nginx => &[&["nginx.conf"], &["*.conf", "conf.d/*.conf", "sites-enabled/*", "*_host/*.conf"], &["*"]],
+        };
+        let directory = PathBuf::from(glob::Pattern::escape(&path.to_string_lossy()));
+        let found =
+            |patterns: &&[&str]| patterns.iter().flat_map(|it| Disk.find(&directory.join(it))).collect::<Vec<_>>();
+        choices.iter().map(found).find(|files| !files.is_empty()).unwrap_or_else(|| vec![path.to_owned()])
+    }
+
+    pub(crate) fn convert(self, sources: &[Source], args: &ImportArgs) -> Result<Import, Failure> {
+        let mut options = ImportOptions::default();
+        (options.hosts, options.ignored) = (args.host.clone(), args.ignore.clone());
+        let converted = match (self, sources) {
+            (Self::Nginx, _) => {
+                let sources: Vec<_> = sources.iter().map(|it| (PathBuf::from(&it.name), it.text.clone())).collect();
+                roo_docker::convert_nginx(&sources, &Disk, &options)
+            }
+            (Self::Caddy, [source]) => caddy_json(source).and_then(|config| {
+                roo_docker::convert_caddy(&config, Path::new(&source.name), &source.text, &Disk, &options)
+            }),
+            (Self::Caddy, _) => Err("Caddy has one configuration; name one file, which may import others".into()),
+        };
+        converted.map_err(|fault| Failure::Usage(printable(&fault)))
+    }
+}
+
+/// Comments may be in any encoding.
+fn read_lossy(path: &Path) -> Result<String, String> {
+    let bytes = text::read_bytes(path, FILE_BYTES_MAX).map_err(|error| error.to_string())?;
+    Ok(text::decode_lossy(&bytes).into_owned())
+}
+
+struct Disk;
+
+impl ImportFiles for Disk {
+    fn read(&self, path: &Path) -> Result<String, String> {
+        // Opening a pipe would block.
+        if path.exists() && !path.is_file() {
+            return Err(format!("cannot read {} as a file", quote(&path.to_string_lossy())));
+        }
+        read_lossy(path)
+    }
+
+    fn find(&self, pattern: &Path) -> Vec<PathBuf> {
+        if pattern.is_file() {
+            return vec![pattern.to_owned()];
+        }
+        // nginx has no `**`.
+        let mut pattern: Vec<char> = pattern.to_string_lossy().chars().collect();
+        pattern.dedup_by(|a, b| (*a, *b) == ('*', '*'));
+        let is_hidden = |path: &Path| path.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"."));
+        // A directory that cannot be listed stays in, so that reading it fails.
+        let kept = |found: glob::GlobResult| match found {
+            Ok(path) => Some(path).filter(|path| !path.is_dir() && !is_hidden(path)),
+            Err(error) => Some(error.path().to_owned()),
+        };
+        glob::glob(&String::from_iter(pattern)).into_iter().flatten().filter_map(kept).collect()
+    }
+}
+
+/// A Caddyfile may start with a brace too.
+fn is_json(text: &str) -> bool {
+    text.trim_start().strip_prefix('{').is_some_and(|rest| rest.trim_start().starts_with('"'))
+        || json::as_yaml(text).is_some()
+}
+
+fn caddy_json(source: &Source) -> Result<Value, String> {
+    let bytes = if is_json(&source.text) { source.text.clone().into_bytes() } else { adapt(source)? };
+    json::parse_with_comments(&bytes).map_err(|error| format!("{}: {error}", source.name))
+}
+
+/// Runs `caddy adapt`, which resolves imports, snippets, variables and the order of directives.
+fn adapt(source: &Source) -> Result<Vec<u8>, String> {
+    let code = source.text.lines().filter(|line| !line.trim_start().starts_with('#'));
+    let names = code.flat_map(|line| line.split("{$").skip(1)).filter_map(|rest| Some(rest.split_once('}')?.0));
+    for name in names.filter(|name| !name.contains(':') && std::env::var_os(name).is_none()).collect::<BTreeSet<_>>() {
+        output::warn(format_args!("{}: the variable {} is not set; set it as for Caddy", source.name, quote(name)));
+    }
+    let file = std::path::absolute(&source.path).ok().filter(|path| path.is_file());
+    let failed = |error| {
+        format!(
+            "cannot run `caddy adapt` for {}: {error}; run it where Caddy is installed, and import its output",
+            source.name
+        )
+    };
+    let mut command = Command::new("caddy");
+    command
+        .args(["adapt", "--adapter", "caddyfile", "--config"])
+        .arg(file.as_deref().unwrap_or(Path::new("/dev/stdin")));
+    let mut child =
+        command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().map_err(failed)?;
+    if let Some(mut stdin) = child.stdin.take().filter(|_| file.is_none()) {
+        stdin.write_all(source.text.as_bytes()).map_err(failed)?;
+    }
+    let output = child.wait_with_output().map_err(failed)?;
+    if output.status.success() {
+        return Ok(output.stdout);
+    }
+    let cause = String::from_utf8_lossy(&output.stderr);
+    let cause = cause.trim().lines().last().unwrap_or_default().trim_start_matches("Error: ");
+    Err(format!("{}: `caddy adapt` failed: {cause}; use the Caddy build and the variables of the server", source.name))
+}
+
+/// Prints the problems. Errors are a failure, unless the conversion may be `partial`.
+pub(super) fn report(import: Import, partial: bool) -> Result<ApplyRequest, Failure> {
+    import.warnings.iter().for_each(output::warn);
+    import.errors.iter().for_each(output::error);
+    if !import.errors.is_empty() && !partial {
+        let errors = counted(import.errors.len(), "error");
+        return Err(Failure::Failed(format!("{errors}; nothing was changed. With --partial the rest is applied")));
+    }
+    serde_json::from_value(import.document)
+        .map_err(|error| Failure::Failed(format!("cannot convert the files: {error}")))
+}
+
+/// A rule that is left from an earlier import of a host would take requests from the new ones, without their guards.
+pub(super) async fn refuse_stale_rules(client: &ClientArgs, request: &ApplyRequest) -> Result<(), Failure> {
+    let set = request.name.as_deref().unwrap_or_default();
+    let stored: RouteExport = client.json(&format!("/roo/v1/export?name={}", escape(set))).await?;
+    let key = |name: &String| roo_proxy::RuleKey::parse_typed(name, roo_proxy::Scheme::Https).ok();
+    let new: BTreeSet<_> = request.routes.keys().filter_map(key).collect();
+    let hosts: BTreeSet<_> = new.iter().map(|key| &key.origin.host).collect();
+    match stored.routes.keys().filter_map(key).find(|old| hosts.contains(&old.origin.host) && !new.contains(old)) {
+        Some(old) => Err(Failure::Failed(format!(
+            "the rule {old} of an earlier import would stay; nothing was changed. Import all files of the set {set} with --prune"
+        ))),
+        None => Ok(()),
+    }
+}
