@@ -64,6 +64,7 @@ mod php;
 mod postgres;
 mod profile;
 mod proxy;
+mod proxy_files;
 mod quorum;
 mod rate_limits;
 mod recovery;

@@ -45,6 +45,8 @@ pages! {
     maintenance: "docs/how-to/maintenance.md",
     manage_certificates: "docs/how-to/manage-certificates.md",
     migrate: "docs/how-to/migrate.md",
+    migrate_from_caddy: "docs/how-to/migrate-from-caddy.md",
+    migrate_from_nginx: "docs/how-to/migrate-from-nginx.md",
     migrate_from_lobby: "docs/how-to/migrate-from-lobby.md",
     migrate_from_legacy_roo: "docs/how-to/migrate-from-legacy-roo.md",
     migrate_from_hound_dog: "docs/how-to/migrate-from-hound-dog.md",

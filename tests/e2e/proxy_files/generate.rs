@@ -1,0 +1,213 @@
+//! Random sites for nginx, Caddy and Traefik. `@MAIN@` and `@EXTRA@` stand for the two ports.
+
+use std::net::SocketAddr;
+
+use fastrand::Rng;
+use serde_json::json;
+
+use crate::apply::ANN;
+
+pub const SITES: usize = 24;
+pub const DIRECTORIES: [&str; 5] = ["/admin", "/api", "/api/v1", "/admin/public", "/app"];
+/// Of `password`, with the lowest cost.
+const BCRYPT: &str = "$2y$04$zgJbkxDLZtTcBWbPwsOeFespKQ8XIxbtIlwR2Z/Lqz/xbbMJOUe8K";
+const NETWORKS: [&str; 4] = ["127.0.0.2", "127.0.0.3", "127.0.0.2/31", "127.0.0.0/29"];
+
+pub struct Generator {
+    pub rng: Rng,
+    pub upstreams: Vec<SocketAddr>,
+    /// Has the file `users` and the directory `www`.
+    pub directory: String,
+}
+
+impl Generator {
+    pub fn one<T: Copy>(&mut self, all: &[T]) -> T {
+        all[self.rng.usize(..all.len())]
+    }
+
+    /// One of the texts, with a value for each word in capitals.
+    fn fill(&mut self, texts: &[&str]) -> String {
+        let upstream = self.upstreams[self.rng.usize(..self.upstreams.len())].to_string();
+        let text = self.one(texts).replace("UPSTREAM", &upstream).replace("/DIR", self.one(&DIRECTORIES));
+        let text = text.replace("NETWORK", self.one(&NETWORKS)).replace("OTHER", self.one(&NETWORKS));
+        text.replace("HASH", BCRYPT).replace("HERE", &self.directory)
+    }
+
+    fn sometimes(&mut self, percent: u8, texts: &[&str]) -> String {
+        if self.rng.u8(..100) < percent { self.fill(texts) } else { String::new() }
+    }
+
+    /// Each host, and whether the site is on the extra port. Some hosts have a site on both.
+    fn origins() -> impl Iterator<Item = (String, bool)> {
+        let host = |number| if number == 0 { "*.w.test".to_owned() } else { format!("s{number}.test") };
+        let main = (0..SITES).filter(|number| number % 8 != 7).map(move |number| (host(number), false));
+        main.chain((0..SITES).filter(|number| number % 4 == 3).map(move |number| (host(number), true)))
+    }
+
+    pub fn nginx(&mut self) -> String {
+        let mut text =
+            self.fill(&["daemon off; master_process off; pid HERE/pid; events {}\nhttp { access_log off;\n"]);
+        for kind in ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"] {
+            text += &self.fill(&[&format!("{kind}_temp_path HERE/temp;\n")]);
+        }
+        text += &self.fill(&[
+            "root HERE/www; auth_basic_user_file HERE/users;\nserver { listen @MAIN@; listen @EXTRA@; return 404; }\n",
+        ]);
+        for (host, is_extra) in Self::origins() {
+            let port = if is_extra { "@EXTRA@" } else { "@MAIN@" };
+            text += &format!("server {{ listen {port}; server_name {host}; {}\n", self.nginx_guards(15));
+            text += &self.sometimes(
+                30,
+                &[
+                    "if ($request_method !~ ^(GET|HEAD)$) { return 405; }\n",
+                    "set $no 0; if ($http_x_team = blue) { set $no 1; } if ($no = 1) { return 403; }\n",
+                    "rewrite ^/DIR/(.*)$ /moved/$1 permanent;\n",
+                    "rewrite ^/app/x$ /DIR/x last;\n",
+                ],
+            );
+            text += &self.nginx_locations("", 5);
+            text += &self.fill(&["location @app { proxy_pass http://UPSTREAM; }\n}\n"]);
+        }
+        text + "}\n"
+    }
+
+    fn nginx_guards(&mut self, percent: u8) -> String {
+        let lists = [
+            "allow NETWORK; deny all;",
+            "deny NETWORK;",
+            "allow NETWORK; deny OTHER;",
+            "deny NETWORK; allow OTHER; deny all;",
+            "allow all;",
+        ];
+        self.sometimes(percent, &lists)
+            + &self.sometimes(percent, &["auth_basic a;", "auth_basic a; satisfy any;", "auth_basic off;"])
+    }
+
+    fn nginx_locations(&mut self, parent: &str, count: usize) -> String {
+        let heads = [
+            " /",
+            " /",
+            " /DIR",
+            " /DIR/",
+            " /DIR/",
+            "^~ /DIR/",
+            "= /DIR",
+            r"~ /\.(?!well-known)",
+            r"~* \.txt$",
+            "~ ^/DIR/[xy]",
+            "~ ^/(?!api/).*y$",
+        ];
+        let (mut text, mut seen) = (String::new(), vec![parent.to_owned()]);
+        for _ in 0..count {
+            let head = self.fill(&heads);
+            let (is_regex, path) = (head.starts_with('~'), head.split_once(' ').unwrap_or_default().1.to_owned());
+            if seen.contains(&path) || !is_regex && !path.starts_with(parent) {
+                continue;
+            }
+            let proxy = "proxy_pass http://UPSTREAM;";
+            let mut contents = vec![proxy, proxy, "deny all;", "return 404;", "internal;", "", "try_files $uri @app;"];
+            contents.push("limit_except GET { allow NETWORK; deny all; } proxy_pass http://UPSTREAM;");
+            contents.push("rewrite ^/DIR/(.*) /new/$1 break; proxy_pass http://UPSTREAM;");
+            if path.ends_with('/') {
+                contents.extend([
+                    "proxy_pass http://UPSTREAM/;",
+                    "proxy_pass http://UPSTREAM/base/;",
+                    "alias HERE/www/app/;",
+                ]);
+            }
+            let content = self.fill(&contents);
+            let can_nest = parent.is_empty() && !head.starts_with(['=', '~']) && !content.starts_with("alias");
+            let nested = if can_nest && self.rng.u8(..3) == 0 { self.nginx_locations(&path, 3) } else { String::new() };
+            text += &format!("location {head} {{ {} {content} {nested}}}\n", self.nginx_guards(25));
+            seen.push(path);
+        }
+        text
+    }
+
+    pub fn caddy(&mut self) -> String {
+        let mut text = "{\nadmin off\nauto_https off\n@BIND@\n}\n".to_owned();
+        for (host, is_extra) in Self::origins() {
+            let (port, root) = (if is_extra { "@EXTRA@" } else { "@MAIN@" }, self.fill(&["root * HERE/www"]));
+            text += &format!("http://{host}:{port} {{\n{root}\n{}}}\n", self.caddy_block(true));
+        }
+        text
+    }
+
+    fn caddy_block(&mut self, is_outer: bool) -> String {
+        let mut text = String::new();
+        for _ in 0..if is_outer { 4 } else { 1 } {
+            let name = format!("@m{}", self.rng.u32(..));
+            let path = self.fill(&["/DIR*", "/DIR/*", "/DIR", "*.txt", "/x", "/*/x"]);
+            let more = self.sometimes(
+                40,
+                &[
+                    "not remote_ip NETWORK",
+                    "method POST",
+                    "header X-Team bl*",
+                    "not path /DIR/*",
+                    "query a=1",
+                    "path_regexp y$",
+                ],
+            );
+            text += &format!("{name} {{\npath {path}\n{more}\n}}\n");
+            text += &match self.rng.u8(..if is_outer { 6 } else { 3 }) {
+                3 => format!("handle {name} {{\n{}}}\n", self.caddy_block(false)),
+                4 => format!("route {name} {{\n{}}}\n", self.caddy_block(false)),
+                5 => format!("handle_path {} {{\n{}}}\n", self.fill(&["/DIR/*"]), self.caddy_block(false)),
+                _ => {
+                    let password = "basicauth @ {\nann HASH\n}\n";
+                    let all = [
+                        password,
+                        password,
+                        "respond @ 403\n",
+                        "abort @\n",
+                        "reverse_proxy @ UPSTREAM\n",
+                        "redir @ /moved\n",
+                        "rewrite @ /DIR/x\n",
+                    ];
+                    self.fill(&all).replace('@', &name)
+                }
+            };
+        }
+        text + &self.sometimes(90, &["reverse_proxy UPSTREAM\n", "reverse_proxy UPSTREAM\n", "file_server\n"])
+    }
+
+    pub fn traefik(&mut self) -> String {
+        let mut http = json!({ "middlewares": { "password": { "basicAuth": { "users": [ANN] } } } });
+        for (site, (host, is_extra)) in Self::origins().enumerate().skip(1) {
+            let mut directories = DIRECTORIES;
+            self.rng.shuffle(&mut directories);
+            for (number, directory) in ["", directories[0], directories[1], directories[2]].into_iter().enumerate() {
+                let name = format!("r{site}-{number}");
+                let rules = [
+                    "PathPrefix(`@`)",
+                    "PathPrefix(`@/`)",
+                    "Path(`@`)",
+                    "PathPrefix(`@`) && Method(`POST`)",
+                    "PathPrefix(`@`) && ClientIP(`NETWORK`)",
+                ];
+                let rule = if number == 0 {
+                    String::new()
+                } else {
+                    format!(" && {}", self.fill(&rules).replace('@', directory))
+                };
+                http["middlewares"][&name] = match self.rng.u8(..5) {
+                    0 => json!({ "ipAllowList": { "sourceRange": [self.one(&NETWORKS)] } }),
+                    1 => json!({ "chain": { "middlewares": ["password"] } }),
+                    2 if number > 0 => json!({ "stripPrefix": { "prefixes": [directory] } }),
+                    _ => json!({ "compress": {} }),
+                };
+                http["services"][&name] =
+                    json!({ "loadBalancer": { "servers": [{ "url": self.fill(&["http://UPSTREAM"]) }] } });
+                http["routers"][&name] = json!({
+                    "rule": format!("Host(`{host}`){rule}"),
+                    "entryPoints": [if is_extra { "extra" } else { "main" }],
+                    "middlewares": [name],
+                    "service": name,
+                    "priority": 10 * directory.len() + number + 1,
+                });
+            }
+        }
+        format!("{:#}", json!({ "http": http }))
+    }
+}

@@ -1,0 +1,152 @@
+//! `roo apply --from nginx|caddy`, and `roo check` for their files.
+
+mod difference;
+mod generate;
+
+use serde_json::json;
+use tokio::process::Command;
+
+use crate::apply::{ANN, AS_ANN, Cli, HASH, contains, expect, start};
+use crate::support::cluster::Start;
+use crate::support::context::Context;
+use crate::support::process::find_program;
+use crate::support::upstream::Upstream;
+use crate::support::{Result, ensure};
+
+fn site(body: &str) -> String {
+    format!("server {{\n  server_name shop.test;\n  {body}\n}}\n")
+}
+
+#[tokio::test]
+async fn nginx_gives_the_same_routes_from_a_tree_a_file_and_its_dump() -> Result<()> {
+    let context = Context::new();
+    let (roo, here) = (Cli::offline(&context), context.dir().display());
+    let temp =
+        ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"].map(|kind| format!("{kind}_temp_path {here}/temp;"));
+    let main =
+        format!("pid {here}/pid; events {{}}\nhttp {{ access_log off; {} include sites-enabled/*; }}", temp.concat());
+    roo.write("nginx/nginx.conf", main)?;
+    roo.write("nginx/snippets/staff.conf", "auth_basic Staff;\r\nauth_basic_user_file users;\r\n")?;
+    roo.write("nginx/users", format!("# Staff\n{ANN}:a comment\n"))?;
+    let port = crate::support::ports::free_address()?.port();
+    let body = format!("listen {port}; include snippets/*.conf; location / {{ proxy_pass http://127.0.0.1:1; }}");
+    roo.write("nginx/sites-enabled/shop", site(&body))?;
+    let mut nginx = Command::new(find_program("nginx").unwrap_or_default());
+    let dump = nginx.args(["-T", "-e", "stderr", "-c"]).arg(context.path("nginx/nginx.conf")).output().await?;
+    let dump = String::from_utf8([dump.stderr, dump.stdout].concat())?;
+    roo.write("dump", &dump)?;
+    let origin = format!("shop.test:{port}:http");
+    let expected = roo.json("apply --from nginx nginx --print --json").await?;
+    ensure!(expected["routes"][&origin]["auth"] == json!({ "basic": [ANN], "realm": "Staff" }), "{expected}");
+    for input in ["nginx", "nginx/nginx.conf", "nginx/sites-enabled", "nginx/sites-enabled/shop", "dump"] {
+        ensure!(roo.json(&format!("apply --from nginx {input} --print --json")).await? == expected, "{input}");
+        contains(&roo.run(&format!("check {input}"), 0).await?, &[&origin, "roo apply --from nginx"])?;
+    }
+    std::fs::remove_dir_all(context.path("nginx/snippets"))?;
+    contains(&roo.pipe(&dump, "apply --from nginx - --print", 0).await?, &[HASH])?;
+    contains(&roo.pipe(&dump, "check -", 0).await?, &[&origin])
+}
+
+#[tokio::test]
+async fn an_error_changes_nothing_and_a_partial_import_closes_its_rule() -> Result<()> {
+    let (context, upstream) = (Context::new(), Upstream::saying("hello").await?);
+    let node = start(Start::new(&context, "node")).await?;
+    let (roo, pass) = (Cli::new(&context, &node.api), format!("proxy_pass {};", upstream.url()));
+    roo.write("shop.conf", site(&format!("location / {{ {pass} }}\nlocation /admin {{ auth_ldap Staff; {pass} }}")))?;
+    let error = "shop.conf: line 4: `auth_ldap` is not supported";
+    contains(&roo.run("check shop.conf", 1).await?, &[error])?;
+    contains(&roo.run("apply --from nginx shop.conf", 1).await?, &[error, "nothing was changed"])?;
+    expect(&node, "shop.test/", None, 404).await?;
+    contains(&roo.run("apply --from nginx shop.conf --partial", 0).await?, &[error, "set nginx"])?;
+    expect(&node, "shop.test/", None, 200).await?;
+    expect(&node, "shop.test/admin.php", None, 503).await?;
+    roo.run("apply --from nginx shop.conf --ignore auth_ldap --prune --yes", 0).await?;
+    expect(&node, "shop.test/admin.php", None, 200).await?;
+
+    roo.write("shop.conf", site(&format!("location /open {{ {pass} }}")))?;
+    roo.run("apply --from nginx shop.conf --yes", 0).await?;
+    roo.write("users", ANN)?;
+    roo.write("shop.conf", site(&format!("auth_basic a; auth_basic_user_file users; location / {{ {pass} }}")))?;
+    contains(&roo.run("apply --from nginx shop.conf", 1).await?, &["of an earlier import would stay", "--prune"])?;
+    let report = roo.run("apply --from nginx shop.conf --prune --yes", 0).await?;
+    ensure!(!report.contains(HASH), "{report}");
+    expect(&node, "shop.test/open", None, 401).await?;
+    expect(&node, "shop.test/open", Some(AS_ANN), 200).await.map(drop)
+}
+
+#[tokio::test]
+async fn include_loops_and_oversized_files_are_refused() -> Result<()> {
+    let context = Context::new();
+    let roo = Cli::offline(&context);
+    roo.write("a.conf", "include b.conf;")?;
+    roo.write("b.conf", "\ninclude a.conf;")?;
+    contains(&roo.run("apply --from nginx a.conf --print", 2).await?, &["b.conf: line 2", "loop"])?;
+    roo.write("comment", "#".repeat(1 << 20))?;
+    roo.write("a.conf", "include comment;".repeat(17))?;
+    contains(&roo.run("apply --from nginx a.conf --print", 2).await?, &["16 MiB"])?;
+    for proxy in ["nginx", "caddy"] {
+        contains(&roo.run(&format!("apply --from {proxy} /dev/zero --print"), 2).await?, &["16 MiB"])?;
+    }
+    Ok(())
+}
+
+const CADDYFILE: &str = "
+shop.test {
+    forward_auth localhost:9091 {
+        uri /verify
+        copy_headers Remote-User
+    }
+    reverse_proxy localhost:3000
+}
+blog.test {
+    root * /srv/blog
+    php_fastcgi unix//run/php/fpm.sock
+    file_server
+}
+app.test {
+    root * /srv/app
+    try_files {path} /index.html
+    file_server
+}
+plain.test {
+    reverse_proxy :3000
+}
+lan.test:8443 {
+    bind 127.0.0.1
+    reverse_proxy :3000
+}
+pages.test {
+    templates
+    reverse_proxy :3000
+}
+";
+
+#[tokio::test]
+async fn caddy_adapts_a_caddyfile_and_its_expansions_are_recognised() -> Result<()> {
+    let context = Context::new();
+    let roo = Cli::offline(&context).with("PATH", &std::env::var("PATH")?);
+    roo.write("caddy/Caddyfile", CADDYFILE)?;
+    let routes = &roo.json("apply --from caddy caddy --print --json").await?["routes"];
+    let forward = json!({ "url": "http://localhost:9091/verify", "copy_headers": ["Remote-User"] });
+    for (key, expected) in [
+        ("shop.test", json!({ "to": "http://localhost:3000", "auth": { "forward": forward } })),
+        ("blog.test", json!({ "to": "fastcgi+unix:/run/php/fpm.sock", "files": { "root": "/srv/blog" } })),
+        ("app.test", json!({ "to": "file:/srv/app", "files": { "try": ["/index.html"] } })),
+        ("plain.test", json!("http://localhost:3000")),
+    ] {
+        ensure!(routes[key] == expected, "{key}: {routes:#}");
+    }
+    ensure!(
+        routes["lan.test:8443:https"]["closed"].is_string() && routes["pages.test"]["closed"].is_string(),
+        "{routes:#}"
+    );
+    let errors = ["line 23: `bind`", "line 27: `templates`", "roo apply --from caddy", "2 errors"];
+    contains(&roo.run("check caddy/Caddyfile", 1).await?, &errors)?;
+    contains(&roo.pipe(CADDYFILE, "check -", 1).await?, &errors)?;
+
+    let without_caddy = Cli::offline(&context).with("PATH", "/nonexistent");
+    contains(&without_caddy.run("check caddy", 2).await?, &["cannot run `caddy adapt`"])?;
+    let adapted = Command::new("caddy").arg("adapt").current_dir(context.path("caddy")).output().await?;
+    roo.write("adapted.json", adapted.stdout)?;
+    contains(&without_caddy.run("check adapted.json", 1).await?, &["`templates`", "2 errors"])
+}
