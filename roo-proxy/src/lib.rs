@@ -83,6 +83,7 @@ pub use worker::admission::countries::{Countries, CountriesError};
 pub use worker::domains::{DomainRequest, DomainVerdict};
 pub use worker::inspect::ConnectionView;
 pub use worker::rate::cluster::RateUsage;
+pub use worker::renewals::{RenewalStore, RenewalStoreError};
 pub use worker::sessions::{Revocation, RevocationRecord, RevocationRequest, Revocations};
 pub use worker::shared::{PortFault, Ports};
 pub use worker::stream_ports::{StreamPortView, StreamSocket};

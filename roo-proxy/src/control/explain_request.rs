@@ -121,9 +121,13 @@ impl Control {
         explained.warnings = table.warnings(&rules.origin().host).into_iter().map(|warning| warning.message).collect();
         let (request, client) = (asked.head(), || asked.client);
         let (facts, index) = (Facts::new(&request, &client), rules.index());
-        let place = index.find(&facts);
-        let entry =
-            place.map(|place| &index.choices[place]).map(|choice| (choice.peek(&facts), &choice.members[0].entry));
+        let own = crate::pipeline::endpoint_rule(rules, &request);
+        let place = match &own {
+            Some(own) => index.choices.iter().position(|choice| choice.members.iter().any(|it| it.entry.id == own.id)),
+            None => index.find(&facts),
+        };
+        let choice = place.map(|place| &index.choices[place]);
+        let entry = choice.map(|choice| (own.as_ref().or_else(|| choice.peek(&facts)), &choice.members[0].entry));
         explained.rules =
             rule_views(index, &facts, place, entry.and_then(|(picked, _)| picked).map(|picked| picked.id));
         let (Some(place), Some((picked, first))) = (place, entry) else {
@@ -136,7 +140,7 @@ impl Control {
         let Explainer { effects, reply, forwarded, .. } =
             Explainer::run((&**entry, &*self.0), &request, &url, asked.client);
         explained.policies = effects;
-        let routed = match index.bypassed(place, &facts) {
+        let routed = match index.bypassed(place, &facts).filter(|_| own.is_none()) {
             Some(other) => {
                 let effect =
                     format!("refused with 400: an upstream may read it as a path of {}", other.members[0].entry.origin);

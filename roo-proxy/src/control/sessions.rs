@@ -6,6 +6,7 @@ use std::time::SystemTime;
 use tokio::sync::mpsc;
 
 use super::Control;
+use crate::worker::renewals::RenewalStore;
 use crate::worker::sessions::{OidcUser, RevocationRequest, Revocations, SessionKey};
 
 impl Control {
@@ -23,6 +24,12 @@ impl Control {
     /// Sets where logouts are sent to be stored. Only the first call counts.
     pub fn send_revocations_to(&self, requests: mpsc::Sender<RevocationRequest>) {
         self.0.sessions.requests.get_or_init(|| requests);
+    }
+
+    /// Sets where renewed sessions are stored. Without it, a session of `auth.oidc.refresh` ends when its renewal is due.
+    /// Only the first call counts.
+    pub fn store_renewals_in(&self, store: Arc<dyn RenewalStore>) {
+        self.0.sessions.renewals.get_or_init(|| store);
     }
 
     /// Whether all of a user's sessions that started at `since` have been revoked.

@@ -22,6 +22,7 @@ mod policy_test;
 
 pub(crate) use body::TransformedBody;
 pub(crate) use policies::ban::key as failure_key;
+pub(crate) use policies::endpoint_rule;
 pub(crate) use reroute::{has_route_changed, request_domain, route_again, route_new_domain};
 pub(crate) use routing::{Verdict, check_path, enter_route, failure_reply, judge};
 pub(crate) use run::PolicyRun;

@@ -18,7 +18,8 @@ pub(crate) struct Login {
     issuer: String,
     subject: String,
     email: Option<String>,
-    session: Option<String>,
+    /// The IDs under which the session can be revoked.
+    ids: Vec<String>,
     started: u64,
     /// The [version](Sessions::version) at which it was not revoked.
     pub(crate) version: u64,
@@ -30,17 +31,19 @@ impl Login {
         sessions: &Sessions,
         version: u64,
         user: &OidcUser<'_>,
-        session: Option<&str>,
+        ids: &[&str],
         started: u64,
     ) -> Option<Rc<Login>> {
         let (issuer, subject, email) = (user.issuer.into(), user.subject.into(), user.email.map(str::to_owned));
-        let login = Login { issuer, subject, email, session: session.map(str::to_owned), started, version };
+        let ids = ids.iter().copied().map(str::to_owned).collect();
+        let login = Login { issuer, subject, email, ids, started, version };
         (!login.is_revoked(sessions)).then(|| Rc::new(login))
     }
 
     fn is_revoked(&self, sessions: &Sessions) -> bool {
         let user = OidcUser { issuer: &self.issuer, subject: &self.subject, email: self.email.as_deref() };
-        sessions.is_revoked(&user, self.session.as_deref(), self.started)
+        let is_revoked = |id| sessions.is_revoked(&user, id, self.started);
+        if self.ids.is_empty() { is_revoked(None) } else { self.ids.iter().any(|id| is_revoked(Some(id.as_str()))) }
     }
 }
 

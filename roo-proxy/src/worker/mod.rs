@@ -9,6 +9,7 @@ pub(crate) mod inspect;
 pub(crate) mod load;
 pub(crate) mod login;
 pub(crate) mod rate;
+pub(crate) mod renewals;
 pub(crate) mod request_record;
 pub(crate) mod sessions;
 pub(crate) mod shared;

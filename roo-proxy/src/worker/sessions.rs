@@ -13,6 +13,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{mpsc, oneshot};
 
+use super::renewals::RenewalStore;
 use super::versioned::Snapshot;
 use crate::fields::OIDC_SESSION_MAX;
 use crate::map::Map;
@@ -29,6 +30,7 @@ pub(crate) struct Sessions {
     pub(crate) key: Snapshot<Option<Arc<SessionKey>>>,
     pub(crate) revocations: Snapshot<Option<Revocations>>,
     pub(crate) requests: OnceLock<mpsc::Sender<RevocationRequest>>,
+    pub(crate) renewals: OnceLock<Arc<dyn RenewalStore>>,
 }
 
 impl Sessions {

@@ -27,7 +27,7 @@ use bytes::Bytes;
 use futures_util::future::LocalBoxFuture;
 use http::Response;
 
-pub(super) use self::auth::oidc::endpoint_rule;
+pub(crate) use self::auth::oidc::endpoint_rule;
 use super::context::{LocalReply, RequestContext};
 use super::explain::Explainer;
 use super::response::ResponseHead;

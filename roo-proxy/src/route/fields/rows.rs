@@ -305,7 +305,9 @@ fn authentication() -> Vec<Field> {
             .read_by(oidc::not_empty),
         row("auth.oidc.client_secret", Text, "the client's secret")
             .required().with_flag("oidc-client-secret").value("SECRET").secret().example("an example of a secret").read_by(oidc::not_empty)
-            .sent_to(&["auth.oidc.issuer", "tls.ca"]),
+            .sent_to(&["auth.oidc.issuer", "auth.oidc.provider", "auth.oidc.endpoints.token", "tls.ca"]),
+        row("auth.oidc.provider", Choice(&["oidc", "github"]), "`github` logs in at [GitHub](../how-to/identity-providers.md#github), whose URL is then the issuer")
+            .falls_back_to("oidc").with_flag("oidc-provider").value("KIND").since_level(4),
         row("auth.oidc.scopes", Words, "scopes to ask for besides `openid`")
             .falls_back_to("email, profile").with_flag("oidc-scopes").value("SCOPE").example(r#"["email", "groups"]"#),
         row("auth.oidc.allow", Object, "who is admitted; `any` admits everybody who has an account at the provider")
@@ -316,14 +318,38 @@ fn authentication() -> Vec<Field> {
             .with_flag("oidc-allow-domains").value("DOMAIN").example(r#"["shop.example"]"#).read_by(oidc::domain),
         row("auth.oidc.allow.groups", Words, "admit the members of these groups")
             .with_flag("oidc-allow-groups").value("GROUP").example(r#"["staff"]"#).read_by(oidc::not_empty).with_spaces(),
+        row("auth.oidc.allow.users", Words, "admit these GitHub users")
+            .with_flag("oidc-allow-users").value("USER").up_to(1000).example(r#"["ann"]"#).read_by(oidc::not_empty)
+            .with_one_of(&["auth.oidc.provider"]).since_level(4),
+        row("auth.oidc.allow.claims", MultiMap, "claims that every user must have, each with its accepted values")
+            .entry("claim").with_flag("oidc-allow-claims").value("CLAIM=VALUE").example(r#"{"hd": "shop.example"}"#).read_by(oidc::claim_values)
+            .since_level(4),
         row("auth.oidc.groups_claim", Text, "the claim that lists the user's groups; dots lead to a nested one")
             .defaults_to("groups").with_flag("oidc-groups-claim").value("CLAIM").example("roles"),
         row("auth.oidc.claims_to_headers", Map, "further claims, each with the request header that gets its value")
             .entry("claim").with_flag("oidc-claims-to-headers").value("CLAIM=HEADER").example(r#"{"name": "x-name"}"#).read_by(jwt::claim_header),
         row("auth.oidc.session", duration(SECOND, OIDC_SESSION_MAX), "how long a session lasts, up to `30d`")
             .defaults_to("8h").with_flag("oidc-session").example("1h"),
+        row("auth.oidc.refresh", duration(SECOND, OIDC_SESSION_MAX), "how often a session is [renewed](../how-to/single-sign-on.md#renew-sessions) at the provider")
+            .with_flag("oidc-refresh").example("5m").since_level(4),
+        row("auth.oidc.login_parameters", Map, "further parameters of the authorization request, such as `prompt`")
+            .entry("parameter").with_flag("oidc-login-parameters").value("NAME=VALUE").example(r#"{"prompt": "consent"}"#).read_by(oidc::parameter_value)
+            .since_level(4),
+        row("auth.oidc.logout_url", Text, "where a logout redirects to; may have `{id_token}`, `{client_id}` and `{origin}`")
+            .with_flag("oidc-logout-url").value("URL").example("https://id.example/logout").read_by(oidc::logout_url).since_level(4),
         row("auth.oidc.bearer_audience", Words, "also accept the issuer's bearer tokens whose `aud` has one of these")
             .with_flag("oidc-bearer-audience").value("AUDIENCE").example(r#"["shop"]"#).with_spaces(),
+        // Whoever names the keys of an issuer can sign logout tokens, which end its sessions on all hosts.
+        row("auth.oidc.endpoints", Object, "[URLs that replace those of discovery](../how-to/identity-providers.md#internal-addresses); administrators only")
+            .with_one_of(&["auth.oidc.issuer"]).admin_only().since_level(4),
+        row("auth.oidc.endpoints.authorization", Text, "the provider's login page, as browsers reach it")
+            .with_flag("oidc-endpoints-authorization").value("URL").example("https://id.example/authorize").read_by(oidc::endpoint),
+        row("auth.oidc.endpoints.token", Text, "the token endpoint, as nodes reach it")
+            .with_flag("oidc-endpoints-token").value("URL").example("http://id:8080/token").read_by(oidc::endpoint),
+        row("auth.oidc.endpoints.userinfo", Text, "the UserInfo endpoint, as nodes reach it")
+            .with_flag("oidc-endpoints-userinfo").value("URL").example("http://id:8080/userinfo").read_by(oidc::endpoint),
+        row("auth.oidc.endpoints.jwks", Text, "the provider's JWKS, as nodes reach it")
+            .with_flag("oidc-endpoints-jwks").value("URL").example("http://id:8080/keys").read_by(oidc::endpoint),
     ]
 }
 

@@ -3,11 +3,26 @@
 use std::time::Duration;
 
 use http::HeaderName;
+use serde_json::Value;
 
 use super::{ServiceUrl, forward_auth};
 use crate::route::input::{Input, Result};
 use crate::route::parsed::Parsed;
 use crate::route::view::{View, view};
+
+/// The parameters of the authorization request that the flow depends on.
+const OWN_PARAMETERS: [&str; 9] = [
+    "response_type",
+    "response_mode",
+    "client_id",
+    "redirect_uri",
+    "scope",
+    "state",
+    "nonce",
+    "code_challenge",
+    "code_challenge_method",
+];
+const LOGOUT_PLACEHOLDERS: [&str; 3] = ["{id_token}", "{client_id}", "{origin}"];
 
 /// The settings of `auth.oidc`. It has the client secret, so it has no `Debug`.
 pub(crate) struct OidcSettings {
@@ -20,6 +35,23 @@ pub(crate) struct OidcSettings {
     pub(crate) claims_to_headers: Vec<(String, HeaderName)>,
     pub(crate) session: Duration,
     pub(crate) bearer_audience: Vec<String>,
+    provider: Option<String>,
+    pub(crate) refresh: Option<Duration>,
+    pub(crate) login_parameters: Vec<(String, String)>,
+    pub(crate) logout_url: Option<String>,
+    /// URLs by the names of their fields.
+    pub(crate) endpoints: Vec<(String, String)>,
+}
+
+impl OidcSettings {
+    pub(crate) fn is_github(&self) -> bool {
+        self.provider.as_deref() == Some("github")
+    }
+
+    /// Whether two rules of a host can read each other's session cookie.
+    pub(crate) fn shares_session_with(&self, other: &OidcSettings) -> bool {
+        self.issuer == other.issuer && self.client_id == other.client_id && self.client_secret == other.client_secret
+    }
 }
 
 view!(OidcSettings {
@@ -31,26 +63,41 @@ view!(OidcSettings {
     groups_claim,
     claims_to_headers,
     session,
-    bearer_audience
+    bearer_audience,
+    provider,
+    refresh,
+    login_parameters,
+    logout_url,
+    endpoints
 });
 
-/// Who is admitted: everybody, or the users that one of the lists covers.
+/// Who is admitted: everybody, or the users that have all `claims` and are in one of the lists, if there are any.
 pub(crate) struct Allow {
     pub(crate) is_any: bool,
     pub(crate) emails: Vec<String>,
     pub(crate) domains: Vec<String>,
     pub(crate) groups: Vec<String>,
+    pub(crate) users: Vec<String>,
+    /// A claim occurs once for each of its accepted values.
+    pub(crate) claims: Vec<(String, String)>,
+}
+
+impl Allow {
+    pub(crate) fn lists(&self) -> [(&'static str, &Vec<String>); 4] {
+        [("emails", &self.emails), ("domains", &self.domains), ("groups", &self.groups), ("users", &self.users)]
+    }
 }
 
 impl View for Allow {
     fn read(parsed: &Parsed) -> Option<Allow> {
         let (emails, domains, groups) = (parsed.get("emails")?, parsed.get("domains")?, parsed.get("groups")?);
-        Some(Allow { is_any: parsed.as_str() == Some("any"), emails, domains, groups })
+        let (users, claims) = (parsed.get("users")?, parsed.get("claims")?);
+        Some(Allow { is_any: parsed.as_str() == Some("any"), emails, domains, groups, users, claims })
     }
 
     fn write(&self) -> Parsed {
-        let lists = [("emails", &self.emails), ("domains", &self.domains), ("groups", &self.groups)];
-        if self.is_any { "any".into() } else { Parsed::object(lists.map(|(name, list)| (name, list.member()))) }
+        let lists = self.lists().into_iter().map(|(name, list)| (name, list.member()));
+        if self.is_any { "any".into() } else { Parsed::object(lists.chain([("claims", self.claims.member())])) }
     }
 }
 
@@ -66,14 +113,76 @@ pub(crate) fn web_url(text: &str) -> Option<ServiceUrl> {
 }
 
 pub(in crate::route) fn check(input: &Input<'_>, oidc: &Parsed) -> Result<()> {
-    let allow = &oidc["allow"];
-    if allow.as_str().is_some() || allow.members().any(|(_, list)| list.is_on()) {
-        return Ok(());
+    let is_github = oidc["provider"].as_str() == Some("github");
+    let allow = Allow::read(&oidc["allow"]);
+    let has_list = |allow: &Allow| allow.lists().iter().any(|(_, list)| !list.is_empty());
+    let Some(allow) = allow.filter(|allow| allow.is_any || has_list(allow) || !allow.claims.is_empty()) else {
+        return Err(input.fault(
+            "has no allow rule: set allow.emails, allow.domains, allow.groups or allow.claims, or set allow to \"any\" to \
+             admit everybody who has an account at the provider",
+        ));
+    };
+    // Without this, removing the last entry of a list would admit everybody who has the claims.
+    if let Some((name, _)) = oidc["allow"].members().find(|(name, _)| *name != "claims" && !has_list(&allow)) {
+        return Err(
+            input.fault(format!("has an empty allow.{name}: add an entry, or remove it to admit by claims alone"))
+        );
     }
-    Err(input.fault(
-        "has no allow rule: set allow.emails, allow.domains or allow.groups, or set allow to \"any\" to admit \
-         everybody who has an account at the provider",
-    ))
+    if !allow.users.is_empty() && !is_github {
+        return Err(
+            input.fault("has allow.users, which names GitHub users: set provider to github, or use allow.claims")
+        );
+    }
+    if is_github && oidc["bearer_audience"].is_on() {
+        return Err(input.fault("has bearer_audience, but GitHub signs no tokens for users: remove it"));
+    }
+    for (name, entry) in input.get("login_parameters").map(|map| map.entries()).transpose()?.unwrap_or_default() {
+        if name.is_empty() || !name.chars().all(|c| c.is_ascii_alphanumeric() || "-._:".contains(c)) {
+            return Err(entry.fault("is not a parameter name: use letters, digits and -._:"));
+        }
+        if OWN_PARAMETERS.contains(&name.to_ascii_lowercase().as_str()) {
+            return Err(entry.fault("is set by Roo: remove it; auth.oidc.scopes sets the scopes"));
+        }
+    }
+    Ok(())
+}
+
+pub(in crate::route) fn endpoint(input: &Input<'_>) -> Result<Parsed> {
+    forward_auth::url(input)?;
+    let text = input.text()?.trim();
+    web_url(text).map(|_| text.into()).ok_or_else(|| input.error("write a URL that starts with https:// or http://"))
+}
+
+pub(in crate::route) fn logout_url(input: &Input<'_>) -> Result<Parsed> {
+    let text = input.text()?.trim();
+    let (base, query) = text.split_once('?').unwrap_or((text, ""));
+    let query = LOGOUT_PLACEHOLDERS.iter().fold(query.to_owned(), |query, name| query.replace(name, ""));
+    let rest = format!("{base}?{query}");
+    if web_url(&rest).is_none() || rest.contains(['{', '}']) {
+        let names = LOGOUT_PLACEHOLDERS.join(", ");
+        return Err(input.error(format!("write a URL such as https://id.example/logout; its query may have {names}")));
+    }
+    Ok(text.into())
+}
+
+/// Text is one value, also with commas. A label lists several as a JSON array.
+pub(in crate::route) fn claim_values(input: &Input<'_>) -> Result<Parsed> {
+    let array = input.value.as_str().and_then(|text| text.parse().ok()).filter(Value::is_array);
+    let input = Input { value: array.as_ref().unwrap_or(input.value), ..input.clone() };
+    let mut values = input.list(input.field.items_max(), parameter_value)?;
+    match values.len() {
+        0 => Err(input.fault("is empty: list at least one value")),
+        1 => Ok(values.remove(0)),
+        _ => Ok(Parsed::List(values)),
+    }
+}
+
+pub(in crate::route) fn parameter_value(input: &Input<'_>) -> Result<Parsed> {
+    if input.value.is_boolean() || input.value.is_number() {
+        Ok(input.value.to_string().into())
+    } else {
+        not_empty(input)
+    }
 }
 
 pub(in crate::route) fn issuer(input: &Input<'_>) -> Result<Parsed> {

@@ -28,6 +28,18 @@ async fn settings_without_an_allow_rule_or_with_a_bad_value_are_refused() {
         (site.rule(json!({"allow": {"emails": "shop.example"}})), "allow.domains admits a whole domain"),
         (site.rule(json!({"issuer": "id.example:443"})), "auth.oidc.issuer"),
         (site.rule(json!({"client_secret": " "})), "auth.oidc.client_secret is empty"),
+        (site.rule(json!({"allow": {"claims": {}}})), "auth.oidc has no allow rule"),
+        (site.rule(json!({"allow": {"claims": {"hd": []}}})), "allow.claims.hd is empty"),
+        (site.rule(json!({"allow": {"claims": {"hd": {"a": 1}}}})), "allow.claims.hd is an object"),
+        (site.rule(json!({"allow": {"claims": {"hd": "a"}, "groups": []}})), "an empty allow.groups"),
+        (site.rule(json!({"allow": {"users": "ann"}})), "set provider to github"),
+        (site.rule(json!({"provider": "github", "bearer_audience": "api"})), "bearer_audience"),
+        (site.rule(json!({"login_parameters": {"State": "a"}})), "State is set by Roo"),
+        (site.rule(json!({"login_parameters": {"a&state": "a"}})), "not a parameter name"),
+        (site.rule(json!({"logout_url": "javascript:alert(1)"})), "auth.oidc.logout_url"),
+        (site.rule(json!({"logout_url": "https://id.test/?a={token}"})), "{id_token}"),
+        (site.rule(json!({"endpoints": {"token": "id:80"}})), "auth.oidc.endpoints.token"),
+        (site.rule(json!({"refresh": "0s"})), "auth.oidc.refresh"),
     ] {
         let error = document.parse::<RouteDocument>().unwrap_err().to_string();
         assert!(error.contains(expected), "{error}");

@@ -1,8 +1,13 @@
 //! OpenID Connect, against a provider that can be made to misbehave. `tests/e2e/browser/sso.py` has real ones.
 
 mod bypass;
+mod claims;
+mod github;
 mod login;
 mod logout;
+mod pages;
+mod providers;
+mod renewal;
 mod sessions;
 
 use std::collections::{BTreeMap, HashMap};
@@ -35,6 +40,16 @@ struct ProviderState {
     codes: HashMap<String, (String, String)>,
     userinfo: Value,
     userinfo_status: Option<u16>,
+    /// Further members of the discovery document.
+    discovery: Value,
+    /// The client is registered for `client_secret_post`.
+    wants_post: bool,
+    token_calls: usize,
+    /// The status and body that replace those of the token endpoint.
+    token_response: Option<(u16, &'static str)>,
+    /// The number of the only valid refresh token; `None` if it issues none.
+    refresh_token: Option<u32>,
+    refreshed_id_token: Option<String>,
 }
 
 /// A provider, a service, and a proxy with certificates for `shop.test` and `blog.test`.
@@ -55,7 +70,17 @@ async fn provide(state: Arc<Mutex<ProviderState>>, keys: Value, request: Request
     let (head, body) = request.into_parts();
     let form = parameters(&String::from_utf8_lossy(&body.collect().await.unwrap().to_bytes()));
     let (mut state, url) = (state.lock().unwrap(), format!("http://{}", head.headers["host"].to_str().unwrap()));
-    let (status, body) = match head.uri.path() {
+    let is_client = match head.headers.get("authorization") {
+        Some(basic) => !state.wants_post && *basic == format!("Basic {}", STANDARD.encode("shop:a%3Asecret")),
+        None => state.wants_post && form.get("client_secret").is_some_and(|secret| secret == "a:secret"),
+    };
+    if head.uri.path() == "/token" {
+        state.token_calls += 1;
+        if let Some((status, body)) = state.token_response {
+            return Response::builder().status(status).body(full(body)).unwrap();
+        }
+    }
+    let (status, mut body) = match head.uri.path() {
         _ if state.is_down => (503, json!({})),
         "/.well-known/openid-configuration" => (
             200,
@@ -66,8 +91,15 @@ async fn provide(state: Arc<Mutex<ProviderState>>, keys: Value, request: Request
         ),
         "/keys" => (200, keys),
         "/userinfo" => (state.userinfo_status.unwrap_or(200), state.userinfo.clone()),
-        "/token" if head.headers["authorization"] != format!("Basic {}", STANDARD.encode("shop:a%3Asecret")) => {
-            (401, json!({"error": "invalid_client"}))
+        "/token" if !is_client => (401, json!({"error": "invalid_client", "error_description": "no such client"})),
+        "/token" if form["grant_type"] == "refresh_token" => {
+            // A token that is used again revokes its successor.
+            let valid = state.refresh_token.filter(|number| form["refresh_token"] == format!("refresh-{number}"));
+            state.refresh_token = valid.map(|number| number + 1);
+            match valid {
+                Some(_) => (200, json!({"id_token": state.refreshed_id_token, "access_token": "opaque"})),
+                None => (400, json!({"error": "invalid_grant"})),
+            }
         }
         "/token" => {
             let proof = URL_SAFE_NO_PAD.encode(digest(&SHA256, form["code_verifier"].as_bytes()));
@@ -78,6 +110,11 @@ async fn provide(state: Arc<Mutex<ProviderState>>, keys: Value, request: Request
         }
         _ => (404, json!({})),
     };
+    if body.get("access_token").is_some() {
+        body["refresh_token"] = state.refresh_token.map(|number| format!("refresh-{number}")).into();
+    } else if body.get("issuer").is_some() {
+        body.as_object_mut().unwrap().extend(state.discovery.as_object().cloned().unwrap_or_default());
+    }
     Response::builder().status(status).body(full(body.to_string())).unwrap()
 }
 
@@ -190,6 +227,12 @@ impl Seen {
         (self.status, self.header("roo-error"))
     }
 
+    /// The target of the page's link with this text.
+    fn link(&self, text: &str) -> String {
+        let (before, _) = self.body.split_once(&format!("\">{text}</a>")).expect(&self.body);
+        before.rsplit('"').next().unwrap().replace("&amp;", "&")
+    }
+
     /// The headers that the service got.
     fn forwarded(&self) -> Value {
         assert_eq!(self.status, 200, "{}", self.body);
@@ -221,8 +264,10 @@ impl Browser {
         let seen = send(bench, HOST, &format!("GET {path}"), &[HTML, ("cookie", &self.cookies())], "").await;
         for line in seen.headers.get_all("set-cookie").iter().map(|line| line.to_str().unwrap()) {
             let (pair, attributes) = line.split_once("; ").unwrap();
-            assert!(pair.starts_with("__Host-") && pair.len() <= 4096, "{line}");
-            assert!(attributes.ends_with("; Path=/; Secure; HttpOnly; SameSite=Lax"), "{line}");
+            let is_id_token = pair.starts_with("__Secure-");
+            let path = if is_id_token { "/.roo/oidc/logout" } else { "/" };
+            assert!((is_id_token || pair.starts_with("__Host-")) && pair.len() <= 4096, "{line}");
+            assert!(attributes.ends_with(&format!("; Path={path}; Secure; HttpOnly; SameSite=Lax")), "{line}");
             let (name, value) = pair.split_once('=').unwrap();
             self.0.insert(name.to_owned(), value.to_owned());
             self.0.retain(|own, _| own != name || !attributes.starts_with("Max-Age=0;"));

@@ -109,7 +109,7 @@ async fn addresses_must_match_exactly_and_be_verified() {
     let page = refused.open(&site.bench, "/").await;
     assert_eq!(page.outcome(), (403, "auth-denied"));
     assert!(
-        page.body.contains("logged in as &lt;b&gt;@evil.example") && page.body.contains("action=/.roo/oidc/logout")
+        page.body.contains("logged in as &lt;b&gt;@evil.example") && page.body.contains("action=\"/.roo/oidc/logout")
     );
     site.protect(json!({"allow": "any"}));
     assert_eq!(site.status(&refused, "/").await, 200);
@@ -141,6 +141,7 @@ async fn each_rule_checks_its_own_list_and_500_groups_fit() {
 
     site.protect(json!({"claims_to_headers": {"groups": "x-groups"}}));
     let (_, seen) = site.try_login("/", json!({"groups": all})).await;
+    assert!(seen.link("Use another account").starts_with("/.roo/oidc/login?"));
     assert!(seen.status == 403 && seen.body.contains("auth.oidc.claims_to_headers"), "{}", seen.body);
 }
 

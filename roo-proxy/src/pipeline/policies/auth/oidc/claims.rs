@@ -35,23 +35,83 @@ pub(super) fn time(claims: &Value, name: &str) -> u64 {
     (claims[name].as_f64().unwrap_or_default() * 1000.0) as u64
 }
 
-/// The user's groups that the allow rule names.
-fn groups<'a>(settings: &'a OidcSettings, claims: &Value) -> Vec<&'a str> {
-    let all = match claim(claims, &settings.groups_claim) {
+/// Whether a claim is `wanted`, or is a list that has it. Numbers and booleans match as text.
+fn has_value(settings: &OidcSettings, claims: &Value, name: &str, wanted: &str) -> bool {
+    let all = match claim(claims, name).filter(|_| name != "email" || email(claims).is_some()) {
         Some(Value::Array(all)) => all.as_slice(),
         one => one.map(std::slice::from_ref).unwrap_or_default(),
     };
-    settings.allow.groups.iter().map(String::as_str).filter(|named| all.iter().any(|group| group == named)).collect()
+    all.iter().any(|value| match value {
+        Value::String(text) => text == wanted || settings.is_github() && text.eq_ignore_ascii_case(wanted),
+        Value::Bool(_) | Value::Number(_) => wanted.parse::<Value>().is_ok_and(|wanted| wanted == *value),
+        _ => false,
+    })
+}
+
+/// The user's groups that the allow rule names.
+fn groups<'a>(settings: &'a OidcSettings, claims: &Value) -> Vec<&'a str> {
+    let named = settings.allow.groups.iter().map(String::as_str);
+    named.filter(|group| has_value(settings, claims, &settings.groups_claim, group)).collect()
+}
+
+fn is_listed(list: &[String], own: Option<&str>) -> bool {
+    own.is_some_and(|own| list.iter().any(|item| item.eq_ignore_ascii_case(own)))
+}
+
+pub(super) fn allows_address(settings: &OidcSettings, email: Option<&str>) -> bool {
+    is_listed(&settings.allow.emails, email) || is_listed(&settings.allow.domains, email.and_then(email_domain))
+}
+
+/// The first claim of `allow.claims` that has none of its accepted values.
+fn unmet_claim<'a>(settings: &'a OidcSettings, claims: &Value) -> Option<&'a str> {
+    let mut by_name = settings.allow.claims.chunk_by(|a, b| a.0 == b.0);
+    let unmet = by_name.find(|accepted| !accepted.iter().any(|(name, value)| has_value(settings, claims, name, value)));
+    unmet?.first().map(|(name, _)| name.as_str())
 }
 
 pub(super) fn is_allowed(settings: &OidcSettings, claims: &Value) -> bool {
-    let (allow, email) = (&settings.allow, email(claims));
-    let has =
-        |list: &[String], own: Option<&str>| own.is_some_and(|own| list.iter().any(|it| it.eq_ignore_ascii_case(own)));
-    allow.is_any
-        || has(&allow.emails, email)
-        || has(&allow.domains, email.and_then(email_domain))
-        || !groups(settings, claims).is_empty()
+    let allow = &settings.allow;
+    let is_covered = allow.is_any
+        || !allow.claims.is_empty() && allow.lists().iter().all(|(_, list)| list.is_empty())
+        || allows_address(settings, email(claims))
+        || is_listed(&allow.users, claims["preferred_username"].as_str())
+        || !groups(settings, claims).is_empty();
+    is_covered && unmet_claim(settings, claims).is_none()
+}
+
+/// Why the allow rule refuses a user. It does not reveal what would be accepted.
+pub(super) fn denial(settings: &OidcSettings, claims: &Value) -> String {
+    let lists = settings.allow.lists().into_iter().filter(|(_, list)| !list.is_empty());
+    let lists: Vec<_> = lists.map(|(name, _)| format!("allow.{name}")).collect();
+    let mut cause = match unmet_claim(settings, claims) {
+        Some(name) => format!("The claim `{name}` has no value that allow.claims accepts."),
+        None => format!("No entry of {} matches.", lists.join(" or ")),
+    };
+    if is_unverified(claims) {
+        cause.push_str(" The provider has not verified your e-mail address.");
+    }
+    if let Some(name) = needed(settings).find(|name| *name != "email_verified" && claim(claims, name).is_none()) {
+        cause += &format!(" This login has no claim `{name}`: check auth.oidc.scopes and the client at the provider.");
+    }
+    cause
+}
+
+/// The claims and values that `allow.groups` and `allow.claims` name.
+fn named_values(settings: &OidcSettings) -> impl Iterator<Item = (&str, &str)> {
+    let groups = settings.allow.groups.iter().map(|group| (settings.groups_claim.as_str(), group.as_str()));
+    groups.chain(settings.allow.claims.iter().map(|(name, value)| (name.as_str(), value.as_str())))
+}
+
+/// The claims that the allow rule depends on.
+fn needed(settings: &OidcSettings) -> impl Iterator<Item = &str> {
+    let uses_address = !settings.allow.emails.is_empty()
+        || !settings.allow.domains.is_empty()
+        || named_values(settings).any(|(name, _)| name == "email");
+    named_values(settings).map(|(name, _)| name).chain(ADDRESS.into_iter().filter(move |_| uses_address))
+}
+
+pub(super) fn is_used(rules: &[OidcSettings], name: &str) -> bool {
+    rules.iter().flat_map(needed).chain(mapped(rules)).any(|used| used == name)
 }
 
 /// Sets each identity header, or removes the client's copy of it.
@@ -77,11 +137,7 @@ pub(super) fn lacks_any(rules: &[OidcSettings], claims: &Value) -> bool {
 
 /// Whether an allow rule depends on a claim that is missing.
 pub(super) fn lacks_for_allow(rules: &[OidcSettings], claims: &Value) -> bool {
-    let lacks = |name: &str| claim(claims, name).is_none();
-    rules.iter().any(|OidcSettings { allow, groups_claim, .. }| {
-        let uses_address = !allow.emails.is_empty() || !allow.domains.is_empty();
-        uses_address && ADDRESS.into_iter().any(lacks) || !allow.groups.is_empty() && lacks(groups_claim)
-    })
+    rules.iter().flat_map(needed).any(|name| claim(claims, name).is_none())
 }
 
 /// Adds the missing claims from UserInfo. The address is unverified if either source says so.
@@ -90,7 +146,7 @@ pub(super) fn complete(claims: &mut Value, userinfo: &Value) {
         return;
     }
     for (name, value) in userinfo.as_object().into_iter().flatten() {
-        if claims[name].is_null() || name == "email_verified" && is_unverified(userinfo) {
+        if claim(claims, name).is_none() || name == "email_verified" && is_unverified(userinfo) {
             claims[name] = value.clone();
         }
     }
@@ -100,11 +156,14 @@ pub(super) fn complete(claims: &mut Value, userinfo: &Value) {
 pub(super) fn used_by(rules: &[OidcSettings], claims: &Value) -> Value {
     let mut kept = Map::new();
     for rule in rules {
-        let same_claim = rules.iter().filter(|other| other.groups_claim == rule.groups_claim);
-        let mut named: Vec<&str> = same_claim.flat_map(|other| groups(other, claims)).collect();
-        named.sort_unstable();
-        named.dedup();
-        kept.insert(rule.groups_claim.clone(), named.into());
+        for (name, value) in named_values(rule).filter(|(name, _)| claim(claims, name).is_some()) {
+            if let Value::Array(values) = kept.entry(name).or_insert(Value::Array(Vec::new()))
+                && has_value(rule, claims, name, value)
+                && values.iter().all(|known| known != value)
+            {
+                values.push(value.into());
+            }
+        }
     }
     for name in mapped(rules).chain(IDENTITY) {
         kept.extend(claim(claims, name).map(|value| (name.to_owned(), value.clone())));

@@ -7,18 +7,20 @@ use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use http::StatusCode;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
-use super::provider::{Fault, with_query};
+use super::grant::Grant;
+use super::provider::Fault;
+use super::renewal::Renewable;
+use super::service::with_query;
 use super::session::{Session, set_cookie};
-use super::{CALLBACK, Oidc, claims, https_origin, page, parameter, query, rule_id, sessions, settings_of_origin};
-use crate::fields::keys;
+use super::{
+    CALLBACK, Oidc, PREFIX, claims, github, page, parameter, parameters, query, random, rule_id, sessions, url,
+};
 use crate::message::cookie::{OIDC_PREFIX, cookie, cookies};
 use crate::message::failure::Refusal;
 use crate::pipeline::context::{LocalReply, RequestContext};
-use crate::pipeline::policies::auth::{UNAVAILABLE, unavailable};
-use crate::route::policy::OidcSettings;
-use crate::worker::sessions::{now, random_bytes};
+use crate::pipeline::policies::auth::UNAVAILABLE;
+use crate::worker::sessions::{self, now};
 
 const FAILED: Refusal =
     Refusal { status: StatusCode::FORBIDDEN, reason: "auth-login-failed", message: "the login failed" };
@@ -27,8 +29,9 @@ const FAILED: Refusal =
 const LOGIN_TIMEOUT: Duration = Duration::from_mins(30);
 /// A longer path and query is replaced by the rule's prefix, since providers limit the length of `state`.
 const RETURN_BYTES_MAX: usize = 1024;
-/// What browsers accept for the name and value of a cookie.
-const COOKIE_BYTES_MAX: usize = 4096;
+
+const NO_REFRESH_TOKEN: &str = "The provider sent no refresh token, which auth.oidc.refresh needs. Allow the refresh token grant \
+    for this client, and ask for offline access in auth.oidc.scopes or auth.oidc.login_parameters.";
 
 #[derive(Serialize, Deserialize)]
 struct State {
@@ -42,14 +45,19 @@ struct State {
 }
 
 impl Oidc {
-    pub(super) async fn start_login(&self, context: &RequestContext<'_>) -> LocalReply {
+    /// Redirects to the provider. The login ends at `path`.
+    pub(super) async fn start_login(
+        &self,
+        context: &RequestContext<'_>,
+        path: &str,
+        other_account: bool,
+    ) -> LocalReply {
+        let path = return_path(context, path);
         if !context.is_https() {
-            return page::refusal(context, &FAILED, "auth.oidc needs HTTPS. Serve this route over HTTPS.", "");
+            let link = page::link(&format!("https://{}{path}", context.target.host), "Try HTTPS");
+            return page::refusal(context, &FAILED, "auth.oidc needs HTTPS. Serve this route over HTTPS.", &link);
         }
-        let Some(key) = sessions(context).key() else { return unavailable(context) };
-        let path: &str = &context.request.path;
-        let is_kept = path.starts_with('/') && path.len() <= RETURN_BYTES_MAX;
-        let path = if is_kept { path } else { context.entry.prefix().as_str() };
+        let Some(key) = sessions(context).key() else { return page::not_ready(context, path) };
         let endpoints = match self.provider.discover(&context.client.worker).await {
             Ok(endpoints) => endpoints,
             Err(fault) => return failure(context, fault, path),
@@ -66,46 +74,68 @@ impl Oidc {
             ("response_type", "code"),
             ("client_id", &self.settings.client_id),
             ("redirect_uri", &url(context, CALLBACK)),
-            ("scope", &scopes(&self.settings)),
+            ("scope", &parameters::scopes(&self.sharing_rules(context), &endpoints)),
             ("state", &format!("{}{sealed}", rule_id(context.entry))),
             ("nonce", &state.nonce),
             ("code_challenge", &URL_SAFE_NO_PAD.encode(digest(&SHA256, state.verifier.as_bytes()))),
             ("code_challenge_method", "S256"),
         ];
+        let parameters = [&parameters[..], &parameters::optional(&self.settings, &endpoints, other_account)].concat();
         let mut reply = page::redirect(context, with_query(&endpoints.authorization, &parameters));
-        set_cookie(&mut reply, &state.cookie, "1", LOGIN_TIMEOUT.as_secs());
+        set_cookie(&mut reply, &state.cookie, "1", "/", LOGIN_TIMEOUT.as_secs());
         reply
     }
 
     pub(super) async fn finish_login(&self, context: &RequestContext<'_>) -> LocalReply {
-        let Some(key) = sessions(context).key() else { return unavailable(context) };
-        let host = &context.target.host;
-        let state = parameter(query(context.request), "state").unwrap_or_default();
+        let (request, host, prefix) = (context.request, &context.target.host, context.entry.prefix().as_str());
+        let Some(key) = sessions(context).key() else { return page::not_ready(context, prefix) };
+        let state = parameter(query(request), "state").unwrap_or_default();
         let state = state.strip_prefix(&rule_id(context.entry)).unwrap_or_default();
-        let state = key.open::<State>(&self.cookie.context("state", host), state.as_bytes());
-        let is_valid = |state: &State| now() < state.expires && cookie(context.request, &state.cookie).is_some();
-        let Some(state) = state.filter(is_valid) else {
-            let message = "This login has expired, or was started in another browser. It also needs cookies.";
-            return page::refusal(context, &FAILED, message, &try_again(context, context.entry.prefix().as_str()));
+        let Some(state) = key.open::<State>(&self.cookie.context("state", host), state.as_bytes()) else {
+            return expired(context, prefix);
         };
-        let session = match self.new_session(context, &state).await {
-            Ok(session) => session,
+        let mut reply = page::redirect(context, url(context, &state.path));
+        let existing = self.cookie.session.read(request).and_then(|sealed| self.cookie.open(&key, host, &sealed));
+        let existing = existing.zip(parameter(query(request), "code"));
+        // The Back button repeats the callback. A provider may revoke its tokens if it sees the code again.
+        if existing.as_ref().is_some_and(|(session, code)| session.code == code_hash(&state, code)) {
+            return reply;
+        }
+        // Another tab has logged in since this login began.
+        let is_done =
+            existing.is_some_and(|(session, _)| session.started + LOGIN_TIMEOUT.as_millis() as u64 >= state.expires);
+        if now() >= state.expires || cookie(request, &state.cookie).is_none() {
+            return if is_done { reply } else { expired(context, &state.path) };
+        }
+        let (session, id_token) = match self.new_session(context, &state).await {
+            Ok(new) => new,
+            Err(_) if is_done => return reply,
             Err(fault) => return failure(context, fault, &state.path),
         };
-        let sealed = self.cookie.seal(&key, host, &session);
-        if self.cookie.name.len() + sealed.len() >= COOKIE_BYTES_MAX {
-            let message = "The user's claims do not fit into a cookie. Shorten auth.oidc.claims_to_headers or auth.oidc.allow.groups.";
-            return page::refusal(context, &FAILED, message, "");
+        let (sealed, seconds) =
+            (self.cookie.seal(&key, host, &session), (session.expires - session.started).div_ceil(1000));
+        if !self.cookie.session.fits(&sealed) {
+            let message = "The user's claims do not fit into the cookies. Shorten auth.oidc.claims_to_headers or auth.oidc.allow.groups.";
+            return page::refusal(context, &FAILED, message, &page::login_links(context, &state.path, "Try again"));
         }
-        let mut reply = page::redirect(context, url(context, &state.path));
-        set_cookie(&mut reply, &self.cookie.name, &sealed, (session.expires - session.started).div_ceil(1000));
+        self.cookie.session.set(request, &mut reply, &sealed, seconds);
+        let id_token = id_token.map(|token| key.seal(&self.cookie.context("id-token", host), &token));
+        if let Some(sealed) = id_token.filter(|sealed| self.cookie.id_token.fits(sealed)) {
+            self.cookie.id_token.set(request, &mut reply, &sealed, seconds);
+        }
         reply
     }
 
-    async fn new_session(&self, context: &RequestContext<'_>, state: &State) -> Result<Session, Fault> {
-        let (settings, worker, query) = (&self.settings, &context.client.worker, query(context.request));
+    /// The session, and the ID token if a logout can use it.
+    async fn new_session(
+        &self,
+        context: &RequestContext<'_>,
+        state: &State,
+    ) -> Result<(Session, Option<String>), Fault> {
+        let (settings, worker, query) = (&*self.settings, &context.client.worker, query(context.request));
+        let is_github = |issuer| settings.is_github() && issuer == github::authorization_server(&settings.issuer);
         // RFC 9207: the code of one provider must not be sent to another.
-        if parameter(query, "iss").is_some_and(|issuer| issuer != settings.issuer) {
+        if parameter(query, "iss").is_some_and(|issuer| issuer != settings.issuer && !is_github(issuer)) {
             return Err(Fault::Refused("The response is not from auth.oidc.issuer.".to_owned()));
         }
         let code = parameter(query, "code").ok_or_else(|| authorization_error(query))?;
@@ -118,46 +148,41 @@ impl Oidc {
             ("redirect_uri", &url(context, CALLBACK)),
             ("code_verifier", &state.verifier),
         ];
-        let tokens = endpoints.redeem(worker, settings, &grant).await?;
-        let id_token = tokens["id_token"].as_str().unwrap_or_default().as_bytes();
-        let mut claims = endpoints.verify(worker, id_token, std::slice::from_ref(&settings.client_id)).await?;
-        check_id_token(settings, &claims, &state.nonce)
-            .map_err(|why| Fault::Refused(format!("The provider's ID token is not valid: {why}.")))?;
+        let tokens = endpoints.token.redeem(worker, settings, &grant).await?;
+        let rules = self.sharing_rules(context);
+        let grant = Grant { worker, endpoints: &endpoints, settings, rules: &rules };
+        let claims = grant.claims(&tokens, &state.nonce).await?;
 
-        let mut rules = settings_of_origin(context);
-        rules.retain(|rule| (&rule.issuer, &rule.client_id) == (&settings.issuer, &settings.client_id));
-        let id = claims["sid"].as_str().map_or_else(random::<12>, str::to_owned);
-        if claims::lacks_any(&rules, &claims)
-            && let Some(token) = tokens["access_token"].as_str()
-        {
-            match endpoints.userinfo(worker, token).await {
-                Ok(userinfo) => claims::complete(&mut claims, &userinfo),
-                Err(fault) if claims::lacks_for_allow(&rules, &claims) => return Err(fault),
-                Err(_) => {}
-            }
-        }
         let lifetime = rules.iter().map(|rule| rule.session).fold(settings.session, Duration::max);
-        Ok(Session {
-            id,
+        let expires = started + lifetime.as_millis() as u64;
+        let token = || grant.token(&tokens).ok_or_else(|| Fault::Refused(NO_REFRESH_TOKEN.to_owned()));
+        let token = rules.iter().any(|rule| rule.refresh.is_some()).then(token).transpose()?;
+        let session = Session {
+            id: claims["sid"].as_str().map_or_else(random::<12>, str::to_owned),
             started,
-            expires: started + lifetime.as_millis() as u64,
+            expires,
             claims: claims::used_by(&rules, &claims),
-        })
+            code: code_hash(state, &code),
+            renewal: token.map(|token| Renewable::new(token, expires)),
+        };
+        let has_logout = endpoints.end_session.is_some() || rules.iter().any(|rule| rule.logout_url.is_some());
+        Ok((session, tokens["id_token"].as_str().filter(|_| has_logout).map(str::to_owned)))
     }
 }
 
-/// OpenID Connect Core §3.1.3.7, beyond the signature, the issuer and the audience.
-fn check_id_token(settings: &OidcSettings, claims: &Value, nonce: &str) -> Result<(), &'static str> {
-    let has_other_audience = claims["aud"].as_array().is_some_and(|audience| audience.len() > 1);
-    if claims["nonce"] != nonce {
-        Err("its nonce is not that of this login")
-    } else if (has_other_audience || !claims["azp"].is_null()) && claims["azp"] != *settings.client_id {
-        Err("its azp is not auth.oidc.client_id")
-    } else if !claims["exp"].is_number() || claims::user(settings, claims).is_none() {
-        Err("it lacks exp or sub")
-    } else {
-        Ok(())
-    }
+/// `path` if a login can return to it, or else the rule's prefix.
+pub(super) fn return_path<'a>(context: &RequestContext<'a>, path: &'a str) -> &'a str {
+    let is_path = path.starts_with('/') && !path.starts_with(PREFIX) && !path.contains(char::is_control);
+    if is_path && path.len() <= RETURN_BYTES_MAX { path } else { context.entry.prefix().as_str() }
+}
+
+fn code_hash(state: &State, code: &str) -> String {
+    format!("{:.8}", sessions::digest(&[&state.nonce, code]))
+}
+
+fn expired(context: &RequestContext<'_>, path: &str) -> LocalReply {
+    let message = "This login has expired, or was started in another browser. It also needs cookies.";
+    page::refusal(context, &FAILED, message, &page::link(&url(context, path), "Try again"))
 }
 
 fn authorization_error(query: &str) -> Fault {
@@ -166,7 +191,7 @@ fn authorization_error(query: &str) -> Fault {
     let check = match error.as_str() {
         "access_denied" => "",
         "invalid_scope" => " Check auth.oidc.scopes.",
-        _ => " Check auth.oidc.client_id.",
+        _ => " Check auth.oidc.client_id and auth.oidc.login_parameters.",
     };
     Fault::Refused(format!("The provider sent no code ({}).{check}", format!("{error:.100} {description:.300}").trim()))
 }
@@ -177,16 +202,7 @@ fn failure(context: &RequestContext<'_>, fault: Fault, path: &str) -> LocalReply
         Fault::Refused(message) => (&FAILED, message),
     };
     let message = format!("{message} The redirect URI to register is {}", url(context, CALLBACK));
-    page::refusal(context, refusal, &message, &try_again(context, path))
-}
-
-fn try_again(context: &RequestContext<'_>, path: &str) -> String {
-    page::link(&url(context, path), "Try again")
-}
-
-/// With the origin in front, no path leads to another host.
-fn url(context: &RequestContext<'_>, path: &str) -> String {
-    format!("{}{path}", https_origin(context.target.host.as_str(), context.target.port))
+    page::refusal(context, refusal, &message, &page::login_links(context, path, "Try again"))
 }
 
 /// The name of the browser's login cookie, or a new one. Logins share it, so these cookies do not pile up. Its name is
@@ -196,15 +212,4 @@ fn login_cookie(context: &RequestContext<'_>) -> String {
     let prefix = &new[..OIDC_PREFIX.len() + "login-".len()];
     let mut names = cookies(context.request).filter_map(|(name, _)| str::from_utf8(name).ok());
     names.find(|name| name.len() == new.len() && name.starts_with(prefix)).unwrap_or(&new).to_owned()
-}
-
-fn scopes(settings: &OidcSettings) -> String {
-    let own = settings.scopes.join(" ");
-    let scopes = if own.is_empty() { keys::OIDC_SCOPES.default_value().join(" ") } else { own };
-    let others = scopes.split_whitespace().filter(|scope| *scope != "openid");
-    std::iter::once("openid").chain(others).collect::<Vec<_>>().join(" ")
-}
-
-fn random<const BYTES: usize>() -> String {
-    URL_SAFE_NO_PAD.encode(random_bytes::<BYTES>())
 }

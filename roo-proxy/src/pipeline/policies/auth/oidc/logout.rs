@@ -5,12 +5,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::StatusCode;
 
-use super::provider::{Fault, Provider, with_query};
-use super::session::{SessionCookie, set_cookie};
-use super::{BACKCHANNEL_LOGOUT, CALLBACK, LOGOUT, PREFIX};
-use super::{claims, header, page, parameter, sessions, settings_of_origin};
+use super::provider::{Fault, Provider};
+use super::service::{encoded, with_query};
+use super::session::SessionCookie;
+use super::{Endpoint, LOGOUT, claims, header, page, parameter, sessions, settings_of_origin, url};
 use crate::fields::keys;
-use crate::message::cookie::cookie;
 use crate::message::failure::{Failure, Refusal};
 use crate::pipeline::context::{LocalReply, RequestContext};
 use crate::pipeline::explain::Explainer;
@@ -19,7 +18,7 @@ use crate::pipeline::policies::{Decision, Policy};
 use crate::route::policy::OidcSettings;
 use crate::router::Entry;
 use crate::router::index::UNKNOWN_PATH;
-use crate::worker::sessions::{Revocation, now};
+use crate::worker::sessions::{Revocation, SessionKey, now};
 
 const INVALID_TOKEN: Refusal =
     Refusal { status: StatusCode::BAD_REQUEST, reason: "auth-logout-failed", message: "the logout token is not valid" };
@@ -41,26 +40,32 @@ struct Logout {
 }
 
 impl Policy for Logout {
-    fn explain(&self, _: &mut Explainer<'_>) {}
+    fn explain(&self, explainer: &mut Explainer<'_>) {
+        let (what, status) = match Endpoint::of(explainer.request) {
+            None | Some(Endpoint::Login | Endpoint::Callback) => return,
+            Some(Endpoint::Logout) if self.settings.logout_url.is_some() => ("it logs the user out", StatusCode::FOUND),
+            Some(Endpoint::Logout) => ("it logs the user out", StatusCode::OK),
+            Some(Endpoint::BackchannelLogout) => ("it ends the sessions that a logout token names", StatusCode::OK),
+            Some(Endpoint::Unknown) => ("it has no endpoint for this method and path", UNKNOWN_PATH.status),
+        };
+        Endpoint::explain(explainer, what, status);
+    }
 
     fn on_request<'a>(&'a self, context: &'a mut RequestContext<'_>) -> Decision<'a> {
         let (context, request) = (&*context, context.request);
-        if !request.path.starts_with(PREFIX) {
-            return Decision::Continue;
-        }
-        match (request.method, request.path.split('?').next().unwrap_or_default()) {
-            ("GET", CALLBACK) => Decision::Continue,
+        let Some(endpoint) = Endpoint::of(request) else { return Decision::Continue };
+        match endpoint {
+            Endpoint::Login | Endpoint::Callback => Decision::Continue,
             // Another site cannot log the user out without a click.
-            ("GET" | "POST", LOGOUT)
-                if header(request, "sec-fetch-site").is_some_and(|site| site.ends_with(b"-site")) =>
-            {
-                Decision::Reply(page::show("Log out", "Do you want to log out?", &page::logout_button()))
+            Endpoint::Logout if header(request, "sec-fetch-site").is_some_and(|site| site.ends_with(b"-site")) => {
+                let button = page::logout_button(&self.settings.client_id);
+                Decision::Reply(page::show("Log out", "Do you want to log out?", &button))
             }
-            ("GET" | "POST", LOGOUT) => Decision::Wait(Box::pin(async move { Err(self.log_out(context).await) })),
-            ("POST", BACKCHANNEL_LOGOUT) => Decision::ReplyToBody(Box::new(move |body| {
+            Endpoint::Logout => Decision::Wait(Box::pin(async move { Err(self.log_out(context).await) })),
+            Endpoint::BackchannelLogout => Decision::ReplyToBody(Box::new(move |body| {
                 Box::pin(async move { self.log_out_by_token(context, &String::from_utf8_lossy(&body)).await })
             })),
-            _ => Decision::Reply(context.fail(Failure::Policy(&UNKNOWN_PATH))),
+            Endpoint::Unknown => Decision::Reply(context.fail(Failure::Policy(&UNKNOWN_PATH))),
         }
     }
 }
@@ -69,17 +74,18 @@ impl Logout {
     /// Ends the browser's sessions with every client of the origin.
     async fn log_out(&self, context: &RequestContext<'_>) -> LocalReply {
         let sessions = sessions(context);
-        let Some(key) = sessions.key() else { return unavailable(context) };
-        let (mut names, mut is_stored) = (Vec::new(), true);
-        for settings in settings_of_origin(context) {
-            let own = SessionCookie::new(&settings);
-            let sealed = cookie(context.request, &own.name).filter(|_| !names.contains(&own.name));
-            let Some(session) = sealed.and_then(|sealed| own.open(&key, &context.target.host, sealed)) else {
+        let Some(key) = sessions.key() else { return page::not_ready(context, LOGOUT) };
+        let (rules, mut cookies, mut is_stored) = (settings_of_origin(context), Vec::<SessionCookie>::new(), true);
+        for settings in &rules {
+            let own = SessionCookie::new(settings);
+            let is_new = cookies.iter().all(|known| known.session.name != own.session.name);
+            let sealed = own.session.read(context.request).filter(|_| is_new);
+            let Some(session) = sealed.and_then(|sealed| own.open(&key, &context.target.host, &sealed)) else {
                 continue;
             };
-            names.push(own.name);
+            cookies.push(own);
             // A cookie that is replayed causes no further write.
-            if let Some(user) = claims::user(&settings, &session.claims)
+            if let Some(user) = claims::user(settings, &session.claims)
                 && now() < session.expires
                 && !sessions.is_revoked(&user, Some(&session.id), session.started)
                 && let Some(revocation) = Revocation::of_logout(
@@ -92,23 +98,48 @@ impl Logout {
                 is_stored &= sessions.revoke(revocation).await;
             }
         }
-        let actions = page::link(context.entry.prefix().as_str(), "Log in again") + &self.provider_link(context).await;
-        let mut reply = if is_stored {
+        let mut sharing = rules.iter().rev().filter(|rule| rule.shares_session_with(&self.settings));
+        let template = sharing.find_map(|rule| rule.logout_url.as_deref());
+        let provider_url = self.provider_url(context, &key, template).await;
+        let mut actions = page::login_links(context, context.entry.prefix().as_str(), "Log in again");
+        actions.extend(provider_url.iter().map(|url| page::link(url, "Log out at the provider")));
+        let mut reply = if let Some(url) = provider_url.filter(|_| is_stored && template.is_some()) {
+            page::redirect(context, url)
+        } else if is_stored {
             page::show("Logged out", "You are logged out. You may still be logged in at the provider.", &actions)
         } else {
             let message = "This browser is logged out, but the cluster could not store the logout.";
             page::refusal(context, &UNAVAILABLE, message, &actions)
         };
-        names.iter().for_each(|name| set_cookie(&mut reply, name, "", 0));
+        for cookie in cookies.iter().flat_map(|own| [&own.session, &own.id_token]) {
+            cookie.remove(context.request, &mut reply);
+        }
         reply
     }
 
-    async fn provider_link(&self, context: &RequestContext<'_>) -> String {
+    /// `template` with its values, or else the provider's `end_session_endpoint`.
+    async fn provider_url(
+        &self,
+        context: &RequestContext<'_>,
+        key: &SessionKey,
+        template: Option<&str>,
+    ) -> Option<String> {
+        let (cookie, client_id) = (SessionCookie::new(&self.settings), self.settings.client_id.as_str());
+        let sealed = cookie.id_token.read(context.request).unwrap_or_default();
+        let id_token = key.open::<String>(&cookie.context("id-token", &context.target.host), &sealed);
+        if let Some(template) = template {
+            let url =
+                template.replace("{client_id}", &encoded(client_id)).replace("{origin}", &encoded(&url(context, "")));
+            return Some(if url.contains("{id_token}") {
+                url.replace("{id_token}", &encoded(&id_token?))
+            } else {
+                url
+            });
+        }
         let endpoints = tokio::time::timeout(DISCOVERY_TIMEOUT, self.provider.last_or_discover(&context.client.worker));
-        let Some(url) = endpoints.await.ok().and_then(|endpoints| endpoints.ok()?.end_session.clone()) else {
-            return String::new();
-        };
-        page::link(&with_query(&url, &[("client_id", &self.settings.client_id)]), "Log out at the provider")
+        let mut parameters = vec![("client_id", client_id)];
+        parameters.extend(id_token.as_deref().map(|token| ("id_token_hint", token)));
+        Some(with_query(endpoints.await.ok()?.ok()?.end_session.as_ref()?, &parameters))
     }
 
     /// OpenID Connect Back-Channel Logout 1.0, §2.6.

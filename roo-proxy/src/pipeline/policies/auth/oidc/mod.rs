@@ -1,28 +1,39 @@
 //! OpenID Connect: admits requests that have a session or a bearer token, and sends browsers to the provider.
 
 mod claims;
+mod endpoint;
+mod github;
+mod grant;
 mod login;
 pub(in crate::pipeline::policies) mod logout;
 mod page;
+mod parameters;
 mod provider;
+mod renewal;
+mod service;
 mod session;
+mod token;
 
 use std::cell::RefCell;
 use std::hash::BuildHasher;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use http::{HeaderValue, StatusCode};
 use percent_encoding::percent_decode_str;
 use serde_json::Value;
 
+pub(crate) use self::endpoint::endpoint_rule;
+use self::endpoint::{CALLBACK, Endpoint, LOGIN, LOGOUT, PREFIX, rule_id};
 use self::provider::Provider;
+use self::renewal::Renewal;
 use self::session::SessionCookie;
 use super::cache::Cache;
-use super::{REQUIRED, credentials, unauthorized, unavailable};
+use super::{credentials, unauthorized, unavailable};
 use crate::codec::{Kind, Request};
 use crate::fields::keys;
-use crate::message::cookie::cookie;
 use crate::message::failure::Refusal;
 use crate::message::header_edits::SharedEdits;
 use crate::message::local_reply::Form;
@@ -33,15 +44,8 @@ use crate::pipeline::policies::{Decision, Policy};
 use crate::route::host::HostName;
 use crate::route::policy::OidcSettings;
 use crate::router::Entry;
-use crate::router::rules::Rules;
 use crate::worker::login::Login;
-use crate::worker::sessions::{Sessions, digest, now};
-
-/// Roo answers these paths itself on a host that has a rule with `auth.oidc`.
-const PREFIX: &str = "/.roo/oidc/";
-const CALLBACK: &str = "/.roo/oidc/callback";
-const LOGOUT: &str = "/.roo/oidc/logout";
-const BACKCHANNEL_LOGOUT: &str = "/.roo/oidc/backchannel-logout";
+use crate::worker::sessions::{Sessions, now, random_bytes};
 
 /// A bearer token is verified again after so many milliseconds, since its key may have been withdrawn.
 const TOKEN_REMEMBERED_FOR: u64 = 60_000;
@@ -51,36 +55,14 @@ const INVALID_TOKEN: Refusal =
     Refusal { status: StatusCode::UNAUTHORIZED, reason: "auth-failed", message: "the token is not valid" };
 
 pub(in crate::pipeline::policies) fn compile(entry: &Entry) -> Option<Box<dyn Policy>> {
-    let settings: OidcSettings = entry.route.get(keys::OIDC)?;
-    let (provider, cookie) = (Provider::new(entry, &settings), SessionCookie::new(&settings));
+    let settings: Arc<OidcSettings> = Arc::new(entry.route.get(keys::OIDC)?);
+    let (provider, cookie) = (Arc::new(Provider::new(entry, &settings)), SessionCookie::new(&settings));
     Some(Box::new(Oidc { settings, provider, cookie, hasher: foldhash::fast::RandomState::default() }))
 }
 
-/// The rule that answers a request for one of Roo's own paths: the one that `state` or `client_id` names, or else the
-/// first with `auth.oidc`. The rule whose prefix matches may belong to another service.
-#[inline]
-pub(in crate::pipeline) fn endpoint_rule(rules: &Rules, request: &Request<'_>) -> Option<Arc<Entry>> {
-    if !request.path.starts_with(PREFIX) {
-        return None;
-    }
-    let query = query(request);
-    let (state, client) = (parameter(query, "state"), parameter(query, "client_id"));
-    let client_of = |entry: &Entry| entry.route.get(keys::OIDC_CLIENT_ID);
-    let all = || rules.iter().map(|rule| &rule.entry).filter(|entry| client_of(entry).is_some());
-    let is_named = |entry: &&Arc<Entry>| match &state {
-        Some(state) => state.starts_with(&rule_id(entry)),
-        None => client_of(entry) == client,
-    };
-    all().find(is_named).or_else(|| all().next()).cloned()
-}
-
-fn rule_id(entry: &Entry) -> String {
-    digest(&[&entry.origin])
-}
-
 struct Oidc {
-    settings: OidcSettings,
-    provider: Provider,
+    settings: Arc<OidcSettings>,
+    provider: Arc<Provider>,
     cookie: SessionCookie,
     hasher: foldhash::fast::RandomState,
 }
@@ -104,44 +86,85 @@ impl Policy for Oidc {
     fn explain(&self, explainer: &mut Explainer<'_>) {
         let (issuer, origin) = (&self.settings.issuer, https_origin(explainer.url.host, explainer.url.port));
         let effect = format!("needs a login at {issuer}; the redirect URI to register is {origin}{CALLBACK}");
-        explainer.effect(keys::OIDC.path(), effect);
+        match Endpoint::of(explainer.request) {
+            None => explainer.effect(keys::OIDC.path(), effect),
+            Some(Endpoint::Login) => Endpoint::explain(explainer, "it starts a login", StatusCode::FOUND),
+            Some(Endpoint::Callback) => Endpoint::explain(explainer, "it finishes a login", StatusCode::FOUND),
+            Some(_) => {}
+        }
     }
 
     fn on_request<'a>(&'a self, context: &'a mut RequestContext<'_>) -> Decision<'a> {
         let request = context.request;
-        if request.path.starts_with(CALLBACK) {
-            return Decision::Wait(Box::pin(async move { Err(self.finish_login(context).await) }));
+        if let Some(endpoint) = Endpoint::of(request) {
+            return Decision::Wait(Box::pin(async move { Err(self.answer(context, endpoint).await) }));
         }
-        let sealed = cookie(request, &self.cookie.name).filter(|_| context.is_https());
-        if let Some(decided) = sealed.and_then(|sealed| self.check_session(context, sealed)) {
-            return decided.map_or_else(Decision::Reply, |()| Decision::Continue);
+        let sealed = self.cookie.session.read(request).filter(|_| context.is_https());
+        if sealed.as_deref().or_else(|| self.bearer_token(context)).is_some_and(|it| self.admit_known(context, it)) {
+            return Decision::Continue;
         }
-        match credentials(context, "Bearer").filter(|_| !self.settings.bearer_audience.is_empty()) {
-            Some(token) if self.admit_known(context, token) => Decision::Continue,
-            Some(token) => Decision::Wait(Box::pin(self.check_token(context, token))),
-            None if is_navigation(request) => {
-                Decision::Wait(Box::pin(async move { Err(self.start_login(context).await) }))
-            }
-            None => {
-                context.keep(NeedsLogin);
-                Decision::Reply(unauthorized(context, &REQUIRED, HeaderValue::from_static("Bearer")))
-            }
-        }
+        Decision::Wait(Box::pin(async move { self.check(context, sealed.as_deref()).await }))
     }
 }
 
 impl Oidc {
-    /// `None` if the cookie holds no session, or one that has ended.
-    fn check_session(&self, context: &mut RequestContext<'_>, sealed: &[u8]) -> Option<Result<(), LocalReply>> {
-        if self.admit_known(context, sealed) {
-            return Some(Ok(()));
+    /// The policy of [`logout`] has answered the other endpoints.
+    async fn answer(&self, context: &RequestContext<'_>, endpoint: Endpoint) -> LocalReply {
+        let text = |name| parameter(query(context.request), name).unwrap_or_default();
+        match endpoint {
+            Endpoint::Login => self.start_login(context, &text("path"), text("account") == "other").await,
+            _ => self.finish_login(context).await,
         }
-        let (sessions, version) = (sessions(context), sessions(context).version());
-        let session = self.cookie.open(&*sessions.key()?, &context.target.host, sealed)?;
-        let until = session.expires.min(session.started + self.settings.session.as_millis() as u64);
-        let user = claims::user(&self.settings, &session.claims)?;
-        let login = Login::new(sessions, version, &user, Some(&session.id), session.started)?;
-        (now() < until).then(|| self.authorize(context, sealed, &session.claims, until, login))
+    }
+
+    async fn check(&self, context: &mut RequestContext<'_>, sealed: Option<&[u8]>) -> Result<(), LocalReply> {
+        if let Some(sealed) = sealed
+            && let Some(decided) = self.check_session(context, sealed).await
+        {
+            return decided;
+        }
+        match self.bearer_token(context) {
+            Some(token) if self.admit_known(context, token) => Ok(()),
+            Some(token) => Box::pin(self.check_token(context, token)).await,
+            None if is_navigation(context.request) => {
+                Err(Box::pin(self.start_login(context, &context.request.path, false)).await)
+            }
+            None => {
+                context.keep(NeedsLogin);
+                Err(page::login_required(context))
+            }
+        }
+    }
+
+    fn bearer_token<'a>(&self, context: &RequestContext<'a>) -> Option<&'a [u8]> {
+        credentials(context, "Bearer").filter(|_| !self.settings.bearer_audience.is_empty())
+    }
+
+    /// `None` if the cookie holds no session, or one that has ended.
+    async fn check_session(&self, context: &mut RequestContext<'_>, sealed: &[u8]) -> Option<Result<(), LocalReply>> {
+        let (sessions, version, key) = (sessions(context), sessions(context).version(), sessions(context).key()?);
+        let mut session = self.cookie.open(&key, &context.target.host, sealed)?;
+        let started = session.started;
+        let until = session.expires.min(started + self.settings.session.as_millis() as u64);
+        let new_login = |claims: &Value, ids: &[&str]| {
+            Login::new(sessions, version, &claims::user(&self.settings, claims)?, ids, started)
+                .filter(|_| now() < until)
+        };
+        let login = new_login(&session.claims, &[&session.id])?;
+        let Some(renewable) = session.renewal.take() else {
+            return Some(self.authorize(context, sealed, &session.claims, until, login));
+        };
+        let (worker, rules) = (context.client.worker.clone(), self.sharing_rules(context));
+        let (provider, settings) = (self.provider.clone(), self.settings.clone());
+        let renewal = Rc::new(Renewal { worker, key, provider, settings, rules, session, renewable });
+        let current = renewal.current().await?;
+        let login = new_login(&current.claims, &[&renewal.session.id, &current.id])?;
+        Some(self.authorize(context, sealed, &current.claims, until.min(current.until), login))
+    }
+
+    /// The settings of the rules that share this rule's session, with its own.
+    fn sharing_rules(&self, context: &RequestContext<'_>) -> Vec<OidcSettings> {
+        settings_of_origin(context).into_iter().filter(|rule| rule.shares_session_with(&self.settings)).collect()
     }
 
     async fn check_token(&self, context: &mut RequestContext<'_>, token: &[u8]) -> Result<(), LocalReply> {
@@ -154,7 +177,7 @@ impl Oidc {
         };
         let until = claims::time(&claims, "exp").min(now() + TOKEN_REMEMBERED_FOR);
         let login = claims::user(&self.settings, &claims).and_then(|user| {
-            Login::new(sessions, version, &user, claims["sid"].as_str(), claims::time(&claims, "iat"))
+            Login::new(sessions, version, &user, claims["sid"].as_str().as_slice(), claims::time(&claims, "iat"))
         });
         // A logout token has `events`.
         let Some(login) = login.filter(|_| now() < until && claims["events"].is_null()) else {
@@ -176,11 +199,15 @@ impl Oidc {
         let user: Rc<str> = claims::email(claims).or(claims["sub"].as_str()).unwrap_or_default().into();
         context.user = Some(user.clone());
         if !claims::is_allowed(&self.settings, claims) {
-            let mut message = format!("You are logged in as {user}, and auth.oidc.allow does not admit this user.");
-            if claims::is_unverified(claims) {
-                message.push_str(" The provider has not verified your e-mail address.");
-            }
-            return Err(page::refusal(context, &DENIED, &message, &page::logout_button()));
+            let cause = claims::denial(&self.settings, claims);
+            let message = format!("You are logged in as {user}, and auth.oidc.allow does not admit this user. {cause}");
+            let links = page::login_links(context, page::current_path(context), "Log in again");
+            return Err(page::refusal(
+                context,
+                &DENIED,
+                &message,
+                &(links + &page::logout_button(&self.settings.client_id)),
+            ));
         }
         let headers = claims::headers(&self.settings, claims);
         let bytes = credential.len() + headers.added_bytes(64);
@@ -231,10 +258,14 @@ fn settings_of_origin(context: &RequestContext<'_>) -> Vec<OidcSettings> {
 /// Whether a browser loads a page, so that it can follow a redirect to the provider.
 fn is_navigation(request: &Request<'_>) -> bool {
     matches!(request.method, "GET" | "HEAD")
-        && Form::accepted(request.fields.of_kind(Kind::Accept).next()) == Form::Html
+        && accepts_html(request)
         && header(request, "sec-fetch-mode").is_none_or(|mode| mode == b"navigate")
         && header(request, "sec-websocket-version").is_none()
         && header(request, "x-requested-with").is_none_or(|by| !by.eq_ignore_ascii_case(b"XMLHttpRequest"))
+}
+
+fn accepts_html(request: &Request<'_>) -> bool {
+    Form::accepted(request.fields.of_kind(Kind::Accept).next()) == Form::Html
 }
 
 fn header<'a>(request: &Request<'a>, name: &str) -> Option<&'a [u8]> {
@@ -243,6 +274,15 @@ fn header<'a>(request: &Request<'a>, name: &str) -> Option<&'a [u8]> {
 
 fn https_origin(host: &str, port: Option<u16>) -> String {
     port.filter(|port| *port != 443).map_or_else(|| format!("https://{host}"), |port| format!("https://{host}:{port}"))
+}
+
+/// With the origin in front, no path leads to another host.
+fn url(context: &RequestContext<'_>, path: &str) -> String {
+    format!("{}{path}", https_origin(context.target.host.as_str(), context.target.port))
+}
+
+fn random<const BYTES: usize>() -> String {
+    URL_SAFE_NO_PAD.encode(random_bytes::<BYTES>())
 }
 
 fn query<'a>(request: &'a Request<'_>) -> &'a str {

@@ -1,12 +1,17 @@
 //! The pages and redirects of a login.
 
 use bytes::Bytes;
-use http::header::{CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, LOCATION, REFERRER_POLICY};
+use http::header::{
+    CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, LOCATION, REFERRER_POLICY, RETRY_AFTER, WWW_AUTHENTICATE,
+};
 use http::{HeaderValue, Response, StatusCode};
 
-use super::LOGOUT;
+use super::login::return_path;
+use super::service::with_query;
+use super::{LOGIN, LOGOUT, accepts_html, header, rule_id, url};
 use crate::message::failure::{Failure, Refusal};
 use crate::pipeline::context::{LocalReply, RequestContext};
+use crate::pipeline::policies::auth::{REQUIRED, UNAVAILABLE};
 
 const HTML: &str = "text/html; charset=utf-8";
 
@@ -33,6 +38,38 @@ pub(super) fn refusal(
     reply
 }
 
+/// For a request without a session that cannot follow a redirect, such as a form.
+pub(super) fn login_required(context: &RequestContext<'_>) -> LocalReply {
+    let mut reply = if accepts_html(context.request) {
+        let message = "You are not logged in, or your session has ended. Log in, and then send this request again.";
+        refusal(context, &REQUIRED, message, &link(&url(context, current_path(context)), "Log in"))
+    } else {
+        context.refuse(&REQUIRED)
+    };
+    reply.response.headers_mut().insert(WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
+    reply
+}
+
+pub(super) fn not_ready(context: &RequestContext<'_>, path: &str) -> LocalReply {
+    let message = "This node has not yet loaded the cluster's session key.";
+    let mut reply = refusal(context, &UNAVAILABLE, message, &link(&url(context, path), "Try again"));
+    reply.response.headers_mut().insert(RETRY_AFTER, HeaderValue::from_static("5"));
+    reply
+}
+
+/// The page that the user is on. The target of a form may not accept `GET`, so it is the referring page then.
+pub(super) fn current_path<'a>(context: &RequestContext<'a>) -> &'a str {
+    let request = context.request;
+    let referrer = || str::from_utf8(header(request, "referer")?).ok()?.strip_prefix(&url(context, ""));
+    return_path(context, if request.method == "GET" { &request.path } else { referrer().unwrap_or_default() })
+}
+
+/// Links to a new login that ends at `path`: one with `text`, and one for another account.
+pub(super) fn login_links(context: &RequestContext<'_>, path: &str, text: &str) -> String {
+    let login = with_query(LOGIN, &[("state", &rule_id(context.entry)), ("path", path)]);
+    link(&login, text) + &link(&format!("{login}&account=other"), "Use another account")
+}
+
 pub(super) fn redirect(context: &RequestContext<'_>, location: String) -> LocalReply {
     let Ok(location) = HeaderValue::try_from(location) else {
         return context.fail(Failure::BadRequest { why: "the request target is not valid" });
@@ -53,8 +90,9 @@ pub(super) fn link(url: &str, text: &str) -> String {
     format!("<p><a href=\"{}\">{text}</a>", escaped(url))
 }
 
-pub(super) fn logout_button() -> String {
-    format!("<form method=post action={LOGOUT}><button>Log out</button></form>")
+pub(super) fn logout_button(client_id: &str) -> String {
+    let action = with_query(LOGOUT, &[("client_id", client_id)]);
+    format!("<form method=post action=\"{action}\"><button>Log out</button></form>")
 }
 
 fn protect(reply: &mut LocalReply) {

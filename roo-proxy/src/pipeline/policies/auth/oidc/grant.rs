@@ -1,0 +1,134 @@
+//! Gets the user's claims from the provider: at the login, and again with a refresh token.
+
+use std::rc::Rc;
+
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use super::provider::{Endpoints, Fault};
+use super::{claims, github};
+use crate::route::policy::OidcSettings;
+use crate::worker::Worker;
+
+/// They describe the login and not the user, so a refresh need not repeat them.
+const LOGIN_CLAIMS: [&str; 7] = ["iss", "aud", "azp", "sid", "acr", "amr", "auth_time"];
+
+/// What lets Roo ask for the claims again.
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+pub(super) enum Token {
+    Refresh(String),
+    /// That of a GitHub OAuth app, which does not expire.
+    Access(String),
+}
+
+pub(super) struct Grant<'a> {
+    pub(super) worker: &'a Rc<Worker>,
+    pub(super) endpoints: &'a Endpoints,
+    pub(super) settings: &'a OidcSettings,
+    /// All rules that share the session.
+    pub(super) rules: &'a [OidcSettings],
+}
+
+impl Grant<'_> {
+    /// The claims for the token response of a login.
+    pub(super) async fn claims(&self, tokens: &Value, nonce: &str) -> Result<Value, Fault> {
+        if self.settings.is_github() {
+            return self.github_claims(tokens).await;
+        }
+        let missing = "The provider sent no ID token. Allow the scope openid for this client at the provider.";
+        let id_token = text(tokens, "id_token").ok_or_else(|| Fault::Refused(missing.to_owned()))?;
+        let mut claims = self.verify(id_token).await?;
+        check_id_token(self.settings, &claims, nonce)
+            .map_err(|why| Fault::Refused(format!("The provider's ID token is not valid: {why}.")))?;
+        self.complete(&mut claims, tokens, &Value::Null).await?;
+        Ok(claims)
+    }
+
+    pub(super) fn token(&self, tokens: &Value) -> Option<Token> {
+        match text(tokens, "refresh_token") {
+            Some(token) => Some(Token::Refresh(token.to_owned())),
+            None if self.settings.is_github() => Some(Token::Access(text(tokens, "access_token")?.to_owned())),
+            None => None,
+        }
+    }
+
+    /// The claims that replace `old`. A rotated token is stored in `token`, also if a later step fails.
+    pub(super) async fn refresh(&self, token: &mut Token, old: &Value) -> Result<Value, Fault> {
+        let tokens = match token {
+            Token::Access(token) => json!({ "access_token": token }),
+            Token::Refresh(token) => {
+                let grant = [("grant_type", "refresh_token"), ("refresh_token", token)];
+                self.endpoints.token.redeem(self.worker, self.settings, &grant).await?
+            }
+        };
+        if let Some(rotated) = self.token(&tokens) {
+            *token = rotated;
+        }
+        let mut claims = self.refreshed_claims(&tokens, old).await?;
+        if claims["sub"] != old["sub"] {
+            return Err(Fault::Refused("The provider did not confirm the session's user.".to_owned()));
+        }
+        for name in LOGIN_CLAIMS {
+            if claims[name].is_null() {
+                claims[name] = old[name].clone();
+            }
+        }
+        Ok(claims::used_by(self.rules, &claims))
+    }
+
+    async fn refreshed_claims(&self, tokens: &Value, old: &Value) -> Result<Value, Fault> {
+        match (text(tokens, "id_token"), text(tokens, "access_token")) {
+            (None, None) => Err(Fault::Unavailable("The provider sent no token.".to_owned())),
+            _ if self.settings.is_github() => self.github_claims(tokens).await,
+            (Some(id_token), _) => {
+                // The provider has accepted the refresh token, so this is a fault of its keys or of a clock.
+                let outage = |(Fault::Refused(why) | Fault::Unavailable(why))| Fault::Unavailable(why);
+                let mut claims = self.verify(id_token).await.map_err(outage)?;
+                self.complete(&mut claims, tokens, old).await?;
+                Ok(claims)
+            }
+            (None, Some(token)) => self.endpoints.userinfo(self.worker, token).await,
+        }
+    }
+
+    async fn github_claims(&self, tokens: &Value) -> Result<Value, Fault> {
+        let token =
+            text(tokens, "access_token").ok_or_else(|| Fault::Refused("GitHub sent no access token.".to_owned()))?;
+        github::claims(self.worker, self.endpoints, (self.settings, self.rules), token).await
+    }
+
+    async fn verify(&self, id_token: &str) -> Result<Value, Fault> {
+        self.endpoints.verify(self.worker, id_token.as_bytes(), std::slice::from_ref(&self.settings.client_id)).await
+    }
+
+    /// Adds missing claims from UserInfo. While that is down, those that no allow rule needs come from `fallback`.
+    async fn complete(&self, claims: &mut Value, tokens: &Value, fallback: &Value) -> Result<(), Fault> {
+        let Some(token) = text(tokens, "access_token").filter(|_| claims::lacks_any(self.rules, claims)) else {
+            return Ok(());
+        };
+        match self.endpoints.userinfo(self.worker, token).await {
+            Ok(userinfo) => claims::complete(claims, &userinfo),
+            Err(fault) if claims::lacks_for_allow(self.rules, claims) => return Err(fault),
+            Err(_) => claims::complete(claims, fallback),
+        }
+        Ok(())
+    }
+}
+
+fn text<'a>(tokens: &'a Value, name: &str) -> Option<&'a str> {
+    tokens[name].as_str().filter(|token| !token.is_empty())
+}
+
+/// OpenID Connect Core §3.1.3.7, beyond the signature, the issuer and the audience.
+fn check_id_token(settings: &OidcSettings, claims: &Value, nonce: &str) -> Result<(), &'static str> {
+    let has_other_audience = claims["aud"].as_array().is_some_and(|audience| audience.len() > 1);
+    if claims["nonce"] != nonce {
+        Err("its nonce is not that of this login")
+    } else if (has_other_audience || !claims["azp"].is_null()) && claims["azp"] != *settings.client_id {
+        Err("its azp is not auth.oidc.client_id")
+    } else if !claims["exp"].is_number() || claims::user(settings, claims).is_none() {
+        Err("it lacks exp or sub")
+    } else {
+        Ok(())
+    }
+}
