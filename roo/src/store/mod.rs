@@ -5,6 +5,7 @@ pub(crate) mod keys;
 pub(crate) mod loading;
 pub(crate) mod lock;
 pub(crate) mod mirror;
+pub(crate) mod renewals;
 pub(crate) mod revocations;
 pub(crate) mod rotation;
 pub(crate) mod singleton;

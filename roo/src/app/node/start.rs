@@ -89,6 +89,7 @@ impl Node {
         essential::spawn(proxy::handle_events(events, certs.on_demand.clone()));
         context.tasks.spawn(proxy::reopen_when_asked(reopen, context.control.clone(), context.shutdown.clone()));
 
+        store::renewals::start(&context.store, &context.control, context.config.store_bytes);
         store::revocations::start(&context.store, &context.loading, &context.control);
         let (certificates, scaled) = (certs.certificates.clone(), discovery.scaled.clone());
         let issuer = issuer.with_customers(domains.clone());

@@ -82,6 +82,11 @@ pub(crate) fn logout(name: &str) -> Key {
     known(format!("{LOGOUT_PREFIX}{name}"))
 }
 
+/// The key of a renewed single sign-on session.
+pub(crate) fn renewed_session(name: &str) -> Key {
+    known(format!("{RENEWED_SESSION_PREFIX}{name}"))
+}
+
 /// The key of a record of revoked sessions.
 pub(crate) fn revocation(name: &str) -> Key {
     known(format!("{REVOCATION_PREFIX}{name}"))

@@ -149,6 +149,8 @@ table! {
     LOGOUT_PREFIX = "com.roo.logout:", Plain, Roo, Copied, 1;
     /// `<hash>`: the single sign-on sessions of a user that have ended.
     REVOCATION_PREFIX = "com.roo.revocation:", Plain, Roo, Copied, 3;
+    /// `<end>-<id>`: the refresh token and claims of a single sign-on session. The proxy seals it with a key derived from `STICKY`.
+    RENEWED_SESSION_PREFIX = "com.roo.session:", Plain, Roo, Skipped, 4;
     /// The progress of a secret rotation. It contains the new secret, sealed with the old one under this name.
     SECRET = "com.roo.secret", Plain, Admin, Copied, 1;
     /// `<id>`: the progress of one node.
