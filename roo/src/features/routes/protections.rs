@@ -16,6 +16,7 @@ const CLIENT_CERTIFICATE: &str = "tls.client_certificate";
 const INSECURE: &str = "tls.insecure";
 const OIDC: &str = "auth.oidc";
 const OIDC_ALLOW: &str = "auth.oidc.allow";
+const OIDC_CLAIMS: &str = "auth.oidc.allow.claims";
 const OIDC_AUDIENCE: &str = "auth.oidc.bearer_audience";
 
 /// The fields that protect a route if they are present: the path, a short name, and what is lost without it.
@@ -98,12 +99,30 @@ fn widened_in_oidc(before: &Value, after: &Value) -> Option<&'static str> {
     if is_any && !was_any {
         return Some(OIDC_ALLOW);
     }
+    if loosens_claims(value::at(before, OIDC_CLAIMS), value::at(after, OIDC_CLAIMS)) {
+        return Some(OIDC_CLAIMS);
+    }
+    // Without any list, the claims alone decide.
+    let lists = fields::get(OIDC_ALLOW)?.children().filter(|list| list.path() != OIDC_CLAIMS);
+    let [had_list, has_list] =
+        [before, after].map(|document| lists.clone().any(|list| !value::at(document, list.path()).is_null()));
+    if had_list && !has_list && !value::at(after, OIDC_CLAIMS).is_null() {
+        return Some(OIDC_ALLOW);
+    }
     let has_grown = |list: &&'static Field| {
         let [old, new] = [before, after].map(|document| value::at(document, list.path()));
         !new.is_null() && list.admits_more(old, new)
     };
-    let lists = fields::get(OIDC_ALLOW)?.children().filter(|_| !was_any);
-    lists.chain(fields::get(OIDC_AUDIENCE)).find(has_grown).map(Field::path)
+    lists.filter(|_| had_list).chain(fields::get(OIDC_AUDIENCE)).find(has_grown).map(Field::path)
+}
+
+/// Whether a claim is no longer required, or has a further accepted value.
+fn loosens_claims(old: &Value, new: &Value) -> bool {
+    fn values(value: &Value) -> &[Value] {
+        value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice)
+    }
+    let mut claims = old.as_object().into_iter().flatten();
+    claims.any(|(name, old)| values(&new[name]).iter().any(|value| !values(old).contains(value)))
 }
 
 /// A route or a named policy in canonical form.

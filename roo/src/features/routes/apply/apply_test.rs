@@ -79,6 +79,8 @@ async fn a_wider_list_needs_consent_and_a_new_credential_does_not() {
     let node = Node::start().await;
     let change = |field: &str, old: &str, new: &str| (json!({ field: old }), json!({ field: new }));
     let sso = |changes| (oidc(&json!({})), oidc(&changes));
+    let allow = |old: &Value, new: &Value| (oidc(&json!({ "allow": old })), oidc(&json!({ "allow": new })));
+    let (claim, both) = (json!({ "claims": { "hd": "a" } }), json!({ "claims": { "hd": "a" }, "groups": "ops" }));
     let users = |users: &[&str]| json!({ "auth": { "basic": users } });
     for ((old, new), needs_consent) in [
         (change("allow_clients", "192.0.2.0/24", "0.0.0.0/0"), true),
@@ -89,6 +91,11 @@ async fn a_wider_list_needs_consent_and_a_new_credential_does_not() {
         (change("deny_lists", "tor", "bots, tor"), false),
         (sso(json!({ "allow": "any" })), true),
         (sso(json!({ "allow": { "groups": "ops", "domains": "a.test" } })), true),
+        (allow(&both, &claim), true),
+        (allow(&claim, &both), false),
+        (allow(&both, &json!({ "groups": "ops" })), true),
+        (allow(&claim, &json!({ "claims": { "hd": ["a", "b"] } })), true),
+        (allow(&claim, &json!({ "claims": { "hd": "a", "acr": "mfa" } })), false),
         (sso(json!({ "bearer_audience": "api" })), true),
         (sso(json!({ "allow": { "groups": "ops" }, "client_secret": "new", "session": "1h" })), false),
         ((users(&[ANN]), users(&[ANN, &ANN.replace("ann", "bob")])), false),
@@ -113,6 +120,12 @@ async fn a_refused_entry_changes_nothing() {
         node.apply(&file(oidc(&json!({ "client_secret": "<redacted>" })), in_policy), false).await.unwrap();
         for (fields, message) in [
             (oidc(&json!({ "client_secret": "<redacted>", "issuer": "https://other.test" })), "auth.oidc.issuer"),
+            (oidc(&json!({ "client_secret": "<redacted>", "provider": "github" })), "auth.oidc.provider"),
+            (
+                oidc(&json!({ "client_secret": "<redacted>", "endpoints": { "token": "https://b.test" } })),
+                "endpoints.token",
+            ),
+            (oidc(&json!({ "endpoints": { "jwks": "https://b.test" } })), "administrator"),
             (json!({ "redirect": "https://b.test$request_uri" }), "{path}"),
             (json!({ "ban": { "on": "404" } }), "administrator"),
         ] {

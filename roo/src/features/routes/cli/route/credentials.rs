@@ -22,6 +22,9 @@ pub(super) struct AuthFlags {
     /// Require the password of a user in this htpasswd file
     #[arg(long, value_name = "FILE")]
     basic_auth_file: Option<PathBuf>,
+    /// Read the OpenID Connect client's secret from this file
+    #[arg(long, value_name = "FILE", conflicts_with = "oidc-client-secret")]
+    oidc_client_secret_file: Option<PathBuf>,
     /// Declare the route public, to silence the warning about an open path below a protected one
     #[arg(long)]
     no_auth: bool,
@@ -29,7 +32,8 @@ pub(super) struct AuthFlags {
 
 impl AuthFlags {
     pub(super) fn reads_stdin(&self) -> bool {
-        self.basic_auth_user.is_some() || self.basic_auth_file.as_deref() == Some(Path::new("-"))
+        let files = [&self.basic_auth_file, &self.oidc_client_secret_file];
+        self.basic_auth_user.is_some() || files.iter().any(|file| file.as_deref() == Some(Path::new("-")))
     }
 
     /// Adds to the users of `--basic-auth`.
@@ -41,6 +45,9 @@ impl AuthFlags {
         }
         users.extend(self.basic_auth_user.as_deref().map(with_password).transpose()?);
         fields.list("auth.basic", &users);
+        if let Some(path) = &self.oidc_client_secret_file {
+            fields.set("auth.oidc.client_secret", json!(read(path)?.trim()));
+        }
         if self.no_auth {
             if fields.get("auth").is_some() {
                 return Err(Failure::Usage("--no-auth contradicts the other authentication flags".to_owned()));

@@ -176,7 +176,7 @@ fn parse_value(field: &Field, text: &str) -> Result<Value, String> {
         (Kind::Matches, _) => serde_json::from_str(text).map_err(|error| format!("expected JSON: {error}")),
         _ if is_list(field) => items(field, text).map(Value::from),
         _ => match field.entry_name() {
-            Some("claim") => Ok(json!(assignment(text)?)),
+            Some("claim" | "parameter") => Ok(json!(assignment(text)?)),
             Some(_) => Ok(json!(pair(text)?)),
             None => Ok(json!(text)),
         },
