@@ -57,7 +57,7 @@ fi
 if [[ $task == test || $task == bench || $task == deny ]] && has micromamba; then
   packages=(oauth2-proxy traefik biome typescript docker-compose actionlint)
   [ "$task" != deny ] || packages=(cargo-deny)
-  [ "$task" != bench ] || packages=(traefik caddy nginx)
+  [ "$task" != bench ] || packages=(traefik caddy nginx oauth2-proxy)
   for package in "${packages[@]}"; do
     # The benchmarks take the newer of the system's copy and this one. Debian 12's docker-compose is no plugin for `docker compose`.
     { [[ $task != bench && $package != docker-compose ]] && has "$package"; } || [ -x "$tools/$package/bin/${package/typescript/tsc}" ] ||

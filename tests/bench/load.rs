@@ -109,6 +109,16 @@ pub async fn plain(address: SocketAddr, target: &Target, duration: Duration) -> 
     count(command, duration, wrk).await
 }
 
+/// As [`plain`], for `GET /` over TLS with a cookie.
+pub async fn with_cookie(address: SocketAddr, host: &str, cookie: &str, duration: Duration) -> Result<Answers> {
+    let mut command = Command::new(program::path("taskset"));
+    command.arg("-c").arg(LOAD_CORE.to_string()).arg(program::path("h2load")).arg("--h1");
+    command.arg(format!("-c{IN_FLIGHT}")).arg(format!("-D{}", duration.as_secs()));
+    command.args((!cookie.is_empty()).then(|| format!("-HCookie: {cookie}")));
+    command.arg(format!("--connect-to={address}")).arg(format!("https://{host}/"));
+    count(command, duration, h2load).await
+}
+
 /// Runs a load generator of our own, in a thread on the core of the load generators.
 pub async fn on_load_core<T: Send + 'static>(load: impl Future<Output = Result<T>> + Send + 'static) -> Result<T> {
     let (sender, outcome) = tokio::sync::oneshot::channel();

@@ -8,6 +8,7 @@
 //! a new route and the loss of a leader. `keys`, `overwrites`, `watchers` and `learners`, together `scale`, measure what many
 //! of these cost. `policies` compares routes with policies to nginx and Traefik, and `tcp` TCP forwarding to HAProxy.
 //! `everyday` compares CPU time, latency and bytes of pages, compression and files with nginx, HAProxy and Caddy.
+//! `sso` compares a request with a session to a bare route, and to Traefik with oauth2-proxy.
 //! `sampling` counts the instructions of the traffic history. `domains` times a customer's first response beside Caddy.
 //! `php` compares requests to PHP-FPM with nginx.
 //! `discovery` measures registrations, renewals and an agent's memory, and `wake` the start of a sleeping container.
@@ -52,6 +53,7 @@ mod roo;
 mod sampling;
 mod series;
 mod server;
+mod sso;
 mod store;
 #[allow(dead_code, unused_imports, reason = "shared with the end to end tests; only a part is needed here")]
 #[path = "../e2e/support/mod.rs"]
@@ -119,6 +121,7 @@ async fn run(options: &Options) -> Result<()> {
             Part::Instructions => instructions::run().await,
             Part::Sampling => sampling::run().await,
             Part::Policies => policies::run(options).await,
+            Part::Sso => sso::run(options).await,
             Part::Tcp => tcp::run(options).await,
             Part::Php => php::run(options).await,
             Part::Wake => wake::run(options).await,

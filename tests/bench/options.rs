@@ -16,6 +16,7 @@ pub enum Part {
     Instructions,
     Sampling,
     Policies,
+    Sso,
     Tcp,
     Php,
     Wake,
@@ -33,7 +34,7 @@ pub enum Part {
 }
 
 impl Part {
-    pub const ALL: [Self; 22] = [
+    pub const ALL: [Self; 23] = [
         Self::Proxy,
         Self::Everyday,
         Self::Http3,
@@ -42,6 +43,7 @@ impl Part {
         Self::Instructions,
         Self::Sampling,
         Self::Policies,
+        Self::Sso,
         Self::Tcp,
         Self::Php,
         Self::Wake,
@@ -70,6 +72,7 @@ impl Part {
             Self::Instructions => "instructions",
             Self::Sampling => "sampling",
             Self::Policies => "policies",
+            Self::Sso => "sso",
             Self::Tcp => "tcp",
             Self::Php => "php",
             Self::Wake => "wake",
@@ -90,6 +93,7 @@ impl Part {
     /// The peer without which the part has nothing to show.
     pub fn compared_with(self) -> Option<Peer> {
         match self {
+            Self::Sso => Some(Peer::Traefik),
             Self::Tcp => Some(Peer::Haproxy),
             Self::Php => Some(Peer::Nginx),
             Self::Issuing | Self::Domains => Some(Peer::Caddy),
@@ -125,7 +129,7 @@ pub struct Options {
 
 const USAGE: &str = "usage: cargo bench -p roo-tests --bench peers -- [PART]... [--rounds N] [--seconds N] [--quick]\n\
                      \x20      [--without nginx|haproxy|traefik|caddy]... [--names N] [--learners N]\n\
-                     parts: proxy, everyday, http3, memory, access-log, instructions, sampling, policies, tcp, php, wake, discovery, names, \
+                     parts: proxy, everyday, http3, memory, access-log, instructions, sampling, policies, sso, tcp, php, wake, discovery, names, \
                      certificates, issuing, domains, store, cluster, keys, overwrites, watchers, learners; scale is the last four";
 
 impl Options {
@@ -186,6 +190,9 @@ impl Options {
         }
         if self.wants(Part::Instructions) {
             programs.extend(["nginx", "h2load", "valgrind", "callgrind_control"]);
+        }
+        if self.wants(Part::Sso) && self.peers.has(Peer::Traefik) {
+            programs.extend(["nginx", "h2load", "taskset", "oauth2-proxy"]);
         }
         if [Part::Policies, Part::Tcp, Part::Php, Part::Names, Part::Domains].into_iter().any(|part| self.wants(part)) {
             programs.extend(["nginx", "wrk", "taskset"]);
