@@ -1,5 +1,6 @@
 """Configures Debian's Glewlwyd as an OpenID Connect provider."""
 
+import contextlib
 import json
 import shutil
 import sqlite3
@@ -72,6 +73,20 @@ class Session:
         self.opener.open(urllib.request.Request(url, json.dumps(body).encode(), headers, method=method)).close()
 
 
+def user(name, groups):
+    return {"username": name, "email": f"{name}@shop.example", "groups": groups, "scope": ["openid", "g_profile"]}
+
+
+def change_user(address, name, groups, enabled=True):
+    Session(address, "admin", "password").call("PUT", f"user/{name}", {**user(name, groups), "enabled": enabled})
+
+
+def refresh_tokens(directory):
+    """How many it has issued."""
+    with contextlib.closing(sqlite3.connect(f"file:{directory}/glewlwyd.db?immutable=1", uri=True)) as database:
+        return database.execute("SELECT COUNT(*) FROM gpo_refresh_token").fetchone()[0]
+
+
 def populate(address, origins, users):
     """Adds the provider `http://ADDRESS/api/oidc`, the client `roo` for these origins, and users with their groups."""
     key = subprocess.check_output(["openssl", "genpkey", "-quiet", "-algorithm", "RSA"])
@@ -88,6 +103,7 @@ def populate(address, origins, users):
         "code-duration": 600,
         "auth-type-code-enabled": True,
         "auth-type-refresh-enabled": True,
+        "refresh-token-one-use": "always",
         "subject-type": "public",
         "allowed-scope": ["openid"],
         "email-claim": "mandatory",
@@ -110,7 +126,7 @@ def populate(address, origins, users):
         "confidential": True,
         "client_secret": PASSWORD,
         "token_endpoint_auth_method": ["client_secret_basic"],
-        "authorization_type": ["code"],
+        "authorization_type": ["code", "refresh_token"],
         "redirect_uri": [f"{origin}/.roo/oidc/callback" for origin in origins],
         "backchannel_logout_uri": f"{origins[0]}/.roo/oidc/backchannel-logout",
         "backchannel_logout_session_required": "1",
@@ -118,6 +134,5 @@ def populate(address, origins, users):
     }
     admin.call("POST", "client/", client)
     for name, groups in users.items():
-        user = {"username": name, "password": PASSWORD, "email": f"{name}@shop.example", "groups": groups}
-        admin.call("POST", "user/", {**user, "scope": ["openid", "g_profile"]})
+        admin.call("POST", "user/", {**user(name, groups), "password": PASSWORD})
         Session(address, name).call("PUT", "auth/grant/roo", {"scope": "openid"})

@@ -8,6 +8,7 @@ import socket
 import ssl
 import subprocess
 import threading
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import glewlwyd
@@ -55,8 +56,8 @@ def connect(node):
 
 
 BALANCER = Balancer()
-SHOP, BLOG, WIKI, DASHBOARD = ORIGINS = [
-    f"https://{name}.localhost:{BALANCER.port}" for name in ("shop", "blog", "wiki", "dashboard")
+SHOP, BLOG, WIKI, MAIL, DASHBOARD = ORIGINS = [
+    f"https://{name}.localhost:{BALANCER.port}" for name in ("shop", "blog", "wiki", "mail", "dashboard")
 ]
 
 
@@ -112,10 +113,13 @@ def expect_user(page, name):
 def one_policy_by_flags_and_one_from_a_file(page):
     flags = ["--oidc-issuer", f"http://{GLEWLWYD}/api/oidc", "--oidc-client-id", "roo"]
     roo("policy", "add", "staff", *flags, "--oidc-client-secret", glewlwyd.PASSWORD, "--oidc-allow-groups", "staff")
+    (DIRECTORY / "client-secret").write_text(glewlwyd.PASSWORD + "\r\n")
+    flags += ["--oidc-client-secret-file", DIRECTORY / "client-secret", "--oidc-refresh", "1s"]
+    roo("policy", "add", "renewed", *flags, "--oidc-allow-groups", "staff")
     oidc = {"issuer": f"http://{MOCK}", "client_id": "a", "client_secret": "b", "allow": {"domains": "shop.example"}}
     (DIRECTORY / "guests.json").write_text(json.dumps({"auth": {"oidc": oidc}}))
     roo("policy", "add", "guests", "--file", DIRECTORY / "guests.json")
-    for host, policy in ("shop", "staff"), ("blog", "staff"), ("wiki", "guests"):
+    for host, policy in ("shop", "staff"), ("blog", "staff"), ("wiki", "guests"), ("mail", "renewed"):
         FIRST.route(f"{host}.localhost:https", {"to": UPSTREAM, "policies": [policy]})
     assert glewlwyd.PASSWORD not in str(FIRST.call("GET", "/roo/v1/routes/shop.localhost:https"))
     # A redirect also shows that the node has the key of sessions.
@@ -201,10 +205,62 @@ def without_a_provider_the_dashboard_trusts_no_header(page):
     assert status(THIRD, DASHBOARD, path="/roo/v1/session", headers=forged) == 401
 
 
-def a_login_at_the_second_provider_needs_no_quorum(page):
+def log_in_to_mail(page, name):
+    page.context.clear_cookies()
+    page.goto(MAIL)
+    type_password(page, name)
+    confirm(page)
+    expect_user(page, name)
+    return cookie_of(page, MAIL)
+
+
+def parallel_requests_on_all_nodes_renew_with_tokens_that_work_once(page):
+    copy, before = log_in_to_mail(page, "dee"), glewlwyd.refresh_tokens(DIRECTORY)
+
+    def is_renewed_twice():
+        with ThreadPoolExecutor(20) as pool:
+            assert set(pool.map(lambda number: status(NODES[number % 3], MAIL, copy), range(20))) == {200}
+        return glewlwyd.refresh_tokens(DIRECTORY) >= before + 2
+
+    until("the session is renewed twice", is_renewed_twice)
+    assert page.reload().request.redirected_from is None
+    expect_user(page, "dee")
+
+
+def a_user_who_leaves_the_group_or_is_disabled_is_out_on_every_node(page):
+    copy = cookie_of(page, MAIL)
+    glewlwyd.change_user(GLEWLWYD, "dee", ["guests"])
+    until("every node refuses the user", lambda: statuses(MAIL, copy) == {403})
+    page.reload()
+    expect(page.get_by_text("No entry of allow.groups matches")).to_be_visible()
+    glewlwyd.change_user(GLEWLWYD, "dee", ["staff"])
+    until("every node admits the user", lambda: statuses(MAIL, copy) == {200})
+    glewlwyd.change_user(GLEWLWYD, "dee", ["staff"], enabled=False)
+    expect_ended(MAIL, copy)
+
+
+def a_logout_ends_a_renewed_session_and_leads_to_the_provider(page):
+    copy, before = log_in_to_mail(page, "ann"), glewlwyd.refresh_tokens(DIRECTORY)
+    until("it is renewed", lambda: statuses(MAIL, copy) == {200} and glewlwyd.refresh_tokens(DIRECTORY) > before)
+    page.goto(f"{MAIL}/.roo/oidc/logout")
+    expect_ended(MAIL, copy)
+    assert all("login" in cookie["name"] for cookie in page.context.cookies(page.url))
+    page.get_by_role("link", name="Log out at the provider").click()
+    # Glewlwyd finds the session by the ID token.
+    expect(page).to_have_url(re.compile(r"login\.html\?.*sid=\w"))
+
+
+def a_session_that_is_due_outlasts_the_quorum(page):
     BALANCER.switch_to(THIRD)
+    log_in_to_mail(page, "ann")
     FIRST.kill()
     SECOND.kill()
+    page.wait_for_timeout(1100)
+    assert page.reload().request.redirected_from is None
+    expect_user(page, "ann")
+
+
+def a_login_at_the_second_provider_needs_no_quorum(page):
     page.route("https://cdn.jsdelivr.net/**", lambda route: route.fulfill(content_type="text/css", body=""))
     page.goto(f"{WIKI}/start")
     button(page, "cy").first.click()
@@ -224,7 +280,7 @@ with contextlib.ExitStack() as stack:
     ):
         stack.callback(subprocess.Popen(command).kill)
     until("Glewlwyd is up", lambda: is_up(GLEWLWYD, "/login.html"))
-    glewlwyd.populate(GLEWLWYD, ORIGINS, {"ann": ["staff", "admins"], "bob": ["auditors"]})
+    glewlwyd.populate(GLEWLWYD, ORIGINS, {"ann": ["staff", "admins"], "bob": ["auditors"], "dee": ["staff"]})
     until("the second provider is up", lambda: is_up(MOCK, "/.well-known/openid-configuration"))
     run(
         one_policy_by_flags_and_one_from_a_file,
@@ -234,6 +290,10 @@ with contextlib.ExitStack() as stack:
         an_admin_of_the_dashboard_is_named_in_the_audit_log_and_revoked,
         a_reader_cannot_write_and_is_refused_by_the_shop,
         without_a_provider_the_dashboard_trusts_no_header,
+        parallel_requests_on_all_nodes_renew_with_tokens_that_work_once,
+        a_user_who_leaves_the_group_or_is_disabled_is_out_on_every_node,
+        a_logout_ends_a_renewed_session_and_leads_to_the_provider,
+        a_session_that_is_due_outlasts_the_quorum,
         a_login_at_the_second_provider_needs_no_quorum,
         is_strict=False,
     )
