@@ -62,6 +62,7 @@ pages! {
     expose_the_dashboard: "docs/how-to/expose-the-dashboard.md",
     secure_the_api: "docs/how-to/secure-the-api.md",
     service_discovery: "docs/how-to/service-discovery.md",
+    identity_providers: "docs/how-to/identity-providers.md",
     single_sign_on: "docs/how-to/single-sign-on.md",
     sites_in_a_file: "docs/how-to/sites-in-a-file.md",
     slow_clients: "docs/how-to/slow-clients.md",
