@@ -77,8 +77,13 @@ def user(name, groups):
     return {"username": name, "email": f"{name}@shop.example", "groups": groups, "scope": ["openid", "g_profile"]}
 
 
-def change_user(address, name, groups, enabled=True):
-    Session(address, "admin", "password").call("PUT", f"user/{name}", {**user(name, groups), "enabled": enabled})
+def change_user(address, name, groups):
+    Session(address, "admin", "password").call("PUT", f"user/{name}", user(name, groups))
+
+
+def delete_user(address, name):
+    """Glewlwyd 2.7 still accepts the refresh tokens of a user who is only disabled."""
+    Session(address, "admin", "password").call("DELETE", f"user/{name}", None)
 
 
 def refresh_tokens(directory):

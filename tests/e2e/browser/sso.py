@@ -227,7 +227,7 @@ def parallel_requests_on_all_nodes_renew_with_tokens_that_work_once(page):
     expect_user(page, "dee")
 
 
-def a_user_who_leaves_the_group_or_is_disabled_is_out_on_every_node(page):
+def a_user_who_leaves_the_group_or_is_deleted_is_out_on_every_node(page):
     copy = cookie_of(page, MAIL)
     glewlwyd.change_user(GLEWLWYD, "dee", ["guests"])
     until("every node refuses the user", lambda: statuses(MAIL, copy) == {403})
@@ -235,7 +235,7 @@ def a_user_who_leaves_the_group_or_is_disabled_is_out_on_every_node(page):
     expect(page.get_by_text("No entry of allow.groups matches")).to_be_visible()
     glewlwyd.change_user(GLEWLWYD, "dee", ["staff"])
     until("every node admits the user", lambda: statuses(MAIL, copy) == {200})
-    glewlwyd.change_user(GLEWLWYD, "dee", ["staff"], enabled=False)
+    glewlwyd.delete_user(GLEWLWYD, "dee")
     expect_ended(MAIL, copy)
 
 
@@ -291,7 +291,7 @@ with contextlib.ExitStack() as stack:
         a_reader_cannot_write_and_is_refused_by_the_shop,
         without_a_provider_the_dashboard_trusts_no_header,
         parallel_requests_on_all_nodes_renew_with_tokens_that_work_once,
-        a_user_who_leaves_the_group_or_is_disabled_is_out_on_every_node,
+        a_user_who_leaves_the_group_or_is_deleted_is_out_on_every_node,
         a_logout_ends_a_renewed_session_and_leads_to_the_provider,
         a_session_that_is_due_outlasts_the_quorum,
         a_login_at_the_second_provider_needs_no_quorum,
