@@ -46,7 +46,10 @@ pub(crate) async fn connect(
 ) -> Result<Box<Connection>, ConnectError> {
     let unread_max = Crowd::of(worker).unread_bytes_max();
     let (stream, activity) = open_within(worker, upstream, &key.address, ends, unread_max, deadline).await?;
-    enable_keepalive(&stream)?;
+    // A FastCGI connection is never idle, and a slow response starts its own probes.
+    if !upstream.is_fastcgi {
+        enable_keepalive(&stream)?;
+    }
     let mut connection = Box::new(Connection::new(stream, activity, key));
     connection.is_narrow = unread_max.is_some();
     let global = worker.shared.config.timeouts.idle_upstream;

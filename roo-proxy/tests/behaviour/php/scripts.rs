@@ -38,8 +38,12 @@ async fn a_path_is_a_script_a_file_a_directory_or_goes_to_the_index() {
     php.expect(&[("GET /orders", "/app.php -"), ("GET /blog/", "/app.php -")]).await;
     php.route(json!({"fastcgi": {"index": "missing.php"}}));
     php.expect(&[("GET /orders", NOT_FOUND)]).await;
+    let unavailable = ["GET /app.php", "POST /", "POST /.a"].map(|request| (request, "503 files-unavailable"));
+    php.route(json!({"files": {"root": php.root.path().join("missing")}}));
+    php.expect(&unavailable).await;
+    php.route(json!({}));
     php.bench.control.set_file_roots(Vec::new());
-    php.expect(&["GET /app.php", "POST /", "POST /.a"].map(|request| (request, "503 files-unavailable"))).await;
+    php.expect(&unavailable).await;
 }
 
 #[tokio::test]

@@ -98,7 +98,7 @@ impl Scripts {
         let is_own_path = named.as_ref().is_some_and(|(_, path_info)| path_info.is_empty());
         let (file, path_info) = match named {
             Some(named) if self.exists(context, &named.0).await? => named,
-            Some(_) => return Err(refuse(&NOT_FOUND)),
+            Some(_) => return Err(self.not_found(context).await),
             None => (self.find_index(context, path).await?, Vec::new()),
         };
         if !is_own_path && self.bypasses_rule(context, path, &file) {
@@ -136,7 +136,12 @@ impl Scripts {
             }
         }
         let is_found = self.application.may_run(index) && self.exists(context, index).await?;
-        if is_found { Ok(index.clone()) } else { Err(context.refuse(&NOT_FOUND)) }
+        if is_found { Ok(index.clone()) } else { Err(self.not_found(context).await) }
+    }
+
+    /// A missing directory is an error, and no 404.
+    async fn not_found(&self, context: &RequestContext<'_>) -> LocalReply {
+        self.exists(context, "").await.err().unwrap_or_else(|| context.refuse(&NOT_FOUND))
     }
 
     /// For a missing `/x.jpg/y.php`, PHP would run `/x.jpg`.

@@ -51,12 +51,12 @@ impl Disk {
         Disk { directory: directory.join("").display().to_string(), has_link: AtomicBool::new(false) }
     }
 
-    /// It needs no permission to read the file. Unlike [`Disk::file`], it always fails if the directory is missing.
+    /// It needs no permission to read the file. For the empty path, it always fails if the directory is missing.
     pub(super) async fn kind(&self, shared: &Shared, path: &str) -> Result<Kind, DiskError> {
-        let probe = |path: &str| self.open_cached(shared, &[&self.directory, path].concat(), OFlags::PATH);
-        match probe(path).map(|found| found.map(|(_, status)| status.kind)) {
+        let location = [&self.directory, path].concat();
+        match self.open_cached(shared, &location, OFlags::PATH).map(|found| found.map(|(_, status)| status.kind)) {
             Ok(Some(kind)) => Ok(kind),
-            Ok(None) if matches!(probe(""), Ok(Some(_))) => Ok(Kind::Missing),
+            Ok(None) if !path.is_empty() => Ok(Kind::Missing),
             _ => Box::pin(self.on_thread(shared, path, Lookup::kind)).await,
         }
     }
