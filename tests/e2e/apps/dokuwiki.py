@@ -27,7 +27,7 @@ digest = hashlib.sha1(PASSWORD.encode()).hexdigest()
 add_rule("/wiki/data/", respond={"status": 404})
 serve("/wiki", strip_prefix=True, fastcgi={"scripts": r"^/(lib/exe/)?[a-z]+\.php$"})
 
-assert curl("/wiki/").url == f"{ORIGIN}/wiki/doku.php"
+assert curl("/wiki/").url == f"{ORIGIN}/wiki/doku.php/start"
 assert "Logged in as" in curl("/wiki/doku.php", form={"do": "login", "u": USER, "p": PASSWORD}).text
 token = hidden_field(curl("/wiki/doku.php/notes?do=edit"), "sectok")
 page = curl("/wiki/doku.php/notes", form={"sectok": token, "wikitext": "Served by **FastCGI**", "do[save]": "1"})

@@ -98,7 +98,10 @@ fn routes_of(report: &Value, labels: &str) -> Result<Map<String, Value>> {
         let mut document = if to.iter().all(|url| url == "none") { json!({}) } else { json!({ "to": to }) };
         for setting in list(&route["settings"]) {
             let mut value = setting["value"].clone();
-            if value == "<redacted>" {
+            // The entry of a map is reported as JSON text.
+            if let Ok(entry @ Value::Object(_)) = serde_json::from_str(&text(&value)) {
+                value = entry;
+            } else if value == "<redacted>" {
                 let label = format!("{}: ", text(&setting["label"]));
                 let written = labels.lines().find_map(|line| line.trim().strip_prefix(&label)).context(label)?;
                 value = json!(written.trim_matches('"').replace("$$", "$"));
