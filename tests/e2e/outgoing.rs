@@ -87,7 +87,7 @@ async fn tinyproxy(context: &Context) -> Result<Process> {
 /// Adds the routes `oidc.test` and `jwt.test`, whose provider is at `url`.
 async fn add_logins(node: &Node, url: &str) -> Result<()> {
     let oidc = json!({"issuer": format!("{url}/issuer"), "client_id": "a", "client_secret": "b", "allow": "any"});
-    let jwt = json!({"jwks_url": format!("{url}/jwks"), "issuer": "a", "audience": "b"});
+    let jwt = json!({"jwks_url": format!("{url}/jwks"), "issuer": "a", "audience": "b", "algorithms": "RS256"});
     for (name, auth) in [("oidc", oidc), ("jwt", jwt)] {
         node.route(&format!("{name}.test:http"), &json!({"respond": "in", "auth": {name: auth}}).to_string()).await?;
     }

@@ -111,7 +111,9 @@ def a_ban_is_added_explained_and_removed(page):
     expect(page.get_by_text("No ban matches")).to_be_visible()
 
     # The browser's real address is a trusted proxy, which no ban affects.
-    page.route(lambda url: "bans?limit=0" in url, lambda route: route.fulfill(json={"own_address": "192.0.2.9"}), times=1)
+    page.route(
+        lambda url: "bans?limit=0" in url, lambda route: route.fulfill(json={"own_address": "192.0.2.9"}), times=1
+    )
     button(page, "Add ban").click()
     page.get_by_label("Address or network").fill("192.0.2.9")
     button(dialog, "Ban").click()
