@@ -62,7 +62,7 @@ async fn a_directory_that_cannot_be_opened_is_reported_with_its_cause() -> Resul
         (format!("file:{www}/v1/index.html"), "no such directory"),
         (format!("http://{} --files-root {www}-other", app.local_addr()?), "not below --file-roots"),
     ] {
-        for line in [&format!("route add docs.test:http {to}"), "route ls --json", "route explain http://docs.test/"] {
+        for line in [&format!("route add docs.test:http {to}"), "doctor", "route explain http://docs.test/"] {
             until(line, async || {
                 let text = cli::text(&cli::roo(Some(&node), &line.split(' ').collect::<Vec<_>>()).await?);
                 ensure!(text.contains(cause), "{to}: {text}");
@@ -72,7 +72,7 @@ async fn a_directory_that_cannot_be_opened_is_reported_with_its_cause() -> Resul
         }
     }
     roo(&node, &format!("route add docs.test:http file:{www}/v1"), 0, &[]).await?;
-    ensure!(!roo(&node, "route ls --json", 0, &[]).await?.contains("cannot be served"));
+    ensure!(!cli::text(&cli::roo(Some(&node), &["doctor"]).await?).contains("cannot be served"));
     Ok(())
 }
 
