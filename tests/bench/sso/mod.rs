@@ -69,9 +69,8 @@ pub async fn run(options: &Options) -> Result<String> {
     }
     Ok(format!(
         "\n### Single sign-on\n\nHTTP/1.1 over TLS on one core, with one session that is renewed every 5 minutes. Traefik {} \
-         asks oauth2-proxy {} by `forwardAuth`, and their row is the sum of both processes.\n\n{table}",
+         asks oauth2-proxy by `forwardAuth`, and their row is the sum of both processes.\n\n{table}",
         traefik::version(),
-        program::version(&program::path("oauth2-proxy"), "--version"),
     ))
 }
 
