@@ -2,7 +2,9 @@
 
 import re
 import time
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
+from threading import Thread
 
 import traffic_files
 from harness import (
@@ -26,14 +28,17 @@ from playwright.sync_api import expect
 
 
 def each_state_has_its_colour(page):
-    NODE.route("flaky.test:http", {"respond": {"status": 500, "body": "broken"}})
+    # A handler without methods responds with 501.
+    broken = ThreadingHTTPServer(("127.0.0.1", 0), BaseHTTPRequestHandler)
+    Thread(target=broken.serve_forever, daemon=True).start()
+    NODE.route("flaky.test:http", f"http://127.0.0.1:{broken.server_port}")
     NODE.route("down.test:http", "http://127.0.0.1:1")
     NODE.route("listed.test:http", {"to": UPSTREAM, "deny_lists": ["tor"]})
     NODE.route("static.test:http", "site:unpublished")
     for host in ("idle.test", "*.wild.test", "up.test"):
         NODE.route(f"{host}:http", UPSTREAM)
     until("the last route is served", lambda: NODE.visit("up.test") == 200)
-    assert [NODE.visit("flaky.test") for _ in range(6)] == [500] * 6
+    assert [NODE.visit("flaky.test") for _ in range(6)] == [501] * 6
     assert NODE.visit("down.test") in (502, 503)
     page.goto(f"{NODE.url}#/routes")
     for host, tone, text in [
