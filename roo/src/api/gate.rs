@@ -12,29 +12,24 @@ use super::{Api, ApiError};
 /// As long as a call to the store waits for a leader.
 const HOLD_MAX: Duration = Duration::from_secs(5);
 
-const HEALTH_CHECKS: [&str; 4] = ["/livez", "/healthz", "/readyz", "/roo/ping"];
+/// What a path, and those below it, can do without. Such paths diagnose or repair a node, or use no stored data.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Exempt {
+    /// It is never held.
+    Always,
+    /// It is held only until the caller's token can be checked.
+    FromHold,
+    /// Its writes do not go through the leader, and must work without a quorum.
+    FromLeader,
+}
 
-/// Paths that diagnose or repair a node, or use no stored data.
-fn is_local(path: &str) -> bool {
-    match path.strip_prefix("/roo/v1/").and_then(|rest| rest.split('/').next()) {
-        Some(name) => [
-            "status",
-            "nodes",
-            "doctor",
-            "attention",
-            "rescue",
-            "upgrade",
-            "join",
-            "swarm",
-            "session",
-            "connections",
-            "access-log",
-            "fields",
-            "password-hash",
-            "openapi.json",
-        ]
-        .contains(&name),
-        None => path == "/metrics" || path.starts_with("/debug/"),
+pub(crate) type Exemptions = &'static [(Exempt, &'static [&'static str])];
+
+impl Api {
+    pub(super) fn is_exempt(&self, path: &str, kind: Exempt) -> bool {
+        let lists = self.exemptions.iter().copied().flatten().filter(|(own, _)| *own == kind);
+        let mut rests = lists.flat_map(|(_, paths)| *paths).filter_map(|own| path.strip_prefix(own));
+        rests.any(|rest| rest.is_empty() || rest.starts_with('/'))
     }
 }
 
@@ -43,7 +38,8 @@ pub(crate) async fn wait(api: &Api, path: &str, headers: &HeaderMap) -> Result<(
     let needs_tokens = bearer(headers).is_some_and(token_cache::looks_issued);
     // Authentication answers these with 401.
     let is_locked_out = bearer(headers).is_none() && !headers.contains_key(COOKIE) && api.lock.is_locked();
-    if is_locked_out || HEALTH_CHECKS.contains(&path) || (is_local(path) && !needs_tokens) {
+    if is_locked_out || api.is_exempt(path, Exempt::Always) || (api.is_exempt(path, Exempt::FromHold) && !needs_tokens)
+    {
         return Ok(());
     }
     // Many certificates may take longer to load, and most requests do not need them.

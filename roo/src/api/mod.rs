@@ -8,7 +8,7 @@ pub(crate) mod endpoints;
 pub(crate) mod entry;
 pub(crate) mod error;
 mod extract;
-mod gate;
+pub(crate) mod gate;
 pub(crate) mod headers;
 pub(crate) mod json;
 pub(crate) mod key;
@@ -16,7 +16,7 @@ pub(crate) mod openapi;
 pub(crate) mod query;
 pub(crate) mod server;
 pub(crate) mod state;
-mod write;
+pub(crate) mod write;
 
 use std::net::SocketAddr;
 use std::sync::Arc;

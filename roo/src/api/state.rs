@@ -11,6 +11,7 @@ use super::auth::attempts::Attempts;
 use super::auth::lock::ApiLock;
 use super::auth::session::request::Sessions;
 use super::auth::token_cache::TokenBook;
+use super::gate::Exemptions;
 use super::server::body_budget::Transit;
 use crate::context::Context;
 use crate::store::vault::Vault;
@@ -19,6 +20,7 @@ use crate::store::vault::Vault;
 pub(crate) struct Api {
     pub(crate) store: roo_kv::Store,
     pub(crate) loading: crate::store::loading::Loading,
+    pub(super) exemptions: Vec<Exemptions>,
     /// How far callers may fill it.
     pub(crate) store_bytes: usize,
     pub(crate) transit: Arc<Transit>,
@@ -39,10 +41,11 @@ pub(crate) const WATCHERS_MAX: usize = 16_384;
 pub(crate) type Shared = axum::extract::State<Arc<Api>>;
 
 impl Api {
-    pub(crate) fn start(context: &Context<'_>) -> Arc<Self> {
+    pub(crate) fn start(context: &Context<'_>, exemptions: Vec<Exemptions>) -> Arc<Self> {
         let Context { config, store, vault, control, stopping, .. } = context;
         Arc::new(Self {
             store: store.clone(),
+            exemptions,
             store_bytes: config.store_bytes,
             transit: Arc::new(Transit::beside(config.store_bytes)),
             vault: vault.clone(),

@@ -37,7 +37,7 @@ impl Api {
     }
 }
 
-fn refused(refusal: Refusal) -> ApiError {
+pub(crate) fn refused(refusal: Refusal) -> ApiError {
     match refusal {
         Refusal::Level(message) => ApiError::new(StatusCode::CONFLICT, "feature-level", message),
         Refusal::Full { .. } => {

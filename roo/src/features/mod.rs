@@ -37,11 +37,13 @@ pub(crate) const ALL: &[Feature] = &[
     dashboard::FEATURE,
 ];
 
-/// What a feature adds to the OpenAPI document and to the help.
+/// What a feature adds to the API and to the help.
 pub(crate) struct Feature {
     openapi: &'static [&'static str],
     schemas: fn(&mut Schemas),
     pub(crate) examples: &'static [Examples],
+    /// Its paths that work on a node that is starting or has no quorum.
+    pub(crate) exemptions: crate::api::gate::Exemptions,
     #[cfg(test)]
     paths: fn() -> Vec<(&'static str, crate::api::endpoints::Access)>,
 }

@@ -8,7 +8,7 @@ use super::keys::{self, Writer};
 pub(crate) enum Refusal {
     #[error("{0}")]
     Level(String),
-    #[error("the store has {bytes} bytes, and the limit for API writes is {max}; nothing was changed")]
+    #[error("the store would have {bytes} bytes, and the limit for API writes is {max}; nothing was changed")]
     Full { bytes: usize, max: usize },
 }
 
@@ -34,6 +34,11 @@ pub(crate) fn level(store: &Store, level: u8) -> Result<(), Refusal> {
 }
 
 pub(crate) fn quota(store: &Store, max: usize) -> Result<(), Refusal> {
-    let bytes = store.state_bytes();
+    room_for(store, max, 0)
+}
+
+/// As [`quota`], for a write that is large enough to count by itself.
+pub(crate) fn room_for(store: &Store, max: usize, added: usize) -> Result<(), Refusal> {
+    let bytes = store.state_bytes() + added;
     if bytes < max { Ok(()) } else { Err(Refusal::Full { bytes, max }) }
 }

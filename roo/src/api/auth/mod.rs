@@ -235,7 +235,7 @@ async fn handle<F: Future<Output = Response>>(
 ) -> Result<Response, ApiError> {
     let is_read = is_read(request.method());
     let is_open_write = !is_read && rights.is_anonymous() && rights.admin;
-    if is_open_write && !api.lock.is_confirmed() && needs_leader(request.uri().path()) {
+    if is_open_write && !api.lock.is_confirmed() && needs_leader(api, request.uri().path()) {
         // Boxed, so that it does not enlarge the future of every request.
         Box::pin(api.lock.confirm()).await?;
         api.recheck(&rights)?;
@@ -255,13 +255,8 @@ async fn handle<F: Future<Output = Response>>(
 }
 
 /// Whether a write to `path` goes through the leader. The others must work without a quorum.
-fn needs_leader(path: &str) -> bool {
-    let is_local = |rest: &str| {
-        ["rescue", "upgrade", "access-log/", "swarm", "join", "validate", "password-hash"]
-            .iter()
-            .any(|local| rest.starts_with(local))
-    };
-    path.strip_prefix("/roo/v1/").is_some_and(|rest| !is_local(rest))
+fn needs_leader(api: &Api, path: &str) -> bool {
+    path.starts_with("/roo/v1/") && !api.is_exempt(path, super::gate::Exempt::FromLeader)
 }
 
 /// For what is open to all, unless the API is locked.

@@ -96,7 +96,7 @@ impl Node {
         let (upgrades, upgrade_requests) = upgrade::channel();
         let monitor = Monitor::start(&mut context, &routes, &certs, &discovery, &metrics, &listeners);
 
-        let api = &Api::start(&context);
+        let api = &Api::start(&context, crate::features::ALL.iter().map(|feature| feature.exemptions).collect());
         let routes_api = routes::api::state(api, &context, &routes);
         let domains_api = domains::api::state(api, &domains, &routes, &certs);
         let discovery_api = discovery::api::state(api, &context, &discovery);

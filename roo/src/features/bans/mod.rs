@@ -63,6 +63,7 @@ pub(super) const FEATURE: Feature = Feature {
         responses: [model::BanAdded, model::BanList],
     },
     examples: cli::EXAMPLES,
+    exemptions: &[],
     #[cfg(test)]
     paths: || api::endpoints().paths(),
 };

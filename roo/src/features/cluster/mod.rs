@@ -7,6 +7,7 @@ pub(crate) mod model;
 pub(crate) mod restore;
 
 use super::Feature;
+use crate::api::gate::Exempt;
 use crate::api::openapi::bodies;
 
 pub(super) const FEATURE: Feature = Feature {
@@ -18,6 +19,21 @@ pub(super) const FEATURE: Feature = Feature {
         ],
     },
     examples: cli::EXAMPLES,
+    exemptions: &[
+        (Exempt::Always, &["/livez", "/healthz", "/readyz", "/roo/ping"]),
+        (
+            Exempt::FromHold,
+            &[
+                "/roo/v1/status",
+                "/roo/v1/nodes",
+                "/roo/v1/rescue",
+                "/roo/v1/upgrade",
+                "/roo/v1/join",
+                "/roo/v1/openapi.json",
+            ],
+        ),
+        (Exempt::FromLeader, &["/roo/v1/rescue", "/roo/v1/upgrade", "/roo/v1/join"]),
+    ],
     #[cfg(test)]
     paths: || api::endpoints().paths(),
 };

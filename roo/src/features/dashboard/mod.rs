@@ -11,6 +11,7 @@ use axum::routing::get;
 
 use super::Feature;
 use crate::api::auth::session::request::ASSETS_PATH;
+use crate::api::gate::Exempt;
 use crate::api::server::Client;
 use crate::api::{Api, ApiError, Endpoints, error, headers};
 
@@ -48,6 +49,7 @@ pub(super) const FEATURE: Feature = Feature {
     openapi: &[],
     schemas: |_| {},
     examples: &[],
+    exemptions: &[(Exempt::FromHold, &["/roo/v1/session"])],
     #[cfg(test)]
     paths: || endpoints().paths(),
 };

@@ -22,6 +22,7 @@ use self::dialects::{Dialects, Setup};
 use self::docker::{SwarmBook, departure};
 use self::registrar::Registrar;
 use super::Feature;
+use crate::api::gate::Exempt;
 use crate::api::openapi::bodies;
 use crate::context::Context;
 use crate::error::Failure;
@@ -100,6 +101,7 @@ pub(super) const FEATURE: Feature = Feature {
         ],
     },
     examples: cli::EXAMPLES,
+    exemptions: &[(Exempt::FromHold, &["/roo/v1/swarm"]), (Exempt::FromLeader, &["/roo/v1/swarm"])],
     #[cfg(test)]
     paths: || api::endpoints().paths(),
 };

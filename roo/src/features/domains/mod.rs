@@ -144,6 +144,7 @@ pub(super) const FEATURE: Feature = Feature {
         responses: [crate::model::domains::DomainList],
     },
     examples: cli::EXAMPLES,
+    exemptions: &[],
     #[cfg(test)]
     paths: || api::endpoints().paths(),
 };

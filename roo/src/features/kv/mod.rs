@@ -17,6 +17,7 @@ pub(super) const FEATURE: Feature = Feature {
         ],
     },
     examples: cli::EXAMPLES,
+    exemptions: &[],
     #[cfg(test)]
     paths: || api::endpoints().paths(),
 };

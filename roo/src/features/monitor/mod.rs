@@ -29,6 +29,7 @@ use roo_proxy::Control;
 use serde::{Deserialize, Serialize};
 
 use super::Feature;
+use crate::api::gate::Exempt;
 use crate::api::openapi::bodies;
 use crate::context::Context;
 use crate::context::problems::Problems;
@@ -153,6 +154,13 @@ pub(super) const FEATURE: Feature = Feature {
         ],
     },
     examples: cli::EXAMPLES,
+    exemptions: &[
+        (
+            Exempt::FromHold,
+            &["/roo/v1/doctor", "/roo/v1/attention", "/roo/v1/connections", "/roo/v1/access-log", "/metrics", "/debug"],
+        ),
+        (Exempt::FromLeader, &["/roo/v1/access-log"]),
+    ],
     #[cfg(test)]
     paths: || api::endpoints().paths(),
 };

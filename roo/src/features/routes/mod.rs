@@ -46,6 +46,7 @@ pub(crate) use self::state::{State, StoredPolicy};
 pub(crate) use self::validate::{Invalid, check_policy_size, check_policy_users};
 use self::watches::Watches;
 use super::Feature;
+use crate::api::gate::Exempt;
 use crate::api::openapi::bodies;
 use crate::context::Context;
 use crate::error::Failure;
@@ -234,6 +235,10 @@ pub(super) const FEATURE: Feature = Feature {
         ],
     },
     examples: cli::EXAMPLES,
+    exemptions: &[
+        (Exempt::FromHold, &["/roo/v1/fields", "/roo/v1/password-hash"]),
+        (Exempt::FromLeader, &["/roo/v1/validate", "/roo/v1/validate-policy", "/roo/v1/password-hash"]),
+    ],
     #[cfg(test)]
     paths: || api::endpoints().paths(),
 };

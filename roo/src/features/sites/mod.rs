@@ -178,6 +178,7 @@ pub(super) const FEATURE: Feature = Feature {
         responses: [model::SiteList, model::SitePublished],
     },
     examples: cli::EXAMPLES,
+    exemptions: &[],
     #[cfg(test)]
     paths: || api::endpoints().paths(),
 };

@@ -151,8 +151,7 @@ impl From<Error> for ApiError {
                 .details(ErrorDetails { losses: Some(losses), ..ErrorDetails::default() }),
             Error::Contended => Self::new(StatusCode::SERVICE_UNAVAILABLE, "busy", message).hint("apply it again"),
             Error::Refused(_) => Self::new(StatusCode::FORBIDDEN, "not-allowed", message),
-            Error::Full { .. } => Self::new(StatusCode::INSUFFICIENT_STORAGE, "store-full", message)
-                .hint("delete keys, or raise --store-bytes on all nodes if they have the memory"),
+            Error::Full(refusal) => crate::api::write::refused(refusal),
             Error::Level(_) => Self::new(StatusCode::CONFLICT, "feature-level", message),
             Error::Stopping => roo_kv::Error::ShuttingDown.into(),
             Error::Store(error) => error.into(),

@@ -84,8 +84,8 @@ pub(crate) enum Error {
     Unconfirmed(Vec<String>),
     #[error("other writes kept changing the same entries")]
     Contended,
-    #[error("the store would have {bytes} bytes, and the limit for API writes is {max}; nothing was changed")]
-    Full { bytes: usize, max: usize },
+    #[error(transparent)]
+    Full(crate::store::write_check::Refusal),
     #[error(transparent)]
     Refused(Refusal),
     #[error("the node is stopping")]

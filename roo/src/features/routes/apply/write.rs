@@ -7,7 +7,7 @@ use super::model::EntryKind;
 use super::plan::{Step, put};
 use super::{Applier, Caller, Error};
 use crate::features::routes::level;
-use crate::store::keys;
+use crate::store::{keys, write_check};
 
 impl Applier {
     /// Returns the revision, once this node serves it; `None` if a condition failed. `seen` is the revision of
@@ -19,9 +19,8 @@ impl Applier {
         caller: &dyn Caller,
     ) -> Result<Option<Revision>, Error> {
         let added: usize = steps.iter().filter(|step| step.seen.is_none()).map(size).sum();
-        let (bytes, max) = (self.store.state_bytes() + added, self.store_bytes);
-        if bytes >= max && steps.iter().any(|step| matches!(step.ops[0], Op::Put { .. })) {
-            return Err(Error::Full { bytes, max });
+        if steps.iter().any(|step| matches!(step.ops[0], Op::Put { .. })) {
+            write_check::room_for(&self.store, self.store_bytes, added).map_err(Error::Full)?;
         }
         caller.before_write(steps.iter().map(|step| step.ops[0].clone()).collect());
         let mut compare = vec![unchanged(keys::last_apply(), seen)];
