@@ -73,7 +73,7 @@ impl RenewalStore for Renewals {
             if !self.store.status().is_ready() {
                 return Err(RenewalStoreError::Unavailable);
             }
-            if expected.is_none() && self.store.state_bytes() >= self.store_bytes {
+            if expected.is_none() && super::write_check::quota(&self.store, self.store_bytes).is_err() {
                 tracing::warn!(
                     "cannot renew a session: the store has reached --store-bytes; the user must log in again"
                 );

@@ -62,14 +62,16 @@ impl RouteDocument {
         let Some(last) = names.last() else { return Ok(self.clone()) };
         let mut tree = self.settings_tree();
         tree.take("policies");
+        let mut has_forward = !tree["auth"]["forward"].is_unset();
         let (own_services, mut services) = (take_auth_services(&mut tree), Vec::new());
         for (_, name) in names.iter().enumerate().filter(|(at, name)| !names[..*at].contains(name)) {
             let policy = find(name).ok_or_else(|| MergeError::Missing { name: name.clone() })?;
             merge(fields::root(), &mut tree, policy.tree())
                 .map_err(|field| MergeError::Conflict { name: name.clone(), field })?;
+            has_forward |= !tree["auth"]["forward"].is_unset();
             services.extend(take_auth_services(&mut tree));
         }
-        set_auth_services(&mut tree, [services, own_services].concat());
+        set_auth_services(&mut tree, [services, own_services].concat(), has_forward);
         self.with_settings(&tree).ok_or_else(|| MergeError::Conflict { name: last.clone(), field: "policies" })
     }
 }
@@ -85,12 +87,14 @@ fn take_auth_services(tree: &mut Parsed) -> Vec<Parsed> {
     services
 }
 
-fn set_auth_services(tree: &mut Parsed, services: Vec<Parsed>) {
+/// With `has_forward`, the last one becomes `auth.forward`.
+fn set_auth_services(tree: &mut Parsed, services: Vec<Parsed>, has_forward: bool) {
     let distinct = services.iter().enumerate().filter(|(at, service)| !services[..*at].contains(service));
     let mut distinct: Vec<Parsed> = distinct.map(|(_, service)| service.clone()).collect();
-    let Some(last) = distinct.pop() else { return };
     let mut auth = tree.take("auth");
-    auth.set("forward", last);
+    if let Some(last) = distinct.pop_if(|_| has_forward) {
+        auth.set("forward", last);
+    }
     if !distinct.is_empty() {
         auth.set("forward_first", Parsed::List(distinct));
     }
