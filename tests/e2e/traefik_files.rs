@@ -180,7 +180,7 @@ async fn a_users_file_is_read_and_a_named_transport_is_printed_for_labels() -> R
                 serversTransports: {own: {insecureSkipVerify: true, forwardingTimeouts: {dialTimeout: 3}}}";
     roo.write("dynamic.yml", file)?;
     let apply = "apply --from traefik dynamic.yml --print";
-    contains(&roo.run(apply, 1).await?, &["usersFile is 'users.txt'", "refuses all clients"])?;
+    contains(&roo.run(apply, 0).await?, &["usersFile is 'users.txt'", "refuses all clients"])?;
     roo.write("users.txt", format!("\u{feff}# staff\r\n\r\n{ANN}\r\n"))?;
     contains(&roo.run(apply, 0).await?, &[HASH, "--traefik-transports own=insecure+connect:3s"])
 }
