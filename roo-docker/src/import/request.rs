@@ -86,7 +86,7 @@ impl Request {
         self.path = match start {
             _ if !start.starts_with('/')
                 || start.contains(['%', ' '])
-                || start.contains("/.")
+                || start.split('/').any(|segment| matches!(segment, "." | ".."))
                 || start.contains("//") =>
             {
                 Path::Starts(String::new())

@@ -100,7 +100,9 @@ impl<'a> State<'a> {
         if must_exist && uri == "{http.matchers.file.relative}" {
             return match file.get("split_path") {
                 Some(_) => self.php(&names).map(Some),
-                None => self.try_files(names).map(|()| None),
+                None => {
+                    self.try_files(names, texts(&file["try_files"]).any(|name| name.starts_with('='))).map(|()| None)
+                }
             };
         }
         if file.get("root").is_some() || names.iter().any(|name| !matches!(name.as_str(), "{path}" | "{path}/")) {
@@ -112,11 +114,13 @@ impl<'a> State<'a> {
         if must_exist { self.file_or(inside, outside) } else { self.file_or(outside, inside) }.map(Some)
     }
 
-    fn try_files(&mut self, mut names: Vec<String>) -> Result<(), String> {
+    fn try_files(&mut self, mut names: Vec<String>, has_error: bool) -> Result<(), String> {
         if let Some(first) = names.first().filter(|first| !first.contains("{path}")) {
             return self.request.rewrite(&Template::of(first).with_query());
         }
-        if !names.iter().any(|name| name == "{path}") && names.iter().any(|name| !name.contains("{path}")) {
+        if !names.iter().any(|name| name == "{path}")
+            && (has_error || names.iter().any(|name| !name.contains("{path}")))
+        {
             return Err(self
                 .site
                 .fault("try_files", "does not try `{path}`, which Roo always does; add it if those files are public"));

@@ -67,18 +67,22 @@ impl State<'_> {
             for name in &tried.args[..tried.args.len().saturating_sub(1)] {
                 names.push(aliased(&self.expand(name).file(self.request.stage()).map_err(|fault| tried.fault(fault))?));
             }
+            // Such as a maintenance page, or a name that only leads to a named location.
+            let is_named = tried.args.last().is_some_and(|last| last.starts_with('@'));
+            let first = names.iter().position(|name| name.contains("{path}")).or(is_named.then_some(names.len()));
+            if let Some(first @ 1..) = first.filter(|_| self.request.fixed_path().is_none()) {
+                self.context.warn(tried.fault("starts with a fixed file, which is taken to be missing"));
+                names.drain(..first);
+            }
+            if names.is_empty() {
+                return self.fallback(tried);
+            }
         }
         let (mut request, mut document) = (self.request.clone(), json!({ "to": format!("file:{root}") }));
         let has_directories = tried.is_none() || names.iter().any(|name| name.ends_with('/'));
         let fixed =
             names.first().cloned().filter(|name| !name.contains("{path}")).or(request.fixed_path().map(aliased));
         match (&fixed, tried, alias) {
-            (Some(_), Some(tried), _)
-                if request.fixed_path().is_none() && tried.args.last().is_some_and(|it| it.starts_with('@')) =>
-            {
-                self.context.warn(tried.fault("starts with a fixed file, which is taken to be missing"));
-                return self.fallback(tried);
-            }
             (Some(path), ..) => request.rewrites = vec![Template::of(path).with_query().rewrite(0)?],
             (_, Some(tried), _) if !names.iter().any(|name| name == "{path}") => {
                 return Err(tried.fault("does not try `$uri`, which Roo always does; add it if those files are public"));
@@ -134,10 +138,7 @@ impl State<'_> {
             return self.answer(rule::status(status.parse().unwrap_or(404)));
         }
         if !last.starts_with('@') {
-            // Front controllers read the path from REQUEST_URI.
-            let forms = ["$request_uri", "$uri$is_args$args", "$uri?$args", "$uri?$query_string"];
-            let script = forms.iter().find_map(|end| last.strip_suffix(end)).filter(|it| it.ends_with(".php"));
-            return self.redirect_to(script.unwrap_or(last), tried);
+            return self.redirect_to(self.front_controller(last, tried), tried);
         }
         let location = named(&self.server.block, "location").find(|location| location.arg(0) == last);
         let mut state = Self { is_internal: true, ..self.clone() };

@@ -26,7 +26,7 @@ const HARMLESS: &str = "user pid daemon env events load_module master_process pc
     limit_conn_zone limit_conn_status limit_conn_log_level real_ip_* auth_request_set geo geoip* split_clients \
     sub_filter_* valid_referers";
 
-/// The same, after `proxy_`, `fastcgi_` or `grpc_`.
+/// The same, after a module's name such as `proxy_`.
 const HARMLESS_FOR_UPSTREAMS: &str = "buffer* busy_buffers_size request_buffering max_temp_file_size temp_* cache_* \
     no_cache send_timeout next_upstream* ignore_* intercept_errors pass_header socket_keepalive force_ranges";
 
@@ -40,7 +40,7 @@ const DEFAULTS: [(&str, &str); 2] = [
 ];
 
 pub(super) fn is_harmless(name: &str) -> bool {
-    let rest = ["proxy_", "fastcgi_", "grpc_"].iter().find_map(|module| name.strip_prefix(module));
+    let rest = ["proxy_", "fastcgi_", "grpc_", "uwsgi_", "scgi_"].iter().find_map(|module| name.strip_prefix(module));
     is_listed(HARMLESS, name) || rest.is_some_and(|rest| is_listed(HARMLESS_FOR_UPSTREAMS, rest))
 }
 
@@ -50,6 +50,7 @@ pub(super) fn check(context: &Context<'_>, block: &[Directive]) -> Result<(), St
     for directive in block {
         let (name, first) = (directive.name.as_str(), directive.arg(0));
         match name {
+            "types" if directive.block.is_empty() => context.warn(directive.fault("is left out; see `files.types`")),
             _ if is_listed(TRANSLATED, name) || is_harmless(name) => {}
             _ if DEFAULTS.iter().any(|(value, names)| first == *value && is_listed(names, name)) => {}
             _ if is_listed(REPORTED, name) && first == "off" => {}
@@ -67,11 +68,12 @@ pub(super) fn check(context: &Context<'_>, block: &[Directive]) -> Result<(), St
     Ok(())
 }
 
-/// What a file of nginx, Debian, Certbot or Nginx Proxy Manager amounts to, for a site's file that comes without it.
+/// What a file of nginx, Debian, Certbot, SWAG or Nginx Proxy Manager amounts to, for a site's file that comes without it.
 pub(super) fn stock_include(path: &str) -> Option<&'static str> {
     Some(match path.strip_prefix("/etc/nginx/").unwrap_or(path) {
         "mime.types" | "fastcgi_params" | "uwsgi_params" | "/etc/letsencrypt/options-ssl-nginx.conf" => "",
-        "proxy_params" => "proxy_set_header Host $host;",
+        "snippets/snakeoil.conf" | "/config/nginx/ssl.conf" | "/config/nginx/resolver.conf" => "",
+        "proxy_params" | "/config/nginx/proxy.conf" => "proxy_set_header Host $host;",
         "fastcgi.conf" | "snippets/fastcgi-php.conf" => "fastcgi_param SCRIPT_FILENAME $request_filename;",
         other => match other.strip_prefix("conf.d/include/")? {
             "ssl-ciphers.conf" | "ssl-cache.conf" | "letsencrypt-acme-challenge.conf" | "assets.conf" => "",

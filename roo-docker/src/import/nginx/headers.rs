@@ -9,7 +9,7 @@ use crate::import::{is_listed, quoted};
 
 /// Variables that only inform an upstream.
 const INFORMATIVE: &str = "$remote_port $server_addr $server_protocol $request_method $msec t=${msec} t=$msec \
-    $ssl_early_data $ssl_protocol $ssl_cipher $hostname $upstream_cache_status $x_forwarded_scheme $proxy_x_forwarded_ssl";
+    $ssl_early_data $ssl_protocol $ssl_cipher $hostname $upstream_cache_status $proxy_x_forwarded_ssl";
 
 impl State<'_> {
     pub(super) fn with_response_headers(&self, mut document: Value) -> Value {
@@ -63,7 +63,8 @@ impl State<'_> {
                 continue;
             }
             has_host |= name.eq_ignore_ascii_case("host");
-            let value = self.expand(&written.replace("$proxy_host", authority));
+            let value =
+                self.expand(&written.replace("$proxy_host", authority).replace("$x_forwarded_scheme", "$scheme"));
             let is_lost = is_listed(INFORMATIVE, written) && value.with_placeholders().is_err();
             if is_lost {
                 self.context

@@ -15,8 +15,15 @@ pub(super) const ACME_PATH: &str = "/.well-known/acme-challenge";
 /// As in nginx.
 const SEARCHES_MAX: usize = 10;
 
-/// A location with those around it, or why its requests are closed.
-type Candidate<'a> = (Condition, Result<Vec<&'a Directive>, String>);
+type Candidate<'a> = (Condition, Target<'a>);
+
+enum Target<'a> {
+    /// With those around it.
+    Location(Vec<&'a Directive>),
+    /// nginx redirects `/api` to the proxied location `/api/`, unless `/api` is a location too.
+    FinalSlash(&'a str),
+    Closed(String),
+}
 
 /// The modifier, and the path or the expression. A server counts as the prefix `/`.
 pub(super) fn head(location: &Directive) -> (&str, &str) {
@@ -51,17 +58,23 @@ impl<'a> State<'a> {
         self.count_search()?;
         let (decisive, prefixes) = self.candidates(self.server, &[])?;
         let mut branches = Vec::new();
-        for (condition, blocks) in decisive.into_iter().chain(prefixes) {
-            let location = blocks.iter().flatten().last().copied().unwrap_or(self.server);
+        for (condition, target) in decisive.into_iter().chain(prefixes) {
             let condition = self.test(self.location(), &condition)?;
             if condition == NEVER {
                 continue;
             }
-            let outcome = blocks.and_then(|blocks| self.within(&condition)?.enter(blocks));
+            let outcome = match target {
+                Target::Location(blocks) => self.within(&condition)?.enter(blocks),
+                Target::FinalSlash(path) => {
+                    let to = format!("{}$1", pattern::encode(path));
+                    self.answer(json!({ "redirect": { "from": "^/[^?]*(.*)", "to": to, "status": 301 } }))
+                }
+                Target::Closed(reason) => Err(reason),
+            };
             if condition == ALWAYS {
                 return Ok(rule::choose(branches, outcome));
             }
-            branches.push(self.with_final_slash(location, condition, outcome));
+            branches.push((condition, outcome));
         }
         Ok(rule::choose(branches, self.enter(Vec::new())))
     }
@@ -72,24 +85,6 @@ impl<'a> State<'a> {
             true => Err(self.location().fault("redirects internally in a loop; end its rewrites with `break`")),
             false => Ok(()),
         }
-    }
-
-    /// nginx redirects `/api` to the proxied location `/api/`, unless `/api` is a location too.
-    fn with_final_slash(&self, location: &Directive, condition: Condition, outcome: Outcome) -> (Condition, Outcome) {
-        let path = head(location).1;
-        let is_own = |bare: &&str| !has_location(self.server, bare) && condition == Condition::starts(path);
-        let Some(bare) = path.strip_suffix('/').filter(is_own).filter(|_| passes(location) && !self.is_internal) else {
-            return (condition, outcome);
-        };
-        let redirect =
-            json!({ "from": format!(r"^{}(\?.*)?$", pattern::escape(bare)), "to": format!("{path}$1"), "status": 301 });
-        let redirecting = |mut document: serde_json::Value| {
-            if rule::forwards(&document) {
-                document["redirect"] = redirect.clone();
-            }
-            Ok(document)
-        };
-        (Condition::below(bare), outcome.map(|rules| rule::edit(rules, redirecting)))
     }
 
     /// The locations in `parent` that end the search, and those that an outer expression can still replace.
@@ -116,14 +111,19 @@ impl<'a> State<'a> {
         let with = |modifiers: &'static [&str]| all.iter().copied().filter(|it| modifiers.contains(&head(it).0));
         let chain = |location: &'a Directive| [outer, &[location]].concat();
         let starts = |location: &Directive| Condition::starts(&pattern::encode(head(location).1));
-        let inside = |region: &Condition, (own, blocks): Candidate<'a>| (Condition::all([region.clone(), own]), blocks);
-        let exact = |location| (Condition::exact(&pattern::encode(head(location).1)), Ok(chain(location)));
+        let inside = |region: &Condition, (own, target): Candidate<'a>| (Condition::all([region.clone(), own]), target);
+        let exact =
+            |location| (Condition::exact(&pattern::encode(head(location).1)), Target::Location(chain(location)));
         let (mut decisive, mut open): (Vec<_>, _) = (with(&["="]).map(exact).collect(), Vec::new());
+        for path in with(&["", "=", "^~"]).filter(|it| passes(it)).map(|it| head(it).1) {
+            let bare = path.strip_suffix('/').filter(|bare| with(&["", "=", "^~"]).all(|it| head(it).1 != *bare));
+            decisive.extend(bare.map(|bare| (Condition::exact(&pattern::encode(bare)), Target::FinalSlash(path))));
+        }
         let (mut prefixes, mut for_expressions): (Vec<_>, _) = (with(&["", "^~"]).collect(), ALWAYS);
         prefixes.sort_by_key(|location| Reverse(head(location).1.len()));
         for (at, location) in prefixes.iter().copied().enumerate() {
             let (nested, mut rest) = self.candidates(location, &chain(location))?;
-            rest.push((ALWAYS, Ok(chain(location))));
+            rest.push((ALWAYS, Target::Location(chain(location))));
             let stops = head(location).0 == "^~" && with(&["~", "~*"]).next().is_some();
             let longer = prefixes[..at]
                 .iter()
@@ -143,12 +143,14 @@ impl<'a> State<'a> {
                 let (flag, rest) = pattern::split_flag(&text);
                 let wider =
                     Condition::path(&pattern::literal_start(rest).unwrap_or_default().0, false, !flag.is_empty());
-                decisive.push((wider, Err(location.fault(unsupported_expression(&text)))));
+                decisive.push((wider, Target::Closed(location.fault(unsupported_expression(&text)))));
                 continue;
             };
             let region = Condition::all([for_expressions.clone(), own]);
             let nested = self.candidates(location, &chain(location))?.0;
-            decisive.extend(nested.into_iter().chain([(ALWAYS, Ok(chain(location)))]).map(|it| inside(&region, it)));
+            decisive.extend(
+                nested.into_iter().chain([(ALWAYS, Target::Location(chain(location)))]).map(|it| inside(&region, it)),
+            );
         }
         Ok((decisive, open))
     }
@@ -158,12 +160,14 @@ impl<'a> State<'a> {
         let (flag, rest) = pattern::split_flag(text);
         let regex = |text: &str| self.context.patterns.for_path(&format!("{flag}{text}")).map(Condition::regex);
         let Some((before, excluded, after)) = pattern::split_lookahead(rest) else { return regex(rest) };
-        let exception = match (before, excluded.replace('\\', "").trim_end_matches('/'), after.trim_end_matches('$')) {
-            (r"/\.", "well-known", "" | ".*") => r"^/\.well-known(/[^./][^/]*)*/?$".to_owned(),
-            _ if pattern::literal_start(before)?.1.is_empty() => format!("{before}(?:{excluded})"),
+        let exception = match before {
+            r"/\." if excluded.contains("known") => {
+                Condition::all([regex(&format!(r"^/\.(?:{excluded})"))?, regex(r"./\.")?.negated()])
+            }
+            _ if pattern::literal_start(before)?.1.is_empty() => regex(&format!("{before}(?:{excluded})"))?,
             _ => return None,
         };
-        Some(Condition::all([regex(&format!("{before}{after}"))?, regex(&exception)?.negated()]))
+        Some(Condition::all([regex(&format!("{before}{after}"))?, exception.negated()]))
     }
 
     /// Goes on in the last of these locations, or in the server.
@@ -172,6 +176,10 @@ impl<'a> State<'a> {
         let location = self.location();
         if let Some(internal) = self.get("internal").filter(|_| !self.is_internal) {
             self.context.warn(internal.fault("answers 404; Roo does not follow X-Accel-Redirect"));
+            return self.answer(rule::status(404));
+        }
+        if let Some(status) = named(&location.block, "stub_status").next() {
+            self.context.warn(status.fault("answers 404; Roo has metrics of its own"));
             return self.answer(rule::status(404));
         }
         if self.blocks.is_empty() {
@@ -195,9 +203,4 @@ impl<'a> State<'a> {
             limited,
         )
     }
-}
-
-fn has_location(parent: &Directive, path: &str) -> bool {
-    named(&parent.block, "location")
-        .any(|it| head(it).1 == path && !head(it).0.starts_with('~') || has_location(it, path))
 }

@@ -72,6 +72,8 @@ struct Http {
 impl Http {
     fn add(&mut self, directive: Directive) {
         let defined = match directive.name.as_str() {
+            // Nginx Proxy Manager's page for unknown hosts.
+            "server" if servers::names(&directive).eq(["localhost-nginx-proxy-manager"]) => return,
             "server" => return self.servers.push(directive),
             "upstream" => directive.arg(0),
             "map" => directive.arg(1).trim_start_matches('$'),

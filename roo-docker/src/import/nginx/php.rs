@@ -22,6 +22,10 @@ pub(super) fn is_used(block: &[Directive]) -> bool {
     block.iter().any(|it| it.name == "fastcgi_pass" || names_script(it) || is_for_scripts(it) || is_used(&it.block))
 }
 
+fn tests_path_info(parent: &Directive) -> bool {
+    named(&parent.block, "location").any(|it| head(it).1.replace('\\', "").contains("php/") || tests_path_info(it))
+}
+
 impl State<'_> {
     pub(super) fn php(&self, pass: &Directive, tried: Option<&Directive>) -> Outcome {
         if let Some(tried) = tried.filter(|tried| !matches!(tried.arg(0), "$uri" | "$fastcgi_script_name")) {
@@ -79,6 +83,17 @@ impl State<'_> {
             }
             _ => Err(pass.fault("is not in a location for PHP scripts; name one script in SCRIPT_FILENAME")),
         }
+    }
+
+    /// `/index.php` for a target such as `/index.php$request_uri`, unless a location depends on the rest.
+    pub(super) fn front_controller<'t>(&self, target: &'t str, cause: &Directive) -> &'t str {
+        let forms = "$request_uri $uri$is_args$args $uri?$args $uri?$query_string ?q=$uri&$args ?$uri&$args";
+        if !target.strip_prefix("/index.php").is_some_and(|rest| is_listed(forms, rest)) || tests_path_info(self.server)
+        {
+            return target;
+        }
+        self.context.warn(cause.fault("passes the path to index.php, which gets it only in REQUEST_URI from Roo"));
+        "/index.php"
     }
 
     /// Serves `files`, and runs the index `script` of a directory if nginx does.

@@ -91,9 +91,9 @@ impl<'a> State<'a> {
 
     fn rewrite(&mut self, step: &Directive, script: &mut Script<'a>) -> Result<Option<rule::Rules>, String> {
         self.capture(step.arg(0));
-        let to =
-            step.arg(1).strip_suffix('?').map_or_else(|| self.expand(step.arg(1)).with_query(), |to| self.expand(to));
         let flag = step.arg(2);
+        let to = if matches!(flag, "" | "last") { self.front_controller(step.arg(1), step) } else { step.arg(1) };
+        let to = to.strip_suffix('?').map_or_else(|| self.expand(to).with_query(), |to| self.expand(to));
         if matches!(flag, "permanent" | "redirect")
             || ["http://", "https://"].iter().any(|it| to.start().starts_with(it))
         {
@@ -169,6 +169,37 @@ impl<'a> State<'a> {
         Ok(NEVER)
     }
 
+    /// The requests for which a `map` gives a value that `wanted` matches. Exact entries come before expressions.
+    fn mapped_to(&self, name: &str, wanted: &pattern::Pattern) -> Option<Condition> {
+        let map = self
+            .http
+            .definition("map", name)
+            .filter(|map| map.block.len() <= 64 && !self.variables.contains_key(name))?;
+        let source = map.arg(0);
+        if self.expand(source).0.iter().any(|it| matches!(it, Piece::Unknown(name) if name != "$request_method")) {
+            return None;
+        }
+        let is_wanted =
+            |entry: &Directive| entry.args.first().filter(|it| !it.contains('$')).map(|it| wanted.matches(it));
+        let mut condition = named(&map.block, "default").next().map_or(Some(wanted.matches("")), is_wanted)?.into();
+        let mut entries: Vec<_> = map.block.iter().filter(|entry| entry.name != "default").collect();
+        entries.sort_by_key(|entry| entry.name.starts_with('~'));
+        for entry in entries.into_iter().rev() {
+            let own = match entry.name.strip_prefix('~') {
+                Some(text) if text.starts_with('*') => self.comparison(source, "~*", &text[1..]),
+                Some(text) => self.comparison(source, "~", text),
+                None if entry.name == "include" || entry.name.starts_with('\\') => None,
+                None => self.comparison(source, "~*", &format!("^{}$", pattern::escape(&entry.name))),
+            }?;
+            condition = if is_wanted(entry)? {
+                Condition::any([own, condition])
+            } else {
+                Condition::all([own.negated(), condition])
+            };
+        }
+        Some(condition)
+    }
+
     fn comparison(&self, subject: &str, operator: &str, value: &str) -> Option<Condition> {
         let exact = match operator {
             "=" => Some(self.expand(value).at_host(&self.origin.host).constant().ok()?),
@@ -194,6 +225,7 @@ impl<'a> State<'a> {
                 let known = "GET HEAD POST PUT PATCH DELETE OPTIONS TRACE TRACK CONNECT PURGE DEBUG PROPFIND";
                 names.iter().all(|name| crate::import::is_listed(known, name)).then(|| Condition::methods(&names))
             }
+            [Piece::Unknown(name)] => self.mapped_to(&name.get(1..)?.to_ascii_lowercase(), &pattern()?),
             [Piece::Placeholder(name)] if name == "client_ip" => {
                 Some(Condition::Field("clients", json!([exact?.parse::<std::net::IpAddr>().ok()?])))
             }

@@ -184,6 +184,8 @@ impl<'a> Reader<'a> {
                     .warn(format!("the included file {} is not here; its usual content is assumed", quoted(name)));
                 block.extend(self.file(Path::new(name), text, depth + 1)?);
             }
+            // The idiom for an optional file.
+            None if name.ends_with("[.]conf") => {}
             None if is_pattern => self.context.warn(include.fault(format!(
                 "of {} finds no file; if the server has one, import the output of `nginx -T`",
                 quoted(name)
@@ -245,7 +247,7 @@ impl Lexer<'_> {
         let (line, quote, mut word) = (self.line, self.next_if(|c| c == '"' || c == '\''), String::new());
         let is_end = |c: char, word: &str| match quote {
             Some(quote) => c == quote,
-            None => c.is_ascii_whitespace() || c == ';' || c == '{' && !word.ends_with('$'),
+            None => c.is_whitespace() || c == ';' || c == '{' && !word.ends_with('$'),
         };
         while let Some(c) = self.next_if(|c| !is_end(c, &word)) {
             match self.next_if(|_| c == '\\') {
