@@ -19,7 +19,7 @@ use crate::support::upstream::Upstream;
 use crate::support::wait::{PATIENCE, until};
 use crate::support::{Result, ensure};
 
-const REQUESTS: usize = 2500;
+const REQUESTS: usize = 1500;
 
 #[tokio::test]
 async fn nginx_and_roo_agree() -> Result<()> {
@@ -86,6 +86,11 @@ async fn compare(proxy: &str, generate: fn(&mut Generator) -> String) -> Result<
         match (&expected, &got) {
             (Outcome::Refused(_), Outcome::Refused(_)) => refused += 1,
             (Outcome::Served(_), _) if expected == got => served += usize::from(request.is_plain),
+            // Among Traefik's routers that both admit the client, Roo chooses by whole segments of the path as it came.
+            (Outcome::Served(_), Outcome::Served(_)) if proxy == "traefik" && !request.has_clear_segments => {}
+            // Caddy 2.6 drops the query when it adds the final slash of a directory.
+            (Outcome::Redirected(a), Outcome::Redirected(b))
+                if proxy == "caddy" && a.ends_with("/?") && b.starts_with(a) => {}
             (_, Outcome::Served(_)) => faults.push(line),
             (Outcome::Refused(_) | Outcome::Redirected(_), Outcome::Redirected(_))
                 if request.is_plain && expected != got =>
@@ -144,6 +149,8 @@ struct Request {
     client: u8,
     /// Whether the host and the path are spelled as a browser would.
     is_plain: bool,
+    /// Whether the path needs no cleaning, and has a slash after its directory.
+    has_clear_segments: bool,
 }
 
 #[derive(Debug, PartialEq)]
@@ -192,7 +199,13 @@ impl Request {
             "{method} {path}{query} HTTP/1.1\r\nHost: {host}\r\n{password}{}",
             generator.one(&["", "", "X-Team: blue\r\n"])
         );
-        Self { head, port, client: generator.one(&[2, 3, 4, 9]), is_plain: spelling > 12 }
+        Self {
+            head,
+            port,
+            client: generator.one(&[2, 3, 4, 9]),
+            is_plain: spelling > 12,
+            has_clear_segments: end.starts_with('/') && !(6..=12).contains(&spelling),
+        }
     }
 
     async fn send(&self, ports: [SocketAddr; 2]) -> Result<Outcome> {

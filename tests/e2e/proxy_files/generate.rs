@@ -47,6 +47,7 @@ impl Generator {
     pub fn nginx(&mut self) -> String {
         let mut text =
             self.fill(&["daemon off; master_process off; pid HERE/pid; events {}\nhttp { access_log off;\n"]);
+        text += "map $uri $blocked { default 0; ~^/api/v1 0; ~*^/api 1; /api/x 0; }\n";
         for kind in ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"] {
             text += &self.fill(&[&format!("{kind}_temp_path HERE/temp;\n")]);
         }
@@ -62,6 +63,7 @@ impl Generator {
                     "if ($request_method !~ ^(GET|HEAD)$) { return 405; }\n",
                     "set $no 0; if ($http_x_team = blue) { set $no 1; } if ($no = 1) { return 403; }\n",
                     "rewrite ^/DIR/(.*)$ /moved/$1 permanent;\n",
+                    "if ($blocked) { return 403; }\n",
                     "rewrite ^/app/x$ /DIR/x last;\n",
                 ],
             );

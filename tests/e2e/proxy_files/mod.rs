@@ -85,7 +85,7 @@ async fn include_loops_and_oversized_files_are_refused() -> Result<()> {
     roo.write("a.conf", "include comment;".repeat(17))?;
     contains(&roo.run("apply --from nginx a.conf --print", 2).await?, &["16 MiB"])?;
     for proxy in ["nginx", "caddy"] {
-        contains(&roo.run(&format!("apply --from {proxy} /dev/zero --print"), 2).await?, &["16 MiB"])?;
+        contains(&roo.run(&format!("apply --from {proxy} /dev/zero --print"), 2).await?, &["limit of 16777216"])?;
     }
     Ok(())
 }
