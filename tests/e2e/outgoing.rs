@@ -97,6 +97,8 @@ async fn add_logins(node: &Node, url: &str) -> Result<()> {
 async fn visit(node: &Node, host: &str) -> Result<u16> {
     let mut request = request(Method::GET, host, "/", "");
     request.headers_mut().insert("accept", "text/html".parse()?);
+    // `auth.oidc` needs HTTPS.
+    request.headers_mut().insert("x-forwarded-proto", "https".parse()?);
     if host == "jwt.test" {
         request.headers_mut().insert("authorization", "Bearer eyJhbGciOiJSUzI1NiJ9.e30.AAAA".parse()?);
     }
@@ -113,7 +115,7 @@ async fn outside_services_are_called_through_the_proxy_and_others_directly() -> 
         let flags = format!(
             "--acme-directory {} --acme-resolver {} --acme-challenge http-01,dns-01 --acme-dns acme-dns:{url}/acme-dns \
              --address-lists a={url}/list,b=https://{EXEMPT}/exempt,c=https://127.0.0.1/loopback \
-             --crowdsec {url}/crowdsec --crowdsec-key key --notify {url}/hook",
+             --crowdsec {url}/crowdsec --crowdsec-key key --notify {url}/hook --trusted-proxies 127.0.0.1",
             pebble.directory(),
             pebble.dns.address
         );
@@ -172,7 +174,7 @@ async fn no_service_is_called_again_before_its_retry_after() -> Result<()> {
     let url = server.url();
     let flags = format!(
         "--address-lists a={url}/list --address-list-interval 1s --notify {url}/hook --notify-after 1s \
-         --crowdsec {url}/crowdsec --crowdsec-key key --crowdsec-interval 1s"
+         --crowdsec {url}/crowdsec --crowdsec-key key --crowdsec-interval 1s --trusted-proxies 127.0.0.1"
     );
     let node = Start::new(&context, "node").args(flags.split(' ')).spawn().await?;
     node.ready().await?;
