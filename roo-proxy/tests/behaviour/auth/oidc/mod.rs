@@ -40,11 +40,14 @@ struct ProviderState {
     codes: HashMap<String, (String, String)>,
     userinfo: Value,
     userinfo_status: Option<u16>,
+    /// The status and body that a gateway sends instead of UserInfo.
+    userinfo_page: Option<(u16, &'static str)>,
     /// Further members of the discovery document.
     discovery: Value,
     /// The client is registered for `client_secret_post`.
     wants_post: bool,
     token_calls: usize,
+    token_delay: Option<std::time::Duration>,
     /// The status and body that replace those of the token endpoint.
     token_response: Option<(u16, &'static str)>,
     /// The number of the only valid refresh token; `None` if it issues none.
@@ -69,6 +72,10 @@ fn parameters(text: &str) -> HashMap<String, String> {
 async fn provide(state: Arc<Mutex<ProviderState>>, keys: Value, request: Request<Incoming>) -> Response<Body> {
     let (head, body) = request.into_parts();
     let form = parameters(&String::from_utf8_lossy(&body.collect().await.unwrap().to_bytes()));
+    let delay = state.lock().unwrap().token_delay.filter(|_| head.uri.path() == "/token");
+    if let Some(delay) = delay {
+        tokio::time::sleep(delay).await;
+    }
     let (mut state, url) = (state.lock().unwrap(), format!("http://{}", head.headers["host"].to_str().unwrap()));
     let is_client = match head.headers.get("authorization") {
         Some(basic) => !state.wants_post && *basic == format!("Basic {}", STANDARD.encode("shop:a%3Asecret")),
@@ -79,6 +86,9 @@ async fn provide(state: Arc<Mutex<ProviderState>>, keys: Value, request: Request
         if let Some((status, body)) = state.token_response {
             return Response::builder().status(status).body(full(body)).unwrap();
         }
+    }
+    if let Some((status, body)) = state.userinfo_page.filter(|_| head.uri.path() == "/userinfo") {
+        return Response::builder().status(status).body(full(body)).unwrap();
     }
     let (status, mut body) = match head.uri.path() {
         _ if state.is_down => (503, json!({})),

@@ -103,7 +103,7 @@ async fn twenty_requests_on_three_nodes_use_each_token_once_and_see_each_change(
 #[tokio::test]
 async fn only_a_refusal_ends_a_session_and_an_outage_loses_no_token() {
     type Change = fn(&mut ProviderState);
-    let cases: [(Change, u16); 13] = [
+    let cases: [(Change, u16); 16] = [
         (|state| state.token_response = Some((503, "")), 200),
         (|state| state.token_response = Some((429, r#"{"error": "slow_down"}"#)), 200),
         (|state| state.token_response = Some((404, "no such route")), 200),
@@ -111,11 +111,14 @@ async fn only_a_refusal_ends_a_session_and_an_outage_loses_no_token() {
         (|state| state.token_response = Some((200, "<html>")), 200),
         (|state| state.token_response = Some((400, r#"{"error": "temporarily_unavailable"}"#)), 200),
         (|state| state.userinfo_status = Some(503), 200),
+        (|state| state.userinfo_page = Some((404, "no such route")), 200),
+        (|state| state.userinfo_page = Some((200, "<html>")), 200),
         (|state| state.refreshed_id_token = Some("malformed".to_owned()), 200),
         (|state| state.userinfo = json!({"sub": "ann"}), 403),
         (|state| state.token_response = Some((400, "")), 401),
         (|state| state.token_response = Some((400, r#"{"error": "interaction_required"}"#)), 401),
         (|state| state.userinfo_status = Some(401), 401),
+        (|state| state.userinfo_status = Some(404), 401),
         (|state| state.userinfo["sub"] = "bob".into(), 401),
     ];
     let check = async |(number, (change, status)): (usize, (Change, u16))| {
@@ -132,6 +135,38 @@ async fn only_a_refusal_ends_a_session_and_an_outage_loses_no_token() {
         assert_eq!(recovered, if status == 401 { (401, false) } else { (200, true) }, "case {number}");
     };
     join_all(cases.into_iter().enumerate().map(check)).await;
+}
+
+#[tokio::test]
+async fn a_provider_that_fails_discovery_gets_no_refresh_token() {
+    let (site, _, browser) = log_in(Site::start().await).await;
+    site.state.lock().unwrap().is_down = true;
+    // The discovery of the login holds for 5 seconds.
+    tokio::time::sleep(Duration::from_millis(5050)).await;
+    assert_eq!(site.status(&browser, "/").await, 200);
+    assert_eq!(site.state.lock().unwrap().token_calls, 1);
+}
+
+#[tokio::test]
+async fn a_refresh_may_take_longer_than_other_calls() {
+    let (site, store, browser) = log_in(Site::start().await).await;
+    site.state.lock().unwrap().token_delay = Some(Duration::from_millis(10_500));
+    until_due().await;
+    assert_eq!(site.status(&browser, "/").await, 200);
+    until("the renewal ends", || store.records.lock().unwrap().values().any(|record| record.1 == 2)).await;
+    assert_eq!(rotations(&site), 1);
+}
+
+#[tokio::test]
+async fn an_address_stays_unverified_until_the_provider_says_otherwise() {
+    let (site, ..) = log_in(Site::start().await).await;
+    let mut browser = site.login(json!({"acr": "mfa", "email_verified": false})).await;
+    for (verified, expected) in [(None, None), (Some(true), Some("ann@shop.example"))] {
+        site.state.lock().unwrap().userinfo =
+            json!({"sub": "ann", "groups": "ops", "email": "ann@shop.example", "email_verified": verified});
+        until_due().await;
+        assert_eq!(browser.open(&site.bench, "/").await.forwarded()["x-forwarded-email"].as_str(), expected);
+    }
 }
 
 #[tokio::test]

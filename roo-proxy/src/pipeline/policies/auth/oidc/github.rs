@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::claims::{allows_address, is_used};
 use super::provider::{Endpoints, Fault};
-use super::service::{Service, json_body};
+use super::service::{Service, TIMEOUT, json_body};
 use crate::route::policy::OidcSettings;
 use crate::worker::Worker;
 
@@ -87,7 +87,8 @@ impl UserApi<'_> {
 
     /// The body, and the query of the next page.
     async fn get(&self, suffix: &str) -> Result<(Value, Option<String>), Fault> {
-        let response = self.service.call(self.worker, suffix, Some(format!("Bearer {}", self.token)), None).await;
+        let response =
+            self.service.call(self.worker, suffix, Some(format!("Bearer {}", self.token)), None, TIMEOUT).await;
         let response = response.map_err(|cause| unavailable(&cause))?;
         let (status, headers, body) = (response.status(), response.headers(), json_body(&response));
         let message = body["message"].as_str().unwrap_or_default();

@@ -73,6 +73,10 @@ impl Grant<'_> {
                 claims[name] = old[name].clone();
             }
         }
+        // The source that called the address unverified may be missing from a refresh.
+        if claims["email_verified"].is_null() && claims::is_unverified(old) {
+            claims["email_verified"] = false.into();
+        }
         Ok(claims::used_by(self.rules, &claims))
     }
 

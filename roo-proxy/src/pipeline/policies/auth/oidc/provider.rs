@@ -13,7 +13,7 @@ use tokio::sync::Mutex;
 use tokio::time::Instant;
 
 use super::github;
-use super::service::{Service, json_body};
+use super::service::{Service, TIMEOUT, json_body};
 use super::token::TokenEndpoint;
 use crate::pipeline::policies::auth::jwks::{Jwks, KeySet};
 use crate::route::Route;
@@ -45,7 +45,7 @@ pub(super) struct Provider {
     /// What the clients of the endpoints take from the route.
     template: Entry,
     last: ArcSwapOption<Endpoints>,
-    /// When the last discovery ended, and how. Locked during a discovery; a request with a session never waits for it.
+    /// When the last discovery ended, and how. Locked during a discovery; a session needs it only for a renewal.
     attempt: Mutex<Option<(Instant, Discovered)>>,
 }
 
@@ -106,7 +106,8 @@ impl Provider {
         if self.is_github || REQUIRED.iter().all(|name| self.configured[name].is_string()) {
             return Ok(json!({ "issuer": self.issuer }));
         }
-        let response = self.discovery.as_ref().ok_or("its URL is too long")?.call(worker, "", None, None).await?;
+        let response =
+            self.discovery.as_ref().ok_or("its URL is too long")?.call(worker, "", None, None, TIMEOUT).await?;
         let (status, document) = (response.status(), json_body(&response));
         if status != StatusCode::OK || !document.is_object() {
             return Err(format!("the response to discovery ({status}) is not a discovery document"));
@@ -163,10 +164,17 @@ impl Endpoints {
         let Some(service) = &self.userinfo else { return Ok(Value::Null) };
         let unavailable =
             |cause| Fault::Unavailable(format!("The provider's UserInfo endpoint is not available: {cause}."));
-        let response =
-            service.call(worker, "", Some(format!("Bearer {access_token}")), None).await.map_err(unavailable)?;
+        let response = service
+            .call(worker, "", Some(format!("Bearer {access_token}")), None, TIMEOUT)
+            .await
+            .map_err(unavailable)?;
+        let (claims, body) = (json_body(&response), response.body().trim_ascii());
+        // A provider may answer 404 for a deleted user, and so does a gateway that has lost the provider's route.
+        let is_from_gateway = response.headers().contains_key("roo-error") || !claims.is_object() && !body.is_empty();
         match response.status().as_u16() {
-            200 => Ok(json_body(&response)),
+            200 if body.starts_with(b"<") => Err(unavailable("its response is not JSON".to_owned())),
+            200 => Ok(claims),
+            404 if is_from_gateway => Err(unavailable(response.status().to_string())),
             408 | 429 | 500.. => Err(unavailable(response.status().to_string())),
             _ => Ok(Value::Null),
         }

@@ -162,7 +162,8 @@ impl Renewal {
         let (worker, settings, mut new) = (&self.worker, &*self.settings, old.clone());
         let Some(token) = &mut new.token else { return new };
         let refresh = async {
-            let endpoints = self.provider.last_or_discover(worker).await?;
+            // A provider that hangs must not get the token: it would rotate it later, when nobody reads the response.
+            let endpoints = self.provider.discover(worker).await?;
             Grant { worker, endpoints: &endpoints, settings, rules: &self.rules }.refresh(token, &old.claims).await
         };
         let result = timeout(PROVIDER_TIMEOUT, refresh).await;

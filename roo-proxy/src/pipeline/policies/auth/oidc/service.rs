@@ -15,7 +15,7 @@ use crate::route::policy::ServiceUrl;
 use crate::router::Entry;
 use crate::worker::Worker;
 
-const TIMEOUT: Duration = Duration::from_secs(10);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(10);
 /// A page of GitHub's teams repeats the organization for each.
 const BODY_BYTES_MAX: usize = 1 << 20;
 
@@ -39,6 +39,7 @@ impl Service {
         suffix: &str,
         authorization: Option<String>,
         form: Option<String>,
+        timeout: Duration,
     ) -> Result<Response<Bytes>, String> {
         let mut headers =
             vec![(ACCEPT, HeaderValue::from_static("application/json")), (USER_AGENT, HeaderValue::from_static("roo"))];
@@ -50,7 +51,7 @@ impl Service {
             path_and_query: &format!("{}{suffix}", self.url.path_and_query),
             headers,
             id: &RequestId::new(),
-            timeout: TIMEOUT,
+            timeout,
             body_bytes_max: BODY_BYTES_MAX,
         };
         let response = self.client.send_with_body(worker, request, form.map(Into::into)).await;

@@ -2,16 +2,19 @@
 
 use std::rc::Rc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::Value;
 
 use super::provider::Fault;
-use super::service::{Service, encoded, form, json_body};
+use super::service::{Service, TIMEOUT, encoded, form, json_body};
 use crate::route::policy::OidcSettings;
 use crate::worker::Worker;
 
+/// The response may have the only valid refresh token. Requests do not wait this long for it.
+const REFRESH_TIMEOUT: Duration = Duration::from_secs(45);
 const CHECK_CLIENT: &str = "Check auth.oidc.client_id and auth.oidc.client_secret.";
 
 pub(super) struct TokenEndpoint {
@@ -57,7 +60,7 @@ impl TokenEndpoint {
                 unavailable => unavailable,
             };
         }
-        let what = if grant.iter().any(|(name, _)| *name == "code") { "code" } else { "refresh token" };
+        let what = if has_code(grant) { "code" } else { "refresh token" };
         result.map_err(|rejection| match rejection {
             Rejection::Unavailable(why) => {
                 Fault::Unavailable(format!("The provider's token endpoint is not available: {why}."))
@@ -83,8 +86,9 @@ impl TokenEndpoint {
             true => (None, form(&[grant, &[("client_id", id), ("client_secret", secret)]].concat())),
             false => (Some(format!("Basic {basic}")), form(grant)),
         };
+        let timeout = if has_code(grant) { TIMEOUT } else { REFRESH_TIMEOUT };
         let response =
-            self.service.call(worker, "", authorization, Some(body)).await.map_err(Rejection::Unavailable)?;
+            self.service.call(worker, "", authorization, Some(body), timeout).await.map_err(Rejection::Unavailable)?;
         let (status, body) = (response.status(), json_body(&response));
         let (error, description) = (body["error"].as_str(), body["error_description"].as_str().unwrap_or_default());
         // Users and logs get the description, and some providers repeat the request in it.
@@ -106,4 +110,8 @@ impl TokenEndpoint {
             _ => Rejection::Unavailable(why),
         })
     }
+}
+
+fn has_code(grant: &[(&str, &str)]) -> bool {
+    grant.iter().any(|(name, _)| *name == "code")
 }
