@@ -88,6 +88,8 @@ async fn compare(proxy: &str, generate: fn(&mut Generator) -> String) -> Result<
             (Outcome::Served(_), _) if expected == got => served += usize::from(request.is_plain),
             // Among Traefik's routers that both admit the client, Roo chooses by whole segments of the path as it came.
             (Outcome::Served(_), Outcome::Served(_)) if proxy == "traefik" && !request.has_clear_segments => {}
+            // With `try_files $uri @app`, nginx refuses a POST to a file that exists. No generated guard answers 405.
+            (Outcome::Refused(405), Outcome::Served(by)) if proxy == "nginx" && by.starts_with("served by") => {}
             // Caddy 2.6 drops the query when it adds the final slash of a directory.
             (Outcome::Redirected(a), Outcome::Redirected(b))
                 if proxy == "caddy" && a.ends_with("/?") && b.starts_with(a) => {}
@@ -244,5 +246,9 @@ fn cleaned(target: &str) -> String {
     for segment in path.split('/').filter(|segment| !matches!(*segment, "" | ".")) {
         if segment == ".." { segments.truncate(segments.len().saturating_sub(1)) } else { segments.push(segment) }
     }
-    format!("/{}{}?{query}", segments.join("/"), if path.ends_with('/') && !segments.is_empty() { "/" } else { "" })
+    format!(
+        "/{}{}?{query}",
+        segments.join("/"),
+        if path.trim_end_matches('.').ends_with('/') && !segments.is_empty() { "/" } else { "" }
+    )
 }

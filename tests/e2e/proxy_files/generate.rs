@@ -60,7 +60,7 @@ impl Generator {
             text += &self.sometimes(
                 30,
                 &[
-                    "if ($request_method !~ ^(GET|HEAD)$) { return 405; }\n",
+                    "if ($request_method !~ ^(GET|HEAD)$) { return 403; }\n",
                     "set $no 0; if ($http_x_team = blue) { set $no 1; } if ($no = 1) { return 403; }\n",
                     "rewrite ^/DIR/(.*)$ /moved/$1 permanent;\n",
                     "if ($blocked) { return 403; }\n",
