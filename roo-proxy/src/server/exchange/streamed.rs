@@ -20,13 +20,12 @@ use crate::worker::request_record::Record;
 /// Bytes of one response after which other connections get their turn.
 const TURN_BYTES: u64 = 1 << 20;
 
-/// The memory behind a piece, however little of it is left.
-const PIECE_BYTES: usize = 64 * 1024;
-
 struct Transfer {
     body: Box<StreamedBody>,
     /// What the client has not taken of the last piece.
     piece: Bytes,
+    /// The memory behind it, however little of it is left.
+    piece_bytes: usize,
     sent: u64,
     /// Whether the end of the response is queued.
     has_ended: bool,
@@ -40,8 +39,8 @@ pub(super) async fn send<D: Responder>(body: Box<StreamedBody>, client: &Client,
     activity.allow(Patience { body: timeout, tunnel: timeout });
     activity.enter(Phase::Exchange);
     let transform = if body.framing() == Framing::Chunked { TransformedBody::MEMORY_BYTES } else { 0 };
-    let held = PIECE_BYTES + D::QUEUED_BYTES + transform;
-    let mut transfer = Transfer { body, piece: Bytes::new(), sent: 0, has_ended: false, activity };
+    let held = D::QUEUED_BYTES + transform;
+    let mut transfer = Transfer { body, piece: Bytes::new(), piece_bytes: 0, sent: 0, has_ended: false, activity };
     let mut stall = Stall::default();
     let sent = poll_fn(|context| {
         if let Poll::Ready(sent) = transfer.poll_send(context, to) {
@@ -52,7 +51,7 @@ pub(super) async fn send<D: Responder>(body: Box<StreamedBody>, client: &Client,
         }
         if transfer.piece.is_empty() {
             stall.clear();
-        } else if stall.poll_evicted(context, transfer.sent, held).is_ready() {
+        } else if stall.poll_evicted(context, transfer.sent, held + transfer.piece_bytes).is_ready() {
             return Poll::Ready(Err(Abort::Timeout));
         }
         transfer.activity.poll_expired(context).map(|()| Err(Abort::Timeout))
@@ -78,7 +77,9 @@ impl Transfer {
                 continue;
             }
             match self.body.poll_next(context) {
-                Poll::Ready(Ok(Some(piece))) => self.piece = piece,
+                Poll::Ready(Ok(Some(piece))) => {
+                    (self.piece_bytes, self.piece) = (piece.len().next_power_of_two(), piece)
+                }
                 Poll::Ready(Ok(None)) => {
                     self.has_ended = true;
                     to.send_end(None)?;

@@ -6,15 +6,17 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
+use http::Version;
 
 use super::disk::OpenFile;
 use crate::pipeline::StreamedBody;
+use crate::pipeline::context::RequestContext;
 
 /// A body up to this size is queued with its head.
 pub(super) const SMALL_BYTES_MAX: u64 = 16 * 1024;
 
-/// What a streamed response holds in memory at a time.
-pub(super) const PIECE_BYTES: u64 = 64 * 1024;
+/// What a streamed response holds in memory at a time, at least.
+const PIECE_BYTES: u64 = 64 * 1024;
 
 #[derive(Clone)]
 pub(super) enum Body {
@@ -29,15 +31,21 @@ impl Body {
         Some(slice(chunks, range.start, length)).filter(|bytes| bytes.len() as u64 == length)
     }
 
-    pub(super) fn stream(self, range: Range<u64>) -> StreamedBody {
+    pub(super) fn stream(self, range: Range<u64>, context: &RequestContext<'_>) -> StreamedBody {
+        let (worker, activity) = (context.client.worker.clone(), context.client.activity.clone());
+        let is_http1 = context.request.version < Version::HTTP_2;
         let length = range.end - range.start;
-        let pieces = stream::try_unfold((self, range), async |(body, range): (Body, Range<u64>)| {
-            if range.is_empty() {
-                return Ok(None);
+        let pieces = stream::try_unfold((self, range), move |(body, range): (Body, Range<u64>)| {
+            // As for a proxied response, pieces grow with what the client has taken. Not if it may have many streams.
+            let proven = if is_http1 { worker.buffers.room(activity.bytes().1 / 2) as u64 } else { 0 };
+            async move {
+                if range.is_empty() {
+                    return Ok(None);
+                }
+                let piece = body.read(range.start, proven.max(PIECE_BYTES).min(range.end - range.start)).await?;
+                let rest = range.start + piece.len() as u64..range.end;
+                Ok(Some((piece, (body, rest))))
             }
-            let piece = body.read(range.start, PIECE_BYTES.min(range.end - range.start)).await?;
-            let rest = range.start + piece.len() as u64..range.end;
-            Ok(Some((piece, (body, rest))))
         });
         StreamedBody::new(length, pieces.boxed_local())
     }

@@ -78,7 +78,7 @@ impl Representation {
             }
             match self.body.small_part(&range) {
                 Some(bytes) => *response.body_mut() = bytes,
-                None => context.streamed_body = Some(Box::new(self.body.stream(range))),
+                None => context.streamed_body = Some(Box::new(self.body.stream(range, context))),
             }
         }
         *response.status_mut() = status;

@@ -9,7 +9,6 @@ use std::sync::Arc;
 use bytes::Bytes;
 use rustix::io::ReadWriteFlags;
 
-use super::super::body::PIECE_BYTES;
 use crate::route::files::directory::blocking;
 
 const SPARE_BUFFERS_MAX: usize = 16;
@@ -31,7 +30,7 @@ impl OpenFile {
         OpenFile { file: Some(file), is_local }
     }
 
-    /// At most `length` bytes, which is at most [`PIECE_BYTES`]. Empty only if the file has shrunk.
+    /// At most `length` bytes. Empty only if the file has shrunk.
     pub(in super::super) async fn read(self: &Arc<Self>, start: u64, length: u64) -> io::Result<Bytes> {
         if let Some(piece) = self.read_cached(start, length as usize) {
             return Ok(piece);
@@ -41,7 +40,7 @@ impl OpenFile {
     }
 
     fn read_cached(&self, start: u64, length: usize) -> Option<Bytes> {
-        let mut buffer = self.is_local.then(Buffer::take)?;
+        let mut buffer = self.is_local.then(|| Buffer::take(length))?;
         let slices = &mut [IoSliceMut::new(&mut buffer.0[..length])];
         // Linux 5.9 and 5.10 may return 0 before the end of the file.
         let filled =
@@ -70,8 +69,13 @@ impl Drop for OpenFile {
 struct Buffer(Vec<u8>);
 
 impl Buffer {
-    fn take() -> Buffer {
-        Buffer(SPARE_BUFFERS.with_borrow_mut(Vec::pop).unwrap_or_else(|| vec![0; PIECE_BYTES as usize]))
+    /// Less than twice as large as `length`.
+    fn take(length: usize) -> Buffer {
+        let size = length.next_power_of_two();
+        let spare = SPARE_BUFFERS.with_borrow_mut(|spare| {
+            spare.iter().rposition(|buffer| buffer.len() == size).map(|place| spare.remove(place))
+        });
+        Buffer(spare.unwrap_or_else(|| vec![0; size]))
     }
 }
 
@@ -85,9 +89,11 @@ impl Drop for Buffer {
     fn drop(&mut self) {
         // It fails while the thread ends.
         let _ = SPARE_BUFFERS.try_with(|spare| {
-            if spare.borrow().len() < SPARE_BUFFERS_MAX {
-                spare.borrow_mut().push(std::mem::take(&mut self.0));
+            let mut spare = spare.borrow_mut();
+            if spare.len() == SPARE_BUFFERS_MAX {
+                spare.remove(0);
             }
+            spare.push(std::mem::take(&mut self.0));
         });
     }
 }
