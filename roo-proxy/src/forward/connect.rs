@@ -6,9 +6,10 @@ use std::path::Path;
 use std::rc::Rc;
 use std::time::Duration;
 
-use socket2::SockRef;
+use rustix::io::Errno;
+use socket2::{Domain, SockRef, Socket, Type};
 use tokio::io::{AsyncWrite, AsyncWriteExt};
-use tokio::net::{TcpSocket, TcpStream, UnixStream};
+use tokio::net::{TcpStream, UnixStream};
 use tokio::time::Instant;
 use tokio_rustls::TlsConnector;
 
@@ -153,16 +154,22 @@ fn check_address(worker: &Worker, upstream: &Upstream, address: SocketAddr) -> R
 }
 
 async fn connect_tcp(address: SocketAddr, unread_max: Option<u32>) -> io::Result<TcpStream> {
-    let socket = match address {
-        SocketAddr::V4(_) => TcpSocket::new_v4(),
-        SocketAddr::V6(_) => TcpSocket::new_v6(),
-    };
-    let socket = outside_reserve(socket?)?;
+    let socket = outside_reserve(Socket::new(Domain::for_address(address), Type::STREAM.nonblocking(), None)?)?;
     if let Some(bytes) = unread_max {
         // Before it connects, since the upstream is told then how much room there is.
-        socket.set_recv_buffer_size(bytes)?;
+        socket.set_recv_buffer_size(bytes as usize)?;
     }
-    socket.connect(address).await
+    match socket.connect(&address.into()) {
+        Err(error) if Errno::from_io_error(&error) != Some(Errno::INPROGRESS) => return Err(error),
+        _ => {}
+    }
+    let socket = TcpStream::from_std(socket.into())?;
+    // With an upstream on the same machine, the handshake is already complete.
+    if socket.peer_addr().is_err() {
+        socket.writable().await?;
+        socket.take_error()?.map_or(Ok(()), Err)?;
+    }
+    Ok(socket)
 }
 
 /// A full backlog fails at once with `EAGAIN`, where TCP would retransmit. The caller's deadline ends the loop.

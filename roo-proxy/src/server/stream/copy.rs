@@ -5,7 +5,9 @@ use std::pin::pin;
 use std::task::Poll;
 use std::time::Duration;
 
-use tokio::io::{AsyncRead, AsyncWrite};
+use futures_util::FutureExt;
+use socket2::SockRef;
+use tokio::io::{AsyncRead, AsyncWrite, Interest};
 use tokio::time::Instant;
 
 use super::probing::Probing;
@@ -26,7 +28,9 @@ pub(super) async fn both_ways(
 ) -> End {
     let (mut up, mut down, mut moved_at) = (Direction::default(), Direction::default(), Instant::now());
     let mut timer = pin!(tokio::time::sleep_until(moved_at + idle));
+    let mut is_corked = false;
     poll_fn(|context| {
+        is_corked = is_corked || cork_before_fin(upstream, client);
         let (size, mut has_written, mut has_read) = (record.worker.buffers.room(u64::MAX), false, false);
         let sending = up.poll(context, client, upstream, size, |bytes| {
             record.received(bytes.len());
@@ -60,4 +64,13 @@ pub(super) async fn both_ways(
         Poll::Pending
     })
     .await
+}
+
+/// Once the sender's FIN has arrived, all that is left can be copied without waiting for it. Corking the receiver's socket then
+/// puts the last bytes and the FIN into one packet. Not after a reset, which could discard corked bytes.
+fn cork_before_fin(from: &impl HasSocket, to: &impl HasSocket) -> bool {
+    let (Some(from), Some(to)) = (from.tcp(), to.tcp()) else { return false };
+    let ready = from.ready(Interest::READABLE | Interest::WRITABLE).now_or_never();
+    matches!(ready, Some(Ok(ready)) if ready.is_read_closed() && !ready.is_write_closed())
+        && SockRef::from(to).set_tcp_cork(true).is_ok()
 }

@@ -45,7 +45,10 @@ pub(super) async fn accept(worker: Rc<Worker>, port: Arc<Port>, listener: TcpLis
         };
         match accepted {
             Ok((socket, peer)) => {
-                worker.tracker.spawn_local(serve_own_port(Counted::new(worker.clone()), port.clone(), socket, peer));
+                // Boxed, because spawning copies a future several times.
+                worker
+                    .tracker
+                    .spawn_local(apart(|| serve_own_port(Counted::new(worker.clone()), port.clone(), socket, peer)));
             }
             Err(error) if is_of_one_connection(&error) => {}
             Err(error) => {
