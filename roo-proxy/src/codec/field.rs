@@ -17,6 +17,8 @@ pub(crate) struct Field<'a> {
 
 /// The part that a field has in forwarding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+// A tag of its own: one in the niche of `Claim` has to be decoded at every match.
+#[repr(u8)]
 pub(crate) enum Kind {
     /// For the other end: passed on as it is, unless `Connection` names it.
     EndToEnd,

@@ -189,18 +189,10 @@ impl<'a> Fields<'a> {
     /// # Errors
     ///
     /// If it is there more than once or is anything but digits.
+    #[inline(always)]
     pub(crate) fn content_length(&self) -> Result<Option<u64>, Malformed> {
-        let Some(value) =
-            self.once(self.content_length, Kind::ContentLength, "there is more than one Content-Length")?
-        else {
-            return Ok(None);
-        };
-        if value.is_empty() || !value.iter().all(u8::is_ascii_digit) {
-            return Err(Malformed("the Content-Length is not a number"));
-        }
-        let length =
-            value.iter().try_fold(0_u64, |length, digit| length.checked_mul(10)?.checked_add(u64::from(digit - b'0')));
-        length.map(Some).ok_or(Malformed("the Content-Length is too large"))
+        let value = self.once(self.content_length, Kind::ContentLength, "there is more than one Content-Length")?;
+        value.map(parse_length).transpose()
     }
 
     /// Whether the body is in the chunked coding.
@@ -263,6 +255,19 @@ impl<'a> Fields<'a> {
             name.trim_ascii_end().eq_ignore_ascii_case(token.as_bytes())
         })
     }
+}
+
+#[inline]
+fn parse_length(value: &[u8]) -> Result<u64, Malformed> {
+    const NOT_A_NUMBER: Malformed = Malformed("the Content-Length is not a number");
+    if value.is_empty() {
+        return Err(NOT_A_NUMBER);
+    }
+    value.iter().try_fold(0_u64, |length, byte| {
+        let digit @ 0..=9 = byte.wrapping_sub(b'0') else { return Err(NOT_A_NUMBER) };
+        let length = length.checked_mul(10).and_then(|length| length.checked_add(digit.into()));
+        length.ok_or(Malformed("the Content-Length is too large"))
+    })
 }
 
 /// NTLM, and SPNEGO or Kerberos under any of their scheme names (RFC 4559 §6).

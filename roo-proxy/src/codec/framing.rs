@@ -37,6 +37,7 @@ impl Framing {
     /// # Errors
     ///
     /// As for requests.
+    #[inline(always)]
     pub(crate) fn of_response(
         fields: &Fields<'_>,
         is_http10: bool,

@@ -86,6 +86,7 @@ impl<'a> Request<'a> {
     }
 
     /// Whether sending it twice does no more than sending it once (RFC 9110 §9.2.2).
+    #[inline(always)]
     pub(crate) fn is_idempotent(&self) -> bool {
         matches!(self.method, "GET" | "HEAD" | "OPTIONS" | "TRACE" | "PUT" | "DELETE")
     }

@@ -144,7 +144,7 @@ fn shown_length(response: &Response<'_>, framing: Framing) -> Option<u64> {
 /// Appends a status line.
 #[inline(always)]
 pub(crate) fn write_status(out: &mut BytesMut, is_http10: bool, status: u16, reason: &[u8]) {
-    if (is_http10, status, reason) == (false, 200, b"OK") {
+    if matches!((is_http10, status, reason), (false, 200, b"OK" | b"")) {
         return out.extend_from_slice(b"HTTP/1.1 200 OK\r\n");
     }
     let version = if is_http10 { "HTTP/1.0 " } else { "HTTP/1.1 " };

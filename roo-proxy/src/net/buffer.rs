@@ -40,6 +40,7 @@ impl Buffers {
     }
 
     /// An empty buffer with room.
+    #[inline(always)]
     pub(crate) fn take(&self) -> BytesMut {
         self.kept.borrow_mut().pop().unwrap_or_else(|| BytesMut::with_capacity(BUFFER_BYTES))
     }
@@ -91,6 +92,7 @@ impl Buffers {
 }
 
 /// Takes so many bytes away from the front. A buffer that is empty then is whole again.
+#[inline(always)]
 pub(crate) fn consume(buffer: &mut BytesMut, bytes: usize) {
     if bytes == buffer.len() {
         buffer.clear();

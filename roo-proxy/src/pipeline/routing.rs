@@ -111,7 +111,8 @@ fn unambiguous(client: &Client, request: &Request<'_>) -> Result<(), Failure> {
     if request.path == "*" && request.method != "OPTIONS" {
         return Err(Failure::BadRequest { why: "the request target * is only allowed with OPTIONS" });
     }
-    if request.scheme.is_some_and(|scheme| !scheme.eq_ignore_ascii_case(client.peer.scheme.as_str())) {
+    let own = client.peer.scheme.as_str();
+    if request.scheme.is_some_and(|scheme| scheme != own && !scheme.eq_ignore_ascii_case(own)) {
         return Err(Failure::BadRequest { why: "the scheme of the request target does not match the connection" });
     }
     if request.fields.has_framing_alias() {

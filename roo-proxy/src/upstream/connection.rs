@@ -242,6 +242,7 @@ impl AsyncRead for UpstreamStream {
 }
 
 impl AsyncWrite for UpstreamStream {
+    #[inline(always)]
     fn poll_write(self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         match self.get_mut() {
             UpstreamStream::Plain(stream) => Pin::new(stream).poll_write(context, bytes),
@@ -253,6 +254,7 @@ impl AsyncWrite for UpstreamStream {
         }
     }
 
+    #[inline(always)]
     fn poll_flush(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         match self.get_mut() {
             UpstreamStream::Plain(stream) => Pin::new(stream).poll_flush(context),

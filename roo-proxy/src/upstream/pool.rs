@@ -2,6 +2,8 @@
 
 use std::cell::RefCell;
 use std::collections::HashMap;
+use std::hash::{Hash, Hasher};
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -12,7 +14,7 @@ use crate::map::Map;
 use crate::net::deadline::Phase;
 
 /// What makes two upstream connections interchangeable.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Key {
     pub(crate) address: Address,
     /// The TLS profile's id; zero for a plain connection.
@@ -21,6 +23,20 @@ pub(crate) struct Key {
     pub(crate) apart: u64,
     /// The id of the client whose alone it is, as when the upstream was told of that one; zero if it is shared.
     pub(crate) client: u64,
+}
+
+impl Hash for Key {
+    /// One word for the usual key.
+    #[inline(always)]
+    fn hash<H: Hasher>(&self, hasher: &mut H) {
+        let ids = self.profile ^ self.apart ^ self.client;
+        match &self.address {
+            Address::Ip(SocketAddr::V4(address)) => {
+                hasher.write_u64(u64::from(address.ip().to_bits()) << 32 ^ u64::from(address.port()) << 16 ^ ids);
+            }
+            other => (other, ids).hash(hasher),
+        }
+    }
 }
 
 /// The pool. Never shared between threads, hence without a lock.

@@ -72,7 +72,8 @@ impl Attempt<'_> {
         let is_asked = !self.needs_leave || self.interims > 0 || self.upload.begun;
         self.connection.activity.starves(self.upload.starved && is_asked && !self.upload.is_over());
         loop {
-            match self.head(client) {
+            let head = if self.connection.input.is_empty() { Ok(None) } else { self.head(client) };
+            match head {
                 Ok(Some(length)) => return Poll::Ready(Ok(length)),
                 Ok(None) => {}
                 Err(malformed) => return Poll::Ready(Err(Lost::Malformed(malformed))),

@@ -24,6 +24,7 @@ use crate::net::buffer::consume;
 use crate::net::deadline::Phase;
 use crate::net::stream::Wire;
 use crate::worker::client::{Client, apart};
+use crate::worker::load::Crowd;
 use downstream::Http1Downstream;
 use head::Next;
 pub(crate) use local::turned_away;
@@ -55,10 +56,15 @@ where
     let mut connection = Connection { client, stream, input: BytesMut::new() };
     // Who was too slow before is not waited for again.
     let mut goodbye = GOODBYE_WITHIN;
+    let mut awaited = None;
     let after = loop {
-        let after = match connection.next().await {
+        let next = match awaited.take() {
+            Some(next) => next,
+            None => connection.next().await,
+        };
+        let after = match next {
             // Most connections wait most of the time: what an exchange needs is not theirs then.
-            Next::Head => apart(|| connection.exchange()).await,
+            Next::Head => apart(|| connection.exchanges(&mut awaited)).await,
             Next::Refused(failure) => {
                 if failure == Failure::RequestTimeout {
                     goodbye = SILENCE_MAX;
@@ -84,24 +90,39 @@ impl<S> Connection<S>
 where
     S: Wire,
 {
-    /// Serves the request whose head is at the front of the input.
-    async fn exchange(&mut self) -> AfterResponse {
-        let (head, client) = (self.take_head(), self.client.clone());
-        let after = match Request::parse_front(&head) {
-            Ok((request, length)) => {
-                if length < head.len() {
-                    self.input = client.worker.buffers.take();
-                    self.input.extend_from_slice(&head[length..]);
+    /// Serves the request whose head is at the front of the input. With few clients, a connection that is being reused also
+    /// waits here, which saves allocating this future for each request. `awaited` is then what came instead of a request.
+    async fn exchanges(&mut self, awaited: &mut Option<Next>) -> AfterResponse {
+        let client = self.client.clone();
+        loop {
+            let head = self.take_head();
+            // Borrowed in place: moving the request would copy it.
+            let after = match &Request::parse_front(&head) {
+                Ok((request, length)) => {
+                    if *length < head.len() {
+                        self.input = client.worker.buffers.take();
+                        self.input.extend_from_slice(&head[*length..]);
+                    }
+                    let mut downstream = Http1Downstream::new(self, request);
+                    // Pinned in place: awaiting the future directly would copy it.
+                    let end = pin!(exchange::serve(&client, request, Ok(()), &mut downstream)).await;
+                    downstream.release(end)
                 }
-                let mut downstream = Http1Downstream::new(self, &request);
-                // Pinned in place: awaiting the future directly would copy it.
-                let end = pin!(exchange::serve(&client, &request, Ok(()), &mut downstream)).await;
-                downstream.release(end)
+                Err(fault) => apart(|| self.refuse((*fault).into())).await,
+            };
+            client.worker.buffers.give(head);
+            let is_idle = after == AfterResponse::KeepAlive && self.input.is_empty();
+            if !is_idle || client.asked.get() < 2 || Crowd::of(&client.worker) != Crowd::Few {
+                return after;
             }
-            Err(fault) => apart(|| self.refuse(fault.into())).await,
-        };
-        client.worker.buffers.give(head);
-        after
+            match self.next().await {
+                Next::Head => {}
+                next => {
+                    *awaited = Some(next);
+                    return after;
+                }
+            }
+        }
     }
 
     #[inline(always)]
