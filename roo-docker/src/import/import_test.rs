@@ -107,6 +107,14 @@ fn a_condition_that_is_not_understood_closes_all_that_it_may_cover() {
 }
 
 #[test]
+fn an_internal_location_does_not_redirect_to_its_final_slash() {
+    for (internal, redirects) in [("", true), ("internal;", false)] {
+        let import = server(&format!("location / {{ {internal} location /a/ {{ {PASS} }} }}"));
+        assert_eq!(rules(&import).iter().any(|rule| rule.get("redirect").is_some()), redirects, "{import:?}");
+    }
+}
+
+#[test]
 fn a_php_root_is_never_served_as_files() {
     for php in
         [r"location ~ \.php$ { fastcgi_pass php:9000; }", "index index.php;", "location /a { fastcgi_pass php:9000; }"]

@@ -90,6 +90,8 @@ async fn compare(proxy: &str, generate: fn(&mut Generator) -> String) -> Result<
             (Outcome::Served(_), Outcome::Served(_)) if proxy == "traefik" && !request.has_clear_segments => {}
             // With `try_files $uri @app`, nginx refuses a POST to a file that exists. No generated guard answers 405.
             (Outcome::Refused(405), Outcome::Served(by)) if proxy == "nginx" && by.starts_with("served by") => {}
+            // Caddy 2.6 matches a path without its final spaces. Roo follows that only for guards.
+            (Outcome::Served(_) | Outcome::Redirected(_), _) if proxy == "caddy" && request.head.contains("%20") => {}
             // Caddy 2.6 drops the query when it adds the final slash of a directory.
             (Outcome::Redirected(a), Outcome::Redirected(b))
                 if proxy == "caddy" && a.ends_with("/?") && b.starts_with(a) => {}

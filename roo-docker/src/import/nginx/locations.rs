@@ -115,9 +115,12 @@ impl<'a> State<'a> {
         let exact =
             |location| (Condition::exact(&pattern::encode(head(location).1)), Target::Location(chain(location)));
         let (mut decisive, mut open): (Vec<_>, _) = (with(&["="]).map(exact).collect(), Vec::new());
-        for path in with(&["", "=", "^~"]).filter(|it| passes(it)).map(|it| head(it).1) {
+        for location in with(&["", "=", "^~"]).filter(|it| passes(it)) {
+            let (path, blocks) = (head(location).1, chain(location));
+            let is_hidden = !self.is_internal && blocks.iter().any(|it| named(&it.block, "internal").count() > 0);
+            let target = if is_hidden { Target::Location(blocks) } else { Target::FinalSlash(path) };
             let bare = path.strip_suffix('/').filter(|bare| with(&["", "=", "^~"]).all(|it| head(it).1 != *bare));
-            decisive.extend(bare.map(|bare| (Condition::exact(&pattern::encode(bare)), Target::FinalSlash(path))));
+            decisive.extend(bare.map(|bare| (Condition::exact(&pattern::encode(bare)), target)));
         }
         let (mut prefixes, mut for_expressions): (Vec<_>, _) = (with(&["", "^~"]).collect(), ALWAYS);
         prefixes.sort_by_key(|location| Reverse(head(location).1.len()));
