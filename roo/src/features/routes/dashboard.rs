@@ -61,7 +61,8 @@ impl Known {
         if let Value::Object(mut oidc) = policy["auth"].get_mut("oidc").map(Value::take).unwrap_or_default() {
             let groups = [&sso.login.admin_groups[..], &sso.login.read_groups].concat();
             oidc.remove("bearer_audience");
-            oidc.insert("allow".to_owned(), json!({ "groups": groups }));
+            let allow = allow_rule(oidc.get("allow"), &groups);
+            oidc.insert("allow".to_owned(), allow);
             oidc.insert("claims_to_headers".to_owned(), json!({ "iss": ISSUER_HEADER }));
             document["auth"] = json!({ "oidc": oidc });
             document["headers"] = json!({ "request": { "set": { PROOF_HEADER: *PROOF } } });
@@ -97,5 +98,26 @@ impl State {
         let host = self.dashboard_host.as_ref()?;
         let is_reserved = matches!(&rule.origin.host, HostPattern::Exact(name) if name == host);
         is_reserved.then(|| format!("{host} is reserved for the dashboard by --dashboard-host"))
+    }
+}
+
+/// The dashboard's groups replace the lists of the policy. Its conditions on claims, such as a second factor, still hold.
+fn allow_rule(of_policy: Option<&Value>, groups: &[String]) -> Value {
+    match of_policy.and_then(|allow| allow.get("claims")) {
+        Some(claims) => json!({ "groups": groups, "claims": claims }),
+        None => json!({ "groups": groups }),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_dashboard_keeps_the_conditions_on_claims() {
+        let rule = |allow| allow_rule(Some(&allow), &["ops".to_owned()]);
+        let both = json!({ "domains": ["shop.example"], "claims": { "amr": "mfa" } });
+        assert_eq!(rule(both), json!({ "groups": ["ops"], "claims": { "amr": "mfa" } }));
+        assert_eq!(rule(json!("any")), json!({ "groups": ["ops"] }));
     }
 }
