@@ -10,7 +10,7 @@ use hickory_proto::op::{Message, MessageType, OpCode, Query, ResponseCode};
 use hickory_proto::rr::rdata::{A, TXT};
 use hickory_proto::rr::{Name, RData, Record, RecordType};
 use tokio::net::UdpSocket;
-use tokio::task::JoinHandle;
+use tokio::sync::oneshot;
 
 /// Addresses by name; the empty name stands for all others.
 type Answers = Arc<Mutex<HashMap<String, Vec<Ipv4Addr>>>>;
@@ -20,17 +20,26 @@ pub struct Dns {
     pub address: SocketAddr,
     answers: Answers,
     texts: Arc<Mutex<Option<SocketAddr>>>,
-    task: JoinHandle<()>,
+    /// The server ends when this is dropped.
+    _stop: oneshot::Sender<()>,
 }
 
 impl Dns {
     pub async fn start(answers: Vec<Ipv4Addr>) -> Result<Self> {
-        let socket = UdpSocket::bind("127.0.0.1:0").await?;
+        let socket = UdpSocket::bind("127.0.0.1:0").await?.into_std()?;
         let address = socket.local_addr()?;
         let answers = Arc::new(Mutex::new(HashMap::from([(String::new(), answers)])));
         let texts = Arc::default();
-        let task = tokio::spawn(serve(socket, answers.clone(), Arc::clone(&texts)));
-        Ok(Self { address, answers, texts, task })
+        let ((stop, stopped), records) = (oneshot::channel(), (answers.clone(), Arc::clone(&texts)));
+        // A test blocks its own thread while it runs a program, and Pebble fails a challenge after 2 s without a response.
+        std::thread::spawn(move || {
+            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
+            runtime.block_on(async {
+                tokio::spawn(serve(UdpSocket::from_std(socket).expect("a socket"), records.0, records.1));
+                stopped.await.ok();
+            });
+        });
+        Ok(Self { address, answers, texts, _stop: stop })
     }
 
     /// Has it ask `server` for texts from now on, and follow aliases there, as resolvers do.
@@ -47,12 +56,6 @@ impl Dns {
     /// Gives one name an answer of its own.
     pub fn set_for(&self, name: &str, answers: Vec<Ipv4Addr>) {
         self.answers.lock().expect("not poisoned").insert(name.to_owned(), answers);
-    }
-}
-
-impl Drop for Dns {
-    fn drop(&mut self) {
-        self.task.abort();
     }
 }
 

@@ -96,7 +96,8 @@ async fn six_providers_validate_a_name_and_its_wildcard_and_keep_other_values() 
         .await
         .with_context(|| format!("{provider}: {}", tail(&mock.apis.output())))?;
         let log = node.process.output();
-        ensure!(!log.contains("dns-01: ") && !log.contains(CREDENTIAL), "{provider}: {log}");
+        let unwanted = log.lines().find(|line| line.contains("dns-01: ") || line.contains(CREDENTIAL));
+        ensure!(unwanted.is_none(), "{provider}: {unwanted:?}\n{}", tail(&mock.apis.output()));
         Ok(())
     };
     try_join_all(cases.map(validate)).await.map(drop)

@@ -35,9 +35,7 @@ impl Mock {
         command.arg(format!("{}:{}:{}", knot::ALGORITHM, knot::KEY, knot::SECRET));
         let apis = Process::spawn(command, &context.path("apis.log"))?;
         let dns = Dns::start(vec![Ipv4Addr::LOCALHOST]).await?;
-        dns.resolves_texts_at(knot.address);
-        let resolver = dns.address;
-        let pebble = Pebble::start_asking(&context, 1, dns, resolver).await?;
+        let pebble = Pebble::start_asking(&context, 1, dns, knot.address).await?;
         until("the mock listens", async || Ok(tokio::net::TcpStream::connect(proxy).await?))
             .await
             .with_context(|| apis.output())?;
