@@ -12,6 +12,8 @@ use crate::input::{address, quote, text};
 const NETWORKS_MAX: usize = 50_000;
 /// Limits the memory for parsing.
 const JSON_VALUES_MAX: usize = 10 * NETWORKS_MAX;
+/// Between the ends of a range, with spaces around them.
+const RANGE_SEPARATORS: [&str; 4] = ["-", "\u{2013}", "..", "to"];
 
 /// Names and values of members. An object needs one of the values for each name.
 type Filter = [(String, String)];
@@ -88,14 +90,24 @@ impl Networks {
         {
             return self.add(entry(&format!("{first}-{last}"))?);
         }
+        if let [first, last, other, ..] = words[..]
+            && let (Ok(first), Ok(last)) = (first.parse::<IpAddr>(), last.parse::<IpAddr>())
+            && first.is_ipv4() == last.is_ipv4()
+            && !is_like_address(other)
+            && !RANGE_SEPARATORS.contains(&other)
+        {
+            return Err(format!("two address columns are ambiguous: write {first}-{last}, or one address per line"));
+        }
         let mut rest = &words[..];
         loop {
-            let length = match rest {
-                [_, "-", last, ..] if is_like_address(last) => 3,
-                [word, ..] if rest.len() == words.len() || is_like_address(word) => 1,
+            let (networks, length) = match rest {
+                [first, separator, last, ..] if RANGE_SEPARATORS.contains(separator) && is_like_address(last) => {
+                    (entry(&format!("{first}-{last}"))?, 3)
+                }
+                [word, ..] if rest.len() == words.len() || is_like_address(word) => (entry(word)?, 1),
                 _ => return Ok(()),
             };
-            self.add(entry(&rest[..length].concat())?)?;
+            self.add(networks)?;
             rest = &rest[length..];
         }
     }
@@ -103,8 +115,10 @@ impl Networks {
 
 /// A mistyped address must not pass as another column, such as a count, a time or a host name.
 fn is_like_address(word: &str) -> bool {
-    (word.matches('.').count() >= 3 || word.matches(':').count() >= 3 || word.contains("::"))
-        && word.chars().all(|c| c.is_ascii_hexdigit() || ".:/-[]".contains(c))
+    let is_prefix_length = word.strip_prefix('/').is_some_and(|length| length.parse::<u8>().is_ok());
+    let dots_min = if word.contains(['/', '*']) { 2 } else { 3 };
+    let has_separators = word.matches('.').count() >= dots_min || word.matches(':').count() >= 3 || word.contains("::");
+    is_prefix_length || (has_separators && word.chars().all(|c| c.is_ascii_hexdigit() || ".:/-[]*x".contains(c)))
 }
 
 /// An address, a CIDR, or a range `FIRST-LAST`.
@@ -175,6 +189,24 @@ mod tests {
             (long.as_str(), "more than 50000 networks"),
         ] {
             assert!(parse(list.as_bytes(), "").is_err_and(|message| message.contains(error)), "{error}");
+        }
+    }
+
+    #[test]
+    fn a_line_is_not_read_as_a_part_of_its_addresses() {
+        for separator in RANGE_SEPARATORS {
+            let line = format!("192.0.2.0 {separator} 192.0.2.255 office");
+            assert_eq!(parse(line.as_bytes(), ""), parse(b"192.0.2.0/24", ""), "{line}");
+        }
+        for line in [
+            "192.0.2.0,192.0.2.255,AU",
+            "192.0.2.0 255.255.255.0 office",
+            "192.0.2.0 /24",
+            "192.0.2.1, 198.51.100.*, 192.0.2.2",
+            "192.0.2.1, 198.51.100.x",
+            "192.0.2.1, 198.51.100/24",
+        ] {
+            assert!(parse(line.as_bytes(), "").is_err_and(|error| error.starts_with("line 1: ")), "{line}");
         }
     }
 
