@@ -32,6 +32,9 @@ pub(crate) async fn without_decay<T>(work: impl Future<Output = T>) -> T {
 
 /// Returns the pages that are free now to the kernel.
 pub(crate) async fn purge() {
+    // A concurrent call would read a decay time of zero, and restore that.
+    static LOCK: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
+    let _guard = LOCK.lock().await;
     without_decay(async {}).await;
 }
 

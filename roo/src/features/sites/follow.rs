@@ -13,8 +13,13 @@ use super::SiteError;
 use super::contents::{Contents, Entries, Record};
 use super::manifest::IDENTITY;
 use crate::features::sites::model::{self as model, Blob, Manifest};
+use crate::process::allocator;
 use crate::store::keys;
 use crate::store::loading::Tracked;
+
+/// A chunk passes through buffers of several threads, and the allocator would keep their pages for seconds. They are returned
+/// to the kernel after this many uploaded bytes.
+const PURGE_BYTES: usize = 1 << 20;
 
 /// What this node serves.
 pub(super) struct Summary {
@@ -25,6 +30,7 @@ pub(super) struct Summary {
 /// Ends when the store does.
 pub(super) async fn run(mut watch: Tracked, control: Control, summary: watch::Sender<Option<Summary>>) {
     let (mut contents, mut served) = (Contents::default(), BTreeMap::<SiteName, (Record, Arc<Site>)>::new());
+    let mut received_bytes = 0;
     while let Ok(batch) = watch.next_all().await {
         let mut changed = BTreeSet::new();
         if batch.reset {
@@ -32,7 +38,10 @@ pub(super) async fn run(mut watch: Tracked, control: Control, summary: watch::Se
         }
         for event in batch.events {
             changed.extend(match event {
-                Event::Put { key, entry, .. } => contents.apply(&key, Some(entry)),
+                Event::Put { key, entry, .. } => {
+                    received_bytes += entry.value.len();
+                    contents.apply(&key, Some(entry))
+                }
                 // A loaded site holds the chunks of expired versions in memory.
                 Event::Delete { key, .. } => contents.apply(&key, None).or_else(|| Some(keys::site_part(&key)?.0)),
             });
@@ -60,6 +69,10 @@ pub(super) async fn run(mut watch: Tracked, control: Control, summary: watch::Se
             }
         };
         summary.send_replace(Some(Summary { revision: batch.revision, sites: contents.0.iter().map(row).collect() }));
+        if received_bytes >= PURGE_BYTES {
+            received_bytes = 0;
+            allocator::purge().await;
+        }
     }
 }
 
