@@ -61,11 +61,15 @@ async fn a_directory_that_cannot_be_opened_is_reported_with_its_cause() -> Resul
         (format!("file:{www}/current"), "a link that is absolute"),
         (format!("file:{www}/v1/index.html"), "no such directory"),
         (format!("http://{} --files-root {www}-other", app.local_addr()?), "not below --file-roots"),
+        (format!("fastcgi://{} --files-root {www}/typo", app.local_addr()?), "no such directory"),
     ] {
-        for line in [&format!("route add docs.test:http {to}"), "doctor", "route explain http://docs.test/"] {
+        for line in [&format!("route add docs.test:http {to}"), "doctor", "route ls", "route explain http://docs.test/"]
+        {
             until(line, async || {
                 let text = cli::text(&cli::roo(Some(&node), &line.split(' ').collect::<Vec<_>>()).await?);
                 ensure!(text.contains(cause), "{to}: {text}");
+                let state = if to.starts_with("http:") { "forwards all requests" } else { "is down" };
+                ensure!(line != "doctor" || text.contains(&format!("docs.test:http {state}")), "{to}: {text}");
                 Ok(())
             })
             .await?;

@@ -18,6 +18,8 @@ use crate::store::keys;
 
 /// The question is a [`Selection`] and the answer a [`Report`].
 const TOPIC: &str = "route-status/1";
+/// The question is a [`Selection`] and the answer the [`Problems`] of directories that cannot be opened.
+const DIRECTORIES_TOPIC: &str = "route-directories/1";
 /// Keeps a report below the size limit of calls. Routes beyond it are `idle` unless they have recent requests.
 const CONTACTED_MAX: usize = 5000;
 /// A route is `failing` from this many recent 5xx responses, if they are also [`ERROR_PERCENT_MIN`] of its requests.
@@ -40,11 +42,14 @@ pub(crate) const STATES: [(&str, &str); 9] = [
 /// A cause, and its fix.
 type Problem = (String, String);
 
+/// By rule.
+type Problems = Vec<(Arc<str>, Problem)>;
+
 /// What only the node itself knows.
 #[derive(Serialize, Deserialize)]
 struct Report {
     /// The rules that lack an address list, a country database or their files.
-    unavailable: Vec<(Arc<str>, Problem)>,
+    unavailable: Problems,
     /// The rules with an instance that has responded.
     contacted: Vec<Arc<str>>,
     /// The ports that cannot be opened: `http`, `tcp` or `udp`, the number, and the error.
@@ -54,19 +59,25 @@ struct Report {
 pub(super) fn serve(monitor: &Arc<Monitor>) {
     calls::serve(monitor, TOPIC, |monitor, selection: Selection| async move {
         let control = &monitor.control;
-        let unavailable = control.directory_faults().await.into_iter().chain(control.unavailable_routes());
-        let unavailable = unavailable.filter(|(rule, ..)| selection.includes(rule));
         let contacted = control.contacted_routes().into_iter().filter(|rule| selection.includes(rule));
         let http = control.ports();
         let http = http.failed.iter().map(|port| ("http".to_owned(), port.address.port(), port.reason.clone()));
         let streams = control.stream_ports().into_iter();
         let streams = streams.filter_map(|port| Some((port.transport.to_string(), port.address.port(), port.error?)));
         Report {
-            unavailable: unavailable.take(ITEMS_MAX).map(|(rule, cause, fix)| (rule, (cause, fix))).collect(),
+            unavailable: selected(control.unavailable_routes(), &selection),
             contacted: contacted.take(CONTACTED_MAX).collect(),
             ports: http.chain(streams).take(ITEMS_MAX).collect(),
         }
     });
+    calls::serve(monitor, DIRECTORIES_TOPIC, |monitor, selection: Selection| async move {
+        selected(monitor.control.directory_faults().await, &selection)
+    });
+}
+
+fn selected(faults: Vec<(Arc<str>, String, String)>, selection: &Selection) -> Problems {
+    let faults = faults.into_iter().filter(|(rule, ..)| selection.includes(rule));
+    faults.take(ITEMS_MAX).map(|(rule, cause, fix)| (rule, (cause, fix))).collect()
 }
 
 /// What is known about one route.
@@ -77,6 +88,8 @@ struct Facts {
     pause: Option<String>,
     /// It lacks something that no instance can replace.
     unavailable: Option<Problem>,
+    /// Its `files.root` cannot be opened, so its upstream gets all requests.
+    files_root: Option<Problem>,
     port: Option<Problem>,
     /// If it has an unhealthy instance: the nodes that see no healthy one, and all nodes that answered.
     down_on: Option<(usize, usize)>,
@@ -120,6 +133,8 @@ fn decide(rule: &str, facts: Facts) -> Decision {
         let fix =
             format!("`roo tail '{rule}' --status 5xx` and the Traffic page show the failed requests and their causes");
         ("failing", Some("errors"), Some((cause, fix)))
+    } else if let Some((cause, fix)) = facts.files_root {
+        ("degraded", Some("route"), Some((format!("it forwards all requests, since {cause}"), fix)))
     } else if facts.is_sleeping {
         (
             "sleeping",
@@ -167,6 +182,7 @@ pub(crate) struct Statuses {
     nodes: usize,
     down_on: HashMap<Arc<str>, usize>,
     unavailable: HashMap<Arc<str>, Problem>,
+    directories: HashMap<Arc<str>, Problem>,
     contacted: HashSet<Arc<str>>,
     ports: Vec<(String, u16, String)>,
     /// By name, of those that clients do not get.
@@ -190,13 +206,15 @@ impl Monitor {
 
     /// Needs [`Statuses::complete`].
     pub(super) async fn partial_statuses(&self, selection: &Selection) -> Statuses {
-        let (answers, requests, errors, docker) = tokio::join!(
+        let (answers, directories, requests, errors, docker) = tokio::join!(
             calls::ask_all::<Report>(&self.store, TOPIC, selection, calls::TIMEOUT),
+            calls::ask_all::<Problems>(&self.store, DIRECTORIES_TOPIC, selection, calls::TIMEOUT),
             self.scores(Ranking::Requests),
             self.scores(Ranking::Errors),
             SwarmBook::report(self.swarm.as_ref(), &self.store),
         );
-        let mut statuses = Statuses { requests, errors, ..Statuses::default() };
+        let directories = directories.answered.into_iter().flat_map(|(_, problems)| problems).collect();
+        let mut statuses = Statuses { directories, requests, errors, ..Statuses::default() };
         for (_, report) in answers.answered {
             statuses.unavailable.extend(report.unavailable);
             statuses.contacted.extend(report.contacted);
@@ -251,7 +269,8 @@ impl Statuses {
 
     /// The findings about routes that are down, degraded or failing.
     pub(super) fn findings(&self, state: &State, selection: &Selection) -> Vec<Finding> {
-        let suspects = self.down_on.keys().chain(self.unavailable.keys()).map(|rule| &**rule);
+        let suspects =
+            self.down_on.keys().chain(self.unavailable.keys()).chain(self.directories.keys()).map(|rule| &**rule);
         let mut rules: Vec<&str> = suspects.chain(self.errors.keys().map(String::as_str)).collect();
         rules.retain(|rule| selection.includes(rule));
         rules.sort_unstable();
@@ -288,10 +307,12 @@ impl Statuses {
             let served = state.table.document(&rule).map(value::document).unwrap_or_default();
             ["respond", "maintenance"].iter().any(|field| served.get(field).is_some_and(|value| *value != false))
         };
+        let (directory, needs_directory) = (self.directories.get(name), route.files().is_some() || route.is_fastcgi());
         Facts {
             closed: state.reserved(&rule).or_else(|| state.closed(&rule).map(str::to_owned)).and_then(closed),
             pause: state.pauses.of(&rule).map(|(target, _)| target.to_string()),
-            unavailable: self.unavailable.get(name).cloned(),
+            unavailable: self.unavailable.get(name).or(directory.filter(|_| needs_directory)).cloned(),
+            files_root: directory.filter(|_| !needs_directory).cloned(),
             port: port.map(|(_, port, error)| {
                 (format!("a node cannot listen on port {port}: {error}"), attention::PORT_FIX.to_owned())
             }),
@@ -325,6 +346,8 @@ mod tests {
             (Facts { down_on: Some((1, 3)), ..served(9, 9) }, ("down", "error", Some("instances"))),
             (Facts { down_on: Some((0, 3)), ..none() }, ("degraded", "warning", Some("instances"))),
             (Facts { unavailable: problem(), ..served(9, 9) }, ("down", "error", Some("route"))),
+            (Facts { files_root: problem(), ..served(0, 9) }, ("degraded", "warning", Some("route"))),
+            (Facts { files_root: problem(), down_on: Some((1, 1)), ..none() }, ("down", "error", Some("instances"))),
             (Facts { port: problem(), ..none() }, ("down", "error", None)),
             (Facts { outage: problem(), ..none() }, ("down", "error", None)),
             (Facts { certificate: problem(), ..served(0, 1) }, ("no-certificate", "error", None)),

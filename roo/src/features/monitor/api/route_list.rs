@@ -1,6 +1,7 @@
 //! `GET /roo/v1/routes`: the list of routes, with their status and traffic.
 
 use std::cmp::Reverse;
+use std::collections::HashMap;
 
 use axum::extract::{Query, State};
 use axum::http::HeaderMap;
@@ -129,6 +130,13 @@ pub(crate) async fn list(
             (row.status, row.url) = (Some(statuses.of(&state, name(key), stored)), api.monitor.url(name(key)));
         }
         monitor::add_traffic(&api, &mut rows, &mut headers).await;
+    } else {
+        // With `traffic`, the status has these causes, from all nodes.
+        let faults = api.control.directory_faults().await;
+        let mut causes: HashMap<_, _> = faults.into_iter().map(|(rule, cause, _)| (rule, cause)).collect();
+        for row in rows.iter_mut().filter(|row| row.error.is_none()) {
+            row.error = causes.remove(row.rule.as_str());
+        }
     }
     Ok((headers, Json(rows)))
 }
