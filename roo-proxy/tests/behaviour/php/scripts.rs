@@ -141,6 +141,24 @@ async fn the_index_script_is_no_way_around_a_rule() {
 }
 
 #[tokio::test]
+async fn an_exact_rule_for_a_directory_covers_its_index_script() {
+    let php = Php::start(&["index.php", "admin/index.php", "admin/ajax.php"]);
+    let mut rules = vec![("", json!({})), ("/;guard", json!({"match": {"regex": "^/admin/$"}, "allow_clients": []}))];
+    php.rules(&rules);
+    php.expect(&[
+        ("GET /admin/index.php", AMBIGUOUS),
+        ("POST /%61dmin/index%2Ephp?a=b", AMBIGUOUS),
+        ("GET /admin/index.php/", AMBIGUOUS),
+        ("GET /admin/ajax.php", "/admin/ajax.php -"),
+        ("GET /index.php", INDEX),
+    ])
+    .await;
+    rules.push(("/admin/index.php", json!({"auth": "none"})));
+    php.rules(&rules);
+    php.expect(&[("GET /admin/index.php", "/admin/index.php -")]).await;
+}
+
+#[tokio::test]
 async fn a_rule_can_open_a_part_of_a_protected_application() {
     let php = Php::start(&["index.php", "api.php"]);
     php.rules(&[

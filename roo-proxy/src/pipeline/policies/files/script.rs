@@ -33,6 +33,8 @@ struct Scripts {
     mount: String,
     /// Whether the rule takes only some paths of the application.
     is_partial: bool,
+    /// Whether the rule's prefix or conditions may name a script, which it then runs on purpose.
+    names_scripts: bool,
     /// The script in the rule's prefix, if the rule is for a part of its `PATH_INFO`.
     script_in_prefix: Option<String>,
 }
@@ -48,12 +50,14 @@ pub(in crate::pipeline::policies) fn compile(entry: &Entry) -> Option<Box<dyn Po
     let (settings, prefix) = (entry.route.settings(), entry.prefix().without_final_slash());
     let (mount, kept) = if settings.strip_prefix.is_some() { (prefix, "") } else { ("", prefix) };
     let in_prefix = split_script(kept).filter(|(_, rest)| !rest.is_empty());
+    let matches_path = settings.matching.as_ref().is_some_and(tests_path);
     Some(Box::new(Scripts {
         application: Arc::new(application),
         files: Files::of(entry),
         guard: Guard::of(entry),
         mount: percent_decode_str(mount).decode_utf8_lossy().into_owned(),
-        is_partial: !kept.is_empty() || settings.matching.as_ref().is_some_and(tests_path),
+        is_partial: !kept.is_empty() || matches_path,
+        names_scripts: split_script(prefix).is_some() || matches_path,
         script_in_prefix: in_prefix.and_then(|(script, _)| requested(script)).map(String::from),
     }))
 }
@@ -101,7 +105,12 @@ impl Scripts {
             Some(_) => return Err(self.not_found(context).await),
             None => (self.find_index(context, path).await?, Vec::new()),
         };
-        if !is_own_path && self.bypasses_rule(context, path, &file) {
+        let is_bypass = if is_own_path {
+            self.bypasses_directory(context, &file)
+        } else {
+            self.bypasses_rule(context, path, &file)
+        };
+        if is_bypass {
             return Err(refuse(&AMBIGUOUS_PATH));
         }
         let (application, name) = (self.application.clone(), [&self.mount, "/", &file].concat());
@@ -150,6 +159,17 @@ impl Scripts {
         Ok(files.kind(context, file).await.map_err(|refusal| context.refuse(refusal))? == Kind::File)
     }
 
+    /// The directory of which `file` is the index script. It is empty or ends with a slash.
+    fn directory_of<'a>(&self, file: &'a str) -> Option<&'a str> {
+        file.strip_suffix(&*self.application.index).filter(|directory| directory.is_empty() || directory.ends_with('/'))
+    }
+
+    /// Whether the client names an index script, and another rule guards the path of its directory.
+    fn bypasses_directory(&self, context: &RequestContext<'_>, file: &str) -> bool {
+        let directory = self.directory_of(file).filter(|_| !self.names_scripts && is_named_by_client(context, file));
+        directory.is_some_and(|directory| self.guard.is_guarded(context, directory))
+    }
+
     /// Whether another rule guards the script, or the page that an index script shows for `path`.
     fn bypasses_rule(&self, context: &RequestContext<'_>, path: &str, file: &str) -> bool {
         let (index, is_guarded) = (&*self.application.index, |path: &str| self.guard.is_guarded(context, path));
@@ -159,19 +179,20 @@ impl Scripts {
         let path = percent_decode_str(path.trim_start_matches('/')).decode_utf8_lossy();
         let rest = path.strip_prefix(file);
         // A rule for some paths of an application runs its index script on purpose.
-        let is_named_by_client =
-            || percent_decode_str(without_query(&context.request.path)).decode_utf8_lossy().contains(file);
-        if self.is_partial && file == index && !(rest.is_some() && is_named_by_client()) {
+        if self.is_partial && file == index && !(rest.is_some() && is_named_by_client(context, file)) {
             return false;
         }
         // Frameworks take `/index.php/admin` for `/admin`, and some also `/index.phpadmin`.
-        let directory = file.strip_suffix(index).filter(|directory| directory.is_empty() || directory.ends_with('/'));
-        let alias = directory.map(|directory| match rest {
+        let alias = self.directory_of(file).map(|directory| match rest {
             Some(rest) => [directory, rest.trim_start_matches('/')].concat(),
             None => [file, "/", path.strip_prefix(directory).unwrap_or_default()].concat(),
         });
         is_guarded(file) || alias.is_some_and(|alias| is_guarded(&alias))
     }
+}
+
+fn is_named_by_client(context: &RequestContext<'_>, file: &str) -> bool {
+    percent_decode_str(without_query(&context.request.path)).decode_utf8_lossy().contains(file)
 }
 
 /// Splits a path after its first segment that ends in `.php`. Both parts are still encoded.
