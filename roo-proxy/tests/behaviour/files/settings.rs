@@ -165,6 +165,27 @@ async fn media_types_are_added_by_extension_or_path() {
 }
 
 #[tokio::test]
+async fn a_listing_stops_at_its_limit_and_says_so() {
+    const ENTRIES_MAX: usize = 10_000;
+    let server = named(&[".hidden"]);
+    let names: Vec<String> = (0..=ENTRIES_MAX).map(|number| number.to_string()).collect();
+    for added in [0..ENTRIES_MAX, ENTRIES_MAX..ENTRIES_MAX + 1] {
+        let files: Vec<(&str, &[u8])> = names[..added.end].iter().map(|name| (name.as_str(), &b""[..])).collect();
+        server.publish(Site::new(site_files(&files)));
+        for name in &names[added] {
+            std::fs::hard_link(server.path(".hidden"), server.path(name)).unwrap();
+        }
+        for source in server.sources() {
+            server.rules(&source, &[("", json!({"files": {"list": true}}))]);
+            let page = server.get("/", &[]).await;
+            let text = outcome(&page).1;
+            assert_eq!(text.matches("href=").count(), ENTRIES_MAX, "{source}");
+            assert_eq!(text.contains("The list is incomplete"), files.len() > ENTRIES_MAX, "{source}");
+        }
+    }
+}
+
+#[tokio::test]
 async fn a_listing_has_names_as_text_and_nothing_hidden_or_protected() {
     let server = named(&["<i>/\"&<b>#", "a:b", "d/index.html", ".env", "team/x", "gone", "pay.json", "pay.json.gz"]);
     server.write("../outside", b"");
