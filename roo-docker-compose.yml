@@ -68,6 +68,8 @@ services:
       ROO_PROXY_PROTOCOL_FROM: "${ROO_PROXY_PROTOCOL_FROM:-}" # accept the PROXY protocol from these CIDRs
       ROO_RESPONSE_TIMEOUT: "${ROO_RESPONSE_TIMEOUT:-}" # wait for upstream response headers; default 60s
       ROO_CONNECTIONS: "${ROO_CONNECTIONS:-}" # maximum client connections per node; default 20000
+      HTTPS_PROXY: "${ROO_HTTPS_PROXY:-}" # forward proxy for the CA and other outside services, as http://HOST:PORT
+      NO_PROXY: "${ROO_NO_PROXY:-}" # names and CIDRs that are called without it
 
       # Defaults for running in a container
       ROO_DATA_DIR: "${ROO_DATA_DIR:-/data}"

@@ -197,7 +197,7 @@ async fn bad_settings_are_refused_without_the_password() -> Result<()> {
     let start = Start::new(&context, "node").args(["--address-lists", "a=http://127.0.0.1:9/#CLOUDFRONT"]);
     let start = start.environment("ROO_OUTGOING_CA_FILE", context.path("missing.pem"));
     let refusal = start.environment("HTTPS_PROXY", "socks5://ann:hunter2@127.0.0.1:9").refused().await?;
-    let expected = ["HTTPS_PROXY: expected http://", "missing.pem", "invalid filter `CLOUDFRONT`"];
+    let expected = ["missing.pem", "invalid filter `CLOUDFRONT`"];
     ensure!(expected.iter().all(|part| refusal.contains(part)) && !refusal.contains("hunter2"), "{refusal}");
     Ok(())
 }

@@ -350,6 +350,15 @@ fn dns_01_is_set_up_in_three_ways() {
 }
 
 #[test]
+fn an_unsupported_proxy_is_warned_about_without_its_password() {
+    for (name, scheme) in [("HTTPS_PROXY", "socks5"), ("https_proxy", "https")] {
+        let url = format!("{scheme}://ann:hunter2@127.0.0.1:9");
+        let warnings = resolve(&[], &[(name, url.as_str())], &[]).expect("only a warning").warnings.concat();
+        assert!(warnings.contains(&format!("{name} is ignored")) && !warnings.contains("hunter2"), "{warnings}");
+    }
+}
+
+#[test]
 fn unknown_names_in_the_environment_are_warned_about() {
     let config = resolve(&[], &[("ROO_ACME_EMIAL", "a@b"), ("ROO_LOG", "debug")], &[]).expect("valid");
     assert_eq!(config.warnings.len(), 1, "{:?}", config.warnings);

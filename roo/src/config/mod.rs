@@ -287,7 +287,7 @@ impl Config {
             trace,
             otlp,
             notify: notify::read(reader),
-            outgoing: outgoing::read(reader),
+            outgoing: outgoing::read(reader, &mut warnings),
             authority: authority::read(mode, reader, surroundings, resolver),
             keys: reader.value("acme-key", |text| text.parse::<roo_acme::Keys>().map_err(|error| error.to_string())),
             retire_after: Some(reader.value("retire-after", duration)).filter(|time| !time.is_zero()),

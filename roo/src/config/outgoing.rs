@@ -8,7 +8,7 @@ use roo_proxy::trust::{Roots, server_verifier};
 
 use super::Reader;
 
-pub(super) fn read(reader: &mut Reader<'_>) -> Settings {
+pub(super) fn read(reader: &mut Reader<'_>, warnings: &mut Vec<String>) -> Settings {
     let (mut settings, surroundings) = (Settings::default(), reader.sources.surroundings);
     let variable = |names: [&'static str; 2]| {
         names.into_iter().find_map(|name| Some((name, surroundings.env(name).filter(|text| !text.trim().is_empty())?)))
@@ -17,7 +17,7 @@ pub(super) fn read(reader: &mut Reader<'_>) -> Settings {
     if let Some((name, url)) = variable(["HTTPS_PROXY", "https_proxy"])
         && let Err(error) = settings.set_proxy(&url, &no_proxy)
     {
-        reader.mistakes.push(format!("{name}: {error}; correct or unset it"));
+        warnings.push(format!("{name} is ignored, except for DNS providers, so other calls are direct: {error}"));
     }
     reader.read("outgoing-ca-file", |path| {
         let bytes = surroundings.read_bytes(Path::new(path)).map_err(|error| error.to_string())?;
