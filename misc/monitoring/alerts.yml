@@ -39,6 +39,15 @@ groups:
           summary: "Roo on {{ $labels.instance }} is more than two minutes behind its cluster"
           description: "It serves outdated routes. Run `roo status` on it."
 
+      - alert: RooBackupLate
+        expr: roo_backup_late > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The scheduled backup of Roo on {{ $labels.instance }} has failed or is overdue"
+          description: "`roo doctor` shows the cause."
+
   - name: roo-traffic
     rules:
       - alert: RooHighErrorRate

@@ -159,6 +159,20 @@ tests:
 
   - interval: 1m
     input_series:
+      - {series: 'roo_backup_late{job="roo",instance="a"}', values: '1x10'}
+      - {series: 'roo_backup_late{job="roo",instance="b"}', values: '0x10'}
+      - {series: 'roo_backup_late{job="roo",instance="c"}', values: '0x8 1 1'}
+    alert_rule_test:
+      - alertname: RooBackupLate
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: roo, instance: a}
+            exp_annotations:
+              summary: "The scheduled backup of Roo on a has failed or is overdue"
+              description: "`roo doctor` shows the cause."
+
+  - interval: 1m
+    input_series:
       - {series: 'roo_route_ports{job="roo",instance="a",state="failed"}', values: '1x10'}
       - {series: 'roo_route_ports{job="roo",instance="b",state="open"}', values: '1x10'}
     alert_rule_test:

@@ -25,8 +25,9 @@ const RULES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../misc/monitoring/ale
 const RULE_TESTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/e2e/telemetry/alerts_test.yml");
 
 /// The alerts for the problems that [`Problems`] causes.
-const PROVOKED: [&str; 7] = [
+const PROVOKED: [&str; 8] = [
     "RooAccessLogDropping",
+    "RooBackupLate",
     "RooCertificateExpiresSoon",
     "RooHighErrorRate",
     "RooImportedCertificateExpiring",
@@ -92,8 +93,8 @@ fn list(value: &Value) -> impl Iterator<Item = &Value> {
     value.as_array().into_iter().flatten()
 }
 
-/// Three nodes with an unreachable CA and collector, an access log that cannot be opened, a certificate that expires
-/// tomorrow, a route whose upstream is down and one whose port is taken.
+/// Three nodes with an unreachable CA and collector, an access log and backups that cannot be written, a certificate
+/// that expires tomorrow, a route whose upstream is down and one whose port is taken.
 struct Problems {
     nodes: Vec<Node>,
     https: Https,
@@ -114,6 +115,7 @@ impl Problems {
                 .without_authority()
                 .args(["--certs-dir", &certificates.to_string_lossy(), "--otlp-endpoint", &format!("http://{nowhere}")])
                 .args(["--access-log", &context.path("missing/access.log").to_string_lossy()])
+                .args(["--backup-dir", &certificates.join("shop.pem/backups").to_string_lossy()])
                 .environment("OTEL_BSP_MAX_QUEUE_SIZE", "1");
             nodes.push(start.spawn().await?);
         }
