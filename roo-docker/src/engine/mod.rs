@@ -146,10 +146,10 @@ impl Engine {
         self.wire.is_podman()
     }
 
-    /// Podman has no swarm, and refuses the calls for one as unknown.
-    fn without_swarm(&self, error: EngineError) -> EngineError {
+    /// Podman has no swarm, and refuses the calls for one as unknown. It closes a stream of swarm events at once.
+    pub(crate) fn without_swarm(&self, error: EngineError) -> EngineError {
         match error {
-            EngineError::Refused { .. } if self.is_podman() => {
+            EngineError::Refused { .. } | EngineError::EventsEnded if self.is_podman() => {
                 EngineError::NotManager { message: "Podman has no swarm mode".to_owned() }
             }
             error => error,
@@ -281,6 +281,9 @@ impl Engine {
             "disconnect",
             "create",
             "destroy",
+            // Podman 4's filter needs its own names for `die` and `destroy`. It still reports the first as `die`.
+            "died",
+            "remove",
         ]);
         let filters = HashMap::from([("type", list(&["container", "network"])), ("event", actions)]);
         let options = EventsOptionsBuilder::new().filters(&filters).build();

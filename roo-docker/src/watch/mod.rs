@@ -394,7 +394,7 @@ async fn listen(engine: &Engine, changed: &watch::Sender<()>) -> EngineError {
         match events.next().await {
             Some(Ok(())) => changed.send_replace(()),
             Some(Err(error)) => return error,
-            None => return EngineError::EventsEnded,
+            None => return engine.without_swarm(EngineError::EventsEnded),
         }
     }
 }

@@ -117,3 +117,24 @@ async fn podman_has_no_swarm_and_its_containers_are_inspected_for_health_and_por
     engine.script().services = Answer::error(404, "Not Found");
     Watched::new(&engine).until("no swarm", |snapshot| matches!(snapshot.state, State::NotManager { .. })).await;
 }
+
+#[tokio::test]
+async fn podman_is_not_unreachable_when_it_closes_the_swarm_event_stream() {
+    let engine = FakeEngine::started(&json!([]));
+    engine.script().is_podman = true;
+    engine.script().events = Some(Answer::raw(""));
+    engine.script().services = Answer::Silence;
+    Watched::new(&engine).until("no swarm", |snapshot| matches!(snapshot.state, State::NotManager { .. })).await;
+}
+
+#[tokio::test]
+async fn the_event_filter_has_the_names_of_docker_and_podman() {
+    let engine = FakeEngine::started(&json!([]));
+    let shutdown = CancellationToken::new();
+    let _followed = roo_docker::follow_containers(config(&engine), shutdown.clone());
+    for action in ["die", "died", "destroy", "remove"] {
+        let has_action = |request: &String| request.contains("/events") && request.contains(&format!("%22{action}%22"));
+        eventually(action, || engine.script().requests.iter().any(has_action)).await;
+    }
+    shutdown.cancel();
+}
