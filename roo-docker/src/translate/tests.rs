@@ -59,6 +59,7 @@ fn rules_become_hosts_paths_and_conditions() {
         ("Host(`A.example`, \"b.example\") || host(`c.example`)", &["a.example", "b.example", "c.example"][..]),
         ("Host(`a.example`) && (PathPrefix(`/x`) || PathPrefix(`/y/`))", &["a.example/x/", "a.example/y/"]),
         ("HostRegexp(`{sub:[a-z0-9-]+}.a.example`)", &["*.a.example"]),
+        (r"HostRegexp(`^(a|bc?)\.example$`)", &["a.example", "b.example", "bc.example"]),
         (r"HostRegexp(`^.+\.a\.example$`)", &["*.a.example"]),
         ("Host(`a.example`) && Path(`/x`)", &["a.example/x/;web match={exact:/x} priority=31"]),
         ("Host(`a.example`) && !Method(`PUT`)", &["a.example/;web match={not:[{methods:[PUT]}]} priority=35"]),

@@ -1,5 +1,8 @@
 //! Regular expressions in rules: v2's `{name:regex}` templates, and `HostRegexp`.
 
+use std::iter::Peekable;
+use std::str::Chars;
+
 use regex::bytes::{Regex, RegexBuilder};
 
 use super::budget;
@@ -11,6 +14,8 @@ pub(super) struct HostPattern {
     regex: Regex,
     /// The host or wildcard that it amounts to, if there is one.
     pub(super) host: Option<String>,
+    /// That one, or the hosts that its alternatives spell out.
+    pub(super) hosts: Vec<String>,
 }
 
 impl HostPattern {
@@ -23,10 +28,15 @@ impl HostPattern {
             .size_limit(budget::REGEX)
             .dfa_size_limit(budget::REGEX)
             .build();
-        Ok(Self {
-            regex: regex.map_err(|_| format!("'{text}' is not a valid regular expression"))?,
-            host: host_of(&source),
-        })
+        let regex = regex.map_err(|_| format!("'{text}' is not a valid regular expression"))?;
+        let host = host_of(&source);
+        let listed = || {
+            let texts = alternatives(&mut source.replace("(?i)", "").replace("(?:", "(").chars().peekable());
+            let hosts = texts.into_iter().flatten().filter_map(|text| host_of(&text));
+            hosts.filter(|host| regex.is_match(host.as_bytes())).collect()
+        };
+        let hosts = host.clone().map_or_else(listed, |host| vec![host]);
+        Ok(Self { regex, host, hosts })
     }
 
     /// Whether it matches a host, or all hosts of a wildcard.
@@ -63,6 +73,33 @@ fn host_of(regex: &str) -> Option<String> {
     };
     let host = HostPort::parse(&host.replace("\\.", ".").replace("\\-", "-")).ok()?;
     (host.port.is_none() && host.host.contains('.')).then_some(host.host)
+}
+
+const ALTERNATIVES_MAX: usize = 16;
+
+/// The texts of a valid expression with only groups, `|` and `?`, up to the end of the current group.
+fn alternatives(rest: &mut Peekable<Chars<'_>>) -> Option<Vec<String>> {
+    let (mut all, mut starts) = (Vec::new(), vec![String::new()]);
+    while let Some(c) = rest.next().filter(|c| *c != ')') {
+        let mut ends = match c {
+            '^' | '$' => continue,
+            '|' => {
+                all.extend(std::mem::replace(&mut starts, vec![String::new()]));
+                vec![String::new()]
+            }
+            '(' => alternatives(rest)?,
+            '\\' => vec![rest.next_if(|c| matches!(c, '.' | '-'))?.to_string()],
+            _ if c.is_ascii_alphanumeric() || matches!(c, '.' | '-') => vec![c.to_string()],
+            _ => return None,
+        };
+        ends.extend(rest.next_if_eq(&'?').map(|_| String::new()));
+        if all.len() + starts.len() * ends.len() > ALTERNATIVES_MAX || starts.iter().any(|start| start.len() > 253) {
+            return None;
+        }
+        starts = starts.iter().flat_map(|start| ends.iter().map(move |end| format!("{start}{end}"))).collect();
+    }
+    all.extend(starts);
+    Some(all)
 }
 
 /// The regular expression of a v2 template; `None` for text without a `{name}` or `{name:regex}`.

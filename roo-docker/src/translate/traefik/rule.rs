@@ -70,12 +70,12 @@ impl Rule {
 
     /// The hosts and wildcards that it names.
     pub(super) fn hosts(&self) -> Vec<&str> {
-        let hosts = self.matchers().into_iter().filter_map(|matcher| match matcher {
-            Self::Host(host) => Some(host.as_str()),
-            Self::HostRegexp(pattern) => pattern.host.as_deref(),
-            _ => None,
+        let hosts = self.matchers().into_iter().flat_map(|matcher| match matcher {
+            Self::Host(host) => std::slice::from_ref(host),
+            Self::HostRegexp(pattern) => pattern.hosts.as_slice(),
+            _ => &[],
         });
-        hosts.collect()
+        hosts.map(String::as_str).collect()
     }
 
     /// A prefix that contains all paths that it matches.
