@@ -115,6 +115,46 @@ fn an_internal_location_does_not_redirect_to_its_final_slash() {
 }
 
 #[test]
+fn a_refused_index_file_is_not_served_for_its_directory() {
+    for (body, directory) in [
+        ("location = /a/index.html { deny all; }", json!({ "exact": "/a/" })),
+        ("index home.txt; location /home.txt { return 403; }", json!({ "exact": "/" })),
+        (r"location ~ \.html$ { deny all; }", json!({ "regex": "/$" })),
+    ] {
+        let import = server(&format!("root /srv; {body}"));
+        let expected = json!({ "match": directory, "respond": { "status": 403 } });
+        assert!(rules(&import).contains(&&expected), "{body}: {import:?}");
+    }
+    assert_eq!(rules(&server("root /srv; location = /index.html { internal; }")).len(), 2);
+}
+
+#[test]
+fn a_header_that_caddy_has_edited_is_not_copied_from_the_client() {
+    let headers = json!({ "request": { "set": { "User": ["{http.request.header.login}"] } } });
+    let proxy = json!({ "handler": "reverse_proxy", "upstreams": [{ "dial": "app:1" }], "headers": headers });
+    for (edit, is_closed) in [
+        (json!({ "delete": ["Login"] }), true),
+        (json!({ "set": { "Login": ["guest"] } }), true),
+        (json!({ "delete": ["Other"] }), false),
+    ] {
+        let import = caddy(&json!([{ "handle": [{ "handler": "headers", "request": edit }, proxy] }]));
+        assert_eq!(rules(&import)[0]["closed"].is_string(), is_closed, "{import:?}");
+    }
+}
+
+#[test]
+fn what_restricts_nothing_closes_nothing() {
+    for body in [
+        "server_name shop.test; listen [2001:db8::1]:443 ssl;",
+        "add_header Content-Type 'text/plain charset=UTF-8';",
+        "more_set_headers 'No colon';",
+    ] {
+        let import = server(&format!("{body} return 204;"));
+        assert_eq!(rules(&import)[0]["respond"]["status"], 204, "{body}: {import:?}");
+    }
+}
+
+#[test]
 fn a_php_root_is_never_served_as_files() {
     for php in
         [r"location ~ \.php$ { fastcgi_pass php:9000; }", "index index.php;", "location /a { fastcgi_pass php:9000; }"]

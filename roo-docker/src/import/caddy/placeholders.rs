@@ -1,8 +1,8 @@
 //! Expands Caddy's placeholders as far as they are known.
 
 use super::routes::State;
-use crate::import::is_listed;
 use crate::import::template::{Piece, Template};
+use crate::import::{is_listed, members, texts};
 
 impl State<'_> {
     /// Braces around anything else, as in JSON, are text.
@@ -31,6 +31,12 @@ impl State<'_> {
         is_word || is_listed("http.* env.* file.*", name)
     }
 
+    fn edits_request_header(&self, name: &str) -> bool {
+        let edits = members(&self.fields["headers"]["request"]);
+        let mut names = edits.flat_map(|(_, edit)| members(edit).map(|(own, _)| own).chain(texts(edit)));
+        names.any(|own| own.eq_ignore_ascii_case(name))
+    }
+
     fn placeholder(&self, name: &str) -> Option<Vec<Piece>> {
         let (origin, text) = (self.site.origin, |text: &str| Piece::Text(text.to_owned()));
         let path = || self.request.fixed_path().map_or(Piece::path(self.request.stage()), text);
@@ -48,6 +54,8 @@ impl State<'_> {
             "remote" | "remote.host" | "http.vars.client_ip" => Piece::placeholder("client_ip"),
             "uuid" => Piece::placeholder("request_id"),
             "http.auth.user.id" => Piece::placeholder("user"),
+            // Roo would insert the client's value.
+            _ if own.strip_prefix("header.").is_some_and(|name| self.edits_request_header(name)) => return None,
             _ if own.starts_with("header.") => Piece::placeholder(own),
             _ => match own.strip_prefix("host.labels.") {
                 Some(number) => text(origin.host.rsplit('.').nth(number.parse().ok()?).filter(|label| *label != "*")?),

@@ -1,5 +1,7 @@
 //! Chooses what a location serves, and converts `root`, `alias`, `index` and `try_files`.
 
+use std::collections::BTreeSet;
+
 use serde_json::{Value, json};
 
 use super::State;
@@ -104,16 +106,48 @@ impl State<'_> {
         {
             document["files"]["not_found"] = page.into();
         }
+        let refused = if has_directories && script.is_none() { self.refused_indexes(&document)? } else { Vec::new() };
         let files = self.with_response_headers(request.sent_to(document));
         let is_file = fixed.is_some_and(|path| !path.ends_with('/'));
-        match tried.filter(|tried| !is_file && !tried.args.last().is_some_and(|last| last.starts_with('='))) {
-            Some(tried) => {
-                let combined =
-                    |other| self.file_or(&files, other, script, has_directories).map_err(|it| tried.fault(it));
-                Ok(self.beside_internal_script(rule::edit(self.fallback(tried)?, combined)))
-            }
-            None => self.with_index_script(files, script.filter(|_| !is_file)),
+        let served =
+            match tried.filter(|tried| !is_file && !tried.args.last().is_some_and(|last| last.starts_with('='))) {
+                Some(tried) => {
+                    let combined =
+                        |other| self.file_or(&files, other, script, has_directories).map_err(|it| tried.fault(it));
+                    Ok(self.beside_internal_script(rule::edit(self.fallback(tried)?, combined)))
+                }
+                None => self.with_index_script(files, script.filter(|_| !is_file)),
+            };
+        Ok(rule::choose(refused, served))
+    }
+
+    /// The directories whose index file a location refuses. nginx searches a location for that file; Roo checks only guards.
+    fn refused_indexes(&self, document: &Value) -> Result<Vec<(Condition, Outcome)>, String> {
+        let page = document["files"]["index"][0].as_str().unwrap_or("index.html");
+        let locations = [self.server, self.location()].into_iter().flat_map(|it| named(&it.block, "location"));
+        let heads: Vec<_> = locations.map(head).filter(|(_, it)| it.contains("htm") || it.contains(page)).collect();
+        if heads.is_empty() || self.request.stage() > 0 {
+            return Ok(Vec::new());
         }
+        let refusal = |directory: &str| {
+            let rules = self.redirect_to(&format!("{directory}{page}"), self.location()).ok()?;
+            rules.iter().all(|rule| rule::refuses(&rule.document)).then_some(rules)
+        };
+        let own = Some(head(self.location())).filter(|(modifier, _)| !modifier.starts_with(['~', '@']));
+        let own = format!("{}/", own.unwrap_or_default().1.trim_end_matches('/'));
+        let (mut refused, mut others) = (Vec::new(), Vec::from_iter(self.path_condition("/$")));
+        let directories = heads.iter().filter_map(|(_, path)| path.strip_suffix(page)).chain([own.as_str()]);
+        for directory in directories.filter(|it| it.starts_with(&own) && it.ends_with('/')).collect::<BTreeSet<_>>() {
+            let exact = Condition::exact(&pattern::encode(directory));
+            match refusal(directory) {
+                Some(rules) => refused.push((self.test(self.location(), &exact)?, Ok(rules))),
+                None => others.push(exact.negated()),
+            }
+        }
+        if let Some(rules) = refusal(&format!("{own}any/")) {
+            refused.push((self.test(self.location(), &Condition::all(others))?, Ok(rules)));
+        }
+        Ok(refused)
     }
 
     /// Adds the index files and the listing. Returns the index script, if there is one.

@@ -31,8 +31,10 @@ impl State<'_> {
             let (value, has_files) = (self.expand(value), rule::directory(&document).is_some());
             let operation = match name.to_ascii_lowercase().as_str() {
                 _ if value.0.is_empty() && operation == "add" => continue,
+                _ if name.trim().contains(' ') && operation == "remove" => continue,
                 "content-type" if document.get("respond").is_some() => {
-                    document["respond"]["type"] = value.start().into();
+                    // A widely copied recipe for CORS lacks the semicolon.
+                    document["respond"]["type"] = value.start().replace("plain charset", "plain; charset").into();
                     continue;
                 }
                 "cache-control" if has_files && value.start().contains("immutable") => {

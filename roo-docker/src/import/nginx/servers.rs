@@ -44,8 +44,17 @@ pub(super) fn sites<'a>(context: &'a Context<'a>, http: &'a Http) -> Result<Site
         }
         // nginx serves an address only by the servers that name it, so the others are not public there.
         let is_loopback = |address: &str| address.starts_with("127.") || matches!(address, "[::1]" | "localhost");
-        let bound = listeners.iter().find(|it| it.address.is_some_and(|address| !is_loopback(address)));
+        let mut by_address = BTreeMap::<_, Vec<_>>::new();
+        for listener in listeners.iter().filter(|it| it.address.is_some_and(|address| !is_loopback(address))) {
+            by_address.entry(listener.address).or_default().push(listener);
+        }
         for (host, listener) in by_host {
+            context.spend(by_address.values().map(Vec::len).sum())?;
+            let serves = |all: &[&Listener<'_>]| {
+                let first = all.iter().find(|it| hosts(it.server).any(|own| own == host));
+                first.is_some_and(|it| std::ptr::eq(it.server, listener.server))
+            };
+            let bound = by_address.values().find(|all| !serves(all)).map(|all| all[0]);
             let origin = Origin { host, port, is_https };
             let outcome = match Some(listener).filter(|it| it.address.is_some()).or(bound) {
                 Some(Listener { listen, .. }) => Err(listen.fault(format!(
