@@ -101,6 +101,12 @@ async fn run_page(page: &str) -> Result<()> {
     isolation::check_page(page, &blocks)?;
     let context = Context::new();
     let mut stage = Stage::new(&context, &blocks).await?;
+    // The manual's first page says that the others assume it.
+    let scripts = || blocks.iter().filter(|block| block.fence.starts_with("sh") && block.fence != "sh swarm");
+    let has = |texts: &[&str]| scripts().any(|block| texts.iter().any(|text| block.body.contains(text)));
+    if page.starts_with("docs/") && has(&["roo", "curl"]) && !has(&["roo dev", "roo run"]) {
+        stage.start("roo dev", None).await?;
+    }
     for block in &blocks {
         run_block(&mut stage, block).await.with_context(|| format!("{page}:{}\n{}", block.line, block.body))?;
     }

@@ -17,7 +17,7 @@ HEAD = """\
 
 Every node serves the API on port 6299 and forwards to the leader where needed. Send the token as `Authorization: Bearer <token>`. Bodies are
 JSON unless noted. `/roo/v1/openapi.json` has all schemas, parameters and error codes. See also [access rules](../how-to/secure-the-api.md),
-[error codes](errors.md#api-errors) and [limits](limits.md#api-and-store).
+[error codes](errors.md#api-errors) and [limits](control-limits.md#api-and-store).
 
 Access is **open** (anyone), **read** (any accepted caller), **key** (by the token's key prefixes), **admin** or **export**.
 """
