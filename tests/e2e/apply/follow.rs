@@ -101,6 +101,7 @@ async fn the_file_is_applied_after_an_awaited_restore() -> Result<()> {
     logs(&new, "--apply: waiting").await?;
     Cli::new(&context, &new.api).run("restore store.backup", 0).await?;
     expect(&new, "file.test/", None, 200).await?;
-    ensure!(names(&new).await? == json!(["file.test:http", "old.test:http"]));
+    let listed = names(&new).await?;
+    ensure!(listed == json!(["file.test:http", "old.test:http"]), "{listed}");
     Ok(())
 }

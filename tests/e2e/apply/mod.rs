@@ -132,6 +132,7 @@ async fn revisions(node: &Node) -> Result<Vec<(Value, Value)>> {
     let mut all = Vec::new();
     for (path, name) in [("/roo/v1/routes", "rule"), ("/roo/v1/policies", "name")] {
         let list = node.api.get(path).await?.json()?;
+        ensure!(list.is_array(), "{path}: {list}");
         all.extend(list.as_array().into_iter().flatten().map(|item| (item[name].clone(), item["revision"].clone())));
     }
     Ok(all)

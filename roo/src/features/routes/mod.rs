@@ -150,12 +150,15 @@ pub(crate) fn publish(
     let (state_sender, state) = watch::channel(State::default());
     let control = context.control.clone();
     let send = move |known: &Known, names_changed: bool| {
-        control.set_routes(known.state.table.clone());
-        // Before it is told that all is loaded.
-        if names_changed {
-            wanted.send_replace(known.names.clone());
-        }
-        state_sender.send_replace(known.state.clone());
+        // Under the state's lock, so that the API lists every route that a request has reached.
+        state_sender.send_modify(|state| {
+            control.set_routes(known.state.table.clone());
+            // Before it is told that all is loaded.
+            if names_changed {
+                wanted.send_replace(known.names.clone());
+            }
+            *state = known.state.clone();
+        });
         page_sender.send_replace(Some(known.state.routes.clone()));
     };
     let mut known = Known::new(context.vault.clone());
