@@ -29,6 +29,8 @@ pub(crate) struct Direction {
     is_done: bool,
     /// Whether a write has failed, or the sender has closed TLS without a close_notify.
     pub(crate) is_broken: bool,
+    /// Set if the receiver's socket is closed as soon as this direction ends, which sends the FIN too.
+    pub(crate) skips_shutdown: bool,
     total: u64,
     stall: Option<Box<(Stall, ReceiveBuffer)>>,
 }
@@ -37,6 +39,11 @@ impl Direction {
     /// `bytes` were already read from the sender.
     pub(crate) fn starting_with(bytes: &[u8]) -> Direction {
         Direction { buffer: bytes.to_vec(), ..Direction::default() }
+    }
+
+    /// Whether all of the sender's bytes and its FIN were passed on.
+    pub(crate) fn is_complete(&self) -> bool {
+        self.is_done && self.is_at_end
     }
 
     /// Whether it waits for the receiver.
@@ -87,7 +94,9 @@ impl Direction {
             }
             self.release();
             if self.is_at_end && !self.is_done {
-                let _ = ready!(Pin::new(&mut *to).poll_shutdown(context));
+                if !self.skips_shutdown {
+                    let _ = ready!(Pin::new(&mut *to).poll_shutdown(context));
+                }
                 self.is_done = true;
             }
             if self.is_done {
@@ -116,6 +125,7 @@ impl Direction {
         yield_to_sockets(context)
     }
 
+    #[inline(always)]
     fn release(&mut self) {
         if self.buffer.capacity() > 0 {
             self.buffer.clear();

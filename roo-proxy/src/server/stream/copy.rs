@@ -32,6 +32,7 @@ pub(super) async fn both_ways(
     poll_fn(|context| {
         is_corked = is_corked || cork_before_fin(upstream, client);
         let (size, mut has_written, mut has_read) = (record.worker.buffers.room(u64::MAX), false, false);
+        up.skips_shutdown = down.is_complete() && matches!(upstream, UpstreamStream::Plain(_));
         let sending = up.poll(context, client, upstream, size, |bytes| {
             record.received(bytes.len());
             has_written = true;
