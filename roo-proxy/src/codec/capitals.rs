@@ -6,7 +6,7 @@ use super::write_field;
 
 /// Writes a header line whose `name` is in lower case, with the name as HTTP/1 clients spell it.
 pub(crate) fn write_capitalized(out: &mut BytesMut, name: &[u8], value: &[u8]) {
-    if let Some(spelled) = irregular(name) {
+    if let Some(spelled) = irregular(name).or_else(|| frequent(name)) {
         return write_field(out, spelled, value);
     }
     let start = out.len();
@@ -18,6 +18,18 @@ pub(crate) fn write_capitalized(out: &mut BytesMut, name: &[u8], value: &[u8]) {
         }
         starts_word = *byte == b'-';
     }
+}
+
+/// Names that most requests have. A lookup costs less than capitalizing them.
+fn frequent(name: &[u8]) -> Option<&'static str> {
+    Some(match name {
+        b"accept" => "Accept",
+        b"accept-encoding" => "Accept-Encoding",
+        b"accept-language" => "Accept-Language",
+        b"referer" => "Referer",
+        b"user-agent" => "User-Agent",
+        _ => return None,
+    })
 }
 
 /// Names that are not simply capitalized word by word.
