@@ -200,6 +200,7 @@ impl<'a> Fields<'a> {
     /// # Errors
     ///
     /// If there is any other coding, more than one field, or the sender speaks HTTP/1.0.
+    #[inline(always)]
     pub(crate) fn is_chunked(&self, is_http10: bool) -> Result<bool, Malformed> {
         match self.once(self.transfer_encoding, Kind::TransferEncoding, "there is more than one Transfer-Encoding")? {
             None => Ok(false),

@@ -119,8 +119,10 @@ impl<'a> Lines<'a> {
         let end = scan::control(self.head, colon)?;
         let line = self.head.get(self.at..end + 2)?;
         let (name, rest) = line.split_at_checked(colon - self.at)?;
-        let value = rest.strip_prefix(b": ")?.strip_suffix(b"\r\n")?;
-        if name.is_empty() || matches!(value, [] | [b' ', ..] | [.., b' ']) {
+        let (separator, rest) = rest.split_first_chunk()?;
+        let (value, line_end) = rest.split_last_chunk()?;
+        if separator != b": " || line_end != b"\r\n" || name.is_empty() || matches!(value, [] | [b' ', ..] | [.., b' '])
+        {
             return None;
         }
         self.at = end + 2;

@@ -31,9 +31,16 @@ pub(crate) fn line_end(bytes: &[u8], from: usize) -> Option<usize> {
 /// do not are refused when they are parsed.
 pub(super) fn empty_line(bytes: &[u8]) -> Option<usize> {
     let feeds = |bytes: &[u8; 16]| u8x16::from_array(*bytes).simd_eq(u8x16::splat(b'\n'));
+    let ends = |bytes: &[u8]| Some(feeds(bytes.first_chunk()?) & feeds(bytes.get(2..)?.first_chunk()?));
     let mut rest = bytes;
+    // Most heads are several times as long as this step.
+    while let Some(window) = rest.first_chunk::<66>()
+        && (ends(window)? | ends(&window[16..])? | ends(&window[32..])? | ends(&window[48..])?).to_bitmask() == 0
+    {
+        rest = &rest[64..];
+    }
     while let Some(window) = rest.first_chunk::<18>() {
-        match (feeds(window.first_chunk()?) & feeds(window.last_chunk()?)).to_bitmask() {
+        match ends(window)?.to_bitmask() {
             0 => rest = &rest[16..],
             found => return Some(bytes.len() - rest.len() + found.trailing_zeros() as usize + 3),
         }
@@ -64,6 +71,16 @@ fn first(bytes: &[u8], from: usize, marks: impl Fn(u8x16) -> u32) -> Option<usiz
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_empty_line_is_found_at_every_offset() {
+        for at in 0..=196 {
+            let mut bytes = [b'a'; 200];
+            bytes[at..at + 4].copy_from_slice(b"\r\n\r\n");
+            assert_eq!(empty_line(&bytes), Some(at + 4));
+            assert_eq!(empty_line(&bytes[..at + 3]), None);
+        }
+    }
 
     #[test]
     fn every_byte_is_told_apart_at_every_place() {

@@ -96,6 +96,7 @@ pub(crate) fn header_map(response: &Response<'_>, framing: Framing, date: Option
 }
 
 /// The same fields as [`header_map`], with their names as the upstream spelled them.
+#[inline(always)]
 pub(crate) fn each_header(
     response: &Response<'_>,
     framing: Framing,

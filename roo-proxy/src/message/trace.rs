@@ -57,6 +57,7 @@ const BYTES: usize = 55;
 impl Trace {
     /// The trace that the fields tell of, or a new one if there is none or it is not valid. A new one has the number of
     /// the request, if that is ours.
+    #[inline(always)]
     pub(crate) fn of(fields: &Fields<'_>, id: &RequestId, sampled: u32) -> Trace {
         // Nothing but zeros is no id.
         let span = hex::sixteen(fastrand::u64(..) | 1);

@@ -8,6 +8,8 @@ use bytes::{Buf, BytesMut};
 use tokio::io::AsyncRead;
 use tokio_util::io::poll_read_buf;
 
+use super::stream::Wire;
+
 /// Empty buffers for whoever reads next. Never leaves its worker's thread.
 #[derive(Debug)]
 pub(crate) struct Buffers {
@@ -63,7 +65,7 @@ impl Buffers {
 
     /// Reads into a connection's buffer, which it gets from here and gives back here if nothing has come.
     #[inline(always)]
-    pub(crate) fn poll_read<S: AsyncRead + Unpin>(
+    pub(crate) fn poll_read<S: Wire>(
         &self,
         context: &mut Context<'_>,
         stream: &mut S,
@@ -72,7 +74,7 @@ impl Buffers {
         if buffer.capacity() == 0 {
             // Most looks find nothing: then the buffer lent is as it was.
             let mut lent = self.take();
-            let read = poll_read_buf(Pin::new(stream), context, &mut lent);
+            let read = stream.poll_read_into(context, &mut lent);
             if lent.is_empty() {
                 self.kept.borrow_mut().push(lent);
             } else {

@@ -11,8 +11,10 @@ use bytes::{Buf, BytesMut};
 use rustix::io::Errno;
 use rustix::net::SendFlags;
 use socket2::SockRef;
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
 use tokio::net::TcpStream;
+use tokio::task::coop;
+use tokio_util::io::poll_read_buf;
 
 use super::budget::Stall;
 use super::deadline::Activity;
@@ -80,6 +82,12 @@ pub(crate) struct Stream<S: AsFd = TcpStream> {
 pub(crate) trait Wire: HasSocket + AsyncRead + AsyncWrite + Unpin {
     /// Pending where a read would be, and the task is woken likewise. Ready says no more than that a read is worth trying.
     fn poll_readable(&mut self, context: &mut Context<'_>) -> Poll<()>;
+
+    /// Appends to `buffer`, which must have spare capacity.
+    #[inline(always)]
+    fn poll_read_into(&mut self, context: &mut Context<'_>, buffer: &mut BytesMut) -> Poll<io::Result<usize>> {
+        poll_read_buf(Pin::new(self), context, buffer)
+    }
 }
 
 impl Wire for Stream {
@@ -90,6 +98,35 @@ impl Wire for Stream {
             return self.socket.poll_read_ready(context).map(|_| ());
         }
         Poll::Ready(())
+    }
+
+    /// Bypasses `AsyncRead` if the socket is known to be readable.
+    #[inline(always)]
+    fn poll_read_into(&mut self, context: &mut Context<'_>, buffer: &mut BytesMut) -> Poll<io::Result<usize>> {
+        if self.held.is_empty() {
+            let budget = ready!(coop::poll_proceed(context));
+            let (room, mut read) = (buffer.capacity() - buffer.len(), None);
+            let result = self.socket.try_io(Interest::READABLE, || {
+                let bytes = *read.insert(self.socket.try_read_buf(buffer)?);
+                // A short read has drained the socket. This error clears its readiness, as tokio's `poll_read` does.
+                if 0 < bytes && bytes < room { Err(io::ErrorKind::WouldBlock.into()) } else { Ok(()) }
+            });
+            if let Some(bytes) = read {
+                budget.made_progress();
+                self.is_drained = bytes < room;
+                if bytes > 0 {
+                    self.activity.read(bytes);
+                }
+                return Poll::Ready(Ok(bytes));
+            }
+            if let Err(error) = result
+                && error.kind() != io::ErrorKind::WouldBlock
+            {
+                budget.made_progress();
+                return Poll::Ready(Err(error));
+            }
+        }
+        poll_read_buf(Pin::new(self), context, buffer)
     }
 }
 
@@ -192,6 +229,21 @@ impl<S: AsyncWrite + AsFd + Unpin> Stream<S> {
     fn poll_send(&mut self, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         let sent =
             if self.is_full { Err(Errno::AGAIN) } else { rustix::net::send(&self.socket, bytes, SendFlags::NOSIGNAL) };
+        if sent == Ok(bytes.len()) {
+            return self.wrote(Poll::Ready(Ok(bytes.len())));
+        }
+        self.poll_send_incomplete(context, bytes, sent)
+    }
+
+    /// Handles a `send` that blocked, failed or took only a part.
+    #[cold]
+    #[inline(never)]
+    fn poll_send_incomplete(
+        &mut self,
+        context: &mut Context<'_>,
+        bytes: &[u8],
+        sent: Result<usize, Errno>,
+    ) -> Poll<io::Result<usize>> {
         let result = match sent {
             Err(Errno::AGAIN) => {
                 let result = Pin::new(&mut self.socket).poll_write(context, bytes);
@@ -261,6 +313,7 @@ impl<S: AsyncRead + AsyncWrite + AsFd + Unpin> AsyncRead for Stream<S> {
 }
 
 impl<S: AsyncWrite + AsFd + Unpin> AsyncWrite for Stream<S> {
+    #[inline(always)]
     fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         self.cork_last();
         if self.holds {

@@ -12,6 +12,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpStream, UnixStream};
 use tokio::time::Instant;
 use tokio_rustls::client::TlsStream;
+use tokio_util::io::poll_read_buf;
 
 use super::instance::InFlight;
 use super::pool::Key;
@@ -64,6 +65,24 @@ pub(crate) enum UpstreamStream {
 impl HasSocket for UpstreamStream {
     fn tcp(&self) -> Option<&TcpStream> {
         self.socket()
+    }
+}
+
+impl Wire for UpstreamStream {
+    #[inline(always)]
+    fn poll_readable(&mut self, context: &mut Context<'_>) -> Poll<()> {
+        match self {
+            UpstreamStream::Plain(stream) => stream.poll_readable(context),
+            _ => Poll::Ready(()),
+        }
+    }
+
+    #[inline(always)]
+    fn poll_read_into(&mut self, context: &mut Context<'_>, buffer: &mut BytesMut) -> Poll<io::Result<usize>> {
+        match self {
+            UpstreamStream::Plain(stream) => stream.poll_read_into(context, buffer),
+            other => poll_read_buf(Pin::new(other), context, buffer),
+        }
     }
 }
 
@@ -132,8 +151,8 @@ impl Connection {
         room: usize,
     ) -> Poll<io::Result<usize>> {
         // A buffer that it has is given back by a read in vain.
-        if let (UpstreamStream::Plain(stream), 0) = (&mut self.stream, self.input.capacity()) {
-            ready!(stream.poll_readable(context));
+        if self.input.capacity() == 0 {
+            ready!(self.stream.poll_readable(context));
         }
         if self.input.is_empty() {
             return match room {

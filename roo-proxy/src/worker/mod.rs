@@ -141,6 +141,7 @@ impl Worker {
 
     /// Gives back what others can use of an upstream's connection, and all of it if its exchange is complete in both
     /// directions.
+    #[inline(always)]
     pub(crate) fn release(&self, mut connection: Box<Connection>, is_complete: bool) {
         if connection.input.is_empty() {
             self.buffers.give(std::mem::take(&mut connection.input));

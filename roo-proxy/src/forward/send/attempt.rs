@@ -95,6 +95,7 @@ impl Attempt<'_> {
     }
 
     /// The length of the final head, if it is complete. Interim ones are passed on.
+    #[inline(always)]
     fn head<D: Downstream>(&mut self, client: &mut D) -> Result<Option<usize>, Malformed> {
         while let Some(length) = self.end.find_response(&self.connection.input) {
             if !seems_interim(&self.connection.input) {
