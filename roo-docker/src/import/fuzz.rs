@@ -9,13 +9,17 @@ use serde_json::json;
 
 use super::{Import, ImportFiles, ImportOptions, convert_caddy, convert_nginx, members};
 
-/// Only the file `users` exists. The output of `nginx -T` has its own includes.
+/// Only the file `users` and the directory `/data/nginx` exist. The output of `nginx -T` has its own includes.
 pub(super) struct Users;
 
 impl ImportFiles for Users {
     fn read(&self, path: &Path) -> Result<String, String> {
         let users = "ann:{SHA}W6ph5Mm5Pz8GgiULbPgzG37mj9g=";
         if path.ends_with("users") { Ok(users.into()) } else { Err("no such file".into()) }
+    }
+
+    fn has_directory(&self, path: &Path) -> bool {
+        path == Path::new("/data/nginx")
     }
 
     fn find(&self, _: &Path) -> Vec<PathBuf> {

@@ -73,6 +73,8 @@ fn a_directive_that_is_not_understood_closes_its_block_at_every_level() {
         "ssl_crl revoked.pem;",
         "access_by_lua_block { check('}') }",
         "include missing.conf;",
+        "include missing/*.conf;",
+        "include /missing/guard[.]conf;",
         "auth_basic a; auth_basic_user_file missing;",
         "allow office;",
         "proxy_set_header X-Role $role;",
@@ -97,6 +99,7 @@ fn a_condition_that_is_not_understood_closes_all_that_it_may_cover() {
         "set $no 0; if ($args ~ select) { set $no 1; } if ($no) { return 403; }",
         r"location ~ (?<!public)\.pdf$ { deny all; }",
         "location ~ 'secret files' { deny all; }",
+        r"location ~ \bsecret { deny all; }",
         "ssl_verify_client on; ssl_client_certificate missing;",
         "} server { listen 192.0.2.1:443; server_name other.test;",
     ] {
@@ -129,6 +132,80 @@ fn a_refused_index_file_is_not_served_for_its_directory() {
 }
 
 #[test]
+fn an_index_file_is_served_only_where_the_original_serves_it() {
+    let off = json!({ "index": ["no-index-file"] });
+    let checked = json!({ "index": ["no-index-file"], "try": ["{path}/index.html"] });
+    for (body, expected) in [
+        ("try_files $uri =404;", &off),
+        ("index index.php;", &off),
+        (r"location ~ ^/a/.*\.html$ { deny all; }", &checked),
+        ("location ~ ^/a/[^/]+$ { return 404; }", &checked),
+        ("if ($uri ~ ^/(a|b)/index) { return 403; }", &checked),
+        ("location / { rewrite ^/b/(.*) /a/$1 break; } location = /a/index.html { deny all; }", &off),
+        (r"location ~ /\. { deny all; } location ~ \.(log|sql)$ { deny all; }", &Value::Null),
+    ] {
+        let import = server(&format!("root /srv; {body}"));
+        let first = rules(&import).into_iter().find(|rule| rule.get("respond").is_none()).unwrap();
+        assert_eq!(&first["files"], expected, "{body}: {import:?}");
+    }
+    let import = caddy(&json!([{ "handle": [{ "handler": "file_server", "root": "/srv", "hide": ["*.html"] }] }]));
+    assert_eq!(import.document["routes"]["shop.test"]["files"], off);
+}
+
+/// The `match` with which nginx's `test` and Caddy's `matcher` refuse a request.
+fn refusals(test: &str, matcher: &Value) -> [Value; 2] {
+    let route = json!({ "match": [matcher], "handle": [{ "handler": "static_response", "status_code": 403 }] });
+    [server(&format!("{test} {{ return 403; }}")), caddy(&json!([route]))].map(|it| rules(&it)[0]["match"].clone())
+}
+
+fn is_match(condition: &Value, text: &[u8]) -> bool {
+    regex::bytes::Regex::new(condition["regex"].as_str().unwrap()).unwrap().is_match(text)
+}
+
+#[test]
+fn an_expression_for_the_path_reads_an_escape_as_one_character() {
+    for (regex, path, expected) in [
+        ("^/a.b", "/a%20b", [true, true]),
+        ("^/a.b", "/a-b", [true, true]),
+        ("^/a.b", "/a%C3%A9b", [false, true]),
+        ("^/a...b", "/a%20b", [false, false]),
+        ("^/a[^/]?b", "/a%FFb", [true, true]),
+        ("^/a[^/]?b", "/a/b", [false, false]),
+        ("^/a[^0-9]+b", "/a%20-b", [true, true]),
+        (r"^/a\Wb", "/a%25b", [true, true]),
+        (r"^/a[\s_]b", "/a%20b", [true, true]),
+        (r"^/a\S+b", "/a%20b", [false, false]),
+        (r"^/a%\?b", "/a%25%3Fb", [true, true]),
+    ] {
+        let both = refusals(&format!("location ~ {regex}"), &json!({ "path_regexp": { "pattern": regex } }));
+        assert_eq!(both.each_ref().map(|it| is_match(it, path.as_bytes())), expected, "{path}: {both:?}");
+    }
+}
+
+#[test]
+fn an_expression_for_a_header_matches_bytes_that_are_not_utf8() {
+    for regex in ["a.b", "^a.*b$", "a[^x]b", r"a\Sb", r"a\W+b"] {
+        let matcher = json!({ "header_regexp": { "key": { "pattern": regex } } });
+        for refusal in refusals(&format!("if ($http_key ~ {regex})"), &matcher) {
+            let condition = &refusal["headers"]["key"];
+            assert!(is_match(condition, b"a\xFFb") && !is_match(condition, b"a\xFFc"), "{refusal}");
+        }
+    }
+}
+
+#[test]
+fn a_refusal_that_follows_a_stripped_prefix_covers_that_mount() {
+    let import = server("root /srv; location /data { return 404; } location /m/ { rewrite ^/m(/.*) $1 last; }");
+    assert!(rules(&import).iter().any(|it| it["match"]["regex"] == "^/m/" && it["closed"].is_string()), "{import:?}");
+    let import = caddy(&json!([
+        { "match": [{ "path": ["/m/*"] }], "handle": [{ "handler": "rewrite", "strip_path_prefix": "/m" }] },
+        { "match": [{ "path": ["/data*"] }], "handle": [{ "handler": "static_response", "status_code": 404 }] },
+        { "handle": [{ "handler": "file_server", "root": "/srv" }] },
+    ]));
+    assert_eq!(rules(&import)[0], &json!({ "match": { "regex": "(?i)^/m/data" }, "respond": { "status": 404 } }));
+}
+
+#[test]
 fn a_header_that_caddy_has_edited_is_not_copied_from_the_client() {
     let headers = json!({ "request": { "set": { "User": ["{http.request.header.login}"] } } });
     let proxy = json!({ "handler": "reverse_proxy", "upstreams": [{ "dial": "app:1" }], "headers": headers });
@@ -147,6 +224,7 @@ fn what_restricts_nothing_closes_nothing() {
     for body in [
         "server_name shop.test; listen [2001:db8::1]:443 ssl;",
         "add_header Content-Type 'text/plain charset=UTF-8';",
+        "include /data/nginx/*.conf;",
         "more_set_headers 'No colon';",
     ] {
         let import = server(&format!("{body} return 204;"));

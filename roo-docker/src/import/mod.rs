@@ -36,6 +36,9 @@ pub trait ImportFiles {
 
     /// The files that a path with or without wildcards names, sorted.
     fn find(&self, pattern: &Path) -> Vec<PathBuf>;
+
+    /// Whether this directory exists.
+    fn has_directory(&self, path: &Path) -> bool;
 }
 
 /// What the user adds to a configuration.

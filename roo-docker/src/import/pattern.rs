@@ -28,7 +28,10 @@ impl PartialEq for Pattern {
 
 /// Compiles each expression once.
 #[derive(Default)]
-pub(super) struct Patterns(RefCell<HashMap<String, Option<Pattern>>>);
+pub(super) struct Patterns {
+    known: RefCell<HashMap<String, Option<Pattern>>>,
+    for_paths: RefCell<HashMap<(String, Unit), Option<Pattern>>>,
+}
 
 /// The limit of a route document.
 pub(super) const BYTES_MAX: usize = 1024;
@@ -37,7 +40,7 @@ const COUNT_MAX: usize = 5000;
 impl Patterns {
     /// `None` if Roo would not read it in the same way.
     pub(super) fn get(&self, text: &str) -> Option<Pattern> {
-        let mut known = self.0.borrow_mut();
+        let mut known = self.known.borrow_mut();
         if text.len() > BYTES_MAX || known.len() >= COUNT_MAX && !known.contains_key(text) {
             return None;
         }
@@ -45,12 +48,110 @@ impl Patterns {
         known.entry(text.to_owned()).or_insert_with(|| compile().map(|regex| Pattern(Rc::new(regex)))).clone()
     }
 
-    /// As [`Patterns::get`]. The originals match the decoded path, so it must name no character that stays encoded.
-    pub(super) fn for_path(&self, text: &str) -> Option<Pattern> {
-        let is_encoded = |token: &Token<'_>| matches!(token.text, r"\s" | r"\x" | r"\n" | r"\r" | r"\t" | r"\p");
-        let is_plain = text.bytes().all(|byte| byte.is_ascii_graphic()) && !text.contains("[:");
-        self.get(text).filter(|_| is_plain && !tokens(text).iter().any(is_encoded))
+    /// As [`Patterns::get`], for an expression that the original matches against the decoded path.
+    pub(super) fn for_path(&self, text: &str, unit: Unit) -> Option<Pattern> {
+        let original =
+            self.get(text).filter(|_| text.bytes().all(|it| it.is_ascii_graphic()) && !text.contains("[:"))?;
+        let mut known = self.for_paths.borrow_mut();
+        known.entry((text.to_owned(), unit)).or_insert_with(|| self.encoded(original.as_str(), unit)).clone()
     }
+
+    fn encoded(&self, text: &str, unit: Unit) -> Option<Pattern> {
+        let (atoms, mut encoded) = (atoms(text), String::new());
+        for (at, atom) in atoms.iter().copied().enumerate() {
+            let next = atoms.get(at + 1).copied().unwrap_or_default();
+            match atom {
+                // The last digit of an escape would count as part of the next word.
+                r"\b" if !encoded.ends_with(|c: char| c.is_ascii_alphanumeric() || "/)".contains(c)) => return None,
+                r"\B" | r"\x" | r"\p" | r"\P" | r"\u" | r"\U" => return None,
+                // It matches the last digit of an escape.
+                "." if split_flag(&encoded).1.is_empty() && next != "{" => encoded.push('.'),
+                r"\b" | r"\A" | r"\z" => encoded.push_str(atom),
+                _ if atom.starts_with(['.', '[', '\\', '%', '#']) => {
+                    encoded += &with_escapes(&self.get(atom)?, matches!(next, "*" | "+"), unit);
+                }
+                _ => encoded.push_str(atom),
+            }
+        }
+        self.get(&encoded)
+    }
+}
+
+/// What a `.` matches.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+pub(super) enum Unit {
+    /// In nginx.
+    Byte,
+    /// In Go: a character, or a byte that is not UTF-8.
+    Character,
+}
+
+fn stays_encoded(byte: u8) -> bool {
+    !byte.is_ascii_graphic() || b"%?#".contains(&byte)
+}
+
+/// An expression for the characters of `atom` in a percent-encoded path.
+fn with_escapes(atom: &Pattern, is_repeated: bool, unit: Unit) -> String {
+    let has = |byte: u8| atom.0.is_match(&[byte]);
+    let encoded = || (0..=u8::MAX).filter(|byte| stays_encoded(*byte));
+    let has_all = atom.as_str() == "." || encoded().all(has);
+    if !encoded().any(has) || has_all && is_repeated && (0..128).filter(u8::is_ascii_hexdigit).all(has) {
+        return atom.as_str().to_owned();
+    }
+    let is_negated = has(u8::MAX);
+    let listed = (0..128).filter(|byte| !stays_encoded(*byte) && has(*byte) != is_negated);
+    let plain = match regex::escape(&listed.map(char::from).collect::<String>()) {
+        listed if is_negated => format!("[^%{listed}]|"),
+        listed if listed.is_empty() => listed,
+        listed => format!("[{listed}]|"),
+    };
+    let row = |high: u8| {
+        let digits = (0..16).zip("0123456789ABCDEF".chars()).filter(|(low, _)| has(high * 16 + low));
+        match digits.map(|(_, digit)| digit).collect::<String>() {
+            all if all.len() == 16 => Some(format!("{high:X}.")),
+            some => (!some.is_empty()).then(|| format!("{high:X}[{some}]")),
+        }
+    };
+    let digits =
+        if has_all { "..".into() } else { format!("(?:{})", Vec::from_iter((0..16).filter_map(row)).join("|")) };
+    format!("(?:{plain}%{digits}{})", if is_negated && unit == Unit::Character { "(?:%[89AB].)*" } else { "" })
+}
+
+/// The expression for a header's value, which need not be UTF-8.
+pub(super) fn for_header(pattern: &Pattern, unit: Unit) -> String {
+    let is_wide =
+        |atom: &str| matches!(atom, "." | r"\S" | r"\W" | r"\D") || atom.starts_with("[^") || !atom.is_ascii();
+    let respelled = atoms(pattern.as_str()).into_iter().map(|atom| match unit {
+        Unit::Character if is_wide(atom) => format!("(?:(?u:{atom})|{atom})"),
+        _ => atom.to_owned(),
+    });
+    let flag = if pattern.as_str().contains(['.', '[', '\\']) { "(?-u)" } else { "" };
+    format!("{flag}{}", respelled.collect::<String>())
+}
+
+/// Whether a match may end in this last segment of a path. True unless the end of each alternative rules it out.
+pub(super) fn may_end_in(text: &str, name: &str) -> bool {
+    let ends = ["(/|$)", "($|/)", "(?:/|$)", "(?:$|/)"];
+    let text = ends.iter().fold(text.to_ascii_lowercase(), |text, end| text.replace(end, "$"));
+    text.split('|').any(|alternative| {
+        let atoms = atoms(alternative.trim_end_matches(['$', ')']).trim_end_matches(".*"));
+        let is_text =
+            |atom: &&&str| **atom == r"\." || atom.chars().all(|c| c.is_alphanumeric() || "/-_~^".contains(c));
+        let end = atoms[atoms.len() - atoms.iter().rev().take_while(is_text).count()..].concat().replace('\\', "");
+        let end = &end[end.rfind('/').unwrap_or(0)..];
+        end != "/" && format!("/{}", name.to_ascii_lowercase()).contains(end)
+    })
+}
+
+/// The tokens, with each class as one.
+fn atoms(mut rest: &str) -> Vec<&str> {
+    let all = tokens(rest);
+    let take = |group: &[Token<'_>]| {
+        let (atom, after) = rest.split_at(group.iter().map(|token| token.text.len()).sum());
+        rest = after;
+        atom
+    };
+    all.chunk_by(|_, next| next.in_class).map(take).collect()
 }
 
 /// A character, or an escape.
@@ -181,7 +282,7 @@ pub(super) fn escape(text: &str) -> String {
 
 /// A decoded path as Roo matches it.
 pub(super) fn encode(path: &str) -> String {
-    let encoded = |byte: u8| match byte.is_ascii_graphic() && !b"%?#".contains(&byte) {
+    let encoded = |byte: u8| match !stays_encoded(byte) {
         true => char::from(byte).to_string(),
         false => format!("%{byte:02X}"),
     };

@@ -21,6 +21,9 @@ pub(super) type Rules = Vec<Rule>;
 /// The error says why the requests are closed, with the file, the line and the fix.
 pub(super) type Outcome = Result<Rules, String>;
 
+/// `files.index` for directories without an index file: a name that no file has.
+pub(super) const NO_INDEX: &str = "no-index-file";
+
 pub(super) const RULES_MAX: usize = 999;
 
 pub(super) fn always(document: Value, place: &str) -> Rules {

@@ -20,8 +20,12 @@ impl<'a> State<'a> {
         let root = self.root_of(handler, "file_server")?;
         let mut document = self.request.sent_to(json!({ "to": format!("file:{root}") }));
         self.tried.iter().flatten().for_each(|name| push(&mut document["files"]["try"], name.as_str()));
-        let pages: Vec<_> = texts(&handler["index_names"]).filter(|name| !name.contains(".php")).collect();
-        if !pages.is_empty() {
+        let hidden = Condition::any(texts(&handler["hide"]).filter_map(|name| self.hidden(&root, name)));
+        let is_page = |name: &&str| !name.contains(".php") && !Condition::exact(&format!("/{name}")).implies(&hidden);
+        let pages: Vec<_> = texts(&handler["index_names"]).filter(is_page).collect();
+        if pages.is_empty() && (handler.get("index_names").is_some() || !is_page(&"index.html")) {
+            document["files"]["index"] = json!([rule::NO_INDEX]);
+        } else if !pages.is_empty() {
             document["files"]["index"] = pages.into();
         }
         if handler.get("browse").is_some() && self.tried.is_none() {
@@ -31,7 +35,6 @@ impl<'a> State<'a> {
         if handler["pass_thru"] == true {
             served = self.file_or(served?, self.fork()?.run()?);
         }
-        let hidden = Condition::any(texts(&handler["hide"]).filter_map(|name| self.hidden(&root, name)));
         Ok(rule::choose(vec![(hidden, self.answer(rule::status(404)))], served))
     }
 

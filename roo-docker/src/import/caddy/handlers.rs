@@ -149,7 +149,11 @@ impl<'a> State<'a> {
             );
         }
         for own in items(&handler["path_regexp"]) {
-            let from = site.context.patterns.for_path(text(&own["find"])).filter(|from| from.as_str().starts_with('^'));
+            let from = site
+                .context
+                .patterns
+                .for_path(text(&own["find"]), pattern::Unit::Character)
+                .filter(|from| from.as_str().starts_with('^'));
             let from = from.ok_or_else(|| site.fault("path_regexp", "may match several times; start it with ^"))?;
             self.request.replace(from.as_str(), &self.constant("uri", text(&own["replace"]))?);
         }

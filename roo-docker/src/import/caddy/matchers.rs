@@ -66,7 +66,9 @@ impl State<'_> {
             "path" => {
                 any(value.as_array().filter(|all| all.len() < 1000)?.iter().map(|path| self.path(path.as_str()?)))
             }
-            "path_regexp" => patterns.for_path(value["pattern"].as_str()?).map(Condition::regex),
+            "path_regexp" => {
+                patterns.for_path(value["pattern"].as_str()?, pattern::Unit::Character).map(Condition::regex)
+            }
             "method" => Some(Condition::methods(&texts(value).collect::<Vec<_>>())),
             "protocol" if value == "grpc" => self.header("Content-Type", json!({ "regex": "^application/grpc" })),
             "protocol" => matches!(text(value), "http" | "https").then(|| (value == origin.scheme()).into()),
@@ -82,7 +84,8 @@ impl State<'_> {
                 _ => any(texts(values).map(|value| self.header(name, with_wildcards(value)?))),
             })),
             "header_regexp" => all(members(value).map(|(name, own)| {
-                self.header(name, json!({ "regex": patterns.get(own["pattern"].as_str()?)?.as_str() }))
+                let regex = pattern::for_header(&patterns.get(own["pattern"].as_str()?)?, pattern::Unit::Character);
+                self.header(name, json!({ "regex": regex }))
             })),
             "query" if members(value).next().is_some() => all(members(value).map(|(name, values)| {
                 let wanted = |value: &str| if value == "*" { true.into() } else { Value::from(value) };
@@ -121,7 +124,10 @@ impl State<'_> {
     pub(super) fn capture(&mut self, route: &Value) {
         let [set] = items(&route["match"]) else { return };
         let own = &set["path_regexp"];
-        let Some(pattern) = own["pattern"].as_str().and_then(|text| self.site.context.patterns.for_path(text)) else {
+        let Some(pattern) = own["pattern"]
+            .as_str()
+            .and_then(|text| self.site.context.patterns.for_path(text, pattern::Unit::Character))
+        else {
             return;
         };
         for (number, name) in pattern.0.capture_names().enumerate().skip(1) {

@@ -8,9 +8,9 @@ use super::State;
 use super::locations::head;
 use super::syntax::{Directive, named};
 use crate::import::condition::Condition;
-use crate::import::rule::{self, GUARDS, Outcome};
+use crate::import::rule::{self, GUARDS, Outcome, Rules};
 use crate::import::template::Template;
-use crate::import::{members, pattern, push, text};
+use crate::import::{members, pattern, push, remove, text, texts};
 
 impl State<'_> {
     pub(super) fn content(self) -> Outcome {
@@ -118,7 +118,42 @@ impl State<'_> {
                 }
                 None => self.with_index_script(files, script.filter(|_| !is_file)),
             };
+        let served =
+            if is_file { served } else { served.map(|rules| self.limit_indexes(rules, has_directories, alias)) };
         Ok(rule::choose(refused, served))
+    }
+
+    /// Keeps `rules` from serving an index file that nginx does not look for, or may refuse.
+    fn limit_indexes(&self, rules: Rules, has_directories: bool, alias: Option<(&str, &str)>) -> Rules {
+        let names: Vec<_> = self.all(&["index"]).into_iter().flat_map(|it| &it.args).map(String::as_str).collect();
+        let mut pages = if names.is_empty() { vec!["index.html"] } else { names };
+        pages.retain(|name| has_directories && !name.contains('/') && !name.contains(".php"));
+        // Unlike an index file, a file of `files.try` keeps the fixed error of its own path.
+        let only_trying = |pages: &[&str]| {
+            rule::edit(rules.clone(), |mut document| {
+                if rule::directory(&document).is_some() || document.pointer("/files/index").is_some() {
+                    let files = &mut document["files"];
+                    let others = remove(files, "try").unwrap_or_default();
+                    files["index"] = json!([rule::NO_INDEX]);
+                    pages.iter().for_each(|page| push(&mut files["try"], format!("{{path}}/{page}")));
+                    texts(&others).for_each(|other| push(&mut files["try"], other));
+                }
+                Ok(document)
+            })
+        };
+        match pages.iter().find_map(|page| may_refuse(self.server, page)) {
+            None if pages.is_empty() => only_trying(&[]),
+            None => rules,
+            Some(block) if self.request.stage() > 0 => {
+                self.context.warn(block.fault("may refuse an index file, so none is served after a rewrite"));
+                only_trying(&[])
+            }
+            Some(_) => {
+                let start = alias.filter(|(start, _)| !start.ends_with('/')).map(|(start, _)| Condition::exact(start));
+                let is_directory = Condition::any(self.path_condition("/$").into_iter().chain(start));
+                rule::choose(vec![(is_directory, Ok(only_trying(&pages)))], Ok(rules))
+            }
+        }
     }
 
     /// The directories whose index file a location refuses. nginx searches a location for that file; Roo checks only guards.
@@ -218,6 +253,19 @@ impl State<'_> {
         }
         rule::file_or(&files, other)
     }
+}
+
+/// A block in `parent` that may refuse a file of this name without refusing its directory.
+fn may_refuse<'a>(parent: &'a Directive, page: &str) -> Option<&'a Directive> {
+    parent.block.iter().find_map(|block| {
+        let path = match block.name.as_str() {
+            "location" => head(block).1,
+            "if" if block.args.iter().any(|it| it.ends_with("$uri")) => block.args.iter().rfind(|it| *it != ")")?,
+            _ => return None,
+        };
+        let refuses = block.block.iter().any(|it| matches!(it.name.as_str(), "deny" | "return" | "if" | "set"));
+        if refuses && pattern::may_end_in(path, page) { Some(block) } else { may_refuse(block, page) }
+    })
 }
 
 /// The page of an `error_page` that Roo's `files.not_found` can serve.

@@ -161,7 +161,9 @@ impl<'a> State<'a> {
     /// Also reads a `(?!…)` after a fixed start, and the usual expression for hidden files.
     pub(super) fn path_condition(&self, text: &str) -> Option<Condition> {
         let (flag, rest) = pattern::split_flag(text);
-        let regex = |text: &str| self.context.patterns.for_path(&format!("{flag}{text}")).map(Condition::regex);
+        let regex = |text: &str| {
+            self.context.patterns.for_path(&format!("{flag}{text}"), pattern::Unit::Byte).map(Condition::regex)
+        };
         let Some((before, excluded, after)) = pattern::split_lookahead(rest) else { return regex(rest) };
         let exception = match before {
             r"/\." if excluded.contains("known") => {

@@ -232,7 +232,8 @@ impl<'a> State<'a> {
             [Piece::Placeholder(name)] => {
                 let (name, pattern) = (name.strip_prefix("header.")?, pattern()?);
                 let header = |value: Value| Condition::Field("headers", json!({ name: value }));
-                let present = header(exact.map_or_else(|| json!({ "regex": pattern.as_str() }), Value::from));
+                let regex = pattern::for_header(&pattern, pattern::Unit::Byte);
+                let present = header(exact.map_or_else(|| json!({ "regex": regex }), Value::from));
                 Some(Condition::any([present, if pattern.matches("") { header(false.into()) } else { NEVER }]))
             }
             _ => None,

@@ -184,23 +184,37 @@ impl<'a> Reader<'a> {
                     .warn(format!("the included file {} is not here; its usual content is assumed", quoted(name)));
                 block.extend(self.file(Path::new(name), text, depth + 1)?);
             }
-            // The idiom for an optional file.
-            None if name.ends_with("[.]conf") => {}
-            None if is_pattern => self.context.warn(include.fault(format!(
-                "of {} finds no file; if the server has one, import the output of `nginx -T`",
-                quoted(name)
-            ))),
+            None if is_pattern && self.may_be_empty(name) => {}
             None => block.push(include),
         }
         Ok(())
     }
 
-    /// A copied tree stands for `/etc/nginx`, or is below Nginx Proxy Manager's `/data`.
+    /// Whether a wildcard without files hides no guard. If its directory is missing, the copy may be incomplete.
+    fn may_be_empty(&self, name: &str) -> bool {
+        let start = name.split(['*', '?', '[']).next().unwrap_or_default();
+        let directory = match start.rfind('/').map_or(".", |at| &start[..=at]) {
+            "/etc/nginx/modules-enabled/" | "/usr/share/nginx/modules/" => return true,
+            // Nginx Proxy Manager does not create it.
+            "/data/nginx/custom/" => "/data/nginx/",
+            other => other,
+        };
+        self.candidates(directory).iter().any(|path| self.context.files.has_directory(path))
+    }
+
     fn on_disk(&self, name: &str) -> Vec<PathBuf> {
+        self.candidates(name)
+            .iter()
+            .map(|path| self.context.files.find(path))
+            .find(|found| !found.is_empty())
+            .unwrap_or_default()
+    }
+
+    /// A copied tree stands for `/etc/nginx`, or is below Nginx Proxy Manager's `/data`.
+    fn candidates(&self, name: &str) -> Vec<PathBuf> {
         let in_copy = name.strip_prefix("/etc/nginx/").map(|rest| self.base.join(rest));
         let in_data = name.strip_prefix("/data/").map(|rest| self.base.join("../..").join(rest));
-        let candidates = in_copy.into_iter().chain([self.base.join(name)]).chain(in_data);
-        candidates.map(|path| self.context.files.find(&path)).find(|found| !found.is_empty()).unwrap_or_default()
+        in_copy.into_iter().chain([self.base.join(name)]).chain(in_data).collect()
     }
 }
 

@@ -3,6 +3,7 @@
 use super::locations::expression;
 use super::syntax::{Directive, named};
 use super::{State, servers};
+use crate::import::pattern::Unit;
 use crate::import::template::{Piece, Template};
 
 /// Of maps that use other maps.
@@ -91,7 +92,7 @@ impl State<'_> {
     /// Sets the groups of an expression that has matched the path.
     pub(super) fn capture(&mut self, text: &str) {
         self.forget_groups();
-        let Some(pattern) = self.context.patterns.for_path(text) else { return };
+        let Some(pattern) = self.context.patterns.for_path(text, Unit::Byte) else { return };
         for (number, name) in pattern.0.capture_names().enumerate().skip(1) {
             let group = Piece::Group {
                 pattern: pattern.as_str().to_owned(),

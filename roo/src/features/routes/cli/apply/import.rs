@@ -138,6 +138,10 @@ impl ImportFiles for Disk {
         read_lossy(path)
     }
 
+    fn has_directory(&self, path: &Path) -> bool {
+        path.is_dir()
+    }
+
     fn find(&self, pattern: &Path) -> Vec<PathBuf> {
         if pattern.is_file() {
             return vec![pattern.to_owned()];
