@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 
 use anyhow::Context as _;
+use futures_util::{StreamExt, stream};
 use http::Response;
 use http_body_util::Full;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -20,6 +21,7 @@ use crate::support::wait::{PATIENCE, until};
 use crate::support::{Result, ensure};
 
 const REQUESTS: usize = 1500;
+const CONCURRENCY: usize = 8;
 
 #[tokio::test]
 async fn nginx_and_roo_agree() -> Result<()> {
@@ -80,8 +82,11 @@ async fn compare(proxy: &str, generate: fn(&mut Generator) -> String) -> Result<
         .await?;
     }
     let (mut faults, mut lost, mut served, mut refused) = (Vec::new(), Vec::new(), 0, 0);
-    for request in &requests {
-        let (expected, got) = tokio::try_join!(request.send(theirs), request.send(ours))?;
+    let both = requests
+        .iter()
+        .map(|request| async move { (request, tokio::try_join!(request.send(theirs), request.send(ours))) });
+    for (request, outcomes) in stream::iter(both).buffered(CONCURRENCY).collect::<Vec<_>>().await {
+        let (expected, got) = outcomes?;
         let line = format!("{request:?}: {proxy} {expected:?}, Roo {got:?}");
         match (&expected, &got) {
             (Outcome::Refused(_), Outcome::Refused(_)) => refused += 1,

@@ -54,7 +54,7 @@ impl Generator {
         text += &self.fill(&[
             "root HERE/www; auth_basic_user_file HERE/users;\nserver { listen @MAIN@; listen @EXTRA@; return 404; }\n",
         ]);
-        for (host, is_extra) in Self::origins() {
+        for (site, (host, is_extra)) in Self::origins().enumerate() {
             let port = if is_extra { "@EXTRA@" } else { "@MAIN@" };
             text += &format!("server {{ listen {port}; server_name {host}; {}\n", self.nginx_guards(15));
             text += &self.sometimes(
@@ -68,6 +68,7 @@ impl Generator {
                 ],
             );
             text += &self.nginx_locations("", 5);
+            text += ["", "try_files $uri =404;", r"location ~ ^/ap.*\.html$|/x.$ { deny all; }"][site % 3];
             text += &self.fill(&["location @app { proxy_pass http://UPSTREAM; }\n}\n"]);
         }
         text + "}\n"
