@@ -68,7 +68,7 @@ impl Generator {
                 ],
             );
             text += &self.nginx_locations("", 5);
-            text += ["", "try_files $uri =404;", r"location ~ ^/ap.*\.html$|/x.$ { deny all; }"][site % 3];
+            text += ["", "try_files $uri =404;", r"location ~ ^/ap.*\.html$|/x[^/]$ { deny all; }"][site % 3];
             text += &self.fill(&["location @app { proxy_pass http://UPSTREAM; }\n}\n"]);
         }
         text + "}\n"
