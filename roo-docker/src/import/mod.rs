@@ -8,7 +8,7 @@ mod caddy;
 mod condition;
 mod nginx;
 mod output;
-mod pattern;
+pub(crate) mod pattern;
 mod request;
 mod rule;
 mod template;

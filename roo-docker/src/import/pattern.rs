@@ -77,6 +77,11 @@ impl Patterns {
     }
 }
 
+/// Adapts one expression of Go for a decoded path. One that cannot be adapted stays as it is.
+pub(crate) fn for_go_path(text: &str) -> String {
+    Patterns::default().for_path(text, Unit::Character).as_ref().map_or(text, Pattern::as_str).to_owned()
+}
+
 /// What a `.` matches.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) enum Unit {

@@ -87,3 +87,16 @@ fn a_tls_router_on_a_plain_entry_point_is_told_the_mapping_that_it_needs() {
     let (labels, problems) = translated(web, "extra=http:8181".parse().unwrap());
     assert!(labels.is_empty() && problems.contains("extra=https:8181"), "{labels} {problems}");
 }
+
+#[test]
+fn a_path_regexp_matches_the_escapes_of_its_characters() {
+    for (written, path) in [("^/a.b$", "/a%20b"), (r"^/a\sb", "/a%20b"), ("^/[^x]$", "/%C3%A9"), (r"\.png$", "/a.png")]
+    {
+        let rule = format!("{RULE} && PathRegexp(`{written}`)");
+        let (labels, _) = translated(service("web", &[&rule]), EntryPoints::default());
+        let (_, condition) = labels.lines().find_map(|line| line.split_once(".match=")).unwrap();
+        let condition: serde_json::Value = condition.parse().unwrap();
+        let regex = regex::Regex::new(condition["regex"].as_str().unwrap()).unwrap();
+        assert!(regex.is_match(path) && !regex.is_match("/axxb"), "{regex}");
+    }
+}

@@ -40,7 +40,7 @@ impl Budget {
     /// Pays for the expressions of a rule before they are compiled. Every argument counts if there is any.
     pub(super) fn spend_on_rule(&self, rule: &str) -> Option<()> {
         let lower = rule.to_ascii_lowercase();
-        let has_regex = lower.contains("hostregexp") || lower.contains("hostsniregexp");
+        let has_regex = ["hostregexp", "hostsniregexp", "pathregexp"].iter().any(|name| lower.contains(name));
         self.spend(rule.matches(['`', '"']).count() / 2 * if has_regex { REGEX } else { OBJECT })
     }
 

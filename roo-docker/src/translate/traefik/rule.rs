@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 
 use super::pattern::{self, HostPattern};
+use crate::import::pattern::for_go_path;
 use crate::labels::origin::HostPort;
 use crate::labels::path;
 
@@ -200,7 +201,7 @@ fn matcher(name: &str, arguments: &[String]) -> Result<Rule, String> {
         ("hostregexp", _) => each(|text| HostPattern::parse(text).map(Rule::HostRegexp)).map(Rule::Any),
         ("path", _) => each(|text| path(text, true)).map(Rule::Any),
         ("pathprefix", _) => each(|text| path(text, false)).map(Rule::Any),
-        ("pathregexp", [regex]) => condition(json!({ "regex": regex })),
+        ("pathregexp", [regex]) => condition(json!({ "regex": for_go_path(regex) })),
         ("method", methods) => condition(json!({ "methods": methods })),
         ("clientip", networks) => condition(json!({ "clients": networks })),
         ("header" | "headers", [name, value]) => condition(json!({ "headers": { name: value } })),
