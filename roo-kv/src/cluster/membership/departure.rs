@@ -25,6 +25,9 @@ use crate::types::membership::{ChangeError, MemberChange, Placement};
 /// How long a peer may take to ask its scheduler.
 const PLACEMENT_TIMEOUT: Duration = Duration::from_secs(3);
 
+/// How long a leaving node waits for the end of an election.
+const ELECTION_TIMEOUT: Duration = Duration::from_secs(3);
+
 /// How long a voter may take to show that it is up.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -77,7 +80,7 @@ impl Departure {
 
     /// Leaves the cluster if the scheduler no longer wants this node; true if it has left.
     pub(crate) async fn leave_if_unscheduled(&self) -> Result<bool, Error> {
-        if self.raft.members().len() < 2 || !self.lifecycle.status.borrow().is_ready() || !self.is_unscheduled().await {
+        if self.raft.members().len() < 2 || !self.is_unscheduled().await || !self.gets_a_leader().await {
             return Ok(false);
         }
         tracing::info!("this node is no longer scheduled on its host; it leaves the cluster");
@@ -98,6 +101,18 @@ impl Departure {
                 removed => return removed.map(|()| true),
             }
         }
+    }
+
+    /// The leader may have left a moment ago.
+    async fn gets_a_leader(&self) -> bool {
+        let end = Instant::now() + ELECTION_TIMEOUT;
+        while !self.lifecycle.status.borrow().is_ready() {
+            if Instant::now() >= end {
+                return false;
+            }
+            tokio::time::sleep(RETRY_PAUSE).await;
+        }
+        true
     }
 
     async fn is_unscheduled(&self) -> bool {
