@@ -40,7 +40,6 @@ impl Part {
         Self::Http3,
         Self::Memory,
         Self::AccessLog,
-        Self::Instructions,
         Self::Sampling,
         Self::Policies,
         Self::Sso,
@@ -58,6 +57,8 @@ impl Part {
         Self::Overwrites,
         Self::Watchers,
         Self::Learners,
+        // Last, since it ends the run if a count is above its limit.
+        Self::Instructions,
     ];
     /// What much of something costs.
     const SCALE: [Self; 4] = [Self::Keys, Self::Overwrites, Self::Watchers, Self::Learners];
