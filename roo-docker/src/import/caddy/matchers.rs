@@ -32,7 +32,7 @@ pub(super) fn file(route: &Value) -> Option<(&Value, bool)> {
 const PARTS_MAX: usize = 64;
 
 impl State<'_> {
-    /// The condition of a route without its [`file`]. With a matcher that is not understood, a wider one and the fault.
+    /// The condition of a route without its [`file()`]. With a matcher that is not understood, a wider one and the fault.
     pub(super) fn condition(&self, route: &Value) -> (Condition, Option<String>) {
         let (mut unknown, file) = (None, file(route).map(|(file, _)| file));
         let is_file = |value: &Value| file.is_some_and(|file| std::ptr::eq(file, value));
