@@ -33,7 +33,9 @@ async fn stale_reads_that_pass_for_linearizable_ones_are_found() {
         // Not by the revisions, which give it away, too: the search must find it.
         if let Err(found) = linearizability::check(&report.history) {
             println!("{found}");
-            return;
+            if found.contains("is not linearizable") {
+                return;
+            }
         }
     }
     panic!("the checker found nothing in {LIES_MAX} runs");

@@ -5,13 +5,14 @@
 //! Each key is checked by itself, which is enough since linearizability is local (the same paper, section 3.2). The
 //! search is that of Wing and Gong ("Testing and verifying concurrent objects", 1993) with Lowe's memory of what
 //! was reached before ("Testing for linearizability", 2017), on the linked list of events by which
-//! Porcupine does it. Three things keep it from growing with the number of pending calls:
+//! Porcupine does it. Four things keep it from growing with the number of pending calls:
 //!
 //! - Acknowledged writes carry revisions, and take effect in their order: of the open ones only the lowest is tried.
 //! - An operation that fits and changes nothing is taken at once: any order with it later is one with it now, too.
 //! - A write of unknown outcome that some read saw is one with a revision and without an end. The others are optional,
 //!   tried last, those of a kind stand for each other so that only the oldest is tried, and only a compare-and-swap is
 //!   tried right after another: any other write would hide the first.
+//! - After optional writes, an operation is tried only if they change its result.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 
@@ -232,6 +233,11 @@ impl<'a> Search<'a> {
             None
         };
         let Some(after) = after else { return false };
+        let first_optional = self.taken.iter().rev().take_while(|last| self.calls[last.call].returned.is_none()).last();
+        if returned.is_some() && first_optional.is_some_and(|first| first.before.after(action, outcome) == Some(after))
+        {
+            return false;
+        }
         let settled = after == self.state && returned.is_some();
         self.bits[call / 64] |= 1 << (call % 64);
         if !self.reached.insert((self.bits.clone(), after)) {
@@ -274,6 +280,7 @@ impl<'a> Search<'a> {
 struct Passed {
     put: bool,
     delete: bool,
+    swaps: Vec<Expect>,
 }
 
 impl Passed {
@@ -281,6 +288,13 @@ impl Passed {
         match call.action {
             Action::Put(_) if !call.seen => std::mem::replace(&mut self.put, true),
             Action::Delete => std::mem::replace(&mut self.delete, true),
+            Action::Swap(expect, _) if !call.seen => {
+                let is_known = self.swaps.contains(&expect);
+                if !is_known {
+                    self.swaps.push(expect);
+                }
+                is_known
+            }
             _ => false,
         }
     }

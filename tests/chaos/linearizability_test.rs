@@ -289,3 +289,18 @@ fn many_lost_writes_do_not_stop_the_search() {
     let found = check(&history).expect_err("it came back");
     assert!(found.contains("Found(7, 7)"), "{found}");
 }
+
+#[test]
+fn many_lost_swaps_do_not_stop_the_search() {
+    let mut history = Vec::new();
+    for k in 1..=40 {
+        let at = k * 100;
+        history.push(operation(Action::Put(k), Outcome::Written(k * 10), at, at + 10));
+        history.push(operation(Action::Swap(Expect::Value(k), k + 1000), Outcome::Unknown, at + 20, at + 30));
+        history.push(operation(Action::Swap(Expect::Absent, k + 2000), Outcome::Unknown, at + 20, at + 30));
+        history.push(operation(Action::Delete, Outcome::Unknown, at + 20, at + 30));
+    }
+    history.push(operation(Action::Get, Outcome::Found(7, 70), 90_000, 90_001));
+    let found = check(&history).expect_err("the read is stale");
+    assert!(found.contains("Found(7, 70)"), "{found}");
+}
