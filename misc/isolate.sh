@@ -5,7 +5,12 @@
 #   misc/isolate.sh COMMAND...
 #
 # ROO_TEST_NETWORK=host runs the command on the host's network instead.
+# ROO_TEST_TIMEOUT=30m ends it after that time.
 set -euo pipefail
+
+if [ -n "${ROO_TEST_TIMEOUT:-}" ]; then
+  exec timeout --foreground --verbose --kill-after 10 "$ROO_TEST_TIMEOUT" env -u ROO_TEST_TIMEOUT "$0" "$@"
+fi
 
 # `cargo run` uses this script too, and its program must be reachable.
 if [ -n "${ROO_TEST_NETWORK:-}" ] || [[ $1 == */roo ]]; then exec "$@"; fi

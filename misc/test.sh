@@ -51,6 +51,8 @@ check_parts "$all" "$@"
 export ROO_BIN=${CARGO_TARGET_DIR:-$PWD/target}/debug/roo
 # Tests poll until an attempt succeeds. With RUST_BACKTRACE set, each failed one would capture a backtrace.
 export RUST_LIB_BACKTRACE=${RUST_LIB_BACKTRACE:-0}
+# A test that hangs fails its part, whose output then names it.
+export ROO_TEST_TIMEOUT=${ROO_TEST_TIMEOUT-30m}
 if may_skip && ! misc/isolate.sh true 2>/dev/null; then export ROO_TEST_NETWORK=host; fi
 # Tests send signals with kill(1), which minimal systems have only as a shell builtin.
 if ! type -P kill >/dev/null; then
