@@ -52,6 +52,7 @@ cases! {
     h2_a_length_that_is_too_short: post2(&[("content-length", "3")], "hello").cut();
     h2_a_length_of_zero_with_a_body: post2(&[("content-length", "0")], "GET /evil HTTP/1.1\r\nHost: shop.test\r\n\r\n")
         .cut();
+    h2_a_length_of_zero_with_an_empty_body: post2(&[("content-length", "0")], "").passes().body("");
     h2_a_length_without_a_body: frames(request(1, true, "POST", "/", &[("content-length", "5")])).refused();
     h2_two_lengths_that_differ: post2(&[("content-length", "5"), ("content-length", "6")], "hello").refused();
     h2_two_lengths_that_agree: post2(&[("content-length", "5"), ("content-length", "5")], "hello").passes()

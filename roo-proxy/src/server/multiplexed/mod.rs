@@ -25,6 +25,8 @@ pub(crate) fn frame(request: &codec::Request<'_>, is_end: bool, is_websocket: bo
         None if is_websocket => Framing::None,
         // Only chunks have a place for trailers. That the length is kept to, the stream checks.
         Some(_) if !is_end && fields.iter().any(|field| field.name == b"trailer") => Framing::Chunked,
+        // DATA frames may still follow and make the request malformed, so it is not complete before the end of the stream.
+        Some(0) if !is_end => Framing::Chunked,
         Some(length) => Framing::Length(length),
         None if is_end => Framing::None,
         None => Framing::Chunked,
