@@ -205,7 +205,14 @@ def live_requests_and_top_clients_are_shown(page):
     button(clients, "Ban 198.51.100.9").click()
     button(page.get_by_role("dialog"), "Ban").click()
     until("the client is banned", lambda: visit("/banned", "198.51.100.9") == 403)
+    # A write reloads the page's data. The tail's first response, which has the recent failures, must survive that.
+    held = []
+    page.route("**/roo/v1/requests?*status=403*", lambda route: held.append((route, route.fetch())), times=1)
     go(page, "/traffic?client=198.51.100.9&status=403")
+    until("the node has sent the recent failures", lambda: page.evaluate("true") and held)
+    page.evaluate("import('/roo/ui/lib/resources.js').then(resources => resources.refresh())")
+    route, response = held[0]
+    route.fulfill(response=response)
     expect(row(live, "/banned").first).to_contain_text("403")
     assert visit("/") == 200
     NODE.call("DELETE", "/roo/v1/bans/198.51.100.9")

@@ -15,6 +15,7 @@ const TYPING_MS = 120;
  * @typedef {object} Options
  * @property {number} [every] seconds between polls
  * @property {string} [slot] URLs that share a slot show the previous one's data while they load
+ * @property {boolean} [consumes] the node sends each item once, so `refresh` must not abort a poll
  * @property {boolean} [stored] the response depends only on the store: poll only after its revision has changed
  */
 
@@ -103,7 +104,8 @@ export function tracked(view) {
 
 /** Fetches everything again, as after a write. */
 export function refresh() {
-  return Promise.all([...pollers.values()].map((poller) => poller.load()));
+  const repeatable = [...pollers.values()].filter((poller) => !poller.options.consumes);
+  return Promise.all(repeatable.map((poller) => poller.load()));
 }
 
 setInterval(() => {

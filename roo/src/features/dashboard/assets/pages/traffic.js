@@ -51,7 +51,7 @@ function keyOf({ node, time, request_id }) {
 function useTail(filter) {
   if (tail.filter !== filter) tail = newTail(filter);
   /** @type {Resource<Api.LiveRequests>} */
-  const resource = use(`/roo/v1/requests?${filter}&tail=${tail.name}`, { every: 0.5, slot: "tail" });
+  const resource = use(`/roo/v1/requests?${filter}&tail=${tail.name}`, { every: 0.5, slot: "tail", consumes: true });
   const { data, isStale } = resource;
   if (data && !isStale && data !== tail.response) {
     // A tail that has expired starts with the recent failures again.
