@@ -57,6 +57,21 @@ fn a_feature_is_imported_only_by_later_features_and_by_the_wiring() {
 }
 
 #[test]
+fn the_api_server_and_the_client_name_no_path_of_a_feature() {
+    // The API's prefix, and the two paths by which the client learns whether it needs a token.
+    const SHARED: [&str; 3] = ["/roo/v1/", "/livez", "/roo/v1/session"];
+    const ROOTS: [&str; 5] = ["/roo/", "/v1/", "/debug", "/metrics", "/livez"];
+    let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("../roo/src");
+    let mut errors = Vec::new();
+    for file in ["api", "cli"].iter().flat_map(|layer| files(&source.join(layer))).filter(|file| !is_test(file)) {
+        let code = product_code(&read(&file));
+        let paths = code.split('"').filter(|text| ROOTS.iter().any(|root| text.starts_with(root)));
+        errors.extend(paths.filter(|path| !SHARED.contains(path)).map(|path| format!("{}: {path}", file.display())));
+    }
+    assert!(errors.is_empty(), "\n{}", errors.join("\n"));
+}
+
+#[test]
 fn every_form_of_import_of_a_feature_is_found() {
     let code = "use crate::features::{a::X, b};\nuse crate::{features::c, y};\nuse super::super::d;\nuse super::own;";
     assert_eq!(feature_names(code, &["features", "e", "api.rs"]), ["a", "b", "c", "d"]);

@@ -12,15 +12,19 @@ use super::{Api, ApiError};
 /// As long as a call to the store waits for a leader.
 const HOLD_MAX: Duration = Duration::from_secs(5);
 
-/// What a path, and those below it, can do without. Such paths diagnose or repair a node, or use no stored data.
+/// What does not apply to a path and those below it.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Exempt {
-    /// It is never held.
+    /// It is never held: it diagnoses or repairs a node, or uses no stored data.
     Always,
     /// It is held only until the caller's token can be checked.
     FromHold,
     /// Its writes do not go through the leader, and must work without a quorum.
     FromLeader,
+    /// `--dashboard-host` serves it without a session.
+    FromLogin,
+    /// `--dashboard-host` serves it although it is not below `/roo/v1/`.
+    FromPrefix,
 }
 
 pub(crate) type Exemptions = &'static [(Exempt, &'static [&'static str])];

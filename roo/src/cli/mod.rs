@@ -2,7 +2,6 @@
 
 pub(crate) mod cause;
 pub(crate) mod client;
-pub(crate) mod entry;
 pub(crate) mod output;
 pub(crate) mod progress;
 pub(crate) mod prompt;

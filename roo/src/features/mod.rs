@@ -42,7 +42,7 @@ pub(crate) struct Feature {
     openapi: &'static [&'static str],
     schemas: fn(&mut Schemas),
     pub(crate) examples: &'static [Examples],
-    /// Its paths that work on a node that is starting or has no quorum.
+    /// Its paths that work on a node that is starting or has no quorum, and those that `--dashboard-host` adds.
     pub(crate) exemptions: crate::api::gate::Exemptions,
     #[cfg(test)]
     paths: fn() -> Vec<(&'static str, crate::api::endpoints::Access)>,

@@ -163,14 +163,10 @@ impl Server {
         let stream = TokioIo::new(Unstalled::new(stream, STALL_TIMEOUT));
         let answers = Answers::default();
         let watched = http2.then(|| answers.clone());
-        // A watch that holds too much memory closes its connection.
-        let close = CancellationToken::new();
+        let close = Arc::new(CancellationToken::new());
         let closed = close.clone();
-        let service = service_fn(move |mut request: Request<Incoming>| {
-            if request.uri().path().starts_with("/roo/v1/watch") {
-                request.extensions_mut().insert(close.clone());
-            }
-            let (answering, watched) = (responder.clone().answer(client, request), watched.clone());
+        let service = service_fn(move |request: Request<Incoming>| {
+            let (answering, watched) = (responder.clone().answer(client, close.clone(), request), watched.clone());
             async move {
                 let response = answering.await?;
                 Ok::<_, Infallible>(match watched {

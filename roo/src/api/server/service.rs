@@ -12,6 +12,7 @@ use axum::response::{IntoResponse, Response};
 use hyper::body::Incoming;
 use hyper::service::Service;
 use hyper_util::service::TowerToHyperService;
+use tokio_util::sync::CancellationToken;
 
 use super::Client;
 use crate::api::auth::session::request::{check_path, identify};
@@ -38,8 +39,14 @@ impl Responder {
         Self { is_for_dashboard_host: true, ..Self::new(router, Some(api)) }
     }
 
-    /// Answers a request, also for a path that is open to all or served by nobody.
-    pub(crate) async fn answer(self, client: Client, mut request: Request<Incoming>) -> Result<Response, Infallible> {
+    /// Answers a request, also for a path that is open to all or served by nobody. A routed handler finds `close` in
+    /// the request, and cancels it to close the connection.
+    pub(crate) async fn answer(
+        self,
+        client: Client,
+        close: Arc<CancellationToken>,
+        mut request: Request<Incoming>,
+    ) -> Result<Response, Infallible> {
         // HTTP/2 has the host in `:authority`, which takes precedence (RFC 9113, section 8.3.1).
         if request.version() == Version::HTTP_2
             && let Some(Ok(host)) = request.uri().authority().map(|authority| HeaderValue::from_str(authority.as_str()))
@@ -49,7 +56,7 @@ impl Responder {
         let is_head = *request.method() == Method::HEAD;
         let is_for_browser = self.is_for_dashboard_host || browser::is_browser(request.headers());
         let mut response = match &self.api {
-            Some(api) => self.answer_for(api, client, request).await?,
+            Some(api) => self.answer_for(api, client, &close, request).await?,
             None => {
                 request.extensions_mut().insert(client);
                 self.router.call(request).await?
@@ -65,6 +72,7 @@ impl Responder {
         &self,
         endpoints: &ApiRouter,
         client: Client,
+        close: &CancellationToken,
         mut request: Request<Incoming>,
     ) -> Result<Response, Infallible> {
         let api = &endpoints.api;
@@ -81,7 +89,7 @@ impl Responder {
         }
         let caller = Caller::new(api, client, identify(api, client, &request));
         if client.at_dashboard_host
-            && let Err(refusal) = check_path(&request, &caller.rights)
+            && let Err(refusal) = check_path(api, request.uri().path(), &caller.rights)
         {
             return Ok(refusal.into_response());
         }
@@ -92,6 +100,7 @@ impl Responder {
             (direct.answer)(caller, request.map(Body::new)).await
         } else {
             request.extensions_mut().insert(caller);
+            request.extensions_mut().insert(close.clone());
             request.extensions_mut().insert(client);
             self.router.call(request).await?
         };

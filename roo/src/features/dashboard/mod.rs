@@ -10,10 +10,11 @@ use axum::response::Response;
 use axum::routing::get;
 
 use super::Feature;
-use crate::api::auth::session::request::ASSETS_PATH;
 use crate::api::gate::Exempt;
 use crate::api::server::Client;
 use crate::api::{Api, ApiError, Endpoints, error, headers};
+
+const ASSETS_PATH: &str = "/roo/ui/";
 
 async fn asset(uri: Uri, request: HeaderMap) -> Result<Response, ApiError> {
     match assets::asset(uri.path().strip_prefix(ASSETS_PATH).unwrap_or_default(), &request) {
@@ -49,7 +50,7 @@ pub(super) const FEATURE: Feature = Feature {
     openapi: &[],
     schemas: |_| {},
     examples: &[],
-    exemptions: &[(Exempt::FromHold, &["/roo/v1/session"])],
+    exemptions: &[(Exempt::FromHold, &["/roo/v1/session"]), (Exempt::FromLogin, &["/roo/ui", "/roo/v1/session"])],
     #[cfg(test)]
     paths: || endpoints().paths(),
 };

@@ -101,7 +101,11 @@ pub(super) const FEATURE: Feature = Feature {
         ],
     },
     examples: cli::EXAMPLES,
-    exemptions: &[(Exempt::FromHold, &["/roo/v1/swarm"]), (Exempt::FromLeader, &["/roo/v1/swarm"])],
+    exemptions: &[
+        (Exempt::FromHold, &["/roo/v1/swarm"]),
+        (Exempt::FromLeader, &["/roo/v1/swarm"]),
+        (Exempt::FromPrefix, &["/v1/discovery", "/v1/discoveries"]),
+    ],
     #[cfg(test)]
     paths: || api::endpoints().paths(),
 };

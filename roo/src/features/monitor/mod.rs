@@ -160,6 +160,7 @@ pub(super) const FEATURE: Feature = Feature {
             &["/roo/v1/doctor", "/roo/v1/attention", "/roo/v1/connections", "/roo/v1/access-log", "/metrics", "/debug"],
         ),
         (Exempt::FromLeader, &["/roo/v1/access-log"]),
+        (Exempt::FromPrefix, &["/metrics", "/debug/pprof"]),
     ],
     #[cfg(test)]
     paths: || api::endpoints().paths(),

@@ -13,14 +13,11 @@ use super::logouts::Logouts;
 use super::{Session, sso};
 use crate::api::auth::attempts::Attempts;
 use crate::api::auth::{self, browser};
+use crate::api::gate::Exempt;
 use crate::api::server::Client;
 use crate::api::{Api, ApiError, Rights};
 use crate::config::DashboardLogin;
 use crate::store::loading::Loading;
-
-pub(crate) const ASSETS_PATH: &str = "/roo/ui/";
-
-const SESSION_PATH: &str = "/roo/v1/session";
 
 /// The state of logins on this node.
 pub(crate) struct Sessions {
@@ -87,13 +84,11 @@ pub(crate) fn check_csrf(method: &Method, headers: &HeaderMap) -> Result<(), Api
 }
 
 /// Lets only the dashboard's own paths through on its host. Refusing here keeps strangers out of the audit log.
-pub(crate) fn check_path<B>(request: &Request<B>, rights: &Result<Rights, ApiError>) -> Result<(), ApiError> {
-    let path = request.uri().path();
-    if path.starts_with(ASSETS_PATH) || path == SESSION_PATH {
+pub(crate) fn check_path(api: &Api, path: &str, rights: &Result<Rights, ApiError>) -> Result<(), ApiError> {
+    if api.is_exempt(path, Exempt::FromLogin) {
         return Ok(());
     }
-    let is_api = path.starts_with("/roo/v1/") || path.starts_with("/debug/pprof");
-    if !is_api && !["/metrics", "/v1/discovery", "/v1/discoveries"].contains(&path) {
+    if !path.starts_with("/roo/v1/") && !api.is_exempt(path, Exempt::FromPrefix) {
         return Err(ApiError::not_found(format!("there is no {path} here")).hint("the dashboard is at /"));
     }
     rights.as_ref().map(drop).map_err(ApiError::clone)

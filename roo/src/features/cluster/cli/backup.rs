@@ -15,9 +15,10 @@ use serde_json::json;
 
 use crate::cli::client::ClientArgs;
 use crate::cli::response::Response;
-use crate::cli::{cause, entry, output, progress, stdio};
+use crate::cli::{cause, output, progress, stdio};
 use crate::error::Failure;
 use crate::features::cluster::model::Restored;
+use crate::features::routes::cli::entry;
 
 /// The size of the chunks in which a backup is uploaded.
 const CHUNK_BYTES: u64 = 64 << 10;

@@ -10,11 +10,11 @@ use http::Method;
 use serde_json::json;
 
 use crate::cli::client::ClientArgs;
-use crate::cli::entry::{self, Previous, WriteOptions};
 use crate::cli::prompt::{Consent, Prompt};
 use crate::cli::response::cells;
 use crate::cli::{output, stdio};
 use crate::error::Failure;
+use crate::features::routes::cli::entry::{self, Previous, WriteOptions};
 use crate::features::routes::cli::route;
 use crate::store::keys;
 

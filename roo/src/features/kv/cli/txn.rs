@@ -12,10 +12,10 @@ use serde::Deserialize;
 
 use super::kv;
 use crate::cli::client::{self, ClientArgs};
-use crate::cli::entry::{self, Previous};
 use crate::cli::prompt::Consent;
 use crate::cli::{cause, output, stdio};
 use crate::error::Failure;
+use crate::features::routes::cli::entry::{self, Previous};
 use crate::features::routes::cli::route::{self, Change};
 use crate::input;
 use crate::model::store::{OperationResult, TransactionResult};

@@ -8,10 +8,10 @@ use serde_json::json;
 use super::flags::{EXACT, RouteFlags};
 use super::{Document, Fields, RULE_HELP, parse_rule};
 use crate::cli::client::ClientArgs;
-use crate::cli::entry::{self, Previous, WriteOptions};
 use crate::cli::output;
 use crate::cli::prompt::Consent;
 use crate::error::Failure;
+use crate::features::routes::cli::entry::{self, Previous, WriteOptions};
 use crate::input::text;
 use crate::store::keys;
 

@@ -7,11 +7,11 @@ use serde_json::Value;
 
 use super::{Change, Document, RULE_HELP, parse_rule, print_warnings};
 use crate::cli::client::{self, ClientArgs, escape};
-use crate::cli::entry::{self, Previous};
 use crate::cli::output;
 use crate::cli::prompt::Consent;
 use crate::cli::response::{Response, cells};
 use crate::error::Failure;
+use crate::features::routes::cli::entry::{self, Previous};
 use crate::features::routes::model::{RolledBack, Version};
 use crate::store::keys;
 

@@ -21,9 +21,9 @@ pub(crate) use self::document::Document;
 pub(crate) use self::fields::Fields;
 pub(crate) use self::flags::PolicyFlags;
 use crate::cli::client::ClientArgs;
-use crate::cli::entry::WriteOptions;
 use crate::cli::prompt::Consent;
 use crate::error::Failure;
+use crate::features::routes::cli::entry::WriteOptions;
 use crate::input::quote;
 use crate::store::keys::ROUTE_PREFIX;
 

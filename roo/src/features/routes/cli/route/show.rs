@@ -9,8 +9,9 @@ use super::document::Document;
 use super::not_found;
 use crate::cli::client::{self, ClientArgs, escape};
 use crate::cli::response::cells;
-use crate::cli::{cause, entry, output};
+use crate::cli::{cause, output};
 use crate::error::Failure;
+use crate::features::routes::cli::entry;
 use crate::features::routes::model::{self as routes, RouteDetails};
 use crate::store::keys::{self, ROUTE_PREFIX};
 

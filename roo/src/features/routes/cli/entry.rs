@@ -8,8 +8,8 @@ use bytes::Bytes;
 use http::response::Parts;
 use http::{Method, StatusCode};
 
-use super::cause;
-use super::client::{ClientArgs, escape};
+use crate::cli::cause;
+use crate::cli::client::{ClientArgs, escape};
 use crate::error::Failure;
 use crate::model::store::{KeyPage, Listed};
 
