@@ -142,17 +142,18 @@ pub(super) fn any_reading(path: &str, mut test: impl FnMut(&str) -> bool) -> boo
     false
 }
 
-/// The paths that servers make of `path` by merging slashes and resolving dot segments, the most usual first. All are
-/// canonical. It is empty for a path that has neither, also after `%2F` is decoded.
+/// The paths that servers make of `path` by merging slashes, resolving dot segments and decoding `%2F`, the most usual
+/// first. All are canonical, and differ from the canonical form of `path`.
 pub(crate) fn cleaned(path: &str) -> Vec<String> {
     let (scanned, mut found) = (Scanned::new(path), Vec::new());
     if scanned.is_regular() {
         return found;
     }
-    let path = scanned.canonical();
-    for path in [path.as_bytes(), &decode(path.as_bytes(), |byte| byte == b'/')] {
+    let own = scanned.canonical();
+    let own = own.as_bytes();
+    for path in [own, &decode(own, |byte| byte == b'/')] {
         let merged = merge_slashes(path);
-        let changed = [resolve_dots(&merged), resolve_dots(path), merged].into_iter().filter(|clean| clean != path);
+        let changed = [resolve_dots(&merged), resolve_dots(path), merged].into_iter().filter(|clean| clean != own);
         for clean in changed.map(|clean| canonical(&clean)) {
             if !found.contains(&clean) {
                 found.push(clean);

@@ -1,4 +1,4 @@
-//! A path that Roo hides stays hidden when it is spelled with `//` or dot segments.
+//! A path that Roo hides stays hidden when it is spelled with `//`, dot segments or `%2F`.
 
 use super::*;
 
@@ -18,6 +18,24 @@ async fn redirects_rewrites_and_trap_paths_match_the_cleaned_path() {
             expect(&bench, &[(&format!("GET {path}"), expected)]).await;
         }
         expect(&bench, &[("GET /a//b%2Fadmin", "web /a//b%2Fadmin")]).await;
+    }
+}
+
+#[tokio::test]
+async fn an_escaped_slash_avoids_no_redirect_rewrite_or_trap_path() {
+    let (bench, web) = (Bench::start(), Upstream::echo("web").await);
+    for (prefix, fields, expected) in [
+        ("", json!({"redirect": {"from": "^/old/(.*)", "to": "/new/$1", "status": 302}}), "302 /new/x"),
+        ("", json!({"rewrite": {"from": "^/old/(.*)", "to": "/new/$1"}}), "web /new/x"),
+        ("", json!({"ban": {"paths": "/old"}}), "403 trap-path"),
+        ("/old", json!({"redirect": {"to": "/"}}), "400 ambiguous-path"),
+    ] {
+        let rule = format!("shop.test:http{prefix}");
+        let mut routes = vec![(rule.as_str(), to(&web, fields).to_string())];
+        routes.extend((!prefix.is_empty()).then(|| ("shop.test:http", web.url())));
+        bench.only_routes(&routes);
+        expect(&bench, &[("GET /a%2Fold", "web /a%2Fold"), ("GET /old%2Fx", expected), ("GET /%6Fld%2fx", expected)])
+            .await;
     }
 }
 
