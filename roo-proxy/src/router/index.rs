@@ -5,6 +5,7 @@ use std::ops::Range;
 
 use http::StatusCode;
 
+use super::Entry;
 use super::choice::Choice;
 use super::conditions::{Compare, Facts, tests_path};
 use super::rules::Rule;
@@ -117,6 +118,21 @@ impl Index {
             choice.members.iter().all(|member| member.entry.key.as_ref() != Some(own))
                 && (choice.denies || choice.members.iter().any(|member| !covers(&member.access)))
         })
+    }
+
+    /// Whether `test` holds for another rule than `own` with a restriction that `access` lacks, which takes the request or
+    /// makes it ambiguous.
+    pub(crate) fn any_stricter(
+        &self,
+        facts: &Facts<'_>,
+        own: &RuleKey,
+        access: &Access,
+        test: impl Fn(&Entry) -> bool,
+    ) -> bool {
+        let Some(place) = self.find(facts) else { return false };
+        let members = &self.bypassed(place, facts).unwrap_or(&self.choices[place]).members;
+        members.iter().all(|member| member.entry.key.as_ref() != Some(own))
+            && members.iter().any(|member| !access.is_as_strict_as(&member.access) && test(&member.entry))
     }
 
     /// The place of the first choice that matches.

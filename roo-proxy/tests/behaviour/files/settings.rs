@@ -97,6 +97,41 @@ async fn a_tried_file_has_the_guards_of_its_own_path() {
 }
 
 #[tokio::test]
+async fn a_page_has_the_restriction_of_its_clean_url() {
+    let server = named(&["admin.html", "admin.css", "open.html"]);
+    server.write("admin.html.gz", b"variant");
+    let files = json!({"try": ["{path}.html"], "list": true});
+    let (open, closed) = (json!({"files": files}), json!({"files": files, "allow_clients": []}));
+    let status = async |target| server.get(target, &[]).await.status;
+    let mounted = json!({"files": files, "strip_prefix": true});
+    for source in server.sources() {
+        server.rules(&source, &[("", open.clone()), ("/admin", closed.clone()), ("/copy", mounted.clone())]);
+        for target in ["/admin.html", "/%61dmin%2Eht%6Dl?x", "/copy/admin.html"] {
+            assert_eq!(outcome(&server.get(target, &[]).await), (400, "ambiguous-path"), "{source} {target}");
+        }
+        assert_ne!(status("/admin.html.gz").await, 200, "{source}");
+        assert_eq!([status("/admin.css").await, status("/open.html").await], [200, 200], "{source}");
+        let listing = server.get("/", &[]).await;
+        assert!(outcome(&listing).1.contains("open.html") && !outcome(&listing).1.contains("admin.html"), "{source}");
+
+        let by_pattern = json!({"match": {"regex": r"\.html$"}});
+        for rules in [
+            // The restricted rule does not serve the page.
+            vec![("", open.clone()), ("/admin", json!({"files": {"try": []}, "allow_clients": []}))],
+            vec![("", open.clone()), ("/admin", json!({"to": "site:other", "allow_clients": []}))],
+            // The page is open on purpose.
+            vec![("/admin.html", open.clone()), ("/admin", closed.clone())],
+            vec![("/;pages", by_pattern), ("", closed.clone())],
+        ] {
+            server.rules(&source, &rules);
+            assert_eq!(status("/admin.html").await, 200, "{source} {rules:?}");
+        }
+    }
+    server.rules("site:docs", &[("", json!({})), ("/admin", json!({"allow_clients": []}))]);
+    assert_eq!(status("/admin.html").await, 400);
+}
+
+#[tokio::test]
 async fn deep_links_get_the_fallback_and_missing_assets_do_not() {
     let server = named(&["index.html"]);
     for source in server.sources() {

@@ -6,9 +6,10 @@ use percent_encoding::{percent_decode_str, utf8_percent_encode};
 
 use super::search::Role;
 use super::source::original_of;
-use super::without_query;
+use super::{source_of, tries_of, without_query};
 use crate::pipeline::context::RequestContext;
 use crate::route::Access;
+use crate::route::files::path::tried;
 use crate::route::files::source::SPECIAL;
 use crate::route::key::RuleKey;
 use crate::router::Entry;
@@ -28,7 +29,10 @@ impl Guard {
     /// Whether serving the file at `path` in this role would bypass another rule.
     pub(super) fn is_bypassed(&self, context: &RequestContext<'_>, role: Role, path: &str) -> bool {
         match role {
-            Role::Requested => self.is_guarded_variant(context),
+            Role::Requested => {
+                self.is_guarded_variant(context)
+                    || self.has_guarded_clean_url(context, path, || without_query(&context.request.path).to_owned())
+            }
             Role::Index | Role::Fixed if self.0.is_public() => false,
             Role::Index => self.ask_router(context, Index::is_stricter_for, || {
                 let directory = without_query(&context.request.path).trim_end_matches('/');
@@ -43,7 +47,33 @@ impl Guard {
     /// and relative to the root.
     pub(in crate::pipeline::policies) fn is_guarded(&self, context: &RequestContext<'_>, path: &str) -> bool {
         let is_guarded = |path| self.ask_router(context, Index::is_guarded_for, || public_path(context, path));
-        is_guarded(path) || original_of(path).is_some_and(is_guarded)
+        is_guarded(path)
+            || original_of(path).is_some_and(is_guarded)
+            || self.has_guarded_clean_url(context, path, || public_path(context, path))
+    }
+
+    /// Whether a stricter rule serves `file` without its extension, as `/admin` for `admin.html`. `path` gives the file's
+    /// path for clients. A rule that names the file, or opens a part of the stricter rule, serves it on purpose.
+    fn has_guarded_clean_url(&self, context: &RequestContext<'_>, file: &str, path: impl FnOnce() -> String) -> bool {
+        let (page, prefix) = (original_of(file).unwrap_or(file), context.entry.prefix().without_final_slash());
+        let Some(dot) = page.rfind('.').filter(|dot| !prefix.ends_with(&file[*dot..])) else { return false };
+        let serves_page = |other: &Entry| {
+            let is_opened = other.route.settings().matching.is_none()
+                && below(prefix, other.prefix().without_final_slash()).is_some();
+            !is_opened
+                && source_of(&other.route) == source_of(&context.entry.route)
+                && tries_of(&other.route).iter().any(|item| tried(item, &page[..dot]).as_deref() == Some(page))
+        };
+        let clean_url = || {
+            let mut path = canonical(path().as_bytes());
+            path.truncate(path.strip_suffix(&file[dot..]).unwrap_or(&path).len());
+            path
+        };
+        self.ask_router(
+            context,
+            |index, facts, own, access| index.any_stricter(facts, own, access, serves_page),
+            clean_url,
+        )
     }
 
     /// A rule whose prefix names the variant serves it on purpose.
@@ -59,7 +89,7 @@ impl Guard {
     fn ask_router(
         &self,
         context: &RequestContext<'_>,
-        test: fn(&Index, &Facts<'_>, &RuleKey, &Access) -> bool,
+        test: impl FnOnce(&Index, &Facts<'_>, &RuleKey, &Access) -> bool,
         path: impl FnOnce() -> String,
     ) -> bool {
         let Some(key) = &context.entry.key else { return false };

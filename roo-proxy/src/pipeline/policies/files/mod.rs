@@ -29,6 +29,7 @@ use crate::message::failure::Refusal;
 use crate::pipeline::context::{LocalReply, RequestContext};
 use crate::pipeline::explain::{Explainer, listed};
 use crate::pipeline::response::ResponseHead;
+use crate::route::RouteDocument;
 use crate::route::files::FileSource;
 use crate::route::files::directory::DiskError;
 use crate::route::files::media_type::{MediaType, MediaTypes};
@@ -133,7 +134,7 @@ pub(super) fn decide<'a>(future: impl Future<Output = Result<(), LocalReply>> + 
 impl Files {
     pub(super) fn of(entry: &Entry) -> Option<Files> {
         let route = &entry.route;
-        let (source, has_upstream) = (route.files().or(route.files_root())?, route.files().is_none());
+        let (source, has_upstream) = (source_of(route)?, route.files().is_none());
         let relative = |path: String| path.trim_start_matches('/').to_owned();
         Some(Files {
             source: source.clone(),
@@ -144,10 +145,7 @@ impl Files {
             } else {
                 route.get(keys::FILES_INDEX)
             },
-            tries: route
-                .get(keys::FILES_TRY)
-                .or(source.site().map(|_| vec![CLEAN_URLS.to_owned()]))
-                .unwrap_or_default(),
+            tries: tries_of(route),
             lists: route.get(keys::FILES_LIST),
             fallback: route.get(keys::FILES_FALLBACK).map(relative),
             not_found: relative(route.get(keys::FILES_NOT_FOUND)),
@@ -250,6 +248,16 @@ impl Files {
         }
         &UNAVAILABLE
     }
+}
+
+fn source_of(route: &RouteDocument) -> Option<&FileSource> {
+    route.files().or(route.files_root())
+}
+
+/// `files.try`, or its default.
+fn tries_of(route: &RouteDocument) -> Vec<String> {
+    let default = || route.files()?.site().map(|_| vec![CLEAN_URLS.to_owned()]);
+    route.get(keys::FILES_TRY).or_else(default).unwrap_or_default()
 }
 
 fn without_query(target: &str) -> &str {
