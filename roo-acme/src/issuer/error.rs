@@ -128,11 +128,9 @@ impl IssueError {
 
     pub(crate) fn failure_cause(&self) -> Option<Cause> {
         match self {
-            Self::Unproven {
-                challenge: Challenge::Http01 | Challenge::TlsAlpn01,
-                fault: Fault::Refused { .. },
-                ..
-            } => Some(Cause::Validation),
+            Self::Unproven { challenge, another, fault: Fault::Refused { .. } } => {
+                (*another || *challenge != Challenge::Dns01).then_some(Cause::Validation)
+            }
             Self::Acme(Fault::Slow { .. })
             | Self::TooSlow { .. }
             | Self::Dns { fault: DnsError::NotVisible { .. }, .. } => Some(Cause::Timeout),

@@ -55,7 +55,7 @@ pub struct Attempts {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Cause {
-    /// The CA did not find the challenge response at the name's addresses.
+    /// The validation failed, and one at the name's addresses may succeed after a DNS switch.
     Validation,
     /// The order made no progress at the CA or in the DNS.
     Timeout,

@@ -47,13 +47,17 @@ impl Setup {
     }
 
     fn challenges(&self, kind: Challenge, servers: &[&NameServer]) -> Challenges {
-        Challenges::new([kind]).with_dns(DnsConfig {
+        Challenges::new([kind]).with_dns(self.dns(servers))
+    }
+
+    fn dns(&self, servers: &[&NameServer]) -> DnsConfig {
+        DnsConfig {
             writer: DnsWriter::Hook(DnsHook { program: self.dir.path().join("hook"), timeout: HOUR }),
             resolver: Some(self.resolver.address),
             servers: servers.iter().map(|server| server.address).collect(),
             port: self.zone.address.port(),
             wait: 20 * MINUTE,
-        })
+        }
     }
 
     fn start(&mut self, challenges: Challenges, names: &[&str]) {
@@ -227,4 +231,31 @@ async fn the_certificate_follows_a_dns_switch_that_the_resolver_has_not_seen_yet
         assert!(cluster.certificate(NAME).unwrap().not_before < switched_at + 2 * MINUTE);
         assert_eq!(ca.tally(NAME).orders, 8);
     }
+}
+
+#[tokio::test]
+async fn the_certificate_follows_a_dns_switch_although_dns_01_failed_last() {
+    let mut setup = Setup::new().await;
+    let (cluster, ca) = (setup.world.cluster.clone(), setup.world.ca.clone());
+    let answers = Answers::start(&cluster).await;
+    ca.fail(NAME, usize::MAX);
+    let probe = ProbeConfig { resolver: Some(setup.resolver.address), http_port: answers.port };
+    let dns = DnsConfig { wait: Duration::ZERO, ..setup.dns(&[]) };
+    setup.start(Challenges::new([Challenge::Dns01, Challenge::Http01]).with_dns(dns).with_probe(probe), &[NAME]);
+    for (count, backoff) in [(1, MINUTE), (2, HOUR), (3, Duration::ZERO)] {
+        eventually("a failure", async || cluster.attempts(NAME).filter(|attempts| attempts.failures >= count)).await;
+        setup.skip(backoff);
+    }
+    let attempts = cluster.attempts(NAME).unwrap();
+    assert_eq!(attempts.challenge, Some(Challenge::Dns01));
+    assert!(attempts.waits_for().unwrap().contains("no address"));
+
+    ca.fail(NAME, 0);
+    setup.resolver.add(NAME, RData::A(A::new(127, 0, 0, 1)));
+    eventually("a certificate", async || {
+        setup.skip(MINUTE / 6);
+        cluster.certificate(NAME)
+    })
+    .await;
+    assert_eq!(ca.tally(NAME).orders, 4);
 }
