@@ -50,8 +50,9 @@ async fn a_record_in_another_zone_proves_a_wildcard_though_its_writer_is_killed(
     let (main, all) = (knot.address.to_string(), format!("{},{}", knot.address, late.address));
     let (writer, key) = (format!("rfc2136:{main}"), format!("{}:{}", knot::ALGORITHM, knot::KEY));
     let acme = ["--acme-directory", &directory, "--acme-ca-file", &file, "--acme-resolver", &main];
-    let by_dns = ["--acme-dns", &writer, "--acme-dns-key", &key, "--acme-dns-servers", &all];
-    let mut cluster = Cluster { starts: Cluster::plan(&context, 3, &[acme, by_dns].concat())?, nodes: Vec::new() };
+    let by_dns = ["--acme-dns", &writer, "--acme-dns-key", &key, "--acme-dns-servers", &all, "--acme-dns-wait", "20m"];
+    let flags = [&acme[..], &by_dns].concat();
+    let mut cluster = Cluster { starts: Cluster::plan(&context, 3, &flags)?, nodes: Vec::new() };
     for start in &mut cluster.starts {
         let secret = context.path("tsig");
         *start = start.clone().without_authority().environment("ROO_ACME_DNS_SECRET_FILE", secret);
@@ -64,8 +65,10 @@ async fn a_record_in_another_zone_proves_a_wildcard_though_its_writer_is_killed(
     let text =
         until("the record is written", async || knot.texts(PROOF)?.first().cloned().context("there is none")).await?;
     ensure!(knot.texts(CHALLENGE)? == [format!("{PROOF}.")], "the alias is as it was");
-    until("the list says what the order waits for", async || {
+    cluster.nodes[0].route("covered.shop.example:https", &upstream.url()).await?;
+    until("the list says what each name waits for", async || {
         let listed = ok(&cluster.nodes[0], &["cert", "ls"]).await?;
+        ensure!(listed.contains("waiting for the certificate of *.shop.example"), "{listed}");
         ensure!(
             listed.contains(&format!("waiting for the TXT record at {PROOF} to reach {}", late.address)),
             "{listed}"

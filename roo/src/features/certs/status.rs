@@ -200,7 +200,17 @@ impl CertificateBook {
         let attempts = vault.attempts(name).await.filter(|attempts| attempts.failures > 0);
         let waits_for = vault.order_waits_for(name).await.or_else(|| attempts.as_ref()?.waits_for());
         let waits = waits_for.filter(|_| self.is_wanted(name)).map(|what| format!("waiting for {what}"));
-        Standing { waits, ..self.standing_after(name, attempts, vault.renewal(name).await) }
+        let mut standing = Standing { waits, ..self.standing_after(name, attempts, vault.renewal(name).await) };
+        if standing.state() == "waiting"
+            && standing.waits.is_none()
+            && standing.wish.is_none()
+            && let Some(wildcard) = wildcard_above(name).filter(|wildcard| self.is_wanted(wildcard))
+            && vault.order_waits_for(&wildcard).await.is_some()
+        {
+            standing.waits =
+                Some(format!("waiting for the certificate of {wildcard}; `roo cert renew {name}` orders its own"));
+        }
+        standing
     }
 
     fn standing_after(&self, name: &str, attempts: Option<Attempts>, renewal: Option<Renewal>) -> Standing<'_> {
