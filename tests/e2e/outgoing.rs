@@ -147,10 +147,24 @@ async fn outside_services_are_called_through_the_proxy_and_others_directly() -> 
         })
         .await?;
 
-        for (password, error) in [("hunter3", "check its user and password"), ("hunter2", "invalid peer certificate")] {
-            let start = Start::new(&context, password).args(["--notify", &url]).environment("HTTPS_PROXY", "");
+        for (password, error, logged) in [
+            ("hunter3", "check its user and password", ["check its user and password", "(called through HTTPS_PROXY)"]),
+            ("hunter2", "invalid peer certificate", ["TLS handshake", "--outgoing-ca-file"]),
+        ] {
+            let flags = ["--notify", &url, "--trusted-proxies", "127.0.0.1"];
+            let start = Start::new(&context, password).args(flags).environment("HTTPS_PROXY", "");
             let node = start.environment("https_proxy", format!("ann:{password}@127.0.0.1:3128")).spawn().await?;
             node.ready().await?;
+            add_logins(&node, &url).await?;
+            for (host, message) in [("oidc.test", "discovery failed"), ("jwt.test", "cannot fetch the JWKS")] {
+                until("the log has the cause", async || {
+                    let (status, log) = (visit(&node, host).await?, node.process.output());
+                    let has_cause = log.lines().any(|line| line.contains(message) && line.contains(logged[1]));
+                    ensure!(status == 503 && has_cause && log.contains(logged[0]), "{status}: {log}");
+                    Ok(())
+                })
+                .await?;
+            }
             let output = text(&roo(Some(&node), &["notify", "test"]).await?);
             ensure!(output.contains(error) && !output.contains(password), "{output}");
         }

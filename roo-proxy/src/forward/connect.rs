@@ -123,7 +123,8 @@ async fn open(
             }
             if let Some(tunnel) = &upstream.tunnel {
                 tunnel.address().map_or(Ok(()), |server| check_address(worker, upstream, server))?;
-                Box::pin(tunnel.open(&mut socket)).await.map_err(ConnectError::Refused)?;
+                let opened = Box::pin(tunnel.open(&mut socket)).await;
+                opened.inspect_err(|error| tracing::warn!("{error}")).map_err(ConnectError::Refused)?;
             }
             let mut stream = Stream::new(socket, activity.clone());
             announce(&mut stream, upstream, ends).await?;

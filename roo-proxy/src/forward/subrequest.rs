@@ -99,6 +99,15 @@ impl SubrequestClient {
         client
     }
 
+    /// Describes a failed call to an outside service. Visitors may see it, so the proxy's address is left to the log.
+    pub(crate) fn cause(&self, failure: Failure) -> String {
+        match failure {
+            Failure::Tls => format!("{failure} (a private CA needs --outgoing-ca-file or tls.ca)"),
+            _ if self.tunnel.is_some() => format!("{failure} (called through HTTPS_PROXY)"),
+            _ => failure.to_string(),
+        }
+    }
+
     /// A client for the route's own destinations, without its policies.
     pub(crate) fn for_route(entry: &Entry, host: HeaderValue) -> SubrequestClient {
         let route = entry.route.without_policies();

@@ -151,7 +151,7 @@ impl Jwks {
                 body_bytes_max: BODY_BYTES_MAX,
             };
             let client: &SubrequestClient = moved.as_ref().unwrap_or(&self.client);
-            let response = client.send(worker, subrequest).await.map_err(|failure| failure.to_string())?;
+            let response = client.send(worker, subrequest).await.map_err(|failure| client.cause(failure))?;
             let location = response.headers().get(LOCATION).and_then(|location| location.to_str().ok());
             url = match (response.status(), location) {
                 (StatusCode::OK, _) => return Ok(response.into_body()),

@@ -55,7 +55,7 @@ impl Service {
             body_bytes_max: BODY_BYTES_MAX,
         };
         let response = self.client.send_with_body(worker, request, form.map(Into::into)).await;
-        response.map_err(|failure| failure.to_string())
+        response.map_err(|failure| self.client.cause(failure))
     }
 }
 
