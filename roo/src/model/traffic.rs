@@ -29,7 +29,7 @@ pub(crate) struct Totals {
 pub(crate) struct Series {
     /// The recorded time of each point. 0 is a gap: no node has figures.
     pub(crate) seconds: Vec<u64>,
-    /// How many members of that time lack figures that others have.
+    /// How many members of that time lack figures for all or a part of the point.
     pub(crate) missing_nodes: Vec<u64>,
     pub(crate) requests: Vec<u64>,
     pub(crate) client_errors: Vec<u64>,

@@ -118,15 +118,18 @@ def long_ranges_mark_changes_problems_and_gaps(page):
         age = (now - start) // step
         problems = [("instances", "up.test:http", HOSTILE, start, start + 60)] if age == 30 else []
         routes = {"up.test:http": [12 * step, *[0] * 17, 2048 * step]}
-        file = traffic_files.encode(step, routes, 2 if age == 50 else 1, problems)
+        # The only node was down twice. The later gap includes the current point if the node started late in it.
+        seconds = step // 2 if age in (1, 60) else step
+        file = traffic_files.encode(seconds, routes, 2 if age == 50 else 1, problems)
         traffic_files.write(Path(SETUP["data"]), step, start, b"damaged" if age == 70 else file)
     chart = card(page, "Requests")
     for name in ("24 hours", "7 days", "30 days"):
         button(page, name).click()
         expect(chart.locator("header")).to_contain_text(f"last {name}")
-        for mark, count in (".gap", 2), (".problem", 1), (".marker", 1):
+        for mark, count in (".gap", 4), (".problem", 1), (".marker", 1):
             expect(chart.locator(mark)).to_have_count(count)
-        assert chart.locator("path.line").first.get_attribute("d").count("M") == 3
+        starts = re.findall(r"M([\d.]+)", chart.locator("path.line").first.get_attribute("d"))
+        assert sum(float(x) < 95 for x in starts) == 4, starts
     expect_text_only(page, card(page, "Past problems"))
     for _ in range(4):
         chart.get_by_role("img").press("Shift+ArrowLeft")

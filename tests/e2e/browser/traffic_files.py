@@ -37,7 +37,8 @@ def text(value: str) -> bytes:
 def encode(seconds: int, routes: dict[str, list[int]], members: int = 1, problems: Sequence[Problem] = ()) -> bytes:
     """A route has 15 latency buckets, the 4xx and 5xx responses, and the received and sent bytes."""
     total = map(sum, zip(*routes.values(), strict=True))
-    content = varints(seconds, seconds * members, *total, False, len(problems))
+    # The third number puts the first recorded second at the start of the interval.
+    content = varints(seconds, seconds * members, 0, *total, False, len(problems))
     for check, subject, message, start, end in problems:
         # The severity is "error", and the subject is present.
         content += text(check) + varints(0, 1) + text(subject) + text(message) + varints(start, end)

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use super::{id, route, start, visit};
 use crate::support::cli::{self, ok};
-use crate::support::cluster::{Cluster, Node, Start};
+use crate::support::cluster::{Cluster, Node, Start, formed};
 use crate::support::context::Context;
 use crate::support::pki::Pki;
 use crate::support::ports::free_address;
@@ -133,6 +133,52 @@ async fn a_late_backup_is_reported_until_one_is_written() -> Result<()> {
     inbox.ends_with("backup", "firing").await?;
     std::fs::remove_file(&directory)?;
     inbox.ends_with("backup", "resolved").await
+}
+
+#[tokio::test]
+async fn what_only_one_node_sees_stays_open_until_that_node_answers_or_is_removed() -> Result<()> {
+    let (context, (server, inbox)) = (Context::new(), webhook().await?);
+    let path = |name: &str| context.path(name).to_string_lossy().into_owned();
+    let (backups, geoip, files) = (path("backups"), path("absent.mmdb"), path("files"));
+    std::fs::write(&backups, "not a directory")?;
+    std::fs::create_dir(&files)?;
+    let mut nodes = Vec::new();
+    for plan in Cluster::plan(&context, 3, &["--notify", &server.url(), "--notify-after", "1s"])? {
+        let own: &[&str] =
+            if nodes.len() == 2 { &["--backup-dir", &backups, "--geoip", &geoip] } else { &["--file-roots", &files] };
+        nodes.push(plan.args(own.iter().copied()).spawn().await?);
+    }
+    formed(&nodes).await?;
+    route(&nodes, "files.test:http", &format!("file:{files}")).await?;
+    route(&nodes, "shared.test:http", NO_INSTANCE).await?;
+    let own = ["backup", "update", "files.test:http"];
+    for about in own.into_iter().chain(["shared.test:http"]) {
+        inbox.ends_with(about, "firing").await?;
+    }
+
+    let lost = id(&nodes[2]).await?;
+    nodes[2].process.kill().await?;
+    // The others can tell that these two have ended. That takes more checks than a false resolution would.
+    for (rule, host) in [("shared.test:http", "shared.test"), ("later.test:http", "later.test")] {
+        until("the route is written", async || nodes[0].route(rule, NO_INSTANCE).await).await?;
+        inbox.ends_with(rule, "firing").await?;
+        until("the route is served", async || {
+            nodes[0].route(rule, &server.url()).await?;
+            ensure!(visit(&nodes[0], host, "/").await? == 200);
+            Ok(())
+        })
+        .await?;
+        inbox.ends_with(rule, "resolved").await?;
+    }
+    for about in own {
+        ensure!(inbox.statuses(about).iter().all(|status| status == "firing"), "{about}: {:?}", inbox.messages());
+    }
+
+    ok(&nodes[0], &["node", "remove", &lost]).await?;
+    for about in own {
+        inbox.ends_with(about, "resolved").await?;
+    }
+    Ok(())
 }
 
 #[tokio::test]

@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::calls::{self, Answers, Node};
 use super::finding::Finding;
 use super::finding::Severity::{self, Error, Warning};
+use super::witnesses::Witnesses;
 use super::{Monitor, Selection, status};
 use crate::features::certs::status::Problem;
 use crate::features::discovery::docker::SwarmBook;
@@ -30,7 +31,7 @@ pub(super) const PORT_FIX: &str = "free the port, or give the route another one"
 /// What only the node itself knows.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Report {
-    findings: Vec<Finding>,
+    pub(super) findings: Vec<Finding>,
     /// Each with whether it has no healthy instance at all.
     pub(super) unhealthy_routes: Vec<(Arc<str>, bool)>,
 }
@@ -42,6 +43,10 @@ pub(super) fn serve(monitor: &Arc<Monitor>) {
 impl Monitor {
     /// The problems of the cluster, and of the selected routes. Those of Docker services need [`Selection::All`].
     pub(crate) async fn attention(&self, selection: &Selection) -> Vec<Finding> {
+        self.witnessed_attention(selection).await.0
+    }
+
+    pub(super) async fn witnessed_attention(&self, selection: &Selection) -> (Vec<Finding>, Witnesses) {
         let (answers, mut statuses) = tokio::join!(self.reports(selection), self.partial_statuses(selection));
         let (certificates, state) = (self.certificate_findings().await, self.routes.state());
         statuses.complete(&answers, &certificates);
@@ -58,7 +63,7 @@ impl Monitor {
             findings.extend(self.services().await);
             self.record_problems(&findings);
         }
-        findings
+        (findings, statuses.witnesses)
     }
 
     pub(super) async fn reports(&self, selection: &Selection) -> Answers<Report> {

@@ -9,7 +9,8 @@ use serde::{Deserialize, Serialize};
 use super::attention::{self, ITEMS_MAX};
 use super::calls::{self, Answers};
 use super::finding::{Finding, Severity};
-use super::traffic::Ranking;
+use super::traffic::{self, Ranking};
+use super::witnesses::Witnesses;
 use super::{Monitor, Selection};
 use crate::features::discovery::docker::SwarmBook;
 use crate::features::routes::model::RouteStatus;
@@ -194,6 +195,7 @@ pub(crate) struct Statuses {
     /// The recent requests and 5xx responses, by rule.
     pub(crate) requests: HashMap<String, u64>,
     pub(crate) errors: HashMap<String, u64>,
+    pub(super) witnesses: Witnesses,
 }
 
 impl Monitor {
@@ -210,12 +212,22 @@ impl Monitor {
             calls::ask_all::<Report>(&self.store, TOPIC, selection, calls::TIMEOUT),
             calls::ask_all::<Problems>(&self.store, DIRECTORIES_TOPIC, selection, calls::TIMEOUT),
             self.scores(Ranking::Requests),
-            self.scores(Ranking::Errors),
+            self.scores_by_node(Ranking::Errors),
             SwarmBook::report(self.swarm.as_ref(), &self.store),
         );
-        let directories = directories.answered.into_iter().flat_map(|(_, problems)| problems).collect();
-        let mut statuses = Statuses { directories, requests, errors, ..Statuses::default() };
-        for (_, report) in answers.answered {
+        let mut statuses = Statuses { requests, ..Statuses::default() };
+        for (node, errors) in &errors.answered {
+            for (rule, _) in errors.iter().filter(|(_, count)| **count >= ERRORS_MIN) {
+                statuses.witnesses.add("errors", rule, node.id);
+            }
+        }
+        statuses.errors = traffic::summed_scores(errors);
+        for (node, problems) in directories.answered {
+            problems.iter().for_each(|(rule, _)| statuses.witnesses.add("route", rule, node.id));
+            statuses.directories.extend(problems);
+        }
+        for (node, report) in answers.answered {
+            report.unavailable.iter().for_each(|(rule, _)| statuses.witnesses.add("route", rule, node.id));
             statuses.unavailable.extend(report.unavailable);
             statuses.contacted.extend(report.contacted);
             statuses.ports.extend(report.ports);
@@ -249,8 +261,17 @@ fn url(rule: &RuleKey, listener: Option<u16>) -> Option<String> {
 impl Statuses {
     pub(super) fn complete(&mut self, answers: &Answers<attention::Report>, certificates: &[Finding]) {
         self.nodes = answers.answered.len();
-        for (rule, is_down) in answers.answered.iter().flat_map(|(_, report)| &report.unhealthy_routes) {
-            *self.down_on.entry(rule.clone()).or_default() += usize::from(*is_down);
+        self.witnesses.set_members(answers);
+        for (node, report) in &answers.answered {
+            for finding in &report.findings {
+                self.witnesses.add(&finding.check, finding.subject.as_deref().unwrap_or_default(), node.id);
+            }
+            for (rule, is_down) in &report.unhealthy_routes {
+                *self.down_on.entry(rule.clone()).or_default() += usize::from(*is_down);
+                if *is_down {
+                    self.witnesses.add("instances", rule, node.id);
+                }
+            }
         }
         let missing = certificates.iter().filter(|finding| finding.severity == Severity::Error).cloned();
         self.certificates = missing.filter_map(|it| Some((it.subject?, (it.message, it.fix)))).collect();

@@ -9,6 +9,8 @@ use super::debounce::Debounce;
 use super::outbox::{Backoff, Outbox};
 use super::{Notifier, QUEUED};
 use crate::features::monitor::finding::{Finding, Severity};
+use crate::features::monitor::status::Statuses;
+use crate::features::monitor::witnesses::Witnesses;
 use crate::features::monitor::{Monitor, Selection};
 use crate::features::routes::{State, Stored};
 use crate::store::lock::{Fenced, Lock, Locks};
@@ -57,18 +59,25 @@ async fn report(notifier: &Notifier, locks: &Locks, lock: &Lock, stopping: &Canc
     let mut stored: Outbox = entry.and_then(|entry| serde_json::from_slice(&entry.value).ok()).unwrap_or_default();
     let (mut outbox, mut debounce, mut backoff) = (stored.clone(), Debounce::new(notifier.checks), Backoff::default());
     loop {
-        let Some(problems) = stopping.run_until_cancelled(open_problems(monitor, &outbox)).await else { return };
+        let check = async {
+            let (mut found, witnesses) = monitor.witnessed_attention(&Selection::All).await;
+            found.retain(is_reported);
+            let kept = unresolved(monitor, &outbox, &found, &witnesses).await;
+            (found, kept, witnesses)
+        };
+        let Some((found, kept, witnesses)) = stopping.run_until_cancelled(check).await else { return };
         let status = monitor.store.status();
         // Without a quorum the list is incomplete, and another node may have the lock.
         if status.is_ready() {
-            outbox.update(&problems, &mut debounce, |problem| {
+            outbox.update(&[found.as_slice(), kept.as_slice()].concat(), &mut debounce, |problem| {
                 let is_member = status.members.iter().any(|member| problem.subject == Some(member.id.to_string()));
-                if problem.check == "node" && !is_member {
+                if matches!(problem.check.as_str(), "node" | "backup") && !is_member {
                     problem.message.push_str("; it was removed from the cluster");
                 } else if rule_of(problem).is_some_and(|rule| route(&monitor.routes.state(), rule).is_none()) {
                     problem.message.push_str("; the route was removed");
                 }
             });
+            outbox.note_witnesses(&found, &witnesses);
             // A message is stored before it is sent, and its removal before the next one is.
             loop {
                 if outbox != stored {
@@ -89,24 +98,21 @@ async fn report(notifier: &Notifier, locks: &Locks, lock: &Lock, stopping: &Canc
     }
 }
 
-/// The current problems, and the reported ones of routes that have not recovered. An edit, a pause, a restart or a worse
-/// problem removes a route's finding too.
-async fn open_problems(monitor: &Monitor, outbox: &Outbox) -> Vec<Finding> {
-    let mut problems = monitor.attention(&Selection::All).await;
-    problems.retain(is_reported);
-    let is_gone = |old: &&Finding| !problems.iter().any(|new| new.check == old.check && new.subject == old.subject);
-    let gone: Vec<_> = outbox.reported.values().filter(is_gone).filter_map(|old| Some((rule_of(old)?, old))).collect();
-    if gone.is_empty() {
-        return problems;
-    }
-    let selection = Selection::Prefixes(gone.iter().map(|(rule, _)| (*rule).to_owned()).collect());
-    let (statuses, state) = (monitor.statuses(&selection).await, monitor.routes.state());
-    for (rule, old) in gone {
-        if route(&state, rule).is_some_and(|stored| !statuses.has_recovered(&old.check, &state, rule, stored)) {
-            problems.push(old.clone());
-        }
-    }
-    problems
+/// The reported problems that were not `found` again, but are not known to have ended. A finding also disappears when the
+/// nodes that see it do not answer, and that of a route after an edit, a pause, a restart or a worse problem.
+async fn unresolved(monitor: &Monitor, outbox: &Outbox, found: &[Finding], witnesses: &Witnesses) -> Vec<Finding> {
+    let is_gone = |old: &&Finding| !found.iter().any(|new| new.check == old.check && new.subject == old.subject);
+    let gone: Vec<&Finding> = outbox.reported.values().filter(is_gone).collect();
+    let rules: Vec<String> = gone.iter().filter_map(|old| rule_of(old)).map(str::to_owned).collect();
+    let statuses =
+        if rules.is_empty() { Statuses::default() } else { monitor.statuses(&Selection::Prefixes(rules)).await };
+    let state = monitor.routes.state();
+    let is_open = |old: &&Finding| {
+        let is_unchecked = witnesses.are_silent(outbox.witnesses_of(old));
+        let Some(rule) = rule_of(old) else { return is_unchecked };
+        route(&state, rule).is_some_and(|it| is_unchecked || !statuses.has_recovered(&old.check, &state, rule, it))
+    };
+    gone.into_iter().filter(is_open).cloned().collect()
 }
 
 fn rule_of(finding: &Finding) -> Option<&str> {

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use jiff::Timestamp;
+use roo_kv::NodeId;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
@@ -11,6 +12,7 @@ use super::debounce::Debounce;
 use super::message::{Message, Status, shortened};
 use super::{DROPPED, Notifier, SENT};
 use crate::features::monitor::finding::Finding;
+use crate::features::monitor::witnesses::Witnesses;
 
 /// These two keep the stored value small. Further problems are reported when others have ended.
 const REPORTED_PER_CHECK_MAX: usize = 100;
@@ -25,6 +27,12 @@ pub(super) struct Outbox {
     /// By check and subject.
     pub(super) reported: BTreeMap<String, Finding>,
     pub(super) queue: VecDeque<Message>,
+    /// The nodes that saw each reported problem last, by the same key.
+    witnesses: BTreeMap<String, Vec<NodeId>>,
+}
+
+fn key(problem: &Finding) -> String {
+    format!("{} {}", problem.check, problem.subject.as_deref().unwrap_or_default())
 }
 
 /// When the next delivery may be tried.
@@ -37,7 +45,6 @@ pub(super) struct Backoff {
 impl Outbox {
     /// Takes the result of one check, and queues what is to be reported. `on_end` may amend a problem that has ended.
     pub(super) fn update(&mut self, problems: &[Finding], debounce: &mut Debounce, on_end: impl Fn(&mut Finding)) {
-        let key = |it: &Finding| format!("{} {}", it.check, it.subject.as_deref().unwrap_or_default());
         let current: BTreeMap<String, &Finding> = problems.iter().map(|problem| (key(problem), problem)).collect();
         let new = current.keys().filter(|key| !self.reported.contains_key(*key));
         let gone = self.reported.keys().filter(|key| !current.contains_key(*key));
@@ -65,6 +72,16 @@ impl Outbox {
         while self.queue.front().is_some_and(|message| message.time < oldest) {
             self.drop_first("expired");
         }
+    }
+
+    /// Remembers who sees the reported ones of the problems that were `found` just now.
+    pub(super) fn note_witnesses(&mut self, found: &[Finding], witnesses: &Witnesses) {
+        self.witnesses.extend(found.iter().map(|problem| (key(problem), witnesses.of(problem))));
+        self.witnesses.retain(|key, nodes| !nodes.is_empty() && self.reported.contains_key(key));
+    }
+
+    pub(super) fn witnesses_of(&self, problem: &Finding) -> &[NodeId] {
+        self.witnesses.get(&key(problem)).map_or(&[], Vec::as_slice)
     }
 
     /// Tries to deliver the oldest message, if that is due. Returns whether it has left the queue.

@@ -90,9 +90,7 @@ impl Recorder {
         });
         // Every interval starts with a sample, so these requests belong to the interval of the previous one.
         let (_, previous) = std::mem::replace(&mut self.sampled, (Instant::now(), now().as_secs()));
-        // A longer time means that the machine was suspended, or that its clock was set.
-        let seconds = self.sampled.1.saturating_sub(previous).min(ROUTE_STEP);
-        batch.coverage = Coverage::new(seconds, self.store.status().members.len());
+        batch.coverage = Coverage::between(previous, self.sampled.1, self.store.status().members.len());
         self.unsaved.record(previous, &batch);
         self.history.record(previous, batch);
     }
@@ -132,6 +130,15 @@ pub(super) async fn record(monitor: Arc<Monitor>) {
 
 fn now() -> Duration {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
+}
+
+pub(super) fn summed_scores(answers: Answers<HashMap<String, u64>>) -> HashMap<String, u64> {
+    let mut scores = HashMap::<String, u64>::new();
+    for (route, score) in answers.answered.into_iter().flat_map(|(_, scores)| scores) {
+        let sum = scores.entry(route).or_default();
+        *sum = sum.saturating_add(score);
+    }
+    scores
 }
 
 impl Monitor {
@@ -178,13 +185,11 @@ impl Monitor {
 
     /// The recent requests or errors of the routes that have any, summed over all nodes.
     pub(crate) async fn scores(&self, ranking: Ranking) -> HashMap<String, u64> {
-        let answers = calls::ask_all::<HashMap<String, u64>>(&self.store, SCORES_TOPIC, &ranking, calls::TIMEOUT).await;
-        let mut scores = HashMap::<String, u64>::new();
-        for (route, score) in answers.answered.into_iter().flat_map(|(_, scores)| scores) {
-            let sum = scores.entry(route).or_default();
-            *sum = sum.saturating_add(score);
-        }
-        scores
+        summed_scores(self.scores_by_node(ranking).await)
+    }
+
+    pub(super) async fn scores_by_node(&self, ranking: Ranking) -> Answers<HashMap<String, u64>> {
+        calls::ask_all(&self.store, SCORES_TOPIC, &ranking, calls::TIMEOUT).await
     }
 
     async fn ask_traffic(&self, question: Question) -> (Window, Answers<Intervals>) {

@@ -52,7 +52,14 @@ impl Window {
                 }
             }
         }
-        slots.iter().map(|nodes| Coverage::of_cluster(nodes)).unzip()
+        // No figures are expected before the first ones, or from the future.
+        let offset = |(nodes, start): (&Vec<Coverage>, u64)| Some(start + Coverage::offset(nodes, self.step)?);
+        let starts = || (0..self.len as u64).map(|slot| self.start() + slot * self.step);
+        let first = slots.iter().zip(starts()).find_map(offset).unwrap_or_default();
+        let of_slot = |(nodes, start): (&Vec<Coverage>, u64)| {
+            Coverage::of_cluster(nodes, self.step, (start + self.step).min(self.now).saturating_sub(start.max(first)))
+        };
+        slots.iter().zip(starts()).map(of_slot).unzip()
     }
 
     pub(super) fn series(&self, nodes: &[&Intervals], merged: &[Totals]) -> Series {
@@ -85,7 +92,7 @@ mod tests {
     fn node(now: u64, ages: &[u64], requests: u64) -> Intervals {
         let mut totals = Totals::default();
         totals.0[0] = requests;
-        let coverage = ages.iter().map(|age| (now - age, Coverage::new(10, 1))).collect();
+        let coverage = ages.iter().map(|age| (now - age, Coverage::new(now - age, 10, 1))).collect();
         let points = vec![ages.iter().map(|age| (now - age, totals)).collect()];
         Intervals { now, is_complete: true, coverage, points }
     }
@@ -95,6 +102,27 @@ mod tests {
         let nodes = [99_405, 100_005, 107_205].map(|now| node(now, &[125, 3605], 1));
         let merged = WINDOW.merge(&nodes.each_ref(), 0);
         assert_eq!((WINDOW.start(), merged[347].requests(), Totals::sum(&merged).requests()), (96_410, 3, 3));
+    }
+
+    #[test]
+    fn an_outage_of_the_only_node_is_a_gap_but_the_time_before_its_first_start_is_not() {
+        const STEP: u64 = 4 * 3600;
+        let window = Window { now: 13 * STEP + 1000, step: STEP, len: 4 };
+        for (case, runs, expected) in [
+            ("no outage", &[(11 * STEP + 5000, window.now)][..], [0, 0, 0, 0]),
+            (
+                "in the first point",
+                &[(11 * STEP + 5000, 11 * STEP + 6000), (11 * STEP + 6300, window.now)],
+                [0, 1, 0, 0],
+            ),
+            ("across two points", &[(10 * STEP, 12 * STEP - 300), (12 * STEP + 300, window.now)], [0, 1, 1, 0]),
+            ("in the current point", &[(10 * STEP, 13 * STEP + 100), (13 * STEP + 400, window.now)], [0, 0, 0, 1]),
+        ] {
+            let samples = runs.iter().flat_map(|(start, end)| (*start..*end).step_by(10));
+            let coverage = samples.map(|time| (time, Coverage::new(time, 10, 1))).collect();
+            let node = Intervals { now: window.now, coverage, ..Intervals::default() };
+            assert_eq!(window.coverage(&[&node]).1, expected, "{case}");
+        }
     }
 
     #[test]

@@ -97,7 +97,8 @@ function gapsIn(points) {
   const first = points.findIndex((point) => point.seconds);
   points.forEach(({ seconds, missing }, index) => {
     if (first < 0 || index < first || (seconds && !missing)) return;
-    const [last, text] = [gaps.at(-1), `no figures from ${seconds ? counted(missing, "node") : "any node"}`];
+    const text = seconds ? `figures of ${counted(missing, "node")} are missing` : "no figures from any node";
+    const last = gaps.at(-1);
     if (last?.to === index - 1 && last.text === text) last.to = index;
     else gaps.push({ from: index, to: index, text });
   });

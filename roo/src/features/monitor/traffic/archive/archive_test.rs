@@ -17,7 +17,7 @@ fn files() -> (tempfile::TempDir, Files) {
 }
 
 fn figures(routes: impl IntoIterator<Item = (impl ToString, u64)>) -> Interval<'static> {
-    let mut interval = Interval { coverage: Coverage::new(60, 1), ..Interval::default() };
+    let mut interval = Interval { coverage: Coverage::new(NOW, 60, 1), ..Interval::default() };
     for (rule, requests) in routes {
         let mut totals = Totals::default();
         totals.0[0] = requests;
