@@ -30,7 +30,12 @@ fn directory(text: &str) -> Result<Option<PathBuf>, String> {
 
 fn interval(text: &str) -> Result<Duration, String> {
     let range = Duration::from_secs(1)..=Duration::from_hours(365 * 24);
-    let every = Some(duration(text)?).filter(|every| range.contains(every));
+    let every = duration(text)?;
+    // Read as seconds, `24` would replace all kept backups within minutes.
+    if !text.ends_with(char::is_alphabetic) {
+        return Err(format!("{} has no unit: write for example 24h or 7d", quote(text)));
+    }
+    let every = Some(every).filter(|every| range.contains(every));
     every.ok_or_else(|| format!("invalid duration {}: expected 1s to 365d", quote(text)))
 }
 
@@ -43,5 +48,13 @@ mod tests {
         assert_eq!((directory("off"), directory("backups")), (Ok(None), Ok(Some("backups".into()))));
         assert!(directory("s3://bucket/roo").is_err() && directory("true").is_err());
         assert!(interval("0s").is_err() && interval("daily").is_err() && interval("7d").is_ok());
+    }
+
+    #[test]
+    fn an_interval_needs_a_unit() {
+        for text in ["24", "0.5", "86400"] {
+            assert!(interval(text).is_err_and(|error| error.contains("has no unit")), "{text}");
+        }
+        assert_eq!(interval("24 hours"), Ok(Duration::from_hours(24)));
     }
 }

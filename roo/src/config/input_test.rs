@@ -80,6 +80,11 @@ fn ignored_and_unexpanded_values_are_warned_about() {
         (r#"{"data_dir": "${HOME}/roo"}"#, "variables are not expanded"),
         (r#"{"certs_dir": "~/certs"}"#, "write the full path"),
         (r#"{"acme_staging": true, "acme_directory": "off"}"#, "is ignored because `acme_directory`"),
+        (r#"{"backup_every": "6h"}"#, "has no effect without --backup-dir (ROO_BACKUP_DIR)"),
+        (r#"{"backup_keep": 3, "backup_dir": ""}"#, "has no effect without --backup-dir"),
+        (r#"{"notify_after": "5m", "backup_keep": 3, "backup_dir": "b"}"#, "has no effect without --notify"),
+        (r#"{"crowdsec_interval": "5s", "backup_keep": 3, "backup_dir": "off"}"#, "has no effect without --crowdsec"),
+        (r#"{"access_log_only": "errors"}"#, "has no effect without --access-log"),
         (r#"{"acme": {"emial": 1}, "//": "a comment"}"#, "did you mean `acme_email`?"),
         (r#"{"\u001b[31m": 1}"#, r"`\u{1b}[31m`"),
     ] {

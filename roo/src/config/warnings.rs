@@ -20,6 +20,14 @@ const OTHER_NAMES: &[&str] = &[
     "ROO_HANDOVER",
 ];
 
+/// Settings that are off by default, each with those that only adjust it.
+const ADJUSTMENTS: &[(&str, &[&str])] = &[
+    ("access-log", &["access-log-format", "access-log-only"]),
+    ("backup-dir", &["backup-every", "backup-keep"]),
+    ("crowdsec", &["crowdsec-key", "crowdsec-interval"]),
+    ("notify", &["notify-format", "notify-after"]),
+];
+
 /// One sentence for each.
 pub(super) fn collect(sources: &Sources<'_>) -> Vec<String> {
     let mut warnings = sources.file.map(|file| file.warnings()).unwrap_or_default();
@@ -30,6 +38,7 @@ pub(super) fn collect(sources: &Sources<'_>) -> Vec<String> {
         warnings.extend(written.and_then(|written| taken_literally(setting, &written)));
     }
     warnings.extend(unused_staging(sources));
+    warnings.extend(unused_adjustments(sources));
     warnings
 }
 
@@ -76,4 +85,14 @@ fn unused_staging(sources: &Sources<'_>) -> Option<String> {
     let staging = sources.find("acme-staging").ok()?.filter(|staging| boolean(&staging.text) == Ok(true))?;
     let directory = sources.written(by_name("acme-directory")).ok()?.filter(|written| !written.text.is_empty())?;
     Some(format!("{} is ignored because {} is set", staging.origin, directory.origin))
+}
+
+fn unused_adjustments(sources: &Sources<'_>) -> Vec<String> {
+    let mut warnings = Vec::new();
+    for (needed, adjustments) in ADJUSTMENTS.iter().filter(|(needed, _)| matches!(sources.find(needed), Ok(None))) {
+        for given in adjustments.iter().filter_map(|name| sources.find(name).ok()?) {
+            warnings.push(format!("{} has no effect without --{needed} ({})", given.origin, by_name(needed).env()));
+        }
+    }
+    warnings
 }
