@@ -47,6 +47,9 @@ async fn the_debian_package_serves_a_request_outside_the_checkout() -> Result<()
     succeed(Command::new("systemd-analyze").args(["security", "--offline=true", "--threshold=20"]).arg(&unit_file))
         .await?;
 
+    // In other modes, systemd does not wait for a main process that `roo upgrade` has started.
+    ensure!(std::fs::read_to_string(&unit_file)?.contains("\nKillMode=control-group\n"));
+
     let agent_unit = root.join("lib/systemd/system/roo-agent.service");
     succeed(Command::new("systemd-analyze").args(["security", "--offline=true", "--threshold=20"]).arg(agent_unit))
         .await?;
