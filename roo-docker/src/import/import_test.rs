@@ -24,7 +24,12 @@ fn server(body: &str) -> Import {
 }
 
 fn caddy(routes: &Value) -> Import {
-    let config = json!({ "apps": { "http": { "servers": { "a": { "listen": [":443"], "routes": routes } } } } });
+    caddy_server(json!({ "routes": routes }))
+}
+
+fn caddy_server(mut server: Value) -> Import {
+    server["listen"] = json!([":443"]);
+    let config = json!({ "apps": { "http": { "servers": { "a": server } } } });
     convert_caddy(&config, Path::new("caddy.json"), "", &Users, &fuzz::options()).inspect(fuzz::check).unwrap()
 }
 
@@ -122,7 +127,7 @@ fn a_refused_index_file_is_not_served_for_its_directory() {
     for (body, directory) in [
         ("location = /a/index.html { deny all; }", json!({ "exact": "/a/" })),
         ("index home.txt; location /home.txt { return 403; }", json!({ "exact": "/" })),
-        (r"location ~ \.html$ { deny all; }", json!({ "regex": "/$" })),
+        (r"location ~ \.html$ { deny all; }", json!({ "not": { "regex": "[^/]$" } })),
     ] {
         let import = server(&format!("root /srv; {body}"));
         let expected = json!({ "match": directory, "respond": { "status": 403 } });
@@ -150,6 +155,127 @@ fn an_index_file_is_served_only_where_the_original_serves_it() {
     }
     let import = caddy(&json!([{ "handle": [{ "handler": "file_server", "root": "/srv", "hide": ["*.html"] }] }]));
     assert_eq!(import.document["routes"]["shop.test"]["files"], off);
+}
+
+/// The first rule for `path`. All conditions must be alternatives for the path.
+fn rule_for<'a>(import: &'a Import, path: &str) -> &'a Value {
+    fn holds(condition: &Value, path: &str) -> bool {
+        match members(condition).next() {
+            None => true,
+            Some(("regex", _)) => is_match(condition, path.as_bytes()),
+            Some(("exact", own)) => own == path,
+            Some((_, any)) => any.as_array().unwrap().iter().any(|it| holds(it, path)),
+        }
+    }
+    rules(import).into_iter().find(|rule| holds(&rule["match"], path)).unwrap()
+}
+
+#[test]
+fn an_index_file_that_nginx_diverts_is_not_served_for_its_directory() {
+    let import = server("root /srv; location = /a/index.html { return 302 /login; }");
+    assert_eq!(rule_for(&import, "/a/")["redirect"]["to"], "/login", "{import:?}");
+    for (body, diverted, served) in [
+        (r"location ~ ^/(a|b)/index\.html$ { return 302 /login; }", "/b/", "/c/"),
+        (r"location ~ ^/a/.*\.html$ { return 302 /login; }", "/a/b/", "/"),
+        (r"location ~ ^(/a/.*)\.html$ { proxy_pass http://app; }", "/a/b/", "/b/"),
+        ("location /a/ind { rewrite ^ /login redirect; }", "/a/", "/a/b/"),
+        (r"rewrite ^/a/index\.html$ /login redirect;", "/a/", "/"),
+        ("rewrite ^/a/(.+)$ /b/$1 permanent;", "/a/", "/b/"),
+        ("if ($uri = /index.html) { return 200 soon; }", "/", "/a/"),
+        ("location = / { } location /a/ { } location / { proxy_pass http://app; }", "/", "/a/"),
+    ] {
+        let import = server(&format!("root /srv; {body}"));
+        let files = &rule_for(&import, diverted)["files"];
+        assert_eq!(files, &json!({ "index": ["no-index-file"] }), "{body}: {import:?}");
+        assert!(rule_for(&import, served).to_string().contains("file:/srv"), "{body}: {import:?}");
+        assert_ne!(&rule_for(&import, served)["files"], files, "{body}: {import:?}");
+    }
+    for body in [
+        "rewrite ^/old/(.*)$ /new/$1 permanent;",
+        "rewrite ^/([a-z]+)$ /pages/$1 permanent;",
+        r"location ~ ^/(de|en)/old\.html$ { return 301 /; }",
+        r"location ~ \.html$ { if ($request_method = OPTIONS) { return 204; } }",
+    ] {
+        let import = server(&format!("root /srv; {body}"));
+        assert!(!import.warnings.concat().contains("index file"), "{body}: {import:?}");
+    }
+}
+
+#[test]
+fn an_escape_does_not_avoid_a_redirect() {
+    let many: String = (0..100).map(|at| format!("location /archive+{at}/ {{ return 301 /; }}")).collect();
+    for (body, refused, served) in [
+        ("location = /a/b:c { return 200 no; }", "/a/b%3Ac", "/b/b%3Ac"),
+        ("location ~ ^/a/[0-9]+@edit { return 302 /; }", "/a/1%40edit", "/b/1%40edit"),
+        ("location /@staff { return 302 /; }", "/%40staff", "/users/%40staff"),
+        (&many, "/archive%2B7/x", "/a%20b"),
+    ] {
+        let import = server(&format!("{body} location / {{ {PASS} }}"));
+        assert_eq!(rule_for(&import, refused)["respond"]["status"], 400, "{body}: {import:?}");
+        assert_eq!(rule_for(&import, served)["to"], "http://app", "{body}: {import:?}");
+    }
+    let import = server("root /srv; location /a+b { return 302 /; }");
+    assert_eq!(rule_for(&import, "/a%2Bb")["respond"]["status"], 400, "{import:?}");
+}
+
+#[test]
+fn caddy_ignores_the_case_of_letters_outside_ascii() {
+    for (matcher, matched, other) in [
+        (json!({ "path": ["/Ärger*"] }), "/ärgerlich", "/örger"),
+        (json!({ "path": ["/café"] }), "/CAFÉ", "/CAFÉS"),
+        (json!({ "path": ["*.док"] }), "/a.ДоК", "/a.дом"),
+        (json!({ "path": ["/*/maß"] }), "/a/MAẞ", "/a/mass"),
+        (json!({ "path_regexp": { "pattern": "(?i)^/é+ b" } }), "/Éé B", "/è b"),
+        (json!({ "path_regexp": { "pattern": "^/é" } }), "/é", "/É"),
+    ] {
+        let route = json!({ "match": [matcher], "handle": [{ "handler": "static_response", "status_code": 403 }] });
+        let import = caddy(&json!([route]));
+        let status = |path| &rule_for(&import, &super::pattern::encode(path))["respond"]["status"];
+        assert_eq!([status(matched), status(other)], [403, 200], "{import:?}");
+    }
+    let import = server("root /srv; rewrite ^/a$ /é last; location = /é { deny all; }");
+    assert_eq!(rule_for(&import, "/a")["respond"]["status"], 403, "{import:?}");
+}
+
+#[test]
+fn a_host_that_caddy_picks_out_of_a_wildcard_has_its_own_rules() {
+    let (site, own) = (json!([{ "host": ["*.a.test"] }]), json!([{ "host": ["admin.a.test"] }]));
+    let proxy = json!({ "handler": "reverse_proxy", "upstreams": [{ "dial": "app:1" }] });
+    let named = json!({
+        "outer": { "handle": [{ "handler": "invoke", "name": "guard" }] },
+        "guard": { "match": own, "handle": [{ "handler": "static_response", "status_code": 403 }] },
+    });
+    let invoking = json!({ "match": site, "handle": [{ "handler": "invoke", "name": "outer" }, proxy] });
+    let certificate = json!({ "match": { "sni": ["admin.a.test"] }, "client_authentication": {} });
+    for config in [
+        json!({ "routes": [invoking], "named_routes": named }),
+        json!({ "routes": [{ "match": [{ "host": ["*.a.test"], "not": own }], "handle": [proxy] }] }),
+        json!({ "routes": [{ "match": site, "handle": [proxy] }], "tls_connection_policies": [certificate, {}] }),
+    ] {
+        let routes = &caddy_server(config).document["routes"];
+        assert_eq!(routes["*.a.test"], "http://app:1");
+        assert!(routes["admin.a.test"].is_object() && routes["admin.a.test"].get("to").is_none(), "{routes}");
+    }
+}
+
+#[test]
+fn a_hidden_file_is_not_reached_by_a_rewrite() {
+    let files = json!({ "handler": "file_server", "root": "/srv", "hide": ["private", "*.md"] });
+    for (mut rewrite, path, expected) in [
+        (json!({ "uri": "/private/a" }), "/a", "404"),
+        (json!({ "uri": "/not-private" }), "/private", "file:"),
+        (json!({ "uri": "/private{http.request.uri}" }), "/a", "404"),
+        (json!({ "uri": "/docs{http.request.uri}" }), "/a.md", "404"),
+        (json!({ "uri": "/docs{http.request.uri}" }), "/a", "file:"),
+        (json!({ "strip_path_prefix": "/m" }), "/mprivate", "404"),
+        (json!({ "uri": "{http.request.uri.path}.md" }), "/a", "`hide` has `private`"),
+        (json!({ "strip_path_suffix": ".txt" }), "/a.md.txt", "`hide` has `private`"),
+        (json!({ "uri_substring": [{ "find": "x", "replace": "v" }] }), "/prixate", "`hide` has `private`"),
+    ] {
+        rewrite["handler"] = "rewrite".into();
+        let import = caddy(&json!([{ "handle": [rewrite, files] }]));
+        assert!(rule_for(&import, path).to_string().contains(expected), "{rewrite}: {import:?}");
+    }
 }
 
 /// The `match` with which nginx's `test` and Caddy's `matcher` refuse a request.
@@ -316,6 +442,9 @@ fn what_caddy_has_and_roo_lacks_closes_the_requests_that_reach_it() {
         json!({ "match": [{ "path": path }], "handle": [{ "handler": "waf" }] }),
         json!({ "match": [{ "path": path }], "handle": [{ "handler": "authentication", "providers": { "jwt": {} } }] }),
         json!({ "match": [{ "path": path }], "handle": [{ "handler": "headers", "request": { "delete": ["Remote-*"] } }] }),
+        json!({ "match": [{ "path": path }], "handle": [{ "handler": "request_body", "max_size": "1MB" }] }),
+        json!({ "match": [{ "path": path }], "handle": [{ "handler": "file_server", "root": "/srv", "hide": "a" }] }),
+        json!({ "match": [{ "path": path }], "handle": deny[0] }),
         json!({ "match": [{ "path": path, "expression": "true" }], "handle": deny }),
         json!({ "match": [{ "path": path, "not": [{ "country": ["DE"] }] }], "handle": deny }),
         json!({ "match": [{ "path": path, "not": [{ "header": { "Key": ["{env.KEY}"] } }] }], "handle": deny }),

@@ -9,7 +9,7 @@ use serde_json::{Map, Value, json};
 
 use super::condition::{ALWAYS, Condition};
 use super::rule::{self, GUARDS, Rule, Rules};
-use super::{Context, Import, members, push, remove, text};
+use super::{Context, Import, members, pattern, push, remove, text};
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Origin {
@@ -130,7 +130,7 @@ fn without_sources(context: &Context<'_>, rules: &Rules) -> Rules {
 
 /// The originals clean a path before they match it. Roo follows that only to protect a guard or a fixed response, so
 /// `/api/../metrics` would reach the upstream of `/api/`. This rule refuses dot segments, and `//` and `%2F` in the
-/// segments that choose a destination.
+/// segments that choose a destination, and the escapes of other characters that a rule tests.
 fn refuse_other_spellings(rules: &Rules) -> Option<Rule> {
     let segments = |leaf: &Condition| match leaf {
         Condition::Path(path) if path.is_whole => Some(path.text.matches('/').count()),
@@ -139,14 +139,45 @@ fn refuse_other_spellings(rules: &Rules) -> Option<Rule> {
         _ => None,
     };
     let serving = rules.iter().filter(|rule| rule.document.get("to").is_some());
-    let empty_or_encoded = match serving.flat_map(|rule| rule.when.leaves()).filter_map(segments).max()? {
-        0 => String::new(),
-        1 => "|^/(/|[^/]*%2F)".to_owned(),
-        count => format!("|^(/[^/]+){{0,{}}}/(/|[^/]*%2F)", count - 1),
-    };
-    let when = Condition::Field("regex", format!(r"(/|%2F)\.\.?(/|%2F|$){empty_or_encoded}").into());
-    let proxy = rules.iter().find(|rule| rule::forwards(&rule.document))?;
-    Some(Rule { when, document: rule::status(400), place: proxy.place.clone() })
+    let has_upstream = rules.iter().any(|rule| rule::forwards(&rule.document));
+    let count = serving.clone().flat_map(|rule| rule.when.leaves()).filter_map(segments).max();
+    let mut refused = Vec::new();
+    if let Some(count) = count.filter(|_| has_upstream) {
+        refused.push(r"(/|%2F)\.\.?(/|%2F|$)".to_owned());
+        refused.extend((count == 1).then(|| "^/(/|[^/]*%2F)".to_owned()));
+        refused.extend((count > 1).then(|| format!("^(/[^/]+){{0,{}}}/(/|[^/]*%2F)", count - 1)));
+    }
+    refused.extend(deciding_escapes(rules));
+    let place = serving.map(|rule| rule.place.clone()).next().filter(|_| !refused.is_empty())?;
+    Some(Rule { when: Condition::Field("regex", refused.join("|").into()), document: rule::status(400), place })
+}
+
+/// Expressions for the escapes that would avoid a rule, such as `/%40staff` for a redirect of `/@staff`. Roo decodes no
+/// reserved character but the slash.
+fn deciding_escapes(rules: &Rules) -> BTreeSet<String> {
+    let mut found = BTreeSet::new();
+    for rule in rules.iter().filter(|rule| !rule::refuses(&rule.document)) {
+        for leaf in rule.when.leaves() {
+            let (literal, flag, rest) = match leaf {
+                Condition::Path(path) => (path.text.clone(), path.ignores_case, ""),
+                Condition::Regex(own) => {
+                    let (flag, text) = pattern::split_flag(own.as_str());
+                    let (literal, rest) = pattern::literal_start(text).unwrap_or((String::new(), text));
+                    (literal, !flag.is_empty(), rest)
+                }
+                _ => continue,
+            };
+            let start = |text: &str| match flag {
+                true => format!("^(?i:{})", pattern::escape(text)),
+                false => format!("^{}", pattern::escape(text)),
+            };
+            let reserved = literal.match_indices(|c: char| c.is_ascii_punctuation() && !"/%-._~".contains(c));
+            found.extend(reserved.map(|(at, own)| (start(&literal[..at]), own.as_bytes()[0])));
+            found.extend(rest.contains('@').then(|| (start(&literal) + ".*", b'@')));
+        }
+    }
+    let is_long = found.iter().map(|(start, _)| start.len() + 4).sum::<usize>() > pattern::BYTES_MAX / 2;
+    found.into_iter().map(|(start, own)| format!("{}%{own:02X}", if is_long { "" } else { &start })).collect()
 }
 
 /// The rule's document, or a closed one. That has no `match` if the condition is at fault.

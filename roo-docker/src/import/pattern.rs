@@ -1,8 +1,9 @@
 //! Adapts the regular expressions of PCRE and Go to Roo, which matches a percent-encoded path.
 
 use std::cell::RefCell;
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::rc::Rc;
+use std::sync::LazyLock;
 
 use regex::bytes::{Regex, RegexBuilder};
 
@@ -50,8 +51,9 @@ impl Patterns {
 
     /// As [`Patterns::get`], for an expression that the original matches against the decoded path.
     pub(super) fn for_path(&self, text: &str, unit: Unit) -> Option<Pattern> {
-        let original =
-            self.get(text).filter(|_| text.bytes().all(|it| it.is_ascii_graphic()) && !text.contains("[:"))?;
+        let has_inner_flags = || split_flag(text).1.split("(?").skip(1).any(|it| !it.starts_with([':', 'P', '<']));
+        let is_spelled = text.bytes().all(|it| it.is_ascii_graphic()) || unit == Unit::Character && !has_inner_flags();
+        let original = self.get(text).filter(|_| is_spelled && !text.contains("[:"))?;
         let mut known = self.for_paths.borrow_mut();
         known.entry((text.to_owned(), unit)).or_insert_with(|| self.encoded(original.as_str(), unit)).clone()
     }
@@ -70,10 +72,38 @@ impl Patterns {
                 _ if atom.starts_with(['.', '[', '\\', '%', '#']) => {
                     encoded += &with_escapes(&self.get(atom)?, matches!(next, "*" | "+"), unit);
                 }
-                _ => encoded.push_str(atom),
+                _ if atom.bytes().all(|it| it.is_ascii_graphic()) => encoded.push_str(atom),
+                _ if text.starts_with("(?i)") => encoded += &format!("(?:{})", in_any_case(atom.chars().next()?)),
+                _ => encoded += &format!("(?:{})", encode(atom)),
             }
         }
         self.get(&encoded)
+    }
+
+    /// Expressions for the directories in which `text` matches the file `name`, but not the directory itself.
+    pub(super) fn directories(&self, text: &str, name: &str) -> BTreeSet<String> {
+        let (flag, text) = split_flag(text);
+        let text = split_lookahead(text).map_or(text.to_owned(), |(before, _, after)| format!("{before}{after}"));
+        let (mut cuts, mut at) = (vec![(0, 0)], 0);
+        for token in tokens(&text) {
+            at += token.text.len();
+            cuts.extend((token.is("/") || token.is(r"\/")).then_some((at, token.depth)));
+        }
+        // What precedes a slash stays an expression, and what follows it is tested with the name.
+        let directory = |(at, depth): (usize, usize)| {
+            let (start, anchor, root) = if at == 0 { ("^/", "", "/") } else { (&text[..at], "^", "") };
+            let end = text[at..].trim_start_matches(['?', '*', '+']);
+            let end = self.get(&format!("{flag}{anchor}{}{end}", "(".repeat(depth)))?;
+            let has_file = |it: &str| end.matches(&format!("{root}{it}{name}")) && !end.matches(&format!("{root}{it}"));
+            let below = match (has_file(""), has_file("any/")) {
+                (true, true) => "(.*/)?",
+                (true, false) => "",
+                (false, true) => ".*/",
+                (false, false) => return None,
+            };
+            Some(format!("{flag}{start}{}{below}$", ")".repeat(depth)))
+        };
+        cuts.into_iter().filter_map(directory).collect()
     }
 }
 
@@ -292,4 +322,26 @@ pub(super) fn encode(path: &str) -> String {
         false => format!("%{byte:02X}"),
     };
     path.bytes().map(encoded).collect()
+}
+
+/// An expression for a character of a path after `(?i)`, which does not reach the letters in escapes.
+pub(super) fn in_any_case(letter: char) -> String {
+    fn folded(letter: char) -> char {
+        let upper = letter.to_uppercase();
+        let upper = if upper.len() == 1 { upper.last() } else { None };
+        upper.unwrap_or(letter).to_lowercase().next().unwrap_or(letter)
+    }
+    static CASES: LazyLock<HashMap<char, Vec<char>>> = LazyLock::new(|| {
+        let mut cases = HashMap::<char, Vec<char>>::new();
+        for other in ('\u{80}'..'\u{1F000}').filter(|other| folded(*other) != *other) {
+            cases.entry(folded(other)).or_insert_with_key(|lower| vec![*lower]).push(other);
+        }
+        cases
+    });
+    let spelled = |one: &char| escape(&encode(&one.to_string()));
+    // The dotless i has the capital I, but Go does not take it for an i.
+    match (!letter.is_ascii() && letter != 'ı').then(|| CASES.get(&folded(letter))).flatten() {
+        Some(cases) => format!("(?:{})", Vec::from_iter(cases.iter().filter(|it| **it != 'ı').map(spelled)).join("|")),
+        None => spelled(&letter),
+    }
 }

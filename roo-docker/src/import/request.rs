@@ -4,7 +4,8 @@ use serde_json::{Value, json};
 
 use super::condition::Condition;
 use super::pattern::{self, Patterns};
-use super::template::{Piece, Template};
+use super::template::{Piece, Template, WHOLE_PATH};
+use super::text;
 
 #[derive(Clone, Default)]
 pub(super) struct Request {
@@ -37,6 +38,18 @@ impl Request {
         if let Path::Fixed(path) = &self.path { Some(path) } else { None }
     }
 
+    /// What the rewrites put before the path. `None` if they do more than remove and add a start.
+    pub(super) fn added_segments(&self) -> Option<String> {
+        let added = |rewrite: &Value| match (text(&rewrite["from"]), text(&rewrite["to"])) {
+            (from, "/") if from.starts_with("(?i)^") => Some(String::new()),
+            (WHOLE_PATH, to) => {
+                to.split('?').next()?.strip_suffix("$1").filter(|it| !it.contains(['$', '%'])).map(str::to_owned)
+            }
+            _ => None,
+        };
+        self.rewrites.iter().rev().map(added).collect()
+    }
+
     pub(super) fn assume(&mut self, condition: Condition) {
         match condition {
             Condition::All(parts) => self.known.extend(parts),
@@ -59,8 +72,8 @@ impl Request {
         match (&self.path, leaf) {
             (Path::Fixed(_) | Path::Starts(_), Condition::Field("query", _)) => None,
             (Path::Original, _) | (_, Condition::Field(..)) => Some(leaf.clone()),
-            (Path::Fixed(path), _) => decided(&[Condition::exact(path)], leaf),
-            (Path::Starts(start), _) => decided(&[Condition::starts(start)], leaf),
+            (Path::Fixed(path), _) => decided(&[Condition::exact(&pattern::encode(path))], leaf),
+            (Path::Starts(start), _) => decided(&[Condition::starts(&pattern::encode(start))], leaf),
             (Path::Stripped(prefix), Condition::Path(path)) if path.ignores_case || path.text == "/" => {
                 Some(Condition::path(&format!("{prefix}{}", path.text), path.is_whole, true))
             }

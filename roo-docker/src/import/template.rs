@@ -21,7 +21,7 @@ pub(super) enum Piece {
     Unknown(String),
 }
 
-const WHOLE_PATH: &str = "^(.*)$";
+pub(super) const WHOLE_PATH: &str = "^(.*)$";
 
 impl Piece {
     pub(super) fn path(stage: usize) -> Self {

@@ -90,8 +90,13 @@ fn a_tls_router_on_a_plain_entry_point_is_told_the_mapping_that_it_needs() {
 
 #[test]
 fn a_path_regexp_matches_the_escapes_of_its_characters() {
-    for (written, path) in [("^/a.b$", "/a%20b"), (r"^/a\sb", "/a%20b"), ("^/[^x]$", "/%C3%A9"), (r"\.png$", "/a.png")]
-    {
+    for (written, path) in [
+        ("^/a.b$", "/a%20b"),
+        (r"^/a\sb", "/a%20b"),
+        ("^/[^x]$", "/%C3%A9"),
+        (r"\.png$", "/a.png"),
+        ("(?i)^/é b", "/%C3%89%20b"),
+    ] {
         let rule = format!("{RULE} && PathRegexp(`{written}`)");
         let (labels, _) = translated(service("web", &[&rule]), EntryPoints::default());
         let (_, condition) = labels.lines().find_map(|line| line.split_once(".match=")).unwrap();

@@ -11,6 +11,7 @@ use crate::support::cluster::Start;
 use crate::support::context::Context;
 use crate::support::process::find_program;
 use crate::support::upstream::Upstream;
+use crate::support::wait::until;
 use crate::support::{Result, ensure};
 
 fn site(body: &str) -> String {
@@ -72,6 +73,31 @@ async fn an_error_changes_nothing_and_a_partial_import_closes_its_rule() -> Resu
     ensure!(!report.contains(HASH), "{report}");
     expect(&node, "shop.test/open", None, 401).await?;
     expect(&node, "shop.test/open", Some(AS_ANN), 200).await.map(drop)
+}
+
+#[tokio::test]
+async fn an_escape_avoids_no_redirect_and_a_refused_index_no_file() -> Result<()> {
+    let (context, upstream) = (Context::new(), Upstream::saying("hello").await?);
+    let root = context.path("www").display().to_string();
+    let node = start(Start::new(&context, "node").args(["--file-roots", &root])).await?;
+    let roo = Cli::new(&context, &node.api);
+    roo.write("www/a.txt", "a")?;
+    roo.write("www/index.html", "a")?;
+    let redirects = "location /old/ { return 301 /; } location /@staff { return 302 /; }";
+    let proxied = site(&format!("{redirects} location / {{ proxy_pass {}; }}", upstream.url()));
+    let files = site(&format!(r"root {root}; location ~ \.html$ {{ deny all; }}")).replace("shop", "files");
+    roo.write("sites.conf", proxied + &files)?;
+    roo.run("apply --from nginx sites.conf", 0).await?;
+    for (url, status) in [
+        ("shop.test/new%2Fx", 200),
+        ("shop.test/old%2Fx", 400),
+        ("shop.test/%40staff", 400),
+        ("files.test/a.txt", 200),
+        ("files.test/", 403),
+    ] {
+        expect(&node, url, None, status).await?;
+    }
+    Ok(())
 }
 
 #[tokio::test]
@@ -149,4 +175,48 @@ async fn caddy_adapts_a_caddyfile_and_its_expansions_are_recognised() -> Result<
     let adapted = Command::new("caddy").arg("adapt").current_dir(context.path("caddy")).output().await?;
     roo.write("adapted.json", adapted.stdout)?;
     contains(&without_caddy.run("check adapted.json", 1).await?, &["`templates`", "2 errors"])
+}
+
+#[tokio::test]
+async fn caddy_input_that_is_missing_here_is_refused() -> Result<()> {
+    let (context, path) = (Context::new(), std::env::var("PATH")?);
+    let (roo, print) = (Cli::offline(&context).with("PATH", &path), "apply --from caddy Caddyfile --print");
+    let caddyfile = "shop.test {\n  import guards/*\n  reverse_proxy :3000 # {$UNUSED}\n}\n";
+    roo.write("Caddyfile", caddyfile)?;
+    contains(&roo.run(print, 2).await?, &["Caddyfile: line 2", "matches no file"])?;
+    contains(&roo.run(&format!("{print} --ignore guards/*"), 0).await?, &["localhost:3000"])?;
+
+    roo.write("guards/admin", "respond /admin* 403\n")?;
+    contains(&roo.run(print, 0).await?, &["^/admin"])?;
+    let piped = roo.pipe(caddyfile, "apply --from caddy - --print", 2).await?;
+    contains(&piped, &["standard input: line 2", "instead of piping it"])?;
+
+    roo.write("guards/lan", "\nbind {$LAN}\n")?;
+    contains(&roo.run(print, 2).await?, &["guards/lan: line 2", "LAN", "is not set"])?;
+    let with_lan = Cli::offline(&context).with("PATH", &path).with("LAN", "127.0.0.1");
+    contains(&with_lan.run(print, 0).await?, &["`bind` is only for"])?;
+    roo.write("guards/lan", "import \"{$MORE:more}/*\"\n")?;
+    contains(&roo.run(print, 2).await?, &["its default is used", "guards/lan: line 1", "more/*"])
+}
+
+#[tokio::test]
+async fn a_scoped_token_imports_its_own_hosts() -> Result<()> {
+    let context = Context::new();
+    let node = start(Start::new(&context, "node").secret()?).await?;
+    let scope = ["com.roo.host:shop.test", "com.roo.policy:auth-shop.test"];
+    let definition = json!({ "name": "ci", "read": scope, "write": scope }).to_string();
+    let created = node.api.call(http::Method::POST, "/roo/v1/tokens", definition).await?.json()?;
+    let roo = Cli::new(&context, &node.api).with("ROO_TOKEN", created["token"].as_str().unwrap_or_default());
+    until("the token is accepted", async || roo.run("export", 0).await).await?;
+    roo.write("users", ANN)?;
+    let own = site(
+        "auth_basic a; auth_basic_user_file users;
+        location /api { proxy_pass http://127.0.0.1:1; } location / { proxy_pass http://127.0.0.1:2; }",
+    );
+    roo.write("shop.conf", own.replace("shop.test", "shop.test bank.test"))?;
+    contains(&roo.run("apply --from nginx shop.conf", 1).await?, &["may not"])?;
+    roo.write("shop.conf", own)?;
+    roo.run("apply --from nginx shop.conf", 0).await?;
+    expect(&node, "shop.test/api", None, 401).await?;
+    roo.run("apply --from nginx shop.conf --exit-code", 0).await.map(drop)
 }

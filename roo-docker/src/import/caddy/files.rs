@@ -3,10 +3,10 @@
 use serde_json::{Value, json};
 
 use super::routes::{Frame, State};
-use crate::import::condition::{ALWAYS, Condition};
+use crate::import::condition::{ALWAYS, Condition, NEVER};
 use crate::import::rule::{self, Outcome, Rules};
 use crate::import::template::Template;
-use crate::import::{items, members, pattern, push, text, texts};
+use crate::import::{items, members, pattern, push, quoted, text, texts};
 
 impl<'a> State<'a> {
     fn root_of(&self, owner: &Value, directive: &str) -> Result<String, String> {
@@ -19,9 +19,23 @@ impl<'a> State<'a> {
         self.site.check_fields(handler, known)?;
         let root = self.root_of(handler, "file_server")?;
         let mut document = self.request.sent_to(json!({ "to": format!("file:{root}") }));
-        self.tried.iter().flatten().for_each(|name| push(&mut document["files"]["try"], name.as_str()));
         let hidden = Condition::any(texts(&handler["hide"]).filter_map(|name| self.hidden(&root, name)));
-        let is_page = |name: &&str| !name.contains(".php") && !Condition::exact(&format!("/{name}")).implies(&hidden);
+        let is_hidden = |path: &str| Condition::exact(&pattern::encode(&format!("/{path}"))).implies(&hidden);
+        for name in self.tried.iter().flatten().filter(|name| !is_hidden(name)) {
+            push(&mut document["files"]["try"], name.as_str());
+        }
+        let refused = match (self.request.fixed_path(), self.request.added_segments()) {
+            (Some(path), _) => is_hidden(path).into(),
+            (_, Some(added)) if !added.is_empty() && is_hidden(&added) => ALWAYS,
+            (_, None) if hidden != NEVER && !self.site.context.ignores("hide") => {
+                let name = texts(&handler["hide"]).find(|name| self.hidden(&root, name).is_some()).unwrap_or_default();
+                let fix = "move such files out of the root, and use --ignore hide";
+                let fault = format!("has {}, which Roo cannot recognise after this rewrite; {fix}", quoted(name));
+                return Err(self.site.fault("hide", fault));
+            }
+            _ => hidden.clone(),
+        };
+        let is_page = |name: &&str| !name.contains(".php") && !is_hidden(name);
         let pages: Vec<_> = texts(&handler["index_names"]).filter(is_page).collect();
         if pages.is_empty() && (handler.get("index_names").is_some() || !is_page(&"index.html")) {
             document["files"]["index"] = json!([rule::NO_INDEX]);
@@ -35,21 +49,22 @@ impl<'a> State<'a> {
         if handler["pass_thru"] == true {
             served = self.file_or(served?, self.fork()?.run()?);
         }
-        Ok(rule::choose(vec![(hidden, self.answer(rule::status(404)))], served))
+        Ok(rule::choose(vec![(refused, self.answer(rule::status(404)))], served))
     }
 
     /// The requests for a file of this name in any directory. `None` if Roo serves no such file anyway.
     fn hidden(&self, root: &str, path: &str) -> Option<Condition> {
         let name = path.trim_end_matches(['/', '*']).rsplit('/').next().filter(|_| path.contains('/')).unwrap_or(path);
-        let start = path.split(['*', '?', '[', '{']).next().unwrap_or_default();
-        if name.starts_with('.') && name != ".well-known"
+        let start = start_of(path);
+        if name.starts_with('.') && !".well-known".starts_with(start_of(name))
             || path.starts_with('/') && !start.starts_with(root) && !root.starts_with(start)
         {
             return None;
         }
         let parts: Vec<_> = pattern::encode(name).split('*').map(pattern::escape).collect();
-        let (start, end) =
-            (if self.request.stage() == 0 { "/" } else { "" }, if path.ends_with('*') { "" } else { "(/|$)" });
+        // A rewrite may have removed the start of a segment.
+        let is_whole = self.request.stage() == 0 || self.request.fixed_path().is_some();
+        let (start, end) = (if is_whole { "/" } else { "" }, if path.ends_with('*') { "" } else { "(/|$)" });
         let pattern = self.site.context.patterns.get(&format!("{start}{}{end}", parts.join("[^/]*")));
         Some(pattern.filter(|_| !name.contains(['?', '[', '{'])).map_or(ALWAYS, Condition::Regex))
     }
@@ -179,4 +194,9 @@ impl<'a> State<'a> {
             _ => Err(site.fault("php_fastcgi", "is not followed by a `file_server` of the same root; add one")),
         }))
     }
+}
+
+/// The text before the first wildcard or placeholder.
+fn start_of(glob: &str) -> &str {
+    glob.split(['*', '?', '[', '{']).next().unwrap_or_default()
 }

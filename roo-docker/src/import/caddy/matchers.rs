@@ -109,13 +109,17 @@ impl State<'_> {
         if path.contains(['{', '%', '?', '[', '\\']) || path.contains("//") {
             return None;
         }
-        let path = pattern::encode(path);
         let parts: Vec<_> = path.split('*').collect();
+        let has_letters = path.contains(|c: char| !c.is_ascii() && (c.is_lowercase() || c.is_uppercase()));
+        let any_case = |part: &str| part.chars().map(pattern::in_any_case).collect::<String>();
         let regex = match parts[..] {
-            [start] | [start, ""] => return Some(Condition::path(start, parts.len() == 1, true)),
-            ["", end] => format!("{}$", pattern::escape(end)),
-            ["", middle, ""] => pattern::escape(middle),
-            _ => format!("^{}$", parts.into_iter().map(pattern::escape).collect::<Vec<_>>().join("[^/]*")),
+            [start] | [start, ""] if !has_letters => {
+                return Some(Condition::path(&pattern::encode(start), parts.len() == 1, true));
+            }
+            [start, ""] => format!("^{}", any_case(start)),
+            ["", end] => format!("{}$", any_case(end)),
+            ["", middle, ""] => any_case(middle),
+            _ => format!("^{}$", parts.into_iter().map(any_case).collect::<Vec<_>>().join("[^/]*")),
         };
         self.site.context.patterns.get(&format!("(?i){regex}")).map(Condition::Regex)
     }

@@ -44,7 +44,7 @@ pub fn convert_caddy(
     let (mut sites, mut nameless, given) = (Sites::new(), Vec::new(), output::given_hosts(&context)?);
     let lines: Vec<_> = source.lines().map(str::trim).collect();
     for (_, server) in members(&http["servers"]) {
-        let mut hosts = hosts(&context, &file, server);
+        let mut hosts = hosts(&context, &file, server)?;
         if items(&server["routes"]).iter().any(|route| matchers::own_hosts(route).next().is_none()) {
             hosts.extend(given.iter().cloned());
             nameless.extend(texts(&server["listen"]).take(usize::from(given.is_empty())));
@@ -87,17 +87,22 @@ fn has_word(line: &str, word: &str) -> bool {
     line.contains(word) && line.split([' ', '\t', ',', '"', ':', '/', '{', '}']).any(|own| own == word)
 }
 
-/// The hosts of the server's sites, and those that a matcher inside a site picks out.
-fn hosts(context: &Context<'_>, file: &str, server: &Value) -> BTreeSet<String> {
+/// The hosts of the server's sites, and those that a matcher or a TLS policy picks out of a site.
+fn hosts(context: &Context<'_>, file: &str, server: &Value) -> Result<BTreeSet<String>, String> {
     let mut hosts = BTreeSet::new();
     for route in items(&server["routes"]) {
         let own: Vec<_> = matchers::own_hosts(route).collect();
-        let (mut names, mut open) = (own.clone(), vec![&route["handle"]]);
+        let (mut names, mut open, mut invoked) = (own.clone(), vec![&route["handle"]], BTreeSet::new());
+        open.extend(items(&route["match"]).iter().map(|set| &set["not"]));
         while let Some(value) = open.pop() {
             let is_inside =
                 |name: &&str| own.is_empty() || own.iter().any(|site| matchers::covers(site, name) == Some(true));
             names.extend(texts(&value["host"]).filter(is_inside));
             open.extend(items(value).iter().chain(members(value).map(|(_, member)| member)));
+            if value["handler"] == "invoke" && invoked.insert(text(&value["name"])) {
+                open.push(&server["named_routes"][text(&value["name"])]);
+            }
+            context.spend(usize::from(!invoked.is_empty()))?;
         }
         for name in names {
             match output::host(name) {
@@ -106,7 +111,13 @@ fn hosts(context: &Context<'_>, file: &str, server: &Value) -> BTreeSet<String> 
             }
         }
     }
-    hosts
+    let policies = items(&server["tls_connection_policies"]);
+    for name in policies.iter().flat_map(|policy| texts(&policy["match"]["sni"])).filter_map(output::host) {
+        if hosts.contains(&format!("*.{}", name.split_once('.').unwrap_or_default().1)) {
+            hosts.insert(name);
+        }
+    }
+    Ok(hosts)
 }
 
 fn origin(http: &Value, server: &Value, host: &str, port: u16) -> Origin {
@@ -159,6 +170,14 @@ impl Site<'_> {
     }
 
     fn check_fields(&self, object: &Value, known: &str) -> Result<(), String> {
+        for (name, value) in members(object).filter(|(_, value)| !value.is_null()) {
+            let kind = match name {
+                "max_size" if !value.is_u64() => "number of bytes",
+                "routes" | "handle" | "hide" | "tls_connection_policies" if !value.is_array() => "list",
+                _ => continue,
+            };
+            return Err(self.fault(name, format!("is not a {kind}; write one")));
+        }
         let mut unknown =
             members(object).filter(|(name, _)| !is_listed(known, name) && !is_listed("handler @id", name));
         unknown.try_for_each(|(name, _)| self.unsupported(name))

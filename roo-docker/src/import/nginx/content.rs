@@ -5,9 +5,10 @@ use std::collections::BTreeSet;
 use serde_json::{Value, json};
 
 use super::State;
-use super::locations::head;
+use super::locations::{expression, head};
+use super::script::words;
 use super::syntax::{Directive, named};
-use crate::import::condition::Condition;
+use crate::import::condition::{ALWAYS, Condition, NEVER};
 use crate::import::rule::{self, GUARDS, Outcome, Rules};
 use crate::import::template::Template;
 use crate::import::{members, pattern, push, remove, text, texts};
@@ -123,7 +124,7 @@ impl State<'_> {
         Ok(rule::choose(refused, served))
     }
 
-    /// Keeps `rules` from serving an index file that nginx does not look for, or may refuse.
+    /// Keeps `rules` from serving an index file that nginx does not look for, may refuse, or answers in another way.
     fn limit_indexes(&self, rules: Rules, has_directories: bool, alias: Option<(&str, &str)>) -> Rules {
         let names: Vec<_> = self.all(&["index"]).into_iter().flat_map(|it| &it.args).map(String::as_str).collect();
         let mut pages = if names.is_empty() { vec!["index.html"] } else { names };
@@ -141,7 +142,12 @@ impl State<'_> {
                 Ok(document)
             })
         };
-        match pages.iter().find_map(|page| may_refuse(self.server, page)) {
+        let start = alias.filter(|(start, _)| !start.ends_with('/')).map(|(start, _)| Condition::exact(start));
+        let diverted = match Condition::any(pages.iter().map(|page| self.diverted_indexes(page))) {
+            none if none == NEVER => Vec::new(),
+            some => vec![(Condition::any(start.clone().into_iter().chain([some])), Ok(only_trying(&[])))],
+        };
+        let others = match pages.iter().find_map(|page| may_refuse(self.server, page)) {
             None if pages.is_empty() => only_trying(&[]),
             None => rules,
             Some(block) if self.request.stage() > 0 => {
@@ -149,14 +155,57 @@ impl State<'_> {
                 only_trying(&[])
             }
             Some(_) => {
-                let start = alias.filter(|(start, _)| !start.ends_with('/')).map(|(start, _)| Condition::exact(start));
                 let is_directory = Condition::any(self.path_condition("/$").into_iter().chain(start));
                 rule::choose(vec![(is_directory, Ok(only_trying(&pages)))], Ok(rules))
             }
-        }
+        };
+        rule::choose(diverted, Ok(others))
     }
 
-    /// The directories whose index file a location refuses. nginx searches a location for that file; Roo checks only guards.
+    /// The directories for which nginx redirects, rewrites or passes on the request for the index file `page`.
+    fn diverted_indexes(&self, page: &str) -> Condition {
+        let fault = "also applies to an index file, so Roo does not serve that for its directory";
+        if let ("=", own) = head(self.location())
+            && own.ends_with('/')
+            && self.request.stage() == 0
+            && let Ok(rules) = self.redirect_to(&format!("{own}{page}"), self.location())
+            && rules.iter().any(|it| rule::forwards(&it.document) && it.document.get("files").is_none())
+        {
+            self.context.warn(self.location().fault("passes its index file to an upstream, which Roo does not"));
+            return ALWAYS;
+        }
+        let outer = self.blocks.iter().copied().chain([self.server]).flat_map(|block| &block.block);
+        let in_ifs = outer.clone().filter(|it| it.name == "if").flat_map(|it| &it.block);
+        let mut found = Vec::new();
+        for step in outer.chain(in_ifs) {
+            let tested = match step.name.as_str() {
+                "rewrite" => ("~", step.arg(0)),
+                "location" if diverts(step) => head(step),
+                "if" if diverts(step) => match words(step)[..] {
+                    ["$uri", operator, text] => (operator, text),
+                    _ => continue,
+                },
+                _ => continue,
+            };
+            let text = match tested {
+                ("=", path) => Some(format!("^{}$", pattern::escape(path))),
+                ("" | "^~", path) => Some(format!("^{}", pattern::escape(path))),
+                _ => expression(tested),
+            };
+            let Some(text) = text.filter(|text| pattern::may_end_in(text, page)) else { continue };
+            for directory in self.context.patterns.directories(&text, page) {
+                let own = self.path_condition(&directory).and_then(|it| self.test(step, &it).ok()).unwrap_or(ALWAYS);
+                if own != NEVER && !found.contains(&own) {
+                    self.context.warn(step.fault(fault));
+                    found.push(own);
+                }
+            }
+        }
+        Condition::any(found)
+    }
+
+    /// The directories whose index file a location refuses or redirects. nginx searches a location for that file; Roo
+    /// checks only guards.
     fn refused_indexes(&self, document: &Value) -> Result<Vec<(Condition, Outcome)>, String> {
         let page = document["files"]["index"][0].as_str().unwrap_or("index.html");
         let locations = [self.server, self.location()].into_iter().flat_map(|it| named(&it.block, "location"));
@@ -164,22 +213,24 @@ impl State<'_> {
         if heads.is_empty() || self.request.stage() > 0 {
             return Ok(Vec::new());
         }
-        let refusal = |directory: &str| {
+        let reply = |directory: &str, is_kept: fn(&Value) -> bool| {
             let rules = self.redirect_to(&format!("{directory}{page}"), self.location()).ok()?;
-            rules.iter().all(|rule| rule::refuses(&rule.document)).then_some(rules)
+            rules.iter().all(|rule| is_kept(&rule.document)).then_some(rules)
         };
         let own = Some(head(self.location())).filter(|(modifier, _)| !modifier.starts_with(['~', '@']));
         let own = format!("{}/", own.unwrap_or_default().1.trim_end_matches('/'));
-        let (mut refused, mut others) = (Vec::new(), Vec::from_iter(self.path_condition("/$")));
+        // With `/$`, Roo would refuse every file as another spelling of a refused directory.
+        let is_directory = self.context.patterns.get("[^/]$").map(|file| Condition::Regex(file).negated());
+        let (mut refused, mut others) = (Vec::new(), Vec::from_iter(is_directory));
         let directories = heads.iter().filter_map(|(_, path)| path.strip_suffix(page)).chain([own.as_str()]);
         for directory in directories.filter(|it| it.starts_with(&own) && it.ends_with('/')).collect::<BTreeSet<_>>() {
             let exact = Condition::exact(&pattern::encode(directory));
-            match refusal(directory) {
+            match reply(directory, |document| document.get("to").is_none()) {
                 Some(rules) => refused.push((self.test(self.location(), &exact)?, Ok(rules))),
                 None => others.push(exact.negated()),
             }
         }
-        if let Some(rules) = refusal(&format!("{own}any/")) {
+        if let Some(rules) = reply(&format!("{own}any/"), rule::refuses) {
             refused.push((self.test(self.location(), &Condition::all(others))?, Ok(rules)));
         }
         Ok(refused)
@@ -265,6 +316,15 @@ fn may_refuse<'a>(parent: &'a Directive, page: &str) -> Option<&'a Directive> {
         };
         let refuses = block.block.iter().any(|it| matches!(it.name.as_str(), "deny" | "return" | "if" | "set"));
         if refuses && pattern::may_end_in(path, page) { Some(block) } else { may_refuse(block, page) }
+    })
+}
+
+/// Whether a block may answer with something else than the file, an error or the 204 of a preflight.
+fn diverts(block: &Directive) -> bool {
+    block.block.iter().any(|it| match it.name.as_str() {
+        "return" => !it.arg(0).starts_with(['4', '5']) && it.arg(0) != "204",
+        "if" => diverts(it),
+        name => name == "rewrite" || name.ends_with("_pass"),
     })
 }
 

@@ -112,7 +112,7 @@ impl Proxy {
                 let sources: Vec<_> = sources.iter().map(|it| (PathBuf::from(&it.name), it.text.clone())).collect();
                 roo_docker::convert_nginx(&sources, &Disk, &options)
             }
-            (Self::Caddy, [source]) => caddy_json(source).and_then(|config| {
+            (Self::Caddy, [source]) => caddy_json(source, &args.ignore).and_then(|config| {
                 roo_docker::convert_caddy(&config, Path::new(&source.name), &source.text, &Disk, &options)
             }),
             (Self::Caddy, _) => Err("Caddy has one configuration; name one file, which may import others".into()),
@@ -165,19 +165,70 @@ fn is_json(text: &str) -> bool {
         || json::as_yaml(text).is_some()
 }
 
-fn caddy_json(source: &Source) -> Result<Value, String> {
-    let bytes = if is_json(&source.text) { source.text.clone().into_bytes() } else { adapt(source)? };
+fn caddy_json(source: &Source, ignored: &[String]) -> Result<Value, String> {
+    let bytes = if is_json(&source.text) { source.text.clone().into_bytes() } else { adapt(source, ignored)? };
     json::parse_with_comments(&bytes).map_err(|error| format!("{}: {error}", source.name))
 }
 
-/// Runs `caddy adapt`, which resolves imports, snippets, variables and the order of directives.
-fn adapt(source: &Source) -> Result<Vec<u8>, String> {
-    let code = source.text.lines().filter(|line| !line.trim_start().starts_with('#'));
-    let names = code.flat_map(|line| line.split("{$").skip(1)).filter_map(|rest| Some(rest.split_once('}')?.0));
-    for name in names.filter(|name| !name.contains(':') && std::env::var_os(name).is_none()).collect::<BTreeSet<_>>() {
-        output::warn(format_args!("{}: the variable {} is not set; set it as for Caddy", source.name, quote(name)));
+/// Replaces each `{$NAME}` and `{$NAME:default}`, as Caddy does before it parses a file.
+fn with_variables(line: &str, place: &str) -> Result<String, String> {
+    let (mut expanded, mut rest) = (String::new(), line);
+    while let Some((before, (variable, after))) =
+        rest.split_once("{$").and_then(|(before, after)| Some((before, after.split_once('}')?)))
+    {
+        let (name, default) = variable.split_once(':').map_or((variable, None), |(name, it)| (name, Some(it)));
+        let fault = format!("{place}: the variable {} is not set", quote(name));
+        let value = std::env::var(name).or_else(|_| {
+            let default = default.ok_or_else(|| format!("{fault}; set it as for Caddy, or to an empty value"))?;
+            output::warn(format_args!("{fault}, so its default is used"));
+            Ok::<_, String>(default.to_owned())
+        })?;
+        expanded.extend([before, &value]);
+        rest = after;
     }
+    Ok(expanded + rest)
+}
+
+/// Caddy reads an unset variable and an `import` without files as nothing, although they may be guards on the server.
+fn refuse_missing_input(source: &Source, file: Option<&Path>, ignored: &[String]) -> Result<(), String> {
+    let (mut open, mut seen) = (vec![file.map(Path::to_owned)], BTreeSet::new());
+    while let Some(path) = open.pop() {
+        let (name, text) = match path.as_deref().filter(|path| Some(*path) != file) {
+            Some(path) => (printable(&path.to_string_lossy()), Disk.read(path)?),
+            None => (source.name.clone(), source.text.clone()),
+        };
+        let directory = path.as_deref().and_then(Path::parent).unwrap_or(Path::new("")).to_string_lossy();
+        let directory = PathBuf::from(glob::Pattern::escape(&directory));
+        for (index, line) in text.lines().enumerate() {
+            let place = format!("{name}: line {}", index + 1);
+            let code: Vec<_> = line.split_whitespace().take_while(|word| !word.starts_with('#')).collect();
+            let code = with_variables(&code.join(" "), &place)?;
+            for rest in code.lines().filter_map(|line| line.trim_start().strip_prefix("import ")) {
+                let end = rest.chars().next().filter(|first| matches!(first, '"' | '`')).unwrap_or(' ');
+                let pattern = rest.trim_start_matches(end).split(end).next().unwrap_or_default();
+                let (found, fault) = match path.is_some() || pattern.starts_with('/') {
+                    true => {
+                        (Disk.find(&directory.join(pattern)), "matches no file; run the import where its files are")
+                    }
+                    false => (Vec::new(), "is relative to the Caddyfile; name that file instead of piping it"),
+                };
+                if found.is_empty() && pattern.contains(['*', '?', '[']) && !ignored.iter().any(|it| it == pattern) {
+                    return Err(format!(
+                        "{place}: the import {} {fault}, or leave it out with --ignore",
+                        quote(pattern)
+                    ));
+                }
+                open.extend(found.into_iter().filter(|it| seen.insert(it.canonicalize().ok())).map(Some));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Runs `caddy adapt`, which resolves imports, snippets, variables and the order of directives.
+fn adapt(source: &Source, ignored: &[String]) -> Result<Vec<u8>, String> {
     let file = std::path::absolute(&source.path).ok().filter(|path| path.is_file());
+    refuse_missing_input(source, file.as_deref(), ignored)?;
     let failed = |error| {
         format!(
             "cannot run `caddy adapt` for {}: {error}; run it where Caddy is installed, and import its output",
