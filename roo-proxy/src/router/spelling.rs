@@ -90,7 +90,8 @@ pub(super) fn folded(path: &str) -> String {
     // By way of upper case, since some characters outside ASCII have an ASCII capital.
     let text = String::from_utf8_lossy(&decoded);
     let lower: String = text.chars().flat_map(char::to_uppercase).flat_map(char::to_lowercase).collect();
-    canonical(lower.as_bytes())
+    // The lower case of U+0130 is `i` with a combining dot here, and a plain `i` in Go.
+    canonical(lower.replace("i\u{307}", "i").as_bytes())
 }
 
 /// One thing that some upstreams do to a path.
@@ -272,6 +273,7 @@ mod tests {
     #[test]
     fn case_and_escapes_fold() {
         assert_eq!(folded("/CAF%C3%89/a%3Ab/%C5%BFecret/%2f"), "/caf%C3%A9/a:b/secret/%2F");
+        assert_eq!(folded("/adm%C4%B0n/%E2%84%AAeys/l%C4%B1st"), "/admin/keys/list");
     }
 
     #[test]
