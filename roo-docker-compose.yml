@@ -214,6 +214,8 @@ services:
       ROO_STOP_DELAY:
       ROO_STORE_BYTES:
       ROO_BUFFER_BYTES:
+      ROO_MEMORY_BUDGET:
+      ROO_CLIENT_KEEPALIVE:
       ROO_TOKEN:
       ROO_TOKEN_FILE:
       ROO_TRACE:

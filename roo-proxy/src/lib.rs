@@ -54,6 +54,7 @@ pub use ipnet::IpNet;
 pub use message::static_replies::{Replies, Reply};
 pub use message::trace::TraceContext;
 pub use net::descriptors::reserve_descriptors_from;
+pub use net::keepalive::set_client_keepalive;
 pub use net::listener::{BindError, Listeners, ListeningSocket};
 pub use pipeline::explain::{PolicyEffect, PolicyReply};
 pub use route::destination::{Destination, DestinationError, DestinationHost, SERVICE_SUFFIX};

@@ -1,4 +1,4 @@
-//! A node with an unread log pipe, too few file descriptors, or a worker that hangs.
+//! A node with an unread log pipe, too few file descriptors, a worker that hangs, or its limits turned off.
 
 use std::net::SocketAddr;
 use std::process::Stdio;
@@ -150,6 +150,29 @@ async fn clients_cannot_take_the_descriptors_of_the_store() -> Result<()> {
     drop(silent);
     has_status(node.http, "app.test", "/", 200).await?;
     node.stop().await
+}
+
+#[tokio::test]
+async fn the_memory_budget_and_client_keepalive_can_be_turned_off() -> Result<()> {
+    for (flags, is_on) in [(&[][..], true), (&["--memory-budget=0", "--client-keepalive=false"], false)] {
+        let context = Context::new();
+        let node = start(Start::new(&context, "node").args(flags.iter().copied())).await?;
+        let client = TcpStream::connect(node.http).await?;
+        let ports = [node.http, client.local_addr()?].map(|address| format!(":{:04X}", address.port()));
+        until("the node's socket has the expected timer, and the budget is reported", async || {
+            let table = std::fs::read_to_string("/proc/net/tcp")?;
+            let mut rows = table.lines().map(|line| line.split_whitespace().collect::<Vec<_>>());
+            let row = rows.find(|row| row[1].ends_with(&ports[0]) && row[2].ends_with(&ports[1]));
+            // The timer 02 is keepalive, and 00 is none.
+            ensure!(row.context("no socket")?[5].starts_with(if is_on { "02:" } else { "00:" }));
+            let metrics = node.api.get("/metrics").await?.text();
+            let budget = metrics.lines().find_map(|line| line.strip_prefix("roo_memory_budget_bytes "));
+            ensure!((budget.context("no budget")?.parse::<f64>()? < 1e15) == is_on, "{budget:?}");
+            Ok(())
+        })
+        .await?;
+    }
+    Ok(())
 }
 
 #[tokio::test]

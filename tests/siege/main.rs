@@ -8,6 +8,7 @@
 mod aborts;
 mod changes;
 mod cost;
+mod downloads;
 mod floods;
 mod front;
 mod good;

@@ -30,20 +30,20 @@ pub(crate) async fn tunnel<S>(
     stream: &mut S,
     input: BytesMut,
     mut upstream: Box<Connection>,
-    is_websocket: bool,
+    closes_idle: bool,
 ) where
     S: AsyncRead + AsyncWrite + HasSocket + Unpin,
 {
     client.activity.enter(Phase::Tunnel);
     upstream.activity.enter(Phase::Untimed);
     tokio::select! {
-        () = copy(client, stream, input, &mut upstream, is_websocket) => {}
+        () = copy(client, stream, input, &mut upstream, closes_idle) => {}
         () = client.activity.expired() => {}
     }
 }
 
 /// As [`tunnel`], of a stream among others on the client's connection: what moves on those says nothing of this one.
-pub(crate) async fn tunnel_stream<S>(client: &Client, stream: &mut S, mut upstream: Box<Connection>)
+pub(crate) async fn tunnel_stream<S>(client: &Client, stream: &mut S, mut upstream: Box<Connection>, closes_idle: bool)
 where
     S: AsyncRead + AsyncWrite + HasSocket + Unpin,
 {
@@ -52,13 +52,13 @@ where
     // Its silence is not the connection's.
     let _bounded = client.activity.wait();
     tokio::select! {
-        () = copy(client, stream, BytesMut::new(), &mut upstream, true) => {}
+        () = copy(client, stream, BytesMut::new(), &mut upstream, closes_idle) => {}
         () = activity.expired() => {}
     }
 }
 
-/// In a drain, it closes a WebSocket that is idle, so that its client reconnects to a process that stays.
-async fn copy<S>(client: &Client, stream: &mut S, input: BytesMut, upstream: &mut Connection, is_websocket: bool)
+/// `closes_idle` is only for a WebSocket: a drain closes it when it is idle, so that its client reconnects to another process.
+async fn copy<S>(client: &Client, stream: &mut S, input: BytesMut, upstream: &mut Connection, closes_idle: bool)
 where
     S: AsyncRead + AsyncWrite + HasSocket + Unpin,
 {
@@ -71,7 +71,7 @@ where
         let mut has_moved = false;
         let mut track = |frames: &mut Frames, bytes: &[u8]| {
             has_moved = true;
-            if is_websocket {
+            if closes_idle {
                 frames.advance(bytes);
             }
         };
@@ -87,7 +87,7 @@ where
         {
             return Poll::Ready(false);
         }
-        if !is_websocket {
+        if !closes_idle {
             return Poll::Pending;
         }
         ready!(activity.poll_drain(context));

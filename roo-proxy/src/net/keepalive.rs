@@ -2,6 +2,7 @@
 
 use std::io;
 use std::os::fd::AsFd;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 use socket2::{SockRef, TcpKeepalive};
@@ -14,4 +15,16 @@ const PROBES: u32 = 4;
 pub(crate) fn enable(socket: &impl AsFd) -> io::Result<()> {
     SockRef::from(socket)
         .set_tcp_keepalive(&TcpKeepalive::new().with_time(IDLE).with_interval(INTERVAL).with_retries(PROBES))
+}
+
+static IS_ON_FOR_CLIENTS: AtomicBool = AtomicBool::new(true);
+
+/// Turns TCP keepalive on or off for the clients of all listeners that this process starts from now on. It is on by default.
+pub fn set_client_keepalive(is_on: bool) {
+    IS_ON_FOR_CLIENTS.store(is_on, Relaxed);
+}
+
+/// Accepted connections inherit the option. A listener from another process may have it set already.
+pub(crate) fn set_for_clients(listener: &impl AsFd) -> io::Result<()> {
+    if IS_ON_FOR_CLIENTS.load(Relaxed) { enable(listener) } else { SockRef::from(listener).set_keepalive(false) }
 }

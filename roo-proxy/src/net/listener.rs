@@ -252,7 +252,7 @@ pub(crate) fn set_inherited_options(listener: &impl AsFd) -> io::Result<()> {
     let socket = SockRef::from(listener);
     socket.set_tcp_nodelay(true)?;
     socket.set_tcp_notsent_lowat(UNSENT_BYTES_MAX)?;
-    keepalive::enable(listener)
+    keepalive::set_for_clients(listener)
 }
 
 fn unbound(address: SocketAddr, only_v6: bool) -> io::Result<Socket> {

@@ -16,6 +16,8 @@ const HEADER_BYTES: RangeInclusive<usize> = 1_024..=1_048_576;
 const STORE_BYTES_MIN: usize = 16 << 20;
 /// Every node holds them in memory.
 const SITE_BYTES: RangeInclusive<usize> = 1 << 20..=1 << 30;
+/// Less would close single transfers.
+const MEMORY_BUDGET_MIN: usize = 16 << 20;
 const CONNECTIONS: RangeInclusive<usize> = 1..=10_000_000;
 /// Twice the memory of an idle connection, since the other half is the budget for stalled transfers.
 const CONNECTION_BYTES: usize = 32 << 10;
@@ -24,8 +26,10 @@ fn memory() -> usize {
     memory_limit::usable().and_then(|bytes| bytes.try_into().ok()).unwrap_or(usize::MAX)
 }
 
-pub(super) fn memory_budget() -> usize {
-    memory() / 2
+pub(super) fn memory_budget(reader: &mut Reader<'_>) -> usize {
+    let parse =
+        |text: &str| if size(text)? == 0 { Ok(usize::MAX) } else { bytes(text, MEMORY_BUDGET_MIN..=usize::MAX) };
+    reader.read("memory-budget", parse).unwrap_or_else(|| memory() / 2)
 }
 
 pub(super) fn limits(reader: &mut Reader<'_>) -> Limits {

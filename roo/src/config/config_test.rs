@@ -141,6 +141,8 @@ fn each_wrong_value_is_refused() {
         ("file-roots", "www"),
         ("site-bytes", "2GB"),
         ("buffer-bytes", "much"),
+        ("memory-budget", "128"),
+        ("client-keepalive", "30s"),
         ("resolver", "dns.example"),
         ("start-delay", "soon"),
         ("expect", "0"),

@@ -145,6 +145,7 @@ pub(crate) struct Config {
     pub(crate) buffer_bytes: u64,
     /// For transfers that wait for a slow peer.
     pub(crate) memory_budget: usize,
+    pub(crate) client_keepalive: bool,
     /// The shared secret, if a person gave one.
     pub(crate) secret: Option<Secret>,
     /// Whether the secret was read without decoding, as the data directory of an earlier release needs it.
@@ -274,7 +275,8 @@ impl Config {
             store_bytes: bounds::store_bytes(reader),
             site_bytes: bounds::site_bytes(reader),
             buffer_bytes: reader.value("buffer-bytes", crate::input::size),
-            memory_budget: bounds::memory_budget(),
+            memory_budget: bounds::memory_budget(reader),
+            client_keepalive: reader.value("client-keepalive", boolean),
             voters_max: reader.value("voters-max", voters_max),
             feature_level: reader.read("feature-level", feature_level).unwrap_or(FEATURE_LEVEL),
             secret_is_verbatim: secret.as_ref().is_some_and(|given| given.verbatim.is_some()),

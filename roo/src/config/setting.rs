@@ -233,6 +233,10 @@ pub(crate) const SETTINGS: &[Setting] = &[
 
     LIMITS.setting("connections", "N", "Maximum concurrent client connections of this node; unless set, at most 32 per MiB of memory")
         .original(&["MaximumConnections"]).also(&["max-connections"]).default("20000"),
+    LIMITS.setting("memory-budget", "SIZE", "Memory for transfers that wait for a slow peer, at least 16MB; 0 for no limit")
+        .if_unset("half of the memory").see("../how-to/slow-clients.md#memory-budget"),
+    LIMITS.setting("client-keepalive", "BOOL", "Send TCP keepalive probes on client connections")
+        .switch().default("true").see("limits.md#timeouts"),
     LIMITS.setting("header-bytes", "SIZE", "Maximum total size of a request's headers, 1024 to 1048576 bytes")
         .original(&["MaxHeaderBytes"]).default("65536"),
     LIMITS.setting("header-timeout", "TIME", "Timeout for reading a request's headers")

@@ -23,6 +23,8 @@ pub(super) struct Attempt<'a> {
     pub(super) interims: usize,
     /// The client sends its body once it is told to.
     pub(super) needs_leave: bool,
+    /// Whether Roo tells it if the upstream does not.
+    pub(super) may_continue: bool,
     pub(super) began: Instant,
     /// When the client last made the upstream wait for its body.
     pub(super) resumed: Option<Instant>,
@@ -63,6 +65,7 @@ impl Attempt<'_> {
             Poll::Ready(Ok(())) | Poll::Pending => {}
         }
         if self.needs_leave
+            && self.may_continue
             && !self.upload.begun
             && self.connection.activity.response_timeout() > CONTINUE_TIMEOUT
             && self.upload.poll_continue(context, client).is_ready()

@@ -10,6 +10,7 @@ use tokio::time::Instant;
 use super::attempt::{Attempt, Lost};
 use super::{Answered, Missed, Sending, attended};
 use crate::codec::HeadEnd;
+use crate::fields::keys;
 use crate::forward::connect;
 use crate::forward::pick::{self, Picked};
 use crate::forward::upload::{Downstream, Upload};
@@ -144,13 +145,15 @@ impl<'a> Sending<'a> {
     fn begin(&mut self, connection: Box<Connection>, head: BytesMut) -> Attempt<'a> {
         connection.activity.allow(Patience::of(&self.entry.route, &self.worker.shared.config.timeouts));
         connection.activity.await_response(self.response_timeout());
+        let needs_leave = self.outgoing.expects();
         Attempt {
             buffers: &self.worker.buffers,
             connection,
             upload: Upload::new(head, std::mem::take(self.body)),
             end: HeadEnd::default(),
             interims: 0,
-            needs_leave: self.outgoing.expects(),
+            needs_leave,
+            may_continue: needs_leave && !self.entry.route.get(keys::AWAIT_CONTINUE),
             // Without a wait in between it is still the moment at which the request came.
             began: self.connect_by.map_or(self.outgoing.began, |_| Instant::now()),
             resumed: None,

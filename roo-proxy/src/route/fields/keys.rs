@@ -69,6 +69,8 @@ keys! {
     IGNORE_STALLS: bool = "ignore_stalls";
     NO_STATUS_RETRY: bool = "no_status_retry";
     FAIL_FAST: bool = "fail_fast";
+    AWAIT_CONTINUE: bool = "await_continue";
+    KEEP_WEBSOCKETS: bool = "keep_websockets";
     HEALTH_HEADERS: Vec<(HeaderName, HeaderValue)> = "health.headers";
     MAINTENANCE_RETRY_AFTER: Duration = "maintenance.retry_after";
     ERROR_PAGES_BROWSERS_ONLY: bool = "error_pages.browsers_only";

@@ -458,6 +458,8 @@ fn availability() -> Vec<Field> {
         row("buffer.response", Flag, "read each response ahead of a slow client; `false` streams all").if_unset("up to 32 MiB"),
         row("buffer.max", Size, "the most that is buffered of one body; larger requests get 413")
             .if_unset("`1GiB`, or `max_body_bytes`").example("100MB"),
+        row("await_continue", Flag, "wait for the upstream's `100 Continue`, instead of [sending one](../how-to/slow-clients.md) after 1 s").since_level(4),
+        row("keep_websockets", Flag, "keep idle [WebSockets](../how-to/grpc-websockets.md) open until the drain timeout when Roo stops").since_level(4),
         row("sticky", Switch, "sticky sessions: keep each client on one instance, by cookie"),
         row("sticky.cookie", Text, "name of the cookie").if_unset("chosen by Roo").value("NAME").example("instance").read_by(affinity::cookie),
         row("sticky.max_age", duration(SECOND, days(400)), "lifetime of the cookie").if_unset("the browser session").example("1d"),

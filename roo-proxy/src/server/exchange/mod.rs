@@ -20,6 +20,7 @@ use http::header::ALT_SVC;
 use tokio::time::Instant;
 
 use crate::codec::{Framing, Request};
+use crate::fields::keys;
 use crate::forward::{Answered, Body, Final, Outgoing, Routed, Unanswered, send};
 use crate::message::failure::Failure;
 use crate::message::request_id::RequestId;
@@ -170,7 +171,8 @@ impl<D: Responder> Exchange<'_, D> {
                 while_admitted(client, request, run.as_deref(), relaying).await
             }
             Remainder::Tunnel(answered) => {
-                let tunnel = apart(|| self.downstream.tunnel(client, self.record, *answered));
+                let closes_idle = !routed.entry.route.get(keys::KEEP_WEBSOCKETS);
+                let tunnel = apart(|| self.downstream.tunnel(client, self.record, *answered, closes_idle));
                 while_admitted(client, request, run.as_deref(), tunnel).await
             }
         }

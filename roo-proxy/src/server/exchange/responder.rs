@@ -59,8 +59,9 @@ pub(crate) trait Responder: Downstream {
     /// Accepts the upgrade, and returns the status that the client gets.
     fn send_upgrade<'r>(&mut self, client: &'r Client, response: Response<'r>, id: &RequestId) -> Result<u16, Abort>;
 
-    /// Copies bytes in both directions after [`send_upgrade`](Self::send_upgrade).
-    async fn tunnel(&mut self, client: &Client, record: &mut Record, upstream: Answered);
+    /// Copies bytes in both directions after [`send_upgrade`](Self::send_upgrade). With `closes_idle`, a drain closes an
+    /// idle WebSocket early.
+    async fn tunnel(&mut self, client: &Client, record: &mut Record, upstream: Answered, closes_idle: bool);
 
     fn send_local(&mut self, local: LocalResponse<'_>) -> Result<(), Abort>;
 

@@ -139,7 +139,7 @@ impl<S: Wire> Responder for Http1Downstream<'_, S> {
         Ok(response.status)
     }
 
-    async fn tunnel(&mut self, client: &Client, record: &mut Record, mut upstream: Answered) {
+    async fn tunnel(&mut self, client: &Client, record: &mut Record, mut upstream: Answered, closes_idle: bool) {
         let is_uploaded = self.request.framing.is_empty() || self.finish_upload(&mut upstream).await;
         record.received = self.received();
         if is_uploaded && self.connection.flush(&mut self.output).await {
@@ -148,7 +148,7 @@ impl<S: Wire> Responder for Http1Downstream<'_, S> {
             let is_websocket =
                 upgrade_wanted(self.request).is_some_and(|asked| asked.eq_ignore_ascii_case(WEBSOCKET.as_bytes()));
             let input = std::mem::take(&mut self.connection.input);
-            tunnel(client, &mut self.connection.stream, input, upstream.connection, is_websocket).await;
+            tunnel(client, &mut self.connection.stream, input, upstream.connection, is_websocket && closes_idle).await;
             client.activity.enter(Phase::Untimed);
         }
     }

@@ -88,9 +88,9 @@ impl<S: RequestStream> Responder for StreamDownstream<'_, S> {
         Ok(StatusCode::OK.as_u16())
     }
 
-    async fn tunnel(&mut self, client: &Client, record: &mut Record, upstream: Answered) {
+    async fn tunnel(&mut self, client: &Client, record: &mut Record, upstream: Answered, closes_idle: bool) {
         record.end = End::Whole;
-        websocket::tunnel(client, &mut self.stream, upstream.connection).await;
+        websocket::tunnel(client, &mut self.stream, upstream.connection, closes_idle).await;
     }
 
     fn send_local(&mut self, local: LocalResponse<'_>) -> Result<(), Abort> {

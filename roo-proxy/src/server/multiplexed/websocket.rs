@@ -37,7 +37,12 @@ pub(super) fn is_agreed(head: &Response<'_>, key: &str) -> Result<bool, Failure>
 }
 
 /// Runs the tunnel beside the other streams.
-pub(super) async fn tunnel(client: &Client, stream: &mut impl RequestStream, upstream: Box<Connection>) {
+pub(super) async fn tunnel(
+    client: &Client,
+    stream: &mut impl RequestStream,
+    upstream: Box<Connection>,
+    closes_idle: bool,
+) {
     let shared = RefCell::new(stream);
     let mut stream = Duplex { stream: &shared, input: Bytes::new() };
     // Also while the upstream takes nothing, and the stream is not looked at otherwise.
@@ -52,7 +57,7 @@ pub(super) async fn tunnel(client: &Client, stream: &mut impl RequestStream, ups
     tokio::select! {
         // Nothing is gathered that the tunnel waits for.
         biased;
-        () = tunnel_stream(client, &mut stream, upstream) => {}
+        () = tunnel_stream(client, &mut stream, upstream, closes_idle) => {}
         () = left => {}
     }
 }

@@ -66,6 +66,20 @@ async fn a_drain_closes_idle_websockets_with_1001() {
 }
 
 #[tokio::test]
+async fn keep_websockets_leaves_idle_ones_open_in_a_drain() {
+    let upstream = Upstream::listen(async |mut socket| {
+        read_head(&mut socket).await;
+        socket.write_all(b"HTTP/1.1 101 OK\r\nConnection: upgrade\r\nUpgrade: websocket\r\n\r\n").await.unwrap();
+        tokio::time::sleep(SOON / 10 + Duration::from_secs(1)).await;
+        socket.write_all(b"\x81\x04late").await.unwrap();
+    })
+    .await;
+    let (bench, _directory) = start(Config::default(), &json!({"to": upstream.url(), "keep_websockets": true}));
+    let client = websocket(&bench, "\r\n\r\n").await;
+    assert_eq!(tokio::join!(bench.proxy.shutdown(SOON), rest(client)).1, b"\x81\x04late");
+}
+
+#[tokio::test]
 async fn a_drain_puts_no_close_frame_into_another_frame() {
     let upstream = Upstream::listen(async |mut socket| {
         read_head(&mut socket).await;

@@ -153,6 +153,20 @@ async fn roo_sends_100_if_the_upstream_does_not() {
 }
 
 #[tokio::test]
+async fn await_continue_leaves_the_100_to_the_upstream() {
+    let upstream = Upstream::listen(async |mut socket| {
+        read_head(&mut socket).await;
+        tokio::time::sleep(Duration::from_secs(2)).await;
+        socket.write_all(b"HTTP/1.1 403 Forbidden\r\nContent-Length: 0\r\n\r\n").await.unwrap();
+    })
+    .await;
+    let (bench, _directory) = start(Config::default(), &json!({"to": upstream.url(), "await_continue": true}));
+    let mut client = Raw::connect(bench.http).await;
+    client.send("PUT / HTTP/1.1\r\nHost: shop.test\r\nExpect: 100-continue\r\nContent-Length: 5\r\n\r\n").await;
+    assert_eq!(status(&client.read_until("\r\n\r\n").await), 403);
+}
+
+#[tokio::test]
 async fn an_http2_upload_can_finish_after_it_was_refused() {
     let upstream = Upstream::echo("a").await;
     let (bench, _directory) = start(Config::default(), &json!({"to": upstream.url(), "max_body_bytes": 10}));

@@ -46,6 +46,7 @@ impl Node {
         }
         let metrics = Metrics::install().map_err(|error| Failure::Failed(format!("cannot set up metrics: {error}")))?;
         crate::http_client::outgoing::install(&config.outgoing);
+        roo_proxy::set_client_keepalive(config.client_keepalive);
         let reopen = signals::reopen()?;
         prepare_process(&config, mode).await;
         let stream_sockets = std::mem::take(&mut handed.streams);
