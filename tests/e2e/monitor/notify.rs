@@ -174,7 +174,7 @@ async fn what_only_one_node_sees_stays_open_until_that_node_answers_or_is_remove
         ensure!(inbox.statuses(about).iter().all(|status| status == "firing"), "{about}: {:?}", inbox.messages());
     }
 
-    ok(&nodes[0], &["node", "remove", &lost]).await?;
+    until("the node counts as down", async || ok(&nodes[0], &["node", "remove", &lost]).await).await?;
     for about in own {
         inbox.ends_with(about, "resolved").await?;
     }
