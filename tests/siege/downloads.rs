@@ -82,7 +82,8 @@ async fn two_thousand_stalled_downloads_fit_into_256_mib() -> Result<()> {
     .await?;
     ensure!(front.https.get(front.node.https, HOST, "/").await?.status == 200);
     let (queued, cost) = (queued_bytes(front.node.http, upstream)?, meter.read()?);
-    println!("{CLIENTS} stalled downloads: {cost}, and {} MiB in sockets", queued >> 20);
+    let closed = front.measured("roo_stalled_evictions_total").await?;
+    println!("{CLIENTS} stalled downloads: {cost}, {} MiB in sockets, {closed} closed", queued >> 20);
     // The rest is for the node at rest.
     ensure!(cost.memory + queued < 192 << 20, "{cost}, and {queued} bytes in sockets");
     Ok(())

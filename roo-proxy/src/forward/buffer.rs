@@ -12,6 +12,7 @@ use tokio::time::{Instant, sleep_until};
 
 use super::{BodyRules, Downstream, More, Outgoing, Unanswered};
 use crate::codec::{Decoder, Encoder, Framing, Step};
+use crate::fields::keys;
 use crate::message::failure::{Failure, Refusal};
 use crate::message::streaming;
 use crate::net::budget::Stall;
@@ -67,6 +68,7 @@ pub(crate) fn plan(outgoing: &Outgoing<'_>, entry: &Entry, arrived: usize) -> Op
             return None;
         }
         (Buffering::Small, _) if announces_trailers() => return None,
+        (Buffering::Small, _) if outgoing.expects() && entry.route.get(keys::AWAIT_CONTINUE) => return None,
         (Buffering::Small, _) => Plan::Small,
         (Buffering::UpTo(bytes), _) => Plan::Whole(bytes),
     };
