@@ -64,7 +64,8 @@ run() {
     issuers) cargo_test --test e2e -- issuers --nocapture ;;
     membership) cargo_test --test e2e -- --ignored membership:: ;;
     safety) cargo_test --test e2e -- --nocapture safety:: ;;
-    released) beside 8c5efe6 feature_level::released:: && beside 4b42354 feature_level::rolling:: && beside 407ebbe1 feature_level::rolling:: ;;
+    released) beside 8c5efe6 feature_level::released:: && beside 4b42354 feature_level::rolling:: && beside 407ebbe1 feature_level::rolling:: &&
+      beside e8466bc0 feature_level::rolling:: ;;
     arm64) arm64 ;;
     siege) cargo_test --test siege -- --nocapture --test-threads=1 ;;
     chaos) cargo_test --test chaos -- --nocapture --test-threads=1 ;;
