@@ -4,10 +4,11 @@ CARGO ?= cargo
 BIN := target/release/roo
 IMAGE ?= roo:latest
 
-.PHONY: build run test soak fuzz corpus lint verify fix api-reference image deb dist arm64 swarm-test bench bench-failures bench-proxy bench-kv bench-dashboard clean
+.PHONY: build run test test-all soak fuzz corpus lint verify fix api-reference image deb dist arm64 swarm-test bench bench-failures bench-proxy bench-kv bench-dashboard clean
 
 build:
 	ROO_COMMIT=$$(git rev-parse --short HEAD 2>/dev/null || echo unknown) $(CARGO) build --release --locked -p roo
+	misc/strip.sh $(BIN) $(BIN).stripped && mv $(BIN).stripped $(BIN)
 
 run:
 	$(CARGO) build --profile quick --locked -p roo
@@ -16,6 +17,9 @@ run:
 # `make test PARTS="e2e corpus"` runs some parts: see CONTRIBUTING.md.
 test:
 	misc/test.sh $(PARTS)
+
+test-all:
+	misc/test.sh $(or $(PARTS),--all)
 
 # Long repetitions and the other swarm scenarios. `make soak PARTS="chaos swarm"` runs some parts: see CONTRIBUTING.md.
 soak: export ROO_BIN = $(CURDIR)/$(BIN)
@@ -31,7 +35,7 @@ corpus:
 	misc/install.sh bench
 	$(CARGO) test --locked --workspace --test corpus -- --ignored --nocapture
 
-# Regenerates docs/reference/api.md from the YAML files in roo/src/. Needs the Python tools that `make test` installs.
+# Regenerates docs/reference/api.md from the YAML files in roo/src/. Needs the Python tools that `make test-all` installs.
 api-reference:
 	~/.cache/roo/tools/python/bin/python -B tests/e2e/openapi/reference.py
 
@@ -42,7 +46,7 @@ lint:
 # What CI runs, plus API documentation, dependency licences, advisories and the crates' released items. Changes no file; `make fix` does.
 verify: lint
 	misc/verify.sh
-	misc/test.sh
+	misc/test.sh --all
 
 fix:
 	$(CARGO) fmt --all

@@ -25,7 +25,7 @@ mkdir -p "$root"/{DEBIAN,usr/bin,etc/roo} "$out" \
 
 roo=$root/usr/bin/roo
 # The symbol table stays: profiles need function names.
-objcopy --strip-debug "$binary" "$roo"
+"$here/misc/strip.sh" "$binary" "$roo"
 chmod 755 "$roo"
 install -D -m 644 "$here/misc/deb/roo.service" "$root/lib/systemd/system/roo.service"
 install -D -m 644 "$here/misc/deb/roo-agent.service" "$root/lib/systemd/system/roo-agent.service"

@@ -1,11 +1,13 @@
 #!/usr/bin/env bash
-# Installs what a task needs and is missing: `misc/install.sh test|apps|bench|deny|arm64|fuzz`.
+# Installs what a task needs and is missing: `misc/install.sh core|test|apps|bench|deny|arm64|fuzz`.
+# `core` is for `make test`, and `test` for `make test-all`.
 # Debian packages are installed when run as root; otherwise it prints the command, installs the rest and exits with 1.
 set -euo pipefail
 task=${1:-}
+apt=$(realpath "$(dirname "$0")/apt.sh")
 requirements=$(dirname "$0")/../tests/requirements.txt
 
-[[ $task =~ ^(test|apps|bench|deny|arm64|fuzz)$ ]] || { echo "usage: misc/install.sh test|apps|bench|deny|arm64|fuzz" >&2; exit 2; }
+[[ $task =~ ^(core|test|apps|bench|deny|arm64|fuzz)$ ]] || { echo "usage: misc/install.sh core|test|apps|bench|deny|arm64|fuzz" >&2; exit 2; }
 
 # shellcheck source=misc/needs.sh
 . "$(dirname "$0")/needs.sh"
@@ -24,33 +26,27 @@ done < <(debian_packages "$task"; needs_of_root "$task")
 # Without it, Glewlwyd's package would pull in a MySQL client.
 [ "$task" != test ] || has glewlwyd || missing+=(dbconfig-no-thanks)
 
-line="apt-get install -y --no-install-recommends ${missing[*]}"
 if [ ${#missing[@]} -gt 0 ] && { [ "$(id -u)" != 0 ] || ! has apt-get; }; then
   echo "missing Debian packages: ${missing[*]}. Run: sudo misc/install.sh $task" >&2
   code=1
 elif [ ${#missing[@]} -gt 0 ]; then
   echo "installing ${missing[*]}"
-  # A server that comes with a package must not start and take its port.
-  policy=/usr/sbin/policy-rc.d
-  if [ ! -e "$policy" ]; then
-    trap 'rm -f "$policy"' EXIT
-    printf '#!/bin/sh\nexit 101\n' >"$policy"
-    chmod +x "$policy"
-  fi
-  export DEBIAN_FRONTEND=noninteractive
   if [[ " ${missing[*]} " == *" glewlwyd "* ]]; then
     # The tests bring their own configuration. The package's needs a database.
-    debconf-set-selections <<<'glewlwyd glewlwyd/config_type select No configuration'
+    for _ in {1..900}; do
+      # Another installation may hold debconf's lock.
+      debconf-set-selections <<<'glewlwyd glewlwyd/config_type select No configuration' 2>/dev/null && break
+      sleep 1
+    done
     mkdir -p /etc/glewlwyd
     touch /etc/glewlwyd/glewlwyd.conf
   fi
-  apt-get update -qq
-  $line -qq >/dev/null
+  "$apt" "${missing[@]}"
 fi
 
 # Without it one part of the tests is left out, and the summary says so.
 if [ "$task" = test ] && ! has testssl && [ "$(id -u)" = 0 ] && has apt-get; then
-  { apt-get update -qq && DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends testssl.sh >/dev/null; } || true
+  "$apt" testssl.sh || true
 fi
 
 # Programs that Debian lacks come from conda-forge. Without micromamba, the tests that use them say what they left out.
@@ -94,7 +90,7 @@ if [ "$task" = test ] && has apt-get && [ ! -x "$crowdsec/bin/cscli" ]; then
   mkdir -p "$crowdsec"
   (
     cd "$crowdsec"
-    apt-get download -qq crowdsec || { apt-get update -qq && apt-get download -qq crowdsec; }
+    apt-get download -qq crowdsec || { "$apt" && apt-get download -qq crowdsec; }
     dpkg -x crowdsec_*.deb package
     mv package/usr/bin bin
     rm -r package crowdsec_*.deb

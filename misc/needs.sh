@@ -6,11 +6,10 @@ tools=$HOME/.cache/roo/tools
 # debian_packages TASK: on each line, a package that the task needs and a program or file of it.
 debian_packages() {
   case $1 in
-    test) printf '%s\n' 'curl curl' 'openssl openssl' 'pebble pebble' 'caddy caddy' 'knot knotd' 'knot-dnsutils knsupdate' 'golang-go go' \
-      'tinyproxy-bin tinyproxy' \
-      'haproxy haproxy' 'binutils objcopy' 'gcc cc' 'iproute2 ip' 'systemd systemd-analyze' 'shellcheck shellcheck' 'nats-server nats-server' \
-      'prometheus prometheus' 'bind9-dnsutils dig' 'redis-server redis-server' 'apache2-utils htpasswd' 'nginx-light nginx' 'jq jq' \
-      'php-fpm php-fpm' \
+    core) printf '%s\n' 'pebble pebble' 'knot knotd' 'knot-dnsutils knsupdate' 'iproute2 ip' 'apache2-utils htpasswd' 'php-fpm php-fpm' ;;
+    test) debian_packages core && printf '%s\n' 'curl curl' 'openssl openssl' 'caddy caddy' 'golang-go go' 'tinyproxy-bin tinyproxy' \
+      'haproxy haproxy' 'binutils objcopy' 'gcc cc' 'systemd systemd-analyze' 'shellcheck shellcheck' 'nats-server nats-server' \
+      'prometheus prometheus' 'bind9-dnsutils dig' 'redis-server redis-server' 'nginx-light nginx' 'jq jq' \
       'chromium chromium' 'glewlwyd glewlwyd' 'postgresql-client psql' 'postgresql pg_createcluster' 'bsdutils script' 'dpkg dpkg-deb' ;;
     bench) printf '%s\n' 'nginx-light nginx' 'haproxy haproxy' 'caddy caddy' 'etcd-server etcd' 'wrk wrk' 'nghttp2-client h2load' \
       'valgrind valgrind' 'pebble pebble' 'iproute2 ss' 'php-fpm php-fpm' ;;

@@ -76,8 +76,7 @@ chmod 1777 "$root/tmp"
 add_ca_roots
 add_nss_modules
 add_libraries_of "$binary"
-# The symbol table stays: profiles need function names.
-objcopy --strip-debug "$binary" "$root/usr/bin/roo"
+"$here/misc/strip.sh" "$binary" "$root/usr/bin/roo"
 chmod 755 "$root/usr/bin/roo"
 install -D -m 644 -t "$root/usr/share/doc/roo" "$here"/LICENSE-*
 printf 'root:x:0:0:root:/data:/usr/bin/roo\nnobody:x:65534:65534:nobody:/:/usr/bin/roo\n' >"$root/etc/passwd"

@@ -1,5 +1,10 @@
 #!/usr/bin/env bash
-# Runs the tests and ends with one summary, which names what cannot run on this machine: `misc/test.sh [PART...]`.
+# Runs the tests and ends with one summary, which names what cannot run on this machine.
+#
+#   misc/test.sh            the parts of `make test`
+#   misc/test.sh --rest     the tests that `make test-all` adds to those
+#   misc/test.sh --all      both
+#   misc/test.sh PART...    these parts
 set -uo pipefail
 cd "$(dirname "$0")/.." || exit
 
@@ -9,22 +14,27 @@ cd "$(dirname "$0")/.." || exit
 . misc/needs.sh
 
 # Most parts wait more than they compute, so these lanes run side by side. The parts of a lane run in order.
-lanes=("e2e" "units tls" "proxy docker acme raft corpus scripts chaos")
+core_lanes=("units main" "proxy docker acme raft")
+rest_lanes=("e2e" "tls corpus scripts chaos")
 # These send requests at a fixed rate or measure latency. Without spare CPU they overload the nodes, so they run alone.
 alone="swarm siege"
+# The modules of `e2e` that the part `main` runs.
+main_modules='^(main_job|released_data)::'
 
 # suite TARGET OPTION...: runs the tests of a cargo target, without those whose needs this machine lacks.
+# The variables `only` and `except` select tests by a regular expression.
 suite() {
   local names unmet skips
   mapfile -t names < <(cargo_test --quiet --test "$1" -- --list | sed -n 's/: test$//p')
   unmet=$(unmet_needs "$1" "${names[@]}") || return
-  echo "$unmet"
+  mapfile -t names < <(printf '%s\n' "${names[@]}" | grep -E "${only:-.}" | grep -vE "${except:-^$}")
+  grep -wFf <(printf '%s\n' "${names[@]}") <<<"$unmet"
   mapfile -t skips < <(awk -F '\t' 'NF { print "--skip=" $2 }' <<<"$unmet")
-  cargo_test --test "$1" -- --exact "${skips[@]}" "${@:2}"
+  cargo_test --test "$1" -- --exact "${skips[@]}" "${@:2}" "${names[@]}"
 }
 
 install_tools() {
-  misc/install.sh test || may_skip || return
+  misc/install.sh "$needs" || may_skip || return
   available "the tests' network isolation" namespaces || true
 }
 
@@ -36,7 +46,8 @@ run() {
     docker) suite engine --test-threads=4 ;;
     acme) suite issuing --test-threads=4 ;;
     raft) suite cluster --test-threads=4 ;;
-    e2e) suite e2e --test-threads=4 ;;
+    main) only=$main_modules suite e2e --test-threads=4 ;;
+    e2e) except=${mode:+$main_modules} suite e2e --test-threads=4 ;;
     corpus) suite corpus --nocapture --test-threads=8 ;;
     tls) misc/isolate.sh misc/tls-test.sh ;;
     siege) suite siege --nocapture --test-threads=1 ;;
@@ -45,8 +56,21 @@ run() {
   esac
 }
 
-all="${lanes[*]} $alone"
+mode=
+case ${1:-} in
+  '') lanes=("${core_lanes[@]}") alone= ;;
+  --rest) mode=$1 lanes=("${rest_lanes[@]}") && shift ;;
+  --all) mode=$1 lanes=("${core_lanes[*]}" "${rest_lanes[@]}") && shift ;;
+  *) lanes=("${core_lanes[@]}" "${rest_lanes[@]}") ;;
+esac
+all="${lanes[*]}${alone:+ $alone}"
 check_parts "$all" "$@"
+
+needs=core targets=(--lib --bins --test={program,released_types,behaviour,engine,issuing,cluster,e2e})
+read -ra chosen <<<"${*:-$all}"
+for name in "${chosen[@]}"; do
+  [[ " ${core_lanes[*]} " == *" $name "* ]] || needs=test targets=()
+done
 
 export ROO_BIN=${CARGO_TARGET_DIR:-$PWD/target}/debug/roo
 # Tests poll until an attempt succeeds. With RUST_BACKTRACE set, each failed one would capture a backtrace.
@@ -59,7 +83,7 @@ if ! type -P kill >/dev/null; then
   install -D /dev/stdin "$tools/kill/kill" <<<$'#!/usr/bin/env bash\nkill "$@"'
   PATH=$PATH:$tools/kill
 fi
-if ! part tools install_tools || ! part build cargo_test --no-run; then
+if ! part tools install_tools || ! part build cargo_test --no-run "${targets[@]}"; then
   summary
   exit 1
 fi
@@ -77,3 +101,6 @@ else
   for name in $alone; do part "$name" run "$name"; done
 fi
 summary
+code=$?
+[ -n "$mode$*" ] || echo "To add the end-to-end, browser, fault and swarm tests, run: make test-all"
+[ "$code" = 0 ]

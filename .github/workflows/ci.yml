@@ -23,4 +23,10 @@ jobs:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
       - run: apt-get update && apt-get install -y docker.io && rustup component add clippy rustfmt
+      - uses: actions/cache@v5
+        with:
+          path: |
+            ~/.cache/roo/target
+            /usr/local/cargo/registry
+          key: test-${{ hashFiles('Cargo.lock', 'Cargo.toml') }}
       - run: .ci/run

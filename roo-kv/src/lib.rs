@@ -82,11 +82,5 @@ pub mod fuzz {
     pub use crate::wal::fuzz::log;
 
     #[cfg(test)]
-    use crate::replay;
-    #[cfg(test)]
-    replay::tests!(backup, log);
+    roo_test_support::replay_tests!(backup, log);
 }
-
-#[cfg(test)]
-#[path = "../../fuzz/replay.rs"]
-mod replay;

@@ -16,12 +16,10 @@
 //! BENCHMARKS.md. `ROO_BIN` names the binary; without it the release build of this workspace is used.
 
 mod caddy;
-mod certificate;
 mod certificates;
 mod client;
 mod cluster;
 mod contest;
-mod cpu;
 mod discovery;
 mod disk;
 mod domains;
@@ -43,22 +41,15 @@ mod names;
 mod nginx;
 mod options;
 mod overwrites;
-mod peers;
 mod php;
 mod policies;
 mod ports;
-mod program;
 mod proxy;
 mod roo;
 mod sampling;
 mod series;
-mod server;
 mod sso;
 mod store;
-#[allow(dead_code, unused_imports, reason = "shared with the end to end tests; only a part is needed here")]
-#[path = "../e2e/support/mod.rs"]
-mod support;
-mod table;
 mod tcp;
 mod traefik;
 mod wake;
@@ -69,6 +60,7 @@ use std::process::ExitCode;
 use anyhow::Context as _;
 use options::{Options, Part};
 use proxy::Setup;
+use roo_test_support::{self as support, certificate, cpu, peers, program, server, table};
 use support::Result;
 use tokio::signal::unix::{SignalKind, signal};
 

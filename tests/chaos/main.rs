@@ -19,7 +19,5 @@ mod register;
 mod revisions;
 mod run;
 mod schedule;
-mod shim;
-#[allow(dead_code, unused_imports, reason = "shared with the end to end tests; only a part is needed here")]
-#[path = "../e2e/support/mod.rs"]
-mod support;
+
+use roo_test_support::{self as support, shim};

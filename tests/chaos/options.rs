@@ -23,7 +23,7 @@ pub fn is_soak() -> bool {
     number(SOAK).is_some()
 }
 
-/// `short` in `make test`, `full` in `make soak`.
+/// `short` in `make test-all`, `full` in `make soak`.
 fn by_length(short: u64, full: u64) -> u64 {
     if is_soak() { full } else { short }
 }

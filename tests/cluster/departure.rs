@@ -114,8 +114,9 @@ async fn leaving_nodes_wait_for_the_remaining_one_to_restart() {
     let peers = Peers::List(vec![swarm.node(0).status().address, swarm.node(1).status().address]);
     swarm.node(2).shutdown().await;
     swarm.want(&[2]);
-    // Long enough for the leader to notice that it is down.
-    tokio::time::sleep(Duration::from_secs(2)).await;
+    for node in [0, 1] {
+        until(swarm.node(node), "a member is down", |status| status.members.iter().any(|it| !it.reachable)).await;
+    }
     let restart = async {
         tokio::time::sleep(Duration::from_secs(2)).await;
         swarm.cluster.places[2].start(listen(), peers).await

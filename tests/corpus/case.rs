@@ -115,7 +115,7 @@ pub enum End {
 }
 
 /// The host that all routes are for.
-pub const HOST: &str = "shop.test";
+pub const HOST: &str = crate::frame::HOST;
 
 /// What the upstream says to its request number `index`, counted from 1.
 pub fn answer(index: usize) -> String {

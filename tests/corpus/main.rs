@@ -13,7 +13,6 @@
 mod cases;
 
 mod case;
-mod frame;
 mod front;
 mod http1;
 mod http2;
@@ -27,25 +26,9 @@ mod show;
 mod upstream;
 mod wire;
 
-// Shared with the benchmarks and the end to end tests; only a part is needed here.
-#[path = "../bench/certificate.rs"]
-mod certificate;
-#[path = "../../roo-proxy/tests/behaviour/http3/client.rs"]
-mod http3_client;
-#[allow(dead_code)]
-#[path = "../bench/program.rs"]
-mod program;
-#[allow(dead_code)]
-#[path = "../bench/server.rs"]
-mod server;
-#[allow(dead_code, unused_imports)]
-#[path = "../e2e/support/mod.rs"]
-mod support;
-#[path = "../bench/table.rs"]
-mod table;
-
 use case::{Case, HOST};
 use front::Program;
+use roo_test_support::{self as support, certificate, frame, http3_client, program, server, table};
 
 /// Runs a case through Roo, and fails as it does.
 async fn check(name: &str, case: Case) {

@@ -1,17 +1,9 @@
 //! Which peers the benchmarks select, and how they report the others.
 
-#[allow(dead_code, reason = "the benchmarks use the rest")]
-#[path = "../bench/peers.rs"]
-mod peers;
-#[allow(dead_code, reason = "the benchmarks use the rest")]
-#[path = "../bench/program.rs"]
-mod program;
-
 use std::process::Command;
 
-use peers::{Peer, Places, Selection};
-
 use crate::support::context::Context;
+use crate::support::peers::{Peer, Places, Selection};
 use crate::support::{Result, ensure};
 
 /// Installs shell scripts as `(path, body)`.

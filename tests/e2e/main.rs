@@ -3,8 +3,6 @@
 //! Every test starts what it needs on ports that the system picks and ends it by its own id. `ROO_BIN` names the
 //! binary; without it the one is used that was built with the tests.
 
-mod support;
-
 mod access;
 mod access_log;
 mod api_access;
@@ -41,6 +39,7 @@ mod feature_level;
 mod grpc;
 mod http3;
 mod imports;
+mod installer;
 mod isolation;
 mod issuers;
 mod kv;
@@ -50,6 +49,7 @@ mod legacy;
 mod live;
 mod lobby;
 mod login;
+mod main_job;
 mod membership;
 mod memory;
 mod migrates;
@@ -77,8 +77,6 @@ mod safety;
 mod secrets;
 mod services;
 mod settings;
-#[path = "../chaos/shim.rs"]
-mod shim;
 mod sites;
 mod stall;
 mod tcp_udp;
@@ -91,3 +89,5 @@ mod unplugged;
 mod upgrade;
 mod versions;
 mod watch;
+
+use roo_test_support::{self as support, shim};

@@ -87,6 +87,9 @@ released! {
 }
 
 extensible! {
+    enum DaemonStatus { Stopped, Unknown, SocketReplaced }
+    struct Import { document: serde_json::Value, errors: Vec<String>, warnings: Vec<String> }
+    struct ImportOptions { hosts: Vec<String>, ignored: Vec<String> }
     enum OutageCause {
         NoReplicas, NoSharedNetwork, ImageMissing, Unhealthy, NotScheduled, Starting, Paused, TaskFailed,
     }

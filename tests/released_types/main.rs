@@ -1,4 +1,4 @@
-//! The public structs and enums of release 407ebbe1 (0.2.0).
+//! The public structs and enums of all releases up to e8466bc0 (0.3.0).
 //!
 //! This target stops compiling when a type loses or changes a public field or variant, or when an exhaustive type gains one or
 //! becomes `#[non_exhaustive]`. Do not edit a declaration to make it compile: put the new field into a new type.

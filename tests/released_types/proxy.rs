@@ -221,9 +221,11 @@ released! {
 }
 
 extensible! {
+    enum RenewalStoreError { Conflict, Full, Unavailable }
+    struct UpstreamDetails { view: UpstreamView, retried: u64, waiting: usize }
     enum BanCause { Manual, Automatic, CrowdSec }
     struct BanRequest {
-        network: IpNet, rule: Arc<str>, trigger: &'static str, reason: String, duration: Duration, is_dry_run: bool,
+        is_route_only: bool, network: IpNet, rule: Arc<str>, trigger: &'static str, reason: String, duration: Duration, is_dry_run: bool,
     }
     enum DomainVerdict { Approved, Refused, Unclear(u16), Asleep, Unavailable(&'static str) }
     enum Kind {
@@ -236,6 +238,7 @@ extensible! {
     struct Ports { open: Vec<SocketAddr>, failed: Vec<PortFault> }
     struct RequestSample { start: Instant, total: u64, requests: Vec<SampledRequest> }
     struct RequestView {
+        retries: u32, wait: Option<(&'static str, Duration)>,
         time: SystemTime, client: IpAddr, method: String, host: String, path: String, query: Option<String>,
         status: u16, cause: Option<&'static str>, duration: Duration, sent_bytes: u64, rule: Option<Arc<str>>,
         upstream: Option<Arc<str>>, request_id: String,

@@ -19,23 +19,7 @@ mod options;
 mod quorum;
 mod slow;
 
-// Shared with other tests; only a part is needed here.
-#[allow(dead_code)]
-#[path = "../bench/cpu.rs"]
-mod cpu;
-#[allow(dead_code)]
-#[path = "../corpus/frame.rs"]
-mod frame;
-#[path = "../../roo-proxy/tests/behaviour/http3/client.rs"]
-mod http3_client;
-#[allow(dead_code)]
-#[path = "../bench/program.rs"]
-mod program;
-#[path = "../chaos/shim.rs"]
-mod shim;
-#[allow(dead_code, unused_imports)]
-#[path = "../e2e/support/mod.rs"]
-mod support;
+use roo_test_support::{self as support, cpu, frame, http3_client, program, shim};
 
 /// The name that the node serves.
-const HOST: &str = "shop.test";
+const HOST: &str = frame::HOST;

@@ -47,17 +47,11 @@ mod tasks;
 mod traffic;
 mod waking;
 
-// Shared with other tests; only a part is needed here.
-#[path = "../../roo-proxy/tests/behaviour/http3/client.rs"]
-mod http3_client;
-#[allow(dead_code, unused_imports)]
-#[path = "../e2e/support/mod.rs"]
-mod support;
-
 use std::process::ExitCode;
 
 use anyhow::Result;
 use libtest_mimic::{Arguments, Completion, Failed, Trial};
+use roo_test_support::{self as support, http3_client};
 
 use crate::fleet::Fleet;
 

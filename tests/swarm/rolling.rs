@@ -1,4 +1,4 @@
-//! The scenario of `make test`: the stack file on a manager and a worker, and a rolling update under traffic.
+//! The scenario of `make test-all`: the stack file on a manager and a worker, and a rolling update under traffic.
 
 use anyhow::{Context as _, Result, ensure};
 use http::Method;

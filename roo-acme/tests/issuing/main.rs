@@ -11,9 +11,6 @@ mod challenges;
 mod dns;
 mod internal;
 mod keys;
-#[path = "../../../tests/e2e/support/knot.rs"]
-#[allow(unreachable_pub, reason = "the end to end tests have it as well")]
-mod knot;
 mod limits;
 mod nemesis;
 mod node;
@@ -28,6 +25,8 @@ mod wishes;
 
 use std::future::Future;
 use std::time::Duration;
+
+use roo_test_support::knot;
 
 /// Waits until `probe` has something; panics with `what` after the deadline.
 async fn eventually<T, F: Future<Output = Option<T>>>(what: &str, mut probe: impl FnMut() -> F) -> T {

@@ -29,8 +29,4 @@ pub fn gossip(input: &[u8]) {
 }
 
 #[cfg(test)]
-#[path = "../../../fuzz/replay.rs"]
-mod replay;
-
-#[cfg(test)]
-replay::tests!(gossip);
+roo_test_support::replay_tests!(gossip);

@@ -57,8 +57,4 @@ fn check(descriptions: Vec<Description>) {
 }
 
 #[cfg(test)]
-#[path = "../../../fuzz/replay.rs"]
-mod replay;
-
-#[cfg(test)]
-replay::tests!(labels, traefik_rule, nginx, caddy);
+roo_test_support::replay_tests!(labels, traefik_rule, nginx, caddy);

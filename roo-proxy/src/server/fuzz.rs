@@ -170,11 +170,7 @@ pub(super) fn is_one_request(out: &[u8], method: &str, framing: Framing) {
 }
 
 #[cfg(test)]
-#[path = "../../../fuzz/replay.rs"]
-mod replay;
-
-#[cfg(test)]
-replay::tests!(
+roo_test_support::replay_tests!(
     http1_request,
     http1_response,
     chunked,

@@ -1,8 +1,5 @@
 //! `--http3` on the real binary: clients with other QUIC stacks, telemetry, upgrades and socket activation.
 
-#[path = "../../../roo-proxy/tests/behaviour/http3/client.rs"]
-mod client;
-
 use std::net::{SocketAddr, UdpSocket};
 use std::os::fd::OwnedFd;
 
@@ -10,6 +7,7 @@ use anyhow::Context as _;
 use bytes::Bytes;
 use http::{Request, Response};
 use http_body_util::{BodyExt, Full};
+use roo_test_support::http3_client as client;
 use serde_json::{Value, json};
 use tokio::process::Command;
 

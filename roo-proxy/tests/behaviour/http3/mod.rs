@@ -1,6 +1,5 @@
 //! HTTP/3 towards clients.
 
-pub(crate) mod client;
 mod handshake;
 mod lifecycle;
 mod protocol;
@@ -9,6 +8,7 @@ mod request_loop;
 mod requests;
 
 use roo_proxy::{Config, Listeners};
+pub(crate) use roo_test_support::http3_client as client;
 use serde_json::Value;
 
 use crate::bench::{Bench, loopback};

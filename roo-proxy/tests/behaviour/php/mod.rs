@@ -2,8 +2,6 @@
 
 mod bodies;
 mod documents;
-#[path = "../../../../tests/e2e/support/fpm.rs"]
-mod fpm;
 mod instances;
 mod params;
 mod replies;
@@ -12,6 +10,7 @@ mod scripts;
 use std::net::SocketAddr;
 
 use roo_proxy::Config;
+use roo_test_support::fpm;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 

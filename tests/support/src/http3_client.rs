@@ -1,8 +1,4 @@
-//! An HTTP/3 client that sends any bytes on QUIC streams. The suites in `tests/` use it too.
-#![allow(dead_code, reason = "each suite uses a part")]
-
-#[path = "../../../src/server/http3/qpack/static_table.rs"]
-mod static_table;
+//! An HTTP/3 client that sends any bytes on QUIC streams.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -15,22 +11,22 @@ use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject;
 use tokio::time::timeout;
 
-pub(crate) const DATA: u64 = 0x0;
-pub(crate) const HEADERS: u64 = 0x1;
-pub(crate) const SETTINGS: u64 = 0x4;
-pub(crate) const GOAWAY: u64 = 0x7;
+pub const DATA: u64 = 0x0;
+pub const HEADERS: u64 = 0x1;
+pub const SETTINGS: u64 = 0x4;
+pub const GOAWAY: u64 = 0x7;
 /// A frame or stream type that must be ignored.
-pub(crate) const RESERVED: u64 = 0x21;
+pub const RESERVED: u64 = 0x21;
 
-pub(crate) const NO_ERROR: u64 = 0x100;
-pub(crate) const EXCESSIVE_LOAD: u64 = 0x107;
-pub(crate) const REQUEST_REJECTED: u64 = 0x10b;
-pub(crate) const REQUEST_CANCELLED: u32 = 0x10c;
-pub(crate) const REQUEST_INCOMPLETE: u64 = 0x10d;
+pub const NO_ERROR: u64 = 0x100;
+pub const EXCESSIVE_LOAD: u64 = 0x107;
+pub const REQUEST_REJECTED: u64 = 0x10b;
+pub const REQUEST_CANCELLED: u32 = 0x10c;
+pub const REQUEST_INCOMPLETE: u64 = 0x10d;
 
 const PATIENCE: Duration = Duration::from_secs(60);
 
-pub(crate) fn varint(value: u64) -> Vec<u8> {
+pub fn varint(value: u64) -> Vec<u8> {
     if value < 64 { vec![value as u8] } else { (value | 3 << 62).to_be_bytes().to_vec() }
 }
 
@@ -40,16 +36,16 @@ fn read_varint(bytes: &mut &[u8]) -> Option<u64> {
 }
 
 /// The type and the claimed length of a frame.
-pub(crate) fn frame_header(kind: u64, length: u64) -> Vec<u8> {
+pub fn frame_header(kind: u64, length: u64) -> Vec<u8> {
     [varint(kind), varint(length)].concat()
 }
 
-pub(crate) fn frame(kind: u64, payload: impl AsRef<[u8]>) -> Vec<u8> {
+pub fn frame(kind: u64, payload: impl AsRef<[u8]>) -> Vec<u8> {
     [&frame_header(kind, payload.as_ref().len() as u64), payload.as_ref()].concat()
 }
 
 /// A HEADERS frame with literal names and values.
-pub(crate) fn headers<T: AsRef<[u8]>>(fields: &[(T, T)]) -> Vec<u8> {
+pub fn headers<T: AsRef<[u8]>>(fields: &[(T, T)]) -> Vec<u8> {
     let mut section = vec![0, 0];
     for (name, value) in fields {
         for (flags, max, text) in [(0x20, 7, name.as_ref()), (0, 127, value.as_ref())] {
@@ -67,11 +63,11 @@ pub(crate) fn headers<T: AsRef<[u8]>>(fields: &[(T, T)]) -> Vec<u8> {
     frame(HEADERS, section)
 }
 
-pub(crate) fn request(method: &str, host: &str, path: &str, more: &[(&str, &str)]) -> Vec<u8> {
+pub fn request(method: &str, host: &str, path: &str, more: &[(&str, &str)]) -> Vec<u8> {
     headers(&[&[(":method", method), (":scheme", "https"), (":authority", host), (":path", path)], more].concat())
 }
 
-pub(crate) type Fields = Vec<(String, String)>;
+pub type Fields = Vec<(String, String)>;
 
 /// Decodes what Roo writes: no Huffman coding and no dynamic table.
 fn decode(section: &[u8]) -> Fields {
@@ -93,10 +89,10 @@ fn decode(section: &[u8]) -> Fields {
     while let Some(first) = bytes.first() {
         fields.push(match first {
             0xc0.. => {
-                let (name, value) = static_table::STATIC_TABLE[integer(bytes, 63)];
+                let (name, value) = static_entry(integer(bytes, 63));
                 (name.to_owned(), value.to_owned())
             }
-            0x40.. => (static_table::STATIC_TABLE[integer(bytes, 15)].0.to_owned(), string(bytes, 127)),
+            0x40.. => (static_entry(integer(bytes, 15)).0.to_owned(), string(bytes, 127)),
             _ => (string(bytes, 7), string(bytes, 127)),
         });
     }
@@ -104,7 +100,7 @@ fn decode(section: &[u8]) -> Fields {
 }
 
 /// Trusts the certificates in `pem`, and uses 0-RTT if the server allows it.
-pub(crate) fn config(pem: &str) -> ClientConfig {
+pub fn config(pem: &str) -> ClientConfig {
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(CertificateDer::pem_slice_iter(pem.as_bytes()).flatten());
     let mut tls = rustls::ClientConfig::builder_with_provider(Arc::new(rustls::crypto::aws_lc_rs::default_provider()))
@@ -117,25 +113,25 @@ pub(crate) fn config(pem: &str) -> ClientConfig {
 }
 
 /// The same, accepting only so many unread bytes per stream.
-pub(crate) fn with_window(mut config: ClientConfig, bytes: u32) -> ClientConfig {
+pub fn with_window(mut config: ClientConfig, bytes: u32) -> ClientConfig {
     let mut transport = TransportConfig::default();
     transport.stream_receive_window(bytes.into());
     config.transport_config(Arc::new(transport));
     config
 }
 
-pub(crate) fn endpoint() -> Endpoint {
+pub fn endpoint() -> Endpoint {
     Endpoint::client(([127, 0, 0, 1], 0).into()).expect("a UDP socket")
 }
 
-pub(crate) struct Client {
-    pub(crate) quic: quinn::Connection,
+pub struct Client {
+    pub quic: quinn::Connection,
     /// The control stream, after its SETTINGS.
-    pub(crate) control: SendStream,
+    pub control: SendStream,
 }
 
 impl Client {
-    pub(crate) async fn connect(config: &ClientConfig, to: SocketAddr, name: &str) -> Result<Client, ConnectionError> {
+    pub async fn connect(config: &ClientConfig, to: SocketAddr, name: &str) -> Result<Client, ConnectionError> {
         let unspecified = || Endpoint::client(([0; 4], 0).into()).expect("a UDP socket");
         let endpoint = if to.ip().is_loopback() { endpoint() } else { unspecified() };
         let quic = endpoint.connect_with(config.clone(), to, name).expect("a valid name").await?;
@@ -145,37 +141,37 @@ impl Client {
     }
 
     /// Opens a request stream and writes to it. `None` if the connection has ended.
-    pub(crate) async fn try_open(&self, bytes: &[u8]) -> Option<Stream> {
+    pub async fn try_open(&self, bytes: &[u8]) -> Option<Stream> {
         let (send, receive) = timeout(PATIENCE, self.quic.open_bi()).await.expect("a stream is granted").ok()?;
         let mut stream = Stream { send, frames: Frames { receive, buffer: Vec::new() } };
         stream.write(bytes).await;
         Some(stream)
     }
 
-    pub(crate) async fn open(&self, bytes: &[u8]) -> Stream {
+    pub async fn open(&self, bytes: &[u8]) -> Stream {
         self.try_open(bytes).await.expect("the connection is open")
     }
 
     /// Sends a whole request.
-    pub(crate) async fn send(&self, bytes: &[u8]) -> Response {
+    pub async fn send(&self, bytes: &[u8]) -> Response {
         let mut stream = self.open(bytes).await;
         stream.finish();
         stream.response().await
     }
 
-    pub(crate) async fn get(&self, host: &str, path: &str) -> Response {
+    pub async fn get(&self, host: &str, path: &str) -> Response {
         self.send(&request("GET", host, path, &[])).await
     }
 
     /// The frames of the server's control stream.
-    pub(crate) async fn server_control(&self) -> Frames {
+    pub async fn server_control(&self) -> Frames {
         let mut receive = self.quic.accept_uni().await.expect("a control stream");
         receive.read_exact(&mut [0]).await.expect("a stream type");
         Frames { receive, buffer: Vec::new() }
     }
 
     /// Waits until the server closes the connection, and returns its HTTP/3 error code.
-    pub(crate) async fn closed(&self) -> u64 {
+    pub async fn closed(&self) -> u64 {
         match timeout(PATIENCE, self.quic.closed()).await.expect("the server closes the connection") {
             ConnectionError::ApplicationClosed(close) => close.error_code.into(),
             other => panic!("the connection ended with: {other}"),
@@ -183,14 +179,14 @@ impl Client {
     }
 }
 
-pub(crate) struct Frames {
+pub struct Frames {
     receive: RecvStream,
     buffer: Vec<u8>,
 }
 
 impl Frames {
     /// The type and payload of the next frame; `None` at the end of the stream.
-    pub(crate) async fn next(&mut self) -> Result<Option<(u64, Vec<u8>)>, ReadError> {
+    pub async fn next(&mut self) -> Result<Option<(u64, Vec<u8>)>, ReadError> {
         loop {
             let mut rest = &self.buffer[..];
             if let Some((kind, length)) = read_varint(&mut rest).zip(read_varint(&mut rest))
@@ -211,7 +207,7 @@ impl Frames {
     }
 
     /// The stream id in the next GOAWAY.
-    pub(crate) async fn go_away(&mut self) -> u64 {
+    pub async fn go_away(&mut self) -> u64 {
         loop {
             if let (GOAWAY, payload) = self.next().await.ok().flatten().expect("GOAWAY comes first") {
                 return read_varint(&mut &payload[..]).expect("a stream id");
@@ -220,28 +216,28 @@ impl Frames {
     }
 }
 
-pub(crate) struct Stream {
-    pub(crate) send: SendStream,
-    pub(crate) frames: Frames,
+pub struct Stream {
+    pub send: SendStream,
+    pub frames: Frames,
 }
 
 impl Stream {
     /// Whether the server has taken the bytes.
-    pub(crate) async fn write(&mut self, bytes: &[u8]) -> bool {
+    pub async fn write(&mut self, bytes: &[u8]) -> bool {
         timeout(PATIENCE, self.send.write_all(bytes)).await.expect("the server reads or refuses").is_ok()
     }
 
-    pub(crate) fn finish(&mut self) {
+    pub fn finish(&mut self) {
         let _ = self.send.finish();
     }
 
     /// Cancels both directions.
-    pub(crate) fn cancel(&mut self) {
+    pub fn cancel(&mut self) {
         let _ = (self.send.reset(REQUEST_CANCELLED.into()), self.frames.receive.stop(REQUEST_CANCELLED.into()));
     }
 
     /// The next frame, which must be HEADERS.
-    pub(crate) async fn head(&mut self) -> Response {
+    pub async fn head(&mut self) -> Response {
         let mut response = Response::default();
         match self.frames.next().await {
             Ok(Some((HEADERS, section))) => response.add_section(&section),
@@ -251,7 +247,7 @@ impl Stream {
     }
 
     /// All that is left of the response.
-    pub(crate) async fn response(&mut self) -> Response {
+    pub async fn response(&mut self) -> Response {
         let mut response = Response::default();
         loop {
             match self.frames.next().await {
@@ -266,13 +262,13 @@ impl Stream {
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct Response {
-    pub(crate) status: u16,
-    pub(crate) headers: Fields,
-    pub(crate) body: Vec<u8>,
-    pub(crate) trailers: Fields,
+pub struct Response {
+    pub status: u16,
+    pub headers: Fields,
+    pub body: Vec<u8>,
+    pub trailers: Fields,
     /// Set if it did not end in order.
-    pub(crate) error: Option<ReadError>,
+    pub error: Option<ReadError>,
 }
 
 impl Response {
@@ -285,18 +281,24 @@ impl Response {
         }
     }
 
-    pub(crate) fn header(&self, name: &str) -> Option<&str> {
+    pub fn header(&self, name: &str) -> Option<&str> {
         self.headers.iter().find(|(own, _)| own == name).map(|(_, value)| value.as_str())
     }
 
     /// The body of a complete 200 response.
-    pub(crate) fn text(&self) -> String {
+    pub fn text(&self) -> String {
         assert!(self.status == 200 && self.error.is_none(), "{} {:?} {:?}", self.status, self.headers, self.error);
         String::from_utf8_lossy(&self.body).into_owned()
     }
 
     /// The code with which the server has reset the stream.
-    pub(crate) fn reset(&self) -> Option<u64> {
+    pub fn reset(&self) -> Option<u64> {
         if let Some(ReadError::Reset(code)) = self.error { Some(code.into()) } else { None }
     }
+}
+
+/// A name and value from QPACK's static table (RFC 9204 appendix A).
+fn static_entry(index: usize) -> (&'static str, &'static str) {
+    let line = include_str!("qpack_static_table.txt").lines().nth(index).expect("an index of the static table");
+    line.split_once(' ').unwrap_or((line, ""))
 }

@@ -1,7 +1,8 @@
 //! HTTP/2 frames, as bad as one likes: no library would send most of what the cases need (RFC 9113 section 4.1, and
 //! RFC 7541 section 6.2.2 for the fields: literal, never indexed, without Huffman coding).
 
-use crate::HOST;
+/// The `:authority` of the requests.
+pub const HOST: &str = "shop.test";
 
 pub const DATA: u8 = 0;
 pub const HEADERS: u8 = 1;

@@ -56,7 +56,6 @@ impl Pebble {
     }
 
     /// Starts it for clients in other network namespaces, which reach it at `host`. It validates at ports 80 and 443 of `asked`.
-    #[allow(dead_code, reason = "only the swarm tests need it")]
     pub async fn start_on(context: &Context, host: Ipv4Addr, asked: Ipv4Addr) -> Result<Self> {
         let dns = Dns::start(vec![asked]).await?;
         let (server, environment) = (dns.address, [("PEBBLE_VA_NOSLEEP", "1"), ("PEBBLE_WFE_NONCEREJECT", "0")]);

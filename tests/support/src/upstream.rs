@@ -73,7 +73,6 @@ impl Upstream {
     }
 
     /// Says back what comes over WebSockets.
-    #[allow(dead_code, reason = "only the end to end tests need it")]
     pub async fn websocket() -> Result<Self> {
         let listener = TcpListener::bind("127.0.0.1:0").await?;
         let address = listener.local_addr()?;

@@ -74,14 +74,12 @@ impl Start {
     }
 
     /// Has another program run it.
-    #[allow(dead_code, reason = "only the benchmarks need it")]
     pub fn under(mut self, program: impl IntoIterator<Item = String>) -> Self {
         self.under.extend(program);
         self
     }
 
     /// Sets a variable of the environment.
-    #[allow(dead_code, reason = "only the tests under faults need it")]
     pub fn environment(mut self, name: &str, value: impl Into<PathBuf>) -> Self {
         self.environment.push((name.to_owned(), value.into()));
         self
@@ -94,7 +92,6 @@ impl Start {
     }
 
     /// Gives a node that has the secret of the tests another one in its place. Its token stays as it was.
-    #[allow(dead_code, reason = "the tests under faults have one secret")]
     pub fn with_secret(mut self, secret: &str) -> Self {
         for argument in self.args.iter_mut().filter(|argument| *argument == SECRET) {
             *argument = secret.to_owned();
@@ -142,7 +139,6 @@ impl Start {
     }
 
     /// Starts one that is not to start, and gives what it says.
-    #[allow(dead_code, reason = "not all tests have any")]
     pub async fn refused(&self) -> Result<String> {
         let mut command = self.command();
         let ended = tokio::time::timeout(PATIENCE, command.kill_on_drop(true).output()).await??;
@@ -297,7 +293,6 @@ pub fn free_addresses(count: u8) -> Result<Vec<SocketAddr>> {
 }
 
 /// As [`free_addresses`], all with one port.
-#[allow(dead_code, reason = "only nodes that are found by a name need it")]
 pub fn free_addresses_on_one_port(count: u8) -> Result<Vec<SocketAddr>> {
     let hosts: Vec<IpAddr> = hosts(count).collect();
     let port = free_port_at(&hosts)?;

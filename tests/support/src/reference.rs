@@ -15,7 +15,7 @@ pub static API_ERRORS: LazyLock<Table> = LazyLock::new(|| table("errors.md", "##
 pub static METRICS: LazyLock<Table> = LazyLock::new(|| table("metrics.md", "## All metrics"));
 
 fn table(page: &str, section: &str) -> Table {
-    let path = format!("{}/../docs/reference/{page}", env!("CARGO_MANIFEST_DIR"));
+    let path = format!("{}/../../docs/reference/{page}", env!("CARGO_MANIFEST_DIR"));
     parse_table(&std::fs::read_to_string(path).expect(page), section).expect(section)
 }
 

@@ -43,7 +43,6 @@ impl Dns {
     }
 
     /// Has it ask `server` for texts from now on, and follow aliases there, as resolvers do.
-    #[allow(dead_code, reason = "only the tests of dns-01 need it")]
     pub fn resolves_texts_at(&self, server: SocketAddr) {
         *self.texts.lock().expect("not poisoned") = Some(server);
     }

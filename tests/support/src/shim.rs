@@ -1,7 +1,5 @@
 //! The library that stands between a node and the system: its clock and its disk. See `shim.c`.
 
-#![allow(dead_code, reason = "each program of tests breaks something else")]
-
 use std::fs::File;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
@@ -25,7 +23,7 @@ enum Field {
 /// Compiles the library into `dir`.
 pub fn compile(dir: &Path) -> Result<PathBuf> {
     let library = dir.join("shim.so");
-    let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("chaos/shim.c");
+    let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/shim.c");
     let compiler = std::env::var_os("CC").unwrap_or_else(|| "cc".into());
     let output = Command::new(&compiler)
         .args(["-shared", "-fPIC", "-O2", "-Wall", "-Werror", "-o"])

@@ -7,7 +7,6 @@ use anyhow::{Context, Result};
 use tokio::process::{Child, Command};
 
 /// Finds a program on `PATH`, in `/usr/sbin`, or where `misc/install.sh` puts those from conda-forge.
-#[allow(dead_code, reason = "not every suite that shares this module starts such a program")]
 pub fn find_program(name: &str) -> Option<PathBuf> {
     let path = std::env::var_os("PATH").unwrap_or_default();
     let conda = std::env::home_dir().map(|home| home.join(".cache/roo/tools").join(name).join("bin"));
@@ -16,7 +15,6 @@ pub fn find_program(name: &str) -> Option<PathBuf> {
 }
 
 /// The Python interpreter that has the packages of `tests/requirements.txt`.
-#[allow(dead_code, reason = "not every suite that shares this module runs Python")]
 pub fn python() -> PathBuf {
     std::env::home_dir().unwrap_or_default().join(".cache/roo/tools/python/bin/python")
 }

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::support::process::find_program;
+use crate::process::find_program;
 
 /// What installs everything a run needs, on Debian.
 const INSTALL: &str = "misc/install.sh bench";

@@ -21,7 +21,6 @@ pub fn free_port_at(hosts: &[IpAddr]) -> Result<u16> {
 }
 
 /// An address on loopback that nobody listens on.
-#[allow(dead_code, reason = "some tests let the system pick all ports")]
 pub fn free_address() -> Result<SocketAddr> {
     let host = IpAddr::from([127, 0, 0, 1]);
     Ok(SocketAddr::new(host, free_port_at(&[host])?))

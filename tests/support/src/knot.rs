@@ -13,7 +13,6 @@ pub const ALGORITHM: &str = "hmac-sha512";
 pub const SECRET: &str = "UmVhZCBteSBsaXBzOiBuby1ib2R5IGtub3dzIHRoaXM=";
 
 /// Another key, of the algorithm that is usual, with the same secret.
-#[allow(dead_code, reason = "only some tests change zones by it")]
 pub const DEFAULT_KEY: &str = "roo-sha256";
 
 /// A running server; killed when dropped.
@@ -72,7 +71,6 @@ impl Knot {
     }
 
     /// Changes a zone as an administrator would: `add www.shop.example. 60 A 192.0.2.1`.
-    #[allow(dead_code, reason = "only the tests of dns-01 need it")]
     pub fn update(&self, zone: &str, change: &str) -> io::Result<()> {
         let mut child = Command::new("knsupdate")
             .args(["-y", &format!("{ALGORITHM}:{KEY}:{SECRET}")])

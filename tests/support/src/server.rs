@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
 
-use crate::support::process::Process;
+use crate::process::Process;
 
 /// How long a server may take to end when asked to.
 const GRACE: Duration = Duration::from_secs(5);

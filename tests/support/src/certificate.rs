@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use anyhow::Result;
 
-use crate::support::context::Context;
+use crate::context::Context;
 
 /// A self-signed P-256 certificate in files.
 pub struct Certificate {

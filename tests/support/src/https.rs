@@ -34,7 +34,6 @@ impl Https {
     }
 
     /// The same with a key exchange that every server knows.
-    #[allow(dead_code, reason = "only the benchmarks need it")]
     pub fn trusting_by_x25519(pem: &str) -> Result<Self> {
         let mut provider = rustls::crypto::aws_lc_rs::default_provider();
         provider.kx_groups = vec![rustls::crypto::aws_lc_rs::kx_group::X25519];

@@ -10,16 +10,16 @@ use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
 /// Two pools of two workers: one on TCP, and one on a Unix socket. They run any file, whatever its extension.
-pub(crate) struct Fpm {
-    pub(crate) address: SocketAddr,
-    pub(crate) socket: PathBuf,
-    pub(crate) process: Child,
+pub struct Fpm {
+    pub address: SocketAddr,
+    pub socket: PathBuf,
+    pub process: Child,
     directory: TempDir,
 }
 
 impl Fpm {
     /// Returns once it accepts connections.
-    pub(crate) fn start(address: SocketAddr) -> io::Result<Fpm> {
+    pub fn start(address: SocketAddr) -> io::Result<Fpm> {
         // The path of a socket must be short.
         let directory = tempfile::tempdir_in("/tmp")?;
         let [config, socket, log] = ["fpm.conf", "fpm.sock", "log"].map(|name| directory.path().join(name));
@@ -41,7 +41,7 @@ impl Fpm {
         Ok(fpm)
     }
 
-    pub(crate) fn url(&self) -> String {
+    pub fn url(&self) -> String {
         format!("fastcgi://{}", self.address)
     }
 }

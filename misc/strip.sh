@@ -1,0 +1,5 @@
+#!/usr/bin/env bash
+# Removes debug information and the symbols that name no function: `misc/strip.sh BINARY [OUTPUT]`.
+# Function names stay, because CPU and heap profiles need them.
+set -euo pipefail
+exec objcopy --strip-debug --wildcard --strip-symbol='GCC_except_table*' --strip-symbol='anon.*' "$@"
