@@ -3,7 +3,7 @@
 //! This crate is the binary: configuration, wiring, the API and the command line. The work is done in the crates
 //! it knows: `roo-kv`, `roo-proxy`, `roo-acme`, `roo-docker`, none of which knows another.
 //!
-//! Layers, lowest first: `error`, `input`, `http_client`, `model`, `metrics`, `config`, `process`, `otlp`, `store`, `context`,
+//! Layers, lowest first: `error`, `task`, `input`, `http_client`, `model`, `metrics`, `config`, `process`, `otlp`, `store`, `context`,
 //! `api`, `cli`, `features`, `app`.
 
 mod api;
@@ -20,6 +20,7 @@ mod model;
 mod otlp;
 mod process;
 mod store;
+mod task;
 
 use std::process::ExitCode;
 

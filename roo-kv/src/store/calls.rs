@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::FutureExt;
-use futures_util::future::join_all;
+use futures_util::future::{BoxFuture, join_all};
 use tokio::runtime::Handle;
 
 use super::Store;
@@ -43,22 +43,34 @@ impl Store {
         request: Bytes,
         timeout: Duration,
     ) -> Result<Bytes, CallError> {
-        let node = &self.node;
-        check_size(&request)?;
-        if member == node.id() {
-            let answering = tokio::time::timeout(timeout, node.topics.answer(member, topic, request));
-            return answering.await.unwrap_or(Err(CallError::Timeout { timeout }));
-        }
-        let peer = node.raft.member(member).ok_or(CallError::NotAMember)?;
-        let ask = Ask::Call { topic: topic.to_owned(), request };
-        match node.links.ask(member, Some(&peer.address), ask, timeout).await {
-            Ok(Answer::Called { response }) => Ok(response),
-            Ok(Answer::CallFailed(error)) => Err(error),
-            Ok(_) => Err(CallError::Unreachable { reason: "unexpected response".to_owned() }),
-            Err(LinkError::Timeout(timeout)) => Err(CallError::Timeout { timeout }),
-            Err(LinkError::Refused(_)) if node.levels.lacks(member, CALLS_LEVEL) => Err(CallError::Unsupported),
-            Err(error) => Err(CallError::Unreachable { reason: error.to_string() }),
-        }
+        self.call_boxed(member, topic, request, timeout).await
+    }
+
+    fn call_boxed<'a>(
+        &'a self,
+        member: NodeId,
+        topic: &'a str,
+        request: Bytes,
+        timeout: Duration,
+    ) -> BoxFuture<'a, Result<Bytes, CallError>> {
+        Box::pin(async move {
+            let node = &self.node;
+            check_size(&request)?;
+            if member == node.id() {
+                let answering = tokio::time::timeout(timeout, node.topics.answer(member, topic, request));
+                return answering.await.unwrap_or(Err(CallError::Timeout { timeout }));
+            }
+            let peer = node.raft.member(member).ok_or(CallError::NotAMember)?;
+            let ask = Ask::Call { topic: topic.to_owned(), request };
+            match node.links.ask(member, Some(&peer.address), ask, timeout).await {
+                Ok(Answer::Called { response }) => Ok(response),
+                Ok(Answer::CallFailed(error)) => Err(error),
+                Ok(_) => Err(CallError::Unreachable { reason: "unexpected response".to_owned() }),
+                Err(LinkError::Timeout(timeout)) => Err(CallError::Timeout { timeout }),
+                Err(LinkError::Refused(_)) if node.levels.lacks(member, CALLS_LEVEL) => Err(CallError::Unsupported),
+                Err(error) => Err(CallError::Unreachable { reason: error.to_string() }),
+            }
+        })
     }
 
     /// [Calls](Self::call) all voters and learners at once, this node included. The results are sorted by ID.

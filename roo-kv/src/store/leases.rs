@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
+
 use crate::store::Store;
 use crate::types::command::{Command, Reply};
 use crate::types::error::Error;
@@ -34,7 +36,11 @@ impl Store {
     /// # Errors
     /// [`Error::LeaseNotFound`] if it has ended.
     pub async fn lease_keep_alive(&self, id: LeaseId) -> Result<Duration, Error> {
-        Ok(self.node.lessor.ask_for_lease(id, true).await?.0)
+        Ok(self.ask_for_lease(id, true).await?.0)
+    }
+
+    fn ask_for_lease(&self, id: LeaseId, renew: bool) -> BoxFuture<'_, Result<(Duration, Duration), Error>> {
+        Box::pin(self.node.lessor.ask_for_lease(id, renew))
     }
 
     /// A lease, how long it lives yet, and its keys.
@@ -42,8 +48,8 @@ impl Store {
     /// # Errors
     /// [`Error::LeaseNotFound`] if it has ended; otherwise as [`get`](Self::get).
     pub async fn lease(&self, id: LeaseId) -> Result<Lease, Error> {
-        let (ttl, left) = self.node.lessor.ask_for_lease(id, false).await?;
-        self.node.reader.catch_up(ReadLevel::Linearizable).await?;
+        let (ttl, left) = self.ask_for_lease(id, false).await?;
+        self.catch_up(ReadLevel::Linearizable).await?;
         let (keys, revision) = self.node.reader.look(|view| view.keys_of_lease(id, ""))?;
         Ok(Lease { ttl, left, keys, revision })
     }
@@ -61,7 +67,7 @@ impl Store {
     /// # Errors
     /// As [`get`](Self::get).
     pub async fn leases(&self, after: Option<LeaseId>, limit: usize, level: ReadLevel) -> Result<LeasePage, Error> {
-        self.node.reader.catch_up(level).await?;
+        self.catch_up(level).await?;
         let limit = limit.min(PAGE_ENTRIES_MAX);
         self.node.reader.look(|view| view.leases(after, limit))
     }

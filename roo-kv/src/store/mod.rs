@@ -6,6 +6,7 @@ pub(crate) mod damage;
 pub(crate) mod data_dir;
 mod leases;
 mod level;
+mod opaque;
 pub(crate) mod rpc_handler;
 mod serving;
 pub(crate) mod start;
@@ -17,6 +18,8 @@ use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use futures_util::stream::BoxStream;
 use futures_util::{StreamExt, stream};
 use tokio::sync::watch;
 
@@ -30,6 +33,7 @@ use crate::runtime::blocking;
 use crate::secret::keyring::Keyring;
 use crate::state;
 use crate::store::config::Config;
+use crate::store::opaque::Opaque;
 use crate::types::command::{Command, Reply};
 use crate::types::error::{Error, RestoreError, StartError};
 use crate::types::event::WatchError;
@@ -58,8 +62,8 @@ const STOP_PATIENCE: Duration = Duration::from_secs(2);
 /// on any node: what only the leader can do is forwarded to it.
 #[derive(Clone)]
 pub struct Store {
-    pub(crate) node: Arc<Node>,
-    cluster: Arc<Cluster>,
+    pub(crate) node: Opaque<Node>,
+    cluster: Opaque<Cluster>,
     keyring: Arc<Keyring>,
 }
 
@@ -70,10 +74,8 @@ impl fmt::Debug for Store {
 }
 
 impl Store {
-    /// The handle of a node that a simulation has started.
-    #[cfg(test)]
     pub(crate) fn of(node: Arc<Node>, cluster: Arc<Cluster>, keyring: Arc<Keyring>) -> Self {
-        Self { node, cluster, keyring }
+        Self { node: node.into(), cluster: cluster.into(), keyring }
     }
 
     /// Opens the data directory, starts the peer port and looks for others in the background.
@@ -118,9 +120,16 @@ impl Store {
     /// # Errors
     /// As [`get`](Self::get).
     pub async fn get_at(&self, key: &Key, level: ReadLevel) -> Result<(Option<Entry>, Revision), Error> {
-        let node = &self.node;
-        node.reader.catch_up(level).await?;
-        node.reader.look(|view| view.entry(key.as_str()))
+        self.catch_up(level).await?;
+        self.node.reader.look(|view| view.entry(key.as_str()))
+    }
+
+    async fn catch_up(&self, level: ReadLevel) -> Result<(), Error> {
+        if level == ReadLevel::Stale { self.node.lifecycle.check_running() } else { self.catch_up_boxed(level).await }
+    }
+
+    fn catch_up_boxed(&self, level: ReadLevel) -> BoxFuture<'_, Result<(), Error>> {
+        Box::pin(self.node.reader.catch_up(level))
     }
 
     /// A page of entries, as they were at one revision.
@@ -128,9 +137,8 @@ impl Store {
     /// # Errors
     /// As [`get`](Self::get).
     pub async fn scan(&self, range: Scan, level: ReadLevel) -> Result<Page, Error> {
-        let node = &self.node;
-        node.reader.catch_up(level).await?;
-        node.reader.look(|view| view.page(&range))
+        self.catch_up(level).await?;
+        self.node.reader.look(|view| view.page(&range))
     }
 
     /// Writes a key and returns the revision of the write. Once it returns, the write survives the loss of any
@@ -192,7 +200,7 @@ impl Store {
             txn.failure.clear();
         }
         let reply = if txn.only_reads() {
-            self.node.reader.catch_up(ReadLevel::Linearizable).await?;
+            self.catch_up(ReadLevel::Linearizable).await?;
             self.node.reader.look(|view| view.read(&txn))?
         } else {
             self.node.proposer.write(Command::Txn(txn)).await?
@@ -218,7 +226,16 @@ impl Store {
     pub async fn backup(
         &self,
     ) -> Result<(BackupHeader, impl futures_util::Stream<Item = std::io::Result<Bytes>> + Send + use<>), Error> {
-        self.node.backups.backup().await
+        self.backup_boxed().await
+    }
+
+    fn backup_boxed(
+        &self,
+    ) -> BoxFuture<
+        '_,
+        Result<(BackupHeader, impl futures_util::Stream<Item = std::io::Result<Bytes>> + Send + use<>), Error>,
+    > {
+        Box::pin(self.node.backups.backup())
     }
 
     /// Puts a backup into a cluster that holds nothing yet, on all nodes, in one step.
@@ -232,7 +249,7 @@ impl Store {
         pieces: impl futures_util::Stream<Item = std::io::Result<Bytes>> + Send,
         options: RestoreOptions,
     ) -> Result<RestoreOutcome, RestoreError> {
-        self.node.backups.restore(pieces, options, None, || self.feature_levels()).await
+        self.restore_boxed(pieces.boxed(), options, None).await
     }
 
     /// As [`restore`](Self::restore), but `policy` decides about the entries under [`RestoreOptions::counted`], and can
@@ -246,7 +263,16 @@ impl Store {
         options: RestoreOptions,
         policy: Arc<dyn RestorePolicy>,
     ) -> Result<RestoreOutcome, RestoreError> {
-        self.node.backups.restore(pieces, options, Some(policy), || self.feature_levels()).await
+        self.restore_boxed(pieces.boxed(), options, Some(policy)).await
+    }
+
+    fn restore_boxed<'a>(
+        &'a self,
+        pieces: BoxStream<'a, std::io::Result<Bytes>>,
+        options: RestoreOptions,
+        policy: Option<Arc<dyn RestorePolicy>>,
+    ) -> BoxFuture<'a, Result<RestoreOutcome, RestoreError>> {
+        Box::pin(self.node.backups.restore(pieces, options, policy, || self.feature_levels()))
     }
 
     /// Whether the state on this node descends from a restored backup or a rescue.
@@ -283,21 +309,28 @@ impl Store {
 
     /// Waits until every reachable member has applied `revision`; returns how many could not confirm it in time.
     pub async fn wait_applied_everywhere(&self, revision: Revision, timeout: Duration) -> usize {
-        let node = &self.node;
-        let others = node.raft.members().into_iter().filter(|(id, _)| *id != node.id() && node.book.is_reachable(*id));
-        let asked = stream::iter(others.collect::<Vec<_>>()).map(|(id, peer)| async move {
-            let timeout_ms = u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX);
-            let ask = Ask::Applied { revision, timeout_ms };
-            matches!(node.links.ask(id, Some(&peer.address), ask, timeout).await, Ok(Answer::Applied(true)))
-        });
-        let missing = asked.buffer_unordered(CONFIRMATIONS_AT_ONCE).filter(|applied| std::future::ready(!applied));
-        let here = async {
-            let mut progress = node.view.progress();
-            let applied = progress.wait_for(|progress| progress.revision >= revision);
-            usize::from(!tokio::time::timeout(timeout, applied).await.is_ok_and(|applied| applied.is_ok()))
-        };
-        let (missing, here) = tokio::join!(missing.count(), here);
-        missing + here
+        self.wait_applied_everywhere_boxed(revision, timeout).await
+    }
+
+    fn wait_applied_everywhere_boxed(&self, revision: Revision, timeout: Duration) -> BoxFuture<'_, usize> {
+        Box::pin(async move {
+            let node = &self.node;
+            let others =
+                node.raft.members().into_iter().filter(|(id, _)| *id != node.id() && node.book.is_reachable(*id));
+            let asked = stream::iter(others.collect::<Vec<_>>()).map(|(id, peer)| async move {
+                let timeout_ms = u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX);
+                let ask = Ask::Applied { revision, timeout_ms };
+                matches!(node.links.ask(id, Some(&peer.address), ask, timeout).await, Ok(Answer::Applied(true)))
+            });
+            let missing = asked.buffer_unordered(CONFIRMATIONS_AT_ONCE).filter(|applied| std::future::ready(!applied));
+            let here = async {
+                let mut progress = node.view.progress();
+                let applied = progress.wait_for(|progress| progress.revision >= revision);
+                usize::from(!tokio::time::timeout(timeout, applied).await.is_ok_and(|applied| applied.is_ok()))
+            };
+            let (missing, here) = tokio::join!(missing.count(), here);
+            missing + here
+        })
     }
 
     /// Changes who belongs to the cluster, who votes, or who leads. Tried for up to fifteen seconds.
@@ -306,7 +339,11 @@ impl Store {
     /// [`Error::Membership`] says what speaks against it; nothing was changed then. If the future is dropped the
     /// change may or may not happen.
     pub async fn change_membership(&self, change: MemberChange) -> Result<(), Error> {
-        self.cluster.membership.change_membership(change).await
+        self.change_membership_boxed(change).await
+    }
+
+    fn change_membership_boxed(&self, change: MemberChange) -> BoxFuture<'_, Result<(), Error>> {
+        Box::pin(self.cluster.membership.change_membership(change))
     }
 
     /// Sets the scheduler that [`leave_if_unscheduled`](Self::leave_if_unscheduled) consults, on this node and on behalf
@@ -321,7 +358,11 @@ impl Store {
     /// # Errors
     /// As [`change_membership`](Self::change_membership).
     pub async fn leave_if_unscheduled(&self) -> Result<bool, Error> {
-        self.cluster.departure.leave_if_unscheduled().await
+        self.leave_if_unscheduled_boxed().await
+    }
+
+    fn leave_if_unscheduled_boxed(&self) -> BoxFuture<'_, Result<bool, Error>> {
+        Box::pin(self.cluster.departure.leave_if_unscheduled())
     }
 
     /// How long this node has had no leader with a quorum, counted from its start at most; `None` while it is ready. No I/O.
@@ -338,7 +379,11 @@ impl Store {
     /// [`Error::Rescue`] while a majority answers, or another survivor has more. If the future is dropped it may or
     /// may not happen.
     pub async fn rescue(&self) -> Result<ClusterId, Error> {
-        self.cluster.rescuer.rescue().await
+        self.rescue_boxed().await
+    }
+
+    fn rescue_boxed(&self) -> BoxFuture<'_, Result<ClusterId, Error>> {
+        Box::pin(self.cluster.rescuer.rescue())
     }
 
     /// What helps the node, which has [`failed`](Self::failed).
@@ -374,7 +419,7 @@ impl Store {
 
     /// What this node takes on its disk. Looks through the data directory.
     pub async fn footprint(&self) -> Footprint {
-        let node = Arc::clone(&self.node);
+        let node = self.node.clone();
         blocking(move || Ok(Footprint::measure(&node.data_dir, &node.shelf))).await.unwrap_or_default()
     }
 
@@ -399,32 +444,38 @@ impl Store {
 
     /// Stops the node: hands leadership over if it can, flushes, closes the port and releases the data directory.
     pub async fn shutdown(&self) {
-        let node = &self.node;
-        if node.lifecycle.stop.is_cancelled() {
-            return node.lifecycle.tracker.wait().await;
-        }
-        self.cluster.membership.abdicate().await;
-        node.lifecycle.stop.cancel();
-        node.topics.clear();
-        if let Err(error) = node.raft.shutdown().await {
-            tracing::warn!(%error, "Raft did not shut down cleanly");
-        }
-        node.lifecycle.tracker.close();
-        if tokio::time::timeout(STOP_PATIENCE, node.lifecycle.tracker.wait()).await.is_err() {
-            tracing::warn!(tasks = node.lifecycle.tracker.len(), "some tasks did not stop in time");
-        }
-        node.view.feeds().close();
-        node.log.close().await;
-        let closing = Arc::clone(node);
-        let close = move || {
-            // openraft does not wait for a snapshot that is being written.
-            closing.shelf.close();
-            closing.persisting.finish()
-        };
-        if let Err(error) = blocking(close).await {
-            tracing::warn!(%error, "cannot save the checkpoint; the next start replays the log");
-        }
-        drop(node.lock.lock().unwrap_or_else(PoisonError::into_inner).take());
+        self.shutdown_boxed().await
+    }
+
+    fn shutdown_boxed(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let node = &self.node;
+            if node.lifecycle.stop.is_cancelled() {
+                return node.lifecycle.tracker.wait().await;
+            }
+            self.cluster.membership.abdicate().await;
+            node.lifecycle.stop.cancel();
+            node.topics.clear();
+            if let Err(error) = node.raft.shutdown().await {
+                tracing::warn!(%error, "Raft did not shut down cleanly");
+            }
+            node.lifecycle.tracker.close();
+            if tokio::time::timeout(STOP_PATIENCE, node.lifecycle.tracker.wait()).await.is_err() {
+                tracing::warn!(tasks = node.lifecycle.tracker.len(), "some tasks did not stop in time");
+            }
+            node.view.feeds().close();
+            node.log.close().await;
+            let closing = node.clone();
+            let close = move || {
+                // openraft does not wait for a snapshot that is being written.
+                closing.shelf.close();
+                closing.persisting.finish()
+            };
+            if let Err(error) = blocking(close).await {
+                tracing::warn!(%error, "cannot save the checkpoint; the next start replays the log");
+            }
+            drop(node.lock.lock().unwrap_or_else(PoisonError::into_inner).take());
+        })
     }
 }
 

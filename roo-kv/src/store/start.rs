@@ -112,7 +112,7 @@ async fn open_and_listen(config: Config, level: u8) -> Result<Store, StartError>
     node.lifecycle
         .spawn_essential("peer listener", serve(listener, credentials.clone(), door, strangers, answering, spawner));
     node.lifecycle.spawn_essential("peer credentials", credentials.keep(stop));
-    Ok(Store { node, cluster, keyring })
+    Ok(Store::of(node, cluster, keyring))
 }
 
 /// What a node is put into.

@@ -12,6 +12,7 @@ use futures_util::future::BoxFuture;
 use hyper::body::Incoming;
 
 use super::auth::{self, Caller};
+use super::methods::Methods;
 use super::server::Client;
 use super::{Api, ApiError, Rights, error};
 
@@ -27,7 +28,7 @@ pub(crate) enum Access {
 }
 
 /// The paths of one feature, whose handlers have the state `S`.
-pub(crate) struct Endpoints<S>(Vec<(&'static str, Access, MethodRouter<Arc<S>>)>);
+pub(crate) struct Endpoints<S>(Vec<(&'static str, Access, Methods<Arc<S>>)>);
 
 impl<S> Endpoints<S> {
     pub(crate) fn new() -> Self {
@@ -35,36 +36,36 @@ impl<S> Endpoints<S> {
     }
 
     /// Needs no token, even on a locked API.
-    pub(crate) fn public(self, path: &'static str, methods: MethodRouter<Arc<S>>) -> Self {
+    pub(crate) fn public(self, path: &'static str, methods: Methods<Arc<S>>) -> Self {
         self.with(path, Access::Public, methods)
     }
 
     /// Needs no token, unless the API is locked.
-    pub(crate) fn open(self, path: &'static str, methods: MethodRouter<Arc<S>>) -> Self {
+    pub(crate) fn open(self, path: &'static str, methods: Methods<Arc<S>>) -> Self {
         self.with(path, Access::Open, methods)
     }
 
     /// For any identified caller. The handler checks the caller's [`Rights`] for each key.
-    pub(crate) fn scoped(self, path: &'static str, methods: MethodRouter<Arc<S>>) -> Self {
+    pub(crate) fn scoped(self, path: &'static str, methods: Methods<Arc<S>>) -> Self {
         self.with(path, Access::Scoped, methods)
     }
 
     /// As [`scoped`](Self::scoped), for a WebSocket: it finds the [`Api`] in the request, to check its caller again.
-    pub(crate) fn socket(self, path: &'static str, methods: MethodRouter<Arc<S>>) -> Self {
+    pub(crate) fn socket(self, path: &'static str, methods: Methods<Arc<S>>) -> Self {
         self.with(path, Access::Socket, methods)
     }
 
     /// For administrators.
-    pub(crate) fn admin(self, path: &'static str, methods: MethodRouter<Arc<S>>) -> Self {
+    pub(crate) fn admin(self, path: &'static str, methods: Methods<Arc<S>>) -> Self {
         self.with(path, Access::Admin, methods)
     }
 
     /// Returns private keys.
-    pub(crate) fn export(self, path: &'static str, methods: MethodRouter<Arc<S>>) -> Self {
+    pub(crate) fn export(self, path: &'static str, methods: Methods<Arc<S>>) -> Self {
         self.with(path, Access::Export, methods)
     }
 
-    fn with(mut self, path: &'static str, access: Access, methods: MethodRouter<Arc<S>>) -> Self {
+    fn with(mut self, path: &'static str, access: Access, methods: Methods<Arc<S>>) -> Self {
         self.0.push((path, access, methods));
         self
     }
@@ -99,7 +100,7 @@ impl ApiRouter {
 
     pub(crate) fn mount<S: Send + Sync + 'static>(self, endpoints: Endpoints<S>, state: &Arc<S>) -> Self {
         let paths = endpoints.0.into_iter();
-        paths.fold(self, |all, (path, access, methods)| all.route(path, access, methods.with_state(state.clone())))
+        paths.fold(self, |all, (path, access, methods)| all.route(path, access, methods.with_state(state)))
     }
 
     fn route(self, path: &str, access: Access, methods: MethodRouter) -> Self {

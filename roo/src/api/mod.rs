@@ -12,6 +12,7 @@ pub(crate) mod gate;
 pub(crate) mod headers;
 pub(crate) mod json;
 pub(crate) mod key;
+pub(crate) mod methods;
 pub(crate) mod openapi;
 pub(crate) mod query;
 pub(crate) mod server;

@@ -13,6 +13,7 @@ use crate::config::{Config, Mode};
 use crate::error::Failure;
 use crate::process::signals::Stop;
 use crate::store::keys;
+use crate::task;
 
 const HOST: &str = "demo.localhost";
 /// How long the first start may take to have a certificate.
@@ -21,7 +22,7 @@ const READY_TIMEOUT: Duration = Duration::from_secs(30);
 pub(super) async fn run(config: Config, stop: Stop) -> Result<(), Failure> {
     let demo = Demo::bind(SocketAddr::from((Ipv4Addr::LOCALHOST, 0))).await?;
     let demo_address = demo.address;
-    tokio::spawn(demo.serve());
+    task::spawn(demo.serve());
     let api_scheme = if config.api_tls { "https" } else { "http" };
     let node = Node::start(config, Mode::Dev, Before::default()).await?;
     let prepared = tokio::time::timeout(READY_TIMEOUT, prepare(&node, demo_address)).await;

@@ -34,6 +34,7 @@ use crate::process::signals::{Stop, Upgrade};
 use crate::process::upgrade::{Handed, Named, Request, Waiting};
 use crate::process::{essential, sd_notify};
 use crate::store::vault::Vault;
+use crate::task;
 
 /// How long the store may take to hand leadership over and flush. All together stays below the stack file's 35 s.
 const STORE_STOP_TIMEOUT: Duration = Duration::from_secs(5);
@@ -137,7 +138,7 @@ impl Node {
                     has_store = false;
                     // So that the other nodes do not count on it, and its files are free to be looked at.
                     let stopped = store.clone();
-                    tokio::spawn(async move { stopped.shutdown().await });
+                    task::spawn(async move { stopped.shutdown().await });
                     continue;
                 }
                 () = disk::is_sound(&self.data_dir, began, store.status().members.len() > 1), if !has_store => {

@@ -13,6 +13,7 @@ use roo_proxy::{Control, Spans};
 use crate::config::OtlpConfig;
 use crate::error::Failure;
 use crate::process::essential;
+use crate::task::spawn_blocking;
 use client::{Client, ExportError, Rejected};
 use encode::Encoder;
 
@@ -67,7 +68,7 @@ impl Exporter {
             }
             let batch: Vec<_> = pending.drain(..batch_spans.min(pending.len())).collect();
             let (count, encoder) = (batch.len() as u64, self.encoder.clone());
-            let Ok(body) = tokio::task::spawn_blocking(move || encoder.encode(batch)).await else { return };
+            let Ok(body) = spawn_blocking(move || encoder.encode(batch)).await else { return };
             self.export(body, count).await;
         }
     }

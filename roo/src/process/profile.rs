@@ -11,6 +11,8 @@ use std::time::Duration;
 use nix::sys::signal::{Signal, raise};
 use tokio::sync::{Mutex, OnceCell};
 
+use crate::task::spawn_blocking;
+
 pub(crate) use format::Profile;
 pub(crate) use heap::{HeapView, heap, symbols};
 
@@ -41,11 +43,11 @@ fn failed(reason: impl std::fmt::Display) -> ProfileError {
 /// Where processor time is spent during the next `time`. Dropping the future ends the sampling.
 pub(crate) async fn cpu(time: Duration) -> Result<Profile, ProfileError> {
     let _one = RUNNING.try_lock().map_err(|_| ProfileError::Busy)?;
-    UNWINDER.get_or_try_init(async || tokio::task::spawn_blocking(load_unwinder).await.map_err(failed)?).await?;
+    UNWINDER.get_or_try_init(async || spawn_blocking(load_unwinder).await.map_err(failed)?).await?;
     let guard =
         pprof::ProfilerGuardBuilder::default().frequency(FREQUENCY).blocklist(BLOCKLIST).build().map_err(failed)?;
     tokio::time::sleep(time).await;
-    tokio::task::spawn_blocking(move || {
+    spawn_blocking(move || {
         let report = guard.report().build().map_err(failed)?;
         report.pprof().map(Profile::new).map_err(failed)
     })

@@ -9,6 +9,7 @@ use roo_kv::{Expect, PutOptions, ReadLevel, Revision, Scan, Store};
 use roo_proxy::{Control, RenewalStore, RenewalStoreError};
 
 use super::keys;
+use crate::task;
 
 const SWEEP_INTERVAL: Duration = Duration::from_mins(10);
 /// A record outlasts its session by this time, since clocks differ.
@@ -18,7 +19,7 @@ const KEPT_FOR: Duration = Duration::from_mins(10);
 pub(crate) fn start(store: &Store, control: &Control, store_bytes: usize) {
     let renewals = Arc::new(Renewals { store: store.clone(), store_bytes });
     control.store_renewals_in(renewals.clone());
-    tokio::spawn(async move {
+    task::spawn(async move {
         loop {
             tokio::time::sleep(SWEEP_INTERVAL).await;
             if let Err(error) = renewals.sweep().await {

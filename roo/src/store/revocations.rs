@@ -12,6 +12,7 @@ use tokio::sync::{mpsc, watch};
 use super::keys;
 use super::loading::Loading;
 use super::mirror::Mirror;
+use crate::task;
 
 /// Logouts create no record beyond this number, so that clients cannot fill the store. An administrator still can.
 const RECORDS_MAX: usize = 100_000;
@@ -37,8 +38,8 @@ pub(crate) fn start(store: &Store, loading: &Loading, control: &Control) {
     });
     let (requests, logouts) = mpsc::channel(WRITES_AT_ONCE);
     control.send_revocations_to(requests);
-    tokio::spawn(store_logouts(store.clone(), logouts, loaded.clone()));
-    tokio::spawn(sweep(store.clone(), loaded));
+    task::spawn(store_logouts(store.clone(), logouts, loaded.clone()));
+    task::spawn(sweep(store.clone(), loaded));
 }
 
 /// Stores a revocation, and returns its revision.

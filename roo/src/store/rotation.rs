@@ -31,6 +31,7 @@ use super::keys;
 use super::vault::Vault;
 use crate::model::access::{RotationPhase as Phase, RotationStatus};
 use crate::process::essential;
+use crate::task::spawn_blocking;
 
 /// The form of the record.
 const VERSION: u8 = 1;
@@ -200,7 +201,7 @@ impl Rotation {
             }
             std::io::Result::Ok(())
         };
-        let taken = tokio::task::spawn_blocking(steps).await.map_err(|error| error.to_string())?;
+        let taken = spawn_blocking(steps).await.map_err(|error| error.to_string())?;
         taken.map_err(|error| error.to_string())?;
         let node = self.store.status().node_id;
         if let Some(due) = confirmation(record)

@@ -18,6 +18,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use dns_update::{DnsRecordType, DnsUpdater};
+use futures_util::FutureExt;
 use tokio::sync::Mutex;
 
 pub use kind::DnsProviderKind;
@@ -117,9 +118,9 @@ impl DnsProvider {
                 // Cloudflare names its zones in Unicode.
                 let is_unicode = matches!(updater, DnsUpdater::Cloudflare(_));
                 let origin = if is_unicode { parse(&zone)?.to_utf8() } else { zone.clone() };
-                Box::pin(update(updater, &origin, record, row.ttl, change)).await
+                update(updater, &origin, record, row.ttl, change).boxed().await
             }
-            Client::OneValue(updater) => Box::pin(one_value::apply(updater, record, row.ttl, change)).await,
+            Client::OneValue(updater) => one_value::apply(updater, record, row.ttl, change).boxed().await,
             Client::Namecheap(namecheap) => namecheap.apply(&zone, record, row.ttl, change).await,
             Client::Hetzner(hetzner) => hetzner.apply(&zone, record, row.ttl, change).await,
             Client::Ovh(ovh) => ovh.apply(&zone, record, row.ttl, change).await,

@@ -12,6 +12,7 @@ use tokio::sync::watch;
 
 use crate::process::essential;
 use crate::store::keys;
+use crate::task::spawn_blocking;
 
 /// Earlier releases ignore the key.
 pub(crate) const FEATURE_LEVEL: u8 = keys::level::API_LOCK;
@@ -110,7 +111,7 @@ impl ApiLock {
             if let Ok(entry) = self.store.get(&self.key, ReadLevel::Stale).await {
                 let (marker, is_locked) = (self.marker.clone(), entry.is_some());
                 self.was_stored.store(is_locked, Ordering::Relaxed);
-                if let Ok(Err(error)) = tokio::task::spawn_blocking(move || set_marker(&marker, is_locked)).await {
+                if let Ok(Err(error)) = spawn_blocking(move || set_marker(&marker, is_locked)).await {
                     tracing::warn!(path = %self.marker.display(), %error, "cannot update the marker of the API lock");
                 }
             }

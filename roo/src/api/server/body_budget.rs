@@ -15,6 +15,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use crate::api::ApiError;
 use crate::api::entry::revision_header;
 use crate::model::ErrorDetails;
+use crate::task;
 
 /// Smaller bodies are not counted, so that they pass when there is no room: a call takes as much without any.
 const COUNTED_BYTES_MIN: usize = 4 << 10;
@@ -60,7 +61,7 @@ impl Transit {
         if received.as_ref().is_err_and(|error| error.code != "bad-body") {
             // Closing a connection with unread data resets it, and the client would lose the response.
             let discard = async move { while let Some(Ok(_)) = body.frame().await {} };
-            tokio::spawn(tokio::time::timeout(DISCARD_TIMEOUT, discard));
+            task::spawn(tokio::time::timeout(DISCARD_TIMEOUT, discard));
         }
         received
     }

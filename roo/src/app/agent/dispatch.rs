@@ -10,6 +10,7 @@ use tokio::sync::oneshot;
 use crate::error::Failure;
 use crate::features::discovery::catalog;
 use crate::process::{essential, fd_limit, liveness};
+use crate::task;
 
 /// How long connections wait for the cluster's services at startup.
 const OPEN_WITHIN: Duration = Duration::from_secs(10);
@@ -37,8 +38,8 @@ pub(super) fn start(
     essential::spawn(liveness::watch(proxy.control()));
     let (loaded, is_loaded) = oneshot::channel();
     essential::spawn(publish(registry, proxy.control(), defaults, loaded));
-    tokio::spawn(proxy.open_after(async { drop(tokio::time::timeout(OPEN_WITHIN, is_loaded).await) }));
-    tokio::spawn(log_events(events));
+    task::spawn(proxy.open_after(async { drop(tokio::time::timeout(OPEN_WITHIN, is_loaded).await) }));
+    task::spawn(log_events(events));
     tracing::info!(listener = "dispatch", %address, "listening");
     Ok(proxy)
 }

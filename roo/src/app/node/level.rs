@@ -8,6 +8,7 @@ use std::time::Duration;
 use roo_kv::{FEATURE_LEVEL, Store};
 
 use crate::config::Config;
+use crate::task;
 
 /// After the handover, the previous process keeps idle connections open for a second.
 const HANDOVER_DELAY: Duration = Duration::from_secs(3);
@@ -20,7 +21,7 @@ pub(super) fn at_start(config: &Config, is_upgrade: bool) -> u8 {
 /// To be called when this process has taken over from the previous one.
 pub(super) fn announce_after_handover(config: &Config, store: Store) {
     if config.feature_level == FEATURE_LEVEL {
-        tokio::spawn(async move {
+        task::spawn(async move {
             tokio::time::sleep(HANDOVER_DELAY).await;
             store.announce_feature_level();
         });

@@ -7,6 +7,7 @@ use roo_kv::{CALL_BYTES_MAX, Store};
 use roo_proxy::{Control, RateUsage};
 
 use crate::context::Context;
+use crate::task;
 
 /// A message is a sequence of [`RateUsage`] in postcard.
 const TOPIC: &str = "rate-usage/1";
@@ -28,7 +29,7 @@ async fn report(control: Control, store: Store) {
     loop {
         for message in encode(&control.next_rate_usage().await) {
             // A slow node must not delay the next report to the others.
-            tokio::spawn(send(store.clone(), message.into()));
+            task::spawn(send(store.clone(), message.into()));
         }
     }
 }

@@ -27,6 +27,7 @@ use crate::process::{allocator, essential, fd_limit, profile, signals};
 use crate::store::loading::Loading;
 use crate::store::rotation::Rotation;
 use crate::store::vault::Vault;
+use crate::task;
 use crate::{otlp, store};
 
 /// How long a process that takes over may load routes and certificates.
@@ -216,7 +217,7 @@ async fn open_proxy(
 ) -> Result<(), Failure> {
     // In an upgrade, the previous process serves the clients of these sockets.
     let sockets = if waiting.is_none() { proxy.sockets().unwrap_or_default() } else { Vec::new() };
-    let opened = tokio::spawn(proxy.open_after(async move {
+    let opened = task::spawn(proxy.open_after(async move {
         super::backlog::refuse_until(sockets, loading.wait()).await;
         scaled.load().await;
         // Loading has decrypted and parsed everything into temporary copies.

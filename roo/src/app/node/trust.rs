@@ -10,6 +10,7 @@ use crate::app::orchestrator::Swarm;
 use crate::config::{Config, decoded_marker, secret_path};
 use crate::error::Failure;
 use crate::store::vault::Vault;
+use crate::task;
 
 /// The secret of the cluster: a person's, or one that a node made for itself, which on Swarm may give way to that of others.
 pub(super) fn secret(config: &Config) -> Result<Secret, Failure> {
@@ -86,7 +87,7 @@ impl Former {
     /// Brings what it has sealed under the one that is given now, once the store is up. After that no start goes by it any more.
     pub(super) fn replace(self, store: &Store, vault: Arc<Vault>) {
         let (mut status, keyring) = (store.status_changes(), Arc::clone(store.keyring()));
-        tokio::spawn(async move {
+        task::spawn(async move {
             while status.wait_for(roo_kv::Status::is_ready).await.is_ok() {
                 match vault.seal_anew().await {
                     Ok(()) => return self.retire(&keyring),

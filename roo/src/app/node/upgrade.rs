@@ -13,6 +13,7 @@ use crate::error::Failure;
 use crate::process::sd_notify;
 use crate::process::signals::Stop;
 use crate::process::upgrade::{Giver, Name, Named, Request, running_program};
+use crate::task::spawn_blocking;
 
 /// How long the store may take to end. Nobody waits for it, since the proxy serves on, and who takes over can't begin
 /// before.
@@ -40,7 +41,7 @@ impl Node {
         let sockets = self.sockets().map_err(|error| format!("cannot duplicate the listening sockets: {error}"))?;
         // Not the running file, which may have been replaced by a new version: that one is meant.
         let program = std::env::args_os().next().unwrap_or_else(|| "roo".into());
-        let started = tokio::task::spawn_blocking(move || Giver::start(&program, &sockets)).await;
+        let started = spawn_blocking(move || Giver::start(&program, &sockets)).await;
         started.map_err(|error| format!("cannot start the new process: {error}"))?
     }
 
@@ -76,7 +77,7 @@ impl Node {
             tracing::error!(reason, "the upgrade failed; restarting the running version");
             let sockets =
                 sockets.map_err(|error| format!("{reason}; cannot duplicate the listening sockets: {error}"))?;
-            let again = tokio::task::spawn_blocking(move || Giver::start(&running_program(), &sockets)).await;
+            let again = spawn_blocking(move || Giver::start(&running_program(), &sockets)).await;
             again.map_err(|error| error.to_string())??.give_store().await
         };
         let outcome = tokio::select! {

@@ -8,7 +8,6 @@ use std::time::Duration;
 use axum::body::Body;
 use axum::extract::{Path, Query, State};
 use axum::http::{HeaderMap, StatusCode};
-use axum::routing::{delete, get};
 use jiff::Timestamp;
 use roo_kv::{Op, OpResult, Txn};
 use roo_proxy::{BanCause, Control, IpNet};
@@ -16,6 +15,7 @@ use serde::Deserialize;
 use serde_json::json;
 
 use crate::api::entry::revision_header;
+use crate::api::methods::{delete, get};
 use crate::api::{Api, ApiError, Endpoints, InPath, InQuery, Json, Rights, api_state};
 use crate::context::Context;
 use crate::features::bans::enforce::{BanBook, Record};

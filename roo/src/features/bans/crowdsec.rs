@@ -17,6 +17,7 @@ use crate::context::Context;
 use crate::context::problems::Problems;
 use crate::store::keys;
 use crate::store::lock::{Fenced, Lock, Locks};
+use crate::task::spawn_blocking;
 
 const RESPONSE_BYTES_MAX: usize = 128 << 20;
 /// Keeps a transaction below its limit of 4 MiB.
@@ -76,7 +77,7 @@ impl Poller {
         let headers = HeaderMap::from_iter([(HeaderName::from_static("x-api-key"), self.config.key.clone())]);
         let body = fetch::get(&url, headers, RESPONSE_BYTES_MAX).await?;
         let stored = self.bans.table().chunks.clone();
-        let plan = tokio::task::spawn_blocking(move || {
+        let plan = spawn_blocking(move || {
             serde_json::from_slice::<Update>(&body)
                 .map(|update| update.plan(poll, &stored, Timestamp::now().as_second()))
         });

@@ -10,6 +10,7 @@ use crate::context::Context;
 use crate::context::problems::Problems;
 use crate::input::text;
 use crate::store::loading::Token;
+use crate::task::spawn_blocking;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 const FILE_BYTES_MAX: usize = 512 << 20;
@@ -28,7 +29,7 @@ async fn follow(path: PathBuf, control: Control, problems: Problems, loading: To
         let stamp = tokio::fs::metadata(&path).await.ok().map(|file| (file.len(), file.modified().ok()));
         if seen.replace(stamp) != Some(stamp) {
             let path = path.clone();
-            let loaded = tokio::task::spawn_blocking(move || load(&path)).await;
+            let loaded = spawn_blocking(move || load(&path)).await;
             let loaded = loaded.unwrap_or_else(|error| Err(error.to_string()));
             attempts.note(loaded.map(|countries| control.set_countries(countries)));
         }

@@ -21,6 +21,7 @@ use crate::context::problems::Problems;
 use crate::store::keys;
 use crate::store::lock::{Lock, Locks};
 use crate::store::mirror::Mirror;
+use crate::task::spawn_blocking;
 
 const RESPONSE_BYTES_MAX: usize = 16 << 20;
 const RETRY_INTERVAL: Duration = Duration::from_secs(30);
@@ -88,9 +89,8 @@ impl Fetcher {
     async fn update(&self) -> Result<(), UpdateError> {
         let body = fetch::get(&self.url, HeaderMap::new(), RESPONSE_BYTES_MAX).await?;
         let filter = self.url.fragment().unwrap_or_default().to_owned();
-        let parsed = tokio::task::spawn_blocking(move || list_format::parse(&body, &filter))
-            .await
-            .map_err(|error| error.to_string())?;
+        let parsed =
+            spawn_blocking(move || list_format::parse(&body, &filter)).await.map_err(|error| error.to_string())?;
         let networks = parsed.map_err(UpdateError::invalid)?;
         let stored: Stored = networks.iter().map(|network| (network.addr(), network.prefix_len())).collect();
         let (key, value) =

@@ -18,6 +18,7 @@ use crate::process::essential;
 use crate::store::keys;
 use crate::store::loading::Loading;
 use crate::store::vault::Vault;
+use crate::task::spawn_blocking;
 
 /// How often to look for certificates that have ended.
 const LOOK_FOR_ENDS_EVERY: Duration = Duration::from_secs(60 * 60);
@@ -166,7 +167,7 @@ async fn open_all(vault: &Arc<Vault>, batch: Batch) -> Vec<Change> {
     let mut events = batch.events.into_iter();
     let parts = (0..threads).map(|_| {
         let (vault, part): (_, Vec<Event>) = (vault.clone(), events.by_ref().take(share).collect());
-        tokio::task::spawn_blocking(move || part.into_iter().map(|event| open_event(&vault, event)).collect::<Vec<_>>())
+        spawn_blocking(move || part.into_iter().map(|event| open_event(&vault, event)).collect::<Vec<_>>())
     });
     let mut changes = Vec::new();
     for part in parts.collect::<Vec<_>>() {

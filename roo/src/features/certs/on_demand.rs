@@ -22,6 +22,7 @@ use crate::process::essential;
 use crate::store::keys;
 use crate::store::mirror::Mirror;
 use crate::store::vault::Vault;
+use crate::task;
 
 /// Names that are looked into at the same time, of all domains and of each. Whoever finds no place comes again.
 const PLACES: usize = 64;
@@ -83,7 +84,7 @@ impl Visits {
         }
         let Some(place) = Place::take(&self.desk.places, registered_domain(&wildcard)) else { return };
         let visits = self.clone();
-        tokio::spawn(async move {
+        task::spawn(async move {
             // One for the wildcard would do, unless it fails to come.
             if !comes || visits.vault.attempts(&wildcard).await.is_some_and(|attempts| attempts.failures > 0) {
                 visits.take_in(name, &place.domain).await;

@@ -7,10 +7,10 @@ use axum::body::Body;
 use axum::http::header::{ACCEPT, VARY};
 use axum::http::{HeaderMap, HeaderValue, Method, Request, Uri};
 use axum::response::Response;
-use axum::routing::get;
 
 use super::Feature;
 use crate::api::gate::Exempt;
+use crate::api::methods::get;
 use crate::api::server::Client;
 use crate::api::{Api, ApiError, Endpoints, error, headers};
 

@@ -5,13 +5,13 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::extract::{Path, Query, State};
 use axum::http::{HeaderMap, StatusCode};
-use axum::routing::get;
 use roo_kv::{Expect, ReadLevel};
 use roo_proxy::{HostName, HostPattern, RuleKey, Scheme};
 use serde::Deserialize;
 
 use super::parents::foreign_parent;
 use crate::api::entry::revision_header;
+use crate::api::methods::get;
 use crate::api::{Api, ApiError, Endpoints, InPath, InQuery, Json, Rights, api_state};
 use crate::features::certs::Certs;
 use crate::features::certs::status::CertificateBook;

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::extract::{Path, Query, State};
 use axum::http::StatusCode;
-use axum::routing::{get, post, put};
 use roo_proxy::files::SiteName;
 use roo_proxy::{Control, RouteDocument};
 use serde::Deserialize;
 
+use crate::api::methods::{get, post, put};
 use crate::api::{Api, ApiError, Endpoints, InPath, InQuery, Json, Rights, api_state, query};
 use crate::context::Context;
 use crate::features::routes::RouteBook;

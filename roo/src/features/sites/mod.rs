@@ -28,6 +28,7 @@ use crate::context::Context;
 use crate::features::sites::model::{Manifest, Site, SitePublished, SiteVersion};
 use crate::process::essential;
 use crate::store::{keys, singleton};
+use crate::task;
 
 /// Chunks that one node has in the Raft log at a time. Other writes wait for no more than these.
 const UPLOADS_MAX: usize = 4;
@@ -80,7 +81,7 @@ impl SiteStore {
         ));
         let cleaned = store.clone();
         let cleanup = singleton::on_leader(store.clone(), move || remove_abandoned(cleaned.clone()));
-        tokio::spawn(context.shutdown.clone().run_until_cancelled_owned(cleanup));
+        task::spawn(context.shutdown.clone().run_until_cancelled_owned(cleanup));
         SiteStore {
             store,
             summary,

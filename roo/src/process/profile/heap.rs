@@ -10,6 +10,7 @@ use pprof::protos::{self, Message, ValueType};
 
 use super::format::{Profile, add_string};
 use super::{ProfileError, failed};
+use crate::task::spawn_blocking;
 
 /// In the order of Go's heap profiles.
 const SAMPLE_TYPES: [(&str, &str); 4] =
@@ -31,7 +32,7 @@ pub(crate) async fn heap(view: HeapView, window: Option<Duration>) -> Result<Pro
         tokio::time::sleep(window).await;
         dump = Dump::take().await?.minus(&dump);
     }
-    tokio::task::spawn_blocking(move || dump.symbolize(view, window)).await.map_err(failed)?
+    spawn_blocking(move || dump.symbolize(view, window)).await.map_err(failed)?
 }
 
 struct Dump {
@@ -50,7 +51,7 @@ impl Dump {
             let text = io::read_to_string(control.dump().map_err(failed)?).map_err(failed)?;
             Dump::parse(&text).ok_or_else(|| failed("the allocator's dump has an unknown format"))
         };
-        tokio::task::spawn_blocking(read).await.map_err(failed)?
+        spawn_blocking(read).await.map_err(failed)?
     }
 
     /// Reads the format that jemalloc(3) describes under "Heap profile format".
@@ -100,7 +101,7 @@ impl Dump {
 pub(crate) async fn symbols(addresses: Vec<usize>) -> Result<String, ProfileError> {
     let return_addresses = addresses.into_iter().map(|address| address.saturating_add(1)).collect();
     let lines = move || Ok(Profile::new(resolve([return_addresses])?).symbols());
-    tokio::task::spawn_blocking(lines).await.map_err(failed)?
+    spawn_blocking(lines).await.map_err(failed)?
 }
 
 /// A profile with a sample for each stack of return addresses, in their order, but without its values.

@@ -8,8 +8,7 @@ pub(crate) mod tokens;
 
 use std::sync::Arc;
 
-use axum::routing::{delete, get, post, put};
-
+use crate::api::methods::{delete, get, post, put};
 use crate::api::{Api, Endpoints, api_state};
 use crate::context::Context;
 use crate::store::rotation::Rotation;

@@ -7,8 +7,7 @@ pub(crate) mod client_certificates;
 
 use std::sync::Arc;
 
-use axum::routing::{delete, get, post, put};
-
+use crate::api::methods::{delete, get, post, put};
 use crate::api::{Api, Endpoints, api_state};
 use crate::context::Context;
 use crate::features::certs::Certs;

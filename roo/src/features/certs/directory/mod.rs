@@ -15,7 +15,6 @@ use jiff::Timestamp;
 use roo_acme::{Certificate, Inventory, Managed};
 use roo_kv::{Compare, Expect, ReadLevel, Store, Test};
 use tokio::sync::watch;
-use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
@@ -24,6 +23,7 @@ use super::status::CertificateBook;
 use crate::store::keys;
 use crate::store::loading::Token;
 use crate::store::vault::Vault;
+use crate::task::{self, spawn_blocking};
 use files::Files;
 use notice::Notice;
 use pairs::Pair;
@@ -38,7 +38,7 @@ pub(super) fn start(
     shutdown: CancellationToken,
 ) -> impl Future<Output = ()> + use<> {
     let first = CancellationToken::new();
-    tokio::spawn(first.clone().run_until_cancelled_owned(hold_while_writable(store.clone(), loading)));
+    task::spawn(first.clone().run_until_cancelled_owned(hold_while_writable(store.clone(), loading)));
     let (files, inventory) = (Files::new(dirs, PathBuf::from(SECRETS)), certificates.inventory());
     let importer = Importer { store, vault, inventory, first, done: HashSet::new() };
     async move { shutdown.run_until_cancelled(importer.run(files)).await.unwrap_or_default() }

@@ -18,6 +18,7 @@ use crate::config::LegacyConfig;
 use crate::features::cluster::model::Join;
 use crate::features::cluster::model::status::LegacyStatus;
 use crate::input::json;
+use crate::task;
 
 const NANOS_PER_MILLI: u64 = 1_000_000;
 
@@ -32,7 +33,7 @@ impl Legacy {
     pub(crate) fn start(config: LegacyConfig, store: &Store) -> Self {
         let ready_at = Arc::new(OnceLock::new());
         let (mut status, time) = (store.status_changes(), Arc::clone(&ready_at));
-        tokio::spawn(async move {
+        task::spawn(async move {
             if status.wait_for(Status::is_ready).await.is_ok() {
                 time.get_or_init(SystemTime::now);
             }

@@ -11,12 +11,12 @@ pub(crate) mod upgrade;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use axum::routing::{delete, get, options, post};
 use roo_proxy::Control;
 use tokio::sync::mpsc;
 
 use self::legacy::Legacy;
 use super::backups::Backups;
+use crate::api::methods::{delete, get, options, post};
 use crate::api::{Api, Endpoints, api_state};
 use crate::context::Context;
 use crate::features::certs::status::CertificateBook;

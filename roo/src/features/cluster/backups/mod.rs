@@ -13,7 +13,6 @@ use futures_util::StreamExt;
 use jiff::Timestamp;
 use parking_lot::Mutex;
 use roo_kv::{NodeId, Store};
-use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep};
 
 use self::files::Files;
@@ -23,6 +22,7 @@ use crate::config::BackupConfig;
 use crate::context::Context;
 use crate::context::problems::{Problem, Problems};
 use crate::features::monitor::calls;
+use crate::task::spawn_blocking;
 
 /// The answer is a [`BackupStatus`]. Nodes without `--backup-dir` do not know the topic.
 const TOPIC: &str = "backup-status/1";

@@ -9,10 +9,10 @@ pub(crate) mod swarm;
 
 use std::sync::Arc;
 
-use axum::routing::get;
 use roo_proxy::Control;
 
 use self::compat::Compat;
+use crate::api::methods::get;
 use crate::api::{Api, Endpoints, api_state};
 use crate::context::Context;
 use crate::features::discovery::Discovery;

@@ -8,6 +8,8 @@ use std::time::Duration;
 use roo_proxy::Control;
 use tokio::sync::watch;
 
+use crate::task;
+
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(super) type Unhealthy = watch::Receiver<Arc<BTreeSet<SocketAddr>>>;
@@ -16,7 +18,7 @@ pub(super) type Unhealthy = watch::Receiver<Arc<BTreeSet<SocketAddr>>>;
 pub(super) fn follow(control: Option<Control>) -> Unhealthy {
     let (sender, receiver) = watch::channel(Arc::default());
     if let Some(control) = control {
-        tokio::spawn(async move {
+        task::spawn(async move {
             while sender.send(Arc::new(unhealthy(&control).await)).is_ok() {
                 tokio::time::sleep(POLL_INTERVAL).await;
             }

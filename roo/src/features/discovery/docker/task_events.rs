@@ -7,6 +7,7 @@ use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 use crate::features::discovery::registrar::Registrar;
+use crate::task;
 
 /// Marks tasks that end as such, until the engine is followed no longer or `shutdown`.
 pub(super) async fn mark(mut stopping: mpsc::Receiver<Stopping>, registrar: Registrar, shutdown: CancellationToken) {
@@ -14,7 +15,7 @@ pub(super) async fn mark(mut stopping: mpsc::Receiver<Stopping>, registrar: Regi
         let (Ok(name), Ok(id)) = (service.parse::<ServiceName>(), task.parse::<InstanceId>()) else { continue };
         let registrar = registrar.clone();
         // Each for itself: the answer waits until all nodes know.
-        tokio::spawn(async move {
+        task::spawn(async move {
             match registrar.mark(&name, &id, State::Stopping).await {
                 Ok(Some(marked)) if marked.written => {
                     tracing::info!(service, task, "a task is stopping and gets no new requests")

@@ -6,9 +6,8 @@ pub(crate) mod txn;
 mod visible;
 pub(crate) mod watch;
 
-use axum::routing::{get, post};
-
 use crate::api::Endpoints;
+use crate::api::methods::{get, post};
 use crate::features::routes::api::RoutesApi;
 
 pub(crate) fn endpoints() -> Endpoints<RoutesApi> {

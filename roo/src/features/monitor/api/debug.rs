@@ -13,6 +13,7 @@ use super::{MonitorApi, Shared};
 use crate::api::{ApiError, InQuery};
 use crate::input::quote;
 use crate::process::profile::{self, HeapView, Profile, ProfileError};
+use crate::task::spawn_blocking;
 
 /// The limit and, for CPU profiles, the default of `?seconds=`.
 const SECONDS_MAX: u64 = 300;
@@ -133,5 +134,5 @@ async fn respond(name: &str, format: Format, recorded: Result<Profile, ProfileEr
         Format::Folded => ([(X_CONTENT_TYPE_OPTIONS, "nosniff")], profile.folded()).into_response(),
         Format::HeapText => ([(X_CONTENT_TYPE_OPTIONS, "nosniff")], profile.heap_text()).into_response(),
     };
-    tokio::task::spawn_blocking(render).await.map_err(|error| failed(error.to_string()))
+    spawn_blocking(render).await.map_err(|error| failed(error.to_string()))
 }

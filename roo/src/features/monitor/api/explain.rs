@@ -28,6 +28,7 @@ use crate::features::routes::{self, Stored};
 use crate::input::quote;
 use crate::model::{Id, name_of};
 use crate::store::keys;
+use crate::task::spawn_blocking;
 
 /// `?url=&method=&client=`, and any number of `header=`.
 #[derive(Debug, Deserialize)]
@@ -298,7 +299,7 @@ fn text(duration: std::time::Duration) -> String {
 /// Among many routes this takes a while: it is done apart from the calls that do not.
 async fn nearest(api: &MonitorApi, rights: &Rights, asked: Origin) -> Vec<NearOrigin> {
     let origins = api.routes.origins(|key| rights.may_read(key.as_str()));
-    let found = tokio::task::spawn_blocking(move || near(&asked, origins.into_iter())).await.unwrap_or_default();
+    let found = spawn_blocking(move || near(&asked, origins.into_iter())).await.unwrap_or_default();
     found.into_iter().map(|near| NearOrigin { origin: near.origin.to_string(), why: near.why }).collect()
 }
 

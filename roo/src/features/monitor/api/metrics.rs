@@ -16,6 +16,7 @@ use crate::api::{Rights, WATCHERS_MAX};
 use crate::features::discovery::docker::SwarmBook;
 use crate::features::discovery::docker::scale::Status;
 use crate::store::keys;
+use crate::task::spawn_blocking;
 
 /// Scrapes use one thread, outside the runtime that applies route changes.
 static RENDERING: Semaphore = Semaphore::const_new(1);
@@ -52,7 +53,7 @@ pub(crate) async fn render(State(api): Shared, rights: Rights) -> impl IntoRespo
     rejected.retain(|(service, _)| rights.may_list_service(service));
     let (metrics, scaled) = (api.metrics.clone(), of_scaled_services(&api, &rights));
     let permit = RENDERING.acquire().await;
-    let text = tokio::task::spawn_blocking(move || {
+    let text = spawn_blocking(move || {
         let _permit = permit;
         metrics.render_where(|key| is_listed(&rights, key)) + &of_names(certificates, &failed, &rejected) + &scaled
     });

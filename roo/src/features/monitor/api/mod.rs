@@ -14,9 +14,9 @@ mod route_list;
 
 use std::sync::Arc;
 
-use axum::routing::{get, post};
 use roo_proxy::Control;
 
+use crate::api::methods::{get, post};
 use crate::api::{Api, Endpoints, api_state};
 use crate::context::Context;
 use crate::features::bans::enforce::BanBook;

@@ -28,6 +28,7 @@ use crate::config::{Config, DockerAt};
 use crate::input::quote;
 use crate::process::fd_limit;
 use crate::store::keys;
+use crate::task;
 
 /// The question is whether to probe the links to other nodes, and the answer is a [`Report`].
 const TOPIC: &str = "doctor/1";
@@ -179,7 +180,7 @@ pub(crate) fn check_named(name: &str) -> Result<&'static str, String> {
 
 pub(super) fn serve(monitor: &Arc<Monitor>) {
     links::serve(monitor);
-    tokio::spawn(published::read(monitor.clone()));
+    task::spawn(published::read(monitor.clone()));
     calls::serve(monitor, TOPIC, |monitor, probes_links: bool| async move {
         let descriptors = descriptors(&Node::own(&monitor.store.status()), monitor.settings.connections as u64);
         let links = async { if probes_links { links::probe_all(&monitor).await } else { Vec::new() } };

@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::filter::Filter;
 use crate::features::monitor::model::requests::{RequestCounts, Top, TopClient, TopPath, TopRoute};
 use crate::features::monitor::{Monitor, calls};
+use crate::task::spawn_blocking;
 
 /// The question is a [`Filter`] and the answer a [`Tally`].
 const TOPIC: &str = "top/1";
@@ -42,7 +43,7 @@ pub(super) fn serve(monitor: &Arc<Monitor>) {
     calls::serve(monitor, TOPIC, |monitor, filter: Filter| async move {
         let (samples, filter) =
             (monitor.control.request_samples().await, filter.compile(monitor.dashboard_rule.clone()));
-        tokio::task::spawn_blocking(move || Tally::of(&samples, &filter)).await.unwrap_or_default()
+        spawn_blocking(move || Tally::of(&samples, &filter)).await.unwrap_or_default()
     });
 }
 

@@ -22,6 +22,7 @@ use crate::features::routes::history::Author;
 use crate::input::json;
 use crate::model::ErrorDetails;
 use crate::store::keys;
+use crate::task::spawn_blocking;
 
 const BODY_BYTES_MAX: usize = 16 << 20;
 /// The most keys and values in a body.
@@ -47,7 +48,7 @@ pub(crate) async fn apply(
     let writer = route_write::writer(&api.store, &rights);
     let caller = Arc::new(ApiCaller { writer, rights, steps: steps.map(|Extension(steps)| steps) });
     let parser = caller.clone();
-    let request = tokio::task::spawn_blocking(move || parser.parse(&body)).await.map_err(|_| Error::Stopping)??;
+    let request = spawn_blocking(move || parser.parse(&body)).await.map_err(|_| Error::Stopping)??;
     let mut applied = applier(&api).apply(request, caller.clone()).await.map_err(|error| match error {
         Error::Refused(refusal) => route_write::refused(&caller.rights, "bad-apply", refusal),
         error => error.into(),

@@ -11,9 +11,9 @@ pub(crate) mod routes;
 
 use std::sync::Arc;
 
-use axum::routing::{get, post, put};
 use roo_proxy::Control;
 
+use crate::api::methods::{get, post, put};
 use crate::api::{Api, Endpoints, api_state};
 use crate::context::Context;
 use crate::features::routes::RouteBook;

@@ -8,6 +8,7 @@ use super::Shared;
 use crate::api::{ApiError, Json, Rights};
 use crate::input::{json, password};
 use crate::model::access::{Password, PasswordHash};
+use crate::task::spawn_blocking;
 
 const BODY_BYTES_MAX: usize = 4 << 10;
 
@@ -22,7 +23,7 @@ pub(crate) async fn hash(State(api): Shared, rights: Rights, body: Body) -> Resu
     let Password { password } =
         json::parse(&body).map_err(|_| ApiError::bad_request("bad-body", r#"the body is not {"password": TEXT}"#))?;
     let guard = HASHING.lock().await;
-    let hashed = tokio::task::spawn_blocking(move || {
+    let hashed = spawn_blocking(move || {
         let _guard = guard;
         password::hash(&password)
     });

@@ -9,6 +9,7 @@ use super::{Applier, Error};
 use crate::features::routes::apply::model::RouteExport;
 use crate::features::routes::{secrets, value};
 use crate::store::keys;
+use crate::task::spawn_blocking;
 
 impl Applier {
     /// The entries of `set`; without it, all but the routes from labels or with a lease.
@@ -18,7 +19,7 @@ impl Applier {
         may_read: impl Fn(&Key) -> bool + Send + 'static,
     ) -> Result<RouteExport, Error> {
         let current = Current::read(&self.store, self.vault.clone()).await?;
-        let exported = tokio::task::spawn_blocking(move || export(&current, set.as_deref(), may_read));
+        let exported = spawn_blocking(move || export(&current, set.as_deref(), may_read));
         exported.await.map_err(|_| Error::Stopping)
     }
 }

@@ -14,7 +14,6 @@ use base64::engine::general_purpose::STANDARD_NO_PAD;
 use roo_kv::{Key, ReadLevel, Revision, Txn};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
-use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep};
 
 use super::plan::put;
@@ -29,6 +28,7 @@ use crate::features::routes::history::{self, Author};
 use crate::features::routes::{RouteBook, Writer};
 use crate::process::essential;
 use crate::store::keys;
+use crate::task::spawn_blocking;
 
 /// The set that owns the entries of the file.
 const SET: &str = "run";

@@ -29,6 +29,7 @@ use crate::input::quote;
 use crate::model::OK;
 use crate::store::keys;
 use crate::store::vault::Vault;
+use crate::task::{self, spawn_blocking};
 
 /// The `source` of a set's routes is this and its name.
 pub(crate) const SOURCE_PREFIX: &str = "apply:";
@@ -114,7 +115,7 @@ impl Applier {
     pub(crate) async fn apply(&self, request: ApplyRequest, caller: Arc<dyn Caller>) -> Result<Applied, Error> {
         let (applier, request) = (self.clone(), Arc::new(request));
         let turn = self.routes.applying.clone().lock_owned().await;
-        let task = tokio::spawn(async move {
+        let task = task::spawn(async move {
             let _turn = turn;
             let (mut waited, mut plans) = (Duration::ZERO, 0);
             loop {
@@ -154,7 +155,7 @@ impl Applier {
         *plans += 1;
         let current = Current::read(&self.store, self.vault.clone()).await?;
         let planning = (name.clone(), request.clone(), caller.clone(), self.routes.state());
-        let planned = tokio::task::spawn_blocking(move || {
+        let planned = spawn_blocking(move || {
             let (name, request, caller, state) = planning;
             plan::plan(&name, &request, &current, state, &*caller)
         });

@@ -2,14 +2,14 @@
 
 use std::collections::BTreeMap;
 
+use axum::Json;
 use axum::body::Body;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
-use axum::routing::{get, post};
-use axum::{Json, Router};
 use roo_discovery::{Address, Host, Instance, InstanceId, Metadata, Record, RecordId, Source};
 
 use super::{Compat, Routes, check_write};
+use crate::api::methods::{Paths, get, post};
 use crate::api::{ApiError, Rights};
 use crate::features::discovery::api::compat::model::{GossipError, GossipRound, NewAddress, RegisteredAddress};
 use crate::input::json;
@@ -22,7 +22,7 @@ const DEFAULT_PORT: u16 = 80;
 const WRITTEN_ADDRESS: &str = "gossip-address";
 
 pub(super) fn routes() -> Routes {
-    Router::new()
+    Paths::new()
         .route("/registry/list", get(list))
         .route("/registry/register_instance", post(register))
         .route("/register/register_instance", post(register))

@@ -2,19 +2,18 @@
 
 use std::collections::BTreeSet;
 
-use axum::Router;
 use axum::body::Body;
 use axum::extract::{Path, State};
 use axum::http::header::{CONTENT_TYPE, VARY, X_CONTENT_TYPE_OPTIONS};
 use axum::http::{HeaderValue, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
-use axum::routing::{get, post};
 use roo_discovery::lobby::targets::{self, TargetGroup};
 use roo_discovery::lobby::{Edit, EditError, LABELS_BYTES_MAX, Packet, parse_lines};
 use roo_discovery::{HostRecord, Label, Labels, Record, RecordId};
 use serde::Serialize;
 
 use super::{Compat, Routes, check_write};
+use crate::api::methods::{Paths, get, post};
 use crate::api::{ApiError, InPath, Rights};
 use crate::features::discovery::api::compat::model::LobbyTargetGroup;
 use crate::input::text;
@@ -25,7 +24,7 @@ const JSON: &str = "application/json; charset=UTF-8";
 const PREFIXES_MAX: usize = 256;
 
 pub(super) fn routes() -> Routes {
-    Router::new()
+    Paths::new()
         .route("/", get(root))
         .route("/v1/discovery", get(local))
         .route("/v1/discoveries", get(list))

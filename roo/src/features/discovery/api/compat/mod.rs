@@ -9,13 +9,13 @@ mod prometheus;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use axum::Router;
 use axum::http::StatusCode;
 use roo_discovery::registry::{Event, RegistryError, Snapshot};
 use roo_discovery::{Record, RecordId, ServiceName};
 use tokio_util::sync::CancellationToken;
 
 use crate::api::endpoints::Dialect;
+use crate::api::methods::Paths;
 use crate::api::server::body_budget::Transit;
 use crate::api::{ApiError, Rights, Scope};
 use crate::features::discovery::dialects::Dialects;
@@ -26,7 +26,7 @@ const EVENT_BYTES_MAX: usize = 64 << 10;
 const SERVICES_MAX: usize = 256;
 
 /// The routes of one API.
-type Routes = Router<Compat>;
+type Routes = Paths<Compat>;
 
 /// The state of the handlers.
 #[derive(Clone)]
@@ -66,9 +66,8 @@ pub(crate) fn apis(compat: &Compat) -> [Dialect; 4] {
 
 #[cfg(test)]
 pub(crate) fn paths() -> Vec<String> {
-    // A router lists its paths only in its `Debug` output.
-    let listed = format!("{:?}", [lobby::routes(), prometheus::routes(), hound_dog::routes(), gossip::routes()]);
-    listed.split('"').filter(|text| text.starts_with('/') && !text.contains("__private__")).map(Into::into).collect()
+    let apis = [lobby::routes(), prometheus::routes(), hound_dog::routes(), gossip::routes()];
+    apis.iter().flat_map(Paths::paths).map(Into::into).collect()
 }
 
 /// Checks the caller's right to the record's key, and for a host also to the instances that its labels give.

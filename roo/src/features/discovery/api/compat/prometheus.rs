@@ -2,15 +2,15 @@
 
 use std::collections::BTreeMap;
 
+use axum::Json;
 use axum::extract::{Query, State};
 use axum::response::{IntoResponse, Response};
-use axum::routing::get;
-use axum::{Json, Router};
 use roo_discovery::lobby::targets::{self, TargetGroup};
 use roo_discovery::{Address, HostRecord, Instance, ServiceName};
 use serde::Deserialize;
 
 use super::{Compat, Routes};
+use crate::api::methods::{Paths, get};
 use crate::api::{ApiError, InQuery, Rights};
 use crate::features::discovery::docker;
 
@@ -20,7 +20,7 @@ const PATH: &str = "metrics.path";
 const SCHEME: &str = "metrics.scheme";
 
 pub(super) fn routes() -> Routes {
-    Router::new().route("/roo/v1/sd/prometheus", get(list))
+    Paths::new().route("/roo/v1/sd/prometheus", get(list))
 }
 
 pub(super) fn error(error: ApiError) -> Response {

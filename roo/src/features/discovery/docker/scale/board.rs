@@ -19,6 +19,7 @@ use super::super::writer;
 use super::service::Tracked;
 use crate::features::discovery::model::Scale;
 use crate::process::essential;
+use crate::task;
 
 /// The request is an [`Announcement`] and the response a [`Report`], both in JSON.
 pub(super) const ANNOUNCE: &str = "scale/1";
@@ -176,7 +177,7 @@ impl Board {
                 () = self.control.request_held() => {
                     // A lost call only delays the wake until the next regular round.
                     let store = self.store.clone();
-                    tokio::spawn(async move { store.call_all(WAKE, Bytes::new(), CALL_TIMEOUT).await });
+                    task::spawn(async move { store.call_all(WAKE, Bytes::new(), CALL_TIMEOUT).await });
                     sleep(WAKE_INTERVAL).await;
                 }
                 _ = sweep.tick() => self.change(|all| all.retain(|_, (at, _)| at.elapsed() < EXPIRY)),

@@ -13,6 +13,8 @@ use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use url::Url;
 
+use crate::task;
+
 const PROBE_INTERVAL: Duration = Duration::from_millis(50);
 const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 /// An overlay network needs a moment to learn of a task. After that only a refusal counts: this node may have no way to it.
@@ -33,7 +35,7 @@ impl Startup {
     ) -> Self {
         let over = CancellationToken::new();
         let own = over.clone();
-        tokio::spawn(async move {
+        task::spawn(async move {
             own.run_until_cancelled(wait_until_ready(&id, snapshots, limit)).await;
             own.cancel();
             notify();

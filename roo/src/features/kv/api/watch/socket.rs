@@ -20,6 +20,7 @@ use tokio_tungstenite::tungstenite::protocol::{CloseFrame, Role, WebSocketConfig
 use tokio_tungstenite::tungstenite::{Error, Message, Utf8Bytes};
 
 use super::reader::Reader;
+use crate::task;
 
 /// Clients have little to say.
 const MESSAGE_BYTES_MAX: usize = 4096;
@@ -60,7 +61,7 @@ impl<S: Sync> FromRequestParts<S> for Upgrade {
 
 /// Takes the connection over.
 pub(super) fn serve(Handshake { accept, connection }: Handshake, reader: Reader) -> Response {
-    tokio::spawn(async move {
+    task::spawn(async move {
         let Ok(connection) = connection.await else { return };
         let config = WebSocketConfig::default()
             .read_buffer_size(MESSAGE_BYTES_MAX)

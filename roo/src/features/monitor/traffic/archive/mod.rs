@@ -14,7 +14,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::Mutex;
-use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
 use self::files::{Files, RESOLUTIONS, Resolution};
@@ -31,6 +30,7 @@ use crate::features::monitor::model::history::{RouteTotals, TrafficHistory};
 use crate::features::monitor::{Monitor, Selection, calls};
 use crate::input::{duration, quote};
 use crate::store::{disk_reserve, free_bytes};
+use crate::task::spawn_blocking;
 
 /// The question is a [`Query`], and the answer an [`Answer`].
 const TOPIC: &str = "traffic-history/1";

@@ -4,14 +4,14 @@ mod event;
 mod socket;
 mod wire;
 
+use axum::Json;
 use axum::extract::{Path, Query, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use axum::routing::{get, post};
-use axum::{Json, Router};
 use serde::Deserialize;
 
 use super::{Compat, Routes};
+use crate::api::methods::{Paths, get, post};
 use crate::api::query::flag;
 use crate::api::{ApiError, InPath, InQuery, Rights};
 use crate::features::discovery::api::compat::model::{ApiVersion, Application, Endpoints, Leader, ServiceNames};
@@ -20,7 +20,7 @@ use crate::store::keys;
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 pub(super) fn routes() -> Routes {
-    Router::new()
+    Paths::new()
         .route("/etcd/register", get(socket::register))
         .route("/etcd/monitor", get(socket::monitor))
         .route("/etcd/event", post(event::publish))
