@@ -15,8 +15,8 @@ use openraft::OptionalSend;
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable};
 use openraft::network::{RPCOption, RPCTypes, RaftNetworkFactory, RaftNetworkV2};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendError, StreamAppendResult,
-    TransferLeaderError, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderError, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use tokio::time::Instant;
 
@@ -121,7 +121,7 @@ impl Target {
         let ask = VoteAsk {
             vote: VoteForm::from(&rpc.vote),
             last: rpc.last_log_id.as_ref().map(LogIdForm::from),
-            transfer: rpc.leadership_transfer,
+            transfer: rpc.leadership_transfer_from.is_some(),
         };
         match self.ask(wrap(ask), RPCTypes::Vote, option.soft_ttl()).await? {
             Answer::Vote { vote, granted, last } => {
@@ -139,14 +139,17 @@ impl RaftNetworkV2<Types> for Target {
         &mut self,
         rpc: AppendEntriesRequest<Types>,
         _option: RPCOption,
-    ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
+    ) -> Result<AppendResult<Types>, RPCError<Types>> {
+        let (previous, last) = (rpc.prev_log_id, rpc.entries.last().map(|entry| entry.log_id));
         let form = append_form(rpc).map_err(|error| NetworkError::new(&error))?;
         match self.ask(Ask::Append(form), RPCTypes::AppendEntries, APPEND_PATIENCE).await? {
             Answer::Append(answer) => Ok(match answer {
-                AppendAnswer::Success => AppendEntriesResponse::Success,
-                AppendAnswer::Partial(last) => AppendEntriesResponse::PartialSuccess(last.map(LogId::from)),
-                AppendAnswer::Conflict => AppendEntriesResponse::Conflict,
-                AppendAnswer::HigherVote(vote) => AppendEntriesResponse::HigherVote(vote.into()),
+                AppendAnswer::Success => Ok(last.or(previous)),
+                AppendAnswer::Partial(last) => Ok(last.map(LogId::from)),
+                AppendAnswer::Conflict => {
+                    Err(AppendError::Conflict { log_id: previous.ok_or_else(unexpected)?, hint: None })
+                }
+                AppendAnswer::HigherVote(vote) => Err(AppendError::HigherVote(vote.into())),
             }),
             _ => Err(unexpected()),
         }
@@ -156,7 +159,7 @@ impl RaftNetworkV2<Types> for Target {
         &'s mut self,
         mut input: S,
         _option: RPCOption,
-    ) -> BoxFuture<'s, Result<BoxStream<'s, Result<StreamAppendResult<Types>, RPCError<Types>>>, RPCError<Types>>>
+    ) -> BoxFuture<'s, Result<BoxStream<'s, Result<AppendResult<Types>, RPCError<Types>>>, RPCError<Types>>>
     where
         S: Stream<Item = AppendEntriesRequest<Types>> + OptionalSend + Unpin + 'static,
     {
@@ -394,11 +397,11 @@ async fn next_answer(
     }
 }
 
-fn stream_result(answer: StreamAnswer) -> StreamAppendResult<Types> {
+fn stream_result(answer: StreamAnswer) -> AppendResult<Types> {
     match answer {
         StreamAnswer::Stored(last) => Ok(last.map(LogId::from)),
-        StreamAnswer::Conflict(at) => Err(StreamAppendError::Conflict(at.into())),
-        StreamAnswer::HigherVote(vote) => Err(StreamAppendError::HigherVote(vote.into())),
+        StreamAnswer::Conflict(at) => Err(AppendError::Conflict { log_id: at.into(), hint: None }),
+        StreamAnswer::HigherVote(vote) => Err(AppendError::HigherVote(vote.into())),
     }
 }
 

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use futures_util::stream::BoxStream;
 use futures_util::{Stream, StreamExt, stream};
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, StreamAppendResult};
+use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult};
 use tokio::sync::{OwnedRwLockReadGuard, RwLock};
 
 use super::{Raft, Snapshot, Types, Vote};
@@ -29,16 +29,13 @@ impl Ingest {
     }
 
     /// Handles one `AppendEntries` request.
-    pub(crate) async fn append(
-        &self,
-        request: AppendEntriesRequest<Types>,
-    ) -> io::Result<AppendEntriesResponse<Types>> {
+    pub(crate) async fn append(&self, request: AppendEntriesRequest<Types>) -> io::Result<AppendResult<Types>> {
         let _guard = guard_for(&self.lock, &request).await;
         self.raft.append_entries(request).await.map_err(io::Error::other)
     }
 
     /// Handles a pipeline of `AppendEntries` requests.
-    pub(crate) fn append_all<S>(&self, requests: S) -> BoxStream<'static, io::Result<StreamAppendResult<Types>>>
+    pub(crate) fn append_all<S>(&self, requests: S) -> BoxStream<'static, io::Result<AppendResult<Types>>>
     where
         S: Stream<Item = AppendEntriesRequest<Types>> + Send + 'static,
     {
@@ -65,9 +62,11 @@ impl Ingest {
         }
         let commit = AppendEntriesRequest { vote, prev_log_id: last, entries: Vec::new(), leader_commit: last };
         match self.raft.append_entries(commit).await.map_err(io::Error::other)? {
-            AppendEntriesResponse::Success | AppendEntriesResponse::PartialSuccess(_) => Ok(vote),
-            AppendEntriesResponse::HigherVote(higher) => Ok(higher),
-            AppendEntriesResponse::Conflict => Err(io::Error::other("the log changed while the snapshot was checked")),
+            Ok(_) => Ok(vote),
+            Err(AppendError::HigherVote(higher)) => Ok(higher),
+            Err(AppendError::Conflict { .. }) => {
+                Err(io::Error::other("the log changed while the snapshot was checked"))
+            }
         }
     }
 }

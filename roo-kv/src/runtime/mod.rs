@@ -14,7 +14,7 @@ pub(crate) use blocking::blocking;
 pub(crate) use random::random;
 
 #[cfg(not(test))]
-pub(crate) use openraft_rt_tokio::TokioRuntime as Runtime;
+pub(crate) use openraft::impls::TokioRuntime as Runtime;
 #[cfg(not(test))]
 pub(crate) use tokio::sync::watch;
 

@@ -9,8 +9,8 @@ use std::future::Future;
 use std::io;
 use std::time::Duration;
 
+use openraft::OptionalSend;
 use openraft::type_config::async_runtime::AsyncRuntime;
-use openraft_rt::OptionalSend;
 use openraft_rt_tokio::{TokioInstant, TokioMpsc, TokioMutex, TokioOneshot, TokioRuntime};
 use rand::SeedableRng;
 use rand::rngs::SmallRng;
@@ -125,7 +125,8 @@ pub(crate) mod watch {
     use std::sync::Arc;
 
     use futures_util::FutureExt;
-    use openraft_rt::{OptionalSend, OptionalSync, watch as rt};
+    use openraft::async_runtime::watch as rt;
+    use openraft::{OptionalSend, OptionalSync};
     use tokio::sync::Notify;
     use tokio::sync::watch;
     pub(crate) use tokio::sync::watch::Ref;

@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::StreamExt;
+use openraft::async_runtime::WatchReceiver;
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, StreamAppendError, TransferLeaderError, TransferLeaderRequest,
-    VoteRequest,
+    AppendEntriesRequest, AppendError, AppendResult, TransferLeaderError, TransferLeaderRequest, VoteRequest,
 };
 
 use crate::cluster::Cluster;
@@ -61,8 +61,8 @@ impl Answering {
             Ask::Vote(_) | Ask::PreVote(_) | Ask::Transfer { .. } | Ask::LastLog if self.node.log.is_damaged() => {
                 Err(unable("its log is damaged, and no leader has refilled it yet"))
             }
-            Ask::Vote(ask) => vote_answer(raft.vote(vote_request(ask)).await.map_err(unable)?),
-            Ask::PreVote(ask) => vote_answer(raft.pre_vote(vote_request(ask)).await.map_err(unable)?),
+            Ask::Vote(ask) => vote_answer(raft.vote(vote_request(ask, raft)).await.map_err(unable)?),
+            Ask::PreVote(ask) => vote_answer(raft.pre_vote(vote_request(ask, raft)).await.map_err(unable)?),
             Ask::Append(form) => {
                 self.node.freshness.observe(&form);
                 let response = self.ingest.append(append_request(form).map_err(unable)?).await.map_err(unable)?;
@@ -260,8 +260,8 @@ impl Handler for Answering {
             .filter_map(|request| futures_util::future::ready(request.ok()));
         let answers = self.ingest.append_all(requests).map(|answer| match answer {
             Ok(Ok(last)) => Ok(StreamAnswer::Stored(last.as_ref().map(LogIdForm::from))),
-            Ok(Err(StreamAppendError::Conflict(at))) => Ok(StreamAnswer::Conflict(LogIdForm::from(&at))),
-            Ok(Err(StreamAppendError::HigherVote(vote))) => Ok(StreamAnswer::HigherVote(VoteForm::from(&vote))),
+            Ok(Err(AppendError::Conflict { log_id: at, .. })) => Ok(StreamAnswer::Conflict(LogIdForm::from(&at))),
+            Ok(Err(AppendError::HigherVote(vote))) => Ok(StreamAnswer::HigherVote(VoteForm::from(&vote))),
             Err(fatal) => Err(fatal),
         });
         Ok(answers.boxed())
@@ -286,8 +286,10 @@ impl Handler for Answering {
     }
 }
 
-fn vote_request(ask: VoteAsk) -> VoteRequest<Types> {
-    VoteRequest { vote: ask.vote.into(), last_log_id: ask.last.map(LogId::from), leadership_transfer: ask.transfer }
+fn vote_request(ask: VoteAsk, raft: &Raft) -> VoteRequest<Types> {
+    // The message does not name the leader that hands over, so it counts for the one that this node follows.
+    let leadership_transfer_from = ask.transfer.then(|| raft.metrics().borrow_watched().vote);
+    VoteRequest { vote: ask.vote.into(), last_log_id: ask.last.map(LogId::from), leadership_transfer_from }
 }
 
 fn vote_answer(response: openraft::raft::VoteResponse<Types>) -> Result<Answer, Refusal> {
@@ -308,12 +310,11 @@ fn append_request(form: AppendForm) -> io::Result<AppendEntriesRequest<Types>> {
     })
 }
 
-fn append_answer(response: AppendEntriesResponse<Types>) -> AppendAnswer {
+fn append_answer(response: AppendResult<Types>) -> AppendAnswer {
     match response {
-        AppendEntriesResponse::Success => AppendAnswer::Success,
-        AppendEntriesResponse::PartialSuccess(last) => AppendAnswer::Partial(last.as_ref().map(LogIdForm::from)),
-        AppendEntriesResponse::Conflict => AppendAnswer::Conflict,
-        AppendEntriesResponse::HigherVote(vote) => AppendAnswer::HigherVote(VoteForm::from(&vote)),
+        Ok(_) => AppendAnswer::Success,
+        Err(AppendError::Conflict { .. }) => AppendAnswer::Conflict,
+        Err(AppendError::HigherVote(vote)) => AppendAnswer::HigherVote(VoteForm::from(&vote)),
     }
 }
 

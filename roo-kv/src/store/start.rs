@@ -275,7 +275,7 @@ pub(crate) fn raft_config() -> openraft::Config {
         enable_leader_restore: Some(false),
         // The leader refills a follower that has lost entries.
         allow_log_reversion: Some(true),
-        backoff: "50ms 100ms 200ms ...500ms".to_owned(),
+        backoff: Some("50ms 100ms 200ms ...500ms".to_owned()),
         ..openraft::Config::default()
     }
 }
