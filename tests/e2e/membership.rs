@@ -7,9 +7,8 @@ use http::Method;
 use serde_json::Value;
 
 use crate::pebble::common_port;
-use crate::support::api::Answer;
 use crate::support::cluster::{Cluster, Node, Start, free_addresses, while_served};
-use crate::support::context::{Context, roo_bin};
+use crate::support::context::Context;
 use crate::support::wait::until;
 use crate::support::{Result, ensure};
 use anyhow::Context as _;
@@ -333,30 +332,4 @@ async fn members(node: &Node, expected: &[(&str, usize)]) -> Result<()> {
         Ok(())
     })
     .await
-}
-
-impl Node {
-    async fn id(&self) -> Result<String> {
-        self.api.status().await?["node"].as_str().map(str::to_owned).context("no id")
-    }
-
-    async fn nodes(&self) -> Result<Vec<Value>> {
-        self.api.get("/roo/v1/nodes").await?.json()?.as_array().cloned().context("no list")
-    }
-
-    async fn change(&self, method: Method, rest: &str) -> Result<Answer> {
-        self.api.call(method, &format!("/roo/v1/nodes/{rest}"), "").await
-    }
-
-    /// The exit code of `roo rescue`, and what it prints.
-    async fn rescue(&self, args: &[&str]) -> Result<(Option<i32>, String)> {
-        let mut command = tokio::process::Command::new(roo_bin());
-        command.arg("rescue").args(["--addr", &self.api.address.to_string()]).args(args);
-        if let Some(token) = &self.api.token {
-            command.args(["--token", token]);
-        }
-        let output = command.kill_on_drop(true).output().await?;
-        let text = [output.stdout, output.stderr].concat();
-        Ok((output.status.code(), String::from_utf8_lossy(&text).into_owned()))
-    }
 }

@@ -5,43 +5,12 @@ use std::collections::BTreeSet;
 use http::Method;
 use serde_json::{Value, json};
 
-use crate::support::api::{Answer, request, send};
 use crate::support::cluster::{Cluster, Node, Start};
 use crate::support::context::Context;
 use crate::support::process::Process;
 use crate::support::upstream::Upstream;
 use crate::support::wait::until;
 use crate::support::{Result, ensure};
-
-impl Node {
-    async fn register(&self, path: &str, body: Value) -> Result<Value> {
-        let answer = self.api.call(Method::PUT, &format!("/roo/v1/services/{path}"), body.to_string()).await?;
-        ensure!(answer.status == 200, "PUT {path} {body}: {answer:?}");
-        answer.json()
-    }
-
-    async fn instances(&self, service: &str) -> Result<Vec<Value>> {
-        let answer = self.api.get(&format!("/roo/v1/services/{service}")).await?;
-        ensure!(answer.status == 200, "{answer:?}");
-        Ok(answer.json()?.as_array().cloned().unwrap_or_default())
-    }
-
-    /// Waits until the node knows exactly these instances of the service.
-    async fn knows(&self, service: &str, ids: &[&str]) -> Result<()> {
-        until("the node knows the instances", async || {
-            let found = self.instances(service).await?;
-            let found: Vec<_> = found.iter().filter_map(|instance| instance["id"].as_str()).collect();
-            ensure!(found == ids, "{service}: {found:?}, not {ids:?}");
-            Ok(())
-        })
-        .await
-    }
-
-    /// `GET /` of a host in plain http.
-    async fn ask(&self, host: &str) -> Result<Answer> {
-        send(self.http, request(Method::GET, host, "/", "")).await
-    }
-}
 
 /// Waits until all nodes have the route for `host`, whatever stands behind it.
 async fn routed(nodes: &[Node], host: &str, url: &str) -> Result<()> {

@@ -15,6 +15,7 @@ pub mod frame;
 pub mod http3_client;
 pub mod https;
 pub mod knot;
+mod node_calls;
 pub mod page;
 pub mod pebble;
 pub mod peers;
