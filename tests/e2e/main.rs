@@ -54,6 +54,7 @@ mod membership;
 mod memory;
 mod migrates;
 mod monitor;
+mod names;
 mod neighbours;
 mod openapi;
 mod outgoing;

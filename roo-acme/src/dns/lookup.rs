@@ -4,10 +4,11 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use hickory_resolver::TokioResolver;
-use hickory_resolver::config::{LookupIpStrategy, NameServerConfig, ResolverConfig};
+use hickory_resolver::config::{LookupIpStrategy, NameServerConfig, ResolverConfig, ResolverOpts};
 use hickory_resolver::net::NetError;
 use hickory_resolver::net::runtime::TokioRuntimeProvider;
 use hickory_resolver::proto::rr::{Name, RData, RecordType};
+use hickory_resolver::system_conf::read_system_conf;
 
 use super::{ALIASES_MAX, DnsError};
 use crate::storage::boxed::BoxFuture;
@@ -31,32 +32,65 @@ fn resolve(server: Option<SocketAddr>, name: &str) -> BoxFuture<'_, Result<Vec<I
     Box::pin(async move { Lookup::new(server)?.addresses(name).await })
 }
 
+/// The addresses of a server that Roo connects to. Without `resolver` the C library resolves it, with its search domains.
+pub(super) async fn server_addresses(resolver: Option<SocketAddr>, host: &str) -> Result<Vec<IpAddr>, DnsError> {
+    if resolver.is_some() {
+        return resolve(resolver, host).await;
+    }
+    match tokio::net::lookup_host((host, 0)).await {
+        Ok(found) => Ok(found.map(|address| address.ip()).collect()),
+        Err(error) => Err(DnsError::Lookup { name: host.to_owned(), what: "the addresses", reason: error.to_string() }),
+    }
+}
+
 /// Asks a resolver. Nothing is kept between questions, and every question is bounded in time.
 pub(crate) struct Lookup {
-    resolver: TokioResolver,
+    /// One for each server, in the order of `resolv.conf`. With several servers, hickory takes the fastest response.
+    clients: Vec<TokioResolver>,
 }
 
 impl Lookup {
     /// Asks `server`, or else the system's.
     pub(crate) fn new(server: Option<SocketAddr>) -> Result<Self, DnsError> {
         let no_resolver = |error: NetError| DnsError::NoResolver { reason: error.to_string() };
-        let mut builder = match server {
+        let (servers, mut options) = match server {
             Some(address) => {
                 let mut server = NameServerConfig::udp_and_tcp(address.ip());
                 for connection in &mut server.connections {
                     connection.port = address.port();
                 }
-                let config = ResolverConfig::from_parts(None, vec![], vec![server]);
-                TokioResolver::builder_with_config(config, TokioRuntimeProvider::default())
+                (vec![server], ResolverOpts::default())
             }
-            None => TokioResolver::builder_tokio().map_err(no_resolver)?,
+            None => {
+                let (config, options) = read_system_conf().map_err(|error| no_resolver(error.into()))?;
+                (config.name_servers().to_vec(), options)
+            }
         };
-        let options = builder.options_mut();
         options.cache_size = 0;
         options.timeout = TIMEOUT;
-        options.attempts = 2;
+        options.attempts = 0;
         options.ip_strategy = LookupIpStrategy::Ipv4AndIpv6;
-        Ok(Self { resolver: builder.build().map_err(no_resolver)? })
+        let clients = servers.into_iter().map(|server| {
+            let config = ResolverConfig::from_parts(None, vec![], vec![server]);
+            let builder = TokioResolver::builder_with_config(config, TokioRuntimeProvider::default());
+            builder.with_options(options.clone()).build().map_err(no_resolver)
+        });
+        Ok(Self { clients: clients.collect::<Result<_, _>>()? })
+    }
+
+    /// The first answer, which may be that there are no records. A server is asked only after the one before it has failed.
+    async fn ask<'a, T, F>(&'a self, query: impl Fn(&'a TokioResolver) -> F) -> Result<T, NetError>
+    where
+        F: Future<Output = Result<T, NetError>>,
+    {
+        let mut failure = NetError::NoConnections;
+        for client in self.clients.iter().cycle().take(ATTEMPTS.max(self.clients.len())) {
+            match query(client).await {
+                Err(error) if !error.is_no_records_found() => failure = error,
+                answer => return answer,
+            }
+        }
+        Err(failure)
     }
 
     /// The name at the end of the aliases that begin at `name`; `name` itself if it is none.
@@ -92,7 +126,7 @@ impl Lookup {
     pub(crate) async fn addresses(&self, name: &str) -> Result<Vec<IpAddr>, DnsError> {
         let mut name = parse(name)?;
         name.set_fqdn(true);
-        match self.resolver.lookup_ip(name.clone()).await {
+        match self.ask(|client| client.lookup_ip(name.clone())).await {
             Ok(found) => Ok(found.iter().collect()),
             Err(error) if error.is_no_records_found() => Ok(Vec::new()),
             Err(error) => Err(DnsError::Lookup { name: text(&name), what: "the addresses", reason: error.to_string() }),
@@ -102,7 +136,7 @@ impl Lookup {
     /// Whether there is anything at `name` or below it.
     pub(crate) async fn exists(&self, name: &str) -> Result<bool, DnsError> {
         let asked = parse(name)?;
-        match self.resolver.lookup(asked, RecordType::SOA).await {
+        match self.ask(|client| client.lookup(asked.clone(), RecordType::SOA)).await {
             Ok(_) => Ok(true),
             Err(error) if error.is_nx_domain() => Ok(false),
             Err(error) if error.is_no_records_found() => Ok(true),
@@ -136,7 +170,7 @@ impl Lookup {
         let failed = |reason: String| DnsError::Lookup { name: name.to_owned(), what: "the zone", reason };
         let mut at = parse(name)?;
         while at.num_labels() > 0 {
-            match self.resolver.lookup(at.clone(), RecordType::SOA).await {
+            match self.ask(|client| client.lookup(at.clone(), RecordType::SOA)).await {
                 Ok(found) => {
                     // For a CNAME, the response can carry the SOA record of its target.
                     let mut records = found.answers().iter();
@@ -159,7 +193,7 @@ impl Lookup {
         kind: RecordType,
         what: &'static str,
     ) -> Result<Vec<RData>, DnsError> {
-        match self.resolver.lookup(name.clone(), kind).await {
+        match self.ask(|client| client.lookup(name.clone(), kind)).await {
             Ok(found) => {
                 let records = found.answers().iter().filter(|record| record.record_type() == kind);
                 Ok(records.map(|record| record.data.clone()).collect())
@@ -184,5 +218,7 @@ pub(super) fn text(name: &Name) -> String {
     text.strip_suffix('.').map(str::to_owned).unwrap_or(text)
 }
 
+/// For one query, over all servers.
+const ATTEMPTS: usize = 3;
 /// For one question to one server.
 const TIMEOUT: Duration = Duration::from_secs(2);

@@ -11,7 +11,7 @@ use hickory_proto::op::ResponseCode;
 use hickory_proto::rr::rdata::{TXT, tsig};
 use hickory_proto::rr::{Name, RData, Record, TSigner};
 
-use super::lookup::{Lookup, parse, text};
+use super::lookup::{parse, server_addresses, text};
 use super::server::Server;
 use super::{DnsConfig, DnsError, DnsRecord};
 
@@ -94,7 +94,7 @@ impl DnsUpdate {
         if let Ok(ip) = self.host.parse() {
             return Ok(SocketAddr::new(ip, self.port));
         }
-        let addresses = Lookup::new(config.resolver)?.addresses(&self.host).await?;
+        let addresses = server_addresses(config.resolver, &self.host).await?;
         let none = || DnsError::Lookup {
             name: self.host.clone(),
             what: "the addresses",

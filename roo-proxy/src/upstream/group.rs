@@ -10,7 +10,7 @@ use super::address::Address;
 use super::balance::{self, Ring, Share};
 use super::health::{HealthStates, Readiness, STEPS};
 use super::instance::{Chosen, Instance};
-use super::resolver::{Name, UNANSWERED};
+use super::resolver::{Name, UNANSWERED, name_to_resolve};
 use super::{Upstream, Upstreams};
 use crate::route::Balance;
 use crate::route::destination::DestinationHost;
@@ -308,7 +308,8 @@ impl<'a, S: Sources> Found<'a, S> {
 
     /// Adds what the DNS knows. Where no server answers, the tasks that were there before are all there is.
     fn named(&mut self, upstream: &Arc<Upstream>) -> Vec<u16> {
-        let (host, port) = (&upstream.destination.host, upstream.destination.port_or_default());
+        let host = name_to_resolve(&upstream.destination.host, self.upstreams.source.as_deref());
+        let (host, port) = (&*host, upstream.destination.port_or_default());
         let sources: &'a S = self.sources;
         match (self.host(upstream, host, port, Standing::UP), host) {
             (0, DestinationHost::Name(name)) if sources.name(name).addresses().is_none() => {

@@ -4,26 +4,26 @@
 //! used it is asked for again every two seconds, so that instances come and go without anybody noticing;
 //! the time to live in the answer is not obeyed, because Docker's says ten minutes.
 
+mod lookup;
+
 use std::cell::RefCell;
 use std::collections::HashMap;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
-use hickory_resolver::config::{ConnectionConfig, LookupIpStrategy, NameServerConfig, ResolverConfig, ResolverOpts};
-use hickory_resolver::net::NetError;
-use hickory_resolver::net::runtime::TokioRuntimeProvider;
-use hickory_resolver::proto::rr::Name as DnsName;
-use hickory_resolver::{Resolver, TokioResolver};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+use self::lookup::{Answer, Resolver};
+pub(crate) use self::lookup::{is_localhost, name_to_resolve, resolver};
+
 /// The names known to all workers, and the task that refreshes each.
 pub(crate) struct Names {
-    resolver: Arc<TokioResolver>,
+    resolver: Resolver,
     /// Where refreshing runs: apart from the workers.
     runtime: Handle,
     known: Mutex<HashMap<Arc<str>, Arc<Name>>>,
@@ -48,8 +48,8 @@ pub(crate) struct Name {
 
 impl Names {
     /// Must be called on `runtime`.
-    pub(crate) fn new(resolver: TokioResolver, runtime: Handle) -> Names {
-        Names { resolver: Arc::new(resolver), runtime, known: Mutex::default() }
+    pub(crate) fn new(resolver: Resolver, runtime: Handle) -> Names {
+        Names { resolver, runtime, known: Mutex::default() }
     }
 
     /// Runs something else where names are refreshed, apart from the workers.
@@ -119,9 +119,11 @@ impl Name {
 
     /// No server has answered for this long. Addresses that it had still count, unless they are those of containers, which
     /// Docker reassigns; that it had none does not.
-    fn fail(&self, unconfirmed_for: Duration) {
-        let is_expired = unconfirmed_for >= CONTAINER_ADDRESS_AGE_MAX && is_container_name(&self.text);
-        if self.addresses.load().as_ref().is_some_and(|addresses| addresses.is_empty() || is_expired) {
+    fn fail(&self, unconfirmed_for: Duration, resolver: &Resolver) {
+        let are_expired = |addresses: &[IpAddr]| {
+            unconfirmed_for >= CONTAINER_ADDRESS_AGE_MAX && resolver.are_containers(&self.text, addresses)
+        };
+        if self.addresses.load().as_ref().is_some_and(|addresses| addresses.is_empty() || are_expired(addresses)) {
             self.addresses.store(None);
             self.version.fetch_add(1, Ordering::Release);
         }
@@ -181,7 +183,7 @@ async fn refresh(names: Arc<Names>, name: Arc<Name>) {
     let mut nothing = 0;
     let mut confirmed_at = Instant::now();
     while unused < UNUSED_MAX {
-        match look_up(&names.resolver, &name.text).await {
+        match names.resolver.look_up(&name.text).await {
             Answer::Addresses(addresses) => {
                 nothing = 0;
                 confirmed_at = Instant::now();
@@ -194,7 +196,7 @@ async fn refresh(names: Arc<Names>, name: Arc<Name>) {
                 }
             }
             // A server that does not answer says nothing about the name: keep what is known.
-            Answer::Failed => name.fail(confirmed_at.elapsed()),
+            Answer::Failed => name.fail(confirmed_at.elapsed(), &names.resolver),
         }
         // Spread, so that names first used together are not asked for together for ever.
         tokio::time::sleep(REFRESH_EVERY.mul_f64(0.9 + 0.2 * fastrand::f64())).await;
@@ -203,135 +205,28 @@ async fn refresh(names: Arc<Names>, name: Arc<Name>) {
     names.retire(&name);
 }
 
-enum Answer {
-    Addresses(Vec<IpAddr>),
-    Nothing,
-    Failed,
-}
-
-/// For a spelling of our own, a lost question included. Outside of a swarm it goes to servers that may never answer, and a
-/// request must have time left for the name itself.
-const GUESS_WITHIN: Duration = Duration::from_millis(2_500);
-
-async fn look_up(resolver: &TokioResolver, text: &str) -> Answer {
-    if is_localhost(text) {
-        return Answer::Addresses(vec![Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()]);
-    }
-    let mut failed = false;
-    for spelling in spellings(text) {
-        let Ok(name) = DnsName::from_ascii(&spelling) else {
-            continue;
-        };
-        let within = if spelling == text { Duration::MAX } else { GUESS_WITHIN };
-        let Ok(answer) = tokio::time::timeout(within, resolver.lookup_ip(name)).await else {
-            failed = true;
-            continue;
-        };
-        match answer {
-            Ok(found) => {
-                let mut addresses: Vec<IpAddr> = found.iter().collect();
-                addresses.sort_unstable();
-                addresses.dedup();
-                if !addresses.is_empty() {
-                    return Answer::Addresses(addresses);
-                }
-            }
-            Err(fault) if fault.is_no_records_found() || fault.is_nx_domain() => {}
-            Err(fault) => {
-                tracing::debug!(name = spelling, %fault, "upstream name not resolved");
-                failed = true;
-            }
-        }
-    }
-    if failed { Answer::Failed } else { Answer::Nothing }
-}
-
-/// RFC 6761 §6.3: never asked of a server.
-pub(super) fn is_localhost(text: &str) -> bool {
-    let text = text.trim_end_matches('.');
-    text == "localhost" || text.ends_with(".localhost")
-}
-
-/// Whether a name looks like that of a Swarm service, its tasks or a container.
-fn is_container_name(text: &str) -> bool {
-    let bare = text.trim_end_matches('.');
-    !bare.contains('.') || bare.contains('_') || bare.starts_with("tasks.")
-}
-
-/// What to ask for, in order. A name that looks like a Swarm service is asked for by its tasks first:
-/// the name itself yields one virtual address, behind which a dead task would be met again and again.
-fn spellings(text: &str) -> Vec<String> {
-    let bare = text.trim_end_matches('.');
-    if is_container_name(bare) && !bare.starts_with("tasks.") {
-        vec![format!("tasks.{bare}."), text.to_owned()]
-    } else {
-        vec![text.to_owned()]
-    }
-}
-
-/// A resolver that asks `server`, or the system's where there is none. Either reads `/etc/hosts`.
-/// Must be called on the runtime that it will work on.
-pub(crate) fn resolver(server: Option<SocketAddr>) -> Result<TokioResolver, NetError> {
-    let provider = TokioRuntimeProvider::default();
-    let system = || match TokioResolver::builder_tokio() {
-        Ok(builder) => Some(builder),
-        Err(fault) => {
-            tracing::warn!(%fault, "cannot read the system's DNS settings; only IP addresses and names in /etc/hosts will resolve");
-            None
-        }
-    };
-    let builder = match server {
-        Some(server) => Resolver::builder_with_config(only(server), provider),
-        None => system().unwrap_or_else(|| Resolver::builder_with_config(ResolverConfig::default(), provider)),
-    };
-    let mut builder = builder;
-    set_options(builder.options_mut());
-    builder.build()
-}
-
-fn only(server: SocketAddr) -> ResolverConfig {
-    let mut connections = vec![ConnectionConfig::udp(), ConnectionConfig::tcp()];
-    for connection in &mut connections {
-        connection.port = server.port();
-    }
-    let server = NameServerConfig::new(server.ip(), true, connections);
-    ResolverConfig::from_parts(None, Vec::new(), vec![server])
-}
-
-fn set_options(options: &mut ResolverOpts) {
-    options.timeout = Duration::from_secs(2);
-    options.attempts = 2;
-    // IPv6 only where there is no IPv4: half the questions, and no half-working second family.
-    options.ip_strategy = LookupIpStrategy::Ipv4thenIpv6;
-    // We keep the answers ourselves.
-    options.positive_max_ttl = Some(Duration::ZERO);
-    options.negative_max_ttl = Some(Duration::ZERO);
-}
-
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
 
-    #[test]
-    fn a_services_tasks_are_asked_for_first() {
-        assert_eq!(spellings("web"), ["tasks.web.", "web"]);
-        assert_eq!(spellings("shop_web"), ["tasks.shop_web.", "shop_web"]);
-        assert_eq!(spellings("tasks.shop_web"), ["tasks.shop_web"]);
-        assert_eq!(spellings("tasks.web."), ["tasks.web."]);
-        assert_eq!(spellings("db.example.com"), ["db.example.com"]);
-    }
-
-    #[test]
-    fn container_addresses_expire_while_the_dns_fails() {
-        for (text, is_kept) in [("tasks.shop_web", false), ("tasks.web.", false), ("web", false), ("db.example", true)]
-        {
+    #[tokio::test]
+    async fn container_addresses_expire_while_the_dns_fails() {
+        let resolver = resolver(Some(([127, 0, 0, 1], 9).into())).unwrap();
+        let (own, routed) = ([127, 0, 1, 9], [198, 51, 100, 9]);
+        for (text, address, is_kept) in [
+            ("tasks.shop_web", own, false),
+            ("tasks.web.", own, false),
+            ("web", own, false),
+            ("db.example", own, true),
+            ("nas", routed, true),
+        ] {
             let name = Name::new(text.into());
-            name.publish(vec![[10, 0, 1, 9].into()]);
+            name.publish(vec![address.into()]);
             let version = name.version();
-            name.fail(REFRESH_EVERY);
+            name.fail(REFRESH_EVERY, &resolver);
             assert!(name.addresses().is_some() && name.is_used(version), "{text}");
-            name.fail(CONTAINER_ADDRESS_AGE_MAX);
+            name.fail(CONTAINER_ADDRESS_AGE_MAX, &resolver);
             assert_eq!((name.addresses().is_some(), name.is_used(version)), (is_kept, is_kept), "{text}");
         }
     }
@@ -340,7 +235,7 @@ mod tests {
     async fn localhost_needs_no_server() {
         let nowhere = resolver(Some(([127, 0, 0, 1], 9).into())).unwrap();
         for name in ["localhost", "localhost.", "demo.localhost"] {
-            let Answer::Addresses(addresses) = look_up(&nowhere, name).await else {
+            let Answer::Addresses(addresses) = nowhere.look_up(name).await else {
                 panic!("{name} has no address");
             };
             assert_eq!(addresses[0], IpAddr::from([127, 0, 0, 1]));

@@ -104,6 +104,10 @@ pub(super) async fn probe_all(monitor: &Monitor) -> Vec<Link> {
 async fn configured(peers: &Peers) -> Vec<String> {
     match peers {
         Peers::List(addresses) => addresses.clone(),
+        Peers::Dns { name, port, resolver: None } => {
+            let found = timeout(CALL_TIMEOUT, tokio::net::lookup_host((name.as_str(), *port))).await;
+            found.ok().and_then(Result::ok).into_iter().flatten().map(|address| address.to_string()).collect()
+        }
         Peers::Dns { name, port, resolver } => {
             let found = timeout(CALL_TIMEOUT, roo_acme::addresses_of(*resolver, name)).await;
             let found = found.ok().and_then(Result::ok).unwrap_or_default();
