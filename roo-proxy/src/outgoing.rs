@@ -9,13 +9,14 @@ use std::time::{Duration, SystemTime};
 
 use http::header::RETRY_AFTER;
 use http::{HeaderMap, Uri};
+use hyper_util::client::legacy::connect::proxy;
 use hyper_util::client::proxy::matcher::{Intercept, Matcher};
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use hyper_util::rt::TokioIo;
 use tokio::net::TcpStream;
+use tower::{ServiceExt, service_fn};
 
 use crate::parse::PemBundle;
 
-const HEAD_BYTES_MAX: usize = 16 << 10;
 const RETRY_AFTER_MAX: Duration = Duration::from_hours(24);
 
 static INSTALLED: OnceLock<Settings> = OnceLock::new();
@@ -110,10 +111,9 @@ impl Tunnel {
     ///
     /// If the proxy is unreachable or refuses.
     pub async fn connect(self) -> io::Result<TcpStream> {
-        let mut stream = TcpStream::connect(self.proxy()).await.map_err(|error| self.failed(&error))?;
+        let stream = TcpStream::connect(self.proxy()).await.map_err(|error| self.failed(&error))?;
         stream.set_nodelay(true)?;
-        self.open(&mut stream).await?;
-        Ok(stream)
+        self.open(stream).await
     }
 
     /// The proxy's host and port.
@@ -127,31 +127,21 @@ impl Tunnel {
     }
 
     /// Sends the request on a connection to the proxy.
-    pub(crate) async fn open(&self, stream: &mut (impl AsyncRead + AsyncWrite + Unpin)) -> io::Result<()> {
-        match self.exchange(stream).await.map_err(|error| self.failed(&error))? {
-            200..=299 => Ok(()),
-            status @ (401 | 407) => Err(self.failed(&format!("status {status}; check its user and password"))),
-            status => Err(self.failed(&format!("status {status}; allow the host there, or add it to NO_PROXY"))),
+    pub(crate) async fn open(&self, stream: TcpStream) -> io::Result<TcpStream> {
+        let mut stream = Some(TokioIo::new(stream));
+        let connector = service_fn(move |_: Uri| {
+            std::future::ready(stream.take().ok_or(io::Error::from(io::ErrorKind::NotConnected)))
+        });
+        let mut tunnel = proxy::Tunnel::new(self.proxy.uri().clone(), connector);
+        if let Some(credentials) = self.proxy.basic_auth() {
+            tunnel = tunnel.with_auth(credentials.clone());
         }
-    }
-
-    async fn exchange(&self, stream: &mut (impl AsyncRead + AsyncWrite + Unpin)) -> io::Result<u16> {
-        let credentials = self.proxy.basic_auth().and_then(|value| value.to_str().ok());
-        let credentials = credentials.map(|value| format!("Proxy-Authorization: {value}\r\n")).unwrap_or_default();
-        stream
-            .write_all(format!("CONNECT {0} HTTP/1.1\r\nHost: {0}\r\n{credentials}\r\n", self.target).as_bytes())
-            .await?;
-        stream.flush().await?;
-        // In TLS the client sends first, so this reads nothing from the server.
-        let mut head = Vec::with_capacity(1024);
-        while head.len() < HEAD_BYTES_MAX && stream.read_buf(&mut head).await? > 0 {
-            let mut headers = [httparse::EMPTY_HEADER; 64];
-            let mut response = httparse::Response::new(&mut headers);
-            if response.parse(&head).map_err(io::Error::other)?.is_complete() {
-                return Ok(response.code.unwrap_or_default());
-            }
-        }
-        Err(io::Error::other("the response is incomplete"))
+        let target: Uri = self.target.parse().map_err(|error| self.failed(&error))?;
+        let fix = "check its user and password, and allow the host there or add it to NO_PROXY";
+        tunnel.oneshot(target).await.map(TokioIo::into_inner).map_err(|error| match std::error::Error::source(&error) {
+            Some(cause) => self.failed(&cause),
+            None => self.failed(&format!("{error}; {fix}")),
+        })
     }
 
     fn failed(&self, cause: &dyn std::fmt::Display) -> io::Error {

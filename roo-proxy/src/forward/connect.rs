@@ -123,8 +123,8 @@ async fn open(
             }
             if let Some(tunnel) = &upstream.tunnel {
                 tunnel.address().map_or(Ok(()), |server| check_address(worker, upstream, server))?;
-                let opened = Box::pin(tunnel.open(&mut socket)).await;
-                opened.inspect_err(|error| tracing::warn!("{error}")).map_err(ConnectError::Refused)?;
+                let opened = Box::pin(tunnel.open(socket)).await;
+                socket = opened.inspect_err(|error| tracing::warn!("{error}")).map_err(ConnectError::Refused)?;
             }
             let mut stream = Stream::new(socket, activity.clone());
             announce(&mut stream, upstream, ends).await?;
