@@ -130,8 +130,32 @@ async fn the_return_address_stays_on_the_host() {
     for path in ["//x.test", "/\\x.test", "/%09/x.test", "/%20/x.test", "/@x.test", "/?rd=https://x.test"] {
         assert_eq!(site.try_login(path, json!({})).await.1.header("location"), format!("https://shop.test{path}"));
     }
-    let long = format!("/{}", "a".repeat(2000));
+    let long = format!("/{}", "a".repeat(6000));
     assert_eq!(site.try_login(&long, json!({})).await.1.header("location"), "https://shop.test/");
+    assert_eq!(site.try_login(&format!("/d?{long}"), json!({})).await.1.header("location"), "https://shop.test/d");
+}
+
+#[tokio::test]
+async fn each_tab_returns_to_its_long_link_and_the_state_stays_short() {
+    let site = Site::start().await;
+    let link = |bytes: usize| format!("/explore?q={}", "a".repeat(bytes - 11));
+    for lengths in [&[1500, 1501, 1502][..], &[5000]] {
+        let (mut browser, mut callbacks) = (Browser::default(), Vec::new());
+        for bytes in lengths {
+            callbacks.push(site.callback(&browser.open(&site.bench, &link(*bytes)).await, &json!({})));
+        }
+        for (callback, bytes) in callbacks.iter().zip(lengths) {
+            assert!(callback.len() < 1024, "{callback}");
+            let seen = browser.open(&site.bench, callback).await;
+            assert_eq!(seen.header("location"), format!("https://shop.test{}", link(*bytes)));
+        }
+        assert!(!browser.cookies().contains("-return-"));
+    }
+    let mut reloading = Browser::default();
+    for _ in 0..8 {
+        reloading.open(&site.bench, &link(1500)).await;
+        assert!(reloading.cookies().len() < 8000);
+    }
 }
 
 #[tokio::test]

@@ -1,6 +1,6 @@
 //! `auth.oidc.refresh`, with a store in memory that can lose its quorum.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use aws_lc_rs::{aead, hmac};
 use bytes::Bytes;
@@ -16,6 +16,13 @@ pub(super) struct MemoryStore {
     records: Mutex<HashMap<String, (Bytes, u64)>>,
     /// Writes of this revision and later ones fail with this error.
     failure: Mutex<Option<(u64, RenewalStoreError)>>,
+}
+
+impl MemoryStore {
+    /// A renewal writes its record twice.
+    async fn until_unlocked(&self) {
+        until("the renewal ends", || self.records.lock().unwrap().values().all(|record| record.1 % 2 == 0)).await;
+    }
 }
 
 impl RenewalStore for MemoryStore {
@@ -66,6 +73,20 @@ async fn log_in(site: Site) -> (Site, Arc<MemoryStore>, Browser) {
     (site, store, browser)
 }
 
+/// The status after the next renewal. On a busy machine, the request that starts it may not wait for its end.
+async fn renewed_status(site: &Site, store: &MemoryStore, browser: &Browser) -> u16 {
+    store.until_unlocked().await;
+    until_due().await;
+    let (began, status) = (Instant::now(), site.status(browser, "/").await);
+    if began.elapsed() < Duration::from_millis(750) {
+        return status;
+    }
+    store.until_unlocked().await;
+    // A worker keeps the last claims for this long.
+    tokio::time::sleep(Duration::from_millis(500)).await;
+    site.status(browser, "/").await
+}
+
 fn rotations(site: &Site) -> u32 {
     site.state.lock().unwrap().refresh_token.expect("a refresh token was used twice")
 }
@@ -89,6 +110,7 @@ async fn twenty_requests_on_three_nodes_use_each_token_once_and_see_each_change(
     for (groups, status) in [("ops", 200), ("guests", 403), ("ops", 200)] {
         let before = rotations(&site);
         site.state.lock().unwrap().refreshed_id_token = Some(site.token(json!({"groups": groups})));
+        site.state.lock().unwrap().userinfo["groups"] = groups.into();
         expect(status).await;
         assert!(rotations(&site) > before);
     }
@@ -103,7 +125,12 @@ async fn twenty_requests_on_three_nodes_use_each_token_once_and_see_each_change(
 #[tokio::test]
 async fn only_a_refusal_ends_a_session_and_an_outage_loses_no_token() {
     type Change = fn(&mut ProviderState);
-    let cases: [(Change, u16); 16] = [
+    let cases: [(Change, u16); 21] = [
+        (|state| state.token_response = Some((500, r#"{"error": "invalid_request"}"#)), 401),
+        (|state| state.token_response = Some((500, r#"{"error": "invalid_grant"}"#)), 401),
+        (|state| state.token_response = Some((500, r#"{"error": "unknown_error"}"#)), 200),
+        (|state| state.token_response = Some((503, r#"{"error": "invalid_request"}"#)), 200),
+        (|state| state.userinfo_page = Some((403, "<html>")), 200),
         (|state| state.token_response = Some((503, "")), 200),
         (|state| state.token_response = Some((429, r#"{"error": "slow_down"}"#)), 200),
         (|state| state.token_response = Some((404, "no such route")), 200),
@@ -122,16 +149,15 @@ async fn only_a_refusal_ends_a_session_and_an_outage_loses_no_token() {
         (|state| state.userinfo["sub"] = "bob".into(), 401),
     ];
     let check = async |(number, (change, status)): (usize, (Change, u16))| {
-        let (site, _, browser) = log_in(Site::start().await).await;
+        let (site, store, browser) = log_in(Site::start().await).await;
         let userinfo = site.state.lock().unwrap().userinfo.clone();
         change(&mut site.state.lock().unwrap());
-        until_due().await;
-        assert_eq!(site.status(&browser, "/").await, status, "case {number}");
+        assert_eq!(renewed_status(&site, &store, &browser).await, status, "case {number}");
+        store.until_unlocked().await;
 
         let before = rotations(&site);
         *site.state.lock().unwrap() = ProviderState { userinfo, refresh_token: Some(before), ..Default::default() };
-        until_due().await;
-        let recovered = (site.status(&browser, "/").await, rotations(&site) > before);
+        let recovered = (renewed_status(&site, &store, &browser).await, rotations(&site) > before);
         assert_eq!(recovered, if status == 401 { (401, false) } else { (200, true) }, "case {number}");
     };
     join_all(cases.into_iter().enumerate().map(check)).await;
@@ -139,11 +165,12 @@ async fn only_a_refusal_ends_a_session_and_an_outage_loses_no_token() {
 
 #[tokio::test]
 async fn a_provider_that_fails_discovery_gets_no_refresh_token() {
-    let (site, _, browser) = log_in(Site::start().await).await;
+    let (site, store, browser) = log_in(Site::start().await).await;
     site.state.lock().unwrap().is_down = true;
-    // The discovery of the login holds for 5 seconds.
-    tokio::time::sleep(Duration::from_millis(5050)).await;
-    assert_eq!(site.status(&browser, "/").await, 200);
+    // A changed rule has no result of an earlier discovery.
+    site.protect(json!({"refresh": "1s", "allow": {"groups": "ops"}}));
+    assert_eq!(renewed_status(&site, &store, &browser).await, 200);
+    assert_eq!(store.records.lock().unwrap().len(), 1);
     assert_eq!(site.state.lock().unwrap().token_calls, 1);
 }
 
@@ -155,6 +182,65 @@ async fn a_refresh_may_take_longer_than_other_calls() {
     assert_eq!(site.status(&browser, "/").await, 200);
     until("the renewal ends", || store.records.lock().unwrap().values().any(|record| record.1 == 2)).await;
     assert_eq!(rotations(&site), 1);
+}
+
+#[tokio::test]
+async fn no_request_waits_a_second_for_a_provider_that_hangs() {
+    // A busy machine may delay a session's requests, but not those of each one.
+    for _ in 0..5 {
+        let (site, _, browser) = log_in(Site::start().await).await;
+        site.state.lock().unwrap().token_delay = Some(Duration::from_mins(10));
+        until_due().await;
+        let began = Instant::now();
+        assert_eq!(join_all([site.status(&browser, "/"), site.status(&browser, "/")]).await, [200; 2]);
+        assert_eq!(site.status(&browser, "/").await, 200);
+        if began.elapsed() < Duration::from_secs(1) {
+            return;
+        }
+    }
+    panic!("requests waited for the provider");
+}
+
+#[tokio::test]
+async fn userinfo_overrides_an_id_token_that_repeats_the_login() {
+    let ann = |groups: Value| json!({"sub": "ann", "email": "ann@shop.example", "groups": groups});
+    let (ops, member, outage) = (json!({"groups": "ops"}), ann(json!(["ops"])), Value::Null);
+    // The allow rule, UserInfo at the login, and UserInfo at each renewal with the status that follows.
+    let cases = [
+        (&ops, member.clone(), vec![(ann(json!(["guests"])), 403), (outage.clone(), 403), (member.clone(), 200)]),
+        (&ops, member.clone(), vec![(outage.clone(), 200), (ann(Value::Null), 403)]),
+        (&ops, member.clone(), vec![(json!({"sub": "ann"}), 401)]),
+        (&json!("any"), member.clone(), vec![(outage, 200), (json!({"sub": "ann"}), 401)]),
+        // Entra ID has groups only in the ID token, and AD FS has only `sub` in UserInfo.
+        (&ops, ann(Value::Null), vec![(ann(Value::Null), 200)]),
+        (&ops, json!({"sub": "ann"}), vec![(json!({"sub": "ann"}), 200)]),
+    ];
+    let checks = cases.into_iter().enumerate().map(async |(number, (allow, at_login, renewals))| {
+        let (site, store, _) = log_in(Site::start().await).await;
+        let claims = json!({"groups": ["ops"], "email_verified": true});
+        site.protect(json!({"refresh": "1s", "allow": allow}));
+        site.state.lock().unwrap().userinfo = at_login;
+        site.state.lock().unwrap().refreshed_id_token = Some(site.token(claims.clone()));
+        let browser = site.login(claims).await;
+        for (userinfo, status) in renewals {
+            store.until_unlocked().await;
+            site.state.lock().unwrap().userinfo_status = userinfo.is_null().then_some(503);
+            site.state.lock().unwrap().userinfo = userinfo;
+            assert_eq!(renewed_status(&site, &store, &browser).await, status, "case {number}");
+        }
+    });
+    join_all(checks).await;
+}
+
+#[tokio::test]
+async fn keycloak_is_not_asked_for_offline_access() {
+    for (path, is_asked) in [("/realms/shop/protocol/openid-connect/auth", false), ("/dex/auth", true)] {
+        let site = Site::start().await;
+        site.state.lock().unwrap().discovery = json!({"authorization_endpoint": format!("{}{path}", site.provider.url()), "scopes_supported": ["offline_access"]});
+        site.protect(settings());
+        let redirect = Browser::default().open(&site.bench, "/").await;
+        assert_eq!(parameters(redirect.header("location"))["scope"].contains("offline_access"), is_asked, "{path}");
+    }
 }
 
 #[tokio::test]

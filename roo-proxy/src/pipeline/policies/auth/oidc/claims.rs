@@ -1,5 +1,7 @@
 //! What follows from verified claims: the user, the allow rule, the headers, and what a session keeps.
 
+use std::collections::BTreeSet;
+
 use http::HeaderName;
 use serde_json::{Map, Value};
 
@@ -10,6 +12,8 @@ use crate::router::identity::OIDC_HEADERS;
 use crate::worker::sessions::OidcUser;
 
 const ADDRESS: [&str; 2] = ["email", "email_verified"];
+/// The claims that name an account, besides `sub`.
+pub(super) const NAMES: [&str; 2] = ["email", "preferred_username"];
 const IDENTITY: [&str; 4] = ["sub", "email", "email_verified", "preferred_username"];
 
 /// `None` without a subject that a header can carry.
@@ -150,6 +154,15 @@ pub(super) fn complete(claims: &mut Value, userinfo: &Value) {
             claims[name] = value.clone();
         }
     }
+}
+
+/// The members of a UserInfo response that hold a claim which a session keeps.
+pub(super) fn used_members(rules: &[OidcSettings], userinfo: &Value) -> BTreeSet<String> {
+    let used = rules.iter().flat_map(needed).chain(mapped(rules)).chain(NAMES);
+    let present = used.filter(|name| claim(userinfo, name).is_some());
+    let members =
+        present.filter_map(|name| if userinfo.get(name).is_some() { Some(name) } else { name.split('.').next() });
+    members.map(str::to_owned).collect()
 }
 
 /// Only the claims and groups that the rules use, so that they fit into a cookie.

@@ -1,5 +1,6 @@
 //! Gets the user's claims from the provider: at the login, and again with a refresh token.
 
+use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use serde::{Deserialize, Serialize};
@@ -21,6 +22,9 @@ pub(super) enum Token {
     Access(String),
 }
 
+/// The claims that UserInfo had at the login. A renewal takes them only from there, since an ID token may repeat those of the login.
+pub(super) type UserInfoClaims = BTreeSet<String>;
+
 pub(super) struct Grant<'a> {
     pub(super) worker: &'a Rc<Worker>,
     pub(super) endpoints: &'a Endpoints,
@@ -31,17 +35,22 @@ pub(super) struct Grant<'a> {
 
 impl Grant<'_> {
     /// The claims for the token response of a login.
-    pub(super) async fn claims(&self, tokens: &Value, nonce: &str) -> Result<Value, Fault> {
+    pub(super) async fn claims(&self, tokens: &Value, nonce: &str) -> Result<(Value, UserInfoClaims), Fault> {
         if self.settings.is_github() {
-            return self.github_claims(tokens).await;
+            return Ok((self.github_claims(tokens).await?, UserInfoClaims::new()));
         }
         let missing = "The provider sent no ID token. Allow the scope openid for this client at the provider.";
         let id_token = text(tokens, "id_token").ok_or_else(|| Fault::Refused(missing.to_owned()))?;
         let mut claims = self.verify(id_token).await?;
         check_id_token(self.settings, &claims, nonce)
             .map_err(|why| Fault::Refused(format!("The provider's ID token is not valid: {why}.")))?;
-        self.complete(&mut claims, tokens, &Value::Null).await?;
-        Ok(claims)
+        if !claims::lacks_any(self.rules, &claims) && self.rules.iter().all(|rule| rule.refresh.is_none()) {
+            return Ok((claims, UserInfoClaims::new()));
+        }
+        let userinfo = self.userinfo(tokens, &claims, false).await;
+        let listed = userinfo.as_ref().map(|userinfo| self.listed_in(userinfo)).unwrap_or_default();
+        self.complete(&mut claims, userinfo, &Value::Null)?;
+        Ok((claims, listed))
     }
 
     pub(super) fn token(&self, tokens: &Value) -> Option<Token> {
@@ -53,7 +62,12 @@ impl Grant<'_> {
     }
 
     /// The claims that replace `old`. A rotated token is stored in `token`, also if a later step fails.
-    pub(super) async fn refresh(&self, token: &mut Token, old: &Value) -> Result<Value, Fault> {
+    pub(super) async fn refresh(
+        &self,
+        token: &mut Token,
+        old: &Value,
+        listed: &UserInfoClaims,
+    ) -> Result<Value, Fault> {
         let tokens = match token {
             Token::Access(token) => json!({ "access_token": token }),
             Token::Refresh(token) => {
@@ -64,7 +78,7 @@ impl Grant<'_> {
         if let Some(rotated) = self.token(&tokens) {
             *token = rotated;
         }
-        let mut claims = self.refreshed_claims(&tokens, old).await?;
+        let mut claims = self.refreshed_claims(&tokens, old, listed).await?;
         if claims["sub"] != old["sub"] {
             return Err(Fault::Refused("The provider did not confirm the session's user.".to_owned()));
         }
@@ -80,19 +94,28 @@ impl Grant<'_> {
         Ok(claims::used_by(self.rules, &claims))
     }
 
-    async fn refreshed_claims(&self, tokens: &Value, old: &Value) -> Result<Value, Fault> {
-        match (text(tokens, "id_token"), text(tokens, "access_token")) {
-            (None, None) => Err(Fault::Unavailable("The provider sent no token.".to_owned())),
-            _ if self.settings.is_github() => self.github_claims(tokens).await,
-            (Some(id_token), _) => {
-                // The provider has accepted the refresh token, so this is a fault of its keys or of a clock.
-                let outage = |(Fault::Refused(why) | Fault::Unavailable(why))| Fault::Unavailable(why);
-                let mut claims = self.verify(id_token).await.map_err(outage)?;
-                self.complete(&mut claims, tokens, old).await?;
-                Ok(claims)
-            }
-            (None, Some(token)) => self.endpoints.userinfo(self.worker, token).await,
+    async fn refreshed_claims(&self, tokens: &Value, old: &Value, listed: &UserInfoClaims) -> Result<Value, Fault> {
+        if text(tokens, "id_token").or(text(tokens, "access_token")).is_none() {
+            return Err(Fault::Unavailable("The provider sent no token.".to_owned()));
         }
+        if self.settings.is_github() {
+            return self.github_claims(tokens).await;
+        }
+        let userinfo = self.userinfo(tokens, old, !listed.is_empty()).await;
+        let current = userinfo.as_ref().map(|userinfo| self.listed_in(userinfo)).unwrap_or_default();
+        // Authelia renews the tokens of a disabled user, and then has only `sub` in UserInfo.
+        if userinfo.is_ok() && current.is_empty() && claims::NAMES.iter().any(|name| listed.contains(*name)) {
+            return Err(Fault::Refused("The provider's UserInfo no longer describes the user.".to_owned()));
+        }
+        let Some(id_token) = text(tokens, "id_token") else { return userinfo };
+        // The provider has accepted the refresh token, so this is a fault of its keys or of a clock.
+        let outage = |(Fault::Refused(why) | Fault::Unavailable(why))| Fault::Unavailable(why);
+        let mut claims = self.verify(id_token).await.map_err(outage)?;
+        if let Some(members) = claims.as_object_mut() {
+            members.retain(|name, _| !listed.contains(name) && !current.contains(name));
+        }
+        self.complete(&mut claims, userinfo, old)?;
+        Ok(claims)
     }
 
     async fn github_claims(&self, tokens: &Value) -> Result<Value, Fault> {
@@ -105,12 +128,23 @@ impl Grant<'_> {
         self.endpoints.verify(self.worker, id_token.as_bytes(), std::slice::from_ref(&self.settings.client_id)).await
     }
 
+    /// `null` unless the response is about the subject of `user`.
+    async fn userinfo(&self, tokens: &Value, user: &Value, has_worked: bool) -> Result<Value, Fault> {
+        let Some(token) = text(tokens, "access_token") else { return Ok(Value::Null) };
+        let userinfo = self.endpoints.userinfo(self.worker, token, has_worked).await?;
+        Ok(if userinfo["sub"] == user["sub"] { userinfo } else { Value::Null })
+    }
+
+    /// Without `email_verified`: an address is unverified if either source says so.
+    fn listed_in(&self, userinfo: &Value) -> UserInfoClaims {
+        let mut names = claims::used_members(self.rules, userinfo);
+        names.retain(|name| name != "sub" && name != "email_verified" && !LOGIN_CLAIMS.contains(&name.as_str()));
+        names
+    }
+
     /// Adds missing claims from UserInfo. While that is down, those that no allow rule needs come from `fallback`.
-    async fn complete(&self, claims: &mut Value, tokens: &Value, fallback: &Value) -> Result<(), Fault> {
-        let Some(token) = text(tokens, "access_token").filter(|_| claims::lacks_any(self.rules, claims)) else {
-            return Ok(());
-        };
-        match self.endpoints.userinfo(self.worker, token).await {
+    fn complete(&self, claims: &mut Value, userinfo: Result<Value, Fault>, fallback: &Value) -> Result<(), Fault> {
+        match userinfo {
             Ok(userinfo) => claims::complete(claims, &userinfo),
             Err(fault) if claims::lacks_for_allow(self.rules, claims) => return Err(fault),
             Err(_) => claims::complete(claims, fallback),

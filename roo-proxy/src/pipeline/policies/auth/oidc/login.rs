@@ -11,11 +11,10 @@ use serde::{Deserialize, Serialize};
 use super::grant::Grant;
 use super::provider::Fault;
 use super::renewal::Renewable;
+use super::return_path::{ReturnCookie, for_state, return_path};
 use super::service::with_query;
 use super::session::{Session, set_cookie};
-use super::{
-    CALLBACK, Oidc, PREFIX, claims, github, page, parameter, parameters, query, random, rule_id, sessions, url,
-};
+use super::{CALLBACK, Oidc, claims, github, page, parameter, parameters, query, random, rule_id, sessions, url};
 use crate::message::cookie::{OIDC_PREFIX, cookie, cookies};
 use crate::message::failure::Refusal;
 use crate::pipeline::context::{LocalReply, RequestContext};
@@ -27,8 +26,6 @@ const FAILED: Refusal =
 
 /// How long the user may take at the provider.
 const LOGIN_TIMEOUT: Duration = Duration::from_mins(30);
-/// A longer path and query is replaced by the rule's prefix, since providers limit the length of `state`.
-const RETURN_BYTES_MAX: usize = 1024;
 
 const NO_REFRESH_TOKEN: &str = "The provider sent no refresh token, which auth.oidc.refresh needs. Allow the refresh token grant \
     for this client, and ask for offline access in auth.oidc.scopes or auth.oidc.login_parameters.";
@@ -39,7 +36,7 @@ struct State {
     cookie: String,
     verifier: String,
     nonce: String,
-    /// The path and query to return to.
+    /// The path and query to return to, unless a [`ReturnCookie`] has a longer one.
     path: String,
     expires: u64,
 }
@@ -66,7 +63,7 @@ impl Oidc {
             cookie: login_cookie(context),
             verifier: random::<32>(),
             nonce: random::<16>(),
-            path: path.to_owned(),
+            path: for_state(context, path).to_owned(),
             expires: now() + LOGIN_TIMEOUT.as_millis() as u64,
         };
         let sealed = key.seal(&self.cookie.context("state", &context.target.host), &state);
@@ -83,6 +80,9 @@ impl Oidc {
         let parameters = [&parameters[..], &parameters::optional(&self.settings, &endpoints, other_account)].concat();
         let mut reply = page::redirect(context, with_query(&endpoints.authorization, &parameters));
         set_cookie(&mut reply, &state.cookie, "1", "/", LOGIN_TIMEOUT.as_secs());
+        if state.path != path {
+            ReturnCookie::of_login(&state.nonce).set(context.request, &mut reply, &key, path, LOGIN_TIMEOUT.as_secs());
+        }
         reply
     }
 
@@ -91,10 +91,13 @@ impl Oidc {
         let Some(key) = sessions(context).key() else { return page::not_ready(context, prefix) };
         let state = parameter(query(request), "state").unwrap_or_default();
         let state = state.strip_prefix(&rule_id(context.entry)).unwrap_or_default();
-        let Some(state) = key.open::<State>(&self.cookie.context("state", host), state.as_bytes()) else {
+        let Some(mut state) = key.open::<State>(&self.cookie.context("state", host), state.as_bytes()) else {
             return expired(context, prefix);
         };
+        let return_cookie = ReturnCookie::of_login(&state.nonce);
+        state.path = return_cookie.read(request, &key).unwrap_or(state.path);
         let mut reply = page::redirect(context, url(context, &state.path));
+        return_cookie.remove(request, &mut reply);
         let existing = self.cookie.session.read(request).and_then(|sealed| self.cookie.open(&key, host, &sealed));
         let existing = existing.zip(parameter(query(request), "code"));
         // The Back button repeats the callback. A provider may revoke its tokens if it sees the code again.
@@ -151,7 +154,7 @@ impl Oidc {
         let tokens = endpoints.token.redeem(worker, settings, &grant).await?;
         let rules = self.sharing_rules(context);
         let grant = Grant { worker, endpoints: &endpoints, settings, rules: &rules };
-        let claims = grant.claims(&tokens, &state.nonce).await?;
+        let (claims, userinfo) = grant.claims(&tokens, &state.nonce).await?;
 
         let lifetime = rules.iter().map(|rule| rule.session).fold(settings.session, Duration::max);
         let expires = started + lifetime.as_millis() as u64;
@@ -163,17 +166,11 @@ impl Oidc {
             expires,
             claims: claims::used_by(&rules, &claims),
             code: code_hash(state, &code),
-            renewal: token.map(|token| Renewable::new(token, expires)),
+            renewal: token.map(|token| Renewable::new(token, userinfo, expires)),
         };
         let has_logout = endpoints.end_session.is_some() || rules.iter().any(|rule| rule.logout_url.is_some());
         Ok((session, tokens["id_token"].as_str().filter(|_| has_logout).map(str::to_owned)))
     }
-}
-
-/// `path` if a login can return to it, or else the rule's prefix.
-pub(super) fn return_path<'a>(context: &RequestContext<'a>, path: &'a str) -> &'a str {
-    let is_path = path.starts_with('/') && !path.starts_with(PREFIX) && !path.contains(char::is_control);
-    if is_path && path.len() <= RETURN_BYTES_MAX { path } else { context.entry.prefix().as_str() }
 }
 
 fn code_hash(state: &State, code: &str) -> String {

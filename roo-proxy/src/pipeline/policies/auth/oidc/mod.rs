@@ -10,6 +10,7 @@ mod page;
 mod parameters;
 mod provider;
 mod renewal;
+mod return_path;
 mod service;
 mod session;
 mod token;

@@ -6,7 +6,7 @@ use http::header::{
 };
 use http::{HeaderValue, Response, StatusCode};
 
-use super::login::return_path;
+use super::return_path::return_path;
 use super::service::with_query;
 use super::{LOGIN, LOGOUT, accepts_html, header, rule_id, url};
 use crate::message::failure::{Failure, Refusal};

@@ -7,6 +7,9 @@ use crate::route::policy::OidcSettings;
 
 /// It has `select_account` but not `login`, and its discovery document lists neither.
 const GOOGLE: &str = "https://accounts.google.com";
+/// The end of Keycloak's authorization endpoint. Keycloak sends a refresh token without `offline_access`. With that scope it keeps
+/// no session of its own, so each host would ask for the password.
+const KEYCLOAK: &str = "/protocol/openid-connect/auth";
 
 /// The scopes of all rules that share the session.
 pub(super) fn scopes(rules: &[OidcSettings], endpoints: &Endpoints) -> String {
@@ -29,7 +32,9 @@ fn scopes_of(rule: &OidcSettings, endpoints: &Endpoints) -> Vec<String> {
         scopes.extend(uses_groups.then(|| "read:org".to_owned()));
     } else if rule.scopes.is_empty() {
         scopes.extend(keys::OIDC_SCOPES.default_value());
-        for (scope, is_needed) in [("groups", uses_groups), ("offline_access", rule.refresh.is_some())] {
+        let is_keycloak = endpoints.authorization.split('?').next().is_some_and(|url| url.ends_with(KEYCLOAK));
+        for (scope, is_needed) in [("groups", uses_groups), ("offline_access", rule.refresh.is_some() && !is_keycloak)]
+        {
             scopes.extend((is_needed && endpoints.lists("scopes_supported", scope)).then(|| scope.to_owned()));
         }
     }

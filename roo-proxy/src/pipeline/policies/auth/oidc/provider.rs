@@ -159,8 +159,14 @@ impl Endpoints {
         lists(&self.document, list, item)
     }
 
-    /// `null` if the provider has no such endpoint, or does not accept this client's tokens there.
-    pub(super) async fn userinfo(&self, worker: &Rc<Worker>, access_token: &str) -> Result<Value, Fault> {
+    /// `null` if the provider has no such endpoint, or does not accept this client's tokens there. If it `has_worked` for this
+    /// session, each error page of a gateway is an outage.
+    pub(super) async fn userinfo(
+        &self,
+        worker: &Rc<Worker>,
+        access_token: &str,
+        has_worked: bool,
+    ) -> Result<Value, Fault> {
         let Some(service) = &self.userinfo else { return Ok(Value::Null) };
         let unavailable =
             |cause| Fault::Unavailable(format!("The provider's UserInfo endpoint is not available: {cause}."));
@@ -174,7 +180,9 @@ impl Endpoints {
         match response.status().as_u16() {
             200 if body.starts_with(b"<") => Err(unavailable("its response is not JSON".to_owned())),
             200 => Ok(claims),
-            404 if is_from_gateway => Err(unavailable(response.status().to_string())),
+            status if is_from_gateway && (has_worked || status == 404) => {
+                Err(unavailable(response.status().to_string()))
+            }
             408 | 429 | 500.. => Err(unavailable(response.status().to_string())),
             _ => Ok(Value::Null),
         }

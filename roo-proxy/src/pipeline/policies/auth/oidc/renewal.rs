@@ -12,7 +12,7 @@ use serde_json::Value;
 use tokio::time::{sleep, timeout};
 
 use super::claims::is_allowed;
-use super::grant::{Grant, Token};
+use super::grant::{Grant, Token, UserInfoClaims};
 use super::provider::{Fault, Provider};
 use super::random;
 use super::session::Session;
@@ -21,8 +21,8 @@ use crate::worker::Worker;
 use crate::worker::renewals::RenewalStoreError;
 use crate::worker::sessions::{Revocation, SessionKey, now};
 
-/// How long requests wait for a renewal before they go on with the last claims.
-const WAIT_MAX: Duration = Duration::from_secs(5);
+/// How long requests wait for a renewal before they go on with the last claims. The whole delay stays below a second.
+const WAIT_MAX: Duration = Duration::from_millis(800);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// For all calls of one renewal.
 const PROVIDER_TIMEOUT: Duration = Duration::from_mins(1);
@@ -38,11 +38,13 @@ pub(super) struct Renewable {
     /// The name of the record.
     name: String,
     token: Token,
+    #[serde(default)]
+    userinfo: UserInfoClaims,
 }
 
 impl Renewable {
-    pub(super) fn new(token: Token, expires: u64) -> Renewable {
-        Renewable { name: format!("{expires:013}-{}", random::<12>()), token }
+    pub(super) fn new(token: Token, userinfo: UserInfoClaims, expires: u64) -> Renewable {
+        Renewable { name: format!("{expires:013}-{}", random::<12>()), token, userinfo }
     }
 }
 
@@ -164,7 +166,9 @@ impl Renewal {
         let refresh = async {
             // A provider that hangs must not get the token: it would rotate it later, when nobody reads the response.
             let endpoints = self.provider.discover(worker).await?;
-            Grant { worker, endpoints: &endpoints, settings, rules: &self.rules }.refresh(token, &old.claims).await
+            Grant { worker, endpoints: &endpoints, settings, rules: &self.rules }
+                .refresh(token, &old.claims, &self.renewable.userinfo)
+                .await
         };
         let result = timeout(PROVIDER_TIMEOUT, refresh).await;
         let (issuer, user) = (&settings.issuer, old.claims["sub"].as_str());

@@ -77,8 +77,8 @@ impl SessionCookie {
 /// A sealed value in the cookies `name`, `name.1` and so on.
 pub(super) struct SplitCookie {
     pub(super) name: String,
-    path: &'static str,
-    parts_max: usize,
+    pub(super) path: &'static str,
+    pub(super) parts_max: usize,
 }
 
 impl SplitCookie {

@@ -103,6 +103,10 @@ impl TokenEndpoint {
         Err(match (status.as_u16(), error) {
             (200, None) if body.is_object() => return Ok(body),
             (200, None) => Rejection::Unavailable("its response is not JSON".to_owned()),
+            // Dex refuses a removed user with status 500. These OAuth errors blame the request; any other text may be an outage.
+            (500, Some("invalid_request" | "invalid_grant" | "access_denied")) if !has_code(grant) => {
+                Rejection::Grant(why)
+            }
             (404.., _) | (_, Some("temporarily_unavailable" | "server_error")) => Rejection::Unavailable(why),
             (_, Some("invalid_grant" | "bad_verification_code" | "bad_refresh_token")) => Rejection::Grant(why),
             (401, _) | (_, Some("invalid_client" | "unauthorized_client")) => Rejection::Client(why),
