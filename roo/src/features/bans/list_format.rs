@@ -69,8 +69,7 @@ impl Networks {
     }
 
     fn read_text(&mut self, text: &str) -> Result<(), String> {
-        let lines = text.lines().map(|line| line.split(['#', ';']).next().unwrap_or_default().trim());
-        let mut lines = lines.zip(1..).filter(|(line, _)| !line.is_empty()).peekable();
+        let mut lines = text.lines().map(without_comment).zip(1..).filter(|(line, _)| !line.is_empty()).peekable();
         let is_header = |line: &str| line.contains(char::is_alphabetic) && !line.contains(['.', ':', '<']);
         lines.next_if(|(line, _)| is_header(line));
         lines.try_for_each(|(line, number)| self.read_line(line).map_err(|error| format!("line {number}: {error}")))
@@ -78,8 +77,7 @@ impl Networks {
 
     /// Reads the entries before the first other column.
     fn read_line(&mut self, line: &str) -> Result<(), String> {
-        let words = line.split(|c: char| matches!(c, ',' | '|' | '"') || c.is_whitespace());
-        let words: Vec<_> = words.filter(|word| !word.is_empty()).take(NETWORKS_MAX + 1).collect();
+        let words: Vec<_> = words(line).take(NETWORKS_MAX + 1).collect();
         if words.len() > NETWORKS_MAX {
             return Err(format!("it has more than {NETWORKS_MAX} entries"));
         }
@@ -111,6 +109,20 @@ impl Networks {
             rest = &rest[length..];
         }
     }
+}
+
+/// `#` starts a comment. So does `;`, unless it follows an entry and the next column has nothing but addresses.
+fn without_comment(line: &str) -> &str {
+    let line = line.split('#').next().unwrap_or_default().trim();
+    let is_entry = |word| is_like_address(word) || RANGE_SEPARATORS.contains(&word);
+    let mut columns = line.split(';');
+    let first = columns.next().unwrap_or_default();
+    let further = columns.take_while(|column| !first.is_empty() && words(column).all(is_entry));
+    if further.flat_map(words).any(is_like_address) { line } else { first.trim() }
+}
+
+fn words(line: &str) -> impl Iterator<Item = &str> {
+    line.split(|c: char| matches!(c, ',' | ';' | '|' | '"') || c.is_whitespace()).filter(|word| !word.is_empty())
 }
 
 /// A mistyped address must not pass as another column, such as a count, a time or a host name.
@@ -158,6 +170,9 @@ mod tests {
         for list in [
             "# ranges\n192.0.2.0/24 ; SBL1\n\n2001:db8::1\n",
             "2001:db8::1, 192.0.2.9/24",
+            "192.0.2.0/24;2001:db8::1",
+            "; 198.51.100.1\n192.0.2.0/24 ; 192.0.2.0/24 ; SBL1\n\"2001:db8::1\";\"192.0.2.0/24\";\n",
+            "192.0.2.0/24 ; reported by 198.51.100.1\n2001:db8::1 ; 198.51.100.1 reported it\n",
             "192.0.2.0/24,DE,DE-BE,Berlin,\n2001:db8::1,US,,,\n",
             "192.0.2.0/24\t7\t198.51.100.1\n2001:db8::1 12:30:00\n",
             "\"ip\",\"seen\"\n\"192.0.2.0/24\",\"2026-01-01\"\n2001:db8::1 - scanner\n",
@@ -201,6 +216,8 @@ mod tests {
         for line in [
             "192.0.2.0,192.0.2.255,AU",
             "192.0.2.0 255.255.255.0 office",
+            "192.0.2.0;192.0.2.255;AU",
+            "192.0.2.1;198.51.100.300",
             "192.0.2.0 /24",
             "192.0.2.1, 198.51.100.*, 192.0.2.2",
             "192.0.2.1, 198.51.100.x",
