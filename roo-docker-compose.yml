@@ -30,6 +30,7 @@ services:
         mode: host
     volumes:
       - roo-data:/data # node identity, store and certificates
+      - roo-backups:/backups # for ROO_BACKUP_DIR=/backups
       - ${ROO_DOCKER_SOCKET:-/var/run/docker.sock}:/var/run/docker.sock:ro # to read services, labels and events
     healthcheck: # liveness only: Swarm must not restart Roo during a quorum loss
       test: ["CMD", "/usr/bin/roo", "healthcheck"]
@@ -68,8 +69,9 @@ services:
       ROO_PROXY_PROTOCOL_FROM: "${ROO_PROXY_PROTOCOL_FROM:-}" # accept the PROXY protocol from these CIDRs
       ROO_RESPONSE_TIMEOUT: "${ROO_RESPONSE_TIMEOUT:-}" # wait for upstream response headers; default 60s
       ROO_CONNECTIONS: "${ROO_CONNECTIONS:-}" # maximum client connections per node; default 20000
-      HTTPS_PROXY: "${ROO_HTTPS_PROXY:-}" # forward proxy for the CA and other outside services, as http://HOST:PORT
-      NO_PROXY: "${ROO_NO_PROXY:-}" # names and CIDRs that are called without it
+      # Docker fills an empty value from the deploying shell. The blank keeps that shell's own proxy out of the service.
+      HTTPS_PROXY: "${ROO_HTTPS_PROXY:- }" # forward proxy for the CA and other outside services, as http://HOST:PORT
+      NO_PROXY: "${ROO_NO_PROXY:- }" # names and CIDRs that are called without it
 
       # Defaults for running in a container
       ROO_DATA_DIR: "${ROO_DATA_DIR:-/data}"
@@ -242,3 +244,4 @@ networks:
 volumes:
   roo-data:
     name: "${ROO_VOLUME:-}" # default STACK_roo-data; set it to reuse the volume of another stack
+  roo-backups:

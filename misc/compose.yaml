@@ -15,6 +15,7 @@ services:
       - "127.0.0.1:6299:6299" # the dashboard and the API
     volumes:
       - roo-data:/data # store, secret and certificates
+      - roo-backups:/backups # for ROO_BACKUP_DIR=/backups
       - ${ROO_DOCKER_SOCKET:-/var/run/docker.sock}:/var/run/docker.sock:ro # to read labels and events
       # - ./sites:/sites:ro # for ROO_APPLY=/sites
     env_file: # docs/reference/configuration.md has all settings
@@ -32,6 +33,7 @@ services:
       CF_DNS_API_TOKEN: "${CF_DNS_API_TOKEN:-}" # for cloudflare
       ROO_TRUSTED_PROXIES: "${ROO_TRUSTED_PROXIES:-}" # networks of a CDN or load balancer, or URLs that list them
       ROO_HTTP3: "${ROO_HTTP3:-}" # true also serves HTTP/3
+      ROO_BACKUP_DIR: "${ROO_BACKUP_DIR:-}" # /backups writes a daily backup; default off
       ROO_ACCESS_LOG: "${ROO_ACCESS_LOG:-}" # stdout or a file; default off
 
 networks:
@@ -41,3 +43,5 @@ networks:
 volumes:
   roo-data:
     name: roo-data
+  roo-backups:
+    name: roo-backups

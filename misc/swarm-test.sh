@@ -66,7 +66,7 @@ never() { ! "$@"; }
 
 gone() { [ -z "$(docker ps -aq --filter "label=com.docker.stack.namespace=$1")" ]; }
 manual_gone() { [ -z "$(docker ps -aq --filter label=com.docker.swarm.service.name=manual)" ]; }
-volume_gone() { docker volume rm roo_roo-data || ! docker volume inspect roo_roo-data; }
+volume_gone() { docker volume rm "$1" || ! docker volume inspect "$1"; }
 network_gone() { docker network rm forenet || ! docker network inspect forenet; }
 
 leave() { eventually "$@" >/dev/null 2>&1 || echo "swarm-test: something is left behind: not true after $wait_max s: $*" >&2; }
@@ -86,7 +86,8 @@ clean_up() {
     leave gone test
     leave gone roo
     leave manual_gone
-    leave volume_gone
+    leave volume_gone roo_roo-data
+    leave volume_gone roo_roo-backups
   fi
   [ -z "$made_secrets" ] || docker secret rm roo_cert_own.crt roo_cert_own.key >/dev/null 2>&1
   [ -z "$made_network" ] || leave network_gone
@@ -168,8 +169,10 @@ if [ "$swarm" = 'active true' ]; then
   done
   [ -z "$(docker service ls -q --filter name=manual)" ] || refuse "a service named manual runs here and is not touched"
 fi
-docker volume inspect roo_roo-data >/dev/null 2>&1 &&
-  refuse "a volume roo_roo-data exists and is not touched; if it is of no use: docker volume rm roo_roo-data"
+for volume in roo_roo-data roo_roo-backups; do
+  docker volume inspect "$volume" >/dev/null 2>&1 &&
+    refuse "a volume $volume exists and is not touched; if it is of no use: docker volume rm $volume"
+done
 
 # Settings of the calling shell must not change what is tested.
 for name in "${!ROO_@}"; do unset "$name"; done

@@ -53,6 +53,10 @@ impl DnsHook {
         for (own, _) in std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("ROO_")) {
             command.env_remove(own);
         }
+        // The stack file sets a blank for "no proxy", which curl would take for an invalid URL.
+        if std::env::var("HTTPS_PROXY").is_ok_and(|url| url.trim().is_empty()) {
+            command.env_remove("HTTPS_PROXY");
+        }
         command.envs([
             ("ROO_DNS_ACTION", action),
             ("ROO_DNS_NAME", name),

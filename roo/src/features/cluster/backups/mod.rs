@@ -1,5 +1,6 @@
 //! Scheduled backups. Each node with `--backup-dir` writes and rotates its own files, so no lock is needed.
 
+pub(super) mod container;
 mod files;
 
 use std::collections::HashMap;
@@ -29,6 +30,7 @@ const TOPIC: &str = "backup-status/1";
 const CHECK: &str = "backup";
 const FIX: &str = "check that --backup-dir is writable and has free space, and that `roo status` shows `ready`; \
                    Roo retries, and keeps the earlier backups";
+const VOLUME_FIX: &str = "mount a volume there, or set ROO_BACKUP_DIR=/backups with the current Compose or stack file";
 
 const TICK: Duration = Duration::from_secs(1);
 const RETRY_INTERVAL: Duration = Duration::from_secs(60);
@@ -48,6 +50,7 @@ struct Progress {
     due_since: Option<Instant>,
     /// Why the last attempt failed.
     error: Option<String>,
+    is_in_container_layer: bool,
 }
 
 impl Progress {
@@ -138,7 +141,10 @@ impl Backups {
             self.back_up(files, now).await?;
             self.progress.lock().newest = Some(now);
         }
+        let (directory, data_dir) = (self.config.directory.clone(), self.data_dir.clone());
+        let is_in_layer = spawn_blocking(move || container::is_in_own_layer(&directory, &data_dir)).await?;
         let mut progress = self.progress.lock();
+        progress.is_in_container_layer = is_in_layer;
         (progress.due_since, progress.error) = (None, None);
         Ok(())
     }
@@ -171,6 +177,10 @@ impl Backups {
             if let Some(cause) = cause {
                 let message = format!("is late with its backup to {}: {cause}", self.config.directory.display());
                 problems.set(CHECK, &node, Problem { is_error: true, message, fix: FIX, ..Problem::default() });
+            } else if self.progress.lock().is_in_container_layer {
+                let directory = self.config.directory.display();
+                let message = format!("writes its backups to {directory}, which is deleted with its container");
+                problems.set(CHECK, &node, Problem { is_error: true, message, fix: VOLUME_FIX, ..Problem::default() });
             } else {
                 problems.clear(CHECK, &node);
             }

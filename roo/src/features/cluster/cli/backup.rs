@@ -17,6 +17,7 @@ use crate::cli::client::ClientArgs;
 use crate::cli::response::Response;
 use crate::cli::{cause, output, progress, stdio};
 use crate::error::Failure;
+use crate::features::cluster::backups::container::is_in_container;
 use crate::features::cluster::model::Restored;
 use crate::features::routes::cli::entry;
 
@@ -156,10 +157,6 @@ fn read_chunk(input: impl Read) -> io::Result<Vec<u8>> {
     let mut chunk = Vec::new();
     input.take(CHUNK_BYTES).read_to_end(&mut chunk)?;
     Ok(chunk)
-}
-
-fn is_in_container() -> bool {
-    ["/.dockerenv", "/run/.containerenv"].iter().any(|marker| Path::new(marker).exists())
 }
 
 /// Where a backup is written.
