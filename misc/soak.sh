@@ -14,7 +14,7 @@ export ROO_SEED=${ROO_SEED:-$SRANDOM}
 export PROPTEST_RNG_SEED=$ROO_SEED
 echo "repeat with ROO_SEED=$ROO_SEED"
 
-all="build units apps issuers membership safety released arm64 siege chaos swarm stack"
+all="build units apps issuers membership safety released shipped arm64 siege chaos swarm stack"
 
 # The stack file on this machine's own Docker daemon.
 stack() {
@@ -25,16 +25,27 @@ stack() {
   misc/image.sh "${ROO_BIN:-target/release/roo}" roo:test && misc/swarm-test.sh roo:test
 }
 
-# beside COMMIT TESTS: builds a release, and runs the tests that start it beside the current binary.
-beside() {
+# build_release COMMIT: builds it in target/released/COMMIT.
+build_release() {
   local commit=$1 dir=$PWD/target/released/$1
   if ! git cat-file -e "$commit^{commit}" 2>/dev/null; then
     echo "this clone lacks commit $commit"
     return 77
   fi
   mkdir -p "$dir" && git archive "$commit" | tar -x -C "$dir" || return
-  (cd "$dir" && cargo build --locked --bin roo --target-dir target) || return
-  ROO_RELEASED_BIN=$dir/target/debug/roo cargo_test --test e2e -- --ignored "$2"
+  (cd "$dir" && cargo build --locked --bin roo --target-dir target)
+}
+
+# beside COMMIT TESTS: builds a release, and runs the tests that start it beside the current binary.
+beside() {
+  build_release "$1" || return
+  ROO_RELEASED_BIN=$PWD/target/released/$1/target/debug/roo cargo_test --test e2e -- --ignored "$2"
+}
+
+# The package under systemd and the image on a current Docker, each upgraded from 0.3.0.
+shipped() {
+  local old=$PWD/target/released/e8466bc0
+  build_release e8466bc0 && tests/shipped/run.sh "${ROO_BIN:-target/release/roo}" "$old/target/debug/roo" "$old"
 }
 
 # The release build, from nothing and on two cores, fits in 3 GB, and its binary keeps the limits for instructions.
@@ -66,6 +77,7 @@ run() {
     safety) cargo_test --test e2e -- --nocapture safety:: ;;
     released) beside 8c5efe6 feature_level::released:: && beside 4b42354 feature_level::rolling:: && beside 407ebbe1 feature_level::rolling:: &&
       beside e8466bc0 feature_level::rolling:: ;;
+    shipped) shipped ;;
     arm64) arm64 ;;
     siege) cargo_test --test siege -- --nocapture --test-threads=1 ;;
     chaos) cargo_test --test chaos -- --nocapture --test-threads=1 ;;

@@ -1,0 +1,65 @@
+# shellcheck shell=bash
+# The Debian package under systemd, by the steps of docs/how-to/{install,php,backup}.md. Sourced by machine.sh.
+
+# install_package old|new
+install_package() {
+  local package
+  package=$(DPKG_DEB_COMPRESSOR_TYPE=none "/opt/$1/source/misc/deb.sh" "/opt/$1/roo" "/root/$1")
+  dpkg --install --force-confold "$package"
+}
+
+configure() { printf '%s\n' "$@" >>/etc/default/roo; }
+extend_unit() { printf '%s\n' '[Service]' "$2" | systemctl edit --stdin --drop-in "$1" roo; }
+runs_the_installed_binary() { [ "/proc/$(systemctl show --property MainPID --value roo)/exe" -ef /usr/bin/roo ]; }
+
+test_package() {
+  local visitor serial backup
+  systemd-run --quiet --unit test-app php -S 127.0.0.1:3000 -t /srv/site
+  install_package old
+  configure "ROO_ACME_DIRECTORY=${directory:?}"
+  systemctl enable --now roo
+  eventually roo route add shop.example localhost:3000
+  serves_the_proxied_site
+  serial=$(certificate)
+
+  echo "an upgrade fails no request"
+  (while [ ! -e upgraded ]; do get --max-time 60 --output /dev/null https://shop.example/; sleep 0.2; done) &
+  visitor=$!
+  install_package new
+  eventually runs_the_installed_binary
+  touch upgraded
+  wait "$visitor"
+
+  echo "files and PHP"
+  configure ROO_FILE_ROOTS=/srv ROO_UNIX_UPSTREAMS=/run/php
+  extend_unit php SupplementaryGroups=www-data
+  systemctl restart roo
+  serves_the_proxied_site
+  add_file_and_php_sites roo
+  serves_all_sites
+
+  echo "a new line in /etc/hosts"
+  roo route add http://shop.example/lan http://app.lan:3000
+  echo '127.0.0.1 app.lan' >>/etc/hosts
+  eventually prints '^cli-server$' get http://shop.example/lan
+
+  echo "a backup and its restore"
+  install -d -o roo -m 700 /var/backups/roo
+  extend_unit backups ReadWritePaths=/var/backups/roo
+  configure ROO_BACKUP_DIR=/var/backups/roo
+  systemctl restart roo
+  eventually newest_backup /var/backups/roo
+  backup=$(newest_backup /var/backups/roo)
+  roo secret show --data-dir /var/lib/roo >roo.secret
+  systemctl stop roo
+  rm -r /var/lib/roo
+  install -o roo -m 600 roo.secret /etc/roo/secret
+  configure ROO_AWAIT_RESTORE=true ROO_SECRET_FILE=/etc/roo/secret
+  systemctl start roo
+  eventually env ROO_SECRET_FILE=/etc/roo/secret roo restore "$backup"
+  serves_all_sites
+  [ "$(certificate)" = "$serial" ]
+}
+
+log_of_package() { journalctl --unit roo --output cat; }
+remove_package() { dpkg --purge roo; }
