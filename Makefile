@@ -11,6 +11,7 @@ build:
 	misc/strip.sh $(BIN) $(BIN).stripped && mv $(BIN).stripped $(BIN)
 
 run:
+	@misc/preflight.sh rust
 	$(CARGO) build --profile quick --locked -p roo
 	exec target/quick/roo dev
 
@@ -52,14 +53,20 @@ fix:
 	$(CARGO) fmt --all
 	$(CARGO) clippy --workspace --all-targets --fix --allow-dirty --allow-staged
 
-image: build
+image:
+	@misc/preflight.sh rust image
+	$(MAKE) build
 	misc/image.sh $(BIN) $(IMAGE)
 
-deb: build
+deb:
+	@misc/preflight.sh rust deb
+	$(MAKE) build
 	misc/deb.sh $(BIN) target/deb
 
 # The files of a release: a tarball, the Debian package, an image archive and checksums.
-dist: build
+dist:
+	@misc/preflight.sh rust deb image
+	$(MAKE) build
 	misc/dist.sh $(BIN) target/dist $(IMAGE)
 
 # Cross-builds the binary for arm64 Linux.

@@ -11,9 +11,7 @@ binary=$1 out=$2
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 
 if [ ! -f "$binary" ] || [ ! -x "$binary" ]; then die "there is no program at $binary: build it first"; fi
-for tool in dpkg dpkg-deb objcopy objdump gzip; do
-  command -v "$tool" >/dev/null || die "$tool is missing: install it (Debian: dpkg, binutils, gzip)"
-done
+"$here/misc/preflight.sh" deb
 
 umask 022
 root=$(mktemp -d)

@@ -11,15 +11,17 @@ jobs:
   dist:
     strategy:
       matrix:
-        # The binary needs a glibc at least as new as the build host's. 22.04's is older than Debian 12's.
-        runner: [ubuntu-22.04, ubuntu-22.04-arm]
+        runner: [ubuntu-24.04, ubuntu-24.04-arm]
     runs-on: ${{ matrix.runner }}
     timeout-minutes: 120
     steps:
-      - uses: actions/checkout@v4
-      - run: rustup default 1.95
-      - run: make dist
-      - uses: actions/upload-artifact@v4
+      - uses: actions/checkout@v5
+      # The binary needs a glibc as new as the one it was built with, so it is built in the Dockerfile's image.
+      - run: >-
+          docker run --rm --user "$(id -u):$(id -g)" --volume "$PWD:/src" --workdir /src
+          "$(sed -n 's/^ARG BUILD_IMAGE=//p' Dockerfile)" make build
+      - run: misc/dist.sh target/release/roo target/dist roo:latest
+      - uses: actions/upload-artifact@v6
         with:
           name: ${{ matrix.runner }}
           path: target/dist/roo*
@@ -31,7 +33,7 @@ jobs:
     permissions:
       contents: write
     steps:
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v7
         with:
           merge-multiple: true
       - run: sha256sum roo* >SHA256SUMS

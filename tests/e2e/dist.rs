@@ -32,7 +32,7 @@ async fn each_file_of_a_release_has_the_binary_and_a_checksum() -> Result<()> {
     }
     let mut dist = Command::new(Path::new(env!("CARGO_MANIFEST_DIR")).join("../misc/dist.sh"));
     // The binary under test may be a large debug build.
-    dist.envs([("DPKG_DEB_COMPRESSOR_TYPE", "none"), ("ROO_GZIP_LEVEL", "1"), ("ROO_IMAGE_BYTES_MAX", "2000000000")]);
+    dist.envs([("DPKG_DEB_COMPRESSOR_TYPE", "none"), ("ROO_GZIP_LEVEL", "1")]);
     succeed(dist.arg(roo_bin()).arg(&out).arg(&image.0)).await?;
 
     let shell = async |script: &str| {
@@ -50,7 +50,7 @@ async fn each_file_of_a_release_has_the_binary_and_a_checksum() -> Result<()> {
         "dpkg-deb --extract roo_*.deb package && package/usr/bin/roo version",
         r#"{ docker image rm "$IMAGE" && docker load -i roo-*.image.tar.gz; } >&2
            docker run --rm --pull never --network none --no-healthcheck "$IMAGE" version"#,
-        r#"cd roo-*/ && ROO_IMAGE_BYTES_MAX=2000000000 misc/image.sh ./roo "$IMAGE" >&2
+        r#"cd roo-*/ && misc/image.sh ./roo "$IMAGE" >&2
            docker run --rm --pull never --network none --no-healthcheck "$IMAGE" version"#,
     ] {
         let printed = shell(script).await?;

@@ -1,5 +1,7 @@
 //! The Debian package and the files of the container image.
 
+mod build_host;
+
 use std::net::SocketAddr;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
@@ -57,12 +59,17 @@ async fn the_debian_package_serves_a_request_outside_the_checkout() -> Result<()
     ensure!(help.contains("--join") && root.join("usr/bin/lobbyctl").is_file(), "{help}");
 
     let [http, https, api] = [free_address()?, free_address()?, free_address()?];
-    let process = Process::spawn(unit_command(&root, &unit_file, [http, https, api])?, &context.path("roo.log"))?;
+    let (mut command, files) = (unit_command(&root, &unit_file, [http, https, api])?, root.join("usr/share/doc/roo"));
+    command.env("ROO_FILE_ROOTS", &files);
+    let process = Process::spawn(command, &context.path("roo.log"))?;
     let (api, upstream) = (Api { address: api, token: None }, Upstream::saying("packaged").await?);
     until("the packaged node serves a route", async || {
         api.put("com.roo.host:shop.test:http", upstream.url()).await?;
         let response = send(http, request(Method::GET, "shop.test", "/", "")).await?;
         ensure!(response.status == 200 && response.text().contains("packaged"), "{response:?}");
+        api.put("com.roo.host:files.test:http", format!("file:{}", files.display())).await?;
+        let response = send(http, request(Method::GET, "files.test", "/copyright", "")).await?;
+        ensure!(response.status == 200 && response.text().contains("MIT"), "{response:?}");
         api.put("com.roo.host:secure.test:https", upstream.url()).await?;
         let mut root_certificate = Command::new(root.join("usr/bin/roo"));
         let ca = succeed(root_certificate.args(["ca", "root", "--addr", &api.address.to_string()])).await?;
@@ -76,7 +83,7 @@ async fn the_debian_package_serves_a_request_outside_the_checkout() -> Result<()
     Ok(())
 }
 
-/// The unit's command and environment, with its paths below `root` and its listeners on loopback.
+/// The unit's command, environment and system call filter, with its paths below `root` and its listeners on loopback.
 fn unit_command(root: &Path, unit_file: &Path, [http, https, api]: [SocketAddr; 3]) -> Result<Command> {
     let below_root = |text: &str| text.strip_prefix('/').map_or_else(|| text.into(), |path| root.join(path));
     let unit = std::fs::read_to_string(unit_file)?;
@@ -84,7 +91,11 @@ fn unit_command(root: &Path, unit_file: &Path, [http, https, api]: [SocketAddr; 
     let defaults = std::fs::read_to_string(below_root(value("EnvironmentFile=-")?))?;
     let variables = defaults.lines().filter(|line| !line.starts_with('#')).chain([value("Environment=")?]);
     let (program, args) = value("ExecStart=")?.split_once(' ').context("ExecStart has no arguments")?;
-    let mut command = Command::new(below_root(program));
+    let mut command = Command::new("/usr/bin/python3");
+    command
+        .arg(concat!(env!("CARGO_MANIFEST_DIR"), "/e2e/package/unit_filter.py"))
+        .arg(unit_file)
+        .arg(below_root(program));
     command.current_dir(root).env_clear().args(args.split(' '));
     command.envs(variables.filter_map(|line| line.split_once('=')).map(|(name, value)| (name, below_root(value))));
     command.args(["--acme-directory", "internal", "--https", &https.to_string(), "--raft", "127.0.0.1:0"]);

@@ -45,8 +45,7 @@ async fn build_roo(engine: &Engine) -> Result<()> {
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../misc/image.sh");
     let binary = std::fs::canonicalize(roo_bin())?;
     let mut build = crate::shell::command(&script.to_string_lossy(), &[&binary.to_string_lossy(), ROO]);
-    // Its size is no matter here: a debug build needs more.
-    build.env("DOCKER_HOST", engine.host()).env("ROO_IMAGE_BYTES_MAX", u32::MAX.to_string());
+    build.env("DOCKER_HOST", engine.host());
     output(build).await.map(drop)
 }
 
