@@ -1,7 +1,7 @@
 //! Nodes that nobody gave a secret, with an orchestrator that knows which belong together.
 
 use std::collections::BTreeMap;
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::sync::{Arc, Mutex};
 
 use futures_util::FutureExt;
@@ -19,6 +19,8 @@ struct Stage(Arc<Mutex<Known>>);
 struct Known {
     tokens: BTreeMap<Ipv4Addr, String>,
     meant: usize,
+    /// A machine that may have the data of a cluster.
+    awaited: Option<IpAddr>,
 }
 
 impl Stage {
@@ -63,6 +65,11 @@ impl Orchestrator for View {
     fn meant(&self) -> BoxFuture<'_, Result<Option<usize>, String>> {
         let meant = self.manager.then(|| self.stage.0.lock().unwrap().meant);
         async move { Ok(meant) }.boxed()
+    }
+
+    fn confirm_bootstrap<'a>(&'a self, responding: &'a [IpAddr]) -> BoxFuture<'a, Result<(), String>> {
+        let silent = self.stage.0.lock().unwrap().awaited.filter(|machine| !responding.contains(machine));
+        async move { silent.map_or(Ok(()), |machine| Err(format!("Roo on {machine}"))) }.boxed()
     }
 }
 
@@ -198,4 +205,19 @@ async fn a_node_that_was_given_its_secret_hands_it_to_nobody() {
     until(&asking, "what it waits for", |status| waits_for(status, "give this node the same")).await;
     assert_ne!(secret(&asking), secret(&given));
     futures_util::future::join_all([&given, &asking].map(Store::shutdown)).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_task_bootstraps_no_cluster_while_the_orchestrator_misses_a_machine() {
+    let ([first, second], places) = (listen_on_hosts(), [Place::new(), Place::new()]);
+    let stage = Stage::meaning(1);
+    stage.0.lock().unwrap().awaited = Some(host(2).into());
+    stage.run(host(1));
+    let new = start(&places[0], 1, first, &stage, true).await;
+    until(&new, "it names the machine", |status| waits_for(status, &format!("Roo on {}", host(2)))).await;
+
+    stage.run(host(2));
+    let missed = start(&places[1], 2, second, &stage, true).await;
+    assert_eq!(ready(&new).await.cluster_id, ready(&missed).await.cluster_id);
+    futures_util::future::join_all([&new, &missed].map(Store::shutdown)).await;
 }

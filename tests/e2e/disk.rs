@@ -7,9 +7,10 @@ use std::process::Command;
 
 use http::Method;
 
-use crate::support::api::Api;
+use crate::support::api::{Api, request, send};
 use crate::support::cluster::{Cluster, Start, formed};
 use crate::support::context::Context;
+use crate::support::upstream::Upstream;
 use crate::support::wait::until;
 use crate::support::{Result, ensure};
 
@@ -52,6 +53,12 @@ impl Small {
                 block.truncate(block.len() / 2);
             }
         }
+        Ok(())
+    }
+
+    /// Changes its size, for example to `20m`, which counts as nearly full.
+    pub fn resize(&self, size: &str) -> Result<()> {
+        ensure!(Command::new("mount").args(["-o", &format!("remount,size={size}")]).arg(&self.dir).status()?.success());
         Ok(())
     }
 
@@ -233,4 +240,40 @@ async fn a_leader_whose_disk_is_full_hands_over() -> Result<()> {
         writer.check(&node.api).await?;
     }
     Ok(())
+}
+
+#[tokio::test]
+async fn a_member_whose_disk_is_full_serves_its_last_state_after_a_restart() -> Result<()> {
+    let (context, upstream) = (Context::new(), Upstream::saying("here").await?);
+    let Some(small) = Small::mount(&context.path("node-0"))? else { return Ok(()) };
+    let mut cluster = Cluster::start(&context, 3, &[]).await?;
+    let serves = async |address| {
+        until("the route is served", async || {
+            ensure!(send(address, request(Method::GET, "app.test", "/", "")).await?.status == 200);
+            Ok(())
+        })
+        .await
+    };
+    cluster.nodes[0].route("app.test:http", &upstream.url()).await?;
+    serves(cluster.nodes[0].http).await?;
+    small.fill()?;
+    until("it follows", async || {
+        let status = cluster.nodes[0].api.status().await?;
+        ensure!(status["disk_full"] == true && status["role"] == "follower", "{status}");
+        Ok(())
+    })
+    .await?;
+    let other = cluster.nodes[1].api.clone();
+    for _ in 0..6 {
+        until("a write is taken", async || other.put("large", vec![b'x'; 500_000]).await).await?;
+    }
+    cluster.nodes[0].process.kill().await?;
+    let node = cluster.starts[0].spawn().await?;
+    serves(node.http).await?;
+    ensure!(node.api.get("/readyz").await?.text().contains("[-] store"));
+    until("the others report it", async || {
+        ensure!(other.get("/roo/v1/attention").await?.text().contains("is not current, so"));
+        Ok(())
+    })
+    .await
 }

@@ -153,7 +153,13 @@ impl Sink for LeaderSink {
         // They travel to the leader, and from there to the followers.
         let timeout =
             ATTEMPT_PATIENCE + 2 * transfer_time(requests.iter().map(|request| request.command.weight()).sum());
-        match self.links.ask(leader, address.as_deref(), Ask::Propose(requests), timeout).await {
+        let answer = tokio::select! {
+            biased;
+            answer = self.links.ask(leader, address.as_deref(), Ask::Propose(requests), timeout) => answer,
+            // The former leader may never respond, and a retry is safe.
+            () = self.raft.leader_changed(Some(leader)) => return vec![Proposed::Unknown; count],
+        };
+        match answer {
             Ok(Answer::Propose(proposed)) if proposed.len() == count => proposed,
             Err(LinkError::Unreachable { .. } | LinkError::Refused(_)) => vec![Proposed::NotLeader; count],
             Ok(_) | Err(LinkError::Lost(_) | LinkError::Timeout(_)) => vec![Proposed::Unknown; count],

@@ -1,82 +1,74 @@
 //! Whether this node's state is current, and from which revision on it may be served.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::peer::AppendForm;
 use crate::raft::LogStore;
 use crate::runtime::watch;
 use crate::types::id::Revision;
 use crate::view::View;
 
-/// A node that takes longer to apply a committed entry is not current.
-pub(crate) const LAG_MAX: Duration = Duration::from_secs(2);
+/// How long a read index counts as recent. Longer than an election.
+pub(crate) const RECENT: Duration = Duration::from_secs(4);
 
-/// After this long without a message from a leader, no lag is tolerated for the same time.
-const SILENCE_MAX: Duration = Duration::from_secs(1);
+/// The results of the read index requests of `tasks::catch_up`.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Reads {
+    /// When a leader last returned a read index.
+    answered: Option<Instant>,
+    /// When the last applied read index was requested.
+    applied: Option<Instant>,
+}
 
-/// `tasks::catch_up` makes a node current. It stays so until it lags or loses its leader.
+/// A node is current if it has applied a recent read index.
 pub(crate) struct Freshness {
     log: LogStore,
     view: Arc<View>,
-    pub(crate) is_current: watch::Sender<bool>,
+    pub(crate) reads: watch::Sender<Reads>,
     /// See [`Store::serving_revision`](crate::Store::serving_revision).
     pub(crate) serving_revision: tokio::sync::watch::Sender<Option<Revision>>,
     /// The last entry that an earlier run may have served.
     served_before: Option<u64>,
-    lag: Mutex<Lag>,
-}
-
-struct Lag {
-    last_message: Instant,
-    strict_until: Instant,
-    /// A commit index of the leader, and when it arrived.
-    awaited: (Option<u64>, Instant),
 }
 
 impl Freshness {
     pub(crate) fn new(log: LogStore, view: Arc<View>) -> Self {
-        let now = Instant::now();
         Self {
             served_before: log.watermark().get().committed.map(|id| id.index),
             log,
             view,
-            is_current: watch::Sender::new(false),
+            reads: watch::Sender::new(Reads::default()),
             serving_revision: tokio::sync::watch::Sender::new(None),
-            lag: Mutex::new(Lag { last_message: now, strict_until: now, awaited: (None, now) }),
         }
     }
 
-    /// Compares the leader's commit index with this node's progress.
-    pub(crate) fn observe(&self, append: &AppendForm) {
-        let (mut lag, now) = (self.lag.lock().unwrap_or_else(PoisonError::into_inner), Instant::now());
-        if now - std::mem::replace(&mut lag.last_message, now) > SILENCE_MAX {
-            lag.strict_until = now + SILENCE_MAX;
-        }
-        if self.applied() >= lag.awaited.0 {
-            lag.awaited = (append.committed.map(|id| id.index), now);
-        }
-        let received = || self.log.bounds().1.max(append.entries.last().map(|entry| entry.log_id));
-        if now - lag.awaited.1 > LAG_MAX || (now < lag.strict_until && received() < append.committed) {
-            self.set_stale();
-        }
+    /// Whether a leader has recently confirmed its quorum to this node.
+    pub(crate) fn reaches_leader(&self) -> bool {
+        self.reads.borrow().answered.is_some_and(|at| at.elapsed() < RECENT)
     }
 
-    pub(crate) fn set_stale(&self) {
-        if *self.is_current.borrow() {
-            self.is_current.send_replace(false);
+    pub(crate) fn is_current(&self) -> bool {
+        self.reads.borrow().applied.is_some_and(|at| at.elapsed() < RECENT)
+    }
+
+    pub(crate) fn record_answer(&self) {
+        let reads = *self.reads.borrow();
+        self.reads.send_replace(Reads { answered: Some(Instant::now()), ..reads });
+    }
+
+    /// Records that the node has applied a read index that it requested at `requested`.
+    pub(crate) fn record_applied(&self, requested: Instant) {
+        if !self.is_current() {
+            self.log.watermark().update(|watermark| watermark.is_joining = false);
+            self.serving_revision.send_replace(Some(self.view.state().meta.revision));
         }
+        let reads = *self.reads.borrow();
+        self.reads.send_replace(Reads { applied: Some(requested), ..reads });
     }
 
-    pub(crate) fn set_current(&self) {
-        self.log.watermark().update(|watermark| watermark.is_joining = false);
-        self.serving_revision.send_replace(Some(self.view.state().meta.revision));
-        self.is_current.send_replace(true);
-    }
-
-    /// Allows serving the state without a leader, unless it is older than a state that the node has served, or was never
+    /// Allows serving a state that is not current, unless it is older than a state that the node has served, or was never
     /// complete. Returns whether it may be served.
     pub(crate) fn serve_own_state(&self) -> bool {
         let is_complete =

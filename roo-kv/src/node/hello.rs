@@ -2,6 +2,9 @@
 
 use std::collections::{BTreeMap, HashSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use tokio::time::Instant;
 
 use crate::node::advertise::OwnAddress;
 use crate::node::{Ending, Lifecycle, MemberState, RaftHandle};
@@ -16,6 +19,9 @@ use crate::types::level::FEATURE_LEVEL;
 /// Other clusters that are remembered.
 const CLUSTERS_MAX: usize = 64;
 
+/// How long a foreign cluster is reported after it was last met. The tasks of a service are checked once a minute.
+const REPORTED_FOR: Duration = Duration::from_secs(150);
+
 /// Other clusters whose nodes have the same secret.
 #[derive(Default)]
 pub(crate) struct Encounters {
@@ -25,7 +31,7 @@ pub(crate) struct Encounters {
 #[derive(Default)]
 struct Met {
     logged: HashSet<ClusterId>,
-    rivals: BTreeMap<ClusterId, Rival>,
+    rivals: BTreeMap<ClusterId, (Instant, Rival)>,
 }
 
 /// A cluster that is not this node's own.
@@ -41,14 +47,14 @@ pub(crate) struct Rival {
 impl Encounters {
     /// The clusters met so far.
     pub(crate) fn rivals(&self) -> Vec<Rival> {
-        self.lock().rivals.values().cloned().collect()
+        self.lock().rivals.values().map(|(_, rival)| rival.clone()).collect()
     }
 
     /// True the first time.
     fn note(&self, rival: Rival) -> bool {
         let mut met = self.lock();
         if met.rivals.len() < CLUSTERS_MAX || met.rivals.contains_key(&rival.cluster) {
-            met.rivals.insert(rival.cluster, rival.clone());
+            met.rivals.insert(rival.cluster, (Instant::now(), rival.clone()));
         }
         met.logged.len() < CLUSTERS_MAX && met.logged.insert(rival.cluster)
     }
@@ -104,6 +110,7 @@ impl Handshake {
         self.book.has_stored(hello.node, hello.stored);
         let (Some(own), StandingForm::Member { cluster }) = (self.identity.cluster(), hello.standing) else { return };
         if own == cluster {
+            self.encounters.lock().rivals.retain(|_, (_, rival)| rival.address != address);
             self.share_history(hello);
         } else if hello.former.contains(&own) {
             match cluster.level() {
@@ -121,6 +128,14 @@ impl Handshake {
         if self.encounters.note(Rival { cluster, address: address.to_owned(), settled }) {
             self.complain(own, cluster, address);
         }
+    }
+
+    /// See [`Store::foreign_clusters`](crate::Store::foreign_clusters).
+    pub(crate) fn foreign_clusters(&self) -> Vec<(ClusterId, String)> {
+        let (former, met) = (self.identity.former(), self.encounters.lock());
+        let recent =
+            met.rivals.values().filter(|(at, rival)| at.elapsed() < REPORTED_FOR && !former.contains(&rival.cluster));
+        recent.map(|(_, rival)| (rival.cluster, rival.address.clone())).collect()
     }
 
     /// Every member has to know from which clusters nodes may come back.

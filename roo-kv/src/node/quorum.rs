@@ -5,16 +5,11 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::types::id::NodeId;
 use crate::types::status::{Phase, Status};
 
 /// How long a member has no leader before that is logged. Longer than an election, and than it takes for a stopped node
 /// to count as unreachable.
 const REPORT_AFTER: Duration = Duration::from_secs(6);
-
-/// A leader that denies leading this many times in a row has lost its quorum. It keeps sending heartbeats, so its
-/// followers would not notice otherwise.
-const DENIALS_MAX: u8 = 2;
 
 /// What this node has seen of its cluster's quorum.
 pub(crate) struct Quorum(Mutex<State>);
@@ -25,14 +20,12 @@ struct State {
     /// Since when it is a member without a leader.
     lost_since: Option<Instant>,
     is_reported: bool,
-    /// The leader that denied leading, and how often in a row.
-    denials: Option<(NodeId, u8)>,
 }
 
 impl Quorum {
     pub(crate) fn new() -> Self {
         let leaderless_since = Some(Instant::now());
-        Self(Mutex::new(State { leaderless_since, lost_since: None, is_reported: false, denials: None }))
+        Self(Mutex::new(State { leaderless_since, lost_since: None, is_reported: false }))
     }
 
     /// How long the node has had no leader.
@@ -55,23 +48,6 @@ impl Quorum {
             drop(state);
             tracing::info!("quorum restored; the cluster has a leader again");
         }
-    }
-
-    /// The node that Raft takes for the leader answered that it does not lead.
-    pub(crate) fn denied_by(&self, leader: NodeId) {
-        let mut state = self.lock();
-        let before = state.denials.filter(|(id, _)| *id == leader).map_or(0, |(_, count)| count);
-        state.denials = Some((leader, before.saturating_add(1)));
-    }
-
-    /// A leader with a quorum has answered.
-    pub(crate) fn confirmed(&self) {
-        self.lock().denials = None;
-    }
-
-    /// Whether this leader has lost its quorum, by its own word.
-    pub(crate) fn is_lost_by(&self, leader: NodeId) -> bool {
-        self.lock().denials.is_some_and(|(id, count)| id == leader && count >= DENIALS_MAX)
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {

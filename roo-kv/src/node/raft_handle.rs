@@ -36,6 +36,14 @@ impl RaftHandle {
         Some((NodeId(id), address))
     }
 
+    /// Returns when `known` is no longer the leader. Never returns after Raft has stopped.
+    pub(crate) async fn leader_changed(&self, known: Option<NodeId>) {
+        let mut metrics = self.raft.server_metrics();
+        if metrics.wait_until(|metrics| metrics.current_leader.map(NodeId) != known).await.is_err() {
+            std::future::pending::<()>().await;
+        }
+    }
+
     /// The term in which this node leads, if it does.
     pub(crate) fn leading(&self) -> Option<u64> {
         let metrics = self.raft.metrics();

@@ -71,7 +71,7 @@ impl StatusReporter {
     pub(crate) async fn run(mut self) {
         let mut metrics = self.raft.metrics();
         let mut progress = self.view.progress();
-        let mut is_current = self.freshness.is_current.subscribe();
+        let mut reads = self.freshness.reads.subscribe();
         loop {
             let described = Instant::now();
             // Outside of the watch's lock, which everybody who asks for the status takes; nobody else writes it.
@@ -93,7 +93,7 @@ impl StatusReporter {
                 changed = WatchReceiver::changed(&mut metrics) => if changed.is_err() { tokio::time::sleep(STATUS_PAUSE).await },
                 // It never ends before this task does.
                 _ = progress.changed() => {}
-                _ = is_current.changed() => {}
+                _ = reads.changed() => {}
                 () = tokio::time::sleep(STATUS_PAUSE) => {}
             }
             tokio::time::sleep_until(described + STATUS_PAUSE_MIN).await;
@@ -110,10 +110,7 @@ impl StatusReporter {
 
     /// Takes readiness out of `status` while the node is not current.
     fn require_current(&self, status: &mut Status) {
-        if status.leader.is_none() {
-            self.freshness.set_stale();
-        }
-        if status.is_ready() && !*self.freshness.is_current.borrow() {
+        if status.is_ready() && !self.freshness.is_current() {
             status.phase = Phase::Forming { waiting_for: CATCH_UP.to_owned() };
         }
     }
@@ -127,7 +124,7 @@ impl StatusReporter {
         // a follower forgets a lost leader only when another is elected, for which there may be too few.
         let leads = |id: &NodeId| match *id == self.raft.id() {
             true => self.raft.has_recent_quorum(),
-            false => self.book.is_reachable(*id) && !self.quorum.is_lost_by(*id),
+            false => self.freshness.reaches_leader(),
         };
         let leader = metrics.current_leader.map(NodeId).filter(leads);
         let voters: std::collections::BTreeSet<u64> = metrics.membership_config.voter_ids().collect();

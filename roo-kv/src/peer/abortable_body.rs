@@ -1,8 +1,7 @@
 //! The body of a request that lives no longer than its caller's interest.
 //!
 //! HTTP/2 sends a body by a task of its own, which goes on when nobody waits for the answer any more, and keeps the body while
-//! the peer takes nothing. openraft's streams of entries to one node share a lock and a place in the log: one that was given up
-//! would take entries away from the next, or hold it up for ever.
+//! the peer takes nothing. A snapshot transfer that was given up would go on beside the next one, and keep its file open.
 
 use std::io;
 use std::sync::{Arc, Mutex, PoisonError};

@@ -26,7 +26,7 @@ use super::message::{
 use super::pool::{LinkError, Links};
 use super::server::{framed, framed_message, messages};
 use crate::peer::Stalls;
-use crate::raft::{LogId, Snapshot, Types, Vote, is_tombstone};
+use crate::raft::{ELECTION_MS, LogId, Snapshot, Types, Vote};
 use crate::runtime::blocking;
 use crate::snapshot::{Chunk, Shelf, SnapshotFile, SnapshotId};
 use crate::types::id::NodeId;
@@ -41,6 +41,9 @@ const SNAPSHOT_PAUSE: Duration = Duration::from_millis(200);
 /// How long the answer to appended entries may take: it comes after the peer's fsync. openraft grants the heartbeat's
 /// interval, which a slow disk exceeds, and a stream torn down for that has to be opened and filled anew.
 const APPEND_PATIENCE: Duration = Duration::from_millis(1500);
+
+/// A vote takes a round trip and the voter's fsync. openraft suggests 225 ms, but counts later responses too.
+const VOTE_TIMEOUT: Duration = Duration::from_millis(ELECTION_MS.end);
 
 /// How long the word that entries are agreed on waits for new ones to travel with. Under load they come before that, which
 /// saves half of the messages; and whoever reads at a follower meanwhile has it sent at once.
@@ -116,14 +119,13 @@ impl Target {
         &self,
         rpc: VoteRequest<Types>,
         wrap: fn(VoteAsk) -> Ask,
-        option: &RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
         let ask = VoteAsk {
             vote: VoteForm::from(&rpc.vote),
             last: rpc.last_log_id.as_ref().map(LogIdForm::from),
             transfer: rpc.leadership_transfer_from.is_some(),
         };
-        match self.ask(wrap(ask), RPCTypes::Vote, option.soft_ttl()).await? {
+        match self.ask(wrap(ask), RPCTypes::Vote, VOTE_TIMEOUT).await? {
             Answer::Vote { vote, granted, last } => {
                 Ok(VoteResponse::new(Vote::from(vote), last.map(LogId::from), granted))
             }
@@ -141,7 +143,7 @@ impl RaftNetworkV2<Types> for Target {
         _option: RPCOption,
     ) -> Result<AppendResult<Types>, RPCError<Types>> {
         let (previous, last) = (rpc.prev_log_id, rpc.entries.last().map(|entry| entry.log_id));
-        let form = append_form(rpc).map_err(|error| NetworkError::new(&error))?;
+        let form = append_form(rpc);
         match self.ask(Ask::Append(form), RPCTypes::AppendEntries, APPEND_PATIENCE).await? {
             Answer::Append(answer) => Ok(match answer {
                 AppendAnswer::Success => Ok(last.or(previous)),
@@ -157,22 +159,19 @@ impl RaftNetworkV2<Types> for Target {
 
     fn stream_append<'s, S>(
         &'s mut self,
-        mut input: S,
+        input: S,
         _option: RPCOption,
     ) -> BoxFuture<'s, Result<BoxStream<'s, Result<AppendResult<Types>, RPCError<Types>>>, RPCError<Types>>>
     where
         S: Stream<Item = AppendEntriesRequest<Types>> + OptionalSend + Unpin + 'static,
     {
         Box::pin(async move {
-            // After a fault openraft backs off by holding this one back: who dials before it has come does so without end.
-            let Some(first) = input.next().await else { return Ok(stream::empty().boxed()) };
-            check_entries(&first).map_err(|error| NetworkError::new(&error))?;
             // HTTP/2 keeps the order within a stream, so requests need not wait for answers.
             let waiting = Arc::new(InFlight::default());
             let sent = Arc::clone(&waiting);
-            let frames = stream::iter([first]).chain(together(input, Arc::clone(&self.links))).map(move |rpc| {
+            let frames = together(input, Arc::clone(&self.links)).map(move |rpc| {
                 sent.count.fetch_add(1, Ordering::Relaxed);
-                let frame = framed_message(&append_form(rpc)?)?;
+                let frame = framed_message(&append_form(rpc))?;
                 sent.bytes_max.fetch_max(frame.len(), Ordering::Relaxed);
                 Ok(frame)
             });
@@ -203,17 +202,17 @@ impl RaftNetworkV2<Types> for Target {
     async fn vote(
         &mut self,
         rpc: VoteRequest<Types>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
-        self.ask_vote(rpc, Ask::Vote, &option).await
+        self.ask_vote(rpc, Ask::Vote).await
     }
 
     async fn pre_vote(
         &mut self,
         rpc: VoteRequest<Types>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
-        self.ask_vote(rpc, Ask::PreVote, &option).await
+        self.ask_vote(rpc, Ask::PreVote).await
     }
 
     async fn full_snapshot(
@@ -234,14 +233,14 @@ impl RaftNetworkV2<Types> for Target {
     async fn transfer_leader(
         &mut self,
         req: TransferLeaderRequest<Types>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<TransferLeaderResponse<Types>, RPCError<Types>> {
         let ask = Ask::Transfer {
             from: VoteForm::from(req.from_leader()),
             to: *req.to_node_id(),
             last: req.last_log_id().map(LogIdForm::from),
         };
-        match self.ask(ask, RPCTypes::TransferLeader, option.soft_ttl()).await? {
+        match self.ask(ask, RPCTypes::TransferLeader, APPEND_PATIENCE).await? {
             Answer::Transfer(TransferAnswer::Accepted) => Ok(Ok(())),
             Answer::Transfer(TransferAnswer::VoteChanged { expected, actual }) => {
                 Ok(Err(TransferLeaderError::VoteChanged { expected: expected.into(), actual: actual.into() }))
@@ -405,21 +404,13 @@ fn stream_result(answer: StreamAnswer) -> AppendResult<Types> {
     }
 }
 
-fn check_entries(rpc: &AppendEntriesRequest<Types>) -> io::Result<()> {
-    match rpc.entries.iter().find(|entry| is_tombstone(entry)) {
-        Some(gone) => Err(io::Error::other(format!("entry {} is no longer in the log", gone.log_id.index))),
-        None => Ok(()),
-    }
-}
-
-fn append_form(rpc: AppendEntriesRequest<Types>) -> io::Result<AppendForm> {
-    check_entries(&rpc)?;
-    Ok(AppendForm {
+fn append_form(rpc: AppendEntriesRequest<Types>) -> AppendForm {
+    AppendForm {
         vote: VoteForm::from(&rpc.vote),
         previous: rpc.prev_log_id.as_ref().map(LogIdForm::from),
         entries: rpc.entries.into_iter().map(EntryForm::from).collect(),
         committed: rpc.leader_commit.as_ref().map(LogIdForm::from),
-    })
+    }
 }
 
 fn unexpected() -> RPCError<Types> {
@@ -428,13 +419,7 @@ fn unexpected() -> RPCError<Types> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
-    use openraft::storage::RaftLogReader;
-
     use super::*;
-    use crate::disk::RealDisk;
-    use crate::raft::LogStore;
-    use crate::wal::Driver;
 
     #[tokio::test(start_paused = true)]
     async fn the_timeout_of_an_append_grows_with_its_size() {
@@ -443,15 +428,5 @@ mod tests {
             let outcome = next_answer(&mut stream::pending(), &waiting, APPEND_PATIENCE).await;
             assert!(matches!(outcome, Err(LinkError::Timeout(_))) && seconds.contains(&start.elapsed().as_secs()));
         }
-    }
-
-    #[tokio::test]
-    async fn a_missing_entry_fails_the_request_instead_of_being_sent() {
-        let dir = tempfile::tempdir().unwrap();
-        let mut log = LogStore::open(Arc::new(RealDisk), &dir.path().join("wal"), Driver::Thread).unwrap();
-        let entries = log.limited_get_log_entries(7, 9).await.unwrap();
-        let rpc =
-            AppendEntriesRequest { vote: VoteForm::default().into(), prev_log_id: None, entries, leader_commit: None };
-        assert_eq!(append_form(rpc).unwrap_err().to_string(), "entry 7 is no longer in the log");
     }
 }

@@ -36,7 +36,7 @@ const VALID: Duration = Duration::from_secs(7 * 24 * 3600);
 /// How old a certificate gets before another is made.
 const RENEW_AFTER: Duration = Duration::from_secs(24 * 3600);
 /// How often the clock is looked at: it may be set at any time.
-const LOOK_EVERY: Duration = Duration::from_secs(60);
+const LOOK_EVERY: Duration = Duration::from_secs(5);
 
 /// What a node shows to peers and demands of them, now.
 #[derive(Clone)]

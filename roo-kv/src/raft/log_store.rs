@@ -5,7 +5,7 @@ use std::io;
 use std::ops::{Bound, RangeBounds};
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use openraft::storage::{IOFlushed, RaftLogReader, RaftLogStorage};
 use openraft::{LogState, OptionalSend};
@@ -34,6 +34,8 @@ pub(crate) struct LogStore {
     /// There was little room when it was last looked at.
     is_short: Arc<AtomicBool>,
     is_damaged: Arc<AtomicBool>,
+    /// The index of the entry that was written last.
+    written: Arc<AtomicU64>,
 }
 
 /// How much may be written.
@@ -53,8 +55,14 @@ impl LogStore {
         let wal = Wal::open(Arc::clone(&disk), dir, driver)?;
         let is_damaged =
             salvage::has_marker(&*disk, dir).map_err(|source| StartError::Io { path: dir.to_owned(), source })?;
-        let log =
-            Self { wal, disk, dir: dir.into(), is_short: Arc::default(), is_damaged: Arc::new(is_damaged.into()) };
+        let log = Self {
+            wal,
+            disk,
+            dir: dir.into(),
+            is_short: Arc::default(),
+            written: Arc::default(),
+            is_damaged: Arc::new(is_damaged.into()),
+        };
         log.look_for_room();
         Ok(log)
     }
@@ -90,6 +98,11 @@ impl LogStore {
             (false, true) => Room::Little,
             (false, false) => Room::Enough,
         }
+    }
+
+    /// Whether the entry at `index`, which is in the log, has reached the disk.
+    pub(crate) fn is_written(&self, index: u64) -> bool {
+        self.wal.is_idle() || index <= self.written.load(Ordering::Acquire)
     }
 
     /// Whether appending may wait for the disk: see [`Wal::let_block`].
@@ -146,23 +159,8 @@ impl RaftLogReader<Types> for LogStore {
     }
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<LogEntry>> {
-        let entries = self.read(start, end, READ_BYTES_MAX).await?;
-        let is_there = start >= end || entries.first().is_some_and(|entry| entry.log_id.index == start);
-        Ok(if is_there { entries } else { vec![tombstone(start)] })
+        self.read(start, end, READ_BYTES_MAX).await
     }
-}
-
-/// Stands for an entry that was purged or truncated while an outdated replication stream still wanted it. An empty result
-/// is forbidden and keeps that stream spinning, and an error would stop the node. The network never sends a tombstone: it
-/// fails the stream, and openraft plans the replication again.
-fn tombstone(index: u64) -> LogEntry {
-    let log_id = LogId::from(LogIdForm { term: u64::MAX, node: 0, index });
-    LogEntry { log_id, payload: openraft::EntryPayload::Blank }
-}
-
-/// Whether this stands for an entry that the log no longer has.
-pub(crate) fn is_tombstone(entry: &LogEntry) -> bool {
-    entry.log_id.leader_id.term == u64::MAX
 }
 
 impl RaftLogStorage<Types> for LogStore {
@@ -198,9 +196,14 @@ impl RaftLogStorage<Types> for LogStore {
         I: IntoIterator<Item = LogEntry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
-        let entries = entries.into_iter().map(EntryForm::from).collect();
+        let entries: Vec<EntryForm> = entries.into_iter().map(EntryForm::from).collect();
+        let (written, last) = (Arc::clone(&self.written), entries.last().map_or(0, |entry| entry.log_id.index));
+        let done = move |outcome| {
+            written.store(last, Ordering::Release);
+            callback.io_completed(outcome);
+        };
         self.wal.room().await;
-        self.wal.append(entries, Box::new(|outcome| callback.io_completed(outcome)))
+        self.wal.append(entries, Box::new(done))
     }
 
     // Exclusive here, inclusive below: keep the entry that is named, drop from the next one on.
@@ -251,24 +254,6 @@ mod tests {
         assert_eq!(log.try_get_log_entries(0..).await.unwrap().len(), 3);
         log.truncate_after(None).await.unwrap();
         assert_eq!(log.bounds().1, None);
-    }
-
-    #[tokio::test]
-    async fn a_replication_read_is_never_empty() {
-        let dir = tempfile::tempdir().unwrap();
-        let mut log = with_entries(dir.path(), 8).await;
-        log.purge(entry(2).log_id).await.unwrap();
-        log.truncate_after(Some(entry(5).log_id)).await.unwrap();
-        for (start, end, expected) in [
-            (0, 2, vec![(0, true)]),
-            (2, 5, vec![(2, true)]),
-            (4, 8, vec![(4, false), (5, false)]),
-            (6, 8, vec![(6, true)]),
-        ] {
-            let read = log.limited_get_log_entries(start, end).await.unwrap();
-            let read: Vec<_> = read.iter().map(|entry| (entry.log_id.index, is_tombstone(entry))).collect();
-            assert_eq!(read, expected, "{start}..{end}");
-        }
     }
 
     #[tokio::test]

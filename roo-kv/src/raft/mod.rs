@@ -3,12 +3,10 @@
 //! `store`).
 
 mod form;
-mod ingest;
 mod log_store;
 mod state_machine;
 
-pub(crate) use ingest::Ingest;
-pub(crate) use log_store::{LogStore, Room, is_tombstone};
+pub(crate) use log_store::{LogStore, Room};
 pub(crate) use state_machine::{Machine, announced};
 
 use crate::types::command::{Replies, Requests};

@@ -70,6 +70,9 @@ impl Client {
             Call::Delete { key } => outcome(self.store.delete(key, None).await),
         };
         self.note(format_args!("{call:?} -> {outcome:?}"));
+        if matches!(outcome, Outcome::Written(_)) {
+            self.history().written_ms.insert(self.host, self.network.now());
+        }
         self.history().finish(operation, outcome);
     }
 

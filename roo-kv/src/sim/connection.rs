@@ -94,8 +94,9 @@ impl Line {
     pub(super) fn stalled_since(&self, now: u64) -> Option<u64> {
         let (there, back) =
             (self.network.is_cut(self.client, self.server), self.network.is_cut(self.server, self.client));
+        let is_frozen = self.network.is_frozen(self.client, self.server);
         let mut ends = self.ends();
-        if there || back || !ends.deaf.is_empty() {
+        if there || back || is_frozen || !ends.deaf.is_empty() {
             Some(*ends.stalled_since.get_or_insert(now))
         } else {
             ends.stalled_since = None;
@@ -270,7 +271,7 @@ impl Line {
         let (from, to) = self.hosts(direction);
         let now = self.network.now();
         loop {
-            if self.network.is_cut(from, to) {
+            if self.network.is_cut(from, to) || self.network.is_frozen(self.client, self.server) {
                 return;
             }
             let mut ends = self.ends();

@@ -65,6 +65,8 @@ pub(super) struct Promise {
 pub(super) struct History {
     /// Clients begin no new calls.
     pub(super) is_paused: bool,
+    /// By host: when a write last succeeded.
+    pub(super) written_ms: BTreeMap<usize, u64>,
     moment: u64,
     pub(super) operations: Vec<Operation>,
     pub(super) watched: Vec<Watched>,

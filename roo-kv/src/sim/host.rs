@@ -153,6 +153,7 @@ impl Host {
             dialer: Box::new(dialer),
             own_address: OwnAddress::new(Some(self.address.clone()), listener),
             peers,
+            orchestrator: None,
             start_delay: START_DELAY,
             clearance: Clearance::Free { expect: 0 },
             level: crate::FEATURE_LEVEL,

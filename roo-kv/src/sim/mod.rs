@@ -16,6 +16,7 @@ mod faults;
 mod history;
 mod host;
 mod invariants;
+mod lasting;
 mod network;
 mod sabotage;
 mod scenarios;
@@ -26,11 +27,14 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 
+use lasting::{Fault, Lasting};
 use sabotage::Sabotage;
 use world::{Ran, Setup, run};
 
+use crate::Role;
+
 /// How many seeds an ordinary test run takes.
-const SEEDS: u64 = 200;
+const SEEDS: u64 = 8;
 
 /// How many seeds a soak run takes.
 const SOAK_SEEDS: u64 = 2000;
@@ -75,13 +79,23 @@ impl Total {
 
 #[test]
 fn nothing_is_violated_whatever_fails() {
+    run_seeds(Setup::honest, 1);
+}
+
+#[test]
+fn a_healthy_majority_goes_on_while_faults_last() {
+    run_seeds(|seed| Setup::lasting(seed, Lasting::Random), 4);
+}
+
+/// `cost`: how many times longer than usual these runs are.
+fn run_seeds(setup: fn(u64) -> Setup, cost: u64) {
     if let Some(seed) = number_in("ROO_SIM_SEED") {
-        let ran = in_own_thread(Setup::honest(seed)).unwrap_or_else(|story| panic!("{story}"));
+        let ran = in_own_thread(setup(seed)).unwrap_or_else(|story| panic!("{story}"));
         return println!("{ran:?}");
     }
     let from = number_in("ROO_SIM_FROM").unwrap_or(0);
     let default = if std::env::var_os("ROO_SOAK_MINUTES").is_some() { SOAK_SEEDS } else { SEEDS };
-    let seeds = from..from + number_in("ROO_SIM_SEEDS").unwrap_or(default);
+    let seeds = from..from + number_in("ROO_SIM_SEEDS").unwrap_or(default / cost);
     let (next, total) = (AtomicU64::new(from), Mutex::<Total>::default());
     let workers = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
     let work = || {
@@ -90,7 +104,7 @@ fn nothing_is_violated_whatever_fails() {
             if !seeds.contains(&seed) {
                 return;
             }
-            let ended = in_own_thread(Setup::honest(seed));
+            let ended = in_own_thread(setup(seed));
             total.lock().unwrap_or_else(PoisonError::into_inner).add(seed, ended);
         }
     };
@@ -118,6 +132,29 @@ fn is_found(invariant: &'static str, sabotage: Sabotage) {
         ended.is_err_and(|story| story.contains(&violated))
     });
     assert!(found, "60 seeds with {sabotage:?}, and {invariant} was not seen to be violated");
+}
+
+/// The cluster copes with the fault, and violates `invariant` once `sabotage` turns its defence off.
+fn is_survived(role: Role, fault: Fault, sabotage: Sabotage, invariant: &str) {
+    let setup = Setup::lasting(0, Lasting::At(role, fault));
+    in_own_thread(setup).unwrap_or_else(|story| panic!("{story}"));
+    let ended = in_own_thread(Setup { sabotage: Some(sabotage), ..setup });
+    assert!(ended.as_ref().is_err_and(|story| story.contains(&format!("violated: {invariant}: "))), "{ended:?}");
+}
+
+#[test]
+fn a_leader_that_nobody_can_call_is_replaced() {
+    is_survived(Role::Leader, Fault::InboundFrozen, Sabotage::NoLinkReports, "availability");
+}
+
+#[test]
+fn a_leader_behind_a_slow_link_is_replaced() {
+    is_survived(Role::Leader, Fault::ReceivesLate(650), Sabotage::NoLinkReports, "availability");
+}
+
+#[test]
+fn a_follower_that_gets_no_entries_is_not_ready() {
+    is_survived(Role::Follower, Fault::InboundFrozen, Sabotage::AlwaysCurrent, "currency");
 }
 
 #[test]

@@ -50,6 +50,8 @@ struct Wires {
     cut: BTreeSet<(usize, usize)>,
     /// Between whom everything takes so much longer.
     slow: BTreeMap<(usize, usize), u64>,
+    /// The connections that the first host opens to the second carry nothing.
+    frozen: BTreeSet<(usize, usize)>,
     lines: BTreeMap<u64, Arc<Line>>,
     trace: Trace,
 }
@@ -146,6 +148,7 @@ impl Network {
             let mut wires = self.wires();
             wires.cut.clear();
             wires.slow.clear();
+            wires.frozen.clear();
             wires.lines.values().cloned().collect()
         };
         for line in lines {
@@ -155,6 +158,14 @@ impl Network {
 
     pub(super) fn slow_down(&self, from: usize, to: usize, by: u64) {
         self.wires().slow.insert((from, to), by);
+    }
+
+    pub(super) fn freeze(&self, client: usize, server: usize) {
+        self.wires().frozen.insert((client, server));
+    }
+
+    pub(super) fn is_frozen(&self, client: usize, server: usize) -> bool {
+        self.wires().frozen.contains(&(client, server))
     }
 
     pub(super) fn is_cut(&self, from: usize, to: usize) -> bool {
@@ -217,7 +228,10 @@ impl Network {
             }
             return;
         };
-        if self.is_cut(dialer.host, port.host) || self.is_cut(port.host, dialer.host) {
+        if self.is_cut(dialer.host, port.host)
+            || self.is_cut(port.host, dialer.host)
+            || self.is_frozen(dialer.host, port.host)
+        {
             return;
         }
         let node = port.node;

@@ -23,6 +23,10 @@ pub(super) enum Sabotage {
     LastingCut,
     /// Disks fail, and nobody takes note of it.
     UnnotedDiskFaults,
+    /// Voters do not report their links, so no leader learns of a better one.
+    NoLinkReports,
+    /// Nodes count as current whatever they have applied.
+    AlwaysCurrent,
     /// A task of a node panics.
     Panic,
 }

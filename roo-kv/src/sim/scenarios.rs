@@ -308,3 +308,35 @@ fn a_node_that_lags_is_ready_only_once_it_has_caught_up() {
         scene.until("all are ready", |scene| scene.world.is_whole());
     });
 }
+
+#[test]
+fn a_round_trip_of_200_ms_keeps_one_leader_and_allows_an_election() {
+    play(|scene, leader, follower| {
+        (0..4).for_each(|from| (0..4).for_each(|to| scene.world.network.slow_down(from, to, 100)));
+        scene.world.hosts.iter_mut().for_each(|host| host.disk_ms = 60);
+        let before = scene.status(leader);
+        for _ in 0..150 {
+            scene.pass(100);
+            assert!(scene.world.is_whole() && scene.status(leader).term == before.term, "{}", scene.world.describe());
+        }
+        assert!(scene.status(follower).applied > before.applied.map(|index| index + 30));
+        scene.world.crash(leader, Crash::Kill);
+        scene.pass(4000);
+        assert!(scene.status(follower).leader.is_some_and(|id| id != before.node_id));
+    });
+}
+
+#[test]
+fn a_restarted_member_that_cannot_catch_up_serves_its_last_state() {
+    play_with(Duration::ZERO, |scene, _, follower| {
+        scene.world.crash(follower, Crash::Kill);
+        scene.pass(500);
+        scene.world.pause_clients(true);
+        (0..4).for_each(|other| scene.world.network.freeze(other, follower));
+        scene.world.start(follower);
+        scene.pass(11_000);
+        let status = scene.status(follower);
+        assert!(status.leader.is_some() && !status.is_ready(), "{status:?}");
+        assert!(scene.ask(follower, |node| node.freshness.serving_revision.borrow().is_some()));
+    });
+}

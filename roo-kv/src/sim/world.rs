@@ -12,6 +12,7 @@ use super::faults::Faults;
 use super::history::History;
 use super::host::{Crash, Host};
 use super::invariants::Observer;
+use super::lasting::{self, Lasting};
 use super::network::Network;
 use super::sabotage::Sabotage;
 use crate::runtime::simulate;
@@ -31,6 +32,8 @@ pub(super) struct Setup {
     pub(super) dead_after: Duration,
     /// How long faults happen.
     pub(super) faults_ms: u64,
+    /// Faults that stay for the whole run, in place of those that pass.
+    pub(super) lasting: Option<Lasting>,
     pub(super) sabotage: Option<Sabotage>,
     /// The only invariant that is looked at.
     pub(super) only: Option<&'static str>,
@@ -48,7 +51,13 @@ impl Setup {
         let dead_after = if seed % 5 == 1 { DEAD_SOON } else { DEAD_NEVER };
         // Most that happens at all happens soon: many short runs show more than few long ones.
         let faults_ms = if seed % 32 == 4 { 15_000 } else { 4000 };
-        Self { seed, hosts, late, dead_after, faults_ms, sabotage: None, only: None }
+        Self { seed, hosts, late, dead_after, faults_ms, lasting: None, sabotage: None, only: None }
+    }
+
+    /// A run in which a minority of three or five voters is broken from start to end.
+    pub(super) fn lasting(seed: u64, lasting: Lasting) -> Self {
+        let hosts = if seed % 4 == 3 { 5 } else { 3 };
+        Self { hosts, late: false, dead_after: DEAD_NEVER, faults_ms: 0, lasting: Some(lasting), ..Self::honest(seed) }
     }
 
     /// The same in a world that is broken, looking for what must be noticed there.
@@ -134,6 +143,9 @@ impl World {
         }
         if self.setup.late {
             faults.start_late(self.hosts.len() - 1, fastrand::u64(1500..3000));
+        }
+        if let Some(lasting) = self.setup.lasting {
+            lasting::play(self, observer, lasting)?;
         }
         while self.now < self.setup.faults_ms {
             self.sabotage();

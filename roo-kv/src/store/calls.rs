@@ -9,13 +9,10 @@ use futures_util::future::{BoxFuture, join_all};
 use tokio::runtime::Handle;
 
 use super::Store;
-use crate::node::topics::check_size;
+use crate::node::topics::{CALLS_LEVEL, check_size};
 use crate::peer::{Answer, Ask, LinkError};
 use crate::types::call::CallError;
 use crate::types::id::NodeId;
-
-/// The first feature level whose releases know application calls.
-const CALLS_LEVEL: u8 = 2;
 
 impl Store {
     /// Answers the calls of `topic` on this node, in place of an earlier handler. The handler gets the caller and the

@@ -371,6 +371,12 @@ impl Store {
         self.node.quorum.leaderless_for()
     }
 
+    /// The other clusters that this node has recently met among its peers, each with the address of one of its nodes. No I/O.
+    #[must_use]
+    pub fn foreign_clusters(&self) -> Vec<(ClusterId, String)> {
+        self.node.handshake.foreign_clusters()
+    }
+
     /// When the majority of the voters is lost for good: goes on alone, with the data of this node, as a new cluster,
     /// whose identity is returned. What only the lost nodes had stored is lost, and they set their data aside should
     /// they come back. The node then ends: see [`failed`](Self::failed) and [`remedy`](Self::remedy).

@@ -18,7 +18,7 @@ use crate::peer::{
     Answer, AppendAnswer, AppendForm, Ask, Envelope, GrantAnswer, Handler, Hello, HelloAnswer, Levels, Messages,
     Refusal, SnapshotHead, StreamAnswer, TransferAnswer, VoteAsk, decode,
 };
-use crate::raft::{Ingest, LogId, Raft, Room, Types, Vote, announced};
+use crate::raft::{LogId, LogStore, Raft, Room, Types, Vote, announced};
 use crate::runtime::blocking;
 use crate::snapshot::Arrival;
 use crate::types::id::{ClusterId, NodeId};
@@ -35,14 +35,12 @@ pub(crate) struct Answering {
     node: Arc<Node>,
     cluster: Arc<Cluster>,
     arrival: Arrival,
-    ingest: Ingest,
 }
 
 impl Answering {
     pub(crate) fn new(node: Arc<Node>, cluster: Arc<Cluster>) -> Arc<Self> {
         let arrival = Arrival::new(Arc::clone(&node.shelf));
-        let ingest = Ingest::new(Raft::clone(&node.raft));
-        Arc::new(Self { node, cluster, arrival, ingest })
+        Arc::new(Self { node, cluster, arrival })
     }
 
     async fn answer(&self, peer: NodeId, remote: IpAddr, envelope: Envelope) -> Result<Answer, Refusal> {
@@ -64,8 +62,7 @@ impl Answering {
             Ask::Vote(ask) => vote_answer(raft.vote(vote_request(ask, raft)).await.map_err(unable)?),
             Ask::PreVote(ask) => vote_answer(raft.pre_vote(vote_request(ask, raft)).await.map_err(unable)?),
             Ask::Append(form) => {
-                self.node.freshness.observe(&form);
-                let response = self.ingest.append(append_request(form).map_err(unable)?).await.map_err(unable)?;
+                let response = raft.append_entries(append_request(form).map_err(unable)?).await.map_err(unable)?;
                 Ok(Answer::Append(append_answer(response)))
             }
             Ask::Transfer { from, to, last } => {
@@ -224,9 +221,7 @@ impl Answering {
         // Verified before openraft hears of it: a damaged transfer must not stop the node.
         let file = self.arrival.take(id, offset, chunks).await?;
         let opened = blocking(move || announced(&file.header()?, file)).await?;
-        // A task of its own, because the link may break meanwhile.
-        let installing = self.node.lifecycle.tracker.spawn(self.ingest.clone().install(vote.into(), opened));
-        let vote = installing.await.map_err(io::Error::other)??;
+        let vote = self.node.raft.install_full_snapshot(vote.into(), opened).await.map_err(io::Error::other)?.vote;
         Ok(Answer::Snapshot { vote: VoteForm::from(&vote) })
     }
 }
@@ -248,21 +243,21 @@ impl Handler for Answering {
         appends: Messages<AppendForm>,
     ) -> Result<Messages<StreamAnswer>, Refusal> {
         self.admit_leader(peer, cluster).await?;
-        let (log, freshness) = (self.node.log.clone(), Arc::clone(&self.node.freshness));
+        let log = self.node.log.clone();
         // A fault ends the stream; what was stored before it stays answered.
         let requests = appends
-            .map(move |form| match form.inspect(|form| freshness.observe(form))? {
+            .map(move |form| match form? {
                 // The leader sends again and again what is not answered, and all of it would wait in memory.
                 form if !form.entries.is_empty() && log.room() == Room::None => Err(io::ErrorKind::StorageFull.into()),
-                form => append_request(form),
+                form => append_request(without_early_commit(form, &log)),
             })
             .take_while(|request| futures_util::future::ready(request.is_ok()))
             .filter_map(|request| futures_util::future::ready(request.ok()));
-        let answers = self.ingest.append_all(requests).map(|answer| match answer {
+        let answers = self.node.raft.stream_append(requests).map(|answer| match answer {
             Ok(Ok(last)) => Ok(StreamAnswer::Stored(last.as_ref().map(LogIdForm::from))),
             Ok(Err(AppendError::Conflict { log_id: at, .. })) => Ok(StreamAnswer::Conflict(LogIdForm::from(&at))),
             Ok(Err(AppendError::HigherVote(vote))) => Ok(StreamAnswer::HigherVote(VoteForm::from(&vote))),
-            Err(fatal) => Err(fatal),
+            Err(fatal) => Err(io::Error::other(fatal)),
         });
         Ok(answers.boxed())
     }
@@ -298,6 +293,16 @@ fn vote_answer(response: openraft::raft::VoteResponse<Types>) -> Result<Answer, 
         granted: response.vote_granted,
         last: response.last_log_id.as_ref().map(LogIdForm::from),
     })
+}
+
+/// Raft applies committed entries before this node has written them. On a disk that is filling up they may never be written, and
+/// after a restart the node could not return to the state that it has served. A later heartbeat commits what was written.
+fn without_early_commit(mut form: AppendForm, log: &LogStore) -> AppendForm {
+    let is_written = || form.entries.is_empty() && form.previous.is_none_or(|last| log.is_written(last.index));
+    if log.room() != Room::Enough && !is_written() {
+        form.committed = None;
+    }
+    form
 }
 
 fn append_request(form: AppendForm) -> io::Result<AppendEntriesRequest<Types>> {

@@ -9,7 +9,8 @@ impl Store {
     /// The revision that a cache of the state must reach before it is served; `None` while the state must not be served.
     ///
     /// It is set each time the node has caught up with a leader, before the status becomes ready. A node that finds no
-    /// leader for three seconds after its start calls [`serve_own_state`](Self::serve_own_state).
+    /// leader for three seconds after its start, or cannot catch up for ten, calls
+    /// [`serve_own_state`](Self::serve_own_state).
     #[must_use]
     pub fn serving_revision(&self) -> watch::Receiver<Option<Revision>> {
         self.node.freshness.serving_revision.subscribe()

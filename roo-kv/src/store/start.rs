@@ -15,7 +15,7 @@ use super::config::Config;
 use super::data_dir::{Opened, io_fault};
 use super::rpc_handler::Answering;
 use crate::cluster::Cluster;
-use crate::cluster::attest::Kinship;
+use crate::cluster::attest::{Kinship, Orchestrator};
 use crate::cluster::bootstrap::Former;
 use crate::cluster::membership::rescue;
 use crate::disk::RealDisk;
@@ -39,10 +39,10 @@ use crate::runtime::coalesce::Rounds;
 use crate::runtime::random;
 use crate::secret::keyring::Keyring;
 use crate::tasks::{
-    catch_up, disk_full, feature_level, history_compaction, leader, log_compaction, snapshot_repair, watermark,
+    catch_up, connectivity, disk_full, feature_level, history_compaction, leader, log_compaction, snapshot_repair,
+    watermark,
 };
 use crate::types::error::StartError;
-use crate::types::id::NodeId;
 use crate::types::membership::{Peers, VotersMax};
 
 /// Failover in well under two seconds, and yet no election because a busy machine was late.
@@ -77,7 +77,8 @@ async fn open_and_listen(config: Config, level: u8) -> Result<Store, StartError>
         stop: stop.clone(),
     };
     let spawner = Spawner { tracker: tracker.clone(), stop: stop.clone() };
-    let clearance = match &config.orchestrator {
+    let attesting = config.orchestrator.clone().filter(|orchestrator| orchestrator.shares_secret());
+    let clearance = match &attesting {
         Some(_) => Clearance::Wait("the orchestrator to list the tasks of this service".to_owned()),
         None => Clearance::Free { expect: config.expect },
     };
@@ -93,6 +94,7 @@ async fn open_and_listen(config: Config, level: u8) -> Result<Store, StartError>
         dialer: Box::new(dialer),
         own_address: OwnAddress::new(config.advertise, listener_address),
         peers: config.peers,
+        orchestrator: config.orchestrator,
         start_delay: config.start_delay,
         clearance,
         level,
@@ -101,7 +103,7 @@ async fn open_and_listen(config: Config, level: u8) -> Result<Store, StartError>
         stop: stop.clone(),
     };
     let (node, cluster) = assemble(opened, around).await?;
-    let door = match config.orchestrator {
+    let door = match attesting {
         Some(orchestrator) => {
             let kinship = Kinship { node: Arc::clone(&node), keyring: Arc::clone(&keyring), orchestrator };
             Some(kinship.begin(port, config.expect)?)
@@ -124,6 +126,7 @@ pub(crate) struct Around {
     pub(crate) dialer: Box<dyn Dial>,
     pub(crate) own_address: OwnAddress,
     pub(crate) peers: Peers,
+    pub(crate) orchestrator: Option<Arc<dyn Orchestrator>>,
     pub(crate) start_delay: Duration,
     pub(crate) clearance: Clearance,
     pub(crate) level: u8,
@@ -155,9 +158,6 @@ pub(crate) async fn assemble(mut opened: Opened, around: Around) -> Result<(Arc<
     let raft = Raft::new(node_id.0, Arc::new(config), network, opened.log.clone(), machine)
         .await
         .map_err(|e| StartError::Raft { reason: e.to_string() })?;
-    if !opened.log.is_damaged() {
-        lead_alone(&raft, node_id).await;
-    }
     let origin = random().map_err(|e| StartError::Raft { reason: e.to_string() })?;
     let raft = RaftHandle::new(node_id, raft);
     let status = first_status(node_id, own_address.current());
@@ -222,8 +222,8 @@ pub(crate) async fn assemble(mut opened: Opened, around: Around) -> Result<(Arc<
         reader,
     });
     let cluster = Cluster::new(&node, stalls, around.voters_max);
-    node.lifecycle
-        .spawn_essential("bootstrap", Former::new(Arc::clone(&node), peers, start_delay, around.is_negligible).run());
+    let former = Former::new(Arc::clone(&node), peers, around.orchestrator, start_delay, around.is_negligible);
+    node.lifecycle.spawn_essential("bootstrap", former.run());
     node.lifecycle.spawn_essential("leader", leader::run(Arc::clone(&node), Arc::clone(&cluster.membership)));
     node.lifecycle.spawn_essential("feature level", feature_level::run(Arc::clone(&node)));
     node.lifecycle.spawn_essential("log compaction", log_compaction::run(Arc::clone(&node), meter));
@@ -231,19 +231,11 @@ pub(crate) async fn assemble(mut opened: Opened, around: Around) -> Result<(Arc<
     node.lifecycle.spawn_essential("disk space", disk_full::watch(Arc::clone(&node)));
     node.lifecycle.spawn_essential("history compaction", history_compaction::run(Arc::clone(&node)));
     node.lifecycle.spawn_essential("catch-up", catch_up::run(Arc::clone(&node)));
+    node.lifecycle.spawn_essential("connectivity", connectivity::run(Arc::clone(&node)));
     node.lifecycle.spawn_essential("watermark", watermark::run(Arc::clone(&node)));
     node.lifecycle.spawn_essential("read", Arc::clone(&node.reader).run(readers));
     node.lifecycle.spawn_essential("status", StatusReporter::new(&node).run());
     Ok((node, cluster))
-}
-
-/// The only voter leads at once: there is nobody for whom it would have to wait before it calls an election.
-async fn lead_alone(raft: &Raft, node: NodeId) {
-    let alone = raft.with_raft_state(move |state| state.membership_state.effective().voter_ids().eq([node.0]));
-    if alone.await.unwrap_or(false) {
-        // It fails if the engine has ended, which the node's phase will tell.
-        drop(raft.trigger().elect(false).await);
-    }
 }
 
 fn check_addresses(config: &Config) -> Result<(), StartError> {

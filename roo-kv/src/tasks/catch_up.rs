@@ -1,21 +1,30 @@
-//! Declares the node current once it has applied the leader's commit index: after its start, and after it fell behind.
+//! Applies a read index twice a second, which is what makes a node current.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
-use crate::node::freshness::LAG_MAX;
-use crate::node::{ATTEMPT_PATIENCE, Node, RETRY_PAUSE};
+use crate::node::{ATTEMPT_PATIENCE, Node};
 use crate::peer::{Answer, Ask, ReadAnswer};
 use crate::types::status::{Phase, Status};
 
 /// How long a node that starts waits for a leader before it serves its own last state.
 const LEADER_WAIT: Duration = Duration::from_secs(3);
 
+/// How long it waits in all, if there is a leader but it cannot catch up.
+const CATCH_UP_WAIT: Duration = Duration::from_secs(10);
+
+/// Between two read indexes, and after a failure.
+const INTERVAL: Duration = Duration::from_millis(500);
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
+
+/// After this time a newer read index is requested.
+const APPLY_TIMEOUT: Duration = Duration::from_secs(2);
+
 /// Runs until the node stops.
 pub(crate) async fn run(node: Arc<Node>) {
-    let both = futures_util::future::join(keep_current(&node), serve_without_leader(&node));
+    let both = futures_util::future::join(keep_current(&node), serve_last_state(&node));
     node.lifecycle.stop.run_until_cancelled(both).await;
     // A store that has failed right after its start is shut down, but its process goes on serving.
     if matches!(node.lifecycle.status.borrow().phase, Phase::Failed { .. }) {
@@ -28,29 +37,31 @@ fn has_leader(status: &Status) -> bool {
 }
 
 async fn keep_current(node: &Node) {
-    let mut is_current = node.freshness.is_current.subscribe();
     loop {
-        while catch_up(node).await.is_none() {
-            sleep(RETRY_PAUSE).await;
-        }
-        node.freshness.set_current();
-        drop(is_current.wait_for(|is_current| !is_current).await);
+        let leader = node.raft.leader().map(|(id, _)| id);
+        let pause = if catch_up(node).await.is_some() { INTERVAL } else { RETRY_INTERVAL };
+        drop(timeout(pause, node.raft.leader_changed(leader)).await);
     }
 }
 
 async fn catch_up(node: &Node) -> Option<()> {
-    has_leader(&node.lifecycle.status.borrow()).then_some(())?;
-    apply_read_index(node).await?;
+    // The backlog first, so that the node starts to serve with what was committed in the meantime.
+    if !node.freshness.is_current() {
+        apply_read_index(node).await?;
+    }
     if node.log.is_damaged() {
         finish_refill(node).await?;
     }
-    // For what was committed in the meantime.
-    apply_read_index(node).await
+    let requested = Instant::now();
+    apply_read_index(node).await?;
+    node.freshness.record_applied(requested);
+    Some(())
 }
 
 async fn apply_read_index(node: &Node) -> Option<()> {
     let ReadAnswer::At(index) = node.reader.reads.answer().await? else { return None };
-    timeout(LAG_MAX, node.reader.applied(index)).await.ok()
+    node.freshness.record_answer();
+    timeout(APPLY_TIMEOUT, node.reader.applied(index)).await.ok()
 }
 
 /// Lets a node with a damaged log vote again. It needs the leader's whole log, because the leader may have counted its
@@ -59,10 +70,10 @@ async fn finish_refill(node: &Node) -> Option<()> {
     let (leader, address) = node.raft.leader()?;
     let answer = node.links.ask(leader, address.as_deref(), Ask::LastLog, ATTEMPT_PATIENCE).await;
     let Ok(Answer::LastLog(Some(last))) = answer else { return None };
-    timeout(LAG_MAX, node.reader.applied(Some(last.index))).await.ok()?;
+    timeout(APPLY_TIMEOUT, node.reader.applied(Some(last.index))).await.ok()?;
     if let Err(error) = node.log.set_refilled().await {
         tracing::warn!(%error, "cannot record that the log is refilled; retrying");
-        sleep(LAG_MAX).await;
+        sleep(APPLY_TIMEOUT).await;
         return None;
     }
     node.raft.runtime_config().elect(true);
@@ -70,15 +81,16 @@ async fn finish_refill(node: &Node) -> Option<()> {
     Some(())
 }
 
-async fn serve_without_leader(node: &Node) {
+async fn serve_last_state(node: &Node) {
     // Counted in steps, so that a pause of the process does not use up the wait.
     const STEP: Duration = Duration::from_millis(100);
-    let mut waited = Duration::ZERO;
+    let (mut waited, mut leaderless) = (Duration::ZERO, Duration::ZERO);
     while node.freshness.serving_revision.borrow().is_none() {
         sleep(STEP).await;
-        waited = if has_leader(&node.lifecycle.status.borrow()) { Duration::ZERO } else { waited + STEP };
-        if waited >= LEADER_WAIT && node.freshness.serve_own_state() {
-            tracing::info!("there is no leader; serving this node's last state");
+        waited += STEP;
+        leaderless = if has_leader(&node.lifecycle.status.borrow()) { Duration::ZERO } else { leaderless + STEP };
+        if (leaderless >= LEADER_WAIT || waited >= CATCH_UP_WAIT) && node.freshness.serve_own_state() {
+            tracing::info!("cannot catch up with a leader; serving this node's last state");
         }
     }
 }

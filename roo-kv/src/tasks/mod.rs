@@ -1,6 +1,7 @@
 //! Background tasks. Each runs until the node stops.
 
 pub(crate) mod catch_up;
+pub(crate) mod connectivity;
 pub(crate) mod disk_full;
 pub(crate) mod feature_level;
 pub(crate) mod history_compaction;

@@ -253,6 +253,11 @@ impl Wal {
         }
     }
 
+    /// Whether nothing waits to be written.
+    pub(crate) fn is_idle(&self) -> bool {
+        self.0.shared.waiting_bytes.load(Ordering::Acquire) == 0
+    }
+
     /// Whether there was no room on the disk for the last write. It is tried again until there is.
     pub(crate) fn is_full(&self) -> bool {
         self.0.shared.is_full.load(Ordering::Acquire)

@@ -52,6 +52,20 @@ pub trait Orchestrator: fmt::Debug + Send + Sync + 'static {
     /// # Errors
     /// As [`kin`](Self::kin).
     fn meant(&self) -> BoxFuture<'_, Result<Option<usize>, String>>;
+
+    /// Checks that no other machine can hold the data of an existing cluster. Called before this node bootstraps one, with
+    /// the addresses of the nodes that have responded and are in no cluster. The future may be dropped.
+    ///
+    /// # Errors
+    /// What the node waits for instead.
+    fn confirm_bootstrap<'a>(&'a self, _responding: &'a [IpAddr]) -> BoxFuture<'a, Result<(), String>> {
+        Box::pin(std::future::ready(Ok(())))
+    }
+
+    /// `false` if the secret is configured. Only [`confirm_bootstrap`](Self::confirm_bootstrap) is used then.
+    fn shares_secret(&self) -> bool {
+        true
+    }
 }
 
 /// The tasks of one service.

@@ -1,6 +1,7 @@
 //! Looking around, and doing what was decided.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
@@ -11,12 +12,13 @@ use tokio::time::Instant;
 use super::count;
 use super::decide::{Decision, Seen, Survey, decide, size_meant, stability_needed};
 use super::targets::Targets;
+use crate::cluster::attest::Orchestrator;
 use crate::cluster::membership::{Belonging, Words};
 use crate::node::hello::Rival;
 use crate::node::join_policy::Clearance;
 use crate::node::{Ending, Node};
 use crate::peer::identity::Standing;
-use crate::peer::{Answer, Ask, HelloAnswer, LinkError, StandingForm};
+use crate::peer::{Answer, Ask, HelloAnswer, StandingForm};
 use crate::runtime::blocking;
 use crate::types::id::NodeId;
 use crate::types::membership::Peers;
@@ -42,6 +44,7 @@ pub(crate) struct Former {
     node: Arc<Node>,
     targets: Targets,
     by_name: bool,
+    orchestrator: Option<Arc<dyn Orchestrator>>,
     start_delay: Duration,
     is_negligible: fn(&str) -> bool,
     /// What the leader said of this node's membership.
@@ -51,14 +54,20 @@ pub(crate) struct Former {
 }
 
 impl Former {
-    pub(crate) fn new(node: Arc<Node>, peers: Peers, start_delay: Duration, is_negligible: fn(&str) -> bool) -> Self {
+    pub(crate) fn new(
+        node: Arc<Node>,
+        peers: Peers,
+        orchestrator: Option<Arc<dyn Orchestrator>>,
+        start_delay: Duration,
+        is_negligible: fn(&str) -> bool,
+    ) -> Self {
         // Whoever is alone has nobody to wait for.
         let start_delay = if peers == Peers::Alone { Duration::ZERO } else { start_delay };
         let by_name = matches!(peers, Peers::Dns { .. });
         // Only a name can hide nodes from each other.
         node.member_state.settled.store(!by_name || node.log.is_damaged(), Ordering::Relaxed);
         let (targets, words) = (Targets::new(peers), Words::default());
-        Self { node, targets, by_name, start_delay, is_negligible, words, is_new: false }
+        Self { node, targets, by_name, orchestrator, start_delay, is_negligible, words, is_new: false }
     }
 
     /// Runs until the node stops.
@@ -108,7 +117,8 @@ impl Former {
             }
         };
         let survey = self.survey(&targets, &standing, &clearance).await;
-        match permitted(decide(self.node.id(), &standing, &survey), &clearance) {
+        let decision = permitted(decide(self.node.id(), &standing, &survey), &clearance);
+        match self.confirmed(decision, &standing, &survey).await {
             Decision::Wait(what) => {
                 self.say(&what);
                 return FORMING_PAUSE;
@@ -134,6 +144,20 @@ impl Former {
         }
         // The standing changed: look again at once, but let others breathe.
         Duration::from_millis(u64::from(fastrand::u8(5..40)))
+    }
+
+    /// Holds a bootstrap back while the orchestrator misses a machine. Empty nodes can be a majority beside a cluster that
+    /// they cannot reach.
+    async fn confirmed(&self, decision: Decision, standing: &Standing, survey: &Survey) -> Decision {
+        // A node that waits anyway asks too, so that it can name the machine.
+        let may_bootstrap = matches!(
+            (&decision, standing),
+            (Decision::BeginFounding | Decision::AskGrants(_), _) | (Decision::Wait(_), Standing::Pristine)
+        );
+        let Some(orchestrator) = self.orchestrator.as_ref().filter(|_| may_bootstrap) else { return decision };
+        let addresses = survey.seen.values().filter_map(|seen| seen.address.parse::<SocketAddr>().ok());
+        let responding: Vec<_> = addresses.map(|address| address.ip()).collect();
+        orchestrator.confirm_bootstrap(&responding).await.map_or_else(Decision::Wait, |()| decision)
     }
 
     /// Where others may be.
@@ -281,7 +305,6 @@ impl Former {
     async fn keep_membership(&mut self, targets: &[String]) {
         let node = Arc::clone(&self.node);
         if node.raft.has_recent_quorum() {
-            node.quorum.confirmed();
             self.words.hear(true, node.member_state.dead_after, Instant::now());
             // It may have been taken in again and come to lead since it last asked.
             node.member_state.excluded.store(false, Ordering::Relaxed);
@@ -290,7 +313,6 @@ impl Former {
         let id = node.id();
         let question = || Ask::IsMember { node: id, passed_on: false };
         let Some(Answer::IsMember(member)) = self.ask_cluster(targets, question).await else { return };
-        node.quorum.confirmed();
         let belonging = self.words.hear(member, node.member_state.dead_after, Instant::now());
         node.member_state.excluded.store(belonging != Belonging::Member, Ordering::Relaxed);
         match belonging {
@@ -314,12 +336,10 @@ impl Former {
     /// Asks the leader, by way of others if need be.
     async fn ask_cluster(&self, targets: &[String], ask: impl Fn() -> Ask) -> Option<Answer> {
         let node = &self.node;
-        if let Some((leader, address)) = node.raft.leader().filter(|(leader, _)| *leader != node.id()) {
-            match node.links.ask(leader, address.as_deref(), ask(), GREETING_TIMEOUT).await {
-                Ok(answer) => return Some(answer),
-                Err(LinkError::Refused(_)) => node.quorum.denied_by(leader),
-                Err(_) => {}
-            }
+        if let Some((leader, address)) = node.raft.leader().filter(|(leader, _)| *leader != node.id())
+            && let Ok(answer) = node.links.ask(leader, address.as_deref(), ask(), GREETING_TIMEOUT).await
+        {
+            return Some(answer);
         }
         let members = node.raft.members().into_iter().filter(|(id, _)| *id != node.id() && node.book.is_reachable(*id));
         let known = members.map(|(id, peer)| node.book.address(id).unwrap_or(peer.address));

@@ -1,7 +1,9 @@
 //! What must hold, whatever fails. The ones that need the nodes are looked at all the time, the others at the end.
 
 mod agreement;
+mod availability;
 mod catch_up;
+mod currency;
 mod endings;
 mod leadership;
 mod leases;
@@ -10,6 +12,9 @@ mod panics;
 mod progress;
 mod purge;
 mod watches;
+
+pub(super) use availability::Availability;
+pub(super) use currency::Currency;
 
 use super::history::History;
 use super::world::World;
