@@ -4,6 +4,7 @@ mod addresses;
 mod apply;
 pub(crate) mod daemon;
 mod dispatch;
+mod full_disk;
 mod legacy;
 mod limits;
 mod rollout;

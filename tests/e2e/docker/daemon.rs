@@ -36,7 +36,7 @@ pub async fn isolated(test: impl Future<Output = Result<()>>) -> Result<()> {
     let in_namespace = || {
         let mut command = Command::new("unshare");
         let setup = r#"PATH=$PATH:/usr/sbin:/sbin; ip link set lo up && ip route add 127.0.0.0/8 dev lo && exec "$@""#;
-        command.args(["--map-root-user", "--net", "sh", "-c", setup, "sh"]).kill_on_drop(true);
+        command.args(["--map-root-user", "--net", "--mount", "sh", "-c", setup, "sh"]).kill_on_drop(true);
         command
     };
     if !in_namespace().arg("true").output().await.is_ok_and(|output| output.status.success()) {

@@ -87,7 +87,7 @@ async fn an_unhealthy_container_is_not_reached_by_dns_either() -> Result<()> {
 }
 
 #[tokio::test]
-async fn without_a_quorum_a_container_with_a_new_guard_gets_no_requests() -> Result<()> {
+async fn without_a_quorum_the_new_guard_of_a_container_applies() -> Result<()> {
     isolated(async {
         let context = Context::new();
         backends([1, 2]).await?;
@@ -96,7 +96,13 @@ async fn without_a_quorum_a_container_with_a_new_guard_gets_no_requests() -> Res
         served_by(&node, HOST, 1).await?;
         other.process.kill().await?;
         daemon.change(|state| state.containers = vec![guarded("shop", 2)]);
-        wait_for(&node, "503").await.map(drop)
+        until("the guard applies", async || {
+            let answer = ask(&node, HOST).await?;
+            assert_ne!(answer, "2");
+            ensure!(answer.starts_with("403"), "{answer}");
+            Ok(())
+        })
+        .await
     })
     .await
 }

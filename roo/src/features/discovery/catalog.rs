@@ -1,6 +1,7 @@
 //! The catalog: from the store to the proxy, and to whoever asks which instances there are.
 
 mod confirmation;
+mod fallback;
 mod table;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,9 +14,11 @@ use roo_kv::{Batch, Entry, Event, Key, LeaseId, Member, NodeId, Revision, Store}
 use roo_proxy::{Control, LatencyLimits};
 use tokio::sync::watch;
 
+use self::fallback::Fallback;
 pub(crate) use self::table::agent_table;
 use self::table::{Evidence, Usable};
 use super::docker::{self, Local, SwarmBook};
+use crate::features::routes::RouteBook;
 use crate::process::essential;
 use crate::store::keys;
 use crate::store::loading::Loading;
@@ -59,6 +62,7 @@ pub(super) fn publish(
     loading: &Loading,
     control: Control,
     swarm: Option<&SwarmBook>,
+    routes: RouteBook,
     mut unstored: watch::Receiver<Unstored>,
     latency_defaults: LatencyLimits,
 ) -> CatalogBook {
@@ -69,15 +73,19 @@ pub(super) fn publish(
     let mut status = store.status_changes();
     let (leases, leases_in_use) = watch::channel(BTreeSet::new());
     let mut confirmed = confirmation::follow(store.clone(), leases_in_use);
+    let (store, mut stored_routes, mut fallback) = (store.clone(), routes.follow(), Fallback::default());
+    fallback.observe(&status.borrow());
     essential::spawn(async move {
         if let Some(containers) = &mut containers {
             // Stored addresses are unconfirmed at first, so a node that became ready now could not serve its own containers.
             let listed = containers.wait_for(|snapshot| snapshot.state != roo_docker::State::Connecting);
             let _ = tokio::time::timeout(DAEMON_WAIT, listed).await;
+            let _ = stored_routes.wait_for(Option::is_some).await;
         }
         let (mut known, mut published) = (Known::default(), None::<Usable>);
         let mut revision = Revision(0);
         let mut seen = status.borrow_and_update().clone();
+        fallback.observe(&seen);
         let mut is_loaded = false;
         loop {
             let is_catalog_new = tokio::select! {
@@ -102,6 +110,8 @@ pub(super) fn publish(
                 Some(()) = changed(&mut services) => false,
                 Some(()) = changed(&mut containers) => false,
                 Ok(()) = confirmed.changed() => false,
+                Ok(()) = stored_routes.changed(), if fallback.is_active() => false,
+                () = fallback.due(), if is_loaded => false,
                 changed = status.changed() => {
                     if changed.is_err() {
                         return;
@@ -109,7 +119,7 @@ pub(super) fn publish(
                     // The status changes with every write; where the members are hardly ever.
                     let status = status.borrow_and_update();
                     let have_moved = !places(&status.members).eq(places(&seen.members));
-                    if !have_moved && status.is_ready() == seen.is_ready() {
+                    if !fallback.observe(&status) && !have_moved {
                         continue;
                     }
                     seen.clone_from(&status);
@@ -124,10 +134,22 @@ pub(super) fn publish(
                 services: latest(services.as_ref()),
                 containers: latest(containers.as_ref()),
             };
+            let stored = stored_routes.borrow_and_update().clone().unwrap_or_default();
+            let rules = fallback.update(&store, &local, &stored, &known.records);
             let usable = Usable::of(
                 &known,
-                &Evidence { has_leader: seen.is_ready(), confirmed: &confirmed.borrow(), local: &local },
+                &Evidence { follows_store: !fallback.is_active(), confirmed: &confirmed.borrow(), local: &local },
             );
+            if let Some(rules) = rules {
+                // As in a stored rollout: the old instances leave, the routes change, and the new instances join.
+                control.set_services(
+                    usable
+                        .without_new(published.as_ref())
+                        .table()
+                        .with_latency_limits(usable.latency_limits(latency_defaults)),
+                );
+                routes.serve_unstored(rules).await;
+            }
             // The proxy first: what has left must not be sent anything once the catalog says so.
             if published.as_ref() != Some(&usable) {
                 control.set_services(usable.table().with_latency_limits(usable.latency_limits(latency_defaults)));

@@ -67,6 +67,7 @@ pub(crate) fn start(
         loading,
         control.clone(),
         swarm.as_ref(),
+        routes.clone(),
         registry.unstored(),
         config.discovery.dispatch.latency,
     );

@@ -10,7 +10,7 @@ use roo_proxy::{Origin, Route, RouteDocument, RouteError, RuleKey};
 
 use super::dashboard::SsoRoute;
 use super::pause::Target;
-use super::{State, Stored, StoredPolicy, value};
+use super::{State, Stored, StoredPolicy, Unstored, value};
 use crate::store::keys;
 
 /// Decodes stored values. The vault in production; tests need no store with it.
@@ -27,6 +27,7 @@ pub(super) struct Known {
     pub(super) names: Names,
     pub(super) visited: BTreeSet<String>,
     pub(super) dashboard_sso: Option<SsoRoute>,
+    pub(super) unstored: Unstored,
     /// Routes and policies that could not be decoded. A node may get a re-encrypted value before the new cluster secret.
     failed: BTreeMap<Key, Entry>,
     /// Changes of one origin that wait for [`Known::flush_rules`].
@@ -38,8 +39,17 @@ impl Known {
         [keys::POLICY_PREFIX, keys::PAUSE_PREFIX, keys::ROUTE_PREFIX, keys::DOMAIN_PREFIX];
 
     pub(super) fn new(decoder: impl Decoder + 'static) -> Self {
-        let (state, names, visited, failed) = Default::default();
-        Self { decoder: Box::new(decoder), state, names, visited, dashboard_sso: None, failed, pending: Vec::new() }
+        let (state, names, visited, unstored, failed) = Default::default();
+        Self {
+            decoder: Box::new(decoder),
+            state,
+            names,
+            visited,
+            dashboard_sso: None,
+            unstored,
+            failed,
+            pending: Vec::new(),
+        }
     }
 
     /// Applies the batches of [`Known::PREFIXES`]. Returns whether the names have changed.
@@ -151,17 +161,34 @@ impl Known {
         decoded
     }
 
-    fn serve(&mut self, rule: &RuleKey, mut route: RouteDocument) {
+    fn serve(&mut self, rule: &RuleKey, route: RouteDocument) {
+        self.change_rule(rule, Some(self.with_pause(rule, route)));
+    }
+
+    fn with_pause(&self, rule: &RuleKey, mut route: RouteDocument) -> RouteDocument {
         if let Some(maintenance) = self.state.pauses.maintenance(rule) {
             route.settings_mut().maintenance = Some(maintenance);
         }
-        self.change_rule(rule, Some(route));
+        route
     }
 
-    /// Queues the change of a stored rule, unless it is for the dashboard's host.
-    fn change_rule(&mut self, rule: &RuleKey, route: Option<RouteDocument>) {
+    /// Queues the rule under `key` again.
+    pub(super) fn reload(&mut self, key: &Key, rule: &RuleKey) {
+        match self.state.routes.get(key).and_then(|stored| stored.parsed.clone().ok()) {
+            Some((_, route)) => self.serve(rule, route),
+            None => drop(self.set_route(key.clone(), self.failed.get(key).cloned())),
+        }
+    }
+
+    /// Queues the change of a stored rule, unless it is for the dashboard's host. An unstored rule takes precedence.
+    fn change_rule(&mut self, rule: &RuleKey, mut route: Option<RouteDocument>) {
         if self.state.reserved(rule).is_some() {
             return;
+        }
+        if !self.unstored.is_empty()
+            && let Some(unstored) = self.unstored.get(&keys::rule(rule))
+        {
+            route = unstored.clone().map(|route| self.with_pause(rule, route));
         }
         if self.pending.last().is_some_and(|(last, _)| last.origin != rule.origin) {
             self.flush_rules();
@@ -173,7 +200,7 @@ impl Known {
         }
     }
 
-    fn flush_rules(&mut self) {
+    pub(super) fn flush_rules(&mut self) {
         self.state.table.change_rules(std::mem::take(&mut self.pending));
     }
 

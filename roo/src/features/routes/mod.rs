@@ -21,6 +21,7 @@ pub(crate) mod protections;
 pub(crate) mod secrets;
 mod state;
 pub(crate) mod suggest;
+mod unstored;
 mod validate;
 pub(crate) mod value;
 mod watches;
@@ -35,7 +36,7 @@ use roo_kv::{Key, Revision, WatchError};
 use roo_proxy::policy::NamedPolicy;
 use roo_proxy::{HostPattern, Origin, RouteDocument, Scheme};
 use rpds::RedBlackTreeMapSync;
-use tokio::sync::watch;
+use tokio::sync::{mpsc, oneshot, watch};
 
 use self::known::{Decoder, Known};
 pub(crate) use self::names::certificate_keys;
@@ -43,6 +44,7 @@ pub(crate) use self::names::certificate_keys;
 pub(crate) use self::prepare::validate;
 pub(crate) use self::prepare::{Prepared, Writer, prepare};
 pub(crate) use self::state::{State, StoredPolicy};
+pub(crate) use self::unstored::Unstored;
 pub(crate) use self::validate::{Invalid, check_policy_size, check_policy_users};
 use self::watches::Watches;
 use super::Feature;
@@ -66,6 +68,7 @@ pub(crate) struct RouteBook {
     state: watch::Receiver<State>,
     /// Held during an apply. Of applies that are planned at once, all but one would have to be planned again.
     applying: Arc<tokio::sync::Mutex<()>>,
+    unstored: mpsc::Sender<(Unstored, oneshot::Sender<()>)>,
 }
 
 /// All routes at one revision, by key.
@@ -90,6 +93,14 @@ impl RouteBook {
     /// The routes now, and a way to wait for other ones.
     pub(crate) fn follow(&self) -> watch::Receiver<Option<Routes>> {
         self.pages.clone()
+    }
+
+    /// Has this node's proxy use these rules in place of the stored ones, and returns once it does.
+    pub(crate) async fn serve_unstored(&self, rules: Unstored) {
+        let (done, is_done) = oneshot::channel();
+        // Both fail only after the store has stopped.
+        let _ = self.unstored.send((rules, done)).await;
+        let _ = is_done.await;
     }
 
     /// What this node serves now.
@@ -170,9 +181,10 @@ pub(crate) fn publish(
         served.map_err(|error| Failure::Failed(format!("--dashboard-host: {error}")))?;
     }
     let watches = context.loading.track("routes", Watches::new(&context.store, Known::PREFIXES));
-    essential::spawn(follow(watches, known, visited, send));
+    let (unstored, unstored_rules) = mpsc::channel(1);
+    essential::spawn(follow(watches, known, visited, unstored_rules, send));
     history::start(context);
-    let book = RouteBook { pages, state, applying: Arc::default() };
+    let book = RouteBook { pages, state, applying: Arc::default(), unstored };
     Ok(book)
 }
 
@@ -180,6 +192,7 @@ async fn follow(
     mut watches: Tracked<Watches<4>>,
     mut known: Known,
     mut visited: watch::Receiver<BTreeSet<String>>,
+    mut unstored: mpsc::Receiver<(Unstored, oneshot::Sender<()>)>,
     send: impl Fn(&Known, bool),
 ) -> Result<(), WatchError> {
     known.apply_all(watches.next_all().await?);
@@ -195,6 +208,12 @@ async fn follow(
                 if !names_changed {
                     continue;
                 }
+            }
+            Some((rules, done)) = unstored.recv() => {
+                let names_changed = known.set_unstored(rules);
+                send(&known, names_changed);
+                let _ = done.send(());
+                continue;
             }
             _ = retry.tick(), if known.has_failed() => {
                 if !known.retry() {
@@ -213,7 +232,12 @@ impl RouteBook {
     /// One that follows no store.
     fn detached() -> Self {
         let applying = Default::default();
-        Self { pages: watch::channel(None).1, state: watch::channel(State::default()).1, applying }
+        Self {
+            pages: watch::channel(None).1,
+            state: watch::channel(State::default()).1,
+            applying,
+            unstored: mpsc::channel(1).0,
+        }
     }
 }
 

@@ -1,7 +1,8 @@
 //! Decides which addresses the proxy may dial. Pure.
 //!
-//! A task or container address comes from the first of these that is available:
-//! 1. the store, while the cluster has a leader and the record's lease is confirmed;
+//! The addresses of this machine's containers come from its Docker daemon whenever that responds. Any other task or container
+//! address comes from the first of these that is available:
+//! 1. the store, while this node follows it and the record's lease is confirmed;
 //! 2. this node's Docker daemon;
 //! 3. the store, while the lease is still confirmed;
 //! 4. Docker's DNS;
@@ -23,14 +24,15 @@ use crate::store::keys;
 
 /// What this node knows besides the store's records.
 pub(super) struct Evidence<'a> {
-    pub(super) has_leader: bool,
+    /// `false` while the [fallback](super::fallback) is active.
+    pub(super) follows_store: bool,
     /// Leases that are being renewed.
     pub(super) confirmed: &'a BTreeSet<LeaseId>,
     pub(super) local: &'a Local,
 }
 
 /// The instances that the proxy may use.
-#[derive(PartialEq)]
+#[derive(Clone, PartialEq)]
 pub(super) struct Usable {
     near: Near,
     /// See [`Local::unready`].
@@ -44,18 +46,15 @@ pub(super) struct Usable {
 
 impl Usable {
     pub(super) fn of(known: &Known, evidence: &Evidence<'_>) -> Self {
-        let Evidence { has_leader, confirmed, local } = evidence;
+        let Evidence { follows_store, confirmed, local } = evidence;
         let is_stale = |key: &Key| known.leases.get(key).is_none_or(|lease| !confirmed.contains(lease));
-        let needs_daemon = |source: &str| {
-            let mut records = known.records.iter();
-            !has_leader || records.any(|(key, instance)| instance.source.as_str() == source && is_stale(key))
-        };
+        let has_stale_tasks = || known.records.iter().any(|(key, it)| it.source.as_str() == SOURCE && is_stale(key));
         let port = |service: &str| {
             let mut stored = known.records.values();
             Some(stored.find(|instance| instance.service.as_str().eq_ignore_ascii_case(service))?.address.port)
         };
-        let tasks = needs_daemon(SOURCE).then(|| local.tasks(port)).flatten();
-        let containers = needs_daemon(PLAIN_SOURCE).then(|| local.containers(port)).flatten();
+        let tasks = (!follows_store || has_stale_tasks()).then(|| local.tasks(port)).flatten();
+        let containers = local.containers(port);
         let (mut instances, mut stale_tasks) = (known.unstored.clone(), Vec::new());
         for (key, instance) in &known.records {
             let usable = match instance.source.as_str() {
@@ -66,7 +65,7 @@ impl Usable {
                 }
                 // Replaced below if the container still runs.
                 PLAIN_SOURCE if containers.is_some() && local.has_written(instance) => {
-                    has_leader.then(|| Arc::new(docker::awaited_after(instance)))
+                    follows_store.then(|| Arc::new(docker::awaited_after(instance)))
                 }
                 PLAIN_SOURCE if is_stale(key) => by_container_id(instance),
                 _ => Some(instance.clone()),
@@ -75,12 +74,9 @@ impl Usable {
         }
         for mut instance in tasks.into_iter().chain(containers).flatten() {
             let key = keys::instance(&instance.service, &instance.id);
-            // A new container is stored after its routes. Without a leader, it must have the guards of a stored one.
-            let guards = docker::guards_of(&instance);
-            let is_alike =
-                |stored: &Arc<Instance>| stored.service == instance.service && docker::guards_of(stored) == guards;
+            // A new container is stored after its routes.
             let is_new = instance.source.as_str() == PLAIN_SOURCE && !known.records.contains_key(&key);
-            if is_new && (*has_leader || guards.is_some() && !known.records.values().any(is_alike)) {
+            if is_new && *follows_store {
                 continue;
             }
             // An operator or another node's daemon may have stopped it.
@@ -100,6 +96,17 @@ impl Usable {
             unconfirmed,
             on_this_machine: on_this_machine.map(up).collect(),
         }
+    }
+
+    /// With a placeholder for each instance that was not usable `before`, so that requests wait for it.
+    pub(super) fn without_new(&self, before: Option<&Self>) -> Self {
+        let mut usable = self.clone();
+        for (key, instance) in &mut usable.instances {
+            if before.is_none_or(|before| !before.instances.contains_key(key)) {
+                *instance = Arc::new(docker::awaited_after(instance));
+            }
+        }
+        usable
     }
 
     /// Whether some tasks are left to the DNS.
@@ -224,13 +231,13 @@ mod tests {
 
     fn usable(
         known: &Known,
-        has_leader: bool,
+        follows_store: bool,
         confirmed: &[LeaseId],
         services: Snapshot,
         containers: Snapshot,
     ) -> Usable {
         let local = Local { node: NodeId(1), services: Some(services.into()), containers: Some(containers.into()) };
-        Usable::of(known, &Evidence { has_leader, confirmed: &confirmed.iter().copied().collect(), local: &local })
+        Usable::of(known, &Evidence { follows_store, confirmed: &confirmed.iter().copied().collect(), local: &local })
     }
 
     fn addresses(usable: &Usable) -> Vec<String> {
@@ -242,7 +249,7 @@ mod tests {
         let known = known(&[("old", SOURCE, 1)]);
         let away = || daemon(Watch::Unreachable { error: String::new() });
         let refused = || Snapshot { tasks_error: Some(String::new()), ..daemon(Watch::Watching) };
-        for (has_leader, confirmed, services, expected) in [
+        for (follows_store, confirmed, services, expected) in [
             (true, &[LEASE][..], daemon(Watch::Watching), &["10.0.0.1:80"][..]),
             (false, &[LEASE], daemon(Watch::Watching), &["10.0.0.2:80"]),
             (true, &[], daemon(Watch::Watching), &["10.0.0.2:80"]),
@@ -250,8 +257,8 @@ mod tests {
             (false, &[], away(), &[]),
             (true, &[], refused(), &[]),
         ] {
-            let usable = usable(&known, has_leader, confirmed, services, Snapshot::default());
-            assert_eq!(addresses(&usable), expected, "leader: {has_leader}, confirmed: {confirmed:?}");
+            let usable = usable(&known, follows_store, confirmed, services, Snapshot::default());
+            assert_eq!(addresses(&usable), expected, "store: {follows_store}, confirmed: {confirmed:?}");
             assert_eq!(usable.needs_dns(), expected.is_empty());
             assert_eq!(format!("{:?}", usable.table()).contains("10.0.0.1"), expected == ["10.0.0.1:80"]);
         }

@@ -12,7 +12,6 @@ use roo_docker::{LabelRoute, Service, Snapshot, State};
 use roo_kv::{Entry, Error, Key, LeaseId, Revision, Store, Txn, Watch};
 use roo_proxy::RouteDocument;
 use tokio::sync::watch;
-use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::change::Change;
@@ -29,8 +28,6 @@ use crate::store::{keys, mirror};
 pub(crate) const SOURCE_PREFIX: &str = crate::features::routes::value::CONTAINER_SOURCE_PREFIX;
 /// How often the lease is kept.
 const TICK: Duration = Duration::from_secs(2);
-/// Below [`instances::CONFIRMED_FOR`], after which other nodes stop using the stored addresses.
-const RENEWAL_GAP: Duration = Duration::from_secs(10);
 
 /// The routes in the store, by key.
 type Known = BTreeMap<Key, Stored>;
@@ -73,7 +70,9 @@ pub(super) struct Plain {
     records: Option<Records>,
     known: Option<Known>,
     lease: Option<LeaseId>,
-    renewed_at: Option<Instant>,
+    is_renewal_due: bool,
+    /// The last snapshot for which the store was left without outdated addresses.
+    stored: Option<Arc<Snapshot>>,
     fading: BTreeSet<LeaseId>,
     ill: Ill,
     /// The routes that this node's proxy has loaded.
@@ -137,7 +136,8 @@ impl Plain {
             records: None,
             known: None,
             lease: None,
-            renewed_at: None,
+            is_renewal_due: true,
+            stored: None,
             fading: BTreeSet::new(),
             ill: Ill::default(),
             served,
@@ -221,16 +221,15 @@ impl Plain {
             }
             return Ok(());
         };
-        // A renewal confirms the stored addresses to other nodes. After a gap they may have been reused, so they are corrected first.
-        let had_gap = self.lease.is_none() || self.renewed_at.is_none_or(|at| at.elapsed() > RENEWAL_GAP);
-        self.lease = Some(lease);
-        if had_gap {
-            self.renewed_at = None;
-        } else if due {
-            self.store.lease_keep_alive(lease).await?;
-            self.renewed_at = Some(Instant::now());
-        }
+        self.is_renewal_due |= self.lease.replace(lease).is_none() || due;
+        // A renewal confirms the stored addresses to other nodes, so it follows the writes.
         if !self.writes.are_reported() {
+            // A node that gets no log entries never sees its writes.
+            let is_stored =
+                self.stored.as_ref().is_some_and(|it| it.state == snapshot.state && it.services == snapshot.services);
+            if is_stored && due {
+                self.store.lease_keep_alive(lease).await?;
+            }
             return Ok(());
         }
         let own = records.iter().filter(|(_, record)| record.lease == Some(lease) || is_own(record));
@@ -247,12 +246,13 @@ impl Plain {
         let mut changes = instances::plan(&admitted, &own, lease, &door, |key| self.ill.contains(key));
         // Another node that asks the same engine may have been first. It is relieved when it is gone.
         changes.retain(|change| own.contains_key(change.key()) || !records.contains_key(change.key()));
-        let are_deleted = self.writes.instances(&self.store, changes, lease).await?;
-        if had_gap && are_deleted {
+        self.stored = None;
+        let are_correct = self.writes.instances(&self.store, changes, lease).await?;
+        self.stored = are_correct.then(|| snapshot.clone());
+        if are_correct && std::mem::take(&mut self.is_renewal_due) {
             self.store.lease_keep_alive(lease).await?;
-            self.renewed_at = Some(Instant::now());
         }
-        if are_deleted && !routes.is_empty() {
+        if are_correct && !routes.is_empty() {
             let parts: Result<(Vec<_>, Vec<_>), _> =
                 routes.iter().map(|change| change.parts(&self.vault, Some(lease))).collect();
             match parts {

@@ -50,7 +50,7 @@ pub(crate) use document::rule as rule_of;
 use images::Images;
 pub(crate) use instances::{CONFIRMED_FOR, PLAIN_SOURCE, SOURCE, awaited_after, container_host, is_awaited};
 pub(crate) use local::Local;
-pub(crate) use origins::{Near, guards_of, own_tasks};
+pub(crate) use origins::{Near, own_tasks};
 pub(crate) use pem::install_pem_reader;
 use report::Report;
 pub(crate) use wishes::{Conflict, Held, Wishes};

@@ -4,7 +4,6 @@
 //! are instances of one service then, but requests for a host only reach those whose own labels ask for it.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 
 use roo_discovery::{Instance, Metadata};
@@ -22,8 +21,6 @@ const ORIGINS: &str = "origins";
 const MORE: &str = "*";
 /// The name under which a container tells which network of its own machine it is in.
 const BRIDGE: &str = "bridge";
-/// The metadata key of the digest of a container's protected routes.
-const GUARDS: &str = "guards";
 /// Bytes of a value in [`Metadata`].
 const VALUE_MAX: usize = 512;
 
@@ -43,24 +40,7 @@ pub(super) fn told(service: &Service, task: Option<&Task>) -> Metadata {
     }
     let origins = values.into_iter().enumerate().map(|(place, value)| (name(place), value));
     let bridge = task.and_then(|task| Some((BRIDGE.to_owned(), task.bridge.clone()?)));
-    Metadata::try_new(
-        origins.chain(bridge).chain(task.and_then(|_| guards(service))).chain(service.metadata.clone()).collect(),
-    )
-    .unwrap_or_default()
-}
-
-fn guards(service: &Service) -> Option<(String, String)> {
-    let routes = service.routes.iter().chain(&service.faulty).filter(|route| route.is_guarded() || route.is_closed);
-    // Serializing redacts secrets, so the digest reveals nothing about them.
-    let guarded: Vec<_> = routes.map(|route| (route.rule(), serde_json::to_string(&route.settings).ok())).collect();
-    let mut hasher = DefaultHasher::new();
-    guarded.hash(&mut hasher);
-    (!guarded.is_empty()).then(|| (GUARDS.to_owned(), format!("{:016x}", hasher.finish())))
-}
-
-/// The digest of a container's protected routes, if it has any.
-pub(crate) fn guards_of(instance: &Instance) -> Option<&str> {
-    instance.metadata.value(GUARDS)
+    Metadata::try_new(origins.chain(bridge).chain(service.metadata.clone()).collect()).unwrap_or_default()
 }
 
 fn name(place: usize) -> String {

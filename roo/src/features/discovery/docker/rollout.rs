@@ -72,7 +72,8 @@ impl Writes {
         self.routes.take_if(|written| batch.reset || *written <= batch.revision);
     }
 
-    /// Writes each change by itself, since another node may have been first with one. Returns whether all deletions succeeded.
+    /// Writes each change by itself, since another node may have been first with one. Returns whether no outdated
+    /// record is left. A nearly full disk takes only deletions, so a record that cannot be updated is deleted.
     pub(super) async fn instances(
         &mut self,
         store: &Store,
@@ -84,16 +85,32 @@ impl Writes {
             Change::Put { instance, .. } => u8::from(!instances::is_awaited(instance)),
             Change::Delete { .. } => 2,
         });
-        let mut are_deleted = true;
+        let (mut are_correct, mut is_full) = (true, false);
         for change in changes {
-            let (condition, op) = change.parts(lease);
-            let outcome = store.txn(Txn { compare: vec![condition], success: vec![op], failure: Vec::new() }).await?;
-            if outcome.succeeded {
-                (self.instances, self.latest) = (Some(outcome.revision), outcome.revision);
+            let outdated = match change {
+                Change::Put { seen, .. } => seen,
+                Change::Delete { seen, .. } => Some(seen),
+            };
+            if !is_full {
+                match self.instance(store, &change, lease).await {
+                    Err(Error::DiskFull) => is_full = true,
+                    is_written => are_correct &= is_written? || outdated.is_none(),
+                }
             }
-            are_deleted &= outcome.succeeded || matches!(change, Change::Put { .. });
+            if is_full && let Some(seen) = outdated {
+                are_correct &= self.instance(store, &Change::Delete { key: change.key().clone(), seen }, lease).await?;
+            }
         }
-        Ok(are_deleted)
+        Ok(are_correct)
+    }
+
+    async fn instance(&mut self, store: &Store, change: &Change, lease: LeaseId) -> Result<bool, Error> {
+        let (condition, op) = change.parts(lease);
+        let outcome = store.txn(Txn { compare: vec![condition], success: vec![op], failure: Vec::new() }).await?;
+        if outcome.succeeded {
+            (self.instances, self.latest) = (Some(outcome.revision), outcome.revision);
+        }
+        Ok(outcome.succeeded)
     }
 
     /// Writes routes once the proxy has loaded the written instances. After a timeout or a conflict, the next plan has them again.

@@ -281,25 +281,23 @@ impl Writer {
             self.lease = None;
             return Ok(());
         }
-        // A renewal confirms the stored addresses to all nodes, so a lease that is taken over is renewed only once they are correct.
+        // A renewal confirms the stored addresses to all nodes, so it follows the writes.
         let taken_over =
             if self.lease.is_none() { self.records.values().find_map(|record| record.lease) } else { None };
-        let lease = if taken_over.is_some() { taken_over } else { self.renew(due).await };
+        let lease = if taken_over.is_some() { taken_over } else { self.renew(false).await };
         let Some(lease) = lease else { return Ok(()) };
         let mut changes = instances::plan(&snapshot, &self.records, lease, &Door::SWARM, |_| false);
         changes.retain(|change| !change.is_early(&snapshot, &self.records, &self.led));
         changes.retain(|change| !self.is_foreign(change.key()));
-        if changes.is_empty() && taken_over.is_some() {
-            self.renew(true).await;
-        }
-        if changes.is_empty() {
-            return Ok(());
-        }
         for changes in changes.chunks(CHANGES_MAX) {
             let (conditions, ops) = changes.iter().map(|change| change.parts(lease)).unzip();
             if !self.write(lock, conditions, ops).await? {
                 return Ok(());
             }
+        }
+        let is_due = if taken_over.is_some() { changes.is_empty() } else { due };
+        if is_due {
+            self.renew(true).await;
         }
         Ok(())
     }

@@ -1,0 +1,81 @@
+//! Decides when this node serves what its Docker daemon reports without waiting for the store.
+//!
+//! That begins when the node's disk is full or the node is not current. It ends when the store has caught up with the daemon.
+
+use std::time::Duration;
+
+use roo_discovery::Instance;
+use roo_kv::{Status, Store};
+use tokio::time::Instant;
+
+use super::Records;
+use crate::features::discovery::docker::{self, Local};
+use crate::features::routes::{Routes, Unstored};
+use crate::store::keys;
+
+/// Longer than an election.
+const UNREADY_MAX: Duration = Duration::from_secs(2);
+
+#[derive(Default)]
+pub(super) struct Fallback {
+    unready_since: Option<Instant>,
+    is_disk_full: bool,
+    is_active: bool,
+    /// The rules of services and of containers. They stay while the daemon does not respond.
+    rules: [Unstored; 2],
+}
+
+impl Fallback {
+    /// Returns whether anything that matters here has changed.
+    pub(super) fn observe(&mut self, status: &Status) -> bool {
+        let before = (self.unready_since, self.is_disk_full);
+        self.unready_since = (!status.is_ready()).then(|| self.unready_since.unwrap_or_else(Instant::now));
+        self.is_disk_full = status.disk_full;
+        before != (self.unready_since, self.is_disk_full)
+    }
+
+    /// Returns when the node has been unready for too long, unless the fallback is active already.
+    pub(super) async fn due(&self) {
+        match self.unready_since.filter(|_| !self.is_active) {
+            Some(since) => tokio::time::sleep_until(since + UNREADY_MAX).await,
+            None => std::future::pending().await,
+        }
+    }
+
+    pub(super) fn is_active(&self) -> bool {
+        self.is_active
+    }
+
+    /// Returns the rules to serve in place of the stored ones, if they have changed.
+    pub(super) fn update(
+        &mut self,
+        store: &Store,
+        local: &Local,
+        routes: &Routes,
+        records: &Records,
+    ) -> Option<Unstored> {
+        let is_needed = self.is_disk_full || self.unready_since.is_some_and(|since| since.elapsed() >= UNREADY_MAX);
+        if !is_needed && !self.is_active {
+            return None;
+        }
+        let stored: Vec<&Instance> = records.values().map(AsRef::as_ref).collect();
+        let former = |index: usize| if is_needed { self.rules[index].clone() } else { Unstored::new() };
+        let rules = [
+            local.service_rules(store, routes).unwrap_or_else(|| former(0)),
+            local.container_rules(store, routes, &stored).unwrap_or_else(|| former(1)),
+        ];
+        self.is_active =
+            is_needed || !rules.iter().all(|rules| are_stored(rules, routes)) || has_new_containers(local, records);
+        let before = std::mem::replace(&mut self.rules, if self.is_active { rules } else { Default::default() });
+        (before != self.rules).then(|| self.rules.clone().into_iter().flatten().collect())
+    }
+}
+
+fn are_stored(rules: &Unstored, routes: &Routes) -> bool {
+    rules.iter().all(|(key, rule)| rule.as_ref() == routes.get(key).and_then(|it| Some(&it.parsed.as_ref().ok()?.1)))
+}
+
+fn has_new_containers(local: &Local, records: &Records) -> bool {
+    let mut containers = local.containers(|_| None).into_iter().flatten();
+    containers.any(|it| !docker::is_awaited(&it) && !records.contains_key(&keys::instance(&it.service, &it.id)))
+}

@@ -1,0 +1,33 @@
+//! Rules that this node serves although the store does not have them. They change only the proxy's table.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use roo_kv::Key;
+use roo_proxy::RouteDocument;
+
+use super::known::Known;
+use crate::store::keys;
+
+/// By key. `None` removes a stored rule.
+pub(crate) type Unstored = BTreeMap<Key, Option<RouteDocument>>;
+
+impl Known {
+    /// Replaces all unstored rules. Returns whether the names have changed.
+    pub(super) fn set_unstored(&mut self, rules: Unstored) -> bool {
+        let before = std::mem::replace(&mut self.unstored, rules);
+        let is_changed = |key: &&Key| {
+            let stored =
+                self.state.routes.get(*key).and_then(|stored| stored.parsed.as_ref().ok()).map(|(_, route)| route);
+            before.get(*key).map_or(stored, Option::as_ref) != self.unstored.get(*key).map_or(stored, Option::as_ref)
+        };
+        let changed: BTreeSet<Key> = before.keys().chain(self.unstored.keys()).filter(is_changed).cloned().collect();
+        let mut origins = BTreeSet::new();
+        for key in changed {
+            let Some(rule) = keys::rule_of(key.as_str()) else { continue };
+            self.reload(&key, &rule);
+            origins.insert(rule.origin);
+        }
+        self.flush_rules();
+        origins.iter().filter(|origin| self.note_name(origin)).count() > 0
+    }
+}
