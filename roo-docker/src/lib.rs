@@ -38,7 +38,7 @@ pub use labels::description::{Description, is_proxy_variable};
 pub use labels::{Closed, is_secret_label, label_table, led_to};
 pub use peers::{
     Kin, KinError, KinNetwork, Placement, PublishedPort, kin, meant, placement, proxied_ipv6_ports, publication,
-    published_ports,
+    published_ports, silent_machines,
 };
 pub use snapshot::{
     Exposed, LabelRoute, LocalTask, Outage, OutageCause, Ports, Problem, Scale, ScaledContainer, Secret, Service,

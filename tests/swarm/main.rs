@@ -41,6 +41,7 @@ mod rolling;
 mod rounds;
 mod scaling;
 mod shell;
+mod split;
 mod stage;
 mod standalone;
 mod tasks;
@@ -78,6 +79,13 @@ fn main() -> ExitCode {
         trial("requests_are_held_until_a_service_is_awake", 2, waking::requests_are_held_until_a_service_is_awake),
         trial("the_doctor_finds_overlay_and_ingress_faults", 2, doctor::overlay_and_ingress_faults_are_found),
         trial("the_dashboard_is_exposed", 2, dashboard::the_page_works),
+        trial("no_second_cluster_behind_a_closed_port", 3, async |fleet| {
+            split::a_closed_port(fleet, deploy::Trust::Kin).await
+        }),
+        trial("no_second_cluster_with_a_configured_secret", 3, async |fleet| {
+            split::a_closed_port(fleet, deploy::Trust::Secret).await
+        }),
+        trial("no_second_cluster_after_a_move", 2, split::a_move),
         trial("no_request_fails", 3, rounds::no_request_fails),
         trial("tasks_are_followed_without_a_quorum", 2, quorum::tasks_are_followed_without_a_quorum),
         trial("the_cluster_scales_down_and_is_restored", 3, recovery::the_cluster_scales_down_and_is_restored),

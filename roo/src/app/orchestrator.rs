@@ -1,5 +1,7 @@
 //! Docker Swarm as what vouches for the nodes of a stack that nobody gave a secret.
 
+use std::net::IpAddr;
+
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use roo_kv::{Kin, KinNetwork, KinTask, Orchestrator};
@@ -8,19 +10,46 @@ use crate::config::DockerAt;
 
 /// As this engine knows it.
 #[derive(Debug)]
-pub(super) struct Swarm(pub(super) DockerAt);
+pub(super) struct Swarm {
+    pub(super) docker: DockerAt,
+    pub(super) shares_secret: bool,
+}
 
 impl Orchestrator for Swarm {
     fn kin(&self) -> BoxFuture<'_, Result<Kin, String>> {
-        let DockerAt { host, tls } = &self.0;
+        let DockerAt { host, tls } = &self.docker;
         let asking = roo_docker::kin(host.as_deref(), tls.as_ref());
         async move { asking.await.map(as_kin).map_err(|error| error.to_string()) }.boxed()
     }
 
     fn meant(&self) -> BoxFuture<'_, Result<Option<usize>, String>> {
-        let DockerAt { host, tls } = &self.0;
+        let DockerAt { host, tls } = &self.docker;
         let asking = roo_docker::meant(host.as_deref(), tls.as_ref());
         async move { asking.await.map_err(|error| error.to_string()) }.boxed()
+    }
+
+    fn confirm_bootstrap<'a>(&'a self, responding: &'a [IpAddr]) -> BoxFuture<'a, Result<(), String>> {
+        let DockerAt { host, tls } = &self.docker;
+        let confirming = async move {
+            match roo_docker::silent_machines(host.as_deref(), tls.as_ref(), responding).await {
+                Ok(silent) if silent.is_empty() => Ok(()),
+                Ok(silent) => Err(format!(
+                    "Roo on {}, which may have the data of an existing cluster. Run a task of this service there, and open \
+                     TCP 2377, TCP and UDP 7946, and UDP 4789 between the machines. To start an empty cluster instead, take \
+                     that machine out of the placement, run `docker stack rm`, and deploy again",
+                    silent.join(" and on ")
+                )),
+                Err(roo_docker::KinError::Engine(error)) => {
+                    Err(format!("the Docker daemon to list the tasks of this service ({error})"))
+                }
+                Err(error) => Err(error.to_string()),
+            }
+        };
+        confirming.boxed()
+    }
+
+    fn shares_secret(&self) -> bool {
+        self.shares_secret
     }
 }
 

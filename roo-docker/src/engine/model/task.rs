@@ -10,6 +10,8 @@ pub(crate) struct Listed {
     pub(crate) id: String,
     #[serde(rename = "ServiceID", default)]
     pub(crate) service: String,
+    #[serde(rename = "NodeID", default)]
+    pub(crate) node: String,
     #[serde(default)]
     pub(crate) status: Status,
     #[serde(default)]
@@ -31,6 +33,14 @@ pub(crate) struct Status {
     /// RFC 3339 in UTC, so later times sort last.
     #[serde(default)]
     pub(crate) timestamp: String,
+    #[serde(default)]
+    pub(crate) container_status: Option<ContainerStatus>,
+}
+
+#[derive(Debug, Clone, Deserialize)]
+pub(crate) struct ContainerStatus {
+    #[serde(rename = "ContainerID", default)]
+    pub(crate) id: String,
 }
 
 #[derive(Debug, Clone, Deserialize)]

@@ -50,14 +50,16 @@ fn own_secret(config: &Config) -> Result<Secret, Failure> {
     Secret::load_or_create(&path).map_err(|error| Failure::Failed(error.to_string()))
 }
 
-/// Who vouches for the other nodes where nobody gave them a secret: the Swarm whose tasks they are.
+/// The Swarm whose tasks the nodes are. It confirms a bootstrap, and attests the nodes if they have no configured secret.
 pub(super) fn orchestrator(config: &Config) -> Option<Arc<dyn Orchestrator>> {
     // The original's config.json sets `Swarm` with the name `localhost`, which leads to no other task.
     let is_localhost = |name: &str| name.trim_end_matches('.').eq_ignore_ascii_case("localhost");
     let is_alone =
         config.peers == Peers::Alone || matches!(&config.peers, Peers::Dns { name, .. } if is_localhost(name));
-    let vouched = config.secret.is_none() && !is_alone && config.swarm;
-    vouched.then(|| Arc::new(Swarm(config.docker.clone())) as Arc<dyn Orchestrator>)
+    let shares_secret = config.secret.is_none();
+    let are_tasks = shares_secret || matches!(&config.peers, Peers::Dns { name, .. } if name.starts_with("tasks."));
+    let swarm = || Arc::new(Swarm { docker: config.docker.clone(), shares_secret }) as Arc<dyn Orchestrator>;
+    (config.swarm && are_tasks && !is_alone).then(swarm)
 }
 
 /// The secret that the node made for itself before a person gave one.
