@@ -54,6 +54,7 @@ impl Locks {
         if self.store.get(&key, ReadLevel::Stale).await?.is_some() {
             return Ok(None);
         }
+        self.catch_up(what).await?;
         let lease = self.store.lease_grant(ttl).await?;
         let absent = Compare { key: key.clone(), test: Test::Expect(Expect::Absent) };
         let holder = Bytes::from(self.store.status().node_id.to_string());
@@ -72,6 +73,7 @@ impl Locks {
 
     /// Holds the lock for another whole ttl. `false`: it is no longer ours.
     pub(crate) async fn keep(&self, lock: &Lock) -> Result<bool, Error> {
+        self.catch_up(&lock.what).await?;
         if self.is_gone(lock).await {
             return Ok(false);
         }
@@ -91,6 +93,14 @@ impl Locks {
             Ok(_) | Err(Error::LeaseNotFound { .. }) => Ok(()),
             Err(error) => Err(error),
         }
+    }
+
+    /// Fails on a node that cannot catch up. It would act on an old state, and keep the lock from healthy nodes.
+    async fn catch_up(&self, what: &str) -> Result<(), Error> {
+        if !self.store.status().is_ready() {
+            self.store.get(&keys::lock(what), ReadLevel::Linearizable).await?;
+        }
+        Ok(())
     }
 
     /// Whether this node has seen the lock disappear. After a restore its lease id may name somebody else's lease.
