@@ -1,6 +1,7 @@
 //! The views of the whole cluster: traffic, instance health, what needs attention, and `roo doctor`.
 
 mod attention;
+mod clusters;
 mod doctor;
 mod network;
 mod notify;

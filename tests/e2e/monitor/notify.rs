@@ -10,6 +10,7 @@ use hyper::body::Incoming;
 use serde_json::{Value, json};
 
 use super::{id, route, start, visit};
+use crate::disk::Small;
 use crate::support::cli::{self, ok};
 use crate::support::cluster::{Cluster, Node, Start, formed};
 use crate::support::context::Context;
@@ -272,4 +273,25 @@ async fn failing_updates_are_reported_and_only_a_response_resolves_an_outage() -
     node.route(rules[0], &server.url()).await?;
     assert_eq!(visit(&node, "edited.test", "/").await?, 200);
     inbox.ends_with(rules[0], "resolved").await
+}
+
+#[tokio::test]
+async fn a_full_disk_is_reported_although_the_message_cannot_be_stored() -> Result<()> {
+    let (context, (server, inbox)) = (Context::new(), webhook().await?);
+    let Some(disk) = Small::mount(&context.path("node"))? else { return Ok(()) };
+    let start = Start::new(&context, "node").args(["--notify", &server.url(), "--notify-after", "1s"]);
+    disk.resize("1g")?;
+    let mut node = start.spawn().await?;
+    until("the node holds the lock", async || {
+        ensure!(node.api.get("/metrics").await?.text().contains("\nroo_notifications_queued"));
+        Ok(())
+    })
+    .await?;
+    disk.resize("20m")?;
+    inbox.ends_with("disk", "firing").await?;
+    node.stop().await?;
+    inbox.accepted.lock().expect("a lock").clear();
+    // Now no node can take the lock.
+    let _node = start.spawn().await?;
+    inbox.ends_with("disk", "firing").await
 }

@@ -190,7 +190,7 @@ async fn open_store(
 
 /// Runs the issuer once the routes are loaded. Before that, every certificate would seem unused.
 fn start_issuer(context: &mut Context<'_>, issuer: Issuer<Vault>, certificates: CertificateBook) {
-    let restored = context.config.await_restore.then(|| restore::hold_orders(context.store.clone(), certificates));
+    let restored = context.config.await_restore.then(|| restore::hold_orders(context.store.clone(), certificates, context.problems.clone()));
     let loading = context.loading.clone();
     let may_begin = async move {
         loading.wait().await;

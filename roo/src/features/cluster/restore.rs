@@ -7,6 +7,7 @@ use std::time::Duration;
 use roo_discovery::Instance;
 use roo_kv::{Existing, Key, RestorePolicy, Store};
 
+use crate::context::problems::{Problem, Problems};
 use crate::features::certs::status::{CertificateBook, is_imported};
 use crate::features::discovery::docker::{self, PLAIN_SOURCE_PREFIX, SOURCE_PREFIX as SWARM_SOURCE_PREFIX};
 use crate::features::routes::domains::Record;
@@ -82,17 +83,22 @@ pub(crate) fn is_awaited() -> bool {
 
 /// Reports orders as on hold, and returns a future that ends once a backup was restored. It is to be polled after the
 /// certificates were loaded: a cluster that already has issued ones does not wait, since they need renewal.
-pub(crate) fn hold_orders(store: Store, certificates: CertificateBook) -> impl Future<Output = ()> {
+pub(crate) fn hold_orders(store: Store, certificates: CertificateBook, problems: Problems) -> impl Future<Output = ()> {
     IS_AWAITED.store(true, Ordering::Relaxed);
     async move {
         let inventory = certificates.inventory();
         let is_in_use = || store.was_recovered() || inventory.borrow().iter().any(|(_, facts)| !is_imported(facts));
         if !is_in_use() {
             tracing::warn!("--await-restore is set: no certificates are ordered until `roo restore` has run");
+            let message =
+                "orders no certificates, because --await-restore is set and no backup was restored".to_owned();
+            let fix = "run `roo restore FILE`, or remove --await-restore (ROO_AWAIT_RESTORE) and restart the node";
+            problems.set("certificate", "", Problem { is_error: true, message, fix, ..Problem::default() });
         }
         while !is_in_use() {
             tokio::time::sleep(POLL).await;
         }
+        problems.clear("certificate", "");
         IS_AWAITED.store(false, Ordering::Relaxed);
     }
 }

@@ -22,10 +22,9 @@ use crate::store::keys;
 /// The question is a [`Selection`] and the answer a [`Report`].
 const TOPIC: &str = "attention/1";
 
-/// A node with more log entries missing than this is lagging.
-const LAG_MAX: u64 = 10_000;
 /// Keeps a report below the size limit of calls.
 pub(super) const ITEMS_MAX: usize = 500;
+const CURRENT_FIX: &str = "check its disk, and that it and the other nodes reach each other's Raft port";
 pub(super) const PORT_FIX: &str = "free the port, or give the route another one";
 
 /// What only the node itself knows.
@@ -52,8 +51,10 @@ impl Monitor {
         statuses.complete(&answers, &certificates);
         let status = self.store.status();
         let mut findings: Vec<Finding> = quorum(&status).into_iter().collect();
-        findings.extend(nodes(&status, &answers));
-        findings.extend(answers.answered.iter().flat_map(|(_, report)| report.findings.iter().cloned()));
+        findings.extend(nodes(&answers));
+        // Without a quorum no node is current, and that is reported above.
+        let reported = answers.answered.iter().flat_map(|(_, report)| &report.findings);
+        findings.extend(reported.filter(|finding| finding.check != "node" || status.is_ready()).cloned());
         findings.extend(self.unpublished_ports().into_iter().map(super::doctor::UnpublishedPort::finding));
         findings.extend(self.store_quota());
         findings.extend(statuses.findings(&state, selection));
@@ -77,8 +78,13 @@ impl Monitor {
     fn own_report(&self, selection: &Selection) -> Report {
         let status = self.store.status();
         let node = Node::own(&status);
-        let disk = disk(&node.to_string(), &self.settings.data_dir, self.store.state_bytes(), status.disk_full);
-        let mut findings: Vec<Finding> = disk.map(|finding| finding.about(node.id)).into_iter().collect();
+        let mut findings: Vec<Finding> = self.own_disk(&status).into_iter().chain(not_current(&status)).collect();
+        findings.extend(self.store.foreign_clusters().into_iter().map(|(cluster, address)| {
+            let message = format!("{node} has a peer at {address} that belongs to another cluster, {cluster}");
+            let fix =
+                "keep one cluster: stop the nodes of the other, empty their data directories, and start them again";
+            Finding::new("quorum", Error, message, fix).about(cluster)
+        }));
         if let Some(error) = self.swarm.as_ref().and_then(SwarmBook::error) {
             let fix = "check the Docker daemon and the mount of its socket; routes stay as they are meanwhile";
             findings.push(Finding::new("docker", Warning, format!("{node} cannot read from Docker: {error}"), fix));
@@ -96,6 +102,12 @@ impl Monitor {
         unhealthy_routes.sort_by_key(|(_, is_down)| !is_down);
         unhealthy_routes.truncate(ITEMS_MAX);
         Report { findings, unhealthy_routes }
+    }
+
+    pub(super) fn own_disk(&self, status: &Status) -> Option<Finding> {
+        let node = Node::own(status);
+        disk(&node.to_string(), &self.settings.data_dir, self.store.state_bytes(), status.disk_full)
+            .map(|finding| finding.about(node.id))
     }
 
     fn store_quota(&self) -> Option<Finding> {
@@ -180,6 +192,9 @@ fn quorum(status: &Status) -> Option<Finding> {
             "the cluster has no leader: requests are served, but routes and certificates cannot change".to_owned(),
             status.quorum_advice().unwrap_or_default(),
         ),
+        Phase::Forming { waiting_for } if status.leader.is_some() => {
+            (format!("this node is not current; it waits for {waiting_for}"), CURRENT_FIX.to_owned())
+        }
         Phase::Forming { waiting_for } => (
             format!("this node is not in a cluster yet; it waits for {waiting_for}"),
             "start the other nodes with the same secret, and check that they reach each other's Raft port".to_owned(),
@@ -192,7 +207,14 @@ fn quorum(status: &Status) -> Option<Finding> {
     Some(Finding::new("quorum", Error, message, fix))
 }
 
-fn nodes(status: &Status, answers: &Answers<Report>) -> Vec<Finding> {
+fn not_current(status: &Status) -> Option<Finding> {
+    (!status.is_ready()).then(|| {
+        let message = format!("{} is not current, so it may serve outdated routes", Node::own(status));
+        Finding::new("node", Error, message, CURRENT_FIX).about(status.node_id)
+    })
+}
+
+fn nodes(answers: &Answers<Report>) -> Vec<Finding> {
     let missing = answers.missing.iter().map(|(node, error)| {
         let finding = if calls::is_unsupported(error) {
             let message = format!("{node} is starting or runs an older release, so its figures are missing");
@@ -212,13 +234,7 @@ fn nodes(status: &Status, answers: &Answers<Report>) -> Vec<Finding> {
         };
         finding.about(node.id)
     });
-    let lagging = answers.answered.iter().filter_map(|(node, _)| {
-        let member = status.members.iter().find(|member| member.id == node.id)?;
-        let behind = member.behind.filter(|behind| *behind > LAG_MAX)?;
-        let message = format!("{node} is {behind} log entries behind, so it may serve outdated routes");
-        Some(Finding::new("node", Warning, message, "if this lasts, check its disk, CPU and network").about(node.id))
-    });
-    missing.chain(lagging).collect()
+    missing.collect()
 }
 
 fn routes(state: &State, selection: &Selection) -> Vec<Finding> {

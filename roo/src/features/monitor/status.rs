@@ -110,7 +110,7 @@ type Decision = (RouteStatus, Option<&'static str>);
 fn decide(rule: &str, facts: Facts) -> Decision {
     let Facts { requests, errors, .. } = facts;
     let instance_fix = "start the service or correct the route's destination; `roo route explain URL` shows each \
-                        instance's error";
+                        instance's error, and the log the system's, such as a Unix socket that Roo may not open";
     let unhealthy = |cause: String| Some((cause, instance_fix.to_owned()));
     let (state, check, problem) = if facts.closed.is_some() {
         ("closed", None, facts.closed)

@@ -45,7 +45,7 @@ const CHECKS: [(&str, &str); 24] = [
     ("voters", "the number of voters is odd"),
     ("disk", "all nodes have enough free space"),
     ("store", "the store is below its quota"),
-    ("backup", "no node with --backup-dir is late"),
+    ("backup", "no node with --backup-dir is late or writes into its container"),
     ("descriptors", "the open file limits allow --connections"),
     ("api", "the API listens only on loopback; `roo api lock` requires a token there too"),
     ("ingress", "the ingress routing mesh hides no client addresses"),

@@ -16,7 +16,7 @@ use crate::features::routes::{State, Stored};
 use crate::store::lock::{Fenced, Lock, Locks};
 use crate::store::{keys, singleton};
 
-const LOCK: &str = "notify";
+pub(super) const LOCK: &str = "notify";
 /// The feature level from which nodes know the stored outbox.
 const LEVEL: u8 = keys::level::NOTIFY;
 /// The lock of a lost node expires after this many intervals, but not before [`LOCK_TTL_MIN`].
@@ -85,6 +85,8 @@ async fn report(notifier: &Notifier, locks: &Locks, lock: &Lock, stopping: &Canc
                     match locks.write(lock, [], vec![Op::Put { key: key.clone(), value, lease: None }]).await {
                         Ok(Fenced::Written(_)) => stored = outbox.clone(),
                         Ok(_) => return,
+                        // The full disk must be reported, at the risk of a repetition after a restart.
+                        Err(roo_kv::Error::DiskFull) => {}
                         Err(error) => break tracing::debug!(%error, "cannot store the notifications"),
                     }
                 }
@@ -125,7 +127,7 @@ fn route<'a>(state: &'a State, rule: &str) -> Option<&'a Stored> {
 
 fn is_reported(finding: &Finding) -> bool {
     match finding.check.as_str() {
-        "backup" | "certificate" | "errors" | "update" => true,
+        "backup" | "certificate" | "disk" | "errors" | "update" => true,
         "instances" | "node" | "route" => finding.severity == Severity::Error,
         _ => false,
     }

@@ -1,4 +1,6 @@
 //! Reports quorum loss. Of the nodes with `--notify` that still reach each other, the one with the lowest ID does.
+//!
+//! Also reports a disk that is too full for any node to take the lock.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -12,6 +14,7 @@ use super::debounce::Debounce;
 use super::outbox::{Backoff, Outbox};
 use crate::features::monitor::finding::{Finding, Severity};
 use crate::features::monitor::{Monitor, calls};
+use crate::store::lock::Locks;
 
 /// Only nodes with `--notify` answer, with a [`Peer`].
 const TOPIC: &str = "notify-quorum/1";
@@ -33,9 +36,11 @@ pub(super) async fn run(notifier: Notifier, stopping: CancellationToken) {
     let checks = async {
         loop {
             tokio::time::sleep(notifier.interval).await;
-            let problem = quorum_loss(monitor, !outbox.reported.is_empty()).await;
-            outbox.update(problem.as_slice(), &mut debounce, |_| {});
-            monitor.has_reported_quorum_loss.store(!outbox.reported.is_empty(), Ordering::Relaxed);
+            let has_reported = |outbox: &Outbox, check: &str| outbox.reported.values().any(|it| it.check == check);
+            let quorum = quorum_loss(monitor, has_reported(&outbox, "quorum")).await;
+            let disk = full_disk(monitor, has_reported(&outbox, "disk")).await;
+            outbox.update(&quorum.into_iter().chain(disk).collect::<Vec<_>>(), &mut debounce, |_| {});
+            monitor.has_reported_quorum_loss.store(has_reported(&outbox, "quorum"), Ordering::Relaxed);
             while outbox.deliver(&notifier, &mut backoff).await {}
         }
     };
@@ -57,6 +62,13 @@ async fn quorum_loss(monitor: &Arc<Monitor>, has_reported: bool) -> Option<Findi
         status.members.len()
     );
     Some(Finding::new("quorum", Severity::Error, message, status.quorum_advice().unwrap_or_default()))
+}
+
+/// The problem, if this node's disk is full and no other task reports that.
+async fn full_disk(monitor: &Monitor, has_reported: bool) -> Option<Finding> {
+    let status = Some(monitor.store.status()).filter(|status| status.disk_full)?;
+    let is_unheld = Locks::new(monitor.store.clone()).holder(super::cluster::LOCK).await.is_none();
+    monitor.own_disk(&status).filter(|_| has_reported || is_unheld)
 }
 
 fn is_reporter<Id: Ord>(own: Id, peers: &[(Id, Peer)]) -> bool {
