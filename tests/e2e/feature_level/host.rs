@@ -55,7 +55,7 @@ impl Host {
         }
     }
 
-    async fn kill(&mut self) -> Result<()> {
+    pub(super) async fn kill(&mut self) -> Result<()> {
         self.signal_group();
         self.node.process.wait().await?;
         until("its ports are free", async || Ok(std::net::TcpListener::bind(self.node.raft).map(drop)?)).await

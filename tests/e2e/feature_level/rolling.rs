@@ -1,5 +1,6 @@
 //! A rolling upgrade from the binary of a release at feature level 2 or later, while clients write.
 
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -41,6 +42,26 @@ async fn writes_go_on(count: &AtomicUsize) -> Result<()> {
     .await
 }
 
+/// Keeps one host down until the others have purged entries that it lacks, so that it can catch up only by a snapshot.
+async fn restart_from_a_snapshot(hosts: &mut [Host], index: usize, program: &Path) -> Result<()> {
+    const MIB: usize = 1 << 20;
+    const WRITTEN_MIB: usize = 48;
+    hosts[index].kill().await?;
+    let others = [1, 2].map(|step| hosts[(index + step) % 3].node.api.clone());
+    for _ in 0..WRITTEN_MIB {
+        until("a write is taken", async || others[0].put("large", vec![b'x'; MIB]).await).await?;
+    }
+    for api in &others {
+        until("the log is purged", async || {
+            let disk = api.status().await?["disk"].take();
+            ensure!(disk["log"].as_u64().is_some_and(|bytes| bytes < ((WRITTEN_MIB - 4) * MIB) as u64), "{disk}");
+            Ok(())
+        })
+        .await?;
+    }
+    hosts[index].restart(program).await
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs the binary of commit 4b42354 or 407ebbe1 in ROO_RELEASED_BIN; `make soak PARTS=released` builds it"]
 async fn a_rolling_upgrade_loses_no_write_and_keeps_a_password() -> Result<()> {
@@ -70,6 +91,8 @@ async fn a_rolling_upgrade_loses_no_write_and_keeps_a_password() -> Result<()> {
     let (count, stop) = (Arc::new(AtomicUsize::new(0)), CancellationToken::new());
     let apis = hosts.iter().map(|host| host.node.api.clone()).collect();
     let writer = tokio::spawn(write(apis, count.clone(), stop.clone()));
+    // A snapshot from the old release to the new one.
+    restart_from_a_snapshot(&mut hosts, 0, &new).await?;
     // The second step is a rollback, which works until the last node is upgraded.
     for (index, program) in [(0, &new), (0, &old), (0, &new), (1, &new)] {
         hosts[index].restart(program).await?;
@@ -88,6 +111,8 @@ async fn a_rolling_upgrade_loses_no_write_and_keeps_a_password() -> Result<()> {
         }
         has_level(&hosts[index].node, old_level).await?;
     }
+    // And one from the new release to the old one.
+    restart_from_a_snapshot(&mut hosts, 2, &old).await?;
     hosts[2].upgrade_in_place(&new).await?;
     has_level(&hosts[0].node, FEATURE_LEVEL).await?;
     writes_go_on(&count).await?;
