@@ -85,7 +85,7 @@ pub use worker::domains::{DomainRequest, DomainVerdict};
 pub use worker::inspect::ConnectionView;
 pub use worker::rate::cluster::RateUsage;
 pub use worker::renewals::{RenewalStore, RenewalStoreError};
-pub use worker::sessions::{Revocation, RevocationRecord, RevocationRequest, Revocations};
+pub use worker::sessions::{Revocation, RevocationRecord, RevocationRequest, Revocations, set_session_clock};
 pub use worker::shared::{PortFault, Ports};
 pub use worker::stream_ports::{StreamPortView, StreamSocket};
 

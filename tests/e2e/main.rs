@@ -24,6 +24,7 @@ mod certs;
 mod check;
 mod cli;
 mod cli_usage;
+mod clocks;
 mod cluster;
 mod condition;
 mod dev;

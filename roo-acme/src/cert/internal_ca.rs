@@ -100,21 +100,20 @@ impl InternalCa {
     /// A new root, valid for ten years, and an intermediate.
     fn generate(now: Timestamp) -> Result<Self, InternalError> {
         let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
-        let mut params = CertificateParams::default();
         // The name differs by cluster, so that two roots in one trust store are told apart.
         let common_name = format!("Roo internal CA {:08x}", fastrand::u32(..));
-        params.distinguished_name = named(&common_name);
-        params.is_ca = IsCa::Ca(BasicConstraints::Constrained(1));
-        params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-        set_life(&mut params, now, ROOT_LIFE);
-        let root = Self { root_pem: params.self_signed(&key)?.pem(), key_pem: key.serialize_pem(), intermediate: None };
+        let root =
+            Self { root_pem: sign_root(&common_name, &key, now)?, key_pem: key.serialize_pem(), intermediate: None };
         Ok(root.with_fresh_intermediate(now)?.unwrap_or(root))
     }
 
-    /// The CA with another intermediate, if it is time for that and its root allows one.
+    /// The CA with another intermediate, if it is time for that and its root allows one. A root that a wrong clock has
+    /// dated is signed again with the same name and key, so that clients go on trusting it.
     pub(crate) fn with_fresh_intermediate(&self, now: Timestamp) -> Result<Option<Self>, InternalError> {
         let left = |intermediate: &Intermediate| intermediate.not_after.duration_since(now);
-        if self.intermediate.as_ref().is_some_and(|had| left(had) > INTERMEDIATE_LEFT)
+        let facts = self.facts()?;
+        let is_premature = facts.intermediate.is_some_and(|it| begins_later(it.not_before, now));
+        if !is_premature && self.intermediate.as_ref().is_some_and(|had| left(had) > INTERMEDIATE_LEFT)
             || !self.allows_intermediates()?
         {
             return Ok(None);
@@ -130,7 +129,13 @@ impl InternalCa {
         let certificate_pem = params.signed_by(&key, &root)?.pem();
         let not_after = now.saturating_add(INTERMEDIATE_LIFE).unwrap_or(Timestamp::MAX);
         let intermediate = Some(Intermediate { certificate_pem, key_pem: key.serialize_pem(), not_after });
-        Ok(Some(Self { intermediate, ..self.clone() }))
+        let mut changed = Self { intermediate, ..self.clone() };
+        if (begins_later(facts.root.not_before, now) || facts.root.not_after <= now)
+            && let Some(common_name) = facts.root.subject.strip_prefix("CN=")
+        {
+            changed.root_pem = sign_root(common_name, &KeyPair::from_pem(&self.key_pem)?, now)?;
+        }
+        Ok(Some(changed))
     }
 
     fn allows_intermediates(&self) -> Result<bool, InternalError> {
@@ -195,6 +200,20 @@ pub enum InternalError {
     Certificate(#[from] CertificateError),
 }
 
+fn sign_root(common_name: &str, key: &KeyPair, now: Timestamp) -> Result<String, InternalError> {
+    let mut params = CertificateParams::default();
+    params.distinguished_name = named(common_name);
+    params.is_ca = IsCa::Ca(BasicConstraints::Constrained(1));
+    params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
+    set_life(&mut params, now, ROOT_LIFE);
+    Ok(params.self_signed(key)?.pem())
+}
+
+/// Whether a certificate of the internal CA was signed while the clock was ahead.
+pub(crate) fn begins_later(not_before: Timestamp, now: Timestamp) -> bool {
+    (CLOCK_MIN..not_before).contains(&now)
+}
+
 fn parsed(pem: &str) -> Result<CertificateDer<'static>, InternalError> {
     CertificateDer::from_pem_slice(pem.as_bytes()).map_err(|error| unusable(&error))
 }
@@ -231,6 +250,8 @@ fn set_life(params: &mut CertificateParams, now: Timestamp, life: Duration) {
     params.not_after = now + life;
 }
 
+/// The start of 2025. An earlier time comes from a clock that was reset, and says nothing about a certificate.
+const CLOCK_MIN: Timestamp = Timestamp::constant(1_735_689_600, 0);
 const ROOT_LIFE: Duration = Duration::from_hours(10 * 365 * 24);
 const LEAF_LIFE: Duration = Duration::from_hours(90 * 24);
 const INTERMEDIATE_LIFE: Duration = Duration::from_hours(365 * 24);
@@ -282,6 +303,21 @@ mod tests {
         let stranger = InternalCa::generate(Timestamp::now()).unwrap();
         let certificate = stranger.issue_one("demo.localhost", Timestamp::now(), KeyKind::P256).unwrap();
         assert!(!accepts(&ca, &certificate, "demo.localhost"));
+    }
+
+    #[test]
+    fn a_ca_that_a_wrong_clock_has_dated_is_repaired_and_stays_trusted() {
+        let now = Timestamp::now();
+        for wrong in [now + SignedDuration::from_hours(400 * 24), Timestamp::UNIX_EPOCH + SignedDuration::from_hours(2)]
+        {
+            let before = InternalCa::generate(wrong).unwrap();
+            let after = before.with_fresh_intermediate(now).unwrap().unwrap();
+            let root = after.facts().unwrap().root;
+            assert!((root.not_before..root.not_after).contains(&now));
+            let certificate = after.issue_one("a.test", now, KeyKind::P256).unwrap();
+            assert!(accepts(&before, &certificate, "a.test") && accepts(&after, &certificate, "a.test"));
+            assert!(after.with_fresh_intermediate(Timestamp::UNIX_EPOCH).unwrap().is_none());
+        }
     }
 
     /// A CA as the first release made it.

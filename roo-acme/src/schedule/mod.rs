@@ -17,11 +17,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::Timestamp;
 
+use crate::cert::internal_ca::begins_later;
 use crate::cert::inventory::{Inventory, Names};
 use crate::cert::renewal::{self, Renewal};
 use crate::cert::{Facts, Managed};
 use crate::config::authority::Authority;
 use crate::config::challenge::Unprovable;
+use crate::directories::INTERNAL;
 use crate::schedule::attempts::Attempts;
 use crate::schedule::queue::Place;
 use crate::schedule::request::{Wish, Wishes};
@@ -223,7 +225,8 @@ fn by_itself(
         Some(_) => return Need::Nothing,
         None => {}
     }
-    if facts.not_after <= now {
+    // Any other CA dates its certificates by its own clock.
+    if facts.not_after <= now || facts.authority == INTERNAL && begins_later(facts.not_before, now) {
         return Need::Now(Urgency::Missing);
     }
     let replace_at = replace_at(authority, name, facts, renewal);

@@ -107,9 +107,17 @@ pub(crate) fn digest(parts: &[&str]) -> String {
     URL_SAFE_NO_PAD.encode(&hash.finish().as_ref()[..16])
 }
 
+static CLOCK: OnceLock<fn() -> Duration> = OnceLock::new();
+
+/// Sets the clock of single sign-on sessions for the process, in place of the machine's. It returns the time since 1970 and must
+/// not block. Only the first call has an effect.
+pub fn set_session_clock(clock: fn() -> Duration) {
+    CLOCK.get_or_init(|| clock);
+}
+
 /// Milliseconds since 1970, the unit of all times of sessions.
 pub(crate) fn now() -> u64 {
-    SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64
+    CLOCK.get().map_or_else(|| SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default(), |clock| clock()).as_millis() as u64
 }
 
 pub(crate) struct OidcUser<'a> {

@@ -36,6 +36,10 @@ impl Loading {
         }
     }
 
+    pub(crate) fn store(&self) -> &Store {
+        &self.store
+    }
+
     /// Watches `prefix` for a cache that `/readyz` lists as `name`.
     pub(crate) fn watch(&self, name: &'static str, prefix: &str) -> Tracked {
         self.track(name, self.store.watch(prefix))
@@ -140,6 +144,11 @@ pub(crate) struct Tracked<S = Watch> {
 }
 
 impl<S: Source> Tracked<S> {
+    /// Goes on with a new watch, which delivers the whole state first.
+    pub(crate) fn restart(&mut self, source: S) {
+        self.source = source;
+    }
+
     /// As [`Watch::next_all`]. The caller must have published the previous changes. Cancel safe.
     pub(crate) async fn next_all(&mut self) -> Result<S::Changes, WatchError> {
         loop {

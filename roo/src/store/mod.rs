@@ -1,5 +1,6 @@
 //! Roo's use of the replicated store: its keys, encryption at rest, locks, and in-memory mirrors of key prefixes.
 
+pub(crate) mod clock;
 pub(crate) mod envelope;
 pub(crate) mod keys;
 pub(crate) mod loading;

@@ -1,14 +1,14 @@
 //! The records of renewed single sign-on sessions. The proxy encrypts them with the session key.
 
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use roo_kv::{Expect, PutOptions, ReadLevel, Revision, Scan, Store};
 use roo_proxy::{Control, RenewalStore, RenewalStoreError};
 
-use super::keys;
+use super::{clock, keys};
 use crate::task;
 
 const SWEEP_INTERVAL: Duration = Duration::from_mins(10);
@@ -22,7 +22,9 @@ pub(crate) fn start(store: &Store, control: &Control, store_bytes: usize) {
     task::spawn(async move {
         loop {
             tokio::time::sleep(SWEEP_INTERVAL).await;
-            if let Err(error) = renewals.sweep().await {
+            if clock::is_settled()
+                && let Err(error) = renewals.sweep().await
+            {
                 tracing::debug!(%error, "cannot delete expired sessions");
             }
         }
@@ -36,7 +38,7 @@ struct Renewals {
 
 impl Renewals {
     async fn sweep(&self) -> Result<(), roo_kv::Error> {
-        let expired = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().saturating_sub(KEPT_FOR);
+        let expired = clock::since_epoch().saturating_sub(KEPT_FOR);
         let (end, mut after) = (keys::renewed_session(&format!("{:013}", expired.as_millis())), None);
         loop {
             let scan = Scan { after: after.take(), ..Scan::prefix(keys::RENEWED_SESSION_PREFIX) };

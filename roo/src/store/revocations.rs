@@ -9,9 +9,9 @@ use roo_proxy::{Control, Revocation, RevocationRecord, RevocationRequest};
 use serde_json::json;
 use tokio::sync::{mpsc, watch};
 
-use super::keys;
 use super::loading::Loading;
 use super::mirror::Mirror;
+use super::{clock, keys};
 use crate::task;
 
 /// Logouts create no record beyond this number, so that clients cannot fill the store. An administrator still can.
@@ -32,7 +32,10 @@ pub(crate) fn start(store: &Store, loading: &Loading, control: &Control) {
     let proxy = control.clone();
     Mirror::tracked(loading, "sessions", keys::REVOCATION_PREFIX, decode).spawn(move |stored| {
         proxy.set_revocations(stored.iter().map(|(name, (record, _))| (name.to_owned(), record.clone())).collect());
-        let expired = stored.iter().filter(|(_, (record, _))| record.has_expired()).take(SWEEP_RECORDS_MAX);
+        let expired = stored
+            .iter()
+            .filter(|(_, (record, _))| record.has_expired() && clock::is_settled())
+            .take(SWEEP_RECORDS_MAX);
         let expired = expired.map(|(name, (_, revision))| (keys::revocation(name), *revision)).collect();
         sender.send_replace(Some((stored.values().count(), expired)));
     });

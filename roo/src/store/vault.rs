@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use jiff::Timestamp;
 use roo_acme::{Answer, Attempts, CaFacts, Certificate, Claim, Facts, Item, VaultError, Version};
 use roo_kv::{
     Compare, Entry, Expect, Key, Keyring, LeaseId, Op, PutOptions, ReadLevel, Revision, Scan, SealError, Sealer, Store,
@@ -14,6 +13,7 @@ use roo_kv::{
 
 use super::lock::{Fenced, Lock, Locks};
 use super::{envelope, keys};
+use crate::store::clock;
 
 /// How long to wait for the nodes that are up to be able to answer a challenge.
 const PUBLISH_TIMEOUT: Duration = Duration::from_secs(5);
@@ -99,7 +99,7 @@ impl Vault {
 
     fn open_attempts(&self, key: &Key, entry: &Entry) -> Option<Attempts> {
         let plain = self.open(key, &entry.value).ok()?;
-        Some(Attempts::decode(&plain).ok()?.corrected(Timestamp::now()))
+        Some(Attempts::decode(&plain).ok()?.corrected(clock::now()))
     }
 
     /// What the CA advised on renewing the certificate of `name`, as far as this node knows.

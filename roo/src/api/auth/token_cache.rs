@@ -19,10 +19,10 @@ use tokio::sync::watch;
 use crate::api::{Rights, Scope};
 use crate::model::Time;
 use crate::model::access::Token;
-use crate::store::keys;
 use crate::store::loading::Loading;
 use crate::store::mirror::Mirror;
 use crate::store::vault::Vault;
+use crate::store::{clock, keys};
 
 /// The form of the stored records.
 const VERSION: u8 = 1;
@@ -132,7 +132,7 @@ impl TokenBook {
 
     /// What the sender of `token` may do; `None` if it is none, or has expired.
     pub(crate) fn rights(&self, token: &str) -> Option<Rights> {
-        self.rights_at(token, Timestamp::now().as_second())
+        self.rights_at(token, clock::now().as_second())
     }
 
     fn rights_at(&self, token: &str, now: i64) -> Option<Rights> {
@@ -143,7 +143,7 @@ impl TokenBook {
 
     /// One object per token, without anything that opens.
     pub(crate) fn rows(&self) -> Vec<Token> {
-        let now = Timestamp::now().as_second();
+        let now = clock::now().as_second();
         let row = |Known { name, record, .. }: &Known| {
             let Grant { read, write, admin, export } = record.grant.clone();
             let state = if record.expires.is_some_and(|expires| now >= expires) { "expired" } else { "valid" };
@@ -165,7 +165,7 @@ pub(crate) async fn add(
     ttl: Option<Duration>,
 ) -> Result<(String, Revision), TokenError> {
     check(name, &grant)?;
-    let created = Timestamp::now();
+    let created = clock::now();
     let expires = ttl.map(|ttl| created.checked_add(ttl)).transpose().map_err(|_| TokenError::BadTtl)?;
     let (created, expires) = (created.as_second(), expires.map(Timestamp::as_second));
     let mut random = [0_u8; RANDOM_BYTES];

@@ -16,7 +16,7 @@ use crate::api::api_ca;
 /// How old a certificate gets before another is made.
 const RENEW_AFTER: Duration = Duration::from_secs(24 * 3600);
 /// How often the clock is looked at: it may be set at any time.
-const LOOK_EVERY: Duration = Duration::from_secs(60);
+const LOOK_EVERY: Duration = Duration::from_secs(5);
 /// The name of the machine, or of the container.
 const HOSTNAME: &str = "/proc/sys/kernel/hostname";
 /// What a connection of TLS begins with: a record of a handshake (RFC 8446, section 5.1).

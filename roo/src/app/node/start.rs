@@ -76,6 +76,8 @@ impl Node {
             tasks: Tasks::default(),
         };
 
+        roo_proxy::set_session_clock(store::clock::since_epoch);
+        essential::spawn(store::clock::follow(context.store.clone()));
         super::buffers::start(&mut context);
         member_listeners::start(&mut context, own_listeners, bound.api_address.port());
         let (wanted_sender, wanted) = watch::channel(Names::default());
@@ -190,10 +192,14 @@ async fn open_store(
 
 /// Runs the issuer once the routes are loaded. Before that, every certificate would seem unused.
 fn start_issuer(context: &mut Context<'_>, issuer: Issuer<Vault>, certificates: CertificateBook) {
-    let restored = context.config.await_restore.then(|| restore::hold_orders(context.store.clone(), certificates, context.problems.clone()));
-    let loading = context.loading.clone();
+    let restored = context
+        .config
+        .await_restore
+        .then(|| restore::hold_orders(context.store.clone(), certificates, context.problems.clone()));
+    let (loading, store) = (context.loading.clone(), context.store.clone());
     let may_begin = async move {
         loading.wait().await;
+        store::clock::poll(&store).await;
         if let Some(restored) = restored {
             restored.await;
         }

@@ -8,7 +8,6 @@ use std::time::Duration;
 use axum::body::Body;
 use axum::extract::{Path, Query, State};
 use axum::http::{HeaderMap, StatusCode};
-use jiff::Timestamp;
 use roo_kv::{Op, OpResult, Txn};
 use roo_proxy::{BanCause, Control, IpNet};
 use serde::Deserialize;
@@ -23,7 +22,7 @@ use crate::features::bans::model::{BanAdded, BanList, NewBan};
 use crate::input::address::{client_network, network_text};
 use crate::input::json::{self, JsonDuration};
 use crate::model::Written;
-use crate::store::keys;
+use crate::store::{clock, keys};
 
 const BODY_BYTES_MAX: usize = 8 << 10;
 const REASON_CHARS_MAX: usize = 200;
@@ -105,7 +104,7 @@ async fn add(
             bad_ban(format!("there are {MANUAL_MAX} manual bans already")).hint("remove some, or use an address list")
         );
     }
-    let record = Record::new(rights.name(), reason, duration, Timestamp::now());
+    let record = Record::new(rights.name(), reason, duration, clock::now());
     let (key, value) = (keys::ban(BanCause::Manual.as_str(), &network), json!(record).to_string().into());
     let revision = api.put(key, value).await?;
     api.bans.applied(revision).await;

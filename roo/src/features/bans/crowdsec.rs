@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use http::{HeaderMap, HeaderName, StatusCode};
-use jiff::Timestamp;
 use roo_kv::Op;
 use roo_proxy::BanCause;
 use tokio::time::Instant;
@@ -15,8 +14,8 @@ use super::fetch::{self, UpdateError};
 use crate::config::CrowdSecConfig;
 use crate::context::Context;
 use crate::context::problems::Problems;
-use crate::store::keys;
 use crate::store::lock::{Fenced, Lock, Locks};
+use crate::store::{clock, keys};
 use crate::task::spawn_blocking;
 
 const RESPONSE_BYTES_MAX: usize = 128 << 20;
@@ -78,8 +77,7 @@ impl Poller {
         let body = fetch::get(&url, headers, RESPONSE_BYTES_MAX).await?;
         let stored = self.bans.table().chunks.clone();
         let plan = spawn_blocking(move || {
-            serde_json::from_slice::<Update>(&body)
-                .map(|update| update.plan(poll, &stored, Timestamp::now().as_second()))
+            serde_json::from_slice::<Update>(&body).map(|update| update.plan(poll, &stored, clock::now().as_second()))
         });
         let (changes, next) = plan
             .await

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use jiff::Timestamp;
 use parking_lot::{Mutex, MutexGuard};
 use roo_kv::Revision;
 use roo_proxy::{BanCause, BanRequest, Control, IpNet};
@@ -14,8 +13,8 @@ pub(crate) use super::table::Record;
 use super::table::{Table, Target};
 use crate::context::Context;
 use crate::input::address::network_text;
-use crate::store::keys;
 use crate::store::loading::Tracked;
+use crate::store::{clock, keys};
 
 /// After an update of the proxy, the next one waits this many times as long as it took.
 const PAUSE_FACTOR: u32 = 10;
@@ -79,6 +78,7 @@ impl BanBook {
     /// Outlives a store that has stopped, since bans must still end.
     async fn enforce(self, mut watch: Tracked) {
         let mut is_watching = true;
+        let mut set_back = clock::set_back();
         // When the next ban of each cause ends.
         let mut ends = BTreeMap::<BanCause, i64>::new();
         loop {
@@ -93,6 +93,7 @@ impl BanBook {
                 },
                 requests = self.0.control.next_ban_requests() => requests.into_iter().for_each(|it| self.add(it)),
                 () = self.0.has_changed.notified() => {}
+                Ok(()) = set_back.changed() => self.table().changed.extend(super::table::CAUSES),
                 () = next_second(), if !ends.is_empty() => {}
             }
             let began = tokio::time::Instant::now();
@@ -105,7 +106,7 @@ impl BanBook {
     }
 
     fn publish(&self, ends: &mut BTreeMap<BanCause, i64>) {
-        let (mut table, now) = (self.table(), Timestamp::now().as_second());
+        let (mut table, now) = (self.table(), clock::now().as_second());
         table.removed.drain(..).for_each(|network| self.0.control.forget_failures(network.addr()));
         let mut changed = std::mem::take(&mut table.changed);
         changed.extend(ends.iter().filter(|(_, end)| **end <= now).map(|(cause, _)| *cause));
@@ -136,7 +137,7 @@ impl BanBook {
     fn add(&self, request: BanRequest) {
         let BanRequest { network, rule, trigger, reason, duration, is_dry_run, is_route_only, .. } = request;
         let target = Target::new(network, is_route_only.then_some(&*rule));
-        let record = Record::new(&rule, reason.clone(), Some(duration), Timestamp::now());
+        let record = Record::new(&rule, reason.clone(), Some(duration), clock::now());
         let result = if is_dry_run {
             tracing::info!(network = network_text(network), route = %rule, reason, "would ban a client (dry run)");
             "dry-run"
@@ -155,6 +156,6 @@ impl BanBook {
 
 /// Bans end at whole seconds of the system's clock, which may be set.
 async fn next_second() {
-    let passed = Duration::from_nanos(Timestamp::now().subsec_nanosecond().unsigned_abs().into());
+    let passed = Duration::from_nanos(clock::now().subsec_nanosecond().unsigned_abs().into());
     tokio::time::sleep(Duration::from_secs(1) - passed).await;
 }

@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use super::decisions::Chunk;
 use crate::features::bans::model::Ban;
 use crate::input::address;
-use crate::store::keys;
+use crate::store::{clock, keys};
 
 pub(super) const CAUSES: [BanCause; 3] = [BanCause::Manual, BanCause::Automatic, BanCause::CrowdSec];
 
@@ -165,7 +165,7 @@ impl Table {
         match entry {
             Some(entry) => bans.insert(target, (serde_json::from_slice(&entry.value).ok()?, entry.mod_revision)),
             None => bans.remove(&target).inspect(|(record, _)| {
-                let is_early = target.view(cause, record).holds_at(Timestamp::now().as_second());
+                let is_early = target.view(cause, record).holds_at(clock::now().as_second());
                 self.removed.extend(is_early.then_some(target.network));
             }),
         };
@@ -202,7 +202,7 @@ impl Table {
 
     /// The bans that hold now, manual ones first.
     pub(crate) fn all(&self) -> impl Iterator<Item = BanView<'_>> {
-        let now = Timestamp::now().as_second();
+        let now = clock::now().as_second();
         CAUSES.into_iter().flat_map(move |cause| self.of(cause, now))
     }
 

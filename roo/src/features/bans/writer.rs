@@ -2,14 +2,13 @@
 
 use std::time::Duration;
 
-use jiff::Timestamp;
 use roo_kv::{Compare, Expect, Op, Store, Test, Txn};
 use roo_proxy::BanCause;
 use serde_json::json;
 
 use super::enforce::BanBook;
 use crate::context::Context;
-use crate::store::{keys, singleton};
+use crate::store::{clock, keys, singleton};
 
 const BATCH_MAX: usize = 250;
 const BATCH_PAUSE: Duration = Duration::from_millis(250);
@@ -55,13 +54,13 @@ async fn delete_ended(store: Store, bans: BanBook) {
     loop {
         tokio::time::sleep(std::mem::replace(&mut pause, DELETE_INTERVAL)).await;
         let mut txn = Txn::default();
-        for (key, revision) in bans.table().ended(Timestamp::now().as_second()).take(BATCH_MAX) {
+        for (key, revision) in bans.table().ended(clock::now().as_second()).take(BATCH_MAX) {
             // The network may have been banned again.
             txn.compare.push(Compare { key: key.clone(), test: Test::Expect(Expect::Revision(revision)) });
             txn.success.push(Op::Delete { key });
         }
         let count = txn.success.len();
-        if count > 0 && store.txn(txn).await.is_ok() && count == BATCH_MAX {
+        if count > 0 && clock::is_settled() && store.txn(txn).await.is_ok() && count == BATCH_MAX {
             pause = BATCH_PAUSE;
         }
     }

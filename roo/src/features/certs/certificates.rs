@@ -15,9 +15,9 @@ use tokio::time::{Instant, interval_at};
 
 use super::status::CertificateBook;
 use crate::process::essential;
-use crate::store::keys;
 use crate::store::loading::Loading;
 use crate::store::vault::Vault;
+use crate::store::{clock, keys};
 use crate::task::spawn_blocking;
 
 /// How often to look for certificates that have ended.
@@ -36,10 +36,11 @@ pub(super) fn publish(
     orders_visited: bool,
 ) -> CertificateBook {
     let (sender, have) = watch::channel(Inventory::default());
-    let needed = wanted.clone();
+    let (needed, store) = (wanted.clone(), loading.store().clone());
     let mut changes = loading.watch("certificates", keys::CERTIFICATE_PREFIX);
     essential::spawn(async move {
         let mut known = Known::default();
+        let mut set_back = clock::set_back();
         let mut look = interval_at(Instant::now() + LOOK_FOR_ENDS_AFTER, LOOK_FOR_ENDS_EVERY);
         loop {
             tokio::select! {
@@ -47,12 +48,14 @@ pub(super) fn publish(
                     let Ok(batch) = batch else { return };
                     let reset = batch.reset;
                     let opened = open_all(&vault, batch).await;
-                    known.take_in(reset, opened, &needed.borrow(), Timestamp::now());
+                    known.take_in(reset, opened, &needed.borrow(), clock::now());
                     control.set_certificates(known.served.clone());
                     sender.send_replace(known.facts.clone());
                 }
+                // Certificates that seemed to have ended are served again.
+                Ok(()) = set_back.changed(), if known.has_looked => changes.restart(store.watch(keys::CERTIFICATE_PREFIX)),
                 _ = look.tick() => {
-                    known.drop_ended(&needed.borrow(), Timestamp::now());
+                    known.drop_ended(&needed.borrow(), clock::now());
                     control.set_certificates(known.served.clone());
                 }
             }

@@ -3,15 +3,14 @@
 use std::path::Path;
 use std::str::FromStr;
 
-use jiff::Timestamp;
 use roo_acme::{Certificate, ImportError, Managed};
 use roo_kv::{Compare, Op, Revision, SealError, Store, TXN_BYTES_MAX, Txn, TxnOutcome};
 use roo_proxy::HostPattern;
 use roo_proxy::parse::{PemBundle, PemError};
 
 use crate::input::text;
-use crate::store::keys;
 use crate::store::vault::Vault;
+use crate::store::{clock, keys};
 
 /// Certificates in one chain file. A system's bundle of roots has about 150.
 const CHAIN_MAX: usize = 256;
@@ -57,7 +56,7 @@ pub(crate) fn check(import: Import) -> Result<Checked, NotImported> {
     let (chain, key_pem) = parse_pair(&import.chain_pem, &import.key_pem)?;
     let mut certificate = Certificate::import(&chain.certificates_pem(), &key_pem)?;
     if !import.force {
-        certificate.check_life(Timestamp::now())?;
+        certificate.check_life(clock::now())?;
     }
     roo_proxy::certified_key(&certificate.chain_pem, &certificate.key_pem)?;
     certificate.managed = import.managed;

@@ -16,7 +16,7 @@ mod tickets;
 
 use std::sync::Arc;
 
-use roo_acme::{Issuer, Names, Settings};
+use roo_acme::{Clock, Issuer, Names, Settings};
 use tokio::sync::{mpsc, watch};
 
 use self::client_certificates::ClientCertificateBook;
@@ -25,6 +25,7 @@ use self::status::CertificateBook;
 use super::Feature;
 use crate::api::openapi::bodies;
 use crate::context::Context;
+use crate::store::clock;
 use crate::store::vault::Vault;
 
 /// Names asked for in handshakes that wait to be passed on to the issuer.
@@ -81,7 +82,12 @@ pub(crate) fn start(context: &mut Context<'_>, wanted: watch::Receiver<Names>) -
     });
     tasks.spawn(on_demand.clone().keep(shutdown.clone()));
 
-    let issuing = Settings { retire_after: config.retire_after, keys: config.keys, ..Settings::default() };
+    let issuing = Settings {
+        retire_after: config.retire_after,
+        keys: config.keys,
+        clock: Clock::new(clock::now),
+        ..Settings::default()
+    };
     let issuer = Issuer::new(vault.clone(), config.authority.clone(), wanted, certificates.inventory(), nudges)
         .with_wishes(requests)
         .with_settings(issuing.clone());

@@ -7,7 +7,6 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use jiff::Timestamp;
 use roo_acme::{
     Authority, Inventory, Managed, Names, Noted, Visited, leads_somewhere, registered_domain, unprovable,
     wildcard_above,
@@ -19,9 +18,9 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use crate::process::essential;
-use crate::store::keys;
 use crate::store::mirror::Mirror;
 use crate::store::vault::Vault;
+use crate::store::{clock, keys};
 use crate::task;
 
 /// Names that are looked into at the same time, of all domains and of each. Whoever finds no place comes again.
@@ -101,7 +100,7 @@ impl Visits {
         let key = keys::visited(domain);
         // Made-up names cost next to nothing: what is known here is asked first, then the DNS, and the other nodes last.
         let Ok((mut known, _)) = load(&self.store, &key, ReadLevel::Stale).await else { return };
-        if known.note(&name, self.new_max, Timestamp::now()) == Noted::Full {
+        if known.note(&name, self.new_max, clock::now()) == Noted::Full {
             return self.warn_of_many(&name);
         }
         if !leads_somewhere(self.resolver, &name).await {
@@ -109,7 +108,7 @@ impl Visits {
         }
         let mut noted = Noted::Nothing;
         let written = self.write(&key, |visited| {
-            noted = visited.note(&name, self.new_max, Timestamp::now());
+            noted = visited.note(&name, self.new_max, clock::now());
             matches!(noted, Noted::New | Noted::Again)
         });
         if let Err(error) = written.await {
@@ -152,7 +151,7 @@ impl Visits {
     pub(super) async fn keep(self: Arc<Self>, shutdown: CancellationToken) {
         while self.new_max > 0 && shutdown.run_until_cancelled(tokio::time::sleep(LOOK_AGAIN)).await.is_some() {
             for (domain, names) in self.in_use() {
-                let now = Timestamp::now();
+                let now = clock::now();
                 let key = keys::visited(&domain);
                 let written =
                     self.write(&key, |visited| names.iter().filter(|name| visited.keep(name, now)).count() > 0).await;
@@ -206,7 +205,7 @@ pub(super) fn follow(
                 // Time alone lets names go.
                 () = tokio::time::sleep(LOOK_AGAIN) => {}
             }
-            let (now, have) = (Timestamp::now(), have.borrow_and_update().clone());
+            let (now, have) = (clock::now(), have.borrow_and_update().clone());
             let needed = |name: &&String| wildcard_above(name).is_some_and(|above| !has_certificate(&have, &above));
             let names =
                 domains.values().flat_map(|visited: &Visited| visited.names(now)).filter(needed).cloned().collect();
@@ -226,7 +225,7 @@ pub(super) fn follow(
 /// Those of the store.
 pub(crate) async fn let_go(store: &Store, name: &str) -> Result<(), Error> {
     let Some(above) = wildcard_above(name) else { return Ok(()) };
-    write(store, &keys::visited(registered_domain(&above)), |visited| visited.let_go(name, Timestamp::now())).await
+    write(store, &keys::visited(registered_domain(&above)), |visited| visited.let_go(name, clock::now())).await
 }
 
 async fn write(store: &Store, key: &Key, mut change: impl FnMut(&mut Visited) -> bool) -> Result<(), Error> {
@@ -262,7 +261,7 @@ fn read(key: &Key, record: &[u8]) -> Visited {
 
 /// Whether there is a certificate for `name` that clients accept.
 fn has_certificate(have: &Inventory, name: &str) -> bool {
-    have.get(name).is_some_and(|facts| facts.revoked.is_none() && facts.not_after > Timestamp::now())
+    have.get(name).is_some_and(|facts| facts.revoked.is_none() && facts.not_after > clock::now())
 }
 
 /// A place among the names that are looked into, free again when dropped.

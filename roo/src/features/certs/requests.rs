@@ -6,9 +6,9 @@ use roo_acme::{Revocation, Wish, Wishes};
 use roo_kv::{Entry, Key, PutOptions, SealError, Store};
 use tokio::sync::watch;
 
-use crate::store::keys;
 use crate::store::mirror::Mirror;
 use crate::store::vault::Vault;
+use crate::store::{clock, keys};
 
 /// Why a wish can't be written.
 #[derive(Debug, thiserror::Error)]
@@ -26,7 +26,7 @@ pub(crate) async fn ask(
     name: &str,
     revoke: Option<Revocation>,
 ) -> Result<Wish, WishError> {
-    let wish = Wish { at: jiff::Timestamp::now(), revoke };
+    let wish = Wish { at: clock::now(), revoke };
     let key = keys::wish(name);
     let sealed = vault.seal(&key, &wish.encode())?;
     store.put(key, sealed, PutOptions::default()).await?;

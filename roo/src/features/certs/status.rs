@@ -17,6 +17,7 @@ use crate::features::certs::model::{
     Certificate, CertificateDetails, Issued, STATES, SecondCertificate, ServedCertificate, Wait,
 };
 use crate::model::Time;
+use crate::store::clock;
 use crate::store::vault::Vault;
 
 /// Before its end a certificate that was brought in is told of.
@@ -165,7 +166,7 @@ impl CertificateBook {
         let mut said: BTreeMap<String, Timestamp> = BTreeMap::new();
         while !shutdown.is_cancelled() {
             let have = self.have.borrow().clone();
-            let now = Timestamp::now();
+            let now = clock::now();
             said.retain(|name, at| have.contains_key(name) && now.duration_since(*at) < WARN_EVERY);
             for (name, facts) in have.iter().filter(|(_, facts)| is_ending(facts)) {
                 if said.insert(name.clone(), now).is_none() {
@@ -259,7 +260,7 @@ impl Standing<'_> {
             None if self.attempts.is_some() => "failed",
             None => "waiting",
             Some(facts) if facts.revoked.is_some() => "revoked",
-            Some(facts) if facts.not_after <= Timestamp::now() => "expired",
+            Some(facts) if facts.not_after <= clock::now() => "expired",
             Some(_) if self.wanted => "ready",
             Some(_) => "unused",
         }
@@ -324,7 +325,7 @@ impl Standing<'_> {
 /// The certificate that is served for `name`, behind the name it is stored under: its own, else that of the wildcard
 /// above it.
 fn served_for<'a>(have: &'a Inventory, name: &str) -> Option<(&'a String, &'a Facts)> {
-    let now = Timestamp::now();
+    let now = clock::now();
     let is_served = |(_, facts): &(&String, &Facts)| facts.is_served(now);
     let own = have.get_key_value(name).filter(is_served);
     own.or_else(|| have.get_key_value(&wildcard_above(name)?).filter(is_served))
@@ -339,7 +340,7 @@ fn fingerprint(leaf: &[u8]) -> String {
 /// Whether a certificate that was brought in is in its last two weeks, or the last third of a short life.
 fn is_ending(facts: &Facts) -> bool {
     let life = facts.not_after.duration_since(facts.not_before);
-    is_imported(facts) && facts.not_after.duration_since(Timestamp::now()) < ENDING.min(life / 3)
+    is_imported(facts) && facts.not_after.duration_since(clock::now()) < ENDING.min(life / 3)
 }
 
 /// Whether a certificate was brought in by a person, who sees to its end.

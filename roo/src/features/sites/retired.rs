@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::contents::{CHUNK_OVERHEAD, Entries, Record};
 use crate::features::sites::model::Manifest;
+use crate::store::clock;
 
 /// How long after a publish the files that it deleted are still served.
 const DELETED_FOR_SECONDS: i64 = 3600;
@@ -24,7 +25,7 @@ pub(super) struct Retired {
 impl Record {
     /// All versions but the current one whose time has not ended, the newest first.
     pub(super) fn outlasting(&self) -> Vec<Retired> {
-        let (now, until) = (jiff::Timestamp::now().as_second(), self.switched.saturating_add(DELETED_FOR_SECONDS));
+        let (now, until) = (clock::now().as_second(), self.switched.saturating_add(DELETED_FOR_SECONDS));
         let previous = self.previous.iter().map(|version| Retired { manifest: version.manifest.clone(), until });
         previous.chain(self.retired.iter().cloned()).filter(|version| now < version.until).collect()
     }

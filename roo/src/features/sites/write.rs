@@ -13,7 +13,7 @@ use super::SiteError;
 use super::contents::{CHUNK_OVERHEAD, Contents, Entries, Record, Version};
 use super::manifest::{self, CHUNK_BYTES};
 use crate::features::sites::model::{Blob, Manifest, SitePublished, SiteVersion};
-use crate::store::keys;
+use crate::store::{clock, keys};
 
 /// Digits of a manifest's hash that name its version.
 const ID_DIGITS: usize = 12;
@@ -135,7 +135,7 @@ impl Publish<'_> {
     }
 
     fn version(&self, json: &[u8]) -> Version {
-        let now = jiff::Timestamp::now();
+        let now = clock::now();
         let facts = SiteVersion {
             id: manifest::hash(json)[..ID_DIGITS].to_owned(),
             published: jiff::Timestamp::from_second(now.as_second()).unwrap_or(now).into(),
@@ -155,7 +155,7 @@ impl Publish<'_> {
             record => {
                 let record = record.filter(|_| self.keeps_previous);
                 let retired = record.as_ref().map(Record::outlasting).unwrap_or_default();
-                let (previous, switched) = (record.map(|record| record.current), jiff::Timestamp::now().as_second());
+                let (previous, switched) = (record.map(|record| record.current), clock::now().as_second());
                 Some(Record { current: new.clone(), previous, switched, bytes: 0, retired })
             }
         })

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use axum::http::StatusCode;
 use bytes::Bytes;
-use jiff::Timestamp;
 use roo_kv::{Entry, Expect, Key, PutOptions, ReadLevel, Store};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -14,9 +13,9 @@ use tokio::sync::watch;
 
 use super::Session;
 use crate::api::ApiError;
-use crate::store::keys;
 use crate::store::loading::Loading;
 use crate::store::mirror::Mirror;
+use crate::store::{clock, keys};
 
 /// Sessions in one list. One more logout ends the token's oldest sessions too.
 const LISTED_MAX: usize = 256;
@@ -81,7 +80,7 @@ impl Logouts {
         loop {
             let entry = store.get(&key, ReadLevel::Linearizable).await?;
             let mut ended = entry.as_ref().map(Ended::decode).unwrap_or_default();
-            ended.add(session, Timestamp::now().as_second());
+            ended.add(session, clock::now().as_second());
             let expect = entry.map_or(Expect::Absent, |entry| Expect::Revision(entry.mod_revision));
             let options = PutOptions { expect: Some(expect), ..PutOptions::default() };
             match store.put(key.clone(), Bytes::from(json!(ended).to_string()), options).await {

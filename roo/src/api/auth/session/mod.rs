@@ -12,13 +12,13 @@ use std::sync::Arc;
 use axum::http::HeaderMap;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use jiff::Timestamp;
 use roo_kv::SealError;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use crate::api::server::Client;
 use crate::api::{Api, ApiError, Rights};
+use crate::store::clock;
 
 const LIFETIME_SECONDS: i64 = 12 * 60 * 60;
 
@@ -44,7 +44,7 @@ impl fmt::Debug for Session {
 
 impl Session {
     pub(crate) fn new(token: &str) -> Self {
-        let expires = Timestamp::now().as_second() + LIFETIME_SECONDS;
+        let expires = clock::now().as_second() + LIFETIME_SECONDS;
         Self { id: format!("{:016x}", fastrand::u64(..)), expires, token: token.to_owned(), user: None }
     }
 
@@ -71,7 +71,7 @@ impl Session {
     pub(crate) fn rights(self: &Arc<Self>, api: &Api) -> Result<Option<Rights>, ApiError> {
         let logouts = api.sessions.logouts.current()?;
         let is_live = |rights: &Rights| {
-            Timestamp::now().as_second() < self.expires
+            clock::now().as_second() < self.expires
                 && !logouts.get(rights.name()).is_some_and(|logouts| logouts.contains(self))
         };
         let rights = match &self.user {

@@ -24,7 +24,7 @@ use crate::features::certs::status::is_imported;
 use crate::features::routes::api::routes::{CURSOR, TOTAL};
 use crate::input::{json, quote};
 use crate::model::OK;
-use crate::store::keys;
+use crate::store::{clock, keys};
 
 /// Of a request body.
 pub(crate) const BODY_BYTES_MAX: usize = 2 << 20;
@@ -87,7 +87,7 @@ pub(crate) async fn show(
     routes.retain(|origin| rights.may_list(&format!("{}{origin}", keys::ROUTE_PREFIX)));
     let shown = api.certificates.show(&pattern.to_string(), &api.vault, routes).await;
     let mut shown = shown.ok_or_else(|| unknown(&name))?;
-    let now = jiff::Timestamp::now();
+    let now = clock::now();
     // That the store can't be read now is told where it matters.
     let waiting = roo_acme::waiting(&*api.vault, &api.authority, &pattern.to_string(), now).await;
     shown.waits = match api.certificates.unprovable(&pattern.to_string()) {

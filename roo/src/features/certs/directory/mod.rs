@@ -11,7 +11,6 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use jiff::Timestamp;
 use roo_acme::{Certificate, Inventory, Managed};
 use roo_kv::{Compare, Expect, ReadLevel, Store, Test};
 use tokio::sync::watch;
@@ -20,9 +19,9 @@ use tokio_util::sync::CancellationToken;
 
 use super::import::{self, Checked, Import, read_pem};
 use super::status::CertificateBook;
-use crate::store::keys;
 use crate::store::loading::Token;
 use crate::store::vault::Vault;
+use crate::store::{clock, keys};
 use crate::task::{self, spawn_blocking};
 use files::Files;
 use notice::Notice;
@@ -174,7 +173,7 @@ fn is_better(name: &str, ours: &Certificate, stored: &Certificate) -> bool {
         Managed::Import if ours.chain_pem.starts_with(&stored.chain_pem) => ours.chain_pem != stored.chain_pem,
         Managed::Import => stored.not_before < ours.not_before,
         // What was ordered in place of one that was about to end stays.
-        Managed::Automatic => roo_acme::renew_at(name, &ours.facts(), None) > Timestamp::now(),
+        Managed::Automatic => roo_acme::renew_at(name, &ours.facts(), None) > clock::now(),
     }
 }
 

@@ -1,9 +1,9 @@
 //! Selects certificate names: by search and state, and those with a problem.
 
-use jiff::Timestamp;
 use roo_acme::Facts;
 
 use super::{CertificateBook, ENDING, Standing, is_ending, is_imported};
+use crate::store::clock;
 use crate::store::vault::Vault;
 
 /// What is wrong with the certificate of a routed name.
@@ -66,5 +66,5 @@ impl CertificateBook {
 /// Whether it is in its last two weeks and the last sixth of its life, long after a renewal was due.
 fn is_overdue(facts: &Facts) -> bool {
     let life = facts.not_after.duration_since(facts.not_before);
-    facts.not_after.duration_since(Timestamp::now()) < ENDING.min(life / 6)
+    facts.not_after.duration_since(clock::now()) < ENDING.min(life / 6)
 }

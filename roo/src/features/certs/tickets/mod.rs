@@ -8,15 +8,14 @@ mod ring;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use jiff::Timestamp;
 use roo_kv::{Entry, Expect, PutOptions, Revision, Status, Store};
 use roo_proxy::Control;
 
 use self::ring::Ring;
 use crate::process::essential;
-use crate::store::keys;
 use crate::store::mirror::Mirror;
 use crate::store::vault::Vault;
+use crate::store::{clock, keys};
 
 /// How long to wait before trying again what has failed, and how far apart nodes that find the same thing due may be.
 const PAUSE: Duration = Duration::from_secs(10);
@@ -75,7 +74,7 @@ impl Turner {
                 return UNREADABLE_PAUSE;
             }
         };
-        let now = Timestamp::now().as_second();
+        let now = clock::now().as_second();
         control.set_ticket_keys(ring.keys(now));
         let due = ring.due_at(now);
         if due <= now {
@@ -104,7 +103,7 @@ impl Turner {
         if aws_lc_rs::rand::fill(&mut secret).is_err() {
             return LOOK_AGAIN;
         }
-        let ring = Ring::turned(former, &secret, Timestamp::now().as_second());
+        let ring = Ring::turned(former, &secret, clock::now().as_second());
         let key = keys::tickets();
         let sealed = match self.vault.seal(&key, &ring.encode()) {
             Ok(sealed) => sealed,

@@ -16,11 +16,10 @@ use super::{Report, Results};
 use crate::features::monitor::Monitor;
 use crate::features::monitor::calls::{self, Node};
 use crate::features::monitor::finding::{Finding, Severity};
+use crate::store::clock;
 
 pub(super) const CHECKS: [&str; 3] = ["peers", "mtu", "clock"];
 
-/// The answer is the node's clock, in milliseconds since 1970.
-const CLOCK_TOPIC: &str = "clock/1";
 const CALL_TIMEOUT: Duration = Duration::from_secs(3);
 const CLOCK_READS: usize = 3;
 const SKEW_WARNING_MS: u64 = 1000;
@@ -86,7 +85,7 @@ impl Link {
 }
 
 pub(super) fn serve(monitor: &Arc<Monitor>) {
-    calls::serve(monitor, CLOCK_TOPIC, |_, (): ()| async { Timestamp::now().as_millisecond() });
+    calls::serve(monitor, clock::TOPIC, |_, (): ()| async { Timestamp::now().as_millisecond() });
 }
 
 /// Probes the other members, or the configured peers while there are none.
@@ -127,7 +126,7 @@ async fn read_clock(store: &Store, node: NodeId) -> Result<Offset, CallError> {
     let mut best = Offset { ahead: 0, uncertainty: u64::MAX };
     for _ in 0..CLOCK_READS {
         let (began, own) = (Instant::now(), Timestamp::now().as_millisecond());
-        let other: i64 = calls::ask(store, node, CLOCK_TOPIC, &(), CALL_TIMEOUT).await?;
+        let other: i64 = calls::ask(store, node, clock::TOPIC, &(), CALL_TIMEOUT).await?;
         let uncertainty = (began.elapsed().as_millis() / 2) as u64;
         if uncertainty < best.uncertainty {
             best = Offset { ahead: other.saturating_sub(own).saturating_sub_unsigned(uncertainty), uncertainty };

@@ -1,10 +1,10 @@
 //! A notification and its text.
 
-use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use crate::features::monitor::finding::Finding;
 use crate::input::printable;
+use crate::store::clock;
 
 /// These two keep a message below ntfy's limit of 4,096 bytes.
 const PROBLEMS_MAX: usize = 10;
@@ -34,7 +34,7 @@ impl Message {
     pub(super) fn new(status: Status, mut problems: Vec<Finding>) -> Self {
         let omitted = problems.len().saturating_sub(PROBLEMS_MAX);
         problems.truncate(PROBLEMS_MAX);
-        Self { status, time: Timestamp::now().as_second(), problems, omitted }
+        Self { status, time: clock::now().as_second(), problems, omitted }
     }
 
     /// One line of ASCII.

@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use jiff::Timestamp;
 use roo_kv::NodeId;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
@@ -13,6 +12,7 @@ use super::message::{Message, Status, shortened};
 use super::{DROPPED, Notifier, SENT};
 use crate::features::monitor::finding::Finding;
 use crate::features::monitor::witnesses::Witnesses;
+use crate::store::clock;
 
 /// These two keep the stored value small. Further problems are reported when others have ended.
 const REPORTED_PER_CHECK_MAX: usize = 100;
@@ -65,7 +65,7 @@ impl Outbox {
                 self.queue.push_back(Message::new(status, problems));
             }
         }
-        let oldest = Timestamp::now().as_second() - AGE_MAX_SECONDS;
+        let oldest = clock::now().as_second() - AGE_MAX_SECONDS;
         while self.queue.len() > QUEUE_MAX {
             self.drop_first("queue-full");
         }

@@ -8,7 +8,7 @@ mod window;
 
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use roo_kv::Store;
 use roo_proxy::HostName;
@@ -129,7 +129,7 @@ pub(super) async fn record(monitor: Arc<Monitor>) {
 }
 
 fn now() -> Duration {
-    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
+    crate::store::clock::since_epoch()
 }
 
 pub(super) fn summed_scores(answers: Answers<HashMap<String, u64>>) -> HashMap<String, u64> {

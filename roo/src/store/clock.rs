@@ -1,0 +1,128 @@
+//! The cluster's time: the median of the voters' clocks. Use it for everything that is stored and expires.
+//!
+//! Between two polls it advances with the monotonic clock, so a jump of this machine's clock has no effect unless the other
+//! voters confirm it. A single node has only its own clock.
+
+use std::sync::LazyLock;
+use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use futures_util::future::join_all;
+use jiff::Timestamp;
+use roo_kv::{NodeId, Store};
+use tokio::sync::watch;
+
+/// The request is empty, and the response is the machine's time in milliseconds.
+pub(crate) const TOPIC: &str = "clock/1";
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
+const CALL_TIMEOUT: Duration = Duration::from_secs(1);
+/// The machine's clock is used as it is while it is this close to the cluster's time.
+const TOLERANCE_MS: i64 = 10_000;
+/// How long a jump ahead must last before records are deleted because of it.
+const SETTLE_TIME: Duration = Duration::from_hours(24);
+
+/// A clock is represented by its *base*: the milliseconds since 1970 that it gives for this instant. Only a jump changes it.
+static START: LazyLock<Instant> = LazyLock::new(Instant::now);
+const UNKNOWN: i64 = i64::MAX;
+static CLUSTER_BASE: AtomicI64 = AtomicI64::new(UNKNOWN);
+/// The base before a recent jump ahead.
+static SETTLED_BASE: AtomicI64 = AtomicI64::new(UNKNOWN);
+static SET_BACK: LazyLock<watch::Sender<()>> = LazyLock::new(watch::Sender::default);
+
+/// The cluster's time. Takes no lock.
+pub(crate) fn now() -> Timestamp {
+    let (own, cluster) = (Timestamp::now(), CLUSTER_BASE.load(Relaxed));
+    let error = cluster.saturating_sub(base_of(own));
+    if cluster == UNKNOWN || error.saturating_abs() <= TOLERANCE_MS {
+        return own;
+    }
+    Timestamp::from_millisecond(own.as_millisecond().saturating_add(error)).unwrap_or(own)
+}
+
+/// [`now`] as the time since 1970.
+pub(crate) fn since_epoch() -> Duration {
+    now().as_duration().try_into().unwrap_or_default()
+}
+
+/// Whether expired records may be deleted. `false` after the time has jumped ahead, which may yet be corrected.
+pub(crate) fn is_settled() -> bool {
+    base_of(now()) <= SETTLED_BASE.load(Relaxed).saturating_add(TOLERANCE_MS)
+}
+
+/// Changes when the time was set back, so that what seemed expired may be valid again.
+pub(crate) fn set_back() -> watch::Receiver<()> {
+    SET_BACK.subscribe()
+}
+
+/// Keeps the time current. Never returns.
+pub(crate) async fn follow(store: Store) {
+    let (mut previous, mut settled_at) = (base_of(now()), Instant::now());
+    loop {
+        poll(&store).await;
+        let base = base_of(now());
+        if is_settled() || settled_at.elapsed() >= SETTLE_TIME {
+            SETTLED_BASE.store(base, Relaxed);
+            settled_at = Instant::now();
+        }
+        let jump = base - std::mem::replace(&mut previous, base);
+        if jump.abs() > TOLERANCE_MS {
+            tracing::warn!(seconds = jump / 1000, "the time has jumped");
+        }
+        if jump < -TOLERANCE_MS {
+            SET_BACK.send_replace(());
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Reads the clocks of the other voters.
+pub(crate) async fn poll(store: &Store) {
+    let status = store.status();
+    let voters = status.members.iter().filter(|member| member.voter && member.id != status.node_id);
+    let reads: Vec<_> = voters.map(|voter| read(store, voter.id)).collect();
+    if reads.is_empty() {
+        return CLUSTER_BASE.store(UNKNOWN, Relaxed);
+    }
+    let others: Vec<i64> = join_all(reads).await.into_iter().flatten().collect();
+    if !others.is_empty() {
+        CLUSTER_BASE.store(median(others, base_of(Timestamp::now()), base_of(now())), Relaxed);
+    }
+}
+
+async fn read(store: &Store, node: NodeId) -> Option<i64> {
+    let response = store.call(node, TOPIC, Bytes::new(), CALL_TIMEOUT).await.ok()?;
+    Some(base_of(Timestamp::from_millisecond(postcard::from_bytes(&response).ok()?).ok()?))
+}
+
+/// The previous time breaks a tie, so that of two clocks the one that did not jump wins.
+fn median(mut bases: Vec<i64>, own: i64, previous: i64) -> i64 {
+    bases.push(own);
+    if bases.len().is_multiple_of(2) {
+        bases.push(previous);
+    }
+    bases.sort_unstable();
+    bases[bases.len() / 2]
+}
+
+fn base_of(now: Timestamp) -> i64 {
+    now.as_millisecond() - START.elapsed().as_millis() as i64
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_wrong_clock_is_outvoted() {
+        for (others, own, previous, expected) in [
+            (&[0, 0][..], 900, 900, 0),
+            (&[0, -900], 0, 0, 0),
+            (&[0], 900, 0, 0),
+            (&[-900], 0, 0, 0),
+            (&[900], 900, 0, 900),
+        ] {
+            assert_eq!(median(others.to_vec(), own, previous), expected, "{others:?} {own} {previous}");
+        }
+    }
+}
