@@ -4,7 +4,7 @@ CARGO ?= cargo
 BIN := target/release/roo
 IMAGE ?= roo:latest
 
-.PHONY: build run test test-all soak fuzz corpus lint verify fix api-reference image deb dist arm64 swarm-test bench bench-failures bench-proxy bench-kv bench-dashboard clean
+.PHONY: build run test test-all soak fuzz corpus lint verify fix api-reference image deb dist arm64 swarm-test bench bench-failures bench-machines bench-proxy bench-kv bench-dashboard clean
 
 build:
 	ROO_COMMIT=$$(git rev-parse --short HEAD 2>/dev/null || echo unknown) $(CARGO) build --release --locked -p roo
@@ -76,13 +76,18 @@ arm64:
 swarm-test: image
 	misc/swarm-test.sh
 
-bench: bench-failures
+bench: bench-failures bench-machines
 	$(CARGO) bench --locked -p roo-tests --bench peers
 
 # Failing applications behind Roo, nginx, HAProxy and Caddy. For example OPTIONS="--proxies Roo --rate 200 --instances 10".
 bench-failures: build
 	misc/install.sh bench
 	misc/isolate.sh ~/.cache/roo/tools/python/bin/python -B tests/bench/failures/main.py $(OPTIONS)
+
+# A failing machine behind fixed A records, keepalived, HAProxy and DNS failover. Needs root.
+bench-machines: build
+	misc/install.sh bench
+	ROO_BIN=$(BIN) python3 -B tests/e2e/failover/machines.py bench
 
 # The proxy alone, beside nginx, HAProxy, Traefik and Caddy.
 bench-proxy: build

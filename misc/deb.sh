@@ -27,6 +27,7 @@ roo=$root/usr/bin/roo
 chmod 755 "$roo"
 install -D -m 644 "$here/misc/deb/roo.service" "$root/lib/systemd/system/roo.service"
 install -D -m 644 "$here/misc/deb/roo-agent.service" "$root/lib/systemd/system/roo-agent.service"
+install -D -m 644 -t "$share/roo" "$here"/misc/{haproxy.cfg,keepalived.conf}
 # Under these names the binary behaves as the programs of Lobby.
 ln -s roo "$root/usr/bin/lobbyd"
 ln -s roo "$root/usr/bin/lobbyctl"

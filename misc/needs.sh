@@ -8,11 +8,11 @@ debian_packages() {
   case $1 in
     core) printf '%s\n' 'pebble pebble' 'knot knotd' 'knot-dnsutils knsupdate' 'iproute2 ip' 'apache2-utils htpasswd' 'php-fpm php-fpm' ;;
     test) debian_packages core && printf '%s\n' 'curl curl' 'openssl openssl' 'caddy caddy' 'golang-go go' 'tinyproxy-bin tinyproxy' \
-      'haproxy haproxy' 'binutils objcopy' 'gcc cc' 'systemd systemd-analyze' 'shellcheck shellcheck' 'nats-server nats-server' \
+      'keepalived keepalived' 'haproxy haproxy' 'binutils objcopy' 'gcc cc' 'systemd systemd-analyze' 'shellcheck shellcheck' 'nats-server nats-server' \
       'prometheus prometheus' 'bind9-dnsutils dig' 'redis-server redis-server' 'nginx-light nginx' 'jq jq' \
       'chromium chromium' 'glewlwyd glewlwyd' 'postgresql-client psql' 'postgresql pg_createcluster' 'bsdutils script' 'dpkg dpkg-deb' ;;
     bench) printf '%s\n' 'nginx-light nginx' 'haproxy haproxy' 'caddy caddy' 'etcd-server etcd' 'wrk wrk' 'nghttp2-client h2load' \
-      'valgrind valgrind' 'pebble pebble' 'iproute2 ss' 'php-fpm php-fpm' ;;
+      'keepalived keepalived' 'curl curl' 'knot knotd' 'knot-dnsutils kdig' 'valgrind valgrind' 'pebble pebble' 'iproute2 ss' 'php-fpm php-fpm' ;;
     apps) printf '%s\n' 'php-fpm php-fpm' 'mariadb-server-core mariadbd' 'wordpress /usr/share/wordpress' 'dokuwiki /usr/share/dokuwiki' \
       'wordpress-theme-twentytwentythree /usr/share/wordpress/wp-content/themes/twentytwentythree' ;;
     arm64) printf '%s\n' 'gcc-aarch64-linux-gnu aarch64-linux-gnu-gcc' 'libc6-dev-arm64-cross /usr/aarch64-linux-gnu/lib/libc.so' \

@@ -60,8 +60,8 @@ pub use config::settings::Settings;
 pub use config::transport::{Exchange, Transport};
 pub use directories::{LETS_ENCRYPT_PRODUCTION, LETS_ENCRYPT_STAGING};
 pub use dns::{
-    AcmeDns, AcmeDnsAccount, DnsConfig, DnsHook, DnsProvider, DnsProviderKind, DnsUpdate, DnsVariables, DnsWriter,
-    TsigAlgorithm, addresses_of, leads_somewhere,
+    AcmeDns, AcmeDnsAccount, AddressRecords, DnsConfig, DnsHook, DnsProvider, DnsProviderKind, DnsUpdate, DnsVariables,
+    DnsWriter, PublishedAddresses, TsigAlgorithm, addresses_of, leads_somewhere,
 };
 pub use error::AuthorityError;
 pub use http_client::{Connecting, Network, Verifier, set_network};

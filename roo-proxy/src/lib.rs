@@ -57,6 +57,7 @@ pub use net::descriptors::reserve_descriptors_from;
 pub use net::keepalive::set_client_keepalive;
 pub use net::listener::{BindError, Listeners, ListeningSocket};
 pub use pipeline::explain::{PolicyEffect, PolicyReply};
+pub use pipeline::node_health::HEALTH_PATH;
 pub use route::destination::{Destination, DestinationError, DestinationHost, SERVICE_SUFFIX};
 pub use route::host::{HostName, HostPattern, NameError};
 pub use route::key::{PathPrefix, RuleKey, RuleKeyError, RuleName};

@@ -36,6 +36,7 @@ mod docs;
 mod domains;
 mod explain;
 mod failing;
+mod failover;
 mod feature_level;
 mod grpc;
 mod http3;

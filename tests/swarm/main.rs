@@ -15,6 +15,7 @@ mod deploy;
 mod doctor;
 mod doors;
 mod engine;
+mod failover;
 mod fleet;
 mod forger;
 mod forms;
@@ -86,6 +87,7 @@ fn main() -> ExitCode {
             split::a_closed_port(fleet, deploy::Trust::Secret).await
         }),
         trial("no_second_cluster_after_a_move", 2, split::a_move),
+        trial("an_update_of_roo_loses_no_request", 3, failover::an_update_of_roo_loses_no_request),
         trial("no_request_fails", 3, rounds::no_request_fails),
         trial("tasks_are_followed_without_a_quorum", 2, quorum::tasks_are_followed_without_a_quorum),
         trial("the_cluster_scales_down_and_is_restored", 3, recovery::the_cluster_scales_down_and_is_restored),

@@ -3,6 +3,7 @@
 //! A record is stored with its order before it is written, so that whoever continues the order takes it back.
 
 mod acme_dns;
+mod addresses;
 mod authoritative;
 mod hook;
 mod lookup;
@@ -12,12 +13,13 @@ mod server;
 mod spawn_error;
 mod update;
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
 pub use acme_dns::{AcmeDns, AcmeDnsAccount};
+pub use addresses::{AddressRecords, PublishedAddresses};
 pub use hook::DnsHook;
 pub use lookup::{addresses_of, leads_somewhere};
 pub use provider::{DnsProvider, DnsProviderKind, DnsVariables};
@@ -65,13 +67,34 @@ impl DnsWriter {
     }
 }
 
-/// A TXT record that proves a name.
+/// A TXT record that proves a name, or an address record.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct DnsRecord {
     /// Its owner, after all aliases, without the last dot.
     pub(crate) name: String,
     /// Its text.
     pub(crate) value: String,
+}
+
+impl DnsRecord {
+    /// A challenge response is base64url, so it never reads as an address.
+    fn address(&self) -> Option<IpAddr> {
+        self.value.parse().ok()
+    }
+
+    fn kind(&self) -> &'static str {
+        self.address().map_or("TXT", |address| if address.is_ipv4() { "A" } else { "AAAA" })
+    }
+
+    /// The value as a zone file has it.
+    fn data(&self) -> String {
+        if self.address().is_some() { self.value.clone() } else { format!("\"{}\"", self.value) }
+    }
+
+    /// Whether `value` is this record's, in any spelling of an address.
+    fn has_value(&self, value: &str) -> bool {
+        value.trim_matches('"') == self.value || self.address().is_some_and(|address| value.parse() == Ok(address))
+    }
 }
 
 impl DnsConfig {
@@ -151,7 +174,7 @@ pub(crate) enum DnsError {
     NoZone { server: SocketAddr, name: String, code: String },
     #[error(
         "the DNS server {server} refuses to update the zone {zone}: {code}; check that it has the TSIG key \
-         {key:?} with this secret and allows it to update TXT records"
+         {key:?} with this secret and allows it to update these records"
     )]
     Refused { server: SocketAddr, zone: String, key: String, code: String },
     #[error("the TSIG key cannot be used: {reason}")]

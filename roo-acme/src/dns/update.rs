@@ -6,11 +6,14 @@ use std::str::FromStr;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use hickory_net::DnsHandle;
 use hickory_net::client::ClientHandle;
-use hickory_proto::op::ResponseCode;
+use hickory_net::xfer::FirstAnswer;
+use hickory_proto::op::{ResponseCode, UpdateMessage, update_message};
 use hickory_proto::rr::rdata::{TXT, tsig};
-use hickory_proto::rr::{Name, RData, Record, TSigner};
+use hickory_proto::rr::{Name, RData, Record, RecordType, TSigner};
 
+use super::addresses::{self, Listing};
 use super::lookup::{parse, server_addresses, text};
 use super::server::Server;
 use super::{DnsConfig, DnsError, DnsRecord};
@@ -72,15 +75,36 @@ impl DnsUpdate {
     /// Adds `record` to its zone.
     pub(super) async fn add(&self, config: &DnsConfig, record: &DnsRecord) -> Result<(), DnsError> {
         let (mut server, zone) = self.server(config, record).await?;
-        let answer = server.client.append(txt(record)?, zone.clone(), false).await;
+        let new = resource_record(record)?;
+        let answer = if record.address().is_some() {
+            // Knot ignores the new TTL of a record that it has. So one atomic update removes the record and adds it.
+            let mut message =
+                update_message::delete_by_rdata(new.clone().into(), zone.clone(), server.client.is_using_edns());
+            message.add_update(new);
+            server.client.send(message.into()).first_answer().await
+        } else {
+            server.client.append(new, zone.clone(), false).await
+        };
         self.judge(&server, &zone, answer)
     }
 
     /// Removes `record`, and no other one at its name.
     pub(super) async fn remove(&self, config: &DnsConfig, record: &DnsRecord) -> Result<(), DnsError> {
         let (mut server, zone) = self.server(config, record).await?;
-        let answer = server.client.delete_by_rdata(txt(record)?, zone.clone()).await;
+        let answer = server.client.delete_by_rdata(resource_record(record)?, zone.clone()).await;
         self.judge(&server, &zone, answer)
+    }
+
+    pub(super) async fn addresses(&self, config: &DnsConfig, name: &str) -> Result<Listing, DnsError> {
+        let mut server = Server::connect(self.address(config).await?, None).await?;
+        server.zone_of(name).await?;
+        let (owner, mut listing) = (parse(name)?, Listing::new());
+        for kind in [RecordType::A, RecordType::AAAA] {
+            let response = server.query(&owner, kind).await?;
+            let own = response.answers.iter().filter(|record| record.name == owner);
+            listing.extend(own.filter_map(|record| Some((record.data.ip_addr()?, Some(record.ttl)))));
+        }
+        Ok(listing)
     }
 
     async fn server(&self, config: &DnsConfig, record: &DnsRecord) -> Result<(Server, Name), DnsError> {
@@ -131,7 +155,10 @@ impl DnsUpdate {
     }
 }
 
-fn txt(record: &DnsRecord) -> Result<Record, DnsError> {
+fn resource_record(record: &DnsRecord) -> Result<Record, DnsError> {
+    if let Some(address) = record.address() {
+        return Ok(Record::from_rdata(parse(&record.name)?, addresses::TTL, RData::from(address)));
+    }
     let data = RData::TXT(TXT::new(vec![record.value.clone()]));
     Ok(Record::from_rdata(parse(&record.name)?, TTL, data))
 }

@@ -46,7 +46,11 @@ impl Freshness {
 
     /// Whether a leader has recently confirmed its quorum to this node.
     pub(crate) fn reaches_leader(&self) -> bool {
-        self.reads.borrow().answered.is_some_and(|at| at.elapsed() < RECENT)
+        self.reached_leader_within(RECENT)
+    }
+
+    pub(crate) fn reached_leader_within(&self, period: Duration) -> bool {
+        self.reads.borrow().answered.is_some_and(|at| at.elapsed() < period)
     }
 
     pub(crate) fn is_current(&self) -> bool {

@@ -1,11 +1,19 @@
 //! When the state of a node may be served to clients.
 
+use std::time::Duration;
+
 use tokio::sync::watch;
 
 use super::Store;
 use crate::types::id::Revision;
 
 impl Store {
+    /// Whether a leader has confirmed its quorum to this node within `period`. The node asks twice a second. No I/O.
+    #[must_use]
+    pub fn had_quorum_within(&self, period: Duration) -> bool {
+        self.node.freshness.reached_leader_within(period)
+    }
+
     /// The revision that a cache of the state must reach before it is served; `None` while the state must not be served.
     ///
     /// It is set each time the node has caught up with a leader, before the status becomes ready. A node that finds no

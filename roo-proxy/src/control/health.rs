@@ -96,7 +96,7 @@ impl Control {
         routes.entries().filter_map(unavailable).collect()
     }
 
-    fn is_scaled(&self, entry: &Entry) -> bool {
+    pub(super) fn is_scaled(&self, entry: &Entry) -> bool {
         entry.upstreams.list.iter().filter_map(|upstream| upstream.service()).any(|name| self.0.scaled.contains(name))
     }
 }

@@ -10,6 +10,7 @@ pub(crate) mod health;
 mod http3;
 pub(crate) mod inspect;
 pub(crate) mod latency;
+mod node_health;
 pub(crate) mod proxy;
 mod rate_usage;
 pub(crate) mod remote_usage;

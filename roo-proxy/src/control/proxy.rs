@@ -87,6 +87,12 @@ impl Proxy {
         self.stop.opened.cancel();
     }
 
+    /// Until the proxy [opens](Proxy::open), answers health checks with 503, and after ten seconds refuses all clients.
+    /// Do not call it while another process serves the same sockets.
+    pub fn announce_start(&self) {
+        self.stop.starting.cancel();
+    }
+
     /// As [`open`](Proxy::open), once `ready` resolves. Whatever becomes of the proxy meanwhile is no matter.
     pub fn open_after<F: Future<Output = ()>>(&self, ready: F) -> impl Future<Output = ()> + use<F> {
         let opened = self.stop.opened.clone();

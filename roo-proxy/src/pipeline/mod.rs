@@ -7,6 +7,7 @@ mod body;
 mod context;
 mod dispatch;
 pub(crate) mod explain;
+pub(crate) mod node_health;
 mod policies;
 mod reroute;
 mod response;

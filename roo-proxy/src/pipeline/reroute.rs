@@ -55,7 +55,7 @@ pub(crate) fn route_again(
 /// Starts `domains.ask` for the unknown host of a plain HTTP request. With TLS, the handshake does that.
 #[cold]
 pub(crate) fn request_domain(client: &Client, request: &Request<'_>) -> Option<oneshot::Receiver<()>> {
-    if client.tls.is_some() || client.is_dispatch() {
+    if client.tls.is_some() || client.is_dispatch() || super::node_health::is_check(request) {
         return None;
     }
     client.worker.shared.request_domain(Some(Target::of(request, &client.recent).ok()?.host.as_str()))

@@ -14,7 +14,7 @@ use tokio::task::coop::unconstrained;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::{connection, http3, stream};
+use super::{connection, http3, starting, stream};
 use crate::forward::health;
 use crate::net::descriptors::outside_reserve;
 use crate::net::{budget, deadline, keepalive};
@@ -94,6 +94,7 @@ pub(crate) fn register(door: Door) -> io::Result<Door<TcpListener>> {
 async fn accept_all(worker: &Rc<Worker>, first: Vec<Door<TcpListener>>, mut more: UnboundedReceiver<Door>) {
     tokio::select! {
         () = worker.stop.opened.cancelled() => {}
+        () = starting::serve(worker, &first) => {}
         // Whoever waits then is another process's.
         () = worker.stop.drain.cancelled() => return,
     }
@@ -158,7 +159,7 @@ pub(super) fn is_of_one_connection(fault: &io::Error) -> bool {
 }
 
 /// Each connection is a task of its own: a panic ends that one alone.
-fn start(worker: &Rc<Worker>, scheme: Scheme, socket: TcpStream, peer: std::net::SocketAddr) {
+pub(super) fn start(worker: &Rc<Worker>, scheme: Scheme, socket: TcpStream, peer: std::net::SocketAddr) {
     match Open::admit(worker, scheme) {
         Some(open) => {
             worker.tracker.spawn_local(connection::serve(worker.clone(), open, socket, peer));

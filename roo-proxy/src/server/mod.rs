@@ -9,6 +9,7 @@ pub(crate) mod http2;
 mod http3;
 pub(crate) mod multiplexed;
 pub(crate) mod ports;
+mod starting;
 pub(crate) mod stream;
 pub(crate) mod thread;
 

@@ -29,6 +29,8 @@ pub(crate) struct Record {
     destination: Option<usize>,
     /// Whether an upstream sent a response.
     is_answered: bool,
+    /// False for a health check, which appears in no metric, log or trace.
+    pub(crate) is_traffic: bool,
     method: MethodLabel,
     protocol: ProtocolLabel,
     /// Unset until there is an answer.
@@ -64,6 +66,7 @@ impl Record {
             entry: None,
             destination: None,
             is_answered: false,
+            is_traffic: true,
             method: MethodLabel::of(request.map_or("", |request| request.method)),
             protocol: ProtocolLabel::of(request.map_or(Version::HTTP_11, |request| request.version)),
             status: None,
@@ -180,7 +183,7 @@ impl Record {
 
     #[cold]
     fn add_to_live(&self, request: Option<&Request<'_>>, id: &RequestId, slot: Option<usize>) {
-        if std::thread::panicking() {
+        if !self.is_traffic || std::thread::panicking() {
             return;
         }
         let client = &self.client;
@@ -251,7 +254,7 @@ impl Drop for Record {
     fn drop(&mut self) {
         let worker = &self.client.worker;
         worker.requests().fetch_sub(1, Ordering::Relaxed);
-        if std::thread::panicking() {
+        if !self.is_traffic || std::thread::panicking() {
             // A second panic, in a recorder say, would end the process.
             return;
         }

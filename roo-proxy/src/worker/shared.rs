@@ -2,7 +2,7 @@
 
 use std::net::{SocketAddr, TcpListener};
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -46,6 +46,8 @@ pub(crate) struct Shared {
     pub(crate) routes: Snapshot<RouteTable>,
     /// Notified after each swap of `routes`.
     pub(crate) routes_changed: watch::Sender<()>,
+    /// Whether `/.roo/health` fails.
+    pub(crate) is_unhealthy: AtomicBool,
     pub(crate) health_states: HealthStates,
     pub(crate) sticky_key: ArcSwap<StickyKey>,
     pub(crate) sessions: Sessions,
@@ -146,6 +148,7 @@ impl Shared {
             daily_limiter: config.daily_limit.map(Limiter::per_day),
             routes: Snapshot::default(),
             routes_changed: watch::Sender::new(()),
+            is_unhealthy: AtomicBool::new(false),
             health_states: HealthStates::default(),
             sticky_key: ArcSwap::from_pointee(StickyKey::random()),
             sessions: Sessions::default(),
@@ -224,6 +227,8 @@ pub(crate) struct Stop {
     pub(crate) failed: CancellationToken,
     /// Before the other two: connections are accepted.
     pub(crate) opened: CancellationToken,
+    /// Before `opened`: no other process serves the sockets, so clients are told that the node is starting.
+    pub(crate) starting: CancellationToken,
 }
 
 /// The ports that routes have opened, and those that could not be.

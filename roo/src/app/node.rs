@@ -1,6 +1,5 @@
 //! One running node: everything started in order, watched, and stopped in order.
 
-mod backlog;
 mod bound;
 mod buffers;
 mod disk;

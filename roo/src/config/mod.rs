@@ -12,6 +12,7 @@ mod dashboard;
 mod discovery;
 mod dispatch;
 mod docker;
+mod failover;
 mod file;
 mod gossip;
 mod legacy;
@@ -49,6 +50,7 @@ pub(crate) use credentials::{
 pub(crate) use dashboard::DashboardLogin;
 pub(crate) use discovery::DiscoveryConfig;
 pub(crate) use docker::DockerAt;
+pub(crate) use failover::FailoverConfig;
 use file::ConfigFile;
 pub(crate) use legacy::LegacyConfig;
 pub(crate) use lobby::{CallbackConfig, LobbyConfig};
@@ -165,6 +167,7 @@ pub(crate) struct Config {
     pub(crate) notify: Option<NotifyConfig>,
     pub(crate) outgoing: roo_proxy::outgoing::Settings,
     pub(crate) authority: Authority,
+    pub(crate) failover: Option<FailoverConfig>,
     /// Which keys new certificates have.
     pub(crate) keys: roo_acme::Keys,
     /// How long certificates without a route are kept; `None`: for ever.
@@ -291,6 +294,7 @@ impl Config {
             notify: notify::read(reader),
             outgoing: outgoing::read(reader, &mut warnings),
             authority: authority::read(mode, reader, surroundings, resolver),
+            failover: failover::read(reader, surroundings, resolver),
             keys: reader.value("acme-key", |text| text.parse::<roo_acme::Keys>().map_err(|error| error.to_string())),
             retire_after: Some(reader.value("retire-after", duration)).filter(|time| !time.is_zero()),
             acme_resolver: reader.read("acme-resolver", self::resolver).or(resolver),

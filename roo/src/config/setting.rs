@@ -285,6 +285,8 @@ pub(crate) const SETTINGS: &[Setting] = &[
         .original(&["Cluster", "StartDelaySeconds"]).default("3s").see("../internals/cluster-bootstrap.md"),
     CLUSTER.setting("dead-after", "TIME", "Remove a node that has been unreachable this long (5s or more), if quorum is kept; 0 never removes it")
         .default("10m"),
+    CLUSTER.setting("failover-dns", "RECORDS", "Keep the A and AAAA records of a name to the nodes that serve, as NAME=IP,IP; uses the provider of --acme-dns")
+        .list().text().see("../how-to/survive-a-machine-failure.md#dns-failover"),
     CLUSTER.setting("voters-max", "N", "Maximum number of voters: 3, 5 or 7; the leader's value applies")
         .also(&["max-voters"]).default("7"),
     CLUSTER.setting("feature-level", "N", "Keep the cluster from rising above this feature level, so that a rollback stays possible")
@@ -452,7 +454,7 @@ pub(crate) const SETTINGS: &[Setting] = &[
     LOGGING.setting("debug", "BOOL", "Serve CPU and heap profiles at /debug/pprof/")
         .switch().original(&["Debug"]).see("../how-to/profiling.md"),
 
-    SHUTDOWN.setting("stop-delay", "TIME", "After a stop signal, keep accepting connections this long while /readyz fails")
+    SHUTDOWN.setting("stop-delay", "TIME", "After a stop signal, keep accepting connections this long while /.roo/health and /readyz fail")
         .default("0s").see("../how-to/upgrade.md#graceful-shutdown"),
     SHUTDOWN.setting("drain-timeout", "TIME", "Time for in-flight requests to finish when the node stops")
         .default("25s").in_dev("3s"),

@@ -67,6 +67,7 @@ pages! {
     sites_in_a_file: "docs/how-to/sites-in-a-file.md",
     slow_clients: "docs/how-to/slow-clients.md",
     static_sites: "docs/how-to/static-sites.md",
+    survive_a_machine_failure: "docs/how-to/survive-a-machine-failure.md",
     tcp_udp: "docs/how-to/tcp-udp.md",
     troubleshooting: "docs/how-to/troubleshooting.md",
     upgrade: "docs/how-to/upgrade.md",

@@ -4,7 +4,7 @@ mod attention;
 mod clusters;
 mod doctor;
 mod network;
-mod notify;
+pub mod notify;
 mod requests;
 mod swarm;
 mod traffic;

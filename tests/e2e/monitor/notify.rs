@@ -23,14 +23,14 @@ use crate::support::{Result, ensure};
 const NO_INSTANCE: &str = "http://nobody.service.roo";
 
 #[derive(Default)]
-struct Inbox {
+pub struct Inbox {
     /// The status with which messages are refused, or 0.
     refusal: AtomicU16,
     refused: AtomicUsize,
     accepted: Mutex<Vec<(Parts, String)>>,
 }
 
-async fn webhook() -> Result<(Upstream, Arc<Inbox>)> {
+pub async fn webhook() -> Result<(Upstream, Arc<Inbox>)> {
     let inbox = Arc::new(Inbox::default());
     let shared = inbox.clone();
     let server = Upstream::serve(move |request: Request<Incoming>| {
@@ -63,7 +63,7 @@ impl Inbox {
         about.map(|it| it["status"].as_str().unwrap_or_default().to_owned()).collect()
     }
 
-    async fn ends_with(&self, about: &str, status: &str) -> Result<()> {
+    pub async fn ends_with(&self, about: &str, status: &str) -> Result<()> {
         until(&format!("{about} is {status}"), async || {
             ensure!(self.statuses(about).last().is_some_and(|last| last == status), "{:?}", self.messages());
             Ok(())

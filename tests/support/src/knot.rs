@@ -70,6 +70,18 @@ impl Knot {
         Ok(self.ask(name, "TXT")?.lines().map(|line| line.trim_matches('"').to_owned()).collect())
     }
 
+    /// The A and AAAA records at `name`, sorted, as `TTL ADDRESS`.
+    pub fn addresses(&self, name: &str) -> io::Result<Vec<String>> {
+        let (server, port) = (format!("@{}", self.address.ip()), self.address.port().to_string());
+        let output =
+            Command::new("kdig").args([&server, "-p", &port, "+noall", "+answer", name, "A", name, "AAAA"]).output()?;
+        let text = String::from_utf8_lossy(&output.stdout);
+        let rows = text.lines().map(|line| line.split_whitespace().collect::<Vec<_>>()).filter(|row| row.len() == 5);
+        let mut records: Vec<String> = rows.map(|row| format!("{} {}", row[1], row[4])).collect();
+        records.sort();
+        Ok(records)
+    }
+
     /// Changes a zone as an administrator would: `add www.shop.example. 60 A 192.0.2.1`.
     pub fn update(&self, zone: &str, change: &str) -> io::Result<()> {
         let mut child = Command::new("knsupdate")

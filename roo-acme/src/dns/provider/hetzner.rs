@@ -12,6 +12,7 @@ use tokio::time::{Instant, sleep};
 
 use super::{Change, relative_name};
 use crate::dns::DnsRecord;
+use crate::dns::addresses::Listing;
 
 const ENDPOINT: &str = "https://api.hetzner.cloud/v1";
 /// After a 429 or 503.
@@ -38,23 +39,44 @@ struct Action {
     error: Value,
 }
 
+fn rrset_url(zone: &str, name: &str, kind: &str) -> String {
+    format!("{ENDPOINT}/zones/{zone}/rrsets/{}/{kind}", relative_name(name, zone, "@"))
+}
+
 impl Hetzner {
     pub(super) fn new(token: &str) -> Self {
         Self { client: HttpClientBuilder::new().set_header("authorization", format!("Bearer {token}")).build() }
     }
 
     pub(super) async fn apply(&self, zone: &str, record: &DnsRecord, ttl: u32, change: Change) -> Result<()> {
-        let actions = format!("{ENDPOINT}/zones/{zone}/rrsets/{}/TXT/actions", relative_name(&record.name, zone, "@"));
-        let records = json!({ "records": [{ "value": format!("\"{}\"", record.value) }] });
+        let actions = format!("{}/actions", rrset_url(zone, &record.name, record.kind()));
+        let records = json!({ "records": [{ "value": record.data() }] });
         if change == Change::Remove {
             return match self.run(format!("{actions}/remove_records"), records).await {
                 Err(Error::NotFound) => Ok(()),
                 other => other,
             };
         }
+        let exists = match record.address() {
+            Some(address) => self.addresses(zone, &record.name, record.kind()).await?.iter().any(|it| it.0 == address),
+            None => false,
+        };
         // The TTL is set apart, because an existing set refuses records with another one.
-        self.run(format!("{actions}/add_records"), records).await?;
+        if !exists {
+            self.run(format!("{actions}/add_records"), records).await?;
+        }
         self.run(format!("{actions}/change_ttl"), json!({ "ttl": ttl })).await
+    }
+
+    pub(super) async fn addresses(&self, zone: &str, name: &str, kind: &str) -> Result<Listing> {
+        let response: Value = match self.client.get(rrset_url(zone, name, kind)).send().await {
+            Err(Error::NotFound) => return Ok(Listing::new()),
+            other => other?,
+        };
+        // A set without a TTL has the zone's.
+        let ttl = response["rrset"]["ttl"].as_u64().and_then(|ttl| ttl.try_into().ok()).unwrap_or(u32::MAX);
+        let records = response["rrset"]["records"].as_array().into_iter().flatten();
+        Ok(records.filter_map(|record| Some((record["value"].as_str()?.parse().ok()?, Some(ttl)))).collect())
     }
 
     /// Starts an action and waits for its end.

@@ -1,5 +1,6 @@
-//! Writes TXT records through the API of a DNS provider.
+//! Writes TXT and address records through the API of a DNS provider.
 
+mod cloudflare;
 mod failure;
 mod hetzner;
 mod kind;
@@ -14,6 +15,7 @@ mod table_test;
 mod variables;
 
 use std::fmt;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -24,12 +26,14 @@ use tokio::sync::Mutex;
 pub use kind::DnsProviderKind;
 pub use variables::DnsVariables;
 
+use super::addresses::{self, Listing};
 use super::{DnsConfig, DnsError, DnsRecord, Lookup, parse};
+use cloudflare::Cloudflare;
 use hetzner::Hetzner;
 use namecheap::Namecheap;
 use ovh::Ovh;
 use route53::Route53;
-use table::{PROVIDERS, Row, SLOW_PROVIDERS};
+use table::{PROVIDERS, Row, SHORT_TTL_PROVIDERS, SLOW_PROVIDERS};
 use variables::{Values, Variable};
 
 /// A client for the API of a DNS provider, with its credentials.
@@ -113,22 +117,27 @@ impl DnsProvider {
         let Inner { row, values, client, write_lock } = &*self.0;
         let zone = Lookup::new(config.resolver)?.zone(&record.name).await?;
         let write_lock = write_lock.lock().await;
+        let ttl = if record.address().is_some() { self.address_ttl() } else { row.ttl };
         let applied = match client {
+            Client::Library(DnsUpdater::Cloudflare(_)) if record.address().is_some() => {
+                Cloudflare::new(&values.at(0)).apply(&parse(&zone)?.to_utf8(), record, ttl, change).await
+            }
             Client::Library(updater) => {
                 // Cloudflare names its zones in Unicode.
                 let is_unicode = matches!(updater, DnsUpdater::Cloudflare(_));
                 let origin = if is_unicode { parse(&zone)?.to_utf8() } else { zone.clone() };
-                update(updater, &origin, record, row.ttl, change).boxed().await
+                update(updater, &origin, record, ttl, change).boxed().await
             }
-            Client::OneValue(updater) => one_value::apply(updater, record, row.ttl, change).boxed().await,
-            Client::Namecheap(namecheap) => namecheap.apply(&zone, record, row.ttl, change).await,
-            Client::Hetzner(hetzner) => hetzner.apply(&zone, record, row.ttl, change).await,
-            Client::Ovh(ovh) => ovh.apply(&zone, record, row.ttl, change).await,
+            Client::OneValue(updater) => one_value::apply(updater, record, ttl, change).boxed().await,
+            Client::Namecheap(namecheap) => namecheap.apply(&zone, record, ttl, change).await,
+            Client::Hetzner(hetzner) => hetzner.apply(&zone, record, ttl, change).await,
+            Client::Ovh(ovh) => ovh.apply(&zone, record, ttl, change).await,
             Client::Route53(route53) => {
-                let applied = route53.apply(&zone, record, row.ttl, change).await;
+                let applied = route53.apply(&zone, record, ttl, change).await;
                 drop(write_lock);
                 if let Ok(Some(id)) = &applied
                     && change == Change::Add
+                    && record.address().is_none()
                     && !config.wait.is_zero()
                 {
                     route53.wait_until_in_sync(id).await;
@@ -136,12 +145,50 @@ impl DnsProvider {
                 applied.map(drop)
             }
         };
-        applied.map_err(|error| DnsError::Provider {
-            provider: row.name,
-            zone,
-            reason: failure::describe(&error, &values.credentials),
-        })
+        applied.map_err(|error| self.error(zone, &error))
     }
+
+    pub(super) fn address_ttl(&self) -> u32 {
+        if SHORT_TTL_PROVIDERS.contains(&self.0.row.name) { addresses::TTL } else { self.0.row.ttl }
+    }
+
+    pub(super) async fn addresses(&self, config: &DnsConfig, name: &str) -> Result<Listing, DnsError> {
+        let (zone, mut listing) = (Lookup::new(config.resolver)?.zone(name).await?, Listing::new());
+        for record_type in [DnsRecordType::A, DnsRecordType::AAAA] {
+            let kind = record_type.as_str();
+            let listed = match &self.0.client {
+                Client::Library(DnsUpdater::Cloudflare(_)) => {
+                    Cloudflare::new(&self.0.values.at(0)).addresses(&parse(&zone)?.to_utf8(), name, kind).await
+                }
+                Client::Library(updater) | Client::OneValue(updater) => {
+                    list(updater, &zone, name, record_type).boxed().await
+                }
+                Client::Namecheap(namecheap) => namecheap.addresses(&zone, name, kind).await,
+                Client::Hetzner(hetzner) => hetzner.addresses(&zone, name, kind).await,
+                Client::Ovh(ovh) => ovh.addresses(&zone, name, kind).await,
+                Client::Route53(route53) => route53.addresses(&zone, name, kind).await,
+            };
+            listing.extend(listed.map_err(|error| self.error(zone.clone(), &error))?);
+        }
+        Ok(listing)
+    }
+
+    fn error(&self, zone: String, error: &dns_update::Error) -> DnsError {
+        DnsError::Provider {
+            provider: self.0.row.name,
+            zone,
+            reason: failure::describe(error, &self.0.values.credentials),
+        }
+    }
+}
+
+async fn list(updater: &DnsUpdater, zone: &str, name: &str, kind: DnsRecordType) -> dns_update::Result<Listing> {
+    let address = |record| match record {
+        dns_update::DnsRecord::A(address) => Some((IpAddr::V4(address), None)),
+        dns_update::DnsRecord::AAAA(address) => Some((IpAddr::V6(address), None)),
+        _ => None,
+    };
+    Ok(updater.list_rrset(name, kind, zone).await?.into_iter().filter_map(address).collect())
 }
 
 async fn update(
@@ -151,10 +198,15 @@ async fn update(
     ttl: u32,
     change: Change,
 ) -> dns_update::Result<()> {
-    let (name, values) = (record.name.as_str(), vec![dns_update::DnsRecord::TXT(record.value.clone())]);
+    let value = match record.address() {
+        Some(IpAddr::V4(address)) => dns_update::DnsRecord::A(address),
+        Some(IpAddr::V6(address)) => dns_update::DnsRecord::AAAA(address),
+        None => dns_update::DnsRecord::TXT(record.value.clone()),
+    };
+    let (name, kind, values) = (record.name.as_str(), value.as_type(), vec![value]);
     match change {
-        Change::Add => updater.add_to_rrset(name, DnsRecordType::TXT, ttl, values, zone).await,
-        Change::Remove => updater.remove_from_rrset(name, DnsRecordType::TXT, values, zone).await,
+        Change::Add => updater.add_to_rrset(name, kind, ttl, values, zone).await,
+        Change::Remove => updater.remove_from_rrset(name, kind, values, zone).await,
     }
 }
 

@@ -8,6 +8,7 @@ use serde::Deserialize;
 
 use super::{Change, relative_name};
 use crate::dns::DnsRecord;
+use crate::dns::addresses::Listing;
 
 const ENDPOINT: &str = "https://api.namecheap.com/xml.response";
 
@@ -76,13 +77,20 @@ impl Namecheap {
         let url = format!("{ENDPOINT}?{}", self.form("getHosts", zone, &[]));
         let current = self.client.get(url).send_raw().await?;
         let name = relative_name(&record.name, zone, "@");
-        let Some(fields) = rewrite(&current, name, &record.value, ttl, change)? else { return Ok(()) };
+        let Some(fields) = rewrite(&current, name, record, ttl, change)? else { return Ok(()) };
         let response =
             self.client.post(ENDPOINT).with_raw_body(self.form("setHosts", zone, &fields)).send_raw().await?;
         match parse(&response)?.written {
             Some(written) if written.is_success.eq_ignore_ascii_case("true") => Ok(()),
             _ => Err(Error::Response("setHosts did not report success".to_owned())),
         }
+    }
+
+    pub(super) async fn addresses(&self, zone: &str, name: &str, kind: &str) -> Result<Listing> {
+        let current = self.client.get(format!("{ENDPOINT}?{}", self.form("getHosts", zone, &[]))).send_raw().await?;
+        let (hosts, name) = (parse(&current)?.zone.ok_or(Error::NotFound)?.hosts, relative_name(name, zone, "@"));
+        let own = hosts.iter().filter(|host| host.kind == kind && host.name.eq_ignore_ascii_case(name));
+        Ok(own.filter_map(|host| Some((host.value.parse().ok()?, None))).collect())
     }
 
     fn form(&self, command: &str, zone: &str, fields: &[(String, String)]) -> String {
@@ -102,13 +110,21 @@ fn parse(xml: &str) -> Result<Results> {
 }
 
 /// The fields of `setHosts` that apply `change` to the response of `getHosts`; `None` if nothing changes.
-fn rewrite(xml: &str, name: &str, value: &str, ttl: u32, change: Change) -> Result<Option<Vec<(String, String)>>> {
+fn rewrite(
+    xml: &str,
+    name: &str,
+    record: &DnsRecord,
+    ttl: u32,
+    change: Change,
+) -> Result<Option<Vec<(String, String)>>> {
     let Zone { email_type, mut hosts } =
         parse(xml)?.zone.ok_or_else(|| Error::Response("getHosts returned no zone".to_owned()))?;
-    let is_ours = |host: &Host| host.kind == "TXT" && host.name.eq_ignore_ascii_case(name) && host.value == value;
+    let is_ours = |host: &Host| {
+        host.kind == record.kind() && host.name.eq_ignore_ascii_case(name) && record.has_value(&host.value)
+    };
     match (change, hosts.iter().any(is_ours)) {
         (Change::Add, false) => {
-            let (name, kind, value) = (name.to_owned(), "TXT".to_owned(), value.to_owned());
+            let (name, kind, value) = (name.to_owned(), record.kind().to_owned(), record.value.clone());
             hosts.push(Host { name, kind, value, preference: String::new(), ttl: ttl.to_string() });
         }
         (Change::Remove, true) => hosts.retain(|host| !is_ours(host)),
@@ -137,7 +153,8 @@ mod tests {
         </DomainDNSGetHostsResult></CommandResponse></ApiResponse>"#;
 
     fn written(xml: &str, value: &str, change: Change) -> Result<String> {
-        let fields = rewrite(xml, "_acme-challenge", value, 120, change)?.unwrap_or_default();
+        let record = DnsRecord { name: String::new(), value: value.to_owned() };
+        let fields = rewrite(xml, "_acme-challenge", &record, 120, change)?.unwrap_or_default();
         Ok(fields.iter().map(|(field, value)| format!("{field}={value}")).collect::<Vec<_>>().join(" "))
     }
 
@@ -148,6 +165,7 @@ mod tests {
         let new = "HostName3=_acme-challenge RecordType3=TXT Address3=new TTL3=120";
         for zone in [ZONE, &ZONE.replace("<host", "<Host")] {
             assert_eq!(written(zone, "new", Change::Add).unwrap(), format!("{mail} {old} {new}"));
+            assert!(written(zone, "2001:db8::1", Change::Add).unwrap().contains("RecordType3=AAAA"));
             assert_eq!(written(zone, "a&b", Change::Remove).unwrap(), mail);
             assert_eq!(written(zone, "a&b", Change::Add).unwrap(), "");
             assert_eq!(written(zone, "new", Change::Remove).unwrap(), "");

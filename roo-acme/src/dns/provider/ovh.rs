@@ -18,6 +18,7 @@ use tokio::sync::Mutex;
 use super::sigv4::hex;
 use super::{Change, relative_name};
 use crate::dns::DnsRecord;
+use crate::dns::addresses::Listing;
 
 const ENDPOINTS: [(&str, &str); 7] = [
     ("ovh-eu", "https://eu.api.ovh.com/1.0"),
@@ -34,13 +35,15 @@ pub(super) struct Ovh {
     endpoint: &'static str,
     application_secret: String,
     consumer_key: String,
-    /// The IDs of the records that this process has created, by their value.
+    /// The IDs of the TXT records that this process has created, by their value.
     created: Mutex<HashMap<String, u64>>,
 }
 
 #[derive(Deserialize)]
 struct Record {
     id: u64,
+    #[serde(rename = "subDomain")]
+    name: Option<String>,
     target: String,
 }
 
@@ -70,14 +73,16 @@ impl Ovh {
         match change {
             Change::Add if known.is_some() => {}
             Change::Add => {
-                let body = json!({ "fieldType": "TXT", "subDomain": name, "target": record.value, "ttl": ttl });
+                let body = json!({ "fieldType": record.kind(), "subDomain": name, "target": record.value, "ttl": ttl });
                 let new: Record = parse(&self.send(Method::POST, &format!("{zone}/record"), body.to_string()).await?)?;
-                created.insert(record.value.clone(), new.id);
+                created.extend(record.address().is_none().then(|| (record.value.clone(), new.id)));
             }
             Change::Remove => {
                 // Only a listing finds what another node has created, or this one before a restart.
-                let listed = self.list(zone, name, &record.value).await;
-                let mut ids = if known.is_some() { listed.unwrap_or_default() } else { listed? };
+                let listed = self.list(zone, name, record.kind()).await;
+                let listed = if known.is_some() { listed.unwrap_or_default() } else { listed? };
+                let mut ids: BTreeSet<u64> =
+                    listed.iter().filter(|it| record.has_value(&it.target)).map(|it| it.id).collect();
                 ids.extend(known);
                 for id in ids {
                     match self.send(Method::DELETE, &format!("{zone}/record/{id}"), String::new()).await {
@@ -94,13 +99,18 @@ impl Ovh {
         Ok(())
     }
 
-    /// The IDs of the TXT records at `name` with this value. OVH may list it in quotes.
-    async fn list(&self, zone: &str, name: &str, value: &str) -> Result<BTreeSet<u64>> {
-        let path = format!("{zone}/record?fieldType=TXT&subDomain={name}");
-        let mut found = BTreeSet::new();
+    pub(super) async fn addresses(&self, zone: &str, name: &str, kind: &str) -> Result<Listing> {
+        let records = self.list(zone, relative_name(name, zone, ""), kind).await?;
+        Ok(records.iter().filter_map(|record| Some((record.target.parse().ok()?, None))).collect())
+    }
+
+    async fn list(&self, zone: &str, name: &str, kind: &str) -> Result<Vec<Record>> {
+        let path = format!("{zone}/record?fieldType={kind}&subDomain={name}");
+        let mut found = Vec::new();
         for id in parse::<Vec<u64>>(&self.send(Method::GET, &path, String::new()).await?)? {
             let record: Record = parse(&self.send(Method::GET, &format!("{zone}/record/{id}"), String::new()).await?)?;
-            found.extend((record.target.trim_matches('"') == value).then_some(id));
+            // The filter is a pattern, which may match other names.
+            found.extend(record.name.as_deref().unwrap_or_default().eq_ignore_ascii_case(name).then_some(record));
         }
         Ok(found)
     }

@@ -14,6 +14,7 @@ use tokio::time::{sleep, timeout};
 use super::Change;
 use super::sigv4::{AwsKeys, Request};
 use crate::dns::DnsRecord;
+use crate::dns::addresses::Listing;
 
 const ENDPOINT: &str = "https://route53.amazonaws.com";
 const VERSION: &str = "2013-04-01";
@@ -54,30 +55,45 @@ impl Route53 {
         ttl: u32,
         change: Change,
     ) -> Result<Option<String>> {
-        let path = format!("hostedzone/{}/rrset", self.zone_id(zone).await?);
-        let name = format!("{}.", record.name);
-        let listing = self.send(Method::GET, &path, &format!("maxitems=1&name={name}&type=TXT"), "").await?;
-        // The listing starts at the name, so it shows the next set if the name has none.
-        let set = elements(&listing, "ResourceRecordSet")
-            .find(|set| element(set, "Name") == Some(name.as_str()) && element(set, "Type") == Some("TXT"))
-            .unwrap_or_default();
-        let ttl = element(set, "TTL").and_then(|ttl| ttl.parse().ok()).unwrap_or(ttl);
+        let (path, set) = self.record_set(zone, &record.name, record.kind()).await?;
+        let listed_ttl = element(&set, "TTL").and_then(|ttl| ttl.parse().ok()).unwrap_or(ttl);
+        let ttl = if record.address().is_some() && change == Change::Add { ttl.min(listed_ttl) } else { listed_ttl };
 
         // Other values go back with their XML escapes. Ours is base64url, so only its quotes can be escaped.
-        let value = format!("\"{}\"", record.value);
-        let (ours, mut others): (Vec<&str>, Vec<&str>) =
-            elements(set, "Value").partition(|text| text.replace("&quot;", "\"").replace("&#34;", "\"") == value);
+        let value = record.data();
+        let (ours, mut others): (Vec<&str>, Vec<&str>) = elements(&set, "Value")
+            .partition(|text| record.has_value(&text.replace("&quot;", "").replace("&#34;", "")));
         let (action, values) = match (change, ours.is_empty()) {
-            (Change::Add, false) | (Change::Remove, true) => return Ok(None),
-            (Change::Add, true) => {
+            (Change::Add, false) if ttl == listed_ttl => return Ok(None),
+            (Change::Remove, true) => return Ok(None),
+            (Change::Add, _) => {
                 others.push(&value);
                 ("UPSERT", others)
             }
             (Change::Remove, false) if others.is_empty() => ("DELETE", ours),
             (Change::Remove, false) => ("UPSERT", others),
         };
-        let response = self.send(Method::POST, &path, "", &change_request(action, &name, ttl, &values)).await?;
+        let response = self.send(Method::POST, &path, "", &change_request(action, record, ttl, &values)).await?;
         Ok(element(&response, "Id").map(|id| id.trim_start_matches("/change/").to_owned()))
+    }
+
+    pub(super) async fn addresses(&self, zone: &str, name: &str, kind: &str) -> Result<Listing> {
+        let (_, set) = self.record_set(zone, name, kind).await?;
+        if set.contains("<AliasTarget>") || set.contains("<SetIdentifier>") {
+            return Err(Error::Response(format!("{name} is an alias or has a routing policy, so use another name")));
+        }
+        let ttl = element(&set, "TTL").and_then(|ttl| ttl.parse().ok());
+        Ok(elements(&set, "Value").filter_map(|value| Some((value.parse().ok()?, ttl))).collect())
+    }
+
+    /// The path of the zone's record sets, and the XML of one, which is empty if it does not exist.
+    async fn record_set(&self, zone: &str, name: &str, kind: &str) -> Result<(String, String)> {
+        let (path, name) = (format!("hostedzone/{}/rrset", self.zone_id(zone).await?), format!("{name}."));
+        let listing = self.send(Method::GET, &path, &format!("maxitems=1&name={name}&type={kind}"), "").await?;
+        // The listing starts at the name, so it shows the next set if the name has none.
+        let set = elements(&listing, "ResourceRecordSet")
+            .find(|set| element(set, "Name") == Some(name.as_str()) && element(set, "Type") == Some(kind));
+        Ok((path, set.unwrap_or_default().to_owned()))
     }
 
     /// Waits until all of Route 53's anycast servers have the change, which DNS queries from one place cannot show.
@@ -145,14 +161,15 @@ fn origin(url: &str) -> Option<(String, String)> {
     (uri.path() == "/" && uri.query().is_none()).then(|| (scheme.to_owned(), host.to_owned()))
 }
 
-fn change_request(action: &str, name: &str, ttl: u32, values: &[&str]) -> String {
+fn change_request(action: &str, record: &DnsRecord, ttl: u32, values: &[&str]) -> String {
+    let (name, kind) = (&record.name, record.kind());
     let records = values.iter().map(|value| format!("<ResourceRecord><Value>{value}</Value></ResourceRecord>"));
     let records = records.collect::<Vec<_>>().concat();
     format!(
         "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\
          <ChangeResourceRecordSetsRequest xmlns=\"https://route53.amazonaws.com/doc/{VERSION}/\">\
          <ChangeBatch><Changes><Change><Action>{action}</Action><ResourceRecordSet>\
-         <Name>{name}</Name><Type>TXT</Type><TTL>{ttl}</TTL><ResourceRecords>{records}</ResourceRecords>\
+         <Name>{name}.</Name><Type>{kind}</Type><TTL>{ttl}</TTL><ResourceRecords>{records}</ResourceRecords>\
          </ResourceRecordSet></Change></Changes></ChangeBatch></ChangeResourceRecordSetsRequest>"
     )
 }

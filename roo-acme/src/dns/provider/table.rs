@@ -62,6 +62,9 @@ pub(super) const SLOW_PROVIDERS: &[(u64, &[&str])] = &[
     (60, &["dreamhost", "namecheap"]),
 ];
 
+/// These accept a TTL of 30 s, which address records get in place of the row's.
+pub(super) const SHORT_TTL_PROVIDERS: &[&str] = &["azuredns", "digitalocean", "gcloud", "ns1", "pdns", "route53"];
+
 /// Sorted by name.
 #[rustfmt::skip]
 pub(super) const PROVIDERS: &[Row] = &[

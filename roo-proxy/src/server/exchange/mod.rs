@@ -26,7 +26,7 @@ use crate::message::failure::Failure;
 use crate::message::request_id::RequestId;
 use crate::net::buffer::consume;
 use crate::pipeline::{
-    PolicyRun, Verdict, enter_route, failure_reply, has_route_changed, judge, request_domain, route_again,
+    PolicyRun, Verdict, enter_route, failure_reply, has_route_changed, judge, node_health, request_domain, route_again,
     route_new_domain,
 };
 use crate::router::target::Target;
@@ -58,6 +58,10 @@ pub(super) async fn serve<D: Responder>(
             Ok(Verdict::Forward { entry, target }) => (entry, target),
             Ok(Verdict::Answer(reply)) => break (reply, false),
             Err(failure) => {
+                if let Some(reply) = node_health::reply(client, request, failure) {
+                    record.is_traffic = false;
+                    break (reply, false);
+                }
                 record.failed(failure);
                 break (failure_reply(failure, request, id), failure.closes());
             }

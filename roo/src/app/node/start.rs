@@ -222,9 +222,11 @@ async fn open_proxy(
     waiting: Option<Waiting>,
 ) -> Result<(), Failure> {
     // In an upgrade, the previous process serves the clients of these sockets.
-    let sockets = if waiting.is_none() { proxy.sockets().unwrap_or_default() } else { Vec::new() };
+    if waiting.is_none() {
+        proxy.announce_start();
+    }
     let opened = task::spawn(proxy.open_after(async move {
-        super::backlog::refuse_until(sockets, loading.wait()).await;
+        loading.wait().await;
         scaled.load().await;
         // Loading has decrypted and parsed everything into temporary copies.
         allocator::purge().await;

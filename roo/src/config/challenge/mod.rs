@@ -49,7 +49,11 @@ pub(super) fn read(
     }
 }
 
-fn dns(reader: &mut Reader<'_>, surroundings: &dyn Surroundings, server: Option<SocketAddr>) -> Option<DnsConfig> {
+pub(super) fn dns(
+    reader: &mut Reader<'_>,
+    surroundings: &dyn Surroundings,
+    server: Option<SocketAddr>,
+) -> Option<DnsConfig> {
     let resolver = reader.read("acme-resolver", resolver).or(server);
     let servers = reader.read("acme-dns-servers", |text| items(text).map(super::resolver).collect());
     let wait = reader.read("acme-dns-wait", wait);

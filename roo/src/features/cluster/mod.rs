@@ -1,8 +1,9 @@
-//! Membership, status, upgrades, backup and restore.
+//! Membership, status, failover, upgrades, backup and restore.
 
 pub(crate) mod api;
 mod backups;
 pub(crate) mod cli;
+mod failover;
 pub(crate) mod model;
 pub(crate) mod restore;
 

@@ -13,7 +13,7 @@ use crate::support::wait::until;
 use crate::support::{Result, ensure};
 
 /// mock.py expects it. No message has a part of it by chance.
-const CREDENTIAL: &str = "Zq7xK2vW9pLm4TnB";
+pub const CREDENTIAL: &str = "Zq7xK2vW9pLm4TnB";
 const MANUAL: &str = include_str!("../../../../docs/how-to/dns-providers.md");
 
 /// Each provider in the manual's table, with its required variables.

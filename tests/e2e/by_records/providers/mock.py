@@ -1,9 +1,10 @@
 """An HTTPS proxy that answers for the DNS providers' APIs itself, and connects to no other host.
 
-    mock.py serve|refuse ADDRESS KNOT_PORT TSIG_KEY
+    mock.py serve|addresses|refuse ADDRESS KNOT_PORT TSIG_KEY
 
 `serve` implements six APIs as their documentation describes them, and writes the records to Knot. A zone called
-sNNN.example gets the status NNN. `refuse` answers every request with 403 and a copy of it.
+sNNN.example gets the status NNN. `refuse` answers every request with 403 and a copy of it. `addresses` is
+described in mock_addresses.py.
 """
 
 import datetime
@@ -20,6 +21,7 @@ import threading
 from pathlib import Path
 from urllib.parse import parse_qsl, urlsplit
 
+import mock_addresses
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import rsa
@@ -190,7 +192,8 @@ class Handler(http.server.BaseHTTPRequestHandler):
             return int(status[1]), {}
         url, body = urlsplit(self.path), json.loads(self.body or "null")
         with LOCK:
-            return APIS[self.headers["host"]](self, url.path.strip("/").split("/"), dict(parse_qsl(url.query)), body)
+            apis = mock_addresses.APIS if MODE == "addresses" else APIS
+            return apis[self.headers["host"]](self, url.path.strip("/").split("/"), dict(parse_qsl(url.query)), body)
 
     def do_GET(self):
         self.body = self.rfile.read(int(self.headers.get("content-length", 0))).decode()

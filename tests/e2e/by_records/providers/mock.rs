@@ -25,7 +25,7 @@ pub struct Mock {
 }
 
 impl Mock {
-    /// `mode` is `serve` or `refuse`: see mock.py.
+    /// `mode` is `serve`, `addresses` or `refuse`: see mock.py.
     pub async fn start(mode: &str, zones: &[(&str, &str)]) -> Result<Self> {
         let (context, proxy) = (Context::new(), free_address()?);
         let knot = Knot::start(&context.path("knot"), free_address()?.port(), zones)?;

@@ -1,5 +1,6 @@
 //! The built-in DNS providers for dns-01.
 
+mod addresses;
 mod apis;
 mod mock;
 mod moto;

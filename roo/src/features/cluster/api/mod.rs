@@ -16,6 +16,7 @@ use tokio::sync::mpsc;
 
 use self::legacy::Legacy;
 use super::backups::Backups;
+use super::failover::Failover;
 use crate::api::methods::{delete, get, options, post};
 use crate::api::{Api, Endpoints, api_state};
 use crate::context::Context;
@@ -35,6 +36,7 @@ api_state!(ClusterApi {
     authority: roo_acme::Authority,
     legacy: Legacy,
     backups: Option<Arc<Backups>>,
+    failover: Option<Arc<Failover>>,
     listeners: Vec<(&'static str, SocketAddr)>,
     upgrades: mpsc::Sender<Request>,
 });
@@ -57,6 +59,7 @@ pub(crate) fn state(
         authority: context.config.authority.clone(),
         legacy: Legacy::start(context.config.legacy.clone(), &context.store),
         backups: Backups::start(context),
+        failover: Failover::start(context),
         listeners: listeners.to_vec(),
         upgrades: upgrades.clone(),
     })

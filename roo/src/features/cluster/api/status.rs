@@ -65,6 +65,12 @@ pub(crate) async fn show(State(api): Shared, rights: Rights) -> Json<Status> {
         last_snapshot: snapshot,
         disk: Disk { log: footprint.log, snapshots: footprint.snapshots, state: footprint.state },
         backup: api.backups.as_ref().map(|backups| backups.status()),
+        dns_failover: api
+            .failover
+            .iter()
+            .filter(|_| rights.may_list(keys::ROUTE_PREFIX))
+            .flat_map(|it| it.report())
+            .collect(),
         voters: of(true),
         learners: of(false),
         revision: status.revision.0,

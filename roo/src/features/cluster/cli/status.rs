@@ -35,6 +35,7 @@ fn render(status: &Status) -> String {
     }));
     lines.push(("disk", disk(status)));
     lines.extend(status.backup.as_ref().map(|status| ("backup", backup(status))));
+    lines.extend(status.dns_failover.iter().map(|finding| ("failover", finding.message.clone())));
     for port in &status.ports.failed {
         let error = port.error.as_deref().unwrap_or_default();
         lines.push(("no port", format!("{} for {}: {error}", port.address, port.listener)));

@@ -1,6 +1,7 @@
 //! The status of a node and its cluster.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -39,6 +40,8 @@ pub(crate) struct Status {
     pub(crate) disk: Disk,
     /// Null if this node has no `--backup-dir`.
     pub(crate) backup: Option<BackupStatus>,
+    /// The problems that `--failover-dns` has found.
+    pub(crate) dns_failover: Vec<DnsFailover>,
     pub(crate) voters: Vec<Id>,
     pub(crate) learners: Vec<Id>,
     pub(crate) revision: u64,
@@ -87,6 +90,24 @@ pub(crate) struct Snapshot {
     pub(crate) bytes: u64,
     /// Unix milliseconds.
     pub(crate) taken: Option<u64>,
+}
+
+/// An address that is withdrawn or failing, or a name whose records cannot be updated.
+// Nodes also send it to each other, so a change needs a new topic.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub(crate) struct DnsFailover {
+    pub(crate) name: String,
+    /// Null if the problem is the provider's.
+    #[schemars(with = "Option<String>")]
+    pub(crate) address: Option<IpAddr>,
+    pub(crate) withdrawn: bool,
+    pub(crate) message: String,
+}
+
+impl DnsFailover {
+    pub(crate) fn subject(&self) -> String {
+        self.address.map_or_else(|| self.name.clone(), |address| format!("{}={address}", self.name))
+    }
 }
 
 /// The scheduled backups of a node.

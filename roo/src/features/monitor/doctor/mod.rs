@@ -36,7 +36,7 @@ const TOPIC: &str = "doctor/1";
 const TIMEOUT: Duration = Duration::from_secs(12);
 
 /// All checks in the order of the output, each with its summary if it passes.
-const CHECKS: [(&str, &str); 24] = [
+const CHECKS: [(&str, &str); 25] = [
     ("quorum", "the cluster has a leader"),
     ("node", "all nodes answer"),
     ("peers", "every node reaches every other node"),
@@ -50,6 +50,7 @@ const CHECKS: [(&str, &str); 24] = [
     ("api", "the API listens only on loopback; `roo api lock` requires a token there too"),
     ("ingress", "the ingress routing mesh hides no client addresses"),
     ("dns", "the routed names resolve to this cluster"),
+    ("failover", "--failover-dns has withdrawn no address"),
     ("docker", "no node reports a Docker error"),
     ("label", "no label is invalid"),
     ("service", "no routed Docker service is down"),

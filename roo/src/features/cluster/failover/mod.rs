@@ -1,0 +1,102 @@
+//! Keeps visitors away from a failing node: the state of `/.roo/health`, and `--failover-dns`.
+//!
+//! The leader has all nodes check each address, and changes the records by their majority. Nothing is stored: a new leader
+//! reads the records from the provider.
+
+mod checks;
+mod node_health;
+mod plan;
+mod records;
+
+use std::sync::Arc;
+
+use futures_util::future::{join, join_all};
+use parking_lot::Mutex;
+use roo_kv::Store;
+use tokio::sync::watch;
+
+use super::model::status::DnsFailover;
+use crate::config::FailoverConfig;
+use crate::context::Context;
+use crate::context::problems::{Problem, Problems};
+use crate::store::singleton;
+
+const CHECK: &str = "failover";
+/// Nodes of earlier feature levels have no `/.roo/health`, and would be withdrawn.
+const LEVEL: u8 = 5;
+
+pub(crate) struct Failover {
+    config: FailoverConfig,
+    store: Store,
+    problems: Problems,
+    /// The leader's findings, which it sends to all nodes.
+    report: Mutex<Vec<DnsFailover>>,
+}
+
+impl Failover {
+    /// Returns `None` without `--failover-dns`.
+    pub(super) fn start(context: &mut Context<'_>) -> Option<Arc<Self>> {
+        node_health::start(context);
+        let (config, store) = (context.config.failover.clone()?, context.store.clone());
+        let failover = Arc::new(Self { config, store, problems: context.problems.clone(), report: Mutex::default() });
+        checks::serve(&failover);
+        let (running, shutdown) = (failover.clone(), context.shutdown.clone());
+        context.tasks.spawn(async move {
+            shutdown.run_until_cancelled(singleton::on_leader(running.store.clone(), || running.lead())).await;
+        });
+        Some(failover)
+    }
+
+    pub(super) fn report(&self) -> Vec<DnsFailover> {
+        self.report.lock().clone()
+    }
+
+    async fn lead(&self) {
+        self.store.feature_level_reached(LEVEL).await;
+        let _leading = Leading(self);
+        self.edit_report(|report| report.retain(|it| self.config.names.iter().any(|(name, _)| *name == it.name)));
+        let health = watch::Sender::default();
+        let mut writers = Vec::new();
+        for (name, addresses) in &self.config.names {
+            writers.push(records::keep(self, name, addresses, health.subscribe()));
+        }
+        join(checks::run(self, &health), join_all(writers)).await;
+    }
+
+    /// On the leader, which alone lists the findings as its problems.
+    fn edit_report(&self, edit: impl FnOnce(&mut Vec<DnsFailover>)) {
+        let mut report = self.report.lock();
+        edit(&mut report);
+        report.sort_by_key(DnsFailover::subject);
+        for finding in report.iter() {
+            let fix = match finding.address {
+                Some(_) => "check that machine, and that the other nodes reach its HTTP port",
+                None => "check --acme-dns and its credentials; Roo keeps trying",
+            };
+            let message = format!("reports that {}", finding.message);
+            self.problems.set(
+                CHECK,
+                &finding.subject(),
+                Problem { is_error: true, message, fix, ..Problem::default() },
+            );
+        }
+        self.clear_problems_except(&report);
+    }
+
+    fn clear_problems_except(&self, current: &[DnsFailover]) {
+        for ((check, subject), _) in self.problems.list() {
+            if check == CHECK && current.iter().all(|finding| finding.subject() != subject) {
+                self.problems.clear(CHECK, &subject);
+            }
+        }
+    }
+}
+
+/// Ends the problems with the leadership.
+struct Leading<'a>(&'a Failover);
+
+impl Drop for Leading<'_> {
+    fn drop(&mut self) {
+        self.0.clear_problems_except(&[]);
+    }
+}

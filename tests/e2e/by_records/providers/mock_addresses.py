@@ -1,0 +1,79 @@
+"""The address records of `edge` at four providers. Each write prints the provider's records as they are afterwards."""
+
+import itertools
+
+IDS = itertools.count(10)
+APIS = {}
+
+
+def api(host):
+    records = {n: {"value": f"127.0.0.{n}", "type": "A", "ttl": 3600, "proxied": True} for n in (2, 9)}
+
+    def register(handler):
+        def call(request, path, query, body):
+            listed = {n: record for n, record in records.items() if record["type"] in [*path, *query.values()]}
+            result = handler(records, listed, request.command, path, body)
+            if request.command != "GET":
+                rows = sorted(
+                    f"{r['value']}/{r['ttl']}" + "/direct" * (r.get("proxied") is False) for r in records.values()
+                )
+                print(f"{handler.__name__} has {' '.join(rows)}\n", end="")
+            return (404, {}) if result is None else (200, result)
+
+        APIS[host] = call
+
+    return register
+
+
+@api("api.cloudflare.com")
+def cloudflare(records, listed, method, path, body):
+    if method == "POST":
+        assert body["name"] == "edge.shop.example"
+        records[next(IDS)] = {**body, "value": body["content"]}
+    if method == "DELETE":
+        del records[int(path[-1])]
+    rows = [{**record, "id": str(n), "content": record["value"]} for n, record in listed.items()]
+    return {"success": True, "result": [{"id": "zone"}] if path[-1] == "zones" else rows}
+
+
+@api("api.digitalocean.com")
+def digitalocean(records, listed, method, path, body):
+    if method == "POST":
+        assert body["name"] == "edge"
+        records[number := next(IDS)] = {**body, "value": body["data"]}
+        return {"domain_record": {**body, "id": number}}
+    if method == "DELETE":
+        del records[int(path[-1])]
+    return {"domain_records": [{**r, "id": n, "name": "edge", "data": r["value"]} for n, r in listed.items()]}
+
+
+@api("api.hetzner.cloud")
+def hetzner(records, listed, method, path, body):
+    assert path[4] == "edge"
+    if method == "GET":
+        rows = list(listed.values())
+        return {"rrset": {"ttl": rows[0]["ttl"], "records": rows}} if rows else None
+    if path[-1] == "add_records":
+        records[next(IDS)] = {**body["records"][0], "type": path[5], "ttl": 3600}
+    for number, record in listed.items():
+        record["ttl"] = body.get("ttl", record["ttl"])
+        if path[-1] == "remove_records" and {"value": record["value"]} in body["records"]:
+            del records[number]
+    return {"action": {"id": 1, "status": "success"}}
+
+
+@api("eu.api.ovh.com")
+def ovh(records, listed, method, path, body):
+    match method, path[4:]:
+        case "GET", ["record"]:
+            return [99, *listed]
+        case "GET", ["record", "99"]:
+            return {"id": 99, "subDomain": "edge2", "target": "127.0.0.2"}
+        case "GET", ["record", number]:
+            return {"id": int(number), "subDomain": "edge", "target": records[int(number)]["value"]}
+        case "POST", ["record"]:
+            records[number := next(IDS)] = {**body, "value": body["target"], "type": body["fieldType"]}
+            return {**body, "id": number}
+        case "DELETE", ["record", number]:
+            del records[int(number)]
+    return {}

@@ -1,0 +1,254 @@
+"""Three machines with a public and a private network, in namespaces of their own: `machines.py test|bench [WAY...]`.
+
+`test` checks the shipped configuration of keepalived. `bench` counts failed connections while machines fail.
+Needs root, and the binary in ROO_BIN.
+"""
+
+import contextlib
+import http.client
+import http.server
+import json
+import os
+import signal
+import subprocess
+import sys
+import tempfile
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+MISC = Path(__file__).resolve().parents[3] / "misc"
+MACHINES = (1, 2, 3)
+# The addresses of the shipped files. This process is host 254 of both networks.
+PUBLIC, PRIVATE = "203.0.113.", "10.9.1."
+SHARED = f"{PUBLIC}10"
+TOKEN = "a-token-for-the-failover-test"
+TSIG = "a2V5IGZvciB0aGUgZmFpbG92ZXIgdGVzdA=="
+
+
+def ip(arguments):
+    return subprocess.check_output(["ip", *arguments.split()], text=True)
+
+
+def fetch(address, path="/", host="shop.test", body=None):
+    try:
+        with contextlib.closing(http.client.HTTPConnection(address, timeout=2)) as client:
+            client.request("PUT" if body else "GET", path, body, {"Host": host, "Authorization": f"Bearer {TOKEN}"})
+            response = client.getresponse()
+            return response.status, response.read()
+    except (OSError, http.client.HTTPException):
+        return None, b"{}"
+
+
+def api(machine, path, body=None):
+    return fetch(f"{PUBLIC}{machine}:6299", path, "localhost", body)
+
+
+def serves(address):
+    return fetch(address)[0] == 200
+
+
+def health(machine):
+    return fetch(f"{PUBLIC}{machine}", "/.roo/health", "")[0]
+
+
+def until(condition):
+    deadline = time.monotonic() + 120
+    while not (result := condition()):
+        assert time.monotonic() < deadline, "timed out"
+        time.sleep(0.1)
+    return result
+
+
+def holder():
+    holders = [machine for machine in MACHINES if f" {SHARED}/" in ip(f"-n m{machine} address")]
+    return holders[0] if len(holders) == 1 else None
+
+
+def connect(machines, is_connected, networks=("public", "private")):
+    for machine in machines:
+        for network in networks:
+            ip(f"link set {network}{machine} " + (f"master {network}" if is_connected else "nomaster"))
+
+
+class Application(http.server.BaseHTTPRequestHandler):
+    def do_GET(self):
+        self.wfile.write(b"HTTP/1.0 200 OK\r\nContent-Length: 0\r\n\r\n")
+
+
+def create_networks():
+    subprocess.run(["mount", "-t", "tmpfs", "none", "/run"], check=True)
+    ip("link set lo up")
+    for machine in MACHINES:
+        ip(f"netns add m{machine}")
+        ip(f"-n m{machine} link set lo up")
+    for index, (network, prefix) in enumerate({"public": PUBLIC, "private": PRIVATE}.items()):
+        ip(f"link add {network} address 02:00:00:00:01:0{index} up type bridge")
+        ip(f"address add {prefix}254/24 dev {network}")
+        for machine in MACHINES:
+            ip(f"link add {network}{machine} up type veth peer name eth{index} netns m{machine}")
+            ip(f"-n m{machine} address add {prefix}{machine}/24 dev eth{index}")
+            ip(f"-n m{machine} link set eth{index} up")
+    application = http.server.ThreadingHTTPServer((f"{PRIVATE}254", 9000), Application)
+    threading.Thread(target=application.serve_forever, daemon=True).start()
+
+
+class Site(contextlib.ExitStack):
+    """A cluster that serves shop.test. `records`, `keepalived` and `haproxy` return the addresses that visitors use."""
+
+    def __init__(self):
+        super().__init__()
+        self.directory = Path(self.enter_context(tempfile.TemporaryDirectory()))
+        connect(MACHINES, True)
+        ip("neighbour flush all")
+        for machine in MACHINES:
+            ip(f"-n m{machine} address flush to {SHARED}/32")
+
+    def spawn(self, machine, command):
+        prefix = ["ip", "netns", "exec", f"m{machine}"] if machine else []
+        with open(self.directory / f"{Path(command[0]).name}{machine}.log", "w") as log:
+            process = subprocess.Popen(prefix + command, cwd=self.directory, stdout=log, stderr=log, process_group=0)
+        self.callback(process.wait)
+        self.callback(os.killpg, process.pid, signal.SIGKILL)
+        return process
+
+    def cluster(self, flags=""):
+        flags += (
+            f" --acme-directory off --secret secret-{TOKEN} --token {TOKEN} --api :6299 --workers 1 --stop-delay 5s"
+        )
+        flags += " --start-delay 200ms --peers " + ",".join(f"{PRIVATE}{machine}" for machine in MACHINES)
+        command = [os.path.abspath(os.environ["ROO_BIN"]), "run", *flags.split()]
+        self.nodes = {m: self.spawn(m, [*command, f"--data-dir={m}", f"--raft={PRIVATE}{m}:6300"]) for m in MACHINES}
+        until(lambda: all(len(self.status(machine).get("voters", [])) == 3 for machine in MACHINES))
+        self.route(9000)
+
+    def status(self, machine):
+        return json.loads(api(machine, "/roo/v1/status")[1])
+
+    def route(self, port):
+        key, url = "/roo/v1/kv/com.roo.host:shop.test:http", f"http://{PRIVATE}254:{port}"
+        until(lambda: api(1, key, url)[0] == 200 and all(api(machine, key)[0] == 200 for machine in MACHINES))
+
+    def records(self):
+        self.cluster()
+        return [f"{PUBLIC}{machine}" for machine in MACHINES]
+
+    def keepalived(self):
+        self.cluster()
+        for machine, priority in zip(MACHINES, (200, 120, 40), strict=True):
+            file = self.directory / f"keepalived{machine}.conf"
+            file.write_text((MISC / "keepalived.conf").read_text().replace("priority 200", f"priority {priority}"))
+            self.spawn(machine, f"keepalived -nlPf {file} -p {file}.pid -r {file}.vrrp.pid".split())
+            until(holder)
+        until(lambda: all(self.standbys(machine) for machine in MACHINES))
+        return [SHARED]
+
+    def log(self, machine):
+        return (self.directory / f"keepalived{machine}.log").read_text()
+
+    def standbys(self, machine):
+        return self.log(machine).count("Entering BACKUP")
+
+    def haproxy(self):
+        self.cluster(f"--proxy-protocol-from {PUBLIC}254")
+        self.spawn(None, ["haproxy", "-f", str(MISC / "haproxy.cfg")])
+        return ["127.0.0.1"]
+
+    def dns(self):
+        (self.directory / "example.zone").write_text("@ 60 SOA ns hostmaster 1 60 60 60 1\n@ 60 NS ns.test.\n")
+        (self.directory / "knot.conf").write_text(
+            f"server:\n rundir: {self.directory}\n listen: {PUBLIC}254@53\ndatabase:\n storage: {self.directory}\n"
+            f"key:\n - id: roo\n   algorithm: hmac-sha256\n   secret: {TSIG}\n"
+            "acl:\n - id: roo\n   key: roo\n   action: update\n"
+            f"zone:\n - domain: example\n   storage: {self.directory}\n   acl: roo\n"
+        )
+        self.spawn(None, ["knotd", "-c", "knot.conf"])
+        provider = f"--acme-dns rfc2136:{PUBLIC}254 --acme-dns-key roo --acme-dns-secret {TSIG}"
+        self.cluster(f"{provider} --failover-dns edge.example={PUBLIC}1,{PUBLIC}2,{PUBLIC}3")
+
+
+def stays(machine, status):
+    """Spans several of the node's probes, and of keepalived's elections."""
+    for _ in range(20):
+        assert until(lambda: health(machine)) == status
+        time.sleep(0.15)
+
+
+def test():
+    with Site() as site:
+        site.keepalived()
+        first = until(holder)
+        connect([first], False, ["private"])
+        until(lambda: health(first) == 503 and holder() not in (first, None) and serves(SHARED))
+        stays(first, 503)
+
+        standbys = site.standbys(first)
+        connect([first], True)
+        until(lambda: site.standbys(first) > standbys)
+        stays(first, 200)
+        # On a busy machine a check may time out, which moves the address too.
+        assert holder() != first or any(
+            "Entering FAULT" in site.log(m).partition("MASTER")[2] for m in MACHINES if m != first
+        )
+
+        # The last node keeps its visitors, even while its application refuses connections.
+        site.route(9)
+        connect([machine for machine in MACHINES if machine != first], False)
+        until(lambda: api(first, "/readyz")[0] == 503 and fetch(SHARED, "/.roo/health", "")[0] == 200)
+        stays(first, 200)
+
+
+FAULTS = {
+    "a machine loses power": lambda _: connect([1], False),
+    "Roo is stopped": lambda node: os.kill(node.pid, signal.SIGTERM),
+    "Roo is frozen": lambda node: os.kill(node.pid, signal.SIGSTOP),
+    "its private network fails": lambda _: connect([1], False, ["private"]),
+    "the other two lose power": lambda _: connect([2, 3], False),
+}
+
+
+def failed_connections(way, fault):
+    with Site() as site, ThreadPoolExecutor(50) as pool:
+        addresses = getattr(site, way)()
+        until(lambda: all(map(serves, addresses * 3)))
+        fault(site.nodes[1])
+        visits = []
+        for number in range(150):
+            visits.append(pool.submit(serves, addresses[number % len(addresses)]))
+            time.sleep(0.1)
+        served = [visit.result() for visit in visits]
+    return f"{served.count(False)}" + "*" * (False in served[-3:])
+
+
+def seconds_until_withdrawn(is_leader):
+    def published():
+        return subprocess.check_output(["kdig", f"@{PUBLIC}254", "+short", "edge.example"], text=True).split()
+
+    with Site() as site:
+        site.dns()
+        until(lambda: len(published()) == 3)
+        machine = next(machine for machine in MACHINES if (site.status(machine)["role"] == "leader") == is_leader)
+        connect([machine], False)
+        began = time.monotonic()
+        until(lambda: f"{PUBLIC}{machine}" not in published())
+        return time.monotonic() - began
+
+
+def bench(*ways):
+    ways = ways or ("records", "keepalived", "haproxy")
+    print(f"| failed of 150 in 15 s; * and it goes on | {' | '.join(ways)} |\n|---|" + "--:|" * len(ways))
+    for name, fault in FAULTS.items():
+        print(f"| {name} | {' | '.join(failed_connections(way, fault) for way in ways)} |", flush=True)
+    print(f"\nWithdrawn from DNS: a follower after {seconds_until_withdrawn(False):.1f} s", end="")
+    print(f", the leader after {seconds_until_withdrawn(True):.1f} s")
+
+
+if sys.argv[1] != "--inside":
+    os.environ["PATH"] += ":/usr/sbin"
+    os.execvp(
+        "unshare",
+        ["unshare", "-nmpf", "--kill-child", "--mount-proc", sys.executable, __file__, "--inside", *sys.argv[1:]],
+    )
+create_networks()
+{"test": test, "bench": bench}[sys.argv[2]](*sys.argv[3:])
