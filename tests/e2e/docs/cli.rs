@@ -29,14 +29,15 @@ fn help(command: &str, flag: &str) -> Result<String> {
 #[test]
 fn the_short_help_fits_on_a_screen_and_the_long_help_has_all_flags() -> Result<()> {
     let rows = |text: &str| text.lines().map(|line| line.chars().count().div_ceil(100).max(1)).sum::<usize>();
-    for command in ["route add", "policy add", "route set", "policy set"] {
+    for command in ["route add", "policy add", "route set", "policy set", "run", "dev"] {
         let short = help(command, "-h")?;
         ensure!(rows(&short) <= 40, "{short}");
     }
-    for command in ["route add", "policy add"] {
+    for (command, rare) in [("route add", "--cors-max-age"), ("policy add", "--cors-max-age"), ("run", "--voters-max")]
+    {
         let (short, long) = (help(command, "-h")?, help(command, "--help")?);
         ensure!(rows(&short) == short.lines().count(), "a line is wider than 100 columns:\n{short}");
-        ensure!(short.contains(&format!("`roo {command} --help`")) && long.contains("--cors-max-age"), "{short}");
+        ensure!(short.contains(&format!("`roo {command} --help`")) && long.contains(rare), "{short}");
         let all: Vec<&str> = long.split([' ', '[', '\n']).collect();
         for flag in short.split_whitespace().filter(|word| word.starts_with("--") && *word != "--help`") {
             ensure!(all.contains(&flag), "`roo {command}` has no {flag}");

@@ -77,7 +77,7 @@ enum Command {
     Ban(WithClient<ban::Command>),
     /// Add, list and remove customers' own domains
     Domain(WithClient<domain::Command>),
-    /// Make the routes and policies match a file
+    /// Apply a file of routes and policies, or import one from nginx, Caddy or Traefik
     Apply(apply::Args),
     /// Print the routes and policies as a file for `roo apply`
     Export(apply::export::Args),

@@ -21,7 +21,8 @@ use crate::cli::client::ClientArgs;
 /// Subcommand names that mean the same. A subcommand with one of them answers to the others.
 const SYNONYMS: [&[&str]; 3] = [&["ls", "list"], &["rm", "del", "delete", "remove"], &["show", "get", "inspect"]];
 
-const EXIT_CODES: &str = "Exit codes: 0 success, 1 failure, 2 usage error, 3 the node is unreachable.";
+const EXIT_CODES: &str =
+    "Exit codes: 0 success, 1 failure, 2 usage error, 3 the node is unreachable, 4 --exit-code found a difference.";
 
 /// Parses a command line, including the program name.
 pub(crate) fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Cli, clap::Error> {

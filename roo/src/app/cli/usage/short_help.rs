@@ -1,4 +1,4 @@
-//! `-h` of the commands that have a flag for each route field: the common flags, on one screen. `--help` has all.
+//! `-h` of the commands that have a flag for each route field or setting: the common flags, on one screen. `--help` has all.
 
 use clap::Command;
 
@@ -35,13 +35,47 @@ const POLICY_FLAGS: &str = "  \
   --addr ADDR               The node's API
 ";
 
-/// Replaces the help of `route add` and `policy add`.
+const NODE_FLAGS: &str = "  \
+  --data-dir DIR            Where the node keeps its store and certificates
+  --http ADDRS              HTTP listeners
+  --https ADDRS             HTTPS listeners
+  --api ADDR                API listener; keep it on a private network
+  --acme-email EMAIL        Contact address for the ACME account
+  --acme-staging            Use Let's Encrypt's staging CA, for testing
+  --acme-directory URL      Another CA, `internal` for Roo's own, or `off`
+  --acme-dns PROVIDER       DNS provider, for wildcard certificates
+  --peers ADDRS             The nodes of the cluster
+  --secret TEXT             The secret that they share
+  --swarm                   Take routes from Docker labels
+  --apply PATH              Take routes from a file
+  --file-roots DIRS         Allow routes to serve files below these directories
+  --trusted-proxies CIDRS   Trust X-Forwarded-* headers from these networks
+  --dashboard-host NAME     Serve the dashboard at this host
+  --access-log PATH         Log requests to a file, or to `stdout`
+  --backup-dir DIR          Write a backup there every day
+  --notify URL              Report problems to this webhook
+";
+
+fn for_node(command: Command) -> Command {
+    let name = command.get_name();
+    let help = format!(
+        "{}\n\n{} roo {name} [OPTIONS] [CONFIG]\n\n{}\n{NODE_FLAGS}\n\
+         Each flag is also a variable, such as ROO_DATA_DIR. Run `roo {name} --help` for all flags.\n",
+        about(&command),
+        heading("Usage"),
+        heading("Common options"),
+    );
+    command.override_help(help)
+}
+
+/// Replaces the help of `run`, `dev`, `route add` and `policy add`.
 pub(super) fn apply(root: Command) -> Command {
     root.mut_subcommands(|parent| {
         let name = parent.get_name().to_owned();
         let (usage, arguments, flags) = match name.as_str() {
             "route" => ("<RULE> [TO]...", ROUTE_ARGUMENTS, ROUTE_FLAGS),
             "policy" => ("<NAME>", POLICY_ARGUMENTS, ""),
+            "run" | "dev" => return for_node(parent),
             _ => return parent,
         };
         parent.mut_subcommands(|command| {
