@@ -28,7 +28,7 @@ install -D -m 644 "$here/misc/tarball.md" "$work/$name/README.md"
 install -m 644 "$here/misc/deb/roo.service" "$work/$name/roo.service"
 install -m 644 "$here/misc/deb/default" "$work/$name/roo.default"
 # The manual and what it links to keep their paths, so that its links and commands hold.
-(cd "$here" && cp -R --parents LICENSE-* {ARCHITECTURE,BENCHMARKS,CONTRIBUTING}.md docs tests/fixtures/README.md Dockerfile \
+(cd "$here" && cp -R --parents LICENSE-* {ARCHITECTURE,BENCHMARKS,CONTRIBUTING,SECURITY}.md docs tests/fixtures/README.md Dockerfile \
   roo-docker-compose.yml misc/{compose.yaml,haproxy.cfg,keepalived.conf,image.sh,preflight.sh,rootfs.sh,strip.sh,monitoring,screenshot.png} "$work/$name")
 # The symbol table stays: profiles need function names.
 "$here/misc/strip.sh" "$binary" "$work/$name/roo"
