@@ -34,14 +34,22 @@ pub(super) const BUFFER_FULL: Refusal = Refusal {
     message: "there is no space to buffer the request body",
 };
 
+/// By default, a body that states its length is read first up to this size, unless it is a form.
 const SMALL_BYTES_MAX: u64 = MEMORY_BYTES_MAX as u64;
+
+/// The same for a form, and for a body without a length.
+const UPLOAD_BYTES_MAX: u64 = 32 << 20;
 
 /// After this pause a body of unknown length is streamed: its client may be waiting for the response.
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
 /// After this time it is streamed even without a pause, unless it has one of the [`DOCUMENT_TYPES`].
 const DELAY_MAX: Duration = Duration::from_secs(2);
-const DOCUMENT_TYPES: &[&str] = &["application/json", "application/xml", "text/xml"];
+const DOCUMENT_TYPES: &[&str] =
+    &["application/json", "application/xml", "text/xml", "application/pdf", "application/zip", "image/"];
+
+/// These only begin like a document type.
+const SEQUENCE_TYPES: &[&str] = &["application/jsonl", "application/json-seq"];
 
 /// A form is never a duplex stream, so it may pause.
 const FORM_TYPES: &[&str] = &["application/x-www-form-urlencoded", "multipart/form-data"];
@@ -49,7 +57,7 @@ const FORM_TYPES: &[&str] = &["application/x-www-form-urlencoded", "multipart/fo
 /// How much of a request body is read first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Plan {
-    /// Up to 64 KiB. The rest is streamed.
+    /// Up to [`UPLOAD_BYTES_MAX`], as far as there is space. The rest is streamed.
     Small,
     /// All of it. A body above this size is refused.
     Whole(u64),
@@ -62,9 +70,10 @@ pub(crate) fn plan(outgoing: &Outgoing<'_>, entry: &Entry, arrived: usize) -> Op
     }
     let fields = &outgoing.request.fields;
     let announces_trailers = || fields.iter().any(|field| field.name.eq_ignore_ascii_case(b"trailer"));
+    let bytes_max = || if streaming::has_type(fields, FORM_TYPES) { UPLOAD_BYTES_MAX } else { SMALL_BYTES_MAX };
     let plan = match (entry.route.request_buffering(), outgoing.request.framing) {
         (Buffering::Off, _) => return None,
-        (Buffering::Small, Framing::Length(length)) if length <= arrived as u64 || length > SMALL_BYTES_MAX => {
+        (Buffering::Small, Framing::Length(length)) if length <= arrived as u64 || length > bytes_max() => {
             return None;
         }
         (Buffering::Small, _) if announces_trailers() => return None,
@@ -145,7 +154,8 @@ pub(crate) async fn read<D: Downstream>(
     let body_timeout = entry.route.body_timeout.unwrap_or(worker.shared.config.timeouts.body);
     let pause_max = if may_be_duplex { PAUSE_MAX } else { body_timeout };
     let began = Instant::now();
-    let is_urgent = may_be_duplex && !streaming::has_type(&outgoing.request.fields, DOCUMENT_TYPES);
+    let has_type = |types| streaming::has_type(&outgoing.request.fields, types);
+    let is_urgent = may_be_duplex && (!has_type(DOCUMENT_TYPES) || has_type(SEQUENCE_TYPES));
     let spool = Spool::new(worker.shared.spools.clone());
     let mut reader = Reader { plan, framing, decoder: Decoder::new(framing), spool, is_complete: false };
     let (mut timer, mut stall, mut progress) = (pin!(sleep_until(began + pause_max)), Stall::default(), 0);
@@ -193,7 +203,7 @@ impl Reader {
                 Plan::Whole(max) if self.decoder.content() > max => {
                     return Poll::Ready(Err(Failure::Policy(&TOO_LARGE)));
                 }
-                Plan::Small if self.decoder.content() > SMALL_BYTES_MAX => return Poll::Ready(Ok(())),
+                Plan::Small if self.decoder.content() > UPLOAD_BYTES_MAX => return Poll::Ready(Ok(())),
                 _ if self.is_complete => return Poll::Ready(Ok(())),
                 _ => {}
             }

@@ -209,8 +209,8 @@ async fn handshake(
     stream: Stream,
 ) -> Result<tokio_rustls::client::TlsStream<Stream>, ConnectError> {
     let client = profile.client(&worker.shared.client_certificates).map_err(ConnectError::Tls)?;
-    TlsConnector::from(client.config)
-        .connect(client.name, stream)
-        .await
-        .map_err(|fault| ConnectError::Tls(fault.to_string()))
+    TlsConnector::from(client.config).connect(client.name, stream).await.map_err(|error| match error.kind() {
+        io::ErrorKind::InvalidData => ConnectError::Tls(error.to_string()),
+        _ => ConnectError::TlsClosed(error),
+    })
 }

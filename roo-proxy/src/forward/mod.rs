@@ -7,9 +7,12 @@ pub(crate) mod edits;
 pub(crate) mod fastcgi;
 pub(crate) mod health;
 pub(crate) mod pick;
+pub(crate) mod report;
 mod request;
 mod response;
 mod send;
+#[cfg(test)]
+mod simulation_test;
 mod slow;
 pub(crate) mod stream;
 pub(crate) mod subrequest;

@@ -1,6 +1,7 @@
 //! Which instance a request goes to.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use arc_swap::Guard;
 use futures_util::StreamExt;
@@ -9,14 +10,15 @@ use http::StatusCode;
 use tokio::time::Instant;
 
 use super::edits::Affinity;
+use crate::config::Timeouts;
 use crate::message::failure::{Failure, Refusal};
 use crate::route::service_table::ServiceTable;
 use crate::router::Entry;
 use crate::upstream::TRIES;
 use crate::upstream::group::{Group, Member, Sources, Tried};
 use crate::upstream::health::HealthStates;
-use crate::upstream::instance::{Chosen, InFlight, Instance};
-use crate::upstream::paths::PathId;
+use crate::upstream::in_flight::InFlight;
+use crate::upstream::instance::{Chosen, Instance};
 use crate::upstream::resolver::Name;
 use crate::worker::Worker;
 
@@ -26,8 +28,8 @@ pub(crate) struct Picked {
     pub(crate) chosen: Chosen,
     /// How many instances may be tried, this one included.
     pub(crate) left: usize,
-    /// The request's path, if the instance has peers to be compared with.
-    pub(crate) path: Option<PathId>,
+    /// Whether the route has other instances to compare it with.
+    pub(crate) has_peers: bool,
     /// Whether a cookie, a hash or the client's connection chose the instance.
     pub(crate) has_affinity: bool,
 }
@@ -49,7 +51,8 @@ pub(crate) enum Unpicked {
 pub(crate) struct Criteria<'a> {
     pub(crate) turn: usize,
     pub(crate) tried: &'a Tried,
-    pub(crate) path: &'a str,
+    /// A TCP connection or a UDP session has no response that could be late.
+    pub(crate) is_stream: bool,
     /// Set if the client has upstream connections of its own: NTLM needs all steps of a login on one connection.
     pub(crate) pinned_client: Option<u64>,
     pub(crate) affinity: Option<&'a Affinity>,
@@ -60,7 +63,7 @@ pub(crate) struct Criteria<'a> {
 impl<'a> Criteria<'a> {
     /// For a TCP connection or a UDP session.
     pub(crate) fn for_stream(turn: usize, tried: &'a Tried) -> Criteria<'a> {
-        Criteria { turn, tried, path: "", pinned_client: None, affinity: None, skips_queue: true }
+        Criteria { turn, tried, is_stream: true, pinned_client: None, affinity: None, skips_queue: true }
     }
 
     fn is_untried(&self, member: &Member) -> bool {
@@ -75,13 +78,37 @@ impl<'a> Criteria<'a> {
     /// `None` if the instance is at its limit.
     #[inline(always)]
     fn take(&self, group: &Group, instance: &Arc<Instance>, chosen: Chosen) -> Option<Picked> {
-        let mut in_flight = instance.begin()?;
-        if chosen == Chosen::Probe {
-            in_flight.begin_probe();
-        }
+        let in_flight = instance.begin()?;
         let left = TRIES.min(group.members.len()).saturating_sub(self.tried.iter().flatten().count()).max(1);
-        let path = (group.members.len() > 1).then(|| PathId::of(self.path));
-        Some(Picked { in_flight, chosen, left, path, has_affinity: false })
+        Some(Picked { in_flight, chosen, left, has_peers: group.members.len() > 1, has_affinity: false })
+    }
+
+    /// As [`Criteria::take`], with stall detection. Also `None` if the instance is stalled, unless the request probes it or
+    /// `accepts_stalled`.
+    #[inline(never)]
+    fn take_checked(
+        &self,
+        entry: &Entry,
+        group: &Group,
+        (instance, chosen): (&Arc<Instance>, Chosen),
+        accepts_stalled: impl FnOnce() -> bool,
+    ) -> Option<Picked> {
+        let (upstreams, was_stalled) = (&entry.upstreams, instance.progress.is_stalled());
+        let check =
+            (upstreams.options.detects_stalls && !self.is_stream).then(|| upstreams.claim_check(instance)).flatten();
+        let may_probe = || self.is_first() && instance.has_capacity();
+        let is_admitted = check.map_or(!was_stalled, |now| upstreams.check_stall(group, instance, may_probe(), now));
+        if !was_stalled && !is_admitted {
+            entry.measures().stalled(&entry.origin);
+        }
+        if !is_admitted && chosen == Chosen::Turn && !accepts_stalled() {
+            return None;
+        }
+        let mut picked = self.take(group, instance, chosen)?;
+        if let Some(now) = check {
+            picked.in_flight.sample(upstreams, now);
+        }
+        Some(picked)
     }
 }
 
@@ -91,7 +118,7 @@ pub(crate) fn pick(worker: &Worker, entry: &Entry, criteria: &Criteria<'_>) -> R
     let group = current_group(worker, entry);
     let group = group.as_deref().ok_or(Unpicked::NoInstance)?;
     if (criteria.pinned_client.is_some() || criteria.affinity.is_some())
-        && let Some(picked) = by_affinity(worker, group, criteria)
+        && let Some(picked) = by_affinity(worker, entry, group, criteria)
     {
         return picked;
     }
@@ -104,91 +131,86 @@ pub(crate) fn pick(worker: &Worker, entry: &Entry, criteria: &Criteria<'_>) -> R
     {
         return Err(Unpicked::Full(None));
     }
+    by_balance(entry, group, criteria)
+}
+
+/// The instance that the load balancing chooses, or another one if that is stalled or at its limit.
+#[inline(always)]
+pub(super) fn by_balance(entry: &Entry, group: &Group, criteria: &Criteria<'_>) -> Result<Picked, Unpicked> {
     let (instance, chosen) =
         entry.upstreams.choose(group, criteria.turn, criteria.tried).ok_or(Unpicked::NoInstance)?;
-    if !instance.progress.is_suspect()
-        && let Some(picked) = criteria.take(group, instance, chosen)
-    {
-        return Ok(picked);
+    if group.members.len() == 1 && !instance.progress.is_stalled() {
+        return criteria.take(group, instance, chosen).ok_or(Unpicked::Full(None));
     }
-    unless_stalled_or_full(entry, group, criteria, (instance, chosen))
+    let picked = criteria.take_checked(entry, group, (instance, chosen), || false);
+    picked.or_else(|| divert(entry, group, criteria)).ok_or(Unpicked::Full(None))
 }
 
-/// The instance that the client's connection is pinned to, else the healthy one with the highest score. An ejected one
-/// counts when it is due for a probe, so that it can recover. `None` leaves the choice to the load balancing.
+/// The instance that the client's connection is pinned to, else the one with the highest score. One that is gone or frozen
+/// counts only when it is due for a probe. `None` leaves the choice to the load balancing.
 #[inline(never)]
-fn by_affinity(worker: &Worker, group: &Group, criteria: &Criteria<'_>) -> Option<Result<Picked, Unpicked>> {
-    let candidates = || group.members.iter().filter(|member| member.takes() && criteria.is_untried(member));
-    let pinned = criteria.pinned_client.and_then(|client| {
-        candidates().find(|member| !member.instance.is_out() && worker.pool.has_own(client, &member.instance.address))
-    });
-    let (instance, chosen) = if let Some(member) = pinned {
-        (&member.instance, Chosen::Turn)
-    } else {
-        let affinity = criteria.affinity?;
-        let scored = || candidates().filter_map(|member| Some((affinity(member)?, &member.instance)));
-        let (_, best) = scored().max_by_key(|(score, _)| *score)?;
-        if !best.is_out() {
-            (best, Chosen::Turn)
-        } else if criteria.is_first() && best.try_probe(Instant::now()) {
-            (best, Chosen::Probe)
-        } else {
-            (scored().filter(|(_, instance)| !instance.is_out()).max_by_key(|(score, _)| *score)?.1, Chosen::Turn)
-        }
-    };
-    let is_next = criteria.skips_queue || instance.line.is_empty();
-    let picked = is_next.then(|| criteria.take(group, instance, chosen)).flatten();
-    Some(
-        picked
-            .map(|picked| Picked { has_affinity: true, ..picked })
-            .ok_or_else(|| Unpicked::Full(Some(instance.clone()))),
-    )
-}
-
-/// The instance that the load balancing chose, or another one if that is stalled or at its limit.
-#[cold]
-fn unless_stalled_or_full(
+fn by_affinity(
+    worker: &Worker,
     entry: &Entry,
     group: &Group,
     criteria: &Criteria<'_>,
-    (instance, chosen): (&Arc<Instance>, Chosen),
-) -> Result<Picked, Unpicked> {
-    let (upstreams, now) = (&entry.upstreams, Instant::now());
-    let is_stalled = |instance: &Instance| {
-        let is_suspect = instance.progress.is_suspect() && !instance.is_out();
-        if is_suspect && upstreams.update_stall(group, instance, now) {
-            entry.measures().stalled(&entry.origin);
+) -> Option<Result<Picked, Unpicked>> {
+    let is_alive = |instance: &Instance| !instance.is_gone_or_frozen(&entry.upstreams.ejection);
+    let take = |instance: &Arc<Instance>| {
+        let is_probe = instance.is_out() && criteria.is_first() && instance.try_probe(Instant::now());
+        let is_allowed = is_probe || !instance.is_out() || is_alive(instance);
+        let choice = (instance, if is_probe { Chosen::Probe } else { Chosen::Turn });
+        let is_next = is_allowed && (criteria.skips_queue || instance.line.is_empty());
+        match is_next.then(|| criteria.take_checked(entry, group, choice, || is_alive(instance))).flatten() {
+            Some(picked) => Some(Ok(Picked { has_affinity: true, ..picked })),
+            None => is_alive(instance).then(|| Err(Unpicked::Full(Some(instance.clone())))),
         }
-        is_suspect && instance.progress.is_stalled()
     };
-    let is_avoided = is_stalled(instance);
-    if (!is_avoided || criteria.is_first() && upstreams.try_stall_probe(instance, PathId::of(criteria.path), now))
-        && let Some(mut picked) = criteria.take(group, instance, chosen)
-    {
-        if is_avoided {
-            picked.in_flight.begin_probe();
-        }
-        return Ok(picked);
+    let candidates = || group.members.iter().filter(|member| member.takes() && criteria.is_untried(member));
+    let pinned = criteria.pinned_client.and_then(|client| {
+        candidates().find(|member| is_alive(&member.instance) && worker.pool.has_own(client, &member.instance.address))
+    });
+    if let Some(member) = pinned {
+        return take(&member.instance);
     }
-    let is_candidate = |member: &Member| {
-        criteria.is_untried(member)
-            && (chosen == Chosen::Panic || !member.instance.is_out())
-            && !is_stalled(&member.instance)
+    let affinity = criteria.affinity?;
+    let scored = || candidates().filter_map(|member| Some((affinity(member)?, &member.instance)));
+    take(scored().max_by_key(|(score, _)| *score)?.1)
+        .or_else(|| take(scored().filter(|(_, instance)| is_alive(instance)).max_by_key(|(score, _)| *score)?.1))
+}
+
+/// Another instance with capacity. An avoided one is the last resort, unless the request can queue for a healthy one.
+#[cold]
+fn divert(entry: &Entry, group: &Group, criteria: &Criteria<'_>) -> Option<Picked> {
+    let (upstreams, turn) = (&entry.upstreams, entry.upstreams.next_diverted_turn());
+    let candidates = |is_avoided: bool| {
+        let untried = group.members.iter().filter(|member| member.takes() && criteria.is_untried(member));
+        untried.filter(move |member| member.instance.is_avoided() == is_avoided)
     };
-    // A snapshot, since the load balancing reads the set more than once while other workers change it.
-    let mut others: Vec<_> = group.members.iter().filter(|member| member.takes() && is_candidate(member)).collect();
-    if others.is_empty() {
-        return criteria.take(group, instance, chosen).ok_or(Unpicked::Full(None));
-    }
-    let turn = upstreams.next_diverted_turn();
-    others.retain(|member| member.instance.has_capacity());
-    while let Some((other, chosen)) = group.balance_among(upstreams.balance, turn, &others) {
-        if let Some(picked) = criteria.take(group, &other.instance, chosen) {
-            return Ok(picked);
+    let take = |is_avoided: bool| {
+        // A snapshot, since the load balancing reads the set more than once while other workers change it.
+        let mut others: Vec<_> = candidates(is_avoided).filter(|member| member.instance.has_capacity()).collect();
+        loop {
+            let (other, chosen) = group.balance_among(upstreams.balance, turn, &others)?;
+            if let Some(picked) = criteria.take_checked(entry, group, (&other.instance, chosen), || is_avoided) {
+                return Some(picked);
+            }
+            others.retain(|member| !std::ptr::eq(*member, other));
         }
-        others.retain(|member| !std::ptr::eq(*member, other));
-    }
-    Err(Unpicked::Full(None))
+    };
+    let can_queue = || upstreams.options.queue.is_some() && candidates(false).next().is_some();
+    take(false).or_else(|| if can_queue() { None } else { take(true) })
+}
+
+/// Covers the three checks, 30 s apart, after which Docker by default calls a new container unhealthy.
+const AWAITED_TASK_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// How long a request may wait for an instance. Unless the user has set that, it lasts while Docker is starting a task.
+pub(super) fn hold_timeout(worker: &Worker, entry: &Entry) -> Duration {
+    let global = worker.shared.config.timeouts.replacement;
+    let is_awaited = entry.upstreams.group().as_deref().is_some_and(|group| group.awaits);
+    let default = if is_awaited && global == Timeouts::default().replacement { AWAITED_TASK_TIMEOUT } else { global };
+    entry.route.replacement_timeout.unwrap_or(default)
 }
 
 /// Whether the route still leads to the instance's address.

@@ -73,8 +73,9 @@ pub(crate) async fn send<D: Downstream>(
         turn: routed.entry.upstreams.next_turn(),
         tried: Tried::default(),
         connect_by: None,
-        hold_until: None,
-        repeats_left: retry::REPEATS_MAX,
+        held_since: None,
+        is_hold_refused: false,
+        is_repeat: false,
         all_out: true,
         error_status: None,
     };
@@ -88,7 +89,7 @@ pub(crate) async fn send<D: Downstream>(
     };
     loop {
         // Pinned in place: awaiting the future directly would copy it.
-        let attempted = pin!(sending.attempt(&picked, client)).await;
+        let attempted = pin!(sending.attempt(&mut picked, client)).await;
         match attempted {
             Ok(answered) if sending.error_status.is_none() => return Ok(answered.served_by(picked)),
             Ok(answered) => return apart(|| sending.retry_status(answered, picked, client)).await,
@@ -111,6 +112,8 @@ pub(crate) async fn attended<D: Downstream, F: Future>(client: &mut D, future: F
 enum Missed {
     /// Nothing was written: another attempt is safe.
     Unsent(Failure),
+    /// As `Unsent`, and no server seems to listen.
+    Down(Failure),
     /// It may have been seen, but may be repeated.
     Unheard(Failure),
     /// It may have been seen: no other attempt.
@@ -134,13 +137,15 @@ struct Sending<'a> {
     tried: Tried,
     /// The deadline for all connection attempts together. `None` as long as the request has not waited for anything.
     connect_by: Option<Instant>,
-    /// The deadline for a restart or a replacement task.
-    hold_until: Option<Instant>,
-    /// How often a request that was written and lost may still be repeated.
-    repeats_left: usize,
+    /// When it began to wait for a restart or a replacement task.
+    held_since: Option<Instant>,
+    /// Whether too many other requests were waiting.
+    is_hold_refused: bool,
+    /// Whether it was sent before, so that it cannot be repeated again.
+    is_repeat: bool,
     /// Whether every instance that was tried was already ejected.
     all_out: bool,
-    /// The 502, 503 or 504 of the last attempt. The retry step decides whether it counts against the instance.
+    /// The 5xx of the last attempt.
     error_status: Option<u16>,
 }
 
@@ -149,7 +154,7 @@ fn criteria<'a>(outgoing: &'a Outgoing<'_>, turn: usize, tried: &'a Tried, skips
     Criteria {
         turn,
         tried,
-        path: &outgoing.request.path,
+        is_stream: false,
         pinned_client: outgoing.peer.is_pinned.get().then_some(outgoing.peer.id),
         affinity: outgoing.edits.and_then(|edits| edits.affinity.as_deref()),
         skips_queue,

@@ -11,6 +11,7 @@ use tokio::time::Instant;
 
 use super::connect::open_within;
 use super::pick::{self, Criteria, Picked};
+use super::report::{instance_failed, log_connect_error};
 use crate::codec::proxy_protocol::Ends;
 use crate::message::failure::Failure;
 use crate::net::descriptors::outside_reserve;
@@ -35,8 +36,7 @@ pub(crate) async fn connect(
     entry: &Entry,
     ends: &Ends,
 ) -> Result<(UpstreamStream, Picked), Failure> {
-    let timeout = entry.route.replacement_timeout.unwrap_or(worker.shared.config.timeouts.replacement);
-    let deadline = Instant::now() + timeout;
+    let began = Instant::now();
     let mut successor: Option<Arc<Entry>> = None;
     loop {
         successor = follow_route(worker, successor.as_deref().unwrap_or(entry), ends.source.ip())?.or(successor);
@@ -46,7 +46,9 @@ pub(crate) async fn connect(
             Ok(None) => continue,
             Err(failure) => failure,
         };
-        let may_wait = failure != Failure::Forbidden && entry.upstreams.is_changing() && Instant::now() < deadline;
+        let may_wait = failure != Failure::Forbidden
+            && entry.upstreams.is_changing()
+            && began.elapsed() < pick::hold_timeout(worker, entry);
         let Some(_waiting) = may_wait.then(|| entry.upstreams.wait()).flatten() else { return Err(failure) };
         tokio::time::sleep(RETRY_INTERVAL).await;
     }
@@ -91,7 +93,10 @@ async fn try_instances(
                 return Ok(Some((stream, picked)));
             }
             Err(ConnectError::Forbidden(why)) => forbidden(worker, entry, &instance, why),
-            Err(error) => error.failure(),
+            Err(error) => {
+                log_connect_error(worker, entry, &instance, &error);
+                error.failure()
+            }
         };
         report(worker, entry, &picked, Some(failure));
         tried[attempts] = Some(instance.clone());
@@ -116,8 +121,12 @@ pub(crate) async fn connect_udp(worker: &Rc<Worker>, entry: &Entry) -> Result<(U
         let checked = address_filter::ip(address, &entry.route.allow_addresses, own);
         checked.map_err(|why| forbidden(worker, entry, picked.instance(), why))?;
         let any: IpAddr = if address.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
-        let socket = UdpSocket::bind((any, 0)).await.and_then(outside_reserve).map_err(|_| Failure::Refused)?;
-        socket.connect(address).await.map_err(|_| Failure::Refused)?;
+        let refused = |error| {
+            log_connect_error(worker, entry, picked.instance(), &ConnectError::Refused(error));
+            Failure::Refused
+        };
+        let socket = UdpSocket::bind((any, 0)).await.and_then(outside_reserve).map_err(refused)?;
+        socket.connect(address).await.map_err(refused)?;
         Ok(socket)
     };
     let opened = opening.await.inspect_err(|failure| report(worker, entry, &picked, Some(*failure)));
@@ -134,16 +143,13 @@ pub(crate) fn is_in_rotation(worker: &Worker, entry: &Entry, picked: &Picked) ->
 
 /// Ejects an instance that could not be reached, or takes back one that could.
 pub(crate) fn report(worker: &Worker, entry: &Entry, picked: &Picked, failure: Option<Failure>) {
-    let (instance, now) = (picked.instance(), Instant::now());
-    let up = match failure {
-        None => entry.upstreams.answered(instance, picked.chosen, now),
-        Some(failure) => {
-            worker.tell(entry, &instance.upstream.url, failure);
-            let up = entry.upstreams.failed(instance, picked.chosen, Cause::Unconnected(failure), now);
-            up.inspect(|_| entry.measures().ejected(&entry.origin, Cause::Unconnected(failure)))
-        }
-    };
-    if let Some(up) = up {
+    let instance = picked.instance();
+    if let Some(failure) = failure {
+        worker.tell(entry, &instance.upstream.url, failure);
+        return instance_failed(entry, instance, picked.chosen, Cause::Unconnected(failure));
+    }
+    instance.responded();
+    if let Some(up) = entry.upstreams.answered(instance, picked.chosen, Instant::now()) {
         entry.measures().up(up);
     }
 }
@@ -162,10 +168,7 @@ fn forbidden(worker: &Worker, entry: &Entry, instance: &Instance, why: &'static 
 async fn first(worker: &Rc<Worker>, entry: &Entry) -> Result<Picked, Failure> {
     pick::resolve(worker, entry, deadline(worker, entry)).await;
     let picked = pick::pick(worker, entry, &Criteria::for_stream(entry.upstreams.next_turn(), &Tried::default()));
-    let mut picked = picked.map_err(|_| pick::no_instance(entry))?;
-    // A stream has no response that would end the probe.
-    picked.in_flight.end_probe();
-    Ok(picked)
+    picked.map_err(|_| pick::no_instance(entry))
 }
 
 fn deadline(worker: &Worker, entry: &Entry) -> Instant {

@@ -149,8 +149,9 @@ impl Upload {
     }
 
     /// The body as it was before any of it was sent; `None` if it may not be sent once more, or was not kept.
+    /// The result cannot be taken back again, so a request is repeated only once, on whichever route.
     pub(crate) fn take_kept(&mut self) -> Option<Body> {
-        self.kept.take().map(|taken| Body { taken, more: self.more, repeats: true })
+        self.kept.take().map(|taken| Body { taken, more: self.more, repeats: false })
     }
 
     /// What was taken of the body, `sent` and not, for another try.

@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use http::header::CONTENT_TYPE;
-use http::{HeaderName, HeaderValue, Response, StatusCode};
+use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode};
 
 use super::failure::Failure;
 use super::local_reply::ROO_ERROR;
@@ -24,6 +24,31 @@ pub(crate) fn is_grpc(content_type: &[u8]) -> bool {
         Some(rest) => matches!(rest.first(), None | Some(b'+' | b';')),
         None => false,
     }
+}
+
+/// The HTTP equivalent of a `grpc-status` that is the server's fault.
+fn server_error(code: &[u8]) -> Option<u16> {
+    match code.trim_ascii() {
+        // UNKNOWN, INTERNAL and DATA_LOSS.
+        b"2" | b"13" | b"15" => Some(500),
+        // UNIMPLEMENTED, UNAVAILABLE and DEADLINE_EXCEEDED.
+        b"12" => Some(501),
+        b"14" => Some(503),
+        b"4" => Some(504),
+        _ => None,
+    }
+}
+
+/// The server error of a response without messages, given as an HTTP/1 head.
+pub(crate) fn server_error_in_head(head: &[u8]) -> Option<u16> {
+    const NAME: &[u8] = b"\ngrpc-status:";
+    let mut lines = memchr::memchr_iter(b'\n', head).filter_map(|start| head[start..].split_at_checked(NAME.len()));
+    let (_, rest) = lines.find(|(name, _)| name.eq_ignore_ascii_case(NAME))?;
+    server_error(rest.split(|byte| *byte == b'\n').next()?)
+}
+
+pub(crate) fn server_error_in_trailers(trailers: &HeaderMap) -> Option<u16> {
+    server_error(trailers.get(STATUS)?.as_bytes())
 }
 
 /// The answer to a call that failed: a head and nothing else, which says everything.

@@ -13,13 +13,13 @@ use crate::fields::keys;
 /// times, and one request that finds out, are those of linkerd's failure accrual.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Ejection {
-    /// Failed requests in a row after which an instance is ejected: connections that broke before the answer, answers
-    /// that did not come in time, and 502, 503 and 504. An instance that accepts no connection is ejected at once, since
+    /// Failed requests after which an instance is ejected if its peers do clearly better: any 5xx, gRPC server errors,
+    /// timeouts, and missing or truncated responses. An instance that accepts no connection is ejected at once, since
     /// nothing is lost by passing over it. 0 ejects for neither. Default 5.
     pub failures: u32,
     /// The first time out; it doubles with every ejection that follows. Default 2 s.
     pub backoff: Duration,
-    /// The longest time out. Default 1 min.
+    /// The longest time out. Default 8 s.
     pub backoff_max: Duration,
     /// How many of the instances may be out for failed requests, in percent, rounded down: whoever is left has to bear
     /// the load of those. Default 50; no bound on those that accept no connection.
@@ -94,7 +94,7 @@ mod tests {
     #[test]
     fn the_time_out_doubles_up_to_its_bound() {
         let seconds = |ejections| Ejection::default().time_out(ejections).as_secs();
-        assert_eq!([1, 2, 3, 4, 5, 6, 7, u32::MAX].map(seconds), [2, 4, 8, 16, 32, 60, 60, 60]);
+        assert_eq!([1, 2, 3, 4, 5, 6, 7, u32::MAX].map(seconds), [2, 4, 8, 8, 8, 8, 8, 8]);
     }
 
     #[test]

@@ -14,7 +14,7 @@ use tokio::time::Instant;
 use tokio_rustls::client::TlsStream;
 use tokio_util::io::poll_read_buf;
 
-use super::instance::InFlight;
+use super::in_flight::InFlight;
 use super::pool::Key;
 use super::{fastcgi, http2, keepalive};
 use crate::message::failure::Failure;
@@ -309,6 +309,9 @@ pub(crate) enum ConnectError {
     /// It accepted, but the TLS handshake failed.
     #[error("TLS handshake failed: {0}")]
     Tls(String),
+    /// It accepted, and closed the connection during the TLS handshake.
+    #[error("TLS handshake failed: {0}")]
+    TlsClosed(io::Error),
     /// It does not speak HTTP/2, as it should.
     #[error("HTTP/2 handshake failed: {0}")]
     Http2(String),
@@ -318,11 +321,16 @@ pub(crate) enum ConnectError {
 }
 
 impl ConnectError {
+    /// Whether no server may be listening. A published Docker port accepts connections all the same, and closes them.
+    pub(crate) fn suggests_restart(&self) -> bool {
+        matches!(self, ConnectError::Refused(_) | ConnectError::TlsClosed(_) | ConnectError::Http2(_))
+    }
+
     pub(crate) fn failure(&self) -> Failure {
         match self {
             ConnectError::Refused(_) => Failure::Refused,
             ConnectError::Forbidden(_) => Failure::Forbidden,
-            ConnectError::Tls(_) => Failure::Tls,
+            ConnectError::Tls(_) | ConnectError::TlsClosed(_) => Failure::Tls,
             ConnectError::Http2(_) => Failure::Reset,
             ConnectError::Timeout => Failure::Timeout,
         }

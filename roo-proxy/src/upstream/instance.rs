@@ -10,10 +10,11 @@ use super::Upstream;
 use super::address::Address;
 use super::affinity::Identity;
 use super::health::Health;
+use super::in_flight::InFlight;
 use super::latency::Latency;
 use super::limits::Slowness;
 use super::options::Options;
-use super::paths::RecentPaths;
+use super::outlier::Outcomes;
 use super::queue::{Line, Queue};
 use super::stall::Progress;
 use crate::message::failure::Failure;
@@ -35,13 +36,20 @@ pub(crate) struct Instance {
     /// Queued requests that no other instance may serve.
     pub(crate) line: Line,
     pub(crate) progress: Progress,
-    pub(super) paths: RecentPaths,
     /// Attempts on it that were followed by a retry.
     pub(crate) retried: AtomicU64,
     /// Whether the last connection attempt failed.
     is_refusing: AtomicBool,
-    /// While a probe is in flight, the age in milliseconds until which it blocks other probes; else zero.
-    probing_until: AtomicU64,
+    /// Whether it has closed a new connection without a response, and not responded since.
+    has_reset: AtomicBool,
+    /// Requests that failed without a response since its last one.
+    unanswered: AtomicU32,
+    /// Whether its next response has nothing to reset.
+    is_responding: AtomicBool,
+    /// Which of its last requests failed.
+    outcomes: AtomicU64,
+    /// Whether it was last ejected for failed requests, and has had no success in the rotation since.
+    is_outlier: AtomicBool,
     pub(crate) latency: Latency,
     pub(crate) slowness: Slowness,
     /// Whether it has ever responded to this node.
@@ -69,7 +77,7 @@ struct History {
 pub(crate) enum Cause {
     /// There was no connection: nothing was sent.
     Unconnected(Failure),
-    /// The request was sent and not answered.
+    /// The request was sent, and its response is missing or incomplete.
     Unanswered(Failure),
     /// It answered that it can't.
     Status(u16),
@@ -120,10 +128,13 @@ impl Instance {
             queue: options.queue.clone(),
             line: Line::default(),
             progress: Progress::default(),
-            paths: RecentPaths::default(),
             retried: AtomicU64::new(0),
             is_refusing: AtomicBool::new(false),
-            probing_until: AtomicU64::new(0),
+            has_reset: AtomicBool::new(false),
+            unanswered: AtomicU32::new(0),
+            is_responding: AtomicBool::new(false),
+            outcomes: AtomicU64::new(0),
+            is_outlier: AtomicBool::new(false),
             latency: Latency::default(),
             slowness: Slowness::default(),
             has_answered: AtomicBool::new(false),
@@ -151,7 +162,15 @@ impl Instance {
                 self.in_flight.fetch_update(Ordering::SeqCst, Ordering::SeqCst, add).ok()?
             }
         };
-        Some(InFlight(self.clone(), false))
+        Some(InFlight::new(self.clone()))
+    }
+
+    #[inline(always)]
+    pub(super) fn end(&self) {
+        self.in_flight.fetch_sub(1, Ordering::SeqCst);
+        if let Some(queue) = &self.queue {
+            queue.release();
+        }
     }
 
     pub(crate) fn has_capacity(&self) -> bool {
@@ -167,8 +186,35 @@ impl Instance {
         self.is_refusing.load(Ordering::Relaxed)
     }
 
-    pub(super) fn is_probing(&self, now: Instant) -> bool {
-        millis(self.age(now)) < self.probing_until.load(Ordering::Relaxed)
+    /// Records that it has closed a new connection without a response.
+    pub(crate) fn reset_connection(&self) {
+        self.has_reset.store(true, Ordering::Relaxed);
+        self.expect_response();
+    }
+
+    /// Whether its last connection suggests that no server listens.
+    pub(crate) fn may_be_down(&self) -> bool {
+        self.is_refusing() || self.has_reset.load(Ordering::Relaxed)
+    }
+
+    /// Whether it is ejected or stalled.
+    pub(crate) fn is_avoided(&self) -> bool {
+        self.is_out() || self.progress.is_stalled()
+    }
+
+    /// Whether it is avoided and sends no responses at all, so that its sessions must move.
+    pub(crate) fn is_gone_or_frozen(&self, rules: &Ejection) -> bool {
+        self.is_out() && (self.is_refusing() || self.unanswered.load(Ordering::Relaxed) >= rules.failures.max(1))
+            || self.progress.is_stalled() && self.progress.is_frozen.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn is_out_for_failures(&self) -> bool {
+        self.is_out() && self.is_outlier.load(Ordering::Relaxed) && !self.is_refusing()
+    }
+
+    #[inline(always)]
+    pub(super) fn outcomes(&self) -> Outcomes {
+        self.outcomes.load(Ordering::Relaxed)
     }
 
     /// Whether requests pass it over.
@@ -202,18 +248,40 @@ impl Instance {
         let next = age.saturating_add(millis(PROBE_AGAIN_AFTER));
         until != 0
             && until <= age
-            && !self.is_probing(now)
             && self.out_until.compare_exchange(until, next, Ordering::Relaxed, Ordering::Relaxed).is_ok()
+    }
+
+    /// Call it after setting anything that a response resets.
+    pub(super) fn expect_response(&self) {
+        self.is_responding.store(false, Ordering::Release);
+    }
+
+    /// Records response headers of any status.
+    #[inline(always)]
+    pub(crate) fn responded(&self) {
+        if !self.is_responding.load(Ordering::Relaxed) && !self.is_responding.swap(true, Ordering::Acquire) {
+            self.has_answered.store(true, Ordering::Relaxed);
+            self.has_reset.store(false, Ordering::Relaxed);
+            self.unanswered.store(0, Ordering::Relaxed);
+            self.progress.silent_since.store(0, Ordering::Relaxed);
+            self.progress.is_frozen.store(false, Ordering::Relaxed);
+        }
+    }
+
+    /// Records a complete response. The first one after an ejection cancels the run of failures that has now ended.
+    #[cold]
+    pub(super) fn succeeded(&self) {
+        self.failures.store(0, Ordering::Relaxed);
+        let is_back = !self.is_out() && self.is_outlier.swap(false, Ordering::Relaxed);
+        self.update_outcomes(|outcomes| (if is_back { outcomes & outcomes.wrapping_add(1) } else { outcomes }) << 1);
+    }
+
+    fn update_outcomes(&self, update: impl Fn(Outcomes) -> Outcomes) {
+        let _ = self.outcomes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |outcomes| Some(update(outcomes)));
     }
 
     /// It has answered. Whether that brings it back in.
     pub(crate) fn answered(&self, chosen: Chosen, now: Instant) -> bool {
-        if !self.has_answered.load(Ordering::Relaxed) {
-            self.has_answered.store(true, Ordering::Relaxed);
-        }
-        if self.failures.load(Ordering::Relaxed) != 0 {
-            self.failures.store(0, Ordering::Relaxed);
-        }
         // What was sent before it went out says nothing about now.
         if chosen == Chosen::Turn || !self.is_out() {
             return false;
@@ -223,23 +291,19 @@ impl Instance {
         self.out_until.swap(0, Ordering::Relaxed) != 0
     }
 
-    /// It has failed. Whether it is to be ejected for that, if its neighbours can do without it.
+    /// Records a failure. Returns whether it may lead to an ejection: only a probe prolongs one.
     pub(crate) fn failed(&self, cause: Cause, chosen: Chosen, rules: &Ejection) -> bool {
         if cause.is_unconnected() {
             self.is_refusing.store(true, Ordering::Relaxed);
+        } else if rules.failures > 0 {
+            self.failures.fetch_add(1, Ordering::Relaxed);
+            self.update_outcomes(|outcomes| (outcomes << 1) | 1);
         }
-        if matches!(cause, Cause::Unconnected(failure) | Cause::Unanswered(failure) if failure != Failure::Timeout) {
-            self.progress.reset();
+        if matches!(cause, Cause::Unanswered(_)) {
+            self.unanswered.fetch_add(1, Ordering::Relaxed);
+            self.expect_response();
         }
-        if rules.failures == 0 {
-            return false;
-        }
-        if self.is_out() {
-            // News from before, or of those who knew: only who was sent to find out makes it longer.
-            return chosen == Chosen::Probe;
-        }
-        let failures = self.failures.fetch_add(1, Ordering::Relaxed).saturating_add(1);
-        cause.is_unconnected() || failures >= rules.failures
+        rules.failures > 0 && (!self.is_out() || chosen == Chosen::Probe)
     }
 
     /// Takes it out, or keeps it out for longer; for a moment only if it is `starting`, which nobody is blamed for.
@@ -256,7 +320,7 @@ impl Instance {
         let time_out = if starting { STARTS_ANY_MOMENT } else { rules.time_out(history.ejections) };
         let time_out = time_out.mul_f64(0.9 + 0.2 * fastrand::f64());
         self.out_until.store(millis(age + time_out).max(1), Ordering::Relaxed);
-        self.failures.store(0, Ordering::Relaxed);
+        self.is_outlier.store(matches!(cause, Cause::Unanswered(_) | Cause::Status(_)), Ordering::Relaxed);
     }
 }
 
@@ -275,43 +339,11 @@ pub(crate) enum Chosen {
 const STARTS_ANY_MOMENT: Duration = Duration::from_millis(200);
 
 /// A request that finds out may be lost. Another one is sent after this time.
-const PROBE_AGAIN_AFTER: Duration = Duration::from_secs(2);
-
-/// A probe blocks the next one for at most this time, since a slow upload can last for ever.
-const PROBE_BLOCKS_MAX: Duration = Duration::from_secs(65);
+const PROBE_AGAIN_AFTER: Duration = Duration::from_secs(8);
 
 #[inline(always)]
 pub(super) fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
-}
-
-/// Counts a request as under way until dropped. The flag is set while the request is a probe.
-pub(crate) struct InFlight(pub(crate) Arc<Instance>, bool);
-
-impl InFlight {
-    /// Blocks other probes of the instance until this request has its response or is dropped.
-    #[cold]
-    pub(crate) fn begin_probe(&mut self) {
-        self.1 = true;
-        self.0.probing_until.store(millis(self.0.age(Instant::now()) + PROBE_BLOCKS_MAX), Ordering::Relaxed);
-    }
-
-    #[inline(always)]
-    pub(crate) fn end_probe(&mut self) {
-        if std::mem::take(&mut self.1) {
-            self.0.probing_until.store(0, Ordering::Relaxed);
-        }
-    }
-}
-
-impl Drop for InFlight {
-    fn drop(&mut self) {
-        self.end_probe();
-        self.0.in_flight.fetch_sub(1, Ordering::SeqCst);
-        if let Some(queue) = &self.0.queue {
-            queue.release();
-        }
-    }
 }
 
 #[cfg(test)]
@@ -323,7 +355,6 @@ mod tests {
 
     const SECOND: Duration = Duration::from_secs(1);
     const REFUSED: Cause = Cause::Unconnected(Failure::Refused);
-    const RESET: Cause = Cause::Unanswered(Failure::Reset);
 
     fn instance() -> Arc<Instance> {
         let route: Route = "http://192.0.2.1".parse().unwrap();
@@ -338,7 +369,7 @@ mod tests {
     }
 
     fn fails(instance: &Instance, cause: Cause, chosen: Chosen) -> bool {
-        let (rules, now) = (Ejection::default(), Instant::now());
+        let (rules, now) = (Ejection { backoff_max: 60 * SECOND, ..Ejection::default() }, Instant::now());
         let is_due = instance.failed(cause, chosen, &rules);
         if is_due {
             instance.eject(cause, &rules, false, now);
@@ -385,21 +416,6 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn failed_requests_in_a_row_put_it_out() {
-        let instance = instance();
-        for _ in 0..4 {
-            assert!(!fails(&instance, RESET, Chosen::Turn));
-        }
-        assert!(!instance.answered(Chosen::Turn, Instant::now()));
-        assert_eq!(instance.failures(), 0);
-        for _ in 0..4 {
-            assert!(!fails(&instance, Cause::Status(503), Chosen::Turn));
-        }
-        assert!(fails(&instance, RESET, Chosen::Turn));
-        assert_eq!(instance.out(Instant::now()).unwrap().cause, Some(RESET));
-    }
-
-    #[tokio::test(start_paused = true)]
     async fn news_from_before_changes_nothing() {
         let instance = instance();
         assert!(fails(&instance, REFUSED, Chosen::Turn));
@@ -427,18 +443,6 @@ mod tests {
         let (instance, never) = (instance(), Ejection { failures: 0, ..Ejection::default() });
         assert!(!instance.failed(REFUSED, Chosen::Turn, &never));
         assert!(!instance.is_out());
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn a_probe_in_flight_blocks_the_next_one() {
-        let instance = instance();
-        assert!(fails(&instance, REFUSED, Chosen::Turn));
-        let mut probe = instance.begin().unwrap();
-        probe.begin_probe();
-        tokio::time::advance(60 * SECOND).await;
-        assert!(!instance.try_probe(Instant::now()));
-        drop(probe);
-        assert!(instance.try_probe(Instant::now()));
     }
 
     #[test]

@@ -10,13 +10,14 @@ pub(crate) mod fastcgi;
 pub(crate) mod group;
 pub(crate) mod health;
 pub(crate) mod http2;
+pub(crate) mod in_flight;
 pub(crate) mod instance;
 pub(crate) mod keepalive;
 pub(crate) mod latency;
 pub(crate) mod limits;
 pub(crate) mod options;
 mod outage;
-pub(crate) mod paths;
+mod outlier;
 pub(crate) mod pool;
 pub(crate) mod queue;
 pub(crate) mod resolver;
@@ -79,8 +80,6 @@ pub(crate) struct Upstreams {
     scaled: scaled::ScaledCache,
     pub(crate) options: Options,
     created: Instant,
-    /// When an instance last responded, by [`Upstreams::clock`]. Kept only if there are several.
-    answered_at: AtomicU64,
     /// Counts the requests that passed over a stalled or full instance.
     diverted: AtomicUsize,
     outage: outage::Outage,
@@ -159,7 +158,6 @@ impl Upstreams {
             scaled: scaled::ScaledCache::default(),
             options: Options::default(),
             created: Instant::now(),
-            answered_at: AtomicU64::new(0),
             diverted: AtomicUsize::new(0),
             outage: outage::Outage::default(),
         }
@@ -277,6 +275,14 @@ impl Upstreams {
         if !instance.failed(cause, chosen, &self.ejection) {
             return None;
         }
+        let is_justified = |group: &Group| {
+            self.ejection.may_eject(group.out(), group.taking())
+                && group.fails_more_than_peers(instance, self.ejection.failures)
+        };
+        // The usual case of an application's own errors, which must not take the lock.
+        if !cause.is_unconnected() && !instance.is_out() && !is_justified(self.group().as_deref()?) {
+            return None;
+        }
         let _changing = self.changing.lock().unwrap_or_else(PoisonError::into_inner);
         let group = self.group.load_full()?;
         if instance.is_out() {
@@ -284,7 +290,7 @@ impl Upstreams {
             if chosen != Chosen::Probe {
                 return None;
             }
-        } else if !cause.is_unconnected() && !self.ejection.may_eject(group.out(), group.taking()) {
+        } else if !cause.is_unconnected() && !is_justified(&group) {
             return None;
         }
         let is_starting = cause.is_unconnected() && (group.is_changing(now) || self.is_restarting(now));
@@ -300,6 +306,22 @@ impl Upstreams {
             );
         }
         Some(self.count(&group))
+    }
+
+    /// Ends the ejection of instances that no longer fail more than their peers. Returns the new count, if it has changed.
+    pub(crate) fn readmit(&self, now: Instant) -> Option<Up> {
+        let (group, mut up) = (self.group(), None);
+        let group = group.as_deref().filter(|_| self.out.load(Ordering::Relaxed) > 0)?;
+        for instance in group.members.iter().map(|member| &member.instance) {
+            if instance.is_out_for_failures()
+                && !group.fails_more_than_peers(instance, self.ejection.failures)
+                && instance.answered(Chosen::Probe, now)
+            {
+                tracing::info!(route = %self.origin, address = %instance.address, "an ejected instance is no worse than the others");
+                up = self.changed();
+            }
+        }
+        up
     }
 
     /// Seconds, rounded up, until the first instance that is out is looked at again: at least one.

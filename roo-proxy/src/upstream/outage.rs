@@ -12,48 +12,54 @@ use super::instance::millis;
 /// Between connection attempts, for all waiting requests together.
 const CONNECT_INTERVAL_MS: u64 = 200;
 
+/// The deadline of a route that has responded since its last outage. It is always in the past.
+const RESPONDING: u64 = 1;
+
 /// Times are milliseconds of [`Upstreams::clock`].
 #[derive(Default)]
 pub(super) struct Outage {
-    /// When requests stop waiting; zero if there is no outage. Only a response resets it.
+    /// When requests stop waiting; zero until the first response, from any address. Only a response resets it.
     deadline: AtomicU64,
     connect_at: AtomicU64,
-    /// Whether these destinations responded before the route was edited.
-    responded_before: bool,
 }
 
 impl Upstreams {
     #[inline(always)]
     pub(crate) fn end_outage(&self) {
-        if self.outage.deadline.load(Relaxed) != 0 {
-            self.outage.deadline.store(0, Relaxed);
+        if self.outage.deadline.load(Relaxed) != RESPONDING {
+            self.outage.deadline.store(RESPONDING, Relaxed);
         }
     }
 
-    /// Whether a refusal would count as a restart. An address that has never responded is more likely wrong.
+    /// Whether a refusal would count as a restart. A route that has never responded is more likely wrong.
     pub(crate) fn may_restart(&self) -> bool {
         self.options.waits_for_restart && self.has_responded()
     }
 
     fn has_responded(&self) -> bool {
-        self.outage.responded_before
+        self.outage.deadline.load(Relaxed) != 0
             || self.group().iter().flat_map(|group| &group.members).any(|member| member.instance.is_contacted())
     }
 
     /// Keeps the wait for a restart across an edit of the route, since a deployment often does both.
     pub(crate) fn inherit(&mut self, previous: &Upstreams) {
-        if self.list.iter().map(|one| &one.url).eq(previous.list.iter().map(|one| &one.url)) {
-            self.outage.responded_before = previous.has_responded() && previous.outage.deadline.load(Relaxed) == 0;
+        if self.list.iter().any(|own| previous.list.iter().any(|other| own.url == other.url)) {
+            if previous.has_responded() && previous.outage.deadline.load(Relaxed) <= RESPONDING {
+                self.end_outage();
+            }
             self.inherit_outage(previous, Instant::now());
         }
+    }
+
+    /// A later refusal does not extend the outage.
+    fn set_deadline(&self, deadline: u64) {
+        let _ = self.outage.deadline.fetch_update(Relaxed, Relaxed, |old| (old <= RESPONDING).then_some(deadline));
     }
 
     /// Records that a request was refused and has no instance left to try.
     pub(crate) fn begin_outage(&self, timeout: Duration, now: Instant) {
         if self.may_restart() {
-            let deadline = self.clock(now).saturating_add(millis(timeout));
-            // A later refusal does not extend the outage.
-            let _ = self.outage.deadline.compare_exchange(0, deadline, Relaxed, Relaxed);
+            self.set_deadline(self.clock(now).saturating_add(millis(timeout)));
         }
     }
 
@@ -61,7 +67,7 @@ impl Upstreams {
     pub(crate) fn inherit_outage(&self, previous: &Upstreams, now: Instant) {
         let left = previous.outage.deadline.load(Relaxed).saturating_sub(previous.clock(now));
         if left > 0 && self.options.waits_for_restart {
-            let _ = self.outage.deadline.compare_exchange(0, self.clock(now).saturating_add(left), Relaxed, Relaxed);
+            self.set_deadline(self.clock(now).saturating_add(left));
         }
     }
 

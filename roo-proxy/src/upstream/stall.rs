@@ -1,211 +1,197 @@
-//! Stall detection: an instance that leaves requests unanswered while its peers answer gets no new ones.
+//! Applies the [rule](super::outlier) to unfinished requests. Times are milliseconds of [`Upstreams::clock`].
 //!
-//! There is no timer. Requests and responses update counters, and an instance is examined when the load balancing chooses it.
-//! Workers may overwrite each other's updates, which delays a decision by one request.
+//! There is no timer. At intervals, a request that is about to go to an instance compares it with its peers, and becomes a sample.
 
+use std::sync::OnceLock;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64};
-use std::time::Duration;
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
 
 use tokio::time::Instant;
 
 use super::Upstreams;
 use super::group::Group;
 use super::instance::{Instance, millis};
-use super::paths::PathId;
+use super::outlier::{Outcomes, WINDOW, is_clearly_worse};
 
-/// Unanswered requests in a row that make a stall. One may be a long poll.
-const UNANSWERED_MIN: u32 = 2;
-/// The same, however many long requests the peers have.
-const UNANSWERED_MAX: u32 = 12;
-/// The shortest stall. A wrong decision is cheap, since the next timely response ends it.
-const SILENCE_MIN_MS: u64 = 75;
-/// A stall lasts at least this many times the normal latency.
-const LATENCY_FACTOR: u64 = 3;
-/// A response that took this long does not end a stall.
-const LATE_MS: u64 = 1000;
-/// The pause after a failed probe, in multiples of `ejection.backoff`.
-const PROBE_PAUSE_FACTOR: u64 = 3;
+/// The shortest waits after which an unfinished and a finished request are late.
+const OVERDUE_MIN: u64 = 75;
+const SLOW_MIN: u64 = 1000;
+/// A shorter silence may be a garbage collection, which must move no session.
+const FROZEN_MIN: u64 = 3000;
 
-/// How one instance keeps up with its requests. Times are milliseconds of [`Upstreams::clock`].
+/// A slot holds the start of a request and, in these low bits, its duration or one of the three states.
+const DURATION_BITS: u32 = 24;
+const UNFINISHED: u64 = (1 << DURATION_BITS) - 1;
+const FAILED: u64 = UNFINISHED - 1;
+const IGNORED: u64 = UNFINISHED - 2;
+
+/// How one instance keeps up with its requests.
 #[derive(Default)]
 pub(crate) struct Progress {
-    /// Requests since its last response. One counts only if a peer has responded since the previous one, so a burst counts once.
-    unanswered: AtomicU32,
-    /// The time of the route's last response when `unanswered` last grew.
-    counted_at: AtomicU64,
-    /// When `unanswered` last grew, up to its minimum, and the path of that request.
-    silent_since: AtomicU64,
-    silent_path: AtomicU32,
-    /// The time and latency of its last response, and how many other requests it had then.
-    answered_at: AtomicU64,
-    latency: AtomicU64,
-    backlog: AtomicU32,
-    average_latency: AtomicU64,
-    /// When the next probe is due; zero unless it is stalled.
+    slots: OnceLock<Box<[AtomicU64; WINDOW]>>,
+    sampled: AtomicUsize,
+    /// A running estimate of the median duration.
+    usual: AtomicU64,
+    finished_at: AtomicU64,
+    check_at: AtomicU64,
+    /// Zero unless it is stalled.
+    stalled_at: AtomicU64,
     probe_at: AtomicU64,
-    is_logged: AtomicBool,
+    recovered_at: AtomicU64,
+    /// The first check of a stall since its last response; else zero.
+    pub(super) silent_since: AtomicU64,
+    pub(super) is_frozen: AtomicBool,
 }
 
-/// An instance that has stopped responding.
-#[derive(Clone, Copy)]
-struct Suspect {
-    unanswered: u32,
-    silence: u64,
-    average_latency: u64,
+/// Measures how long one request waits for its instance.
+pub(super) struct Sample {
+    slot: usize,
+    value: u64,
+    epoch: Instant,
+    paused_at: Option<u64>,
 }
 
-/// The last response of a peer, if it came during the silence.
-#[derive(Clone, Copy)]
-struct PeerResponse {
-    latency: u64,
-    backlog: u32,
+impl Sample {
+    fn times(&self) -> (u64, u64) {
+        (self.value >> DURATION_BITS, millis(self.epoch.elapsed()) + 1)
+    }
+
+    /// Changes nothing if a newer sample has taken the slot.
+    fn write(&mut self, progress: &Progress, start: u64, duration: u64) {
+        let old = std::mem::replace(&mut self.value, (start << DURATION_BITS) | duration);
+        let _ = progress.slots()[self.slot].compare_exchange(old, self.value, Relaxed, Relaxed);
+    }
+
+    /// Leaves out the time in which the request waits for its client.
+    pub(super) fn set_paused(&mut self, progress: &Progress, is_paused: bool) {
+        if is_paused != self.paused_at.is_some() {
+            let (start, now) = self.times();
+            let pause = std::mem::replace(&mut self.paused_at, is_paused.then_some(now)).map_or(0, |at| now - at);
+            self.write(progress, start + pause, if is_paused { IGNORED } else { UNFINISHED });
+        }
+    }
+
+    /// Without an outcome, a request that is already overdue stays unfinished.
+    pub(super) fn end(mut self, progress: &Progress, has_succeeded: Option<bool>) {
+        let ((start, now), usual) = (self.times(), progress.usual.load(Relaxed));
+        let waited = self.paused_at.unwrap_or(now).saturating_sub(start).clamp(1, IGNORED - 1);
+        match has_succeeded {
+            Some(true) => {
+                let usual = if usual == 0 { waited } else { waited.clamp(usual * 4 / 5, usual * 5 / 4 + 1) };
+                progress.usual.store(usual, Relaxed);
+                progress.finished_at.store(now, Relaxed);
+                self.write(progress, start, waited);
+            }
+            Some(false) => self.write(progress, start, FAILED),
+            None if waited <= overdue_after(usual) => self.write(progress, start, IGNORED),
+            None => {}
+        }
+    }
 }
 
-/// Long polls and slow paths leave a backlog on the peers too. The larger it is, the likelier is a run of them by chance.
-fn is_stall(suspect: Suspect, peers: impl Iterator<Item = PeerResponse>) -> bool {
-    let exceeds = |latency: u64| suspect.silence > latency.saturating_mul(LATENCY_FACTOR).max(SILENCE_MIN_MS);
-    let needed = |peer: PeerResponse| peer.backlog.saturating_add(1).saturating_mul(UNANSWERED_MIN).min(UNANSWERED_MAX);
-    exceeds(suspect.average_latency)
-        && peers.filter(|peer| exceeds(peer.latency)).map(needed).max().is_some_and(|run| suspect.unanswered >= run)
+fn overdue_after(usual: u64) -> u64 {
+    (usual * 3 / 2).max(OVERDUE_MIN)
+}
+
+fn outcomes<T>(oldest_first: impl Iterator<Item = (T, u64, bool)>) -> Outcomes {
+    oldest_first.fold(0, |outcomes, (.., is_late)| (outcomes << 1) | Outcomes::from(is_late))
 }
 
 impl Progress {
-    /// Whether it needs [`Upstreams::update_stall`] before it gets a request.
-    #[inline(always)]
-    pub(crate) fn is_suspect(&self) -> bool {
-        self.unanswered.load(Relaxed) >= UNANSWERED_MIN
-    }
-
     pub(crate) fn is_stalled(&self) -> bool {
-        self.probe_at.load(Relaxed) != 0
+        self.stalled_at.load(Relaxed) != 0
     }
 
-    /// The time of its last response; zero before the first.
-    pub(super) fn answered_at(&self) -> u64 {
-        self.answered_at.load(Relaxed)
+    fn slots(&self) -> &[AtomicU64; WINDOW] {
+        self.slots.get_or_init(|| Box::new([const { AtomicU64::new(IGNORED) }; WINDOW]))
     }
 
-    #[inline(always)]
-    pub(super) fn reset(&self) {
-        self.unanswered.store(0, Relaxed);
-        self.probe_at.store(0, Relaxed);
+    /// The samples that are known to be late or on time, oldest first, with their starts. An unfinished one is late after
+    /// `overdue`, and a finished one after `slow`. A peer's failures count as late, so that they attract no requests.
+    fn samples(
+        &self,
+        now: u64,
+        overdue: u64,
+        slow: u64,
+        is_peer: bool,
+    ) -> impl Iterator<Item = (&AtomicU64, u64, bool)> {
+        let (newer, older) = self.slots().split_at(self.sampled.load(Relaxed) % WINDOW);
+        older.iter().chain(newer).filter_map(move |slot| {
+            let value = slot.load(Relaxed);
+            match (value >> DURATION_BITS, value & UNFINISHED) {
+                (_, IGNORED) => None,
+                (start, FAILED) => is_peer.then_some((slot, start, true)),
+                (start, UNFINISHED) => (now > start + overdue).then_some((slot, start, true)),
+                (start, duration) => Some((slot, start, duration > slow)),
+            }
+        })
     }
 }
 
 impl Upstreams {
-    /// Records that a request now waits only for the instance.
-    #[inline]
-    pub(crate) fn record_request(&self, instance: &Instance, path: PathId, arrived: Instant) {
-        let (progress, answered_at) = (&instance.progress, self.answered_at.load(Relaxed));
-        let unanswered = progress.unanswered.load(Relaxed);
-        // A peer with a small weight responds rarely, so up to the minimum a pause ends a burst too.
-        let follows_pause = || self.clock(arrived) > progress.silent_since.load(Relaxed) + SILENCE_MIN_MS;
-        let is_burst = unanswered > 0 && progress.counted_at.load(Relaxed) == answered_at;
-        if !self.options.detects_stalls || is_burst && (unanswered >= UNANSWERED_MIN || !follows_pause()) {
-            return;
-        }
-        if unanswered == 0 {
-            progress.silent_since.store(self.clock(arrived), Relaxed);
-        } else if unanswered == UNANSWERED_MIN - 1 {
-            progress.silent_since.store(self.clock(Instant::now()), Relaxed);
-            progress.silent_path.store(path.0, Relaxed);
-            progress.is_logged.store(false, Relaxed);
-        }
-        progress.counted_at.store(answered_at, Relaxed);
-        // Fails if a response has come meanwhile.
-        let _ = progress.unanswered.compare_exchange(unanswered, unanswered.saturating_add(1), Relaxed, Relaxed);
+    pub(super) fn begin_sample(&self, progress: &Progress, now: u64) -> Sample {
+        let (slot, value) = (progress.sampled.fetch_add(1, Relaxed) % WINDOW, (now << DURATION_BITS) | UNFINISHED);
+        progress.slots()[slot].store(value, Relaxed);
+        Sample { slot, value, epoch: self.created, paused_at: None }
     }
 
-    /// Records a response. A peer that fails quickly must not attract requests, so an error counts as infinitely slow.
-    #[inline]
-    pub(crate) fn record_response(&self, instance: &Instance, latency: Duration, is_error: bool, now: Instant) {
-        let (progress, latency, now) = (&instance.progress, millis(latency), self.clock(now));
-        progress.answered_at.store(now, Relaxed);
-        progress.latency.store(if is_error { u64::MAX } else { latency }, Relaxed);
-        progress.backlog.store(u32::try_from(instance.in_flight().saturating_sub(1)).unwrap_or(u32::MAX), Relaxed);
-        if latency >= LATE_MS && progress.is_stalled() {
-            progress.silent_since.store(now.saturating_sub(latency), Relaxed);
-            return;
-        }
-        let average = (3 * progress.average_latency.load(Relaxed) + latency.min(LATE_MS)) / 4;
-        progress.average_latency.store(average, Relaxed);
-        progress.reset();
-        if self.answered_at.load(Relaxed) != now {
-            self.answered_at.store(now, Relaxed);
-        }
+    /// The time, if the caller is to check the instance. With this interval the window outlasts a usual request at any rate.
+    pub(crate) fn claim_check(&self, Instance { progress, .. }: &Instance) -> Option<u64> {
+        let now = self.clock(Instant::now());
+        let next = |due| (due <= now).then(|| now + (overdue_after(progress.usual.load(Relaxed)) / 8).min(SLOW_MIN));
+        progress.check_at.fetch_update(Relaxed, Relaxed, next).ok().map(|_| now)
     }
 
-    /// Whether the instance has sent no response since `began`.
-    pub(crate) fn is_silent_since(&self, instance: &Instance, began: Instant) -> bool {
-        instance.progress.answered_at() <= self.clock(began)
-    }
-
-    /// Decides whether a suspect instance is stalled. Returns whether a stall has just begun.
-    pub(crate) fn update_stall(&self, group: &Group, instance: &Instance, now: Instant) -> bool {
-        let (progress, now) = (&instance.progress, self.clock(now));
-        let since = progress.silent_since.load(Relaxed);
-        let suspect = Suspect {
-            unanswered: progress.unanswered.load(Relaxed),
-            silence: now.saturating_sub(since),
-            average_latency: progress.average_latency.load(Relaxed),
-        };
-        let peers = group.in_rotation().filter(|peer| !std::ptr::eq(*peer, instance)).map(|peer| &peer.progress);
-        let responses = peers
-            .filter(|peer| !peer.is_stalled() && peer.answered_at() >= since)
-            .map(|peer| PeerResponse { latency: peer.latency.load(Relaxed), backlog: peer.backlog.load(Relaxed) });
-        // Once a stall has lasted a while, a brief backlog on one peer must not end it.
-        let is_confirmed = progress.is_stalled() && suspect.silence >= LATE_MS;
-        let holds = is_confirmed && responses.clone().any(|peer| is_stall(suspect, std::iter::once(peer)));
-        if !holds && !is_stall(suspect, responses) {
-            progress.probe_at.store(0, Relaxed);
-            return false;
+    /// Decides whether the instance is stalled. Returns whether it may have the caller's request, if only as a probe.
+    pub(crate) fn check_stall(&self, group: &Group, instance: &Instance, may_probe: bool, now: u64) -> bool {
+        let (own, stalled_at) = (&instance.progress, instance.progress.stalled_at.load(Relaxed));
+        let own_usual = own.usual.load(Relaxed);
+        if stalled_at == 0 && !own.samples(now, OVERDUE_MIN, SLOW_MIN, false).any(|(.., is_late)| is_late) {
+            return true;
         }
-        if suspect.silence >= LATE_MS && !progress.is_logged.swap(true, Relaxed) {
+        let peers: Vec<_> = group.peers(instance).map(|peer| &peer.progress).collect();
+        let usual = peers.iter().map(|peer| peer.usual.load(Relaxed)).max().unwrap_or_default();
+        let slow = (3 * usual).max(SLOW_MIN);
+        // An instance may always be somewhat slower than its peers.
+        let overdue = overdue_after(if own_usual < slow { usual.max(own_usual) } else { usual });
+        let samples = |limit| own.samples(now, limit, slow, false);
+        let late = || samples(overdue).filter(|(.., is_late)| *is_late);
+        let of_peers =
+            |limit| peers.iter().map(|peer| outcomes(peer.samples(now, overdue, limit, true))).collect::<Vec<_>>();
+        let is_worse = |limit| is_clearly_worse(outcomes(samples(limit)), 1, &of_peers(limit));
+        if stalled_at == 0 {
+            let is_overtaken = |start| peers.iter().any(|peer| peer.finished_at.load(Relaxed) >= start);
+            let is_new = late().any(|(_, start, _)| start >= own.recovered_at.load(Relaxed) && is_overtaken(start));
+            if !is_new || !is_worse(overdue) && !is_worse(slow) {
+                return true;
+            }
+            own.stalled_at.store(now, Relaxed);
+            let is_relapse = late().any(|(_, start, _)| start < own.recovered_at.load(Relaxed));
+            own.probe_at.store(now + millis(self.ejection.time_out(1 + u32::from(is_relapse))), Relaxed);
+        } else if samples(overdue).any(|(_, start, is_late)| start >= stalled_at && !is_late) {
+            // It keeps two more than its peers, so that it soon stalls again if it serves only some paths.
+            let kept = 2 + of_peers(slow).iter().map(|late| late.count_ones() as usize).max().unwrap_or_default();
+            late().skip(kept).for_each(|(slot, ..)| slot.store(IGNORED, Relaxed));
+            own.recovered_at.store(now, Relaxed);
+            own.stalled_at.store(0, Relaxed);
+            return true;
+        } else if !is_worse(slow) && !is_worse(overdue) {
+            own.stalled_at.store(0, Relaxed);
+            return true;
+        }
+        let since = own.silent_since.compare_exchange(0, now, Relaxed, Relaxed).err().unwrap_or(now);
+        let unanswered = late().filter(|(_, start, _)| *start >= since).count();
+        let is_frozen = now >= since + FROZEN_MIN && unanswered >= (self.ejection.failures as usize).min(WINDOW / 2);
+        own.is_frozen.store(is_frozen, Relaxed);
+        instance.expect_response();
+        let is_probe = may_probe && now >= own.probe_at.load(Relaxed);
+        if is_probe {
+            // Where some requests are slow by nature, one late probe proves little.
+            let is_conclusive = of_peers(slow).iter().all(|late| *late == 0);
+            let pause = if is_conclusive { self.ejection.time_out(u32::MAX) } else { self.ejection.backoff / 2 };
+            own.probe_at.store(now + millis(pause), Relaxed);
             tracing::info!(route = %self.origin, address = %instance.address, "avoiding a stalled instance");
         }
-        progress.probe_at.compare_exchange(0, now + millis(self.ejection.backoff), Relaxed, Relaxed).is_ok()
-    }
-
-    /// Whether the caller's request is to probe a stalled instance. The first request for another path does so at once,
-    /// since the unanswered ones may be slow by nature.
-    pub(crate) fn try_stall_probe(&self, instance: &Instance, path: PathId, now: Instant) -> bool {
-        let (progress, clock) = (&instance.progress, self.clock(now));
-        let (due, silent_path) = (progress.probe_at.load(Relaxed), progress.silent_path.load(Relaxed));
-        let is_other_path = silent_path != PathId::NONE.0 && silent_path != path.0;
-        let is_probing = instance.is_probing(now);
-        if due == 0 || !is_probing && !is_other_path && clock < due {
-            return false;
-        }
-        // A probe in flight postpones the next one, so the pause counts from its end.
-        let next = clock + PROBE_PAUSE_FACTOR * millis(self.ejection.backoff);
-        let is_granted = progress.probe_at.compare_exchange(due, next, Relaxed, Relaxed).is_ok() && !is_probing;
-        if is_granted && is_other_path {
-            progress.silent_path.store(PathId::NONE.0, Relaxed);
-        }
-        is_granted
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_stall_needs_a_much_faster_peer() {
-        for (case, (unanswered, silence, average_latency), peers, expected) in [
-            ("frozen", (2, 100, 2), &[(2, 0)][..], true),
-            ("one long poll", (1, 30_000, 2), &[(2, 0)], false),
-            ("a short pause", (9, 50, 2), &[(2, 0)], false),
-            ("no peer responds", (9, 5000, 2), &[], false),
-            ("slow everywhere", (9, 5000, 2), &[(3000, 0)], false),
-            ("always slower than its peer", (9, 300, 200), &[(2, 0)], false),
-            ("the peer only fails", (9, 5000, 2), &[(u64::MAX, 0)], false),
-            ("long polls on a peer too", (5, 5000, 2), &[(2, 0), (2, 2)], false),
-            ("frozen among long polls", (12, 100, 2), &[(2, 1000)], true),
-        ] {
-            let peers = peers.iter().map(|&(latency, backlog)| PeerResponse { latency, backlog });
-            assert_eq!(is_stall(Suspect { unanswered, silence, average_latency }, peers), expected, "{case}");
-        }
+        is_probe
     }
 }

@@ -99,7 +99,7 @@ async fn the_one_that_answers_sooner_is_asked() {
 
 #[tokio::test]
 async fn who_fails_again_and_again_is_passed_over() {
-    for failing in [502, 503, 504] {
+    for failing in [500, 502, 503, 504, 507] {
         let ((bad, asked), good) = (answering(failing).await, Upstream::echo("good").await);
         let bench = Bench::start();
         route(
@@ -118,10 +118,10 @@ async fn who_fails_again_and_again_is_passed_over() {
 }
 
 #[tokio::test]
-async fn an_answer_in_between_forgives_failures() {
+async fn successes_in_between_do_not_hide_frequent_failures() {
     let turn = Arc::new(AtomicUsize::new(0));
     let moody = Upstream::serve(move |_| {
-        let status = if turn.fetch_add(1, Ordering::SeqCst) % 5 == 4 { 500 } else { 503 };
+        let status = if turn.fetch_add(1, Ordering::SeqCst) % 2 == 1 { 500 } else { 200 };
         async move { Response::builder().status(status).header("x-upstream", "moody").body(full("")).unwrap() }
     })
     .await;
@@ -135,11 +135,11 @@ async fn an_answer_in_between_forgives_failures() {
     for _ in 0..40 {
         asked += usize::from(who(&bench).await == "moody");
     }
-    assert_eq!(asked, 20);
+    assert_eq!(asked, 10);
 }
 
 #[tokio::test]
-async fn no_more_than_the_ceiling_are_out_for_their_answers() {
+async fn instances_that_fail_alike_keep_their_shares() {
     let ((one, first), (two, second)) = (answering(503).await, answering(503).await);
     let bench = Bench::start();
     route(&bench, &json!({ "to": [one.url(), two.url()], "no_status_retry": true, "ejection": { "backoff": "1h" } }));
@@ -148,7 +148,18 @@ async fn no_more_than_the_ceiling_are_out_for_their_answers() {
         assert_eq!((status(&response), field(&response, "roo-error")), (503, None));
     }
     let (first, second) = (first.load(Ordering::SeqCst), second.load(Ordering::SeqCst));
-    assert_eq!((first.min(second), first + second), (5, 40), "one is out, the other bears the rest");
+    assert_eq!((first, second), (20, 20));
+}
+
+#[tokio::test]
+async fn no_more_than_the_ceiling_are_out_for_their_answers() {
+    let ((bad, asked), good) = (answering(500).await, Upstream::echo("good").await);
+    let bench = Bench::start();
+    route(&bench, &json!({ "to": [bad.url(), good.url()], "ejection": { "percent_max": 49 } }));
+    for _ in 0..40 {
+        get(bench.http, "shop.test").await;
+    }
+    assert_eq!(asked.load(Ordering::SeqCst), 20);
 }
 
 /// Speaks TLS while `open`; else it closes every connection at once.
@@ -318,7 +329,7 @@ async fn an_instance_that_is_killed_costs_no_request_that_may_be_repeated() {
     for _ in 0..4 {
         assert_eq!(status(&get(bench.http, "shop.test").await), 200);
     }
-    assert_eq!(accepted.load(Ordering::SeqCst), 2);
+    assert_eq!(accepted.load(Ordering::SeqCst), 1, "the only repeat goes to the other instance");
 }
 
 #[tokio::test]

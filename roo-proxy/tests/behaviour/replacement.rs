@@ -131,3 +131,16 @@ async fn a_task_that_stops_is_asked_while_no_other_can_be_reached() {
         assert_eq!(field(&get(bench.http, "shop.test").await, "x-upstream"), Some("next"));
     }
 }
+
+#[tokio::test]
+async fn the_wait_for_a_starting_container_outlasts_the_default_timeout_unless_that_is_set() {
+    let (bench, next) = (Bench::start(), Upstream::echo("next").await);
+    let to = format!("http://shop_web:{}", next.address.port());
+    let explicit = format!(r#"{{"to":"{to}","replacement_timeout":"15200ms"}}"#);
+    bench.routes(&[("shop.test:http", to), ("set.test:http", explicit)]);
+    bench.tasks("shop_web", vec![awaited()]);
+    let held = ask(&bench, get_text()).await;
+    assert_eq!(status(&get(bench.http, "set.test").await), 503);
+    bench.tasks("shop_web", vec![endpoint(next.address, 1)]);
+    assert_eq!(status(&held.await.unwrap()), 200);
+}

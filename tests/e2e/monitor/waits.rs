@@ -40,6 +40,7 @@ async fn waits_and_retries_are_reported() -> Result<()> {
             );
         }
         ensure!(node.process.output().contains("the route's response_timeout of 2s"));
+        ensure!(node.process.output().contains("upstream connection failed: cannot connect: Connection refused"));
         Ok(())
     })
     .await

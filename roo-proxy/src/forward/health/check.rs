@@ -52,7 +52,10 @@ pub(super) async fn run(
     let local = SocketAddr::from((Ipv4Addr::LOCALHOST, 1));
     let key = Key { address, profile: 0, apart: 0, client: 0 };
     let connected = connect(worker, upstream, &Ends::new(local, local), key, deadline).await;
-    if settings.port.is_none() && matches!(connected, Err(ConnectError::Refused(_))) && is_last(entry, instance) {
+    if settings.port.is_none()
+        && connected.as_ref().is_err_and(ConnectError::suggests_restart)
+        && is_last(entry, instance)
+    {
         // An unhealthy instance gets no request that could notice the restart.
         let timeout = entry.route.replacement_timeout.unwrap_or(worker.shared.config.timeouts.replacement);
         entry.upstreams.begin_outage(timeout, Instant::now());

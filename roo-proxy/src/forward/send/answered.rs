@@ -6,11 +6,13 @@ use tokio::time::Instant;
 
 use crate::codec::{Decoder, Framing, Malformed, Response, repair_response};
 use crate::forward::pick::Picked;
+use crate::forward::report;
 use crate::forward::upload::Upload;
 use crate::message::failure::Failure;
 use crate::net::buffer::{BUFFER_BYTES, consume};
 use crate::router::Entry;
 use crate::upstream::connection::Connection;
+use crate::upstream::instance::Cause;
 use crate::worker::Worker;
 
 /// An upstream's response head, at the front of the connection's input, and what is left of the request.
@@ -36,8 +38,7 @@ pub(crate) struct Final<'a> {
 impl Answered {
     /// Counts the request as in flight until the connection is released.
     #[inline(always)]
-    pub(super) fn served_by(mut self, mut picked: Picked) -> Answered {
-        picked.in_flight.end_probe();
+    pub(super) fn served_by(mut self, picked: Picked) -> Answered {
         self.connection.in_flight = Some(picked.in_flight);
         self
     }
@@ -96,6 +97,13 @@ impl Answered {
     #[cold]
     pub(crate) fn read_again(&self, to_head: bool) -> Result<Final<'_>, Failure> {
         self.read(to_head).map_err(Failure::of_response)
+    }
+
+    /// As [`Answered::repair`]. A head that stays invalid counts against the instance.
+    #[cold]
+    pub(crate) fn repair_or_report(&mut self, entry: &Entry, to_head: bool) -> Result<(), Failure> {
+        let repaired = self.repair().and_then(|()| self.read_again(to_head).map(|_| ()));
+        repaired.inspect_err(|failure| report::body_failed(entry, &mut self.connection, Cause::Unanswered(*failure)))
     }
 
     /// Rewrites a head that [`Answered::read`] refuses, so that it can be read again. The connection will not be reused.

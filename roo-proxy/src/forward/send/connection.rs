@@ -16,7 +16,7 @@ use crate::forward::pick::{self, Picked};
 use crate::forward::upload::{Downstream, Upload};
 use crate::message::failure::Failure;
 use crate::net::idle_timeouts::Patience;
-use crate::upstream::connection::Connection;
+use crate::upstream::connection::{ConnectError, Connection};
 use crate::upstream::pool::Key;
 use crate::worker::client::apart;
 
@@ -27,14 +27,21 @@ const CHANGING_CONNECT_WITHIN: Duration = Duration::from_secs(1);
 /// connection below this value has been idle for less than that.
 const SAFE_IDLE_MAX: Duration = Duration::from_millis(1500);
 
+/// A published Docker port without a server behind it closes a connection within this time.
+pub(super) const CONFIRM_AFTER: Duration = Duration::from_millis(100);
+
+/// Time for a server that closes its connections to close its listener too.
+const STOP_DELAY: Duration = Duration::from_millis(20);
+
 impl<'a> Sending<'a> {
-    pub(super) async fn attempt<D: Downstream>(&mut self, picked: &Picked, client: &mut D) -> Result<Answered, Missed> {
+    pub(super) async fn attempt<D: Downstream>(
+        &mut self,
+        picked: &mut Picked,
+        client: &mut D,
+    ) -> Result<Answered, Missed> {
         let instance = picked.instance();
         if let Some(note) = self.note.as_mut() {
             note.tries(&instance.upstream.url, &instance.address);
-        }
-        if let Some(path) = picked.path.filter(|_| self.outgoing.request.framing.is_empty()) {
-            self.entry.upstreams.record_request(instance, path, self.outgoing.began);
         }
         let key = connect::key(self.worker, &instance.upstream, &instance.address, self.outgoing.peer);
         if instance.upstream.is_http2 {
@@ -46,16 +53,11 @@ impl<'a> Sending<'a> {
         while let Some(connection) = self.worker.pool.take(&key).filter(|connection| self.may_reuse(connection)) {
             // As `converse`, but in place: nearly all requests go this way.
             let mut attempt = self.begin(connection, self.head(picked));
-            let missed = match poll_fn(|context| self.poll_attempt(&mut attempt, picked, context, client)).await {
+            let missed = match poll_fn(|context| poll_attempt(&mut attempt, picked, context, client)).await {
                 Ok(head) => return Ok(self.heard(attempt, head, picked)),
                 Err(lost) => self.missed(lost, attempt, picked, true),
             };
-            let was_sent = matches!(missed, Missed::Unheard(_));
             self.retry_same_instance(missed, picked)?;
-            if was_sent {
-                // The other pooled connections may be closed too, and the request has few repeats.
-                break;
-            }
         }
         apart(|| self.attempt_new_connection(key, picked, client)).await
     }
@@ -64,6 +66,9 @@ impl<'a> Sending<'a> {
     #[inline(always)]
     fn may_reuse(&self, connection: &Connection) -> bool {
         let request = self.outgoing.request;
+        if self.is_repeat {
+            return false;
+        }
         request.framing.is_empty() && request.is_idempotent()
             || connection.activity.quiet_for() < SAFE_IDLE_MAX
             || connection.idle_timeout.is_some()
@@ -74,17 +79,18 @@ impl<'a> Sending<'a> {
     async fn attempt_new_connection<D: Downstream>(
         &mut self,
         key: Key,
-        picked: &Picked,
+        picked: &mut Picked,
         client: &mut D,
     ) -> Result<Answered, Missed> {
         let connection = self.new_connection(key, picked, client).await?;
-        self.converse(connection, self.head(picked), picked, client, false).await
+        let head = self.head(picked);
+        self.converse(connection, head, picked, client, false).await
     }
 
     pub(super) async fn new_connection<D: Downstream>(
         &mut self,
         key: Key,
-        picked: &Picked,
+        picked: &mut Picked,
         client: &mut D,
     ) -> Result<Box<Connection>, Missed> {
         let began = Instant::now();
@@ -94,9 +100,28 @@ impl<'a> Sending<'a> {
         let connecting = apart(|| connect::connect(self.worker, upstream, ends, key, deadline));
         let connected = attended(client, connecting).await.map_err(|_| Missed::Gone)?;
         let mut connection = connected.map_err(|error| self.not_connected(picked, &error))?;
+        if let Some(wait) = self.confirmation(picked) {
+            let closed = apart(|| tokio::time::timeout(wait, poll_fn(|context| connection.poll_refusal(context))));
+            if attended(client, closed).await.map_err(|_| Missed::Gone)?.is_ok() {
+                let error = std::io::Error::other("the port accepts connections and closes them at once");
+                return Err(self.not_connected(picked, &ConnectError::Refused(error)));
+            }
+        }
         connection.unreachable_after = self.connect_timeout();
         self.connected(picked, began)?;
         Ok(connection)
+    }
+
+    /// How long a new connection must stay open before the request is written, if the instance may be down.
+    fn confirmation(&self, picked: &Picked) -> Option<Duration> {
+        let (upstreams, is_last) = (&self.entry.upstreams, picked.left == 1);
+        let may_be_down = picked.instance().may_be_down() && (is_last || upstreams.ejection.failures > 0);
+        if may_be_down || upstreams.is_restarting(Instant::now()) {
+            // A task is reached directly, not through a published port.
+            (upstreams.may_restart() && !upstreams.is_changing()).then_some(CONFIRM_AFTER)
+        } else {
+            (self.is_repeat && self.tried[0].is_none()).then_some(STOP_DELAY)
+        }
     }
 
     pub(super) fn connect_deadline(&mut self, picked: &Picked, now: Instant) -> Instant {
@@ -124,12 +149,14 @@ impl<'a> Sending<'a> {
         match missed {
             // Its machine is unreachable: another instance is the better chance.
             Missed::Unheard(Failure::Timeout) if picked.left > 1 => Err(missed),
+            // It may be dying, and the request has only one repeat.
+            Missed::Unheard(_) if !picked.has_affinity && self.has_healthy_peer(picked.instance()) => Err(missed),
             Missed::Unheard(failure) if !self.entry.upstreams.may_retry() => Err(Missed::Over(failure)),
             Missed::Unsent(_) | Missed::Unheard(_) => {
                 self.count_retry(picked.instance());
                 self.check_current(picked)
             }
-            Missed::Over(_) | Missed::Outdated | Missed::Gone => Err(missed),
+            Missed::Down(_) | Missed::Over(_) | Missed::Outdated | Missed::Gone => Err(missed),
         }
     }
 
@@ -165,37 +192,30 @@ impl<'a> Sending<'a> {
         &mut self,
         connection: Box<Connection>,
         head: BytesMut,
-        picked: &Picked,
+        picked: &mut Picked,
         client: &mut D,
         reused: bool,
     ) -> Result<Answered, Missed> {
         let mut attempt = self.begin(connection, head);
-        match poll_fn(|context| self.poll_attempt(&mut attempt, picked, context, client)).await {
+        match poll_fn(|context| poll_attempt(&mut attempt, picked, context, client)).await {
             Ok(head) => Ok(self.heard(attempt, head, picked)),
             Err(lost) => Err(self.missed(lost, attempt, picked, reused)),
         }
     }
+}
 
-    /// A request with a body counts towards a stall only once it is sent, so that slow clients cannot cause one.
-    #[inline(always)]
-    fn poll_attempt<D: Downstream>(
-        &self,
-        attempt: &mut Attempt<'_>,
-        picked: &Picked,
-        context: &mut Context<'_>,
-        client: &mut D,
-    ) -> Poll<Result<usize, Lost>> {
-        let was_sent = attempt.upload.is_complete();
-        let polled = attempt.poll(context, client);
-        if let Some(path) = picked.path
-            && !was_sent
-            && !self.outgoing.request.framing.is_empty()
-            && attempt.upload.is_complete()
-        {
-            self.entry.upstreams.record_request(picked.instance(), path, attempt.began);
-        }
-        polled
+#[inline(always)]
+fn poll_attempt<D: Downstream>(
+    attempt: &mut Attempt<'_>,
+    picked: &mut Picked,
+    context: &mut Context<'_>,
+    client: &mut D,
+) -> Poll<Result<usize, Lost>> {
+    let polled = attempt.poll(context, client);
+    if polled.is_pending() {
+        picked.in_flight.waits_for_client(attempt.upload.starved);
     }
+    polled
 }
 
 /// When a try to connect ends: an even part of the time that is left, so that an address that says

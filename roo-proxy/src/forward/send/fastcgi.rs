@@ -14,7 +14,7 @@ impl Sending<'_> {
     pub(super) async fn attempt_fastcgi<D: Downstream>(
         &mut self,
         key: Key,
-        picked: &Picked,
+        picked: &mut Picked,
         client: &mut D,
     ) -> Result<Answered, Missed> {
         let outgoing = self.outgoing;

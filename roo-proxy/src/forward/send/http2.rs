@@ -30,7 +30,7 @@ impl Sending<'_> {
     pub(super) async fn attempt_http2<D: Downstream>(
         &mut self,
         mut key: Key,
-        picked: &Picked,
+        picked: &mut Picked,
         client: &mut D,
     ) -> Result<Answered, Missed> {
         if header_list_bytes(self.outgoing) > SHARED_FIELDS_BYTES_MAX {
@@ -44,7 +44,8 @@ impl Sending<'_> {
         }
         let began = Instant::now();
         let deadline = self.connect_deadline(picked, began);
-        let turn = match attended(client, self.new_turn(&key, picked, deadline)).await {
+        let connected = attended(client, self.new_turn(&key, picked, deadline)).await;
+        let turn = match connected {
             Ok(Ok(turn)) => {
                 self.connected(picked, began)?;
                 turn
@@ -83,15 +84,15 @@ impl Sending<'_> {
         &mut self,
         turn: Turn,
         key: &Key,
-        picked: &Picked,
+        picked: &mut Picked,
         client: &mut D,
         reused: bool,
     ) -> Result<Answered, Missed> {
-        let upstream = &picked.instance().upstream;
+        let scheme = picked.instance().upstream.destination.scheme;
         let websockets = turn.link().takes_websockets();
         let mut head = self.head(picked);
         let activity = self.worker.sweep.activity();
-        let begun = Exchange::begin(turn, &head, upstream.destination.scheme, websockets, activity.clone());
+        let begun = Exchange::begin(turn, &head, scheme, websockets, activity.clone());
         head.clear();
         let exchange = match begun {
             Ok(Some(exchange)) => exchange,

@@ -6,25 +6,22 @@ use tokio::time::Instant;
 
 use super::attempt::{Attempt, Lost};
 use super::{Answered, Missed, Sending};
-use crate::forward::pick::Picked;
-use crate::forward::slow;
+use crate::forward::pick::{Picked, is_member};
+use crate::forward::{report, slow};
 use crate::message::failure::Failure;
+use crate::message::grpc;
 use crate::net::deadline::Phase;
 use crate::route::Balance;
 use crate::telemetry::event::Event;
 use crate::upstream::connection::ConnectError;
 use crate::upstream::instance::{Cause, Chosen};
 
-/// A request has failed if its client gives up after this time, and the instance has answered no other meanwhile.
-const ABANDONED_AFTER: Duration = Duration::from_secs(10);
-const PROBE_ABANDONED_AFTER: Duration = Duration::from_secs(1);
-
 impl Sending<'_> {
     /// What is left of an attempt whose response has a head of this length.
     #[inline(always)]
-    pub(super) fn heard(&mut self, mut attempt: Attempt<'_>, head: usize, picked: &Picked) -> Answered {
+    pub(super) fn heard(&mut self, mut attempt: Attempt<'_>, head: usize, picked: &mut Picked) -> Answered {
         let now = Instant::now();
-        self.answered(picked, &attempt, now);
+        self.answered(picked, &attempt, head, now);
         attempt.upload.lacks_leave = Self::keeps_waiting(&attempt);
         let Attempt { mut connection, mut upload, .. } = attempt;
         connection.stop_probing();
@@ -36,35 +33,37 @@ impl Sending<'_> {
     }
 
     #[inline(always)]
-    fn answered(&mut self, picked: &Picked, attempt: &Attempt<'_>, now: Instant) {
+    fn answered(&mut self, picked: &mut Picked, attempt: &Attempt<'_>, head: usize, now: Instant) {
         let (instance, upstreams) = (picked.instance(), &self.entry.upstreams);
         let took = now.saturating_duration_since(attempt.began);
         self.entry.measures().upstream_duration.record(took.as_secs_f64());
         // A client that uploads slowly must not be able to eject an instance.
         let latency = || attempt.resumed.map_or(took, |resumed| now.saturating_duration_since(resumed));
-        let status = status(&attempt.connection.input).unwrap_or_default();
+        let mut status = status(&attempt.connection.input).unwrap_or_default();
+        let mut chosen = picked.chosen;
         upstreams.end_outage();
-        if let Some(path) = picked.path {
-            upstreams.record_response(instance, latency(), status >= 500, now);
-            if status < 500 {
-                instance.record_success(path);
-            }
-        }
         if upstreams.has_latency_limits() {
             if slow::record(self.worker, self.entry, picked, latency(), now) {
-                return;
+                // This response must not end the ejection that it has caused.
+                chosen = Chosen::Turn;
             }
         } else if upstreams.balance == Balance::Latency {
             instance.latency.record(took, instance.age(now));
         }
-        if matches!(status, 502..=504) {
-            self.error_status = Some(status);
-        } else if let Some(up) = upstreams.answered(instance, picked.chosen, now) {
-            self.entry.measures().up(up);
+        if picked.has_peers {
+            match status {
+                101 => picked.in_flight.begin_stream(),
+                200 if self.outgoing.request.method == "POST" => {
+                    status = grpc::server_error_in_head(&attempt.connection.input[..head]).unwrap_or(status);
+                }
+                500.. => self.error_status = Some(status),
+                _ => {}
+            }
         }
+        report::responded(self.entry, &mut picked.in_flight, chosen, status, now);
     }
 
-    pub(super) fn not_connected(&self, picked: &Picked, fault: &ConnectError) -> Missed {
+    pub(super) fn not_connected(&self, picked: &mut Picked, fault: &ConnectError) -> Missed {
         let instance = picked.instance();
         tracing::debug!(
             route = %self.entry.origin, destination = %instance.upstream.url, address = %instance.address,
@@ -79,22 +78,33 @@ impl Sending<'_> {
             });
         }
         let failure = fault.failure();
-        if failure == Failure::Timeout {
-            self.log_timeout(picked, "connect_timeout", self.connect_timeout());
+        match failure {
+            Failure::Timeout => self.log_timeout(picked, "connect_timeout", self.connect_timeout()),
+            Failure::Forbidden => {}
+            _ => report::log_connect_error(self.worker, self.entry, instance, fault),
         }
-        self.failed(picked, Cause::Unconnected(failure), Instant::now());
-        // Whatever the fault: nothing of the request was sent.
-        Missed::Unsent(failure)
+        self.failed(picked, Cause::Unconnected(failure));
+        if fault.suggests_restart() {
+            Missed::Down(failure)
+        } else if is_member(self.worker, self.entry, picked.instance()) {
+            Missed::Unsent(failure)
+        } else {
+            // The service has moved meanwhile. Its new address gets a whole connect timeout.
+            Missed::Outdated
+        }
     }
 
     #[cold]
-    pub(super) fn missed(&mut self, lost: Lost, mut attempt: Attempt<'_>, picked: &Picked, reused: bool) -> Missed {
+    pub(super) fn missed(&mut self, lost: Lost, mut attempt: Attempt<'_>, picked: &mut Picked, reused: bool) -> Missed {
         // There was a connection: the next one gets its whole time.
         self.restart_connect_timeout();
+        if !reused && matches!(lost, Lost::Closed) && attempt.connection.input.is_empty() {
+            picked.instance().reset_connection();
+        }
         let missed = match (self.missed_http2(&lost, &mut attempt), lost) {
             (Some(missed), _) => missed,
             (None, Lost::Client(failure)) => return Missed::Over(failure),
-            (None, Lost::Gone) => return self.abandoned(&attempt, picked),
+            (None, Lost::Gone) => return Missed::Gone,
             (None, Lost::Late) if attempt.upload.starved && !Self::keeps_waiting(&attempt) => {
                 return Missed::Over(Failure::RequestTimeout);
             }
@@ -118,39 +128,23 @@ impl Sending<'_> {
             Missed::Unsent(_) | Missed::Unheard(_) if reused => {}
             Missed::Unsent(failure) | Missed::Unheard(failure) | Missed::Over(failure) => {
                 if attempt.connection.http2().is_none_or(|exchange| exchange.blames_instance()) {
-                    self.failed(picked, Cause::Unanswered(failure), Instant::now());
+                    self.failed(picked, Cause::Unanswered(failure));
                 }
             }
-            Missed::Outdated | Missed::Gone => {}
+            Missed::Down(_) | Missed::Outdated | Missed::Gone => {}
         }
         missed
     }
 
     /// Ejects an instance whose machine has stopped acknowledging packets, as if it accepted no connection.
-    fn unreachable(&mut self, mut attempt: Attempt<'_>, picked: &Picked) -> Missed {
+    fn unreachable(&mut self, mut attempt: Attempt<'_>, picked: &mut Picked) -> Missed {
         self.worker.pool.discard(&picked.instance().address);
-        self.failed(picked, Cause::Unconnected(Failure::Timeout), Instant::now());
+        self.failed(picked, Cause::Unconnected(Failure::Timeout));
         if attempt.connection.input.is_empty() && self.may_repeat(&mut attempt.upload) {
             Missed::Unheard(Failure::Timeout)
         } else {
             Missed::Over(Failure::Timeout)
         }
-    }
-
-    /// Clients may give up before `response_timeout`, which would then never eject a frozen instance.
-    fn abandoned(&self, attempt: &Attempt<'_>, picked: &Picked) -> Missed {
-        let (now, sent) = (Instant::now(), attempt.resumed.unwrap_or(attempt.began));
-        let limit = if picked.chosen == Chosen::Probe { PROBE_ABANDONED_AFTER } else { ABANDONED_AFTER };
-        let upstreams = &self.entry.upstreams;
-        if upstreams.options.detects_stalls
-            && picked.path.is_some()
-            && attempt.upload.is_complete()
-            && now >= sent + limit
-            && upstreams.is_silent_since(picked.instance(), sent)
-        {
-            self.failed(picked, Cause::Unanswered(Failure::Timeout), now);
-        }
-        Missed::Gone
     }
 
     /// Names the field that sets the timeout. The event limits the rate of the line.
@@ -165,11 +159,8 @@ impl Sending<'_> {
         }
     }
 
-    pub(super) fn failed(&self, picked: &Picked, cause: Cause, now: Instant) {
-        if let Some(up) = self.entry.upstreams.failed(picked.instance(), picked.chosen, cause, now) {
-            self.entry.measures().ejected(&self.entry.origin, cause);
-            self.entry.measures().up(up);
-        }
+    fn failed(&self, picked: &mut Picked, cause: Cause) {
+        report::failed(self.entry, &mut picked.in_flight, picked.chosen, cause);
     }
 
     /// Whether it was the upstream that kept the client from sending its body, by never giving the leave that it waits for.

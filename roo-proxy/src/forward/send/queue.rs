@@ -51,7 +51,9 @@ impl Sending<'_> {
     /// Why an instance is expected soon; `None` if none is, or the request has been held long enough.
     pub(super) fn hold_reason(&self) -> Option<WaitReason> {
         let (upstreams, now) = (&self.entry.upstreams, Instant::now());
-        if self.hold_until.is_some_and(|deadline| deadline <= now) {
+        if self.is_hold_refused
+            || self.held_since.is_some_and(|since| now - since >= pick::hold_timeout(self.worker, self.entry))
+        {
             None
         } else if upstreams.is_changing() {
             Some(WaitReason::Replacement)
@@ -64,10 +66,10 @@ impl Sending<'_> {
     pub(super) async fn hold<D: Downstream>(&mut self, reason: WaitReason, client: &mut D) -> Result<(), Unanswered> {
         let (entry, now) = (self.entry, Instant::now());
         let Some(_waiting) = entry.upstreams.wait() else {
-            self.hold_until = Some(now);
+            self.is_hold_refused = true;
             return Ok(());
         };
-        self.hold_until = self.hold_until.or(Some(now + self.replacement_timeout()));
+        self.held_since.get_or_insert(now);
         self.all_out |= reason == WaitReason::Replacement;
         self.turn = self.turn.wrapping_add(1);
         let wait = Wait::begin(entry, reason, self.note);

@@ -4,23 +4,17 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use tokio::time::Instant;
+use tokio::io::AsyncReadExt;
+use tokio::time::{Instant, timeout};
 
+use super::connection::CONFIRM_AFTER;
 use super::{Answered, Missed, Sending, Unanswered, attended};
 use crate::forward::connect::open_within;
 use crate::forward::pick::{Picked, is_member};
 use crate::forward::upload::{Downstream, Upload};
 use crate::message::failure::Failure;
 use crate::net::deadline::Phase;
-use crate::upstream::TRIES;
-use crate::upstream::connection::ConnectError;
-use crate::upstream::instance::{Cause, Chosen, Instance};
-
-/// Each instance may lose a request twice: on a pooled connection, and on a new one that the kernel accepts for a dying process.
-pub(super) const REPEATS_MAX: usize = 2 * TRIES - 1;
-
-/// Time for a server that closes its connections to close its listener too.
-const STOP_DELAY: Duration = Duration::from_millis(20);
+use crate::upstream::instance::{Chosen, Instance};
 
 /// Whether a response is worth a retry on another instance. `Retry-After` marks a deliberate refusal.
 fn is_retriable(method: &str, status: u16, has_retry_after: bool) -> bool {
@@ -44,6 +38,7 @@ impl Sending<'_> {
         client: &mut D,
     ) -> Result<Picked, Unanswered> {
         let (upstreams, instance, chosen) = (&self.entry.upstreams, picked.instance().clone(), picked.chosen);
+        let has_affinity = picked.has_affinity;
         drop(picked);
         let failure = match missed {
             Missed::Gone => return Err(Unanswered::Gone),
@@ -51,13 +46,27 @@ impl Sending<'_> {
                 self.restart_connect_timeout();
                 return self.wait_for_first(client).await;
             }
-            Missed::Unsent(failure) | Missed::Unheard(failure) | Missed::Over(failure) => failure,
+            Missed::Down(failure) | Missed::Unsent(failure) | Missed::Unheard(failure) | Missed::Over(failure) => {
+                failure
+            }
         };
         self.worker.tell(self.entry, &instance.upstream.url, failure);
         if matches!(missed, Missed::Over(_)) {
             return Err(failure.into());
         }
         self.all_out &= chosen != Chosen::Turn;
+        // A session stays on an instance that has only dropped one request.
+        if has_affinity
+            && matches!(missed, Missed::Unheard(Failure::Reset))
+            && self.has_healthy_peer(&instance)
+            && !attended(client, self.has_stopped(&instance)).await?
+        {
+            if !self.take_budget(chosen) {
+                return Err(failure.into());
+            }
+            self.count_retry(&instance);
+            return self.wait_for_instance(client).await;
+        }
         if self.exclude(&instance)
             && let Some(next) = self.pick_or_queue(true, client).await?
             && self.take_budget(chosen)
@@ -65,28 +74,38 @@ impl Sending<'_> {
             self.count_retry(&instance);
             return Ok(next);
         }
-        if failure == Failure::Refused
-            || failure == Failure::Reset && attended(client, self.has_stopped(&instance)).await?
-        {
+        let may_begin_outage =
+            upstreams.may_restart() && self.hold_reason().is_none() && !self.has_healthy_peer(&instance);
+        let is_down = matches!(missed, Missed::Down(_))
+            || failure == Failure::Reset && may_begin_outage && attended(client, self.has_stopped(&instance)).await?;
+        if is_down {
             upstreams.begin_outage(self.replacement_timeout(), Instant::now());
         }
-        let reason = self.hold_reason().filter(|_| !matches!(failure, Failure::Forbidden | Failure::Tls));
+        let reason = self.hold_reason().filter(|_| is_down || !matches!(failure, Failure::Forbidden | Failure::Tls));
         let reason = reason.ok_or_else(|| final_failure(failure, self.all_out.then(|| upstreams.retry_after())))?;
         self.hold(reason, client).await?;
         self.wait_for_instance(client).await
     }
 
-    /// Whether an instance that has dropped a request now refuses connections: a server that stops resets those in its backlog.
+    /// Whether an instance that has dropped a request now refuses connections, or closes them at once.
     /// This sends no request, since the request may be what crashed the server.
     async fn has_stopped(&self, instance: &Instance) -> bool {
-        let has_peers = self.entry.upstreams.group().as_deref().is_some_and(|group| group.taking() > group.out() + 1);
-        if has_peers || !self.entry.upstreams.may_restart() || self.hold_reason().is_some() {
-            return false;
+        if !is_member(self.worker, self.entry, instance) {
+            return true;
         }
-        tokio::time::sleep(STOP_DELAY).await;
         let (ends, deadline) = (&self.outgoing.peer.ends, Instant::now() + self.connect_timeout());
-        let connecting = open_within(self.worker, &instance.upstream, &instance.address, ends, None, deadline);
-        is_member(self.worker, self.entry, instance) && matches!(connecting.await, Err(ConnectError::Refused(_)))
+        match open_within(self.worker, &instance.upstream, &instance.address, ends, None, deadline).await {
+            Ok((mut stream, _)) => matches!(timeout(CONFIRM_AFTER, stream.read_u8()).await, Ok(Err(_))),
+            Err(error) => error.suggests_restart(),
+        }
+    }
+
+    /// Whether the request can go on to another instance that is not avoided.
+    pub(super) fn has_healthy_peer(&self, instance: &Arc<Instance>) -> bool {
+        let group = self.entry.upstreams.group();
+        let is_untried = |peer| !self.tried.iter().flatten().chain([instance]).any(|tried| Arc::ptr_eq(tried, peer));
+        let mut members = group.iter().flat_map(|group| &group.members);
+        members.any(|member| member.takes() && !member.instance.is_avoided() && is_untried(&member.instance))
     }
 
     /// Tries one other instance after an error status, if that is safe. Returns the first response unless the other instance
@@ -98,15 +117,14 @@ impl Sending<'_> {
         client: &mut D,
     ) -> Result<Answered, Unanswered> {
         let status = self.error_status.take().unwrap_or_default();
-        if let Some(other) = self.pick_for_status(&mut first, status, &picked) {
+        if let Some(mut other) = self.pick_for_status(&mut first, status, &picked) {
             self.count_retry(picked.instance());
             self.restart_connect_timeout();
-            match self.attempt(&other, client).await {
+            // An avoided instance may be frozen, and there is a response to fall back on.
+            let limit = if other.instance().is_avoided() { self.connect_timeout() } else { Duration::MAX };
+            let attempted = timeout(limit, self.attempt(&mut other, client)).await;
+            match attempted.unwrap_or(Err(Missed::Over(Failure::Timeout))) {
                 Ok(second) => {
-                    // If both fail, the cause is the request or something that they share.
-                    if self.error_status.is_none() {
-                        self.failed(&picked, Cause::Status(status), Instant::now());
-                    }
                     let head = first.read(self.outgoing.request.is_head()).map(|head| (head.framing, head.reusable));
                     if let Ok((framing, reusable)) = head {
                         first.discard(self.worker, framing, reusable);
@@ -120,14 +138,10 @@ impl Sending<'_> {
                 note.tries(&picked.instance().upstream.url, &picked.instance().address);
             }
         }
-        let now = Instant::now();
-        if picked.path.is_none_or(|path| self.entry.upstreams.blames_instance(picked.instance(), path, now)) {
-            self.failed(&picked, Cause::Status(status), now);
-        }
         Ok(first.served_by(picked))
     }
 
-    /// A healthy instance that can take the request at once, if the response is to be retried.
+    /// Another instance that can take the request at once, if the response is to be retried.
     fn pick_for_status(&mut self, first: &mut Answered, status: u16, picked: &Picked) -> Option<Picked> {
         let (request, is_pinned) = (self.outgoing.request, self.outgoing.peer.is_pinned.get());
         if !self.entry.upstreams.options.retries_status
@@ -148,8 +162,7 @@ impl Sending<'_> {
             return None;
         }
         let other = self.pick_on_route(true).ok()?.ok()?;
-        let is_healthy = other.chosen == Chosen::Turn && !other.instance().progress.is_stalled();
-        (is_healthy && self.may_repeat(&mut first.upload) && self.take_budget(picked.chosen)).then_some(other)
+        (self.may_repeat(&mut first.upload) && self.take_budget(picked.chosen)).then_some(other)
     }
 
     /// Excludes an instance from the next picks. Returns whether the request may try another one.
@@ -168,8 +181,8 @@ impl Sending<'_> {
 
     /// Takes back the body of a request that was sent, if the request may be repeated.
     pub(super) fn may_repeat(&mut self, upload: &mut Upload) -> bool {
-        let Some(body) = upload.take_kept().filter(|_| self.repeats_left > 0) else { return false };
-        self.repeats_left -= 1;
+        let Some(body) = upload.take_kept() else { return false };
+        self.is_repeat = true;
         *self.body = body;
         true
     }

@@ -73,10 +73,10 @@ fn forwarding() -> Vec<Field> {
         row("balance", Choice(&["round-robin", "least-requests", "latency", "hash"]), "[load balancing](../how-to/load-balancing.md#algorithms): `round-robin`, `least-requests`, `latency` or `hash`")
             .falls_back_to("round-robin").value("METHOD").on(ALL),
         row("ejection", Object, "[passive health checks](../how-to/load-balancing.md#passive-health-checks)").on(ALL),
-        row("ejection.failures", number(0, u32::MAX as i64), "consecutive failures that eject an instance; 0 disables this")
+        row("ejection.failures", number(0, u32::MAX as i64), "failures that eject an instance whose peers succeed; 0 disables this")
             .falls_back_to("5").example("3"),
         row("ejection.backoff", TIMEOUT, "duration of the first ejection").falls_back_to("2s").example("1s"),
-        row("ejection.backoff_max", TIMEOUT, "longest ejection").falls_back_to("1m").example("30s"),
+        row("ejection.backoff_max", TIMEOUT, "longest ejection").falls_back_to("8s").example("30s"),
         row("ejection.percent_max", PERCENT, "percentage of instances that may be ejected for failed requests")
             .falls_back_to("50").example("100"),
         row("response_timeout", TIMEOUT, "longest wait from the end of the request to the response headers")
@@ -454,7 +454,7 @@ fn availability() -> Vec<Field> {
     vec![
         row("buffer", Switch, "[buffer](../how-to/slow-clients.md) bodies of any size; `false` streams all")
             .if_unset("small bodies").since_level(4),
-        row("buffer.request", Flag, "read each request body before an instance is picked; `false` streams all").if_unset("up to 64 KiB"),
+        row("buffer.request", Flag, "read each request body before an instance is picked; `false` streams all").if_unset("up to 64 KiB, forms and chunked bodies up to 32 MiB"),
         row("buffer.response", Flag, "read each response ahead of a slow client; `false` streams all").if_unset("up to 32 MiB"),
         row("buffer.max", Size, "the most that is buffered of one body; larger requests get 413")
             .if_unset("`1GiB`, or `max_body_bytes`").example("100MB"),

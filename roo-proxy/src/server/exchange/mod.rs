@@ -166,7 +166,7 @@ impl<D: Responder> Exchange<'_, D> {
         self.record.answered(place);
         // The rare cases are boxed to keep this future small.
         match self
-            .respond(answered, run.as_deref_mut())
+            .respond(answered, routed, run.as_deref_mut())
             .inspect_err(|unanswered| unanswered.report(&client.worker, routed.entry, place))?
         {
             Remainder::Flush => poll_fn(|context| self.poll_flush(context)).await,
@@ -188,6 +188,7 @@ impl<D: Responder> Exchange<'_, D> {
     fn respond(
         &mut self,
         mut answered: Answered,
+        routed: &Routed<'_>,
         mut run: Option<&mut PolicyRun<'_>>,
     ) -> Result<Remainder, Unanswered> {
         let (worker, is_head) = (&self.client.worker, self.request.is_head());
@@ -195,7 +196,7 @@ impl<D: Responder> Exchange<'_, D> {
         let Final { mut response, framing, reusable } = match answered.read(is_head) {
             Ok(head) => head,
             Err(_) => {
-                answered.repair()?;
+                answered.repair_or_report(routed.entry, is_head)?;
                 answered.read_again(is_head)?
             }
         };

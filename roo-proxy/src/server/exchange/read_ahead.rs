@@ -41,8 +41,7 @@ pub(super) fn permit(connection: &Client) -> Option<Permit> {
 pub(super) fn limit(route: &RouteDocument, framing: Framing) -> u64 {
     match (route.response_buffering(), framing) {
         (Buffering::Small, Framing::Length(length @ ..=SMALL_BYTES_MAX)) => length,
-        // Scripts rarely state a length.
-        (Buffering::Small, Framing::UntilClose) if route.is_fastcgi() => SMALL_BYTES_MAX,
+        (Buffering::Small, Framing::Chunked | Framing::UntilClose) => SMALL_BYTES_MAX,
         (Buffering::UpTo(bytes), _) => bytes,
         _ => 0,
     }
@@ -112,6 +111,11 @@ impl ReadAhead {
             spool.push(&read);
             self.undecoded.unsplit(read);
         }
+    }
+
+    /// Whether the upstream has sent the whole body.
+    pub(super) fn is_whole(&mut self, ending: Ending) -> bool {
+        ending != Ending::Failed && (self.decoder.is_end() || self.decoder.closed())
     }
 
     fn poll_start(&mut self, context: &mut Context<'_>, worker: &Worker, input: &[u8], body: &Decoder) -> Poll<Spool> {

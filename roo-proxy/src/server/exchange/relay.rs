@@ -8,7 +8,8 @@ use tokio::time::Instant;
 use super::read_ahead::{self, Ending, ReadAhead};
 use super::{Abort, Responder};
 use crate::codec::{Decoder, Framing, Response, Step};
-use crate::forward::{Answered, More, Upload, UploadFault};
+use crate::forward::{Answered, More, Upload, UploadFault, report};
+use crate::message::failure::Failure;
 use crate::message::streaming;
 use crate::net::budget::{ReceiveBuffer, STREAM_WINDOW_BYTES, Stall};
 use crate::net::buffer::BUFFER_BYTES;
@@ -19,11 +20,14 @@ use crate::pipeline::TransformedBody;
 use crate::router::Entry;
 use crate::telemetry::access_log::End;
 use crate::upstream::connection::Connection;
+use crate::upstream::instance::Cause;
 use crate::worker::client::Client;
 use crate::worker::request_record::Record;
 
 /// Bytes of one response after which other connections get their turn.
 const TURN_BYTES: u64 = 1 << 20;
+
+const TRUNCATED: Cause = Cause::Unanswered(Failure::Reset);
 
 pub(super) struct Relay {
     upstream: Box<Connection>,
@@ -120,6 +124,7 @@ impl Relay {
                 return polled;
             }
             record.ended = None;
+            self.report_progress();
             self.upstream.gather(context);
             if let Poll::Ready(abort) = client.poll_aborted(context) {
                 return Poll::Ready(Err(abort));
@@ -137,6 +142,10 @@ impl Relay {
             self.upstream.activity.poll_expired(context).map(|()| Err(Abort::Timeout))
         })
         .await;
+        self.report_progress();
+        if let Some(cause) = self.upstream_failure(&sent) {
+            report::body_failed(entry, &mut self.upstream, cause);
+        }
         self.slow = None;
         self.reusable &= self.upstream.spool.take().is_none();
         record.received = client.received();
@@ -158,6 +167,37 @@ impl Relay {
         worker.buffers.give(self.upload.take_buffer());
         let is_complete = sent.is_ok() && self.upload.is_complete() && !self.body.is_irregular();
         worker.release(self.upstream, is_complete && self.reusable);
+    }
+
+    /// What the upstream did wrong after the response head, if anything.
+    fn upstream_failure(&mut self, sent: &Result<(), Abort>) -> Option<Cause> {
+        match sent {
+            Err(Abort::Truncated(_)) => Some(TRUNCATED),
+            Err(Abort::Timeout)
+                if !self.waits_for_client() && !self.kind.is_stream && self.upstream.spool.is_none() =>
+            {
+                Some(Cause::Unanswered(Failure::Timeout))
+            }
+            _ => self.upstream.http2()?.server_error.map(Cause::Status),
+        }
+    }
+
+    fn waits_for_client(&self) -> bool {
+        self.is_blocked || self.upload.starved && !self.upload.is_over()
+    }
+
+    /// Tells the passive health checks what the response waits for. A body without a length is a stream once it has begun,
+    /// and a stream that its client ends has succeeded.
+    fn report_progress(&mut self) {
+        let waits_for_client = self.waits_for_client();
+        let Some(request) = &mut self.upstream.in_flight else { return };
+        let has_length = matches!(self.kind.framing, Framing::Length(_));
+        let is_stream = !self.kind.may_buffer || !has_length && self.body.content() > 0;
+        if is_stream {
+            request.begin_stream();
+        }
+        request.waits_for_client(waits_for_client);
+        request.set_complete(self.has_ended || is_stream);
     }
 
     /// Reads ahead, and charges the buffers to the memory budget. Ready if the response is evicted.
@@ -185,6 +225,11 @@ impl Relay {
             && slow.permit.is_some()
             && let Poll::Ready(ending) = read_ahead.poll(context, worker, &mut self.upstream, &self.body)
         {
+            if !read_ahead.is_whole(ending) {
+                report::body_failed(entry, &mut self.upstream, TRUNCATED);
+            } else if let Some(request) = &mut self.upstream.in_flight {
+                request.set_complete(true);
+            }
             slow.read_ahead = None;
             let activity = worker.sweep.activity();
             activity.allow(Patience::of(&entry.route, &worker.shared.config.timeouts));

@@ -18,6 +18,7 @@ use super::abandoned::RESET_AFTER;
 use super::waits::Wait;
 use super::{FIELD_BYTES, SHARED_FIELDS_BYTES_MAX, Turn, head};
 use crate::codec::{Decoder, Encoder, Framing, Malformed, Request, Step};
+use crate::message::grpc;
 use crate::message::websocket::WEBSOCKET;
 use crate::net::buffer::BUFFER_BYTES;
 use crate::net::deadline::Activity;
@@ -34,6 +35,8 @@ pub(crate) struct Exchange {
     input: BytesMut,
     activity: Rc<Activity>,
     lost: Option<Lost>,
+    /// The HTTP equivalent of a gRPC server error in the trailers.
+    pub(crate) server_error: Option<u16>,
     /// Whether the connection knows that the request's body waits for room.
     waits: bool,
     began: Instant,
@@ -120,6 +123,7 @@ impl Exchange {
             input: BytesMut::new(),
             activity,
             lost: None,
+            server_error: None,
             waits: false,
             began: Instant::now(),
             turn,
@@ -214,6 +218,7 @@ impl Exchange {
                 }
                 None => {
                     let trailers = ready!(body.poll_trailers(context))?;
+                    self.server_error = trailers.as_ref().and_then(grpc::server_error_in_trailers);
                     encoder.end(&mut self.input, trailers.as_ref());
                     self.response = ResponseSide::End;
                     Poll::Ready(Ok(true))

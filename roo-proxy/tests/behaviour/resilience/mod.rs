@@ -2,6 +2,7 @@
 
 mod connections;
 mod held;
+mod outcomes;
 mod queue;
 mod restarts;
 mod stalls;

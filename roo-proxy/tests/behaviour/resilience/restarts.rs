@@ -1,14 +1,16 @@
 //! Requests wait while the only instance restarts.
 
 use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 
 use roo_proxy::Config;
 use serde_json::{Value, json};
 use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, UnixListener};
 
-use super::{eventually, outcome, proxy, set_route, start, tail, until_waiting};
-use crate::bench::{Bench, until};
+use super::{eventually, outcome, proxy, set_instance, set_route, start, tail, until_waiting};
+use crate::bench::{Authority, Bench, until};
 use crate::ports::{at, free};
 use crate::upstream::{Upstream, read_head};
 
@@ -89,7 +91,7 @@ async fn requests_wait_while_the_socket_file_is_missing() {
     let _old = Upstream::echo_on_socket(UnixListener::bind(&path).unwrap(), "old");
     assert_eq!(outcome(start(&bench, "GET /")).await, "200");
     std::fs::remove_file(&path).unwrap();
-    tokio::time::sleep(std::time::Duration::from_millis(5)).await;
+    eventually("the pool is empty", async || bench.control.upstreams(1).await[0].idle == 0).await;
     let request = start(&bench, "POST /");
     until_waiting(&bench, 1).await;
     let _new = Upstream::echo_on_socket(UnixListener::bind(&path).unwrap(), "new");
@@ -132,5 +134,71 @@ async fn requests_wait_for_a_restart_that_follows_an_edit_of_the_route() {
     let request = start(&bench, "POST /");
     until_waiting(&bench, 1).await;
     let _restarted = Upstream::echo_at(address, "new").await;
+    assert_eq!(outcome(request).await, "200");
+}
+
+#[tokio::test]
+async fn a_request_that_crashes_the_server_is_repeated_once_even_across_an_edit() {
+    let (bench, address, listener) = served_once(json!({})).await;
+    let crash = async |listener: TcpListener| {
+        let (mut socket, _) = listener.accept().await.unwrap();
+        assert!(read_head(&mut socket).await.starts_with("GET /crash"));
+        drop(listener);
+    };
+    let request = start(&bench, "GET /crash");
+    crash(listener).await;
+    until_waiting(&bench, 1).await;
+    set_route(&bench, &json!({"to": format!("http://{address}"), "response_timeout": "5m"}));
+    crash(TcpListener::bind(address).await.unwrap()).await;
+    assert_eq!(outcome(request).await, "502 upstream-reset");
+}
+
+#[tokio::test]
+async fn requests_wait_while_a_published_port_closes_its_connections() {
+    let (bench, _, listener) = served_once(json!({})).await;
+    let get = start(&bench, "GET /");
+    for _ in 0..3 {
+        drop(tokio::time::timeout(crate::bench::SOON, listener.accept()).await.unwrap());
+    }
+    let post = start(&bench, "POST /");
+    for _ in 0..3 {
+        drop(tokio::time::timeout(crate::bench::SOON, listener.accept()).await.unwrap());
+    }
+    assert!(!get.is_finished() && !post.is_finished());
+    let mut sockets = Vec::new();
+    for _ in 0..2 {
+        let (mut socket, _) = listener.accept().await.unwrap();
+        read_head(&mut socket).await;
+        socket.write_all(OK).await.unwrap();
+        sockets.push(socket);
+    }
+    assert_eq!([outcome(get).await, outcome(post).await], ["200", "200"]);
+}
+
+#[tokio::test]
+async fn requests_wait_while_a_published_port_closes_tls_handshakes() {
+    let is_up = Arc::new(AtomicBool::new(true));
+    let app = Upstream::echo_tls_while(&Authority::new(), "app", is_up.clone()).await;
+    let bench =
+        proxy(&json!({"to": format!("https://{}", app.address), "tls": {"insecure": true}, "idle_timeout": "1ms"}));
+    assert_eq!(outcome(start(&bench, "GET /")).await, "200");
+    is_up.store(false, SeqCst);
+    eventually("the pool is empty", async || bench.control.upstreams(1).await[0].idle == 0).await;
+    let request = start(&bench, "POST /");
+    until_waiting(&bench, 1).await;
+    is_up.store(true, SeqCst);
+    assert_eq!(outcome(request).await, "200");
+}
+
+#[tokio::test]
+async fn requests_wait_for_a_restart_at_a_new_address() {
+    let (bench, old) = (proxy(&json!({"to": "http://app.service.roo"})), Upstream::echo("old").await);
+    set_instance(&bench, old.address);
+    assert_eq!(outcome(start(&bench, "GET /")).await, "200");
+    let address = at(free());
+    set_instance(&bench, address);
+    let request = start(&bench, "POST /");
+    until_waiting(&bench, 1).await;
+    let _new = Upstream::echo_at(address, "new").await;
     assert_eq!(outcome(request).await, "200");
 }

@@ -5,7 +5,8 @@ use std::sync::atomic::Ordering::SeqCst;
 use serde_json::json;
 
 use super::{App, Site, outcome, proxy, start, tail};
-use crate::upstream::nobody;
+use crate::client::field;
+use crate::upstream::{Upstream, nobody};
 
 #[tokio::test]
 async fn only_a_safe_request_with_502_or_503_is_retried() {
@@ -70,20 +71,48 @@ async fn the_first_response_is_kept_if_the_retry_gets_none() {
 }
 
 #[tokio::test]
-async fn a_session_leaves_a_broken_instance_but_not_one_with_a_broken_path() {
-    let route = json!({"balance": "hash", "hash_by": "query:user", "ejection": {"backoff": "1h"}});
-    for method in ["GET", "POST"] {
-        let site = Site::start(2, route.clone()).await;
-        let send = |path: &str| outcome(start(&site.bench, &format!("{method} {path}?user=a")));
-        assert_eq!(send("/").await, "200");
-        for id in 0..10 {
-            assert_eq!(send(&format!("/broken/{id}")).await, "503");
-        }
-        assert_eq!(send("/").await, "200");
-        let own = site.take_counts().iter().position(|count| *count == 12).expect("one instance gets all");
-        site.apps[own].state.status.store(503, SeqCst);
-        for expected in ["503", "503", "503", "503", "503", "200"] {
-            assert_eq!(send("/").await, expected);
-        }
+async fn error_statuses_move_no_session() {
+    let site = Site::start(2, json!({"balance": "hash", "hash_by": "query:user", "ejection": {"backoff": "1h"}})).await;
+    for name in 'a'..='j' {
+        assert_eq!(outcome(start(&site.bench, &format!("GET /broken/{name}?user=a"))).await, "503");
     }
+    assert_eq!(outcome(start(&site.bench, "GET /?user=a")).await, "200");
+    assert!(site.take_counts().contains(&11));
+}
+
+#[tokio::test]
+async fn a_dropped_request_moves_no_session() {
+    const OK: &str = "HTTP/1.1 204 No Content\r\nConnection: close\r\n\r\n";
+    const ANSWERS: &[&str] = &[OK, "", OK];
+    let (dropping, other) = (Upstream::says(ANSWERS).await, Upstream::echo("other").await);
+    let bench = proxy(&json!({"to": [dropping.url(), other.url()], "sticky": true}));
+    let first = start(&bench, "GET /").await.unwrap();
+    let cookie = field(&first, "set-cookie").unwrap().split(';').next().unwrap();
+    let request = format!("GET / HTTP/1.1\r\nHost: app.test\r\nConnection: close\r\nCookie: {cookie}\r\n\r\n");
+    for _ in 0..6 {
+        assert!(crate::client::raw(bench.http, &request).await.starts_with("HTTP/1.1 204"));
+    }
+}
+
+#[tokio::test]
+async fn an_ejected_instance_is_the_last_resort() {
+    let site = Site::start(2, json!({"ejection": {"backoff": "1h"}})).await;
+    for (place, app) in site.apps.iter().enumerate() {
+        app.state.status.store(503, SeqCst);
+        for _ in 0..20 {
+            assert_eq!(outcome(start(&site.bench, "GET /")).await, "200");
+        }
+        assert_eq!(site.state(place).await, "ejected");
+        app.state.status.store(200, SeqCst);
+    }
+}
+
+#[tokio::test]
+async fn an_ejection_ends_when_the_peers_fail_too() {
+    let site = Site::start(2, json!({"ejection": {"backoff": "1h"}})).await;
+    site.apps[0].state.status.store(500, SeqCst);
+    assert_eq!(site.shares("POST /", 20).await, [5, 15]);
+    site.apps[1].state.status.store(500, SeqCst);
+    site.shares("POST /", 6).await;
+    assert_eq!(site.shares("POST /", 20).await, [10, 10]);
 }

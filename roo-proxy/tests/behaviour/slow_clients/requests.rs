@@ -24,6 +24,21 @@ async fn a_stalled_upload_reaches_no_upstream() {
 }
 
 #[tokio::test]
+async fn a_stalled_form_reaches_no_upstream_unless_there_is_no_space() {
+    for (version, space) in [(1, 1 << 30), (2, 1 << 30), (3, 1 << 30), (1, 0)] {
+        let (upstream, body) = (Upstream::echo("a").await, content(200_000));
+        let (bench, directory) = start(Config::default(), &json!({"to": upstream.url()}));
+        bench.control.set_buffer_directory(directory.path().into(), space, 0);
+        let headers = [("content-length", "200000"), ("content-type", "multipart/form-data; boundary=a")];
+        let call = Call::open(&bench, version, "POST", &headers).await.send(&body[..150_000]).await;
+        let is_buffered = || space > 0 && bench.control.buffered_bytes() >= 150_000;
+        until("the start has arrived", || is_buffered() || upstream.connections() > 0).await;
+        assert_eq!(upstream.connections(), usize::from(space == 0));
+        assert!(call.send(&body[150_000..]).await.seen().await["body"].as_str().unwrap().as_bytes() == body);
+    }
+}
+
+#[tokio::test]
 async fn an_upload_that_stays_stalled_gets_408() {
     let upstream = Upstream::echo("a").await;
     let (bench, _directory) = start(Config::default(), &json!({"to": upstream.url(), "body_timeout": "100ms"}));
@@ -38,7 +53,8 @@ async fn buffered_bodies_get_a_length_and_others_stay_whole() {
     let upstream = Upstream::echo("a").await;
     for (buffer, kind, bytes, has_length) in [
         (json!({"response": false}), "application/json", 65_536, true),
-        (json!({"response": false}), "application/json", 200_000, false),
+        (json!({"response": false}), "application/json", 200_000, true),
+        (json!({"response": false}), "multipart/form-data", 200_000, true),
         (json!(true), "image/png", 300_000, true),
         (json!(true), "application/grpc-web", 10, false),
         (json!(false), "application/json", 10, false),

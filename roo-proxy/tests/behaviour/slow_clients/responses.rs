@@ -67,7 +67,7 @@ async fn a_released_connection_serves_the_next_request() {
 }
 
 #[tokio::test]
-async fn buffer_reads_any_framing_ahead_and_hides_no_truncation() {
+async fn any_framing_is_read_ahead_and_no_truncation_is_hidden() {
     let chunked = format!("Transfer-Encoding: chunked\r\n\r\n{BYTES:x}\r\n");
     for (head, end, is_whole) in [
         (chunked.as_str(), "\r\n0\r\n\r\n", true),
@@ -77,7 +77,7 @@ async fn buffer_reads_any_framing_ahead_and_hides_no_truncation() {
         (&length(BYTES + 1), "", false),
     ] {
         let (upstream, released) = sending(head, &content(BYTES), end).await;
-        let (bench, _directory) = start(Config::default(), &json!({"to": upstream.url(), "buffer": true}));
+        let (bench, _directory) = start(Config::default(), &json!({"to": upstream.url()}));
         let call = Call::get(&bench, 1).await;
         until("the upstream is released", || released.load(SeqCst) == 1).await;
         assert!(call.response().await.1 == is_whole.then(|| content(BYTES)), "{head} {end}");

@@ -1,0 +1,49 @@
+//! The rule for failing instances: one is avoided only while it does clearly worse than its peers.
+//!
+//! The rule is applied to failed requests, where it ejects, and to late ones, where it [stalls](super::stall).
+
+use super::group::Group;
+use super::instance::Instance;
+
+/// One bit for each of an instance's last requests, set if it went badly. The lowest bit is the newest.
+pub(super) type Outcomes = u64;
+pub(super) const WINDOW: usize = Outcomes::BITS as usize;
+
+/// Bounds the cost of a comparison.
+const PEERS_MAX: usize = 4;
+
+/// The log-likelihood ratio of a clear difference. Two bad requests in a row reach it if a peer has had none.
+const EVIDENCE_MIN: f64 = 8.5;
+
+/// Whether the newest requests, for some number of them, hold at least `bad_min` bad ones, and too many for chance (G-test).
+pub(super) fn is_clearly_worse(own: Outcomes, bad_min: u32, peers: &[Outcomes]) -> bool {
+    let bad = |outcomes: Outcomes, newest: usize| f64::from((outcomes << (WINDOW - newest)).count_ones());
+    let peer_rate = |newest| peers.iter().map(|peer| bad(*peer, newest)).sum::<f64>() / (newest * peers.len()) as f64;
+    let term = |part: f64, all: f64| if part > 0.0 { part * (part / all).ln() } else { 0.0 };
+    let fit = |bad: f64, all: f64| term(bad, all) + term(all - bad, all);
+    let (usual_rate, peer_all) = (peer_rate(WINDOW), (WINDOW * peers.len()) as f64);
+    (1..=WINDOW).filter(|newest| !peers.is_empty() && (own >> (newest - 1)) & 1 == 1).any(|newest| {
+        // The peers' newest requests show a problem that all instances have just begun to have.
+        let (bad, all, rate) = (bad(own, newest), newest as f64, usual_rate.max(peer_rate(newest)));
+        let evidence = || fit(bad, all) + fit(rate * peer_all, peer_all) - fit(bad + rate * peer_all, all + peer_all);
+        bad >= f64::from(bad_min) && bad > rate * all && evidence() >= EVIDENCE_MIN
+    })
+}
+
+impl Group {
+    /// The next instances in the group's order that are not avoided.
+    pub(super) fn peers<'a>(&'a self, instance: &'a Instance) -> impl Iterator<Item = &'a Instance> {
+        let place = self.members.iter().position(|member| std::ptr::eq(&*member.instance, instance));
+        let others = place.into_iter().flat_map(|place| self.members[place + 1..].iter().chain(&self.members[..place]));
+        let taking = others.filter(|member| member.takes()).map(|member| &*member.instance);
+        taking.filter(|peer| !peer.is_avoided()).take(PEERS_MAX)
+    }
+
+    /// Whether failed requests justify its ejection. Beside peers without a failure, `failures` in a row always do.
+    pub(super) fn fails_more_than_peers(&self, instance: &Instance, failures: u32) -> bool {
+        let peers: Vec<_> = self.peers(instance).map(Instance::outcomes).collect();
+        let has_enough = instance.is_out() || instance.failures() >= failures;
+        has_enough && peers.iter().max() == Some(&0)
+            || is_clearly_worse(instance.outcomes(), if has_enough { 1 } else { failures }, &peers)
+    }
+}
