@@ -107,6 +107,11 @@ impl<'a> Criteria<'a> {
         let mut picked = self.take(group, instance, chosen)?;
         if let Some(now) = check {
             picked.in_flight.sample(upstreams, now);
+            if chosen == Chosen::Probe
+                && let Some(pause) = upstreams.short_probe_pause(group, instance, now)
+            {
+                instance.probe_again_within(pause);
+            }
         }
         Some(picked)
     }

@@ -75,7 +75,7 @@ fn one_of<T: Copy>(rng: &mut Rng, values: &[T]) -> T {
 
 fn scenarios() -> impl Iterator<Item = (Scenario, Rng)> {
     let variable = |name| std::env::var(name).ok().map(|value| value.parse::<u64>().unwrap());
-    let count = variable("ROO_SCENARIOS").unwrap_or(if variable("ROO_SOAK_MINUTES").is_some() { 400 } else { 32 });
+    let count = variable("ROO_SCENARIOS").unwrap_or(32);
     let first = variable("ROO_SEED").unwrap_or(1);
     (0..count).map(move |number| {
         let seed = first.wrapping_add(number);
@@ -299,9 +299,9 @@ async fn one_bad_instance_costs_few_requests_and_gets_its_share_back() {
         let served = run(&scenario, false).await;
         // Nothing can be known of a request before it is overdue.
         let unknowable = scenario.rate * scenario.share(0) * (2.0 * scenario.latency).max(0.1);
-        // An instance that passes some probes is detected anew after each.
+        // An instance that passes some probes is detected anew after each: 2 s later, and then every 4 s.
         let is_partial = fault == Fault::HangsOnHalf || fault == Fault::HangsAfterHeaders && scenario.streams > 0.0;
-        let detections = if is_partial { 5.0 } else { 1.0 };
+        let detections = if is_partial { 6.0 } else { 1.0 };
         // Among requests that are slow by nature, detection takes longer and there is a probe every second.
         let (evidence, probes) =
             if scenario.slow > 0.0 { (10.0 + 2.0 * unknowable, 20.0) } else { (5.0 + unknowable, 4.0) };

@@ -48,7 +48,7 @@ pub(crate) struct Instance {
     is_responding: AtomicBool,
     /// Which of its last requests failed.
     outcomes: AtomicU64,
-    /// Whether it was last ejected for failed requests, and has had no success in the rotation since.
+    /// Whether it was last ejected for failed requests, and has had no outcome in the rotation since.
     is_outlier: AtomicBool,
     pub(crate) latency: Latency,
     pub(crate) slowness: Slowness,
@@ -251,6 +251,11 @@ impl Instance {
             && self.out_until.compare_exchange(until, next, Ordering::Relaxed, Ordering::Relaxed).is_ok()
     }
 
+    /// Brings the next probe of an ejected instance forward.
+    pub(crate) fn probe_again_within(&self, pause: Duration) {
+        self.out_until.fetch_min(millis(self.age(Instant::now()) + pause).max(1), Ordering::Relaxed);
+    }
+
     /// Call it after setting anything that a response resets.
     pub(super) fn expect_response(&self) {
         self.is_responding.store(false, Ordering::Release);
@@ -296,6 +301,9 @@ impl Instance {
         if cause.is_unconnected() {
             self.is_refusing.store(true, Ordering::Relaxed);
         } else if rules.failures > 0 {
+            if !self.is_out() {
+                self.is_outlier.store(false, Ordering::Relaxed);
+            }
             self.failures.fetch_add(1, Ordering::Relaxed);
             self.update_outcomes(|outcomes| (outcomes << 1) | 1);
         }

@@ -5,6 +5,7 @@
 use std::sync::OnceLock;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
+use std::time::Duration;
 
 use tokio::time::Instant;
 
@@ -93,6 +94,10 @@ fn overdue_after(usual: u64) -> u64 {
     (usual * 3 / 2).max(OVERDUE_MIN)
 }
 
+fn slow_after(usual: u64) -> u64 {
+    (usual * 3).max(SLOW_MIN)
+}
+
 fn outcomes<T>(oldest_first: impl Iterator<Item = (T, u64, bool)>) -> Outcomes {
     oldest_first.fold(0, |outcomes, (.., is_late)| (outcomes << 1) | Outcomes::from(is_late))
 }
@@ -142,6 +147,15 @@ impl Upstreams {
         progress.check_at.fetch_update(Relaxed, Relaxed, next).ok().map(|_| now)
     }
 
+    /// The time until the next probe if the peers have slow requests too, so that one late probe proves little.
+    pub(crate) fn short_probe_pause(&self, group: &Group, instance: &Instance, now: u64) -> Option<Duration> {
+        let has_slow = |Instance { progress, .. }: &Instance| {
+            let usual = progress.usual.load(Relaxed);
+            progress.samples(now, 2 * overdue_after(usual), slow_after(usual), false).any(|(.., is_late)| is_late)
+        };
+        group.peers(instance).any(has_slow).then(|| self.ejection.backoff / 2)
+    }
+
     /// Decides whether the instance is stalled. Returns whether it may have the caller's request, if only as a probe.
     pub(crate) fn check_stall(&self, group: &Group, instance: &Instance, may_probe: bool, now: u64) -> bool {
         let (own, stalled_at) = (&instance.progress, instance.progress.stalled_at.load(Relaxed));
@@ -151,7 +165,7 @@ impl Upstreams {
         }
         let peers: Vec<_> = group.peers(instance).map(|peer| &peer.progress).collect();
         let usual = peers.iter().map(|peer| peer.usual.load(Relaxed)).max().unwrap_or_default();
-        let slow = (3 * usual).max(SLOW_MIN);
+        let slow = slow_after(usual);
         // An instance may always be somewhat slower than its peers.
         let overdue = overdue_after(if own_usual < slow { usual.max(own_usual) } else { usual });
         let samples = |limit| own.samples(now, limit, slow, false);
@@ -186,9 +200,7 @@ impl Upstreams {
         instance.expect_response();
         let is_probe = may_probe && now >= own.probe_at.load(Relaxed);
         if is_probe {
-            // Where some requests are slow by nature, one late probe proves little.
-            let is_conclusive = of_peers(slow).iter().all(|late| *late == 0);
-            let pause = if is_conclusive { self.ejection.time_out(u32::MAX) } else { self.ejection.backoff / 2 };
+            let pause = self.short_probe_pause(group, instance, now).unwrap_or(self.ejection.time_out(u32::MAX));
             own.probe_at.store(now + millis(pause), Relaxed);
             tracing::info!(route = %self.origin, address = %instance.address, "avoiding a stalled instance");
         }
