@@ -16,7 +16,10 @@ async fn the_log_has_stderr_and_the_cause_of_each_failure() -> Result<()> {
     let (context, fpm, http) = (Context::new(), Fpm::start(free_address()?)?, Upstream::echo().await?);
     let node = Start::new(&context, "node").spawn().await?;
     node.ready().await?;
-    std::fs::write(context.path("index.php"), r#"<?php error_log("first\nsecond");"#)?;
+    std::fs::write(
+        context.path("index.php"),
+        r#"<?php for ($i = 0; $i < 900; $i++) error_log("warning $i"); error_log("first\nsecond");"#,
+    )?;
     let root = context.dir().to_string_lossy();
     for (host, to, root, status, logged) in [
         ("stderr.test", fpm.url(), &*root, 200, r"nsecond"),

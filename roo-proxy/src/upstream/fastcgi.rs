@@ -4,6 +4,7 @@ use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use bytes::{Buf, BytesMut};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -14,6 +15,9 @@ use crate::net::buffer::consume;
 
 /// What PHP-FPM reports when it responds with "File not found."
 const SCRIPT_UNKNOWN: &str = "Primary script unknown";
+
+/// How long Roo reads on after the end of a response.
+const FINISH_TIMEOUT: Duration = Duration::from_mins(5);
 
 /// What will be written to an [`Exchange`].
 #[derive(Clone, Copy)]
@@ -48,6 +52,15 @@ impl Exchange {
             unread: BytesMut::new(),
             route,
         }))
+    }
+
+    /// After a complete response, reads on until the script ends. PHP would abort it at its next write to a closed connection.
+    #[inline(never)]
+    pub(crate) fn finish(mut self: Box<Self>) {
+        if !self.records.has_ended() {
+            let rest = async move { tokio::io::copy(&mut self, &mut tokio::io::sink()).await };
+            tokio::task::spawn_local(tokio::time::timeout(FINISH_TIMEOUT, rest));
+        }
     }
 }
 

@@ -37,7 +37,7 @@ use crate::telemetry::live::LiveRequests;
 use crate::telemetry::metrics::Measures;
 use crate::telemetry::spans;
 use crate::tls::Configs;
-use crate::upstream::connection::Connection;
+use crate::upstream::connection::{Connection, UpstreamStream};
 use crate::upstream::http2::Links;
 use crate::upstream::pool::Pool;
 use crate::upstream::resolver::{NameCache, Names};
@@ -143,6 +143,11 @@ impl Worker {
     /// directions.
     #[inline(always)]
     pub(crate) fn release(&self, mut connection: Box<Connection>, is_complete: bool) {
+        if is_complete && let UpstreamStream::FastCgi(exchange) = connection.stream {
+            connection.input.clear();
+            self.buffers.give(connection.input);
+            return exchange.finish();
+        }
         if connection.input.is_empty() {
             self.buffers.give(std::mem::take(&mut connection.input));
             // The newest are used first: one that was made for a crowd would slow down large responses long after it.

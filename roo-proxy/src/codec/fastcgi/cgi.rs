@@ -3,7 +3,7 @@
 use bytes::{BufMut, BytesMut};
 
 use crate::codec::limits::HEAD_BYTES_MAX;
-use crate::codec::{HeadEnd, Malformed, write_number};
+use crate::codec::{HeadEnd, Malformed, TOKEN, write_number};
 
 /// Collects the output of a script until its headers are complete.
 pub(crate) struct HeadTranslator {
@@ -39,18 +39,18 @@ impl HeadTranslator {
 
 fn write_head(out: &mut BytesMut, headers: &[u8], body_bytes: Option<usize>) -> Result<(), Malformed> {
     let lines = headers.split(|byte| *byte == b'\n').map(|line| line.strip_suffix(b"\r").unwrap_or(line));
-    let lines: Vec<&[u8]> = lines.filter(|line| !line.is_empty()).collect();
+    let lines: Vec<&[u8]> = lines.filter(|line| is_usable(line)).collect();
     let find = |name| lines.iter().find_map(|line| value_of(line, name));
     let status = find("status").unwrap_or_else(|| if find("location").is_some() { b"302 Found" } else { b"200 OK" });
-    let Some((code @ [b'2'..=b'9', b'0'..=b'9', b'0'..=b'9'], reason @ ([] | [b' ', ..]))) = status.split_first_chunk()
+    let Some((code @ [b'2'..=b'9', b'0'..=b'9', b'0'..=b'9'], reason)) =
+        status.split_first_chunk().filter(|(_, rest)| !rest.first().is_some_and(u8::is_ascii_digit))
     else {
         return Err(Malformed("the Status header of the FastCGI response has no code from 200 to 999"));
     };
-    for part in [b"HTTP/1.1 ", &code[..], b" ", reason.trim_ascii(), b"\r\n"] {
+    for part in [b"HTTP/1.1 ", &code[..], b" ", reason.strip_prefix(b":").unwrap_or(reason).trim_ascii(), b"\r\n"] {
         out.put_slice(part);
     }
-    // Records frame the body. Scripts that copy the headers of another response still send `Transfer-Encoding`.
-    for line in lines.iter().filter(|line| value_of(line, "status").or(value_of(line, "transfer-encoding")).is_none()) {
+    for line in lines.iter().filter(|line| value_of(line, "status").is_none()) {
         out.put_slice(line);
         out.put_slice(b"\r\n");
     }
@@ -59,6 +59,21 @@ fn write_head(out: &mut BytesMut, headers: &[u8], body_bytes: Option<usize>) -> 
     }
     out.put_slice(b"\r\n");
     Ok(())
+}
+
+/// Records frame the body, so a line that is no header, and a script's mistakes about framing, can be dropped safely.
+fn is_usable(line: &[u8]) -> bool {
+    let is_folded = matches!(line, [b' ' | b'\t', ..]);
+    let Some(colon) = memchr::memchr(b':', line).filter(|_| !is_folded) else { return is_folded };
+    let (name, value) = (line[..colon].trim_ascii_end(), line[colon + 1..].trim_ascii());
+    let is = |other: &str| name.eq_ignore_ascii_case(other.as_bytes());
+    if is("content-length") {
+        return name.len() == colon && !value.is_empty() && value.iter().all(u8::is_ascii_digit);
+    }
+    !name.is_empty()
+        && name.iter().all(|byte| TOKEN[usize::from(*byte)])
+        && !is("transfer-encoding")
+        && !is("connection")
 }
 
 fn value_of<'a>(line: &'a [u8], name: &str) -> Option<&'a [u8]> {

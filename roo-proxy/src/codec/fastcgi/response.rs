@@ -3,8 +3,8 @@
 use super::{END_REQUEST, HEADER_BYTES, REQUEST_ID, STDERR, STDOUT, VERSION};
 use crate::codec::Malformed;
 
-/// Further error output of one request is dropped.
-pub(super) const STDERR_BYTES_MAX: usize = 4096;
+/// Of more error output, the middle is dropped: a fatal error comes last.
+pub(super) const STDERR_BYTES_MAX: usize = 8192;
 
 /// The content of `FCGI_END_REQUEST`, and the position of `protocolStatus` in it.
 const END_BYTES: usize = 8;
@@ -38,7 +38,7 @@ impl RecordDecoder {
                     bytes.copy_within(read..read + length, written);
                     written += length;
                 }
-                STDERR => self.stderr.extend(&bytes[read..][..length.min(STDERR_BYTES_MAX - self.stderr.len())]),
+                STDERR => self.add_stderr(&bytes[read..][..length]),
                 _ => self.read_end(&bytes[read..][..length])?,
             }
             self.content -= length;
@@ -54,6 +54,15 @@ impl RecordDecoder {
 
     pub(crate) fn stderr(&self) -> &[u8] {
         &self.stderr
+    }
+
+    fn add_stderr(&mut self, bytes: &[u8]) {
+        const GAP: &[u8] = b" [...] ";
+        self.stderr.extend(bytes);
+        if self.stderr.len() > STDERR_BYTES_MAX {
+            let half = STDERR_BYTES_MAX / 2;
+            self.stderr.splice(half - GAP.len()..self.stderr.len() - half, GAP.iter().copied());
+        }
     }
 
     /// Takes a byte of padding or of a header.
