@@ -11,7 +11,7 @@ use super::explain::{Explanation, forwarding};
 use crate::codec::{Fields, Framing, Request};
 use crate::message::failure::Failure;
 use crate::pipeline::check_path;
-use crate::pipeline::explain::{Explainer, PolicyEffect, PolicyReply};
+use crate::pipeline::explain::{Explainer, Lookup, PolicyEffect, PolicyReply, explain_lookup};
 use crate::route::host::HostName;
 use crate::route::origin::Scheme;
 use crate::router::Entry;
@@ -91,11 +91,23 @@ impl Control {
     /// still refuse the request for its credentials or for a limit.
     pub async fn explain_with_reply(&self, asked: &ExplainRequest) -> (RequestExplanation, Option<PolicyReply>) {
         let (mut explained, matched) = self.explain_routing(asked);
-        let (entry, reply) = matched.unzip();
-        if let Some(entry) = entry {
-            explained.explanation = Explanation::Forward(Box::new(forwarding(&self.0, &entry).await));
+        let Some((entry, mut reply)) = matched else { return (explained, None) };
+        explained.explanation = Explanation::Forward(Box::new(forwarding(&self.0, &entry).await));
+        if let (Some(target), None) = (explained.upstream_path.clone(), &reply)
+            && let Some((effect, lookup)) =
+                explain_lookup((&entry, &self.0), &asked.head(), &target, asked.client).await
+        {
+            match lookup {
+                Lookup::Served => {}
+                Lookup::Reply(status) => {
+                    reply = Some(PolicyReply { policy: effect.policy.clone(), status: status.as_u16() })
+                }
+                Lookup::Guarded => explained.refusal = Some(Failure::Policy(&AMBIGUOUS_PATH).into()),
+            }
+            explained.upstream_path = matches!(lookup, Lookup::Served).then_some(target);
+            explained.policies.push(effect);
         }
-        (explained, reply.flatten())
+        (explained, reply)
     }
 
     fn explain_routing(&self, asked: &ExplainRequest) -> (RequestExplanation, Option<Matched>) {

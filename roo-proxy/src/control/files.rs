@@ -71,5 +71,5 @@ impl Control {
 }
 
 fn directory_of(route: &RouteDocument) -> Option<PathBuf> {
-    route.files().or(route.files_root())?.directory().map(Path::to_owned)
+    route.file_source()?.directory().map(Path::to_owned)
 }

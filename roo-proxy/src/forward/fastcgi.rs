@@ -1,7 +1,6 @@
 //! The CGI parameters of a request (RFC 3875 §4.1).
 
 use std::net::SocketAddr;
-use std::rc::Rc;
 use std::sync::Arc;
 
 use bytes::BytesMut;
@@ -21,15 +20,21 @@ use crate::worker::Worker;
 /// The script that a request runs.
 pub(crate) struct Script {
     pub(crate) application: Arc<Application>,
+    /// In place of the application's root, if that has links.
+    pub(crate) root: Option<String>,
     /// Relative to the root.
     pub(crate) file: String,
     /// Its decoded path as the client knows it, with a stripped prefix.
     pub(crate) name: String,
     pub(crate) path_info: Vec<u8>,
-    pub(crate) user: Option<Rc<str>>,
+    pub(crate) user: Option<String>,
 }
 
 impl Script {
+    pub(crate) fn root(&self) -> &str {
+        self.root.as_ref().unwrap_or(&self.application.root)
+    }
+
     /// For a request that passes no policies, such as a health check: the script that `target` names, or else the index
     /// script. `SCRIPT_NAME` is the path in both cases, which PHP-FPM compares with its `ping.path`.
     pub(super) async fn for_own_request(worker: &Worker, entry: &Entry, target: &str) -> Option<Script> {
@@ -43,8 +48,14 @@ impl Script {
             worker.shared.file_roots.load().iter().find(|root| path.starts_with(root))?;
             tokio::task::spawn_blocking(move || path.is_file()).await.ok().filter(|exists| *exists)?;
         }
+        let mut root = None;
+        if application.resolves_root() {
+            let directory = entry.route.files_root()?.directory()?.to_owned();
+            let real = tokio::task::spawn_blocking(move || directory.canonicalize()).await.ok()?;
+            root = real.ok().and_then(|real| application.root_for(&real));
+        }
         let may_run = application.may_run(&file);
-        may_run.then(|| Script { application, file, name: name.to_owned(), path_info: Vec::new(), user: None })
+        may_run.then(|| Script { application, root, file, name: name.to_owned(), path_info: Vec::new(), user: None })
     }
 }
 
@@ -107,7 +118,7 @@ struct Params<'a> {
 
 impl Params<'_> {
     fn add_script(&mut self, script: &Script) {
-        let root = script.application.root.as_bytes();
+        let root = script.root().as_bytes();
         self.add_parts(b"DOCUMENT_ROOT", &[root]);
         self.add_parts(b"SCRIPT_FILENAME", &[root, b"/", script.file.as_bytes()]);
         self.add("SCRIPT_NAME", &script.name);

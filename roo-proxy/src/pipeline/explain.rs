@@ -7,6 +7,7 @@ use http::StatusCode;
 use serde::Serialize;
 
 use super::policies;
+pub(crate) use super::policies::explain_lookup;
 use crate::codec::Request;
 use crate::message::failure::{Failure, Refusal};
 use crate::route::policy::{HealthProbe, duration_text};
@@ -32,6 +33,14 @@ pub struct PolicyReply {
     pub policy: String,
     /// The status code.
     pub status: u16,
+}
+
+/// How the search for a file or a script ends.
+pub(crate) enum Lookup {
+    Served,
+    Reply(StatusCode),
+    /// A stricter rule covers what it finds.
+    Guarded,
 }
 
 /// A request on its way through [`Policy::explain`](policies::Policy::explain).

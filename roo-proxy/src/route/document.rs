@@ -123,10 +123,12 @@ impl RouteDocument {
 
     /// Its destinations, to compare them with those of another rule. A site or a directory counts as an upstream.
     pub(crate) fn upstreams(&self) -> impl Iterator<Item = &Destination> {
-        self.to
-            .iter()
-            .map(|to| &to.destination)
-            .chain(self.files().or(self.files_root()).map(|files| &files.as_upstream))
+        self.to.iter().map(|to| &to.destination).chain(self.file_source().map(|files| &files.as_upstream))
+    }
+
+    /// The site or directory in `to`, or else `files.root`.
+    pub(crate) fn file_source(&self) -> Option<&FileSource> {
+        self.files().or(self.files_root())
     }
 
     /// The lowest feature level at which every node understands it.

@@ -2,6 +2,8 @@
 //!
 //! [`Destination`] is released and has no such scheme. It holds the address, and the document says that it is FastCGI.
 
+use std::path::{Path, PathBuf};
+
 use serde_json::Value;
 
 use super::destination::{Destination, DestinationHost, split_list};
@@ -30,6 +32,8 @@ pub(crate) struct Application {
     pub(crate) index: String,
     pub(crate) params: Vec<(String, String)>,
     scripts: Option<Pattern>,
+    /// The same directory for Roo and for the FastCGI server, if the links below it are resolved for the server.
+    bases: Option<(PathBuf, PathBuf)>,
 }
 
 impl Application {
@@ -41,13 +45,34 @@ impl Application {
             index: route.get(keys::FASTCGI_INDEX),
             params: route.get(keys::FASTCGI_PARAMS),
             scripts: route.get(keys::FASTCGI_SCRIPTS),
+            bases: bases(route),
         })
+    }
+
+    pub(crate) fn resolves_root(&self) -> bool {
+        self.bases.is_some()
+    }
+
+    /// The server's path for `files.root` without links. PHP caches the target of a link, and would run an old release.
+    pub(crate) fn root_for(&self, real: &Path) -> Option<String> {
+        let (own, theirs) = self.bases.as_ref()?;
+        Some(theirs.join(real.strip_prefix(own).ok()?).to_str()?.trim_end_matches('/').to_owned())
     }
 
     /// Whether `fastcgi.scripts` admits this path, which is relative to the root.
     pub(crate) fn may_run(&self, script: &str) -> bool {
         self.scripts.as_ref().is_none_or(|scripts| scripts.regex().is_match(["/", script].concat().as_bytes()))
     }
+}
+
+/// `/srv` and `/var/www` for the roots `/srv/current/public` and `/var/www/current/public`.
+fn bases(route: &RouteDocument) -> Option<(PathBuf, PathBuf)> {
+    let mut own = route.files_root()?.directory()?.to_owned();
+    let Some(mut theirs) = route.get(keys::FASTCGI_ROOT).map(PathBuf::from) else {
+        return Some(("/".into(), "/".into()));
+    };
+    while own.file_name() == theirs.file_name() && own.pop() && theirs.pop() {}
+    (route.get(keys::FILES_FOLLOW_LINKS) && own != theirs).then_some((own, theirs))
 }
 
 /// Whether `to` has a FastCGI destination.

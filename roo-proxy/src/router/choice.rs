@@ -8,7 +8,6 @@ use super::Entry;
 use super::conditions::{self, Compare, Facts, Miss};
 use super::rules::Rule;
 use super::spelling::{below, folded};
-use super::upstream_guard::is_same_upstream;
 use crate::fields::keys;
 use crate::message::cookie::cookie;
 use crate::route::key::{PathPrefix, RuleKey};
@@ -43,6 +42,12 @@ pub(crate) struct Member {
     /// It gets no requests, because it admits clients that another member refuses.
     pub(crate) is_excluded: bool,
     sticky_cookie: Option<String>,
+}
+
+impl Member {
+    pub(super) fn has_upstream(&self) -> bool {
+        self.entry.route.upstreams().next().is_some()
+    }
 }
 
 /// Whether two rules share their requests by weight: HTTP rules with the same origin, prefix and conditions, each of which
@@ -115,16 +120,13 @@ impl Choice {
         }
     }
 
-    /// Whether a request for this choice avoids a guard if it goes by way of `other`. A limit protects only its own
-    /// upstream.
-    pub(super) fn is_bypassed_by(&self, other: &Choice) -> bool {
-        let avoids = |own: &Member, other: &Member| {
-            let (guarded, reached) = (|| own.entry.route.upstreams(), || other.entry.route.upstreams());
-            let is_shared = |to| reached().any(|it| is_same_upstream(to, it));
-            !other.access.has_limits_of(&own.access) && (guarded().next().is_none() || guarded().any(is_shared))
-        };
-        let is_avoided = |own: &Member| other.members.iter().any(|other| avoids(own, other));
-        self.restricts_access || self.denies || self.has_limits && self.members.iter().any(is_avoided)
+    pub(super) fn is_guarded(&self) -> bool {
+        self.restricts_access || self.has_limits || self.denies
+    }
+
+    /// Whether the rule of `entry` is a member, in this or another version.
+    pub(crate) fn has(&self, entry: &Entry) -> bool {
+        self.members.iter().any(|member| member.entry.origin == entry.origin)
     }
 
     #[inline]
@@ -149,7 +151,7 @@ impl Choice {
 
     /// What a preflight asks about, if Roo answers it for this choice.
     #[inline]
-    pub(super) fn preflight<'a>(&self, facts: &Facts<'a>) -> Option<Facts<'a>> {
+    fn preflight<'a>(&self, facts: &Facts<'a>) -> Option<Facts<'a>> {
         self.has_cors.then(|| facts.of_preflight()).flatten()
     }
 

@@ -32,6 +32,11 @@ impl<'a> Facts<'a> {
         Facts { target: Scanned::new(target), ..self }
     }
 
+    /// The same request for another path.
+    pub(crate) fn with_path(self, path: &'a str) -> Facts<'a> {
+        Facts { target: self.target.with_path(path), ..self }
+    }
+
     /// For a CORS preflight, the request that it asks about.
     pub(super) fn of_preflight(&self) -> Option<Facts<'a>> {
         preflight_method(self.request).map(|method| Facts { method, ..*self })

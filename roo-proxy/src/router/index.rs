@@ -2,19 +2,20 @@
 
 use std::cmp::Reverse;
 use std::ops::Range;
+use std::sync::Arc;
 
 use http::StatusCode;
 
 use super::Entry;
 use super::choice::Choice;
-use super::conditions::{Compare, Facts, tests_path};
+use super::conditions::{Facts, tests_path};
+use super::guard::Visit;
+use super::rewrite::rewritten;
 use super::rules::Rule;
-use super::spelling::{Scanned, any_reading, below, cleaned, folded};
+use super::spelling::Scanned;
 use super::upstream_guard::{self, UpstreamGuard};
 use crate::map::Map;
 use crate::message::failure::{Failure, Refusal};
-use crate::route::Access;
-use crate::route::key::RuleKey;
 
 pub(crate) const UNKNOWN_PATH: Refusal = Refusal {
     status: StatusCode::NOT_FOUND,
@@ -41,8 +42,8 @@ pub(crate) struct Index {
     prefixes: Map<Box<str>, Range<usize>>,
     root: Range<usize>,
     prefix_bytes_max: usize,
-    /// For each choice.
-    guards: Vec<Vec<UpstreamGuard>>,
+    /// By the key of each rule that has any.
+    guards: Map<Arc<str>, Vec<UpstreamGuard>>,
     spelling: SpellingCheck,
 }
 
@@ -80,7 +81,7 @@ impl Index {
             guards: upstream_guard::guards(&choices),
             spelling: choices
                 .iter()
-                .filter(|choice| choice.restricts_access || choice.has_limits || choice.denies)
+                .filter(|choice| choice.is_guarded())
                 .map(check)
                 .max()
                 .unwrap_or(SpellingCheck::None),
@@ -102,39 +103,6 @@ impl Index {
         }
     }
 
-    /// Whether the request is refused as ambiguous, or goes to another rule than `own` with a restriction that `access` lacks.
-    pub(crate) fn is_stricter_for(&self, facts: &Facts<'_>, own: &RuleKey, access: &Access) -> bool {
-        let Ok(choice) = self.select(facts) else { return true };
-        let members = || choice.iter().flat_map(|choice| &choice.members);
-        members().all(|member| member.entry.key.as_ref() != Some(own))
-            && members().any(|member| !access.is_as_strict_as(&member.access))
-    }
-
-    /// As [`Index::is_stricter_for`], where a limit and a fixed error response count too.
-    pub(crate) fn is_guarded_for(&self, facts: &Facts<'_>, own: &RuleKey, access: &Access) -> bool {
-        let Ok(choice) = self.select(facts) else { return true };
-        let covers = |other: &Access| access.is_as_strict_as(other) && access.has_limits_of(other);
-        choice.is_some_and(|choice| {
-            choice.members.iter().all(|member| member.entry.key.as_ref() != Some(own))
-                && (choice.denies || choice.members.iter().any(|member| !covers(&member.access)))
-        })
-    }
-
-    /// Whether `test` holds for another rule than `own` with a restriction that `access` lacks, which takes the request or
-    /// makes it ambiguous.
-    pub(crate) fn any_stricter(
-        &self,
-        facts: &Facts<'_>,
-        own: &RuleKey,
-        access: &Access,
-        test: impl Fn(&Entry) -> bool,
-    ) -> bool {
-        let Some(place) = self.find(facts) else { return false };
-        let members = &self.bypassed(place, facts).unwrap_or(&self.choices[place]).members;
-        members.iter().all(|member| member.entry.key.as_ref() != Some(own))
-            && members.iter().any(|member| !access.is_as_strict_as(&member.access) && test(&member.entry))
-    }
-
     /// The place of the first choice that matches.
     #[inline]
     pub(crate) fn find(&self, facts: &Facts<'_>) -> Option<usize> {
@@ -147,83 +115,43 @@ impl Index {
         ends.find_map(|end| first(self.prefixes.get(&path[..end])?)).or_else(|| first(&self.root))
     }
 
-    /// The choice whose restrictions the request could bypass by way of the choice at `own`. That is `own` itself if the
-    /// path has too many readings to tell.
+    /// The choice whose guards the request could avoid by way of the choice at `own`.
     #[inline]
     pub(crate) fn bypassed(&self, own: usize, facts: &Facts<'_>) -> Option<&Choice> {
-        if !facts.target.is_regular()
-            && let Some(choice) = self.replying_to_cleaned(own, facts)
-        {
-            return Some(choice);
+        let is_plain = facts.target.is_regular() && self.has_one_reading(&facts.target);
+        if is_plain && !self.has_guards() {
+            return None;
         }
-        let needs_check = match self.spelling {
-            SpellingCheck::None => return None,
-            _ if self.choices[own].preflight(facts).is_some() => return None,
-            SpellingCheck::NotFolded => !facts.target.is_folded(),
-            SpellingCheck::All => true,
-        };
-        if needs_check && let Some(place) = self.by_spelling(own, facts) {
-            return Some(&self.choices[place]);
-        }
-        self.guards[own]
-            .iter()
-            .map(|guard| (guard, &self.choices[guard.restricted]))
-            .find_map(|(guard, choice)| guard.is_entered(choice, facts).then_some(choice))
-    }
-
-    /// A choice before `own` that takes the cleaned path, and has a redirect or a fixed response.
-    #[cold]
-    fn replying_to_cleaned(&self, own: usize, facts: &Facts<'_>) -> Option<&Choice> {
-        let earlier = Some(&self.choices[..own]).filter(|earlier| earlier.iter().any(|choice| choice.replies))?;
-        cleaned(facts.target.path).into_iter().find_map(|path| {
-            let place = self.find(&facts.with_target(&(path + facts.target.query)))?;
-            earlier.get(place).filter(|choice| choice.replies)
+        self.choices[own].members.iter().find_map(|member| {
+            let (entry, access) = (&*member.entry, &member.access);
+            let maps_paths = !entry.route.settings().rewrites.is_empty() || !self.areas_of(entry).is_empty();
+            if is_plain && !maps_paths {
+                return None;
+            }
+            // A path that cannot be rewritten is refused when it is forwarded.
+            let changed = maps_paths.then(|| rewritten(entry, &facts.request.path).ok()?).flatten();
+            let visit = Visit { index: self, entry, access, facts: *facts, changed: changed.as_deref() };
+            Some(&self.choices[visit.stricter(None)?])
         })
     }
 
-    #[cold]
-    fn by_spelling(&self, own: usize, facts: &Facts<'_>) -> Option<usize> {
-        if self
-            .choices
-            .iter()
-            .enumerate()
-            .all(|(place, choice)| place == own || !choice.is_bypassed_by(&self.choices[own]))
-        {
-            return None;
-        }
-        let mut found = None;
-        let is_ambiguous = any_reading(facts.target.path, |reading| {
-            found = self.restricted_for(reading, own, facts);
-            found.is_some()
-        });
-        is_ambiguous.then(|| found.unwrap_or(own))
+    /// Whether any rule has a restriction, a limit or a fixed error.
+    pub(crate) fn has_guards(&self) -> bool {
+        self.spelling != SpellingCheck::None
     }
 
-    /// Another choice with a guard that may match `path`, before any choice that matches it exactly.
-    fn restricted_for(&self, path: &str, own: usize, facts: &Facts<'_>) -> Option<usize> {
-        let folded_path = (!Scanned::new(path).is_folded()).then(|| folded(path));
-        let folded_path = folded_path.as_deref().unwrap_or(path);
-        let candidates =
-            self.choices.iter().enumerate().filter(|(_, choice)| below(folded_path, &choice.folded_prefix).is_some());
-        // Prefixes that differ only in case are one prefix for some upstreams, so none of them hides another.
-        let mut matched: Option<&Choice> = None;
-        for (place, choice) in candidates {
-            if matched.is_some_and(|first| first.prefix == choice.prefix || first.folded_prefix != choice.folded_prefix)
-            {
-                continue;
-            }
-            if place != own
-                && choice.is_bypassed_by(&self.choices[own])
-                && choice.test(facts, path, Compare::Possibly).is_ok()
-            {
-                return Some(place);
-            }
-            if below(path, choice.prefix.without_final_slash()).is_some()
-                && choice.test(facts, path, Compare::Exactly).is_ok()
-            {
-                matched = Some(choice);
-            }
+    /// Whether no other reading of a path can lead to a rule with a guard.
+    #[inline]
+    pub(super) fn has_one_reading(&self, target: &Scanned<'_>) -> bool {
+        match self.spelling {
+            SpellingCheck::None => true,
+            SpellingCheck::NotFolded => target.is_folded(),
+            SpellingCheck::All => false,
         }
-        None
+    }
+
+    /// The parts of a rule's upstream that other rules protect.
+    pub(super) fn areas_of(&self, entry: &Entry) -> &[UpstreamGuard] {
+        self.guards.get(&entry.origin).map_or(&[], Vec::as_slice)
     }
 }

@@ -5,6 +5,7 @@ pub(crate) mod choice;
 pub(crate) mod conditions;
 pub(crate) mod dispatch;
 mod entry;
+pub(crate) mod guard;
 pub(crate) mod identity;
 pub(crate) mod index;
 pub(crate) mod listener;

@@ -2,13 +2,13 @@
 
 use std::borrow::Cow;
 
-use percent_encoding::{AsciiSet, CONTROLS, percent_encode};
+use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, percent_encode};
 use regex::bytes::Captures;
 use regex_automata::util::interpolate;
 
 use super::Entry;
 use super::index::AMBIGUOUS_PATH;
-use super::spelling::{Scanned, cleaned};
+use super::spelling::{Scanned, below, cleaned, merged};
 use crate::message::failure::Failure;
 use crate::message::path::climbs;
 use crate::route::origin::Scheme;
@@ -19,7 +19,7 @@ const PATH_BYTES_MAX: usize = 64 * 1024;
 const TOO_LONG: Failure = Failure::BadRequest { why: "the rewritten path is too long" };
 
 /// What is text in a path, and has a meaning in a query.
-const QUERY_DELIMITERS: &AsciiSet = &CONTROLS.add(b'&').add(b';').add(b'=').add(b'+').add(b'#');
+pub(crate) const QUERY_DELIMITERS: &AsciiSet = &CONTROLS.add(b'&').add(b';').add(b'=').add(b'+').add(b'#');
 
 /// The request target after `strip_prefix` and `rewrite`; `None` if they do not change it.
 ///
@@ -42,6 +42,23 @@ pub(crate) fn rewritten(entry: &Entry, target: &str) -> Result<Option<String>, F
         Some(path) if climbs(&path) => Err(Failure::Policy(&AMBIGUOUS_PATH)),
         changed => Ok(changed.map(|path| path + &query)),
     }
+}
+
+/// The path that the rule changes to `path`, in the way in which it has changed `sent` to `changed`.
+pub(super) fn public_path(entry: &Entry, sent: &str, changed: &str, path: &str) -> Option<String> {
+    let both = [sent, changed].map(|it| if Scanned::new(it).is_regular() { Cow::from(it) } else { merged(it).into() });
+    let [mut from, mut to] = both.each_ref().map(|it| it.trim_end_matches('/'));
+    let is_same = |a: &str, b: &str| a == b || percent_decode_str(a).eq(percent_decode_str(b));
+    // What remains are the prefix that the rule has replaced, and its replacement.
+    while let (Some(sent), Some(changed)) = (from.rsplit_once('/'), to.rsplit_once('/'))
+        && is_same(sent.1, changed.1)
+    {
+        (from, to) = (sent.0, changed.0);
+    }
+    let leads_there =
+        |public: &String| matches!(rewritten(entry, public), Ok(Some(it)) if is_same(Scanned::new(&it).path, path));
+    let mount = entry.route.settings().strip_prefix.as_ref().map(|_| entry.prefix().without_final_slash());
+    below(path, to).map(|rest| [from, rest].concat()).filter(leads_there).or_else(|| Some([mount?, path].concat()))
 }
 
 /// Cuts by segments, since the request may spell them with more bytes than the prefix does.

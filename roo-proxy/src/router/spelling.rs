@@ -57,6 +57,10 @@ impl<'a> Scanned<'a> {
         Scanned { path, query, classes }
     }
 
+    pub(super) fn with_path(self, path: &'a str) -> Scanned<'a> {
+        Scanned { query: self.query, ..Scanned::new(path) }
+    }
+
     /// The path as rules match it.
     #[inline]
     pub(super) fn canonical(&self) -> Cow<'a, str> {
@@ -162,6 +166,12 @@ pub(crate) fn cleaned(path: &str) -> Vec<String> {
         }
     }
     found
+}
+
+/// The path without empty and `.` segments.
+pub(crate) fn merged(path: &str) -> String {
+    let path = map_segments(path.as_bytes(), |it| if matches!(it, b"." | b"%2e" | b"%2E") { b"" } else { it });
+    String::from_utf8_lossy(&merge_slashes(&path)).into_owned()
 }
 
 /// What follows `prefix` in `path`, if `path` is `prefix` or below it. `prefix` has no final slash.

@@ -10,6 +10,7 @@ use super::choice::{Choice, Member};
 use super::conditions::{Compare, Facts};
 use super::rewrite::rewritten;
 use super::spelling::{Scanned, any_reading, below, canonical, folded};
+use crate::map::Map;
 use crate::route::destination::Destination;
 
 /// One rule, and one area of its upstream that belongs to another rule.
@@ -18,7 +19,6 @@ pub(super) struct UpstreamGuard {
     pub(super) restricted: usize,
     /// The other rule's prefix as its upstream sees it: folded, without a final slash.
     area: String,
-    own: Arc<Entry>,
     /// The path of the own destination.
     base: String,
     /// Where the own prefix leads.
@@ -29,23 +29,21 @@ pub(super) struct UpstreamGuard {
     is_aligned: bool,
 }
 
-/// The guards of each choice.
-pub(super) fn guards(choices: &[Choice]) -> Vec<Vec<UpstreamGuard>> {
+/// The guards of each rule that has any, by its key.
+pub(super) fn guards(choices: &[Choice]) -> Map<Arc<str>, Vec<UpstreamGuard>> {
     let restricted: Vec<_> = choices.iter().enumerate().filter(|(_, choice)| choice.restricts_access).collect();
     // Without this, an origin with many protected rules would compare every pair.
     let mapping: Vec<_> =
         restricted.iter().copied().filter(|(_, choice)| choice.members.iter().any(maps_paths)).collect();
-    let of = |(place, choice): (usize, &Choice)| {
+    let of = |own: &Member| {
+        let others = if maps_paths(own) { &restricted } else { &mapping };
         let mut guards = Vec::new();
-        for own in &choice.members {
-            let others = if maps_paths(own) { &restricted } else { &mapping };
-            for (at, other) in others.iter().filter(|(at, _)| *at != place) {
-                guards.extend(other.members.iter().flat_map(|other| between(own, other, *at)));
-            }
+        for (at, other) in others.iter().filter(|(_, other)| !other.has(&own.entry)) {
+            guards.extend(other.members.iter().flat_map(|other| between(own, other, *at)));
         }
-        guards
+        (!guards.is_empty()).then(|| (own.entry.origin.clone(), guards))
     };
-    choices.iter().enumerate().map(of).collect()
+    choices.iter().flat_map(|choice| &choice.members).filter_map(of).collect()
 }
 
 fn maps_paths(member: &Member) -> bool {
@@ -69,15 +67,7 @@ fn between(own: &Member, other: &Member, restricted: usize) -> Vec<UpstreamGuard
             if is_needed && !guards.iter().any(|guard| guard.area == area && guard.base == mine.path) {
                 let (base, own_area) = (mine.path.clone(), self::area(own, mine));
                 let own_query = Scanned::new(&rewritten_prefix(own)).query.to_owned();
-                guards.push(UpstreamGuard {
-                    restricted,
-                    area,
-                    own: own.clone(),
-                    base,
-                    own_area,
-                    own_query,
-                    is_aligned,
-                });
+                guards.push(UpstreamGuard { restricted, area, base, own_area, own_query, is_aligned });
             }
         }
     }
@@ -106,7 +96,7 @@ fn joined(base: &str, path: &str) -> String {
 
 impl UpstreamGuard {
     /// Whether the request, as the own rule forwards it, is one that `restricted` would have matched.
-    pub(super) fn is_entered(&self, restricted: &Choice, facts: &Facts<'_>) -> bool {
+    pub(super) fn is_entered(&self, restricted: &Choice, facts: &Facts<'_>, changed: Option<Scanned<'_>>) -> bool {
         let matches = |path: &str, query: &str, compare| {
             let mut facts = *facts;
             facts.target.query = query;
@@ -116,13 +106,11 @@ impl UpstreamGuard {
         };
         // If the rule itself points there, that is its author's choice. The client must still stay below its prefix.
         let points_there = matches(&self.own_area, &self.own_query, Compare::Exactly);
-        // A path that cannot be rewritten is refused when it is forwarded.
-        let Ok(changed) = rewritten(&self.own, &[facts.target.path, facts.target.query].concat()) else { return false };
         // A rewritten path has no `..`, and the index has checked the spelling of an aligned one.
-        if changed.as_ref().map_or(self.is_aligned, |_| points_there) {
+        if changed.map_or(self.is_aligned, |_| points_there) {
             return false;
         }
-        let target = changed.as_deref().map_or(facts.target, Scanned::new);
+        let target = changed.unwrap_or(facts.target);
         any_reading(&format!("{}{}", self.base, target.path), |reading| {
             let reading = folded(reading);
             !(points_there && below(&reading, &self.own_area).is_some())

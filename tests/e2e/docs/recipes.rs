@@ -141,6 +141,7 @@ fn write_applications(files: &Path) -> Result<()> {
         std::fs::create_dir_all(file.parent().context(path)?)?;
         std::fs::write(file, if path.ends_with(".php") { script } else { "static" })?;
     }
+    std::os::unix::fs::symlink(files.join("shop/storage/app/public"), files.join("shop/public/storage"))?;
     Ok(std::os::unix::fs::symlink("shop", files.join("html"))?)
 }
 
@@ -222,20 +223,20 @@ impl Client<'_> {
             "WordPress" => {
                 expect(&self.get("/first-post/", &[]).await?, 200, "/html/index.php")?;
                 expect(&self.get("/wp-admin/", &[]).await?, 200, "/html/wp-admin/index.php")?;
-                expect(&self.get("/wp-content/uploads/a.php", &[]).await?, 404, "")
+                expect(&self.get("/wp-content/uploads/a.php", &[]).await?, 200, "/html/index.php")
             }
             "Laravel" => {
                 expect(&self.get("/orders/7", &[]).await?, 200, "/html/public/index.php")?;
                 expect(&self.get("/assets/a.css", &[]).await?, 200, "static")?;
                 expect(&self.get("/storage/a.txt", &[]).await?, 200, "static")?;
-                expect(&self.get("/other.php", &[]).await?, 404, "")
+                expect(&self.get("/other.php", &[]).await?, 200, "/html/public/index.php")
             }
             "Nextcloud" => {
                 expect(&self.get("/apps/files/", &[]).await?, 200, "/html/index.php true")?;
                 expect(&self.get("/remote.php/dav/data/.a.php", &[]).await?, 200, "/remote.php /dav/data/.a.php")?;
                 let moved = self.get("/.well-known/caldav", &[]).await?;
                 ensure!(moved.header("location") == "/remote.php/dav/", "{:?}", moved.headers);
-                expect(&self.get("/console.php", &[]).await?, 404, "")?;
+                expect(&self.get("/console.php", &[]).await?, 200, "/html/index.php")?;
                 expect(&self.get("/%64ata/a.txt", &[]).await?, 404, "")
             }
             "Password" => {

@@ -63,7 +63,7 @@ async fn restart_from_a_snapshot(hosts: &mut [Host], index: usize, program: &Pat
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs the binary of commit 4b42354 or 407ebbe1 in ROO_RELEASED_BIN; `make soak PARTS=released` builds it"]
+#[ignore = "needs the binary of commit 4b42354, 407ebbe1 or e8466bc0 in ROO_RELEASED_BIN; `make soak PARTS=released` builds it"]
 async fn a_rolling_upgrade_loses_no_write_and_keeps_a_password() -> Result<()> {
     let old = std::fs::canonicalize(std::env::var_os("ROO_RELEASED_BIN").context("set ROO_RELEASED_BIN")?)?;
     let (context, upstream, new) = (Context::new(), Upstream::saying("content").await?, roo_bin());

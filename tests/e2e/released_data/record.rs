@@ -181,6 +181,7 @@ async fn write_applied_set(context: &Context, node: &Node, name: &str) -> Result
                 "queue": { "timeout": "5s" },
                 "max_in_flight_per_instance": 4,
                 "fail_fast": true,
+                "files": { "root": "/srv/shop", "follow_links": true, "lookup": ["{path}", "{path}/"] },
                 "scoped": true,
             },
         },

@@ -53,12 +53,12 @@ async fn a_directory_is_served_only_below_the_roots_and_read_from_the_page_cache
 async fn a_directory_that_cannot_be_opened_is_reported_with_its_cause() -> Result<()> {
     let context = Context::new();
     let www = directory(&context, "www", &[("v1/index.html", b"home")])?;
-    std::os::unix::fs::symlink(format!("{www}/v1"), format!("{www}/current"))?;
+    std::os::unix::fs::symlink(context.dir(), format!("{www}/current"))?;
     let node = start(Start::new(&context, "node").args(["--file-roots", &www])).await?;
     let app = std::net::TcpListener::bind("127.0.0.1:0")?;
     for (to, cause) in [
         (format!("file:{www}/typo"), "no such directory"),
-        (format!("file:{www}/current"), "a link that is absolute"),
+        (format!("file:{www}/current"), "a link that leads out of --file-roots"),
         (format!("file:{www}/v1/index.html"), "no such directory"),
         (format!("http://{} --files-root {www}-other", app.local_addr()?), "not below --file-roots"),
         (format!("fastcgi://{} --files-root {www}/typo", app.local_addr()?), "no such directory"),
@@ -78,6 +78,25 @@ async fn a_directory_that_cannot_be_opened_is_reported_with_its_cause() -> Resul
     roo(&node, &format!("route add docs.test:http file:{www}/v1"), 0, &[]).await?;
     ensure!(!cli::text(&cli::roo(Some(&node), &["doctor"]).await?).contains("cannot be served"));
     Ok(())
+}
+
+#[tokio::test]
+async fn a_link_is_logged_until_it_is_followed_and_never_leads_into_the_data_directory() -> Result<()> {
+    let context = Context::new();
+    let www = directory(&context, "www", &[("index.html", b"home")])?;
+    std::os::unix::fs::symlink(context.dir(), format!("{www}/all"))?;
+    directory(&context, "data", &[("node", b"identity"), ("wal/1", b"log")])?;
+    let node = start(Start::new(&context, "node").args(["--file-roots", &context.dir().to_string_lossy()])).await?;
+    roo(&node, &format!("route add docs.test:http file:{www}"), 0, &[]).await?;
+    until("the link is logged", async || {
+        crate::apply::expect(&node, "docs.test/all/www/", None, 404).await?;
+        ensure!(node.process.output().contains("set files.follow_links"));
+        Ok(())
+    })
+    .await?;
+    roo(&node, &format!("route add docs.test:http file:{www} --files-follow-links"), 0, &[]).await?;
+    crate::apply::expect(&node, "docs.test/all/www/", None, 200).await?;
+    crate::apply::expect(&node, "docs.test/all/data/wal/1", None, 404).await.map(drop)
 }
 
 #[tokio::test]

@@ -28,6 +28,7 @@ use futures_util::future::LocalBoxFuture;
 use http::Response;
 
 pub(crate) use self::auth::oidc::endpoint_rule;
+pub(crate) use self::files::explain_lookup;
 use super::context::{LocalReply, RequestContext};
 use super::explain::Explainer;
 use super::response::ResponseHead;
@@ -68,7 +69,6 @@ const POLICIES: &[Compile] = &[
     // In place of the upstream.
     respond::compile,
     files::compile,
-    files::script::compile,
     #[cfg(test)]
     super::policy_test::compile,
     #[cfg(test)]

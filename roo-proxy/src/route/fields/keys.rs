@@ -27,6 +27,8 @@ keys! {
     FILES_ROOT: Option<String> = "files.root";
     FILES_INDEX: Vec<String> = "files.index";
     FILES_TRY: Option<Vec<String>> = "files.try";
+    FILES_LOOKUP: Option<Vec<String>> = "files.lookup";
+    FILES_FOLLOW_LINKS: bool = "files.follow_links";
     FILES_LIST: bool = "files.list";
     FILES_IMMUTABLE: Vec<String> = "files.immutable";
     FILES_TYPES: Vec<(String, HeaderValue)> = "files.types";

@@ -200,13 +200,16 @@ fn paths() -> Vec<Field> {
 fn content() -> Vec<Field> {
     vec![
         row("files", Object, "how `site:`, `file:` and `files.root` serve [static files](../how-to/static-sites.md)").merged(Children).since_level(3)
-            .checked_by(files::media_type::check_names),
+            .checked_by(files::path::check),
         row("files.root", Text, "a directory below `--file-roots` whose files are served; all other requests go to the upstream")
             .value("DIR").example("/srv/shop/public").read_by(files::source::root).since_level(4),
         row("files.index", Words, "files that answer for their directory; the first that exists is served")
             .falls_back_to("index.html").example(r#"["index.htm"]"#).read_by(files::path::index_name),
         row("files.try", Words, "other paths to try for a missing file, such as `{path}.html`").if_unset("`{path}.html` for a site")
             .value("PATH").up_to(8).example(r#"["{path}.html"]"#).read_by(files::path::try_item).since_level(4),
+        row("files.lookup", Words, "the whole [order](file-lookup.md) of files and scripts to try, in place of `files.try`; it may end in `=404`")
+            .value("PATH").up_to(12).example(r#"["{path}", "{path}/", "=404"]"#).read_by(files::path::lookup_item).since_level(5),
+        row("files.follow_links", Flag, "follow symbolic links to anywhere in `--file-roots`; administrators only").admin_only().since_level(5),
         row("files.list", Flag, "list a directory that has no index file").since_level(4),
         row("files.immutable", Words, "directories whose files never change, so that caches keep them for a year")
             .value("PATH").example(r#"["/assets"]"#).read_by(files::path::prefix).since_level(4),

@@ -1,13 +1,16 @@
 //! Opens paths below a directory. The kernel enforces the boundary (`openat2`), so no link or rename can lead out of it.
+//! Where a link may leave it, the path of the open file is checked.
 
 use std::io;
-use std::os::fd::{AsFd, OwnedFd};
+use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use rustix::fs::{CWD, Mode, OFlags, ResolveFlags};
 use rustix::io::Errno;
 use tokio::sync::Semaphore;
+
+use super::path::is_script_source;
 
 /// Threads that one worker keeps busy with files at most.
 const THREADS_MAX: usize = 32;
@@ -28,7 +31,7 @@ thread_local! {
 pub(crate) enum DiskError {
     #[error("it is not below --file-roots")]
     OutsideRoots,
-    #[error("its path has a link that is absolute or leads out of --file-roots")]
+    #[error("its path has a link that leads out of --file-roots")]
     LeavesRoot,
     #[error("there is no such directory")]
     NoDirectory,
@@ -46,9 +49,11 @@ impl DiskError {
     pub(crate) fn fix(&self) -> &'static str {
         match self {
             DiskError::OutsideRoots => "add the directory to --file-roots",
-            DiskError::LeavesRoot => "make the link relative, or add the directory itself to --file-roots",
+            DiskError::LeavesRoot => "add the link's target to --file-roots",
             DiskError::NoDirectory => "correct the path, or create or mount the directory",
-            DiskError::Unsupported => "use Linux 5.6 or later",
+            DiskError::Unsupported => {
+                "use Linux 5.6 or later; under systemd, remove RestrictSUIDSGID from the unit and restart Roo"
+            }
             DiskError::NotReadable | DiskError::Timeout | DiskError::Io(_) => "check the permissions and the disk",
         }
     }
@@ -66,11 +71,56 @@ pub(crate) fn open_directory(roots: &[PathBuf], directory: &Path, resolve: Resol
     let (root, rest) = splits.min_by_key(|(_, rest)| rest.as_os_str().len()).ok_or(DiskError::OutsideRoots)?;
     let flags = OFlags::PATH | OFlags::DIRECTORY;
     let below = |root| if rest.as_os_str().is_empty() { Ok(root) } else { open(root, rest, flags, resolve | BENEATH) };
-    open(CWD, root, flags, resolve).and_then(below).map_err(|errno| match errno {
+    let opened = match open(CWD, root, flags, resolve).and_then(below) {
+        // A route could also name the link's target, if that is in a root.
+        Err(Errno::XDEV | Errno::AGAIN) => open(CWD, directory, flags, resolve | ResolveFlags::NO_MAGICLINKS)
+            .and_then(|opened| root_depth(roots, &real_path(&opened)?, resolve).map(|_| opened)),
+        opened => opened,
+    };
+    opened.map_err(|errno| match errno {
         Errno::XDEV => DiskError::LeavesRoot,
         Errno::NOENT | Errno::NOTDIR => DiskError::NoDirectory,
         errno => errno.into(),
     })
+}
+
+/// Opens a path of a route with `files.follow_links`. It fails with `EXDEV` if a link leads out of `roots` or to a hidden name,
+/// from a script to another file, or from another file to PHP source.
+pub(crate) fn open_following(
+    roots: &[PathBuf],
+    directory: &OwnedFd,
+    (path, is_script): (&Path, bool),
+    flags: OFlags,
+    resolve: ResolveFlags,
+) -> Result<OwnedFd, Errno> {
+    let without_links = resolve | ResolveFlags::NO_SYMLINKS;
+    match open(directory, path, flags, without_links | BENEATH) {
+        Err(Errno::LOOP) => {}
+        opened => return opened,
+    }
+    let real = real_path(open(directory, path, OFlags::PATH, resolve | ResolveFlags::NO_MAGICLINKS)?)?;
+    let in_common = real_path(directory)?.iter().zip(&real).take_while(|(own, name)| own == name).count();
+    let mut names =
+        real.iter().skip(root_depth(roots, &real, resolve)?.max(in_common)).map(|name| name.to_string_lossy());
+    // The files of a Kubernetes volume are links into a directory whose name starts with two dots.
+    let is_hidden = names.any(|name| name.starts_with('.') && !name.starts_with("..") && name != ".well-known");
+    if is_hidden || is_script != is_script_source(&real.to_string_lossy()) {
+        return Err(Errno::XDEV);
+    }
+    open(CWD, &real, flags, without_links)
+}
+
+/// The path of an open file, without links. It does not block.
+pub(crate) fn real_path(file: impl AsFd) -> Result<PathBuf, Errno> {
+    std::fs::read_link(format!("/proc/self/fd/{}", file.as_fd().as_raw_fd())).map_err(|_| Errno::XDEV)
+}
+
+/// The number of components of the innermost root that `real` is in. A root may have links itself.
+fn root_depth(roots: &[PathBuf], real: &Path, resolve: ResolveFlags) -> Result<usize, Errno> {
+    let depth = |root: &PathBuf| real.starts_with(root).then(|| root.iter().count());
+    let resolved =
+        roots.iter().filter_map(|root| depth(&open(CWD, root, OFlags::PATH, resolve).and_then(real_path).ok()?));
+    roots.iter().filter_map(depth).max().or_else(|| resolved.max()).ok_or(Errno::XDEV)
 }
 
 /// An empty `path` is `directory` itself.

@@ -67,6 +67,10 @@ impl MediaType {
         }
     }
 
+    pub(crate) fn is_known(self) -> bool {
+        self.name != binary("")
+    }
+
     pub(crate) fn is_html(self) -> bool {
         self.name == HTML
     }

@@ -4,6 +4,8 @@ use std::borrow::Cow;
 
 use percent_encoding::percent_decode_str;
 
+use super::media_type::{MediaType, check_names};
+use crate::route::fastcgi::SCRIPT_SUFFIX;
 use crate::route::input::{Input, Result};
 use crate::route::parsed::Parsed;
 
@@ -14,6 +16,10 @@ const PATH_BYTES_MAX: usize = 1024;
 
 /// Stands for the request's path in `files.try`.
 pub(crate) const PLACEHOLDER: &str = "{path}";
+
+/// The items of `files.lookup` for the index files, and for its end.
+pub(crate) const DIRECTORY: &str = "{path}/";
+pub(crate) const END: &str = "=404";
 
 /// Whether a file with this path, relative to its root, can be requested. Names that start with a dot are hidden, except
 /// `.well-known`.
@@ -43,18 +49,51 @@ pub(crate) fn tried(item: &str, path: &str) -> Option<String> {
     filled.strip_prefix('/').filter(|path| is_served(path)).map(str::to_owned)
 }
 
-/// Whether the file may hold PHP source, as `config.php.bak` and `UP.PHP` do.
+/// Whether the file may hold PHP source, as `config.php.bak`, `UP.PHP5` and `a.phpold` do, but not `st.pharmacy.png`.
 pub(crate) fn is_script_source(path: &str) -> bool {
-    let starts = |part: &str, with: &str| part.get(..with.len()).is_some_and(|start| start.eq_ignore_ascii_case(with));
     let name = path.rsplit('/').next().unwrap_or(path);
-    name.split('.').skip(1).any(|part| ["php", "phtml", "phar"].iter().any(|extension| starts(part, extension)))
+    let is_extension = |part: &str, extension: &str| {
+        part.split_at_checked(extension.len()).is_some_and(|(start, rest)| {
+            // One more letter makes `phps` and `phpt`.
+            let is_other_word = || rest.bytes().take_while(u8::is_ascii_alphabetic).count() > 1;
+            start.eq_ignore_ascii_case(extension) && !(is_other_word() && MediaType::of(name).is_known())
+        })
+    };
+    name.split('.').skip(1).any(|part| ["php", "phtml", "phar"].iter().any(|extension| is_extension(part, extension)))
+}
+
+/// Checks the object `files`.
+pub(in crate::route) fn check(files: &Input<'_>, parsed: &Parsed) -> Result<()> {
+    if parsed["lookup"].items().iter().rev().skip(1).any(|item| item.as_str() == Some(END)) {
+        return Err(files.fault("has an item after =404 in `lookup`: make =404 the last one"));
+    }
+    check_names(files, parsed)
+}
+
+fn is_try_item(item: &str) -> bool {
+    tried(item, "a").is_some_and(|path| !path.contains(['{', '}', '$', '?']))
+}
+
+/// An item of `files.lookup`.
+pub(in crate::route) fn lookup_item(input: &Input<'_>) -> Result<Parsed> {
+    let item = input.text()?.trim();
+    let is_query =
+        |query: &str| query.replace(PLACEHOLDER, "").bytes().all(|it| it.is_ascii_graphic() && !b"{}$#".contains(&it));
+    let script = item.split_once('?').filter(|(path, query)| path.ends_with(SCRIPT_SUFFIX) && is_query(query));
+    if matches!(item, DIRECTORY | END) || is_try_item(script.map_or(item, |(path, _)| path)) {
+        return Ok(item.into());
+    }
+    Err(input.error("write {path}, {path}/, =404, or a file such as {path}.html or /index.php?q={path}"))
 }
 
 /// An item of `files.try`.
 pub(in crate::route) fn try_item(input: &Input<'_>) -> Result<Parsed> {
     let item = input.text()?.trim();
-    if tried(item, "a").is_some_and(|path| !path.contains(['{', '}', '$', '?'])) {
+    if is_try_item(item) {
         return Ok(item.into());
+    }
+    if matches!(item, DIRECTORY | END) {
+        return Err(input.error("write the whole list in files.lookup, such as {path},{path}/,=404"));
     }
     Err(input
         .error("write the path of a file with {path} at most once and no query, such as {path}.html or /index.html"))

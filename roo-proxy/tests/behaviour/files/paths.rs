@@ -36,8 +36,8 @@ async fn no_spelling_or_link_leaves_the_root_and_dot_files_are_hidden() {
     mknodat(CWD, server.path("fifo"), FileType::Fifo, Mode::RUSR | Mode::WUSR, 0).unwrap();
     let (absolute, long) = (format!("/{}", server.directory.path().join("secret").display()), "/a".repeat(3000));
     let targets = "/../secret /a/../../secret /%2e%2e/secret /..%2fsecret /a%2f..%2f..%2fsecret /%252e%252e/secret \
-                   /..\\secret /..%5csecret /%c0%ae%c0%ae/secret /a%2findex.html /a/index.html%00 /a/index.html/ /a//index.html \
-                   /.env /%2eenv /a/.git/config /.well-known/.key /.well-known/../.env //other.example/dir \
+                   /..\\secret /..%5csecret /%c0%ae%c0%ae/secret /a%2findex.html /a/index.html%00 /a/index.html/ /a/index.html/. //.env \
+                   /.env /%2eenv /a/.git/config /.well-known/.key /.well-known/../.env \
                    /up/secret /out /absolute /loop /fifo";
     for source in server.sources() {
         server.route(&source);
@@ -46,6 +46,10 @@ async fn no_spelling_or_link_leaves_the_root_and_dot_files_are_hidden() {
             assert!(matches!(status(&response), 400 | 404), "{source} {target}: {response}");
         }
         assert!(get(&server, "/.well-known/security.txt").await.ends_with("contact"));
+        for target in ["/a//index.html", "/a/./index.html", "//a/./"] {
+            assert!(get(&server, target).await.ends_with("\r\n\r\na"), "{source} {target}");
+        }
+        assert_eq!(crate::client::field(&get(&server, "//other.example/dir").await, "location"), Some("./dir/"));
         // A rewrite can make a directory of a path that a browser reads as another host.
         server.rules(&source, &[("", json!({"rewrite": {"from": "^/+", "to": "/"}}))]);
         assert_eq!(crate::client::field(&get(&server, "//other.example/dir").await, "location"), Some("./dir/"));

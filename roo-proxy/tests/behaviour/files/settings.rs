@@ -129,6 +129,8 @@ async fn a_page_has_the_restriction_of_its_clean_url() {
     }
     server.rules("site:docs", &[("", json!({})), ("/admin", json!({"allow_clients": []}))]);
     assert_eq!(status("/admin.html").await, 400);
+    server.rules("site:docs", &[("", json!({})), ("/admin", json!({"to": null, "respond": {"status": 404}}))]);
+    assert_eq!([status("/admin.html").await, status("/admin.css").await], [400, 200]);
 }
 
 #[tokio::test]

@@ -20,3 +20,20 @@ async fn an_open_rule_does_not_serve_the_variant_of_a_protected_file() {
         assert_eq!(server.get("/a.json.gz", &[]).await.status, 200);
     }
 }
+
+#[tokio::test]
+async fn a_range_is_a_part_of_the_file_itself() {
+    let server = Server::start(&[("a.txt", "0123456789".repeat(500).as_bytes())]);
+    for source in server.sources() {
+        server.rules(&source, &[("", json!({"compress": true}))]);
+        for coding in ["gzip", "br"] {
+            let whole = server.get("/a.txt", &[("accept-encoding", coding)]).await;
+            let headers =
+                [("accept-encoding", coding), ("range", "bytes=12-14"), ("if-range", whole.header("etag").unwrap())];
+            let part = server.get("/a.txt", &headers[..2]).await;
+            assert_eq!((part.header("content-encoding"), outcome(&part)), (None, (206, "234")), "{source}");
+            // A download of the variant must not go on with bytes of the file.
+            assert_eq!(server.get("/a.txt", &headers).await.status, 200, "{source}");
+        }
+    }
+}

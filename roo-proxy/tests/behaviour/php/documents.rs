@@ -55,6 +55,8 @@ fn an_invalid_route_is_refused_with_the_fix() {
 
 #[test]
 fn only_administrators_choose_the_root_and_parameters() {
+    let linked = parse(json!({"files": {"root": "/srv", "follow_links": true}})).unwrap();
+    assert_eq!((linked.admin_field().unwrap().path(), linked.feature_level()), ("files.follow_links", 5));
     let admin_field = |fastcgi| parse(json!({"fastcgi": fastcgi})).unwrap().admin_field().map(|field| field.path());
     assert_eq!(admin_field(json!({"root": "/app"})), Some("fastcgi.root"));
     assert_eq!(admin_field(json!({"params": {"PHP_VALUE": "a=b"}})), Some("fastcgi.params"));

@@ -2,7 +2,9 @@
 
 mod bodies;
 mod documents;
+mod guards;
 mod instances;
+mod lookup;
 mod params;
 mod replies;
 mod scripts;

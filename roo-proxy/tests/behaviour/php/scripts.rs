@@ -48,14 +48,25 @@ async fn a_path_is_a_script_a_file_a_directory_or_goes_to_the_index() {
 
 #[tokio::test]
 async fn no_source_is_served() {
-    let sources = ["UP.PHP", "config.php.bak", "config.php~", "a.php5", "view.phtml", "tool.PhAr", "a.php.gz", ".env"];
+    let sources = [
+        "UP.PHP",
+        "config.php.bak",
+        "config.php~",
+        "a.php5",
+        "a.phpold",
+        "a.phps.txt",
+        "view.phtml",
+        "tool.PhAr",
+        "a.php.gz",
+        ".env",
+    ];
     let php = Php::start(&[&sources[..], &["index.php", "a.php", ".git/hook.php"]].concat());
     for name in sources.into_iter().chain(["config%2Ephp.bak", "%2Eenv", "a.php.", "a.php%20", "a.php;", "a.php%2F"]) {
         php.expect(&[(&format!("GET /{name}"), INDEX)]).await;
     }
     php.expect(&[("GET /.git/hook.php", NOT_FOUND)]).await;
     php.route(json!({"files": {"root": php.root.path(), "index": "a.php", "try": "{path}.php"}}));
-    php.expect(&[("GET /", INDEX), ("GET /a", INDEX)]).await;
+    php.expect(&[("GET /", "/a.php -"), ("GET /a", "/a.php -")]).await;
 }
 
 #[tokio::test]
@@ -75,8 +86,8 @@ async fn no_upload_is_run() {
     .await;
     php.route(json!({"fastcgi": {"scripts": r"^/index\.php$"}}));
     php.expect(&[
-        ("GET /uploads/x.php", NOT_FOUND),
-        ("GET /uploads/x.php/index.php", NOT_FOUND),
+        ("GET /uploads/x.php", INDEX),
+        ("GET /uploads/x.php/index.php", INDEX),
         ("GET /uploads/", INDEX),
         ("GET /index.php/uploads/x.php", "/index.php /uploads/x.php"),
     ])

@@ -6,9 +6,12 @@ use bytes::Bytes;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 
 use super::body::Body;
+use super::order::Role;
 use super::response::Representation;
-use super::{Files, without_query};
-use crate::pipeline::context::RequestContext;
+use super::search::Search;
+use super::source::Source;
+use super::without_query;
+use crate::route::files::directory::DiskError;
 use crate::route::files::site::entity_tag;
 
 pub(super) const ENTRIES_MAX: usize = 10_000;
@@ -18,16 +21,16 @@ const TURN_ENTRIES: usize = 256;
 
 const ESCAPED_IN_LINKS: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'/');
 
-impl Files {
-    /// `directory` is empty or ends with a slash, as do the names of directories among `entries`.
+impl Search<'_> {
+    /// `directory` is empty or ends with a slash.
     pub(super) async fn listing(
         &self,
-        context: &RequestContext<'_>,
+        source: Source<'_>,
         directory: &str,
-        mut entries: Vec<(String, u64)>,
-    ) -> Representation {
+    ) -> Result<Option<Representation>, DiskError> {
+        let Some(mut entries) = source.list(self.shared, directory).await? else { return Ok(None) };
         entries.sort_unstable_by(|(a, _), (b, _)| (!a.ends_with('/'), a).cmp(&(!b.ends_with('/'), b)));
-        let title = escaped(&percent_decode_str(without_query(&context.request.path)).decode_utf8_lossy());
+        let title = escaped(&percent_decode_str(without_query(&self.request.path)).decode_utf8_lossy());
         let mut page = format!(
             "<!doctype html>\n<html lang=\"en\">\n<meta name=\"viewport\" content=\"width=device-width\">\n\
              <meta name=\"color-scheme\" content=\"light dark\">\n<title>Index of {title}</title>\n<h1>Index of {title}</h1>\n\
@@ -37,7 +40,7 @@ impl Files {
             page += &row("../", 0);
         }
         for (place, (name, size)) in entries.iter().take(ENTRIES_MAX).enumerate() {
-            if !self.guard.is_guarded(context, &format!("{directory}{name}")) {
+            if self.check(|aliases| aliases.of_file(Role::Tried, &[directory, name].concat())).is_none() {
                 page += &row(name, *size);
             }
             if (place + 1).is_multiple_of(TURN_ENTRIES) {
@@ -50,7 +53,7 @@ impl Files {
         }
         let (length, tag) = (page.len() as u64, entity_tag(page.as_bytes()));
         let body = Body::Memory(Arc::from([Bytes::from(page)]));
-        Representation { body, length, tag, modified: None, mtime: 0, encoding: None }
+        Ok(Some(Representation { body, length, tag, modified: None, mtime: 0, encoding: None }))
     }
 }
 

@@ -1,36 +1,34 @@
-//! Chooses the script of a FastCGI request for which no static file was found.
+//! The candidates of a FastCGI route that are scripts: whether one runs, its other paths, and its names for PHP.
 
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use http::StatusCode;
-use percent_encoding::percent_decode_str;
+use percent_encoding::{percent_decode_str, utf8_percent_encode};
 
-use super::{Files, Guard, Kind, NOT_FOUND, UNAVAILABLE, add_final_slash, decide, without_query};
+use super::aliases::Stricter;
+use super::disk::Kind;
+use super::order::{Role, Step};
+use super::search::{Found, Search};
+use super::{NOT_FOUND, without_query};
+use crate::fields::keys;
 use crate::forward::fastcgi::Script;
 use crate::message::failure::Refusal;
-use crate::pipeline::context::{LocalReply, RequestContext};
-use crate::pipeline::explain::Explainer;
-use crate::pipeline::policies::{Decision, Policy};
+use crate::message::path::climbs;
 use crate::route::fastcgi::{Application, SCRIPT_SUFFIX};
-use crate::route::files::path::requested;
+use crate::route::files::path::{PLACEHOLDER, is_served, requested};
 use crate::router::Entry;
 use crate::router::conditions::tests_path;
-use crate::router::index::AMBIGUOUS_PATH;
+use crate::router::guard::Via;
+use crate::router::rewrite::{QUERY_DELIMITERS, rewritten};
 
-const NO_ROOT: Refusal = Refusal {
-    status: StatusCode::SERVICE_UNAVAILABLE,
-    reason: UNAVAILABLE.reason,
-    message: "the FastCGI route has neither files.root nor fastcgi.root",
-};
+type Result<T> = std::result::Result<T, &'static Refusal>;
 
-struct Scripts {
+pub(super) struct Scripts {
     application: Arc<Application>,
-    /// `None` if only the FastCGI server has the files.
-    files: Option<Files>,
-    guard: Guard,
-    /// The stripped prefix, decoded.
-    mount: String,
+    /// Whether `fastcgi.scripts` names scripts that only the FastCGI server may have.
+    lists_remote_scripts: bool,
+    /// The part of its prefix that the rule removes.
+    removed: String,
     /// Whether the rule takes only some paths of the application.
     is_partial: bool,
     /// Whether the rule's prefix or conditions may name a script, which it then runs on purpose.
@@ -39,160 +37,175 @@ struct Scripts {
     script_in_prefix: Option<String>,
 }
 
-/// For a route whose named policies were expected to name the directory.
-struct NoRoot;
-
-pub(in crate::pipeline::policies) fn compile(entry: &Entry) -> Option<Box<dyn Policy>> {
-    if !entry.route.is_fastcgi() {
-        return None;
-    }
-    let Some(application) = Application::of(&entry.route) else { return Some(Box::new(NoRoot)) };
-    let (settings, prefix) = (entry.route.settings(), entry.prefix().without_final_slash());
-    let (mount, kept) = if settings.strip_prefix.is_some() { (prefix, "") } else { ("", prefix) };
-    let in_prefix = split_script(kept).filter(|(_, rest)| !rest.is_empty());
-    let matches_path = settings.matching.as_ref().is_some_and(tests_path);
-    Some(Box::new(Scripts {
-        application: Arc::new(application),
-        files: Files::of(entry),
-        guard: Guard::of(entry),
-        mount: percent_decode_str(mount).decode_utf8_lossy().into_owned(),
-        is_partial: !kept.is_empty() || matches_path,
-        names_scripts: split_script(prefix).is_some() || matches_path,
-        script_in_prefix: in_prefix.and_then(|(script, _)| requested(script)).map(String::from),
-    }))
+pub(super) struct Run {
+    pub(super) script: Script,
+    /// The path and query, if the list gives the script a query.
+    pub(super) target: Option<String>,
 }
 
-impl Policy for NoRoot {
-    fn explain(&self, explainer: &mut Explainer<'_>) {
-        explainer.effect("fastcgi", format!("answers 503: {}", NO_ROOT.message));
-        explainer.refuse(&NO_ROOT);
-    }
-
-    fn on_request<'a>(&'a self, context: &'a mut RequestContext<'_>) -> Decision<'a> {
-        Decision::Reply(context.refuse(&NO_ROOT))
-    }
-}
-
-impl Policy for Scripts {
-    fn explain(&self, explainer: &mut Explainer<'_>) {
-        let Application { root, index, .. } = &*self.application;
-        let target = explainer.forwarded.clone().ok().flatten().unwrap_or_default();
-        let effect = match self.named(without_query(&target)) {
-            Ok(Some((file, _))) => format!("runs {root}/{file} if it exists"),
-            Ok(None) if self.files.is_some() => format!("runs the {index} of a directory, or else {root}/{index}"),
-            Ok(None) => format!("runs {root}/{index}"),
-            Err(refusal) => {
-                explainer.effect("fastcgi", "answers 404: the path names no script that may run".to_owned());
-                return explainer.refuse(refusal);
-            }
-        };
-        explainer.effect("fastcgi", effect);
-    }
-
-    fn on_request<'a>(&'a self, context: &'a mut RequestContext<'_>) -> Decision<'a> {
-        decide(self.choose(context))
-    }
+/// What a request's path names.
+pub(super) enum Named {
+    Script(Found<'static>),
+    Missing,
+    /// No script, or one that may not run.
+    Nothing,
 }
 
 impl Scripts {
-    async fn choose(&self, context: &mut RequestContext<'_>) -> Result<(), LocalReply> {
-        let (path, refuse) = (without_query(context.path_and_query()), |refusal| context.refuse(refusal));
-        let named = self.named(path).map_err(refuse)?;
-        // Routing has already applied the rules of the script's own path.
-        let is_own_path = named.as_ref().is_some_and(|(_, path_info)| path_info.is_empty());
-        let (file, path_info) = match named {
-            Some(named) if self.exists(context, &named.0).await? => named,
-            Some(_) => return Err(self.not_found(context).await),
-            None => (self.find_index(context, path).await?, Vec::new()),
-        };
-        let is_bypass = if is_own_path {
-            self.bypasses_directory(context, &file)
-        } else {
-            self.bypasses_rule(context, path, &file)
-        };
-        if is_bypass {
-            return Err(refuse(&AMBIGUOUS_PATH));
-        }
-        let (application, name) = (self.application.clone(), [&self.mount, "/", &file].concat());
-        context.edits.script =
-            Some(Box::new(Script { application, file, name, path_info, user: context.user.clone() }));
-        Ok(())
+    pub(super) fn of(entry: &Entry) -> Option<Scripts> {
+        let (route, prefix) = (&entry.route, entry.prefix());
+        let application = Arc::new(route.is_fastcgi().then(|| Application::of(route))??);
+        let (bare, strips) = (prefix.without_final_slash(), route.settings().strip_prefix.is_some());
+        let kept = if strips { "" } else { bare };
+        let by_rewrite = || prefix.as_str().strip_suffix(&rewritten(entry, prefix.as_str()).ok()??);
+        let in_prefix = split_script(kept).filter(|(_, rest)| !rest.is_empty());
+        let matches_path = route.settings().matching.as_ref().is_some_and(tests_path);
+        Some(Scripts {
+            application,
+            lists_remote_scripts: route.has(keys::FASTCGI_ROOT) && route.has(keys::FASTCGI_SCRIPTS),
+            removed: if strips { bare } else { by_rewrite().unwrap_or_default() }.to_owned(),
+            is_partial: !kept.is_empty() || matches_path,
+            names_scripts: split_script(bare).is_some() || matches_path,
+            script_in_prefix: in_prefix.and_then(|(script, _)| requested(script)).map(String::from),
+        })
     }
 
-    /// The script that `path` names, and its `PATH_INFO`. Without files, only the index script is known to exist.
-    fn named(&self, path: &str) -> Result<Option<(String, Vec<u8>)>, &'static Refusal> {
-        let Some((script, rest)) = split_script(path) else { return Ok(None) };
-        let file = requested(script);
-        if self.files.is_none() && file.as_deref() != Some(&self.application.index) {
+    pub(super) async fn by_name(&self, search: &Search<'_>) -> Result<Named> {
+        let Some((script, rest)) = split_script(search.path()) else { return Ok(Named::Nothing) };
+        Ok(match search.name(script) {
+            Some(file) if !self.application.may_run(&file) => Named::Nothing,
+            Some(file) if self.exists(search, Role::Requested, &file).await? => {
+                Named::Script(self.run(search, Role::Requested, &file, rest, None).await?)
+            }
+            _ if search.files.disk.is_some() => Named::Missing,
+            _ => Named::Nothing,
+        })
+    }
+
+    pub(super) async fn by_step(&self, search: &Search<'_>, step: &Step, file: &str) -> Result<Option<Found<'static>>> {
+        if !self.application.may_run(file) || !self.exists(search, step.role, file).await? {
             return Ok(None);
         }
-        let path_info: Vec<u8> = percent_decode_str(rest).collect();
-        let is_valid = !path_info.iter().any(u8::is_ascii_control)
-            && path_info.split(|byte| *byte == b'/').all(|segment| segment != b"..");
-        let file = file.filter(|file| is_valid && self.application.may_run(file)).ok_or(&NOT_FOUND)?;
-        Ok(Some((file.into_owned(), path_info)))
-    }
-
-    /// The index script of the directory at `path`, or else that of the root.
-    async fn find_index(&self, context: &RequestContext<'_>, path: &str) -> Result<String, LocalReply> {
-        let index = &self.application.index;
-        if let Some(directory) = requested(path).filter(|directory| !directory.is_empty() && self.files.is_some()) {
-            let file = [directory.trim_end_matches('/'), "/", index].concat();
-            if self.application.may_run(&file) && self.exists(context, &file).await? {
-                // After a redirect, clients would drop the body.
-                let is_read = matches!(context.request.method, "GET" | "HEAD");
-                return add_final_slash(context).filter(|_| is_read).map_or(Ok(file), Err);
-            }
+        if let Some(redirect) = search.redirect(step.role) {
+            return Ok(Some(redirect));
         }
-        let is_found = self.application.may_run(index) && self.exists(context, index).await?;
-        if is_found { Ok(index.clone()) } else { Err(self.not_found(context).await) }
-    }
-
-    /// A missing directory is an error, and no 404.
-    async fn not_found(&self, context: &RequestContext<'_>) -> LocalReply {
-        self.exists(context, "").await.err().unwrap_or_else(|| context.refuse(&NOT_FOUND))
-    }
-
-    /// For a missing `/x.jpg/y.php`, PHP would run `/x.jpg`.
-    async fn exists(&self, context: &RequestContext<'_>, file: &str) -> Result<bool, LocalReply> {
-        let Some(files) = &self.files else { return Ok(true) };
-        Ok(files.kind(context, file).await.map_err(|refusal| context.refuse(refusal))? == Kind::File)
-    }
-
-    /// The directory of which `file` is the index script. It is empty or ends with a slash.
-    fn directory_of<'a>(&self, file: &'a str) -> Option<&'a str> {
-        file.strip_suffix(&*self.application.index).filter(|directory| directory.is_empty() || directory.ends_with('/'))
-    }
-
-    /// Whether the client names an index script, and another rule guards the path of its directory.
-    fn bypasses_directory(&self, context: &RequestContext<'_>, file: &str) -> bool {
-        let directory = self.directory_of(file).filter(|_| !self.names_scripts && is_named_by_client(context, file));
-        directory.is_some_and(|directory| self.guard.is_guarded(context, directory))
-    }
-
-    /// Whether another rule guards the script, or the page that an index script shows for `path`.
-    fn bypasses_rule(&self, context: &RequestContext<'_>, path: &str, file: &str) -> bool {
-        let (index, is_guarded) = (&*self.application.index, |path: &str| self.guard.is_guarded(context, path));
-        if self.script_in_prefix.as_deref() == Some(file) {
-            return false;
-        }
-        let path = percent_decode_str(path.trim_start_matches('/')).decode_utf8_lossy();
-        let rest = path.strip_prefix(file);
-        // A rule for some paths of an application runs its index script on purpose.
-        if self.is_partial && file == index && !(rest.is_some() && is_named_by_client(context, file)) {
-            return false;
-        }
-        // Frameworks take `/index.php/admin` for `/admin`, and some also `/index.phpadmin`.
-        let alias = self.directory_of(file).map(|directory| match rest {
-            Some(rest) => [directory, rest.trim_start_matches('/')].concat(),
-            None => [file, "/", path.strip_prefix(directory).unwrap_or_default()].concat(),
+        let path = search.path();
+        let target = step.rest.starts_with('?').then(|| {
+            let query = step.rest.replace(PLACEHOLDER, &utf8_percent_encode(path, QUERY_DELIMITERS).to_string());
+            [path, &query, &search.target()[path.len()..].replacen('?', "&", 1)].concat()
         });
-        is_guarded(file) || alias.is_some_and(|alias| is_guarded(&alias))
+        self.run(search, step.role, file, if step.rest == PLACEHOLDER { path } else { "" }, target).await.map(Some)
+    }
+
+    /// If Roo does not even have the index script, it takes the route's word for a script that is named in full.
+    async fn exists(&self, search: &Search<'_>, role: Role, file: &str) -> Result<bool> {
+        let index = &self.application.index;
+        if search.kind(file).await? == Kind::File || search.files.disk.is_none() && file == index {
+            return Ok(true);
+        }
+        // For a missing `/x.jpg/y.php`, PHP would run `/x.jpg`.
+        let may_be_in_file = file.rsplit_once('/').is_some_and(|(directory, _)| directory.contains('.'));
+        let is_listed = self.lists_remote_scripts && matches!(role, Role::Requested | Role::Fixed) && !may_be_in_file;
+        if !is_listed || search.kind(index).await? != Kind::Missing {
+            return Ok(false);
+        }
+        // A missing directory stays an error.
+        search.kind("").await.map(|_| true)
+    }
+
+    async fn run(
+        &self,
+        search: &Search<'_>,
+        role: Role,
+        file: &str,
+        path_info: &str,
+        target: Option<String>,
+    ) -> Result<Found<'static>> {
+        let path_info: Vec<u8> = percent_decode_str(path_info).collect();
+        if path_info.iter().any(u8::is_ascii_control) || path_info.split(|byte| *byte == b'/').any(|it| it == b"..") {
+            return Err(&NOT_FOUND);
+        }
+        let named = (role == Role::Requested).then(|| String::from_utf8_lossy(&path_info));
+        if let Some(rule) = self.stricter(search, file, named.as_deref()).await {
+            return Ok(Found::Guarded(rule));
+        }
+        let root = match &search.files.disk {
+            Some(disk) if self.application.resolves_root() => disk.real_path(search.shared).await,
+            _ => None,
+        };
+        let (application, root) = (self.application.clone(), root.and_then(|real| self.application.root_for(&real)));
+        let name = [&self.mount(search), "/", file].concat();
+        let script = Script { application, root, file: file.to_owned(), name, path_info, user: None };
+        Ok(Found::Script(Box::new(Run { script, target })))
+    }
+
+    /// The decoded prefix that this rule removes, if it or another rule does so by `strip_prefix`.
+    fn mount(&self, search: &Search<'_>) -> Cow<'_, str> {
+        let strips = |entry: &Entry| {
+            entry.route.settings().strip_prefix.is_some() && entry.prefix().without_final_slash() == self.removed
+        };
+        let is_mount = self.removed.is_empty()
+            || strips(search.entry)
+            || search.with_rules(|rules, _| Some(rules.iter().any(|rule| strips(&rule.entry)))) == Some(true);
+        percent_decode_str(if is_mount { &self.removed } else { "" }).decode_utf8_lossy()
+    }
+
+    /// Checks the other paths of a script. `path_info` is set if the path names the script.
+    async fn stricter(&self, search: &Search<'_>, file: &str, path_info: Option<&str>) -> Stricter {
+        let index = &*self.application.index;
+        let is_front = search.files.steps.iter().any(|step| step.role == Role::Fixed && step.path == file);
+        let path = percent_decode_str(search.path().trim_start_matches('/')).decode_utf8_lossy();
+        // Frameworks take `/index.php/admin` for `/admin`, and some also `/index.phpadmin`.
+        let page = path_info.or(path.strip_prefix(file));
+        let sent = percent_decode_str(without_query(&search.request.path)).decode_utf8_lossy();
+        let is_named = page.is_some() && sent.contains(file.rsplit('/').next().unwrap_or(file));
+        // The rule, and not the client, has chosen the script.
+        let is_chosen = is_front && !is_named && (self.is_partial || path_info == Some(""));
+        if is_chosen || self.script_in_prefix.as_deref() == Some(file) {
+            return None;
+        }
+        let parent = &file[..file.rfind('/').map_or(0, |slash| slash + 1)];
+        let directory = (is_front || &file[parent.len()..] == index).then_some(parent);
+        let stricter = search.check(|aliases| {
+            // Routing has checked a path that is the script's own.
+            let own = (path_info != Some("")).then_some(if is_front { Via::FrontScript } else { Via::OwnPath });
+            own.and_then(|via| aliases.path(via, file)).or_else(|| match directory {
+                _ if is_front && path_info != Some("") => None,
+                Some(_) if self.names_scripts => None,
+                Some(directory) if is_named => aliases.path(Via::OwnPath, directory),
+                _ => aliases.short_urls(Role::Requested, file),
+            })
+        });
+        let alias = match (&stricter, directory, page) {
+            (None, Some(directory), Some(page)) if !page.is_empty() => {
+                [directory, page.trim_start_matches('/')].concat()
+            }
+            (None, Some(_), None) if is_front && !path.is_empty() => {
+                [file, "/", path.strip_prefix(parent).unwrap_or(&path)].concat()
+            }
+            _ => return stricter,
+        };
+        let stricter = search.check(|aliases| aliases.path(Via::OwnPath, &alias))?;
+        // A fixed error for files on disk, or for all paths below the script, is not meant for a page of the application.
+        let is_for_files = match page.and_then(|page| page.split('/').find(|name| !name.is_empty())) {
+            Some(name) => {
+                is_on_disk(search, parent, name).await || is_on_disk(search, parent, &name.to_lowercase()).await
+            }
+            None => {
+                page.is_none()
+                    && search.check(|aliases| aliases.path(Via::OwnPath, &[file, "/"].concat())).as_ref()
+                        == Some(&stricter)
+            }
+        };
+        if is_for_files { search.check(|aliases| aliases.path(Via::FrontScript, &alias)) } else { Some(stricter) }
     }
 }
 
-fn is_named_by_client(context: &RequestContext<'_>, file: &str) -> bool {
-    percent_decode_str(without_query(&context.request.path)).decode_utf8_lossy().contains(file)
+async fn is_on_disk(search: &Search<'_>, directory: &str, name: &str) -> bool {
+    // With dot segments, the application may read the page as another one.
+    !climbs(search.path())
+        && is_served(name)
+        && search.kind(&[directory, name].concat()).await.is_ok_and(|kind| kind != Kind::Missing)
 }
 
 /// Splits a path after its first segment that ends in `.php`. Both parts are still encoded.

@@ -1,100 +1,178 @@
-//! The order in which files are tried for a request.
+//! Walks a route's [list](super::order) for one request. `roo route explain` takes the same walk.
 
 use std::borrow::Cow;
+use std::net::IpAddr;
+use std::sync::Arc;
 
+use http::HeaderName;
 use http::header::ACCEPT;
 
+use super::disk::Kind;
+use super::order::Role;
 use super::response::Representation;
+use super::script::{Named, Run};
 use super::source::Source;
-use super::{Files, without_query};
+use super::{Files, NO_ROOT, NOT_FOUND, WRONG_METHOD, without_query};
+use crate::codec::{self, Request};
+use crate::message::failure::Refusal;
+use crate::message::header_edits::HeaderEdits;
 use crate::message::local_reply::Form;
-use crate::pipeline::context::RequestContext;
 use crate::route::files::directory::DiskError;
-use crate::route::files::path::{PLACEHOLDER, is_script_source, tried};
+use crate::route::files::path::{is_script_source, requested};
+use crate::router::Entry;
+use crate::router::spelling::merged;
+use crate::worker::shared::Shared;
 
-/// Why a file is tried for a request.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Role {
-    Requested,
-    Index,
-    /// An item of `files.try` with `{path}`.
-    Tried,
-    /// An item of `files.try` without it.
-    Fixed,
-    Listing,
-    Fallback,
-    NotFound,
+/// One request on a route with files or scripts.
+pub(super) struct Search<'a> {
+    pub(super) files: &'a Files,
+    pub(super) shared: &'a Shared,
+    pub(super) entry: &'a Entry,
+    pub(super) request: &'a Request<'a>,
+    pub(super) headers: &'a HeaderEdits,
+    /// The path and query after `strip_prefix` and `rewrite`, if they change it.
+    pub(super) changed: Option<&'a str>,
+    pub(super) client: Option<IpAddr>,
 }
 
-pub(super) struct Found<'a> {
-    pub(super) role: Role,
-    /// Relative to the root.
-    pub(super) path: Cow<'a, str>,
-    pub(super) file: Representation,
+pub(super) enum Found<'a> {
+    /// With its path, relative to the root.
+    File(Role, Cow<'a, str>, Representation),
+    Script(Box<Run>),
+    /// A directory without its final slash, and the location that has it.
+    Directory(String),
+    /// Something that the rule with this key covers.
+    Guarded(Arc<str>),
+    /// The request is for the HTTP upstream.
+    Nothing,
 }
 
-impl Files {
-    /// `path` is `None` if the request cannot name a file.
-    pub(super) async fn search<'a>(
-        &'a self,
-        context: &RequestContext<'_>,
-        source: Source<'_>,
-        path: Option<&'a str>,
-    ) -> Result<Option<Found<'a>>, DiskError> {
-        if let Some(path) = path {
-            for (role, path) in self.candidates(path) {
-                if let Some(file) = source.file(context, &path).await? {
-                    return Ok(Some(Found { role, path, file }));
+impl<'a> Search<'a> {
+    pub(super) fn target(&self) -> &'a str {
+        self.changed.unwrap_or(&self.request.path)
+    }
+
+    pub(super) fn path(&self) -> &'a str {
+        without_query(self.target())
+    }
+
+    pub(super) fn header<'h>(&'h self, name: &'h HeaderName) -> impl Iterator<Item = &'h [u8]> {
+        self.headers.values(&self.request.fields, name)
+    }
+
+    /// The file or directory that `path` names, after merging slashes and `.` segments.
+    pub(super) fn name<'p>(&self, path: &'p str) -> Option<Cow<'p, str>> {
+        requested(path).or_else(|| {
+            let name = requested(&merged(path))?.into_owned();
+            // If another rule runs the scripts of `/app`, this one must not send `//app/config.php` as a file.
+            let is_own = self.with_rules(|rules, facts| {
+                let place = rules.index().find(&facts.with_path(&merged(without_query(&self.request.path))));
+                Some(place.is_some_and(|place| rules.index().choices[place].has(self.entry)))
+            });
+            is_own.unwrap_or(true).then_some(name.into())
+        })
+    }
+
+    /// `path` is the [name](Search::name) of the request's path.
+    pub(super) async fn run(&self, path: Option<&'a str>) -> Result<Found<'a>, &'static Refusal> {
+        let files = self.files;
+        if files.source.is_none() && files.scripts.is_none() {
+            return Err(&NO_ROOT);
+        }
+        // A client that offers h2c also takes a plain response.
+        let is_upgrade = || self.request.fields.of_kind(codec::Kind::Upgrade).any(|protocol| protocol != b"h2c");
+        let takes_files = self.is_read() && !(files.has_upstream && is_upgrade());
+        if !takes_files && files.scripts.is_none() {
+            return if files.has_upstream { Ok(Found::Nothing) } else { Err(&WRONG_METHOD) };
+        }
+        let sites;
+        let mut source = match files.source.as_ref().and_then(|source| source.site()) {
+            Some(name) => {
+                sites = self.shared.sites.load();
+                let site = sites.get(name).ok_or_else(|| files.unavailable(self.entry, "the site is not published"))?;
+                Some(Source::Site(site))
+            }
+            None => files.disk.as_ref().filter(|_| takes_files).map(Source::Disk),
+        };
+        let mut is_script_missing = false;
+        for step in &files.steps {
+            if step.is_added && is_script_missing {
+                break;
+            }
+            match (step.candidate(path), &files.scripts, source) {
+                (Some(file), Some(scripts), _) if step.is_script() && step.role != Role::NotFound => {
+                    if let Some(found) = Box::pin(scripts.by_step(self, step, &file)).await? {
+                        return Ok(found);
+                    }
+                }
+                (Some(file), _, Some(own)) => match self.open(own, step.role, &file).await {
+                    Ok(Some(content)) => return Ok(self.found(step.role, file, content)),
+                    Ok(None) => {}
+                    Err(error) => match files.refusal(self.entry, &error) {
+                        _ if files.has_upstream => source = None,
+                        refusal => return Err(refusal),
+                    },
+                },
+                _ => {}
+            }
+            if let (Role::Requested, Some(scripts)) = (step.role, &files.scripts) {
+                match Box::pin(scripts.by_name(self)).await? {
+                    Named::Script(found) => return Ok(found),
+                    Named::Missing => is_script_missing = true,
+                    Named::Nothing => {}
                 }
             }
         }
-        if self.has_upstream { Ok(None) } else { Box::pin(self.substitute(context, source, path)).await }
-    }
-
-    fn candidates<'a>(&'a self, path: &'a str) -> impl Iterator<Item = (Role, Cow<'a, str>)> {
-        let slash = missing_slash(path);
-        let file = (!slash.is_empty()).then_some((Role::Requested, Cow::from(path)));
-        let indexes = self.index.iter().map(move |name| (Role::Index, [path, slash, name].concat().into()));
-        let others = self.tries.iter().filter_map(move |item| {
-            Some((if item.contains(PLACEHOLDER) { Role::Tried } else { Role::Fixed }, tried(item, path)?.into()))
-        });
-        file.into_iter().chain(indexes).chain(others).filter(|(_, path)| !(self.has_upstream && is_script_source(path)))
-    }
-
-    /// What a request gets in place of a missing file.
-    async fn substitute(
-        &self,
-        context: &RequestContext<'_>,
-        source: Source<'_>,
-        path: Option<&str>,
-    ) -> Result<Option<Found<'_>>, DiskError> {
-        if let Some(directory) = path.filter(|_| self.lists).map(|path| [path, missing_slash(path)].concat())
-            && let Some(entries) = source.list(context, &directory).await?
-        {
-            let file = self.listing(context, &directory, entries).await;
-            return Ok(Some(Found { role: Role::Listing, path: directory.into(), file }));
+        if files.scripts.is_none() && files.steps.last().is_none_or(|last| last.role != Role::NotFound) {
+            return Ok(Found::Nothing);
         }
-        let fallback = self.fallback.iter().filter(|_| wants_page(context)).map(|path| (Role::Fallback, path));
-        for (role, path) in fallback.chain([(Role::NotFound, &self.not_found)]) {
-            if let Some(file) = source.file(context, path).await? {
-                return Ok(Some(Found { role, path: path.into(), file }));
-            }
-        }
-        Ok(None)
+        // A missing directory is an error, and no 404.
+        self.kind("").await?;
+        Err(&NOT_FOUND)
     }
-}
 
-/// What `path` lacks to be that of a directory.
-fn missing_slash(path: &str) -> &'static str {
-    if path.is_empty() || path.ends_with('/') { "" } else { "/" }
-}
+    /// What a decoded path below the directory names.
+    pub(super) async fn kind(&self, path: &str) -> Result<Kind, &'static Refusal> {
+        let Some(disk) = &self.files.disk else { return Ok(Kind::Missing) };
+        disk.kind(self.shared, path).await.map_err(|error| self.files.refusal(self.entry, &error))
+    }
 
-/// Link previews and crawlers send `Accept: */*`, as do requests for scripts, which must not get a page.
-fn wants_page(context: &RequestContext<'_>) -> bool {
-    let path = without_query(context.path_and_query());
-    match Form::accepted(context.header(&ACCEPT).next()) {
-        Form::Html => true,
-        Form::Json => false,
-        Form::Text => !path.contains("/.") && path.rsplit('/').next().is_some_and(|name| !name.contains('.')),
+    async fn open(&self, source: Source<'_>, role: Role, path: &str) -> Result<Option<Representation>, DiskError> {
+        match role {
+            Role::Listing => Box::pin(self.listing(source, path)).await,
+            Role::Fallback if !self.wants_page() => Ok(None),
+            _ if self.files.has_upstream && is_script_source(path) => Ok(None),
+            _ => source.file(self, path).await,
+        }
+    }
+
+    fn found(&self, role: Role, path: Cow<'a, str>, content: Representation) -> Found<'a> {
+        let other = self.redirect(role).or_else(|| self.check(|it| it.of_file(role, &path)).map(Found::Guarded));
+        other.unwrap_or(Found::File(role, path, content))
+    }
+
+    /// From `/docs` to `/docs/`, so that relative links work. The location is relative, and cannot name another host. Clients
+    /// would drop the body of other methods.
+    pub(super) fn redirect(&self, role: Role) -> Option<Found<'static>> {
+        if !matches!(role, Role::Index | Role::Listing) || !self.is_read() || self.path().ends_with('/') {
+            return None;
+        }
+        let path = without_query(&self.request.path);
+        let name = path.rsplit('/').next().filter(|name| !name.is_empty())?;
+        Some(Found::Directory(format!("./{name}/{}", &self.request.path[path.len()..])))
+    }
+
+    fn is_read(&self) -> bool {
+        matches!(self.request.method, "GET" | "HEAD")
+    }
+
+    /// Link previews and crawlers send `Accept: */*`, as do requests for scripts, which must not get a page.
+    fn wants_page(&self) -> bool {
+        let path = self.path();
+        match Form::accepted(self.header(&ACCEPT).next()) {
+            Form::Html => true,
+            Form::Json => false,
+            Form::Text => !path.contains("/.") && path.rsplit('/').next().is_some_and(|name| !name.contains('.')),
+        }
     }
 }

@@ -1,15 +1,16 @@
 //! Finds a file, in the best coding for a request, in a site or a directory.
 
-use http::header::ACCEPT_ENCODING;
+use http::header::{ACCEPT_ENCODING, RANGE};
 
 use super::body::Body;
 use super::disk::{Disk, Kind};
 use super::response::Representation;
-use crate::pipeline::context::RequestContext;
+use super::search::Search;
 use crate::pipeline::policies::compress::encoding::Encoding;
 use crate::route::files::Site;
 use crate::route::files::directory::DiskError;
 use crate::route::files::media_type::MediaType;
+use crate::worker::shared::Shared;
 
 #[derive(Clone, Copy)]
 pub(super) enum Source<'a> {
@@ -18,12 +19,10 @@ pub(super) enum Source<'a> {
 }
 
 impl Source<'_> {
-    pub(super) async fn file(
-        self,
-        context: &RequestContext<'_>,
-        path: &str,
-    ) -> Result<Option<Representation>, DiskError> {
-        let accepted = || Encoding::accepted(context.header(&ACCEPT_ENCODING));
+    pub(super) async fn file(self, search: &Search<'_>, path: &str) -> Result<Option<Representation>, DiskError> {
+        // No client can decode a part of a compressed variant.
+        let is_whole = || search.header(&RANGE).next().is_none();
+        let accepted = || Encoding::accepted(search.header(&ACCEPT_ENCODING).filter(|_| is_whole()));
         match self {
             Source::Site(site) => Ok(site.file(path).map(|file| {
                 let variant = accepted().find_map(|encoding| Some((Some(encoding), file.variant(encoding.name())?)));
@@ -32,7 +31,7 @@ impl Source<'_> {
                 Representation { body, length, tag, modified: None, mtime: 0, encoding }
             })),
             Source::Disk(disk) => {
-                let shared = &context.client.worker.shared;
+                let shared = search.shared;
                 let Some(file) = disk.file(shared, path).await? else { return Ok(None) };
                 for encoding in accepted().take_while(|_| MediaType::of(path).is_compressible) {
                     // An older variant was made from an older file.
@@ -48,12 +47,7 @@ impl Source<'_> {
     }
 
     /// The names and sizes of the entries, or `None` if there is no such directory. `path` is empty or ends with a slash.
-    pub(super) async fn list(
-        self,
-        context: &RequestContext<'_>,
-        path: &str,
-    ) -> Result<Option<Vec<(String, u64)>>, DiskError> {
-        let shared = &context.client.worker.shared;
+    pub(super) async fn list(self, shared: &Shared, path: &str) -> Result<Option<Vec<(String, u64)>>, DiskError> {
         match self {
             Source::Site(site) => Ok(Some(site.list(path)).filter(|entries| !entries.is_empty())),
             Source::Disk(disk) if disk.kind(shared, path).await? == Kind::Directory => {

@@ -1,7 +1,7 @@
 //! The lookups that may block.
 
 use std::fs::{File, Metadata};
-use std::os::fd::{AsRawFd, OwnedFd};
+use std::os::fd::OwnedFd;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -13,9 +13,10 @@ use rustix::io::Errno;
 use super::super::body::SMALL_BYTES_MAX;
 use super::super::listing::ENTRIES_MAX;
 use super::read::read_at;
-use super::{Body, Kind, OpenFile, Representation, Status};
+use super::{Body, Directory, Kind, OpenFile, Representation, Status};
 use crate::net::descriptors::outside_reserve;
-use crate::route::files::directory::{BENEATH, DiskError, FOR_READING, open, open_directory};
+use crate::route::fastcgi::SCRIPT_SUFFIX;
+use crate::route::files::directory::{DiskError, FOR_READING, open_directory, real_path};
 use crate::route::files::is_served;
 use crate::route::files::path::FileTest;
 use crate::route::files::site::entity_tag;
@@ -38,14 +39,24 @@ const LOCAL_FILE_SYSTEMS: [u32; 10] = [
 ];
 
 pub(super) struct Lookup {
-    directory: OwnedFd,
-    location: PathBuf,
+    opened: OwnedFd,
+    directory: Arc<Directory>,
+    roots: Arc<Vec<PathBuf>>,
     is_private: Option<FileTest>,
 }
 
 impl Lookup {
-    pub(super) fn new(roots: &[PathBuf], location: PathBuf, is_private: Option<FileTest>) -> Result<Lookup, DiskError> {
-        Ok(Lookup { directory: open_directory(roots, &location, ResolveFlags::empty())?, location, is_private })
+    pub(super) fn new(
+        roots: Arc<Vec<PathBuf>>,
+        directory: Arc<Directory>,
+        is_private: Option<FileTest>,
+    ) -> Result<Lookup, DiskError> {
+        let opened = open_directory(&roots, Path::new(&directory.path), ResolveFlags::empty())?;
+        Ok(Lookup { opened, directory, roots, is_private })
+    }
+
+    pub(super) fn real_path(&self, path: &str) -> Result<PathBuf, DiskError> {
+        Ok(Path::new(&self.directory.path).join(path).canonicalize()?)
     }
 
     pub(super) fn kind(&self, path: &str) -> Result<Kind, DiskError> {
@@ -105,16 +116,21 @@ impl Lookup {
     fn open_public(&self, path: &str) -> Result<Option<(File, Metadata)>, DiskError> {
         let opened = self.open(path, FOR_READING)?;
         let (Some((file, _)), Some(is_private)) = (&opened, self.is_private) else { return Ok(opened) };
-        let location = std::fs::read_link(format!("/proc/self/fd/{}", file.as_raw_fd()))
-            .or_else(|_| self.location.join(path).canonicalize())?;
+        let location = real_path(file).or_else(|_| self.real_path(path))?;
         Ok(if is_private(&location, file) { None } else { opened })
     }
 
     /// `None` unless it is a regular file or a directory.
     fn open(&self, path: &str, flags: OFlags) -> Result<Option<(File, Metadata)>, DiskError> {
-        let file = match open(&self.directory, Path::new(path), flags, BENEATH) {
+        let is_script = flags == OFlags::PATH && path.ends_with(SCRIPT_SUFFIX);
+        let file = match self.directory.open(&self.roots, &self.opened, (path, is_script), flags, ResolveFlags::empty())
+        {
             Ok(file) => File::from(outside_reserve(file)?),
-            Err(Errno::NOENT | Errno::NOTDIR | Errno::XDEV | Errno::LOOP | Errno::NAMETOOLONG | Errno::NXIO) => {
+            Err(Errno::XDEV) => {
+                self.directory.report_link(path);
+                return Ok(None);
+            }
+            Err(Errno::NOENT | Errno::NOTDIR | Errno::LOOP | Errno::NAMETOOLONG | Errno::NXIO) => {
                 return Ok(None);
             }
             Err(Errno::ACCESS) => return Err(DiskError::NotReadable),

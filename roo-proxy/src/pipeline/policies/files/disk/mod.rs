@@ -9,8 +9,8 @@ mod read;
 use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::{Duration, Instant};
 
 use rustix::fs::{CWD, OFlags, ResolveFlags};
 use rustix::io::Errno;
@@ -20,41 +20,106 @@ use self::lookup::Lookup;
 pub(super) use self::read::OpenFile;
 use super::body::Body;
 use super::response::Representation;
+use crate::fields::keys;
 use crate::net::descriptors::outside_reserve;
-use crate::route::files::directory::{BENEATH, DiskError, FOR_READING, blocking, open, open_directory};
+use crate::route::fastcgi::SCRIPT_SUFFIX;
+use crate::route::files::directory::{
+    BENEATH, DiskError, FOR_READING, blocking, open, open_directory, open_following, real_path,
+};
+use crate::router::Entry;
 use crate::worker::shared::Shared;
 
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(30);
+const WITHOUT_LINKS: ResolveFlags = ResolveFlags::CACHED.union(ResolveFlags::NO_SYMLINKS);
 
 /// What a path names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::pipeline::policies) enum Kind {
+pub(super) enum Kind {
     File,
     Directory,
-    /// Also a special file, or a link that leaves the directory.
+    /// Also a special file, or a link that is not followed.
     Missing,
 }
 
 /// A route's directory. All paths are decoded and relative to it.
 pub(super) struct Disk {
-    /// With a final slash.
-    directory: String,
+    directory: Arc<Directory>,
     /// Whether `directory` was seen to have a link, so that one system call cannot open a file below it.
     has_link: AtomicBool,
+}
+
+/// What the worker and the threads share.
+struct Directory {
+    /// With a final slash.
+    path: String,
+    follows_links: bool,
+    route: Arc<str>,
+    created: Instant,
+    /// The minute since then from which the log takes another link.
+    next_report: AtomicU64,
+}
+
+impl Directory {
+    /// It fails with `EXDEV` for a link that is not followed.
+    fn open(
+        &self,
+        roots: &[PathBuf],
+        opened: &OwnedFd,
+        (path, is_script): (&str, bool),
+        flags: OFlags,
+        resolve: ResolveFlags,
+    ) -> Result<OwnedFd, Errno> {
+        match self.follows_links {
+            true => open_following(roots, opened, (Path::new(path), is_script), flags, resolve),
+            false => open(opened, Path::new(path), flags, resolve | BENEATH),
+        }
+    }
+
+    fn report_link(&self, path: &str) {
+        let minute = self.created.elapsed().as_secs() / 60;
+        if self.next_report.fetch_max(minute + 1, Ordering::Relaxed) <= minute {
+            let fix = match self.follows_links {
+                true => {
+                    "files.follow_links needs a target in --file-roots that has no hidden name, and is PHP only for a script"
+                }
+                false => "set files.follow_links, and add the link's target to --file-roots",
+            };
+            tracing::warn!(route = %self.route, path = ?[&self.path, path].concat(), fix, "a symbolic link was not followed");
+        }
+    }
 }
 
 /// The result needs a thread. That is also where errors get their cause.
 struct WouldBlock;
 
 impl Disk {
-    pub(super) fn new(directory: &Path) -> Disk {
-        Disk { directory: directory.join("").display().to_string(), has_link: AtomicBool::new(false) }
+    pub(super) fn new(directory: &Path, entry: &Entry) -> Disk {
+        let directory = Directory {
+            path: directory.join("").display().to_string(),
+            follows_links: entry.route.get(keys::FILES_FOLLOW_LINKS),
+            route: entry.origin.clone(),
+            created: Instant::now(),
+            next_report: AtomicU64::new(0),
+        };
+        Disk { directory: Arc::new(directory), has_link: AtomicBool::new(false) }
+    }
+
+    /// The directory's path without links, if that may be another one.
+    pub(super) async fn real_path(&self, shared: &Shared) -> Option<PathBuf> {
+        let path = Path::new(&self.directory.path);
+        open(CWD, path, OFlags::PATH, WITHOUT_LINKS).err()?;
+        let opened = open_directory(&shared.file_roots.load(), path, ResolveFlags::CACHED);
+        match opened.ok().and_then(|opened| real_path(opened).ok()) {
+            None => Box::pin(self.on_thread(shared, "", Lookup::real_path)).await.ok(),
+            real => real,
+        }
     }
 
     /// It needs no permission to read the file. For the empty path, it always fails if the directory is missing.
     pub(super) async fn kind(&self, shared: &Shared, path: &str) -> Result<Kind, DiskError> {
-        let location = [&self.directory, path].concat();
-        match self.open_cached(shared, &location, OFlags::PATH).map(|found| found.map(|(_, status)| status.kind)) {
+        let location = [&self.directory.path, path].concat();
+        let opened = self.open_cached(shared, &location, path.ends_with(SCRIPT_SUFFIX), OFlags::PATH);
+        match opened.map(|found| found.map(|(_, status)| status.kind)) {
             Ok(Some(kind)) => Ok(kind),
             Ok(None) if !path.is_empty() => Ok(Kind::Missing),
             _ => Box::pin(self.on_thread(shared, path, Lookup::kind)).await,
@@ -63,7 +128,7 @@ impl Disk {
 
     /// `None` unless it is a regular file that may be served.
     pub(super) async fn file(&self, shared: &Shared, path: &str) -> Result<Option<Representation>, DiskError> {
-        let location = [&self.directory, path].concat();
+        let location = [&self.directory.path, path].concat();
         if let Ok(found) = self.cached_file(shared, &location) {
             return Ok(found);
         }
@@ -84,7 +149,7 @@ impl Disk {
         let known = cache::get(location);
         // Any open but `O_PATH` may wait for a network file system. A known file is on a local one.
         let needs_read = known.as_ref().is_some_and(|known| known.content.is_none());
-        let opened = self.open_cached(shared, location, if needs_read { FOR_READING } else { OFlags::PATH })?;
+        let opened = self.open_cached(shared, location, false, if needs_read { FOR_READING } else { OFlags::PATH })?;
         let Some((file, status)) = opened.filter(|(_, status)| status.kind == Kind::File) else { return Ok(None) };
         let known = known.filter(|known| known.status == status).ok_or(WouldBlock)?;
         let body = match &known.content {
@@ -100,18 +165,24 @@ impl Disk {
         &self,
         shared: &Shared,
         location: &str,
+        is_script: bool,
         flags: OFlags,
     ) -> Result<Option<(OwnedFd, Status)>, WouldBlock> {
-        match self.resolve_cached(&shared.file_roots.load(), location, flags) {
+        match self.resolve_cached(&shared.file_roots.load(), location, is_script, flags) {
             Ok(file) => Status::cached(&file).map(|status| Some((file, status))).map_err(|_| WouldBlock),
             Err(Errno::NOENT | Errno::NOTDIR) => Ok(None),
             Err(_) => Err(WouldBlock),
         }
     }
 
-    fn resolve_cached(&self, roots: &[PathBuf], location: &str, flags: OFlags) -> Result<OwnedFd, Errno> {
-        const WITHOUT_LINKS: ResolveFlags = ResolveFlags::CACHED.union(ResolveFlags::NO_SYMLINKS);
-        let (directory, path) = (Path::new(&self.directory), &location[self.directory.len()..]);
+    fn resolve_cached(
+        &self,
+        roots: &[PathBuf],
+        location: &str,
+        is_script: bool,
+        flags: OFlags,
+    ) -> Result<OwnedFd, Errno> {
+        let (directory, path) = (Path::new(&self.directory.path), &location[self.directory.path.len()..]);
         // A path without links and without `..` cannot leave the directory.
         if !self.has_link.load(Ordering::Relaxed)
             && !path.contains("..")
@@ -126,7 +197,7 @@ impl Disk {
             }
         }
         let directory = open_directory(roots, directory, ResolveFlags::CACHED).map_err(|_| Errno::AGAIN)?;
-        open(directory, Path::new(path), flags, BENEATH | ResolveFlags::CACHED)
+        self.directory.open(roots, &directory, (path, is_script), flags, ResolveFlags::CACHED)
     }
 
     async fn on_thread<T: Send + 'static>(
@@ -136,8 +207,8 @@ impl Disk {
         task: fn(&Lookup, &str) -> Result<T, DiskError>,
     ) -> Result<T, DiskError> {
         let (roots, is_private) = (shared.file_roots.load_full(), shared.is_private_file.get().copied());
-        let (directory, path) = (PathBuf::from(&self.directory), path.to_owned());
-        let run = blocking(move || task(&Lookup::new(&roots, directory, is_private)?, &path));
+        let (directory, path) = (self.directory.clone(), path.to_owned());
+        let run = blocking(move || task(&Lookup::new(roots, directory, is_private)?, &path));
         tokio::time::timeout(LOOKUP_TIMEOUT, run).await.map_err(|_| DiskError::Timeout)??
     }
 }

@@ -1,0 +1,101 @@
+//! Lists the other paths of a file or a script, for the router's [check of guards](crate::router::guard).
+
+use std::sync::Arc;
+
+use percent_encoding::utf8_percent_encode;
+
+use super::order::{Role, steps};
+use super::search::Search;
+use super::source::original_of;
+use super::without_query;
+use crate::route::files::source::SPECIAL;
+use crate::router::Entry;
+use crate::router::conditions::Facts;
+use crate::router::guard::{Alias, Via, Visit};
+use crate::router::rewrite::rewritten;
+use crate::router::rules::Rules;
+use crate::router::spelling::below;
+
+/// The key of a rule whose guard a request would avoid.
+pub(super) type Stricter = Option<Arc<str>>;
+
+impl Search<'_> {
+    /// `None` if the origin has no other rule.
+    pub(super) fn with_rules<T>(&self, task: impl FnOnce(&Rules, Facts<'_>) -> Option<T>) -> Option<T> {
+        let routes = self.shared.routes.load();
+        let rules = routes.rules_of(&self.entry.key.as_ref()?.origin).filter(|rules| rules.only().is_none())?;
+        task(rules, Facts::new(self.request, &|| self.client))
+    }
+
+    /// Runs `list` if any rule of the origin has a guard.
+    pub(super) fn check(&self, list: impl FnOnce(&Aliases<'_>) -> Option<usize>) -> Stricter {
+        self.with_rules(|rules, facts| {
+            let index = Some(rules.index()).filter(|index| index.has_guards())?;
+            let visit = Visit { index, entry: self.entry, access: &self.files.access, facts, changed: self.changed };
+            Some(index.choices[list(&Aliases(self, visit))?].members[0].entry.origin.clone())
+        })
+    }
+}
+
+/// All paths are decoded and relative to the root. Each method returns the place of a stricter choice.
+pub(super) struct Aliases<'a>(&'a Search<'a>, Visit<'a>);
+
+impl Aliases<'_> {
+    pub(super) fn path(&self, via: Via, path: &str) -> Option<usize> {
+        self.1.stricter(Some(&Alias { via, path: &encoded(path), through: None }))
+    }
+
+    pub(super) fn of_file(&self, role: Role, file: &str) -> Option<usize> {
+        let via = match role {
+            Role::Requested => None,
+            Role::Index => Some(Via::IndexFile),
+            Role::Tried => Some(Via::OwnPath),
+            Role::Fixed => Some(Via::FixedFile),
+            Role::Listing | Role::Fallback | Role::NotFound => return None,
+        };
+        // A rule whose prefix names a variant serves it on purpose.
+        let original = original_of(file).filter(|_| original_of(self.0.entry.prefix().without_final_slash()).is_none());
+        via.and_then(|via| self.path(via, file)).or_else(|| self.path(via.unwrap_or(Via::Original), original?)).or_else(
+            || match role {
+                Role::Fixed | Role::Index if self.1.access.is_public() => None,
+                _ => self.short_urls(role, original.unwrap_or(file)),
+            },
+        )
+    }
+
+    /// `admin` for `admin.html`, and `admin/` for `admin/index.html`.
+    pub(super) fn short_urls(&self, role: Role, file: &str) -> Option<usize> {
+        let (directory, name) = file.split_at(file.rfind('/').map_or(0, |slash| slash + 1));
+        let own_steps = &self.0.files.steps;
+        // The page of a single-page application is not only that of its directory.
+        let is_index = matches!(role, Role::Requested | Role::Tried)
+            && (name.starts_with("index.") || own_steps.iter().any(|step| step.path == name));
+        let stem = name.rfind('.').map(|dot| &file[..directory.len() + dot]);
+        stem.into_iter().chain(is_index.then_some(directory)).find_map(|short| {
+            let path = encoded(short);
+            let finds = |other: &Entry| {
+                self.shares_files(other)
+                    && (steps(&other.route)
+                        .iter()
+                        .filter(|step| step.role != Role::Fixed)
+                        .any(|step| step.candidate(Some(short)).as_deref() == Some(file))
+                        || matches!(rewritten(other, &path), Ok(Some(it)) if without_query(&it) == encoded(file)))
+            };
+            self.1.stricter(Some(&Alias { via: Via::ShortUrl, path: &path, through: Some(&finds) }))
+        })
+    }
+
+    /// Whether `other` serves the same site or directory, or a part of it.
+    fn shares_files(&self, other: &Entry) -> bool {
+        self.0.files.source.as_ref().zip(other.route.file_source()).is_some_and(|(own, theirs)| {
+            let (own, theirs) = (&own.as_upstream, &theirs.as_upstream);
+            own.host == theirs.host && below(&theirs.path, &own.path).is_some()
+        })
+    }
+}
+
+fn encoded(path: &str) -> String {
+    let mut encoded = String::with_capacity(path.len() + 1);
+    encoded.extend(["/"].into_iter().chain(utf8_percent_encode(path, SPECIAL)));
+    encoded
+}
