@@ -133,13 +133,14 @@ fn a_refused_index_file_is_not_served_for_its_directory() {
         let expected = json!({ "match": directory, "respond": { "status": 403 } });
         assert!(rules(&import).contains(&&expected), "{body}: {import:?}");
     }
-    assert_eq!(rules(&server("root /srv; location = /index.html { internal; }")).len(), 2);
+    let import = server("root /srv; location = /index.html { internal; }");
+    assert_eq!((rules(&import).len(), &rule_for(&import, "/")["rewrite"]["to"]), (3, &json!("/index.html")));
 }
 
 #[test]
 fn an_index_file_is_served_only_where_the_original_serves_it() {
-    let off = json!({ "index": ["no-index-file"] });
-    let checked = json!({ "index": ["no-index-file"], "try": ["{path}/index.html"] });
+    let off = json!({ "follow_links": true, "index": ["no-index-file"] });
+    let checked = json!({ "follow_links": true, "index": ["no-index-file"], "try": ["{path}/index.html"] });
     for (body, expected) in [
         ("try_files $uri =404;", &off),
         ("index index.php;", &off),
@@ -147,7 +148,7 @@ fn an_index_file_is_served_only_where_the_original_serves_it() {
         ("location ~ ^/a/[^/]+$ { return 404; }", &checked),
         ("if ($uri ~ ^/(a|b)/index) { return 403; }", &checked),
         ("location / { rewrite ^/b/(.*) /a/$1 break; } location = /a/index.html { deny all; }", &off),
-        (r"location ~ /\. { deny all; } location ~ \.(log|sql)$ { deny all; }", &Value::Null),
+        (r"location ~ /\. { deny all; } location ~ \.(log|sql)$ { deny all; }", &json!({ "follow_links": true })),
     ] {
         let import = server(&format!("root /srv; {body}"));
         let first = rules(&import).into_iter().find(|rule| rule.get("respond").is_none()).unwrap();
@@ -186,7 +187,7 @@ fn an_index_file_that_nginx_diverts_is_not_served_for_its_directory() {
     ] {
         let import = server(&format!("root /srv; {body}"));
         let files = &rule_for(&import, diverted)["files"];
-        assert_eq!(files, &json!({ "index": ["no-index-file"] }), "{body}: {import:?}");
+        assert_eq!(files, &json!({ "follow_links": true, "index": ["no-index-file"] }), "{body}: {import:?}");
         assert!(rule_for(&import, served).to_string().contains("file:/srv"), "{body}: {import:?}");
         assert_ne!(&rule_for(&import, served)["files"], files, "{body}: {import:?}");
     }
@@ -381,9 +382,18 @@ fn a_front_controller_runs_only_the_scripts_that_nginx_runs() {
             location {location} {{ deny 10.0.0.1; fastcgi_pass php:9000; }}"
         ));
         let expected = json!({
-            "to": "fastcgi://php:9000", "files": { "root": "/srv" }, "fastcgi": { "scripts": scripts }, "deny_clients": ["10.0.0.1/32"],
+            "to": "fastcgi://php:9000", "files": { "root": "/srv", "follow_links": true }, "fastcgi": { "scripts": scripts }, "deny_clients": ["10.0.0.1/32"],
         });
         assert_eq!(import.document["routes"]["shop.test"], expected);
+    }
+}
+
+#[test]
+fn index_files_and_the_index_script_keep_their_order() {
+    for names in [["index.php", "index.html"], ["index.htm", "index.php"]] {
+        let php = r"location / { try_files $uri $uri/ /index.php; } location ~ \.php$ { fastcgi_pass php:9000; }";
+        let import = server(&format!("root /srv; index {}; {php}", names.join(" ")));
+        assert_eq!(import.document["routes"]["shop.test"]["files"]["index"], json!(names), "{import:?}");
     }
 }
 
@@ -393,7 +403,7 @@ fn directives_become_fields() {
         (
             "root /srv; try_files $uri $uri.html $uri/ /index.html;",
             "files",
-            json!({ "try": ["{path}.html", "/index.html"] }),
+            json!({ "follow_links": true, "try": ["{path}.html", "/index.html"] }),
         ),
         ("root /srv; allow 10.0.0.1; deny 10.0.0.0/30;", "deny_clients", json!(["10.0.0.0/32", "10.0.0.2/31"])),
         (

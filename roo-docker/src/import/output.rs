@@ -76,6 +76,11 @@ pub(super) fn write(context: &Context<'_>, sites: &Sites, has_php: bool) -> Resu
             if Some(at) < last_guarded && !is_guarded(rule) && rule::forwards(&document) && !has_files {
                 document["auth"] = "none".into();
             }
+            // As both originals do. A token without admin rights cannot write the field.
+            let has_directory = rule::directory(&document).is_some() || document.pointer("/files/root").is_some();
+            if has_directory && !context.ignores("follow_links") {
+                document["files"]["follow_links"] = true.into();
+            }
             if document.get("match").is_none() {
                 routes.insert(origin.to_string(), document);
                 break;

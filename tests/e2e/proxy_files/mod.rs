@@ -86,7 +86,8 @@ async fn an_escape_avoids_no_redirect_and_a_refused_index_no_file() -> Result<()
     let redirects = "location /old/ { return 301 /; } location /@staff { return 302 /; }";
     let proxied = site(&format!("{redirects} location / {{ proxy_pass {}; }}", upstream.url()));
     let files = site(&format!(r"root {root}; location ~ \.html$ {{ deny all; }}")).replace("shop", "files");
-    roo.write("sites.conf", proxied + &files)?;
+    let internal = site(&format!("root {root}; location = /index.html {{ internal; }}")).replace("shop", "internal");
+    roo.write("sites.conf", proxied + &files + &internal)?;
     roo.run("apply --from nginx sites.conf", 0).await?;
     for (url, status) in [
         ("shop.test/new%2Fx", 200),
@@ -94,6 +95,8 @@ async fn an_escape_avoids_no_redirect_and_a_refused_index_no_file() -> Result<()
         ("shop.test/%40staff", 400),
         ("files.test/a.txt", 200),
         ("files.test/", 403),
+        ("internal.test/", 200),
+        ("internal.test/index.html", 404),
     ] {
         expect(&node, url, None, status).await?;
     }
@@ -156,8 +159,11 @@ async fn caddy_adapts_a_caddyfile_and_its_expansions_are_recognised() -> Result<
     let forward = json!({ "url": "http://localhost:9091/verify", "copy_headers": ["Remote-User"] });
     for (key, expected) in [
         ("shop.test", json!({ "to": "http://localhost:3000", "auth": { "forward": forward } })),
-        ("blog.test", json!({ "to": "fastcgi+unix:/run/php/fpm.sock", "files": { "root": "/srv/blog" } })),
-        ("app.test", json!({ "to": "file:/srv/app", "files": { "try": ["/index.html"] } })),
+        (
+            "blog.test",
+            json!({ "to": "fastcgi+unix:/run/php/fpm.sock", "files": { "root": "/srv/blog", "follow_links": true } }),
+        ),
+        ("app.test", json!({ "to": "file:/srv/app", "files": { "try": ["/index.html"], "follow_links": true } })),
         ("plain.test", json!("http://localhost:3000")),
     ] {
         ensure!(routes[key] == expected, "{key}: {routes:#}");
@@ -218,5 +224,8 @@ async fn a_scoped_token_imports_its_own_hosts() -> Result<()> {
     roo.write("shop.conf", own)?;
     roo.run("apply --from nginx shop.conf", 0).await?;
     expect(&node, "shop.test/api", None, 401).await?;
-    roo.run("apply --from nginx shop.conf --exit-code", 0).await.map(drop)
+    roo.run("apply --from nginx shop.conf --exit-code", 0).await?;
+    roo.write("shop.conf", site("root /srv;"))?;
+    contains(&roo.run("apply --from nginx shop.conf --prune --yes", 1).await?, &["files.follow_links"])?;
+    roo.run("apply --from nginx shop.conf --prune --yes --ignore follow_links", 0).await.map(drop)
 }

@@ -115,7 +115,7 @@ impl State<'_> {
                 Some(tried) => {
                     let combined =
                         |other| self.file_or(&files, other, script, has_directories).map_err(|it| tried.fault(it));
-                    Ok(self.beside_internal_script(rule::edit(self.fallback(tried)?, combined)))
+                    Ok(rule::edit(self.fallback(tried)?, combined))
                 }
                 None => self.with_index_script(files, script.filter(|_| !is_file)),
             };
@@ -208,8 +208,8 @@ impl State<'_> {
     /// checks only guards.
     fn refused_indexes(&self, document: &Value) -> Result<Vec<(Condition, Outcome)>, String> {
         let page = document["files"]["index"][0].as_str().unwrap_or("index.html");
-        let locations = [self.server, self.location()].into_iter().flat_map(|it| named(&it.block, "location"));
-        let heads: Vec<_> = locations.map(head).filter(|(_, it)| it.contains("htm") || it.contains(page)).collect();
+        let locations = || [self.server, self.location()].into_iter().flat_map(|it| named(&it.block, "location"));
+        let heads: Vec<_> = locations().map(head).filter(|(_, it)| it.contains("htm") || it.contains(page)).collect();
         if heads.is_empty() || self.request.stage() > 0 {
             return Ok(Vec::new());
         }
@@ -225,7 +225,10 @@ impl State<'_> {
         let directories = heads.iter().filter_map(|(_, path)| path.strip_suffix(page)).chain([own.as_str()]);
         for directory in directories.filter(|it| it.starts_with(&own) && it.ends_with('/')).collect::<BTreeSet<_>>() {
             let exact = Condition::exact(&pattern::encode(directory));
-            match reply(directory, |document| document.get("to").is_none()) {
+            // Clients get 404 for an internal index file, so only a rule that names the directory may serve it.
+            let is_internal = locations()
+                .any(|it| head(it).1.strip_suffix(page) == Some(directory) && named(&it.block, "internal").count() > 0);
+            match reply(directory, if is_internal { |_| true } else { |document| document.get("to").is_none() }) {
                 Some(rules) => refused.push((self.test(self.location(), &exact)?, Ok(rules))),
                 None => others.push(exact.negated()),
             }

@@ -138,21 +138,17 @@ impl State<'_> {
         }
         let start = if index == Some(&name) && self.runs_below(&name) { "" } else { "^" };
         php["fastcgi"]["scripts"] = format!("{start}/{}$", pattern::escape(&name)).into();
+        let written = self.all(&["index"]).into_iter().flat_map(|it| &it.args).filter(|_| index.is_some());
+        let indexes: Vec<_> =
+            written.filter(|it| **it == name || !it.contains('/') && !it.contains(".php")).cloned().collect();
+        let mut files = files.clone();
+        if indexes.iter().any(|it| *it != name) {
+            files["files"]["index"] = indexes.into();
+        }
         if name != "index.php" {
             php["fastcgi"]["index"] = name.into();
         }
-        rule::file_or(files, php)
-    }
-
-    /// Roo lets only a rule that tests the path run an index script that clients may not name, as in Symfony's recipe.
-    pub(super) fn beside_internal_script(&self, rules: rule::Rules) -> rule::Rules {
-        let is_internal =
-            |it: &Directive| ["internal", "fastcgi_pass"].iter().all(|name| named(&it.block, name).count() > 0);
-        if !self.server.block.iter().any(is_internal) {
-            return rules;
-        }
-        let is_script = self.path_condition(r"\.php(/|$)").unwrap_or(ALWAYS);
-        rule::choose(vec![(is_script.negated(), Ok(rules))], self.answer(rule::status(404)))
+        rule::file_or(&files, php)
     }
 
     /// Whether nginx runs a script of this name in any directory below the location.
