@@ -14,6 +14,7 @@ debian_packages() {
     bench) printf '%s\n' 'nginx-light nginx' 'haproxy haproxy' 'caddy caddy' 'etcd-server etcd' 'wrk wrk' 'nghttp2-client h2load' \
       'keepalived keepalived' 'curl curl' 'knot knotd' 'knot-dnsutils kdig' 'valgrind valgrind' 'pebble pebble' 'iproute2 ss' 'php-fpm php-fpm' ;;
     apps) printf '%s\n' 'php-fpm php-fpm' 'mariadb-server-core mariadbd' 'wordpress /usr/share/wordpress' 'dokuwiki /usr/share/dokuwiki' \
+      'mediawiki /usr/share/mediawiki' 'php-sqlite3 /usr/share/doc/php-sqlite3' 'nginx-light nginx' \
       'wordpress-theme-twentytwentythree /usr/share/wordpress/wp-content/themes/twentytwentythree' ;;
     arm64) printf '%s\n' 'gcc-aarch64-linux-gnu aarch64-linux-gnu-gcc' 'libc6-dev-arm64-cross /usr/aarch64-linux-gnu/lib/libc.so' \
       'qemu-user qemu-aarch64' ;;

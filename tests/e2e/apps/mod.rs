@@ -18,14 +18,30 @@ async fn drive(program: &str) -> Result<()> {
     drive_at(program, free_address()?.port()).await
 }
 
-async fn drive_php(program: &str) -> Result<()> {
-    let fpm = Fpm::start(free_address()?)?;
-    drive_at(program, fpm.address.port()).await
+/// Runs the test again in a mount namespace, where the package's settings and data are copies. Its code stays in place.
+async fn drive_php(package: &str) -> Result<()> {
+    const COPIES: &str = "ROO_TEST_PACKAGE_COPIES";
+    if std::env::var_os(COPIES).is_some() {
+        let fpm = Fpm::start(free_address()?)?;
+        return drive_at(&format!("{package}.py"), fpm.address.port()).await;
+    }
+    let script = format!(
+        r#"for path in /etc/{package} /var/lib/{package}; do cp -a --parents $path "${COPIES}"; mount --bind "${COPIES}$path" $path; done
+        exec "$0" --ignored --nocapture apps::debians_{package}"#
+    );
+    let (context, mut command) = (Context::new(), Command::new("unshare"));
+    command.args(["--mount", "sh", "-ec", &script]).arg(std::env::current_exe()?).env(COPIES, context.dir());
+    let output = cli::text(&command.kill_on_drop(true).output().await?);
+    ensure!(output.contains("ok. 1 passed"), "the test, which needs root, has failed: {output}");
+    println!("{output}");
+    Ok(())
 }
 
 async fn drive_at(program: &str, port: u16) -> Result<()> {
     let context = Context::new();
-    let node = Start::new(&context, "node").environment("ROO_FILE_ROOTS", context.path("www")).spawn().await?;
+    let mut recipes = include_str!("../../../docs/how-to/php-on-debian.md").lines();
+    let roots = recipes.find_map(|line| line.strip_prefix("ROO_FILE_ROOTS=")).unwrap_or_default();
+    let node = Start::new(&context, "node").environment("ROO_FILE_ROOTS", roots).spawn().await?;
     node.ready().await?;
     std::fs::write(context.path("ca.pem"), node.api.get("/roo/v1/ca").await?.text())?;
     let setup = json!({
@@ -35,6 +51,7 @@ async fn drive_at(program: &str, port: u16) -> Result<()> {
     command.arg("-B").arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("e2e/apps").join(program));
     let output = command.arg(setup.to_string()).current_dir(context.dir()).kill_on_drop(true).output().await?;
     ensure!(output.status.success(), "{}\n{}", cli::text(&output), node.process.output());
+    print!("{}", String::from_utf8_lossy(&output.stdout));
     Ok(())
 }
 
@@ -64,12 +81,18 @@ async fn promtool_queries_prometheus() -> Result<()> {
 
 #[tokio::test]
 #[ignore = "runs in `make soak`, which installs the application"]
-async fn curl_installs_wordpress_and_publishes_a_post() -> Result<()> {
-    drive_php("wordpress.py").await
+async fn debians_wordpress_works_as_behind_nginx() -> Result<()> {
+    drive_php("wordpress").await
 }
 
 #[tokio::test]
 #[ignore = "runs in `make soak`, which installs the application"]
-async fn curl_edits_a_page_in_dokuwiki() -> Result<()> {
-    drive_php("dokuwiki.py").await
+async fn debians_dokuwiki_works_as_behind_nginx() -> Result<()> {
+    drive_php("dokuwiki").await
+}
+
+#[tokio::test]
+#[ignore = "runs in `make soak`, which installs the application"]
+async fn debians_mediawiki_works_as_behind_nginx() -> Result<()> {
+    drive_php("mediawiki").await
 }

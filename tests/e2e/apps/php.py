@@ -1,25 +1,24 @@
-"""Serves a PHP application from ROOT through the test's PHP-FPM, and requests it with curl over HTTP/2."""
+"""Serves a PHP application by the manual's recipe through the test's PHP-FPM, and requests it with curl over HTTP/2."""
 
-import json
 import random
 import re
 import struct
 import zlib
+from pathlib import Path
 from types import SimpleNamespace
 
 from harness import CA, HERE, ORIGIN, PORT, SETUP, get, run, until
 
-ROOT = HERE / "www"
+RECIPES = (Path(__file__).parents[3] / "docs/how-to/php-on-debian.md").read_text()
 
 
-def add_rule(path, **fields):
-    run(SETUP["roo"], "--addr", SETUP["api"], "kv", "put", f"com.roo.host:localhost:https{path}", json.dumps(fields))
-
-
-def serve(path, **fields):
-    add_rule(path and f"{path}/", to=f"fastcgi://127.0.0.1:{PORT}", files={"root": str(ROOT)}, compress=True, **fields)
-    (ROOT / "ready.txt").write_text("ready")
-    until("the route is served", lambda: get(f"{path}/ready.txt").status == 200)
+def serve(title, ready_path):
+    routes = RECIPES.split(f"## {title}")[1].split("```")[1].removeprefix("yaml").replace("shop.example", "localhost")
+    (HERE / "routes.yml").write_text(
+        re.sub(r"fastcgi\+unix:.*", f"fastcgi://127.0.0.1:{PORT}\n    compress: true", routes)
+    )
+    run(SETUP["roo"], "--addr", SETUP["api"], "apply", "routes.yml")
+    until("the route is served", lambda: get(ready_path).status == 200)
 
 
 def curl(path, *options, form=None, status=200):

@@ -3,16 +3,15 @@
 import contextlib
 import getpass
 import json
-import re
-import shutil
 import subprocess
 from pathlib import Path
 
+from crawl import compare
 from harness import HERE, ORIGIN, PASSWORD, USER, command, run, until
-from php import ROOT, curl, hidden_field, serve, write_image
+from php import curl, hidden_field, serve, write_image
 
 SOCKET = HERE / "db.sock"
-RECIPE = (Path(__file__).parents[3] / "docs/recipes.md").read_text().split("## WordPress")[1]
+UPLOADS = Path("/var/lib/wordpress/wp-content/uploads")
 CONFIG = f"""<?php
 define('DB_HOST', 'localhost:{SOCKET}');
 define('DB_NAME', 'blog');
@@ -21,9 +20,6 @@ define('DB_PASSWORD', '');
 define('WP_HTTP_BLOCK_EXTERNAL', true);
 define('DISABLE_WP_CRON', true);
 function wp_mail() {{ return true; }}
-$table_prefix = 'wp_';
-defined('ABSPATH') || define('ABSPATH', __DIR__ . '/');
-require_once ABSPATH . 'wp-settings.php';
 """
 
 
@@ -40,11 +36,8 @@ def mariadb():
             server.kill()
 
 
-# Debian's links leave the directory, so their targets are copied.
-run("cp", "-rL", "/usr/share/wordpress", ROOT)
-(ROOT / "wp-config.php").write_text(CONFIG)
-shutil.copy(ROOT / "wp-config.php", ROOT / "wp-config.php.bak")
-serve("", fastcgi={"scripts": re.search("scripts: '(.*)'", RECIPE)[1]})
+Path("/etc/wordpress/config-localhost.php").write_text(CONFIG)
+serve("WordPress", "/readme.html")
 with mariadb():
     assert curl("/").url == f"{ORIGIN}/wp-admin/install.php"
     account = {"user_name": USER, "admin_password": PASSWORD, "admin_password2": PASSWORD}
@@ -69,6 +62,13 @@ with mariadb():
         url = json.loads(media.text)["source_url"]
         assert curl(url).body == image
 
-    (ROOT / "wp-content/uploads/upload.php").write_text("<?php echo 'ran';")
-    for path in (f"{url}/x.php", "/wp-content/uploads/upload.php", "/wp-config.php.bak", "/no-such-post/"):
+    for name in ("upload.php", "upload.php.bak"):
+        (UPLOADS / name).write_text("<?php echo 'ran';")
+        curl(f"/wp-content/uploads/{name}", status=404)
+    for path in (f"{url}/x.php", "/no-such-post/"):
         curl(path, status=404)
+
+    server = """root /usr/share/wordpress;
+        location / { try_files $uri $uri/ /index.php?$args; }
+        location /wp-content/ { root /var/lib/wordpress; }"""
+    compare(server, "/", "/wp-admin/", "/wp-includes/js/underscore.min.js")
