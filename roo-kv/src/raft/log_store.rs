@@ -100,9 +100,10 @@ impl LogStore {
         }
     }
 
-    /// Whether the entry at `index`, which is in the log, has reached the disk.
+    /// Whether the entry at `index` has reached the disk.
     pub(crate) fn is_written(&self, index: u64) -> bool {
-        self.wal.is_idle() || index <= self.written.load(Ordering::Acquire)
+        let is_present = self.wal.last().is_some_and(|last| index <= last.index);
+        is_present && (self.wal.is_idle() || index <= self.written.load(Ordering::Acquire))
     }
 
     /// Whether appending may wait for the disk: see [`Wal::let_block`].

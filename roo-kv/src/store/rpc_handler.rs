@@ -298,9 +298,10 @@ fn vote_answer(response: openraft::raft::VoteResponse<Types>) -> Result<Answer, 
 /// Raft applies committed entries before this node has written them. On a disk that is filling up they may never be written, and
 /// after a restart the node could not return to the state that it has served. A later heartbeat commits what was written.
 fn without_early_commit(mut form: AppendForm, log: &LogStore) -> AppendForm {
-    let is_written = || form.entries.is_empty() && form.previous.is_none_or(|last| log.is_written(last.index));
-    if log.room() != Room::Enough && !is_written() {
-        form.committed = None;
+    // A node that has lost applied entries already needs them applied again before it can serve.
+    let is_intact = || log.watermark().get().committed <= log.bounds().1;
+    if log.room() != Room::Enough && is_intact() {
+        form.committed = form.committed.min(form.previous.filter(|last| log.is_written(last.index)));
     }
     form
 }
