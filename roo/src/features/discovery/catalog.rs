@@ -320,7 +320,8 @@ mod tests {
             let containers = roo_docker::Snapshot { state, bridges: [bridge.to_owned()].into(), ..Default::default() };
             let local = Local { node: NodeId(1), services: None, containers: Some(containers.into()) };
             let table =
-                Usable::of(&known, &Evidence { has_leader: true, confirmed: &BTreeSet::new(), local: &local }).table();
+                Usable::of(&known, &Evidence { follows_store: true, confirmed: &BTreeSet::new(), local: &local })
+                    .table();
             ["port: 1,", "port: 2,"].map(|port| format!("{table:?}").contains(port))
         };
         assert_eq!(seen(roo_docker::State::Connecting, "br2"), [true, true]);
