@@ -15,7 +15,7 @@ use tokio::net::{TcpListener, UdpSocket};
 use tokio::process::Command;
 use tokio::sync::watch;
 
-use crate::docker::daemon::isolated;
+use crate::docker::daemon::{Daemon, State, isolated, service};
 use crate::support::api::{request, send};
 use crate::support::cluster::{Node, Start, formed};
 use crate::support::context::Context;
@@ -107,9 +107,9 @@ async fn reached(node: &Node, host: &str) -> Result<String> {
 }
 
 /// Adds a route to `name`, and returns its host.
-async fn route(node: &Node, name: &str, source: &str) -> Result<String> {
-    let host = format!("{}-{}.test", name.replace('.', "-"), source.len());
-    node.route(&format!("{host}:http"), &json!({"to": format!("http://{name}"), "source": source}).to_string()).await?;
+async fn route(node: &Node, name: &str) -> Result<String> {
+    let host = format!("{name}.test");
+    node.route(&format!("{host}:http"), &format!("http://{name}")).await?;
     Ok(host)
 }
 
@@ -143,11 +143,20 @@ async fn in_a_container_only_tasks_in_its_networks_count() -> Result<()> {
             let node = machine.node(args).await?;
             let short = [("app", NEAR), ("blog", NEAR), ("web", TASK), ("wiki", FAR), ("db", FAR)];
             for (name, address) in short.into_iter().chain([("tasks.web", TASK), ("tasks.app", FAR)]) {
-                reaches(&node, &route(&node, name, "user").await?, address).await?;
+                reaches(&node, &route(&node, name).await?, address).await?;
             }
-            reaches(&node, &route(&node, "tasks.web", "docker:web").await?, TASK).await?;
-            reaches(&node, &route(&node, "tasks.app", "docker:app").await?, "upstream-unresolved").await?;
         }
+        // Docker reports no tasks of these services, so Roo asks the DNS.
+        let services = ["app", "web"].map(|name| {
+            let mut service = service(name, name, 0);
+            service["Spec"]["Labels"] = json!({"roo.host": format!("http://{name}.test"), "roo.port": "80"});
+            service
+        });
+        let daemon = Daemon::start(&machine.0, "manager", State { services: services.to_vec(), ..State::default() })?;
+        let node = machine.node(&daemon.args()).await?;
+        reaches(&node, "web.test", TASK).await?;
+        reaches(&node, "app.test", "upstream-unresolved").await?;
+
         let peer = machine.plan("peer").secret()?.args(["--service", "app"]).spawn().await?;
         logs(&peer, "no address is in this node's networks").await
     })
@@ -161,13 +170,13 @@ async fn edits_of_hosts_and_resolv_conf_count() -> Result<()> {
         let old = Server::start("127.0.0.2", &[("app", NEAR), ("tasks.app", TASK)]).await?;
         let _new = Server::start("127.0.0.3", &[("app.corp.test", FAR)]).await?;
         let nodes = [machine.node(&[]).await?, machine.node(&["--resolver", &old.records.address.to_string()]).await?];
-        let app = route(&nodes[0], "app", "user").await?;
+        let app = route(&nodes[0], "app").await?;
         reaches(&nodes[0], &app, NEAR).await?;
         machine.write("resolv.conf", "nameserver 127.0.0.3\nsearch corp.test")?;
         for address in [NEAR, FAR] {
             machine.write("hosts", &format!("{address} nas.lan"))?;
             for node in &nodes {
-                reaches(node, &route(node, "nas.lan", "user").await?, address).await?;
+                reaches(node, &route(node, "nas.lan").await?, address).await?;
             }
         }
         reaches(&nodes[0], &app, FAR).await
@@ -208,7 +217,7 @@ async fn the_last_answer_stays_while_the_name_server_is_silent() -> Result<()> {
         // In this order, the C library reports "no such name" after a timeout.
         machine.write("nsswitch.conf", "hosts: dns files")?;
         let (server, node) = (Server::start("127.0.0.2", &[("nas", NEAR)]).await?, machine.node(&[]).await?);
-        let host = route(&node, "nas", "user").await?;
+        let host = route(&node, "nas").await?;
         reaches(&node, &host, NEAR).await?;
         server.delay.send_replace(Duration::from_hours(1));
         // Three lookups of both address families, and the start of the fourth.
