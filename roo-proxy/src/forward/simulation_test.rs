@@ -186,7 +186,7 @@ impl Service {
         report::responded(entry, &mut in_flight, chosen, status, Instant::now());
         match fault {
             _ if status != 200 => return Err(Cause::Status(status)),
-            Some(Fault::Truncates) => {
+            Some(Fault::Truncates) if request.at + request.work < FAULTY.end => {
                 report::failed(entry, &mut in_flight, Chosen::Turn, Cause::Unanswered(Failure::Reset));
                 return Err(Cause::Unanswered(Failure::Reset));
             }
@@ -303,8 +303,12 @@ async fn one_bad_instance_costs_few_requests_and_gets_its_share_back() {
         let is_partial = fault == Fault::HangsOnHalf || fault == Fault::HangsAfterHeaders && scenario.streams > 0.0;
         let detections = if is_partial { 6.0 } else { 1.0 };
         // Among requests that are slow by nature, detection takes longer and there is a probe every second.
-        let (evidence, probes) =
-            if scenario.slow > 0.0 { (10.0 + 2.0 * unknowable, 20.0) } else { (5.0 + unknowable, 4.0) };
+        // Half of a window can then be needed to tell a partial hang from them.
+        let (evidence, probes) = match (scenario.slow > 0.0, fault) {
+            (true, Fault::HangsOnHalf) => (32.0 + 3.0 * unknowable, 20.0),
+            (true, _) => (10.0 + 2.0 * unknowable, 20.0),
+            (false, _) => (5.0 + unknowable, 4.0),
+        };
         let (lost, bound) = (count(&served, |it| it.is_lost), detections * (unknowable + evidence) + probes);
         if lost > bound {
             violations.push(format!("lost {lost}, more than {bound:.0}: {scenario:?}"));

@@ -78,7 +78,9 @@ impl Sample {
         let waited = self.paused_at.unwrap_or(now).saturating_sub(start).clamp(1, IGNORED - 1);
         match has_succeeded {
             Some(true) => {
-                let usual = if usual == 0 { waited } else { waited.clamp(usual * 4 / 5, usual * 5 / 4 + 1) };
+                // Slow requests outlast the others when a stall begins, and must not pass for usual ones then.
+                let step = 1 + usual / if waited > slow_after(usual) { 64 } else { 4 };
+                let usual = if usual == 0 { waited } else { waited.clamp(usual * 4 / 5, usual + step) };
                 progress.usual.store(usual, Relaxed);
                 progress.finished_at.store(now, Relaxed);
                 self.write(progress, start, waited);
@@ -180,12 +182,11 @@ impl Upstreams {
                 return true;
             }
             own.stalled_at.store(now, Relaxed);
-            let is_relapse = late().any(|(_, start, _)| start < own.recovered_at.load(Relaxed));
+            let is_relapse = own.recovered_at.load(Relaxed) > now.saturating_sub(millis(self.ejection.backoff_max));
             own.probe_at.store(now + millis(self.ejection.time_out(1 + u32::from(is_relapse))), Relaxed);
         } else if samples(overdue).any(|(_, start, is_late)| start >= stalled_at && !is_late) {
-            // It keeps two more than its peers, so that it soon stalls again if it serves only some paths.
-            let kept = 2 + of_peers(slow).iter().map(|late| late.count_ones() as usize).max().unwrap_or_default();
-            late().skip(kept).for_each(|(slot, ..)| slot.store(IGNORED, Relaxed));
+            // Two are kept, so that an instance that serves only some paths stalls again with its next late request.
+            late().skip(2).for_each(|(slot, ..)| slot.store(IGNORED, Relaxed));
             own.recovered_at.store(now, Relaxed);
             own.stalled_at.store(0, Relaxed);
             return true;
