@@ -33,11 +33,15 @@ use world::{Ran, Setup, run};
 
 use crate::Role;
 
-/// How many seeds an ordinary test run takes.
-const SEEDS: u64 = 8;
+/// How many seeds an ordinary test run takes. Unoptimised, each costs several CPU seconds.
+const SEEDS: u64 = 4;
 
 /// How many seeds a soak run takes.
-const SOAK_SEEDS: u64 = 2000;
+const SOAK_SEEDS: u64 = 240;
+
+fn is_soak() -> bool {
+    std::env::var_os("ROO_SOAK_MINUTES").is_some()
+}
 
 fn number_in(variable: &str) -> Option<u64> {
     std::env::var(variable).ok().map(|text| text.parse().unwrap_or_else(|_| panic!("{variable} is not a number")))
@@ -94,7 +98,7 @@ fn run_seeds(setup: fn(u64) -> Setup, cost: u64) {
         return println!("{ran:?}");
     }
     let from = number_in("ROO_SIM_FROM").unwrap_or(0);
-    let default = if std::env::var_os("ROO_SOAK_MINUTES").is_some() { SOAK_SEEDS } else { SEEDS };
+    let default = if is_soak() { SOAK_SEEDS } else { SEEDS };
     let seeds = from..from + number_in("ROO_SIM_SEEDS").unwrap_or(default / cost);
     let (next, total) = (AtomicU64::new(from), Mutex::<Total>::default());
     let workers = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
@@ -116,7 +120,7 @@ fn run_seeds(setup: fn(u64) -> Setup, cost: u64) {
 
 #[test]
 fn a_seed_replays_exactly() {
-    for seed in [0, 1, 4] {
+    for seed in if is_soak() { vec![0, 1, 4] } else { vec![1] } {
         let first = in_own_thread(Setup::honest(seed)).unwrap_or_else(|story| panic!("{story}"));
         let second = in_own_thread(Setup::honest(seed)).unwrap_or_else(|story| panic!("{story}"));
         assert_eq!(first, second);

@@ -163,7 +163,9 @@ impl World {
 
     /// Runs until all nodes are ready and have caught up.
     fn recover(&mut self, observer: &mut Observer) -> Result<(), String> {
-        let deadline = self.now + RECOVERY_MS;
+        // A run with a lasting cut always waits to the end.
+        let is_cut = self.setup.sabotage == Some(Sabotage::LastingCut);
+        let deadline = self.now + if is_cut { RECOVERY_MS / 6 } else { RECOVERY_MS };
         while self.now < deadline {
             self.step(observer)?;
             if self.now.is_multiple_of(100) && self.is_whole() && observer.catch_up(self).is_ok() {
