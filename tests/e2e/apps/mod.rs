@@ -26,7 +26,7 @@ async fn drive_php(package: &str) -> Result<()> {
         return drive_at(&format!("{package}.py"), fpm.address.port()).await;
     }
     let script = format!(
-        r#"for path in /etc/{package} /var/lib/{package}; do cp -a --parents $path "${COPIES}"; mount --bind "${COPIES}$path" $path; done
+        r#"cd /; for path in /etc/{package} /var/lib/{package}; do cp -a --parents $path "${COPIES}"; mount --bind "${COPIES}$path" $path; done
         exec "$0" --ignored --nocapture apps::debians_{package}"#
     );
     let (context, mut command) = (Context::new(), Command::new("unshare"));
