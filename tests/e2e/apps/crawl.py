@@ -62,8 +62,10 @@ def fetch(connection, target):
 def shape(target):
     """Queries are endless. Those that differ only in values that choose no page or asset count as one."""
     url = urlsplit(target)
-    chooses = ("action", "do", "modules", "page")
-    return url.path, frozenset((name, value if name in chooses else "") for name, value in parse_qsl(url.query))
+    chooses = ("modules",) if url.path == "/load.php" else ("action", "do", "page")
+    # MediaWiki has a page for each of its messages, and special pages for every title.
+    path = re.sub(r"(/Special:[^/]+/|/MediaWiki:).*", r"\1", url.path)
+    return path, frozenset((name, value if name in chooses else "") for name, value in parse_qsl(url.query))
 
 
 def compare(server, *targets):
