@@ -26,7 +26,7 @@ mod show;
 mod upstream;
 mod wire;
 
-use case::{Case, HOST};
+use case::Case;
 use front::Program;
 use roo_test_support::{self as support, certificate, frame, http3_client, program, server, table};
 

@@ -19,7 +19,7 @@ mod options;
 mod quorum;
 mod slow;
 
-use roo_test_support::{self as support, cpu, frame, http3_client, program, shim};
+use roo_test_support::{self as support, cpu, frame, http3_client, shim};
 
 /// The name that the node serves.
 const HOST: &str = frame::HOST;

@@ -62,7 +62,7 @@ impl Lookup {
                 (vec![server], ResolverOpts::default())
             }
             None => {
-                let (config, options) = read_system_conf().map_err(|error| no_resolver(error.into()))?;
+                let (config, options) = read_system_conf().map_err(|error| no_resolver(error))?;
                 (config.name_servers().to_vec(), options)
             }
         };

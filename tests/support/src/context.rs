@@ -9,6 +9,12 @@ pub struct Context {
     dir: Option<TempDir>,
 }
 
+impl Default for Context {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
 impl Context {
     pub fn new() -> Self {
         let dir = tempfile::Builder::new().prefix("roo-e2e-").tempdir().expect("a temporary directory");
