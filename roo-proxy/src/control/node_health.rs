@@ -3,6 +3,7 @@
 use std::collections::HashSet;
 use std::io::ErrorKind;
 use std::net::SocketAddr;
+use std::path::Path;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -26,11 +27,12 @@ impl Control {
     /// result does not depend on traffic. An upstream that refuses the connection has been reached.
     pub async fn reaches_no_upstream(&self, timeout: Duration) -> bool {
         let Some(addresses) = self.upstream_addresses() else { return false };
-        let probes = stream::iter(addresses).map(|address| is_reachable(address, timeout));
+        let has_remote = addresses.iter().any(|address| !address.ip().is_loopback());
+        let probes = stream::iter(addresses).map(|address| is_reachable(address, timeout, has_remote));
         !probes.buffer_unordered(PROBES_AT_ONCE).any(std::future::ready).await
     }
 
-    /// `None` if no route needs an upstream, or one is on a Unix socket.
+    /// `None` if no route needs an upstream, or the Unix socket of one exists.
     fn upstream_addresses(&self) -> Option<HashSet<SocketAddr>> {
         let (routes, mut addresses) = (self.0.routes.load(), None::<HashSet<_>>);
         for entry in routes.entries().filter(|entry| !entry.upstreams.list.is_empty()) {
@@ -39,7 +41,11 @@ impl Control {
                 addresses.get_or_insert_default();
             }
             for instance in group.members.iter().map(|member| &member.instance) {
-                let Address::Ip(address) = instance.address else { return None };
+                let address = match &instance.address {
+                    Address::Ip(address) => *address,
+                    Address::Unix(path) if Path::new(&**path).exists() => return None,
+                    Address::Unix(_) => continue,
+                };
                 // The dashboard's route leads to this process.
                 if !self.0.listeners.contains(&address)
                     && address_filter::ip(address, &instance.upstream.allowed_addresses, self.0.listeners.iter())
@@ -53,7 +59,11 @@ impl Control {
     }
 }
 
-async fn is_reachable(address: SocketAddr, timeout: Duration) -> bool {
+async fn is_reachable(address: SocketAddr, timeout: Duration, has_remote: bool) -> bool {
+    // A refusal on loopback says nothing about the network to the other upstreams.
+    let refusal_counts = !(has_remote && address.ip().is_loopback());
     let connected = tokio::time::timeout(timeout, TcpStream::connect(address)).await;
-    connected.is_ok_and(|result| result.err().is_none_or(|error| error.kind() == ErrorKind::ConnectionRefused))
+    connected.is_ok_and(|result| {
+        result.err().is_none_or(|error| refusal_counts && error.kind() == ErrorKind::ConnectionRefused)
+    })
 }

@@ -178,6 +178,7 @@ def stays(machine, status):
 def test():
     with Site() as site:
         site.keepalived()
+        until(lambda: api(1, "/roo/v1/kv/com.roo.host:stopped.test:http", "http://127.0.0.1:9")[0] == 200)
         first = until(holder)
         connect([first], False, ["private"])
         until(lambda: health(first) == 503 and holder() not in (first, None) and serves(SHARED))

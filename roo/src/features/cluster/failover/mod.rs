@@ -70,7 +70,7 @@ impl Failover {
         report.sort_by_key(DnsFailover::subject);
         for finding in report.iter() {
             let fix = match finding.address {
-                Some(_) => "check that machine, and that the other nodes reach its HTTP port",
+                Some(_) => "check that machine, that the other nodes reach its HTTP port, and that no ban covers them",
                 None => "check --acme-dns and its credentials; Roo keeps trying",
             };
             let message = format!("reports that {}", finding.message);
