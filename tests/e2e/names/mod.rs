@@ -164,6 +164,22 @@ async fn in_a_container_only_tasks_in_its_networks_count() -> Result<()> {
 }
 
 #[tokio::test]
+async fn ipv6_loopback_in_the_hosts_file_is_not_taken_for_ipv4() -> Result<()> {
+    isolated(async {
+        let machine = Machine::new("nameserver 127.0.0.2").await?;
+        machine.write("hosts", "::1 six\n127.0.0.1 four")?;
+        let node = machine.node(&[]).await?;
+        let (six, four) = (route(&node, "six").await?, route(&node, "four").await?);
+        reaches(&node, &four, Ipv4Addr::LOCALHOST).await?;
+        // Only IPv4 has a listener.
+        let found = reached(&node, &six).await?;
+        ensure!(found != "127.0.0.1" && cli::ok(&node, &["upstream", "ls"]).await?.contains("[::1]:80"), "{found}");
+        Ok(())
+    })
+    .await
+}
+
+#[tokio::test]
 async fn edits_of_hosts_and_resolv_conf_count() -> Result<()> {
     isolated(async {
         let machine = Machine::new("nameserver 127.0.0.2").await?;

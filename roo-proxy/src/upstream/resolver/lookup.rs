@@ -173,11 +173,22 @@ async fn ask_system(name: &str) -> Answer {
         let name = name.to_owned();
         async move { tokio::task::spawn_blocking(move || system_addresses(&name, family)).await.unwrap_or(Answer::Failed) }
     };
-    of_family(AddrFamily::Inet).await.or(of_family(AddrFamily::Inet6)).await
+    match of_family(Some(AddrFamily::Inet)).await {
+        // Asked for IPv4, glibc returns this for `::1` in /etc/hosts too.
+        Answer::Addresses(found) if found == [IpAddr::V4(Ipv4Addr::LOCALHOST)] => match of_family(None).await {
+            Answer::Addresses(all) if all.iter().all(IpAddr::is_ipv6) => Answer::Addresses(all),
+            _ => Answer::Addresses(found),
+        },
+        other => other.or(of_family(Some(AddrFamily::Inet6))).await,
+    }
 }
 
-fn system_addresses(name: &str, family: AddrFamily) -> Answer {
-    let hints = AddrInfoHints { address: family.into(), socktype: SockType::Stream.into(), ..AddrInfoHints::default() };
+fn system_addresses(name: &str, family: Option<AddrFamily>) -> Answer {
+    let hints = AddrInfoHints {
+        address: family.map_or(0, Into::into),
+        socktype: SockType::Stream.into(),
+        ..AddrInfoHints::default()
+    };
     let began = Instant::now();
     match getaddrinfo(Some(name), None, Some(hints)) {
         Ok(found) => Answer::of(found.flatten().map(|info| info.sockaddr.ip())),
