@@ -67,8 +67,8 @@ impl MediaType {
         }
     }
 
-    pub(crate) fn is_known(self) -> bool {
-        self.name != binary("")
+    pub(crate) fn is_media(self) -> bool {
+        ["image/", "audio/", "video/", "font/", "application/pdf"].iter().any(|start| self.name.starts_with(start))
     }
 
     pub(crate) fn is_html(self) -> bool {

@@ -56,7 +56,7 @@ pub(crate) fn is_script_source(path: &str) -> bool {
         part.split_at_checked(extension.len()).is_some_and(|(start, rest)| {
             // One more letter makes `phps` and `phpt`.
             let is_other_word = || rest.bytes().take_while(u8::is_ascii_alphabetic).count() > 1;
-            start.eq_ignore_ascii_case(extension) && !(is_other_word() && MediaType::of(name).is_known())
+            start.eq_ignore_ascii_case(extension) && !(is_other_word() && MediaType::of(name).is_media())
         })
     };
     name.split('.').skip(1).any(|part| ["php", "phtml", "phar"].iter().any(|extension| is_extension(part, extension)))

@@ -54,6 +54,7 @@ async fn no_source_is_served() {
         "config.php~",
         "a.php5",
         "a.phpold",
+        "a.phpold.txt",
         "a.phps.txt",
         "view.phtml",
         "tool.PhAr",
