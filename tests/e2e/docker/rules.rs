@@ -73,8 +73,14 @@ async fn services_and_containers_share_a_host_and_fail_closed() -> Result<()> {
             ],
             ..State::default()
         };
-        let daemon = Daemon::start(&context, "manager", state(("roo.auth.basic", ALICE)))?;
+        let daemon = Daemon::start(&context, "manager", State::default())?;
         let node = Start::new(&context, "node").args(daemon.args()).spawn().await?;
+        until("the new cluster accepts path rules", async || {
+            ensure!(node.api.status().await?["feature_level"] == roo_kv::FEATURE_LEVEL);
+            Ok(())
+        })
+        .await?;
+        daemon.change(|current| *current = state(("roo.auth.basic", ALICE)));
         let sites = [("shop.test", "1", "2"), ("blog.test", "11", "12")];
         for (host, root, api) in sites {
             answers(&node, host, &[("/", false, root), ("/apix", false, root), ("/api/a", false, "401"), ("/api", true, api)])
