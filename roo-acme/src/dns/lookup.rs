@@ -62,7 +62,7 @@ impl Lookup {
                 (vec![server], ResolverOpts::default())
             }
             None => {
-                let (config, options) = read_system_conf().map_err(|error| no_resolver(error))?;
+                let (config, options) = read_system_conf().map_err(no_resolver)?;
                 (config.name_servers().to_vec(), options)
             }
         };
