@@ -1,4 +1,4 @@
-//! docs/how-to/expose-the-dashboard.md, on a running stack that has no secret and no token of its own.
+//! docs/how-to/dashboard.md, on a running stack that has no secret and no token of its own.
 
 use std::net::SocketAddr;
 
@@ -14,7 +14,7 @@ use crate::support::api::{Answer, request};
 use crate::support::https::Https;
 use crate::support::wait::until;
 
-const PAGE: &str = "docs/how-to/expose-the-dashboard.md";
+const PAGE: &str = "docs/how-to/dashboard.md";
 const HOST: &str = "roo.example.com";
 
 pub async fn the_page_works(fleet: &mut Fleet) -> Result<()> {
@@ -27,7 +27,7 @@ pub async fn the_page_works(fleet: &mut Fleet) -> Result<()> {
 
     let mut page = Page::open(PAGE, manager)?;
     page.export("ROO_ACME_DIRECTORY", "internal".to_owned());
-    page.run("Set the host name").await?;
+    page.run("Expose the dashboard").await?;
     for node in fleet.nodes() {
         until("the node serves the dashboard", async || browser.gets_the_dashboard(node).await).await?;
         let refused = browser.send(node, Method::GET, "/roo/v1/routes", "").await?;

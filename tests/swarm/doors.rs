@@ -22,9 +22,9 @@ pub struct Proxies {
 /// As [`deploy::roo`], where each task has a proxy in place of its engine's socket.
 pub async fn roo_behind_proxies(fleet: &Fleet, trust: Trust) -> Result<Proxies> {
     fleet.swarm().await?;
-    let page = std::fs::read_to_string(deploy::repository("docs/how-to/docker-access.md"))?;
+    let page = std::fs::read_to_string(deploy::repository("docs/how-to/swarm.md"))?;
     let block = blocks(&page)?.into_iter().find(|block| block.body.starts_with("cat > socket-proxy.cfg"));
-    let file = block.context("docs/how-to/docker-access.md has no socket proxy")?.body;
+    let file = block.context("docs/how-to/swarm.md has no socket proxy")?.body;
     let lines: Vec<&str> = file.lines().skip(1).take_while(|line| *line != "END").collect();
     let bind = lines.iter().find_map(|line| line.trim().strip_prefix("bind ")).context("it listens nowhere")?;
     let socket = bind.split(' ').next().context("it listens nowhere")?;

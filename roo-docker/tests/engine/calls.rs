@@ -11,7 +11,7 @@ use crate::watched::{PATIENCE, Watched, config, eventually};
 
 /// The paths of the guide's table.
 fn documented() -> Vec<String> {
-    let guide = include_str!("../../../docs/how-to/docker-access.md");
+    let guide = include_str!("../../../docs/reference/docker.md");
     let rows = guide.lines().filter_map(|line| line.strip_prefix("| `GET ")?.split_once('`'));
     rows.map(|(path, _)| path.to_owned()).collect()
 }
@@ -43,13 +43,13 @@ async fn a_proxy_that_lets_the_documented_calls_through_is_enough() {
     let asked = engine.script().requests.clone();
     let paths: Vec<&str> = asked.iter().map(|request| request.split('?').next().unwrap()).collect();
     for path in &paths {
-        assert!(documented.iter().any(|pattern| fits(pattern, path)), "{path} is not in docs/how-to/docker-access.md");
+        assert!(documented.iter().any(|pattern| fits(pattern, path)), "{path} is not in docs/reference/docker.md");
     }
     // Networks are for those who look for the other tasks of their own service, which is asked elsewhere.
     for pattern in documented.iter().filter(|pattern| !pattern.starts_with("/networks/")) {
         assert!(
             paths.iter().any(|path| fits(pattern, path)),
-            "{pattern} of docs/how-to/docker-access.md was never asked for"
+            "{pattern} of docs/reference/docker.md was never asked for"
         );
     }
 }

@@ -234,7 +234,7 @@ pub(crate) const SETTINGS: &[Setting] = &[
     LIMITS.setting("connections", "N", "Maximum concurrent client connections of this node; unless set, at most 32 per MiB of memory")
         .original(&["MaximumConnections"]).also(&["max-connections"]).default("20000"),
     LIMITS.setting("memory-budget", "SIZE", "Memory for transfers that wait for a slow peer, at least 16MB; 0 for no limit")
-        .if_unset("half of the memory").see("../how-to/slow-clients.md#memory-budget"),
+        .if_unset("half of the memory").see("buffering.md#memory-budget"),
     LIMITS.setting("client-keepalive", "BOOL", "Send TCP keepalive probes on client connections")
         .switch().default("true").see("limits.md#timeouts"),
     LIMITS.setting("header-bytes", "SIZE", "Maximum total size of a request's headers, 1024 to 1048576 bytes")
@@ -263,7 +263,7 @@ pub(crate) const SETTINGS: &[Setting] = &[
     SECURITY.setting("api-tls", "BOOL", "Serve the API over TLS, with a certificate derived from the secret")
         .switch().see("../how-to/secure-the-api.md#api-over-tls"),
     SECURITY.setting("dashboard-host", "NAME", "Serve the dashboard through the proxy at https://NAME, with a login by token")
-        .text().see("../how-to/expose-the-dashboard.md"),
+        .text().see("../how-to/dashboard.md#expose-the-dashboard"),
     SECURITY.setting("dashboard-oidc-policy", "NAME", "Log in to --dashboard-host with the OpenID Connect provider of this named policy")
         .text().see("../how-to/single-sign-on.md#log-in-to-the-dashboard"),
     SECURITY.setting("dashboard-admin-groups", "GROUPS", "Groups (comma-separated) whose members get admin rights by that login")
@@ -299,7 +299,7 @@ pub(crate) const SETTINGS: &[Setting] = &[
     STORAGE.setting("site-bytes", "SIZE", "Total size of all published sites, from 1MB to 1GB")
         .default("32MB").see("../how-to/static-sites.md#size-limit"),
     STORAGE.setting("buffer-bytes", "SIZE", "Disk space in the data directory for buffered request and response bodies; 0 for none")
-        .default("2GiB").see("../how-to/slow-clients.md#limits"),
+        .default("2GiB").see("buffering.md#limits"),
     STORAGE.setting("backup-dir", "DIR", "Write backups of the store to this directory on a schedule")
         .text().if_unset("off").see("../how-to/backup.md#scheduled-backups"),
     STORAGE.setting("backup-every", "TIME", "The interval between the backups in --backup-dir")
@@ -322,15 +322,15 @@ pub(crate) const SETTINGS: &[Setting] = &[
     CERTIFICATES.setting("acme-eab", "KID:HMAC", "External account binding (EAB): key ID and HMAC key; URL=KID:HMAC for one directory")
         .list().secret().see("../how-to/automatic-https.md#other-cas"),
     CERTIFICATES.setting("acme-challenge", "LIST", "Challenge types in order of preference (comma-separated)")
-        .list().also(&["acme-challenges"]).if_unset("http-01,tls-alpn-01, and dns-01 if it is set up").see("../how-to/automatic-https.md#challenge-types"),
+        .list().also(&["acme-challenges"]).if_unset("http-01,tls-alpn-01, and dns-01 if it is set up").see("certificates.md#challenge-types"),
     CERTIFICATES.setting("acme-key", "KIND", "Key type of new certificates: p256, p384, rsa2048, or two as in p256+rsa2048")
-        .default("p256").see("../how-to/automatic-https.md#key-types"),
+        .default("p256").see("certificates.md#key-types"),
     CERTIFICATES.setting("acme-profile", "NAME", "ACME profile to request; URL=NAME for one directory")
         .list().text().if_unset("the CA's"),
     CERTIFICATES.setting("acme-rehearsal", "URL", "Staging directory to try first after the CA has refused a name three times, or `off`")
         .if_unset("Let's Encrypt's staging, for its production").see("../internals/certificate-issuance.md#failures-and-backoff"),
     CERTIFICATES.setting("acme-limits", "LIMITS", "The CA's rate limits, for example orders=300/3h,domain=50/7d,exact=5/7d,failures=5/1h, or `none`; URL=LIMITS for one directory")
-        .list().if_unset("Let's Encrypt's published limits, none for others").see("../how-to/automatic-https.md#ca-rate-limits"),
+        .list().if_unset("Let's Encrypt's published limits, none for others").see("certificates.md#ca-rate-limits"),
     CERTIFICATES.setting("acme-wildcards", "BOOL", "Serve a wildcard certificate for the names that it covers")
         .switch().default("true").see("../how-to/automatic-https.md#wildcard-certificates"),
     CERTIFICATES.setting("acme-visits", "COUNT", "On-demand TLS limit: new certificates per week and registered domain for names under a wildcard route; 0 turns it off")
@@ -355,7 +355,7 @@ pub(crate) const SETTINGS: &[Setting] = &[
     DNS_CHALLENGE.setting("acme-dns-servers", "ADDRS", "DNS servers to poll for propagation before validation (comma-separated)")
         .list().if_unset("those of its zone"),
     DNS_CHALLENGE.setting("acme-dns-wait", "TIME", "Propagation timeout, at most 2h; 0 skips the check")
-        .if_unset("1m to 60m, by provider").see("../how-to/dns-providers.md#propagation-timeouts"),
+        .if_unset("1m to 60m, by provider").see("dns-providers.md#propagation-timeouts"),
     DNS_CHALLENGE.setting("acme-dns-delay", "TIME", "Fixed delay before the propagation check, at most 2h; for nodes that reach no name server")
         .default("0s"),
 
@@ -364,7 +364,7 @@ pub(crate) const SETTINGS: &[Setting] = &[
     DOCKER.setting("docker-host", "URL", "Address of the Docker daemon")
         .text().if_unset("unix:///var/run/docker.sock"),
     DOCKER.setting("docker-ca", "FILE", "PEM file with the CA certificates to trust for a remote Docker daemon")
-        .text().also(&["docker-ca-file"]).if_unset("the system's").see("../how-to/docker-access.md#remote-docker-daemon"),
+        .text().also(&["docker-ca-file"]).if_unset("the system's").see("../how-to/swarm.md#remote-docker-daemon"),
     DOCKER.setting("docker-cert", "FILE", "PEM file with the client certificate for a remote Docker daemon")
         .text().also(&["docker-cert-file"]),
     DOCKER.setting("docker-key", "FILE", "PEM file with the private key of --docker-cert")
@@ -383,7 +383,7 @@ pub(crate) const SETTINGS: &[Setting] = &[
     DISCOVERY.setting("discovery-ttl", "TIME", "Time after which a silent host or registration expires, 1s to 24h")
         .default("30s").see("../how-to/service-discovery.md"),
     DISCOVERY.setting("hostname", "NAME", "Name of this host")
-        .text().if_unset("the machine's").see("../how-to/migrate-from-lobby.md#labels"),
+        .text().if_unset("the machine's").see("discovery.md#host-labels"),
     DISCOVERY.setting("labels", "LABELS", "Labels of this host (comma-separated)")
         .list(),
     DISCOVERY.setting("labels-path", "DIR", "Directory of files with more labels, one per line; changes are picked up")
@@ -399,7 +399,7 @@ pub(crate) const SETTINGS: &[Setting] = &[
     DISCOVERY.setting("node-exporter-port", "PORT", "Port of a Prometheus target whose labels name none")
         .default("9100").see("../how-to/dns-and-prometheus.md#prometheus"),
     DISCOVERY.setting("nats-url", "URLS", "Exchange hosts with Lobby daemons over these NATS servers, as nats:// or tls://[USER:PASSWORD@]HOST[:PORT] (comma-separated)")
-        .list().secret().see("../how-to/migrate-from-lobby.md#nats"),
+        .list().secret().see("discovery.md#nats"),
     DISCOVERY.setting("nats-ca", "FILE", "PEM file with the CA certificates to trust for NATS; requires TLS")
         .text().if_unset("the system's"),
     DISCOVERY.setting("nats-subject", "NAME", "NATS subject of the bus")
@@ -407,7 +407,7 @@ pub(crate) const SETTINGS: &[Setting] = &[
     DISCOVERY.setting("nats-keep-alive", "TIME", "Interval between announcements on the bus")
         .default("5s"),
     DISCOVERY.setting("callback", "COMMAND", "Run this command, without a shell, after the hosts have changed; it reads them as JSON on stdin")
-        .text().see("../how-to/migrate-from-lobby.md#callback"),
+        .text().see("discovery.md#callback"),
     DISCOVERY.setting("callback-cooldown", "TIME", "Minimum pause between two runs of the callback")
         .default("15s"),
     DISCOVERY.setting("callback-first-run-delay", "TIME", "Delay of the callback's first run")
@@ -417,7 +417,7 @@ pub(crate) const SETTINGS: &[Setting] = &[
     DISCOVERY.setting("dns-listen", "ADDR", "Serve DNS for *.service.roo and *.node.roo on this address, over UDP and TCP")
         .if_unset("off").see("../how-to/dns-and-prometheus.md#dns"),
     DISCOVERY.setting("gossip-key", "TEXT", "Exchange the registry with other Roos that have this key")
-        .text().secret().see("../how-to/gossip.md"),
+        .text().secret().see("../how-to/other-registries.md#gossip"),
     DISCOVERY.setting("gossip-seeds", "ADDRS", "Gossip members to call first, as HOST[:PORT] (comma-separated) or a file of them")
         .list(),
     DISCOVERY.setting("gossip-listen", "ADDR", "Listener for gossip, if there is a key")
@@ -452,7 +452,7 @@ pub(crate) const SETTINGS: &[Setting] = &[
     LOGGING.setting("notify-after", "TIME", "How long a problem must last, or be gone, before that is reported")
         .default("1m").see("../how-to/notifications.md#what-is-reported"),
     LOGGING.setting("debug", "BOOL", "Serve CPU and heap profiles at /debug/pprof/")
-        .switch().original(&["Debug"]).see("../how-to/profiling.md"),
+        .switch().original(&["Debug"]).see("../how-to/troubleshooting.md#profile-cpu-and-memory"),
 
     SHUTDOWN.setting("stop-delay", "TIME", "After a stop signal, keep accepting connections this long while /.roo/health and /readyz fail")
         .default("0s").see("../how-to/upgrade.md#graceful-shutdown"),
@@ -462,13 +462,13 @@ pub(crate) const SETTINGS: &[Setting] = &[
         .default("1h"),
 
     LEGACY.setting("allow-origin", "ORIGINS", "CORS origins (comma-separated) or * for OPTIONS /roo/v1, and for routes without CORS settings or access restrictions")
-        .list().text().original(&["AllowOrigin"]).see("../how-to/migrate-from-legacy-roo.md#settings"),
+        .list().text().original(&["AllowOrigin"]).see("legacy-roo.md#settings"),
     LEGACY.setting("ignore-proxy-options", "BOOL", "Do not apply --allow-origin to routes")
         .switch().original(&["IgnoreProxyOptions"]),
     LEGACY.setting("proxy-daily-limit", "N", "Requests per day and client address, over all routes of this node; 0 is no limit")
-        .original(&["ProxyDailyLimit"]).default("0").see("../how-to/migrate-from-legacy-roo.md#settings"),
+        .original(&["ProxyDailyLimit"]).default("0").see("legacy-roo.md#settings"),
     LEGACY.setting("authorize-subpaths", "BOOL", "A grant of /roo/v1/perm also covers the paths below its context")
-        .switch().original(&["AuthorizeSubpaths"]).see("../how-to/migrate-from-legacy-roo.md#permissions"),
+        .switch().original(&["AuthorizeSubpaths"]).see("legacy-roo.md#permissions"),
 
     FILE.setting("config", "FILE", "JSON configuration file; flags and environment variables override it; also `roo run FILE`")
         .text().also(&["config-file"]),

@@ -36,7 +36,6 @@ pages! {
     dispatch: "docs/how-to/dispatch.md",
     dns_and_prometheus: "docs/how-to/dns-and-prometheus.md",
     dns_providers: "docs/how-to/dns-providers.md",
-    gossip: "docs/how-to/gossip.md",
     grpc_websockets: "docs/how-to/grpc-websockets.md",
     headers_cors_compression: "docs/how-to/headers-cors-compression.md",
     http3: "docs/how-to/http3.md",
@@ -47,19 +46,16 @@ pages! {
     migrate: "docs/how-to/migrate.md",
     migrate_from_caddy: "docs/how-to/migrate-from-caddy.md",
     migrate_from_nginx: "docs/how-to/migrate-from-nginx.md",
-    migrate_from_lobby: "docs/how-to/migrate-from-lobby.md",
     migrate_from_legacy_roo: "docs/how-to/migrate-from-legacy-roo.md",
-    migrate_from_hound_dog: "docs/how-to/migrate-from-hound-dog.md",
     monitoring: "docs/how-to/monitoring.md",
     mtls: "docs/how-to/mtls.md",
     notifications: "docs/how-to/notifications.md",
+    other_registries: "docs/how-to/other-registries.md",
     path_routing: "docs/how-to/path-routing.md",
     php: "docs/how-to/php.md",
     policies: "docs/how-to/policies.md",
-    profiling: "docs/how-to/profiling.md",
     rate_limits: "docs/how-to/rate-limits.md",
     routing: "docs/how-to/routing.md",
-    expose_the_dashboard: "docs/how-to/expose-the-dashboard.md",
     secure_the_api: "docs/how-to/secure-the-api.md",
     service_discovery: "docs/how-to/service-discovery.md",
     identity_providers: "docs/how-to/identity-providers.md",
@@ -74,6 +70,7 @@ pages! {
     access_log: "docs/reference/access-log.md",
     configuration: "docs/reference/configuration.md",
     data_directory: "docs/reference/data-directory.md",
+    discovery: "docs/reference/discovery.md",
     errors: "docs/reference/errors.md",
     headers: "docs/reference/headers.md",
     metrics: "docs/reference/metrics.md",
@@ -98,6 +95,10 @@ async fn run_page(page: &str) -> Result<()> {
     let mut blocks = blocks(&read(page)?).with_context(|| page.to_owned())?;
     if crate::support::page::SWARM_SCENARIOS.iter().any(|(own, _)| *own == page) {
         blocks.retain(|block| block.fence != "sh swarm");
+    }
+    // The README shows an API call before the `make run` that starts the node.
+    if page == "README.md" {
+        blocks.sort_by_key(|block| block.fence != "sh make");
     }
     isolation::check_page(page, &blocks)?;
     let context = Context::new();

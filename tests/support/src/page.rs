@@ -3,17 +3,12 @@
 use anyhow::{Context as _, Result, ensure};
 
 /// The pages whose `sh swarm` blocks run on a real swarm, in this order.
-pub const SWARM_GUIDE: [&str; 4] = [
-    "docs/tutorials/docker-swarm.md",
-    "docs/how-to/swarm.md",
-    "docs/how-to/docker-access.md",
-    "docs/how-to/swarm-cli.md",
-];
+pub const SWARM_GUIDE: [&str; 2] = ["docs/tutorials/docker-swarm.md", "docs/how-to/swarm.md"];
 
 /// The pages that have a scenario of their own in `tests/swarm/`, each with the headings whose blocks it runs, in order.
 pub const SWARM_SCENARIOS: [(&str, &[&str]); 5] = [
     ("docs/tutorials/one-machine.md", &["Start Roo", "Add a site", "Check it", "Deploy a new version", "Update Roo"]),
-    ("docs/how-to/expose-the-dashboard.md", &["Set the host name", "Log in"]),
+    ("docs/how-to/dashboard.md", &["Expose the dashboard", "Log in"]),
     (
         "docs/how-to/migrate-from-legacy-roo.md",
         &["Deploy beside it", "Import the certificates", "Compare", "Switch", "Switch back"],

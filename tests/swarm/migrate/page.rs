@@ -62,7 +62,7 @@ impl<'a> Page<'a> {
 
     /// As [`Page::run`], and returns the standard output of the blocks.
     pub async fn output(&self, heading: &str) -> Result<String> {
-        let shared = include_str!("../../../docs/how-to/swarm-cli.md");
+        let shared = include_str!("../../../docs/how-to/swarm.md");
         let function =
             self.text.lines().chain(shared.lines()).find(|line| line.starts_with(guide::FUNCTION)).unwrap_or_default();
         self.headings_run.borrow_mut().push(heading.to_owned());

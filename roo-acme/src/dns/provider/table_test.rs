@@ -1,7 +1,7 @@
 use super::table::{PROVIDERS, Row, SLOW_PROVIDERS};
 use super::variables::Variable;
 
-const MANUAL: &str = include_str!("../../../../docs/how-to/dns-providers.md");
+const MANUAL: &str = include_str!("../../../../docs/reference/dns-providers.md");
 
 fn manual_row(row: &Row) -> String {
     let name = |variable: &Variable| match variable.alias {

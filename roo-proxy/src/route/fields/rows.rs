@@ -118,7 +118,7 @@ fn tls() -> Vec<Field> {
         row("client_tls.ca", Pem, "PEM CA certificates for [client authentication (mTLS)](../how-to/mtls.md#client-authentication)")
             .with_flag("client-ca").example(EXAMPLE_CA),
         row("client_tls.optional", Flag, "also accept clients without a certificate").with_one_of(&["client_tls.ca"]),
-        row("certificate_key", Text, "[key type](../how-to/automatic-https.md#key-types): `p256`, `p384`, `rsa2048`, or two, as in `p256+rsa2048`")
+        row("certificate_key", Text, "[key type](certificates.md#key-types): `p256`, `p384`, `rsa2048`, or two, as in `p256+rsa2048`")
             .if_unset("`--acme-key`").value("TYPES").on(HTTP_AND_TCP).example("p384"),
         row("source", Text, "who wrote the route; `docker:…` is reserved for labels")
             .if_unset("`manual`").without_label().without_flag().on(ALL).example("ci"),
@@ -159,6 +159,8 @@ fn rule() -> Vec<Field> {
             .example(r#"[{"exact": "/a"}, {"exact": "/b"}]"#),
         row("match.all", Matches, "a list of `match` objects that must all hold")
             .example(r#"[{"regex": "^/a"}, {"regex": "b$"}]"#),
+        row("clean_paths", Flag, "on the rule without a path or a name: each `match` of its origin tests the decoded and [cleaned](protected-paths.md#spellings) path")
+            .since_level(5),
         row("priority", number(i64::MIN, i64::MAX), "order of the named rules of one prefix, highest first")
             .falls_back_to("0").limiting().example("10").example("-1"),
         row("weight", PERCENT, "0 to 100: the rule's [share](../how-to/path-routing.md#canary-releases) of the requests")
@@ -428,6 +430,8 @@ fn headers() -> Vec<Field> {
             .with_flag("response-header").merged(Entries).example(r#"{"x-frame-options": "DENY"}"#).template(placeholders::NAMES),
         row("headers.response.add", MultiMap, "values to add to response headers")
             .with_flag("response-header-add").merged(Append).example(r#"{"x-tag": "b"}"#).template(placeholders::NAMES),
+        row("headers.response.default", Map, "response headers to set unless the upstream sends them; without placeholders")
+            .with_flag("response-header-default").merged(Entries).example(r#"{"cache-control": "no-store"}"#).since_level(5),
         row("headers.response.remove", HeaderNames, "response headers to remove")
             .with_flag("response-header-remove").merged(Append).example(r#"["x-powered-by"]"#),
         row("hsts", Switch, "send `Strict-Transport-Security`").confirm_loss("HSTS", "HSTS"),

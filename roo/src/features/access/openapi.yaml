@@ -45,7 +45,7 @@ paths:
     post:
       operationId: logIn
       summary: log in to the dashboard
-      x-links: {log in: "../how-to/expose-the-dashboard.md#sessions"}
+      x-links: {log in: "api-access.md#dashboard-sessions"}
       x-access: open
       parameters: [{$ref: Csrf}]
       requestBody: {required: true, json: {$ref: Login, examples: [{token: …}]}}
@@ -103,7 +103,7 @@ paths:
     put:
       operationId: putPermissions
       summary: set or delete an application's permissions
-      x-links: {permissions: "../how-to/migrate-from-legacy-roo.md#permissions"}
+      x-links: {permissions: "legacy-roo.md#permissions"}
       x-access: key
       requestBody: {required: true, json: {type: array, items: {$ref: Permission}}}
       responses: {"200": {$ref: Done}}

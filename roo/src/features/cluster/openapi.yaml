@@ -32,7 +32,7 @@ paths:
       operationId: join
       summary: legacy join
       description: 200 if the node is a member already; adds none
-      x-links: {legacy: "../how-to/migrate-from-legacy-roo.md#api"}
+      x-links: {legacy: "legacy-roo.md#api"}
       x-access: read
       requestBody: {required: true, description: The node's status., json: {$ref: Join}}
       responses: {"200": {description: The node is a member.}}

@@ -14,7 +14,7 @@ use crate::support::{Result, ensure};
 
 /// mock.py expects it. No message has a part of it by chance.
 pub const CREDENTIAL: &str = "Zq7xK2vW9pLm4TnB";
-const MANUAL: &str = include_str!("../../../../docs/how-to/dns-providers.md");
+const MANUAL: &str = include_str!("../../../../docs/reference/dns-providers.md");
 
 /// Each provider in the manual's table, with its required variables.
 fn providers() -> Vec<(&'static str, Vec<&'static str>)> {

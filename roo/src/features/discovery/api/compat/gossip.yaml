@@ -1,5 +1,5 @@
 title: Gossip registry
-intro: See [Migrate from the gossip registry](../how-to/gossip.md#migrate-from-the-gossip-registry). An error has only the field `error`.
+intro: See [Migrate from the gossip registry](../how-to/other-registries.md#migrate-from-the-gossip-registry). An error has only the field `error`.
 errors:
   application/json: {schema: {$ref: GossipError}}
 paths:

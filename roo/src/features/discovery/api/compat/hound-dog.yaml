@@ -1,5 +1,5 @@
 title: Hound Dog
-intro: See [Migrate from Hound Dog](../how-to/migrate-from-hound-dog.md#endpoints). Errors are plain text.
+intro: See [the differences from Hound Dog](discovery.md#hound-dog). Errors are plain text.
 errors:
   text/plain: {schema: {type: string}}
 paths:

@@ -1,5 +1,5 @@
 title: Lobby
-intro: See [Migrate from Lobby](../how-to/migrate-from-lobby.md#api). A refusal is always 403; other errors are plain text.
+intro: See [the differences from Lobby](discovery.md#lobby). A refusal is always 403; other errors are plain text.
 errors:
   text/plain: {schema: {type: string}}
   application/json: {schema: {type: object, required: all, properties: {message: {const: access denied}}}}
