@@ -59,19 +59,21 @@ def fetch(connection, target):
     return response.status, kind, [*links, response.getheader("Location", "")]
 
 
-def shape(target):
-    """Queries are endless. Those that differ only in values that choose no page or asset count as one."""
+def shapes(target):
+    """Queries are endless, and so are their combinations. Each page is requested once with each parameter."""
     url = urlsplit(target)
     chooses = ("modules",) if url.path == "/load.php" else ("action", "do", "page")
+    query = parse_qsl(url.query)
     # MediaWiki has a page for each of its messages, and special pages for every title.
     path = re.sub(r"(/Special:[^/]+/|/MediaWiki:).*", r"\1", url.path)
-    return path, frozenset((name, value if name in chooses else "") for name, value in parse_qsl(url.query))
+    page = path, frozenset((name, value) for name, value in query if name in chooses)
+    return {(page, name) for name, _ in query or [("", "")]}
 
 
 def compare(server, *targets):
     """`server` has the directives of nginx besides those for PHP."""
     context, differences, pages, assets = ssl.create_default_context(cafile=CA), [], 0, 0
-    waiting, seen = list(targets), set(map(shape, targets))
+    waiting, seen, urls = list(targets), set().union(*map(shapes, targets)), 0
     with nginx(server) as port:
         while waiting:
             target = waiting.pop(0)
@@ -81,15 +83,16 @@ def compare(server, *targets):
             # An index script may answer for a missing asset with 200.
             if status != own_status or (status == 200 and (kind == "text/html") != (own_kind == "text/html")):
                 differences.append(f"{target}: nginx {status} {kind}, Roo {own_status} {own_kind}")
+            urls += 1
             pages += status == 200 and kind == "text/html"
             assets += status == 200 and kind != "text/html"
             for link in links + own_links:
                 url = urljoin(ORIGIN + target, link).split("#")[0]
                 found = quote(url.removeprefix(ORIGIN), safe="%/?&=:,;+@[]|")
-                if url.startswith(f"{ORIGIN}/") and not SKIPPED.search(found) and shape(found) not in seen:
-                    seen.add(shape(found))
+                if url.startswith(f"{ORIGIN}/") and not SKIPPED.search(found) and shapes(found) - seen:
+                    seen |= shapes(found)
                     waiting.append(found)
             assert len(seen) < 5000, f"the crawl does not end: {waiting[-20:]}"
     assert not differences, "\n".join(differences)
     assert pages > 20 and assets > 20, f"only {pages} pages and {assets} assets"
-    print(f"{len(seen)} URLs have the same status; {pages} pages and {assets} assets have 200")
+    print(f"{urls} URLs have the same status; {pages} pages and {assets} assets have 200")

@@ -22,7 +22,10 @@ settings = Path("/etc/mediawiki/LocalSettings.php")
 settings.unlink(missing_ok=True)
 site = [f"--server={ORIGIN}", "--scriptpath=", "--confpath=/etc/mediawiki", f"--pass={PASSWORD}", "Wiki", USER]
 run("php", "/var/lib/mediawiki/maintenance/install.php", "--dbtype=sqlite", f"--dbpath={HERE}/db", *site)
-settings.write_text(settings.read_text() + "$wgEnableUploads = true; $wgUsePathInfo = true; $wgPingback = false;")
+features = "$wgEnableUploads = true; $wgUsePathInfo = true; $wgPingback = false;"
+# Without caches, each request reads the messages and compiles its stylesheets again.
+caches = f"$wgMainCacheType = CACHE_DB; $wgCacheDirectory = '{HERE}/cache'; $wgJobRunRate = 0;"
+settings.write_text(settings.read_text() + features + caches)
 serve("MediaWiki", "/resources/assets/poweredby_mediawiki_88x31.png")
 
 assert curl("/").url == f"{ORIGIN}/index.php/Main_Page"
