@@ -132,6 +132,8 @@ async fn the_history_survives_a_restart_and_damage_costs_nothing_else() -> Resul
     route(std::slice::from_ref(&node), "down.test:http", &format!("http://{}", free_address()?)).await?;
     ensure!(visit(&node, "down.test", "/").await? >= 500);
     shows(&node.api, "/roo/v1/attention", |found| found.to_string().contains("down.test")).await?;
+    let down = cli::ok(&node, &["traffic", "down.test"]).await?;
+    ensure!(down.lines().any(|line| line.contains(" ongoing ") && line.contains("no healthy instance")), "{down}");
     node.api.call(Method::DELETE, "/roo/v1/kv/com.roo.host:down.test:http", "").await?;
     let sent = send(node.http, request(Method::POST, "shop.test", "/", "1234567")).await?.body.len();
     assert_eq!(visit(&node, "shop.test", "/api/").await?, 200);
@@ -148,6 +150,7 @@ async fn the_history_survives_a_restart_and_damage_costs_nothing_else() -> Resul
     ensure!(root["p99_ms"].is_f64(), "{root}");
     let removed = cli::ok(&node, &["traffic", "down.test"]).await?.split_whitespace().collect::<Vec<_>>().join(" ");
     ensure!(removed.contains("down.test:http 1 0 1") && removed.contains("no healthy instance"), "{removed}");
+    ensure!(!removed.contains("ongoing"), "{removed}");
     for (query, status) in [("since=31d", 400), ("since=today", 400), ("exact=1", 400), ("rule=typo.test", 404)] {
         assert_eq!(node.api.get(&format!("{HISTORY}?{query}")).await?.status, status, "{query}");
     }

@@ -7,7 +7,8 @@ use super::requests::{NO_ROUTE, warn_of_missing};
 use crate::cli::client::{ClientArgs, escape};
 use crate::cli::output;
 use crate::error::Failure;
-use crate::features::monitor::model::history::TrafficHistory;
+use crate::features::monitor::finding::Findings;
+use crate::features::monitor::model::history::{PastProblem, TrafficHistory};
 use crate::features::monitor::traffic::archive;
 use crate::model::traffic::Totals;
 
@@ -27,16 +28,18 @@ pub(crate) struct TrafficArgs {
 
 pub(crate) async fn run(TrafficArgs { rule, since, client }: &TrafficArgs) -> Result<(), Failure> {
     let path = format!("/roo/v1/traffic-history?since={since}s&rule={}", escape(rule.as_deref().unwrap_or_default()));
+    // This comes first, because it also records the current problems in the history.
+    let current = client.get::<Findings>("/roo/v1/attention").await?;
     let response = client.get::<TrafficHistory>(&path).await?;
     warn_of_missing(&response.nodes, &[]);
     if !response.complete {
         output::warn("a node kept only its busiest routes, so these figures may be too low");
     }
-    client.print(&response, print);
+    client.print(&response, |history| print(history, &current));
     Ok(())
 }
 
-fn print(history: &TrafficHistory) {
+fn print(history: &TrafficHistory, current: &Findings) {
     let recorded = history.series.seconds.iter().enumerate().skip_while(|(_, seconds)| **seconds == 0);
     let points: Vec<_> = recorded.filter_map(|(index, _)| point(history, index)).collect();
     output::table(&[&["TIME"], &COLUMNS[..], &["MISSING"]].concat(), &points);
@@ -47,7 +50,10 @@ fn print(history: &TrafficHistory) {
     output::table(&[&["ROUTE"], &COLUMNS[..]].concat(), &routes);
     if !history.problems.is_empty() {
         println!();
-        let problems = history.problems.iter().map(|it| vec![time(it.start), time(it.end), it.message.clone()]);
+        let until = |problem: &PastProblem| {
+            if archive::is_ongoing(problem, current, history.now) { "ongoing".to_owned() } else { time(problem.end) }
+        };
+        let problems = history.problems.iter().map(|it| vec![time(it.start), until(it), it.message.clone()]);
         output::table(&["FROM", "UNTIL", "PROBLEM"], &problems.collect::<Vec<_>>());
     }
 }

@@ -113,3 +113,16 @@ fn problems_are_joined_across_files_and_limited_to_the_scope() {
     let periods: Vec<_> = scoped.iter().map(|it| (it.message.as_str(), NOW - it.start, NOW - it.end)).collect();
     assert_eq!(periods, [("route a is down", 660, 540), ("route a is down", 0, 0)]);
 }
+
+#[test]
+fn only_the_latest_period_of_a_current_problem_is_ongoing() {
+    let down = |number: usize| Finding::new("instances", Severity::Error, "down", "").about(number);
+    let is_ongoing = |number, last_seen, current: std::ops::Range<usize>| {
+        let current = current.map(down).collect::<Vec<_>>().into();
+        problems::is_ongoing(&problems::seen(&down(number), last_seen).unwrap(), &current, NOW)
+    };
+    assert!(is_ongoing(0, NOW - 60, 0..1));
+    assert!(!is_ongoing(0, NOW - 3600, 0..1), "an earlier outage of the same route");
+    assert!(!is_ongoing(1, NOW, 0..1), "another route is down");
+    assert!(is_ongoing(25, NOW, 0..30), "the findings list only the first routes");
+}

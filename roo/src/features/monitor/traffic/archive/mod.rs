@@ -18,6 +18,7 @@ use tokio::time::sleep;
 
 use self::files::{Files, RESOLUTIONS, Resolution};
 use self::interval::{Interval, Row};
+pub(crate) use self::problems::is_ongoing;
 use self::query::Answer;
 pub(crate) use self::query::Query;
 use super::history::Batch;

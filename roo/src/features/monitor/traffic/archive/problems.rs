@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use crate::features::monitor::finding::{Finding, Severity};
+use crate::features::monitor::finding::{Finding, Findings, PER_CHECK_MAX, Severity};
 use crate::features::monitor::model::history::PastProblem;
 
 /// A problem that is seen again within this time has not ended.
@@ -21,6 +21,16 @@ pub(super) fn seen(finding: &Finding, now: u64) -> Option<PastProblem> {
         start: now,
         end: now,
     })
+}
+
+/// Whether a period has not ended: it reaches up to `now`, and the problem is among the current findings.
+pub(crate) fn is_ongoing(problem: &PastProblem, current: &Findings, now: u64) -> bool {
+    let of_check = || current.findings.iter().filter(|finding| finding.check == problem.check);
+    let is_listed = of_check()
+        .filter_map(|finding| seen(finding, now))
+        .any(|found| found.subject == problem.subject && found.severity == problem.severity);
+    let may_be_omitted = current.omitted > 0 && of_check().count() == PER_CHECK_MAX;
+    now.saturating_sub(problem.end) <= GAP_SECONDS && (is_listed || may_be_omitted)
 }
 
 /// Joins the adjacent periods of each problem, keeps the `limit` latest, and sorts them by their start.
