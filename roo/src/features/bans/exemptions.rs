@@ -1,6 +1,6 @@
 //! The addresses that stand for many clients, and so are never banned automatically.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use if_addrs::IfAddr;
@@ -15,13 +15,14 @@ const REFRESH_INTERVAL: Duration = Duration::from_secs(60);
 pub(super) fn start(context: &mut Context<'_>) {
     let (control, always, is_swarm) =
         (context.control.clone(), context.config.admission.exempt.clone(), context.config.swarm);
+    let nodes = context.config.failover.as_ref().map(|failover| node_addresses(&failover.names)).unwrap_or_default();
     let refresh = move || {
         let interfaces = if_addrs::get_if_addrs().unwrap_or_default().into_iter();
         let local = interfaces.map(|interface| match interface.addr {
             IfAddr::V4(own) => local_network(own.ip.into(), own.prefixlen, is_swarm),
             IfAddr::V6(own) => local_network(own.ip.into(), own.prefixlen, is_swarm),
         });
-        control.set_ban_exemptions(&always, &local.collect::<Vec<_>>());
+        control.set_ban_exemptions(&always, &local.chain(nodes.iter().copied()).collect::<Vec<_>>());
     };
     refresh();
     super::spawn(context, async move {
@@ -30,6 +31,11 @@ pub(super) fn start(context: &mut Context<'_>) {
             refresh();
         }
     });
+}
+
+/// The nodes check each other from the addresses in `--failover-dns`. A ban of one would withdraw the others from DNS.
+fn node_addresses(names: &[(String, Vec<SocketAddr>)]) -> Vec<IpNet> {
+    names.iter().flat_map(|(_, addresses)| addresses).map(|address| address.ip().into()).collect()
 }
 
 /// Swarm's routing mesh, Docker's gateway and NAT routers connect from a network that the node is attached to. A public
@@ -44,6 +50,13 @@ fn local_network(own: IpAddr, prefix_len: u8, is_swarm: bool) -> IpNet {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn every_address_of_dns_failover_is_exempt_without_its_network() {
+        let name = |name: &str, address: &str| (name.to_owned(), vec![address.parse().expect("an address")]);
+        let exempt = node_addresses(&[name("a.example", "192.0.2.1:80"), name("b.example", "[2001:db8::1]:81")]);
+        assert_eq!(format!("{exempt:?}"), "[192.0.2.1/32, 2001:db8::1/128]");
+    }
 
     #[test]
     fn the_ingress_network_is_local_and_a_public_subnet_is_not() {
