@@ -50,7 +50,7 @@ test_package() {
   systemctl restart roo
   eventually newest_backup /var/backups/roo
   backup=$(newest_backup /var/backups/roo)
-  roo secret show --data-dir /var/lib/roo >roo.secret
+  roo secret show >roo.secret
   systemctl stop roo
   rm -r /var/lib/roo
   install -o roo -m 600 roo.secret /etc/roo/secret

@@ -104,6 +104,8 @@ pub(crate) fn api_tls(surroundings: &dyn Surroundings) -> Result<bool, String> {
 
 fn data_dir_secret(flags: &BTreeMap<String, String>, surroundings: &dyn Surroundings) -> Result<Secret, String> {
     let dir = secret::data_dir(&Sources { flags, surroundings, file: None });
+    let is_named = flags.contains_key("data-dir") || surroundings.env("ROO_DATA_DIR").is_some();
+    let dir = if is_named { dir } else { or_packaged(dir, Path::new(PACKAGED_DATA_DIR)) };
     if let Some(secret) = roo_kv::Keyring::current_in(&dir).map_err(|error| error.to_string())? {
         return Ok(secret);
     }
@@ -117,7 +119,32 @@ fn data_dir_secret(flags: &BTreeMap<String, String>, surroundings: &dyn Surround
     Secret::load_or_create(&path).map_err(|error| error.to_string())
 }
 
+/// The data directory of the systemd unit, whose environment the CLI does not have.
+const PACKAGED_DATA_DIR: &str = "/var/lib/roo";
+
+/// The default data directory, or that of the package if only this one exists.
+fn or_packaged(default: PathBuf, packaged: &Path) -> PathBuf {
+    if !default.exists() && packaged.is_dir() { packaged.to_owned() } else { default }
+}
+
 /// Where a node keeps the secret that it made for itself.
 pub(crate) fn secret_path(data_dir: &Path) -> PathBuf {
     data_dir.join("secret")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_directory_of_the_package_is_used_only_if_the_default_one_is_missing() -> std::io::Result<()> {
+        let root = tempfile::tempdir()?;
+        let (default, packaged) = (root.path().join("roo-data"), root.path().join("roo"));
+        assert_eq!(or_packaged(default.clone(), &packaged), default);
+        std::fs::create_dir(&packaged)?;
+        assert_eq!(or_packaged(default.clone(), &packaged), packaged);
+        std::fs::create_dir(&default)?;
+        assert_eq!(or_packaged(default.clone(), &packaged), default);
+        Ok(())
+    }
 }
