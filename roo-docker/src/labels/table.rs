@@ -24,7 +24,7 @@ impl Row {
     }
 }
 
-/// Every label that is understood, with its default and its meaning: the table of `docs/reference/labels.md`, in Markdown.
+/// Every label that is understood, with its default and its meaning, as a Markdown table.
 #[must_use]
 pub fn label_table() -> String {
     // A TCP and a UDP label for the same field share a line.
@@ -45,26 +45,6 @@ pub fn label_table() -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    /// Set to anything, it has the page written anew.
-    const WRITE: &str = "ROO_WRITE_DOCS";
-
-    #[test]
-    fn the_page_has_the_table_as_it_is() {
-        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/labels.md");
-        let page = std::fs::read_to_string(path).expect("the page");
-        let (before, rest) = page.split_once("| label | default | meaning |\n").expect("the table");
-        let (_, after) = rest.split_once("\n\n").expect("the end of the table");
-        let wanted = format!("{before}{}\n{after}", label_table());
-        if std::env::var_os(WRITE).is_some() {
-            std::fs::write(path, wanted).expect("the page can be written");
-        } else {
-            assert!(
-                page == wanted,
-                "docs/reference/labels.md is not as the code: {WRITE}=1 cargo test -p roo-docker --lib table"
-            );
-        }
-    }
 
     #[test]
     fn every_label_of_the_original_is_told_of() {

@@ -7,6 +7,7 @@ use std::{fs, io};
 use clap::{Arg, Command};
 use clap_mangen::Man;
 use clap_mangen::roff::{Roff, roman};
+use roo_proxy::fields;
 
 use super::{EXIT_CODES, GROUPS, about, examples, walk};
 use crate::cli::client::CONNECTION;
@@ -96,8 +97,16 @@ fn entry(path: &str, command: &Command) -> String {
         return text + "  - The flags are listed in [Configuration](configuration.md).\n";
     }
     let is_own = |arg: &&Arg| arg.get_help_heading() != Some(CONNECTION) && arg.get_id() != "help";
+    let is_field =
+        |arg: &Arg| arg.get_long().is_some_and(|long| fields::all().iter().any(|it| it.flag() == Some(long)));
+    let repeats_route_add = path == "policy add";
     for arg in command.get_arguments().filter(is_own).filter(|arg| arg.get_help().is_some() && !arg.is_hide_set()) {
-        let _ = writeln!(text, "  - {}", argument(arg));
+        if !(repeats_route_add && is_field(arg)) {
+            let _ = writeln!(text, "  - {}", argument(arg));
+        }
+    }
+    if repeats_route_add {
+        text += "  - The flags of `roo route add` that set [policy fields](route-document.md#policy-fields).\n";
     }
     text
 }
