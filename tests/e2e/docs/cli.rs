@@ -27,6 +27,16 @@ fn help(command: &str, flag: &str) -> Result<String> {
 }
 
 #[test]
+fn the_overview_names_the_importers_and_all_exit_codes() -> Result<()> {
+    let output = Command::new(roo_bin()).arg("--help").env_clear().output()?;
+    let overview = String::from_utf8(output.stdout)?;
+    let line = |start: &str| overview.lines().find(|line| line.trim_start().starts_with(start)).unwrap_or_default();
+    ensure!(["nginx", "Caddy", "Traefik"].iter().all(|name| line("apply ").contains(name)), "{overview}");
+    ensure!((0..=4).all(|code| line("Exit codes:").contains(&format!(" {code} "))), "{overview}");
+    Ok(())
+}
+
+#[test]
 fn the_short_help_fits_on_a_screen_and_the_long_help_has_all_flags() -> Result<()> {
     let rows = |text: &str| text.lines().map(|line| line.chars().count().div_ceil(100).max(1)).sum::<usize>();
     for command in ["route add", "policy add", "route set", "policy set", "run", "dev"] {

@@ -32,7 +32,7 @@ fn the_readme_has_few_links_and_one_is_the_index() -> Result<()> {
 #[test]
 fn every_link_resolves() -> Result<()> {
     let mut all = pages()?;
-    all.extend(["ARCHITECTURE.md", "BENCHMARKS.md", "CONTRIBUTING.md"].map(str::to_owned));
+    all.extend(["ARCHITECTURE.md", "BENCHMARKS.md", "CONTRIBUTING.md", "SECURITY.md"].map(str::to_owned));
     let mut broken = Vec::new();
     for page in &all {
         let folder = page.rsplit_once('/').map_or(".", |(folder, _)| folder);

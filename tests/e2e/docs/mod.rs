@@ -23,6 +23,7 @@ mod examples;
 mod isolation;
 mod labels;
 mod links;
+mod lists;
 mod migration;
 mod proxy;
 mod recipes;

@@ -4,6 +4,22 @@ use super::repository::{files, read};
 use crate::support::page::blocks;
 use crate::support::{Result, ensure};
 
+/// The words that may precede a how-to page's first example, with its headings.
+const INTRODUCTION_WORDS_MAX: usize = 80;
+
+#[test]
+fn every_how_to_page_starts_with_an_example() -> Result<()> {
+    let mut late = Vec::new();
+    for page in files("docs/how-to")? {
+        let words = read(&page)?.split_once("\n```").map(|(before, _)| before.split_whitespace().count());
+        if words.is_none_or(|words| words > INTRODUCTION_WORDS_MAX) {
+            late.push(page);
+        }
+    }
+    ensure!(late.is_empty(), "no example within the first {INTRODUCTION_WORDS_MAX} words of {late:?}");
+    Ok(())
+}
+
 #[test]
 fn only_the_page_of_the_key_value_store_teaches_kv_put() -> Result<()> {
     for page in files("docs/how-to")?.iter().filter(|page| *page != "docs/how-to/key-value-store.md") {
