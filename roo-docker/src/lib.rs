@@ -18,6 +18,7 @@
 //! `translate` (the labels of other proxies to Roo's), `engine` (the Docker API client), `peers` (the other tasks of Roo's own service), `watch` (the loops that publish snapshots).
 
 mod boolean;
+mod bootstrap;
 mod engine;
 mod import;
 mod labels;
@@ -28,6 +29,7 @@ mod translate;
 mod watch;
 
 pub use boolean::parse_bool;
+pub use bootstrap::confirm_bootstrap;
 pub use engine::model::Endpoint;
 pub use engine::published::Publication;
 pub use engine::scaling::{ScaleError, Scaling};
@@ -38,7 +40,7 @@ pub use labels::description::{Description, is_proxy_variable};
 pub use labels::{Closed, is_secret_label, label_table, led_to};
 pub use peers::{
     Kin, KinError, KinNetwork, Placement, PublishedPort, kin, meant, placement, proxied_ipv6_ports, publication,
-    published_ports, silent_machines,
+    published_ports,
 };
 pub use snapshot::{
     Exposed, LabelRoute, LocalTask, Outage, OutageCause, Ports, Problem, Scale, ScaledContainer, Secret, Service,

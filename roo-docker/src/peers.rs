@@ -6,7 +6,6 @@
 //! number of 256 bits that only engines know: neither the DNS nor the network shows it.
 
 use std::collections::{BTreeSet, HashMap};
-use std::net::IpAddr;
 use std::{fs, time::Duration};
 
 use serde_json::Value;
@@ -91,45 +90,6 @@ pub async fn meant(host: Option<&str>, tls: Option<&Tls>) -> Result<Option<usize
         }
     })
     .await
-}
-
-/// The other machines that may have a volume of this process's service, and have no task among the `responding` addresses.
-/// A manager knows all that have or had a task; a worker only those whose task runs. Empty if this process is not known to be
-/// a task on an overlay network. Bounded as [`kin`] is.
-///
-/// # Errors
-/// If the daemon fails.
-pub async fn silent_machines(
-    host: Option<&str>,
-    tls: Option<&Tls>,
-    responding: &[IpAddr],
-) -> Result<Vec<String>, KinError> {
-    let (Some(id), Ok(engine)) = (own_container(), Engine::connect(host, tls)) else { return Ok(Vec::new()) };
-    within(async {
-        let container = engine.container(&id).await.ok().flatten().filter(|it| !it.endpoints.is_empty());
-        let Some((service, own)) = container.and_then(|it| it.service.zip(it.node)) else { return Ok(Vec::new()) };
-        let machines = match engine.machines(&service.id).await {
-            Err(EngineError::NotManager { .. }) => return Ok(silent_tasks(&kin_of(&engine).await?, responding)),
-            // A socket proxy hides the tasks.
-            Err(EngineError::Refused { status: 403, .. }) => return Ok(Vec::new()),
-            machines => machines?,
-        };
-        let mut silent = Vec::new();
-        for (node, addresses) in machines {
-            if node != own && !addresses.iter().any(|address| responding.contains(address)) {
-                silent.extend(engine.node_name(&node).await?);
-            }
-        }
-        Ok(silent)
-    })
-    .await
-}
-
-/// A task responds on only one of its networks, so the silent ones can be named only if there are too few responses in all.
-fn silent_tasks(kin: &Kin, responding: &[IpAddr]) -> Vec<String> {
-    let tasks = kin.networks.iter().map(|network| &network.others).filter(|tasks| tasks.len() > responding.len());
-    let silent = tasks.flatten().filter(|task| !responding.contains(&task.address));
-    silent.map(|task| format!("the machine of the task at {}", task.address)).collect()
 }
 
 /// Where this process's service runs and is meant to run.
@@ -224,12 +184,12 @@ pub async fn proxied_ipv6_ports(host: Option<&str>, tls: Option<&Tls>) -> Result
     within(async { Ok(engine.proxied_ipv6_ports(&container).await?) }).await
 }
 
-async fn within<T>(asking: impl Future<Output = Result<T, KinError>>) -> Result<T, KinError> {
+pub(crate) async fn within<T>(asking: impl Future<Output = Result<T, KinError>>) -> Result<T, KinError> {
     let late = || KinError::Engine(format!("it did not respond within {} s", PATIENCE.as_secs()));
     timeout(PATIENCE, asking).await.unwrap_or_else(|_| Err(late()))
 }
 
-async fn kin_of(engine: &Engine) -> Result<Kin, KinError> {
+pub(crate) async fn kin_of(engine: &Engine) -> Result<Kin, KinError> {
     let (service, endpoints) = own(engine).await?;
     let mut networks = Vec::new();
     for (network, own) in endpoints {

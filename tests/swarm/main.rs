@@ -87,6 +87,7 @@ fn main() -> ExitCode {
             split::a_closed_port(fleet, deploy::Trust::Secret).await
         }),
         trial("no_second_cluster_after_a_move", 2, split::a_move),
+        trial("no_second_cluster_on_a_worker", 2, split::a_move_to_a_worker),
         trial("an_update_of_roo_loses_no_request", 3, failover::an_update_of_roo_loses_no_request),
         trial("no_request_fails", 3, rounds::no_request_fails),
         trial("tasks_are_followed_without_a_quorum", 2, quorum::tasks_are_followed_without_a_quorum),

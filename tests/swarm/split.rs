@@ -10,7 +10,7 @@ use crate::support::wait::until;
 
 /// Needs three nodes.
 pub async fn a_closed_port(fleet: &mut Fleet, trust: Trust) -> Result<()> {
-    let first = start_alone(fleet, trust).await?;
+    let first = start_alone(fleet, trust, 3).await?;
     step("the first machine drops UDP 4789, and two more are labelled");
     firewall(first, "-I").await?;
     for node in &fleet.nodes()[1..] {
@@ -28,7 +28,7 @@ pub async fn a_closed_port(fleet: &mut Fleet, trust: Trust) -> Result<()> {
 
 /// Needs two nodes.
 pub async fn a_move(fleet: &mut Fleet) -> Result<()> {
-    let (first, second) = (start_alone(fleet, Trust::Kin).await?, fleet.node(2));
+    let (first, second) = (start_alone(fleet, Trust::Kin, 2).await?, fleet.node(2));
     step("the only machine loses its volume");
     unlabel(first).await?;
     until("the volume is removed", async || {
@@ -51,9 +51,29 @@ pub async fn a_move(fleet: &mut Fleet) -> Result<()> {
     deploy::one_cluster(&[second], 1).await
 }
 
-async fn start_alone(fleet: &Fleet, trust: Trust) -> Result<&Engine> {
+/// Needs two nodes. A worker does not know the former tasks of its service.
+pub async fn a_move_to_a_worker(fleet: &mut Fleet) -> Result<()> {
+    let (first, worker) = (start_alone(fleet, Trust::Secret, 1).await?, fleet.node(2));
+    step("the label moves to the worker");
+    unlabel(first).await?;
+    deploy::label(first, &worker.id().await?).await?;
+    until("the task waits for a manager", async || {
+        let status = deploy::status(worker).await?;
+        ensure!(status["cluster"].is_null() && status.to_string().contains("on a manager"), "{status}");
+        Ok(())
+    })
+    .await?;
+
+    step("the first machine is labelled again");
+    deploy::label(first, &first.id().await?).await?;
+    deploy::one_cluster_of(fleet).await?;
+    ensure!(deploy::verb(worker, &["kv", "get", "mine"]).await? == "kept");
+    Ok(())
+}
+
+async fn start_alone(fleet: &Fleet, trust: Trust, managers: usize) -> Result<&Engine> {
     let first = fleet.node(1);
-    fleet.swarm().await?;
+    fleet.swarm_of(managers).await?;
     first.docker(&["network", "create", "-d", "overlay", "--attachable", "forenet"]).await?;
     deploy::label(first, &first.id().await?).await?;
     deploy::stack(first, trust, &[("ROO_START_DELAY", "1s")]).await?;

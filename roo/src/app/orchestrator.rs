@@ -13,6 +13,10 @@ use crate::config::DockerAt;
 pub(super) struct Swarm {
     pub(super) docker: DockerAt,
     pub(super) shares_secret: bool,
+    /// The service that `--dns` names.
+    pub(super) service: Option<String>,
+    /// `--expect` lets a worker bootstrap.
+    pub(super) has_expect: bool,
 }
 
 impl Orchestrator for Swarm {
@@ -30,22 +34,8 @@ impl Orchestrator for Swarm {
 
     fn confirm_bootstrap<'a>(&'a self, responding: &'a [IpAddr]) -> BoxFuture<'a, Result<(), String>> {
         let DockerAt { host, tls } = &self.docker;
-        let confirming = async move {
-            match roo_docker::silent_machines(host.as_deref(), tls.as_ref(), responding).await {
-                Ok(silent) if silent.is_empty() => Ok(()),
-                Ok(silent) => Err(format!(
-                    "Roo on {}, which may have the data of an existing cluster. Run a task of this service there, and open \
-                     TCP 2377, TCP and UDP 7946, and UDP 4789 between the machines. To start an empty cluster instead, take \
-                     that machine out of the placement, run `docker stack rm`, and deploy again",
-                    silent.join(" and on ")
-                )),
-                Err(roo_docker::KinError::Engine(error)) => {
-                    Err(format!("the Docker daemon to list the tasks of this service ({error})"))
-                }
-                Err(error) => Err(error.to_string()),
-            }
-        };
-        confirming.boxed()
+        let service = self.service.as_deref();
+        roo_docker::confirm_bootstrap(host.as_deref(), tls.as_ref(), service, responding, self.has_expect).boxed()
     }
 
     fn shares_secret(&self) -> bool {

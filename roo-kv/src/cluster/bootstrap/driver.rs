@@ -209,7 +209,7 @@ impl Former {
             seen,
             size,
             settled: told || self.targets.unchanged_for() >= stability_needed(self.by_name, size, self.start_delay),
-            by_turn: !told,
+            by_turn: self.orchestrator.is_none(),
         }
     }
 

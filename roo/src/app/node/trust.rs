@@ -57,9 +57,13 @@ pub(super) fn orchestrator(config: &Config) -> Option<Arc<dyn Orchestrator>> {
     let is_alone =
         config.peers == Peers::Alone || matches!(&config.peers, Peers::Dns { name, .. } if is_localhost(name));
     let shares_secret = config.secret.is_none();
-    let are_tasks = shares_secret || matches!(&config.peers, Peers::Dns { name, .. } if name.starts_with("tasks."));
-    let swarm = || Arc::new(Swarm { docker: config.docker.clone(), shares_secret }) as Arc<dyn Orchestrator>;
-    (config.swarm && are_tasks && !is_alone).then(swarm)
+    let service = match &config.peers {
+        Peers::Dns { name, .. } => name.strip_prefix("tasks.").map(|name| name.trim_end_matches('.').to_owned()),
+        Peers::Alone | Peers::List(_) => None,
+    };
+    let is_used = config.swarm && (shares_secret || service.is_some()) && !is_alone;
+    let swarm = Swarm { docker: config.docker.clone(), shares_secret, service, has_expect: config.expect > 0 };
+    is_used.then(|| Arc::new(swarm) as Arc<dyn Orchestrator>)
 }
 
 /// The secret that the node made for itself before a person gave one.
