@@ -5,6 +5,7 @@ mod apply;
 pub(crate) mod daemon;
 mod dispatch;
 mod full_disk;
+mod guards;
 mod legacy;
 mod limits;
 mod rollout;

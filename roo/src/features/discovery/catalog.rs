@@ -2,6 +2,7 @@
 
 mod confirmation;
 mod fallback;
+mod guards;
 mod table;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -75,6 +76,8 @@ pub(super) fn publish(
     let mut confirmed = confirmation::follow(store.clone(), leases_in_use);
     let (store, mut stored_routes, mut fallback) = (store.clone(), routes.follow(), Fallback::default());
     fallback.observe(&status.borrow());
+    guards::serve(&store, routes.follow(), fallback.offered.subscribe());
+    let mut guards = guards::follow(store.clone(), routes.follow(), services.clone());
     essential::spawn(async move {
         if let Some(containers) = &mut containers {
             // Stored addresses are unconfirmed at first, so a node that became ready now could not serve its own containers.
@@ -110,7 +113,8 @@ pub(super) fn publish(
                 Some(()) = changed(&mut services) => false,
                 Some(()) = changed(&mut containers) => false,
                 Ok(()) = confirmed.changed() => false,
-                Ok(()) = stored_routes.changed(), if fallback.is_active() => false,
+                Ok(()) = guards.changed() => false,
+                Ok(()) = stored_routes.changed(), if fallback.depends_on_routes() => false,
                 () = fallback.due(), if is_loaded => false,
                 changed = status.changed() => {
                     if changed.is_err() {
@@ -135,7 +139,7 @@ pub(super) fn publish(
                 containers: latest(containers.as_ref()),
             };
             let stored = stored_routes.borrow_and_update().clone().unwrap_or_default();
-            let rules = fallback.update(&store, &local, &stored, &known.records);
+            let rules = fallback.update(&store, &local, &stored, &known.records, &guards.borrow());
             let usable = Usable::of(
                 &known,
                 &Evidence { follows_store: !fallback.is_active(), confirmed: &confirmed.borrow(), local: &local },

@@ -6,9 +6,11 @@ use std::time::Duration;
 
 use roo_discovery::Instance;
 use roo_kv::{Status, Store};
+use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::Records;
+use super::guards::Guards;
 use crate::features::discovery::docker::{self, Local};
 use crate::features::routes::{Routes, Unstored};
 use crate::store::keys;
@@ -23,6 +25,10 @@ pub(super) struct Fallback {
     is_active: bool,
     /// The rules of services and of containers. They stay while the daemon does not respond.
     rules: [Unstored; 2],
+    /// Those, and the guards that managers have reported.
+    served: Unstored,
+    /// The rules of services for other nodes; `None` unless this node is a manager that knows them.
+    pub(super) offered: watch::Sender<Option<Unstored>>,
 }
 
 impl Fallback {
@@ -46,6 +52,11 @@ impl Fallback {
         self.is_active
     }
 
+    /// Whether a change of the stored rules may change what [`Self::update`] returns.
+    pub(super) fn depends_on_routes(&self) -> bool {
+        self.is_active || !self.served.is_empty()
+    }
+
     /// Returns the rules to serve in place of the stored ones, if they have changed.
     pub(super) fn update(
         &mut self,
@@ -53,10 +64,20 @@ impl Fallback {
         local: &Local,
         routes: &Routes,
         records: &Records,
+        guards: &Guards,
     ) -> Option<Unstored> {
+        self.follow_daemon(store, local, routes, records);
+        let knows_labels = local.is_manager() && (self.is_active || self.unready_since.is_none());
+        self.offered.send_replace(knows_labels.then(|| self.rules[0].clone()));
+        let guards = if local.is_manager() { Unstored::new() } else { guards.missing_in(routes) };
+        let served = self.rules.clone().into_iter().flatten().chain(guards).collect();
+        (std::mem::replace(&mut self.served, served) != self.served).then(|| self.served.clone())
+    }
+
+    fn follow_daemon(&mut self, store: &Store, local: &Local, routes: &Routes, records: &Records) {
         let is_needed = self.is_disk_full || self.unready_since.is_some_and(|since| since.elapsed() >= UNREADY_MAX);
         if !is_needed && !self.is_active {
-            return None;
+            return;
         }
         let stored: Vec<&Instance> = records.values().map(AsRef::as_ref).collect();
         let former = |index: usize| if is_needed { self.rules[index].clone() } else { Unstored::new() };
@@ -66,8 +87,7 @@ impl Fallback {
         ];
         self.is_active =
             is_needed || !rules.iter().all(|rules| are_stored(rules, routes)) || has_new_containers(local, records);
-        let before = std::mem::replace(&mut self.rules, if self.is_active { rules } else { Default::default() });
-        (before != self.rules).then(|| self.rules.clone().into_iter().flatten().collect())
+        self.rules = if self.is_active { rules } else { Default::default() };
     }
 }
 

@@ -32,9 +32,14 @@ impl Local {
         Some(instances::of(current(self.containers.as_ref())?, &Door::plain(self.node), port))
     }
 
+    /// Whether the daemon is a manager that responds.
+    pub(crate) fn is_manager(&self) -> bool {
+        self.services.as_ref().is_some_and(|snapshot| snapshot.state == State::Watching)
+    }
+
     /// The rules that the labels of services would change in `routes`, if the daemon is a manager that responds.
     pub(crate) fn service_rules(&self, store: &Store, routes: &Routes) -> Option<Unstored> {
-        let snapshot = self.services.as_ref().filter(|snapshot| snapshot.state == State::Watching)?;
+        let snapshot = self.services.as_ref().filter(|_| self.is_manager())?;
         let changes = plan::plan(snapshot, routes, level::lag(store).as_ref()).changes.into_iter();
         let rules = changes.map(|change| match change {
             Change::Put { key, route, .. } => (key, Some(*route)),
