@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, Instant, SystemTime};
 
 use aws_lc_rs::aead::{AES_256_GCM_SIV, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use aws_lc_rs::digest::{Context, SHA256};
@@ -20,6 +20,8 @@ use crate::map::Map;
 
 /// Single sessions in one record. One more ends the user's older sessions too.
 const LISTED_MAX: usize = 32;
+/// A session or revocation that is dated more milliseconds ahead comes from a wrong clock.
+const SKEW_MAX: u64 = 5 * 60 * 1000;
 const STORE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A revocation to store, and where to report that it is stored.
@@ -57,6 +59,10 @@ impl Sessions {
     pub(crate) fn is_revoked(&self, user: &OidcUser<'_>, session: Option<&str>, started: u64) -> bool {
         let revocations = self.revocations.load();
         let Some(Revocations(records)) = &**revocations else { return true };
+        // No revocation would cover it.
+        if started > now() + SKEW_MAX {
+            return true;
+        }
         let names = [Some(user.subject), user.email].into_iter().flatten().map(user_key);
         let keys = names.chain([subject_key(user.issuer, user.subject)]);
         let mut keys = keys.chain(session.map(|session| session_key(user.issuer, session)));
@@ -170,13 +176,21 @@ impl Revocation {
 }
 
 /// The revocations under one key, as they are stored.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(default)]
 pub struct RevocationRecord {
     /// All sessions that started at or before this time have ended.
     until: u64,
     /// The same for single sessions, by the hash of their ID.
     sessions: BTreeSet<(u64, String)>,
+    #[serde(skip)]
+    loaded: Instant,
+}
+
+impl Default for RevocationRecord {
+    fn default() -> Self {
+        Self { until: 0, sessions: BTreeSet::new(), loaded: Instant::now() }
+    }
 }
 
 impl RevocationRecord {
@@ -200,7 +214,11 @@ impl RevocationRecord {
     }
 
     fn covers(&self, session: Option<&str>, started: u64) -> bool {
-        started <= self.until || self.sessions.iter().any(|(at, id)| started <= *at && Some(id.as_str()) == session)
+        // A revocation that a wrong clock has dated spares the sessions that started after this node loaded it.
+        let ends = |at: u64| {
+            started <= at && (at <= now() + SKEW_MAX || started + self.loaded.elapsed().as_millis() as u64 <= now())
+        };
+        ends(self.until) || self.sessions.iter().any(|(at, id)| Some(id.as_str()) == session && ends(*at))
     }
 }
 
@@ -233,5 +251,18 @@ mod tests {
         assert!((0..1000).all(|n| record.covers(Some(&n.to_string()), start + n)));
         assert!(!record.covers(Some("another"), start + 999) && !record.covers(Some("999"), start + 1000));
         assert!(!record.has_expired());
+    }
+
+    #[test]
+    fn dates_from_a_clock_that_was_ahead_neither_lock_out_nor_admit() {
+        let (start, year) = (now(), 365 * 86_400_000);
+        let mut record = RevocationRecord::default();
+        record.add(&Revocation { key: String::new(), session: None, at: start + year });
+        let sessions = Sessions::default();
+        sessions.revocations.store(Some([(user_key("revoked"), record)].into_iter().collect()));
+        let is_revoked =
+            |subject, started| sessions.is_revoked(&OidcUser { issuer: "", subject, email: None }, None, started);
+        assert!(is_revoked("revoked", start - 1000) && !is_revoked("revoked", start + 60_000));
+        assert!(is_revoked("other", start + year) && !is_revoked("other", start));
     }
 }

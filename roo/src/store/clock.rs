@@ -19,15 +19,17 @@ const POLL_INTERVAL: Duration = Duration::from_secs(2);
 const CALL_TIMEOUT: Duration = Duration::from_secs(1);
 /// The machine's clock is used as it is while it is this close to the cluster's time.
 const TOLERANCE_MS: i64 = 10_000;
-/// How long a jump ahead must last before records are deleted because of it.
+/// How long the time must be steady before it counts as right. A start is like a jump: the clock may have been set before it.
 const SETTLE_TIME: Duration = Duration::from_hours(24);
 
 /// A clock is represented by its *base*: the milliseconds since 1970 that it gives for this instant. Only a jump changes it.
 static START: LazyLock<Instant> = LazyLock::new(Instant::now);
 const UNKNOWN: i64 = i64::MAX;
 static CLUSTER_BASE: AtomicI64 = AtomicI64::new(UNKNOWN);
-/// The base before a recent jump ahead.
-static SETTLED_BASE: AtomicI64 = AtomicI64::new(UNKNOWN);
+/// The cluster's time in seconds at the last jump or at the start, until that is [`SETTLE_TIME`] ago.
+static STEADY_SINCE: AtomicI64 = AtomicI64::new(i64::MAX);
+/// The base at the last poll. It shows a jump that [`follow`] has not seen yet.
+static POLLED_BASE: AtomicI64 = AtomicI64::new(UNKNOWN);
 static SET_BACK: LazyLock<watch::Sender<()>> = LazyLock::new(watch::Sender::default);
 
 /// The cluster's time. Takes no lock.
@@ -45,9 +47,36 @@ pub(crate) fn since_epoch() -> Duration {
     now().as_duration().try_into().unwrap_or_default()
 }
 
-/// Whether expired records may be deleted. `false` after the time has jumped ahead, which may yet be corrected.
+/// The earliest expiry time, in seconds since 1970, of a record that may be deleted once it has expired. One that expired
+/// during a jump or before the start stays for a day, since the clock may yet be corrected.
+pub(crate) fn deletable_from() -> i64 {
+    let has_jumped = base_of(now()).abs_diff(POLLED_BASE.load(Relaxed)) > TOLERANCE_MS.unsigned_abs();
+    if has_jumped { i64::MAX } else { STEADY_SINCE.load(Relaxed) }
+}
+
+/// Whether all expired records may be deleted.
 pub(crate) fn is_settled() -> bool {
-    base_of(now()) <= SETTLED_BASE.load(Relaxed).saturating_add(TOLERANCE_MS)
+    deletable_from() == 0
+}
+
+/// When this node created or loaded a record, by the monotonic clock.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Loaded(Instant);
+
+impl Default for Loaded {
+    fn default() -> Self {
+        Self(Instant::now())
+    }
+}
+
+impl Loaded {
+    /// When a record ends that is dated `since` to `until`, in seconds since 1970. It ends earlier if this node has had it for
+    /// its whole duration by then, which means that a clock was ahead when it was written.
+    pub(crate) fn end(self, since: i64, until: i64) -> i64 {
+        // Rounded up, so that a record with the right date keeps it.
+        let loaded = (now().as_millisecond() - self.0.elapsed().as_millis() as i64) / 1000 + 1;
+        until.saturating_sub(since.saturating_sub(loaded).max(0))
+    }
 }
 
 /// Changes when the time was set back, so that what seemed expired may be valid again.
@@ -57,18 +86,21 @@ pub(crate) fn set_back() -> watch::Receiver<()> {
 
 /// Keeps the time current. Never returns.
 pub(crate) async fn follow(store: Store) {
-    let (mut previous, mut settled_at) = (base_of(now()), Instant::now());
+    let mut jumped_at = Instant::now();
+    STEADY_SINCE.store(now().as_second(), Relaxed);
+    POLLED_BASE.store(base_of(now()), Relaxed);
     loop {
         poll(&store).await;
         let base = base_of(now());
-        if is_settled() || settled_at.elapsed() >= SETTLE_TIME {
-            SETTLED_BASE.store(base, Relaxed);
-            settled_at = Instant::now();
-        }
-        let jump = base - std::mem::replace(&mut previous, base);
+        let jump = base - POLLED_BASE.load(Relaxed);
         if jump.abs() > TOLERANCE_MS {
             tracing::warn!(seconds = jump / 1000, "the time has jumped");
+            jumped_at = Instant::now();
+            STEADY_SINCE.store(now().as_second(), Relaxed);
+        } else if jumped_at.elapsed() >= SETTLE_TIME {
+            STEADY_SINCE.store(0, Relaxed);
         }
+        POLLED_BASE.store(base, Relaxed);
         if jump < -TOLERANCE_MS {
             SET_BACK.send_replace(());
         }

@@ -22,9 +22,7 @@ pub(crate) fn start(store: &Store, control: &Control, store_bytes: usize) {
     task::spawn(async move {
         loop {
             tokio::time::sleep(SWEEP_INTERVAL).await;
-            if clock::is_settled()
-                && let Err(error) = renewals.sweep().await
-            {
+            if let Err(error) = renewals.sweep(clock::deletable_from()).await {
                 tracing::debug!(%error, "cannot delete expired sessions");
             }
         }
@@ -37,9 +35,12 @@ struct Renewals {
 }
 
 impl Renewals {
-    async fn sweep(&self) -> Result<(), roo_kv::Error> {
+    /// Deletes the records that have expired, at `from` seconds since 1970 or later.
+    async fn sweep(&self, from: i64) -> Result<(), roo_kv::Error> {
         let expired = clock::since_epoch().saturating_sub(KEPT_FOR);
-        let (end, mut after) = (keys::renewed_session(&format!("{:013}", expired.as_millis())), None);
+        let first_key_at = |time: Duration| keys::renewed_session(&format!("{:013}", time.as_millis()));
+        let from = Duration::from_secs(from.unsigned_abs()).min(expired);
+        let (end, mut after) = (first_key_at(expired), Some(first_key_at(from)));
         loop {
             let scan = Scan { after: after.take(), ..Scan::prefix(keys::RENEWED_SESSION_PREFIX) };
             let page = self.store.scan(scan, ReadLevel::Stale).await?;
@@ -117,7 +118,9 @@ mod tests {
         assert_eq!(renewals.write(live, "4".into(), revision).await, Err(RenewalStoreError::Conflict));
         assert_eq!(renewals.write("9000000000000-b", "1".into(), None).await, Err(RenewalStoreError::Full));
 
-        renewals.sweep().await.unwrap();
+        renewals.sweep(1_000_000_001).await.unwrap();
+        assert!(renewals.read(expired).await.unwrap().is_some(), "it expired before the clock was steady");
+        renewals.sweep(0).await.unwrap();
         assert_eq!(renewals.read(expired).await, Ok(None));
         assert_eq!(renewals.read(live).await.unwrap().unwrap().0, "3");
         renewals.store.shutdown().await;

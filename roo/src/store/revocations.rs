@@ -32,12 +32,12 @@ pub(crate) fn start(store: &Store, loading: &Loading, control: &Control) {
     let proxy = control.clone();
     Mirror::tracked(loading, "sessions", keys::REVOCATION_PREFIX, decode).spawn(move |stored| {
         proxy.set_revocations(stored.iter().map(|(name, (record, _))| (name.to_owned(), record.clone())).collect());
-        let expired = stored
-            .iter()
-            .filter(|(_, (record, _))| record.has_expired() && clock::is_settled())
-            .take(SWEEP_RECORDS_MAX);
+        let count = stored.values().count();
+        let may_delete = clock::is_settled() || count > RECORDS_MAX / 2;
+        let expired =
+            stored.iter().filter(|(_, (record, _))| may_delete && record.has_expired()).take(SWEEP_RECORDS_MAX);
         let expired = expired.map(|(name, (_, revision))| (keys::revocation(name), *revision)).collect();
-        sender.send_replace(Some((stored.values().count(), expired)));
+        sender.send_replace(Some((count, expired)));
     });
     let (requests, logouts) = mpsc::channel(WRITES_AT_ONCE);
     control.send_revocations_to(requests);

@@ -92,3 +92,55 @@ async fn a_single_node_recovers_from_a_clock_that_was_ahead() -> Result<()> {
     node.route("other.test:https", NOWHERE).await?;
     is_trusted(&node, "app.test").await
 }
+
+async fn token_state(node: &Node) -> Result<Value> {
+    Ok(serde_json::from_str::<Value>(&ok(node, &["token", "ls", "--json"]).await?)?[0].take())
+}
+
+#[tokio::test]
+async fn what_was_created_while_the_clock_was_ahead_ends_on_time() -> Result<()> {
+    let context = Context::new();
+    let (start, clock) = with_clock(&context, Start::new(&context, "node").args(TRUSTING))?;
+    clock.shift_clock(400 * DAY)?;
+    let mut node = start.spawn().await?;
+    node.ready().await?;
+    ok(&node, &["token", "add", "deploy", "--read", "a", "--ttl", "3s"]).await?;
+    ok(&node, &["ban", "add", BANNED, "--for", "3s"]).await?;
+    clock.shift_clock(0)?;
+
+    is_banned(&node, false).await?;
+    until("the end of the token is stored", async || {
+        let token = token_state(&node).await?;
+        ensure!(token["state"] == "expired" && token["created"] == token["expires"], "{token}");
+        Ok(())
+    })
+    .await?;
+    node.stop().await?;
+    let node = start.spawn().await?;
+    node.ready().await?;
+    ensure!(token_state(&node).await?["state"] == "expired");
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_start_with_a_clock_that_is_ahead_deletes_no_ban() -> Result<()> {
+    let context = Context::new();
+    let (start, clock) = with_clock(&context, Start::new(&context, "node").args(TRUSTING))?;
+    let mut node = start.spawn().await?;
+    node.ready().await?;
+    ok(&node, &["ban", "add", BANNED, "--for", "4h"]).await?;
+    node.stop().await?;
+
+    clock.shift_clock(400 * DAY)?;
+    let node = start.spawn().await?;
+    node.ready().await?;
+    ok(&node, &["ban", "add", "192.0.2.99", "--for", "1s"]).await?;
+    until("the ban that ended after the start is deleted", async || {
+        let keys = ok(&node, &["kv", "ls", "com.roo.ban"]).await?;
+        ensure!(!keys.contains("192.0.2.99") && keys.contains(BANNED), "{keys}");
+        Ok(())
+    })
+    .await?;
+    clock.shift_clock(0)?;
+    is_banned(&node, true).await
+}

@@ -23,6 +23,7 @@ use crate::store::loading::Loading;
 use crate::store::mirror::Mirror;
 use crate::store::vault::Vault;
 use crate::store::{clock, keys};
+use crate::task;
 
 /// The form of the stored records.
 const VERSION: u8 = 1;
@@ -34,6 +35,8 @@ const NAME_CHARS_MAX: usize = 64;
 const RESERVED_NAMES: [&str; 3] = ["root", "open", "-"];
 /// Prefixes in one token, reading and writing each.
 const PREFIXES_MAX: usize = 64;
+/// Between checks for tokens that have ended before their date.
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 type Digest = [u8; SHA256_OUTPUT_LEN];
 
@@ -91,12 +94,22 @@ struct Record {
     /// Seconds since 1970, as is the next.
     created: i64,
     expires: Option<i64>,
+    #[serde(skip)]
+    loaded: clock::Loaded,
+}
+
+impl Record {
+    /// [`Self::expires`], unless a clock that was ahead has written that.
+    fn end(&self) -> Option<i64> {
+        self.expires.map(|expires| self.loaded.end(self.created, expires))
+    }
 }
 
 #[derive(Debug)]
 struct Known {
     name: String,
     record: Record,
+    revision: Revision,
     rights: Rights,
 }
 
@@ -119,13 +132,15 @@ impl TokenBook {
     /// Keeps a book as the store has the tokens, until the store ends.
     pub(crate) fn follow(loading: &Loading, vault: Arc<Vault>) -> Self {
         let (sender, tokens) = watch::channel(Tokens::default());
+        task::spawn(end_misdated(loading.store().clone(), vault.clone(), tokens.clone()));
         let decode = move |_: &str, key: &Key, entry: Entry| {
             let record = open(&vault, key, &entry.value)
                 .inspect_err(|error| tracing::error!(%key, error, "cannot read a stored token; it grants no access"));
-            Some((key.clone(), record.ok()?))
+            Some((key.clone(), record.ok()?, entry.mod_revision))
         };
         Mirror::tracked(loading, "tokens", keys::TOKEN_PREFIX, decode).spawn(move |records| {
-            sender.send_replace(Arc::new(records.values().filter_map(|(key, record)| known(key, record)).collect()));
+            let tokens = records.values().filter_map(|(key, record, revision)| known(key, record, *revision));
+            sender.send_replace(Arc::new(tokens.collect()));
         });
         Self { tokens }
     }
@@ -138,7 +153,7 @@ impl TokenBook {
     fn rights_at(&self, token: &str, now: i64) -> Option<Rights> {
         let tokens = self.tokens.borrow();
         let known = tokens.get(&digest_of(token))?;
-        known.record.expires.is_none_or(|expires| now < expires).then(|| known.rights.clone())
+        known.record.end().is_none_or(|expires| now < expires).then(|| known.rights.clone())
     }
 
     /// One object per token, without anything that opens.
@@ -146,13 +161,30 @@ impl TokenBook {
         let now = clock::now().as_second();
         let row = |Known { name, record, .. }: &Known| {
             let Grant { read, write, admin, export } = record.grant.clone();
-            let state = if record.expires.is_some_and(|expires| now >= expires) { "expired" } else { "valid" };
-            let (created, expires) = (date(record.created), record.expires.map(date));
+            let state = if record.end().is_some_and(|expires| now >= expires) { "expired" } else { "valid" };
+            let (created, expires) = (date(record.created), record.end().map(date));
             Token { name: name.clone(), read, write, admin, export, created, expires, state: state.to_owned() }
         };
         let mut rows: Vec<Token> = self.tokens.borrow().values().map(row).collect();
         rows.sort_by(|a, b| a.name.cmp(&b.name));
         rows
+    }
+}
+
+/// Stores the end of tokens that have outlived their TTL before their date, so that a restart does not revive them.
+async fn end_misdated(store: Store, vault: Arc<Vault>, tokens: watch::Receiver<Tokens>) {
+    while tokens.has_changed().is_ok() {
+        tokio::time::sleep(CHECK_INTERVAL).await;
+        let (all, now) = (tokens.borrow().clone(), clock::now().as_second());
+        for Known { name, record, revision, .. } in all.values() {
+            let Some(end) = record.end().filter(|end| *end <= now && record.expires > Some(now)) else { continue };
+            let (key, ended) = (keys::token(name), Record { created: end, expires: Some(end), ..record.clone() });
+            let Ok(sealed) = vault.seal(&key, json!(ended).to_string().as_bytes()) else { continue };
+            let options = PutOptions { expect: Some(Expect::Revision(*revision)), ..PutOptions::default() };
+            if let Err(error) = store.put(key, sealed, options).await {
+                tracing::debug!(name, %error, "cannot store the end of a token");
+            }
+        }
     }
 }
 
@@ -172,7 +204,8 @@ pub(crate) async fn add(
     aws_lc_rs::rand::fill(&mut random).map_err(|_| SealError::Random)?;
     let token = format!("{PREFIX}{}", URL_SAFE_NO_PAD.encode(random));
     let digest = URL_SAFE_NO_PAD.encode(digest_of(&token));
-    let record = json!(Record { version: VERSION, digest, grant, created, expires }).to_string();
+    let loaded = clock::Loaded::default();
+    let record = json!(Record { version: VERSION, digest, grant, created, expires, loaded }).to_string();
     let key = keys::token(name);
     let sealed = vault.seal(&key, record.as_bytes())?;
     let options = PutOptions { expect: Some(Expect::Absent), ..PutOptions::default() };
@@ -233,7 +266,7 @@ fn open(vault: &Vault, key: &Key, value: &[u8]) -> Result<Record, String> {
     }
 }
 
-fn known(key: &Key, record: &Record) -> Option<(Digest, Known)> {
+fn known(key: &Key, record: &Record, revision: Revision) -> Option<(Digest, Known)> {
     let name = key.as_str().strip_prefix(keys::TOKEN_PREFIX)?;
     let digest = URL_SAFE_NO_PAD.decode(&record.digest).ok()?.try_into().ok()?;
     let Grant { read, write, admin, export } = &record.grant;
@@ -244,7 +277,7 @@ fn known(key: &Key, record: &Record) -> Option<(Digest, Known)> {
         false => Rights::within(&who, Scope::of(read), Scope::of(write)),
     };
     let rights = rights.with_export(*export);
-    Some((digest, Known { name: name.to_owned(), record: record.clone(), rights }))
+    Some((digest, Known { name: name.to_owned(), record: record.clone(), revision, rights }))
 }
 
 fn date(second: i64) -> Time {
@@ -265,8 +298,8 @@ mod tests {
 
     fn book(token: &str, grant: Grant, expires: Option<i64>) -> TokenBook {
         let digest = URL_SAFE_NO_PAD.encode(digest_of(token));
-        let record = Record { version: VERSION, digest, grant, created: AT, expires };
-        let tokens = known(&keys::token("ci"), &record).into_iter().collect();
+        let record = Record { version: VERSION, digest, grant, created: AT, expires, loaded: Default::default() };
+        let tokens = known(&keys::token("ci"), &record, Revision(1)).into_iter().collect();
         TokenBook { tokens: watch::channel(Arc::new(tokens)).1 }
     }
 
@@ -290,8 +323,8 @@ mod tests {
     #[test]
     fn a_stored_token_with_a_reserved_name_works_and_is_told_apart() {
         let (digest, grant) = (URL_SAFE_NO_PAD.encode(digest_of("roo_x")), Grant { admin: true, ..Grant::default() });
-        let record = Record { version: VERSION, digest, grant, created: AT, expires: None };
-        let (_, known) = known(&keys::token("root"), &record).expect("valid");
+        let record = Record { version: VERSION, digest, grant, created: AT, expires: None, loaded: Default::default() };
+        let (_, known) = known(&keys::token("root"), &record, Revision(1)).expect("valid");
         assert_eq!((known.name.as_str(), known.rights.name(), known.rights.admin), ("root", "token:root", true));
     }
 

@@ -45,7 +45,13 @@ impl Poller {
         let attempts = Attempts::new(problems, subject, "roo_crowdsec_polls_total");
         // A former holder of the lock, or a failed poll, may have taken changes from the stream that were never stored.
         let (mut poll, mut synced) = (Poll::All, Instant::now());
+        let mut set_back = clock::set_back();
         loop {
+            // The stored decisions were dated by the wrong clock.
+            if set_back.has_changed().unwrap_or(false) {
+                set_back.mark_unchanged();
+                poll = Poll::All;
+            }
             if poll != Poll::Changes {
                 synced = Instant::now();
             }

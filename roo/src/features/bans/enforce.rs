@@ -110,7 +110,7 @@ impl BanBook {
         table.removed.drain(..).for_each(|network| self.0.control.forget_failures(network.addr()));
         let mut changed = std::mem::take(&mut table.changed);
         changed.extend(ends.iter().filter(|(_, end)| **end <= now).map(|(cause, _)| *cause));
-        table.unwritten.retain(|_, record| record.until > Some(now));
+        table.unwritten.retain(|_, record| record.end() > Some(now));
         for cause in changed {
             let (mut count, mut next_end) = (0_u32, None);
             let bans = table.of(cause, now).inspect(|ban| {

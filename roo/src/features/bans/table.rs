@@ -63,6 +63,8 @@ pub(crate) struct Record {
     pub(crate) reason: String,
     pub(crate) since: i64,
     pub(crate) until: Option<i64>,
+    #[serde(skip)]
+    loaded: clock::Loaded,
 }
 
 impl Record {
@@ -70,7 +72,12 @@ impl Record {
     pub(crate) fn new(by: &str, reason: String, duration: Option<Duration>, now: Timestamp) -> Record {
         let end = |duration| now.saturating_add(duration).unwrap_or(Timestamp::MAX);
         let until = duration.map(end).map(|end| end.as_second() + i64::from(end.subsec_nanosecond() > 0));
-        Record { by: by.to_owned(), reason, since: now.as_second(), until }
+        Record { by: by.to_owned(), reason, since: now.as_second(), until, loaded: clock::Loaded::default() }
+    }
+
+    /// [`Self::until`], unless a clock that was ahead has written that.
+    pub(super) fn end(&self) -> Option<i64> {
+        self.until.map(|until| self.loaded.end(self.since, until))
     }
 
     pub(crate) fn view(&self, cause: BanCause, network: IpNet) -> BanView<'_> {
@@ -81,7 +88,7 @@ impl Record {
             by: &self.by,
             reason: &self.reason,
             since: Some(self.since),
-            until: self.until,
+            until: self.end(),
         }
     }
 }
@@ -175,7 +182,7 @@ impl Table {
     /// Adds an automatic ban. Returns `None` if the target has one, and otherwise whether there was room.
     pub(super) fn add_automatic(&mut self, target: Target, record: Record) -> Option<bool> {
         let known = self.unwritten.get(&target).or(self.automatic.get(&target).map(|(record, _)| record));
-        if known.is_some_and(|known| known.until > Some(record.since)) {
+        if known.is_some_and(|known| known.end() > Some(record.since)) {
             return None;
         }
         let has_room = self.automatic.len() + self.unwritten.len() < AUTOMATIC_MAX;
@@ -221,11 +228,14 @@ impl Table {
         self.manual.len()
     }
 
-    /// The keys and revisions of the manual and automatic bans that have ended.
-    pub(super) fn ended(&self, now: i64) -> impl Iterator<Item = (Key, Revision)> {
+    /// The keys and revisions of the manual and automatic bans that have ended, at `from` or later. Automatic bans that
+    /// ended earlier are included when their room is needed.
+    pub(super) fn ended(&self, from: i64, now: i64) -> impl Iterator<Item = (Key, Revision)> {
         let stored = [(BanCause::Manual, &self.manual), (BanCause::Automatic, &self.automatic)];
         stored.into_iter().flat_map(move |(cause, bans)| {
-            let ended = bans.iter().filter(move |(_, (record, _))| record.until.is_some_and(|until| until <= now));
+            let from = if cause == BanCause::Automatic && bans.len() > AUTOMATIC_MAX / 2 { 0 } else { from };
+            let has_ended = move |record: &Record| record.end().is_some_and(|end| (from..=now).contains(&end));
+            let ended = bans.iter().filter(move |(_, (record, _))| has_ended(record));
             ended.map(move |(target, (_, revision))| (keys::ban(cause.as_str(), target), *revision))
         })
     }
@@ -259,6 +269,6 @@ mod tests {
         assert_eq!(table.add_automatic(network(0), record(101)), None);
         let counts = |now| CAUSES.map(|cause| table.of(cause, now).count());
         assert_eq!((counts(101), counts(102)), ([1, AUTOMATIC_MAX, 0], [0, 0, 0]));
-        assert_eq!((table.ended(101).count(), table.ended(102).count()), (0, 1));
+        assert_eq!([(0, 101), (0, 102), (103, 103)].map(|(from, now)| table.ended(from, now).count()), [0, 1, 0]);
     }
 }

@@ -54,13 +54,13 @@ async fn delete_ended(store: Store, bans: BanBook) {
     loop {
         tokio::time::sleep(std::mem::replace(&mut pause, DELETE_INTERVAL)).await;
         let mut txn = Txn::default();
-        for (key, revision) in bans.table().ended(clock::now().as_second()).take(BATCH_MAX) {
+        for (key, revision) in bans.table().ended(clock::deletable_from(), clock::now().as_second()).take(BATCH_MAX) {
             // The network may have been banned again.
             txn.compare.push(Compare { key: key.clone(), test: Test::Expect(Expect::Revision(revision)) });
             txn.success.push(Op::Delete { key });
         }
         let count = txn.success.len();
-        if count > 0 && clock::is_settled() && store.txn(txn).await.is_ok() && count == BATCH_MAX {
+        if count > 0 && store.txn(txn).await.is_ok() && count == BATCH_MAX {
             pause = BATCH_PAUSE;
         }
     }

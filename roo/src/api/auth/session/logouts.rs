@@ -13,9 +13,9 @@ use tokio::sync::watch;
 
 use super::Session;
 use crate::api::ApiError;
+use crate::store::keys;
 use crate::store::loading::Loading;
 use crate::store::mirror::Mirror;
-use crate::store::{clock, keys};
 
 /// Sessions in one list. One more logout ends the token's oldest sessions too.
 const LISTED_MAX: usize = 256;
@@ -37,13 +37,13 @@ impl Ended {
         session.expires <= self.until || self.sessions.iter().any(|(_, id)| *id == session.id)
     }
 
-    fn add(&mut self, session: &Session, now: i64) {
+    /// Expired sessions stay listed: a wrong clock could otherwise move `until` into the future, and end all later sessions.
+    fn add(&mut self, session: &Session) {
         self.sessions.insert((session.expires, session.id.clone()));
-        while let Some(&(expires, _)) = self.sessions.first()
-            && (expires <= now || self.sessions.len() > LISTED_MAX)
+        while self.sessions.len() > LISTED_MAX
+            && let Some((expires, _)) = self.sessions.pop_first()
         {
             self.until = self.until.max(expires);
-            self.sessions.pop_first();
         }
     }
 
@@ -80,7 +80,7 @@ impl Logouts {
         loop {
             let entry = store.get(&key, ReadLevel::Linearizable).await?;
             let mut ended = entry.as_ref().map(Ended::decode).unwrap_or_default();
-            ended.add(session, clock::now().as_second());
+            ended.add(session);
             let expect = entry.map_or(Expect::Absent, |entry| Expect::Revision(entry.mod_revision));
             let options = PutOptions { expect: Some(expect), ..PutOptions::default() };
             match store.put(key.clone(), Bytes::from(json!(ended).to_string()), options).await {
@@ -112,13 +112,9 @@ mod tests {
     fn the_list_is_bounded_and_never_revives_a_session() {
         let mut ended = Ended::default();
         let sessions: Vec<Session> = (1..=1000).map(expiring).collect();
-        sessions.iter().for_each(|session| ended.add(session, 0));
+        sessions.iter().for_each(|session| ended.add(session));
         assert_eq!(ended.sessions.len(), LISTED_MAX);
         assert!(sessions.iter().all(|session| ended.contains(session)));
         assert!(!ended.contains(&expiring(1000)), "a recent session that was not logged out");
-
-        ended.add(&expiring(3000), 2000);
-        assert_eq!(ended.sessions.len(), 1, "expired sessions are dropped");
-        assert!(sessions.iter().all(|session| ended.contains(session)));
     }
 }

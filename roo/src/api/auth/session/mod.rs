@@ -21,6 +21,8 @@ use crate::api::{Api, ApiError, Rights};
 use crate::store::clock;
 
 const LIFETIME_SECONDS: i64 = 12 * 60 * 60;
+/// A session that starts further in the future was dated by a wrong clock, and is invalid.
+const SKEW_SECONDS_MAX: i64 = 5 * 60;
 
 /// The content of a session cookie.
 #[derive(Serialize, Deserialize)]
@@ -71,7 +73,7 @@ impl Session {
     pub(crate) fn rights(self: &Arc<Self>, api: &Api) -> Result<Option<Rights>, ApiError> {
         let logouts = api.sessions.logouts.current()?;
         let is_live = |rights: &Rights| {
-            clock::now().as_second() < self.expires
+            (1..=LIFETIME_SECONDS + SKEW_SECONDS_MAX).contains(&self.expires.saturating_sub(clock::now().as_second()))
                 && !logouts.get(rights.name()).is_some_and(|logouts| logouts.contains(self))
         };
         let rights = match &self.user {

@@ -10,6 +10,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 
 use super::Session;
 use crate::api::{Api, Rights, Scope};
+use crate::store::clock;
 
 /// The proxy checks the session at each request. A response that streams ends after this time.
 const REQUEST_LIFETIME: Duration = Duration::from_hours(1);
@@ -51,7 +52,7 @@ pub(crate) fn rights(api: &Api, headers: &HeaderMap) -> Option<Rights> {
         subject: text("x-forwarded-user")?,
         email: text("x-forwarded-email"),
         is_admin: is_in(&login.admin_groups),
-        seen: SystemTime::now(),
+        seen: clock::now().into(),
     };
     user.rights(api).map(|rights| Rights { session: Some(Arc::new(Session::of_user(user))), ..rights })
 }
@@ -61,7 +62,9 @@ impl User {
     pub(crate) fn rights(&self, api: &Api) -> Option<Rights> {
         let is_revoked =
             api.sessions.control.is_user_revoked(&self.issuer, &self.subject, self.email.as_deref(), self.seen);
-        if is_revoked || self.seen.elapsed().is_ok_and(|elapsed| elapsed > REQUEST_LIFETIME) {
+        if is_revoked
+            || SystemTime::from(clock::now()).duration_since(self.seen).is_ok_and(|elapsed| elapsed > REQUEST_LIFETIME)
+        {
             return None;
         }
         // Neither form can be the name of a token.

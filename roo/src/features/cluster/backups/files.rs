@@ -29,11 +29,12 @@ impl Files {
         Self { directory: directory.to_owned(), prefix: format!("roo-{cluster}-{node}-") }
     }
 
-    /// The times of the backups up to `now`, oldest first. A wrong clock wrote any later ones, and they are ignored.
+    /// The times of the backups, oldest first. Those after `now` count as the oldest: they were written before the clock was
+    /// set back.
     pub(super) fn times(&self, now: Timestamp) -> io::Result<Vec<Timestamp>> {
         let time = |name: &String| name.strip_prefix(&self.prefix)?.strip_suffix(EXTENSION)?.parse().ok();
-        let mut times: Vec<Timestamp> = self.names()?.iter().filter_map(time).filter(|time| *time <= now).collect();
-        times.sort_unstable();
+        let mut times: Vec<Timestamp> = self.names()?.iter().filter_map(time).collect();
+        times.sort_unstable_by_key(|time| (*time <= now, *time));
         Ok(times)
     }
 
@@ -72,7 +73,7 @@ impl Files {
         }
     }
 
-    /// Removes all but the last `keep` backups up to `newest`.
+    /// Removes all but the last `keep` backups.
     pub(super) fn rotate(&self, newest: Timestamp, keep: usize) -> io::Result<()> {
         self.times(newest)?.into_iter().rev().skip(keep).try_for_each(|time| fs::remove_file(self.path(time)))
     }
@@ -135,7 +136,7 @@ mod tests {
         let copy = own.path(at(1)).with_added_extension("keep");
         fs::write(&copy, "").unwrap();
         own.rotate(at(3), 2).unwrap();
-        assert_eq!(own.times(at(99)).unwrap(), [2, 3, 99].map(at), "a file from the future displaces none");
+        assert_eq!(own.times(at(99)).unwrap(), [2, 3].map(at), "a file from the future goes first");
         assert_eq!([other_node, other_cluster].map(|files| files.times(at(99)).unwrap().len()), [4, 4]);
         assert!(copy.exists());
         assert_eq!(fs::metadata(own.path(at(3))).unwrap().mode() & 0o777, 0o600);

@@ -23,6 +23,7 @@ use crate::config::BackupConfig;
 use crate::context::Context;
 use crate::context::problems::{Problem, Problems};
 use crate::features::monitor::calls;
+use crate::store::clock;
 use crate::task::spawn_blocking;
 
 /// The answer is a [`BackupStatus`]. Nodes without `--backup-dir` do not know the topic.
@@ -99,7 +100,7 @@ impl Backups {
     pub(crate) fn status(&self) -> BackupStatus {
         let progress = self.progress.lock();
         BackupStatus {
-            age_seconds: progress.age(Timestamp::now()).map(|age| age.as_secs()),
+            age_seconds: progress.age(clock::now()).map(|age| age.as_secs()),
             every_seconds: self.config.every.as_secs(),
             late: progress.why_late().is_some(),
         }
@@ -119,7 +120,7 @@ impl Backups {
     }
 
     async fn back_up_if_due(&self) -> io::Result<()> {
-        let now = Timestamp::now();
+        let now = clock::now();
         let is_due = || self.progress.lock().is_due(now, self.config.every);
         if !is_due() {
             return Ok(());
