@@ -7,6 +7,7 @@
 //! without any harm.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -58,11 +59,29 @@ pub(crate) struct Failover {
     lifecycle: Arc<Lifecycle>,
     log: LogStore,
     callers: Callers,
+    may_campaign: AtomicBool,
 }
 
 impl Failover {
     pub(crate) fn new(raft: RaftHandle, lifecycle: Arc<Lifecycle>, log: LogStore) -> Self {
-        Self { raft, lifecycle, log, callers: Callers::default() }
+        let may_campaign = AtomicBool::new(!log.is_damaged());
+        Self { raft, lifecycle, log, callers: Callers::default(), may_campaign }
+    }
+
+    /// Whether this node starts an election after a timeout, and takes over from a leader with fewer links.
+    pub(crate) fn may_campaign(&self) -> bool {
+        self.may_campaign.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn allow_campaigns(&self, is_allowed: bool) {
+        if self.may_campaign.swap(is_allowed, Ordering::Relaxed) != is_allowed {
+            self.raft.runtime_config().elect(is_allowed);
+        }
+    }
+
+    /// Whether another node leads, and has a connection to this one.
+    pub(crate) fn is_leader_connected(&self) -> bool {
+        self.raft.leader().is_some_and(|(leader, _)| self.callers.has(leader))
     }
 
     /// A peer has connected itself with this node.

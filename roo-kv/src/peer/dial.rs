@@ -11,12 +11,12 @@ use http_body_util::BodyExt;
 use hyper::client::conn::http2::SendRequest;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use rustls::CertificateError;
-use tokio::net::TcpStream;
 use tokio::runtime::Handle;
 use tokio_rustls::TlsConnector;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::{AbortOnDropHandle, TaskTracker};
 
+use super::names::Names;
 use super::rejections::Strangers;
 use super::server::Body;
 use super::tls::{Credentials, node_of, server_name};
@@ -53,6 +53,7 @@ pub(crate) struct TlsDialer {
     /// Where connections live, whoever is the first to need one: they carry heartbeats too.
     pub(crate) runtime: Handle,
     pub(crate) credentials: Credentials,
+    pub(crate) names: Arc<Names>,
     pub(crate) strangers: Arc<Strangers>,
     pub(crate) tracker: TaskTracker,
     pub(crate) stop: CancellationToken,
@@ -72,17 +73,18 @@ impl Dial for TlsDialer {
 
 impl TlsDialer {
     async fn connect(&self, address: &str, expected: Option<NodeId>) -> io::Result<(NodeId, Arc<dyn Connection>)> {
-        let stream = TcpStream::connect(address).await?;
+        let stream = self.names.connect(address).await?;
         stream.set_nodelay(true)?;
         let connector = TlsConnector::from(self.credentials.client());
-        let remote = stream.peer_addr()?.ip();
+        let remote = stream.peer_addr()?;
         let stream = connector.connect(server_name(expected), stream).await.inspect_err(|error| {
             if is_distrust(error) {
-                self.strangers.shunned(remote, &error.to_string());
+                self.strangers.shunned(remote.ip(), &error.to_string());
             }
         })?;
         let node = node_of(stream.get_ref().1.peer_certificates())
             .ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "the peer's certificate has no node ID"))?;
+        self.names.remember(address, remote);
         let executor = Spawner { tracker: self.tracker.clone(), stop: self.stop.clone() };
         let (sender, connection) = hyper::client::conn::http2::Builder::new(executor)
             .timer(TokioTimer::new())

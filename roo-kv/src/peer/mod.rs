@@ -6,6 +6,7 @@ mod dial;
 pub(crate) mod identity;
 mod levels;
 mod message;
+mod names;
 mod network;
 mod pool;
 mod rejections;
@@ -23,6 +24,7 @@ pub(crate) use message::{
     Answer, AppendAnswer, AppendForm, Ask, Envelope, GrantAnswer, Hello, HelloAnswer, LeaseAnswer, Proposed,
     ReadAnswer, Refusal, SnapshotHead, StandingForm, StreamAnswer, TransferAnswer, VoteAsk, decode,
 };
+pub(crate) use names::Names;
 pub(crate) use network::{Network, transfer_time};
 pub(crate) use pool::{LinkError, Links};
 pub(crate) use rejections::Strangers;

@@ -340,3 +340,25 @@ fn a_restarted_member_that_cannot_catch_up_serves_its_last_state() {
         assert!(scene.ask(follower, |node| node.freshness.serving_revision.borrow().is_some()));
     });
 }
+
+#[test]
+fn starved_nodes_keep_a_leader_that_stalls_and_replace_one_that_hangs() {
+    play(|scene, _, _| {
+        let stall_each = |scene: &mut Scene| {
+            for host in 0..scene.world.hosts.len() {
+                scene.world.hosts[host].frozen = true;
+                scene.pass(1500);
+                scene.world.hosts[host].frozen = false;
+                scene.pass(1000);
+            }
+        };
+        stall_each(scene);
+        let [leader, follower] = [Role::Leader, Role::Follower].map(|role| scene.host_with(role));
+        let before = scene.status(leader);
+        stall_each(scene);
+        assert_eq!(scene.status(follower).term, before.term);
+        scene.world.hosts[leader].frozen = true;
+        scene.pass(5000);
+        assert!(scene.status(follower).leader.is_some_and(|id| id != before.node_id));
+    });
+}

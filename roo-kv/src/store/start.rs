@@ -33,14 +33,14 @@ use crate::node::read_index::Reader;
 use crate::node::status::{StatusReporter, first_status};
 use crate::node::topics::Topics;
 use crate::node::{Lifecycle, MemberState, Node, RaftHandle};
-use crate::peer::{Credentials, Dial, Levels, Links, Network, Spawner, Stalls, Strangers, TlsDialer, serve};
+use crate::peer::{Credentials, Dial, Levels, Links, Names, Network, Spawner, Stalls, Strangers, TlsDialer, serve};
 use crate::raft::{ELECTION_MS, Machine, Raft};
 use crate::runtime::coalesce::Rounds;
 use crate::runtime::random;
 use crate::secret::keyring::Keyring;
 use crate::tasks::{
     catch_up, connectivity, disk_full, feature_level, history_compaction, leader, log_compaction, snapshot_repair,
-    watermark,
+    starvation, watermark,
 };
 use crate::types::error::StartError;
 use crate::types::membership::{Peers, VotersMax};
@@ -72,6 +72,7 @@ async fn open_and_listen(config: Config, level: u8) -> Result<Store, StartError>
     let dialer = TlsDialer {
         runtime: tokio::runtime::Handle::current(),
         credentials: credentials.clone(),
+        names: Names::load(&config.data_dir),
         strangers: Arc::clone(&strangers),
         tracker: tracker.clone(),
         stop: stop.clone(),
@@ -232,6 +233,7 @@ pub(crate) async fn assemble(mut opened: Opened, around: Around) -> Result<(Arc<
     node.lifecycle.spawn_essential("history compaction", history_compaction::run(Arc::clone(&node)));
     node.lifecycle.spawn_essential("catch-up", catch_up::run(Arc::clone(&node)));
     node.lifecycle.spawn_essential("connectivity", connectivity::run(Arc::clone(&node)));
+    node.lifecycle.spawn_essential("starvation", starvation::run(Arc::clone(&node)));
     node.lifecycle.spawn_essential("watermark", watermark::run(Arc::clone(&node)));
     node.lifecycle.spawn_essential("read", Arc::clone(&node.reader).run(readers));
     node.lifecycle.spawn_essential("status", StatusReporter::new(&node).run());

@@ -76,7 +76,6 @@ async fn finish_refill(node: &Node) -> Option<()> {
         sleep(APPLY_TIMEOUT).await;
         return None;
     }
-    node.raft.runtime_config().elect(true);
     tracing::info!("the leader has refilled the damaged log");
     Some(())
 }

@@ -102,7 +102,7 @@ pub(crate) async fn run(node: Arc<Node>) {
         let mut voters = node.lifecycle.status.borrow().members.clone();
         voters.retain(|member| member.voter);
         let is_voter = voters.iter().any(|voter| voter.id == node.id());
-        state.lock().refresh(node.id(), is_voter && node.log.room() == Room::Enough && !node.log.is_damaged());
+        state.lock().refresh(node.id(), is_voter && node.log.room() == Room::Enough && node.failover.may_campaign());
         let successor = state.lock().successor(node.raft.leading().is_some(), voters.len());
         if let Some(successor) = successor {
             tracing::warn!(%successor, "links to other voters are slow or blocked; transferring leadership");
