@@ -20,7 +20,7 @@ use serde_json::{Value, json};
 use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;
 
-use crate::bench::{Bench, SOON, until};
+use crate::bench::{Bench, eventually, until};
 use crate::client::{field, full, raw, status};
 use crate::services::endpoint;
 use crate::upstream::Upstream;
@@ -172,12 +172,4 @@ async fn tail(bench: &Bench) -> Vec<RequestView> {
 /// A counter of the route, summed over all tests.
 fn counter(name: &str, reason: &str) -> u64 {
     crate::metrics::kept().value(&format!("{name}{{reason={reason},route=app.test:http}}"))
-}
-
-async fn eventually(what: &str, mut condition: impl AsyncFnMut() -> bool) {
-    let deadline = std::time::Instant::now() + SOON;
-    while !condition().await {
-        assert!(std::time::Instant::now() < deadline, "timed out waiting until {what}");
-        tokio::time::sleep(std::time::Duration::from_millis(5)).await;
-    }
 }

@@ -123,6 +123,19 @@ async fn long_polls_are_no_stall() {
     }
 }
 
+/// Until another request succeeds there, it cannot be told from a frozen instance.
+#[tokio::test]
+async fn an_instance_that_got_all_long_polls_by_chance_has_its_share_after_one_probe() {
+    let site = Site::start(2, json!({"ejection": {"backoff": "5ms", "backoff_max": "1h"}})).await;
+    for line in ["GET /poll", "GET /", "GET /poll", "GET /"] {
+        site.send(line).await;
+    }
+    throughout(OVERDUE, async || drop(site.shares("GET /", 2).await)).await;
+    eventually("it has its share", async || site.shares("GET /", 8).await == [4, 4]).await;
+    throughout(OVERDUE, async || assert_eq!(site.shares("GET /", 8).await, [4, 4])).await;
+    assert_eq!(site.apps[0].blocked(), 2);
+}
+
 #[tokio::test]
 async fn one_slow_path_on_all_instances_is_no_stall() {
     let site = Site::start(3, without_probes()).await;

@@ -9,7 +9,7 @@ use serde_json::json;
 use tokio::io::AsyncWriteExt;
 
 use super::{HOST, VERSIONS, header, mirror, proxy};
-use crate::bench::{Bench, SOON, loopback, until};
+use crate::bench::{Bench, SOON, eventually, loopback, until};
 use crate::client::{Raw, field, get, request2, status, text};
 use crate::services::endpoint;
 use crate::upstream::{Upstream, read_head};
@@ -76,8 +76,8 @@ async fn a_restarted_instance_with_its_old_address_may_not_listen_yet() {
     let scaler = async {
         bench.control.request_held().await;
         start(&bench, endpoint(address, 1));
-        until("it is released", || usage(&bench).held == 0).await;
-        tokio::time::sleep(Duration::from_millis(100)).await;
+        let has_refused = async || bench.control.upstreams(9).await.iter().any(|view| view.cause.is_some());
+        eventually("it has refused a connection", has_refused).await;
         Upstream::echo_at(address, "late").await
     };
     let (response, _upstream) = tokio::join!(get(bench.http, HOST), scaler);
