@@ -112,6 +112,11 @@ impl Access {
     pub fn has_limits_of(&self, other: &Access) -> bool {
         uncovered(&self.limits, &other.limits).next().is_none()
     }
+
+    /// The same for a rule that reads no request body.
+    pub(crate) fn has_limits_without_body_of(&self, other: &Access) -> bool {
+        uncovered(&self.limits, &other.limits).all(|field| field.path() == "max_body_bytes")
+    }
 }
 
 fn uncovered(own: &Values, other: &Values) -> impl Iterator<Item = &'static Field> {

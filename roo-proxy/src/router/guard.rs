@@ -136,11 +136,15 @@ impl Visit<'_> {
             };
             other.members.iter().any(|member| applies(member) && (cell == Counts::Always || lacks(&member.access)))
         };
+        let lacks_limit = |theirs: &Access| match self.entry.route.files() {
+            Some(_) => !self.access.has_limits_without_body_of(theirs),
+            None => !self.access.has_limits_of(theirs),
+        };
         (other.is_guarded() || other.replies)
             && !other.has(self.entry)
             && (other.restricts_access && counts(restriction, &|theirs| !self.access.is_as_strict_as(theirs))
                 || other.denies && counts(error, &|_| true)
-                || other.has_limits && counts(limit, &|theirs| !self.access.has_limits_of(theirs))
+                || other.has_limits && counts(limit, &lacks_limit)
                 || other.replies && counts(reply, &|_| true))
     }
 

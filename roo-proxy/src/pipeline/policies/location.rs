@@ -9,6 +9,7 @@ use crate::pipeline::context::RequestContext;
 use crate::pipeline::explain::Explainer;
 use crate::pipeline::response::ResponseHead;
 use crate::router::Entry;
+use crate::router::rewrite::public_path;
 use crate::router::spelling::below;
 use crate::upstream::address::Address;
 use crate::upstream::instance::Instance;
@@ -56,10 +57,12 @@ fn refresh_url(value: &str) -> Option<usize> {
 /// `None` for a relative URL, one of another site, and a path outside the destination's.
 fn public(url: &str, context: &RequestContext<'_>, instance: &Instance, keeps_path: bool) -> Option<String> {
     let host = std::str::from_utf8(&context.target.field).ok()?;
+    let mut names_upstream = false;
     let (origin, target) = match url.split_once("//") {
         Some((scheme @ ("http:" | "https:" | ""), rest)) => {
             let (authority, target) = rest.split_at(rest.find(['/', '?', '#', '\'', '"']).unwrap_or(rest.len()));
-            if !authority.eq_ignore_ascii_case(host) && !is_upstream(scheme, authority, context, instance) {
+            names_upstream = !authority.eq_ignore_ascii_case(host);
+            if names_upstream && !is_upstream(scheme, authority, context, instance) {
                 return None;
             }
             (format!("{}://{host}", if context.is_https() { "https" } else { "http" }), target)
@@ -73,6 +76,7 @@ fn public(url: &str, context: &RequestContext<'_>, instance: &Instance, keeps_pa
     let is_stripped = context.entry.route.settings().strip_prefix.is_some();
     let prefix = if is_stripped { context.entry.prefix().without_final_slash() } else { "" };
     let path = format!("{prefix}{}", below(path, &instance.upstream.destination.path)?);
+    let path = (names_upstream && !is_stripped).then(|| before_rewrite(&path, context)).flatten().unwrap_or(path);
     // Without the base path, `/base//evil.example` would name another host.
     let path = if origin.is_empty() {
         path.trim_start_matches(['/', '\\', '\t'])
@@ -80,6 +84,14 @@ fn public(url: &str, context: &RequestContext<'_>, instance: &Instance, keeps_pa
         path.strip_prefix('/').unwrap_or(&path)
     };
     Some(format!("{origin}/{path}{query}"))
+}
+
+/// The public path for one of the upstream's, if the rule's rewrite only replaces the start of a path.
+fn before_rewrite(path: &str, context: &RequestContext<'_>) -> Option<String> {
+    let [rewrite] = &context.entry.route.settings().rewrites[..] else { return None };
+    let changed = context.edits.path.as_deref().filter(|_| !rewrite.to.contains('$'))?;
+    let [sent, changed] = [&*context.request.path, changed].map(|it| it.split_once('?').map_or(it, |(path, _)| path));
+    public_path(context.entry, sent, changed, if path.is_empty() { "/" } else { path })
 }
 
 /// Whether it names the instance: by its address, by the destination's host, or by the public host with the instance's port.

@@ -22,6 +22,8 @@ keys! {
 
     SCOPED: bool = "scoped";
 
+    CLEAN_PATHS: bool = "clean_paths";
+
     REWRITE_LOCATION: bool = "rewrite_location";
 
     FILES_ROOT: Option<String> = "files.root";
@@ -32,6 +34,7 @@ keys! {
     FILES_LIST: bool = "files.list";
     FILES_IMMUTABLE: Vec<String> = "files.immutable";
     FILES_TYPES: Vec<(String, HeaderValue)> = "files.types";
+    FILES_HEADERS: Vec<(HeaderName, HeaderValue)> = "files.headers";
     FILES_FALLBACK: Option<String> = "files.fallback";
     FILES_NOT_FOUND: String = "files.not_found";
     RESPOND_BODY: Option<String> = "respond.body";
@@ -65,6 +68,8 @@ keys! {
     MAX_IN_FLIGHT_PER_INSTANCE: Option<u32> = "max_in_flight_per_instance";
     QUEUE_TIMEOUT: Option<Duration> = "queue.timeout";
     QUEUE_SIZE: u32 = "queue.size";
+
+    RESPONSE_HEADER_DEFAULTS: Vec<(HeaderName, HeaderValue)> = "headers.response.default";
 
     COMPRESS_TYPES: Option<Vec<String>> = "compress_types";
 

@@ -217,6 +217,8 @@ fn content() -> Vec<Field> {
             .value("PATH").example(r#"["/assets"]"#).read_by(files::path::prefix).since_level(4),
         row("files.types", Map, "extensions or paths, each with its media type").entry("extension").merged(Entries)
             .value("EXTENSION=TYPE").example(r#"{"gpx": "application/gpx+xml"}"#).read_by(respond::media_type).since_level(4),
+        row("files.headers", Map, "response headers to set on a file that the path leads to, but not on a fixed page or the upstream's response; an empty value removes one")
+            .with_flag("files-header").merged(Entries).example(r#"{"x-robots-tag": "none"}"#).template(placeholders::NAMES).since_level(5),
         row("files.fallback", Text, "the page that browsers get for a missing file, for single-page applications").value("PATH").example("/index.html")
             .read_by(files::path::page),
         row("files.not_found", Text, "the page that is sent with a 404, if it exists").falls_back_to("/404.html").value("PATH").example("/missing.html")

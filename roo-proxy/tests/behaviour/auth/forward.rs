@@ -87,6 +87,9 @@ async fn the_auth_service_gets_only_roos_own_description_of_the_request() {
             ("x-forwarded-port", "80"),
             ("x-forwarded-proto", "http"),
             ("x-forwarded-uri", "/admin?a=%2F"),
+            ("x-original-method", "POST"),
+            ("x-original-uri", "/admin?a=%2F"),
+            ("x-original-url", "http://shop.test/admin?a=%2F"),
             ("x-real-ip", client),
             ("x-request-id", field(&response, "x-request-id").unwrap()),
         ];

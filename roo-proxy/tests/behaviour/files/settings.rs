@@ -48,6 +48,33 @@ async fn an_existing_file_is_served_and_all_else_is_forwarded() {
 }
 
 #[tokio::test]
+async fn only_a_file_that_the_path_leads_to_gets_the_headers_for_files() {
+    let (server, app) = (named(&["a.css", "d/index.html", "shell.html"]), Upstream::echo("app").await);
+    let headers = json!({"response": {"set": {"x-kind": "other", "x-app": "1"}}});
+    for (lookup, value) in [("{path} {path}/", "file"), ("{path} {path}/ /shell.html", "file for {path}")] {
+        let files = json!({"root": server.path(""), "lookup": lookup, "headers": {"x-kind": value, "x-app": ""}});
+        server.rules(&app.url(), &[("", json!({"files": files, "headers": headers}))]);
+        for (target, is_file) in [("/a.css", true), ("/d", true), ("/d/", true), ("/none", false)] {
+            let (response, own) = (server.get(target, &[]).await, value.replace("{path}", target));
+            let expected = if is_file { [Some(&*own), None] } else { [Some("other"), Some("1")] };
+            assert_eq!([response.header("x-kind"), response.header("x-app")], expected, "{lookup}: {target}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_rule_that_only_serves_files_needs_no_body_limit_of_another() {
+    let (server, app) = (named(&["a.html"]), Upstream::echo("app").await);
+    for (limit, status) in [(json!({"max_body_bytes": 10}), 200), (json!({"rate_limit": "9/s"}), 400)] {
+        let mut other = json!({"to": app.url(), "files": {"root": server.path("")}, "match": {"exact": "/a.html"}});
+        other.as_object_mut().unwrap().extend(limit.as_object().unwrap().clone());
+        let files = format!("file:{}", server.path("").display());
+        server.rules(&files, &[("", json!({"files": {"try": "{path}.html"}})), ("/;page", other)]);
+        assert_eq!(server.get("/a", &[]).await.status, status, "{limit}");
+    }
+}
+
+#[tokio::test]
 async fn other_paths_are_tried_in_order() {
     let server =
         named(&["about.html", "about/team.html", "a", "a.html", "d/index.html", "old/about", "old/b", "shell.html"]);

@@ -80,6 +80,16 @@ async fn locations_that_name_the_upstream_become_public() {
         let response = Version::Http1.send(&bench, "GET /app/", &[("reply-location", &format!("{own}/base/a"))]).await;
         assert_eq!(header(&response, "location"), "https://shop.test/app/a");
     }
+    let route = json!({"to": own, "rewrite_location": true, "rewrite": {"from": "^/app/", "to": "/base/"}});
+    bench.only_routes(&[("shop.test:https", route.to_string())]);
+    for (sent, expected) in [
+        (format!("{own}/base/a?b"), "https://shop.test/app/a?b"),
+        (format!("{own}/other"), "https://shop.test/other"),
+        ("https://shop.test/base/a".to_owned(), "https://shop.test/base/a"),
+    ] {
+        let response = Version::Http1.send(&bench, "GET /app/x?y", &[("reply-location", &sent)]).await;
+        assert_eq!(header(&response, "location"), expected);
+    }
 }
 
 #[tokio::test]

@@ -130,7 +130,7 @@ impl Forward {
         // The verified claims of a JWT replace the client's headers, as they do for the upstream.
         let claims = &context.edits.headers;
         let passed = passed.filter(|field| !claims.removes(field.name));
-        let mut headers = Vec::with_capacity(request.fields.len() + 8);
+        let mut headers = Vec::with_capacity(request.fields.len() + 11);
         headers.extend(claims.added().map(|(name, value)| (name.clone(), value.clone())));
         headers.extend(passed.filter_map(|field| {
             Some((HeaderName::from_bytes(field.name).ok()?, HeaderValue::from_bytes(field.value).ok()?))
@@ -154,6 +154,10 @@ impl Forward {
             ("x-forwarded-uri", context.path_and_query()),
             ("x-forwarded-for", &client),
             ("x-real-ip", &client),
+            // For services that were written for nginx's `auth_request`.
+            ("x-original-method", request.method),
+            ("x-original-uri", context.path_and_query()),
+            ("x-original-url", &format!("{}://{host}{}", scheme.as_str(), context.path_and_query())),
         ] {
             add(HeaderName::from_static(name), value.as_bytes());
         }

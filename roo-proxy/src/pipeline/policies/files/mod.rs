@@ -24,6 +24,7 @@ use self::order::{Role, Step};
 use self::response::Presentation;
 use self::script::Scripts;
 use self::search::{Found, Search};
+use super::header_values::Templates;
 use super::{Decision, Policy, redirect};
 use crate::codec::{Request, items};
 use crate::fields::keys;
@@ -36,6 +37,7 @@ use crate::route::Access;
 use crate::route::files::FileSource;
 use crate::route::files::directory::DiskError;
 use crate::route::files::media_type::{MediaType, MediaTypes};
+use crate::route::policy::HeaderRules;
 use crate::router::Entry;
 use crate::router::index::AMBIGUOUS_PATH;
 use crate::router::spelling::below;
@@ -77,10 +79,15 @@ struct Files {
     /// Without the first slash.
     immutable: Vec<String>,
     types: MediaTypes,
+    /// `files.headers`.
+    headers: Option<(HeaderRules, Option<Templates>)>,
     access: Access,
     /// Whether the log already says why the source is unavailable.
     is_reported: AtomicBool,
 }
+
+/// Marks a request whose response gets `files.headers`.
+struct OwnFile;
 
 pub(super) fn compile(entry: &Entry) -> Option<Box<dyn Policy>> {
     Some(Box::new(Files::of(entry)?))
@@ -138,8 +145,16 @@ impl Policy for Files {
         }
     }
 
-    /// A lifetime from `headers.response` is meant for the files, and would make caches keep an error.
-    fn on_response(&self, _context: &RequestContext<'_>, response: &mut ResponseHead<'_>) {
+    fn on_response(&self, context: &RequestContext<'_>, response: &mut ResponseHead<'_>) {
+        if let Some((rules, templates)) = self.headers.as_ref().filter(|_| context.kept::<OwnFile>().is_some()) {
+            rules.remove.iter().for_each(|name| response.headers.remove(name.clone()));
+            rules.set.iter().for_each(|(name, value)| response.headers.set(name.clone(), value.clone()));
+            if let Some(templates) = templates {
+                let values = templates.values(context).unwrap_or_else(|| templates.fixed_values());
+                templates.apply(values, &mut response.headers);
+            }
+        }
+        // A lifetime from the route is meant for the files, and would make caches keep an error.
         let is_lifetime = |item: &[u8]| {
             let item = item.to_ascii_lowercase();
             item.starts_with(b"max-age") || item.starts_with(b"s-maxage")
@@ -168,6 +183,14 @@ impl Files {
                 .map(|path| path.trim_start_matches('/').into())
                 .collect(),
             types: MediaTypes::new(route.get(keys::FILES_TYPES)),
+            headers: route.has(keys::FILES_HEADERS).then(|| {
+                let (removed, set): (Vec<_>, _) =
+                    route.get(keys::FILES_HEADERS).into_iter().partition(|(_, value)| value.is_empty());
+                let remove = removed.into_iter().map(|(name, _)| name).collect();
+                let mut rules = HeaderRules { set, remove, ..HeaderRules::default() };
+                let templates = Templates::take(&mut rules);
+                (rules, templates)
+            }),
             access: route.access(),
             is_reported: AtomicBool::new(false),
         })
@@ -193,6 +216,9 @@ impl Files {
                 }
                 let (presentation, reason) =
                     (self.presentation(role, &path), (role == Role::NotFound).then_some(NOT_FOUND.reason));
+                if matches!(role, Role::Requested | Role::Index | Role::Tried) {
+                    self.mark_as_own(context);
+                }
                 Err(LocalReply { response: Box::new(file.respond(context, presentation)), reason })
             }
             Ok(Found::Script(mut run)) => {
@@ -202,6 +228,7 @@ impl Files {
             }
             Ok(Found::Nothing) => Ok(()),
             Ok(Found::Directory(location)) => {
+                self.mark_as_own(context);
                 let mut reply = redirect::reply(context, StatusCode::MOVED_PERMANENTLY, location);
                 reply.response.headers_mut().insert(CACHE_CONTROL, response::NO_CACHE);
                 Err(reply)
@@ -214,6 +241,12 @@ impl Files {
                 }
                 Err(reply)
             }
+        }
+    }
+
+    fn mark_as_own(&self, context: &mut RequestContext<'_>) {
+        if self.headers.is_some() {
+            context.keep(OwnFile);
         }
     }
 
