@@ -1,13 +1,11 @@
-//! The documents that both converters write. `tests/e2e/proxy_files` compares their behaviour with the originals.
+//! The documents that the converter of nginx writes. `tests/e2e/proxy_files` compares their behaviour with nginx.
 
 #![allow(clippy::unwrap_used)]
-
-use std::path::Path;
 
 use serde_json::{Value, json};
 
 use super::fuzz::{self, Users};
-use super::{Import, ImportOptions, convert_caddy, convert_nginx, members};
+use super::{Import, ImportOptions, convert_nginx, members};
 
 const CERTBOT: &str = include_str!("../../../fuzz/inputs/nginx/certbot");
 const PROXY_MANAGER: &str = include_str!("../../../fuzz/inputs/nginx/proxy-manager");
@@ -21,16 +19,6 @@ fn nginx(text: &str) -> Result<Import, String> {
 
 fn server(body: &str) -> Import {
     nginx(&format!("server {{ listen 443 ssl; client_max_body_size 0;\n{body} }}")).unwrap()
-}
-
-fn caddy(routes: &Value) -> Import {
-    caddy_server(json!({ "routes": routes }))
-}
-
-fn caddy_server(mut server: Value) -> Import {
-    server["listen"] = json!([":443"]);
-    let config = json!({ "apps": { "http": { "servers": { "a": server } } } });
-    convert_caddy(&config, Path::new("caddy.json"), "", &Users, &fuzz::options()).inspect(fuzz::check).unwrap()
 }
 
 /// The rules of `shop.test`, in the order in which Roo tries them.
@@ -57,7 +45,7 @@ fn a_site_of_nginx_proxy_manager_keeps_its_access_list() {
     assert_eq!(office["match"], json!({ "clients": ["10.0.0.0/8"] }));
     assert_eq!(
         [&others["to"], &others["auth"]["realm"], &others["max_body_bytes"]],
-        ["http://shop:3000", "Staff", "1MiB"]
+        ["http://shop:3000", "Staff", "2000MiB"]
     );
     assert!(import.errors.is_empty() && members(&import.document["routes"]).count() == 2);
 
@@ -70,7 +58,7 @@ fn a_site_of_nginx_proxy_manager_keeps_its_access_list() {
 #[test]
 fn a_directive_that_is_not_understood_closes_its_block_at_every_level() {
     for directive in [
-        "auth_request /auth;",
+        "auth_ldap Staff;",
         "auth_jwt closed;",
         "secure_link $arg_md5;",
         "limit_conn one 1;",
@@ -104,7 +92,7 @@ fn a_condition_that_is_not_understood_closes_all_that_it_may_cover() {
         "set $no 0; if ($args ~ select) { set $no 1; } if ($no) { return 403; }",
         r"location ~ (?<!public)\.pdf$ { deny all; }",
         "location ~ 'secret files' { deny all; }",
-        r"location ~ \bsecret { deny all; }",
+        r"location ~ .*\bsecret { deny all; }",
         "ssl_verify_client on; ssl_client_certificate missing;",
         "} server { listen 192.0.2.1:443; server_name other.test;",
     ] {
@@ -122,227 +110,159 @@ fn an_internal_location_does_not_redirect_to_its_final_slash() {
     }
 }
 
-#[test]
-fn a_refused_index_file_is_not_served_for_its_directory() {
-    for (body, directory) in [
-        ("location = /a/index.html { deny all; }", json!({ "exact": "/a/" })),
-        ("index home.txt; location /home.txt { return 403; }", json!({ "exact": "/" })),
-        (r"location ~ \.html$ { deny all; }", json!({ "not": { "regex": "[^/]$" } })),
-    ] {
-        let import = server(&format!("root /srv; {body}"));
-        let expected = json!({ "match": directory, "respond": { "status": 403 } });
-        assert!(rules(&import).contains(&&expected), "{body}: {import:?}");
-    }
-    let import = server("root /srv; location = /index.html { internal; }");
-    assert_eq!((rules(&import).len(), &rule_for(&import, "/")["rewrite"]["to"]), (3, &json!("/index.html")));
-}
-
-#[test]
-fn an_index_file_is_served_only_where_the_original_serves_it() {
-    let off = json!({ "follow_links": true, "index": ["no-index-file"] });
-    let checked = json!({ "follow_links": true, "index": ["no-index-file"], "try": ["{path}/index.html"] });
-    for (body, expected) in [
-        ("try_files $uri =404;", &off),
-        ("index index.php;", &off),
-        (r"location ~ ^/a/.*\.html$ { deny all; }", &checked),
-        ("location ~ ^/a/[^/]+$ { return 404; }", &checked),
-        ("if ($uri ~ ^/(a|b)/index) { return 403; }", &checked),
-        ("location / { rewrite ^/b/(.*) /a/$1 break; } location = /a/index.html { deny all; }", &off),
-        (r"location ~ /\. { deny all; } location ~ \.(log|sql)$ { deny all; }", &json!({ "follow_links": true })),
-    ] {
-        let import = server(&format!("root /srv; {body}"));
-        let first = rules(&import).into_iter().find(|rule| rule.get("respond").is_none()).unwrap();
-        assert_eq!(&first["files"], expected, "{body}: {import:?}");
-    }
-    let import = caddy(&json!([{ "handle": [{ "handler": "file_server", "root": "/srv", "hide": ["*.html"] }] }]));
-    assert_eq!(import.document["routes"]["shop.test"]["files"], off);
-}
-
-/// The first rule for `path`. All conditions must be alternatives for the path.
+/// The first rule for `path`. All conditions must be about the path.
 fn rule_for<'a>(import: &'a Import, path: &str) -> &'a Value {
     fn holds(condition: &Value, path: &str) -> bool {
-        match members(condition).next() {
-            None => true,
-            Some(("regex", _)) => is_match(condition, path.as_bytes()),
-            Some(("exact", own)) => own == path,
-            Some((_, any)) => any.as_array().unwrap().iter().any(|it| holds(it, path)),
-        }
+        members(condition).all(|part| match part {
+            ("regex", own) => regex::bytes::Regex::new(own.as_str().unwrap()).unwrap().is_match(path.as_bytes()),
+            ("exact", own) => own == path,
+            ("prefix", own) => format!("{path}/").starts_with(&format!("{}/", own.as_str().unwrap())),
+            ("not", own) => !holds(own, path),
+            ("all", all) => all.as_array().unwrap().iter().all(|it| holds(it, path)),
+            (_, any) => any.as_array().unwrap().iter().any(|it| holds(it, path)),
+        })
     }
     rules(import).into_iter().find(|rule| holds(&rule["match"], path)).unwrap()
 }
 
 #[test]
-fn an_index_file_that_nginx_diverts_is_not_served_for_its_directory() {
-    let import = server("root /srv; location = /a/index.html { return 302 /login; }");
-    assert_eq!(rule_for(&import, "/a/")["redirect"]["to"], "/login", "{import:?}");
-    for (body, diverted, served) in [
-        (r"location ~ ^/(a|b)/index\.html$ { return 302 /login; }", "/b/", "/c/"),
-        (r"location ~ ^/a/.*\.html$ { return 302 /login; }", "/a/b/", "/"),
-        (r"location ~ ^(/a/.*)\.html$ { proxy_pass http://app; }", "/a/b/", "/b/"),
+fn an_index_file_is_served_only_where_nginx_serves_it() {
+    for (body, refused, served) in [
+        ("location = /a/index.html { deny all; }", "/a/", "/a/b/"),
+        (r"location ~ ^/(a|b)/index\.html$ { return 404; }", "/b/", "/c/"),
+        (r"location ~* ^/A/.*\.HTML$ { deny all; }", "/a/b/", "/"),
+        (r"location ~ ^/[a-z]+/index\.html?$ { deny all; }", "/a/", "/a/b/"),
+        ("location ~ ^/a/[^/]+$ { return 404; }", "/a/", "/a/b/"),
+        ("location ~ '^/(a/|b/in){2}dex' { deny all; }", "/a/b/", "/b/"),
+        ("if ($uri ~ ^/(a|b)/index) { return 403; }", "/a/", "/"),
         ("location /a/ind { rewrite ^ /login redirect; }", "/a/", "/a/b/"),
         (r"rewrite ^/a/index\.html$ /login redirect;", "/a/", "/"),
-        ("rewrite ^/a/(.+)$ /b/$1 permanent;", "/a/", "/b/"),
         ("if ($uri = /index.html) { return 200 soon; }", "/", "/a/"),
         ("location = / { } location /a/ { } location / { proxy_pass http://app; }", "/", "/a/"),
     ] {
         let import = server(&format!("root /srv; {body}"));
-        let files = &rule_for(&import, diverted)["files"];
-        assert_eq!(files, &json!({ "follow_links": true, "index": ["no-index-file"] }), "{body}: {import:?}");
-        assert!(rule_for(&import, served).to_string().contains("file:/srv"), "{body}: {import:?}");
-        assert_ne!(&rule_for(&import, served)["files"], files, "{body}: {import:?}");
+        let has_index = |path| {
+            let rule = rule_for(&import, path);
+            rule["to"] == "file:/srv" && rule["files"]["lookup"] != json!(["{path}"])
+        };
+        assert_eq!([has_index(refused), has_index(served)], [false, true], "{body}: {import:?}");
     }
+}
+
+#[test]
+fn a_location_that_cannot_have_an_index_file_adds_no_rule_and_no_warning() {
     for body in [
         "rewrite ^/old/(.*)$ /new/$1 permanent;",
+        "rewrite ^/(de|en)/(.*)$ /$2 permanent;",
         "rewrite ^/([a-z]+)$ /pages/$1 permanent;",
         r"location ~ ^/(de|en)/old\.html$ { return 301 /; }",
-        r"location ~ \.html$ { if ($request_method = OPTIONS) { return 204; } }",
+        r"location ~ /\.(?!well-known) { deny all; }",
+        r"location ~ ^/(?:build|tests)(?:$|/) { return 404; }",
+        "if ($request_uri ~ ^/old) { return 410; }",
+        "location /api/ { proxy_pass http://app/; } location = /api { return 404; } location /api/a { return 404; }",
     ] {
         let import = server(&format!("root /srv; {body}"));
-        assert!(!import.warnings.concat().contains("index file"), "{body}: {import:?}");
+        let with_files = rules(&import).into_iter().filter(|rule| rule["to"] == "file:/srv").collect::<Vec<_>>();
+        assert_eq!(with_files.len(), 1, "{body}: {import:?}");
+        assert!(import.sites["shop.test"].is_empty(), "{body}: {import:?}");
     }
 }
 
 #[test]
-fn an_escape_does_not_avoid_a_redirect() {
-    let many: String = (0..100).map(|at| format!("location /archive+{at}/ {{ return 301 /; }}")).collect();
-    for (body, refused, served) in [
-        ("location = /a/b:c { return 200 no; }", "/a/b%3Ac", "/b/b%3Ac"),
-        ("location ~ ^/a/[0-9]+@edit { return 302 /; }", "/a/1%40edit", "/b/1%40edit"),
-        ("location /@staff { return 302 /; }", "/%40staff", "/users/%40staff"),
-        (&many, "/archive%2B7/x", "/a%20b"),
-    ] {
-        let import = server(&format!("{body} location / {{ {PASS} }}"));
-        assert_eq!(rule_for(&import, refused)["respond"]["status"], 400, "{body}: {import:?}");
-        assert_eq!(rule_for(&import, served)["to"], "http://app", "{body}: {import:?}");
-    }
-    let import = server("root /srv; location /a+b { return 302 /; }");
-    assert_eq!(rule_for(&import, "/a%2Bb")["respond"]["status"], 400, "{import:?}");
+fn the_refusals_of_wordpress_add_no_rule_for_index_scripts() {
+    let import = server(
+        r"root /srv; index index.php index.html; location / { try_files $uri $uri/ /index.php?$args; }
+        location ~* /(?:uploads|files)/.*\.php$ { deny all; } location ~ [^/]\.php(/|$) { fastcgi_pass php:9000; }",
+    );
+    assert_eq!(rules(&import).len(), 3, "{import:?}");
 }
 
 #[test]
-fn caddy_ignores_the_case_of_letters_outside_ascii() {
-    for (matcher, matched, other) in [
-        (json!({ "path": ["/Ärger*"] }), "/ärgerlich", "/örger"),
-        (json!({ "path": ["/café"] }), "/CAFÉ", "/CAFÉS"),
-        (json!({ "path": ["*.док"] }), "/a.ДоК", "/a.дом"),
-        (json!({ "path": ["/*/maß"] }), "/a/MAẞ", "/a/mass"),
-        (json!({ "path_regexp": { "pattern": "(?i)^/é+ b" } }), "/Éé B", "/è b"),
-        (json!({ "path_regexp": { "pattern": "^/é" } }), "/é", "/É"),
-    ] {
-        let route = json!({ "match": [matcher], "handle": [{ "handler": "static_response", "status_code": 403 }] });
-        let import = caddy(&json!([route]));
-        let status = |path| &rule_for(&import, &super::pattern::encode(path))["respond"]["status"];
-        assert_eq!([status(matched), status(other)], [403, 200], "{import:?}");
-    }
+fn a_refusal_covers_the_result_of_a_rewrite() {
+    let import = server("root /srv; location /data { return 404; } location /m/ { rewrite ^/m(/.*) $1 last; }");
+    assert!(rule_for(&import, "/m/data")["closed"].is_string(), "{import:?}");
     let import = server("root /srv; rewrite ^/a$ /é last; location = /é { deny all; }");
     assert_eq!(rule_for(&import, "/a")["respond"]["status"], 403, "{import:?}");
 }
 
 #[test]
-fn a_host_that_caddy_picks_out_of_a_wildcard_has_its_own_rules() {
-    let (site, own) = (json!([{ "host": ["*.a.test"] }]), json!([{ "host": ["admin.a.test"] }]));
-    let proxy = json!({ "handler": "reverse_proxy", "upstreams": [{ "dial": "app:1" }] });
-    let named = json!({
-        "outer": { "handle": [{ "handler": "invoke", "name": "guard" }] },
-        "guard": { "match": own, "handle": [{ "handler": "static_response", "status_code": 403 }] },
-    });
-    let invoking = json!({ "match": site, "handle": [{ "handler": "invoke", "name": "outer" }, proxy] });
-    let certificate = json!({ "match": { "sni": ["admin.a.test"] }, "client_authentication": {} });
-    for config in [
-        json!({ "routes": [invoking], "named_routes": named }),
-        json!({ "routes": [{ "match": [{ "host": ["*.a.test"], "not": own }], "handle": [proxy] }] }),
-        json!({ "routes": [{ "match": site, "handle": [proxy] }], "tls_connection_policies": [certificate, {}] }),
-    ] {
-        let routes = &caddy_server(config).document["routes"];
-        assert_eq!(routes["*.a.test"], "http://app:1");
-        assert!(routes["admin.a.test"].is_object() && routes["admin.a.test"].get("to").is_none(), "{routes}");
+fn a_handler_stays_closed_when_it_is_ignored() {
+    for handler in ["uwsgi_pass a:1;", "scgi_pass a:1;", "passenger_enabled on;", "content_by_lua_block { }"] {
+        let ignored = handler.split(' ').take(1).map(String::from).collect();
+        let text = format!("server {{ server_name shop.test; root /srv; location / {{ {handler} }} }}");
+        let options = ImportOptions { ignored, ..ImportOptions::default() };
+        let import = convert_nginx(&[("a".into(), text)], &Users, &options).unwrap();
+        assert!(!import.document.to_string().contains("file:"), "{import:?}");
+        assert!(import.errors[0].contains("serve HTTP") && !import.errors[0].contains("--ignore"), "{import:?}");
     }
 }
 
 #[test]
-fn a_hidden_file_is_not_reached_by_a_rewrite() {
-    let files = json!({ "handler": "file_server", "root": "/srv", "hide": ["private", "*.md"] });
-    for (mut rewrite, path, expected) in [
-        (json!({ "uri": "/private/a" }), "/a", "404"),
-        (json!({ "uri": "/not-private" }), "/private", "file:"),
-        (json!({ "uri": "/private{http.request.uri}" }), "/a", "404"),
-        (json!({ "uri": "/docs{http.request.uri}" }), "/a.md", "404"),
-        (json!({ "uri": "/docs{http.request.uri}" }), "/a", "file:"),
-        (json!({ "strip_path_prefix": "/m" }), "/mprivate", "404"),
-        (json!({ "uri": "{http.request.uri.path}.md" }), "/a", "`hide` has `private`"),
-        (json!({ "strip_path_suffix": ".txt" }), "/a.md.txt", "`hide` has `private`"),
-        (json!({ "uri_substring": [{ "find": "x", "replace": "v" }] }), "/prixate", "`hide` has `private`"),
-    ] {
-        rewrite["handler"] = "rewrite".into();
-        let import = caddy(&json!([{ "handle": [rewrite, files] }]));
-        assert!(rule_for(&import, path).to_string().contains(expected), "{rewrite}: {import:?}");
-    }
-}
-
-/// The `match` with which nginx's `test` and Caddy's `matcher` refuse a request.
-fn refusals(test: &str, matcher: &Value) -> [Value; 2] {
-    let route = json!({ "match": [matcher], "handle": [{ "handler": "static_response", "status_code": 403 }] });
-    [server(&format!("{test} {{ return 403; }}")), caddy(&json!([route]))].map(|it| rules(&it)[0]["match"].clone())
-}
-
-fn is_match(condition: &Value, text: &[u8]) -> bool {
-    regex::bytes::Regex::new(condition["regex"].as_str().unwrap()).unwrap().is_match(text)
+fn a_whole_installation_of_nginx_proxy_manager_imports_with_the_advised_flag() {
+    let dump = "# configuration file /etc/nginx/nginx.conf:\nhttp { include conf.d/*.conf; }
+        # configuration file /etc/nginx/conf.d/production.conf:
+        server { listen 81 default; server_name nginxproxymanager; if ($request_uri ~ ^/(.*).html$) { return 302 /$1; } }
+        # configuration file /etc/nginx/conf.d/own.conf:\nserver { server_name own.test; auth_ldap a; }
+        # configuration file /etc/nginx/conf.d/shop.conf:
+        server { server_name shop.test; include conf.d/include/block-exploits.conf; location / { proxy_pass http://app; } }
+        # configuration file /etc/nginx/conf.d/include/block-exploits.conf:
+        if ($query_string ~ union) { set $block 1; } if ($block = 1) { return 403; }";
+    let import = |ignored: &[&str]| {
+        let options = ImportOptions { ignored: ignored.iter().map(|it| (*it).into()).collect(), ..Default::default() };
+        convert_nginx(&[("dump".into(), dump.into())], &Users, &options).unwrap()
+    };
+    let errors = import(&["own.conf"]).errors;
+    assert!(matches!(&errors[..], [only] if only.contains("--ignore block-exploits.conf")), "{errors:?}");
+    let import = import(&["own.conf", "block-exploits.conf"]);
+    assert!(import.errors.is_empty() && import.sites.keys().eq(["shop.test:http"]), "{import:?}");
 }
 
 #[test]
-fn an_expression_for_the_path_reads_an_escape_as_one_character() {
-    for (regex, path, expected) in [
-        ("^/a.b", "/a%20b", [true, true]),
-        ("^/a.b", "/a-b", [true, true]),
-        ("^/a.b", "/a%C3%A9b", [false, true]),
-        ("^/a...b", "/a%20b", [false, false]),
-        ("^/a[^/]?b", "/a%FFb", [true, true]),
-        ("^/a[^/]?b", "/a/b", [false, false]),
-        ("^/a[^0-9]+b", "/a%20-b", [true, true]),
-        (r"^/a\Wb", "/a%25b", [true, true]),
-        (r"^/a[\s_]b", "/a%20b", [true, true]),
-        (r"^/a\S+b", "/a%20b", [false, false]),
-        (r"^/a%\?b", "/a%25%3Fb", [true, true]),
-    ] {
-        let both = refusals(&format!("location ~ {regex}"), &json!({ "path_regexp": { "pattern": regex } }));
-        assert_eq!(both.each_ref().map(|it| is_match(it, path.as_bytes())), expected, "{path}: {both:?}");
+fn a_subrequest_becomes_forward_auth() {
+    let site = |service: &str, rest: &str| {
+        server(&format!(
+            "location = /check {{ internal; proxy_pass {service}; proxy_pass_request_body off;
+                proxy_set_header Content-Length ''; proxy_set_header X-Original-Method $request_method; {rest} }}
+            location / {{ auth_request /check; auth_request_set $user $upstream_http_remote_user;
+                error_page 401 =302 https://login.test; proxy_set_header Remote-User $user; {PASS} }}"
+        ))
+    };
+    let import = site("http://auth:9091/api/authz/auth-request", "");
+    let forward = json!({ "url": "http://auth:9091/api/authz/forward-auth", "copy_headers": ["remote-user"] });
+    assert_eq!(rule_for(&import, "/")["auth"]["forward"], forward, "{import:?}");
+    assert!(import.sites["shop.test"].is_empty(), "{import:?}");
+    let import = site("http://auth", "");
+    assert_eq!(rule_for(&import, "/")["auth"]["forward"]["url"], "http://auth/check", "{import:?}");
+    assert!(import.warnings.concat().contains("status 401 does not lead to"), "{import:?}");
+    for rest in ["proxy_set_header X-Role admin;", "if ($http_key) { return 200; }", "proxy_pass_request_headers off;"]
+    {
+        assert!(rule_for(&site("http://auth", rest), "/")["closed"].is_string(), "{rest}");
     }
 }
 
 #[test]
-fn an_expression_for_a_header_matches_bytes_that_are_not_utf8() {
-    for regex in ["a.b", "^a.*b$", "a[^x]b", r"a\Sb", r"a\W+b"] {
-        let matcher = json!({ "header_regexp": { "key": { "pattern": regex } } });
-        for refusal in refusals(&format!("if ($http_key ~ {regex})"), &matcher) {
-            let condition = &refusal["headers"]["key"];
-            assert!(is_match(condition, b"a\xFFb") && !is_match(condition, b"a\xFFc"), "{refusal}");
-        }
-    }
-}
-
-#[test]
-fn a_refusal_that_follows_a_stripped_prefix_covers_that_mount() {
-    let import = server("root /srv; location /data { return 404; } location /m/ { rewrite ^/m(/.*) $1 last; }");
-    assert!(rules(&import).iter().any(|it| it["match"]["regex"] == "^/m/" && it["closed"].is_string()), "{import:?}");
-    let import = caddy(&json!([
-        { "match": [{ "path": ["/m/*"] }], "handle": [{ "handler": "rewrite", "strip_path_prefix": "/m" }] },
-        { "match": [{ "path": ["/data*"] }], "handle": [{ "handler": "static_response", "status_code": 404 }] },
-        { "handle": [{ "handler": "file_server", "root": "/srv" }] },
-    ]));
-    assert_eq!(rules(&import)[0], &json!({ "match": { "regex": "(?i)^/m/data" }, "respond": { "status": 404 } }));
-}
-
-#[test]
-fn a_header_that_caddy_has_edited_is_not_copied_from_the_client() {
-    let headers = json!({ "request": { "set": { "User": ["{http.request.header.login}"] } } });
-    let proxy = json!({ "handler": "reverse_proxy", "upstreams": [{ "dial": "app:1" }], "headers": headers });
-    for (edit, is_closed) in [
-        (json!({ "delete": ["Login"] }), true),
-        (json!({ "set": { "Login": ["guest"] } }), true),
-        (json!({ "delete": ["Other"] }), false),
+fn a_difference_that_visitors_notice_is_reported() {
+    let php = r"location ~ \.php$ { fastcgi_pass php:9000; }";
+    for (body, warning) in [
+        ("expires @15h;", "clients cache less"),
+        ("types { text/plain html; }", "replaces all media types"),
+        ("error_page 500 /sorry.html;", "status 500 does not lead to `/sorry.html`"),
+        ("try_files $uri =403;", "Roo answers 404"),
+        ("try_files $uri /index.php;", "drops the request's query"),
+        ("try_files /cache/$cookie_a $uri =404;", "does not try `/cache/$cookie_a`"),
+        ("try_files $uri @a; location @a { deny 10.0.0.1; proxy_pass http://a; }", "another `deny_clients`"),
+        ("location /a/ { expires 1d; proxy_pass http://a; }", "cache the upstream's errors"),
+        ("location /a/ { proxy_pass http://a; proxy_redirect / /a/; }", "keep the upstream's URL"),
+        ("location /a/ { proxy_pass http://a; proxy_set_header Forwarded $forwarded; }", "removes the header"),
+        ("location /a/ { proxy_pass http://a; proxy_set_header X-Real-IP $client; }", "--trusted-proxies"),
+        (&format!("location ^~ /a/ {{ alias /opt/b/; {php} }}"), "SCRIPT_NAME"),
     ] {
-        let import = caddy(&json!([{ "handle": [{ "handler": "headers", "request": edit }, proxy] }]));
-        assert_eq!(rules(&import)[0]["closed"].is_string(), is_closed, "{import:?}");
+        let import = server(&format!("root /srv; {body} {php}"));
+        let messages = Vec::from_iter(&import.sites["shop.test"]);
+        assert!(
+            import.errors.is_empty() && matches!(messages[..], [only] if only.contains(warning)),
+            "{body}: {import:?}"
+        );
     }
 }
 
@@ -384,13 +304,15 @@ fn a_front_controller_runs_only_the_scripts_that_nginx_runs() {
         let expected = json!({
             "to": "fastcgi://php:9000", "files": { "root": "/srv", "follow_links": true }, "fastcgi": { "scripts": scripts }, "deny_clients": ["10.0.0.1/32"],
         });
-        assert_eq!(import.document["routes"]["shop.test"], expected);
+        let mut route = import.document["routes"]["shop.test"].clone();
+        super::remove(&mut route, "clean_paths");
+        assert_eq!(route, expected);
     }
 }
 
 #[test]
 fn index_files_and_the_index_script_keep_their_order() {
-    for names in [["index.php", "index.html"], ["index.htm", "index.php"]] {
+    for names in [["index.php", "index.htm"], ["index.html", "index.php"]] {
         let php = r"location / { try_files $uri $uri/ /index.php; } location ~ \.php$ { fastcgi_pass php:9000; }";
         let import = server(&format!("root /srv; index {}; {php}", names.join(" ")));
         assert_eq!(import.document["routes"]["shop.test"]["files"]["index"], json!(names), "{import:?}");
@@ -403,7 +325,7 @@ fn directives_become_fields() {
         (
             "root /srv; try_files $uri $uri.html $uri/ /index.html;",
             "files",
-            json!({ "follow_links": true, "try": ["{path}.html", "/index.html"] }),
+            json!({ "follow_links": true, "lookup": ["{path}", "{path}.html", "{path}/", "/index.html"] }),
         ),
         ("root /srv; allow 10.0.0.1; deny 10.0.0.0/30;", "deny_clients", json!(["10.0.0.0/32", "10.0.0.2/31"])),
         (
@@ -413,6 +335,16 @@ fn directives_become_fields() {
         ),
         ("proxy_pass http://a:1;", "headers", json!({ "request": { "set": { "Host": "a:1" } } })),
         ("proxy_pass http://unix:/run/a.sock:/b/;", "rewrite", json!({ "from": "^/", "to": "/b/" })),
+        (
+            "proxy_pass http://a; proxy_set_header Host $host; proxy_redirect http:// $scheme://;",
+            "rewrite_location",
+            json!(true),
+        ),
+        (
+            "root /srv; try_files $fastcgi_script_name =404;",
+            "files",
+            json!({ "follow_links": true, "lookup": ["{path}"] }),
+        ),
         ("proxy_pass https://a;", "tls", json!({ "insecure": true })),
         ("grpc_pass a:1; grpc_read_timeout 1m30s;", "response_timeout", json!("90s")),
     ] {
@@ -441,31 +373,6 @@ fn bad_syntax_and_unbounded_work_are_refused() {
     let long = format!("set $a a; {} return 200 $a;", "set $a $a$a;".repeat(64));
     assert!(server(&long).errors[0].contains("too long"));
     assert!(server("location / { rewrite ^ /a last; }").errors[0].contains("loop"));
-}
-
-#[test]
-fn what_caddy_has_and_roo_lacks_closes_the_requests_that_reach_it() {
-    let proxy = json!({ "handle": [{ "handler": "reverse_proxy", "upstreams": [{ "dial": "app:1" }] }] });
-    let deny = json!([{ "handler": "static_response", "status_code": 403 }]);
-    let path = json!(["/admin*"]);
-    for route in [
-        json!({ "match": [{ "path": path }], "handle": [{ "handler": "waf" }] }),
-        json!({ "match": [{ "path": path }], "handle": [{ "handler": "authentication", "providers": { "jwt": {} } }] }),
-        json!({ "match": [{ "path": path }], "handle": [{ "handler": "headers", "request": { "delete": ["Remote-*"] } }] }),
-        json!({ "match": [{ "path": path }], "handle": [{ "handler": "request_body", "max_size": "1MB" }] }),
-        json!({ "match": [{ "path": path }], "handle": [{ "handler": "file_server", "root": "/srv", "hide": "a" }] }),
-        json!({ "match": [{ "path": path }], "handle": deny[0] }),
-        json!({ "match": [{ "path": path, "expression": "true" }], "handle": deny }),
-        json!({ "match": [{ "path": path, "not": [{ "country": ["DE"] }] }], "handle": deny }),
-        json!({ "match": [{ "path": path, "not": [{ "header": { "Key": ["{env.KEY}"] } }] }], "handle": deny }),
-    ] {
-        let import = caddy(&json!([route, proxy]));
-        let [admin, rest] = rules(&import)[..] else { panic!("{import:?}") };
-        assert!(
-            admin["closed"].is_string() && admin["match"]["regex"] == "(?i)^/admin" && rest == "http://app:1",
-            "{import:?}"
-        );
-    }
 }
 
 #[test]

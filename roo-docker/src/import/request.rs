@@ -1,5 +1,7 @@
 //! What is known of a request at one point of a configuration.
 
+mod index;
+
 use serde_json::{Value, json};
 
 use super::condition::Condition;
@@ -25,6 +27,8 @@ enum Path {
     Fixed(String),
     /// Only its start is known.
     Starts(String),
+    /// A directory's path, followed by this name.
+    Index(Box<Path>, String),
 }
 
 pub(super) const AFTER_REWRITE: &str = "tests a URL that was rewritten before, which Roo cannot do; test the original URL, or proxy it where it is rewritten";
@@ -36,6 +40,24 @@ impl Request {
 
     pub(super) fn fixed_path(&self) -> Option<&str> {
         if let Path::Fixed(path) = &self.path { Some(path) } else { None }
+    }
+
+    pub(super) fn is_index(&self) -> bool {
+        matches!(self.path, Path::Index(..))
+    }
+
+    /// Whether the path starts with a fixed script's, and goes on with a `PATH_INFO`.
+    pub(super) fn has_fixed_script(&self) -> bool {
+        matches!(&self.path, Path::Starts(start) if start.ends_with(".php/"))
+    }
+
+    /// Whether the path may end with a slash.
+    pub(super) fn may_be_directory(&self) -> bool {
+        match &self.path {
+            Path::Fixed(path) => path.ends_with('/'),
+            Path::Original => self.known.iter().all(index::admits_directory),
+            _ => true,
+        }
     }
 
     /// What the rewrites put before the path. `None` if they do more than remove and add a start.
@@ -65,34 +87,30 @@ impl Request {
     /// Turns a condition on the current request into one on the original, without what is known. `None` if there is none.
     pub(super) fn test(&self, condition: &Condition, patterns: &Patterns) -> Option<Condition> {
         let reduced = |original: Condition| decided(&self.known, &original).unwrap_or(original);
-        condition.map(&|leaf| self.original(leaf, patterns).map(reduced)).map(reduced)
+        condition.map(&|leaf| self.path.original(leaf, patterns).map(reduced)).map(reduced)
     }
 
-    fn original(&self, leaf: &Condition, patterns: &Patterns) -> Option<Condition> {
-        match (&self.path, leaf) {
-            (Path::Fixed(_) | Path::Starts(_), Condition::Field("query", _)) => None,
-            (Path::Original, _) | (_, Condition::Field(..)) => Some(leaf.clone()),
-            (Path::Fixed(path), _) => decided(&[Condition::exact(&pattern::encode(path))], leaf),
-            (Path::Starts(start), _) => decided(&[Condition::starts(&pattern::encode(start))], leaf),
-            (Path::Stripped(prefix), Condition::Path(path)) if path.ignores_case || path.text == "/" => {
-                Some(Condition::path(&format!("{prefix}{}", path.text), path.is_whole, true))
-            }
-            (Path::Stripped(prefix), Condition::Path(path)) => {
-                let own = format!("^{}{}", pattern::escape(&path.text), if path.is_whole { "$" } else { "" });
-                patterns.get(&pattern::after(prefix, &own)?).map(Condition::Regex)
-            }
-            (Path::Stripped(prefix), Condition::Regex(own)) => {
-                patterns.get(&pattern::after(prefix, own.as_str())?).map(Condition::Regex)
-            }
-            _ => None,
-        }
+    /// Whether a condition on the original request is known to hold, or known not to.
+    pub(super) fn decides(&self, condition: &Condition) -> Option<Condition> {
+        decided(&self.known, condition)
+    }
+
+    /// Appends the name of an index file to the path of a directory.
+    pub(super) fn add_index(&mut self, name: &str) {
+        self.rewrites.push(json!({ "from": WHOLE_PATH, "to": format!("${{1}}{name}") }));
+        self.path = Path::Index(Box::new(std::mem::take(&mut self.path)), name.to_owned());
     }
 
     /// Replaces the path and the query.
     pub(super) fn rewrite(&mut self, to: &Template) -> Result<(), String> {
+        // The client's path replaces the result of all earlier rewrites.
+        if to.0.contains(&Piece::path(0)) {
+            (self.rewrites, self.path) = Default::default();
+        }
         if to.0 == [Piece::path(self.stage()), Piece::Query] {
             return Ok(());
         }
+        let has_slash = to.0.get(1) == Some(&Piece::path(self.stage())) && !to.start().ends_with('/');
         self.rewrites.push(to.rewrite(self.stage())?);
         let start = to.start().split('?').next().unwrap_or_default();
         let is_fixed = start != to.start() || matches!(to.0[..], [_] | [_, Piece::Query]);
@@ -105,7 +123,7 @@ impl Request {
                 Path::Starts(String::new())
             }
             _ if is_fixed => Path::Fixed(start.to_owned()),
-            _ => Path::Starts(start.to_owned()),
+            _ => Path::Starts(format!("{start}{}", if has_slash { "/" } else { "" })),
         };
         Ok(())
     }
@@ -118,7 +136,11 @@ impl Request {
 
     /// Replaces the start of the path.
     pub(super) fn replace_start(&mut self, start: &str, to: &str) {
-        if start != to {
+        if start == to {
+            return;
+        }
+        let fixed = self.fixed_path().and_then(|path| Some(format!("{to}{}", path.strip_prefix(start)?)));
+        if fixed.is_none_or(|path| self.rewrite(&Template::of(&path).with_query()).is_err()) {
             self.replace(&format!("^{}", pattern::escape(start)), &to.replace('$', "$$"));
         }
     }
@@ -147,6 +169,38 @@ impl Request {
             all => document["rewrite"] = all.into(),
         }
         document
+    }
+}
+
+impl Path {
+    fn original(&self, leaf: &Condition, patterns: &Patterns) -> Option<Condition> {
+        match (self, leaf) {
+            (Path::Index(directory, _), Condition::Field(..)) => directory.original(leaf, patterns),
+            (Path::Index(directory, name), _) => {
+                index::directories(leaf, name, patterns)?.map(&|leaf| directory.original(leaf, patterns))
+            }
+            (Path::Fixed(_) | Path::Starts(_), Condition::Field("query", _)) => None,
+            (Path::Original, _) | (_, Condition::Field(..)) => Some(leaf.clone()),
+            (Path::Fixed(path), _) => decided(&[Condition::exact(&pattern::encode(path))], leaf),
+            // The script's name decides, unless the expression is about what follows it.
+            (Path::Starts(start), Condition::Regex(own))
+                if start.ends_with(".php/") && !own.as_str().replace('\\', "").contains("php/") =>
+            {
+                Some(own.matches(&pattern::encode(&format!("{start}page"))).into())
+            }
+            (Path::Starts(start), _) => decided(&[Condition::starts(&pattern::encode(start))], leaf),
+            (Path::Stripped(prefix), Condition::Path(path)) if path.ignores_case || path.text == "/" => {
+                Some(Condition::path(&format!("{prefix}{}", path.text), path.is_whole, true))
+            }
+            (Path::Stripped(prefix), Condition::Path(path)) => {
+                let own = format!("^{}{}", pattern::escape(&path.text), if path.is_whole { "$" } else { "" });
+                patterns.get(&pattern::after(prefix, &own)?).map(Condition::Regex)
+            }
+            (Path::Stripped(prefix), Condition::Regex(own)) => {
+                patterns.get(&pattern::after(prefix, own.as_str())?).map(Condition::Regex)
+            }
+            _ => None,
+        }
     }
 }
 

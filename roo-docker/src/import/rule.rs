@@ -21,9 +21,6 @@ pub(super) type Rules = Vec<Rule>;
 /// The error says why the requests are closed, with the file, the line and the fix.
 pub(super) type Outcome = Result<Rules, String>;
 
-/// `files.index` for directories without an index file: a name that no file has.
-pub(super) const NO_INDEX: &str = "no-index-file";
-
 pub(super) const RULES_MAX: usize = 999;
 
 pub(super) fn always(document: Value, place: &str) -> Rules {
@@ -70,6 +67,7 @@ pub(super) fn choose(branches: Vec<(Condition, Outcome)>, otherwise: Outcome) ->
         }
     }
     rules.reverse();
+    rules.dedup_by(|later, earlier| later.when == earlier.when);
     rules
 }
 
@@ -155,29 +153,7 @@ pub(super) fn guarded(mut document: Value, guards: &Value) -> Result<Value, Stri
     Ok(document)
 }
 
-/// A document that serves a file of `files` if it exists, and is `other` otherwise.
-pub(super) fn file_or(files: &Value, mut other: Value) -> Result<Value, String> {
-    let Some(root) = directory(files).filter(|_| !refuses(&other)) else { return Ok(files.clone()) };
-    if !forwards(&other) || files["rewrite"] != other["rewrite"] || other.get("files").is_some() {
-        return Err(
-            "has a fallback for missing files that Roo lacks; use a file, or an upstream for the same path".into()
-        );
-    }
-    other["files"]["root"] = root.into();
-    for (name, value) in members(&files["files"]).filter(|(name, _)| matches!(*name, "index" | "try")) {
-        other["files"][name] = value.clone();
-    }
-    let guards = members(files).filter(|(name, _)| GUARDS.contains(name));
-    guarded(other, &guards.map(|(name, value)| (name, value.clone())).collect())
-}
-
 const HOP_BY_HOP: &str = "connection upgrade keep-alive te transfer-encoding content-length expect proxy-connection";
-const FORWARDING: &str = "x-forwarded-for x-forwarded-proto x-forwarded-host x-forwarded-port x-real-ip x-request-id";
-
-/// Whether Roo gives this request header the value that proxies usually compute.
-pub(super) fn is_forwarding(name: &str) -> bool {
-    is_listed(FORWARDING, &name.to_ascii_lowercase())
-}
 
 /// Adds an edit to `headers.request` or `headers.response`. The `operation` is `set`, `add` or `remove`.
 pub(super) fn edit_header(

@@ -27,14 +27,24 @@ struct Clients {
 
 impl State<'_> {
     /// The content of the location, behind its guards.
-    pub(super) fn admit(self) -> Outcome {
-        if let Some(request) = self.get("auth_request").filter(|request| request.arg(0) != "off") {
-            // The service trusts headers such as X-Original-URL, which Roo would take from the client.
-            return Err(request.fault("is not converted; write this rule with `auth.forward` or `auth.oidc`"));
+    pub(super) fn admit(mut self) -> Outcome {
+        if self.is_subrequest {
+            return self.content();
         }
         let Clients { allowed, denied, allows_rest } = clients(&self.all(&["allow", "deny"]))?;
         let list = |networks: &[IpNet]| networks.iter().map(IpNet::to_string).collect::<Value>();
-        let (mut guards, password) = (self.limits()?, self.password()?);
+        let (mut guards, mut password) = (self.limits()?, self.password()?);
+        if let Some(forward) = self.forward_auth()? {
+            // A client that needs no login could send the headers that name the user.
+            if let Some(any) = self.get("satisfy").filter(|it| it.has("any"))
+                && (password.is_some() || forward.get("copy_headers").is_some())
+            {
+                return Err(
+                    any.fault("is not supported with `auth_request` and a password or `auth_request_set`; remove it")
+                );
+            }
+            password.get_or_insert_default()["forward"] = forward;
+        }
         let mut without_password = NEVER;
         if password.is_some() && self.is("satisfy", "any") {
             let within = |all: &[IpNet]| if all.is_empty() { NEVER } else { Condition::Field("clients", list(all)) };
@@ -51,6 +61,8 @@ impl State<'_> {
             }
         }
         self.context.spend(allowed.len() + denied.len())?;
+        self.guards = guards.clone();
+        password.iter().for_each(|auth| self.guards["auth"] = auth.clone());
         let (location, content) = (self.location(), self.content()?);
         let behind = |guards: &Value| {
             Ok(rule::edit(content.clone(), |document| rule::guarded(document, guards).map_err(|it| location.fault(it))))

@@ -9,21 +9,22 @@ const TRANSLATED: &str = "location if set rewrite return break listen server_nam
     error_page proxy_pass proxy_set_header proxy_hide_header proxy_redirect proxy_read_timeout proxy_connect_timeout \
     proxy_ssl_verify proxy_ssl_name proxy_ssl_trusted_certificate grpc_pass grpc_set_header grpc_hide_header \
     grpc_read_timeout grpc_connect_timeout fastcgi_pass fastcgi_param fastcgi_hide_header fastcgi_read_timeout \
-    fastcgi_connect_timeout more_set_headers more_clear_headers";
+    fastcgi_connect_timeout more_set_headers more_clear_headers expires types auth_request_set \
+    proxy_pass_request_body";
 
 /// Tuning, logs, caches, TLS parameters, and definitions that matter only where they are used.
 const HARMLESS: &str = "user pid daemon env events load_module master_process pcre_jit thread_pool worker_* access_log \
     error_log log_* rewrite_log open_log_file_cache uninitialized_variable_warn sendfile* tcp_* aio* directio* \
     output_buffers postpone_output keepalive* lingering_* send_timeout reset_timedout_connection client_body_* \
-    client_header_* large_client_header_buffers server_tokens server_names_hash_* variables_hash_* map_hash_* types* \
+    client_header_* large_client_header_buffers server_tokens server_names_hash_* variables_hash_* map_hash_* types_* \
     charset* source_charset override_charset gzip_* gunzip brotli* zstd* http2* http3* quic_* resolver* open_file_cache* \
-    etag expires if_modified_since max_ranges chunked_transfer_encoding absolute_redirect port_in_redirect \
+    etag if_modified_since max_ranges chunked_transfer_encoding absolute_redirect port_in_redirect \
     server_name_in_redirect underscores_in_headers ignore_invalid_headers autoindex_* recursive_error_pages \
     ssl_certificate ssl_certificate_key ssl_trusted_certificate ssl_ciphers ssl_prefer_server_ciphers ssl_dhparam \
     ssl_ecdh_curve ssl_session_* ssl_stapling* ssl_buffer_size ssl_early_data ssl_password_file proxy_http_version \
     proxy_ssl_server_name proxy_ssl_protocols proxy_ssl_ciphers proxy_ssl_session_reuse proxy_headers_hash_* \
     fastcgi_index fastcgi_split_path_info fastcgi_keep_conn uwsgi_param limit_req_status limit_req_log_level \
-    limit_conn_zone limit_conn_status limit_conn_log_level real_ip_* auth_request_set geo geoip* split_clients \
+    limit_conn_zone limit_conn_status limit_conn_log_level real_ip_* geo geoip* split_clients \
     sub_filter_* valid_referers";
 
 /// The same, after a module's name such as `proxy_`.
@@ -36,8 +37,16 @@ const REPORTED: &str = "proxy_cache fastcgi_cache proxy_cookie_* limit_rate* mir
 /// Switches that do nothing with this value.
 const DEFAULTS: [(&str, &str); 2] = [
     ("off", "ssi modsecurity disable_symlinks proxy_store limit_req_dry_run pagespeed"),
-    ("on", "merge_slashes proxy_pass_request_headers proxy_pass_request_body"),
+    ("on", "merge_slashes proxy_pass_request_headers"),
 ];
+
+/// Stands for a directive or an included file that the user leaves out.
+pub(super) const IGNORED: &str = "--ignore";
+
+/// Whether the directive answers the requests of its location.
+pub(super) fn is_handler(name: &str) -> bool {
+    name.ends_with("_pass") || is_listed("content_by_lua* js_content perl passenger_enabled", name)
+}
 
 pub(super) fn is_harmless(name: &str) -> bool {
     let rest = ["proxy_", "fastcgi_", "grpc_", "uwsgi_", "scgi_"].iter().find_map(|module| name.strip_prefix(module));
@@ -50,19 +59,29 @@ pub(super) fn check(context: &Context<'_>, block: &[Directive]) -> Result<(), St
     for directive in block {
         let (name, first) = (directive.name.as_str(), directive.arg(0));
         match name {
-            "types" if directive.block.is_empty() => context.warn(directive.fault("is left out; see `files.types`")),
+            IGNORED => context.warn(directive.fault(format!("leaves out {}", quoted(first)))),
             _ if is_listed(TRANSLATED, name) || is_harmless(name) => {}
             _ if DEFAULTS.iter().any(|(value, names)| first == *value && is_listed(names, name)) => {}
             _ if is_listed(REPORTED, name) && first == "off" => {}
             _ if is_listed(REPORTED, name) => context.warn(directive.fault("is left out: Roo has no such setting")),
             "set_real_ip_from" => {
-                context.warn("each node needs --trusted-proxies in place of `set_real_ip_from`".into())
+                context.note("each node needs --trusted-proxies in place of `set_real_ip_from`".into())
             }
             "include" => {
-                let fix = "import the output of `nginx -T`, or leave the file out with --ignore";
+                let name = first.rsplit('/').next().unwrap_or(first);
+                let fix = format!("import the output of `nginx -T`, or leave the file out with --ignore {name}");
                 return Err(directive.fault(format!("of {} finds no file; {fix}", quoted(first))));
             }
-            _ => return Err(directive.fault("is not supported; remove it, or leave it out with --ignore")),
+            _ if is_handler(name) => {
+                let how = if name == "uwsgi_pass" { " (uWSGI's option `http-socket`)" } else { "" };
+                let fix = format!("let the application serve HTTP{how}, and use `proxy_pass`");
+                return Err(directive.fault(format!("is not supported; {fix}")));
+            }
+            _ => {
+                return Err(
+                    directive.fault(format!("is not supported; remove it, or leave it out with --ignore {name}"))
+                );
+            }
         }
     }
     Ok(())
@@ -71,9 +90,11 @@ pub(super) fn check(context: &Context<'_>, block: &[Directive]) -> Result<(), St
 /// What a file of nginx, Debian, Certbot, SWAG or Nginx Proxy Manager amounts to, for a site's file that comes without it.
 pub(super) fn stock_include(path: &str) -> Option<&'static str> {
     Some(match path.strip_prefix("/etc/nginx/").unwrap_or(path) {
-        "mime.types" | "fastcgi_params" | "uwsgi_params" | "/etc/letsencrypt/options-ssl-nginx.conf" => "",
+        "mime.types" => "types {}",
+        "fastcgi_params" | "uwsgi_params" | "/etc/letsencrypt/options-ssl-nginx.conf" => "",
         "snippets/snakeoil.conf" | "/config/nginx/ssl.conf" | "/config/nginx/resolver.conf" => "",
-        "proxy_params" | "/config/nginx/proxy.conf" => "proxy_set_header Host $host;",
+        "proxy_params" => "proxy_set_header Host $host;",
+        "/config/nginx/proxy.conf" => "proxy_set_header Host $host; proxy_redirect http:// $scheme://;",
         "fastcgi.conf" | "snippets/fastcgi-php.conf" => "fastcgi_param SCRIPT_FILENAME $request_filename;",
         other => match other.strip_prefix("conf.d/include/")? {
             "ssl-ciphers.conf" | "ssl-cache.conf" | "letsencrypt-acme-challenge.conf" | "assets.conf" => "",

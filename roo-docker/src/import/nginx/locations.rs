@@ -21,7 +21,7 @@ enum Target<'a> {
     /// With those around it.
     Location(Vec<&'a Directive>),
     /// nginx redirects `/api` to the proxied location `/api/`, unless `/api` is a location too.
-    FinalSlash(&'a str),
+    FinalSlash(Vec<&'a Directive>),
     Closed(String),
 }
 
@@ -64,10 +64,10 @@ impl<'a> State<'a> {
                 continue;
             }
             let outcome = match target {
-                Target::Location(blocks) => self.within(&condition)?.enter(blocks),
-                Target::FinalSlash(path) => {
-                    let to = format!("{}$1", pattern::encode(path));
-                    self.answer(json!({ "redirect": { "from": "^/[^?]*(.*)", "to": to, "status": 301 } }))
+                Target::Location(blocks) => self.after(&branches, &condition)?.enter(blocks),
+                Target::FinalSlash(blocks) => {
+                    let state = Self { blocks, ..self.clone() };
+                    state.redirect_to_directory(&pattern::encode(head(state.location()).1))
                 }
                 Target::Closed(reason) => Err(reason),
             };
@@ -76,7 +76,22 @@ impl<'a> State<'a> {
             }
             branches.push((condition, outcome));
         }
-        Ok(rule::choose(branches, self.enter(Vec::new())))
+        let rest = self.after(&branches, &ALWAYS)?.enter(Vec::new());
+        Ok(rule::choose(branches, rest))
+    }
+
+    /// The state of the requests that meet `condition` and no earlier branch.
+    fn after(&self, branches: &[(Condition, Outcome)], condition: &Condition) -> Result<Self, String> {
+        let mut state = self.within(condition)?;
+        self.context.spend(branches.len() / 8)?;
+        // A few are enough to keep the search for an index file from repeating them.
+        let earlier = branches.iter().map(|(earlier, _)| earlier).filter(|earlier| !earlier.excludes(condition));
+        earlier.take(64).for_each(|earlier| state.request.assume(earlier.clone().negated()));
+        Ok(state)
+    }
+
+    pub(super) fn redirect_to_directory(&self, path: &str) -> Outcome {
+        self.reply(json!({ "redirect": { "from": "^/[^?]*(.*)", "to": format!("{path}$1"), "status": 301 } }))
     }
 
     pub(super) fn count_search(&mut self) -> Result<(), String> {
@@ -118,7 +133,7 @@ impl<'a> State<'a> {
         for location in with(&["", "=", "^~"]).filter(|it| passes(it)) {
             let (path, blocks) = (head(location).1, chain(location));
             let is_hidden = !self.is_internal && blocks.iter().any(|it| named(&it.block, "internal").count() > 0);
-            let target = if is_hidden { Target::Location(blocks) } else { Target::FinalSlash(path) };
+            let target = if is_hidden { Target::Location(blocks) } else { Target::FinalSlash(blocks) };
             let bare = path.strip_suffix('/').filter(|bare| with(&["", "=", "^~"]).all(|it| head(it).1 != *bare));
             decisive.extend(bare.map(|bare| (Condition::exact(&pattern::encode(bare)), target)));
         }
@@ -177,10 +192,13 @@ impl<'a> State<'a> {
 
     /// Goes on in the last of these locations, or in the server.
     pub(super) fn enter(mut self, blocks: Vec<&'a Directive>) -> Outcome {
-        (self.blocks, self.is_rewritten) = (blocks, false);
+        (self.blocks, self.is_rewritten, self.guards) = (blocks, false, json!({}));
         let location = self.location();
         if let Some(internal) = self.get("internal").filter(|_| !self.is_internal) {
-            self.context.warn(internal.fault("answers 404; Roo does not follow X-Accel-Redirect"));
+            // The others are the targets of error pages, rewrites and subrequests.
+            if head(location).0 != "=" && !head(location).1.contains("php") {
+                self.context.warn(internal.fault("answers 404; Roo does not follow X-Accel-Redirect"));
+            }
             return self.answer(rule::status(404));
         }
         if let Some(status) = named(&location.block, "stub_status").next() {

@@ -3,17 +3,22 @@
 mod access;
 mod content;
 mod directives;
+mod files;
 mod headers;
 mod locations;
+mod lookup;
 mod php;
 mod proxy;
 mod script;
 mod servers;
+mod subrequest;
 mod syntax;
 mod variables;
 
 use std::collections::{BTreeMap, HashMap};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+
+use serde_json::Value;
 
 use self::syntax::{Directive, Reader, named};
 use super::condition::{ALWAYS, Condition, NEVER};
@@ -51,8 +56,12 @@ pub fn convert_nginx(
     if http.servers.is_empty() {
         return Err("the configuration has no `server` block for HTTP; import the output of `nginx -T`".into());
     }
-    if !has_main {
-        context.warn(
+    let is_managed = |server: &Directive| named(&server.block, "set").any(|set| set.arg(0) == "$forward_scheme");
+    if !has_main && http.servers.iter().any(is_managed) {
+        http.settings
+            .splice(..0, reader.load(Path::new("nginx.conf of Nginx Proxy Manager"), "client_max_body_size 2000m;")?);
+    } else if !has_main {
+        context.note(
             "no `http` block was read; if that has guards or limits, import nginx.conf or the output of `nginx -T`"
                 .into(),
         );
@@ -72,8 +81,15 @@ struct Http {
 impl Http {
     fn add(&mut self, directive: Directive) {
         let defined = match directive.name.as_str() {
-            // Nginx Proxy Manager's page for unknown hosts.
-            "server" if servers::names(&directive).eq(["localhost-nginx-proxy-manager"]) => return,
+            // Nginx Proxy Manager's page for unknown hosts, and its admin site.
+            "server"
+                if matches!(
+                    Vec::from_iter(servers::names(&directive))[..],
+                    ["localhost-nginx-proxy-manager" | "nginxproxymanager"]
+                ) =>
+            {
+                return;
+            }
             "server" => return self.servers.push(directive),
             "upstream" => directive.arg(0),
             "map" => directive.arg(1).trim_start_matches('$'),
@@ -106,6 +122,14 @@ struct State<'a> {
     /// Whether the current location has rewritten the path.
     is_rewritten: bool,
     is_internal: bool,
+    /// Whether it is the subrequest of an `auth_request`.
+    is_subrequest: bool,
+    /// Whether a rewrite to `$request_uri` has made the query a part of `$uri`.
+    has_query_in_path: bool,
+    /// The `try_files` and `error_page` directives that have redirected it.
+    followed: Vec<&'a Directive>,
+    /// The guards and limits of the location, once it is admitted.
+    guards: Value,
 }
 
 const DEPTH_MAX: usize = 32;
@@ -133,7 +157,7 @@ impl<'a> State<'a> {
         self.blocks.iter().rfind(|block| block.name == "location").unwrap_or(&self.server)
     }
 
-    fn answer(&self, document: serde_json::Value) -> Outcome {
+    fn answer(&self, document: Value) -> Outcome {
         Ok(rule::always(document, &self.location().place()))
     }
 

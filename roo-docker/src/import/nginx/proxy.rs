@@ -33,9 +33,8 @@ impl State<'_> {
             _ if target.0.is_empty() => {}
             // With a variable, the URL has the whole target.
             _ if pass.arg(0).contains('$') => {
-                if target.0.contains(&Piece::path(0)) {
-                    self.request.rewrites.clear();
-                }
+                let has_query = self.has_query_in_path && target.constant().is_err();
+                let target = if has_query { target.with_query() } else { target };
                 self.request.rewrite(&target).map_err(|fault| pass.fault(fault))?;
             }
             _ if self.is_rewritten => {}
@@ -53,16 +52,41 @@ impl State<'_> {
         if scheme == "https" {
             self.add_tls(&mut document, module)?;
         }
-        match self.get("proxy_redirect").filter(|redirect| redirect.arg(0) != "default") {
-            Some(redirect) if redirect.arg(0) != "off" => {
-                self.context.warn(redirect.fault("is left out; see `rewrite_location`"))
+        if let Some(body) = self.get("proxy_pass_request_body").filter(|it| it.has("off") && !self.is_subrequest) {
+            self.context.warn(body.fault("is left out, so the upstream gets the body"));
+        }
+        let redirects = self.all(&["proxy_redirect"]);
+        let has_default = !pass.arg(0).contains('$') && document.pointer("/headers/request/set/Host").is_some();
+        let mut rewrites_location = has_default && redirects.iter().all(|it| it.has("default"));
+        for redirect in redirects.into_iter().filter(|it| it.args.len() > 1 && module == "proxy") {
+            if self.leads_to_own_site(redirect, path) {
+                rewrites_location = true;
+            } else {
+                self.context
+                    .warn(redirect.fault("is left out, so redirects keep the upstream's URL; see `rewrite_location`"));
             }
-            None if document.pointer("/headers/request/set/Host").is_some() => {
-                document["rewrite_location"] = true.into()
-            }
-            _ => {}
+        }
+        if rewrites_location {
+            document["rewrite_location"] = true.into();
         }
         self.answer(self.with_response_headers(document))
+    }
+
+    /// Whether a `proxy_redirect` does what `rewrite_location` does. `path` is that of `proxy_pass`.
+    fn leads_to_own_site(&self, redirect: &Directive, path: &str) -> bool {
+        let [from, to] = [0, 1].map(|at| self.expand(redirect.arg(at)).at_host(&self.origin.host).start().to_owned());
+        let split = |url: &str| {
+            let (origin, path) = url.split_at(url.match_indices('/').nth(2).map_or(url.len(), |(at, _)| at));
+            let (origin, path) = if url.starts_with('/') { ("", url) } else { (origin, path) };
+            (origin.rsplit('/').next().unwrap_or_default().to_owned(), path.trim_end_matches('/').to_owned())
+        };
+        let ((_, from_path), (to_host, to_path)) = (split(&from), split(&to));
+        let prefixes =
+            [path, if path.is_empty() { "" } else { head(self.location()).1 }].map(|it| it.trim_end_matches('/'));
+        from.starts_with("http")
+            && (to_host.is_empty() || to_host.split(':').next() == Some(&self.origin.host))
+            && (to.starts_with(['/']) || to.starts_with(&format!("{}:", self.origin.scheme())) || !self.origin.is_https)
+            && ([&from_path, &to_path] == prefixes || from.ends_with("://") && from_path == to_path)
     }
 
     fn add_tls(&self, document: &mut Value, module: &str) -> Result<(), String> {
@@ -141,13 +165,14 @@ impl State<'_> {
 }
 
 /// Reads times such as `90`, `500ms` and `1m30s`.
-fn milliseconds(mut text: &str) -> Option<u64> {
-    let units =
-        [("ms", 1), ("s", 1000), ("m", 60_000), ("h", 3_600_000), ("d", 86_400_000), ("w", 604_800_000), ("", 1000)];
+pub(super) fn milliseconds(mut text: &str) -> Option<u64> {
+    const DAY: u64 = 86_400_000;
+    let units = [("ms", 1), ("s", 1000), ("m", 60_000), ("h", 3_600_000), ("d", DAY), ("w", 7 * DAY), ("M", 30 * DAY)];
+    let units = [&units[..], &[("y", 365 * DAY), ("", 1000)]].concat();
     let mut total = 0_u64;
     while !text.is_empty() {
         let (digits, rest) = text.split_at(text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len()));
-        let (unit, size) = units.into_iter().find(|(unit, _)| rest.starts_with(unit))?;
+        let (unit, size) = units.iter().copied().find(|(unit, _)| rest.starts_with(unit))?;
         total = total.saturating_add(digits.parse::<u64>().ok()?.saturating_mul(size));
         text = rest[unit.len()..].trim_start();
     }

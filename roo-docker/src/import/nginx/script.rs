@@ -4,11 +4,11 @@ use serde_json::{Value, json};
 
 use super::locations::{ACME_PATH, expression, unsupported_expression};
 use super::syntax::{Directive, named};
-use super::{State, directives};
+use super::{State, directives, lookup};
 use crate::import::condition::{ALWAYS, Condition, NEVER};
 use crate::import::rule::{self, Outcome, RULES_MAX};
 use crate::import::template::{Piece, Template};
-use crate::import::{pattern, quoted};
+use crate::import::{pattern, quoted, remove};
 
 /// The directives that are still to run, the next one last.
 type Script<'a> = Vec<&'a Directive>;
@@ -33,7 +33,13 @@ impl<'a> State<'a> {
     fn run_without_branches(mut self, mut script: Script<'a>, branches: &mut Vec<(Condition, Outcome)>) -> Outcome {
         self.context.spend(script.len())?;
         while let Some(step) = script.pop() {
+            let exists =
+                self.request.is_index() || self.request.fixed_path().is_some() || self.request.has_fixed_script();
             let condition = match step.name.as_str() {
+                "if" if let Some(test) = file_test(step) => match exists {
+                    true => (!test.starts_with('!')).into(),
+                    false => return self.by_file(step, test, script),
+                },
                 "if" => self.condition(step)?,
                 "rewrite" => {
                     self.path_condition(step.arg(0)).ok_or_else(|| step.fault(unsupported_expression(step.arg(0))))?
@@ -57,6 +63,39 @@ impl<'a> State<'a> {
         if self.blocks.is_empty() || self.is_rewritten { self.search() } else { self.admit() }
     }
 
+    /// Goes on from an `if` that tests whether the requested file exists.
+    fn by_file(&self, step: &'a Directive, test: &str, script: Script<'a>) -> Outcome {
+        let (mut state, mut rest) = (self.within(&ALWAYS)?, script.clone());
+        let inside = state.execute(step, &mut rest).transpose().unwrap_or_else(|| state.resume(rest))?;
+        let (outside, is_negated) = (self.within(&ALWAYS)?.resume(script)?, test.starts_with('!'));
+        let (found, missing) = if is_negated { (outside, inside) } else { (inside, outside) };
+        self.context.spend(10 * found.len() * missing.len())?;
+        let branch = |found: rule::Rule| {
+            let mut own = found.document;
+            if let Some(Value::Array(items)) = own.pointer_mut("/files/lookup") {
+                items.retain(|item| item == lookup::PATH || item == lookup::DIRECTORY && test.ends_with('e'));
+                if items.len() < 2 {
+                    remove(&mut own["files"], "index");
+                }
+            }
+            // nginx checks the size only in the location that it finds after the server's `if`.
+            if self.blocks.is_empty() && !rule::forwards(&own) {
+                remove(&mut own, "max_body_bytes");
+            }
+            let joined =
+                |other: Value| match lookup::root(&own) {
+                    Some(_) => self.or_else(&own, &other, step),
+                    None if own == other || rule::refuses(&own) && is_negated => Ok(own.clone()),
+                    None => Err(step
+                        .fault("tests for a file that nginx does not then serve, which Roo cannot; use `try_files`")),
+                };
+            let mut rules = rule::edit(missing.clone(), joined);
+            rules.iter_mut().for_each(|rule| rule.place.clone_from(&found.place));
+            (found.when, Ok(rules))
+        };
+        Ok(rule::choose(found.into_iter().map(branch).collect(), Ok(Vec::new())))
+    }
+
     /// Runs a step whose condition holds. `None` if the script goes on.
     fn execute(&mut self, step: &'a Directive, script: &mut Script<'a>) -> Result<Option<rule::Rules>, String> {
         match step.name.as_str() {
@@ -72,6 +111,10 @@ impl<'a> State<'a> {
                 self.blocks.extend((!self.blocks.is_empty()).then_some(step));
                 script.extend(steps(&step.block));
             }
+            "return" if let (Ok(status @ 400..), "") = (step.arg(0).parse(), step.arg(1)) => {
+                // 444 closes the connection.
+                return self.fail(if status == 444 { 403 } else { status }).map(Some);
+            }
             "return" => return self.reply(self.returned(step).map_err(|fault| step.fault(fault))?).map(Some),
             "rewrite" => return self.rewrite(step, script),
             _ => return self.stay(script),
@@ -79,7 +122,7 @@ impl<'a> State<'a> {
         Ok(None)
     }
 
-    fn set(&mut self, step: &Directive, value: Template) {
+    pub(super) fn set(&mut self, step: &Directive, value: Template) {
         self.variables.insert(step.arg(0).trim_start_matches('$').to_ascii_lowercase(), value);
     }
 
@@ -91,9 +134,12 @@ impl<'a> State<'a> {
 
     fn rewrite(&mut self, step: &Directive, script: &mut Script<'a>) -> Result<Option<rule::Rules>, String> {
         self.capture(step.arg(0));
-        let flag = step.arg(2);
-        let to = if matches!(flag, "" | "last") { self.front_controller(step.arg(1), step) } else { step.arg(1) };
-        let to = to.strip_suffix('?').map_or_else(|| self.expand(to).with_query(), |to| self.expand(to));
+        let (to, flag) = (step.arg(1), step.arg(2));
+        let without_query = to.strip_suffix('?').map(|to| self.expand(to));
+        let to = match without_query {
+            Some(to) if !self.has_query_in_path || to.constant().is_ok() => to,
+            other => other.unwrap_or_else(|| self.expand(to)).with_query(),
+        };
         if matches!(flag, "permanent" | "redirect")
             || ["http://", "https://"].iter().any(|it| to.start().starts_with(it))
         {
@@ -103,6 +149,7 @@ impl<'a> State<'a> {
         }
         self.request.rewrite(&to).map_err(|fault| step.fault(fault))?;
         (self.is_rewritten, self.is_internal) = (true, true);
+        self.has_query_in_path |= step.arg(1).contains("$request_uri");
         match flag {
             "break" => return self.stay(script),
             "last" => script.clear(),
@@ -116,8 +163,7 @@ impl<'a> State<'a> {
         if matches!(status, 301..=303 | 307 | 308) {
             return Ok(json!({ "redirect": self.expand(text).redirect(status)? }));
         }
-        // 444 closes the connection.
-        let mut document = rule::status(if status == 444 { 403 } else { status });
+        let mut document = rule::status(status);
         if !text.is_empty() && status != 204 {
             document["respond"]["body"] = self.expand(text).at_host(&self.origin.host).constant()?.into();
             if let Some(own) = self.get("default_type").filter(|own| own.arg(0) != "application/octet-stream") {
@@ -128,7 +174,7 @@ impl<'a> State<'a> {
     }
 
     /// nginx sends these before it checks access.
-    fn reply(&self, document: Value) -> Outcome {
+    pub(super) fn reply(&self, document: Value) -> Outcome {
         self.answer(self.with_response_headers(document))
     }
 
@@ -138,12 +184,7 @@ impl<'a> State<'a> {
         if words.get(1).is_some_and(|operator| operator.contains('~')) {
             self.forget_groups();
         }
-        let only_returns_404 = matches!(&step.block[..], [only] if only.name == "return" && only.arg(0) == "404");
         let condition = match words[..] {
-            // Roo runs only scripts that exist.
-            ["!-f" | "!-e", "$request_filename" | "$document_root$fastcgi_script_name"] if only_returns_404 => {
-                named(&self.location().block, "fastcgi_pass").next().map(|_| NEVER)
-            }
             [subject] => self.comparison(subject, "~", "^0?$").map(Condition::negated),
             [subject, operator, value] => match operator.strip_prefix('!') {
                 Some(operator) => self.comparison(subject, operator, value).map(Condition::negated),
@@ -155,15 +196,15 @@ impl<'a> State<'a> {
             return Ok(condition);
         }
         let fault = format!("tests {}, which Roo cannot", quoted(words.first().unwrap_or(&"")));
-        if !step
-            .block
-            .iter()
-            .all(|it| matches!(it.name.as_str(), "set" | "add_header") || directives::is_harmless(&it.name))
-        {
-            return Err(step.fault(format!("{fault}; remove it, or leave an included file out with --ignore")));
+        if !decides_nothing(step) {
+            let fix = match step.file_name() {
+                own if own == self.server.file_name() => "remove it".to_owned(),
+                included => format!("remove it, or leave its file out with --ignore {included}"),
+            };
+            return Err(step.fault(format!("{fault}; {fix}")));
         }
         named(&step.block, "set").for_each(|set| self.set(set, Template(vec![Piece::Unknown(set.arg(0).to_owned())])));
-        if named(&step.block, "add_header").next().is_some() {
+        if step.block.iter().any(|it| matches!(it.name.as_str(), "add_header" | "expires")) {
             self.context.warn(step.fault(format!("{fault}; its headers are left out")));
         }
         Ok(NEVER)
@@ -212,13 +253,12 @@ impl<'a> State<'a> {
         match &subject.0[..] {
             [] | [Piece::Text(_)] => Some(pattern()?.matches(subject.start()).into()),
             [path] if *path == Piece::path(self.request.stage()) => self.path_condition(&text),
-            [path, Piece::Query] if *path == Piece::path(0) && self.request.stage() == 0 => {
-                match self.path_condition(&text)? {
-                    Condition::Path(path) if path.text.starts_with(ACME_PATH) && path.is_whole => Some(NEVER),
-                    Condition::Path(path) if !path.is_whole => Some(Condition::Path(path)),
-                    _ => None,
-                }
-            }
+            [path, Piece::Query] if *path == Piece::path(0) => match self.path_condition(&text)? {
+                Condition::Path(path) if path.is_whole => path.text.starts_with(ACME_PATH).then_some(NEVER),
+                start @ Condition::Path(_) if self.request.stage() == 0 => Some(start),
+                start @ Condition::Path(_) => self.request.decides(&start),
+                _ => None,
+            },
             [Piece::Unknown(name)] if name == "$request_method" => {
                 let list = pattern::split_flag(&text).1.trim_matches(['^', '$', '(', ')']).trim_start_matches("?:");
                 let names: Vec<_> = list.split('|').collect();
@@ -241,8 +281,25 @@ impl<'a> State<'a> {
     }
 }
 
+/// Whether the block of an `if` only sets variables, headers or what Roo leaves out.
+fn decides_nothing(step: &Directive) -> bool {
+    let is_optional = |name: &str| matches!(name, "set" | "add_header" | "expires") || directives::is_harmless(name);
+    step.block.iter().all(|it| is_optional(&it.name))
+}
+
+/// The operator of an `if` that decides by whether the requested file exists.
+fn file_test(step: &Directive) -> Option<&str> {
+    match words(step)[..] {
+        [
+            test @ ("-f" | "!-f" | "-e" | "!-e"),
+            "$request_filename" | "$document_root$uri" | "$document_root$fastcgi_script_name",
+        ] => Some(test).filter(|_| !decides_nothing(step)),
+        _ => None,
+    }
+}
+
 /// The arguments of an `if`, without its parentheses.
-pub(super) fn words(step: &Directive) -> Vec<&str> {
+fn words(step: &Directive) -> Vec<&str> {
     let mut words: Vec<&str> = step.args.iter().map(String::as_str).collect();
     let last = words.pop().and_then(|last| last.strip_suffix(')'));
     words.extend(last.filter(|last| !last.is_empty()));

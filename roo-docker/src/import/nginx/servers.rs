@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::syntax::{Directive, named};
-use super::{Http, State, directives};
+use super::{Http, State, directives, lookup};
 use crate::import::output::{self, Origin, Sites};
 use crate::import::rule::{self, Outcome};
 use crate::import::{Context, quoted};
@@ -19,7 +19,6 @@ struct Listener<'a> {
 
 pub(super) fn sites<'a>(context: &'a Context<'a>, http: &'a Http) -> Result<Sites, String> {
     let (mut sites, mut used, given) = (Sites::new(), BTreeSet::new(), output::given_hosts(context)?);
-    let shared = directives::check(context, &http.settings);
     let is_named = |host: &&String| http.servers.iter().any(|server| is_for(context, server, host));
     let named_hosts: Vec<_> = given.iter().filter(is_named).collect();
     for (port, listeners) in listeners(context, http) {
@@ -61,7 +60,7 @@ pub(super) fn sites<'a>(context: &'a Context<'a>, http: &'a Http) -> Result<Site
                     "is only for {}, but Roo serves a port on all addresses; remove the address, and use `allow` if it is private",
                     quoted(listen.arg(0))
                 ))),
-                None => shared.clone().and_then(|()| serve(context, http, &origin, listener.server)),
+                None => context.for_site(&origin, || serve(context, http, &origin, listener.server)),
             };
             context.spend(0)?;
             used.insert(std::ptr::from_ref(listener.server));
@@ -101,7 +100,7 @@ fn listeners<'a>(context: &Context<'_>, http: &'a Http) -> BTreeMap<u16, Vec<Lis
                 _ => context.error(listen.fault(format!("on {} is left out; write a TCP port", quoted(listen.arg(0))))),
             }
             if listen.has("proxy_protocol") {
-                context.warn(listen.fault("has `proxy_protocol`, which is a setting of Roo's nodes"));
+                context.note(listen.fault("has `proxy_protocol`, which is a setting of Roo's nodes"));
             }
         }
     }
@@ -132,16 +131,24 @@ fn is_for(context: &Context<'_>, server: &Directive, host: &str) -> bool {
 }
 
 fn serve<'a>(context: &'a Context<'a>, http: &'a Http, origin: &'a Origin, server: &'a Directive) -> Outcome {
+    directives::check(context, &http.settings)?;
     directives::check(context, &server.block)?;
-    let (blocks, request, variables, searches, depth, is_rewritten, is_internal) = Default::default();
-    let state =
-        State { context, http, origin, server, blocks, request, variables, searches, depth, is_rewritten, is_internal };
+    let (blocks, request, variables, followed, guards, searches, depth) = Default::default();
+    let [is_rewritten, is_internal, is_subrequest, has_query_in_path] = [false; 4];
+    #[rustfmt::skip]
+    let state = State {
+        context, http, origin, server, blocks, request, variables, followed, guards, searches, depth,
+        is_rewritten, is_internal, is_subrequest, has_query_in_path,
+    };
     if origin.is_https && state.is("ssl_reject_handshake", "on") {
         return state.answer(rule::status(403));
     }
     let guards = state.client_tls()?;
-    Ok(rule::edit(state.run(&server.block)?, |mut document| {
+    let rules = rule::edit(state.run(&server.block)?, |mut document| {
         guards.iter().for_each(|guards| document["client_tls"] = guards.clone());
-        Ok(document)
-    }))
+        Ok(lookup::finish(document))
+    });
+    // Rules that have become equal are joined.
+    let branches = rules.into_iter().map(|rule| (rule.when, Ok(rule::always(rule.document, &rule.place))));
+    Ok(rule::choose(branches.collect(), Ok(Vec::new())))
 }

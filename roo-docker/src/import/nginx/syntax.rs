@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::str::Chars;
 
-use super::directives::stock_include;
+use super::directives::{IGNORED, is_handler, stock_include};
 use crate::import::{Context, quoted};
 
 #[derive(Debug)]
@@ -31,6 +31,11 @@ impl Directive {
     /// The rest of an argument such as `zone=one`.
     pub(super) fn option(&self, start: &str) -> Option<&str> {
         self.args.iter().find_map(|own| own.strip_prefix(start))
+    }
+
+    /// The last part of its file's path.
+    pub(super) fn file_name(&self) -> &str {
+        self.file.rsplit('/').next().unwrap_or_default()
     }
 
     pub(super) fn place(&self) -> String {
@@ -136,10 +141,12 @@ impl<'a> Reader<'a> {
 
     fn add(&mut self, mut directive: Directive, depth: usize, block: &mut Vec<Directive>) -> Result<(), String> {
         match directive.name.as_str() {
-            name if self.context.ignores(name) || name == "include" && self.context.ignores(directive.arg(0)) => {
-                self.context.warn(directive.fault("is left out because of --ignore"));
-                return Ok(());
+            // Without its handler, a location would serve the application's directory as files.
+            name if self.context.ignores(name) && !is_handler(name) => {
+                directive =
+                    Directive { args: vec![name.to_owned()], name: IGNORED.into(), block: Vec::new(), ..directive };
             }
+            "include" if self.context.ignores(directive.arg(0)) => directive.name = IGNORED.into(),
             "include" => return self.include(directive, depth, block),
             "auth_basic_user_file" | "ssl_client_certificate" | "proxy_ssl_trusted_certificate" => {
                 if let Some(path) = self.on_disk(directive.arg(0)).first() {
@@ -169,6 +176,11 @@ impl<'a> Reader<'a> {
             return Err(include.fault(format!("is one of more than {INCLUDES_MAX}; import the configuration in parts")));
         }
         for path in &found {
+            if self.context.ignores(&path.to_string_lossy()) {
+                let (args, file) = (vec![path.to_string_lossy().into_owned()], include.file.clone());
+                block.push(Directive { name: IGNORED.into(), args, block: Vec::new(), file, line: include.line });
+                continue;
+            }
             if self.open.contains(path) {
                 return Err(include.fault(format!("of {} forms a loop; remove it", quoted(name))));
             }
@@ -181,7 +193,7 @@ impl<'a> Reader<'a> {
             _ if !found.is_empty() || is_pattern && !self.dump.is_empty() => {}
             Some(text) => {
                 self.context
-                    .warn(format!("the included file {} is not here; its usual content is assumed", quoted(name)));
+                    .note(format!("the included file {} is not here; its usual content is assumed", quoted(name)));
                 block.extend(self.file(Path::new(name), text, depth + 1)?);
             }
             None if is_pattern && self.may_be_empty(name) => {}

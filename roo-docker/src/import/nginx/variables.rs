@@ -24,6 +24,7 @@ impl State<'_> {
             return Template(vec![Piece::Unknown(String::new())]);
         }
         let text = text.replace("$query_string", "$args");
+        let text = if text.contains("?$args&") { text.replace("?$args&", "?") + "&$args" } else { text };
         let before_query = ["$is_args$args", "?$args", "&$args"].iter().find_map(|end| text.strip_suffix(end));
         let mut parts = before_query.unwrap_or(&text).split('$');
         let start = Piece::Text(parts.next().unwrap_or_default().to_owned());
@@ -55,7 +56,9 @@ impl State<'_> {
         Some(vec![match name {
             "http_host" => return Some(vec![Piece::placeholder("host"), text(&self.origin.port_suffix())]),
             "request_uri" => return Some(vec![Piece::path(0), Piece::Query]),
-            "uri" | "document_uri" => self.request.fixed_path().map_or(Piece::path(self.request.stage()), text),
+            "uri" | "document_uri" | "fastcgi_script_name" => {
+                self.request.fixed_path().map_or(Piece::path(self.request.stage()), text)
+            }
             "scheme" => text(self.origin.scheme()),
             "https" => text(if self.origin.is_https { "on" } else { "" }),
             "server_port" => text(&self.origin.port.to_string()),
@@ -63,6 +66,8 @@ impl State<'_> {
             "host" | "request_id" => Piece::placeholder(name),
             "remote_addr" | "proxy_add_x_forwarded_for" => Piece::placeholder("client_ip"),
             "remote_user" => Piece::placeholder("user"),
+            // Without a subrequest it has no value.
+            _ if self.all(&["auth_request_set"]).iter().any(|set| set.arg(0).get(1..) == Some(name)) => text(""),
             _ => Piece::placeholder(&format!("header.{}", name.strip_prefix("http_")?.replace('_', "-"))),
         }])
     }
