@@ -14,7 +14,7 @@ export ROO_SEED=${ROO_SEED:-$SRANDOM}
 export PROPTEST_RNG_SEED=$ROO_SEED
 echo "repeat with ROO_SEED=$ROO_SEED"
 
-all="build units apps issuers membership safety released shipped arm64 siege chaos swarm stack"
+all="build units apps issuers membership safety imports released shipped arm64 siege chaos swarm stack"
 
 # The stack file on this machine's own Docker daemon.
 stack() {
@@ -75,6 +75,7 @@ run() {
     issuers) cargo_test --test e2e -- issuers --nocapture ;;
     membership) cargo_test --test e2e -- --ignored membership:: ;;
     safety) cargo_test --test e2e -- --nocapture safety:: ;;
+    imports) cargo_test --test e2e -- --nocapture proxy_files::difference:: ;;
     released) beside 8c5efe6 feature_level::released:: && beside 4b42354 feature_level::rolling:: && beside 407ebbe1 feature_level::rolling:: &&
       beside e8466bc0 feature_level::rolling:: ;;
     shipped) shipped ;;

@@ -1,192 +1,106 @@
-//! Sends the same requests to nginx, Caddy or Traefik, and to Roo with the imported configuration. `ROO_SEED` chooses both.
+//! Compares Roo with nginx, Caddy and Traefik on random sites and requests. `ROO_SEED` chooses both, and `ROO_SOAK_MINUTES`
+//! adds further seeds.
 
-use std::net::SocketAddr;
+use std::time::{Duration, Instant};
 
-use anyhow::Context as _;
 use futures_util::{StreamExt, stream};
-use http::Response;
-use http_body_util::Full;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpSocket;
-use tokio::process::Command;
 
 use super::generate::{DIRECTORIES, Generator, SITES};
-use crate::apply::{ANN, AS_ANN, Cli, start};
-use crate::support::cluster::Start;
-use crate::support::context::Context;
-use crate::support::ports::free_address;
-use crate::support::process::{Process, find_program};
-use crate::support::upstream::Upstream;
-use crate::support::wait::{PATIENCE, until};
+use super::pair::{Backends, Outcome, Pair, Request, cleaned};
+use crate::apply::AS_ANN;
 use crate::support::{Result, ensure};
 
-const REQUESTS: usize = 1500;
+const REQUESTS: usize = 2000;
 const CONCURRENCY: usize = 8;
+const CLIENTS: [u8; 4] = [2, 3, 4, 9];
+/// The share of `ROO_SOAK_MINUTES` that each proxy takes.
+const SOAK_SECONDS_PER_MINUTE: u64 = 3;
 
 #[tokio::test]
 async fn nginx_and_roo_agree() -> Result<()> {
-    compare("nginx", Generator::nginx).await
+    compare_seeds("nginx", Generator::nginx).await
 }
 
 #[tokio::test]
 async fn caddy_and_roo_agree() -> Result<()> {
-    compare("caddy", Generator::caddy).await
+    compare_seeds("caddy", Generator::caddy).await
 }
 
 #[tokio::test]
 async fn traefik_and_roo_agree() -> Result<()> {
-    compare("traefik", Generator::traefik).await
+    compare_seeds("traefik", Generator::traefik).await
 }
 
-async fn compare(proxy: &str, generate: fn(&mut Generator) -> String) -> Result<()> {
-    let seed = std::env::var("ROO_SEED").map_or(Ok(1), |seed| seed.parse())?;
-    let (context, mut mocks) = (Context::new(), Vec::new());
-    for number in 0..3 {
-        let reply = move |request: http::Request<_>| {
-            Response::new(Full::from(format!("served by {number}: {}", request.uri())))
-        };
-        mocks.push(Upstream::serve(move |request| std::future::ready(reply(request))).await?);
-    }
-    let directory = context.dir().display().to_string();
-    let node = start(Start::new(&context, "node").args(["--file-roots", &format!("{directory}/www")])).await?;
-    let roo = Cli::new(&context, &node.api).with("PATH", &std::env::var("PATH")?).with("HOME", &directory);
-    roo.write("users", ANN)?;
-    for path in DIRECTORIES
-        .iter()
-        .chain(&[""])
-        .flat_map(|path| ["x", "a.txt", "index.html"].map(|name| format!("{path}/{name}")))
-    {
-        roo.write(&format!("www{path}"), format!("served from disk: {path}"))?;
-    }
-    let upstreams = mocks.iter().map(|mock| mock.address).collect();
-    let mut generator = Generator { rng: fastrand::Rng::with_seed(seed), upstreams, directory };
-    let (config, theirs, ours) =
-        (generate(&mut generator), [free_address()?, free_address()?], [node.http, free_address()?]);
-    let original = start_original(&context, proxy, &config, theirs)?;
-    let extra = ours[1].port().to_string();
-    roo.write("imported", config.replace("@MAIN@", "80").replace("@EXTRA@", &extra).replace("@BIND@", ""))?;
-    let flags =
-        if proxy == "traefik" { format!("--traefik-entrypoints main=http,extra=http:{extra}") } else { String::new() };
-    roo.run(&format!("apply --from {proxy} imported --partial {flags}"), 0).await?;
-
-    let requests: Vec<_> = (0..REQUESTS).map(|_| Request::random(&mut generator)).collect();
-    for (ports, port) in [(theirs, 0), (theirs, 1), (ours, 0), (ours, 1)] {
-        until("the proxies serve both ports", async || {
-            for request in requests.iter().filter(|request| request.port == port && request.is_plain) {
-                if let Outcome::Served(_) = request.send(ports).await.with_context(|| original.output())? {
-                    return Ok(());
-                }
-            }
-            anyhow::bail!("nothing is served: {}", original.output())
-        })
-        .await?;
-    }
-    let (mut faults, mut lost, mut served, mut refused) = (Vec::new(), Vec::new(), 0, 0);
-    let both = requests
-        .iter()
-        .map(|request| async move { (request, tokio::try_join!(request.send(theirs), request.send(ours))) });
-    for (request, outcomes) in stream::iter(both).buffered(CONCURRENCY).collect::<Vec<_>>().await {
-        let (expected, got) = outcomes?;
-        let line = format!("{request:?}: {proxy} {expected:?}, Roo {got:?}");
-        match (&expected, &got) {
-            (Outcome::Refused(_), Outcome::Refused(_)) => refused += 1,
-            (Outcome::Served(_), _) if expected == got => served += usize::from(request.is_plain),
-            // Among Traefik's routers that both admit the client, Roo chooses by whole segments of the path as it came.
-            (Outcome::Served(_), Outcome::Served(_)) if proxy == "traefik" && !request.has_clear_segments => {}
-            // With `try_files $uri @app`, nginx refuses a POST to a file that exists. No generated guard answers 405.
-            (Outcome::Refused(405), Outcome::Served(by)) if proxy == "nginx" && by.starts_with("served by") => {}
-            // Caddy 2.6 matches a path without its final spaces. Roo follows that only for guards.
-            (Outcome::Served(_) | Outcome::Redirected(_), _) if proxy == "caddy" && request.head.contains("%20") => {}
-            // Caddy 2.6 drops the query when it adds the final slash of a directory.
-            (Outcome::Redirected(a), Outcome::Redirected(b))
-                if proxy == "caddy" && a.ends_with("/?") && b.starts_with(a) => {}
-            (_, Outcome::Served(_)) => faults.push(line),
-            (Outcome::Refused(_) | Outcome::Redirected(_), Outcome::Redirected(_))
-                if request.is_plain && expected != got =>
-            {
-                faults.push(line)
-            }
-            _ if request.is_plain && expected != got => lost.push(line),
-            _ => {}
+async fn compare_seeds(proxy: &'static str, generate: fn(&mut Generator) -> String) -> Result<()> {
+    let number = |name, default| std::env::var(name).map_or(Ok(default), |text| text.parse::<u64>());
+    let end = Instant::now() + Duration::from_secs(number("ROO_SOAK_MINUTES", 0)? * SOAK_SECONDS_PER_MINUTE);
+    for seed in number("ROO_SEED", 1)?.. {
+        compare(proxy, generate, seed).await?;
+        if Instant::now() > end {
+            break;
         }
     }
-    let report = |lines: &[String]| {
-        format!("{} with ROO_SEED={seed}:\n{}\n{config}", lines.len(), lines[..lines.len().min(20)].join("\n"))
-    };
-    ensure!(faults.is_empty(), "Roo is more open or routes differently: {}", report(&faults));
-    // Roo may refuse more: a final slash or a rewrite can lead to a protected path.
-    ensure!(lost.len() * 5 < served, "Roo serves {served} plain requests, but refuses {}", report(&lost));
-    ensure!(served > REQUESTS / 20 && refused > REQUESTS / 20, "only {served} are served and {refused} refused");
-    println!(
-        "{proxy}: {served} plain requests served alike, {refused} refused by both; only Roo refuses {}",
-        report(&lost)
-    );
     Ok(())
 }
 
-/// It listens only on loopback.
-fn start_original(context: &Context, proxy: &str, config: &str, ports: [SocketAddr; 2]) -> Result<Process> {
-    let [main, extra] = ports.map(|it| if proxy == "caddy" { it.port().to_string() } else { it.to_string() });
-    let file = context.path("original.yml");
-    std::fs::write(
-        &file,
-        config.replace("@MAIN@", &main).replace("@EXTRA@", &extra).replace("@BIND@", "default_bind 127.0.0.1"),
-    )?;
-    let mut command = Command::new(find_program(proxy).with_context(|| format!("{proxy} is not installed"))?);
-    command.env_clear().env("HOME", context.dir()).current_dir(context.dir());
-    match proxy {
-        "nginx" => command.args(["-e", "stderr", "-c"]),
-        "caddy" => command.args(["run", "--adapter", "caddyfile", "--config"]),
-        _ => command.args([
-            "--global.checknewversion=false",
-            "--global.sendanonymoususage=false",
-            &format!("--entrypoints.main.address={main}"),
-            &format!("--entrypoints.extra.address={extra}"),
-            "--providers.file.filename",
-        ]),
-    };
-    command.arg(file);
-    Process::spawn(command, &context.path("original.log"))
+async fn compare(proxy: &'static str, generate: fn(&mut Generator) -> String, seed: u64) -> Result<()> {
+    let (backends, mut generator) = (Backends::start(proxy).await?, Generator { rng: fastrand::Rng::with_seed(seed) });
+    let config = generate(&mut generator);
+    let pair = &Pair::start(&backends, proxy, &config).await?;
+    let cases: Vec<_> = (0..REQUESTS).map(|_| Case::random(&mut generator)).collect();
+    let outcomes = stream::iter(&cases).map(|case| async move { (case, pair.both(&case.request).await) });
+    let (mut faults, mut served, mut refused, mut reported) = (Vec::new(), 0, 0, 0);
+    for (case, outcomes) in outcomes.buffered(CONCURRENCY).collect::<Vec<_>>().await {
+        let (expected, got) = outcomes?;
+        if expected == got {
+            served += usize::from(got.served.is_some());
+            refused += usize::from(got.status >= 400);
+        } else if case.is_documented(pair, &expected, &got).await? {
+            // No warning excuses a lost guard.
+        } else if pair.is_reported(&case.request) && (got.served.is_none() || !matches!(expected.status, 401 | 403)) {
+            reported += 1;
+        } else {
+            faults.push(format!("{:?}\n  {proxy}: {expected:?}\n  Roo: {got:?}", case.request));
+        }
+    }
+    let first = faults[..faults.len().min(20)].join("\n");
+    ensure!(
+        faults.is_empty(),
+        "{} differences with ROO_SEED={seed}:\n{first}\n{config}\n{}",
+        faults.len(),
+        pair.report
+    );
+    let checked = cases.iter().filter(|case| !pair.is_reported(&case.request)).count();
+    ensure!(checked > REQUESTS / 2, "the import reports most sites as different: {}", pair.report);
+    ensure!(served > REQUESTS / 10 && refused > REQUESTS / 20, "only {served} are served and {refused} refused");
+    println!("{proxy}, seed {seed}: {served} served alike, {refused} refused alike, {reported} differ as reported");
+    Ok(())
 }
 
-#[derive(Debug)]
-struct Request {
-    /// `@0` and `@1` in it stand for the ports.
-    head: String,
-    port: usize,
-    /// The last byte of its address.
-    client: u8,
+struct Case {
+    request: Request,
     /// Whether the host and the path are spelled as a browser would.
-    is_plain: bool,
+    is_ordinary: bool,
     /// Whether the path needs no cleaning, and has a slash after its directory.
     has_clear_segments: bool,
 }
 
-#[derive(Debug, PartialEq)]
-enum Outcome {
-    /// By whom, and the cleaned path.
-    Served(String),
-    /// To this path.
-    Redirected(String),
-    /// With this status, or 0 for no response. Caddy answers 200 without a body if nothing matches.
-    Refused(u16),
-}
-
-impl Request {
+impl Case {
     fn random(generator: &mut Generator) -> Self {
-        let site = generator.rng.usize(..SITES);
-        let port = usize::from(generator.rng.u8(..100) < if site % 4 == 3 { 60 } else { 5 });
-        let name = if site == 0 { "a.w.test".to_owned() } else { format!("s{site}.test") };
-        let directory = if generator.rng.u8(..6) == 0 { "" } else { generator.one(&DIRECTORIES) };
-        let end = generator.one(&["", "/", "/x", "/x", "/y", "/a.txt", "/.env", ".php", "x", "/admin/x"]);
+        let number = generator.rng.usize(..SITES);
+        let port = usize::from(generator.rng.u8(..100) < if number % 4 == 3 { 60 } else { 3 });
+        let site = if number == 0 { "a.w.test".to_owned() } else { format!("s{number}.test") };
+        let directory = if generator.rng.u8(..4) == 0 { "" } else { generator.one(&DIRECTORIES) };
+        let ends = "  / / /x /y /a.txt /a.css /page /index.html /index.php /b.php /b.php/p /away /.env .php x /admin/x";
+        let end = generator.one(&Vec::from_iter(ends.split(' ')));
         let mut path = format!("/{}", format!("{directory}{end}").trim_start_matches('/'));
-        let (mut host, spelling) = (format!("{name}:@{port}"), generator.rng.u8(..28));
+        let (mut host, spelling) = (format!("{site}:@{port}"), generator.rng.u8(..40));
         let other = generator.one(&DIRECTORIES);
         match spelling {
-            0 => host = name.to_uppercase(),
-            1 => host = format!("{name}:@{}", 1 - port),
-            2 => host = format!("{name}:1"),
-            3 => host = format!("x.{name}"),
+            0 => host = site.to_uppercase(),
+            1 => host = format!("{site}:@{}", 1 - port),
+            2 => host = format!("{site}:1"),
+            3 => host = format!("x.{site}"),
             4 => path = path.to_uppercase(),
             5 => path = path.replace('a', "%61").replace('.', "%2e"),
             6 => path = format!("/{path}"),
@@ -194,68 +108,100 @@ impl Request {
             8 => path = format!("/{}", path[1..].replace('/', "%2f")),
             9 => path = format!("/.{path}"),
             10 | 11 => {
-                path = format!(
-                    "{other}{}{path}",
-                    generator.one(&["/..", "/%2e%2E", "%2F.."]).repeat(other.matches('/').count())
-                )
+                let up = generator.one(&["/..", "/%2e%2E", "%2F.."]).repeat(other.matches('/').count());
+                path = format!("{other}{up}{path}");
             }
             12 => path += generator.one(&[";a", "/.", "%20", "/x/.."]),
             _ => {}
         }
-        let (method, query) = (generator.one(&["GET", "GET", "GET", "POST"]), generator.one(&["", "", "?a=1"]));
         let password = if generator.rng.u8(..3) == 0 { format!("Authorization: {AS_ANN}\r\n") } else { String::new() };
-        let head = format!(
-            "{method} {path}{query} HTTP/1.1\r\nHost: {host}\r\n{password}{}",
-            generator.one(&["", "", "X-Team: blue\r\n"])
-        );
-        Self {
-            head,
+        let request = Request {
+            site,
+            host,
             port,
-            client: generator.one(&[2, 3, 4, 9]),
-            is_plain: spelling > 12,
-            has_clear_segments: end.starts_with('/') && !(6..=12).contains(&spelling),
+            method: generator.one(&["GET", "GET", "GET", "GET", "POST"]),
+            query: generator.one(&["", "", "?a=1"]).to_owned(),
+            headers: password + generator.one(&["", "", "X-Team: blue\r\n"]),
+            client: generator.one(&CLIENTS),
+            path,
+        };
+        let is_ordinary = spelling > 12 && !request.path.contains("/.");
+        Self { request, is_ordinary, has_clear_segments: end.starts_with('/') && !(6..=12).contains(&spelling) }
+    }
+
+    /// Whether this is one of the differences of all sites, which the manual lists in place of a warning.
+    async fn is_documented(&self, pair: &Pair, expected: &Outcome, got: &Outcome) -> Result<bool> {
+        let Request { method, path, query, .. } = &self.request;
+        let adds_slash = |outcome: &Outcome, query| outcome.location == Some(cleaned(&format!("{path}/{query}")));
+        let is_for_file = expected.handler() == "served from disk"
+            || adds_slash(expected, query.as_str())
+            || adds_slash(expected, "");
+        let is_refused = expected.served.is_none() && expected.location.is_none();
+        Ok(match (pair.proxy, expected.status, got.status) {
+            // Caddy answers 200 without a body if nothing matches. Closing the connection becomes 403.
+            ("caddy", 200, 200 | 404) if is_refused => got.served.is_none(),
+            (_, 0, 403) => true,
+            // Only GET and HEAD get files. No generated guard answers 405.
+            _ if *method == "POST" && (is_for_file || expected.status == 405) => got.handler() != "served from disk",
+            // Roo may refuse an odd spelling or a hidden name, finds no file by it, and does not clean it for an upstream.
+            // Caddy 2.6 refuses some escapes itself, and matches a path without its final spaces.
+            (proxy, status, _) if !self.is_ordinary => {
+                got.served.is_none()
+                    || is_for_file
+                    || expected.handler() == got.handler()
+                    || proxy == "caddy" && (status == 400 || status < 400 && path.contains("%20"))
+                    || self.is_for_other_router(pair, expected, got)
+                    || self.has_no_index(pair, expected, got).await?
+            }
+            // Roo sends no file for a path with `.php`.
+            (_, _, 404) if path.contains(".php") && (is_for_file || is_refused || expected.handler() == "source") => {
+                true
+            }
+            (_, _, 400) => is_refused || self.is_protected_elsewhere(pair, expected).await?,
+            (_, _, 405) => *method == "POST" && is_refused,
+            // Caddy adds the final slash of a directory with 308, and version 2.6 drops the query.
+            ("caddy", 308, 301) => is_for_file && adds_slash(got, query),
+            _ => self.is_for_other_router(pair, expected, got) || self.has_no_index(pair, expected, got).await?,
+        })
+    }
+
+    /// Among Traefik's routers, Roo chooses by whole segments of the path as it came. It may not lose a guard by that.
+    fn is_for_other_router(&self, pair: &Pair, expected: &Outcome, got: &Outcome) -> bool {
+        pair.proxy == "traefik" && !self.has_clear_segments && (expected.served.is_some() || got.served.is_none())
+    }
+
+    /// Whether nginx finds no index file that it may serve, and Roo goes on with the next one or as for a missing file.
+    async fn has_no_index(&self, pair: &Pair, expected: &Outcome, got: &Outcome) -> Result<bool> {
+        let path = cleaned(&self.request.path);
+        if pair.proxy != "nginx" || !matches!((expected.status, path.ends_with('/')), (301, false) | (403, true)) {
+            return Ok(false);
         }
+        let below = async |name| pair.original(&self.with_path(format!("{}/{name}", path.trim_end_matches('/')))).await;
+        let is_like = |other: Outcome| other.status == got.status && other.handler() == got.handler();
+        let is_like_missing = got.status == 405 || is_like(below("none/").await?);
+        Ok(below("").await?.status == 403 && (is_like_missing || below("index.html").await? == *got))
     }
 
-    async fn send(&self, ports: [SocketAddr; 2]) -> Result<Outcome> {
-        let socket = TcpSocket::new_v4()?;
-        socket.bind(([127, 0, 0, self.client], 0).into())?;
-        let mut stream = socket.connect(ports[self.port]).await?;
-        let head = self.head.replace("@0", &ports[0].port().to_string()).replace("@1", &ports[1].port().to_string());
-        stream.write_all(format!("{head}Content-Length: 0\r\nConnection: close\r\n\r\n").as_bytes()).await?;
-        let mut response = String::new();
-        tokio::time::timeout(PATIENCE, stream.read_to_string(&mut response)).await??;
-        let location =
-            response.lines().find_map(|line| line.strip_prefix("Location: ").or(line.strip_prefix("location: ")));
-        Ok(
-            match (
-                response.lines().find(|line| line.starts_with("served ")).and_then(|line| line.split_once(": ")),
-                location,
-            ) {
-                (Some((by, target)), _) => Outcome::Served(format!("{by} {}", cleaned(target))),
-                (_, Some(location)) => Outcome::Redirected(cleaned(&match location.strip_prefix("http://") {
-                    Some(url) => url[url.find('/').unwrap_or(0)..].to_owned(),
-                    None if location.starts_with('/') => location.to_owned(),
-                    None => format!("{}/../{location}", head.split([' ', '?']).nth(1).unwrap_or_default()),
-                })),
-                _ => Outcome::Refused(response.get(9..12).map_or(Ok(0), str::parse)?),
-            },
-        )
+    fn with_path(&self, path: String) -> Request {
+        Request { path, ..self.request.clone() }
     }
-}
 
-/// The path as an application reads it, and the query. Proxies differ in which spelling they pass on.
-fn cleaned(target: &str) -> String {
-    let (path, query) = target.split_once('?').unwrap_or((target, ""));
-    let escapes = [("%61", "a"), ("%2e", "."), ("%2E", "."), ("%2f", "/"), ("%2F", "/"), ("%3B", ";")];
-    let path = escapes.iter().fold(path.to_owned(), |path, (from, to)| path.replace(from, to));
-    let mut segments = Vec::new();
-    for segment in path.split('/').filter(|segment| !matches!(*segment, "" | ".")) {
-        if segment == ".." { segments.truncate(segments.len().saturating_sub(1)) } else { segments.push(segment) }
+    /// Whether the original refuses another path of what it has served, for which Roo answers 400.
+    async fn is_protected_elsewhere(&self, pair: &Pair, expected: &Outcome) -> Result<bool> {
+        let Request { path, headers, .. } = &self.request;
+        let target = expected.served.as_ref().and_then(|(_, target)| target.split('?').next());
+        let other_slash = path.strip_suffix('/').map_or(format!("{path}/"), String::from);
+        let others = [Some(other_slash.as_str()), target, expected.handler().strip_prefix("served by ")];
+        let headers = headers.replace(&format!("Authorization: {AS_ANN}\r\n"), "");
+        for other in others.into_iter().flatten().filter(|other| other.starts_with('/') && other != path) {
+            for (client, method) in CLIENTS.into_iter().flat_map(|client| [(client, "GET"), (client, "POST")]) {
+                let anonymous =
+                    Request { client, method, headers: headers.clone(), ..self.with_path(other.to_owned()) };
+                if matches!(pair.original(&anonymous).await?.status, 0 | 401 | 403 | 404) {
+                    return Ok(true);
+                }
+            }
+        }
+        Ok(false)
     }
-    format!(
-        "/{}{}?{query}",
-        segments.join("/"),
-        if path.trim_end_matches('.').ends_with('/') && !segments.is_empty() { "/" } else { "" }
-    )
 }

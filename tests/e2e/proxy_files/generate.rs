@@ -1,23 +1,35 @@
-//! Random sites for nginx, Caddy and Traefik. `@MAIN@` and `@EXTRA@` stand for the two ports.
-
-use std::net::SocketAddr;
+//! Random sites for nginx, Caddy and Traefik. [`super::pair`] fills in the ports, the upstreams and the directory.
 
 use fastrand::Rng;
 use serde_json::json;
 
 use crate::apply::ANN;
 
-pub const SITES: usize = 24;
+pub const SITES: usize = 32;
 pub const DIRECTORIES: [&str; 5] = ["/admin", "/api", "/api/v1", "/admin/public", "/app"];
 /// Of `password`, with the lowest cost.
 const BCRYPT: &str = "$2y$04$zgJbkxDLZtTcBWbPwsOeFespKQ8XIxbtIlwR2Z/Lqz/xbbMJOUe8K";
 const NETWORKS: [&str; 4] = ["127.0.0.2", "127.0.0.3", "127.0.0.2/31", "127.0.0.0/29"];
 
+pub const NGINX_PHP: &str = r"fastcgi_split_path_info ^(.+?\.php)(/.*)$; fastcgi_pass FPM;
+    fastcgi_param SCRIPT_FILENAME $request_filename; fastcgi_param SCRIPT_NAME $fastcgi_script_name;
+    fastcgi_param PATH_INFO $fastcgi_path_info; fastcgi_param QUERY_STRING $args;
+    fastcgi_param REQUEST_URI $request_uri; fastcgi_param REQUEST_METHOD $request_method;";
+
+/// Up to the first site in the `http` block.
+pub fn nginx_start() -> String {
+    let temp = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"].map(|kind| format!("{kind}_temp_path HERE/temp;"));
+    format!(
+        "daemon off; master_process off; pid HERE/pid; events {{}}\nhttp {{ access_log off; {}
+        include HERE/mime.types; root HERE/www; auth_basic_user_file HERE/users;
+        server {{ listen @MAIN@; listen @EXTRA@; return 404; }}
+        server {{ listen @MAIN@; listen @EXTRA@; server_name ready.test; }}\n",
+        temp.concat()
+    )
+}
+
 pub struct Generator {
     pub rng: Rng,
-    pub upstreams: Vec<SocketAddr>,
-    /// Has the file `users` and the directory `www`.
-    pub directory: String,
 }
 
 impl Generator {
@@ -27,10 +39,10 @@ impl Generator {
 
     /// One of the texts, with a value for each word in capitals.
     fn fill(&mut self, texts: &[&str]) -> String {
-        let upstream = self.upstreams[self.rng.usize(..self.upstreams.len())].to_string();
+        let upstream = format!("UPSTREAM{}", self.rng.usize(..3));
         let text = self.one(texts).replace("UPSTREAM", &upstream).replace("/DIR", self.one(&DIRECTORIES));
         let text = text.replace("NETWORK", self.one(&NETWORKS)).replace("OTHER", self.one(&NETWORKS));
-        text.replace("HASH", BCRYPT).replace("HERE", &self.directory)
+        text.replace("HASH", BCRYPT)
     }
 
     fn sometimes(&mut self, percent: u8, texts: &[&str]) -> String {
@@ -45,15 +57,7 @@ impl Generator {
     }
 
     pub fn nginx(&mut self) -> String {
-        let mut text =
-            self.fill(&["daemon off; master_process off; pid HERE/pid; events {}\nhttp { access_log off;\n"]);
-        text += "map $uri $blocked { default 0; ~^/api/v1 0; ~*^/api 1; /api/x 0; }\n";
-        for kind in ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"] {
-            text += &self.fill(&[&format!("{kind}_temp_path HERE/temp;\n")]);
-        }
-        text += &self.fill(&[
-            "root HERE/www; auth_basic_user_file HERE/users;\nserver { listen @MAIN@; listen @EXTRA@; return 404; }\n",
-        ]);
+        let mut text = nginx_start() + "map $uri $blocked { default 0; ~^/api/v1 0; ~*^/api 1; /api/x 0; }\n";
         for (site, (host, is_extra)) in Self::origins().enumerate() {
             let port = if is_extra { "@EXTRA@" } else { "@MAIN@" };
             text += &format!("server {{ listen {port}; server_name {host}; {}\n", self.nginx_guards(15));
@@ -67,11 +71,62 @@ impl Generator {
                     "rewrite ^/app/x$ /DIR/x last;\n",
                 ],
             );
-            text += &self.nginx_locations("", 5);
-            text += ["", "try_files $uri =404;", r"location ~ ^/ap.*\.html$|/x[^/]$ { deny all; }"][site % 3];
+            text += &self.sometimes(40, &["add_header X-Site server;"]);
+            if site % 2 == 0 {
+                text += &self.nginx_locations("", 5);
+                text += ["", "try_files $uri =404;", r"location ~ ^/ap.*\.html$|/x[^/]$ { deny all; }"][site % 3];
+            } else {
+                text += &self.nginx_application(site % 3 > 0);
+            }
             text += &self.fill(&["location @app { proxy_pass http://UPSTREAM; }\n}\n"]);
         }
         text + "}\n"
+    }
+
+    /// A static site, or one with PHP. Either may have an upstream too.
+    fn nginx_application(&mut self, has_php: bool) -> String {
+        let mut tried =
+            vec!["$uri $uri/ =404", "$uri $uri.html $uri/ =404", "$uri $uri/ /index.html", "$uri/index.html $uri @app"];
+        let mut text = String::new();
+        if has_php {
+            tried.extend([
+                "$uri $uri/ /index.php?$args",
+                "$uri /index.php$is_args$args",
+                "$uri $uri/ /index.php?q=$uri&$args",
+            ]);
+            tried.extend(["$uri $uri/ /index.php?$query_string", "$uri $uri/ /admin/index.php?$args"]);
+            text += &self.fill(&["index index.php;", "index index.php index.html;", "index index.html index.php;"]);
+            text += &self.sometimes(30, &[r"location /admin/ { auth_basic a; location ~ \.php$ { PHP } }"]);
+            text += &self
+                .sometimes(20, &[r"location ~ ^/admin/.*\.php$ { deny all; }", "location = /b.php { return 404; }"]);
+            text += &self.fill(&[
+                r"root HERE/php; location ~ \.php$ { PHP }",
+                r"root HERE/php; location ~ \.php(/|$) { PHP fastcgi_hide_header X-Internal; }",
+                r"root HERE/php; location ~ \.php$ { try_files $uri =404; add_header X-Site php; PHP }",
+                r"root HERE/php; location ~ ^/(index|b)\.php(/|$) { PHP } location ~* \.php$ { deny all; }",
+            ]);
+        }
+        let (tried, headers) =
+            (self.one(&tried), self.sometimes(40, &["add_header X-Frame-Options DENY;", "expires 1h;"]));
+        text += &format!("\nlocation / {{ try_files {tried}; {headers} }}\n");
+        for others in [
+            &[
+                r"location ~ \.css$ { expires 7d; }",
+                r#"location ~ \.(css|txt)$ { add_header Cache-Control "private, immutable"; }"#,
+            ],
+            &[
+                "location = /index.html { add_header Cache-Control no-store; }",
+                r"location ~ \.html$ { add_header X-Site page; }",
+            ],
+            &[
+                "location /api/ { proxy_pass http://UPSTREAM/; }",
+                "location ^~ /api/ { try_files $uri @app; add_header X-Site api; }",
+            ],
+            &[r"location ~ /\. { deny all; }", "location /app/ { allow NETWORK; deny all; }"],
+        ] {
+            text += &self.sometimes(40, others);
+        }
+        text.replace("PHP", NGINX_PHP)
     }
 
     fn nginx_guards(&mut self, percent: u8) -> String {
@@ -109,6 +164,10 @@ impl Generator {
             }
             let proxy = "proxy_pass http://UPSTREAM;";
             let mut contents = vec![proxy, proxy, "deny all;", "return 404;", "internal;", "", "try_files $uri @app;"];
+            contents.push("proxy_set_header Host $host; proxy_set_header X-Site a; add_header X-Site b; proxy_pass http://UPSTREAM;");
+            contents.push(
+                "proxy_hide_header X-Internal; add_header Content-Security-Policy own; proxy_pass http://UPSTREAM;",
+            );
             contents.push("limit_except GET { allow NETWORK; deny all; } proxy_pass http://UPSTREAM;");
             contents.push("rewrite ^/DIR/(.*) /new/$1 break; proxy_pass http://UPSTREAM;");
             if path.ends_with('/') {
@@ -129,11 +188,42 @@ impl Generator {
 
     pub fn caddy(&mut self) -> String {
         let mut text = "{\nadmin off\nauto_https off\n@BIND@\n}\n".to_owned();
-        for (host, is_extra) in Self::origins() {
-            let (port, root) = (if is_extra { "@EXTRA@" } else { "@MAIN@" }, self.fill(&["root * HERE/www"]));
-            text += &format!("http://{host}:{port} {{\n{root}\n{}}}\n", self.caddy_block(true));
+        text += &self.fill(&["http://ready.test:@MAIN@, http://ready.test:@EXTRA@ {\nreverse_proxy UPSTREAM\n}\n"]);
+        for (site, (host, is_extra)) in Self::origins().enumerate() {
+            let port = if is_extra { "@EXTRA@" } else { "@MAIN@" };
+            let headers = self.sometimes(
+                50,
+                &[
+                    "header X-Site a\n",
+                    "header Content-Security-Policy own\n",
+                    "header ?Cache-Control public\n",
+                    "header -X-Internal\n",
+                ],
+            );
+            let body = if site % 2 == 0 {
+                format!("root * HERE/www\n{}", self.caddy_block(true))
+            } else {
+                self.caddy_application()
+            };
+            text += &format!("http://{host}:{port} {{\n{headers}{body}}}\n");
         }
         text
+    }
+
+    /// A static site, or one with PHP. Either may have an upstream too.
+    fn caddy_application(&mut self) -> String {
+        let mut text = self.fill(&[
+            "root * HERE/www\nfile_server\n",
+            "root * HERE/www\ntry_files {path} /index.html\nfile_server\n",
+            "root * HERE/www\ntry_files {path} {path}.html {path}/ =404\nfile_server\n",
+            "root * HERE/www\n@missing not file\nreverse_proxy @missing UPSTREAM\nfile_server\n",
+            "root * HERE/php\nphp_fastcgi FPM\nfile_server\n",
+            "root * HERE/php\nphp_fastcgi FPM\nfile_server\n",
+        ]);
+        text +=
+            &self.sometimes(40, &["header *.css Cache-Control max-age=600\n", "header /DIR/* X-Frame-Options DENY\n"]);
+        text += &self.sometimes(40, &["basicauth /admin/* {\nann HASH\n}\n", "handle /app/* {\nrespond 403\n}\n"]);
+        text + &self.sometimes(30, &["handle_path /api/* {\nreverse_proxy UPSTREAM {\nheader_up X-Site api\n}\n}\n"])
     }
 
     fn caddy_block(&mut self, is_outer: bool) -> String {
@@ -177,6 +267,9 @@ impl Generator {
 
     pub fn traefik(&mut self) -> String {
         let mut http = json!({ "middlewares": { "password": { "basicAuth": { "users": [ANN] } } } });
+        http["services"]["ready"] = json!({ "loadBalancer": { "servers": [{ "url": "http://UPSTREAM0" }] } });
+        http["routers"]["ready"] =
+            json!({ "rule": "Host(`ready.test`)", "entryPoints": ["main", "extra"], "service": "ready" });
         for (site, (host, is_extra)) in Self::origins().enumerate().skip(1) {
             let mut directories = DIRECTORIES;
             self.rng.shuffle(&mut directories);
