@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use super::Entry;
 use super::conditions::{self, Compare, Facts, Miss};
 use super::rules::Rule;
-use super::spelling::{below, folded};
+use super::spelling::{below, decoded_and_cleaned, folded};
 use crate::fields::keys;
 use crate::message::cookie::cookie;
 use crate::route::key::{PathPrefix, RuleKey};
@@ -31,6 +31,8 @@ pub(crate) struct Choice {
     pub(super) replies: bool,
     /// Whether all members have `cors`, so that no preflight is forwarded.
     has_cors: bool,
+    /// Whether its origin has `clean_paths`.
+    pub(super) cleans_paths: bool,
     ring: Ring,
     turn: AtomicUsize,
 }
@@ -114,6 +116,7 @@ impl Choice {
             denies: responding().any(|route| route.get(keys::RESPOND_STATUS).as_u16() >= 400),
             replies: responding().next().is_some() || rules.iter().any(|rule| !rule.settings().redirects.is_empty()),
             has_cors: rules.iter().all(|rule| rule.settings().cors.is_some()),
+            cleans_paths: false,
             ring: Ring::of(shares(&members)),
             members,
             turn: AtomicUsize::new(0),
@@ -140,6 +143,12 @@ impl Choice {
         self.conditions().map_or(Ok(()), |conditions| conditions::test(conditions, facts, path, compare))
     }
 
+    /// The path that its conditions test in place of the canonical one.
+    #[inline]
+    pub(super) fn cleaned_path(&self, facts: &Facts<'_>) -> Option<String> {
+        (self.cleans_paths && !facts.target.is_regular()).then(|| decoded_and_cleaned(facts.target.path))
+    }
+
     /// Tests the conditions for routing. A preflight that Roo answers also matches by the method that it asks about.
     #[inline]
     pub(super) fn takes<'a>(&'a self, facts: &Facts<'a>, path: &str) -> Result<(), Miss<'a>> {
@@ -161,7 +170,7 @@ impl Choice {
         if below(&path, prefix).is_none() {
             return Some(Miss::Prefix(prefix));
         }
-        self.takes(facts, &path).err()
+        self.takes(facts, self.cleaned_path(facts).as_deref().unwrap_or(&path)).err()
     }
 
     /// The member for a request; `None` if none has a share.

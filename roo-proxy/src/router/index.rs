@@ -14,6 +14,7 @@ use super::rewrite::rewritten;
 use super::rules::Rule;
 use super::spelling::Scanned;
 use super::upstream_guard::{self, UpstreamGuard};
+use crate::fields::keys;
 use crate::map::Map;
 use crate::message::failure::{Failure, Refusal};
 
@@ -66,6 +67,9 @@ impl Index {
             choices.extend(Choice::of_prefix(rules));
             prefixes.insert(rules[0].key().path.without_final_slash().into(), start..choices.len());
         }
+        if rules.iter().any(|rule| rule.key().is_root() && rule.entry.route.get(keys::CLEAN_PATHS)) {
+            choices.iter_mut().for_each(|choice| choice.cleans_paths = true);
+        }
         let check = |choice: &Choice| {
             let is_folded = choice.folded_prefix == choice.prefix.without_final_slash();
             if is_folded && !choice.conditions().is_some_and(tests_path) {
@@ -107,8 +111,10 @@ impl Index {
     #[inline]
     pub(crate) fn find(&self, facts: &Facts<'_>) -> Option<usize> {
         let path = facts.target.canonical();
+        let cleaned = self.choices.first()?.cleaned_path(facts);
+        let tested = cleaned.as_deref().unwrap_or(&path);
         let first =
-            |places: &Range<usize>| places.clone().find(|place| self.choices[*place].takes(facts, &path).is_ok());
+            |places: &Range<usize>| places.clone().find(|place| self.choices[*place].takes(facts, tested).is_ok());
         // A canonical path is ASCII, so it can be cut anywhere.
         let ends = (2..=path.len().min(self.prefix_bytes_max)).rev();
         let mut ends = ends.filter(|end| path.as_bytes().get(*end).is_none_or(|byte| *byte == b'/'));

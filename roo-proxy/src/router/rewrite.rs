@@ -8,7 +8,7 @@ use regex_automata::util::interpolate;
 
 use super::Entry;
 use super::index::AMBIGUOUS_PATH;
-use super::spelling::{Scanned, below, cleaned, merged};
+use super::spelling::{Scanned, below, cleaned, decoded_and_cleaned, merged};
 use crate::message::failure::Failure;
 use crate::message::path::climbs;
 use crate::route::origin::Scheme;
@@ -45,7 +45,7 @@ pub(crate) fn rewritten(entry: &Entry, target: &str) -> Result<Option<String>, F
 }
 
 /// The path that the rule changes to `path`, in the way in which it has changed `sent` to `changed`.
-pub(super) fn public_path(entry: &Entry, sent: &str, changed: &str, path: &str) -> Option<String> {
+pub(crate) fn public_path(entry: &Entry, sent: &str, changed: &str, path: &str) -> Option<String> {
     let both = [sent, changed].map(|it| if Scanned::new(it).is_regular() { Cow::from(it) } else { merged(it).into() });
     let [mut from, mut to] = both.each_ref().map(|it| it.trim_end_matches('/'));
     let is_same = |a: &str, b: &str| a == b || percent_decode_str(a).eq(percent_decode_str(b));
@@ -67,11 +67,16 @@ fn stripped<'a>(path: &'a str, prefix: &str) -> &'a str {
     path.match_indices('/').nth(segments).map_or("/", |(at, _)| &path[at..])
 }
 
+/// What a pattern is tried on if it does not match the path as it came.
+fn other_spellings(path: &str) -> impl Iterator<Item = String> {
+    cleaned(path).into_iter().chain(path.contains('%').then(|| decoded_and_cleaned(path)))
+}
+
 /// The new path, if the rewrite applies. `query` is empty or starts with `?`.
 fn replaced(rewrite: &Rewrite, path: &str, query: &mut Cow<'_, str>) -> Result<Option<String>, Failure> {
     let matches = |path: &str| rewrite.from.regex().is_match(path.as_bytes());
     let own = Scanned::new(path).canonical();
-    let clean = cleaned(path).into_iter().find(|clean| matches(clean)).filter(|_| !matches(&own));
+    let clean = other_spellings(path).find(|clean| matches(clean)).filter(|_| !matches(&own));
     let path = clean.map_or(own, Cow::Owned);
     let Some(groups) = rewrite.from.regex().captures(path.as_bytes()) else { return Ok(None) };
     if rewrite.to.matches('$').count().max(1) * path.len() > PATH_BYTES_MAX {
@@ -150,7 +155,7 @@ fn location(redirect: &Redirect, url: &Url<'_>) -> Option<String> {
             let with_path = |path: &str| format!("{origin}{path}{}", target.query);
             let matches = |text: &String| from.regex().is_match(text.as_bytes());
             let own = with_path(&target.canonical());
-            let clean = cleaned(target.path).iter().map(|path| with_path(path)).find(matches);
+            let clean = other_spellings(target.path).map(|path| with_path(&path)).find(matches);
             subject = clean.filter(|_| !matches(&own)).unwrap_or(own);
             Some(from.regex().captures(subject.as_bytes())?)
         }

@@ -168,6 +168,12 @@ pub(crate) fn cleaned(path: &str) -> Vec<String> {
     found
 }
 
+/// The cleaned path as nginx and Caddy match it. Of the visible ASCII characters, only `%`, `?` and `#` stay encoded.
+pub(super) fn decoded_and_cleaned(path: &str) -> String {
+    let decoded = decode(path.as_bytes(), |byte| byte.is_ascii_graphic() && !b"%?#".contains(&byte));
+    canonical(&resolve_dots(&merge_slashes(&decoded)))
+}
+
 /// The path without empty and `.` segments.
 pub(crate) fn merged(path: &str) -> String {
     let path = map_segments(path.as_bytes(), |it| if matches!(it, b"." | b"%2e" | b"%2E") { b"" } else { it });

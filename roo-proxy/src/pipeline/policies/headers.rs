@@ -1,7 +1,7 @@
 //! Header edits and HSTS.
 
-use http::HeaderValue;
 use http::header::{CACHE_CONTROL, STRICT_TRANSPORT_SECURITY};
+use http::{HeaderName, HeaderValue};
 
 use super::header_values::Templates;
 use super::{Decision, Policy};
@@ -26,6 +26,7 @@ struct EditHeaders {
     /// They follow the other edits.
     request_templates: Option<Templates>,
     response_templates: Option<Templates>,
+    response_defaults: Vec<(HeaderName, HeaderValue)>,
     /// With `auth.oidc`. A cached redirect to the provider would repeat after the login, and a cached logout page would
     /// end no session.
     keeps_no_store: bool,
@@ -33,7 +34,8 @@ struct EditHeaders {
 
 pub(super) fn compile(entry: &Entry) -> Option<Box<dyn Policy>> {
     let settings = entry.route.settings();
-    if settings.headers.is_none() && settings.hsts.is_none() {
+    let response_defaults = entry.route.get(keys::RESPONSE_HEADER_DEFAULTS);
+    if settings.headers.is_none() && settings.hsts.is_none() && response_defaults.is_empty() {
         return None;
     }
     let mut headers = settings.headers.clone().unwrap_or_default();
@@ -47,6 +49,7 @@ pub(super) fn compile(entry: &Entry) -> Option<Box<dyn Policy>> {
         response: prepare(&headers.response, None),
         https_response: hsts.map(|hsts| prepare(&headers.response, Some(hsts))),
         alias_response: alias_hsts.map(|hsts| prepare(&headers.response, Some(hsts))),
+        response_defaults,
         keeps_no_store: entry.route.has(keys::OIDC),
     }))
 }
@@ -59,6 +62,10 @@ impl Policy for EditHeaders {
         }
         if let Some(edits) = settings.headers.as_ref().and_then(|headers| described(&headers.response)) {
             explainer.response_effect("headers.response", edits);
+        }
+        if !self.response_defaults.is_empty() {
+            let names = listed(&Vec::from_iter(self.response_defaults.iter().map(|(name, _)| name)));
+            explainer.response_effect("headers.response.default", format!("sets {names} unless the upstream does"));
         }
         if let Some(age) = settings.hsts.as_ref().map(|hsts| duration_text(hsts.max_age)) {
             explainer.response_effect("hsts", format!("tells browsers to use only HTTPS for {age}"));
@@ -88,6 +95,11 @@ impl Policy for EditHeaders {
         if let Some(templates) = &self.response_templates {
             templates
                 .apply(templates.values(context).unwrap_or_else(|| templates.fixed_values()), &mut response.headers);
+        }
+        for (name, value) in &self.response_defaults {
+            if response.instance.is_none() || response.header(name).next().is_none() {
+                response.headers.set(name.clone(), value.clone());
+            }
         }
         if is_uncached {
             response.headers.set(CACHE_CONTROL, HeaderValue::from_static("no-store"));

@@ -54,3 +54,28 @@ async fn no_spelling_avoids_a_rule_that_responds_itself() {
         expect(&bench, &[("GET /a//b", "web /a//b"), ("GET /ADMIN", in_upper_case)]).await;
     }
 }
+
+#[tokio::test]
+async fn with_clean_paths_conditions_test_the_cleaned_path_and_guards_still_hold() {
+    let (bench, web, api) = (Bench::start(), Upstream::echo("web").await, Upstream::echo("api").await);
+    let rewrite = json!({"match": {"regex": "^/@v1/"}, "rewrite": {"from": "^/@v1/", "to": "/"}});
+    for is_on in [false, true] {
+        bench.only_routes(&[
+            ("shop.test:http/;1", to(&api, json!({"match": {"prefix": "/api"}})).to_string()),
+            ("shop.test:http/;2", to(&api, rewrite.clone()).to_string()),
+            ("shop.test:http/;3", to(&web, json!({"match": {"prefix": "/admin"}, "allow_clients": []})).to_string()),
+            ("shop.test:http", to(&web, json!({"clean_paths": is_on})).to_string()),
+        ]);
+        for (path, without, with) in [
+            ("//api/x", "web //api/x", "api //api/x"),
+            ("/api%2Fx", "web /api%2Fx", "api /api%2Fx"),
+            ("/api/../x", "api /api/../x", "web /api/../x"),
+            ("/api/a//b", "api /api/a//b", "api /api/a//b"),
+            ("/%40v1/x", "web /%40v1/x", "api /x"),
+            ("/x/../admin", "400 ambiguous-path", "403"),
+            ("/admin/../x", "403", "400 ambiguous-path"),
+        ] {
+            expect(&bench, &[(&format!("GET {path}"), if is_on { with } else { without })]).await;
+        }
+    }
+}
