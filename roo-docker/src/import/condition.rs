@@ -1,18 +1,25 @@
-//! Conditions on a request, what follows from them, and their form as a `match`.
+//! Conditions on a request, what follows from them, and their form as a `match`. The converters of nginx, Caddy and Traefik
+//! all read their matchers into this tree.
 
 use serde_json::{Value, json};
 
-use self::Condition::{All, Any, Field, Not, Path, Regex};
+use self::Condition::{All, Any, Field, Host, HostRegex, Not, Path, Regex, Unknown};
+use super::host::HostPattern;
 use super::pattern::{self, Pattern};
 use super::{members, push};
 
 #[derive(Clone, Debug, PartialEq)]
-pub(super) enum Condition {
+pub(crate) enum Condition {
     Path(Literal),
     /// On the path.
     Regex(Pattern),
-    /// A field of `match` that is not about the path.
+    /// Any other field of `match`.
     Field(&'static str, Value),
+    /// A name in lower case, or `*.` and a name. Conditions on the host are decided for each origin.
+    Host(String),
+    HostRegex(HostPattern),
+    /// A matcher that cannot be translated exactly. Its rule is closed: see [`Condition::widened`].
+    Unknown(String),
     Not(Box<Condition>),
     All(Vec<Condition>),
     Any(Vec<Condition>),
@@ -20,11 +27,11 @@ pub(super) enum Condition {
 
 /// A whole path, or its first characters.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) struct Literal {
+pub(crate) struct Literal {
     /// Percent-encoded.
-    pub(super) text: String,
-    pub(super) is_whole: bool,
-    pub(super) ignores_case: bool,
+    pub(crate) text: String,
+    pub(crate) is_whole: bool,
+    pub(crate) ignores_case: bool,
 }
 
 pub(super) const ALWAYS: Condition = All(Vec::new());
@@ -89,6 +96,13 @@ impl Condition {
             _ if text == "/" || is_any(text.strip_prefix('/').unwrap_or(text)) => ALWAYS,
             _ => Regex(pattern),
         }
+    }
+
+    /// For an expression that cannot be translated, only its literal start is known. Messages call it `name`.
+    pub(crate) fn unknown_regex(text: &str, name: &str) -> Self {
+        let (flag, rest) = pattern::split_flag(text);
+        let start = pattern::literal_start(rest).unwrap_or_default().0;
+        All(vec![Self::path(&start, false, !flag.is_empty()), Unknown(name.to_owned())])
     }
 
     /// Exactly these methods. In a `match`, `GET` includes `HEAD`.
@@ -180,6 +194,31 @@ impl Condition {
         }
     }
 
+    /// The first matcher in it that is not understood.
+    pub(crate) fn unknown(&self) -> Option<&str> {
+        self.leaves().into_iter().find_map(|leaf| if let Unknown(text) = leaf { Some(text.as_str()) } else { None })
+    }
+
+    /// A condition without [`Unknown`] that holds whenever this one may.
+    pub(crate) fn widened(&self) -> Self {
+        self.with_unknown(true)
+    }
+
+    fn with_unknown(&self, holds: bool) -> Self {
+        let each = |parts: &[Self]| parts.iter().map(|part| part.with_unknown(holds)).collect();
+        match self {
+            Unknown(_) => holds.into(),
+            Not(inner) => Not(Box::new(inner.with_unknown(!holds))),
+            All(parts) => All(each(parts)),
+            Any(parts) => Any(each(parts)),
+            _ => self.clone(),
+        }
+    }
+
+    pub(super) fn tests_path(&self) -> bool {
+        self.leaves().iter().any(|leaf| matches!(leaf, Path(_) | Regex(_)))
+    }
+
     /// The conditions in it that have no parts.
     pub(super) fn leaves(&self) -> Vec<&Self> {
         match self {
@@ -189,13 +228,15 @@ impl Condition {
         }
     }
 
-    pub(super) fn to_match(&self) -> Value {
+    pub(crate) fn to_match(&self) -> Value {
         let is_plain = |path: &Literal| !path.ignores_case && !path.text.contains(['*', ';', '%', '\\']);
         match self {
             Path(path) if path.is_whole && is_plain(path) => json!({ "exact": path.text }),
             Path(_) => json!({ "regex": one_regex(std::slice::from_ref(self)) }),
             Regex(pattern) => json!({ "regex": pattern.as_str() }),
             Field(name, value) => json!({ *name: value }),
+            // Not valid, so the rule would be closed.
+            Host(_) | HostRegex(_) | Unknown(_) => json!({}),
             Not(inner) => json!({ "not": inner.to_match() }),
             Any(parts) => match (parts.first(), one_regex(parts)) {
                 (Some(Path(path)), _) if is_plain(path) && *self == Self::below(&path.text) => {
@@ -218,16 +259,19 @@ impl Condition {
     }
 }
 
-/// An expression for any of these, if all are literals.
+/// An expression for any of these, if all are literals, or expressions without groups that ignore case.
 fn one_regex(parts: &[Condition]) -> Option<String> {
-    let Path(Literal { ignores_case, .. }) = parts.first()? else { return None };
+    let ignores_case = !matches!(parts.first()?, Path(Literal { ignores_case: false, .. }));
     let alternative = |part: &Condition| match part {
-        Path(path) if path.ignores_case == *ignores_case => {
+        Path(path) if path.ignores_case == ignores_case => {
             Some(format!("^{}{}", pattern::escape(&path.text), if path.is_whole { "$" } else { "" }))
+        }
+        Regex(own) => {
+            own.as_str().strip_prefix("(?i)").filter(|it| ignores_case && !it.contains('(')).map(str::to_owned)
         }
         _ => None,
     };
     let alternatives = parts.iter().map(alternative).collect::<Option<Vec<_>>>()?.join("|");
-    let regex = format!("{}{alternatives}", if *ignores_case { "(?i)" } else { "" });
+    let regex = format!("{}{alternatives}", if ignores_case { "(?i)" } else { "" });
     (parts.len() == 1 || regex.len() <= pattern::BYTES_MAX).then_some(regex)
 }

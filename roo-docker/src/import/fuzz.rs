@@ -51,7 +51,9 @@ pub(super) fn check(import: &Import) {
         RouteDocument::parse_new(document.to_string().as_bytes()).unwrap();
         assert!(routes.get(key.split('/').next().unwrap()).is_some(), "{key} has no last rule");
         assert_eq!(document.get("match").is_some(), key.contains(';'));
-        let is_reported = |reason| import.errors.iter().any(|error| error.starts_with(reason));
+        let messages = &import.sites[key.split('/').next().unwrap()];
+        let is_reported =
+            |reason| import.errors.iter().any(|error| error.starts_with(reason) && messages.contains(error));
         assert!(document["closed"].as_str().is_none_or(is_reported));
     }
 }

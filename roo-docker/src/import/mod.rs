@@ -5,26 +5,31 @@
 //! writes the list as numbered rules of the root prefix, so that Roo's order by prefix length cannot change it.
 
 mod caddy;
-mod condition;
+pub(crate) mod condition;
+pub(crate) mod host;
 mod nginx;
 mod output;
 pub(crate) mod pattern;
 mod request;
 mod rule;
+mod successors;
 mod template;
 
 #[cfg(any(test, feature = "fuzz"))]
 pub(crate) mod fuzz;
 #[cfg(test)]
 mod import_test;
+#[cfg(test)]
+mod pattern_test;
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 pub use caddy::convert_caddy;
 pub use nginx::convert_nginx;
 use serde_json::Value;
+pub use successors::successors;
 
 /// The files that a configuration refers to.
 pub trait ImportFiles {
@@ -49,6 +54,8 @@ pub struct ImportOptions {
     pub hosts: Vec<String>,
     /// Directives, handlers and included files to leave out.
     pub ignored: Vec<String>,
+    /// Caddy's working directory, from which relative roots start.
+    pub caddy_directory: Option<PathBuf>,
 }
 
 /// A converted configuration.
@@ -61,6 +68,12 @@ pub struct Import {
     pub errors: Vec<String>,
     /// What Roo does differently, and what the nodes need.
     pub warnings: Vec<String>,
+    /// The warnings that only say what the nodes need, or what was assumed.
+    pub notes: BTreeSet<String>,
+    /// Each origin, with the errors and warnings about it.
+    pub sites: BTreeMap<String, BTreeSet<String>>,
+    /// Where each route comes from, such as `site.conf: line 4`, by its key.
+    pub places: BTreeMap<String, String>,
 }
 
 /// The state of one conversion.
@@ -70,6 +83,10 @@ struct Context<'a> {
     patterns: pattern::Patterns,
     errors: RefCell<BTreeSet<String>>,
     warnings: RefCell<BTreeSet<String>>,
+    notes: RefCell<BTreeSet<String>>,
+    sites: RefCell<BTreeMap<String, BTreeSet<String>>>,
+    /// The origin that is being converted.
+    site: RefCell<Option<String>>,
     steps: Cell<usize>,
 }
 
@@ -78,11 +95,29 @@ const STEPS_MAX: usize = 2_000_000;
 
 impl<'a> Context<'a> {
     fn new(files: &'a dyn ImportFiles, options: &'a ImportOptions) -> Self {
-        let (patterns, errors, warnings, steps) = Default::default();
-        Self { files, options, patterns, errors, warnings, steps }
+        let (patterns, errors, warnings, notes, sites, site, steps) = Default::default();
+        Self { files, options, patterns, errors, warnings, notes, sites, site, steps }
     }
 
+    /// The warnings of `convert` are about this origin.
+    fn for_site<T>(&self, origin: &output::Origin, convert: impl FnOnce() -> T) -> T {
+        let outer = self.site.replace(Some(origin.to_string()));
+        let converted = convert();
+        self.site.replace(outer);
+        converted
+    }
+
+    /// For a difference that a visitor or the application would notice.
     fn warn(&self, message: String) {
+        if let Some(site) = &*self.site.borrow() {
+            self.sites.borrow_mut().entry(site.clone()).or_default().insert(message.clone());
+        }
+        self.warnings.borrow_mut().insert(message);
+    }
+
+    /// For what the nodes need, or what was assumed.
+    fn note(&self, message: String) {
+        self.notes.borrow_mut().insert(message.clone());
         self.warnings.borrow_mut().insert(message);
     }
 

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+use std::net::IpAddr;
 use std::path::Path;
 
 use roo_proxy::{RouteDocument, RuleKey};
@@ -9,7 +10,7 @@ use serde_json::{Map, Value, json};
 
 use super::condition::{ALWAYS, Condition};
 use super::rule::{self, GUARDS, Rule, Rules};
-use super::{Context, Import, members, pattern, push, remove, text};
+use super::{Context, Import, members, push, remove, text};
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Origin {
@@ -60,37 +61,37 @@ pub(super) fn write(context: &Context<'_>, sites: &Sites, has_php: bool) -> Resu
     if sites.values().map(Vec::len).sum::<usize>() > ROUTES_MAX {
         return Err(format!("the configuration needs more than {ROUTES_MAX} rules; import it in parts"));
     }
-    let (mut routes, mut closed) = (Map::new(), BTreeMap::<String, BTreeSet<String>>::new());
-    for (origin, rules) in sites.iter().filter(|(origin, rules)| !is_redirect_to_https(origin, rules, sites)) {
-        let mut rules = if has_php { without_sources(context, rules) } else { rules.clone() };
-        rules.splice(..0, refuse_other_spellings(&rules));
-        let is_guarded = |rule: &Rule| GUARDS.iter().any(|name| rule.document.get(name).is_some());
-        let last_guarded = rules.iter().rposition(is_guarded);
-        for (at, rule) in rules.iter().enumerate() {
-            let mut document = valid(rule);
+    let (mut routes, mut places, mut closed) =
+        (Map::new(), BTreeMap::new(), BTreeMap::<String, BTreeSet<String>>::new());
+    for (origin, rules) in sites {
+        context.sites.borrow_mut().entry(origin.to_string()).or_default();
+        if is_redirect_to_https(origin, rules, sites) {
+            continue;
+        }
+        if origin.is_https && origin.host.trim_matches(['[', ']']).parse::<IpAddr>().is_ok() {
+            let fault = "clients send no SNI for an IP address, so the TLS handshake fails";
+            context.for_site(origin, || context.warn(format!("{fault}; run Roo with --default-sni {}", origin.host)));
+        }
+        let rules = if has_php { without_sources(context, rules) } else { rules.clone() };
+        for (at, (rule, document)) in rules.iter().zip(documents(context, &rules)).enumerate() {
             if let Some(reason) = document["closed"].as_str() {
                 closed.entry(reason.to_owned()).or_default().insert(origin.to_string());
             }
-            // With files, it would also lift the guards of index files and scripts.
-            let has_files = document.get("files").is_some() || rule::is_php(&document);
-            if Some(at) < last_guarded && !is_guarded(rule) && rule::forwards(&document) && !has_files {
-                document["auth"] = "none".into();
-            }
-            // As both originals do. A token without admin rights cannot write the field.
-            let has_directory = rule::directory(&document).is_some() || document.pointer("/files/root").is_some();
-            if has_directory && !context.ignores("follow_links") {
-                document["files"]["follow_links"] = true.into();
-            }
-            if document.get("match").is_none() {
-                routes.insert(origin.to_string(), document);
-                break;
-            }
-            routes.insert(format!("{origin}/;{:01$}", at + 1, if rules.len() > 99 { 3 } else { 2 }), document);
+            let key = match document.get("match") {
+                Some(_) => format!("{origin}/;{:01$}", at + 1, if rules.len() > 99 { 3 } else { 2 }),
+                None => origin.to_string(),
+            };
+            places.extend((!rule.place.is_empty()).then(|| (key.clone(), rule.place.clone())));
+            routes.insert(key, document);
         }
     }
     for (reason, origins) in closed {
         let more = if origins.len() > 1 { format!(" and {} more", origins.len() - 1) } else { String::new() };
-        context.error(format!("{reason}. Its requests to {}{more} are closed", origins.first().map_or("", |it| it)));
+        let error = format!("{reason}. Its requests to {}{more} are closed", origins.first().map_or("", |it| it));
+        for origin in origins {
+            context.sites.borrow_mut().entry(origin).or_default().insert(error.clone());
+        }
+        context.error(error);
     }
     node_settings(context, &routes);
     let policies = shared_fields(&mut routes);
@@ -101,7 +102,39 @@ pub(super) fn write(context: &Context<'_>, sites: &Sites, has_php: bool) -> Resu
         document: json!({ "routes": routes, "policies": policies }),
         errors: context.errors.take().into_iter().collect(),
         warnings: context.warnings.take().into_iter().collect(),
+        notes: context.notes.take(),
+        sites: context.sites.take(),
+        places,
     })
+}
+
+/// The documents of one origin, up to the first without `match`.
+fn documents(context: &Context<'_>, rules: &Rules) -> Vec<Value> {
+    let is_guarded = |rule: &Rule| GUARDS.iter().any(|name| rule.document.get(name).is_some());
+    let (last_guarded, mut documents) = (rules.iter().rposition(is_guarded), Vec::new());
+    for (at, rule) in rules.iter().enumerate() {
+        let mut document = valid(rule);
+        // With files, it would also lift the guards of index files and scripts.
+        let has_files = document.get("files").is_some() || rule::is_php(&document);
+        if Some(at) < last_guarded && !is_guarded(rule) && rule::forwards(&document) && !has_files {
+            document["auth"] = "none".into();
+        }
+        // As both originals do. A token without admin rights cannot write the field.
+        let has_directory = rule::directory(&document).is_some() || document.pointer("/files/root").is_some();
+        if has_directory && !context.ignores("follow_links") {
+            document["files"]["follow_links"] = true.into();
+        }
+        let is_last = document.get("match").is_none();
+        // Roo refuses the other spellings of a refused path without this field.
+        if is_last && rules[..at].iter().any(|rule| !rule::refuses(&rule.document) && rule.when.tests_path()) {
+            document["clean_paths"] = true.into();
+        }
+        documents.push(document);
+        if is_last {
+            break;
+        }
+    }
+    documents
 }
 
 /// Roo does that by itself, unless a wildcard takes the request.
@@ -119,7 +152,8 @@ fn is_redirect_to_https(origin: &Origin, rules: &Rules, sites: &Sites) -> bool {
 fn without_sources(context: &Context<'_>, rules: &Rules) -> Rules {
     let source = context.patterns.get(r"(?i)\.(php|phtml|phar)");
     let guarded = |rule: &Rule| {
-        let fields = [&rule.document["rewrite"], &rule.document["files"]];
+        let files = &rule.document["files"];
+        let fields = [&rule.document["rewrite"], &files["index"], &files["try"], &files["lookup"]];
         let is_source = match &source {
             _ if rule::directory(&rule.document).is_none() => false.into(),
             Some(source) if !fields.iter().any(|field| source.matches(&field.to_string())) => {
@@ -131,58 +165,6 @@ fn without_sources(context: &Context<'_>, rules: &Rules) -> Rules {
         (rule.when.clone(), Ok(rule::choose(vec![(is_source, refused)], served)))
     };
     rule::choose(rules.iter().map(guarded).collect(), Ok(Vec::new()))
-}
-
-/// The originals clean a path before they match it. Roo follows that only to protect a guard or a fixed response, so
-/// `/api/../metrics` would reach the upstream of `/api/`. This rule refuses dot segments, and `//` and `%2F` in the
-/// segments that choose a destination, and the escapes of other characters that a rule tests.
-fn refuse_other_spellings(rules: &Rules) -> Option<Rule> {
-    let segments = |leaf: &Condition| match leaf {
-        Condition::Path(path) if path.is_whole => Some(path.text.matches('/').count()),
-        Condition::Path(path) => Some(path.text.trim_end_matches('/').matches('/').count()),
-        Condition::Regex(pattern) => Some(pattern.as_str().matches('/').count()),
-        _ => None,
-    };
-    let serving = rules.iter().filter(|rule| rule.document.get("to").is_some());
-    let has_upstream = rules.iter().any(|rule| rule::forwards(&rule.document));
-    let count = serving.clone().flat_map(|rule| rule.when.leaves()).filter_map(segments).max();
-    let mut refused = Vec::new();
-    if let Some(count) = count.filter(|_| has_upstream) {
-        refused.push(r"(/|%2F)\.\.?(/|%2F|$)".to_owned());
-        refused.extend((count == 1).then(|| "^/(/|[^/]*%2F)".to_owned()));
-        refused.extend((count > 1).then(|| format!("^(/[^/]+){{0,{}}}/(/|[^/]*%2F)", count - 1)));
-    }
-    refused.extend(deciding_escapes(rules));
-    let place = serving.map(|rule| rule.place.clone()).next().filter(|_| !refused.is_empty())?;
-    Some(Rule { when: Condition::Field("regex", refused.join("|").into()), document: rule::status(400), place })
-}
-
-/// Expressions for the escapes that would avoid a rule, such as `/%40staff` for a redirect of `/@staff`. Roo decodes no
-/// reserved character but the slash.
-fn deciding_escapes(rules: &Rules) -> BTreeSet<String> {
-    let mut found = BTreeSet::new();
-    for rule in rules.iter().filter(|rule| !rule::refuses(&rule.document)) {
-        for leaf in rule.when.leaves() {
-            let (literal, flag, rest) = match leaf {
-                Condition::Path(path) => (path.text.clone(), path.ignores_case, ""),
-                Condition::Regex(own) => {
-                    let (flag, text) = pattern::split_flag(own.as_str());
-                    let (literal, rest) = pattern::literal_start(text).unwrap_or((String::new(), text));
-                    (literal, !flag.is_empty(), rest)
-                }
-                _ => continue,
-            };
-            let start = |text: &str| match flag {
-                true => format!("^(?i:{})", pattern::escape(text)),
-                false => format!("^{}", pattern::escape(text)),
-            };
-            let reserved = literal.match_indices(|c: char| c.is_ascii_punctuation() && !"/%-._~".contains(c));
-            found.extend(reserved.map(|(at, own)| (start(&literal[..at]), own.as_bytes()[0])));
-            found.extend(rest.contains('@').then(|| (start(&literal) + ".*", b'@')));
-        }
-    }
-    let is_long = found.iter().map(|(start, _)| start.len() + 4).sum::<usize>() > pattern::BYTES_MAX / 2;
-    found.into_iter().map(|(start, own)| format!("{}%{own:02X}", if is_long { "" } else { &start })).collect()
 }
 
 /// The rule's document, or a closed one. That has no `match` if the condition is at fault.
@@ -214,13 +196,16 @@ fn node_settings(context: &Context<'_>, routes: &Map<String, Value>) {
     let urls = routes.values().flat_map(rule::destinations);
     let sockets =
         urls.filter_map(|url| Path::new(url.trim_start_matches("fastcgi+").strip_prefix("unix:")?).parent()?.to_str());
-    for (flag, paths) in [("file-roots", roots.collect::<BTreeSet<_>>()), ("unix-upstreams", sockets.collect())] {
+    let links = " (add the targets of symbolic links)";
+    for (flag, paths, more) in
+        [("file-roots", roots.collect::<BTreeSet<_>>(), links), ("unix-upstreams", sockets.collect(), "")]
+    {
         if !paths.is_empty() {
-            context.warn(format!("each node needs --{flag} {}", Vec::from_iter(paths).join(",")));
+            context.note(format!("each node needs --{flag} {}{more}", Vec::from_iter(paths).join(",")));
         }
     }
     if routes.values().any(|route| route.to_string().contains("clients\":")) {
-        context.warn(
+        context.note(
             "some rules test the client's address; behind a load balancer or a CDN, set --trusted-proxies first".into(),
         );
     }

@@ -1,7 +1,7 @@
-//! Adapts the regular expressions of PCRE and Go to Roo, which matches a percent-encoded path.
+//! Reads the regular expressions of PCRE and Go, for all converters, and adapts them to Roo's percent-encoded paths.
 
 use std::cell::RefCell;
-use std::collections::{BTreeSet, HashMap};
+use std::collections::HashMap;
 use std::rc::Rc;
 use std::sync::LazyLock;
 
@@ -9,7 +9,7 @@ use regex::bytes::{Regex, RegexBuilder};
 
 /// A valid expression. Two are equal if their text is.
 #[derive(Clone, Debug)]
-pub(super) struct Pattern(pub(super) Rc<Regex>);
+pub(crate) struct Pattern(pub(super) Rc<Regex>);
 
 impl Pattern {
     pub(super) fn as_str(&self) -> &str {
@@ -18,6 +18,10 @@ impl Pattern {
 
     pub(super) fn matches(&self, text: &str) -> bool {
         self.0.is_match(text.as_bytes())
+    }
+
+    fn has(&self, byte: u8) -> bool {
+        self.0.is_match(&[byte])
     }
 }
 
@@ -29,7 +33,7 @@ impl PartialEq for Pattern {
 
 /// Compiles each expression once.
 #[derive(Default)]
-pub(super) struct Patterns {
+pub(crate) struct Patterns {
     known: RefCell<HashMap<String, Option<Pattern>>>,
     for_paths: RefCell<HashMap<(String, Unit), Option<Pattern>>>,
 }
@@ -40,7 +44,7 @@ const COUNT_MAX: usize = 5000;
 
 impl Patterns {
     /// `None` if Roo would not read it in the same way.
-    pub(super) fn get(&self, text: &str) -> Option<Pattern> {
+    pub(crate) fn get(&self, text: &str) -> Option<Pattern> {
         let mut known = self.known.borrow_mut();
         if text.len() > BYTES_MAX || known.len() >= COUNT_MAX && !known.contains_key(text) {
             return None;
@@ -50,71 +54,113 @@ impl Patterns {
     }
 
     /// As [`Patterns::get`], for an expression that the original matches against the decoded path.
-    pub(super) fn for_path(&self, text: &str, unit: Unit) -> Option<Pattern> {
-        let has_inner_flags = || split_flag(text).1.split("(?").skip(1).any(|it| !it.starts_with([':', 'P', '<']));
-        let is_spelled = text.bytes().all(|it| it.is_ascii_graphic()) || unit == Unit::Character && !has_inner_flags();
-        let original = self.get(text).filter(|_| is_spelled && !text.contains("[:"))?;
+    pub(crate) fn for_path(&self, text: &str, unit: Unit) -> Option<Pattern> {
+        let original = self.get(text)?;
         let mut known = self.for_paths.borrow_mut();
         known.entry((text.to_owned(), unit)).or_insert_with(|| self.encoded(original.as_str(), unit)).clone()
     }
 
     fn encoded(&self, text: &str, unit: Unit) -> Option<Pattern> {
-        let (atoms, mut encoded) = (atoms(text), String::new());
+        let has_flag = |flag: char| atoms(text).filter_map(flags_of).any(|flags| flags.contains(flag));
+        let is_exact = match unit {
+            Unit::Byte => text.bytes().all(|byte| byte.is_ascii_graphic()),
+            // `(?i)` does not reach a letter in escapes, and Go's `\xE9` is a character of two bytes.
+            Unit::Character => {
+                !(has_flag('i') && has_case_outside_ascii(text))
+                    && text.split(r"\x").skip(1).all(|digits| matches!(digits.bytes().next(), Some(b'0'..=b'7')))
+            }
+        };
+        let (flag, text) = split_flag(text);
+        let mut atoms: Vec<_> = atoms(text).collect();
+        // A path starts with a slash, so a character precedes each word.
+        if matches!(atoms[..], [r"\b", next, ..] if next.starts_with(|c: char| c.is_ascii_alphabetic())) {
+            atoms[0] = r"\W";
+        }
+        let is_short = !self.may_split_escape(&atoms, has_flag('i')).filter(|_| is_exact && !has_flag('x'))?;
+        let mut encoded = String::new();
         for (at, atom) in atoms.iter().copied().enumerate() {
-            let next = atoms.get(at + 1).copied().unwrap_or_default();
             match atom {
-                // The last digit of an escape would count as part of the next word.
-                r"\b" if !encoded.ends_with(|c: char| c.is_ascii_alphanumeric() || "/)".contains(c)) => return None,
-                r"\B" | r"\x" | r"\p" | r"\P" | r"\u" | r"\U" => return None,
-                // It matches the last digit of an escape.
-                "." if split_flag(&encoded).1.is_empty() && next != "{" => encoded.push('.'),
-                r"\b" | r"\A" | r"\z" => encoded.push_str(atom),
-                _ if atom.starts_with(['.', '[', '\\', '%', '#']) => {
-                    encoded += &with_escapes(&self.get(atom)?, matches!(next, "*" | "+"), unit);
-                }
-                _ if atom.bytes().all(|it| it.is_ascii_graphic()) => encoded.push_str(atom),
-                _ if text.starts_with("(?i)") => encoded += &format!("(?:{})", in_any_case(atom.chars().next()?)),
+                _ if is_operator(atom) || is_short && self.takes_escapes_as_text(&atoms, at) => encoded += atom,
+                r"\B" | r"\x" | r"\u" | r"\U" => return None,
+                _ if atom.starts_with(['.', '[', '\\', '%', '#']) => encoded += &with_escapes(&self.get(atom)?, unit),
+                _ if atom.bytes().all(|byte| byte.is_ascii_graphic()) => encoded += atom,
                 _ => encoded += &format!("(?:{})", encode(atom)),
             }
         }
-        self.get(&encoded)
+        if !is_short && literal_start(text).is_none() {
+            encoded = format!("^(?:[^%]|%..)*?(?:{encoded})");
+        }
+        self.get(&format!("{flag}{encoded}"))
     }
 
-    /// Expressions for the directories in which `text` matches the file `name`, but not the directory itself.
-    pub(super) fn directories(&self, text: &str, name: &str) -> BTreeSet<String> {
-        let (flag, text) = split_flag(text);
-        let text = split_lookahead(text).map_or(text.to_owned(), |(before, _, after)| format!("{before}{after}"));
-        let (mut cuts, mut at) = (vec![(0, 0)], 0);
-        for token in tokens(&text) {
-            at += token.text.len();
-            cuts.extend((token.is("/") || token.is(r"\/")).then_some((at, token.depth)));
+    /// Whether the atom can stay as it is, like the `.` of `.*`, although it then reads an escape as three characters.
+    fn takes_escapes_as_text(&self, atoms: &[&str], at: usize) -> bool {
+        let has_all =
+            |atom: Pattern| (0..=u8::MAX).all(|it| !stays_encoded(it) && !it.is_ascii_hexdigit() || atom.has(it));
+        match (atoms[at], atoms.get(at + 1).copied().unwrap_or_default()) {
+            (".", next) => matches!(next, "*" | "+") || at == 0 && !next.starts_with('{'),
+            (atom, next) => atom.len() > 1 && matches!(next, "*" | "+") && self.get(atom).is_some_and(has_all),
         }
-        // What precedes a slash stays an expression, and what follows it is tested with the name.
-        let directory = |(at, depth): (usize, usize)| {
-            let (start, anchor, root) = if at == 0 { ("^/", "", "/") } else { (&text[..at], "^", "") };
-            let end = text[at..].trim_start_matches(['?', '*', '+']);
-            let end = self.get(&format!("{flag}{anchor}{}{end}", "(".repeat(depth)))?;
-            let has_file = |it: &str| end.matches(&format!("{root}{it}{name}")) && !end.matches(&format!("{root}{it}"));
-            let below = match (has_file(""), has_file("any/")) {
-                (true, true) => "(.*/)?",
-                (true, false) => "",
-                (false, true) => ".*/",
-                (false, false) => return None,
+    }
+
+    /// Whether an atom could match a digit of an escape, as `\d$` would in `%20`. `None` for a `\b` that may follow an escape.
+    fn may_split_escape(&self, atoms: &[&str], ignores_case: bool) -> Option<bool> {
+        use Position::{AfterEscape, AfterRepeat, AfterText, Anywhere};
+        // For each open group: the position at its start, and at the ends of its alternatives.
+        let (mut position, mut groups, mut may_split) = (Anywhere, vec![(Anywhere, AfterText)], false);
+        for (at, atom) in atoms.iter().copied().enumerate() {
+            let next = atoms.get(at + 1).copied().unwrap_or_default();
+            let mut skipped = position;
+            position = match atom {
+                "|" => {
+                    let (start, ends) = groups.last_mut()?;
+                    *ends = position.max(*ends);
+                    *start
+                }
+                ")" => {
+                    let (start, ends) = groups.pop()?;
+                    skipped = start;
+                    may_split |= position.max(ends) >= Anywhere && next.starts_with(['*', '+', '{']);
+                    position.max(ends)
+                }
+                "^" | "$" | r"\A" | r"\z" => AfterText,
+                r"\b" if position > AfterText => return None,
+                _ if is_operator(atom) => {
+                    groups.extend(opens_group(atom).then_some((position, AfterText)));
+                    continue;
+                }
+                _ if self.takes_escapes_as_text(atoms, at) => {
+                    may_split |= position == AfterRepeat && next == "+";
+                    AfterRepeat
+                }
+                _ => {
+                    let class = if atom.starts_with(['.', '[', '\\']) { Some(self.get(atom)?) } else { None };
+                    let has = |byte: u8| class.as_ref().map_or(atom.as_bytes()[0] == byte, |class| class.has(byte));
+                    let is_digit = |byte: u8| byte.is_ascii_hexdigit() && (ignores_case || !byte.is_ascii_lowercase());
+                    may_split |= position >= Anywhere && (0..128).any(|byte| is_digit(byte) && has(byte));
+                    if (0..=u8::MAX).any(|byte| stays_encoded(byte) && has(byte)) { AfterEscape } else { AfterText }
+                }
             };
-            Some(format!("{flag}{start}{}{below}$", ")".repeat(depth)))
-        };
-        cuts.into_iter().filter_map(directory).collect()
+            if matches!(next, "?" | "*") || next.starts_with("{0") {
+                position = position.max(skipped);
+            }
+        }
+        Some(may_split)
     }
 }
 
-/// Adapts one expression of Go for a decoded path. One that cannot be adapted stays as it is.
-pub(crate) fn for_go_path(text: &str) -> String {
-    Patterns::default().for_path(text, Unit::Character).as_ref().map_or(text, Pattern::as_str).to_owned()
+/// Where in an encoded path a match may be. The last two may be inside an escape.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Position {
+    AfterText,
+    AfterEscape,
+    Anywhere,
+    AfterRepeat,
 }
 
 /// What a `.` matches.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
-pub(super) enum Unit {
+pub(crate) enum Unit {
     /// In nginx.
     Byte,
     /// In Go: a character, or a byte that is not UTF-8.
@@ -126,11 +172,11 @@ fn stays_encoded(byte: u8) -> bool {
 }
 
 /// An expression for the characters of `atom` in a percent-encoded path.
-fn with_escapes(atom: &Pattern, is_repeated: bool, unit: Unit) -> String {
-    let has = |byte: u8| atom.0.is_match(&[byte]);
+fn with_escapes(atom: &Pattern, unit: Unit) -> String {
+    let has = |byte: u8| atom.has(byte);
     let encoded = || (0..=u8::MAX).filter(|byte| stays_encoded(*byte));
     let has_all = atom.as_str() == "." || encoded().all(has);
-    if !encoded().any(has) || has_all && is_repeated && (0..128).filter(u8::is_ascii_hexdigit).all(has) {
+    if !encoded().any(has) {
         return atom.as_str().to_owned();
     }
     let is_negated = has(u8::MAX);
@@ -153,10 +199,10 @@ fn with_escapes(atom: &Pattern, is_repeated: bool, unit: Unit) -> String {
 }
 
 /// The expression for a header's value, which need not be UTF-8.
-pub(super) fn for_header(pattern: &Pattern, unit: Unit) -> String {
+pub(crate) fn for_header(pattern: &Pattern, unit: Unit) -> String {
     let is_wide =
         |atom: &str| matches!(atom, "." | r"\S" | r"\W" | r"\D") || atom.starts_with("[^") || !atom.is_ascii();
-    let respelled = atoms(pattern.as_str()).into_iter().map(|atom| match unit {
+    let respelled = atoms(pattern.as_str()).map(|atom| match unit {
         Unit::Character if is_wide(atom) => format!("(?:(?u:{atom})|{atom})"),
         _ => atom.to_owned(),
     });
@@ -164,79 +210,80 @@ pub(super) fn for_header(pattern: &Pattern, unit: Unit) -> String {
     format!("{flag}{}", respelled.collect::<String>())
 }
 
-/// Whether a match may end in this last segment of a path. True unless the end of each alternative rules it out.
-pub(super) fn may_end_in(text: &str, name: &str) -> bool {
-    let ends = ["(/|$)", "($|/)", "(?:/|$)", "(?:$|/)"];
-    let text = ends.iter().fold(text.to_ascii_lowercase(), |text, end| text.replace(end, "$"));
-    text.split('|').any(|alternative| {
-        let atoms = atoms(alternative.trim_end_matches(['$', ')']).trim_end_matches(".*"));
-        let is_text =
-            |atom: &&&str| **atom == r"\." || atom.chars().all(|c| c.is_alphanumeric() || "/-_~^".contains(c));
-        let end = atoms[atoms.len() - atoms.iter().rev().take_while(is_text).count()..].concat().replace('\\', "");
-        let end = &end[end.rfind('/').unwrap_or(0)..];
-        end != "/" && format!("/{}", name.to_ascii_lowercase()).contains(end)
+const POSIX_CLASS: &str = r"\[:\^?[a-z]+:\]";
+
+/// Splits an expression into characters, escapes, classes, counts and the starts of groups.
+fn atoms(mut rest: &str) -> impl Iterator<Item = &str> {
+    static COMPOUND: LazyLock<Option<regex::Regex>> = LazyLock::new(|| {
+        let class = format!(r"\[\^?\]?(?:{POSIX_CLASS}|\\.|[^\]\\])*\]");
+        let others = r"\(\?(?:P?<[0-9A-Za-z_]+>|[a-zA-Z-]*[:)])|\{[0-9]+,?[0-9]*\}|\\x[0-9A-Fa-f]{2}|\\.";
+        regex::Regex::new(&format!("(?s)^(?:{class}|{others})")).ok()
+    });
+    std::iter::from_fn(move || {
+        let first = rest.chars().next()?;
+        let compound = COMPOUND.as_ref().filter(|_| "[({\\".contains(first)).and_then(|regex| regex.find(rest));
+        let (atom, after) = rest.split_at(compound.map_or(first.len_utf8(), |found| found.end()));
+        rest = after;
+        Some(atom)
     })
 }
 
-/// The tokens, with each class as one.
-fn atoms(mut rest: &str) -> Vec<&str> {
-    let all = tokens(rest);
-    let take = |group: &[Token<'_>]| {
-        let (atom, after) = rest.split_at(group.iter().map(|token| token.text.len()).sum());
-        rest = after;
-        atom
-    };
-    all.chunk_by(|_, next| next.in_class).map(take).collect()
+/// Each atom with its offset, and the number of groups that are open after it.
+fn nested(text: &str) -> impl Iterator<Item = (usize, &str, usize)> {
+    atoms(text).scan((0, 0_usize), |(end, depth), atom| {
+        *depth = (*depth + usize::from(opens_group(atom))).saturating_sub(usize::from(atom == ")"));
+        *end += atom.len();
+        Some((*end - atom.len(), atom, *depth))
+    })
 }
 
-/// A character, or an escape.
-struct Token<'a> {
-    text: &'a str,
-    /// After the `[` of a class, up to its `]`.
-    in_class: bool,
-    /// Open groups after this token.
-    depth: usize,
+fn opens_group(atom: &str) -> bool {
+    atom.starts_with('(') && !atom.ends_with(')')
 }
 
-impl Token<'_> {
-    fn is(&self, operator: &str) -> bool {
-        !self.in_class && self.text == operator
-    }
+/// Whether the atom matches no character.
+fn is_operator(atom: &str) -> bool {
+    atom.starts_with(['(', ')', '|', '^', '$', '*', '+', '?', '{']) || matches!(atom, r"\b" | r"\A" | r"\z")
 }
 
-fn tokens(mut rest: &str) -> Vec<Token<'_>> {
-    let (mut tokens, mut class, mut depth) = (Vec::<Token<'_>>::new(), None, 0_usize);
-    while !rest.is_empty() {
-        let length = rest.chars().take(if rest.starts_with('\\') { 2 } else { 1 }).map(char::len_utf8).sum();
-        let (text, in_class) = (&rest[..length], class.is_some());
-        match (text, class) {
-            ("[", None) => class = Some(tokens.len() + 1 + usize::from(rest.starts_with("[^"))),
-            ("]", Some(first)) if tokens.len() > first => class = None,
-            ("(", None) => depth += 1,
-            (")", None) => depth = depth.saturating_sub(1),
-            _ => {}
-        }
-        tokens.push(Token { text, in_class, depth });
-        rest = &rest[length..];
-    }
-    tokens
+/// The letters of `(?i)` or `(?s:`.
+fn flags_of(atom: &str) -> Option<&str> {
+    atom.strip_prefix("(?")?.strip_suffix([':', ')']).filter(|flags| !flags.is_empty())
 }
 
-/// Respells what is text in PCRE and an operator in Rust. `None` for a possessive quantifier or a POSIX class.
+pub(super) fn has_flags(text: &str) -> bool {
+    atoms(text).any(|atom| flags_of(atom).is_some())
+}
+
+pub(super) fn has_case_outside_ascii(text: &str) -> bool {
+    text.contains(|c: char| !c.is_ascii() && (c.is_lowercase() || c.is_uppercase()))
+}
+
+/// Respells what is text in PCRE and an operator in Rust. `None` for a possessive quantifier.
 fn portable(text: &str) -> Option<String> {
-    let tokens = tokens(text);
-    let is_possessive = |pair: &[Token<'_>]| ["+", "*", "?", "}"].iter().any(|one| pair[0].is(one)) && pair[1].is("+");
-    let respelled = tokens.iter().map(|token| match (token.text, token.in_class) {
-        (r"\<" | r"\>" | r"\/", _) => &token.text[1..],
-        ("[", true) => r"\[",
-        ("&", true) => r"\&",
-        ("~", true) => r"\~",
-        // Roo's `\w` covers all of Unicode, and takes much of a document's budget.
-        (r"\w", false) => "[0-9A-Za-z_]",
-        (r"\w", true) => "_0-9A-Za-z",
-        (text, _) => text,
-    });
-    (!tokens.windows(2).any(is_possessive) && !text.contains("[[:")).then(|| respelled.collect())
+    static IN_CLASS: LazyLock<Option<regex::Regex>> =
+        LazyLock::new(|| regex::Regex::new(&format!(r"{POSIX_CLASS}|\\.|[\[&~]")).ok());
+    let in_class = |found: &regex::Captures<'_>| match &found[0] {
+        sign @ (r"\<" | r"\>" | r"\/") => sign[1..].to_owned(),
+        sign @ ("[" | "&" | "~") => format!(r"\{sign}"),
+        r"\w" => "_0-9A-Za-z".to_owned(),
+        other => other.to_owned(),
+    };
+    let (mut respelled, mut previous) = (String::new(), "");
+    for atom in atoms(text) {
+        match atom {
+            "+" if previous.starts_with(['+', '*', '?', '{']) => return None,
+            r"\<" | r"\>" | r"\/" => respelled += &atom[1..],
+            // Roo's `\w` covers all of Unicode, and takes much of a document's budget.
+            r"\w" => respelled += "[0-9A-Za-z_]",
+            _ if atom.starts_with('[') => {
+                respelled.extend(["[", &IN_CLASS.as_ref()?.replace_all(&atom[1..], in_class)])
+            }
+            _ => respelled += atom,
+        }
+        previous = atom;
+    }
+    Some(respelled)
 }
 
 /// A leading `(?i)`, and the rest.
@@ -244,22 +291,28 @@ pub(super) fn split_flag(text: &str) -> (&str, &str) {
     text.split_at(if text.starts_with("(?i)") { 4 } else { 0 })
 }
 
+/// The parts between each `|` that is in no group.
+pub(super) fn alternatives(text: &str) -> Vec<&str> {
+    let ends = nested(text).filter(|(_, atom, depth)| *atom == "|" && *depth == 0).map(|(at, ..)| at);
+    ends.chain([text.len()]).scan(0, |start, end| Some(&text[std::mem::replace(start, end + 1)..end])).collect()
+}
+
 fn has_alternatives(text: &str) -> bool {
-    tokens(text).iter().any(|token| token.is("|") && token.depth == 0)
+    text.contains('|') && alternatives(text).len() > 1
 }
 
 /// The text that every match starts the path with, and the rest of the expression. It must have no flag.
 pub(super) fn literal_start(text: &str) -> Option<(String, &str)> {
     let mut rest = text.strip_prefix('^').filter(|_| !has_alternatives(text))?;
     let mut literal = String::new();
-    for Token { text, .. } in tokens(rest) {
+    for atom in atoms(rest) {
         let is_text =
-            matches!(text, "/" | "-" | "_" | r"\." | r"\-") || text.chars().all(|c| c.is_ascii_alphanumeric());
-        if !is_text || rest[text.len()..].starts_with(['?', '*', '+', '{']) {
+            matches!(atom, "/" | "-" | "_" | r"\." | r"\-") || atom.chars().all(|c| c.is_ascii_alphanumeric());
+        if !is_text || rest[atom.len()..].starts_with(['?', '*', '+', '{']) {
             break;
         }
-        literal.push_str(text.trim_start_matches('\\'));
-        rest = &rest[text.len()..];
+        literal.push_str(atom.trim_start_matches('\\'));
+        rest = &rest[atom.len()..];
     }
     Some((literal, rest))
 }
@@ -270,8 +323,8 @@ pub(super) fn whole(text: &str) -> String {
     if has_alternatives(text) {
         return format!("{flag}^.*?(?:{text}).*$");
     }
-    let end = match tokens(text).last() {
-        Some(last) if last.is("$") => "",
+    let end = match atoms(text).last() {
+        Some("$") => "",
         _ if text.ends_with("(.*)") => "$",
         _ => ".*$",
     };
@@ -282,7 +335,7 @@ pub(super) fn whole(text: &str) -> String {
 pub(super) fn after(prefix: &str, text: &str) -> Option<String> {
     let whole = whole(text);
     let (flag, whole) = split_flag(&whole);
-    let has_anchor = tokens(&whole[1..]).iter().any(|token| token.is("^") || token.is(r"\A"));
+    let has_anchor = atoms(&whole[1..]).any(|atom| matches!(atom, "^" | r"\A"));
     (!has_anchor).then(|| format!("{flag}^(?i:{}){}", escape(prefix), &whole[1..]))
 }
 
@@ -290,23 +343,19 @@ pub(super) fn after(prefix: &str, text: &str) -> Option<String> {
 pub(super) fn with_query(text: &str) -> String {
     let whole = whole(text);
     let (flag, whole) = split_flag(&whole);
-    let mut path = String::new();
-    for token in tokens(&whole[1..whole.len() - 1]) {
-        path.push_str(match token.text {
-            "." if !token.in_class => "[^?]",
-            "^" if token.in_class && path.ends_with('[') => "^?",
-            "-" if token.in_class && path.ends_with("[^?") => r"\-",
-            text => text,
-        });
-    }
+    let without_query = |atom: &str| match atom.strip_prefix("[^") {
+        Some(rest) => format!("[^?{}{rest}", if rest.starts_with(['-', ']']) { r"\" } else { "" }),
+        None => (if atom == "." { "[^?]" } else { atom }).to_owned(),
+    };
+    let path: String = atoms(&whole[1..whole.len() - 1]).map(without_query).collect();
     format!(r"{flag}^{}{path}(?<query>\?.*)?$", if path.starts_with('/') { "" } else { "https?://[^/]+" })
 }
 
 /// The parts before, in and after the first `(?!…)`, if that applies to every match.
 pub(super) fn split_lookahead(text: &str) -> Option<(&str, &str, &str)> {
     let (before, rest) = text.split_at(text.find("(?!").filter(|_| !has_alternatives(text))?);
-    let length: usize = tokens(rest).iter().take_while(|token| token.depth > 0).map(|token| token.text.len()).sum();
-    let is_outermost = tokens(before).last().is_none_or(|token| token.depth == 0);
+    let (length, ..) = nested(rest).find(|(.., depth)| *depth == 0)?;
+    let is_outermost = nested(before).last().is_none_or(|(.., depth)| depth == 0);
     Some((before, rest.get(3..length)?, rest.get(length + 1..)?)).filter(|_| is_outermost)
 }
 
@@ -322,26 +371,4 @@ pub(super) fn encode(path: &str) -> String {
         false => format!("%{byte:02X}"),
     };
     path.bytes().map(encoded).collect()
-}
-
-/// An expression for a character of a path after `(?i)`, which does not reach the letters in escapes.
-pub(super) fn in_any_case(letter: char) -> String {
-    fn folded(letter: char) -> char {
-        let upper = letter.to_uppercase();
-        let upper = if upper.len() == 1 { upper.last() } else { None };
-        upper.unwrap_or(letter).to_lowercase().next().unwrap_or(letter)
-    }
-    static CASES: LazyLock<HashMap<char, Vec<char>>> = LazyLock::new(|| {
-        let mut cases = HashMap::<char, Vec<char>>::new();
-        for other in ('\u{80}'..'\u{1F000}').filter(|other| folded(*other) != *other) {
-            cases.entry(folded(other)).or_insert_with_key(|lower| vec![*lower]).push(other);
-        }
-        cases
-    });
-    let spelled = |one: &char| escape(&encode(&one.to_string()));
-    // The dotless i has the capital I, but Go does not take it for an i.
-    match (!letter.is_ascii() && letter != 'ı').then(|| CASES.get(&folded(letter))).flatten() {
-        Some(cases) => format!("(?:{})", Vec::from_iter(cases.iter().filter(|it| **it != 'ı').map(spelled)).join("|")),
-        None => spelled(&letter),
-    }
 }

@@ -38,6 +38,33 @@ fn a_router_that_cannot_be_served_keeps_its_place() {
 }
 
 #[test]
+fn an_expression_that_cannot_be_translated_exactly_closes_the_paths_that_it_may_match() {
+    for matcher in [
+        "PathRegexp(`^/files/[a-zé]+$`)",
+        "PathRegexp(`^/files/(?i)é`)",
+        r"PathRegexp(`^/files/\pL`)",
+        r"PathRegexp(`^/files/.*\bx`)",
+        "Path(`/files/{name:[é]+}`)",
+        "PathPrefix(`/files/`) && !PathRegexp(`[é]`)",
+    ] {
+        let (rules, problems) = beside_site(&[&format!("r.x.rule=Host(`a.example`) && {matcher}"), "r.x.tls=true"]);
+        assert_eq!(rules, ["https://a.example", "https://a.example/files/ closed"], "{matcher}");
+        assert!(problems.concat().contains("cannot match exactly"), "{matcher}: {problems:?}");
+    }
+}
+
+#[test]
+fn a_prefix_with_a_final_slash_leaves_the_path_without_it_to_a_protected_router() {
+    let lan = ["r.web.middlewares=lan", "m.lan.ipallowlist.sourcerange=10.0.0.0/8"];
+    let office = ["r.x.middlewares=office", "m.office.ipallowlist.sourcerange=192.0.2.0/24"];
+    for (site, inner, is_left) in [(&lan[..], &office[..], true), (&lan, &[], true), (&[], &office, false)] {
+        let inner = [&[GIT, "r.x.tls=true"], inner].concat();
+        let (routes, _) = routes(vec![service("web", &[&SITE, site].concat()), service("x", &inner)]);
+        assert_eq!(routes.concat().contains("{not:[{exact:/.git}]}"), is_left, "{routes:?}");
+    }
+}
+
+#[test]
 fn a_noop_router_answers_418_in_its_place() {
     let noop = |lines: &[&'static str]| [lines, &["r.x.service=noop@internal", "r.x.tls=true"]].concat();
     for lines in [&[GIT][..], &["r.x.rule=PathPrefix(`/.git/`)", "r.x.priority=99"]] {

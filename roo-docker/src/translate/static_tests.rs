@@ -95,7 +95,9 @@ fn a_path_regexp_matches_the_escapes_of_its_characters() {
         (r"^/a\sb", "/a%20b"),
         ("^/[^x]$", "/%C3%A9"),
         (r"\.png$", "/a.png"),
-        ("(?i)^/é b", "/%C3%89%20b"),
+        ("(?i)^/日 b", "/%E6%97%A5%20B"),
+        ("^/[[:digit:]]+$", "/12"),
+        (r"\bab\b", "/%20ab"),
     ] {
         let rule = format!("{RULE} && PathRegexp(`{written}`)");
         let (labels, _) = translated(service("web", &[&rule]), EntryPoints::default());

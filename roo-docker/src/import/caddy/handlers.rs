@@ -1,11 +1,11 @@
-//! Caddy's handlers, apart from those for files and upstreams.
+//! Caddy's handlers, apart from those for files, headers and upstreams.
 
 use serde_json::{Value, json};
 
 use super::routes::{Frame, State};
 use crate::import::rule::{self, Outcome, Rules};
-use crate::import::template::{Piece, Template};
-use crate::import::{items, members, pattern, quoted, text, texts};
+use crate::import::template::Piece;
+use crate::import::{items, pattern, quoted, text};
 
 impl<'a> State<'a> {
     /// `None` if the request goes on to the next handler.
@@ -18,6 +18,10 @@ impl<'a> State<'a> {
             "reverse_proxy" => return self.proxy(handler).map(Some),
             "subroute" => {
                 site.check_fields(handler, "routes errors")?;
+                if handler.get("errors").is_some() {
+                    site.context
+                        .warn(site.fault("errors", "is left out, so errors get Roo's pages; set `error_pages`"));
+                }
                 self.frames.push(Frame::Routes(items(&handler["routes"])));
             }
             "invoke" => {
@@ -27,7 +31,7 @@ impl<'a> State<'a> {
             }
             "vars" => self.root = handler["root"].as_str().unwrap_or(self.root),
             "encode" => self.fields["compress"] = true.into(),
-            "headers" => self.headers(handler, "")?,
+            "headers" => self.headers(handler, None)?,
             "rewrite" => self.rewrite(handler)?,
             "authentication" => self.basic_auth(handler)?,
             "request_body" => {
@@ -54,9 +58,9 @@ impl<'a> State<'a> {
         let status = status.map_err(|_| self.site.fault("respond", "has a status that is no number; write one"))?;
         if let (Some(to), 301..=303 | 307 | 308) = (handler["headers"]["Location"][0].as_str(), status) {
             let redirect = self.expand(to).redirect(status).map_err(|fault| self.site.fault("redir", fault))?;
-            return self.answer(json!({ "redirect": redirect }));
+            return self.answer("redir", json!({ "redirect": redirect }));
         }
-        self.headers(&json!({ "response": { "set": handler["headers"] } }), "")?;
+        self.headers(&json!({ "response": { "set": handler["headers"] } }), None)?;
         let mut document = rule::status(status);
         if let Some(body) = handler["body"].as_str().filter(|body| !body.is_empty() && status != 204) {
             document["respond"]["body"] = self.constant("respond", body)?.into();
@@ -64,51 +68,7 @@ impl<'a> State<'a> {
                 document["respond"]["type"] = "application/json".into();
             }
         }
-        self.answer(document)
-    }
-
-    /// `upstream` is the address that the placeholders of `reverse_proxy` stand for.
-    pub(super) fn headers(&mut self, edits: &Value, upstream: &str) -> Result<(), String> {
-        let site = self.site;
-        site.check_fields(edits, "request response")?;
-        site.check_fields(&edits["request"], "add set delete")?;
-        site.check_fields(&edits["response"], "add set delete deferred require replace")?;
-        if edits["response"].get("replace").is_some() {
-            site.context.warn(site.fault("header", "replaces a part of a response header, and is left out"));
-        }
-        for (side, own) in members(edits) {
-            for operation in ["add", "set"] {
-                for (name, values) in members(&own[operation]) {
-                    let mut value = texts(values).collect::<Vec<_>>().join(",");
-                    if let Some((host, _)) = upstream.rsplit_once(':') {
-                        value =
-                            value.replace("{http.reverse_proxy.upstream.hostport}", upstream.trim_end_matches(":443"));
-                        value = value.replace("{http.reverse_proxy.upstream.host}", host);
-                    }
-                    if side == "response" || !rule::is_forwarding(name) || !value.contains('{') {
-                        self.edit_header(side, operation, name, &self.expand(&value))?;
-                    }
-                }
-            }
-            texts(&own["delete"]).try_for_each(|name| self.edit_header(side, "remove", name, &Template::default()))?;
-        }
-        Ok(())
-    }
-
-    fn edit_header(&mut self, side: &str, operation: &str, name: &str, value: &Template) -> Result<(), String> {
-        self.site
-            .context
-            .spend(1 + members(&self.fields.pointer("/headers").unwrap_or(&Value::Null)[side]["set"]).count() / 8)?;
-        let edited = match name.contains('*') {
-            true => Err("has a wildcard; name each header".to_owned()),
-            false => rule::edit_header(&mut self.fields, side, operation, name, value),
-        };
-        match edited {
-            Err(fault) if side == "request" => return Err(self.site.fault(name, fault)),
-            Err(fault) => self.site.context.warn(self.site.fault(name, format!("is left out: it {fault}"))),
-            Ok(()) => {}
-        }
-        Ok(())
+        self.answer(if handler["handler"] == "error" { "error" } else { "respond" }, document)
     }
 
     pub(super) fn rewrite(&mut self, handler: &Value) -> Result<(), String> {
@@ -142,19 +102,18 @@ impl<'a> State<'a> {
             self.request.replace(&format!("(?i)(.*){}$", pattern::escape(&literal(self, suffix)?)), "$1");
         }
         for own in items(&handler["uri_substring"]) {
-            site.context.warn(site.fault("uri", "replaces only the first match in the path"));
+            site.context.warn(site.fault("uri", "replaces only the first match in the path, and none in the query; add a `rewrite` for each further one"));
             self.request.replace(
                 &pattern::escape(&literal(self, &own["find"])?),
                 &literal(self, &own["replace"])?.replace('$', "$$"),
             );
         }
         for own in items(&handler["path_regexp"]) {
-            let from = site
-                .context
-                .patterns
-                .for_path(text(&own["find"]), pattern::Unit::Character)
-                .filter(|from| from.as_str().starts_with('^'));
-            let from = from.ok_or_else(|| site.fault("path_regexp", "may match several times; start it with ^"))?;
+            let find = text(&own["find"]);
+            let from = site.context.patterns.for_path(find, pattern::Unit::Character);
+            let from = from.filter(|_| pattern::literal_start(pattern::split_flag(find).1).is_some());
+            let fault = "may match several times, or has no exact translation; start it with ^, and use only ASCII";
+            let from = from.ok_or_else(|| site.fault("path_regexp", fault))?;
             self.request.replace(from.as_str(), &self.constant("uri", text(&own["replace"]))?);
         }
         Ok(())

@@ -34,41 +34,48 @@ const PARTS_MAX: usize = 64;
 impl State<'_> {
     /// The condition of a route without its [`file()`]. With a matcher that is not understood, a wider one and the fault.
     pub(super) fn condition(&self, route: &Value) -> (Condition, Option<String>) {
-        let (mut unknown, file) = (None, file(route).map(|(file, _)| file));
-        let is_file = |value: &Value| file.is_some_and(|file| std::ptr::eq(file, value));
-        let mut matcher = |(name, value): (&str, &Value)| {
-            let condition = match name {
-                "file" if is_file(value) => Some(ALWAYS),
-                "not" => self.none_of(items(value).iter().filter(|set| !is_file(&set["file"]))),
-                _ => self.matcher(name, value),
-            };
-            let fault =
-                "is a matcher that Roo lacks in this form; match by path, method, header, query or client address";
-            condition.unwrap_or_else(|| {
-                unknown.get_or_insert_with(|| self.site.fault(name, fault));
-                ALWAYS
-            })
-        };
         let sets = items(&route["match"]);
-        let any = Condition::any(sets.iter().map(|set| Condition::all(members(set).map(&mut matcher))));
-        (if sets.is_empty() { ALWAYS } else { any }, unknown)
+        let written =
+            if sets.is_empty() { ALWAYS } else { self.any_set(sets, file(route).map(|(file, _)| file), false) };
+        let fault = |matcher| match matcher {
+            "path" | "path_regexp" => {
+                let fix = "use no placeholder, and write `.` in `path_regexp` for a letter outside ASCII";
+                self.site.fault(matcher, format!("has a pattern that Roo cannot match exactly; {fix}"))
+            }
+            _ => self.site.fault(
+                matcher,
+                "is a matcher that Roo lacks in this form; match by path, method, header, query or client address",
+            ),
+        };
+        (written.widened().map(&|leaf| Some(leaf.clone())).unwrap_or(ALWAYS), written.unknown().map(fault))
     }
 
-    fn none_of<'v>(&self, sets: impl Iterator<Item = &'v Value>) -> Option<Condition> {
-        any(sets.map(|set| all(members(set).map(|(name, value)| self.matcher(name, value))))).map(Condition::negated)
+    /// Without the matcher `file`, or the set in a `not` that has it.
+    fn any_set(&self, sets: &[Value], file: Option<&Value>, is_negated: bool) -> Condition {
+        let is_file = |value: &Value| file.is_some_and(|file| std::ptr::eq(file, value));
+        let matcher = |(name, value): (&str, &Value)| match (name, value) {
+            ("file", _) if is_file(value) => ALWAYS,
+            ("not", Value::Array(sets)) => self.any_set(sets, file, true).negated(),
+            _ => self.matcher(name, value).unwrap_or_else(|| Condition::Unknown(name.to_owned())),
+        };
+        let all = |set| match members(set).count() {
+            ..=PARTS_MAX => Condition::All(members(set).map(matcher).collect()),
+            _ => Condition::Unknown("match".into()),
+        };
+        let is_tested = |set: &&Value| !is_negated || !is_file(&set["file"]);
+        Condition::Any(sets.iter().filter(is_tested).map(all).collect())
     }
 
     fn matcher(&self, name: &str, value: &Value) -> Option<Condition> {
         let (origin, patterns) = (self.site.origin, &self.site.context.patterns);
         match name {
-            "not" => self.none_of(value.as_array()?.iter()),
             "host" => any(value.as_array()?.iter().map(|own| covers(text(own), &origin.host).map(Condition::from))),
-            "path" => {
-                any(value.as_array().filter(|all| all.len() < 1000)?.iter().map(|path| self.path(path.as_str()?)))
-            }
-            "path_regexp" => {
-                patterns.for_path(value["pattern"].as_str()?, pattern::Unit::Character).map(Condition::regex)
-            }
+            "path" => any(value
+                .as_array()
+                .filter(|all| all.len() < 1000)?
+                .iter()
+                .map(|path| path.as_str().map(|it| self.path(it)))),
+            "path_regexp" => Some(self.regex(name, value["pattern"].as_str()?)),
             "method" => Some(Condition::methods(&texts(value).collect::<Vec<_>>())),
             "protocol" if value == "grpc" => self.header("Content-Type", json!({ "regex": "^application/grpc" })),
             "protocol" => matches!(text(value), "http" | "https").then(|| (value == origin.scheme()).into()),
@@ -105,23 +112,32 @@ impl State<'_> {
     }
 
     /// Caddy ignores case. A `*` crosses slashes only at an end.
-    fn path(&self, path: &str) -> Option<Condition> {
-        if path.contains(['{', '%', '?', '[', '\\']) || path.contains("//") {
-            return None;
+    fn path(&self, path: &str) -> Condition {
+        let special = path.find(['{', '%', '?', '[', '\\']).into_iter().chain(path.find("//")).min();
+        if let Some(special) = special {
+            let start = path[..special].split(|c: char| c == '*' || !c.is_ascii()).next().unwrap_or_default();
+            return Condition::All(vec![
+                Condition::path(&pattern::encode(start), false, true),
+                Condition::Unknown("path".into()),
+            ]);
         }
         let parts: Vec<_> = path.split('*').collect();
-        let has_letters = path.contains(|c: char| !c.is_ascii() && (c.is_lowercase() || c.is_uppercase()));
-        let any_case = |part: &str| part.chars().map(pattern::in_any_case).collect::<String>();
         let regex = match parts[..] {
-            [start] | [start, ""] if !has_letters => {
-                return Some(Condition::path(&pattern::encode(start), parts.len() == 1, true));
+            [start] | [start, ""] if !pattern::has_case_outside_ascii(path) => {
+                return Condition::path(&pattern::encode(start), parts.len() == 1, true);
             }
-            [start, ""] => format!("^{}", any_case(start)),
-            ["", end] => format!("{}$", any_case(end)),
-            ["", middle, ""] => any_case(middle),
-            _ => format!("^{}$", parts.into_iter().map(any_case).collect::<Vec<_>>().join("[^/]*")),
+            [start, ""] => format!("^{}", pattern::escape(start)),
+            ["", end] => format!("{}$", pattern::escape(end)),
+            ["", middle, ""] => pattern::escape(middle),
+            _ => format!("^{}$", parts.into_iter().map(pattern::escape).collect::<Vec<_>>().join("[^/]*")),
         };
-        self.site.context.patterns.get(&format!("(?i){regex}")).map(Condition::Regex)
+        self.regex("path", &format!("(?i){regex}"))
+    }
+
+    fn regex(&self, matcher: &str, text: &str) -> Condition {
+        let patterns = &self.site.context.patterns;
+        let unknown = || Condition::unknown_regex(text, matcher);
+        patterns.for_path(text, pattern::Unit::Character).map_or_else(unknown, Condition::regex)
     }
 
     /// Sets the placeholders of the route's `path_regexp`.

@@ -1,16 +1,20 @@
 //! Converts Caddy's JSON. A field, a matcher or a handler that is not known closes the requests that reach it.
 
+#[cfg(test)]
+mod caddy_test;
 mod files;
 mod handlers;
+mod headers;
 mod matchers;
 mod placeholders;
 mod proxy;
 mod routes;
+mod tls;
 
 use std::collections::BTreeSet;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use self::routes::State;
 use super::output::{self, Origin, Sites};
@@ -57,11 +61,10 @@ pub fn convert_caddy(
                 continue;
             };
             let origin = origin(http, server, host, port);
-            let find = |word: &str| lines.iter().position(|line| !line.starts_with('#') && has_word(line, word));
-            let line = find(host).or_else(|| find(&port.to_string())).unwrap_or(0);
-            let site = Site { context: &context, server, origin: &origin, file: &file, lines: &lines, line };
+            let (line, lines) = block(&lines, [host, &port.to_string()]);
+            let site = Site { context: &context, server, origin: &origin, file: &file, lines, line };
             if matches!(address.rsplit('/').next(), Some("" | "0.0.0.0" | "[::]")) {
-                let rules = rule::or_closed(site.convert());
+                let rules = context.for_site(&origin, || rule::or_closed(site.convert(&config["apps"]["tls"])));
                 sites.insert(origin, rules);
             } else {
                 let fix = "remove it, and match `remote_ip` if the site is private";
@@ -84,7 +87,24 @@ pub fn convert_caddy(
 }
 
 fn has_word(line: &str, word: &str) -> bool {
-    line.contains(word) && line.split([' ', '\t', ',', '"', ':', '/', '{', '}']).any(|own| own == word)
+    let has = |ends: &str| line.split(|c| ends.contains(c)).any(|own| own == word);
+    line.contains(word) && !line.starts_with('#') && (has(" \t,\":/{}") || has(" \t\""))
+}
+
+/// The index of the line with a site's host, or else its port, and the lines from there to the end of its block.
+fn block<'a>(lines: &'a [&'a str], words: [&str; 2]) -> (usize, &'a [&'a str]) {
+    let find = |word, is_address: bool| {
+        lines.iter().position(|line| has_word(line, word) && (!is_address || line.ends_with(['{', ','])))
+    };
+    let start = words.iter().find_map(|word| find(word, true).or_else(|| find(word, false))).unwrap_or(0);
+    let (rest, mut depth) = (&lines[start..lines.len().min(start + 1000)], 0);
+    let is_last = |line: &&str| {
+        depth += i32::from(line.ends_with('{')) - i32::from(*line == "}");
+        depth == 0 && *line == "}"
+    };
+    // The address of a file's only site needs no block.
+    let is_block = rest.first().is_some_and(|line| line.ends_with(['{', ',']));
+    (start, &rest[..rest.iter().position(is_last).filter(|_| is_block).unwrap_or(rest.len())])
 }
 
 /// The hosts of the server's sites, and those that a matcher or a TLS policy picks out of a site.
@@ -143,17 +163,25 @@ struct Site<'a> {
     server: &'a Value,
     origin: &'a Origin,
     file: &'a str,
+    /// Those of its block.
     lines: &'a [&'a str],
-    /// The index of the first line with its name.
+    /// The index of the first of them in the file.
     line: usize,
 }
 
 impl Site<'_> {
-    /// The JSON has no positions. This is the first line with `word` from the site's name on, or that of the name.
+    /// The JSON has no positions. This is the site's first line with `word`, or that of its address.
     fn place(&self, word: &str) -> String {
-        let mut near = self.lines.iter().skip(self.line).take(300).take_while(|_| !word.is_empty());
-        let offset = near.position(|line| !line.starts_with('#') && has_word(line, word));
+        self.place_at(self.lines.iter().position(|line| !word.is_empty() && has_word(line, word)))
+    }
+
+    fn place_at(&self, offset: Option<usize>) -> String {
         format!("{}: line {}", self.file, self.line + offset.unwrap_or(0) + 1)
+    }
+
+    /// A relative path starts at Caddy's working directory, if that is known.
+    fn located(&self, path: &str) -> PathBuf {
+        self.context.options.caddy_directory.clone().unwrap_or_default().join(path).components().collect()
     }
 
     /// A sentence about a directive.
@@ -183,21 +211,26 @@ impl Site<'_> {
         unknown.try_for_each(|(name, _)| self.unsupported(name))
     }
 
-    fn convert(&self) -> Outcome {
+    fn convert(&self, tls_app: &Value) -> Outcome {
         self.check_fields(self.server, SERVER_FIELDS)?;
         for wrapper in items(&self.server["listener_wrappers"]).iter().map(|wrapper| text(&wrapper["wrapper"])) {
             match wrapper {
                 "tls" | "http_redirect" => {}
-                "proxy_protocol" => self.context.warn("`proxy_protocol` is a setting of Roo's nodes".into()),
+                "proxy_protocol" => self.context.note("`proxy_protocol` is a setting of Roo's nodes".into()),
                 _ => self.unsupported(wrapper)?,
             }
         }
         if self.server.get("trusted_proxies").is_some() {
-            self.context.warn("each node needs --trusted-proxies in place of `trusted_proxies`".into());
+            self.context.note("each node needs --trusted-proxies in place of `trusted_proxies`".into());
         }
-        if self.server.get("errors").is_some() {
-            self.context.warn(format!("{}: `handle_errors` is left out; see `error_pages`", self.file));
+        let is_own = |route: &Value| {
+            let mut hosts = matchers::own_hosts(route).peekable();
+            hosts.peek().is_none() || hosts.any(|host| matchers::covers(host, &self.origin.host) != Some(false))
+        };
+        if items(&self.server["errors"]["routes"]).iter().any(is_own) {
+            self.context.warn(self.fault("handle_errors", "is left out, so errors get Roo's pages; set `error_pages`"));
         }
+        self.check_certificate(tls_app);
         let tls = self.client_tls()?;
         Ok(rule::edit(State::new(self).run()?, |mut document| {
             if !tls.is_null() {
@@ -205,37 +238,5 @@ impl Site<'_> {
             }
             Ok(document)
         }))
-    }
-
-    fn client_tls(&self) -> Result<Value, String> {
-        let (policies, mut tls) = (items(&self.server["tls_connection_policies"]), Value::Null);
-        if policies.is_empty() || !self.origin.is_https {
-            return Ok(tls);
-        }
-        let is_own = |policy: &&Value| {
-            let names = &policy["match"]["sni"];
-            names.is_null() || texts(names).any(|name| matchers::covers(name, &self.origin.host) != Some(false))
-        };
-        let policy =
-            policies.iter().find(is_own).ok_or_else(|| self.fault("tls", "has no policy for this host; add one"))?;
-        self.check_fields(&policy["match"], "sni")?;
-        let known = "match certificate_selection cipher_suites curves alpn protocol_* default_sni fallback_sni client_authentication";
-        self.check_fields(policy, known)?;
-        if policy["protocol_min"] == "tls1.3" {
-            tls["min_version"] = "1.3".into();
-        }
-        let Some(auth) = policy.get("client_authentication") else { return Ok(tls) };
-        self.check_fields(auth, "mode ca trusted_ca_certs trusted_ca_certs_pem_files")?;
-        let inline = texts(&auth["trusted_ca_certs"]).chain(texts(&auth["ca"]["trusted_ca_certs"]));
-        let inline = inline.map(|der| Ok(format!("-----BEGIN CERTIFICATE-----\n{der}\n-----END CERTIFICATE-----")));
-        let paths = texts(&auth["trusted_ca_certs_pem_files"]).chain(texts(&auth["ca"]["pem_files"]));
-        let cas: Result<Vec<_>, _> = inline.chain(paths.map(|path| self.context.files.read(Path::new(path)))).collect();
-        let cas = cas.map_err(|fault| self.fault("client_auth", format!("needs its file: {fault}")))?;
-        if cas.is_empty() {
-            return Err(self.fault("client_auth", "has no CA; give it a `trust_pool` with a file"));
-        }
-        tls["ca"] = cas.join("\n").into();
-        tls["optional"] = json!(matches!(text(&auth["mode"]), "request" | "verify_if_given"));
-        Ok(tls)
     }
 }

@@ -2,6 +2,7 @@
 
 use serde_json::{Value, json};
 
+use super::headers::is_usual_forwarding;
 use super::routes::State;
 use crate::import::rule::{self, Outcome};
 use crate::import::{is_listed, items, members, text, texts};
@@ -21,7 +22,7 @@ impl State<'_> {
             return Err(self.site.fault("fastcgi", "is converted only in the form of `php_fastcgi`; use that"));
         }
         let document = self.upstream(handler)?;
-        self.answer(self.request.sent_to(document))
+        self.answer("reverse_proxy", self.request.sent_to(document))
     }
 
     /// The destinations with their settings. Adds the handler's header edits and rewrites to the state.
@@ -29,7 +30,7 @@ impl State<'_> {
         self.site.check_fields(handler, FIELDS)?;
         let (urls, transport) = (self.urls(handler)?, &handler["transport"]);
         let only = if let [url] = &urls[..] { url.split_once("://").unwrap_or_default().1 } else { "" };
-        self.headers(&handler["headers"], only)?;
+        self.headers(&handler["headers"], Some(only))?;
         handler.get("rewrite").map_or(Ok(()), |rewrite| self.rewrite(rewrite))?;
         let mut document = rule::to(urls.iter().map(|url| url.as_str().into()).collect());
         if transport["tls"]["insecure_skip_verify"] == true {
@@ -96,14 +97,19 @@ impl State<'_> {
             "cookie" => document["sticky"] = true.into(),
             "first" => {
                 if let Some(first) = items(&document["to"]).first().cloned() {
-                    self.site.context.warn(self.site.fault("lb_policy", "has backups, which are left out"));
+                    self.site.context.warn(self.site.fault(
+                        "lb_policy",
+                        "has backups, which are left out; add them to `to` if they may share the requests",
+                    ));
                     document["to"] = first;
                 }
             }
-            _ => self
-                .site
-                .context
-                .warn(self.site.fault("lb_policy", "is left out; the upstream is balanced round-robin")),
+            _ => {
+                self.site.context.warn(self.site.fault(
+                    "lb_policy",
+                    "is left out, so requests are balanced round-robin; see `balance` and `hash_by`",
+                ))
+            }
         }
         let active = &handler["health_checks"]["active"];
         let Some(path) = active.get("uri").or(active.get("path")) else { return };
@@ -134,8 +140,8 @@ impl State<'_> {
             return Err(fault("asks about a rewritten URL"));
         }
         let is_usual = |(name, values): (&str, &Value)| {
-            (rule::is_forwarding(name) || is_listed("Host X-Forwarded-Method X-Forwarded-Uri", name))
-                && text(&values[0]).starts_with('{')
+            is_usual_forwarding(name, text(&values[0]))
+                || is_listed("Host X-Forwarded-Method X-Forwarded-Uri", name) && text(&values[0]).starts_with('{')
         };
         // Roo edits the request after it has asked.
         let edits = self.fields.pointer("/headers/request").unwrap_or(&Value::Null);

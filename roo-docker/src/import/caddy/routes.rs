@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
-use super::{Site, matchers};
+use super::headers::ResponseEdit;
+use super::{Site, files, has_word, matchers};
 use crate::import::condition::{ALWAYS, Condition, NEVER};
 use crate::import::request::{AFTER_REWRITE, Request};
 use crate::import::rule::{self, Outcome, RULES_MAX, Rules};
@@ -30,11 +31,16 @@ pub(super) struct State<'a> {
     /// What the handlers so far add to the document that answers.
     pub(super) fields: Value,
     pub(super) guards: Value,
+    pub(super) edits: Vec<ResponseEdit>,
+    /// Whether its document will be combined with one for the files that exist.
+    pub(super) is_beside_files: bool,
     pub(super) root: &'a str,
-    /// The files that `try_files` may have chosen instead of the path.
+    /// What `try_files` chooses from, as items of `files.lookup`.
     pub(super) tried: Option<Vec<String>>,
     /// The groups of expressions, by placeholder.
     pub(super) captures: BTreeMap<String, Piece>,
+    /// The place of the last matcher that has set these requests apart.
+    matcher: Option<String>,
     depth: usize,
 }
 
@@ -42,9 +48,23 @@ const DEPTH_MAX: usize = 32;
 
 impl<'a> State<'a> {
     pub(super) fn new(site: &'a Site<'a>) -> Self {
-        let (groups, request, root, tried, captures, depth) = Default::default();
-        let frames = vec![Frame::Routes(items(&site.server["routes"]))];
-        Self { site, frames, groups, request, fields: json!({}), guards: json!({}), root, tried, captures, depth }
+        let (groups, request, edits, is_beside_files, root, tried, captures, matcher, depth) = Default::default();
+        let (frames, fields, guards) = (vec![Frame::Routes(items(&site.server["routes"]))], json!({}), json!({}));
+        Self {
+            site,
+            frames,
+            groups,
+            request,
+            fields,
+            guards,
+            edits,
+            is_beside_files,
+            root,
+            tried,
+            captures,
+            matcher,
+            depth,
+        }
     }
 
     pub(super) fn run(self) -> Outcome {
@@ -55,7 +75,8 @@ impl<'a> State<'a> {
 
     /// A copy, to follow some of the requests.
     pub(super) fn fork(&self) -> Result<Self, String> {
-        self.site.context.spend(50 + (self.fields.to_string().len() + self.guards.to_string().len()) / 32)?;
+        let bytes = self.fields.to_string().len() + self.guards.to_string().len();
+        self.site.context.spend(50 + bytes / 32 + 2 * self.edits.len())?;
         self.check_depth(self.depth)?;
         Ok(Self { depth: self.depth + 1, ..self.clone() })
     }
@@ -90,11 +111,11 @@ impl<'a> State<'a> {
             }
         }
         // Caddy's response if no handler answers.
-        self.answer(rule::status(200))
+        self.answer("", rule::status(200))
     }
 
     fn route(&mut self, route: &'a Value, branches: &mut Vec<(Condition, Outcome)>) -> Result<Option<Rules>, String> {
-        if self.groups.contains(&text(&route["group"])) {
+        if self.groups.contains(&text(&route["group"])) || files::adds_final_slash(route) {
             return Ok(None);
         }
         let (current, unknown) = self.condition(route);
@@ -104,17 +125,24 @@ impl<'a> State<'a> {
             return Ok(None);
         }
         // After `try_files`, Caddy tests the file that was chosen.
-        let tests_path = current.leaves().iter().any(|leaf| !matches!(leaf, Condition::Field(..)));
-        let is_chosen = |name: &String| !name.contains("{path}") && !Condition::exact(name).excludes(&current);
-        let is_lost = original.is_none() || tests_path && self.tried.iter().flatten().any(is_chosen);
+        let is_chosen = |name: &String| {
+            name.starts_with('/') && !name.contains("{path}") && !Condition::exact(name).excludes(&current)
+        };
+        let tests_fallback = current.tests_path() && self.tried.iter().flatten().any(is_chosen);
+        let is_lost = original.is_none() || tests_fallback && !decides_nothing(route);
         let unknown = unknown.or_else(|| {
             is_lost.then(|| self.site.fault("rewrite", format!("precedes a matcher that {AFTER_REWRITE}")))
         });
+        let has_headers = items(&route["handle"]).iter().any(|handler| handler["handler"] == "headers");
         if let Some(fault) = unknown.as_ref().filter(|_| decides_nothing(route)) {
-            if items(&route["handle"]).iter().any(|handler| handler["handler"] == "headers") {
+            if has_headers {
                 self.site.context.warn(format!("{fault}. Its response headers are left out"));
             }
             return Ok(None);
+        }
+        if tests_fallback && has_headers && !is_lost {
+            let fault = "tests the requested path in Roo, and not the fallback of `try_files`; remove its matcher";
+            self.site.context.warn(self.site.fault("header", fault));
         }
         let condition = original.filter(|_| !is_lost).unwrap_or(ALWAYS);
         if condition == ALWAYS {
@@ -126,6 +154,7 @@ impl<'a> State<'a> {
         if condition != NEVER {
             let mut state = self.fork()?;
             state.request.assume(condition.clone());
+            state.matcher = self.place_of_matcher(route).or(state.matcher.take());
             let outcome = unknown.map_or_else(|| state.enter(route), Err).transpose().unwrap_or_else(|| state.run());
             self.request.assume(condition.clone().negated());
             branches.push((condition, outcome));
@@ -152,19 +181,40 @@ impl<'a> State<'a> {
         self.frames.push(Frame::Handlers(items(&route["handle"])));
     }
 
-    /// `document` with all that was collected on the way.
-    pub(super) fn answer(&self, mut document: Value) -> Outcome {
-        let place = self.site.place("");
-        if !rule::refuses(&document) || document["respond"].get("body").is_some() {
+    /// The line with a route's first path, expression or other value, or else with the name of a matcher.
+    fn place_of_matcher(&self, route: &Value) -> Option<String> {
+        let set = &route["match"][0];
+        let values = [&set["path"][0], &set["path_regexp"]["pattern"], &set["not"][0]["path"][0]];
+        let mut words = values.into_iter().filter_map(Value::as_str).chain(members(set).map(|(name, _)| name));
+        // The word is a directive's matcher, or part of a named one, and not the target of a rewrite.
+        let tests = |line: &str, word| {
+            let is_matcher = line.starts_with('@') || ["path", "not", word].iter().any(|it| line.starts_with(it));
+            has_word(line, word) && (is_matcher || line.split_whitespace().nth(1) == Some(word))
+        };
+        let line = words.find_map(|word| self.site.lines.iter().position(|line| tests(line, word)))?;
+        Some(self.site.place_at(Some(line)))
+    }
+
+    /// `document` with all that was collected on the way. `directive` is the one that answers.
+    pub(super) fn answer(&self, directive: &str, mut document: Value) -> Outcome {
+        // The requests that no matcher takes usually reach the last such directive without one.
+        let is_general = |line: &&str| {
+            let mut words = line.split_whitespace();
+            words.next() == Some(directive) && words.next().is_none_or(|word| !word.starts_with(['@', '/']))
+        };
+        let general = || self.site.place_at(self.site.lines.iter().rposition(is_general));
+        let place = self.matcher.clone().unwrap_or_else(general);
+        if document.get("to").is_some() {
             members(&self.fields).for_each(|(name, value)| document[name] = value.clone());
         }
+        self.add_response_headers(&mut document).map_err(|fault| self.site.fault("header", fault))?;
         let document = rule::guarded(document, &self.guards).map_err(|fault| format!("{place}: the site {fault}"))?;
         Ok(rule::always(document, &place))
     }
 }
 
 /// Whether a route only compresses, logs, or adds response headers.
-fn decides_nothing(route: &Value) -> bool {
+pub(super) fn decides_nothing(route: &Value) -> bool {
     let is_cosmetic = |handler: &Value| match text(&handler["handler"]) {
         "headers" => handler.get("request").is_none() && handler["response"].get("delete").is_none(),
         "vars" => handler.get("root").is_none(),

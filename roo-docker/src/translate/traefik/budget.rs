@@ -41,7 +41,10 @@ impl Budget {
     pub(super) fn spend_on_rule(&self, rule: &str) -> Option<()> {
         let lower = rule.to_ascii_lowercase();
         let has_regex = ["hostregexp", "hostsniregexp", "pathregexp"].iter().any(|name| lower.contains(name));
-        self.spend(rule.matches(['`', '"']).count() / 2 * if has_regex { REGEX } else { OBJECT })
+        // Each template, and each expression for a header.
+        let others = lower.matches('{').count() + lower.matches("regexp").count();
+        let arguments = rule.matches(['`', '"']).count() / 2;
+        self.spend(if has_regex { arguments * REGEX } else { arguments * OBJECT + others * REGEX })
     }
 
     pub(super) fn is_used_up(&self) -> bool {

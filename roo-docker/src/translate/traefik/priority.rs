@@ -47,8 +47,12 @@ pub(super) fn resolve<'r, 'a>(
         let is_paid = |other: &&Candidate<'_, '_>| other.router.budget.spend(OBJECT + other.term.cost()).is_some();
         let excluded = better().filter(is_passed_over).filter(is_paid);
         let mut excluded: Vec<_> = excluded.filter_map(|other| other.term.to_match()).collect();
-        let protects_bare = |other: &Candidate<'_, '_>| other.restricts_access && other.term.contains(&candidate.term);
-        if !candidate.restricts_access && candidates[place..].iter().any(protects_bare) {
+        let protects_bare = |other: &Candidate<'_, '_>| {
+            other.restricts_access
+                && !std::ptr::eq(other.router, candidate.router)
+                && other.term.contains(&candidate.term)
+        };
+        if candidates[place..].iter().any(protects_bare) {
             excluded.extend(candidate.term.bare.as_ref().map(|bare| json!({ "exact": bare })));
         }
         let mut term = candidate.term.clone();

@@ -55,7 +55,16 @@ impl<'a> Router<'a> {
         let mut report =
             |label: &str, message: &str| problems.push(problem(owner.name(), label, Severity::Error, message));
         let (rule, invalid) = match written.map(|rule| Rule::parse(rule.value)) {
-            Some(Ok(rule)) => (Some(rule), None),
+            Some(Ok(rule)) => {
+                if let Some(regex) = rule.unknown() {
+                    let fix = "write `.` for a letter outside ASCII in a class or after (?i), and `/` or `$` for `\\b`";
+                    common.close(
+                        label,
+                        &format!("has '{regex}', which Roo cannot match exactly in an encoded path: {fix}"),
+                    );
+                }
+                (Some(rule.widened()), None)
+            }
             Some(Err(reason)) => (None, Some(reason)),
             None => {
                 report(label, "belongs to a router without a rule: add one, or for labels set --traefik-default-rule");

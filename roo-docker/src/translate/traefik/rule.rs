@@ -1,37 +1,18 @@
 //! Parses the rule of a router, in the syntax of v2 or v3.
 
-use serde_json::{Value, json};
+use serde_json::json;
 
-use super::pattern::{self, HostPattern};
-use crate::import::pattern::for_go_path;
+use super::pattern;
+use crate::import::condition::{Condition, Literal};
+use crate::import::pattern::{Patterns, Unit, for_header};
 use crate::labels::origin::HostPort;
 use crate::labels::path;
 
 const BYTES_MAX: usize = 16 * 1024;
 const DEPTH_MAX: usize = 16;
 
-/// A parsed rule.
-#[derive(Debug, Clone)]
-pub(super) enum Rule {
-    All(Vec<Rule>),
-    Any(Vec<Rule>),
-    Not(Box<Rule>),
-    /// A name in lower case, or `*.` and a name.
-    Host(String),
-    HostRegexp(HostPattern),
-    /// `prefix` is as in [`crate::LabelRoute::path`], and `written` as in the rule.
-    PathPrefix {
-        prefix: Option<String>,
-        written: String,
-    },
-    /// `prefix` is the longest one that contains the path.
-    Path {
-        prefix: Option<String>,
-        exact: String,
-    },
-    /// A `match` object of the route document.
-    Condition(Value),
-}
+/// A parsed rule. The text of a path is as it was written.
+pub(super) type Rule = Condition;
 
 impl Rule {
     /// The error completes "the rule is invalid: …".
@@ -47,7 +28,7 @@ impl Rule {
             }
             _ => matcher(name, arguments),
         };
-        Self::parse_with(text, lenient).ok().filter(|rule| !rule.hosts().is_empty())
+        Self::parse_with(text, lenient).ok().filter(|rule| !rule.hosts().is_empty() && rule.unknown().is_none())
     }
 
     /// [`Self::parse`] with other matchers than those of HTTP.
@@ -73,7 +54,7 @@ impl Rule {
     pub(super) fn hosts(&self) -> Vec<&str> {
         let hosts = self.matchers().into_iter().flat_map(|matcher| match matcher {
             Self::Host(host) => std::slice::from_ref(host),
-            Self::HostRegexp(pattern) => pattern.hosts.as_slice(),
+            Self::HostRegex(pattern) => pattern.hosts.as_slice(),
             _ => &[],
         });
         hosts.map(String::as_str).collect()
@@ -90,7 +71,7 @@ impl Rule {
         let prefix = match self {
             Self::All(rules) => rules.iter().map(Self::outer_prefix).max_by_key(String::len),
             Self::Any(rules) => rules.iter().map(Self::outer_prefix).reduce(common),
-            Self::PathPrefix { prefix, .. } | Self::Path { prefix, .. } => prefix.clone(),
+            Self::Path(path) => prefix_of(path).flatten(),
             _ => None,
         };
         prefix.unwrap_or_else(|| "/".to_owned())
@@ -105,6 +86,12 @@ impl Rule {
             _ => false,
         }
     }
+}
+
+/// The longest prefix that contains the path, as in [`crate::LabelRoute::path`]. `None` if no prefix can express it.
+pub(super) fn prefix_of(path: &Literal) -> Option<Option<String>> {
+    // A comma would split `roo.path`.
+    path::parse(&path.text).ok().filter(|_| !path.ignores_case && !path.text.contains(','))
 }
 
 /// One rule stands for itself.
@@ -195,23 +182,25 @@ impl Parser<'_> {
 
 fn matcher(name: &str, arguments: &[String]) -> Result<Rule, String> {
     let each = |one: fn(&str) -> Result<Rule, String>| arguments.iter().map(|text| one(text)).collect::<Result<_, _>>();
-    let condition = |condition: Value| Ok(Rule::Condition(condition));
+    let field = |name, value| Ok(Rule::Field(name, value));
     match (name.to_ascii_lowercase().as_str(), arguments) {
         ("host" | "hostheader", _) => each(host).map(|hosts| joined(hosts, Rule::Any)),
-        ("hostregexp", _) => each(|text| HostPattern::parse(text).map(Rule::HostRegexp)).map(Rule::Any),
+        ("hostregexp", _) => each(|text| pattern::host(text).map(Rule::HostRegex)).map(Rule::Any),
         ("path", _) => each(|text| path(text, true)).map(Rule::Any),
         ("pathprefix", _) => each(|text| path(text, false)).map(Rule::Any),
-        ("pathregexp", [regex]) => condition(json!({ "regex": for_go_path(regex) })),
-        ("method", methods) => condition(json!({ "methods": methods })),
-        ("clientip", networks) => condition(json!({ "clients": networks })),
-        ("header" | "headers", [name, value]) => condition(json!({ "headers": { name: value } })),
+        ("pathregexp", [regex]) => Ok(path_regex(regex)),
+        ("method", methods) => field("methods", json!(methods)),
+        ("clientip", networks) => field("clients", json!(networks)),
+        ("header" | "headers", [name, value]) => field("headers", json!({ name: value })),
         ("headerregexp" | "headersregexp", [name, regex]) => {
-            condition(json!({ "headers": { name: { "regex": regex } } }))
+            // Roo reads a class with characters outside ASCII as Go does, so that needs no change.
+            let adapted = Patterns::default().get(regex).map(|regex| for_header(&regex, Unit::Character));
+            field("headers", json!({ name: { "regex": adapted.as_ref().unwrap_or(regex) } }))
         }
-        ("query", [name, value]) if !name.contains('=') => condition(json!({ "query": { name: value } })),
+        ("query", [name, value]) if !name.contains('=') => field("query", json!({ name: value })),
         ("query", _) => each(query).map(Rule::All),
-        ("queryregexp", [name]) => condition(json!({ "query": { name: true } })),
-        ("queryregexp", [name, regex]) => condition(json!({ "query": { name: { "regex": regex } } })),
+        ("queryregexp", [name]) => field("query", json!({ name: true })),
+        ("queryregexp", [name, regex]) => field("query", json!({ name: { "regex": regex } })),
         _ => Err(format!("there is no matcher {name} with {} arguments", arguments.len())),
     }
 }
@@ -228,21 +217,28 @@ fn query(text: &str) -> Result<Rule, String> {
     let (name, value) = text.split_once('=').unwrap_or((text, ""));
     let value =
         pattern::from_template(value, "[^&]*")?.map_or(json!(value), |regex| json!({ "regex": format!("^{regex}$") }));
-    Ok(Rule::Condition(json!({ "query": { name: value } })))
+    Ok(Rule::Field("query", json!({ name: value })))
 }
 
-fn path(text: &str, is_exact: bool) -> Result<Rule, String> {
+fn path(text: &str, is_whole: bool) -> Result<Rule, String> {
     if !text.starts_with('/') {
         return Err(format!("the path '{text}' does not start with /"));
     }
-    // A comma would split `roo.path`.
-    let prefix = path::parse(text).ok().filter(|_| !text.contains(','));
-    Ok(match (pattern::from_template(text, "[^/]+")?, prefix) {
-        (None, Some(prefix)) if is_exact => Rule::Path { prefix, exact: text.to_owned() },
-        (None, Some(prefix)) => Rule::PathPrefix { prefix, written: text.to_owned() },
-        (regex, _) => {
-            let regex = regex.unwrap_or_else(|| regex::escape(text));
-            Rule::Condition(json!({ "regex": format!("^{regex}{}", if is_exact { "$" } else { "" }) }))
-        }
+    let literal = Literal { text: text.to_owned(), is_whole, ignores_case: false };
+    let anchored = |regex: &str| format!("^{regex}{}", if is_whole { "$" } else { "" });
+    Ok(match pattern::from_template(text, "[^/]+")? {
+        Some(regex) => path_regex(&anchored(&regex)),
+        None if prefix_of(&literal).is_some() => Rule::Path(literal),
+        None => Rule::Field("regex", anchored(&regex::escape(text)).into()),
     })
+}
+
+/// Traefik serves no router with an invalid expression, so that stays as it is, and makes the route invalid.
+fn path_regex(text: &str) -> Rule {
+    let is_invalid = || matches!(regex::RegexBuilder::new(text).size_limit(0).build(), Err(regex::Error::Syntax(_)));
+    match Patterns::default().for_path(text, Unit::Character) {
+        Some(regex) => Rule::Regex(regex),
+        None if is_invalid() => Rule::Field("regex", text.into()),
+        None => Rule::unknown_regex(text, text),
+    }
 }

@@ -13,7 +13,7 @@ use crate::snapshot::{Problem, Severity};
 
 /// Of the routers of one service, an invalid rule closes all, and a `HostRegexp` that is no wildcard closes those with wildcards.
 pub(super) fn close_in_service(routers: &mut [Router<'_>], problems: &mut Vec<Problem>) {
-    let is_partial = |matcher: &&Rule| matches!(matcher, Rule::HostRegexp(pattern) if pattern.is_partial());
+    let is_partial = |matcher: &&Rule| matches!(matcher, Rule::HostRegex(pattern) if pattern.is_partial());
     let protected = || routers.iter().filter(|router| router.restricts_access());
     let invalid = protected().find(|router| router.rule.is_none()).map(|router| router.label);
     let partial = protected().find(|router| router.rule.iter().any(|rule| rule.matchers().iter().any(is_partial)));

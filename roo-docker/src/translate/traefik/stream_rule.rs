@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::pattern::HostPattern;
+use super::pattern;
 use super::rule::{self, Rule};
 
 /// The host of ``HostSNI(`*`)``.
@@ -32,7 +32,7 @@ impl Selection {
     fn of(rule: &Rule) -> Option<Self> {
         let rules = match rule {
             Rule::Host(host) => return Some(Self { hosts: vec![host.clone()], clients: Vec::new() }),
-            Rule::Condition(Value::String(network)) => {
+            Rule::Field("clients", Value::String(network)) => {
                 return Some(Self { hosts: Vec::new(), clients: vec![network.clone()] });
             }
             Rule::All(rules) | Rule::Any(rules) => rules,
@@ -58,7 +58,7 @@ impl Selection {
 /// The names of a rule that takes no connections for other names, even if Roo cannot express it.
 pub(super) fn names(text: &str) -> Vec<String> {
     let lenient: rule::Matcher = |name, arguments| match name.eq_ignore_ascii_case("alpn") {
-        true => Ok(Rule::Condition(Value::Null)),
+        true => Ok(Rule::Unknown(name.to_owned())),
         false => matcher(name, arguments),
     };
     let rule = Rule::parse_with(text, lenient).ok().filter(Rule::is_bound_to_names);
@@ -66,16 +66,16 @@ pub(super) fn names(text: &str) -> Vec<String> {
     names.map(str::to_owned).collect()
 }
 
-/// `ClientIP` becomes a [`Rule::Condition`] that holds one network as a string.
+/// `ClientIP` becomes a field that holds one network as a string.
 fn matcher(name: &str, arguments: &[String]) -> Result<Rule, String> {
     let one = |text: &String| match name.to_ascii_lowercase().as_str() {
         "hostsni" if text == ANY_HOST => Ok(Rule::Host(text.clone())),
         "hostsni" => rule::host(text),
         "hostsniregexp" => {
-            let host = HostPattern::parse(text)?.host;
+            let host = pattern::host(text)?.host;
             host.map(Rule::Host).ok_or_else(|| format!("'{text}' is neither a name nor a wildcard"))
         }
-        "clientip" => Ok(Rule::Condition(json!(text))),
+        "clientip" => Ok(Rule::Field("clients", json!(text))),
         _ => Err(format!("Roo has no TCP matcher {name}")),
     };
     arguments.iter().map(one).collect::<Result<_, _>>().map(Rule::Any)

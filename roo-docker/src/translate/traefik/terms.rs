@@ -3,7 +3,8 @@
 use serde_json::{Value, json};
 
 use super::budget::{self, Budget, STEP};
-use super::rule::Rule;
+use super::rule::{Rule, prefix_of};
+use crate::import::condition::Literal;
 
 /// The alternatives of one rule for one host.
 const TERMS_MAX: usize = 256;
@@ -63,32 +64,18 @@ pub(super) enum Prefixes {
 
 /// The alternatives of `rule` for `host`, a name or a wildcard. `None` if there are too many.
 pub(super) fn of(rule: &Rule, host: &str, prefixes: Prefixes, budget: &Budget) -> Option<Vec<Term>> {
-    budget.spend(if let Rule::HostRegexp(_) = rule { host.len() * STEP } else { STEP })?;
+    budget.spend(match rule {
+        Rule::HostRegex(_) => host.len() * STEP,
+        Rule::Path(path) => STEP + path.text.len(),
+        _ => STEP,
+    })?;
     let when = |holds: bool| if holds { vec![Term::at(None, Vec::new())] } else { Vec::new() };
     let terms = match rule {
         Rule::Host(name) => when(name == host || name.strip_prefix("*.").is_some_and(|parent| is_child(host, parent))),
-        Rule::HostRegexp(pattern) => when(pattern.matches(host)),
-        Rule::Condition(condition) => vec![Term::at(None, vec![condition.clone()])],
-        Rule::Path { prefix, exact } => vec![Term::at(prefix.as_ref(), vec![json!({ "exact": exact })])],
-        Rule::PathPrefix { prefix: Some(prefix), written }
-            if !written.ends_with('/') && (prefixes == Prefixes::ByText || written.ends_with(['-', '_', '.'])) =>
-        {
-            let text = prefix.trim_end_matches('/');
-            let parent = format!("{}/", text.rsplit_once('/').unwrap_or_default().0);
-            let starts =
-                |end: &str| Term::at(Some(&parent), vec![json!({ "regex": format!("^{}{end}", regex::escape(text)) })]);
-            match prefixes {
-                Prefixes::ByText => vec![Term::at(Some(prefix), Vec::new()), starts("[^/]")],
-                // Nobody means `/wp-` as a whole segment.
-                Prefixes::BySegment => vec![starts("")],
-            }
-        }
-        Rule::PathPrefix { prefix, written } => {
-            let bare = prefix
-                .as_ref()
-                .filter(|_| written.ends_with('/'))
-                .map(|prefix| prefix.trim_end_matches('/').to_owned());
-            vec![Term { bare, ..Term::at(prefix.as_ref(), Vec::new()) }]
+        Rule::HostRegex(pattern) => when(pattern.matches(host)),
+        Rule::Path(path) if prefix_of(path).is_some() => of_path(path, prefixes),
+        Rule::Path(_) | Rule::Regex(_) | Rule::Field(..) | Rule::Unknown(_) => {
+            vec![Term::at(None, vec![rule.to_match()])]
         }
         Rule::Any(rules) => {
             let each = rules.iter().map(|rule| of(rule, host, prefixes, budget));
@@ -111,6 +98,23 @@ pub(super) fn of(rule: &Rule, host: &str, prefixes: Prefixes, budget: &Budget) -
     };
     budget.spend(terms.iter().map(Term::cost).sum())?;
     (terms.len() <= TERMS_MAX).then_some(terms)
+}
+
+fn of_path(path: &Literal, prefixes: Prefixes) -> Vec<Term> {
+    let (prefix, written) = (prefix_of(path).flatten(), &path.text);
+    let (whole, text) = (Term::at(prefix.as_ref(), Vec::new()), prefix.as_deref().map(|it| it.trim_end_matches('/')));
+    let starts = |text: &str, end: &str| {
+        let parent = format!("{}/", text.rsplit_once('/').unwrap_or_default().0);
+        Term::at(Some(&parent), vec![json!({ "regex": format!("^{}{end}", regex::escape(text)) })])
+    };
+    match text {
+        _ if path.is_whole => vec![Term { conditions: vec![json!({ "exact": written })], ..whole }],
+        _ if written.ends_with('/') => vec![Term { bare: text.map(str::to_owned), ..whole }],
+        Some(text) if prefixes == Prefixes::ByText => vec![whole, starts(text, "[^/]")],
+        // Nobody means `/wp-` as a whole segment.
+        Some(text) if written.ends_with(['-', '_', '.']) => vec![starts(text, "")],
+        _ => vec![whole],
+    }
 }
 
 fn is_child(host: &str, parent: &str) -> bool {

@@ -11,7 +11,7 @@ use serde_json::{Map, Value, json};
 use self::keys::{Key, Keys};
 use super::super::{DraftRoute, Fields, LabelSources, Protocol, problem};
 use super::budget::Budget;
-use super::declared::{All, Declared, Label, Options};
+use super::declared::{All, Declared, Label, Options, bare_name};
 use super::effects::Effects;
 use super::middleware;
 use super::transports::Transports;
@@ -32,6 +32,9 @@ pub struct TraefikConversion {
     pub problems: Vec<Problem>,
     /// The policies that refuse all clients, since their middleware cannot be expressed.
     pub closed_policies: BTreeSet<String>,
+    /// For each route, the key of its router, such as `http.routers.web`, and then those of its service and its middlewares.
+    /// They are in lower case.
+    pub sources: BTreeMap<String, Vec<String>>,
 }
 
 /// Converts the dynamic configuration in `files`, of which the first definition of a name counts. Each middleware becomes the
@@ -80,11 +83,16 @@ pub fn convert_traefik_files(files: &[Value], sources: &LabelSources) -> Result<
     if all.0[0].budget.is_used_up() {
         return Err("the routers, middlewares and services expand to too much: convert them in parts".to_owned());
     }
-    drafts.into_values().flat_map(|draft| draft.routes).for_each(|route| converter.add_route(&route));
-    let Converter { policies, routes, mut problems, closed_policies, .. } = converter;
+    drafts.into_values().flat_map(|draft| draft.routes).for_each(|route| converter.add_route(&route, &all.0[0]));
+    let Converter { policies, routes, mut problems, closed_policies, sources, .. } = converter;
     problems.sort();
     problems.dedup();
-    Ok(TraefikConversion { document: json!({ "policies": policies, "routes": routes }), problems, closed_policies })
+    Ok(TraefikConversion {
+        document: json!({ "policies": policies, "routes": routes }),
+        problems,
+        closed_policies,
+        sources,
+    })
 }
 
 fn policy(name: &str, budget: &Budget) -> Effects {
@@ -97,6 +105,7 @@ struct Converter {
     policies: Map<String, Value>,
     closed_policies: BTreeSet<String>,
     routes: Map<String, Value>,
+    sources: BTreeMap<String, Vec<String>>,
     problems: Vec<Problem>,
     /// Whether the TLS options `default` require client certificates.
     closes_tls: bool,
@@ -156,13 +165,14 @@ impl Converter {
         if name == "default" { self.problems.append(&mut effects.problems) } else { self.add_policy(key, effects) }
     }
 
-    fn add_route(&mut self, route: &DraftRoute) {
+    fn add_route(&mut self, route: &DraftRoute, declared: &Declared<'_>) {
         let transport = route.protocol.unwrap_or(Protocol::Http).as_str();
         let name = route.fields.contains_key("match").then(|| format!(";{}", route.name.to_ascii_lowercase()));
         let path = route.path.as_deref().unwrap_or(if name.is_some() { "/" } else { "" });
-        let document = self.document(route, transport);
+        let (document, sources) = (self.document(route, transport), sources(route, declared));
         for origin in &route.origins {
             let rule = format!("{origin}{path}{}", name.as_deref().unwrap_or_default());
+            self.sources.insert(rule.clone(), sources.clone());
             let ends_tls = origin.starts_with("https:") || route.fields.contains_key("tcp.tls");
             let document = match self.closes_tls && ends_tls {
                 true => Err("the TLS options `default` ask for client certificates".to_owned()),
@@ -217,6 +227,24 @@ impl Converter {
         );
         document
     }
+}
+
+/// See [`TraefikConversion::sources`].
+fn sources(route: &DraftRoute, declared: &Declared<'_>) -> Vec<String> {
+    let source = route.source.to_ascii_lowercase();
+    let router = source.rsplit_once('.').map_or(&*source, |(router, _)| router);
+    let list = |options: Option<&Options<'_>>, option: &str| {
+        Vec::from_iter(options.into_iter().flat_map(|it| it.clone().list(option)).map(bare_name))
+    };
+    let options = router.strip_prefix("http.routers.").and_then(|name| declared.routers.get(name));
+    let (mut open, mut middlewares) = (list(options, "middlewares"), BTreeSet::new());
+    while let Some(name) = open.pop() {
+        if middlewares.insert(format!("http.middlewares.{name}")) {
+            open.extend(list(declared.middlewares.get(&name), "chain.middlewares"));
+        }
+    }
+    let services = list(options, "service").into_iter().map(|name| format!("http.services.{name}"));
+    [router.to_owned()].into_iter().chain(services).chain(middlewares).collect()
 }
 
 /// The document, if it is valid for `rule`, which is written as a URL.
