@@ -123,7 +123,8 @@ impl Traefik {
             {
                 return Some(format!("{name}=off"));
             }
-            let meaning = self.meaning(name, options).or_else(|| given.meaning(name))?;
+            let assumed = || (!middlewares(options).is_empty()).then(|| self.assumed_meaning(options));
+            let meaning = self.meaning(name, options).or_else(|| given.meaning(name)).or_else(assumed)?;
             let middlewares = if meaning.starts_with("http") { middlewares(options) } else { Vec::new() };
             let is_usual = middlewares.is_empty() && EntryPoints::default().meaning(name).as_ref() == Some(&meaning);
             (!is_usual)
@@ -221,8 +222,8 @@ impl Traefik {
                 Some(meaning) => warn("address", format!("is in no label: set --traefik-entrypoints {name}={meaning}")),
                 None => {}
             }
-            let meaning =
-                self.meaning(name, options).or_else(|| given.meaning(name)).unwrap_or_else(|| "https".to_owned());
+            let meaning = self.meaning(name, options).or_else(|| given.meaning(name));
+            let meaning = meaning.unwrap_or_else(|| self.assumed_meaning(options));
             let all = if meaning.starts_with("http") { middlewares(options) } else { Vec::new() };
             for middleware in
                 all.iter().filter(|one| !given.middlewares(name).contains(one) && !is_everywhere(one, services))
@@ -274,6 +275,16 @@ impl Traefik {
                 (is_taken || published.is_some() && port != usual).then(|| format!("{scheme}:{outer}"))
             }
         }
+    }
+
+    /// For an entry point with middlewares whose options tell no scheme. It keeps its port if that is published, or if
+    /// another entry point has 443.
+    fn assumed_meaning(&self, options: &BTreeMap<String, String>) -> String {
+        let is_taken = self.entry_points.values().any(|other| self.outer_port(other) == Some(443));
+        let is_published = address(options).is_some_and(|(_, port, _)| self.published(port).is_some());
+        self.outer_port(options)
+            .filter(|_| is_taken || is_published)
+            .map_or("https".to_owned(), |port| format!("https:{port}"))
     }
 
     fn published(&self, port: u16) -> Option<u16> {

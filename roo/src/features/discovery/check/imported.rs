@@ -4,7 +4,8 @@ use std::path::PathBuf;
 
 use super::{Args, files, route_file};
 use crate::error::Failure;
-use crate::features::routes::cli::apply::import::Proxy;
+use crate::features::routes::cli::apply::import::{Proxy, is_relevant};
+use crate::features::routes::cli::apply::report::Report;
 use crate::features::routes::file::{Source, variables};
 
 /// `None` for files of another format. `read` is empty for a directory without YAML, and for a file that is not UTF-8.
@@ -28,6 +29,8 @@ fn check(args: &Args, proxy: Proxy, sources: &[Source]) -> Result<(), Failure> {
     let converted =
         Source { path: PathBuf::new(), name: "the converted routes".into(), text: import.document.to_string() };
     let mut report = route_file::Report::of(&[converted]);
+    report.warnings.retain(|warning| is_relevant(warning));
+    report.by_site = Some((Report::of(&import), import.errors.len(), import.warnings.len()));
     report.errors.splice(..0, import.errors);
     report.warnings.splice(..0, import.warnings);
     let name = if proxy == Proxy::Nginx { "nginx" } else { "caddy" };

@@ -12,6 +12,7 @@ use crate::cli::output::{self, counted};
 use crate::error::Failure;
 use crate::features::routes::apply::model::{EntryKind, EntryProblem};
 use crate::features::routes::apply::wanted::Wanted;
+use crate::features::routes::cli::apply::report;
 use crate::features::routes::file::{self, RouteFile, Source};
 use crate::features::routes::{Prepared, literals, value};
 
@@ -45,6 +46,8 @@ pub(super) struct Report {
     pub(super) errors: Vec<String>,
     pub(super) warnings: Vec<String>,
     pub(super) notes: BTreeSet<String>,
+    /// The report of a conversion, and how many of the first errors and warnings it shows.
+    pub(super) by_site: Option<(report::Report, usize, usize)>,
 }
 
 impl Report {
@@ -55,8 +58,12 @@ impl Report {
 }
 
 pub(super) fn print(args: &Args, report: Report) -> Result<(), Failure> {
-    let Report { routes, policies, errors, warnings, notes } = report;
-    let problems = errors.iter().map(|text| ("error", text)).chain(warnings.iter().map(|text| ("warning", text)));
+    let Report { routes, policies, errors, warnings, notes, by_site } = report;
+    let (by_site, first_error, first_warning) = by_site
+        .filter(|_| !args.json)
+        .map_or((None, 0, 0), |(report, errors, warnings)| (Some(report), errors, warnings));
+    let problems = errors[first_error..].iter().map(|text| ("error", text));
+    let problems = problems.chain(warnings[first_warning..].iter().map(|text| ("warning", text)));
     if args.json {
         let routes: Vec<_> = routes.iter().map(|(rule, to)| json!({ "rule": rule, "to": to })).collect();
         let problems: Vec<_> =
@@ -71,6 +78,7 @@ pub(super) fn print(args: &Args, report: Report) -> Result<(), Failure> {
         }
         let lines = problems.chain(notes.iter().map(|text| ("note", text)));
         lines.for_each(|(severity, text)| output::report(format_args!("{severity}: {text}")));
+        by_site.iter().flat_map(|report| report.lines.iter().chain([&report.summary])).for_each(output::report);
     }
     if errors.is_empty() && (warnings.is_empty() || !args.strict) {
         return Ok(());

@@ -9,6 +9,7 @@ pub(crate) mod diff;
 mod export;
 pub(crate) mod follow;
 pub(crate) mod model;
+mod numbered;
 mod plan;
 pub(crate) mod wanted;
 mod write;

@@ -9,11 +9,11 @@ use serde_json::Value;
 
 use super::current::{Current, Owner};
 use super::wanted::{self, Wanted};
-use super::{Caller, Error, SOURCE_PREFIX, diff};
+use super::{Caller, Error, SOURCE_PREFIX, diff, numbered};
 use crate::features::routes::apply::model::EntryKind::{Policy, Route};
 use crate::features::routes::apply::model::{ApplyRequest, EntryChange, EntryKind, EntryProblem};
 use crate::features::routes::file::ERRORS_MAX;
-use crate::features::routes::protections::{Loss, Protections, weakened};
+use crate::features::routes::protections::{Loss, weakened};
 use crate::features::routes::{self, Prepared, State, Stored, literals, value};
 use crate::store::keys;
 
@@ -52,6 +52,8 @@ struct Planner<'a> {
     policies_after: Policies,
     /// The rules that are written or removed.
     rules: Vec<(RuleKey, Option<RouteDocument>)>,
+    /// What each rule would lose, compared with the rule that gets its key.
+    lost: Vec<(RuleKey, String)>,
     conflicts: Vec<EntryProblem>,
     /// Entries of the set that are no longer listed, and stay.
     unlisted: usize,
@@ -79,6 +81,7 @@ pub(super) fn plan(
         policies_before: policies.clone(),
         policies_after: policies,
         rules: Vec::new(),
+        lost: Vec::new(),
         conflicts: Vec::new(),
         unlisted: 0,
         manual: 0,
@@ -86,9 +89,13 @@ pub(super) fn plan(
     };
     let remaining = planner.prune_routes(&wanted);
     planner.plan_policies(&wanted, &remaining)?;
+    let numbered = planner.numbered_losses(&wanted, &remaining);
     for (key, (name, rule, route)) in wanted.routes {
         planner.plan_route(key, name, rule, route)?;
     }
+    let by_key = planner.lost.drain(..).filter(|(rule, _)| !numbered.contains_key(&numbered::group(rule)));
+    planner.plan.losses.extend(by_key.map(|(_, loss)| loss));
+    planner.plan.losses.extend(numbered.into_values().flatten());
     planner.finish()
 }
 
@@ -103,16 +110,39 @@ impl Planner<'_> {
                 continue;
             };
             let old = current.document(key);
-            let protections = Protections(&old).names().join(", ");
-            if !protections.is_empty() {
-                self.plan.losses.push(format!("route {rule} would be removed with its protection: {protections}"));
-            }
+            self.lost.extend(numbered::removed(&rule, &old).map(|loss| (rule.clone(), loss)));
             let change = change(Route, &rule, "remove", &old, &Value::Null);
             let ops = vec![Op::Delete { key: key.clone() }];
             self.plan.steps.push(Step { change, key: key.clone(), seen: Some(entry.mod_revision), ops });
             self.rules.push((rule, None));
         }
         remaining
+    }
+
+    /// By [`numbered::group`], for the groups in which the set has numbered rules, and whose rules the caller can all read.
+    fn numbered_losses(&self, wanted: &Wanted<'_>, remaining: &[Key]) -> BTreeMap<RuleKey, Vec<String>> {
+        let own = wanted.routes.values().map(|(_, rule, _)| rule).chain(self.rules.iter().map(|(rule, _)| rule));
+        let groups = own.filter(|rule| numbered::is_numbered(rule)).map(numbered::group);
+        let mut groups: BTreeMap<_, [numbered::Rules; 2]> = groups.map(|group| (group, Default::default())).collect();
+        if groups.is_empty() {
+            return BTreeMap::new();
+        }
+        let stored = |key: &Key| self.current.route(key).filter(|_| self.caller.may_read(key));
+        let before = self.current.routes.keys().map(|key| (0, key));
+        for (version, key) in before.chain(wanted.routes.keys().chain(remaining).map(|key| (1, key))) {
+            let Some(rule) = keys::rule_of(key.as_str()) else { continue };
+            let Some(rules) = groups.get_mut(&numbered::group(&rule)) else { continue };
+            let listed = wanted.routes.get(key).filter(|_| version == 1).map(|(.., prepared)| prepared.route.clone());
+            let policies = [&self.policies_before, &self.policies_after][version];
+            match listed.or_else(|| stored(key)).and_then(|route| route.with_policies(|name| policies.get(name)).ok()) {
+                Some(route) => drop(rules[version].insert(rule, value::document(&route))),
+                None => drop(groups.remove(&numbered::group(&rule))),
+            }
+        }
+        groups
+            .into_iter()
+            .filter_map(|(group, [before, after])| Some((group, numbered::losses(&before, &after)?)))
+            .collect()
     }
 
     /// For an entry that is not listed.
@@ -214,9 +244,8 @@ impl Planner<'_> {
             None if entry.is_none() => Vec::new(),
             None => weakened(&old, &new),
         };
-        self.plan
-            .losses
-            .extend(lost.into_iter().filter(Loss::needs_consent).map(|loss| format!("route {rule} {loss}")));
+        let lost = lost.into_iter().filter(Loss::needs_consent);
+        self.lost.extend(lost.map(|loss| (rule.clone(), format!("route {rule} {loss}"))));
         let Some(action) = action else { return Ok(()) };
         let ops = vec![put(key.clone(), prepared.seal(&self.current.vault, &key, None)?)];
         let (change, seen) = (change(Route, &rule, action, &old, &new), entry.map(|entry| entry.mod_revision));

@@ -1,4 +1,4 @@
-//! Reads the files of nginx and Caddy for their converters, and reports the result of any conversion.
+//! Reads the files of nginx and Caddy for their converters.
 
 use std::collections::BTreeSet;
 use std::io::Write;
@@ -9,7 +9,7 @@ use roo_docker::{Import, ImportFiles, ImportOptions};
 use serde_json::Value;
 
 use crate::cli::client::{ClientArgs, escape};
-use crate::cli::output::{self, counted};
+use crate::cli::output;
 use crate::error::Failure;
 use crate::features::routes::apply::model::{ApplyRequest, RouteExport};
 use crate::features::routes::file::Source;
@@ -24,16 +24,26 @@ pub(crate) struct ImportArgs {
     /// Leave out these directives or included files of nginx or Caddy, even if they restrict access (comma-separated)
     #[arg(long, value_name = "NAMES", value_delimiter = ',')]
     ignore: Vec<String>,
+    /// Caddy's working directory, for a `file_server` without a root and for relative paths
+    #[arg(long, value_name = "DIR")]
+    caddy_dir: Option<PathBuf>,
 }
 
 impl ImportArgs {
     /// For files of another format.
     pub(crate) fn refuse(&self) -> Result<(), Failure> {
         match self.host.is_empty() && self.ignore.is_empty() {
-            true => Ok(()),
+            true => self.refuse_caddy_dir(),
             false => {
                 Err(Failure::Usage("--host and --ignore are only for the files of nginx and Caddy; remove them".into()))
             }
+        }
+    }
+
+    fn refuse_caddy_dir(&self) -> Result<(), Failure> {
+        match self.caddy_dir {
+            Some(_) => Err(Failure::Usage("--caddy-dir is only for the files of Caddy; remove it".into())),
+            None => Ok(()),
         }
     }
 }
@@ -107,8 +117,10 @@ impl Proxy {
     pub(crate) fn convert(self, sources: &[Source], args: &ImportArgs) -> Result<Import, Failure> {
         let mut options = ImportOptions::default();
         (options.hosts, options.ignored) = (args.host.clone(), args.ignore.clone());
+        options.caddy_directory = args.caddy_dir.as_ref().and_then(|path| std::path::absolute(path).ok());
         let converted = match (self, sources) {
             (Self::Nginx, _) => {
+                args.refuse_caddy_dir()?;
                 let sources: Vec<_> = sources.iter().map(|it| (PathBuf::from(&it.name), it.text.clone())).collect();
                 roo_docker::convert_nginx(&sources, &Disk, &options)
             }
@@ -253,16 +265,9 @@ fn adapt(source: &Source, ignored: &[String]) -> Result<Vec<u8>, String> {
     Err(format!("{}: `caddy adapt` failed: {cause}; use the Caddy build and the variables of the server", source.name))
 }
 
-/// Prints the problems. Errors are a failure, unless the conversion may be `partial`.
-pub(super) fn report(import: Import, partial: bool) -> Result<ApplyRequest, Failure> {
-    import.warnings.iter().for_each(output::warn);
-    import.errors.iter().for_each(output::error);
-    if !import.errors.is_empty() && !partial {
-        let errors = counted(import.errors.len(), "error");
-        return Err(Failure::Failed(format!("{errors}; nothing was changed. With --partial the rest is applied")));
-    }
-    serde_json::from_value(import.document)
-        .map_err(|error| Failure::Failed(format!("cannot convert the files: {error}")))
+/// Whether a node's warning applies to imported rules. Each of them has all guards that the original has for its requests.
+pub(crate) fn is_relevant(warning: &str) -> bool {
+    !warning.contains(" is open, but takes requests from the protected ")
 }
 
 /// A rule that is left from an earlier import of a host would take requests from the new ones, without their guards.

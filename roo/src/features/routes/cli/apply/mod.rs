@@ -3,18 +3,21 @@
 mod diff;
 pub(crate) mod export;
 pub(crate) mod import;
+mod print;
+pub(crate) mod report;
 pub(crate) mod traefik;
 
 use std::path::PathBuf;
 
 use http::{Method, StatusCode};
-use roo_docker::EntryPoints;
+use roo_docker::{EntryPoints, Import};
 
 use self::import::{ImportArgs, Proxy};
+use self::report::Report;
 use crate::cli::client::{self, ClientArgs};
 use crate::cli::prompt::Consent;
 use crate::cli::response::{self, Response};
-use crate::cli::{cause, output};
+use crate::cli::{cause, output, stdio};
 use crate::error::Failure;
 use crate::features::routes::apply::model::{Applied, ApplyRequest, EntryProblem};
 use crate::features::routes::apply::wanted::Wanted;
@@ -76,26 +79,60 @@ pub(crate) async fn run(args: &Args) -> Result<(), Failure> {
         return Ok(());
     }
     let paths = [&args.files[..], &args.flagged_files].concat();
-    let partial = args.partial || args.print;
     let proxy = match args.from.as_deref() {
         Some("nginx") => Some(Proxy::Nginx),
         Some("caddy") => Some(Proxy::Caddy),
         _ => args.import.refuse().map(|()| None)?,
     };
-    let (file, entries) = if let Some(proxy) = proxy {
-        (RouteFile::default(), import::report(proxy.convert(&proxy.read(&paths)?, &args.import)?, partial)?)
+    let import = if let Some(proxy) = proxy {
+        proxy.convert(&proxy.read(&paths)?, &args.import)?
     } else if args.from.is_some() {
         let entry_points = args.traefik_entrypoints.clone().unwrap_or_default();
-        let entry_points = entry_points.with_transports(args.traefik_transports.clone().unwrap_or_default());
-        (RouteFile::default(), import::report(traefik::convert(&paths, entry_points)?, partial)?)
+        traefik::convert(&paths, entry_points.with_transports(args.traefik_transports.clone().unwrap_or_default()))?
     } else {
         let file = RouteFile::load(&paths).map_err(Failure::Usage)?;
-        let entries = file.request();
-        (file, entries)
+        return apply(args, &paths, &file, file.request(), None).await;
     };
+    let report = Report::of(&import);
     if args.print {
-        return export::print(entries.policies, entries.routes, args.client.json);
+        return print(args, &import, &report);
     }
+    report.print_sites();
+    if report.has_errors && !args.partial {
+        return Err(Failure::Failed(format!(
+            "{}; nothing was changed. With --partial the rest is applied",
+            report.summary
+        )));
+    }
+    apply(args, &paths, &RouteFile::default(), entries(&import)?, Some(&report)).await
+}
+
+fn entries(import: &Import) -> Result<ApplyRequest, Failure> {
+    serde_json::from_value(import.document.clone())
+        .map_err(|error| Failure::Failed(format!("cannot convert the files: {error}")))
+}
+
+/// The report follows the routes, so that it is the last thing on a terminal.
+fn print(args: &Args, import: &Import, report: &Report) -> Result<(), Failure> {
+    if args.client.json {
+        let ApplyRequest { policies, routes, .. } = entries(import)?;
+        export::print(policies, routes, true)?;
+    } else {
+        let head = if report.has_errors { format!("# {}\n", report.incomplete()) } else { String::new() };
+        stdio::write((head + &print::yaml(&import.document, &import.places)).as_bytes())?;
+    }
+    report.print_sites();
+    report.print_summary();
+    Ok(())
+}
+
+async fn apply(
+    args: &Args,
+    paths: &[PathBuf],
+    file: &RouteFile,
+    entries: ApplyRequest,
+    report: Option<&Report>,
+) -> Result<(), Failure> {
     let request = ApplyRequest {
         name: args.name.clone().or(args.from.clone()),
         dry_run: args.dry_run,
@@ -104,17 +141,19 @@ pub(crate) async fn run(args: &Args) -> Result<(), Failure> {
         yes: args.consent.yes,
         ..entries
     };
-    if proxy.is_some() && !args.prune {
+    let is_numbered = matches!(args.from.as_deref(), Some("nginx" | "caddy"));
+    if is_numbered && !args.prune {
         import::refuse_stale_rules(&args.client, &request).await?;
     }
     let stdin_is_used = paths.iter().any(|path| path.as_os_str() == "-");
-    let applied = send(args, &file, request, stdin_is_used).await?;
+    let applied = send(args, file, request, stdin_is_used).await?;
     args.client.print(&applied, |applied| diff::print(applied, args.dry_run));
-    applied.warnings.iter().for_each(output::warn);
+    applied.warnings.iter().filter(|warning| !is_numbered || import::is_relevant(warning)).for_each(output::warn);
     match args.dry_run {
         true => applied.losses.iter().for_each(output::warn),
         false => applied.losses.iter().for_each(|loss| output::warn(format_args!("confirmed: {loss}"))),
     }
+    report.into_iter().for_each(Report::print_summary);
     if args.exit_code && !applied.changes.is_empty() { Err(Failure::Differs) } else { Ok(()) }
 }
 

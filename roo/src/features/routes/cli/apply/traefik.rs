@@ -1,6 +1,6 @@
 //! Reads Traefik's configuration files, and converts the dynamic ones.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use roo_docker::{EntryPoints, LabelSources, Severity, TRAEFIK_CLIENT_ADDRESS};
@@ -16,13 +16,34 @@ pub(super) fn convert(paths: &[PathBuf], entry_points: EntryPoints) -> Result<ro
     let sources = LabelSources { traefik: true, entry_points, ..LabelSources::default() };
     let conversion = roo_docker::convert_traefik_files(&read(paths)?, &sources).map_err(Failure::Usage)?;
     let mut import = roo_docker::Import::default();
+    // The sites that each router, service and middleware serves.
+    let mut users = BTreeMap::<String, BTreeSet<&str>>::new();
+    for (rule, sources) in &conversion.sources {
+        let site = &rule[..rule.match_indices('/').nth(2).map_or(rule.len(), |(at, _)| at)];
+        import.sites.entry(site.to_owned()).or_default();
+        import.places.extend(sources.first().map(|router| (rule.clone(), router.clone())));
+        // The reason starts with the key at fault, which may be another router's.
+        let cause = conversion.document["routes"][rule]["closed"].as_str().map(owner);
+        for source in sources.iter().cloned().chain(cause) {
+            users.entry(source).or_default().insert(site);
+        }
+    }
     for problem in conversion.problems {
+        for site in users.get(&owner(&problem.label)).into_iter().flatten() {
+            import.sites.entry((*site).to_owned()).or_default().insert(problem.message.clone());
+        }
         let list = if problem.severity == Severity::Error { &mut import.errors } else { &mut import.warnings };
         list.push(problem.message);
     }
-    import.warnings.extend(tests_client_address(&conversion.document).then(|| TRAEFIK_CLIENT_ADDRESS.to_owned()));
+    import.notes.extend(tests_client_address(&conversion.document).then(|| TRAEFIK_CLIENT_ADDRESS.to_owned()));
+    import.warnings.extend(import.notes.iter().cloned());
     import.document = conversion.document;
     Ok(import)
+}
+
+/// `http.routers.web` for `http.routers.Web.rule`.
+fn owner(key: &str) -> String {
+    key[..key.match_indices('.').nth(2).map_or(key.len(), |(at, _)| at)].to_ascii_lowercase()
 }
 
 /// The documents of files and directories in YAML or TOML.

@@ -1,0 +1,75 @@
+//! The report of a conversion: which sites are the same, differ or are closed.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use roo_docker::Import;
+
+use crate::cli::output::{self, counted};
+use crate::input::printable;
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Verdict {
+    Same,
+    Differs,
+    /// In whole or in part.
+    Closed,
+}
+
+pub(crate) struct Report {
+    /// Sites with the same messages share an entry.
+    pub(crate) lines: Vec<String>,
+    /// The numbers of sites and errors.
+    pub(crate) summary: String,
+    pub(crate) has_errors: bool,
+}
+
+impl Report {
+    pub(crate) fn of(import: &Import) -> Self {
+        let errors: BTreeSet<_> = import.errors.iter().collect();
+        let (mut groups, mut counts) = (BTreeMap::<_, Vec<&str>>::new(), [0; 3]);
+        for (site, messages) in &import.sites {
+            let verdict = match messages.iter().any(|message| errors.contains(message)) {
+                true => Verdict::Closed,
+                false if messages.is_empty() => Verdict::Same,
+                false => Verdict::Differs,
+            };
+            counts[verdict as usize] += 1;
+            groups.entry((verdict, messages)).or_default().push(site);
+        }
+        let line = |message: &String| match (errors.contains(message), import.notes.contains(message)) {
+            (true, _) => format!("  error: {}", printable(message)),
+            (_, true) => format!("  note: {}", printable(message)),
+            _ => format!("  warning: {}", printable(message)),
+        };
+        let (mut lines, shown) = (Vec::new(), BTreeSet::from_iter(import.sites.values().flatten()));
+        for ((verdict, messages), sites) in groups {
+            lines.push(format!("{}: {}", ["same", "differs", "closed"][verdict as usize], sites.join(", ")));
+            lines.extend(messages.iter().map(line));
+        }
+        let others = import.warnings.iter().chain(&import.errors).filter(|message| !shown.contains(message));
+        let others: Vec<_> = others.map(line).collect();
+        lines.extend((!others.is_empty()).then(|| "all sites:".to_owned()).into_iter().chain(others));
+        let ([same, different, closed], sites) = (counts, counted(import.sites.len(), "site"));
+        let summary = format!(
+            "{sites}: {same} the same, {different} different, {closed} closed; {}",
+            counted(errors.len(), "error")
+        );
+        Self { lines, summary, has_errors: !errors.is_empty() }
+    }
+
+    pub(super) fn print_sites(&self) {
+        self.lines.iter().for_each(output::report);
+    }
+
+    /// The last output of a command that succeeds, which it does with `--print` and `--partial` despite errors.
+    pub(super) fn print_summary(&self) {
+        match self.has_errors {
+            true => output::error(self.incomplete()),
+            false => output::report(format_args!("roo: {}", self.summary)),
+        }
+    }
+
+    pub(super) fn incomplete(&self) -> String {
+        format!("{}. THE IMPORT IS INCOMPLETE: what has an error answers 503, or is left out", self.summary)
+    }
+}
