@@ -10,7 +10,7 @@ use openraft::{EntryPayload, OptionalSend};
 
 use super::{LogEntry, LogId, Snapshot, SnapshotMeta, StoredMembership, Types};
 use crate::disk::is_full;
-use crate::runtime::blocking;
+use crate::runtime::{blocking, computing};
 use crate::snapshot::{LogMeter, Shelf, SnapshotFile, SnapshotHeader};
 use crate::state::{Applier, Tree, effort};
 use crate::types::command::Replies;
@@ -55,7 +55,7 @@ impl Machine {
         }
         let (replies, sleepers) = if takes_long(&self.view, &entries) {
             let view = Arc::clone(&self.view);
-            blocking(move || apply_entries(&view, entries)).await?
+            computing(move || apply_entries(&view, entries)).await?
         } else {
             apply_entries(&self.view, entries)?
         };

@@ -15,8 +15,15 @@ pub(crate) fn blocking<T: Send + 'static>(
     async move { working.await.map_err(io::Error::other).flatten() }
 }
 
+/// As [`blocking`], for work that uses no disk, so that a simulated disk does not delay it.
+pub(crate) async fn computing<T: Send + 'static>(
+    work: impl FnOnce() -> io::Result<T> + Send + 'static,
+) -> io::Result<T> {
+    begin_computing(work).await.map_err(io::Error::other).flatten()
+}
+
 #[cfg(not(test))]
-use tokio::task::spawn_blocking as begin;
+use tokio::task::{spawn_blocking as begin, spawn_blocking as begin_computing};
 
 #[cfg(test)]
-use super::simulated::begin;
+use super::simulated::{begin, begin_computing};

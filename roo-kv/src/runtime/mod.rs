@@ -10,7 +10,7 @@ mod random;
 #[cfg(test)]
 mod simulated;
 
-pub(crate) use blocking::blocking;
+pub(crate) use blocking::{blocking, computing};
 pub(crate) use random::random;
 
 #[cfg(not(test))]

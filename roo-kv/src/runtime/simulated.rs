@@ -59,6 +59,10 @@ pub(super) fn begin<T: Send + 'static>(
     })
 }
 
+pub(super) fn begin_computing<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> JoinHandle<T> {
+    if SIMULATING.get() { tokio::spawn(async move { work() }) } else { tokio::task::spawn_blocking(work) }
+}
+
 /// tokio, with randomness from the seed and watch channels in order.
 #[derive(Debug)]
 pub(crate) struct Runtime(TokioRuntime);

@@ -12,9 +12,10 @@ use http_body_util::{BodyExt, StreamBody};
 use hyper::body::Frame;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::AbortHandle;
+use tokio_util::sync::CancellationToken;
 
 use super::network::{Network, Port};
-use crate::peer::{Body, respond};
+use crate::peer::{Body, Handler, respond};
 use crate::types::id::NodeId;
 
 /// A connection. Frames in one direction arrive in the order in which they were sent.
@@ -27,6 +28,8 @@ pub(super) struct Line {
     client_ip: IpAddr,
     /// Until the line breaks: nodes hold their lines, and a line its server.
     port: Mutex<Option<Port>>,
+    /// Cancelled when the line breaks.
+    closed: CancellationToken,
     ends: Mutex<Ends>,
 }
 
@@ -73,8 +76,15 @@ impl Line {
         client_ip: IpAddr,
         port: Port,
     ) -> Self {
+        let closed = CancellationToken::new();
+        let (handler, closing) = (Arc::clone(&port.handler), closed.clone().cancelled_owned());
+        port.runtime.spawn(async move {
+            handler.came(client_node);
+            closing.await;
+            handler.left(client_node);
+        });
         let (server, port) = (port.host, Mutex::new(Some(port)));
-        Self { id, client, server, network, client_node, client_ip, port, ends: Mutex::default() }
+        Self { id, client, server, network, client_node, client_ip, port, closed, ends: Mutex::default() }
     }
 
     pub(super) fn touches(&self, host: usize) -> bool {
@@ -113,6 +123,7 @@ impl Line {
     /// Loses what is on the way; both ends notice.
     pub(super) fn reset(&self) {
         self.part();
+        self.closed.cancel();
         let exchanges = {
             let mut ends = self.ends();
             if std::mem::replace(&mut ends.broken, true) {

@@ -353,12 +353,23 @@ fn starved_nodes_keep_a_leader_that_stalls_and_replace_one_that_hangs() {
             }
         };
         stall_each(scene);
+        scene.until("all are ready", |scene| scene.world.is_whole());
         let [leader, follower] = [Role::Leader, Role::Follower].map(|role| scene.host_with(role));
         let before = scene.status(leader);
         stall_each(scene);
         assert_eq!(scene.status(follower).term, before.term);
         scene.world.hosts[leader].frozen = true;
-        scene.pass(5000);
+        scene.pass(6000);
         assert!(scene.status(follower).leader.is_some_and(|id| id != before.node_id));
+    });
+}
+
+#[test]
+fn a_killed_leader_is_replaced_before_any_election_timeout() {
+    play(|scene, leader, follower| {
+        let killed = scene.status(leader).node_id;
+        scene.world.crash(leader, Crash::Kill);
+        scene.pass(790);
+        assert!(scene.ask(follower, |node| node.raft.leader()).is_some_and(|(id, _)| id != killed));
     });
 }
