@@ -89,6 +89,8 @@ fn a_condition_that_is_not_understood_closes_all_that_it_may_cover() {
     for body in [
         "if ($country = XX) { return 403; }",
         "if (-f /maintenance) { return 503; }",
+        "if (!-f $request_filename) { return 403; }",
+        "rewrite ^ /a; if (!-f $request_filename) { return 403; }",
         "set $no 0; if ($args ~ select) { set $no 1; } if ($no) { return 403; }",
         r"location ~ (?<!public)\.pdf$ { deny all; }",
         "location ~ 'secret files' { deny all; }",
@@ -344,6 +346,11 @@ fn directives_become_fields() {
             "root /srv; try_files $fastcgi_script_name =404;",
             "files",
             json!({ "follow_links": true, "lookup": ["{path}"] }),
+        ),
+        (
+            "root /srv; if (!-e $request_filename) { rewrite ^ /index.html last; }",
+            "files",
+            json!({ "follow_links": true, "lookup": ["{path}", "{path}/", "/index.html"] }),
         ),
         ("proxy_pass https://a;", "tls", json!({ "insecure": true })),
         ("grpc_pass a:1; grpc_read_timeout 1m30s;", "response_timeout", json!("90s")),

@@ -76,7 +76,7 @@ fn target<'v>(first: &Value, second: &'v Value) -> Option<(String, Option<String
     }
     let loses_query = earlier.iter().any(|it| text(&it["to"]).contains('?') && !own.contains(it));
     let (path, query) = to.split_once('?').map_or((&*to, None), |(path, query)| (path, Some(query.to_owned())));
-    (!path.contains('$') && !(loses_query && rule::is_php(second))).then(|| (path.to_owned(), query, from))
+    (!(path.contains('$') || loses_query && rule::is_php(second))).then(|| (path.to_owned(), query, from))
 }
 
 impl State<'_> {

@@ -126,7 +126,7 @@ struct State<'a> {
     is_subrequest: bool,
     /// Whether a rewrite to `$request_uri` has made the query a part of `$uri`.
     has_query_in_path: bool,
-    /// The `try_files` and `error_page` directives that have redirected it.
+    /// The `try_files`, `error_page` and `if` directives that have redirected it.
     followed: Vec<&'a Directive>,
     /// The guards and limits of the location, once it is admitted.
     guards: Value,

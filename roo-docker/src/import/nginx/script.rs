@@ -33,10 +33,8 @@ impl<'a> State<'a> {
     fn run_without_branches(mut self, mut script: Script<'a>, branches: &mut Vec<(Condition, Outcome)>) -> Outcome {
         self.context.spend(script.len())?;
         while let Some(step) = script.pop() {
-            let exists =
-                self.request.is_index() || self.request.fixed_path().is_some() || self.request.has_fixed_script();
             let condition = match step.name.as_str() {
-                "if" if let Some(test) = file_test(step) => match exists {
+                "if" if let Some(test) = file_test(step) => match self.is_known_file(step) {
                     true => (!test.starts_with('!')).into(),
                     false => return self.by_file(step, test, script),
                 },
@@ -63,9 +61,16 @@ impl<'a> State<'a> {
         if self.blocks.is_empty() || self.is_rewritten { self.search() } else { self.admit() }
     }
 
+    /// Whether the file is taken to exist: an index file, a fixed script, or the target of this `if` itself.
+    fn is_known_file(&self, step: &Directive) -> bool {
+        let is_known = |path: &str| path.ends_with(".php") || self.followed.iter().any(|it| std::ptr::eq(*it, step));
+        self.request.is_index() || self.request.has_fixed_script() || self.request.fixed_path().is_some_and(is_known)
+    }
+
     /// Goes on from an `if` that tests whether the requested file exists.
     fn by_file(&self, step: &'a Directive, test: &str, script: Script<'a>) -> Outcome {
         let (mut state, mut rest) = (self.within(&ALWAYS)?, script.clone());
+        state.followed.push(step);
         let inside = state.execute(step, &mut rest).transpose().unwrap_or_else(|| state.resume(rest))?;
         let (outside, is_negated) = (self.within(&ALWAYS)?.resume(script)?, test.starts_with('!'));
         let (found, missing) = if is_negated { (outside, inside) } else { (inside, outside) };
@@ -283,7 +288,9 @@ impl<'a> State<'a> {
 
 /// Whether the block of an `if` only sets variables, headers or what Roo leaves out.
 fn decides_nothing(step: &Directive) -> bool {
-    let is_optional = |name: &str| matches!(name, "set" | "add_header" | "expires") || directives::is_harmless(name);
+    let is_optional = |name: &str| {
+        matches!(name, "set" | "add_header" | "expires" | directives::IGNORED) || directives::is_harmless(name)
+    };
     step.block.iter().all(|it| is_optional(&it.name))
 }
 
