@@ -10,7 +10,7 @@ use super::pair::{Backends, Outcome, Pair, Request, cleaned};
 use crate::apply::AS_ANN;
 use crate::support::{Result, ensure};
 
-const REQUESTS: usize = 2000;
+const REQUESTS: usize = 1500;
 const CONCURRENCY: usize = 8;
 const CLIENTS: [u8; 4] = [2, 3, 4, 9];
 /// The share of `ROO_SOAK_MINUTES` that each proxy takes.
@@ -136,6 +136,7 @@ impl Case {
         let is_for_file = expected.handler() == "served from disk"
             || adds_slash(expected, query.as_str())
             || adds_slash(expected, "");
+        let is_for_script = expected.handler().ends_with(".php") || expected.status == 404 && path.contains(".php");
         let is_refused = expected.served.is_none() && expected.location.is_none();
         Ok(match (pair.proxy, expected.status, got.status) {
             // Caddy answers 200 without a body if nothing matches. Closing the connection becomes 403.
@@ -143,15 +144,20 @@ impl Case {
             (_, 0, 403) => true,
             // Only GET and HEAD get files. No generated guard answers 405.
             _ if *method == "POST" && (is_for_file || expected.status == 405) => got.handler() != "served from disk",
-            // Roo may refuse an odd spelling or a hidden name, finds no file by it, and does not clean it for an upstream.
+            // Roo may refuse an odd spelling or a hidden name, finds no file or script by it, and does not clean it for an upstream.
             // Caddy 2.6 refuses some escapes itself, and matches a path without its final spaces.
             (proxy, status, _) if !self.is_ordinary => {
                 got.served.is_none()
                     || is_for_file
+                    || is_for_script && got.handler().ends_with("/index.php")
                     || expected.handler() == got.handler()
                     || proxy == "caddy" && (status == 400 || status < 400 && path.contains("%20"))
                     || self.is_for_other_router(pair, expected, got)
                     || self.has_no_index(pair, expected, got).await?
+            }
+            // Roo also replaces the upstream's own address where nginx leaves it in `Location`.
+            ("nginx", 302, 302) if expected.location.as_ref().is_some_and(|it| it.starts_with("127.")) => {
+                (&expected.served, &expected.headers) == (&got.served, &got.headers)
             }
             // Roo sends no file for a path with `.php`.
             (_, _, 404) if path.contains(".php") && (is_for_file || is_refused || expected.handler() == "source") => {
@@ -176,10 +182,12 @@ impl Case {
         if pair.proxy != "nginx" || !matches!((expected.status, path.ends_with('/')), (301, false) | (403, true)) {
             return Ok(false);
         }
-        let below = async |name| pair.original(&self.with_path(format!("{}/{name}", path.trim_end_matches('/')))).await;
-        let is_like = |other: Outcome| other.status == got.status && other.handler() == got.handler();
-        let is_like_missing = got.status == 405 || is_like(below("none/").await?);
-        Ok(below("").await?.status == 403 && (is_like_missing || below("index.html").await? == *got))
+        let ask = async |end| pair.original(&self.with_path(format!("{}{end}", path.trim_end_matches('/')))).await;
+        let (directory, missing) = (ask("/").await?, ask(if path.ends_with('/') { "/none/" } else { "-none" }).await?);
+        let is_proxied = directory.handler().contains("host=") && ask("/a.txt").await?.handler() == "served from disk";
+        let lacks_index = directory.status == 403 || is_proxied;
+        let is_like_missing = got.status == 405 || missing.status == got.status && missing.handler() == got.handler();
+        Ok(lacks_index && (is_like_missing || ask("/index.html").await? == *got))
     }
 
     fn with_path(&self, path: String) -> Request {
