@@ -274,6 +274,7 @@ fn what_restricts_nothing_closes_nothing() {
         "server_name shop.test; listen [2001:db8::1]:443 ssl;",
         "add_header Content-Type 'text/plain charset=UTF-8';",
         "include /data/nginx/*.conf;",
+        "include /etc/nginx/modules/*.conf;",
         "more_set_headers 'No colon';",
     ] {
         let import = server(&format!("{body} return 204;"));

@@ -68,7 +68,10 @@ pub(super) fn check(context: &Context<'_>, block: &[Directive]) -> Result<(), St
                 context.note("each node needs --trusted-proxies in place of `set_real_ip_from`".into())
             }
             "include" => {
-                let name = first.rsplit('/').next().unwrap_or(first);
+                let name = match first.contains(['*', '?', '[']) {
+                    true => format!("'{first}'"),
+                    false => first.rsplit('/').next().unwrap_or(first).to_owned(),
+                };
                 let fix = format!("import the output of `nginx -T`, or leave the file out with --ignore {name}");
                 return Err(directive.fault(format!("of {} finds no file; {fix}", quoted(first))));
             }

@@ -206,7 +206,7 @@ impl<'a> Reader<'a> {
     fn may_be_empty(&self, name: &str) -> bool {
         let start = name.split(['*', '?', '[']).next().unwrap_or_default();
         let directory = match start.rfind('/').map_or(".", |at| &start[..=at]) {
-            "/etc/nginx/modules-enabled/" | "/usr/share/nginx/modules/" => return true,
+            "/etc/nginx/modules-enabled/" | "/etc/nginx/modules/" | "/usr/share/nginx/modules/" => return true,
             // Nginx Proxy Manager does not create it.
             "/data/nginx/custom/" => "/data/nginx/",
             other => other,
