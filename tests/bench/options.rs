@@ -183,6 +183,9 @@ impl Options {
         if self.wants(Part::Proxy) || self.wants(Part::Everyday) || self.wants(Part::AccessLog) {
             programs.extend(["nginx", "wrk", "h2load", "taskset"]);
         }
+        if self.wants(Part::Everyday) {
+            programs.push("hey");
+        }
         if self.wants(Part::Http3) || self.wants(Part::Memory) {
             programs.extend(["nginx", "taskset"]);
         }

@@ -6,14 +6,16 @@
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 use futures_util::future::try_join_all;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
+use tokio::process::Command;
 use tokio::time::{MissedTickBehavior, interval, timeout};
 use tokio_rustls::client::TlsStream;
 
-use crate::proxy::{BODY, HOST};
+use crate::program;
+use crate::proxy::{BODY, HOST, LOAD_CORE};
 use crate::support::https::Https;
 
 const CLIENTS: usize = 20;
@@ -31,6 +33,22 @@ pub async fn run(client: Https, address: SocketAddr, duration: Duration) -> Resu
         let burst = try_join_all(streams.iter_mut().map(|stream| exchange(stream, &request)));
         latencies.extend(timeout(TIMEOUT, burst).await.context("a burst has timed out")??);
     }
+    Ok(latencies)
+}
+
+/// As [`run`], by `hey`, which rounds each latency to 100 µs.
+pub async fn by_hey(address: SocketAddr, duration: Duration) -> Result<Vec<f64>> {
+    let mut command = Command::new(program::path("taskset"));
+    command.arg("-c").arg(LOAD_CORE.to_string()).arg(program::path("hey"));
+    command.args(["-c", &CLIENTS.to_string(), "-q", &(1000 / INTERVAL.as_millis()).to_string()]);
+    command.args(["-z", &format!("{}s", duration.as_secs()), "-o", "csv", "-disable-compression", "-host", HOST]);
+    let output = command.arg(format!("https://{address}/")).kill_on_drop(true).output().await?;
+    let latency = |line: &str| match line.split(',').collect::<Vec<_>>()[..] {
+        [seconds, .., "200", _] => Ok(seconds.parse::<f64>()? * 1e6),
+        _ => bail!("a request has failed: {line}"),
+    };
+    let latencies = String::from_utf8(output.stdout)?.lines().skip(1).map(latency).collect::<Result<Vec<_>>>()?;
+    ensure!(!latencies.is_empty(), "hey got no response: {}", String::from_utf8_lossy(&output.stderr));
     Ok(latencies)
 }
 

@@ -30,6 +30,7 @@ enum Clients {
     /// HTTP/2 with [`BROWSER_HEADERS`] and a cookie.
     Browsers,
     Bursts,
+    BurstsByHey,
 }
 
 const SMALL: Workload = Workload {
@@ -54,9 +55,10 @@ const SITE: Workload = Workload {
     accept_encoding: None,
 };
 
-pub const ALL: [Workload; 9] = [
+pub const ALL: [Workload; 10] = [
     SMALL,
     Workload { name: "2,000 requests/s in bursts of 20", clients: Clients::Bursts, ..SMALL },
+    Workload { name: "the same by `hey`", clients: Clients::BurstsByHey, ..SMALL },
     Workload {
         name: "the page by HTTP/2, with a browser's headers",
         path: "/pages/page.html",
@@ -128,6 +130,7 @@ impl Workload {
                 let bursts = bursts::run(Https::trusting_by_x25519(&front.roots)?, front.https, 3 * duration);
                 return load::on_load_core(bursts).await;
             }
+            Clients::BurstsByHey => return bursts::by_hey(front.https, 3 * duration).await,
         };
         command.args(self.accept_encoding.map(|codings| format!("-Haccept-encoding: {codings}")));
         command.arg(format!("-D{}", duration.as_secs())).arg(format!("--log-file={}", log.display()));
