@@ -228,3 +228,21 @@ fn a_file_matcher_on_a_header_applies_it_to_the_served_files() {
     let import = caddy(&json!([cached, { "handle": [proxy()] }]));
     assert!(import.sites["shop.test"].iter().any(|warning| warning.contains("left out")), "{import:?}");
 }
+
+#[test]
+fn a_path_matcher_after_try_files_is_reported() {
+    let file = json!({ "try_files": ["{http.request.uri.path}", "/index.html"] });
+    let rewrite = json!({ "handler": "rewrite", "uri": "{http.matchers.file.relative}" });
+    let tried = json!({ "match": [{ "file": file }], "handle": [rewrite] });
+    let files = json!({ "handle": [{ "handler": "file_server", "root": "/srv" }] });
+    for (path, handler) in [
+        ("/admin/*", json!({ "handler": "static_response", "status_code": 403 })),
+        ("/index.html", json!({ "handler": "headers", "response": { "set": { "X-Page": ["1"] } } })),
+    ] {
+        let route = json!({ "match": [{ "path": [path] }], "handle": [handler] });
+        for (routes, warnings) in [(json!([tried, route, files]), 1), (json!([route, tried, files]), 0)] {
+            let import = caddy(&routes);
+            assert!(import.errors.is_empty() && import.sites["shop.test"].len() == warnings, "{import:?}");
+        }
+    }
+}

@@ -125,10 +125,9 @@ impl<'a> State<'a> {
             return Ok(None);
         }
         // After `try_files`, Caddy tests the file that was chosen.
-        let is_chosen = |name: &String| {
-            name.starts_with('/') && !name.contains("{path}") && !Condition::exact(name).excludes(&current)
-        };
-        let tests_fallback = current.tests_path() && self.tried.iter().flatten().any(is_chosen);
+        let tests_chosen = self.tried.is_some() && current.tests_path();
+        let is_fallback = |name: &String| !name.contains("{path}") && !Condition::exact(name).excludes(&current);
+        let tests_fallback = tests_chosen && self.tried.iter().flatten().any(is_fallback);
         let is_lost = original.is_none() || tests_fallback && !decides_nothing(route);
         let unknown = unknown.or_else(|| {
             is_lost.then(|| self.site.fault("rewrite", format!("precedes a matcher that {AFTER_REWRITE}")))
@@ -140,9 +139,10 @@ impl<'a> State<'a> {
             }
             return Ok(None);
         }
-        if tests_fallback && has_headers && !is_lost {
-            let fault = "tests the requested path in Roo, and not the fallback of `try_files`; remove its matcher";
-            self.site.context.warn(self.site.fault("header", fault));
+        if tests_chosen && !is_lost && (has_headers || !decides_nothing(route)) {
+            let fault = "comes before a path matcher, which Caddy tests on the chosen file and Roo on the requested path; \
+                         put the matcher first in a `route` block to get the same in both";
+            self.site.context.warn(self.site.fault("try_files", fault));
         }
         let condition = original.filter(|_| !is_lost).unwrap_or(ALWAYS);
         if condition == ALWAYS {
