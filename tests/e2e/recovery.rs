@@ -171,13 +171,12 @@ async fn log_rotation_and_the_checkpoint_survive_a_lack_of_descriptors() -> Resu
         Ok(())
     };
     let frees = async {
-        until("the log needs a new segment", async || {
-            ensure!(node.process.output().contains("0000000000000002.wal"));
+        until("the log needs a new segment, and the checkpoint fails", async || {
+            let log = node.process.output();
+            ensure!(log.contains("0000000000000002.wal") && log.contains("the checkpoint"), "{log}");
             Ok(())
         })
         .await?;
-        // The checkpoint is written once a second.
-        sleep(Duration::from_millis(1200)).await;
         limit(1024).await
     };
     tokio::try_join!(writes, frees)?;
