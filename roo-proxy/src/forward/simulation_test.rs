@@ -291,6 +291,24 @@ async fn equal_instances_do_no_worse_than_under_round_robin() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn very_different_weights_hold_while_all_instances_are_equally_bad() {
+    let mut violations = Vec::new();
+    for (mut scenario, mut rng) in scenarios() {
+        scenario.weights = one_of::<&[u8]>(&mut rng, &[&[9, 1], &[80, 15, 5], &[8, 8, 1, 1]]).to_vec();
+        scenario.rate = one_of(&mut rng, &[5.0, 10.0, 20.0]);
+        let fault = one_of(&mut rng, &[Fault::Status(500), Fault::Truncates, Fault::Slow]);
+        scenario.fault = Some((fault, scenario.weights.len()));
+        let served = run(&scenario, false).await;
+        let due = count(&served, |it| FAULTY.contains(&it.at)) * scenario.share(0);
+        let got = count(&served, |it| FAULTY.contains(&it.at) && it.first_place == 0);
+        if got < 0.95 * due - 2.0 * due.sqrt() {
+            violations.push(format!("the largest instance got {got} of {due:.0}: {scenario:?}"));
+        }
+    }
+    assert!(violations.is_empty(), "{}", violations.join("\n"));
+}
+
+#[tokio::test(start_paused = true)]
 async fn one_bad_instance_costs_few_requests_and_gets_its_share_back() {
     let mut violations = Vec::new();
     for (mut scenario, _) in scenarios() {

@@ -16,12 +16,16 @@ const PEERS_MAX: usize = 4;
 const EVIDENCE_MIN: f64 = 8.5;
 
 /// Whether the newest requests, for some number of them, hold at least `bad_min` bad ones, and too many for chance (G-test).
-pub(super) fn is_clearly_worse(own: Outcomes, bad_min: u32, peers: &[Outcomes]) -> bool {
+pub(super) fn is_clearly_worse(own: Outcomes, bad_min: u32, peers: &[(Outcomes, f64)]) -> bool {
     let bad = |outcomes: Outcomes, newest: usize| f64::from((outcomes << (WINDOW - newest)).count_ones());
-    let peer_rate = |newest| peers.iter().map(|peer| bad(*peer, newest)).sum::<f64>() / (newest * peers.len()) as f64;
+    // A peer with a smaller share has had fewer requests in the same time.
+    let spans = |newest| peers.iter().map(move |(peer, share)| (*peer, (newest as f64 * share).ceil() as usize));
+    let peer_bad = |newest| spans(newest).map(|(peer, span)| bad(peer, span)).sum::<f64>();
+    let peer_rate = |newest| peer_bad(newest) / spans(newest).map(|(_, span)| span).sum::<usize>() as f64;
     let term = |part: f64, all: f64| if part > 0.0 { part * (part / all).ln() } else { 0.0 };
     let fit = |bad: f64, all: f64| term(bad, all) + term(all - bad, all);
-    let (usual_rate, peer_all) = (peer_rate(WINDOW), (WINDOW * peers.len()) as f64);
+    let peer_all = (WINDOW * peers.len()) as f64;
+    let usual_rate = peers.iter().map(|(peer, _)| bad(*peer, WINDOW)).sum::<f64>() / peer_all;
     (1..=WINDOW).filter(|newest| !peers.is_empty() && (own >> (newest - 1)) & 1 == 1).any(|newest| {
         // The peers' newest requests show a problem that all instances have just begun to have.
         let (bad, all, rate) = (bad(own, newest), newest as f64, usual_rate.max(peer_rate(newest)));
@@ -31,19 +35,20 @@ pub(super) fn is_clearly_worse(own: Outcomes, bad_min: u32, peers: &[Outcomes]) 
 }
 
 impl Group {
-    /// The next instances in the group's order that are not avoided.
-    pub(super) fn peers<'a>(&'a self, instance: &'a Instance) -> impl Iterator<Item = &'a Instance> {
+    /// The next instances in the group's order that are not avoided, with their shares relative to its own, up to 1.
+    pub(super) fn peers<'a>(&'a self, instance: &'a Instance) -> impl Iterator<Item = (&'a Instance, f64)> {
         let place = self.members.iter().position(|member| std::ptr::eq(&*member.instance, instance));
         let others = place.into_iter().flat_map(|place| self.members[place + 1..].iter().chain(&self.members[..place]));
-        let taking = others.filter(|member| member.takes()).map(|member| &*member.instance);
-        taking.filter(|peer| !peer.is_avoided()).take(PEERS_MAX)
+        let own_share = f64::from(place.map_or(1, |place| self.members[place].share));
+        let peers = others.filter(|peer| peer.takes() && !peer.instance.is_avoided()).take(PEERS_MAX);
+        peers.map(move |peer| (&*peer.instance, (f64::from(peer.share) / own_share).min(1.0)))
     }
 
     /// Whether failed requests justify its ejection. Beside peers without a failure, `failures` in a row always do.
     pub(super) fn fails_more_than_peers(&self, instance: &Instance, failures: u32) -> bool {
-        let peers: Vec<_> = self.peers(instance).map(Instance::outcomes).collect();
+        let peers: Vec<_> = self.peers(instance).map(|(peer, share)| (peer.outcomes(), share)).collect();
         let has_enough = instance.is_out() || instance.failures() >= failures;
-        has_enough && peers.iter().max() == Some(&0)
+        has_enough && peers.iter().map(|(peer, _)| *peer).max() == Some(0)
             || is_clearly_worse(instance.outcomes(), if has_enough { 1 } else { failures }, &peers)
     }
 }

@@ -151,7 +151,7 @@ impl Upstreams {
 
     /// The time until the next probe if the peers have slow requests too, so that one late probe proves little.
     pub(crate) fn short_probe_pause(&self, group: &Group, instance: &Instance, now: u64) -> Option<Duration> {
-        let has_slow = |Instance { progress, .. }: &Instance| {
+        let has_slow = |(Instance { progress, .. }, _): (&Instance, f64)| {
             let usual = progress.usual.load(Relaxed);
             progress.samples(now, 2 * overdue_after(usual), slow_after(usual), false).any(|(.., is_late)| is_late)
         };
@@ -165,18 +165,18 @@ impl Upstreams {
         if stalled_at == 0 && !own.samples(now, OVERDUE_MIN, SLOW_MIN, false).any(|(.., is_late)| is_late) {
             return true;
         }
-        let peers: Vec<_> = group.peers(instance).map(|peer| &peer.progress).collect();
-        let usual = peers.iter().map(|peer| peer.usual.load(Relaxed)).max().unwrap_or_default();
+        let peers: Vec<_> = group.peers(instance).map(|(peer, share)| (&peer.progress, share)).collect();
+        let usual = peers.iter().map(|(peer, _)| peer.usual.load(Relaxed)).max().unwrap_or_default();
         let slow = slow_after(usual);
         // An instance may always be somewhat slower than its peers.
         let overdue = overdue_after(if own_usual < slow { usual.max(own_usual) } else { usual });
         let samples = |limit| own.samples(now, limit, slow, false);
         let late = || samples(overdue).filter(|(.., is_late)| *is_late);
-        let of_peers =
-            |limit| peers.iter().map(|peer| outcomes(peer.samples(now, overdue, limit, true))).collect::<Vec<_>>();
+        let of_peer = |peer: &Progress, limit| outcomes(peer.samples(now, overdue, limit, true));
+        let of_peers = |limit| peers.iter().map(|(peer, share)| (of_peer(peer, limit), *share)).collect::<Vec<_>>();
         let is_worse = |limit| is_clearly_worse(outcomes(samples(limit)), 1, &of_peers(limit));
         if stalled_at == 0 {
-            let is_overtaken = |start| peers.iter().any(|peer| peer.finished_at.load(Relaxed) >= start);
+            let is_overtaken = |start| peers.iter().any(|(peer, _)| peer.finished_at.load(Relaxed) >= start);
             let is_new = late().any(|(_, start, _)| start >= own.recovered_at.load(Relaxed) && is_overtaken(start));
             if !is_new || !is_worse(overdue) && !is_worse(slow) {
                 return true;
