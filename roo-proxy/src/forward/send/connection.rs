@@ -16,6 +16,7 @@ use crate::forward::pick::{self, Picked};
 use crate::forward::upload::{Downstream, Upload};
 use crate::message::failure::Failure;
 use crate::net::idle_timeouts::Patience;
+use crate::upstream::address::Address;
 use crate::upstream::connection::{ConnectError, Connection};
 use crate::upstream::pool::Key;
 use crate::worker::client::apart;
@@ -100,12 +101,15 @@ impl<'a> Sending<'a> {
         let connecting = apart(|| connect::connect(self.worker, upstream, ends, key, deadline));
         let connected = attended(client, connecting).await.map_err(|_| Missed::Gone)?;
         let mut connection = connected.map_err(|error| self.not_connected(picked, &error))?;
-        if let Some(wait) = self.confirmation(picked) {
+        let (mut confirmation, opened) = (self.confirmation(picked), Instant::now());
+        while let Some(wait) = confirmation {
             let closed = apart(|| tokio::time::timeout(wait, poll_fn(|context| connection.poll_refusal(context))));
             if attended(client, closed).await.map_err(|_| Missed::Gone)?.is_ok() {
                 let error = std::io::Error::other("the port accepts connections and closes them at once");
                 return Err(self.not_connected(picked, &ConnectError::Refused(error)));
             }
+            confirmation =
+                confirmation.filter(|_| opened.elapsed() < SAFE_IDLE_MAX && self.awaits_end_of_restart(picked));
         }
         connection.unreachable_after = self.connect_timeout();
         self.connected(picked, began)?;
@@ -122,6 +126,15 @@ impl<'a> Sending<'a> {
         } else {
             (self.is_repeat && self.tried[0].is_none()).then_some(STOP_DELAY)
         }
+    }
+
+    /// While its container joins the network, a published port keeps connections open for a second and then closes them. A request
+    /// that would be lost then waits until another one has got a response. A TLS handshake is proof enough.
+    fn awaits_end_of_restart(&self, picked: &Picked) -> bool {
+        let (request, instance) = (self.outgoing.request, picked.instance());
+        let may_repeat = !self.is_repeat && request.framing.is_empty() && request.is_idempotent();
+        let may_be_published = matches!(instance.address, Address::Ip(_)) && instance.upstream.tls.is_none();
+        !may_repeat && may_be_published && self.entry.upstreams.is_restarting(Instant::now())
     }
 
     pub(super) fn connect_deadline(&mut self, picked: &Picked, now: Instant) -> Instant {

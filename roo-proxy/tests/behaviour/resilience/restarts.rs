@@ -3,10 +3,11 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+use std::time::Duration;
 
 use roo_proxy::Config;
 use serde_json::{Value, json};
-use tokio::io::AsyncWriteExt;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, UnixListener};
 
 use super::{eventually, outcome, proxy, set_instance, set_route, start, tail, until_waiting};
@@ -173,6 +174,29 @@ async fn requests_wait_while_a_published_port_closes_its_connections() {
         sockets.push(socket);
     }
     assert_eq!([outcome(get).await, outcome(post).await], ["200", "200"]);
+}
+
+#[tokio::test]
+async fn requests_wait_while_a_published_port_is_slow_to_close_its_connections() {
+    // The GET is sent on the first connection, and has no repeat left for the second.
+    for (line, sent) in [("POST /", [false, false]), ("GET /", [true, false])] {
+        let (bench, address, _) = served_once(json!({"replacement_timeout": "1m"})).await;
+        let request = start(&bench, line);
+        until_waiting(&bench, 1).await;
+        let listener = TcpListener::bind(address).await.unwrap();
+        for is_sent in sent {
+            let (mut socket, _) = listener.accept().await.unwrap();
+            if is_sent {
+                read_head(&mut socket).await;
+            } else {
+                assert!(tokio::time::timeout(Duration::from_millis(300), socket.read_u8()).await.is_err(), "{line}");
+            }
+        }
+        let (mut socket, _) = listener.accept().await.unwrap();
+        read_head(&mut socket).await;
+        socket.write_all(OK).await.unwrap();
+        assert_eq!(outcome(request).await, "200");
+    }
 }
 
 #[tokio::test]
