@@ -56,7 +56,7 @@ impl State<'_> {
             self.context.warn(body.fault("is left out, so the upstream gets the body"));
         }
         let redirects = self.all(&["proxy_redirect"]);
-        let has_default = !pass.arg(0).contains('$') && document.pointer("/headers/request/set/Host").is_some();
+        let has_default = !pass.arg(0).contains('$') && document["headers"]["request"]["set"]["Host"] == address;
         let mut rewrites_location = has_default && redirects.iter().all(|it| it.has("default"));
         for redirect in redirects.into_iter().filter(|it| it.args.len() > 1 && module == "proxy") {
             if self.leads_to_own_site(redirect, path) {

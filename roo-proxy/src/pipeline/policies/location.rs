@@ -1,7 +1,7 @@
 //! `rewrite_location`: turns the upstream's own URLs in `Location` and `Refresh` into public ones.
 
 use http::HeaderValue;
-use http::header::{LOCATION, REFRESH};
+use http::header::{HOST, LOCATION, REFRESH};
 
 use super::Policy;
 use crate::fields::keys;
@@ -94,8 +94,13 @@ fn before_rewrite(path: &str, context: &RequestContext<'_>) -> Option<String> {
     public_path(context.entry, sent, changed, if path.is_empty() { "/" } else { path })
 }
 
-/// Whether it names the instance: by its address, by the destination's host, or by the public host with the instance's port.
+/// Whether it names the instance: by the `Host` that the rule sets, or with the instance's port by its address, the
+/// destination's host or the public host.
 fn is_upstream(scheme: &str, authority: &str, context: &RequestContext<'_>, instance: &Instance) -> bool {
+    let is_sent = |value: &HeaderValue| value.as_bytes().eq_ignore_ascii_case(authority.as_bytes());
+    if context.edits.headers.added().any(|(name, value)| name == HOST && is_sent(value)) {
+        return true;
+    }
     let destination = &instance.upstream.destination;
     let Address::Ip(address) = &instance.address else { return false };
     let (host, port) = match authority.rsplit_once(':').filter(|_| !authority.ends_with(']')) {

@@ -90,6 +90,13 @@ async fn locations_that_name_the_upstream_become_public() {
         let response = Version::Http1.send(&bench, "GET /app/x?y", &[("reply-location", &sent)]).await;
         assert_eq!(header(&response, "location"), expected);
     }
+    let route = json!({"to": own, "rewrite_location": true, "headers": {"request": {"set": {"Host": "backend"}}}});
+    bench.only_routes(&[("shop.test:https", route.to_string())]);
+    for (sent, expected) in [("http://Backend/a", "https://shop.test/a"), ("http://backend:1/a", "http://backend:1/a")]
+    {
+        let response = Version::Http1.send(&bench, "GET /", &[("reply-location", sent)]).await;
+        assert_eq!(header(&response, "location"), expected);
+    }
 }
 
 #[tokio::test]
