@@ -314,6 +314,25 @@ fn a_front_controller_runs_only_the_scripts_that_nginx_runs() {
 }
 
 #[test]
+fn a_directory_below_an_earlier_location_gets_no_second_rule() {
+    let import = server(
+        r"root /srv; index index.php; location / { try_files $uri $uri/ /index.php?$args; }
+        location ~ ^/index\.php(/|$) { fastcgi_pass php:9000; }",
+    );
+    let [script, others] = rules(&import)[..] else { panic!("{import:?}") };
+    assert_eq!([&script["match"]["regex"], &others["fastcgi"]["scripts"]], [r"^/index\.php(/|$)", r"^/index\.php$"]);
+}
+
+#[test]
+fn a_temporary_redirect_to_https_stays_temporary() {
+    for (status, kept) in [(301, None), (308, None), (302, Some(302)), (307, Some(307))] {
+        let plain = format!("server {{ listen 80; return {status} https://$host$request_uri; }}");
+        let import = nginx(&format!("{plain} server {{ listen 443 ssl; return 204; }}")).unwrap();
+        assert_eq!(import.document["routes"]["shop.test:http"]["redirect"]["status"].as_u64(), kept, "{import:?}");
+    }
+}
+
+#[test]
 fn index_files_and_the_index_script_keep_their_order() {
     for names in [["index.php", "index.htm"], ["index.html", "index.php"]] {
         let php = r"location / { try_files $uri $uri/ /index.php; } location ~ \.php$ { fastcgi_pass php:9000; }";
@@ -353,6 +372,8 @@ fn directives_become_fields() {
             "files",
             json!({ "follow_links": true, "lookup": ["{path}", "{path}/", "/index.html"] }),
         ),
+        ("proxy_pass http://a;", "rewrite_location", json!(true)),
+        ("proxy_pass http://a; proxy_set_header Host b.test;", "rewrite_location", Value::Null),
         ("proxy_pass https://a;", "tls", json!({ "insecure": true })),
         ("grpc_pass a:1; grpc_read_timeout 1m30s;", "response_timeout", json!("90s")),
     ] {

@@ -137,12 +137,13 @@ fn documents(context: &Context<'_>, rules: &Rules) -> Vec<Value> {
     documents
 }
 
-/// Roo does that by itself, unless a wildcard takes the request.
+/// Roo sends a permanent one by itself, unless a wildcard takes the request.
 fn is_redirect_to_https(origin: &Origin, rules: &Rules, sites: &Sites) -> bool {
     let [Rule { document, .. }] = &rules[..] else { return false };
     let wildcard = format!("*.{}", origin.host.split_once('.').unwrap_or_default().1);
     (origin.port, origin.is_https) == (80, false)
         && text(&document["redirect"]["to"]).replace(&origin.host, "{host}") == "https://{host}{path}"
+        && matches!(document["redirect"]["status"].as_u64(), Some(301 | 308))
         && GUARDS.iter().all(|name| document.get(name).is_none())
         && sites.contains_key(&Origin { port: 443, is_https: true, ..origin.clone() })
         && !sites.contains_key(&Origin { host: wildcard, ..origin.clone() })

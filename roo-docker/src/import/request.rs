@@ -87,7 +87,9 @@ impl Request {
     /// Turns a condition on the current request into one on the original, without what is known. `None` if there is none.
     pub(super) fn test(&self, condition: &Condition, patterns: &Patterns) -> Option<Condition> {
         let reduced = |original: Condition| decided(&self.known, &original).unwrap_or(original);
-        condition.map(&|leaf| self.path.original(leaf, patterns).map(reduced)).map(reduced)
+        // One matcher may become several, as for an index file.
+        let original = |leaf: &Condition| self.path.original(leaf, patterns)?.map(&|part| Some(reduced(part.clone())));
+        condition.map(&|leaf| original(leaf).map(reduced)).map(reduced)
     }
 
     /// Whether a condition on the original request is known to hold, or known not to.

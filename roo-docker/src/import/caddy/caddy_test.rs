@@ -246,3 +246,21 @@ fn a_path_matcher_after_try_files_is_reported() {
         }
     }
 }
+
+#[test]
+fn a_static_fallback_before_php_is_reported() {
+    let rewrite = json!([{ "handler": "rewrite", "uri": "{http.matchers.file.relative}" }]);
+    let path = "{http.request.uri.path}";
+    let mut upstream = proxy();
+    upstream["transport"] = json!({ "protocol": "fastcgi", "split_path": [".php"] });
+    for (last, warnings) in [("/index.html", 1), ("=404", 1), ("/index.php", 0)] {
+        let import = caddy(&json!([
+            { "handle": [{ "handler": "vars", "root": "/srv" }] },
+            { "match": [{ "file": { "try_files": [path, last] } }], "handle": rewrite },
+            { "match": [{ "file": { "try_files": [path, "index.php"], "split_path": [".php"] } }], "handle": rewrite },
+            { "match": [{ "path": ["*.php"] }], "handle": [upstream] },
+            { "handle": [{ "handler": "file_server" }] },
+        ]));
+        assert!(import.errors.is_empty() && import.sites["shop.test"].len() == warnings, "{import:?}");
+    }
+}

@@ -256,6 +256,11 @@ impl<'a> State<'a> {
         let mut scripts = names.iter().filter_map(|name| name.rsplit('/').next()).filter(|name| !name.contains(FILE));
         let index = scripts.rfind(|name| name.ends_with(".php")).unwrap_or("index.php");
         let tried = self.tried.get_or_insert_default();
+        if has_end(tried) && !tried.iter().any(|name| name.contains(".php")) {
+            let fault = "has a fallback that is no script, so directories and POST requests may reach another file or \
+                         script than in Caddy; give the scripts and the pages a `handle` block each";
+            site.context.warn(site.fault("try_files", fault));
+        }
         // A directory that an earlier `try_files` has chosen gets its index script.
         tried.iter_mut().filter(|name| *name == DIRECTORY).for_each(|name| name.push_str(index));
         for more in [names, &[FILE, DIRECTORY, END].map(String::from)] {
