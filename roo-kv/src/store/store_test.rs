@@ -6,8 +6,12 @@ use std::net::TcpListener;
 use openraft::async_runtime::WatchReceiver;
 use tokio::time::Instant;
 
+use super::keys::expectation;
 use super::*;
 use crate::tasks::history_compaction;
+use crate::types::command::Command;
+use crate::types::key::Key;
+use crate::types::txn::{Expect, Op, OpResult, PutOptions, ReadLevel, Scan, Txn, VALUE_BYTES_MAX};
 use crate::{Peers, Secret, VotersMax};
 
 const DEADLINE: Duration = Duration::from_secs(30);
