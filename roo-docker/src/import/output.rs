@@ -192,15 +192,20 @@ fn valid(rule: &Rule) -> Value {
     checked(document).or_else(|fault| checked(rule::closed(&fault))).unwrap_or_else(|fault| rule::closed(&fault))
 }
 
+/// Every site with files has these, so they do not make one site differ.
+const FILE_DIFFERENCES: &str = "for files, Roo hides names that start with a dot except `.well-known`, treats a directory without \
+    an index file as missing, and accepts only GET and HEAD";
+
 fn node_settings(context: &Context<'_>, routes: &Map<String, Value>) {
     let roots = routes.values().filter_map(|route| rule::directory(route).or(route["files"]["root"].as_str()));
     let urls = routes.values().flat_map(rule::destinations);
     let sockets =
         urls.filter_map(|url| Path::new(url.trim_start_matches("fastcgi+").strip_prefix("unix:")?).parent()?.to_str());
-    let links = " (add the targets of symbolic links)";
-    for (flag, paths, more) in
-        [("file-roots", roots.collect::<BTreeSet<_>>(), links), ("unix-upstreams", sockets.collect(), "")]
-    {
+    let (roots, links) = (roots.collect::<BTreeSet<_>>(), " (add the targets of symbolic links)");
+    if !roots.is_empty() {
+        context.note(FILE_DIFFERENCES.into());
+    }
+    for (flag, paths, more) in [("file-roots", roots, links), ("unix-upstreams", sockets.collect(), "")] {
         if !paths.is_empty() {
             context.note(format!("each node needs --{flag} {}{more}", Vec::from_iter(paths).join(",")));
         }

@@ -36,6 +36,7 @@ async fn the_report_is_by_site_and_ends_with_a_summary() -> Result<()> {
         "differs: nas.example\n  warning: Caddyfile: line 7: `tls` is `internal`",
         "closed: pages.test\n  error: Caddyfile: line 11: `templates` is not supported",
         "all sites:\n  note: each node needs --file-roots /srv/files",
+        "  note: for files, Roo hides names that start with a dot",
     ];
     let summary = "5 sites: 3 the same, 1 different, 1 closed; 1 error";
     contains(&roo.run("check Caddyfile", 1).await?, &[&sites[..], &[summary]].concat())?;
