@@ -15,7 +15,8 @@
 //!
 //! Layers, lowest first: `boolean`, `subnets`, `snapshot` (the published types), `labels` (labels to routes, without I/O),
 //! `import` (the files of nginx and Caddy to a route file),
-//! `translate` (the labels of other proxies to Roo's), `engine` (the Docker API client), `peers` (the other tasks of Roo's own service), `watch` (the loops that publish snapshots).
+//! `translate` (the labels of other proxies to Roo's), `engine` (the Docker API client), `peers` (the other tasks of Roo's own service),
+//! `bootstrap` (whether a task may start a cluster), `watch` (the loops that publish snapshots).
 
 mod boolean;
 mod bootstrap;
