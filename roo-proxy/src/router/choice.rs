@@ -32,7 +32,7 @@ pub(crate) struct Choice {
     /// Whether all members have `cors`, so that no preflight is forwarded.
     has_cors: bool,
     /// Whether its origin has `clean_paths`.
-    pub(super) cleans_paths: bool,
+    cleans_paths: bool,
     ring: Ring,
     turn: AtomicUsize,
 }
@@ -116,7 +116,7 @@ impl Choice {
             denies: responding().any(|route| route.get(keys::RESPOND_STATUS).as_u16() >= 400),
             replies: responding().next().is_some() || rules.iter().any(|rule| !rule.settings().redirects.is_empty()),
             has_cors: rules.iter().all(|rule| rule.settings().cors.is_some()),
-            cleans_paths: false,
+            cleans_paths: rules[0].entry.cleans_paths,
             ring: Ring::of(shares(&members)),
             members,
             turn: AtomicUsize::new(0),

@@ -29,6 +29,8 @@ pub(crate) struct Entry {
     pub(crate) policies: OnceLock<Option<Box<dyn Any + Send + Sync>>>,
     /// The identity headers that only other rules of the host set.
     pub(crate) foreign_identity: Box<[http::HeaderName]>,
+    /// Whether the root rule of its origin has `clean_paths`.
+    pub(super) cleans_paths: bool,
     /// `None` for an entry that is in no table.
     pub(crate) key: Option<RuleKey>,
     measures: OnceLock<RouteMeasures>,
@@ -36,8 +38,8 @@ pub(crate) struct Entry {
 
 impl Entry {
     /// `previous` is the rule's entry before an edit.
-    pub(super) fn new(key: &RuleKey, route: RouteDocument, previous: Option<&Arc<Entry>>) -> Entry {
-        let mut entry = Entry { key: Some(key.clone()), ..Entry::named(key.to_string().into(), route) };
+    pub(super) fn new(key: &RuleKey, route: RouteDocument, cleans_paths: bool, previous: Option<&Arc<Entry>>) -> Entry {
+        let mut entry = Entry { key: Some(key.clone()), cleans_paths, ..Entry::named(key.to_string().into(), route) };
         if let Some(previous) = previous {
             entry.upstreams.inherit(&previous.upstreams);
         }
@@ -68,6 +70,7 @@ impl Entry {
             waiters: AtomicUsize::new(0),
             policies: OnceLock::new(),
             foreign_identity: Box::default(),
+            cleans_paths: false,
             key: None,
             measures: OnceLock::new(),
         }

@@ -14,7 +14,6 @@ use super::rewrite::rewritten;
 use super::rules::Rule;
 use super::spelling::Scanned;
 use super::upstream_guard::{self, UpstreamGuard};
-use crate::fields::keys;
 use crate::map::Map;
 use crate::message::failure::{Failure, Refusal};
 
@@ -66,9 +65,6 @@ impl Index {
             let start = choices.len();
             choices.extend(Choice::of_prefix(rules));
             prefixes.insert(rules[0].key().path.without_final_slash().into(), start..choices.len());
-        }
-        if rules.iter().any(|rule| rule.key().is_root() && rule.entry.route.get(keys::CLEAN_PATHS)) {
-            choices.iter_mut().for_each(|choice| choice.cleans_paths = true);
         }
         let check = |choice: &Choice| {
             let is_folded = choice.folded_prefix == choice.prefix.without_final_slash();

@@ -36,7 +36,7 @@ pub(crate) fn rewritten(entry: &Entry, target: &str) -> Result<Option<String>, F
         changed = Some(stripped(path, entry.prefix().as_str()).to_owned());
     }
     for rewrite in &settings.rewrites {
-        changed = replaced(rewrite, changed.as_deref().unwrap_or(path), &mut query)?.or(changed);
+        changed = replaced(entry, rewrite, changed.as_deref().unwrap_or(path), &mut query)?.or(changed);
     }
     match changed {
         Some(path) if climbs(&path) => Err(Failure::Policy(&AMBIGUOUS_PATH)),
@@ -68,15 +68,15 @@ fn stripped<'a>(path: &'a str, prefix: &str) -> &'a str {
 }
 
 /// What a pattern is tried on if it does not match the path as it came.
-fn other_spellings(path: &str) -> impl Iterator<Item = String> {
-    cleaned(path).into_iter().chain(path.contains('%').then(|| decoded_and_cleaned(path)))
+fn other_spellings(entry: &Entry, path: &str) -> impl Iterator<Item = String> {
+    cleaned(path).into_iter().chain((entry.cleans_paths && path.contains('%')).then(|| decoded_and_cleaned(path)))
 }
 
 /// The new path, if the rewrite applies. `query` is empty or starts with `?`.
-fn replaced(rewrite: &Rewrite, path: &str, query: &mut Cow<'_, str>) -> Result<Option<String>, Failure> {
+fn replaced(entry: &Entry, rewrite: &Rewrite, path: &str, query: &mut Cow<'_, str>) -> Result<Option<String>, Failure> {
     let matches = |path: &str| rewrite.from.regex().is_match(path.as_bytes());
     let own = Scanned::new(path).canonical();
-    let clean = other_spellings(path).find(|clean| matches(clean)).filter(|_| !matches(&own));
+    let clean = other_spellings(entry, path).find(|clean| matches(clean)).filter(|_| !matches(&own));
     let path = clean.map_or(own, Cow::Owned);
     let Some(groups) = rewrite.from.regex().captures(path.as_bytes()) else { return Ok(None) };
     if rewrite.to.matches('$').count().max(1) * path.len() > PATH_BYTES_MAX {
@@ -140,11 +140,11 @@ impl Url<'_> {
 }
 
 /// The first redirect that applies, and its location. One that leads to the requested URL does not apply.
-pub(crate) fn redirected<'a>(redirects: &'a [Redirect], url: &Url<'_>) -> Option<(&'a Redirect, String)> {
-    redirects.iter().find_map(|redirect| Some((redirect, location(redirect, url)?)))
+pub(crate) fn redirected<'a>(entry: &'a Entry, url: &Url<'_>) -> Option<(&'a Redirect, String)> {
+    entry.route.settings().redirects.iter().find_map(|redirect| Some((redirect, location(entry, redirect, url)?)))
 }
 
-fn location(redirect: &Redirect, url: &Url<'_>) -> Option<String> {
+fn location(entry: &Entry, redirect: &Redirect, url: &Url<'_>) -> Option<String> {
     let target = Scanned::new(url.target);
     let subject;
     let groups = match &redirect.from {
@@ -155,7 +155,7 @@ fn location(redirect: &Redirect, url: &Url<'_>) -> Option<String> {
             let with_path = |path: &str| format!("{origin}{path}{}", target.query);
             let matches = |text: &String| from.regex().is_match(text.as_bytes());
             let own = with_path(&target.canonical());
-            let clean = other_spellings(target.path).map(|path| with_path(&path)).find(matches);
+            let clean = other_spellings(entry, target.path).map(|path| with_path(&path)).find(matches);
             subject = clean.filter(|_| !matches(&own)).unwrap_or(own);
             Some(from.regex().captures(subject.as_bytes())?)
         }

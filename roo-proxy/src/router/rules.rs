@@ -8,6 +8,7 @@ use http::HeaderName;
 
 use super::Entry;
 use super::index::Index;
+use crate::fields::keys;
 use crate::map::Shared;
 use crate::route::key::RuleKey;
 use crate::route::origin::Origin;
@@ -81,7 +82,9 @@ impl Rules {
 
     /// The same rules, with the entries of `previous` for those that it serves in the same way.
     pub(super) fn renewed(&self, previous: &Rules) -> Rules {
-        let is_same = |a: &Entry, b: &Entry| a.route == b.route && a.foreign_identity == b.foreign_identity;
+        let is_same = |a: &Entry, b: &Entry| {
+            a.route == b.route && a.foreign_identity == b.foreign_identity && a.cleans_paths == b.cleans_paths
+        };
         let renew = |rule: &Rule| match previous.get(rule.key()) {
             Some(old) if is_same(&old.entry, &rule.entry) => Rule { entry: old.entry.clone(), ..rule.clone() },
             _ => rule.clone(),
@@ -98,7 +101,8 @@ impl Rules {
         for (place, rule) in self.list.iter().enumerate() {
             let names = names_for(&rule.entry.route);
             if names != rule.entry.foreign_identity {
-                let mut entry = Entry::new(rule.key(), rule.entry.route.clone(), Some(&rule.entry));
+                let mut entry =
+                    Entry::new(rule.key(), rule.entry.route.clone(), rule.entry.cleans_paths, Some(&rule.entry));
                 entry.foreign_identity = names;
                 changed.get_or_insert_with(|| self.list.clone())[place].entry = Arc::new(entry);
             }
@@ -116,7 +120,8 @@ impl Rules {
 
     fn build(drafts: Vec<Draft<'_>>, policies: &NamedPolicies) -> Rules {
         let client_tls = origin_tls(drafts.iter().map(|draft| &draft.route.client_tls));
-        Rules::of(drafts.into_iter().map(|draft| draft.finish(&client_tls, policies)).collect())
+        let cleans_paths = drafts.iter().any(|draft| draft.key.is_root() && draft.route.get(keys::CLEAN_PATHS));
+        Rules::of(drafts.into_iter().map(|draft| draft.finish(&client_tls, cleans_paths, policies)).collect())
     }
 
     fn of(mut list: Vec<Rule>) -> Rules {
@@ -163,16 +168,17 @@ impl Rules {
 }
 
 impl Draft<'_> {
-    fn finish(self, client_tls: &TlsPolicy, policies: &NamedPolicies) -> Rule {
+    fn finish(self, client_tls: &TlsPolicy, cleans_paths: bool, policies: &NamedPolicies) -> Rule {
         let merged = served(&self.route, client_tls, policies);
         let mismatch = merged.as_ref().unwrap_or(&self.route).check(self.key).err();
         let (served, written) = match mismatch.map(|error| self.route.to_closed(error.to_string()).into()).or(merged) {
             Some(served) => (Cow::Owned(served), Some(Arc::new(self.route.into_owned()))),
             None => (self.route, None),
         };
+        let has_same_route = |entry: &Entry| std::ptr::eq(&entry.route, &*served) || entry.route == *served;
         let entry = match self.previous.map(|rule| &rule.entry) {
-            Some(entry) if std::ptr::eq(&entry.route, &*served) || entry.route == *served => entry.clone(),
-            previous => Arc::new(Entry::new(self.key, served.into_owned(), previous)),
+            Some(entry) if entry.cleans_paths == cleans_paths && has_same_route(entry) => entry.clone(),
+            previous => Arc::new(Entry::new(self.key, served.into_owned(), cleans_paths, previous)),
         };
         Rule { entry, written }
     }

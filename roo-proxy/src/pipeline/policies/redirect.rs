@@ -51,7 +51,7 @@ impl Policy for Redirects {
 
 /// The status and the location; `None` if the request goes on to a destination.
 fn decide(entry: &Entry, url: &Url<'_>) -> Result<Option<(StatusCode, String)>, Failure> {
-    match redirected(&entry.route.settings().redirects, url) {
+    match redirected(entry, url) {
         None if !entry.route.has_content() => Err(Failure::Policy(&UNKNOWN_PATH)),
         found => Ok(found.map(|(redirect, location)| (redirect.status, location))),
     }

@@ -159,7 +159,7 @@ fn rule() -> Vec<Field> {
             .example(r#"[{"exact": "/a"}, {"exact": "/b"}]"#),
         row("match.all", Matches, "a list of `match` objects that must all hold")
             .example(r#"[{"regex": "^/a"}, {"regex": "b$"}]"#),
-        row("clean_paths", Flag, "on the rule without a path or a name: each `match` of its origin tests the decoded and [cleaned](protected-paths.md#spellings) path")
+        row("clean_paths", Flag, "on the rule without a path or a name: each `match` of its origin tests the decoded and [cleaned](protected-paths.md#spellings) path, and redirects and rewrites also try it")
             .since_level(5),
         row("priority", number(i64::MIN, i64::MAX), "order of the named rules of one prefix, highest first")
             .falls_back_to("0").limiting().example("10").example("-1"),

@@ -1,5 +1,7 @@
 //! A path that Roo hides stays hidden when it is spelled with `//`, dot segments or `%2F`.
 
+use roo_proxy::{ExplainRequest, Scheme};
+
 use super::*;
 
 const SPELLINGS: [&str; 6] = ["//admin", "/x/../admin", "/./admin", "/x/%2e%2e/admin", "/x/..%2fadmin", "//admin/../x"];
@@ -76,6 +78,42 @@ async fn with_clean_paths_conditions_test_the_cleaned_path_and_guards_still_hold
             ("/admin/../x", "403", "400 ambiguous-path"),
         ] {
             expect(&bench, &[(&format!("GET {path}"), if is_on { with } else { without })]).await;
+        }
+    }
+}
+
+#[tokio::test]
+async fn only_with_clean_paths_do_redirects_and_rewrites_decode_reserved_characters() {
+    let (bench, web) = (Bench::start(), Upstream::echo("web").await);
+    let document = |fields: Value| fields.to_string().parse().unwrap();
+    let fields = json!({
+        "redirect": {"from": "^/a/@old", "to": "/new", "status": 302},
+        "rewrite": [{"from": "^/a/@v1/", "to": "/a/"}, {"from": "^/a/@staff/", "to": "/admin/"}],
+    });
+    let rules = [("shop.test:http/a", to(&web, fields)), ("shop.test:http/admin", protected(&web))];
+    let mut edited = table(&rules);
+    for (root, is_on) in [
+        (open(&web), false),
+        (to(&web, json!({"clean_paths": true})), true),
+        (open(&web), false),
+        (json!({"closed": "for now", "clean_paths": true}), true),
+    ] {
+        let mut rebuilt = table(&rules);
+        for routes in [&mut edited, &mut rebuilt] {
+            routes.set_document(&key("shop.test:http"), document(root.clone()));
+        }
+        // Neither an edit of the root rule nor a new table may keep the other rules as they were.
+        for routes in [rebuilt, edited.clone()] {
+            bench.control.set_routes(routes);
+            for (path, with) in
+                [("/a/%40old", "302 /new"), ("/a/%40v1/x", "web /a/x"), ("/a/%40staff/x", "400 ambiguous-path")]
+            {
+                let expected = if is_on { with.to_owned() } else { format!("web {path}") };
+                expect(&bench, &[(&format!("GET {path}"), &expected)]).await;
+                let request = ExplainRequest::new(Scheme::Http, "shop.test".parse().unwrap(), None);
+                let explained = bench.control.explain_request(&ExplainRequest { path: path.into(), ..request }).await;
+                assert_eq!(explained.upstream_path.as_deref(), expected.strip_prefix("web "), "{path}");
+            }
         }
     }
 }

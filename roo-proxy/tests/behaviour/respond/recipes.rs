@@ -90,6 +90,14 @@ async fn locations_that_name_the_upstream_become_public() {
         let response = Version::Http1.send(&bench, "GET /app/x?y", &[("reply-location", &sent)]).await;
         assert_eq!(header(&response, "location"), expected);
     }
+    for (is_on, expected) in [(false, "https://shop.test/base/a"), (true, "https://shop.test/%40app/a")] {
+        let rewrite = json!({"from": "^/@app/", "to": "/base/"});
+        let route = json!({"to": own, "rewrite_location": true, "rewrite": rewrite, "clean_paths": is_on});
+        bench.only_routes(&[("shop.test:https", route.to_string())]);
+        let sent = format!("{own}/base/a");
+        let response = Version::Http1.send(&bench, "GET /%40app/x", &[("reply-location", &sent)]).await;
+        assert_eq!(header(&response, "location"), expected);
+    }
     let route = json!({"to": own, "rewrite_location": true, "headers": {"request": {"set": {"Host": "backend"}}}});
     bench.only_routes(&[("shop.test:https", route.to_string())]);
     for (sent, expected) in [("http://Backend/a", "https://shop.test/a"), ("http://backend:1/a", "http://backend:1/a")]
