@@ -89,3 +89,28 @@ async fn a_node_that_is_held_back_keeps_new_rules_and_backups_out_until_it_is_re
     ensure!(protect(&nodes[0], "http://127.0.0.1:9").await?.status.is_success());
     Ok(())
 }
+
+#[tokio::test]
+async fn a_cluster_at_level_4_refuses_each_route_field_of_level_5() -> Result<()> {
+    let context = Context::new();
+    let node = Start::new(&context, "node").args(["--feature-level", "4"]).spawn().await?;
+    node.ready().await?;
+    let policies = [
+        json!({ "files": { "root": "/srv", "follow_links": true } }),
+        json!({ "files": { "root": "/srv", "lookup": ["{path}"] } }),
+        json!({ "files": { "root": "/srv", "headers": { "x-robots-tag": "none" } } }),
+        json!({ "headers": { "response": { "default": { "cache-control": "no-store" } } } }),
+    ];
+    let mut writes = Vec::from_iter(policies.iter().map(|policy| ("policies/shop", policy.clone())));
+    for mut route in policies.into_iter().chain([json!({ "clean_paths": true })]) {
+        route["to"] = "http://127.0.0.1:9".into();
+        writes.push(("kv/com.roo.host:shop.test:http", route));
+    }
+    for (path, document) in writes {
+        let answer = node.api.call(Method::PUT, &format!("/roo/v1/{path}"), document.to_string()).await?;
+        ensure!(answer.status == 409 && answer.text().contains("feature level 5"), "{document}: {}", answer.text());
+    }
+    node.route("shop.test:http", &json!({ "to": "http://127.0.0.1:9", "files": { "root": "/srv" } }).to_string())
+        .await?;
+    Ok(())
+}
