@@ -19,13 +19,10 @@ fn with(node: &Node, token: &str) -> Api {
     Api { address: node.api.address, token: Some(token.to_owned()) }
 }
 
-/// Makes a token and waits until `node` knows it.
 async fn token(node: &Node, wanted: Value) -> Result<String> {
     let answer = node.api.call(Method::POST, "/roo/v1/tokens", wanted.to_string()).await?;
     ensure!(answer.status == 201, "{} {}", answer.status, answer.text());
-    let token = answer.json()?["token"].as_str().context("a token")?.to_owned();
-    known_to(node, &token).await?;
-    Ok(token)
+    Ok(answer.json()?["token"].as_str().context("a token")?.to_owned())
 }
 
 async fn known_to(node: &Node, token: &str) -> Result<()> {
@@ -173,6 +170,20 @@ async fn a_watch_tells_only_what_may_be_read() -> Result<()> {
     })
     .await?;
     ensure!(watch.output().contains("put seen/a") && !watch.output().contains("hidden"), "{}", watch.output());
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_node_applies_a_token_change_before_it_responds() -> Result<()> {
+    let context = Context::new();
+    let cluster = Cluster::start(&context, 3, &[]).await?;
+    for node in cluster.nodes.iter().cycle().take(30) {
+        let caller = with(node, &token(node, json!({ "name": "ci", "read": ["a/"] })).await?);
+        let answer = caller.get("/roo/v1/status").await?;
+        ensure!(answer.status == 200, "{}", answer.text());
+        ensure!(node.api.call(Method::DELETE, "/roo/v1/tokens/ci", "").await?.status == 200);
+        refused(&caller.get("/roo/v1/status").await?, "wrong-token")?;
+    }
     Ok(())
 }
 

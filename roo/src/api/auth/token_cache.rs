@@ -37,6 +37,8 @@ const RESERVED_NAMES: [&str; 3] = ["root", "open", "-"];
 const PREFIXES_MAX: usize = 64;
 /// Between checks for tokens that have ended before their date.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
+/// How long a change waits for this node's own cache.
+const APPLY_TIMEOUT: Duration = Duration::from_secs(5);
 
 type Digest = [u8; SHA256_OUTPUT_LEN];
 
@@ -154,6 +156,21 @@ impl TokenBook {
         let tokens = self.tokens.borrow();
         let known = tokens.get(&digest_of(token))?;
         known.record.end().is_none_or(|expires| now < expires).then(|| known.rights.clone())
+    }
+
+    /// Waits until the token that was written at `revision` is accepted.
+    pub(crate) async fn wait_added(&self, revision: Revision) {
+        self.wait_for(|tokens| tokens.values().any(|known| known.revision >= revision)).await;
+    }
+
+    /// Waits until the token that was deleted at `revision` is refused.
+    pub(crate) async fn wait_removed(&self, name: &str, revision: Revision) {
+        self.wait_for(|tokens| !tokens.values().any(|known| known.name == name && known.revision < revision)).await;
+    }
+
+    async fn wait_for(&self, condition: impl FnMut(&Tokens) -> bool) {
+        // The change is committed, so a node that lags still reports success.
+        let _ = tokio::time::timeout(APPLY_TIMEOUT, self.tokens.clone().wait_for(condition)).await;
     }
 
     /// One object per token, without anything that opens.

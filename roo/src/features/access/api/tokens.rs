@@ -40,12 +40,14 @@ pub(crate) async fn add(
     }
     let grant = Grant { read, write, admin, export };
     let (token, revision) = token_cache::add(&api.store, &api.vault, &name, grant, ttl).await?;
+    api.policy.tokens.wait_added(revision).await;
     Ok((StatusCode::CREATED, revision_header(revision), Json(TokenCreated { name, token })))
 }
 
 /// `DELETE /roo/v1/tokens/{name}`.
 pub(crate) async fn remove(State(api): Shared, Path(name): Path<String>) -> Result<(HeaderMap, Json<Done>), ApiError> {
     let revision = token_cache::remove(&api.store, &name).await?;
+    api.policy.tokens.wait_removed(&name, revision).await;
     Ok((revision_header(revision), Json(DONE)))
 }
 
