@@ -25,27 +25,29 @@ stack() {
   misc/image.sh "${ROO_BIN:-target/release/roo}" roo:test && misc/swarm-test.sh roo:test
 }
 
-# build_release COMMIT: builds it in target/released/COMMIT.
+# build_release COMMIT: unpacks it in target/released/COMMIT, and builds target/released/COMMIT.bin.
 build_release() {
   local commit=$1 dir=$PWD/target/released/$1
   if ! git cat-file -e "$commit^{commit}" 2>/dev/null; then
     echo "this clone lacks commit $commit"
     return 77
   fi
-  mkdir -p "$dir" && git archive "$commit" | tar -x -C "$dir" || return
-  (cd "$dir" && cargo build --locked --bin roo --target-dir target)
+  [ ! -x "$dir.bin" ] || return 0
+  # All releases share their compiled dependencies. Cargo rebuilds Roo's own crates only if their files are newer.
+  mkdir -p "$dir" && git archive "$commit" | tar -x --touch -C "$dir" || return
+  (cd "$dir" && CARGO_INCREMENTAL=0 cargo build --locked --bin roo --target-dir ../target && mv ../target/debug/roo "$dir.bin")
 }
 
 # beside COMMIT TESTS: builds a release, and runs the tests that start it beside the current binary.
 beside() {
   build_release "$1" || return
-  ROO_RELEASED_BIN=$PWD/target/released/$1/target/debug/roo cargo_test --test e2e -- --ignored "$2"
+  ROO_RELEASED_BIN=$PWD/target/released/$1.bin cargo_test --test e2e -- --ignored "$2"
 }
 
 # The package under systemd and the image on a current Docker, each upgraded from 0.3.0.
 shipped() {
   local old=$PWD/target/released/e8466bc0
-  build_release e8466bc0 && tests/shipped/run.sh "${ROO_BIN:-target/release/roo}" "$old/target/debug/roo" "$old"
+  build_release e8466bc0 && tests/shipped/run.sh "${ROO_BIN:-target/release/roo}" "$old.bin" "$old"
 }
 
 # The release build, from nothing and on two cores, fits in 3 GB, and its binary keeps the limits for instructions.
