@@ -309,6 +309,28 @@ async fn very_different_weights_hold_while_all_instances_are_equally_bad() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_small_instance_is_not_ejected_for_a_common_outage_that_has_ended() {
+    for weights in [vec![2, 1, 4], vec![4, 1], vec![9, 1]] {
+        let scenario = Scenario {
+            seed: 244,
+            fault: Some((Fault::Status(500), weights.len())),
+            weights,
+            rate: 20.0,
+            latency: 0.1,
+            slow: 0.0,
+            posts: 1.0,
+            streams: 0.0,
+            errors: 0.3,
+            slow_latency: 0.7,
+            load: None,
+        };
+        let runs = [run(&scenario, false).await, run(&scenario, true).await];
+        let [got, due] = runs.each_ref().map(|served| count(served, |it| it.first_place == 1));
+        assert!(got >= due, "got {got} of {due}: {scenario:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn one_bad_instance_costs_few_requests_and_gets_its_share_back() {
     let mut violations = Vec::new();
     for (mut scenario, _) in scenarios() {

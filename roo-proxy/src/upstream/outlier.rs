@@ -19,7 +19,8 @@ const EVIDENCE_MIN: f64 = 8.5;
 pub(super) fn is_clearly_worse(own: Outcomes, bad_min: u32, peers: &[(Outcomes, f64)]) -> bool {
     let bad = |outcomes: Outcomes, newest: usize| f64::from((outcomes << (WINDOW - newest)).count_ones());
     // A peer with a smaller share has had fewer requests in the same time.
-    let spans = |newest| peers.iter().map(move |(peer, share)| (*peer, (newest as f64 * share).ceil() as usize));
+    let spans =
+        |newest| peers.iter().map(move |(peer, share)| (*peer, (newest as f64 * share.min(1.0)).ceil() as usize));
     let peer_bad = |newest| spans(newest).map(|(peer, span)| bad(peer, span)).sum::<f64>();
     let peer_rate = |newest| peer_bad(newest) / spans(newest).map(|(_, span)| span).sum::<usize>() as f64;
     let term = |part: f64, all: f64| if part > 0.0 { part * (part / all).ln() } else { 0.0 };
@@ -34,21 +35,33 @@ pub(super) fn is_clearly_worse(own: Outcomes, bad_min: u32, peers: &[(Outcomes, 
     })
 }
 
+/// Leaves out an ended run of `failures` failures and all before it, as far as they are older than a peer's last requests.
+///
+/// The run did not lead to an ejection, so the peers failed too. A peer with a larger share no longer has those failures.
+fn without_past_outage(own: Outcomes, failures: u32, peers: &[(Outcomes, f64)]) -> Outcomes {
+    let ended = own & own.wrapping_add(1);
+    let runs = (1..failures.min(Outcomes::BITS)).fold(ended, |runs, _| runs & (runs >> 1));
+    let share_max = peers.iter().map(|(_, share)| *share).fold(1.0, f64::max);
+    let kept = runs.trailing_zeros().max((WINDOW as f64 / share_max).ceil() as u32);
+    own & !Outcomes::MAX.checked_shl(kept).unwrap_or(0)
+}
+
 impl Group {
-    /// The next instances in the group's order that are not avoided, with their shares relative to its own, up to 1.
+    /// The next instances in the group's order that are not avoided, with their shares relative to its own.
     pub(super) fn peers<'a>(&'a self, instance: &'a Instance) -> impl Iterator<Item = (&'a Instance, f64)> {
         let place = self.members.iter().position(|member| std::ptr::eq(&*member.instance, instance));
         let others = place.into_iter().flat_map(|place| self.members[place + 1..].iter().chain(&self.members[..place]));
         let own_share = f64::from(place.map_or(1, |place| self.members[place].share));
         let peers = others.filter(|peer| peer.takes() && !peer.instance.is_avoided()).take(PEERS_MAX);
-        peers.map(move |peer| (&*peer.instance, (f64::from(peer.share) / own_share).min(1.0)))
+        peers.map(move |peer| (&*peer.instance, f64::from(peer.share) / own_share))
     }
 
     /// Whether failed requests justify its ejection. Beside peers without a failure, `failures` in a row always do.
     pub(super) fn fails_more_than_peers(&self, instance: &Instance, failures: u32) -> bool {
         let peers: Vec<_> = self.peers(instance).map(|(peer, share)| (peer.outcomes(), share)).collect();
         let has_enough = instance.is_out() || instance.failures() >= failures;
+        let own = without_past_outage(instance.outcomes(), failures, &peers);
         has_enough && peers.iter().map(|(peer, _)| *peer).max() == Some(0)
-            || is_clearly_worse(instance.outcomes(), if has_enough { 1 } else { failures }, &peers)
+            || is_clearly_worse(own, if has_enough { 1 } else { failures }, &peers)
     }
 }
