@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 use std::future::Future;
+use std::pin::pin;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use futures_util::FutureExt as _;
 use openraft::errors::{ClientWriteError, RaftError};
-use tokio::sync::{Notify, Semaphore, mpsc, oneshot};
+use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::time::Instant;
-use tokio_util::task::TaskTracker;
+use tokio_util::sync::CancellationToken;
 
 use crate::node::lease_clock::{self, LeaseClock};
 use crate::node::lifecycle::Lifecycle;
@@ -51,14 +51,15 @@ impl Sequencer {
     pub(super) async fn open(&self) -> Ticket<'_> {
         loop {
             let settled = self.settled.notified();
-            if let Some(sequence) = self.try_open() {
-                return Ticket { sequencer: self, sequence };
+            if let Some(ticket) = self.try_open() {
+                return ticket;
             }
             settled.await;
         }
     }
 
-    fn try_open(&self) -> Option<u64> {
+    /// The next number, unless too old ones are open.
+    pub(super) fn try_open(&self) -> Option<Ticket<'_>> {
         let mut numbers = self.lock();
         let sequence = numbers.next;
         if sequence - numbers.settled_below() >= WINDOW {
@@ -66,7 +67,7 @@ impl Sequencer {
         }
         numbers.next += 1;
         numbers.open.insert(sequence);
-        Some(sequence)
+        Some(Ticket { sequencer: self, sequence })
     }
 
     fn lock(&self) -> std::sync::MutexGuard<'_, Numbers> {
@@ -190,6 +191,9 @@ enum Asker {
     Many(usize, oneshot::Sender<Vec<Proposed>>),
 }
 
+/// The receiving end, which the tasks of a [`Batcher`] take turns at.
+type Queue = tokio::sync::Mutex<mpsc::Receiver<Waiting>>;
+
 /// Gathers the requests of many callers.
 #[derive(Clone)]
 pub(super) struct Batcher {
@@ -197,12 +201,15 @@ pub(super) struct Batcher {
 }
 
 impl Batcher {
-    /// Starts its task, which ends when the last handle is dropped, or with `stop`: whoever waits then is told that the
+    /// Starts its tasks, which end when the last handle is dropped, or with `stop`: whoever waits then is told that the
     /// outcome is not known.
-    pub(super) fn start(sink: impl Sink, lifecycle: &Arc<Lifecycle>) -> Self {
+    pub(super) fn start<S: Sink>(sink: S, lifecycle: &Arc<Lifecycle>) -> Self {
         let (queue, requests) = mpsc::channel(QUEUE);
-        let gathering = gather(Arc::new(sink), requests, lifecycle.tracker.clone());
-        lifecycle.spawn_essential("write", lifecycle.stop.clone().run_until_cancelled_owned(gathering).map(drop));
+        let (sink, requests) = (Arc::new(sink), Arc::new(Queue::new(requests)));
+        for _ in 0..S::IN_FLIGHT {
+            let writing = write_gatherings(Arc::clone(&sink), Arc::clone(&requests), lifecycle.stop.clone());
+            lifecycle.spawn_essential("write", writing);
+        }
         Self { queue }
     }
 
@@ -226,22 +233,30 @@ impl Batcher {
     }
 }
 
-async fn gather<S: Sink>(sink: Arc<S>, mut requests: mpsc::Receiver<Waiting>, tracker: TaskTracker) {
-    let places = Arc::new(Semaphore::new(S::IN_FLIGHT));
-    while let Some(first) = requests.recv().await {
-        let Ok(place) = Arc::clone(&places).acquire_owned().await else { return };
-        let mut batch = Gathering::default();
-        batch.add(first);
-        while batch.has_room() {
-            let Ok(next) = requests.try_recv() else { break };
-            batch.add(next);
-        }
-        let sink = Arc::clone(&sink);
-        tracker.spawn(async move {
-            batch.write(&*sink).await;
-            drop(place);
-        });
+/// Writes one gathering after the other. At `stop`, the one on its way is finished.
+async fn write_gatherings<S: Sink>(sink: Arc<S>, requests: Arc<Queue>, stop: CancellationToken) {
+    let mut stopped = pin!(stop.cancelled());
+    loop {
+        let gathered = tokio::select! {
+            biased;
+            () = &mut stopped => None,
+            gathered = gather(&requests) => gathered,
+        };
+        let Some(batch) = gathered else { return };
+        batch.write(&*sink).await;
     }
+}
+
+/// Waits for a request, and adds those that are queued behind it.
+async fn gather(requests: &Queue) -> Option<Gathering> {
+    let mut requests = requests.lock().await;
+    let mut batch = Gathering::default();
+    batch.add(requests.recv().await?);
+    while batch.has_room() {
+        let Ok(next) = requests.try_recv() else { break };
+        batch.add(next);
+    }
+    Some(batch)
 }
 
 /// Requests that are written together.
@@ -300,7 +315,7 @@ mod tests {
         for _ in 2..WINDOW {
             drop(sequencer.open().await);
         }
-        assert_eq!(sequencer.try_open(), None);
+        assert!(sequencer.try_open().is_none());
         drop(first);
         assert_eq!(sequencer.open().await.settled_below(), WINDOW);
     }

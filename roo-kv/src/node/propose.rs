@@ -57,7 +57,10 @@ impl Proposer {
         self.lifecycle.check_running()?;
         let started = Instant::now();
         let deadline = started + patience;
-        let ticket = tokio::time::timeout_at(deadline, self.sequencer.open()).await.map_err(|_| Error::Busy)?;
+        let ticket = match self.sequencer.try_open() {
+            Some(ticket) => ticket,
+            None => tokio::time::timeout_at(deadline, self.sequencer.open()).await.map_err(|_| Error::Busy)?,
+        };
         let mut unknown = false;
         // Since when the leader's disk is full.
         let mut full = None;

@@ -56,7 +56,9 @@ impl RaftHandle {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
         // A lone voter is its own quorum; nobody acknowledges anything to it.
-        let alone = metrics.membership_config.voter_ids().eq([self.id().0]);
+        // Not by `voter_ids`, which builds a set: this runs for every write.
+        let mut voters = metrics.membership_config.membership().get_joint_config().iter().flatten().peekable();
+        let alone = voters.peek().is_some() && voters.all(|id| *id == self.id.0);
         let acknowledged = || {
             let at = metrics.last_quorum_acked.as_ref();
             at.is_some_and(|at| openraft::Instant::elapsed(&**at) < QUORUM_SILENCE_MAX)

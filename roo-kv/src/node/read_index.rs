@@ -117,7 +117,7 @@ impl Reader {
     pub(crate) async fn applied(&self, index: Option<u64>) {
         let mut progress = self.view.progress();
         // The sender lives as long as the view, which this node holds.
-        drop(progress.wait_for(|progress| progress.applied >= index).await);
+        let _ = progress.wait_for(|progress| progress.applied >= index).await;
     }
 
     /// Looks at the state here, as it is now.

@@ -6,6 +6,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use openraft::ServerState;
 use openraft::async_runtime::WatchReceiver;
+use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::advertise::OwnAddress;
@@ -72,6 +73,7 @@ impl StatusReporter {
         let mut metrics = self.raft.metrics();
         let mut progress = self.view.progress();
         let mut reads = self.freshness.reads.subscribe();
+        let mut publisher = Publisher::new();
         loop {
             let described = Instant::now();
             // Outside of the watch's lock, which everybody who asks for the status takes; nobody else writes it.
@@ -83,9 +85,7 @@ impl StatusReporter {
             self.note_peers(&now);
             self.require_current(&mut now);
             self.gate.apply(&mut now);
-            if before != now {
-                self.lifecycle.status.send_replace(now);
-            }
+            publisher.publish(&self.lifecycle.status, before, now);
             tokio::select! {
                 biased;
                 () = self.lifecycle.stop.cancelled() => return,
@@ -127,7 +127,8 @@ impl StatusReporter {
             false => self.freshness.reaches_leader(),
         };
         let leader = metrics.current_leader.map(NodeId).filter(leads);
-        let voters: std::collections::BTreeSet<u64> = metrics.membership_config.voter_ids().collect();
+        let voters = metrics.membership_config.membership().get_joint_config();
+        let address = self.own_address.current();
         // What the leader knows from replication is newer than what nodes tell each other.
         let replicated = |id: NodeId| Some(metrics.replication.as_ref()?.get(&id.0)?.as_ref()?.index);
         let stored = |id: NodeId| match id == self.raft.id() {
@@ -141,11 +142,11 @@ impl StatusReporter {
             .map(|(id, peer)| {
                 let node = NodeId(*id);
                 let own = node == self.raft.id();
-                let known = if own { Some(self.own_address.current()) } else { self.book.address(node) };
+                let known = if own { Some(address.clone()) } else { self.book.address(node) };
                 Member {
                     id: node,
                     address: known.unwrap_or_else(|| peer.address.clone()),
-                    voter: voters.contains(id),
+                    voter: voters.iter().any(|voters| voters.contains(id)),
                     held: peer.held,
                     leader: leader == Some(node),
                     reachable: own || self.book.is_reachable(node),
@@ -156,7 +157,7 @@ impl StatusReporter {
                 }
             })
             .collect();
-        let phase = match (&before.phase, self.lifecycle.ending.get(), metrics.running_state) {
+        let phase = match (&before.phase, self.lifecycle.ending.get(), &metrics.running_state) {
             (Phase::Failed { reason }, ..) | (_, Some(Ending { reason, .. }), _) => {
                 Phase::Failed { reason: reason.clone() }
             }
@@ -183,7 +184,7 @@ impl StatusReporter {
             revision: progress.revision,
             members,
             disk_full: self.log.room() != Room::Enough,
-            address: self.own_address.current(),
+            address,
             started: before.started,
         }
     }
@@ -199,6 +200,43 @@ impl StatusReporter {
                 Phase::Forming { waiting_for }
             }
         }
+    }
+}
+
+/// Stores every new status at once, but wakes the receivers for mere progress of the log only every [`STATUS_PAUSE`]. Most of
+/// them wait for the phase, the role or the members.
+struct Publisher {
+    notified: Instant,
+    has_unnotified: bool,
+}
+
+impl Publisher {
+    fn new() -> Self {
+        Self { notified: Instant::now(), has_unnotified: false }
+    }
+
+    fn publish(&mut self, sender: &watch::Sender<Status>, mut before: Status, now: Status) {
+        self.has_unnotified |= before != now;
+        if !self.has_unnotified {
+            return;
+        }
+        copy_progress(&now, &mut before);
+        let notifies = before != now || self.notified.elapsed() >= STATUS_PAUSE;
+        if notifies {
+            *self = Self::new();
+        }
+        sender.send_if_modified(|status| {
+            *status = now;
+            notifies
+        });
+    }
+}
+
+/// Copies the fields that change with every entry of the log.
+fn copy_progress(from: &Status, to: &mut Status) {
+    (to.last_log, to.committed, to.applied, to.revision) = (from.last_log, from.committed, from.applied, from.revision);
+    for (to, from) in to.members.iter_mut().zip(&from.members) {
+        to.behind = from.behind;
     }
 }
 
@@ -221,5 +259,32 @@ pub(crate) fn first_status(node_id: NodeId, address: String) -> Status {
         disk_full: false,
         address,
         started: u64::try_from(started.as_millis()).unwrap_or(u64::MAX),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn progress_is_readable_at_once_and_wakes_receivers_later() {
+        let (sender, mut receiver) = watch::channel(first_status(NodeId(1), "a:1".to_owned()));
+        let mut publisher = Publisher::new();
+        let mut wakes = |change: fn(&mut Status)| {
+            let before = sender.borrow().clone();
+            let mut now = before.clone();
+            change(&mut now);
+            publisher.publish(&sender, before, now.clone());
+            let has_changed = receiver.has_changed().unwrap();
+            assert_eq!(*receiver.borrow_and_update(), now);
+            has_changed
+        };
+        assert!(wakes(|status| status.phase = Phase::Ready));
+        assert!(!wakes(|status| status.revision = Revision(1)));
+        tokio::time::advance(STATUS_PAUSE).await;
+        assert!(wakes(|_| ()));
+        tokio::time::advance(STATUS_PAUSE).await;
+        assert!(!wakes(|_| ()));
     }
 }

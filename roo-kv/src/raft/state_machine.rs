@@ -94,7 +94,7 @@ fn apply_entries(view: &View, entries: Vec<LogEntry>) -> io::Result<(Vec<Replies
             }
             EntryPayload::Membership(membership) => {
                 let stored = StoredMembership::new(Some(entry.log_id), membership);
-                applier.meta.membership = StoredMembershipForm::from(&stored);
+                applier.meta.membership = Arc::new(StoredMembershipForm::from(&stored));
             }
         }
         applier.meta.applied = Some(log_id);
@@ -110,7 +110,7 @@ impl RaftStateMachine<Types> for Machine {
 
     async fn applied_state(&mut self) -> io::Result<(Option<LogId>, StoredMembership)> {
         let state = self.view.state();
-        let membership = state.meta.membership.clone().try_into().map_err(io::Error::other)?;
+        let membership = (*state.meta.membership).clone().try_into().map_err(io::Error::other)?;
         Ok((state.meta.applied.map(LogId::from), membership))
     }
 
@@ -239,7 +239,7 @@ impl Builder {
 
 /// A snapshot as openraft wants to hear of it.
 pub(crate) fn announced(header: &SnapshotHeader, file: SnapshotFile) -> io::Result<Snapshot> {
-    let last_membership = header.meta.membership.clone().try_into().map_err(io::Error::other)?;
+    let last_membership = (*header.meta.membership).clone().try_into().map_err(io::Error::other)?;
     let meta = SnapshotMeta { last_log_id: header.meta.applied.map(LogId::from), last_membership };
     Ok(Snapshot { meta, snapshot: file })
 }

@@ -2,21 +2,25 @@
 //! wake in a known order, blocking work, and randomness.
 //!
 //! In unit tests these are the simulated kind, which behave as the real ones outside of a simulation; everywhere else
-//! they are tokio's own.
+//! they are tokio's own, except for [`ordered_watch`].
 
 mod blocking;
 pub(crate) mod coalesce;
+pub(crate) mod ordered_watch;
+mod raft;
 mod random;
 #[cfg(test)]
 mod simulated;
 
 pub(crate) use blocking::{blocking, computing};
+pub(crate) use raft::Runtime;
 pub(crate) use random::random;
 
-#[cfg(not(test))]
-pub(crate) use openraft::impls::TokioRuntime as Runtime;
+// For channels with thousands of receivers, where tokio's several wait lists reduce contention.
+#[cfg(test)]
+pub(crate) use ordered_watch as watch;
 #[cfg(not(test))]
 pub(crate) use tokio::sync::watch;
 
 #[cfg(test)]
-pub(crate) use simulated::{Runtime, disk_time, set_disk_time, simulate, watch};
+pub(crate) use simulated::{disk_time, set_disk_time, simulate};

@@ -27,7 +27,8 @@ mod tests {
     #[test]
     fn the_level_rises_only_if_every_member_is_marked_and_never_falls() {
         let (mut records, mut meta) = (Tree::default(), Meta::default());
-        meta.membership.membership.members = [1, 2].map(|id| (id, Peer::default())).into();
+        std::sync::Arc::make_mut(&mut meta.membership).membership.members =
+            [1, 2].map(|id| (id, Peer::default())).into();
         assert_eq!(raise(&mut records, &meta, 3, &[1, 3].into()), 1);
         assert_eq!(raise(&mut records, &meta, 3, &[1, 2, 3].into()), 3);
         assert_eq!(raise(&mut records, &meta, 2, &[1, 2].into()), 3);

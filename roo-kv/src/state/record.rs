@@ -1,6 +1,7 @@
 //! The stored forms of the state: postcard behind a version byte.
 
 use std::io;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -20,7 +21,8 @@ const ROOM_BYTES: usize = 512;
 pub(crate) struct Meta {
     /// The last entry of the log that the state contains.
     pub(crate) applied: Option<LogIdForm>,
-    pub(crate) membership: StoredMembershipForm,
+    /// Shared, because these facts are copied for every batch.
+    pub(crate) membership: Arc<StoredMembershipForm>,
     pub(crate) revision: Revision,
     /// The newest lease; the next one is greater by one.
     pub(crate) last_lease: u64,

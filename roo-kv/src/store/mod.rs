@@ -313,7 +313,8 @@ impl Store {
         blocking(move || Ok(Footprint::measure(&node.data_dir, &node.shelf))).await.unwrap_or_default()
     }
 
-    /// To wait for a change, for example with `wait_for(|s| s.is_ready())`.
+    /// To wait for a change, for example with `wait_for(|s| s.is_ready())`. If only the revision and the log indexes change,
+    /// they can be read at once, but receivers are woken up to a second later.
     #[must_use]
     pub fn status_changes(&self) -> watch::Receiver<Status> {
         self.node.lifecycle.status.subscribe()

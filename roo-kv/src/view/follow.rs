@@ -113,7 +113,7 @@ impl Follow {
             // The sender lives as long as the feed, which is held here.
             let feed = &self.feed;
             let there = |end: &u64| *end > place || matches!(feed.at(place), Next::Closed);
-            drop(self.end.wait_for(there).await);
+            let _ = self.end.wait_for(there).await;
         }
     }
 

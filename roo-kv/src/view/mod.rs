@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 
-use crate::runtime;
+use crate::runtime::ordered_watch;
 use crate::state::{self, Applier, Meta, Tree};
 use crate::types::command::Reply;
 use crate::types::event::Event;
@@ -62,7 +62,7 @@ pub(crate) struct View {
     changed: Changed,
     feeds: Feeds,
     listings: Listings,
-    progress: runtime::watch::Sender<Progress>,
+    progress: ordered_watch::Sender<Progress>,
 }
 
 impl View {
@@ -70,7 +70,7 @@ impl View {
     pub(crate) fn new(records: Tree, meta: Meta) -> Arc<Self> {
         let state = State { records, meta, replaced: 0 };
         Arc::new(Self {
-            progress: runtime::watch::Sender::new(Progress::from(&state)),
+            progress: ordered_watch::Sender::new(Progress::from(&state)),
             state: ArcSwap::from_pointee(state),
             unsaved: Mutex::default(),
             changed: Changed::default(),
@@ -170,7 +170,7 @@ impl View {
     }
 
     /// To wait for the state to get somewhere.
-    pub(crate) fn progress(&self) -> runtime::watch::Receiver<Progress> {
+    pub(crate) fn progress(&self) -> ordered_watch::Receiver<Progress> {
         self.progress.subscribe()
     }
 
