@@ -35,7 +35,7 @@ pub use engine::model::Endpoint;
 pub use engine::published::Publication;
 pub use engine::scaling::{ScaleError, Scaling};
 pub use engine::tls::{PemReader, Tls};
-pub use import::{Import, ImportFiles, ImportOptions, convert_caddy, convert_nginx, successors};
+pub use import::{Import, ImportFiles, ImportOptions, convert_caddy, convert_nginx, successors, traefik_differences};
 pub use labels::conflicts::{Claim, Settled, read_labels, settle};
 pub use labels::description::{Description, is_proxy_variable};
 pub use labels::{Closed, is_secret_label, label_table, led_to};

@@ -21,6 +21,11 @@ fn server(body: &str) -> Import {
     nginx(&format!("server {{ listen 443 ssl; client_max_body_size 0;\n{body} }}")).unwrap()
 }
 
+/// The errors and warnings of a site, without its general differences.
+pub(super) fn specific<'a>(import: &'a Import, site: &str) -> Vec<&'a String> {
+    import.sites[site].iter().filter(|it| import.errors.contains(it) || import.warnings.contains(it)).collect()
+}
+
 /// The rules of `shop.test`, in the order in which Roo tries them.
 fn rules(import: &Import) -> Vec<&Value> {
     let routes = &import.document["routes"];
@@ -166,7 +171,7 @@ fn a_location_that_cannot_have_an_index_file_adds_no_rule_and_no_warning() {
         let import = server(&format!("root /srv; {body}"));
         let with_files = rules(&import).into_iter().filter(|rule| rule["to"] == "file:/srv").collect::<Vec<_>>();
         assert_eq!(with_files.len(), 1, "{body}: {import:?}");
-        assert!(import.sites["shop.test"].is_empty(), "{body}: {import:?}");
+        assert!(specific(&import, "shop.test").is_empty(), "{body}: {import:?}");
     }
 }
 
@@ -232,7 +237,7 @@ fn a_subrequest_becomes_forward_auth() {
     let import = site("http://auth:9091/api/authz/auth-request", "");
     let forward = json!({ "url": "http://auth:9091/api/authz/forward-auth", "copy_headers": ["remote-user"] });
     assert_eq!(rule_for(&import, "/")["auth"]["forward"], forward, "{import:?}");
-    assert!(import.sites["shop.test"].is_empty(), "{import:?}");
+    assert!(specific(&import, "shop.test").is_empty(), "{import:?}");
     let import = site("http://auth", "");
     assert_eq!(rule_for(&import, "/")["auth"]["forward"]["url"], "http://auth/check", "{import:?}");
     assert!(import.warnings.concat().contains("status 401 does not lead to"), "{import:?}");
@@ -260,7 +265,7 @@ fn a_difference_that_visitors_notice_is_reported() {
         (&format!("location ^~ /a/ {{ alias /opt/b/; {php} }}"), "SCRIPT_NAME"),
     ] {
         let import = server(&format!("root /srv; {body} {php}"));
-        let messages = Vec::from_iter(&import.sites["shop.test"]);
+        let messages = specific(&import, "shop.test");
         assert!(
             import.errors.is_empty() && matches!(messages[..], [only] if only.contains(warning)),
             "{body}: {import:?}"
@@ -413,6 +418,33 @@ fn inputs_with_exchanged_words_give_valid_routes() {
             let [a, b] = [(); 2].map(|()| rng.usize(..words.len() - 1) | 1);
             words.swap(a, b);
             target(words.join(separator).as_bytes());
+        }
+    }
+}
+
+#[test]
+fn a_site_has_only_the_general_differences_of_what_it_uses() {
+    assert!(server(PASS).sites["shop.test"].is_empty());
+    for (body, warning) in [
+        ("root /srv;", "starts with a dot"),
+        ("location /a { return 444; }", "closes the connection"),
+        ("location /a/ { proxy_pass http://app/b/; }", "`Location`"),
+        ("location /a { deny all; } location / { proxy_pass http://app; }", "gets 400"),
+    ] {
+        let import = server(body);
+        assert!(specific(&import, "shop.test").is_empty(), "{import:?}");
+        assert!(import.sites["shop.test"].iter().any(|it| it.contains(warning)), "{import:?}");
+    }
+}
+
+#[test]
+fn a_pattern_that_takes_only_some_paths_needs_clean_paths() {
+    for (from, is_needed) in [("^/@a/(.*)$", true), ("^/(a)?$", true), ("^(.*)$", false), ("^/", false)] {
+        let options = ImportOptions::default();
+        let context = super::Context::new(&Users, &options);
+        let change = json!({ "from": from, "to": "/b" });
+        for document in [json!({ "rewrite": change }), json!({ "rewrite": [change] }), json!({ "redirect": change })] {
+            assert_eq!(super::output::has_path_pattern(&context, &document), is_needed, "{document}");
         }
     }
 }

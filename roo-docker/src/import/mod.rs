@@ -6,6 +6,7 @@
 
 mod caddy;
 pub(crate) mod condition;
+mod general;
 pub(crate) mod host;
 mod nginx;
 mod output;
@@ -27,6 +28,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 pub use caddy::convert_caddy;
+pub use general::traefik_differences;
 pub use nginx::convert_nginx;
 use serde_json::Value;
 pub use successors::successors;
@@ -70,7 +72,8 @@ pub struct Import {
     pub warnings: Vec<String>,
     /// The warnings that only say what the nodes need, or what was assumed.
     pub notes: BTreeSet<String>,
-    /// Each origin, with the errors and warnings about it.
+    /// Each origin, with the errors and warnings about it. A message that is in neither list is a general difference: one that
+    /// all sites of its kind have, such as those with files.
     pub sites: BTreeMap<String, BTreeSet<String>>,
     /// Where each route comes from, such as `site.conf: line 4`, by its key.
     pub places: BTreeMap<String, String>,
@@ -109,10 +112,15 @@ impl<'a> Context<'a> {
 
     /// For a difference that a visitor or the application would notice.
     fn warn(&self, message: String) {
-        if let Some(site) = &*self.site.borrow() {
-            self.sites.borrow_mut().entry(site.clone()).or_default().insert(message.clone());
-        }
+        self.add_to_site(&message);
         self.warnings.borrow_mut().insert(message);
+    }
+
+    /// By itself, for one of the [`general`] differences.
+    fn add_to_site(&self, message: &str) {
+        if let Some(site) = &*self.site.borrow() {
+            self.sites.borrow_mut().entry(site.clone()).or_default().insert(message.to_owned());
+        }
     }
 
     /// For what the nodes need, or what was assumed.

@@ -9,8 +9,9 @@ use roo_proxy::{RouteDocument, RuleKey};
 use serde_json::{Map, Value, json};
 
 use super::condition::{ALWAYS, Condition};
+use super::general::{self, Proxy};
 use super::rule::{self, GUARDS, Rule, Rules};
-use super::{Context, Import, members, push, remove, text};
+use super::{Context, Import, items, members, push, remove, text};
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Origin {
@@ -56,16 +57,28 @@ pub(super) type Sites = BTreeMap<Origin, Rules>;
 const ROUTES_MAX: usize = 10_000;
 
 /// With `has_php`, any directory may hold scripts.
-pub(super) fn write(context: &Context<'_>, sites: &Sites, has_php: bool) -> Result<Import, String> {
+pub(super) fn write(context: &Context<'_>, proxy: Proxy, sites: &Sites, has_php: bool) -> Result<Import, String> {
     context.spend(0)?;
     if sites.values().map(Vec::len).sum::<usize>() > ROUTES_MAX {
         return Err(format!("the configuration needs more than {ROUTES_MAX} rules; import it in parts"));
     }
     let (mut routes, mut places, mut closed) =
         (Map::new(), BTreeMap::new(), BTreeMap::<String, BTreeSet<String>>::new());
+    let mut ports = BTreeMap::<&str, Vec<String>>::new();
+    sites.keys().for_each(|origin| ports.entry(&origin.host).or_default().push(origin.port_suffix()));
     for (origin, rules) in sites {
         context.sites.borrow_mut().entry(origin.to_string()).or_default();
+        let add_general = |warning: &str| context.for_site(origin, || context.add_to_site(warning));
+        if proxy == Proxy::Nginx && origin.host.starts_with('*') {
+            add_general(general::WILDCARD);
+        }
+        if ports.get(origin.host.as_str()).is_some_and(|all| all.len() > 1 && all.iter().any(|it| !it.is_empty())) {
+            add_general(general::OTHER_PORT);
+        }
         if is_redirect_to_https(origin, rules, sites) {
+            if rules.iter().any(|rule| rule.document["redirect"]["status"] == 301) {
+                add_general(general::HTTPS_REDIRECT);
+            }
             continue;
         }
         if origin.is_https && origin.host.trim_matches(['[', ']']).parse::<IpAddr>().is_ok() {
@@ -73,7 +86,9 @@ pub(super) fn write(context: &Context<'_>, sites: &Sites, has_php: bool) -> Resu
             context.for_site(origin, || context.warn(format!("{fault}; run Roo with --default-sni {}", origin.host)));
         }
         let rules = if has_php { without_sources(context, rules) } else { rules.clone() };
-        for (at, (rule, document)) in rules.iter().zip(documents(context, &rules)).enumerate() {
+        let documents = documents(context, &rules);
+        general::of(proxy, &Vec::from_iter(&documents), false, has_php).into_iter().for_each(add_general);
+        for (at, (rule, document)) in rules.iter().zip(documents).enumerate() {
             if let Some(reason) = document["closed"].as_str() {
                 closed.entry(reason.to_owned()).or_default().insert(origin.to_string());
             }
@@ -126,7 +141,9 @@ fn documents(context: &Context<'_>, rules: &Rules) -> Vec<Value> {
         }
         let is_last = document.get("match").is_none();
         // Roo refuses the other spellings of a refused path without this field.
-        if is_last && rules[..at].iter().any(|rule| !rule::refuses(&rule.document) && rule.when.tests_path()) {
+        let chooses_by_path = |rule: &Rule| !rule::refuses(&rule.document) && rule.when.tests_path();
+        let has_pattern = |rule: &Rule| has_path_pattern(context, &rule.document);
+        if is_last && (rules[..at].iter().any(chooses_by_path) || rules[..=at].iter().any(has_pattern)) {
             document["clean_paths"] = true.into();
         }
         documents.push(document);
@@ -135,6 +152,18 @@ fn documents(context: &Context<'_>, rules: &Rules) -> Vec<Value> {
         }
     }
     documents
+}
+
+/// Whether a rewrite or a redirect applies only to some paths. Only with `clean_paths` does it match their decoded form.
+pub(super) fn has_path_pattern(context: &Context<'_>, document: &Value) -> bool {
+    let takes_all = |from: &str| {
+        let samples = ["/", "/a/B.c/", "/0%40"];
+        context.patterns.get(from).is_some_and(|pattern| {
+            samples.iter().all(|path| pattern.matches(path) || pattern.matches(&format!("http://host{path}")))
+        })
+    };
+    let changes = items(&document["rewrite"]).iter().chain([&document["rewrite"], &document["redirect"]]);
+    changes.filter_map(|change| change["from"].as_str()).any(|from| !takes_all(from))
 }
 
 /// Roo sends a permanent one by itself, unless a wildcard takes the request.
@@ -192,19 +221,12 @@ fn valid(rule: &Rule) -> Value {
     checked(document).or_else(|fault| checked(rule::closed(&fault))).unwrap_or_else(|fault| rule::closed(&fault))
 }
 
-/// Every site with files has these, so they do not make one site differ.
-const FILE_DIFFERENCES: &str = "for files, Roo hides names that start with a dot except `.well-known`, treats a directory without \
-    an index file as missing, and accepts only GET and HEAD";
-
 fn node_settings(context: &Context<'_>, routes: &Map<String, Value>) {
     let roots = routes.values().filter_map(|route| rule::directory(route).or(route["files"]["root"].as_str()));
     let urls = routes.values().flat_map(rule::destinations);
     let sockets =
         urls.filter_map(|url| Path::new(url.trim_start_matches("fastcgi+").strip_prefix("unix:")?).parent()?.to_str());
     let (roots, links) = (roots.collect::<BTreeSet<_>>(), " (add the targets of symbolic links)");
-    if !roots.is_empty() {
-        context.note(FILE_DIFFERENCES.into());
-    }
     for (flag, paths, more) in [("file-roots", roots, links), ("unix-upstreams", sockets.collect(), "")] {
         if !paths.is_empty() {
             context.note(format!("each node needs --{flag} {}{more}", Vec::from_iter(paths).join(",")));

@@ -142,7 +142,7 @@ const PHP_SITES: [&str; 5] = [
 
 const FILES: &str = "index.html a.txt page page.html docs/index.html docs/home.html notes/index.txt index.php tool.php admin/index.php ../kept/b.txt";
 
-/// Sends each path to each site of Caddy and of Roo. The import must report that all sites are the same.
+/// Sends each path to each site of Caddy and of Roo. The import must report no difference but general ones.
 async fn compare(sites: &[&str], files: &str, paths: &str, headers: &[&str]) -> Result<()> {
     let (context, fpm, port) = (Context::new(), Fpm::start(free_address()?)?, free_address()?);
     let (here, reply) = (context.dir().display().to_string(), |request: http::Request<_>| {

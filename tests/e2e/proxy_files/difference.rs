@@ -49,15 +49,17 @@ async fn compare(proxy: &'static str, generate: fn(&mut Generator) -> String, se
     let pair = &Pair::start(&backends, proxy, &config).await?;
     let cases: Vec<_> = (0..REQUESTS).map(|_| Case::random(&mut generator)).collect();
     let outcomes = stream::iter(&cases).map(|case| async move { (case, pair.both(&case.request).await) });
-    let (mut faults, mut served, mut refused, mut reported) = (Vec::new(), 0, 0, 0);
+    let (mut faults, mut served, mut refused, mut general, mut reported) = (Vec::new(), 0, 0, 0, 0);
     for (case, outcomes) in outcomes.buffered(CONCURRENCY).collect::<Vec<_>>().await {
         let (expected, got) = outcomes?;
         if expected == got {
             served += usize::from(got.served.is_some());
             refused += usize::from(got.status >= 400);
-        } else if case.is_documented(pair, &expected, &got).await? {
+        } else if case.is_warned(pair, &expected, &got).await? {
+            general += 1;
+        } else if pair.is_reported(&case.request) && (got.served.is_none() || !matches!(expected.status, 0 | 401 | 403))
+        {
             // No warning excuses a lost guard.
-        } else if pair.is_reported(&case.request) && (got.served.is_none() || !matches!(expected.status, 401 | 403)) {
             reported += 1;
         } else {
             faults.push(format!("{:?}\n  {proxy}: {expected:?}\n  Roo: {got:?}", case.request));
@@ -73,13 +75,16 @@ async fn compare(proxy: &'static str, generate: fn(&mut Generator) -> String, se
     let checked = cases.iter().filter(|case| !pair.is_reported(&case.request)).count();
     ensure!(checked > REQUESTS / 2, "the import reports most sites as different: {}", pair.report);
     ensure!(served > REQUESTS / 10 && refused > REQUESTS / 20, "only {served} are served and {refused} refused");
-    println!("{proxy}, seed {seed}: {served} served alike, {refused} refused alike, {reported} differ as reported");
+    ensure!(general + reported < REQUESTS / 2, "{general} and {reported} requests differ with a warning");
+    println!(
+        "{proxy}, seed {seed}: {served} served alike, {refused} refused alike, {general} + {reported} differ as reported"
+    );
     Ok(())
 }
 
 struct Case {
     request: Request,
-    /// Whether the host and the path are spelled as a browser would.
+    /// Whether the path is spelled as a browser would.
     is_ordinary: bool,
     /// Whether the path needs no cleaning, and has a slash after its directory.
     has_clear_segments: bool,
@@ -125,50 +130,82 @@ impl Case {
             client: generator.one(&CLIENTS),
             path,
         };
-        let is_ordinary = spelling > 12 && !request.path.contains("/.");
+        let is_ordinary = !(4..=12).contains(&spelling);
         Self { request, is_ordinary, has_clear_segments: end.starts_with('/') && !(6..=12).contains(&spelling) }
     }
 
-    /// Whether this is one of the differences of all sites, which the manual lists in place of a warning.
-    async fn is_documented(&self, pair: &Pair, expected: &Outcome, got: &Outcome) -> Result<bool> {
-        let Request { method, path, query, .. } = &self.request;
+    /// Whether the import printed a general warning for the site, and this difference is of the kind that it names.
+    async fn is_warned(&self, pair: &Pair, expected: &Outcome, got: &Outcome) -> Result<bool> {
+        let Request { method, path, query, host, .. } = &self.request;
+        let warns = |words| pair.warns(&self.request, words);
         let adds_slash = |outcome: &Outcome, query| outcome.location == Some(cleaned(&format!("{path}/{query}")));
         let is_for_file = expected.handler() == "served from disk"
             || adds_slash(expected, query.as_str())
             || adds_slash(expected, "");
         let is_for_script = expected.handler().ends_with(".php") || expected.status == 404 && path.contains(".php");
         let is_refused = expected.served.is_none() && expected.location.is_none();
-        Ok(match (pair.proxy, expected.status, got.status) {
-            // Caddy answers 200 without a body if nothing matches. Closing the connection becomes 403.
-            ("caddy", 200, 200 | 404) if is_refused => got.served.is_none(),
-            (_, 0, 403) => true,
-            // Only GET and HEAD get files. No generated guard answers 405.
-            _ if *method == "POST" && (is_for_file || expected.status == 405) => got.handler() != "served from disk",
-            // Roo may refuse an odd spelling or a hidden name, finds no file or script by it, and does not clean it for an upstream.
+        let is_error = got.status >= 400 && got.served.is_none();
+        if host.starts_with("x.") || !pair.has_site(&self.request) {
+            // The request is for no site, to which Caddy answers 200 without a body.
+            return Ok(matches!(got.status, 404 | 421)
+                && is_error
+                && (is_refused || warns("a wildcard covers one label")));
+        }
+        if warns("a directory without an index file") && self.has_no_index(pair, expected, got).await? {
+            return Ok(true);
+        }
+        if matches!(expected.status, 0 | 401 | 403) && got.served.is_some() {
+            return Ok(false);
+        }
+        let is_odd = !self.is_ordinary;
+        let kinds = [
+            ("closes the connection", (expected.status, got.status) == (0, 403)),
+            ("names another port", got.status == 421 && !host.ends_with(&format!("@{}", self.request.port))),
+            ("refused after a login", (expected.status, got.status) == (401, 403)),
+            // No generated guard answers 405.
+            (
+                "only GET and HEAD",
+                *method == "POST"
+                    && (is_for_file || expected.status == 405 || is_refused && got.status == 405)
+                    && got.handler() != "served from disk",
+            ),
+            ("starts with a dot", cleaned(path).contains("/.") && (is_for_file || is_refused && is_error)),
+            (
+                "names no file or script",
+                is_odd && (is_error || is_for_file || is_for_script && got.handler().ends_with("/index.php")),
+            ),
             // Caddy 2.6 refuses some escapes itself, and matches a path without its final spaces.
-            (proxy, status, _) if !self.is_ordinary => {
-                got.served.is_none()
-                    || is_for_file
-                    || is_for_script && got.handler().ends_with("/index.php")
-                    || expected.handler() == got.handler()
-                    || proxy == "caddy" && (status == 400 || status < 400 && path.contains("%20"))
-                    || self.is_for_other_router(pair, expected, got)
-                    || self.has_no_index(pair, expected, got).await?
-            }
-            // Roo also replaces the upstream's own address where nginx leaves it in `Location`.
-            ("nginx", 302, 302) if expected.location.as_ref().is_some_and(|it| it.starts_with("127.")) => {
-                (&expected.served, &expected.headers) == (&got.served, &got.headers)
-            }
-            // Roo sends no file for a path with `.php`.
-            (_, _, 404) if path.contains(".php") && (is_for_file || is_refused || expected.handler() == "source") => {
-                true
-            }
-            (_, _, 400) => is_refused || self.is_protected_elsewhere(pair, expected).await?,
-            (_, _, 405) => *method == "POST" && is_refused,
-            // Caddy adds the final slash of a directory with 308, and version 2.6 drops the query.
-            ("caddy", 308, 301) => is_for_file && adds_slash(got, query),
-            _ => self.is_for_other_router(pair, expected, got) || self.has_no_index(pair, expected, got).await?,
-        })
+            (
+                "or needless escapes",
+                is_odd
+                    && (got.served.is_none()
+                        || expected.handler() == got.handler()
+                        || pair.proxy == "caddy"
+                            && (expected.status == 400 || expected.status < 400 && path.contains("%20"))),
+            ),
+            (
+                "own address in `Location`",
+                expected.location.as_ref().is_some_and(|it| it.starts_with("127."))
+                    && (expected.status, &expected.served, &expected.headers)
+                        == (got.status, &got.served, &got.headers),
+            ),
+            (
+                "`.php` in its name",
+                got.status == 404
+                    && path.contains(".php")
+                    && (is_for_file || is_refused || expected.handler() == "source"),
+            ),
+            // Caddy 2.6 also drops the query.
+            (
+                "301 instead of 308",
+                (expected.status, got.status) == (308, 301) && is_for_file && adds_slash(got, query),
+            ),
+            ("a router is chosen", self.is_for_other_router(pair, expected, got)),
+        ];
+        Ok(kinds.into_iter().any(|(words, is_of_kind)| is_of_kind && warns(words))
+            || got.status == 400
+                && warns("may lead to a protected one")
+                && (is_refused || is_odd || self.is_protected_elsewhere(pair, expected).await?))
     }
 
     /// Among Traefik's routers, Roo chooses by whole segments of the path as it came. It may not lose a guard by that.

@@ -120,9 +120,19 @@ impl Pair {
         Ok(Self { proxy, report, theirs, ours, _processes: (original, node) })
     }
 
-    /// The outcomes of the original and of Roo.
+    /// The outcomes of the original and of Roo, without the headers that a warning for the site says may differ.
     pub async fn both(&self, request: &Request) -> Result<(Outcome, Outcome)> {
-        tokio::try_join!(request.send(self.theirs), request.send(self.ours))
+        let (mut theirs, mut ours) = tokio::try_join!(request.send(self.theirs), request.send(self.ours))?;
+        let is_added = |header: &String| header == "cache-control: no-cache" && !theirs.headers.contains(header);
+        if (ours.handler() == "served from disk" || ours.status == 301)
+            && self.warns(request, "`Cache-Control: no-cache`")
+        {
+            ours.headers.retain(|header| !is_added(header));
+        }
+        if self.warns(request, "an error may have other response headers") {
+            [&mut theirs, &mut ours].into_iter().filter(|it| it.status >= 400).for_each(|it| it.headers.clear());
+        }
+        Ok((theirs, ours))
     }
 
     pub async fn original(&self, request: &Request) -> Result<Outcome> {
@@ -131,11 +141,34 @@ impl Pair {
 
     /// Whether the report lists the site of a request as different or closed.
     pub fn is_reported(&self, request: &Request) -> bool {
+        !self.entries(request, &["differs", "closed"]).is_empty()
+    }
+
+    /// Whether the report has the site of a request at all.
+    pub fn has_site(&self, request: &Request) -> bool {
+        !self.entries(request, &["same", "similar", "differs", "closed"]).is_empty()
+    }
+
+    /// Whether the report has a general warning with these words for the site of a request.
+    pub fn warns(&self, request: &Request, words: &str) -> bool {
+        self.entries(request, &["general differences"]).iter().any(|line| line.contains(words))
+    }
+
+    /// The lines of the report's entries that have one of these titles and name the site of a request.
+    fn entries(&self, request: &Request, titles: &[&str]) -> Vec<&str> {
         let host = if request.site == "a.w.test" { "*.w.test" } else { &request.site };
         let port = if request.port == 1 { format!(":{}", self.ours[1].port()) } else { String::new() };
-        let lines =
-            self.report.lines().filter_map(|line| line.strip_prefix("differs: ").or(line.strip_prefix("closed: ")));
-        lines.flat_map(|sites| sites.split(", ")).any(|site| site == format!("{host}{port}:http"))
+        let name = if self.proxy == "traefik" { format!("http://{host}{port}") } else { format!("{host}{port}:http") };
+        let names_site =
+            |(title, sites): (&str, &str)| titles.contains(&title) && sites.split(", ").any(|it| it == name);
+        let mut is_inside = false;
+        let is_kept = |line: &&str| {
+            if !line.starts_with(' ') {
+                is_inside = line.split_once(": ").is_some_and(names_site);
+            }
+            is_inside
+        };
+        self.report.lines().filter(is_kept).collect()
     }
 }
 
@@ -188,7 +221,7 @@ pub struct Outcome {
     pub served: Option<(String, String)>,
     /// The cleaned target, after the origin if that is not the site's.
     pub location: Option<String>,
-    /// Those of [`HEADERS`], and the media type of a file. None for an error.
+    /// Those of [`HEADERS`], and the media type of a file.
     pub headers: Vec<String>,
 }
 
@@ -236,9 +269,9 @@ impl Request {
             .or(body.starts_with("<?php").then_some(("source", path)))
             .map(|(by, target)| (by.to_owned(), cleaned(target)));
         let items = |name| values(name).flat_map(|value| value.split(", ")).map(move |item| format!("{name}: {item}"));
-        // Roo sends `no-cache` with a file for which the route has no lifetime.
+        // No cache stores these errors, with or without the `no-store` that Roo adds.
         let mut headers: Vec<_> =
-            HEADERS.into_iter().flat_map(items).filter(|it| status < 400 && !it.ends_with("no-cache")).collect();
+            HEADERS.into_iter().flat_map(items).filter(|it| status < 400 || !it.ends_with("no-store")).collect();
         if said.is_some_and(|(by, target)| by == "served from disk" && target.contains('.')) {
             headers.extend(
                 values("content-type").filter_map(|value| value.split(';').next()).map(|it| format!("type: {it}")),

@@ -23,6 +23,9 @@ files.test {
     root * /srv/files
     file_server
 }
+plain.test {
+    reverse_proxy localhost:3000
+}
 ";
 
 #[tokio::test]
@@ -32,13 +35,15 @@ async fn the_report_is_by_site_and_ends_with_a_summary() -> Result<()> {
     let roo = Cli::new(&context, &node.api).with("PATH", &std::env::var("PATH")?);
     roo.write("Caddyfile", CADDYFILE)?;
     let sites = [
-        "same: files.test, shop.test, www.shop.test\n",
+        "same: plain.test\n",
+        "similar: files.test, shop.test, www.shop.test\n",
+        "general differences: files.test\n  warning: a file or a directory's redirect",
+        "general differences: shop.test, www.shop.test\n  warning: a path that may lead to a protected one gets 400",
         "differs: nas.example\n  warning: Caddyfile: line 7: `tls` is `internal`",
         "closed: pages.test\n  error: Caddyfile: line 11: `templates` is not supported",
         "all sites:\n  note: each node needs --file-roots /srv/files",
-        "  note: for files, Roo hides names that start with a dot",
     ];
-    let summary = "5 sites: 3 the same, 1 different, 1 closed; 1 error";
+    let summary = "6 sites: 1 the same, 3 similar, 1 different, 1 closed; 1 error";
     contains(&roo.run("check Caddyfile", 1).await?, &[&sites[..], &[summary]].concat())?;
     for (flags, code, end) in [
         ("--print", 0, "INCOMPLETE"),
@@ -109,7 +114,7 @@ async fn the_printed_file_gives_the_same_routes_whatever_their_text() -> Result<
     let server = json!({ "listen": [":80"], "routes": Vec::from_iter(texts.iter().enumerate().map(respond)) });
     roo.write("caddy.json", json!({ "apps": { "http": { "servers": { "s": server } } } }).to_string())?;
     let printed = roo.run("apply --from caddy caddy.json --print", 0).await?;
-    roo.write("sites.yml", printed.split("same: ").next().unwrap_or_default())?;
+    roo.write("sites.yml", printed.split("similar: ").next().unwrap_or_default())?;
     roo.run("apply --from caddy caddy.json", 0).await?;
     roo.run("apply sites.yml --name caddy --prune --exit-code", 0).await.map(drop)
 }

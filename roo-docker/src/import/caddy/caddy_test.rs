@@ -7,6 +7,7 @@ use std::path::Path;
 use serde_json::{Value, json};
 
 use crate::import::fuzz::{self, Users};
+use crate::import::import_test::specific;
 use crate::import::{Import, convert_caddy, members};
 
 fn caddy(routes: &Value) -> Import {
@@ -202,7 +203,7 @@ fn a_certificate_that_roo_obtains_in_another_way_is_reported_for_its_site() {
         (caddy_server(json!({ "routes": routes, "tls_connection_policies": own })), "roo cert import"),
     ] {
         assert!(import.sites["a.example"].iter().any(|warning| warning.contains(advice)), "{import:?}");
-        assert!(import.sites["b.example"].is_empty(), "{import:?}");
+        assert!(specific(&import, "b.example").is_empty(), "{import:?}");
     }
     let import = automated(json!({ "issuers": [{ "module": "acme", "email": "a@a.example" }] }));
     assert!(import.warnings.is_empty(), "{import:?}");
@@ -220,7 +221,7 @@ fn a_file_matcher_on_a_header_applies_it_to_the_served_files() {
         let [css, js] = ["/a.css", "/a.js"].map(|path| rule_for(&import, path));
         assert_eq!(css["files"]["headers"], json!({ "Cache-Control": "max-age=60" }), "{import:?}");
         assert!(css["headers"].is_null() && js["files"]["headers"].is_null(), "{import:?}");
-        assert!(import.sites["shop.test"].is_empty(), "{import:?}");
+        assert!(specific(&import, "shop.test").is_empty(), "{import:?}");
     };
     check(json!([files]));
     files["pass_thru"] = true.into();
@@ -242,7 +243,7 @@ fn a_path_matcher_after_try_files_is_reported() {
         let route = json!({ "match": [{ "path": [path] }], "handle": [handler] });
         for (routes, warnings) in [(json!([tried, route, files]), 1), (json!([route, tried, files]), 0)] {
             let import = caddy(&routes);
-            assert!(import.errors.is_empty() && import.sites["shop.test"].len() == warnings, "{import:?}");
+            assert!(import.errors.is_empty() && specific(&import, "shop.test").len() == warnings, "{import:?}");
         }
     }
 }
@@ -261,6 +262,6 @@ fn a_static_fallback_before_php_is_reported() {
             { "match": [{ "path": ["*.php"] }], "handle": [upstream] },
             { "handle": [{ "handler": "file_server" }] },
         ]));
-        assert!(import.errors.is_empty() && import.sites["shop.test"].len() == warnings, "{import:?}");
+        assert!(import.errors.is_empty() && specific(&import, "shop.test").len() == warnings, "{import:?}");
     }
 }

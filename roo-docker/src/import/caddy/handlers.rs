@@ -51,7 +51,10 @@ impl<'a> State<'a> {
     fn respond(&mut self, handler: &Value) -> Outcome {
         self.site.check_fields(handler, "status_code body headers close abort error")?;
         let status = match &handler["status_code"] {
-            _ if handler["abort"] == true => Ok(403),
+            _ if handler["abort"] == true => {
+                self.site.context.add_to_site(crate::import::general::NO_RESPONSE);
+                Ok(403)
+            }
             Value::Null => Ok(if handler["handler"] == "error" { 500 } else { 200 }),
             code => code.to_string().trim_matches('"').parse(),
         };

@@ -30,6 +30,12 @@ pub(super) struct ResponseEdit {
     pub(super) is_for_files: bool,
 }
 
+impl ResponseEdit {
+    pub(super) fn is_early(&self) -> bool {
+        self.phase == Phase::Early
+    }
+}
+
 /// What all edits do to one header.
 #[derive(Default)]
 struct Edited<'a> {

@@ -17,6 +17,7 @@ use std::path::{Path, PathBuf};
 use serde_json::Value;
 
 use self::routes::State;
+use super::general::Proxy;
 use super::output::{self, Origin, Sites};
 use super::rule::{self, Outcome};
 use super::{Context, Import, ImportFiles, ImportOptions, is_listed, items, members, quoted, text, texts};
@@ -43,7 +44,7 @@ pub fn convert_caddy(
     for (app, _) in
         members(&config["apps"]).filter(|(app, _)| !is_listed("http tls pki events", app) && !context.ignores(app))
     {
-        context.error(format!("{file}: the app {} is not converted; leave it out with --ignore", quoted(app)));
+        context.error(format!("{file}: the app {} is not converted; leave it out with --ignore {app}", quoted(app)));
     }
     let (mut sites, mut nameless, given) = (Sites::new(), Vec::new(), output::given_hosts(&context)?);
     let lines: Vec<_> = source.lines().map(str::trim).collect();
@@ -81,9 +82,14 @@ pub fn convert_caddy(
             "{file}: the site {} has no host name, and is left out; give its names with --host",
             quoted(listen)
         );
-        if sites.is_empty() { context.error(fault) } else { context.warn(fault) }
+        if sites.is_empty() {
+            context.sites.borrow_mut().entry(listen.to_owned()).or_default().insert(fault.clone());
+            context.error(fault);
+        } else {
+            context.warn(fault);
+        }
     }
-    output::write(&context, &sites, http.to_string().contains(r#""protocol":"fastcgi""#))
+    output::write(&context, Proxy::Caddy, &sites, http.to_string().contains(r#""protocol":"fastcgi""#))
 }
 
 fn has_word(line: &str, word: &str) -> bool {
@@ -191,7 +197,7 @@ impl Site<'_> {
 
     fn unsupported(&self, word: &str) -> Result<(), String> {
         if !self.context.ignores(word) {
-            return Err(self.fault(word, "is not supported; remove it, or leave it out with --ignore"));
+            return Err(self.fault(word, format!("is not supported; remove it, or leave it out with --ignore {word}")));
         }
         self.context.warn(self.fault(word, "is left out because of --ignore"));
         Ok(())

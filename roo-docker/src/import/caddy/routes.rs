@@ -10,7 +10,7 @@ use crate::import::condition::{ALWAYS, Condition, NEVER};
 use crate::import::request::{AFTER_REWRITE, Request};
 use crate::import::rule::{self, Outcome, RULES_MAX, Rules};
 use crate::import::template::Piece;
-use crate::import::{items, members, text};
+use crate::import::{general, items, members, text};
 
 /// What is left of a list.
 #[derive(Clone, Copy)]
@@ -110,7 +110,8 @@ impl<'a> State<'a> {
                 return Ok(rules);
             }
         }
-        // Caddy's response if no handler answers.
+        // Caddy's response if no handler answers. Nothing writes it, so deferred edits do not run.
+        self.edits.retain(ResponseEdit::is_early);
         self.answer("", rule::status(200))
     }
 
@@ -202,13 +203,16 @@ impl<'a> State<'a> {
             let mut words = line.split_whitespace();
             words.next() == Some(directive) && words.next().is_none_or(|word| !word.starts_with(['@', '/']))
         };
-        let general = || self.site.place_at(self.site.lines.iter().rposition(is_general));
-        let place = self.matcher.clone().unwrap_or_else(general);
+        let last = || self.site.place_at(self.site.lines.iter().rposition(is_general));
+        let place = self.matcher.clone().unwrap_or_else(last);
         if document.get("to").is_some() {
             members(&self.fields).for_each(|(name, value)| document[name] = value.clone());
         }
         self.add_response_headers(&mut document).map_err(|fault| self.site.fault("header", fault))?;
         let document = rule::guarded(document, &self.guards).map_err(|fault| format!("{place}: the site {fault}"))?;
+        if self.guards.get("auth").is_some() && document.get("auth").is_none() {
+            self.site.context.add_to_site(general::NO_LOGIN);
+        }
         Ok(rule::always(document, &place))
     }
 }

@@ -22,6 +22,7 @@ use serde_json::Value;
 
 use self::syntax::{Directive, Reader, named};
 use super::condition::{ALWAYS, Condition, NEVER};
+use super::general::Proxy;
 use super::output::{self, Origin};
 use super::request::{AFTER_REWRITE, Request};
 use super::rule::{self, Outcome};
@@ -66,7 +67,7 @@ pub fn convert_nginx(
                 .into(),
         );
     }
-    output::write(&context, &servers::sites(&context, &http)?, php::is_used(&http.servers))
+    output::write(&context, Proxy::Nginx, &servers::sites(&context, &http)?, php::is_used(&http.servers))
 }
 
 /// The `http` block.

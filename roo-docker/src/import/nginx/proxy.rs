@@ -7,7 +7,7 @@ use super::locations::head;
 use super::syntax::Directive;
 use crate::import::rule::{self, Outcome};
 use crate::import::template::{Piece, Template};
-use crate::import::{is_listed, pattern, quoted};
+use crate::import::{general, is_listed, pattern, quoted};
 
 impl State<'_> {
     pub(super) fn proxy(mut self, pass: &Directive) -> Outcome {
@@ -68,6 +68,11 @@ impl State<'_> {
         }
         if rewrites_location {
             document["rewrite_location"] = true.into();
+            // A nested location inherits the replacement of the outer one's `proxy_pass`.
+            let passes = self.blocks.iter().filter(|outer| outer.block.iter().any(|it| it.name == "proxy_pass"));
+            if path.len() > 1 || passes.count() > 1 {
+                self.context.add_to_site(general::LOCATION);
+            }
         }
         self.answer(self.with_response_headers(document))
     }

@@ -117,7 +117,9 @@ impl<'a> State<'a> {
                 script.extend(steps(&step.block));
             }
             "return" if let (Ok(status @ 400..), "") = (step.arg(0).parse(), step.arg(1)) => {
-                // 444 closes the connection.
+                if status == 444 {
+                    self.context.add_to_site(crate::import::general::NO_RESPONSE);
+                }
                 return self.fail(if status == 444 { 403 } else { status }).map(Some);
             }
             "return" => return self.reply(self.returned(step).map_err(|fault| step.fault(fault))?).map(Some),

@@ -30,7 +30,11 @@ fn check(args: &Args, proxy: Proxy, sources: &[Source]) -> Result<(), Failure> {
         Source { path: PathBuf::new(), name: "the converted routes".into(), text: import.document.to_string() };
     let mut report = route_file::Report::of(&[converted]);
     report.warnings.retain(|warning| is_relevant(warning));
-    report.by_site = Some((Report::of(&import), import.errors.len(), import.warnings.len()));
+    let mut by_site = Report::of(&import);
+    if args.json {
+        report.notes.extend(std::mem::take(&mut by_site.general));
+    }
+    report.by_site = Some((by_site, import.errors.len(), import.warnings.len()));
     report.errors.splice(..0, import.errors);
     report.warnings.splice(..0, import.warnings);
     let name = if proxy == Proxy::Nginx { "nginx" } else { "caddy" };

@@ -1,4 +1,4 @@
-//! The report of a conversion: which sites are the same, differ or are closed.
+//! The report of a conversion: which sites are the same, are similar, differ or are closed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,6 +10,8 @@ use crate::input::printable;
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Verdict {
     Same,
+    /// It has only general differences.
+    Similar,
     Differs,
     /// In whole or in part.
     Closed,
@@ -18,6 +20,8 @@ enum Verdict {
 pub(crate) struct Report {
     /// Sites with the same messages share an entry.
     pub(crate) lines: Vec<String>,
+    /// Each general difference with its sites. `lines` has them too.
+    pub(crate) general: Vec<String>,
     /// The numbers of sites and errors.
     pub(crate) summary: String,
     pub(crate) has_errors: bool,
@@ -26,12 +30,17 @@ pub(crate) struct Report {
 impl Report {
     pub(crate) fn of(import: &Import) -> Self {
         let errors: BTreeSet<_> = import.errors.iter().collect();
-        let (mut groups, mut counts) = (BTreeMap::<_, Vec<&str>>::new(), [0; 3]);
+        let (mut groups, mut counts) = (BTreeMap::<_, Vec<&str>>::new(), [0; 4]);
+        let (warnings, mut general) = (BTreeSet::from_iter(&import.warnings), BTreeMap::<&String, Vec<&str>>::new());
         for (site, messages) in &import.sites {
+            let (messages, others): (Vec<&String>, Vec<&String>) =
+                messages.iter().partition(|message| errors.contains(message) || warnings.contains(message));
+            others.iter().for_each(|message| general.entry(*message).or_default().push(site));
             let verdict = match messages.iter().any(|message| errors.contains(message)) {
                 true => Verdict::Closed,
-                false if messages.is_empty() => Verdict::Same,
-                false => Verdict::Differs,
+                false if !messages.is_empty() => Verdict::Differs,
+                false if others.is_empty() => Verdict::Same,
+                false => Verdict::Similar,
             };
             counts[verdict as usize] += 1;
             groups.entry((verdict, messages)).or_default().push(site);
@@ -43,18 +52,25 @@ impl Report {
         };
         let (mut lines, shown) = (Vec::new(), BTreeSet::from_iter(import.sites.values().flatten()));
         for ((verdict, messages), sites) in groups {
-            lines.push(format!("{}: {}", ["same", "differs", "closed"][verdict as usize], sites.join(", ")));
-            lines.extend(messages.iter().map(line));
+            lines.push(format!("{}: {}", ["same", "similar", "differs", "closed"][verdict as usize], sites.join(", ")));
+            lines.extend(messages.into_iter().map(line));
         }
+        let mut by_sites = BTreeMap::<String, Vec<&String>>::new();
+        general.iter().for_each(|(message, sites)| by_sites.entry(sites.join(", ")).or_default().push(*message));
+        for (sites, messages) in by_sites {
+            lines.push(format!("general differences: {sites}"));
+            lines.extend(messages.into_iter().map(line));
+        }
+        let general = general.iter().map(|(message, sites)| format!("{}: {message}", sites.join(", "))).collect();
         let others = import.warnings.iter().chain(&import.errors).filter(|message| !shown.contains(message));
         let others: Vec<_> = others.map(line).collect();
         lines.extend((!others.is_empty()).then(|| "all sites:".to_owned()).into_iter().chain(others));
-        let ([same, different, closed], sites) = (counts, counted(import.sites.len(), "site"));
+        let ([same, similar, different, closed], sites) = (counts, counted(import.sites.len(), "site"));
         let summary = format!(
-            "{sites}: {same} the same, {different} different, {closed} closed; {}",
+            "{sites}: {same} the same, {similar} similar, {different} different, {closed} closed; {}",
             counted(errors.len(), "error")
         );
-        Self { lines, summary, has_errors: !errors.is_empty() }
+        Self { lines, general, summary, has_errors: !errors.is_empty() }
     }
 
     pub(super) fn print_sites(&self) {

@@ -28,6 +28,9 @@ pub(super) fn convert(paths: &[PathBuf], entry_points: EntryPoints) -> Result<ro
             users.entry(source).or_default().insert(site);
         }
     }
+    for (site, general) in roo_docker::traefik_differences(&conversion.document) {
+        import.sites.entry(site.to_owned()).or_default().extend(general.into_iter().map(str::to_owned));
+    }
     for problem in conversion.problems {
         for site in users.get(&owner(&problem.label)).into_iter().flatten() {
             import.sites.entry((*site).to_owned()).or_default().insert(problem.message.clone());

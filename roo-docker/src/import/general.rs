@@ -1,0 +1,121 @@
+//! The general differences: those that follow from what a site uses, and not from one line of its configuration.
+
+use std::collections::BTreeMap;
+
+use serde_json::Value;
+
+use super::rule::{self, GUARDS};
+use super::{items, members, texts};
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Proxy {
+    Nginx,
+    Caddy,
+    Traefik,
+}
+
+// These cannot be read from the rules of one site.
+pub(super) const NO_RESPONSE: &str = "Roo answers 403 where the original closes the connection";
+pub(super) const WILDCARD: &str = "a wildcard covers one label; add deeper names to `server_name`";
+pub(super) const HTTPS_REDIRECT: &str = "the redirect to HTTPS has status 308 instead of 301";
+pub(super) const LOCATION: &str = "the upstream's own address in `Location` is also replaced where nginx leaves it, as outside the path of `proxy_pass`";
+pub(super) const OTHER_PORT: &str = "a request whose `Host` names another port of this host gets 421";
+pub(super) const NO_LOGIN: &str = "a request that is refused after a login gets the refusal at once, instead of 401";
+
+/// The general differences from Traefik of each site, such as `https://shop.example`, in a converted route file.
+#[must_use]
+pub fn traefik_differences(file: &Value) -> BTreeMap<&str, Vec<&'static str>> {
+    let mut sites = BTreeMap::<&str, (Vec<&Value>, bool)>::new();
+    for (key, route) in members(&file["routes"]) {
+        let (site, path) = key.split_at(key.match_indices('/').nth(2).map_or(key.len(), |(at, _)| at));
+        let (documents, has_prefix) = sites.entry(site).or_default();
+        documents.extend(texts(&route["policies"]).map(|name| &file["policies"][name]).chain([route]));
+        *has_prefix |= path.len() > 1 && !path.starts_with("/;");
+    }
+    let mut origins = BTreeMap::<&str, Vec<&str>>::new();
+    for site in sites.keys().copied() {
+        let Some(authority) = site.strip_prefix("http://").or(site.strip_prefix("https://")) else { continue };
+        let host = authority.rsplit_once(':').filter(|(_, port)| !port.ends_with(']')).map_or(authority, |it| it.0);
+        origins.entry(host).or_default().push(site);
+    }
+    let mut all = BTreeMap::new();
+    for (site, (documents, has_prefix)) in sites {
+        all.insert(site, of(Proxy::Traefik, &documents, has_prefix, false));
+    }
+    for (host, sites) in origins {
+        if sites.len() > 1 && sites.iter().any(|site| !site.ends_with(host)) {
+            sites.into_iter().for_each(|site| all.entry(site).or_default().push(OTHER_PORT));
+        }
+    }
+    all
+}
+
+/// Those of a site with these documents. With `has_php`, some site of the configuration has scripts.
+pub(super) fn of(proxy: Proxy, documents: &[&Value], has_prefix: bool, has_php: bool) -> Vec<&'static str> {
+    let any = |holds: &dyn Fn(&Value) -> bool| documents.iter().any(|document| holds(document));
+    let has = |pointer: &str| any(&|document| document.pointer(pointer).is_some());
+    let [nginx, caddy, traefik] = [Proxy::Nginx, Proxy::Caddy, Proxy::Traefik].map(|one| one == proxy);
+    let serves_files = |it: &Value| rule::directory(it).is_some() || it.pointer("/files/root").is_some();
+    let (files, php) = (any(&serves_files), any(&rule::is_php));
+    let paths = has_prefix || any(&|it| tests_path(&it["match"]));
+    let guards = any(&|it| rule::refuses(it) || GUARDS.iter().any(|name| it.get(name).is_some()));
+    let lacks_lifetime = |it: &Value| {
+        let edits = members(&it["headers"]["response"]).flat_map(|(_, edits)| members(edits));
+        serves_files(it) && !edits.chain(members(&it["files"]["headers"])).any(|(name, _)| name == "Cache-Control")
+    };
+    let keeps_host = |it: &Value| {
+        rule::destinations(it).any(|to| to.starts_with("https:")) && it.pointer("/headers/request/set/Host").is_none()
+    };
+    let table = [
+        (files, "a file or directory whose name starts with a dot is not served, except `.well-known`"),
+        (
+            files,
+            "only GET and HEAD get a file or a directory's redirect; other methods go to the application, or get 404 or 405",
+        ),
+        (
+            files && (nginx || has("/files/lookup") || has("/files/fallback")),
+            "a directory without an index file counts as missing, and gets the fallback or 404; add an index file",
+        ),
+        (files && caddy, "the final slash of a directory is added with status 301 instead of 308"),
+        (
+            any(&lacks_lifetime) || has("/files/headers"),
+            "a file or a directory's redirect gets `Cache-Control: no-cache`, unless the site sets that header",
+        ),
+        (files || php, "a path with `..`, `\\` or `%2F` names no file or script, and gets the fallback or an error"),
+        (files && has_php || has("/files/root"), "a file with `.php` in its name is never sent, and gets 404"),
+        (
+            php && files,
+            "Roo chooses between files and scripts in its own order, so `/a.php/b` may run `a.php`; `files.lookup` changes it",
+        ),
+        (caddy && php && !files, "without `file_server`, only the index script runs; set `files.root`"),
+        (
+            paths && guards,
+            "a path that may lead to a protected one gets 400, such as `/ADMIN/` or `/admin` for `/admin/`",
+        ),
+        (
+            paths || has("/rewrite") || has("/redirect/from"),
+            "a path with `//`, `..`, `;` or needless escapes may get an error, or reach the upstream as it was sent",
+        ),
+        (
+            traefik && paths,
+            "a router is chosen by whole segments of the path as it was sent, so `/apix` and `//api` are not in `/api`",
+        ),
+        (traefik && has("/redirect"), "redirects have status 307 or 308, also for GET"),
+        (
+            has("/headers/response") || has("/files/headers"),
+            "an error may have other response headers: Roo adds those of the rule that answers, whatever the status",
+        ),
+        (nginx && has("/rate_limit"), "each rule counts its rate limit by itself, and a burst is not delayed"),
+        (caddy && any(&keeps_host), "an HTTPS upstream gets the client's `Host`; set another with `header_up`"),
+    ];
+    table.into_iter().filter_map(|(applies, warning)| applies.then_some(warning)).collect()
+}
+
+/// Whether a `match`, or a list of them, depends on the path.
+fn tests_path(matching: &Value) -> bool {
+    let field = |(name, value): (&str, &Value)| match name {
+        "not" | "any" | "all" => tests_path(value),
+        _ => matches!(name, "exact" | "prefix" | "regex"),
+    };
+    items(matching).iter().any(tests_path) || members(matching).any(field)
+}
