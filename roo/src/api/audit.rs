@@ -236,7 +236,7 @@ impl Place {
     fn write(&mut self, batch: &[Line]) {
         match self {
             Self::Log => log(batch),
-            Self::File { path, broken } => match append(path, &text(batch.iter().map(InFile::of))) {
+            Self::File { path, broken } => match append(path, &text(batch, push_for_file)) {
                 Ok(()) => *broken = false,
                 Err(error) => {
                     if !*broken {
@@ -264,17 +264,16 @@ fn log(batch: &[Line]) {
             tracing::info!(target: "roo::audit", who, session, %remote, %method, path, ops, changes, succeeded, status, code, revision, "write");
         }
     } else {
-        crate::process::output::STDOUT.send_paced(&text(batch.iter().map(InLog::of)));
+        crate::process::output::STDOUT.send_paced(&text(batch, push_for_log));
     }
 }
 
 /// A line of JSON for each.
-fn text(lines: impl ExactSizeIterator<Item: Serialize>) -> Vec<u8> {
+fn text(lines: &[Line], push: fn(&mut Vec<u8>, &Line)) -> Vec<u8> {
     const USUAL_LINE_BYTES: usize = 384;
     let mut text = Vec::with_capacity(lines.len() * USUAL_LINE_BYTES);
     for line in lines {
-        // Nothing in a line can't be said in JSON, and there is room in memory.
-        let _ = serde_json::to_writer(&mut text, &line);
+        push(&mut text, line);
         text.push(b'\n');
     }
     text
@@ -311,76 +310,41 @@ impl<'a> InFile<'a> {
     }
 }
 
-/// The form of a line in the log, as `tracing-subscriber` gives it to others.
-#[derive(Serialize)]
-struct InLog<'a> {
-    #[serde(serialize_with = "to_microseconds")]
-    timestamp: Timestamp,
-    level: &'a str,
-    message: &'a str,
-    who: &'a str,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    session: Option<&'a str>,
-    remote: SocketAddr,
-    method: &'a str,
-    path: &'a str,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    ops: Option<usize>,
-    #[serde(skip_serializing_if = "<[_]>::is_empty")]
-    changes: &'a [String],
-    #[serde(skip_serializing_if = "Option::is_none")]
-    succeeded: Option<bool>,
-    status: u16,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    code: Option<&'a str>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    revision: Option<u64>,
-    target: &'a str,
+/// Appends a line for the log, in the form that `tracing-subscriber` gives to others. It is written field by field, since
+/// serde would search every constant for characters to escape.
+fn push_for_log(text: &mut Vec<u8>, line: &Line) {
+    let InFile { at, who, session, remote, method, path, ops, changes, succeeded, status, code, revision } =
+        InFile::of(line);
+    // Writing to memory cannot fail.
+    let _ = write!(text, r#"{{"timestamp":"{at:.6}","level":"INFO","message":"write""#);
+    push_field(text, r#","who":"#, Some(who));
+    push_field(text, r#","session":"#, session);
+    push_field(text, r#","remote":"#, Some(remote));
+    push_field(text, r#","method":"#, Some(method));
+    push_field(text, r#","path":"#, Some(path));
+    push_field(text, r#","ops":"#, ops);
+    push_field(text, r#","changes":"#, (!changes.is_empty()).then_some(changes));
+    push_field(text, r#","succeeded":"#, succeeded);
+    push_field(text, r#","status":"#, Some(status));
+    push_field(text, r#","code":"#, code);
+    push_field(text, r#","revision":"#, revision);
+    text.extend_from_slice(br#","target":"roo::audit"}"#);
 }
 
-impl<'a> InLog<'a> {
-    fn of(line: &'a Line) -> Self {
-        let InFile {
-            at: timestamp,
-            who,
-            session,
-            remote,
-            method,
-            path,
-            ops,
-            changes,
-            succeeded,
-            status,
-            code,
-            revision,
-        } = InFile::of(line);
-        let (level, message, target) = ("INFO", "write", "roo::audit");
-        Self {
-            timestamp,
-            level,
-            message,
-            who,
-            session,
-            remote,
-            method,
-            path,
-            ops,
-            changes,
-            succeeded,
-            status,
-            code,
-            revision,
-            target,
-        }
-    }
+fn push_for_file(text: &mut Vec<u8>, line: &Line) {
+    push_field(text, "", Some(InFile::of(line)));
+}
+
+/// Appends `prefix` and the value as JSON, if there is one.
+fn push_field(text: &mut Vec<u8>, prefix: &str, value: Option<impl Serialize>) {
+    let Some(value) = value else { return };
+    text.extend_from_slice(prefix.as_bytes());
+    // Nothing in a line can't be said in JSON, and there is room in memory.
+    let _ = serde_json::to_writer(text, &value);
 }
 
 fn exactly<S: Serializer>(at: &Timestamp, serializer: S) -> Result<S::Ok, S::Error> {
     serializer.collect_str(at)
-}
-
-fn to_microseconds<S: Serializer>(at: &Timestamp, serializer: S) -> Result<S::Ok, S::Error> {
-    serializer.collect_str(&format_args!("{at:.6}"))
 }
 
 #[cfg(test)]
@@ -413,6 +377,25 @@ mod tests {
         assert!(waiting.as_mut().now_or_never().is_none());
         backlog.remove(lines.try_recv().expect("a line").bytes());
         assert!(waiting.now_or_never().is_some());
+    }
+
+    #[test]
+    fn a_line_of_the_log_is_json_with_the_fields_that_are_known() {
+        let write = Write::of(&put("/a"), SocketAddr::from(([127, 0, 0, 1], 9)));
+        let (at, who, told) = (Timestamp::UNIX_EPOCH, "c\"i".into(), Told::default());
+        let mut lines = [Line { at, who, write, told, status: 200, code: None, revision: None }];
+        let logged = |lines: &[Line]| String::from_utf8(text(lines, push_for_log)).expect("text");
+        let expected = |session: &str, rest: &str| {
+            let start = r#"{"timestamp":"1970-01-01T00:00:00.000000Z","level":"INFO","message":"write","who":"c\"i","#;
+            let call = r#""remote":"127.0.0.1:9","method":"PUT","path":"/a","#;
+            [start, session, call, rest, r#","target":"roo::audit"}"#, "\n"].concat()
+        };
+        assert_eq!(logged(&lines), expected("", r#""status":200"#));
+        lines[0].write.session = Some("s".into());
+        lines[0].told = Told { ops: Some(1), changes: vec!["put \n".into()], succeeded: Some(true) };
+        (lines[0].code, lines[0].revision) = (Some("busy"), Some(7));
+        let rest = r#""ops":1,"changes":["put \n"],"succeeded":true,"status":200,"code":"busy","revision":7"#;
+        assert_eq!(logged(&lines), expected(r#""session":"s","#, rest));
     }
 
     fn put(path: &str) -> Request {
