@@ -93,7 +93,7 @@ pub(super) fn of(proxy: Proxy, documents: &[&Value], has_prefix: bool, has_php: 
             "a path that may lead to a protected one gets 400, such as `/ADMIN/` or `/admin` for `/admin/`",
         ),
         (
-            paths || has("/rewrite") || has("/redirect/from"),
+            paths || php || has("/rewrite") || has("/redirect/from"),
             "a path with `//`, `..`, `;` or needless escapes may get an error, or reach the upstream as it was sent",
         ),
         (

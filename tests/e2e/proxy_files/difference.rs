@@ -192,8 +192,7 @@ impl Case {
             (
                 "`.php` in its name",
                 got.status == 404
-                    && path.contains(".php")
-                    && (is_for_file || is_refused || expected.handler() == "source"),
+                    && (path.contains(".php") && (is_for_file || is_refused) || expected.handler() == "source"),
             ),
             // Caddy 2.6 also drops the query.
             (
@@ -240,10 +239,11 @@ impl Case {
         let headers = headers.replace(&format!("Authorization: {AS_ANN}\r\n"), "");
         for other in others.into_iter().flatten().filter(|other| other.starts_with('/') && other != path) {
             for (client, method) in CLIENTS.into_iter().flat_map(|client| [(client, "GET"), (client, "POST")]) {
-                let anonymous =
-                    Request { client, method, headers: headers.clone(), ..self.with_path(other.to_owned()) };
-                if matches!(pair.original(&anonymous).await?.status, 0 | 401 | 403 | 404) {
-                    return Ok(true);
+                for headers in [headers.clone(), String::new()] {
+                    let anonymous = Request { client, method, headers, ..self.with_path(other.to_owned()) };
+                    if matches!(pair.original(&anonymous).await?.status, 0 | 401 | 403 | 404) {
+                        return Ok(true);
+                    }
                 }
             }
         }
