@@ -6,6 +6,8 @@ IMAGE ?= roo:latest
 
 .PHONY: build run test test-all soak fuzz corpus lint verify fix api-reference image deb dist arm64 swarm-test bench bench-failures bench-machines bench-proxy bench-kv bench-dashboard clean
 
+# rustc's allocator returns freed memory sooner, which lowers the peak of the build.
+build: export MALLOC_CONF = narenas:1,dirty_decay_ms:1000,background_thread:true
 build:
 	ROO_COMMIT=$$(git rev-parse --short HEAD 2>/dev/null || echo unknown) $(CARGO) build --release --locked -p roo
 	misc/strip.sh $(BIN) $(BIN).stripped && mv $(BIN).stripped $(BIN)

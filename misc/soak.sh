@@ -54,7 +54,7 @@ shipped() {
 build() {
   local dir=$PWD/target/cold
   rm -rf "$dir"
-  misc/build-cost.sh 3000 cargo build --release --locked -p roo --jobs 2 --target-dir "$dir" || return
+  CARGO_TARGET_DIR=$dir CARGO_BUILD_JOBS=2 misc/build-cost.sh 3000 make build BIN="$dir/release/roo" || return
   misc/install.sh bench && ROO_BIN=$dir/release/roo cargo_test --bench peers -- instructions && rm -rf "$dir"
 }
 
