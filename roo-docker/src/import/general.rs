@@ -19,6 +19,8 @@ pub(super) const NO_RESPONSE: &str = "Roo answers 403 where the original closes 
 pub(super) const WILDCARD: &str = "a wildcard covers one label; add deeper names to `server_name`";
 pub(super) const HTTPS_REDIRECT: &str = "the redirect to HTTPS has status 308 instead of 301";
 pub(super) const LOCATION: &str = "the upstream's own address in `Location` is also replaced where nginx leaves it, as outside the path of `proxy_pass`";
+pub(super) const WEBROOT: &str =
+    "Roo answers ACME challenges itself, so their web root is left out; stop Certbot's renewal for this site";
 pub(super) const OTHER_PORT: &str = "a request whose `Host` names another port of this host gets 421";
 pub(super) const NO_LOGIN: &str = "a request that is refused after a login gets the refusal at once, instead of 401";
 
@@ -76,7 +78,10 @@ pub(super) fn of(proxy: Proxy, documents: &[&Value], has_prefix: bool, has_php: 
             files && (nginx || has("/files/lookup") || has("/files/fallback")),
             "a directory without an index file counts as missing, and gets the fallback or 404; add an index file",
         ),
-        (files && caddy, "the final slash of a directory is added with status 301 instead of 308"),
+        (
+            files && caddy,
+            "the final slash of a directory is added with status 301 instead of 308, and that of a file is not removed",
+        ),
         (
             any(&lacks_lifetime) || has("/files/headers"),
             "a file or a directory's redirect gets `Cache-Control: no-cache`, unless the site sets that header",
@@ -105,7 +110,10 @@ pub(super) fn of(proxy: Proxy, documents: &[&Value], has_prefix: bool, has_php: 
             has("/headers/response") || has("/files/headers"),
             "an error may have other response headers: Roo adds those of the rule that answers, whatever the status",
         ),
-        (nginx && has("/rate_limit"), "each rule counts its rate limit by itself, and a burst is not delayed"),
+        (
+            nginx && has("/rate_limit"),
+            "each rule counts its rate limit by itself and answers 429, and a burst is not delayed",
+        ),
         (caddy && any(&keeps_host), "an HTTPS upstream gets the client's `Host`; set another with `header_up`"),
     ];
     table.into_iter().filter_map(|(applies, warning)| applies.then_some(warning)).collect()

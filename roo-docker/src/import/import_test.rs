@@ -427,6 +427,7 @@ fn a_site_has_only_the_general_differences_of_what_it_uses() {
     assert!(server(PASS).sites["shop.test"].is_empty());
     for (body, warning) in [
         ("root /srv;", "starts with a dot"),
+        ("location /.well-known/acme-challenge/ { root /a; } location / { proxy_pass http://app; }", "Certbot"),
         ("location /a { return 444; }", "closes the connection"),
         ("location /a/ { proxy_pass http://app/b/; }", "`Location`"),
         ("location /a { deny all; } location / { proxy_pass http://app; }", "gets 400"),
@@ -446,5 +447,29 @@ fn a_pattern_that_takes_only_some_paths_needs_clean_paths() {
         for document in [json!({ "rewrite": change }), json!({ "rewrite": [change] }), json!({ "redirect": change })] {
             assert_eq!(super::output::has_path_pattern(&context, &document), is_needed, "{document}");
         }
+    }
+}
+
+#[test]
+fn an_edit_of_host_is_left_out_only_if_it_changes_nothing() {
+    for (port, value, expected) in [
+        (80, "$host", None),
+        (9000, "$http_host", None),
+        (9000, "$host:$server_port", None),
+        (9000, "$host", Some("{host}")),
+        (80, "$host:$server_port", Some("{host}:80")),
+        (80, "$host.internal", Some("{host}.internal")),
+    ] {
+        let import = nginx(&format!("server {{ listen {port}; proxy_set_header Host {value}; {PASS} }}")).unwrap();
+        let (_, route) = members(&import.document["routes"]).next().unwrap();
+        assert_eq!(route["headers"]["request"]["set"]["Host"].as_str(), expected, "{port} {value}: {import:?}");
+    }
+}
+
+#[test]
+fn a_404_page_outside_the_directory_of_a_location_is_reported() {
+    for (location, count) in [("/static/ { alias /b/; }", 1), ("/static/ { root /b; }", 1), ("/static/ { }", 0)] {
+        let import = server(&format!("root /a; error_page 404 /404.html; location {location}"));
+        assert_eq!(specific(&import, "shop.test").len(), count, "{import:?}");
     }
 }

@@ -11,6 +11,7 @@ use serde_json::{Map, Value, json};
 use super::condition::{ALWAYS, Condition};
 use super::general::{self, Proxy};
 use super::rule::{self, GUARDS, Rule, Rules};
+use super::template::Template;
 use super::{Context, Import, items, members, push, remove, text};
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -28,6 +29,11 @@ impl Origin {
     /// `:8080`, or nothing for the scheme's default.
     pub(super) fn port_suffix(&self) -> String {
         if self.port == if self.is_https { 443 } else { 80 } { String::new() } else { format!(":{}", self.port) }
+    }
+
+    /// Whether this request header is the `Host` that clients send anyway.
+    pub(super) fn is_own_host(&self, name: &str, value: &Template) -> bool {
+        name.eq_ignore_ascii_case("host") && value.with_placeholders() == Ok(format!("{{host}}{}", self.port_suffix()))
     }
 }
 

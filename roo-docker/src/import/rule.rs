@@ -167,8 +167,7 @@ pub(super) fn edit_header(
         return Ok(());
     }
     let value = value.with_placeholders()?.replace(['\n', '\r'], " ").trim().to_owned();
-    let is_host = name.eq_ignore_ascii_case("host") && value.starts_with("{host}");
-    if side == "request" && (is_host || value.eq_ignore_ascii_case(&format!("{{header.{name}}}"))) {
+    if side == "request" && value.eq_ignore_ascii_case(&format!("{{header.{name}}}")) {
         return Ok(());
     }
     let edits = &mut document["headers"][side];

@@ -265,3 +265,13 @@ fn a_static_fallback_before_php_is_reported() {
         assert!(import.errors.is_empty() && specific(&import, "shop.test").len() == warnings, "{import:?}");
     }
 }
+
+#[test]
+fn a_listing_with_a_template_stays_off() {
+    for (browse, lists) in [(json!({}), true), (json!({ "template_file": "off" }), false)] {
+        let files = json!({ "handler": "file_server", "root": "/srv", "browse": browse });
+        let import = caddy(&json!([{ "match": [{ "host": ["shop.test"] }], "handle": [files] }]));
+        assert_eq!(rule_for(&import, "/a/")["files"]["list"] == true, lists, "{import:?}");
+        assert_eq!(import.warnings.iter().any(|it| it.contains("template")), !lists, "{import:?}");
+    }
+}

@@ -69,7 +69,9 @@ impl<'a> State<'a> {
             indexes.extend(names);
         }
         lookup.extend(lookup.is_empty().then_some(END));
-        if handler.get("browse").is_some() && !has_end(tried) {
+        if handler.pointer("/browse/template_file").is_some() {
+            self.site.context.warn(self.site.fault("browse", "has a template, so Roo lists no directory; remove it"));
+        } else if handler.get("browse").is_some() && !has_end(tried) {
             document["files"]["list"] = true.into();
         } else if handler.get("browse").is_some() && tried.iter().any(|name| name == DIRECTORY) {
             self.site

@@ -98,7 +98,7 @@ impl State<'_> {
                     _ if name.contains('*') => Err("has a wildcard; name each header".to_owned()),
                     "default" => edit.value.constant().map(drop),
                     _ if side == "response" => edit.value.with_placeholders().map(drop),
-                    _ if is_usual_forwarding(name, &value) => Ok(()),
+                    _ if is_usual_forwarding(name, &value) || self.site.origin.is_own_host(name, &edit.value) => Ok(()),
                     _ => rule::edit_header(&mut self.fields, side, operation, name, &edit.value),
                 };
                 match (side, checked) {

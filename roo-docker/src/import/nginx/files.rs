@@ -72,10 +72,17 @@ impl<'a> State<'a> {
         let mut files = self.with_response_headers(request.sent_to(json!({ "to": format!("file:{root}") })));
         self.add_types(&mut files);
         files["files"]["headers"] = files.pointer("/headers/response").cloned().unwrap_or_default();
-        if let Some(page) =
-            self.all(&["error_page"]).into_iter().find_map(not_found_page).filter(|it| *it != "/404.html")
+        if let Some((line, page)) = self.all(&["error_page"]).into_iter().find_map(|it| Some((it, not_found_page(it)?)))
         {
-            files["files"]["not_found"] = page.into();
+            if page != "/404.html" {
+                files["files"]["not_found"] = page.into();
+            }
+            let (location, start) = (self.location(), head(self.location()).1);
+            let has_own_root = ["root", "alias"].iter().any(|name| named(&location.block, name).next().is_some());
+            if location.name == "location" && has_own_root && !page.starts_with(start) {
+                self.context
+                    .warn(line.fault(format!("is read from {} for some paths; copy the page there", quoted(&root))));
+            }
         }
         if self.get("internal").is_some() {
             files[lookup::INTERNAL] = true.into();

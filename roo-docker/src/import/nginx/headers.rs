@@ -116,6 +116,9 @@ impl State<'_> {
             has_host |= name.eq_ignore_ascii_case("host");
             let value =
                 self.expand(&written.replace("$proxy_host", authority).replace("$x_forwarded_scheme", "$scheme"));
+            if self.origin.is_own_host(name, &value) {
+                continue;
+            }
             let placeholders = value.with_placeholders();
             let is_copy = placeholders.as_ref().is_ok_and(|it| it.eq_ignore_ascii_case(&format!("{{header.{name}}}")));
             if is_forwarding && (is_copy || placeholders.is_err()) {

@@ -8,7 +8,7 @@ use super::syntax::{Directive, named};
 use super::{State, directives};
 use crate::import::condition::{ALWAYS, Condition, NEVER};
 use crate::import::rule::{self, Outcome, RULES_MAX};
-use crate::import::{pattern, quoted};
+use crate::import::{general, pattern, quoted};
 
 /// Roo answers these requests itself.
 pub(super) const ACME_PATH: &str = "/.well-known/acme-challenge";
@@ -113,7 +113,10 @@ impl<'a> State<'a> {
             path.trim_end_matches('/') == ACME_PATH
                 && named(&it.block, "root").chain(named(&it.block, "alias")).count() > 0
         };
-        let all: Vec<_> = named(&parent.block, "location").filter(|it| !is_webroot(it)).collect();
+        let (webroots, all): (Vec<_>, Vec<_>) = named(&parent.block, "location").partition(|it| is_webroot(it));
+        if !webroots.is_empty() {
+            self.context.add_to_site(general::WEBROOT);
+        }
         self.context.spend(all.len() + all.len().min(RULES_MAX).pow(2) / 64)?;
         if all.len() > RULES_MAX {
             return Err(parent.fault(format!("has more than {RULES_MAX} locations; split the site")));
