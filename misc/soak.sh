@@ -35,7 +35,10 @@ build_release() {
   [ ! -x "$dir.bin" ] || return 0
   # All releases share their compiled dependencies. Cargo rebuilds Roo's own crates only if their files are newer.
   mkdir -p "$dir" && git archive "$commit" | tar -x --touch -C "$dir" || return
-  (cd "$dir" && CARGO_INCREMENTAL=0 cargo build --locked --bin roo --target-dir ../target && mv ../target/debug/roo "$dir.bin")
+  # The releases optimise these two for their own tests, which takes minutes.
+  local unoptimised=(--config=profile.dev.package.roo-{kv,acme}.opt-level=0)
+  (cd "$dir" && CARGO_INCREMENTAL=0 cargo build --locked --bin roo --target-dir ../target "${unoptimised[@]}") &&
+    mv target/released/target/debug/roo "$dir.bin"
 }
 
 # beside COMMIT TESTS: builds a release, and runs the tests that start it beside the current binary.
