@@ -13,7 +13,7 @@ if [ -n "${ROO_TEST_TIMEOUT:-}" ]; then
 fi
 
 # `cargo run` uses this script too, and its program must be reachable.
-if [ -n "${ROO_TEST_NETWORK:-}" ] || [[ $1 == */roo ]]; then exec "$@"; fi
+if [ -n "${ROO_TEST_NETWORK:-}" ] || [[ $1 == */roo && ${CARGO_PKG_NAME:-} == roo ]]; then exec "$@"; fi
 
 if ip=$(PATH=$PATH:/usr/sbin:/sbin command -v ip); then
   loopback_up="'$ip' link set lo up"
