@@ -13,3 +13,26 @@ fn loopback_is_the_only_route() -> Result<()> {
     ensure!(routes.lines().count() <= 1, "tests can reach other hosts:\n{routes}");
     Ok(())
 }
+
+#[test]
+fn the_binary_is_isolated_unless_cargo_run_starts_it() -> Result<()> {
+    if std::env::var("ROO_TEST_NETWORK").is_ok_and(|network| network == "host") {
+        eprintln!("not checked: ROO_TEST_NETWORK=host");
+        return Ok(());
+    }
+    let directory = tempfile::tempdir()?;
+    let program = directory.path().join("roo");
+    std::os::unix::fs::symlink("/bin/bash", &program)?;
+    for (package, is_isolated) in [("", true), ("roo", false)] {
+        let mut command = std::process::Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../misc/isolate.sh"));
+        let output = command
+            .arg(&program)
+            .args(["-c", "env"])
+            .env_remove("ROO_TEST_NETWORK")
+            .env("CARGO_PKG_NAME", package)
+            .output()?;
+        let variables = String::from_utf8(output.stdout)?;
+        ensure!(output.status.success() && variables.contains("ROO_TEST_NETWORK=isolated") == is_isolated, "{package}");
+    }
+    Ok(())
+}

@@ -221,7 +221,8 @@ impl Case {
         let ask = async |end| pair.original(&self.with_path(format!("{}{end}", path.trim_end_matches('/')))).await;
         let (directory, missing) = (ask("/").await?, ask(if path.ends_with('/') { "/none/" } else { "-none" }).await?);
         let is_proxied = directory.handler().contains("host=") && ask("/a.txt").await?.handler() == "served from disk";
-        let lacks_index = directory.status == 403 || is_proxied;
+        let is_source = directory.handler() == "source" && pair.warns(&self.request, "`.php` in its name");
+        let lacks_index = directory.status == 403 || is_proxied || is_source;
         let is_like_missing = got.status == 405 || missing.status == got.status && missing.handler() == got.handler();
         Ok(lacks_index && (is_like_missing || ask("/index.html").await? == *got))
     }
