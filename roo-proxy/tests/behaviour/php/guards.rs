@@ -57,6 +57,16 @@ async fn every_cell_of_the_table_in_the_manual_holds() {
     }
 }
 
+#[tokio::test]
+async fn a_guard_on_the_clean_url_of_an_index_script_covers_the_script() {
+    let php = Php::start(&["index.php", "d/index.php", "e/index.php"]);
+    let open = json!({"files": {"root": php.root.path(), "try": "{path}.php"}});
+    php.rules(&[("", open.clone()), ("/d/index", with(json!({"allow_clients": []}), &open))]);
+    for (path, expected) in [("/d/index.php", 400), ("/d/index.php/x", 400), ("/d/", 400), ("/e/index.php", 200)] {
+        assert_eq!(status(&php.explained(path).await), expected, "{path}");
+    }
+}
+
 /// The file's own path, and the others by which an open site serves it.
 fn urls(file: &str) -> Vec<String> {
     let mut urls = vec![file.to_owned()];

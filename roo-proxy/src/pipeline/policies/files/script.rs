@@ -172,7 +172,9 @@ impl Scripts {
             own.and_then(|via| aliases.path(via, file)).or_else(|| match directory {
                 _ if is_front && path_info != Some("") => None,
                 Some(_) if self.names_scripts => None,
-                Some(directory) if is_named => aliases.path(Via::OwnPath, directory),
+                Some(directory) if is_named => {
+                    aliases.path(Via::OwnPath, directory).or_else(|| aliases.short_urls(Role::Index, file))
+                }
                 _ => aliases.short_urls(Role::Requested, file),
             })
         });
