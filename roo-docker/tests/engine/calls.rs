@@ -45,8 +45,8 @@ async fn a_proxy_that_lets_the_documented_calls_through_is_enough() {
     for path in &paths {
         assert!(documented.iter().any(|pattern| fits(pattern, path)), "{path} is not in docs/reference/docker.md");
     }
-    // Networks are for those who look for the other tasks of their own service, which is asked elsewhere.
-    for pattern in documented.iter().filter(|pattern| !pattern.starts_with("/networks/")) {
+    // Only a task that looks for its peers asks for networks and nodes. The swarm tests run that behind the manual's proxy.
+    for pattern in documented.iter().filter(|it| !it.starts_with("/networks/") && !it.starts_with("/nodes/")) {
         assert!(
             paths.iter().any(|path| fits(pattern, path)),
             "{pattern} of docs/reference/docker.md was never asked for"
