@@ -30,6 +30,10 @@ test_package() {
   touch upgraded
   wait "$visitor"
 
+  echo "another user cannot read the secret, and is told the fix"
+  prints 'with sudo' runuser -u nobody -- roo token
+  prints 'with sudo' runuser -u nobody -- roo secret show
+
   echo "files and PHP"
   configure ROO_FILE_ROOTS=/srv ROO_UNIX_UPSTREAMS=/run/php
   extend_unit php SupplementaryGroups=www-data

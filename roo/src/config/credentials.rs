@@ -1,9 +1,10 @@
 //! What verbs know of the cluster's secret and its API: from their flags, the environment, and a data directory.
 
 use std::collections::BTreeMap;
+use std::io;
 use std::path::{Path, PathBuf};
 
-use roo_kv::Secret;
+use roo_kv::{Secret, SecretError};
 
 use super::source::{Sources, Surroundings};
 use super::{Process, Reader, boolean, secret, token};
@@ -106,7 +107,7 @@ fn data_dir_secret(flags: &BTreeMap<String, String>, surroundings: &dyn Surround
     let dir = secret::data_dir(&Sources { flags, surroundings, file: None });
     let is_named = flags.contains_key("data-dir") || surroundings.env("ROO_DATA_DIR").is_some();
     let dir = if is_named { dir } else { or_packaged(dir, Path::new(PACKAGED_DATA_DIR)) };
-    if let Some(secret) = roo_kv::Keyring::current_in(&dir).map_err(|error| error.to_string())? {
+    if let Some(secret) = roo_kv::Keyring::current_in(&dir).map_err(|error| with_fix(&error))? {
         return Ok(secret);
     }
     let path = secret_path(&dir);
@@ -116,7 +117,17 @@ fn data_dir_secret(flags: &BTreeMap<String, String>, surroundings: &dyn Surround
             dir.display()
         ));
     }
-    Secret::load_or_create(&path).map_err(|error| error.to_string())
+    Secret::load_or_create(&path).map_err(|error| with_fix(&error))
+}
+
+/// Only the node's user can read its data directory.
+fn with_fix(error: &SecretError) -> String {
+    match error {
+        SecretError::Io { source, .. } if source.kind() == io::ErrorKind::PermissionDenied => {
+            format!("{error}\nrun the command with sudo, or as the user that runs the node")
+        }
+        _ => error.to_string(),
+    }
 }
 
 /// The data directory of the systemd unit, whose environment the CLI does not have.
@@ -137,7 +148,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_directory_of_the_package_is_used_only_if_the_default_one_is_missing() -> std::io::Result<()> {
+    fn only_a_denied_secret_suggests_sudo() {
+        let message = |kind: io::ErrorKind| with_fix(&SecretError::Io { path: "secret".into(), source: kind.into() });
+        assert!(message(io::ErrorKind::PermissionDenied).contains("with sudo"));
+        assert!(!message(io::ErrorKind::InvalidData).contains("sudo"));
+    }
+
+    #[test]
+    fn the_directory_of_the_package_is_used_only_if_the_default_one_is_missing() -> io::Result<()> {
         let root = tempfile::tempdir()?;
         let (default, packaged) = (root.path().join("roo-data"), root.path().join("roo"));
         assert_eq!(or_packaged(default.clone(), &packaged), default);
