@@ -24,8 +24,7 @@ fn the_configuration_reference_is_current() -> Result<()> {
     let (stack, rows) = (read("roo-docker-compose.yml")?, rows(PAGE, "## All settings")?);
     ensure!(rows.len() > 100, "{rows:?}");
     for variable in rows.values().flat_map(|cells| cells[0].split(", ")).map(|name| name.trim_matches('`')) {
-        let is_docker_secret = variable.ends_with("_FILE") && stack_passes(&stack, variable.trim_end_matches("_FILE"));
-        ensure!(is_docker_secret || stack_passes(&stack, variable), "the stack file does not pass {variable} on");
+        ensure!(stack_passes(&stack, variable), "the stack file does not pass {variable} on");
     }
     Ok(())
 }
