@@ -76,6 +76,9 @@ const LATE_MAX: Duration = Duration::from_secs(20);
 /// The same both ways in a soak, which has the machine to itself.
 const SOAK_OFF_MAX: Duration = Duration::from_secs(3);
 
+/// The node's reserve of 1,000, and as many for its listeners, its buffer files and the good clients.
+const OTHER_DESCRIPTORS: usize = 2_000;
+
 /// Good clients that keep their connections, and one that shakes hands each time.
 struct Bystanders([Good; 2]);
 
@@ -120,8 +123,8 @@ async fn slow_clients_are_closed_at_their_deadline_and_disturb_nobody() -> Resul
 
 /// So many slow clients of each of the kinds at the same time.
 async fn besiege(kinds: &[Kind], count: usize) -> Result<()> {
-    // A client of ours, and up to two connections of the node's, which has the same limit.
-    let count = count.min(options::descriptors()?.saturating_sub(1_000) / kinds.len() / 2).max(1);
+    // The node has the same limit, and needs up to two descriptors for each client.
+    let count = count.min(options::descriptors()?.saturating_sub(OTHER_DESCRIPTORS) / kinds.len() / 2).max(1);
     let timeout = SHORT_TIMEOUT.as_secs().to_string();
     let short = ["--body-timeout", &timeout, "--response-timeout", &timeout, "--idle-timeout", &timeout];
     let front = Front::with_flags(if options::soak().is_some() { &[] } else { &short }).await?;
