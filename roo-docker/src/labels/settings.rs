@@ -63,7 +63,7 @@ fn meaning(field: &Field) -> String {
         Kind::Object if field.keyword().is_some() => help.to_owned(),
         Kind::Object if field.is_repeated() => format!("a JSON array; each item {help}"),
         Kind::Object | Kind::Matches => format!("as JSON: {help}"),
-        Kind::Conditions => "it must have exactly this value; `roo.match` takes other conditions".to_owned(),
+        Kind::Conditions => "the exact value that the request must have; `roo.match` takes other conditions".to_owned(),
         _ if list_of(field).is_some() => format!("{help}; or several as a JSON array"),
         _ => help.to_owned(),
     }
