@@ -9,6 +9,7 @@ use crate::cli::response::cells;
 use crate::error::Failure;
 use crate::features::cluster::model::Node;
 use crate::features::cluster::model::status::{BackupStatus, Disk, Status};
+use crate::features::discovery::model::Swarm;
 
 pub(crate) async fn run(client: &ClientArgs) -> Result<(), Failure> {
     client.print(&client.get("/roo/v1/status").await?, |status| print!("{}", render(status)));
@@ -25,7 +26,7 @@ fn render(status: &Status) -> String {
     let mut lines: Vec<_> = names.into_iter().zip(values).filter(|(_, text)| !text.is_empty()).collect();
     let counts = cells![status.routes, status.certificates, status.connections];
     lines.extend(["routes", "certificates", "connections"].into_iter().zip(counts));
-    lines.extend(swarm.as_ref().map(|swarm| ("swarm", swarm.state.clone())));
+    lines.extend(swarm.as_ref().map(|swarm| ("swarm", swarm_state(swarm))));
     if status.awaiting_restore {
         lines.push(("restore", "awaited; no certificates are ordered until `roo restore` has run".to_owned()));
     }
@@ -108,6 +109,14 @@ fn bytes(count: u64) -> String {
     format!("{rest} {}", ["B", "KiB", "MiB", "GiB"][unit])
 }
 
+fn swarm_state(Swarm { state, error, .. }: &Swarm) -> String {
+    match error {
+        Some(error) => format!("{state}; {error}"),
+        None if state == "not-manager" => format!("{state}; this node reads only the labels of its own containers"),
+        None => state.clone(),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -135,6 +144,18 @@ mod tests {
             assert!(text.contains(part), "{text}");
         }
         assert!(!text.contains("leader:"), "{text}");
+    }
+
+    #[test]
+    fn the_swarm_state_is_printed_with_its_meaning() {
+        for (swarm, line) in [
+            (json!({ "state": "watching" }), "watching\n"),
+            (json!({ "state": "not-manager" }), "not-manager; this node reads only the labels of its own containers\n"),
+            (json!({ "state": "unreachable", "error": "permission denied" }), "unreachable; permission denied\n"),
+        ] {
+            let text = render(&serde_json::from_value(json!({ "swarm": swarm })).expect("a status"));
+            assert!(text.contains(&format!("swarm:        {line}")), "{text}");
+        }
     }
 
     #[test]
