@@ -2,6 +2,7 @@
 
 use std::pin::Pin;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -10,7 +11,7 @@ use tokio::time::{Instant, Sleep, sleep};
 
 use crate::codec::{Decoder, Framing, Malformed, Step};
 use crate::net::buffer::poll_more;
-use crate::net::spool::{MEMORY_BYTES_MAX, Spool};
+use crate::net::spool::{MEMORY_BYTES_MAX, Spool, Storage};
 use crate::route::RouteDocument;
 use crate::route::buffering::Buffering;
 use crate::upstream::connection::Connection;
@@ -23,8 +24,9 @@ const SMALL_BYTES_MAX: u64 = 32 << 20;
 /// A client that takes the response within this time of its first stall costs no file.
 const DELAY: Duration = Duration::from_millis(100);
 
-/// Until the next try, if the node's limit is reached.
-const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// Until the next try, if the node's limit is reached. It doubles, because thousands of responses may wait.
+const RETRY_INTERVAL_MIN: Duration = Duration::from_secs(1);
+const RETRY_INTERVAL_MAX: Duration = Duration::from_secs(16);
 
 /// Otherwise the streams of one HTTP/2 or HTTP/3 connection could fill the node's buffers.
 const PER_CONNECTION_MAX: usize = 6;
@@ -62,6 +64,7 @@ pub(super) struct ReadAhead {
     limit: u64,
     has_length: bool,
     delay: Pin<Box<Sleep>>,
+    retry_interval: Duration,
     /// Runs ahead of the client's decoder to find the end of the body.
     decoder: Decoder,
     undecoded: BytesMut,
@@ -73,7 +76,16 @@ pub(super) struct ReadAhead {
 impl ReadAhead {
     pub(super) fn new(limit: u64, has_length: bool) -> ReadAhead {
         let (delay, decoder) = (Box::pin(sleep(DELAY)), Decoder::new(Framing::None));
-        ReadAhead { limit, has_length, delay, decoder, undecoded: BytesMut::new(), room: 0, is_spooling: false }
+        ReadAhead {
+            limit,
+            has_length,
+            delay,
+            retry_interval: RETRY_INTERVAL_MIN,
+            decoder,
+            undecoded: BytesMut::new(),
+            room: 0,
+            is_spooling: false,
+        }
     }
 
     /// Ready once the upstream has nothing more to send. While the spool is full, the client's pace applies again.
@@ -87,7 +99,9 @@ impl ReadAhead {
     ) -> Poll<Ending> {
         let spool = match &mut upstream.spool {
             Some(spool) => spool,
-            none => none.insert(Box::new(ready!(self.poll_start(context, worker, &upstream.input, body)))),
+            none => {
+                none.insert(Box::new(ready!(self.poll_start(context, &worker.shared.spools, &upstream.input, body))))
+            }
         };
         loop {
             match self.decode() {
@@ -118,14 +132,20 @@ impl ReadAhead {
         ending != Ending::Failed && (self.decoder.is_end() || self.decoder.closed())
     }
 
-    fn poll_start(&mut self, context: &mut Context<'_>, worker: &Worker, input: &[u8], body: &Decoder) -> Poll<Spool> {
+    fn poll_start(
+        &mut self,
+        context: &mut Context<'_>,
+        storage: &Arc<Storage>,
+        input: &[u8],
+        body: &Decoder,
+    ) -> Poll<Spool> {
         if std::mem::take(&mut self.is_spooling) {
             // The client had caught up.
             self.delay.as_mut().reset(Instant::now() + DELAY);
         }
         loop {
             ready!(self.delay.as_mut().poll(context));
-            let mut spool = Spool::new(worker.shared.spools.clone());
+            let mut spool = Spool::new(storage.clone());
             // Reserved at once: parts of many responses would fill the disk and release no upstream.
             let rest = body.expects().saturating_sub(input.len() as u64).min(self.limit);
             if !self.has_length || rest <= MEMORY_BYTES_MAX as u64 || spool.reserve(rest).is_ok() {
@@ -133,7 +153,8 @@ impl ReadAhead {
                 (self.room, self.is_spooling) = (self.limit, true);
                 return Poll::Ready(spool);
             }
-            self.delay.as_mut().reset(Instant::now() + RETRY_INTERVAL);
+            self.delay.as_mut().reset(Instant::now() + self.retry_interval);
+            self.retry_interval = RETRY_INTERVAL_MAX.min(2 * self.retry_interval);
         }
     }
 
@@ -147,5 +168,35 @@ impl ReadAhead {
             self.undecoded = BytesMut::new();
         }
         Ok(self.decoder.is_end())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::poll_fn;
+
+    use tokio::time::timeout;
+
+    use super::*;
+    use crate::net::budget::Budget;
+    use crate::net::spool::Disk;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_response_without_space_retries_seldom_and_starts_once_there_is_some() {
+        const BYTES: u64 = 1 << 20;
+        let storage = Arc::new(Storage::new(Arc::new(Budget::unlimited(1)), 8));
+        storage.disk.store(Some(Arc::new(Disk { directory: std::env::temp_dir(), bytes_max: BYTES, reserve: 0 })));
+        let mut other = Spool::new(storage.clone());
+        assert_eq!(other.reserve(BYTES), Ok(()));
+
+        let (mut read_ahead, body, mut polls) = (ReadAhead::new(BYTES, true), Decoder::new(Framing::Length(BYTES)), 0);
+        let mut start = poll_fn(|context| {
+            polls += 1;
+            read_ahead.poll_start(context, &storage, &[], &body)
+        });
+        assert!(timeout(Duration::from_secs(60), &mut start).await.is_err());
+        drop(other);
+        assert!(timeout(RETRY_INTERVAL_MAX, &mut start).await.is_ok());
+        assert!(polls < 15, "{polls} polls");
     }
 }
