@@ -68,7 +68,7 @@ impl Front {
     }
 }
 
-async fn serve(request: Request<hyper::body::Incoming>) -> Response<Full<Bytes>> {
+pub async fn serve(request: Request<hyper::body::Incoming>) -> Response<Full<Bytes>> {
     match request.uri().path() {
         "/never" => std::future::pending().await,
         "/large" => Response::new(Full::from(LARGE.clone())),

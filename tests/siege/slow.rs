@@ -17,10 +17,11 @@ use tokio_util::sync::CancellationToken;
 use crate::HOST;
 use crate::cost::{Meter, descriptors};
 use crate::frame::{SETTINGS, frame, preface, request};
-use crate::front::{Front, LARGE_BYTES};
+use crate::front::{Front, LARGE_BYTES, serve};
 use crate::good::{CLIENTS, Good, Waits};
 use crate::options;
 use crate::support::https::Https;
+use crate::support::upstream::Upstream;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Kind {
@@ -103,7 +104,7 @@ impl Bystanders {
     }
 }
 
-/// Where the slow clients run. On the threads of the good ones, those would wait for them and not for the node.
+/// Where the slow clients and their upstream run. On the threads of the good ones, those would wait for them and not for the node.
 static ELSEWHERE: LazyLock<Runtime> =
     LazyLock::new(|| Builder::new_multi_thread().worker_threads(1).enable_all().build().expect("a thread can be had"));
 
@@ -129,6 +130,10 @@ async fn besiege(kinds: &[Kind], count: usize) -> Result<()> {
     let short = ["--body-timeout", &timeout, "--response-timeout", &timeout, "--idle-timeout", &timeout];
     let front = Front::with_flags(if options::soak().is_some() { &[] } else { &short }).await?;
     let (http, https) = (front.node.http, front.node.https);
+    let upstream = ELSEWHERE.spawn(Upstream::serve(serve)).await??;
+    for scheme in ["http", "https"] {
+        front.node.route(&format!("{HOST}:{scheme}/large/"), &upstream.url()).await?;
+    }
     let quiet = Bystanders::for_a_while(&front, options::sampling_time()).await?;
     let before = descriptors(front.pid()?)?;
 
