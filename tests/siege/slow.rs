@@ -223,6 +223,8 @@ async fn besiege(kinds: &[Kind], count: usize) -> Result<()> {
     }
     faults.truncate(10);
     ensure!(faults.is_empty(), "{}", faults.join("\n"));
+    // The node would keep idle connections to it.
+    drop(upstream);
     let after = crate::support::wait::until("the descriptors are free again", async || {
         let after = descriptors(front.pid()?)?;
         ensure!(after <= before + 64, "{before} before, {after} now");
