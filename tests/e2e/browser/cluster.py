@@ -276,6 +276,11 @@ def killed_nodes_are_seen(page):
     FIRST.kill()
     expect(page.get_by_role("alert")).to_contain_text("This node does not respond")
     expect(row(page, "shop.test")).to_be_visible()
+    # Chromium loads the tab's icon again for each page, which must not need the node.
+    for fragment in "/certificates", "/keys", "/routes":
+        with page.expect_event("requestfailed"):
+            go(page, fragment)
+        expect(page).to_have_title(f"{fragment[1:].title()} · Roo")
 
 
 run(

@@ -131,7 +131,7 @@ def run(*steps, is_strict=True):
         # Chromium logs every API error, and the steps provoke some.
         is_api_error = "Failed to load resource" in message.text and "/roo/ui/" not in message.location["url"]
         if message.type == "error" and not is_api_error:
-            faults.append(message.text)
+            faults.append(f"{message.text} at {message.location['url']}")
 
     def on_request(request):
         if not re.match(r"https?://(127\.0\.0\.\d+|dashboard\.localhost):\d+/", request.url):
