@@ -139,7 +139,7 @@ function sidebar(session, active) {
     h(
       "footer",
       session.login || session.admin
-        ? h("span.user", { title: session.name }, session.login ? session.name : "No login needed")
+        ? h("span.user", { title: session.name }, session.login ? session.name : "Login is off")
         : h("span.user", button("Log in", offerLogin)),
       tool("keyboard", "Keyboard shortcuts", () => showShortcuts(SECTIONS)),
       tool("theme", "Switch between light and dark", toggleTheme),
