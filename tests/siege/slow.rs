@@ -221,8 +221,6 @@ async fn besiege(kinds: &[Kind], count: usize) -> Result<()> {
             faults.push(format!("{kind}: closed {first:?} to {last:?} after, due at {due:?}"));
         }
     }
-    faults.truncate(10);
-    ensure!(faults.is_empty(), "{}", faults.join("\n"));
     // The node would keep idle connections to it.
     drop(upstream);
     let after = crate::support::wait::until("the descriptors are free again", async || {
@@ -230,7 +228,12 @@ async fn besiege(kinds: &[Kind], count: usize) -> Result<()> {
         ensure!(after <= before + 64, "{before} before, {after} now");
         Ok(after)
     });
-    println!("{before} descriptors before, {} after", after.await?);
+    match after.await {
+        Ok(after) => println!("{before} descriptors before, {after} after"),
+        Err(fault) => faults.insert(0, format!("{fault:#}")),
+    }
+    faults.truncate(10);
+    ensure!(faults.is_empty(), "{}", faults.join("\n"));
     Ok(())
 }
 
