@@ -11,7 +11,7 @@ use tokio::time::{Instant, Sleep, sleep};
 
 use crate::codec::{Decoder, Framing, Malformed, Step};
 use crate::net::buffer::poll_more;
-use crate::net::spool::{MEMORY_BYTES_MAX, Spool, Storage};
+use crate::net::spool::{Full, MEMORY_BYTES_MAX, Spool, Storage};
 use crate::route::RouteDocument;
 use crate::route::buffering::Buffering;
 use crate::upstream::connection::Connection;
@@ -113,8 +113,17 @@ impl ReadAhead {
             }
             let expected = if self.has_length { self.decoder.expects() } else { u64::MAX };
             let wanted = expected.min(self.room).min(MEMORY_BYTES_MAX as u64) as usize;
-            if wanted == 0 || ready!(spool.poll_ready(context, wanted)).is_err() {
+            if wanted == 0 {
                 return Poll::Pending;
+            }
+            match ready!(spool.poll_ready(context, wanted)) {
+                Ok(()) => {}
+                Err(Full::Limit) => {
+                    ready!(self.delay.as_mut().poll(context));
+                    self.back_off();
+                    continue;
+                }
+                Err(Full::Disk) => return Poll::Pending,
             }
             let mut read = BytesMut::new();
             match ready!(poll_more(context, &mut upstream.stream, &mut read, wanted)) {
@@ -153,9 +162,13 @@ impl ReadAhead {
                 (self.room, self.is_spooling) = (self.limit, true);
                 return Poll::Ready(spool);
             }
-            self.delay.as_mut().reset(Instant::now() + self.retry_interval);
-            self.retry_interval = RETRY_INTERVAL_MAX.min(2 * self.retry_interval);
+            self.back_off();
         }
+    }
+
+    fn back_off(&mut self) {
+        self.delay.as_mut().reset(Instant::now() + self.retry_interval);
+        self.retry_interval = RETRY_INTERVAL_MAX.min(2 * self.retry_interval);
     }
 
     /// Returns whether the body has ended.

@@ -85,6 +85,30 @@ async fn any_framing_is_read_ahead_and_no_truncation_is_hidden() {
 }
 
 #[tokio::test]
+async fn a_response_without_a_length_is_read_ahead_once_there_is_space() {
+    // The buffers of a client take less than half of it, so there is space for only one response.
+    const LARGE: usize = 2 * BYTES;
+    let chunked = format!("Transfer-Encoding: chunked\r\n\r\n{LARGE:x}\r\n");
+    for (version, head, end) in
+        [(1, chunked.as_str(), "\r\n0\r\n\r\n"), (2, "\r\n", ""), (3, &chunked, "\r\n0\r\n\r\n")]
+    {
+        let (upstream, released) = sending(head, &content(LARGE), end).await;
+        let (bench, directory) = start(Config::default(), &json!({"to": upstream.url()}));
+        bench.control.set_buffer_directory(directory.path().into(), LARGE as u64, 0);
+        let first = Call::get(&bench, version).await;
+        until("the first is released", || released.load(SeqCst) == 1).await;
+        let second = Call::get(&bench, version).await;
+        until("the space is used up", || bench.control.buffered_bytes() > LARGE as u64 - (64 << 10)).await;
+        // Lets the last write end, which would wake the response.
+        tokio::time::sleep(Duration::from_millis(200)).await;
+        assert_eq!(released.load(SeqCst), 1, "{version}");
+        assert!(first.response().await.1 == Some(content(LARGE)), "{version}");
+        until("the second is released", || released.load(SeqCst) == 2).await;
+        assert!(second.response().await.1 == Some(content(LARGE)), "{version}");
+    }
+}
+
+#[tokio::test]
 async fn a_compressed_response_is_read_ahead() {
     let mut body = vec![0; BYTES];
     fastrand::Rng::with_seed(1).fill(&mut body);
