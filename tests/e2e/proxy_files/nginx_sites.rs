@@ -57,6 +57,11 @@ const SITES: &[(&str, &[(&str, &str)])] = &[
     ),
     ("root HERE/www; error_page 404 =200 /index.html;", &[("/cart", "/index.html"), ("/a.txt", "/a.txt")]),
     ("error_page 418 = @app; return 418; location @app { proxy_pass http://UPSTREAM0; }", &[("/a?b", "/a?b")]),
+    (
+        "satisfy any; allow 127.0.0.3; deny all; auth_basic a; location / { try_files $uri @app; }
+        location @app { proxy_pass http://UPSTREAM0; }",
+        &[("/a", "by 0"), ("/a.txt", "disk")],
+    ),
     // Links and aliases.
     ("index index.php; FRONT SCRIPTS", &[("/storage/a.txt", "kept")]),
     (r"location ~ ^/files/(.+)\.text$ { alias HERE/www/api/$1.txt; }", &[("/files/v1/a.text", "/api/v1/a.txt")]),
@@ -128,6 +133,34 @@ async fn nginx_sites_import_without_a_warning_and_answer_alike() -> Result<()> {
         }
     }
     ensure!(faults.is_empty(), "{}\n{}", faults.join("\n"), pair.report);
+    Ok(())
+}
+
+#[tokio::test]
+async fn an_address_that_skips_one_password_does_not_skip_that_of_the_next_location() -> Result<()> {
+    let backends = Backends::start("nginx").await?;
+    let ways = [
+        ("try_files $uri @app;", "/none"),
+        ("try_files $uri /index.php;", "/none"),
+        ("error_page 404 = @app;", "/none"),
+        ("index index.php;", "/"),
+    ];
+    let server = |(at, (way, _)): (usize, &(&str, _))| {
+        format!(
+            r"server {{ listen @MAIN@; server_name s{at}.test; root HERE/php; auth_basic a; satisfy any;
+            location / {{ allow 127.0.0.3; deny all; {way} }}
+            location @app {{ proxy_pass http://UPSTREAM0; }} location ~ \.php$ {{ {NGINX_PHP} }} }}"
+        )
+    };
+    let config = nginx_start() + &ways.iter().enumerate().map(server).collect::<String>() + "}";
+    let pair = Pair::start(&backends, "nginx", &config).await?;
+    for (at, (way, target)) in ways.iter().enumerate() {
+        for (headers, status) in [(String::new(), 401), (format!("Authorization: {AS_ANN}\r\n"), 200)] {
+            let request = Request { headers, client: 3, ..Request::get(&format!("s{at}.test"), target) };
+            let (expected, got) = pair.both(&request).await?;
+            ensure!((expected.status, got.status) == (status, status), "{way} {expected:?} {got:?}\n{}", pair.report);
+        }
+    }
     Ok(())
 }
 

@@ -11,7 +11,7 @@ use super::State;
 use super::syntax::Directive;
 use crate::import::condition::{Condition, NEVER};
 use crate::import::rule::{self, Outcome};
-use crate::import::{push, quoted};
+use crate::import::{push, quoted, remove};
 
 /// The limit of a route document.
 const NETWORKS_MAX: usize = 2048;
@@ -61,15 +61,27 @@ impl State<'_> {
             }
         }
         self.context.spend(allowed.len() + denied.len())?;
-        self.guards = guards.clone();
-        password.iter().for_each(|auth| self.guards["auth"] = auth.clone());
-        let (location, content) = (self.location(), self.content()?);
-        let behind = |guards: &Value| {
-            Ok(rule::edit(content.clone(), |document| rule::guarded(document, guards).map_err(|it| location.fault(it))))
-        };
-        let open = behind(&guards);
         password.into_iter().for_each(|auth| guards["auth"] = auth);
-        Ok(rule::choose(vec![(without_password, open)], behind(&guards)))
+        self.guards = guards;
+        if without_password == NEVER {
+            return self.guarded_content();
+        }
+        // A location that the content redirects to may ask these clients for a password.
+        let open = |state: Self| Self { skips_auth: true, ..state }.guarded_content();
+        self.branch(without_password, open, Self::guarded_content)
+    }
+
+    fn guarded_content(self) -> Outcome {
+        let (location, guards) = (self.location(), self.enforced_guards());
+        Ok(rule::edit(self.content()?, |document| rule::guarded(document, &guards).map_err(|it| location.fault(it))))
+    }
+
+    pub(super) fn enforced_guards(&self) -> Value {
+        let mut guards = self.guards.clone();
+        if self.skips_auth {
+            remove(&mut guards, "auth");
+        }
+        guards
     }
 
     pub(super) fn read(&self, directive: &Directive) -> Result<String, String> {

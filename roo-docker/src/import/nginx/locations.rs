@@ -195,7 +195,7 @@ impl<'a> State<'a> {
 
     /// Goes on in the last of these locations, or in the server.
     pub(super) fn enter(mut self, blocks: Vec<&'a Directive>) -> Outcome {
-        (self.blocks, self.is_rewritten, self.guards) = (blocks, false, json!({}));
+        (self.blocks, self.is_rewritten, self.guards, self.skips_auth) = (blocks, false, json!({}), false);
         let location = self.location();
         if let Some(internal) = self.get("internal").filter(|_| !self.is_internal) {
             // The others are the targets of error pages, rewrites and subrequests.

@@ -191,10 +191,10 @@ impl State<'_> {
 
     /// One rule has one set of guards, so those of `other` apply to all its requests.
     pub(super) fn with_guards_of(&self, document: Value, other: &Value, cause: &Directive) -> Result<Value, String> {
-        let mut added = json!({});
+        let (mut added, enforced) = (json!({}), self.enforced_guards());
         for name in GUARDS.into_iter().chain(LIMITS) {
             let (own, theirs) = (document.get(name), other.get(name));
-            if own.or(self.guards.get(name)) == theirs || own.or(theirs).is_none() {
+            if own.or(enforced.get(name)) == theirs || own.or(theirs).is_none() {
                 continue;
             }
             theirs.into_iter().for_each(|value| added[name] = value.clone());

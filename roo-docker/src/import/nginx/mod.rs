@@ -131,6 +131,8 @@ struct State<'a> {
     followed: Vec<&'a Directive>,
     /// The guards and limits of the location, once it is admitted.
     guards: Value,
+    /// Whether `satisfy any` has admitted it by its address.
+    skips_auth: bool,
 }
 
 const DEPTH_MAX: usize = 32;

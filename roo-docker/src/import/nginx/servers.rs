@@ -134,11 +134,11 @@ fn serve<'a>(context: &'a Context<'a>, http: &'a Http, origin: &'a Origin, serve
     directives::check(context, &http.settings)?;
     directives::check(context, &server.block)?;
     let (blocks, request, variables, followed, guards, searches, depth) = Default::default();
-    let [is_rewritten, is_internal, is_subrequest, has_query_in_path] = [false; 4];
+    let [is_rewritten, is_internal, is_subrequest, has_query_in_path, skips_auth] = [false; 5];
     #[rustfmt::skip]
     let state = State {
         context, http, origin, server, blocks, request, variables, followed, guards, searches, depth,
-        is_rewritten, is_internal, is_subrequest, has_query_in_path,
+        is_rewritten, is_internal, is_subrequest, has_query_in_path, skips_auth,
     };
     if origin.is_https && state.is("ssl_reject_handshake", "on") {
         return state.answer(rule::status(403));
