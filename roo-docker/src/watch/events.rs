@@ -3,7 +3,7 @@
 
 use crate::engine::Engine;
 use crate::engine::model::ContainerEvent;
-use crate::watch::containers::SWARM_TASK;
+use crate::watch::container_services::SWARM_TASK;
 use crate::watch::replicas;
 
 /// A task of this machine that ends or is ill: it is to get nothing new.

@@ -2,6 +2,7 @@
 
 pub(crate) mod backoff;
 pub(crate) mod config;
+mod container_services;
 pub(crate) mod containers;
 mod details;
 pub(crate) mod environments;

@@ -7,7 +7,7 @@ use crate::engine::model::container::Listed;
 use crate::labels;
 use crate::snapshot::{Problem, Severity};
 use crate::translate::LabelSources;
-use crate::watch::containers::SWARM_TASK;
+use crate::watch::container_services::SWARM_TASK;
 use crate::watch::events::Stopping;
 
 const SERVICE: &str = "com.docker.compose.service";
