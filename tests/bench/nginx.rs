@@ -4,15 +4,13 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use anyhow::Result;
-use tokio::process::Command;
 
 use crate::certificate::Certificate;
 use crate::peers::Peer;
 use crate::proxy::{BODY, Front, LARGE_BYTES, LARGE_PATH, Logs, log_file};
 use crate::server::Server;
 use crate::support::context::Context;
-use crate::support::process::Process;
-use crate::{peers, ports, program};
+use crate::{peers, ports, program, support};
 
 /// The service: answers every request with [`BODY`].
 pub struct Service {
@@ -115,31 +113,7 @@ pub fn version(nginx: &Path) -> String {
     program::version(nginx, "-v")
 }
 
-/// Starts it with one worker and `servers` in its configuration, everything it writes under `name`.
-/// `user` applies only if root starts it; another user might not be able to read the files under `context`.
+/// As [`support::nginx::spawn`], with 4,096 connections.
 pub fn spawn(context: &Context, nginx: &Path, name: &str, servers: &str) -> Result<Server> {
-    let dir = context.path(name);
-    std::fs::create_dir(&dir)?;
-    let config = format!(
-        "daemon off;
-         user root root;
-         worker_processes 1;
-         pid pid;
-         error_log stderr warn;
-         events {{ worker_connections 4096; }}
-         http {{
-           access_log off;
-           keepalive_requests 1000000000;
-           client_body_temp_path body;
-           proxy_temp_path proxy;
-           fastcgi_temp_path fastcgi;
-           scgi_temp_path scgi;
-           uwsgi_temp_path uwsgi;
-           {servers}
-         }}"
-    );
-    std::fs::write(dir.join("nginx.conf"), config)?;
-    let mut command = Command::new(nginx);
-    command.arg("-e").arg("stderr").arg("-p").arg(&dir).arg("-c").arg("nginx.conf");
-    Ok(Process::spawn(command, &context.path(&format!("{name}.log")))?.into())
+    support::nginx::spawn(context, nginx, name, 4096, servers)
 }

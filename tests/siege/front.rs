@@ -1,5 +1,6 @@
 //! The node under siege, and a service behind it.
 
+use std::net::SocketAddr;
 use std::sync::LazyLock;
 
 use anyhow::{Context as _, Result, ensure};
@@ -20,6 +21,13 @@ pub struct Front {
     pub https: Https,
     _services: [Upstream; 3],
     _context: Context,
+}
+
+/// The addresses of a proxy, and a client that trusts its certificate.
+pub struct Listeners {
+    pub http: SocketAddr,
+    pub https: SocketAddr,
+    pub tls: Https,
 }
 
 /// The same service by HTTP/2.
@@ -61,6 +69,10 @@ impl Front {
         let metrics = self.node.api.get("/metrics").await?.text();
         let values = metrics.lines().filter_map(|line| line.strip_prefix(name)?.rsplit(' ').next()?.parse().ok());
         values.reduce(|sum: f64, value| sum + value).with_context(|| format!("no {name} in {metrics}"))
+    }
+
+    pub fn listeners(&self) -> Listeners {
+        Listeners { http: self.node.http, https: self.node.https, tls: self.https.clone() }
     }
 
     pub fn pid(&self) -> Result<u32> {

@@ -13,7 +13,7 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use crate::HOST;
-use crate::front::Front;
+use crate::front::Listeners;
 use crate::support::api::request;
 use crate::support::https::Https;
 
@@ -42,9 +42,9 @@ impl Good {
     }
 
     /// One that makes a new connection with a full handshake for each request, and waits for all of that.
-    pub fn newcomer(front: &Front) -> Good {
+    pub fn newcomer(proxy: &Listeners) -> Good {
         let (stop, mut clients) = (CancellationToken::new(), JoinSet::new());
-        clients.spawn(newcomer(front.https.clone(), front.node.https, stop.clone()));
+        clients.spawn(newcomer(proxy.tls.clone(), proxy.https, stop.clone()));
         Good { stop, clients }
     }
 

@@ -14,10 +14,12 @@ mod front;
 mod good;
 mod http2;
 mod http3;
+mod nginx;
 mod noise;
 mod options;
 mod quorum;
 mod slow;
+mod slow_clients;
 
 use roo_test_support::{self as support, cpu, frame, http3_client, shim};
 

@@ -15,6 +15,7 @@ pub mod frame;
 pub mod http3_client;
 pub mod https;
 pub mod knot;
+pub mod nginx;
 mod node_calls;
 pub mod page;
 pub mod pebble;
