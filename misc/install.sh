@@ -113,7 +113,9 @@ fi
 
 if [ "$task" = deny ]; then
   for tool in cargo-deny cargo-semver-checks; do
-    has "$tool" || has "$tools/$tool/bin/$tool" || cargo install --locked --quiet --debug "$tool"
+    # The debug profile of cargo-semver-checks would optimise its 400 dependencies.
+    has "$tool" || has "$tools/$tool/bin/$tool" ||
+      cargo install --locked --quiet --debug --config 'profile.dev.package."*".opt-level=0' --config profile.dev.debug=false "$tool"
   done
 fi
 
