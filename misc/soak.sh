@@ -64,10 +64,10 @@ beside() {
   ROO_RELEASED_BIN=$PWD/target/released/$1.bin cargo_test --test e2e -- --ignored "$2"
 }
 
-# The package under systemd and the image on a current Docker, each upgraded from 0.3.0.
+# The package under systemd and the image on a current Docker, each upgraded from the last release.
 shipped() {
-  local old=$PWD/target/released/e8466bc0
-  build_release e8466bc0 && tests/shipped/run.sh "${ROO_BIN:-target/release/roo}" "$old.bin" "$old"
+  local old=$PWD/target/released/874dbade
+  build_release 874dbade && tests/shipped/run.sh "${ROO_BIN:-target/release/roo}" "$old.bin" "$old"
 }
 
 # The release build, from nothing and on two cores, fits in 3 GB, and its binary keeps the limits for instructions.
