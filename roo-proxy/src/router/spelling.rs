@@ -101,8 +101,10 @@ pub(super) fn folded(path: &str) -> String {
 /// One thing that some upstreams do to a path.
 type Step = fn(&[u8]) -> Vec<u8>;
 
-const STEPS: [Step; 10] = [
+const STEPS: [Step; 11] = [
     |path| decode(path, |_| true),
+    // After an upstream's last decoding, a `%` is text.
+    |path| decode(path, |byte| byte != b'%'),
     |path| decode(path, |byte| !matches!(byte, b'/' | b'\\')),
     |path| decode(path, |byte| byte.is_ascii_alphanumeric() || b"-._~".contains(&byte)),
     |path| path.iter().map(|byte| if *byte == b'\\' { b'/' } else { *byte }).collect(),
