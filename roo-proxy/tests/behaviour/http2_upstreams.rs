@@ -754,7 +754,8 @@ async fn many_requests_with_large_tokens_are_no_flood() {
         }
     })
     .await;
-    let bench = bench(upstream.h2c());
+    // The upstream shares this thread with the client, so its handshake waits until 2.4 MB of headers are encoded.
+    let bench = bench(format!(r#"{{"to": "{}", "connect_timeout": "{}s"}}"#, upstream.h2c(), SOON.as_secs()));
     let two = bench.https2("shop.test").await;
     let requests = (0..100).map(async |_| {
         let mut request = request2("GET", "shop.test", "/");
