@@ -244,8 +244,13 @@ impl Case {
         let target = expected.served.as_ref().and_then(|(_, target)| target.split('?').next());
         let directory = format!("{path}/");
         let others = match got.status {
-            308 => [Some(directory.as_str()), None, None],
-            _ => [path.strip_suffix('/'), target, expected.handler().strip_prefix("served by ")],
+            308 => [Some(directory.as_str()), None, None, None],
+            _ => [
+                path.strip_suffix('/'),
+                path.strip_suffix("index.html"),
+                target,
+                expected.handler().strip_prefix("served by "),
+            ],
         };
         let headers = headers.replace(&format!("Authorization: {AS_ANN}\r\n"), "");
         for other in others.into_iter().flatten().filter(|other| other.starts_with('/') && other != path) {
