@@ -7,6 +7,8 @@ use anyhow::{Result, ensure};
 use futures_util::future::join_all;
 use quinn::ClientConfig;
 use tokio::net::UdpSocket;
+use tokio::runtime::Builder;
+use tokio::task::spawn_blocking;
 
 use crate::cost::Meter;
 use crate::front::Front;
@@ -115,24 +117,27 @@ async fn slow_clients_time_out_and_hold_bounded_memory() -> Result<()> {
     let (config, good) = (h3::with_window(config, 1_000), Good::start(front.node.http));
     let connections = if options::soak().is_some() { 50 } else { 1 };
     let meter = Meter::of(front.pid()?)?;
-    let slow_client = async |(name, bytes, ends): &(&str, Vec<u8>, bool)| {
-        let client = Client::connect(&config, front.node.https, HOST).await?;
-        let mut streams = Vec::new();
-        for _ in 0..SLOW_STREAMS {
-            let Some(mut stream) = client.try_open(bytes).await else { break };
-            if *ends {
-                stream.finish();
+    let address = front.node.https;
+    let slow_clients = async move || {
+        let slow_client = async |(name, bytes, ends): &(&str, Vec<u8>, bool)| {
+            let client = Client::connect(&config, address, HOST).await?;
+            let mut streams = Vec::new();
+            for _ in 0..SLOW_STREAMS {
+                let Some(mut stream) = client.try_open(bytes).await else { break };
+                if *ends {
+                    stream.finish();
+                }
+                streams.push(stream);
             }
-            streams.push(stream);
-        }
-        let code = client.closed().await;
-        ensure!(code == h3::NO_ERROR, "{name}: code {code:#x}");
-        Ok(())
+            let code = client.closed().await;
+            ensure!(code == h3::NO_ERROR, "{name}: code {code:#x}");
+            Ok(())
+        };
+        let ended = join_all(kinds.iter().cycle().take(kinds.len() * connections).map(slow_client)).await;
+        ended.into_iter().collect::<Result<()>>()
     };
-    join_all(kinds.iter().cycle().take(kinds.len() * connections).map(slow_client))
-        .await
-        .into_iter()
-        .collect::<Result<()>>()?;
+    // On this thread they would delay the upstream and the good clients beyond the timeouts.
+    spawn_blocking(move || Builder::new_current_thread().enable_all().build()?.block_on(slow_clients())).await??;
     let cost = meter.read()?;
     println!("{connections} connections of each kind: {cost}");
     ensure!(cost.memory < SLOW_MEMORY_MAX * connections as u64, "{cost}");
