@@ -53,6 +53,9 @@ async fn another_reading_that_leads_to_a_protected_rule_is_refused() {
     ] {
         expect(&bench, &[(&format!("GET {target}"), AMBIGUOUS)]).await;
     }
+    for target in ["/100%25", "/admin/public/50%25off", "/admin/public/a%2520b", "/x/https%253A%252F%252Fa.test"] {
+        assert_eq!(crate::client::status(&send(&bench, &format!("GET {target}")).await), 200, "{target}");
+    }
     let cases = [
         ("GET /%61dmin", "403"),
         ("GET /admin/../x", "403"),
