@@ -8,9 +8,9 @@ use futures_util::future::LocalBoxFuture;
 use tokio::sync::Mutex;
 use tokio::task::yield_now;
 
-/// Input that a response compresses before it first waits. Most pages never do.
+/// What a response compresses or reads ahead before it first waits. Most pages never do.
 const FIRST_TURN_BYTES: usize = 64 * 1024;
-/// Input of each further turn: about 0.3 ms of gzip.
+/// The same for each further turn: about 0.3 ms of gzip.
 const TURN_BYTES: usize = 32 * 1024;
 
 thread_local! {
@@ -25,7 +25,8 @@ pub(crate) fn yield_to_sockets<T>(context: &mut Context<'_>) -> Poll<T> {
     Poll::Pending
 }
 
-/// Paces the compression of one response. All large responses of a worker together get one turn per poll of the sockets.
+/// Paces the compression or the read-ahead of one response. All large responses of a worker together get one turn per poll
+/// of the sockets.
 pub(crate) struct Turns {
     bytes_left: usize,
     waiting: Option<LocalBoxFuture<'static, ()>>,
@@ -36,7 +37,7 @@ impl Turns {
         Turns { bytes_left: FIRST_TURN_BYTES, waiting: None }
     }
 
-    /// Ready if more input may be compressed. After `Pending`, the caller must call it again when it is woken, or drop it,
+    /// Ready if more input may be processed. After `Pending`, the caller must call it again when it is woken, or drop it,
     /// since other responses wait behind it.
     pub(crate) fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<()> {
         if self.bytes_left == 0 {

@@ -116,6 +116,7 @@ impl ReadAhead {
                 }
                 Ok(true) | Err(_) => return Poll::Ready(Ending::Closed),
             }
+            ready!(spool.turns.poll_ready(context));
             let space = match ready!(spool.poll_ready(context)) {
                 Ok(space) => space,
                 Err(Full::Body) => return Poll::Pending,
@@ -133,6 +134,7 @@ impl ReadAhead {
                 Err(_) => return Poll::Ready(Ending::Failed),
             }
             spool.push(&read);
+            spool.turns.spend(read.len());
             self.undecoded.unsplit(read);
         }
     }
@@ -189,6 +191,8 @@ impl ReadAhead {
 mod tests {
     use std::future::poll_fn;
 
+    use futures_util::future::join_all;
+    use tokio::task::yield_now;
     use tokio::time::timeout;
 
     use super::*;
@@ -212,5 +216,32 @@ mod tests {
         drop(other);
         assert!(timeout(RETRY_INTERVAL_MAX, &mut start).await.is_ok());
         assert!(polls < 15, "{polls} polls");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn all_responses_together_get_one_read_per_poll_of_the_sockets() {
+        const READ: u64 = SMALL_BODY_BYTES as u64;
+        const RESPONSES: u64 = 8;
+        const BYTES: u64 = 4 * READ;
+        let storage = Arc::new(Storage::new(Arc::new(Budget::unlimited(1)), 8));
+        let responses = join_all((0..RESPONSES).map(|_| async {
+            let (mut read_ahead, body) = (ReadAhead::new(BYTES, true), Decoder::new(Framing::Length(BYTES)));
+            let mut spool = Spool::new(storage.clone(), Purpose::ReadAhead, BYTES);
+            read_ahead.decoder = body;
+            let ending = poll_fn(|context| read_ahead.poll_fill(context, &mut spool, &mut tokio::io::repeat(0))).await;
+            assert!(ending == Ending::Complete);
+            spool
+        }));
+        let other_connection = async {
+            // The first read of each response does not wait.
+            let mut allowed = RESPONSES * READ;
+            while allowed < RESPONSES * BYTES {
+                assert!(storage.memory_bytes() <= allowed, "{} bytes instead of {allowed}", storage.memory_bytes());
+                yield_now().await;
+                allowed += READ;
+            }
+        };
+        let (_spools, ()) = tokio::join!(biased; responses, other_connection);
+        assert_eq!(storage.memory_bytes(), RESPONSES * BYTES);
     }
 }
