@@ -8,6 +8,7 @@ IMAGE ?= roo:latest
 
 # rustc's allocator returns freed memory sooner, which lowers the peak of the build.
 build: export MALLOC_CONF = narenas:1,dirty_decay_ms:1000,background_thread:true
+build: export RUSTC_WRAPPER ?= $(CURDIR)/misc/rustc-wrapper.sh
 build:
 	ROO_COMMIT=$$(git rev-parse --short HEAD 2>/dev/null || echo unknown) $(CARGO) build --release --locked -p roo
 	misc/strip.sh $(BIN) $(BIN).stripped && mv $(BIN).stripped $(BIN)
