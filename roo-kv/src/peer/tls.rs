@@ -87,6 +87,8 @@ impl Credentials {
     /// Keeps the certificate fresh and follows the secrets until told to stop.
     pub(crate) async fn keep(self, stop: CancellationToken) {
         let mut secrets = self.keyring.follow();
+        // The secret may have changed since `new` signed the first certificate.
+        secrets.mark_changed();
         loop {
             tokio::select! {
                 // The sender lives as long as the keyring, which is held here.
@@ -319,6 +321,17 @@ mod tests {
         credentials.shown.send_modify(|shown| shown.made -= RENEW_AFTER);
         tokio::time::sleep(LOOK_EVERY).await;
         assert!(!Arc::ptr_eq(&before, &credentials.server()));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_secret_adopted_before_the_renewal_task_starts_is_used() {
+        let dir = tempfile::tempdir().unwrap();
+        let (keyring, node) = credentials(dir.path(), 1);
+        let (_, peer) = credentials(&dir.path().join("peer"), 2);
+        keyring.adopt(&secret(2)).unwrap();
+        tokio::spawn(node.clone().keep(CancellationToken::new()));
+        tokio::time::sleep(LOOK_EVERY / 2).await;
+        assert!(meet(&node, &peer).await && meet(&peer, &node).await);
     }
 
     #[tokio::test]

@@ -55,6 +55,8 @@ impl ApiTls {
     /// Keeps the certificate fresh and follows the secrets and the names of the node until told to stop.
     pub(crate) async fn keep(self, stop: CancellationToken) {
         let (mut secrets, mut status) = (self.store.keyring().follow(), self.store.status_changes());
+        // The secret may have changed since `new` signed the first certificate.
+        secrets.mark_changed();
         loop {
             let due = tokio::select! {
                 // Both senders live as long as the store, which is held here.
@@ -126,7 +128,34 @@ fn names(listen: IpAddr, advertised: &str) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
+    use futures_util::FutureExt;
+    use roo_kv::Secret;
+    use tokio::net::TcpListener;
+
     use super::*;
+    use crate::cli::tls::{connector, trust_secrets};
+    use crate::store::testing;
+
+    #[tokio::test]
+    async fn a_secret_that_changes_before_the_renewal_task_starts_is_used() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let secret = |name| Secret::from_text(&format!("the {name} secret of this test")).expect("a secret");
+        let store = testing::start(dir.path(), secret("old")).await;
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+        let address = listener.local_addr().expect("an address");
+        let tls = ApiTls::new(store.clone(), address).expect("a certificate");
+        store.keyring().accept(&secret("new")).expect("a writable directory");
+        // One poll, which runs the task until it waits.
+        assert!(tls.clone().keep(CancellationToken::new()).now_or_never().is_none());
+
+        let client = connector(trust_secrets(&[secret("new")]).expect("a CA")).expect("a connector");
+        let connect = async {
+            client.connect(api_ca::NAME.try_into().expect("a name"), TcpStream::connect(address).await?).await
+        };
+        let accept = async { tls.accept(listener.accept().await?.0).await };
+        tokio::try_join!(connect, accept).expect("a client with the new secret trusts the node");
+        store.shutdown().await;
+    }
 
     #[test]
     fn a_node_is_called_by_its_addresses() {
