@@ -369,6 +369,19 @@ fn unknown_names_in_the_environment_are_warned_about() {
 }
 
 #[test]
+fn an_unknown_variable_gets_a_suggestion_only_for_a_similar_name() {
+    let warnings = |name| resolve(&[], &[(name, "1")], &[]).expect("valid").warnings.concat();
+    for (name, meant) in
+        [("ROO_DSN", "ROO_DNS"), ("ROO_WILDCARDS", "ROO_ACME_WILDCARDS"), ("ROO_HTTP_PORT", "ROO_HTTP")]
+    {
+        assert!(warnings(name).ends_with(&format!("did you mean {meant}?")), "{}", warnings(name));
+    }
+    for name in ["ROO_COLOUR", "ROO_BANANA", "ROO_ZONE"] {
+        assert_eq!(warnings(name), format!("ignoring unknown environment variable {name}"));
+    }
+}
+
+#[test]
 fn the_dead_are_removed_after_ten_minutes_unless_said_otherwise() {
     assert_eq!(resolve(&[], &[], &[]).expect("valid").dead_after, Duration::from_secs(600));
     let config = resolve(&[("dead-after", "0")], &[("ROO_DEAD_AFTER", "1h")], &[]).expect("valid");
