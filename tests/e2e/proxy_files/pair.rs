@@ -108,7 +108,9 @@ impl Pair {
         } else {
             String::new()
         };
-        let report = roo.run(&format!("apply --from {proxy} imported --partial {flags}"), 0).await?;
+        // A debug build takes seconds of CPU time to compile the regular expressions of a generated file.
+        let line = format!("apply --from {proxy} imported --partial --timeout {}s {flags}", PATIENCE.as_secs());
+        let report = roo.run(&line, 0).await?;
         for (ports, port) in [(theirs, 0), (theirs, 1), (ours, 0), (ours, 1)] {
             let request = Request { port, host: format!("ready.test:@{port}"), ..Request::get("", "/") };
             until("the proxies serve both ports", async || {

@@ -93,20 +93,28 @@ async fn a_large_policy_gains_no_routes_past_the_limit() -> Result<()> {
     let node = capped(&context).await?;
     let values: Value = (0..8).map(|number| (format!("x-{number}"), json!("v".repeat(7900)))).collect();
     let policy = json!({ "headers": { "response": { "set": values } } });
-    call(&node.api, Method::PUT, "policies/wide", &policy.to_string(), 200).await?;
     let route = json!({ "to": "http://127.0.0.1:9", "policies": ["wide"] }).to_string();
-    for batch in 0..25 {
+    for batch in 0..212 {
+        // Writing a route with this policy is slow in a debug build. So the batches are small, and the policy is written
+        // as late as its size allows.
+        if batch == 100 {
+            call(&node.api, Method::PUT, "policies/wide", &policy.to_string(), 200).await?;
+        }
         let put =
             |number| json!({ "op": "put", "key": format!("com.roo.host:r{batch}-{number}.test:http"), "text": route });
-        let puts: Vec<Value> = (0..86).map(put).collect();
+        let puts: Vec<Value> = (0..10).map(put).collect();
         call(&node.api, Method::POST, "txn", &json!({ "success": puts }).to_string(), 200).await?;
     }
+    until("the node has loaded all routes", async || {
+        contains(&call(&node.api, Method::GET, "policies", "", 200).await?.to_string(), &[r#""used_by":2120"#])
+    })
+    .await?;
     let refused = call(&node.api, Method::PUT, "kv/com.roo.host:more.test:http", &route, 400).await?;
-    contains(&refused.to_string(), &["2151 routes", "128 MiB"])?;
+    contains(&refused.to_string(), &["2121 routes", "128 MiB"])?;
     let file = context.path("more.json");
     std::fs::write(&file, format!(r#"{{"routes": {{"more.test:http": {route}}}}}"#))?;
     let applied = cli::text(&cli::roo(Some(&node), &["apply", &file.to_string_lossy()]).await?);
-    contains(&applied, &["2151 routes", "128 MiB"])?;
+    contains(&applied, &["2121 routes", "128 MiB"])?;
     call(&node.api, Method::PUT, "kv/com.roo.host:r0-0.test:http", &route, 200).await?;
     Ok(())
 }
