@@ -7,9 +7,9 @@ use futures_util::FutureExt as _;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
-use tokio_util::task::TaskTracker;
 
 use super::RaftHandle;
+use crate::runtime::TaskTracker;
 use crate::types::error::Error;
 use crate::types::status::{Phase, Status};
 

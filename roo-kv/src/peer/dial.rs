@@ -14,12 +14,13 @@ use rustls::CertificateError;
 use tokio::runtime::Handle;
 use tokio_rustls::TlsConnector;
 use tokio_util::sync::CancellationToken;
-use tokio_util::task::{AbortOnDropHandle, TaskTracker};
+use tokio_util::task::AbortOnDropHandle;
 
 use super::names::Names;
 use super::rejections::Strangers;
 use super::server::Body;
 use super::tls::{Credentials, node_of, server_name};
+use crate::runtime::TaskTracker;
 use crate::types::id::NodeId;
 
 /// A connection without any answer for this long is given up.

@@ -11,10 +11,12 @@ mod raft;
 mod random;
 #[cfg(test)]
 mod simulated;
+mod tracker;
 
 pub(crate) use blocking::{blocking, computing};
 pub(crate) use raft::Runtime;
 pub(crate) use random::random;
+pub(crate) use tracker::TaskTracker;
 
 // For channels with thousands of receivers, where tokio's several wait lists reduce contention.
 #[cfg(test)]

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
 use openraft::{AsyncRuntime, OptionalSend, TokioInstant, TokioRuntime};
 use tokio::task::JoinHandle;
 
@@ -31,7 +32,8 @@ impl AsyncRuntime for Runtime {
         T: Future + OptionalSend + 'static,
         T::Output: OptionalSend + 'static,
     {
-        TokioRuntime::spawn(future)
+        // Boxed, so that Tokio's task code is compiled per output type, not per type of future.
+        TokioRuntime::spawn(future.boxed())
     }
 
     fn sleep(duration: Duration) -> Self::Sleep {

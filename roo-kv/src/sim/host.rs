@@ -8,7 +8,6 @@ use openraft::async_runtime::WatchReceiver;
 use openraft::storage::RaftLogStorage;
 use tokio::runtime::Runtime;
 use tokio_util::sync::CancellationToken;
-use tokio_util::task::TaskTracker;
 
 use super::client::Client;
 use super::damage::Damage;
@@ -24,7 +23,7 @@ use crate::node::join_policy::Clearance;
 use crate::peer::address_book::AddressBook;
 use crate::peer::identity::Identity;
 use crate::raft::LogId;
-use crate::runtime::set_disk_time;
+use crate::runtime::{TaskTracker, set_disk_time};
 use crate::snapshot::{LogMeter, Shelf};
 use crate::store::damage::LogCheck;
 use crate::store::data_dir::Opened;

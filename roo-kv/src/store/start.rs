@@ -8,7 +8,6 @@ use futures_util::future::BoxFuture;
 use openraft::SnapshotPolicy;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
-use tokio_util::task::TaskTracker;
 
 use super::Store;
 use super::config::Config;
@@ -37,7 +36,7 @@ use crate::node::{Lifecycle, MemberState, Node, RaftHandle};
 use crate::peer::{Credentials, Dial, Levels, Links, Names, Network, Spawner, Stalls, Strangers, TlsDialer, serve};
 use crate::raft::{ELECTION_MS, Machine, Raft};
 use crate::runtime::coalesce::Rounds;
-use crate::runtime::random;
+use crate::runtime::{TaskTracker, random};
 use crate::secret::keyring::Keyring;
 use crate::tasks::{
     catch_up, connectivity, disk_full, feature_level, history_compaction, leader, log_compaction, snapshot_repair,
