@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use super::attest::Orchestrator;
 use crate::node::Node;
 use crate::types::status::{Phase, Status};
-use crate::types::wait::{Installation, Wait};
+use crate::types::wait::{DEFAULT_PROGRAM, Installation, Wait};
 
 /// How long a response of the orchestrator is cached.
 const CACHE_TTL: Duration = Duration::from_secs(10);
@@ -49,7 +49,7 @@ impl Advice {
         loaded.unwrap_or_else(|| {
             let machine = address.map_or("this machine".to_owned(), |address| format!("the node at {address}"));
             let steps = format!("stop Roo on {machine}, empty its data directory, and start it again");
-            Installation::new(machine, "roo".to_owned(), steps)
+            Installation::new(machine, DEFAULT_PROGRAM.to_owned(), steps)
         })
     }
 
@@ -57,11 +57,11 @@ impl Advice {
     pub(crate) fn wait(&self, node: &Node) -> Option<Wait> {
         let status = node.lifecycle.status.borrow().clone();
         let wait = match &status.phase {
-            Phase::Forming { waiting_for } => Wait::parse(waiting_for),
+            Phase::Forming { .. } => node.member_state.reported_wait(),
             Phase::NoLeader => self.abandoned(node, &status).or_else(|| status.quorum_wait())?,
             Phase::Ready | Phase::Failed { .. } => return None,
         };
-        Some(Wait::new(wait.reason(), self.with_program(wait.fix())))
+        Some(wait.for_program(&self.installation(None).program))
     }
 
     /// A rescue of this node would leave two working clusters.
@@ -86,24 +86,22 @@ impl Advice {
     /// See [`Store::foreign_cluster_fix`](crate::Store::foreign_cluster_fix).
     pub(crate) fn foreign_cluster_fix(&self, address: &str) -> String {
         let steps = self.installation(Some(address)).reset_steps;
-        let fix = "keep one cluster; `roo status` on each node shows what its cluster holds";
-        format!("{}. To make that peer join this one, delete its data: {steps}", self.with_program(fix))
+        let program = self.installation(None).program;
+        format!(
+            "keep one cluster; `{program} status` on each node shows what its cluster holds. To make that peer join this \
+             one, delete its data: {steps}"
+        )
     }
 
     /// For an empty node whose peer at `address` is in a cluster without a quorum.
     pub(crate) async fn beside_survivor(&self, address: &str) -> Wait {
         self.load(Some(address)).await;
         let machine = self.installation(Some(address)).machine;
-        Wait::new(
+        Wait::with_command(
             format!("a leader to add this node: {machine} has the data of a cluster that has lost its quorum"),
-            format!(
-                "bring back the other voters of that cluster with their data. If their data is lost, run `roo rescue` on \
-                 {machine}; this node then joins it"
-            ),
+            "bring back the other voters of that cluster with their data. If their data is lost, run",
+            "rescue",
+            &format!("on {machine}; this node then joins it"),
         )
-    }
-
-    fn with_program(&self, fix: &str) -> String {
-        fix.replace("`roo ", &format!("`{} ", self.installation(None).program))
     }
 }

@@ -9,7 +9,7 @@ use super::Node;
 use crate::peer::Levels;
 use crate::types::id::NodeId;
 use crate::types::level::{FeatureLevels, MemberLevel};
-use crate::types::status::{Phase, Status};
+use crate::types::status::Status;
 use crate::types::wait::Wait;
 
 /// How long readiness waits for the level. It cannot rise while a member is down.
@@ -43,22 +43,17 @@ impl ReadinessGate {
         Self { levels, waiting_since: None, is_open: false }
     }
 
-    /// Takes readiness out of `status` while the level is expected to rise.
-    pub(super) fn apply(&mut self, status: &mut Status) {
+    /// The wait that delays the readiness in `status`, while the level is expected to rise.
+    pub(super) fn check(&mut self, status: &Status) -> Option<Wait> {
         if self.is_open || !status.is_ready() {
-            return;
+            return None;
         }
         let (cluster, own) = (self.levels.cluster(), self.levels.own().announced);
         let lags = |id: NodeId| self.levels.of(id).is_some_and(|announcement| announcement.announced <= cluster);
         let cannot_rise = own <= cluster || status.members.iter().any(|member| lags(member.id));
         let waited = self.waiting_since.get_or_insert_with(Instant::now).elapsed();
         self.is_open = cannot_rise || waited >= READINESS_DELAY_MAX;
-        if !self.is_open {
-            let wait = Wait::new(
-                format!("all members to confirm feature level {own}"),
-                "none is needed; this ends within seconds",
-            );
-            status.phase = Phase::Forming { waiting_for: wait.to_string() };
-        }
+        let fix = "none is needed; this ends within seconds";
+        (!self.is_open).then(|| Wait::new(format!("all members to confirm feature level {own}"), fix))
     }
 }

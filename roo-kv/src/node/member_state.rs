@@ -21,7 +21,10 @@ pub(crate) struct MemberState {
     /// The cluster has had other nodes, or held something that somebody would miss. Never taken back, as others count
     /// on it; so not said before it is certain.
     pub(crate) settled: AtomicBool,
+    /// What bootstrap waits for.
     pub(crate) waiting_for: Mutex<Wait>,
+    /// The wait of the latest [`Phase::Forming`](crate::Phase::Forming), which holds only its text.
+    reported_wait: Mutex<Wait>,
     /// What it may do to come into a cluster.
     clearance: Mutex<Clearance>,
 }
@@ -35,8 +38,18 @@ impl MemberState {
             excluded: AtomicBool::default(),
             settled: AtomicBool::default(),
             waiting_for: Mutex::new(Wait::brief(FIRST_WAIT)),
+            reported_wait: Mutex::new(Wait::brief(FIRST_WAIT)),
             clearance: Mutex::new(clearance),
         }
+    }
+
+    /// What the node waits for while its status is [`Phase::Forming`](crate::Phase::Forming).
+    pub(crate) fn reported_wait(&self) -> Wait {
+        self.reported_wait.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    pub(super) fn set_reported_wait(&self, wait: Wait) {
+        *self.reported_wait.lock().unwrap_or_else(PoisonError::into_inner) = wait;
     }
 
     /// Whether another cluster has to respect this node's.

@@ -33,7 +33,7 @@ impl Status {
     /// also considers foreign clusters and the installation.
     #[must_use]
     pub fn quorum_advice(&self) -> Option<String> {
-        Some(self.quorum_wait()?.to_string().trim_start_matches("a leader: ").to_owned())
+        Some(self.describe_quorum("")?.to_string())
     }
 
     /// How many voters this node reaches, and how many there are.
@@ -43,6 +43,11 @@ impl Status {
     }
 
     pub(crate) fn quorum_wait(&self) -> Option<Wait> {
+        self.describe_quorum("a leader: ")
+    }
+
+    /// Why this member has no leader, with `prefix` before the reason.
+    fn describe_quorum(&self, prefix: &str) -> Option<Wait> {
         if self.phase != Phase::NoLeader {
             return None;
         }
@@ -51,7 +56,7 @@ impl Status {
         if reachable >= needed {
             return Some(Wait::new(
                 format!(
-                    "a leader: no leader is elected, although {reachable} of {voters} voters responded in the last seconds"
+                    "{prefix}no leader is elected, although {reachable} of {voters} voters responded in the last seconds"
                 ),
                 "if this lasts, check their logs, their disks and the network between them. A voter with a damaged log \
                  does not vote",
@@ -59,12 +64,11 @@ impl Status {
         }
         let missing = self.members.iter().filter(|member| member.voter && !member.reachable);
         let missing: Vec<String> = missing.map(|member| format!("{} at {}", member.id, member.address)).collect();
-        Some(Wait::new(
-            format!("a leader: a quorum needs {needed} of {voters} voters, and this node reaches {reachable}"),
-            format!(
-                "bring back the missing nodes ({}); if they are gone for good, run `roo rescue` on one surviving node",
-                missing.join(", ")
-            ),
+        Some(Wait::with_command(
+            format!("{prefix}a quorum needs {needed} of {voters} voters, and this node reaches {reachable}"),
+            &format!("bring back the missing nodes ({}); if they are gone for good, run", missing.join(", ")),
+            "rescue",
+            "on one surviving node",
         ))
     }
 }

@@ -37,8 +37,12 @@ fn catch_up() -> Wait {
 }
 
 fn refill() -> Wait {
-    let fix = "start the other members; if they cannot elect a leader, run `roo rescue` on the node with the most data";
-    Wait::new("a leader to refill this node's damaged log", fix)
+    Wait::with_command(
+        "a leader to refill this node's damaged log",
+        "start the other members; if they cannot elect a leader, run",
+        "rescue",
+        "on the node with the most data",
+    )
 }
 
 /// The only writer of the published [`Status`].
@@ -91,7 +95,9 @@ impl StatusReporter {
             self.quorum.observe(&now);
             self.note_peers(&now);
             self.require_current(&mut now);
-            self.gate.apply(&mut now);
+            if let Some(wait) = self.gate.check(&now) {
+                now.phase = self.forming(wait);
+            }
             publisher.publish(&self.lifecycle.status, before, now);
             tokio::select! {
                 biased;
@@ -118,7 +124,7 @@ impl StatusReporter {
     /// Takes readiness out of `status` while the node is not current.
     fn require_current(&self, status: &mut Status) {
         if status.is_ready() && !self.freshness.is_current() {
-            status.phase = Phase::Forming { waiting_for: catch_up().to_string() };
+            status.phase = self.forming(catch_up());
         }
     }
 
@@ -199,15 +205,21 @@ impl StatusReporter {
     fn phase(&self, standing: &Standing, leader: Option<NodeId>, has_members: bool) -> Phase {
         let belongs = has_members && !self.member_state.excluded.load(Ordering::Relaxed);
         match (standing, leader) {
-            _ if self.log.is_damaged() => Phase::Forming { waiting_for: refill().to_string() },
+            _ if self.log.is_damaged() => self.forming(refill()),
             (Standing::Member { .. }, Some(_)) if belongs => Phase::Ready,
             (Standing::Member { .. }, None) if belongs => Phase::NoLeader,
             _ => {
-                let waiting_for =
-                    self.member_state.waiting_for.lock().unwrap_or_else(PoisonError::into_inner).to_string();
-                Phase::Forming { waiting_for }
+                let wait = self.member_state.waiting_for.lock().unwrap_or_else(PoisonError::into_inner).clone();
+                self.forming(wait)
             }
         }
+    }
+
+    /// Returns the phase that shows `wait`, and keeps the value for [`Store::wait`](crate::Store::wait).
+    fn forming(&self, wait: Wait) -> Phase {
+        let waiting_for = wait.to_string();
+        self.member_state.set_reported_wait(wait);
+        Phase::Forming { waiting_for }
     }
 }
 

@@ -72,7 +72,7 @@ impl Driver {
     async fn form(&self, complained: &mut bool) {
         let clearance = match self.kinship.orchestrator.kin().await {
             Ok(kin) => self.form_with(&kin).await,
-            Err(what) => Clearance::Wait(Wait::parse(&what)),
+            Err(what) => Clearance::Wait(Wait::from_orchestrator(&what)),
         };
         if let Clearance::Wait(what) = &clearance
             && !std::mem::replace(complained, true)
@@ -127,7 +127,7 @@ impl Driver {
                  ROO_EXPECT starts a cluster on workers alone, but that cannot read the labels of services",
             )),
             Err(why) => Some(Wait::new(
-                format!("the number of replicas of {service} ({})", Wait::parse(why).reason()),
+                format!("the number of replicas of {service} ({})", Wait::from_orchestrator(why).reason()),
                 "let Roo list the tasks of the swarm, or set ROO_EXPECT to that number",
             )),
         };

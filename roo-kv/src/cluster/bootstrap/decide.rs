@@ -77,7 +77,11 @@ pub(crate) fn decide(own: NodeId, standing: &Standing, survey: &Survey) -> Decis
     }
 }
 
-const OTHERS_FIX: &str = "if this lasts, run `roo status` on the other nodes to see what they wait for";
+/// A wait that only other nodes can end.
+fn wait_for_others(reason: impl Into<String>) -> Decision {
+    let after = "on the other nodes to see what they wait for";
+    Decision::Wait(Wait::with_command(reason, "if this lasts, run", "status", after))
+}
 
 fn start_delay() -> Decision {
     let fix = "none is needed; it passes once the addresses of the peers stay the same (ROO_START_DELAY)";
@@ -100,7 +104,7 @@ fn pristine(own: NodeId, survey: &Survey) -> Decision {
     }
     let founds = |seen: &Seen| matches!(seen.standing, StandingForm::Founding { .. } | StandingForm::Promised { .. });
     if survey.seen.values().any(founds) {
-        return Decision::Wait(Wait::new("another node, which is bootstrapping the cluster", OTHERS_FIX));
+        return wait_for_others("another node, which is bootstrapping the cluster");
     }
     let present = survey.seen.len() + 1;
     if present < survey.majority() {
@@ -116,7 +120,7 @@ fn pristine(own: NodeId, survey: &Survey) -> Decision {
     }
     match survey.seen.keys().next() {
         Some(lowest) if survey.by_turn && *lowest < own => {
-            Decision::Wait(Wait::new(format!("node {lowest} to bootstrap the cluster"), OTHERS_FIX))
+            wait_for_others(format!("node {lowest} to bootstrap the cluster"))
         }
         _ => Decision::BeginFounding,
     }
@@ -145,7 +149,7 @@ fn founding(own: NodeId, survey: &Survey) -> Decision {
     if candidates.len() + 1 < survey.majority() {
         let (needed, able) = (survey.majority(), candidates.len() + 1);
         let reason = format!("the votes of {needed} nodes to bootstrap the cluster; {able} can vote now");
-        return Decision::Wait(Wait::new(reason, OTHERS_FIX));
+        return wait_for_others(reason);
     }
     Decision::AskGrants(candidates)
 }
@@ -158,12 +162,12 @@ fn promised(initiator: NodeId, cluster: ClusterId, survey: &Survey) -> Decision 
         None => {}
     }
     cluster_to_join(survey, Some(cluster)).unwrap_or_else(|| {
-        let fix = if survey.seen.contains_key(&initiator) {
-            OTHERS_FIX
-        } else {
-            "start that node; if its disk is lost, empty this node's data directory, which holds no data yet"
-        };
-        Decision::Wait(Wait::new(format!("node {initiator}, which is bootstrapping the cluster with this node"), fix))
+        let reason = format!("node {initiator}, which is bootstrapping the cluster with this node");
+        if survey.seen.contains_key(&initiator) {
+            return wait_for_others(reason);
+        }
+        let fix = "start that node; if its disk is lost, empty this node's data directory, which holds no data yet";
+        Decision::Wait(Wait::new(reason, fix))
     })
 }
 

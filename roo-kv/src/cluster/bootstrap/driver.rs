@@ -182,9 +182,11 @@ impl Former {
         }
         let wait = match error {
             LinkError::Refused(refusal) if refusal == Refusal::no_leader() => self.advice.beside_survivor(via).await,
-            error => Wait::new(
+            error => Wait::with_command(
                 format!("the cluster of the node at {via} to add this node: {error}"),
-                "run `roo doctor` on that node, and correct what it reports",
+                "run",
+                "doctor",
+                "on that node, and correct what it reports",
             ),
         };
         self.say(wait);
@@ -204,7 +206,7 @@ impl Former {
         orchestrator
             .confirm_bootstrap(&responding)
             .await
-            .map_or_else(|text| Decision::Wait(Wait::parse(&text)), |()| decision)
+            .map_or_else(|text| Decision::Wait(Wait::from_orchestrator(&text)), |()| decision)
     }
 
     /// Where others may be.
