@@ -1,15 +1,15 @@
 //! The life cycle of a cluster: attestation, bootstrap, membership changes and recovery from quorum loss.
 
-pub(crate) mod advice;
 pub(crate) mod attest;
 pub(crate) mod bootstrap;
+pub(crate) mod diagnostics;
 pub(crate) mod membership;
 pub(crate) mod reset;
 pub(crate) mod superseded;
 
 use std::sync::Arc;
 
-use advice::Advice;
+use diagnostics::Diagnostics;
 use membership::rescue::Rescuer;
 use membership::{Departure, MembershipManager};
 
@@ -22,13 +22,18 @@ pub(crate) struct Cluster {
     pub(crate) membership: Arc<MembershipManager>,
     pub(crate) departure: Departure,
     pub(crate) rescuer: Rescuer,
-    pub(crate) advice: Arc<Advice>,
+    pub(crate) diagnostics: Arc<Diagnostics>,
 }
 
 impl Cluster {
-    pub(crate) fn new(node: &Node, stalls: Arc<Stalls>, voters_max: VotersMax, advice: Arc<Advice>) -> Arc<Self> {
+    pub(crate) fn new(
+        node: &Node,
+        stalls: Arc<Stalls>,
+        voters_max: VotersMax,
+        diagnostics: Arc<Diagnostics>,
+    ) -> Arc<Self> {
         let membership = Arc::new(MembershipManager::new(node, stalls, voters_max));
         let departure = Departure::new(node, Arc::clone(&membership));
-        Arc::new(Self { membership, departure, rescuer: Rescuer::new(node), advice })
+        Arc::new(Self { membership, departure, rescuer: Rescuer::new(node), diagnostics })
     }
 }

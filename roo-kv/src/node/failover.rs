@@ -37,9 +37,9 @@ const ATTEMPTS: u32 = 4;
 
 /// How many connections from each peer are open.
 #[derive(Debug, Default)]
-struct Callers(Mutex<BTreeMap<NodeId, usize>>);
+struct PeerConnections(Mutex<BTreeMap<NodeId, usize>>);
 
-impl Callers {
+impl PeerConnections {
     fn open(&self) -> MutexGuard<'_, BTreeMap<NodeId, usize>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -67,7 +67,7 @@ impl Callers {
 
 /// A leader whose last connection has closed, and that has sent no heartbeat since.
 #[derive(Clone, Copy)]
-struct Lost {
+struct LostLeader {
     leader: NodeId,
     term: u64,
     at: Instant,
@@ -79,13 +79,13 @@ pub(crate) struct Failover {
     lifecycle: Arc<Lifecycle>,
     log: LogStore,
     links: Arc<Links>,
-    callers: Callers,
-    lost: parking_lot::Mutex<Option<Lost>>,
+    callers: PeerConnections,
+    lost: parking_lot::Mutex<Option<LostLeader>>,
 }
 
 impl Failover {
     pub(crate) fn new(raft: RaftHandle, lifecycle: Arc<Lifecycle>, log: LogStore, links: Arc<Links>) -> Self {
-        Self { raft, lifecycle, log, links, callers: Callers::default(), lost: parking_lot::Mutex::default() }
+        Self { raft, lifecycle, log, links, callers: PeerConnections::default(), lost: parking_lot::Mutex::default() }
     }
 
     /// Whether this node votes for another although the lease of its leader has not ended.
@@ -120,11 +120,11 @@ impl Failover {
             if lost.is_some_and(|lost| (lost.leader, lost.term) == (peer, term)) {
                 return;
             }
-            *lost = Some(Lost { leader: peer, term, at: Instant::now() });
+            *lost = Some(LostLeader { leader: peer, term, at: Instant::now() });
         }
         let failover = Arc::clone(self);
         self.lifecycle.tracker.spawn(async move {
-            let campaigning = failover.succeed(peer, term, turn);
+            let campaigning = failover.campaign(peer, term, turn);
             tokio::select! {
                 biased;
                 () = failover.lifecycle.stop.cancelled() => {}
@@ -142,7 +142,7 @@ impl Failover {
         Some((metrics.current_term, u32::try_from(turn).ok()?))
     }
 
-    async fn succeed(&self, leader: NodeId, term: u64, turn: u32) {
+    async fn campaign(&self, leader: NodeId, term: u64, turn: u32) {
         tokio::time::sleep(CAMPAIGN_AFTER + TURN * turn).await;
         for _ in 0..ATTEMPTS {
             if !self.is_leader_gone() {
@@ -190,7 +190,7 @@ mod tests {
 
     #[test]
     fn a_peer_has_gone_when_its_last_connection_ends() {
-        let (callers, peer) = (Callers::default(), NodeId(7));
+        let (callers, peer) = (PeerConnections::default(), NodeId(7));
         callers.came(peer);
         callers.came(peer);
         assert!(!callers.left(peer) && callers.has(peer));

@@ -24,19 +24,19 @@ const REPORTED_FOR: Duration = Duration::from_secs(150);
 
 /// Other clusters whose nodes have the same secret.
 #[derive(Default)]
-pub(crate) struct Encounters {
-    met: Mutex<Met>,
+pub(crate) struct ForeignClusters {
+    state: Mutex<ForeignState>,
 }
 
 #[derive(Default)]
-struct Met {
+struct ForeignState {
     logged: HashSet<ClusterId>,
-    rivals: BTreeMap<ClusterId, (Instant, Rival)>,
+    clusters: BTreeMap<ClusterId, (Instant, ForeignCluster)>,
 }
 
 /// A cluster that is not this node's own.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Rival {
+pub(crate) struct ForeignCluster {
     pub(crate) cluster: ClusterId,
     /// Where one of its nodes is.
     pub(crate) address: String,
@@ -44,23 +44,23 @@ pub(crate) struct Rival {
     pub(crate) settled: bool,
 }
 
-impl Encounters {
-    /// The clusters met so far.
-    pub(crate) fn rivals(&self) -> Vec<Rival> {
-        self.lock().rivals.values().map(|(_, rival)| rival.clone()).collect()
+impl ForeignClusters {
+    /// The foreign clusters seen so far.
+    pub(crate) fn list(&self) -> Vec<ForeignCluster> {
+        self.lock().clusters.values().map(|(_, entry)| entry.clone()).collect()
     }
 
     /// True the first time.
-    fn note(&self, rival: Rival) -> bool {
-        let mut met = self.lock();
-        if met.rivals.len() < CLUSTERS_MAX || met.rivals.contains_key(&rival.cluster) {
-            met.rivals.insert(rival.cluster, (Instant::now(), rival.clone()));
+    fn note(&self, entry: ForeignCluster) -> bool {
+        let mut state = self.lock();
+        if state.clusters.len() < CLUSTERS_MAX || state.clusters.contains_key(&entry.cluster) {
+            state.clusters.insert(entry.cluster, (Instant::now(), entry.clone()));
         }
-        met.logged.len() < CLUSTERS_MAX && met.logged.insert(rival.cluster)
+        state.logged.len() < CLUSTERS_MAX && state.logged.insert(entry.cluster)
     }
 
-    fn lock(&self) -> MutexGuard<'_, Met> {
-        self.met.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> MutexGuard<'_, ForeignState> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -72,7 +72,7 @@ pub(crate) struct Handshake {
     pub(crate) identity: Arc<Identity>,
     pub(crate) own_address: Arc<OwnAddress>,
     pub(crate) book: Arc<AddressBook>,
-    pub(crate) encounters: Encounters,
+    pub(crate) foreign: ForeignClusters,
 }
 
 impl Handshake {
@@ -110,37 +110,39 @@ impl Handshake {
         self.book.has_stored(hello.node, hello.stored);
         let (Some(own), StandingForm::Member { cluster }) = (self.identity.cluster(), hello.standing) else { return };
         if own == cluster {
-            self.encounters.lock().rivals.retain(|_, (_, rival)| rival.address != address);
+            self.foreign.lock().clusters.retain(|_, (_, entry)| entry.address != address);
             self.share_history(hello);
         } else if hello.former.contains(&own) {
             match cluster.level() {
-                Some(level) => self.stop_below(level),
-                None => self.stay_behind(own, cluster),
+                Some(level) => self.stop_unsupported_level(level),
+                None => self.stop_superseded(own, cluster),
             }
-        } else if self.encounters.note(Rival { cluster, address: address.to_owned(), settled: hello.settled }) {
-            self.complain(own, cluster, address);
+        } else if self.foreign.note(ForeignCluster { cluster, address: address.to_owned(), settled: hello.settled }) {
+            self.log_foreign_cluster(own, cluster, address);
         }
     }
 
-    /// A task of the same service, which proved itself, is in this cluster.
-    pub(crate) fn meet_rival(&self, cluster: ClusterId, address: &str, settled: bool) {
+    /// Records the foreign cluster of an attested task of the same service.
+    pub(crate) fn record_foreign_cluster(&self, cluster: ClusterId, address: &str, settled: bool) {
         let Some(own) = self.identity.cluster().filter(|own| *own != cluster) else { return };
-        if self.encounters.note(Rival { cluster, address: address.to_owned(), settled }) {
-            self.complain(own, cluster, address);
+        if self.foreign.note(ForeignCluster { cluster, address: address.to_owned(), settled }) {
+            self.log_foreign_cluster(own, cluster, address);
         }
     }
 
     /// Forgets the foreign clusters whose task is no longer at one of these addresses.
-    pub(crate) fn retain_rivals(&self, addresses: &[String]) {
-        self.encounters.lock().rivals.retain(|_, (_, rival)| addresses.contains(&rival.address));
+    pub(crate) fn retain_foreign_clusters(&self, addresses: &[String]) {
+        self.foreign.lock().clusters.retain(|_, (_, entry)| addresses.contains(&entry.address));
     }
 
     /// See [`Store::foreign_clusters`](crate::Store::foreign_clusters).
     pub(crate) fn foreign_clusters(&self) -> Vec<(ClusterId, String)> {
-        let (former, met) = (self.identity.former(), self.encounters.lock());
-        let recent =
-            met.rivals.values().filter(|(at, rival)| at.elapsed() < REPORTED_FOR && !former.contains(&rival.cluster));
-        recent.map(|(_, rival)| (rival.cluster, rival.address.clone())).collect()
+        let (former, state) = (self.identity.former(), self.foreign.lock());
+        let recent = state
+            .clusters
+            .values()
+            .filter(|(at, entry)| at.elapsed() < REPORTED_FOR && !former.contains(&entry.cluster));
+        recent.map(|(_, entry)| (entry.cluster, entry.address.clone())).collect()
     }
 
     /// Every member has to know from which clusters nodes may come back.
@@ -157,8 +159,8 @@ impl Handshake {
         }));
     }
 
-    /// This node's cluster was rescued without it. To go on would make two histories of one.
-    fn stay_behind(&self, own: ClusterId, by: ClusterId) {
+    /// Stops this node, because its cluster was rescued without it. Continuing would fork the history.
+    fn stop_superseded(&self, own: ClusterId, by: ClusterId) {
         let identity = Arc::clone(&self.identity);
         let lifecycle = Arc::clone(&self.lifecycle);
         let superseding = blocking(move || identity.supersede(by));
@@ -170,8 +172,9 @@ impl Handshake {
         });
     }
 
-    /// The cluster has risen to a level that this release does not understand. The mark keeps the release from starting again.
-    fn stop_below(&self, level: u8) {
+    /// Stops this node, because this release does not support the cluster's feature level. The stored level keeps the release
+    /// from starting again.
+    fn stop_unsupported_level(&self, level: u8) {
         let (identity, lifecycle) = (Arc::clone(&self.identity), Arc::clone(&self.lifecycle));
         let marking = blocking(move || identity.mark_level(level));
         self.lifecycle.tracker.spawn(async move {
@@ -186,7 +189,7 @@ impl Handshake {
         });
     }
 
-    fn complain(&self, own: ClusterId, other: ClusterId, address: &str) {
+    fn log_foreign_cluster(&self, own: ClusterId, other: ClusterId, address: &str) {
         if self.identity.former().contains(&other) {
             tracing::warn!(
                 %address, %other, %own,

@@ -54,10 +54,10 @@ pub(crate) struct Levels {
     view: Arc<View>,
     /// What this node announces, unless its data directory is marked with more.
     allowed: AtomicU8,
-    peers: Mutex<BTreeMap<NodeId, Known>>,
+    peers: Mutex<BTreeMap<NodeId, PeerLevel>>,
 }
 
-struct Known {
+struct PeerLevel {
     announcement: Announcement,
     /// Its refusal was logged.
     is_reported: bool,
@@ -110,7 +110,7 @@ impl Levels {
         if peers.len() >= PEERS_MAX && !peers.contains_key(&peer) {
             peers.pop_first();
         }
-        peers.entry(peer).or_insert(Known { announcement, is_reported: false }).announcement = announcement;
+        peers.entry(peer).or_insert(PeerLevel { announcement, is_reported: false }).announcement = announcement;
     }
 
     /// Logs, once for each peer, that it is refused because it does not understand `level`.

@@ -27,8 +27,8 @@ use crate::runtime::{TaskTracker, set_disk_time};
 use crate::snapshot::{LogMeter, Shelf};
 use crate::store::damage::LogCheck;
 use crate::store::data_dir::Opened;
-use crate::store::rpc_handler::Answering;
-use crate::store::start::{Around, assemble, raft_config};
+use crate::store::rpc_handler::RpcHandler;
+use crate::store::start::{NodeEnvironment, assemble, raft_config};
 use crate::types::log::LogIdForm;
 use crate::view::View;
 use crate::wal::Driver;
@@ -144,7 +144,7 @@ impl Host {
         };
         let listener = self.address.parse().expect("it is an address");
         let keyring = self.keyring();
-        let around = Around {
+        let environment = NodeEnvironment {
             data_dir: PathBuf::from(DATA_DIR),
             dead_after,
             voters_max: VotersMax::default(),
@@ -163,10 +163,10 @@ impl Host {
         let (place, network, number) = (Arc::clone(&self.node), network.clone(), self.number);
         let (address, handle, trims_often) = (self.address.clone(), runtime.handle().clone(), self.trims_often);
         runtime.spawn(async move {
-            let (node, cluster) = assemble(opened, around).await.expect("a node starts on what it wrote");
+            let (node, cluster) = assemble(opened, environment).await.expect("a node starts on what it wrote");
             let id = node.id();
             network.note(format_args!("host {number} is node {id}"), &[]);
-            let handler = Answering::new(Arc::clone(&node), Arc::clone(&cluster));
+            let handler = RpcHandler::new(Arc::clone(&node), Arc::clone(&cluster));
             network.listen(&address, Port { host: number, node: id, handler, runtime: handle });
             *place.lock().unwrap_or_else(PoisonError::into_inner) = Some((Arc::clone(&node), Arc::clone(&cluster)));
             tokio::spawn(save_now_and_then(persister));

@@ -17,7 +17,7 @@ use tokio::sync::oneshot;
 use super::connection::Line;
 use super::trace::Trace;
 use crate::peer::{Body, Connection, Dial};
-use crate::store::rpc_handler::Answering;
+use crate::store::rpc_handler::RpcHandler;
 use crate::types::id::NodeId;
 
 /// A connection that is held up for this long is given up.
@@ -28,7 +28,7 @@ const STALL_MS: u64 = 5000;
 pub(super) struct Port {
     pub(super) host: usize,
     pub(super) node: NodeId,
-    pub(super) handler: Arc<Answering>,
+    pub(super) handler: Arc<RpcHandler>,
     pub(super) runtime: tokio::runtime::Handle,
 }
 

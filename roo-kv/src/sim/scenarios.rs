@@ -16,7 +16,7 @@ use crate::node::Node;
 use crate::peer::{Answer, AppendAnswer, AppendForm, Ask, Envelope, Handler, SnapshotHead, encode};
 use crate::runtime::simulate;
 use crate::snapshot::Chunk;
-use crate::store::rpc_handler::Answering;
+use crate::store::rpc_handler::RpcHandler;
 use crate::types::log::{EntryForm, VoteForm};
 use crate::types::status::{Phase, Role, Status};
 
@@ -139,7 +139,7 @@ fn entries_that_came_before_an_older_snapshot_are_applied_without_another_write(
         let chunk = Chunk::read(&file, 0).unwrap().unwrap().encode();
         let (_, parts) = scene.world.hosts[follower].parts().unwrap();
         scene.run(follower, |node| async move {
-            let (cluster, handler) = (node.identity.cluster(), Answering::new(node, parts));
+            let (cluster, handler) = (node.identity.cluster(), RpcHandler::new(node, parts));
             let append = async |previous, entries, committed| {
                 let ask = Ask::Append(AppendForm { vote, previous, entries, committed });
                 let answer = handler.call(id, [10, 0, 0, 1].into(), Envelope { cluster, ask }).await;

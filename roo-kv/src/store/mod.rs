@@ -266,13 +266,13 @@ impl Store {
     /// [`foreign_clusters`](Self::foreign_clusters). No I/O.
     #[must_use]
     pub fn foreign_cluster_fix(&self, address: &str) -> String {
-        self.cluster.advice.foreign_cluster_fix(address)
+        self.cluster.diagnostics.foreign_cluster_fix(address)
     }
 
     /// What this node waits for; `None` if it is ready or has failed. No I/O.
     #[must_use]
     pub fn wait(&self) -> Option<Wait> {
-        self.cluster.advice.wait(&self.node)
+        self.cluster.diagnostics.wait(&self.node)
     }
 
     /// When the majority of the voters is lost for good: goes on alone, with the data of this node, as a new cluster,
@@ -358,7 +358,7 @@ impl Store {
             if node.lifecycle.stop.is_cancelled() {
                 return node.lifecycle.tracker.wait().await;
             }
-            self.cluster.membership.abdicate().await;
+            self.cluster.membership.transfer_leadership().await;
             node.lifecycle.stop.cancel();
             node.topics.clear();
             if let Err(error) = node.raft.shutdown().await {

@@ -31,14 +31,14 @@ const FORWARD_PATIENCE: Duration = Duration::from_secs(2);
 /// A leader waits for a slow node no longer than this before it answers the question whether something is applied.
 const APPLIED_PATIENCE_MAX: Duration = Duration::from_secs(60);
 
-/// Answers for a node.
-pub(crate) struct Answering {
+/// Handles the requests that peers send to this node.
+pub(crate) struct RpcHandler {
     node: Arc<Node>,
     cluster: Arc<Cluster>,
     arrival: Arrival,
 }
 
-impl Answering {
+impl RpcHandler {
     pub(crate) fn new(node: Arc<Node>, cluster: Arc<Cluster>) -> Arc<Self> {
         let arrival = Arrival::new(Arc::clone(&node.shelf));
         Arc::new(Self { node, cluster, arrival })
@@ -247,7 +247,7 @@ impl Answering {
     }
 }
 
-impl Handler for Answering {
+impl Handler for RpcHandler {
     fn levels(&self) -> &Levels {
         &self.node.levels
     }

@@ -12,18 +12,18 @@ use tokio_util::sync::CancellationToken;
 use super::Store;
 use super::config::Config;
 use super::data_dir::{Opened, io_fault};
-use super::rpc_handler::Answering;
+use super::rpc_handler::RpcHandler;
 use crate::cluster::Cluster;
-use crate::cluster::advice::Advice;
 use crate::cluster::attest::{Kinship, Orchestrator};
 use crate::cluster::bootstrap::Former;
+use crate::cluster::diagnostics::Diagnostics;
 use crate::cluster::membership::rescue;
 use crate::disk::RealDisk;
 use crate::node::advertise::OwnAddress;
 use crate::node::backup::Backups;
 use crate::node::failover::Failover;
 use crate::node::freshness::Freshness;
-use crate::node::hello::{Encounters, Handshake};
+use crate::node::hello::{ForeignClusters, Handshake};
 use crate::node::join_policy::Clearance;
 use crate::node::lease_clock::LeaseClock;
 use crate::node::lessor::Lessor;
@@ -91,7 +91,7 @@ async fn open_and_listen(config: Config, level: u8) -> Result<Store, StartError>
         Peers::Dns { port, .. } => *port,
         Peers::Alone | Peers::List(_) => listener_address.port(),
     };
-    let around = Around {
+    let environment = NodeEnvironment {
         data_dir: config.data_dir,
         dead_after: config.dead_after,
         voters_max: config.voters_max,
@@ -107,7 +107,7 @@ async fn open_and_listen(config: Config, level: u8) -> Result<Store, StartError>
         tracker,
         stop: stop.clone(),
     };
-    let (node, cluster) = assemble(opened, around).await?;
+    let (node, cluster) = assemble(opened, environment).await?;
     let door = match attesting {
         Some(orchestrator) => {
             let kinship = Kinship { node: Arc::clone(&node), keyring: Arc::clone(&keyring), orchestrator };
@@ -115,15 +115,15 @@ async fn open_and_listen(config: Config, level: u8) -> Result<Store, StartError>
         }
         None => None,
     };
-    let answering = Answering::new(Arc::clone(&node), Arc::clone(&cluster));
+    let rpc_handler = RpcHandler::new(Arc::clone(&node), Arc::clone(&cluster));
     node.lifecycle
-        .spawn_essential("peer listener", serve(listener, credentials.clone(), door, strangers, answering, spawner));
+        .spawn_essential("peer listener", serve(listener, credentials.clone(), door, strangers, rpc_handler, spawner));
     node.lifecycle.spawn_essential("peer credentials", credentials.keep(stop));
     Ok(Store::of(node, cluster, keyring))
 }
 
-/// What a node is put into.
-pub(crate) struct Around {
+/// A node's settings, network and task tracker. The simulation supplies its own.
+pub(crate) struct NodeEnvironment {
     pub(crate) data_dir: PathBuf,
     pub(crate) dead_after: Duration,
     pub(crate) voters_max: VotersMax,
@@ -140,16 +140,20 @@ pub(crate) struct Around {
     pub(crate) stop: CancellationToken,
 }
 
-/// Puts a node together and starts its tasks. It looks for others, and waits to be asked through [`Answering`].
-pub(crate) async fn assemble(mut opened: Opened, around: Around) -> Result<(Arc<Node>, Arc<Cluster>), StartError> {
-    let Around { dialer, own_address, peers, start_delay, clearance, raft: config, tracker, stop, .. } = around;
+/// Puts a node together and starts its tasks. The node discovers its peers, and serves their requests through [`RpcHandler`].
+pub(crate) async fn assemble(
+    mut opened: Opened,
+    environment: NodeEnvironment,
+) -> Result<(Arc<Node>, Arc<Cluster>), StartError> {
+    let NodeEnvironment { dialer, own_address, peers, start_delay, clearance, raft: config, tracker, stop, .. } =
+        environment;
     let node_id = opened.identity.node;
     let config = openraft::Config { enable_elect: !opened.log.is_damaged(), ..config };
     let config = config.validate().map_err(|e| StartError::Raft { reason: e.to_string() })?;
-    let levels = Levels::new(Arc::clone(&opened.identity), Arc::clone(&opened.view), around.level);
+    let levels = Levels::new(Arc::clone(&opened.identity), Arc::clone(&opened.view), environment.level);
     let links = Links::new(dialer, Arc::clone(&opened.identity), Arc::clone(&opened.book), Arc::clone(&levels));
     let finished = rescue::finish(&opened.identity, &mut opened.log, own_address.current()).await;
-    finished.map_err(|source| io_fault(&around.data_dir, source))?;
+    finished.map_err(|source| io_fault(&environment.data_dir, source))?;
     let freshness = Arc::new(Freshness::new(opened.log.clone(), Arc::clone(&opened.view)));
     let meter = Arc::new(opened.meter);
     let machine = Machine::new(Arc::clone(&opened.view), Arc::clone(&opened.shelf), Arc::clone(&meter));
@@ -167,7 +171,7 @@ pub(crate) async fn assemble(mut opened: Opened, around: Around) -> Result<(Arc<
     let raft = RaftHandle::new(node_id, raft);
     let status = first_status(node_id, own_address.current());
     let lifecycle = Arc::new(Lifecycle::new(raft.clone(), status, tracker, stop));
-    let member_state = Arc::new(MemberState::new(clearance, around.dead_after));
+    let member_state = Arc::new(MemberState::new(clearance, environment.dead_after));
     let own_address = Arc::new(own_address);
     let clock = Arc::<LeaseClock>::default();
     let (reads, readers) = Rounds::new();
@@ -194,7 +198,7 @@ pub(crate) async fn assemble(mut opened: Opened, around: Around) -> Result<(Arc<
             identity: Arc::clone(&opened.identity),
             own_address: Arc::clone(&own_address),
             book: Arc::clone(&opened.book),
-            encounters: Encounters::default(),
+            foreign: ForeignClusters::default(),
         },
         backups: Backups {
             lifecycle: Arc::clone(&lifecycle),
@@ -208,7 +212,7 @@ pub(crate) async fn assemble(mut opened: Opened, around: Around) -> Result<(Arc<
         failover: Arc::new(Failover::new(raft.clone(), Arc::clone(&lifecycle), opened.log.clone(), Arc::clone(&links))),
         freshness,
         quorum: Arc::new(Quorum::new()),
-        data_dir: around.data_dir,
+        data_dir: environment.data_dir,
         log: opened.log,
         view: opened.view,
         persisting: opened.persisting,
@@ -226,9 +230,16 @@ pub(crate) async fn assemble(mut opened: Opened, around: Around) -> Result<(Arc<
         proposer,
         reader,
     });
-    let advice = Arc::new(Advice::new(around.orchestrator.clone()));
-    let cluster = Cluster::new(&node, stalls, around.voters_max, Arc::clone(&advice));
-    let former = Former::new(Arc::clone(&node), peers, around.orchestrator, advice, start_delay, around.is_negligible);
+    let diagnostics = Arc::new(Diagnostics::new(environment.orchestrator.clone()));
+    let cluster = Cluster::new(&node, stalls, environment.voters_max, Arc::clone(&diagnostics));
+    let former = Former::new(
+        Arc::clone(&node),
+        peers,
+        environment.orchestrator,
+        diagnostics,
+        start_delay,
+        environment.is_negligible,
+    );
     node.lifecycle.spawn_essential("bootstrap", former.run());
     node.lifecycle.spawn_essential("leader", leader::run(Arc::clone(&node), Arc::clone(&cluster.membership)));
     node.lifecycle.spawn_essential("feature level", feature_level::run(Arc::clone(&node)));

@@ -80,10 +80,10 @@ async fn log_waits(node: &Node, cluster: &Cluster) {
         sleep(INTERVAL).await;
         let foreign = node.handshake.foreign_clusters();
         if !foreign.is_empty() || node.quorum.leaderless_for().is_some() {
-            cluster.advice.load(None).await;
+            cluster.diagnostics.load(None).await;
         }
         for (_, address) in &foreign {
-            cluster.advice.load(Some(address)).await;
+            cluster.diagnostics.load(Some(address)).await;
         }
         let (phase, now) = (node.lifecycle.status.borrow().phase.clone(), Instant::now());
         leaderless_since = (phase == Phase::NoLeader).then(|| leaderless_since.unwrap_or(now));
@@ -93,7 +93,7 @@ async fn log_waits(node: &Node, cluster: &Cluster) {
         if phase == Phase::Ready && std::mem::take(&mut is_loss_logged) {
             tracing::info!("quorum restored; the cluster has a leader again");
         }
-        let wait = cluster.advice.wait(node);
+        let wait = cluster.diagnostics.wait(node);
         match schedule.next(wait.as_ref(), now).zip(wait) {
             Some((_, wait)) if phase == Phase::NoLeader => {
                 is_loss_logged = true;

@@ -108,7 +108,7 @@ pub enum ChangeError {
         /// The node.
         node: NodeId,
     },
-    /// It can do its new part only if it answers.
+    /// The node does not respond, so it cannot take its new role.
     #[error("node {node} does not respond; start it, and check its log")]
     Silent {
         /// The node.

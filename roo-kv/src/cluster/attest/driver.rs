@@ -160,12 +160,12 @@ impl Driver {
         let Ok(kin) = self.kinship.orchestrator.kin().await else { return };
         let answers = self.ask(&kin).await;
         let addresses: Vec<String> = answers.iter().map(|(address, _)| address.to_string()).collect();
-        self.kinship.node.handshake.retain_rivals(&addresses);
+        self.kinship.node.handshake.retain_foreign_clusters(&addresses);
         for (address, answer) in answers {
             if let Ok(gift) = answer
                 && let Some(cluster) = gift.cluster()
             {
-                self.kinship.node.handshake.meet_rival(cluster, &address.to_string(), gift.settled);
+                self.kinship.node.handshake.record_foreign_cluster(cluster, &address.to_string(), gift.settled);
             }
         }
     }

@@ -12,10 +12,10 @@ use tokio::time::Instant;
 use super::count;
 use super::decide::{Decision, Seen, Survey, decide, size_meant, stability_needed};
 use super::targets::Targets;
-use crate::cluster::advice::Advice;
 use crate::cluster::attest::Orchestrator;
+use crate::cluster::diagnostics::Diagnostics;
 use crate::cluster::membership::{Belonging, Words};
-use crate::node::hello::Rival;
+use crate::node::hello::ForeignCluster;
 use crate::node::join_policy::Clearance;
 use crate::node::{Ending, Node};
 use crate::peer::identity::Standing;
@@ -52,7 +52,7 @@ pub(crate) struct Former {
     targets: Targets,
     by_name: bool,
     orchestrator: Option<Arc<dyn Orchestrator>>,
-    advice: Arc<Advice>,
+    diagnostics: Arc<Diagnostics>,
     /// Since when every request to join has failed.
     join_failing_since: Option<Instant>,
     start_delay: Duration,
@@ -68,7 +68,7 @@ impl Former {
         node: Arc<Node>,
         peers: Peers,
         orchestrator: Option<Arc<dyn Orchestrator>>,
-        advice: Arc<Advice>,
+        diagnostics: Arc<Diagnostics>,
         start_delay: Duration,
         is_negligible: fn(&str) -> bool,
     ) -> Self {
@@ -83,7 +83,7 @@ impl Former {
             targets,
             by_name,
             orchestrator,
-            advice,
+            diagnostics,
             join_failing_since: None,
             start_delay,
             is_negligible,
@@ -181,7 +181,9 @@ impl Former {
             return;
         }
         let wait = match error {
-            LinkError::Refused(refusal) if refusal == Refusal::no_leader() => self.advice.beside_survivor(via).await,
+            LinkError::Refused(refusal) if refusal == Refusal::no_leader() => {
+                self.diagnostics.peer_lost_quorum(via).await
+            }
             error => Wait::with_command(
                 format!("the cluster of the node at {via} to add this node: {error}"),
                 "run",
@@ -414,12 +416,12 @@ impl Former {
             _ => return self.node.member_state.settled.store(true, Ordering::Relaxed),
         }
         let former = self.node.identity.former();
-        let outranks = |rival: &Rival| {
+        let outranks = |rival: &ForeignCluster| {
             targets.contains(&rival.address)
                 && !former.contains(&rival.cluster)
                 && (rival.settled || rival.cluster < own)
         };
-        let Some(rival) = self.node.handshake.encounters.rivals().into_iter().find(outranks) else { return };
+        let Some(rival) = self.node.handshake.foreign.list().into_iter().find(outranks) else { return };
         let identity = Arc::clone(&self.node.identity);
         if self.persist(move || identity.begin_reset()).await {
             let reason = format!(

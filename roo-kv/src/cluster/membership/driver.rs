@@ -38,14 +38,14 @@ const HAND_OVER_PATIENCE: Duration = Duration::from_millis(1500);
 
 type Change = ChangeMembers<u64, Peer>;
 
-/// What the state of openraft's membership allows.
-enum Ground {
-    /// A change is on its way.
-    Moving,
-    /// Whoever made the last change went away between its two halves.
-    Halfway,
+/// The state of openraft's membership, which decides whether a change may begin.
+enum MembershipState {
+    /// A change is in flight.
+    Changing,
+    /// The last change was interrupted in joint consensus, and must be completed.
+    Joint,
     /// A change may begin.
-    Firm,
+    Stable,
 }
 
 /// Carries out membership changes: those that the leader decides on, and those that a user requests.
@@ -90,29 +90,29 @@ impl MembershipManager {
         self.changing.try_lock().is_err()
     }
 
-    fn ground(&self) -> Ground {
+    fn membership_state(&self) -> MembershipState {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
         let membership = &metrics.membership_config;
         if membership.log_id() != metrics.committed_membership_config.log_id() {
-            Ground::Moving
+            MembershipState::Changing
         } else if membership.get_joint_config().len() > 1 {
-            Ground::Halfway
+            MembershipState::Joint
         } else {
-            Ground::Firm
+            MembershipState::Stable
         }
     }
 
     /// Takes the next step that the leader takes by itself. Silence counts from `since`, when it began to lead surely.
     pub(crate) async fn reconcile(&self, since: Instant) {
         let Ok(_changing) = self.changing.try_lock() else { return };
-        match self.ground() {
-            Ground::Moving => return,
-            Ground::Halfway => {
+        match self.membership_state() {
+            MembershipState::Changing => return,
+            MembershipState::Joint => {
                 self.change("finish the last change", Change::AddVoterIds(BTreeSet::new()), true).await;
                 return;
             }
-            Ground::Firm => {}
+            MembershipState::Stable => {}
         }
         if let Some(moved) = self.moved() {
             self.change("update member addresses", Change::SetNodes(moved), true).await;
@@ -242,7 +242,7 @@ impl MembershipManager {
     /// Makes the change, if this node surely leads and no other is on its way.
     pub(crate) async fn change_here(&self, change: MemberChange) -> ChangeAnswer {
         let Ok(_changing) = self.changing.try_lock() else { return ChangeAnswer::NotNow };
-        if !self.raft.has_recent_quorum() || !matches!(self.ground(), Ground::Firm) {
+        if !self.raft.has_recent_quorum() || !matches!(self.membership_state(), MembershipState::Stable) {
             return ChangeAnswer::NotNow;
         }
         let Some(facts) = Facts::of(self, Instant::now()) else { return ChangeAnswer::NotNow };
@@ -260,9 +260,9 @@ impl MembershipManager {
         }
     }
 
-    /// Gives the leadership away, so that nobody has to notice that this node is gone. Who can't be found in time is
-    /// elected by the others.
-    pub(crate) async fn abdicate(&self) {
+    /// Transfers the leadership, so that the followers need not detect that this node has stopped. If no transfer succeeds
+    /// in time, they elect a leader.
+    pub(crate) async fn transfer_leadership(&self) {
         if let Some(heir) = Facts::of(self, Instant::now()).and_then(|facts| facts.heir()) {
             self.hand_over(heir).await;
         }

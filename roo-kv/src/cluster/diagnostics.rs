@@ -19,13 +19,13 @@ const CACHE_TTL: Duration = Duration::from_secs(10);
 /// The address of a peer, or `None` for this node.
 type Target = Option<String>;
 
-/// Words the waits of one node.
-pub(crate) struct Advice {
+/// Reports why a node is not ready, with a fix that suits its installation.
+pub(crate) struct Diagnostics {
     orchestrator: Option<Arc<dyn Orchestrator>>,
     installations: Mutex<BTreeMap<Target, (Instant, Option<Installation>)>>,
 }
 
-impl Advice {
+impl Diagnostics {
     pub(crate) fn new(orchestrator: Option<Arc<dyn Orchestrator>>) -> Self {
         Self { orchestrator, installations: Mutex::default() }
     }
@@ -58,14 +58,14 @@ impl Advice {
         let status = node.lifecycle.status.borrow().clone();
         let wait = match &status.phase {
             Phase::Forming { .. } => node.member_state.reported_wait(),
-            Phase::NoLeader => self.abandoned(node, &status).or_else(|| status.quorum_wait())?,
+            Phase::NoLeader => self.foreign_cluster_wait(node, &status).or_else(|| status.quorum_wait())?,
             Phase::Ready | Phase::Failed { .. } => return None,
         };
         Some(wait.for_program(&self.installation(None).program))
     }
 
-    /// A rescue of this node would leave two working clusters.
-    fn abandoned(&self, node: &Node, status: &Status) -> Option<Wait> {
+    /// The wait of a node that has no quorum and whose peer is in another cluster. A rescue would leave two working clusters.
+    fn foreign_cluster_wait(&self, node: &Node, status: &Status) -> Option<Wait> {
         let (own, (other, address)) = (status.cluster_id?, node.handshake.foreign_clusters().into_iter().next()?);
         let (reachable, voters) = status.reachable_voters();
         (reachable <= voters / 2).then(|| {
@@ -93,8 +93,8 @@ impl Advice {
         )
     }
 
-    /// For an empty node whose peer at `address` is in a cluster without a quorum.
-    pub(crate) async fn beside_survivor(&self, address: &str) -> Wait {
+    /// The wait of an empty node whose peer at `address` is in a cluster without a quorum.
+    pub(crate) async fn peer_lost_quorum(&self, address: &str) -> Wait {
         self.load(Some(address)).await;
         let machine = self.installation(Some(address)).machine;
         Wait::with_command(
