@@ -106,13 +106,13 @@ fn system_roots() -> Result<RootCertStore, AuthorityError> {
     Ok(roots)
 }
 
-/// A client for a few exchanges.
-pub(crate) struct Web {
+/// An HTTP client for a few requests.
+pub(crate) struct WebClient {
     client: Client<HttpsConnector<Connector>, Full<Bytes>>,
     timeout: Duration,
 }
 
-impl Web {
+impl WebClient {
     /// A client that gives an exchange `timeout`. Without `trust` it reads the system's roots from disk.
     pub(crate) fn new(trust: Option<Trust>, timeout: Duration) -> Self {
         // Without any root, only what is encrypted is out of reach.
@@ -163,7 +163,7 @@ mod tests {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}/limited", listener.local_addr().unwrap());
         let post = async || {
-            Web::new(None, Duration::from_secs(30)).send(Request::post(&url).body(Full::default()).unwrap()).await
+            WebClient::new(None, Duration::from_secs(30)).send(Request::post(&url).body(Full::default()).unwrap()).await
         };
         let respond = async {
             let (mut stream, _) = listener.accept().await.unwrap();

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::DnsError;
-use crate::http_client::Web;
+use crate::http_client::WebClient;
 
 /// An acme-dns server, and the accounts that a person brought along.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -83,7 +83,8 @@ impl AcmeDns {
 
     async fn send(&self, request: http::request::Builder, body: Bytes) -> Result<Bytes, DnsError> {
         let request = request.body(Full::new(body)).map_err(|error| self.fault(error.to_string()))?;
-        let (status, answer) = Web::new(None, TIMEOUT).send(request).await.map_err(|reason| self.fault(reason))?;
+        let (status, answer) =
+            WebClient::new(None, TIMEOUT).send(request).await.map_err(|reason| self.fault(reason))?;
         if status.is_success() { Ok(answer) } else { Err(self.fault(format!("status {}", status.as_u16()))) }
     }
 

@@ -12,7 +12,7 @@ use crate::config::eligibility::is_address;
 use crate::dns::{Lookup, addresses_of, uncached_addresses};
 use crate::issuer::prober::Prober;
 use crate::issuer::store::{FencedStore, attempts_of};
-use crate::probe::reachability::Reach;
+use crate::probe::reachability::Reachability;
 use crate::schedule::attempts::Attempts;
 use crate::schedule::dns_switch::DnsState;
 use crate::storage::{Item, Vault};
@@ -61,7 +61,7 @@ impl<V: Vault> DnsWatch<V> {
         };
         let (check, port) = (self.prober.self_check().await?, cas.challenges().dns().map_or(53, |dns| dns.port));
         let addresses = uncached_addresses(&Lookup::new(probe.resolver).ok()?, name, port).await.ok()?;
-        let reach = Reach::of(name, &addresses, probe.http_port, check).await;
+        let reach = Reachability::of(name, &addresses, probe.http_port, check).await;
         let mut after = before.clone();
         after.observe(&addresses, reach, self.clock.now());
         if after != before

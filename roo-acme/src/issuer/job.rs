@@ -73,7 +73,7 @@ impl<V: Vault> Reconciler<V> {
         let (known, asked) = (facts.as_ref(), wish.as_ref());
         let need = schedule::need(now, &self.authority, name, known, attempts.as_ref(), asked, renewal.as_ref());
         let Need::Now(urgency) = need else {
-            return self.leave(name, facts, attempts, wish, renewal).await;
+            return self.finish_as_current(name, facts, attempts, wish, renewal).await;
         };
         if let Some(wish) = wish.as_ref().filter(|wish| wish.revoke.is_some()) {
             let facts = self.revoker.revoke(name, certificate, wish).await?;
@@ -138,7 +138,7 @@ impl<V: Vault> Reconciler<V> {
             if let Some(wish) = &wish {
                 self.store.finish_request(name, wish).await?;
             }
-            return self.leave(name, Some(new), attempts, None, None).await;
+            return self.finish_as_current(name, Some(new), attempts, None, None).await;
         }
         metrics::counter!("roo_acme_orders_total", "result" => "issued").increment(1);
         tracing::info!(name, serial = new.serial, not_after = %new.not_after, "certificate issued");
@@ -159,8 +159,8 @@ impl<V: Vault> Reconciler<V> {
         Ok(Outcome::Issued { facts: new })
     }
 
-    /// There is nothing to do now; failures are forgotten when there would be nothing to do without them either.
-    async fn leave(
+    /// Ends a job that has nothing to do. Clears the recorded failures, unless only their backoff delays the work.
+    async fn finish_as_current(
         &self,
         name: &str,
         facts: Option<Facts>,

@@ -19,7 +19,7 @@ use serde::{Deserialize, Serialize};
 use crate::config::authority::AcmeConfig;
 use crate::config::challenge::{Challenge, ProbeConfig};
 use crate::dns::{Lookup, parse};
-use crate::http_client::Web;
+use crate::http_client::WebClient;
 use crate::probe::reachability::SelfCheck;
 use crate::storage::record::{self, RecordError};
 use crate::storage::timestamp;
@@ -150,7 +150,7 @@ async fn identities(config: &AcmeConfig) -> Option<Vec<String>> {
         identities: Vec<String>,
     }
     let request = Request::get(&config.directory).body(Full::new(Bytes::new())).ok()?;
-    let (_, body) = Web::new(config.trust().ok()?, VISIT_WITHIN).send(request).await.ok()?;
+    let (_, body) = WebClient::new(config.trust().ok()?, VISIT_WITHIN).send(request).await.ok()?;
     let directory: Directory = serde_json::from_slice(&body).ok()?;
     Some(directory.meta.identities.into_iter().map(|identity| identity.to_ascii_lowercase()).collect())
 }

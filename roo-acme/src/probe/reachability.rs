@@ -27,15 +27,15 @@ enum Outcome {
     NoIpv6,
 }
 
-/// Where a name leads, with the finding if not to this cluster.
-pub(crate) enum Reach {
+/// Whether requests for a name reach this cluster, with the finding if they do not.
+pub(crate) enum Reachability {
     Cluster,
     Elsewhere(String),
     /// An address does not respond to this node. It may respond to the CA.
     Unknown(String),
 }
 
-impl Reach {
+impl Reachability {
     pub(crate) async fn of(name: &str, addresses: &[IpAddr], port: u16, check: &SelfCheck) -> Self {
         let outcomes = outcomes(name, addresses, port, check).await;
         let decisive = outcomes.iter().min_by_key(|(_, outcome)| match outcome {

@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use crate::probe::reachability::Reach;
+use crate::probe::reachability::Reachability;
 use crate::schedule::attempts::{Attempts, Cause};
 
 /// Early attempts of each kind between two certificates, so that flapping DNS cannot spend the CA's limits.
@@ -28,7 +28,7 @@ pub(crate) struct DnsState {
 impl DnsState {
     /// The state at the first failed validation.
     pub(crate) fn new(name: &str, addresses: &[IpAddr]) -> Self {
-        let problem = addresses.is_empty().then(|| Reach::no_address(name)).and_then(Reach::problem);
+        let problem = addresses.is_empty().then(|| Reachability::no_address(name)).and_then(Reachability::problem);
         Self { addresses: addresses.iter().copied().collect(), problem, ..Self::default() }
     }
 }
@@ -46,19 +46,19 @@ impl Attempts {
     }
 
     /// Takes in a check of the name, and makes the next attempt due if the name was switched to this cluster.
-    pub(crate) fn observe(&mut self, addresses: &[IpAddr], reach: Reach, now: Timestamp) {
+    pub(crate) fn observe(&mut self, addresses: &[IpAddr], reach: Reachability, now: Timestamp) {
         let Some(dns) = &mut self.dns else { return };
         let addresses: BTreeSet<IpAddr> = addresses.iter().copied().collect();
         let has_moved = addresses != dns.addresses;
         match reach {
             // With split DNS the name is right here all along, which says nothing about the CA's view.
-            Reach::Cluster if has_moved || dns.problem.is_some() => {
+            Reachability::Cluster if has_moved || dns.problem.is_some() => {
                 dns.confirmed += 1;
                 // The CA may have cached the old address, so the backoff starts over.
                 (self.next_at, self.challenge, self.refusals) = (now, None, 0);
             }
             // Without hairpin NAT only the CA can tell. The attempt replaces the scheduled one.
-            Reach::Unknown(_) if has_moved && dns.unconfirmed < EARLY_ATTEMPTS_MAX => {
+            Reachability::Unknown(_) if has_moved && dns.unconfirmed < EARLY_ATTEMPTS_MAX => {
                 dns.unconfirmed += 1;
                 (self.next_at, self.challenge) = (now, None);
             }
@@ -73,7 +73,7 @@ mod tests {
     use super::*;
 
     /// How many of 100 checks make an attempt due, if every attempt fails. `check` gives the last byte of the address.
-    fn early_attempts(check: impl Fn(u8) -> (u8, Reach)) -> usize {
+    fn early_attempts(check: impl Fn(u8) -> (u8, Reachability)) -> usize {
         let (now, ip) = (Timestamp::UNIX_EPOCH, |last| [IpAddr::from([192, 0, 2, last])]);
         let dns = Some(Box::new(DnsState::new("a.example", &ip(0))));
         let mut attempts = Attempts { dns, cause: Some(Cause::Validation), ..Attempts::at_the_beginning(now) };
@@ -89,14 +89,18 @@ mod tests {
 
     #[test]
     fn only_a_switch_ends_the_backoff_and_flapping_is_bounded() {
-        let (elsewhere, unknown) = (|| Reach::Elsewhere(String::new()), || Reach::Unknown(String::new()));
-        assert_eq!(early_attempts(|_| (0, Reach::Cluster)), 0, "split DNS");
+        let (elsewhere, unknown) = (|| Reachability::Elsewhere(String::new()), || Reachability::Unknown(String::new()));
+        assert_eq!(early_attempts(|_| (0, Reachability::Cluster)), 0, "split DNS");
         assert_eq!(early_attempts(|_| (0, unknown())), 0, "a closed port");
         assert_eq!(early_attempts(|n| (n, elsewhere())), 0, "the old host rotates its addresses");
-        assert_eq!(early_attempts(|_| (1, Reach::Cluster)), 1, "a switch");
+        assert_eq!(early_attempts(|_| (1, Reachability::Cluster)), 1, "a switch");
         assert_eq!(early_attempts(|_| (1, unknown())), 1, "a switch without hairpin NAT");
-        assert_eq!(early_attempts(|n| (0, if n < 50 { elsewhere() } else { Reach::Cluster })), 1, "a CDN's origin");
+        assert_eq!(
+            early_attempts(|n| (0, if n < 50 { elsewhere() } else { Reachability::Cluster })),
+            1,
+            "a CDN's origin"
+        );
         assert_eq!(early_attempts(|n| (n, unknown())), 2);
-        assert_eq!(early_attempts(|n| (0, if n % 2 == 0 { elsewhere() } else { Reach::Cluster })), 2);
+        assert_eq!(early_attempts(|n| (0, if n % 2 == 0 { elsewhere() } else { Reachability::Cluster })), 2);
     }
 }

@@ -14,7 +14,7 @@ use crate::dns::{DnsConfig, DnsError};
 use crate::error::with_sources;
 use crate::issuer::error::IssueError;
 use crate::issuer::order::dns_records::Dns01Solver;
-use crate::issuer::order::stored::{OrderStore, Work};
+use crate::issuer::order::stored::{ActiveOrder, OrderStore};
 use crate::issuer::store::FencedStore;
 use crate::storage::{Answer, Vault};
 
@@ -29,14 +29,19 @@ pub(crate) struct Authorizer<V> {
 impl<V: Vault> Authorizer<V> {
     /// Has the CA find `name` proven, by the first kind of challenge that it offers. Of an order that is past this,
     /// only what was left behind is taken back.
-    pub(crate) async fn authorize(&self, config: &AcmeConfig, name: &str, work: &mut Work) -> Result<(), IssueError> {
+    pub(crate) async fn authorize(
+        &self,
+        config: &AcmeConfig,
+        name: &str,
+        work: &mut ActiveOrder,
+    ) -> Result<(), IssueError> {
         let mut answers = Vec::new();
         let result = async {
             let (kind, proofs) = work.order.proofs(&work.kinds).await?;
             answers.extend(proofs.iter().filter_map(|proof| answer(name, kind, proof)));
             self.orders.note_challenge(name, work, kind).await?;
             match work.order.stage() {
-                Stage::Pending => self.shown(config, name, kind, &proofs, work).await,
+                Stage::Pending => self.solve_challenge(config, name, kind, &proofs, work).await,
                 _ => Ok(()),
             }
         };
@@ -58,13 +63,13 @@ impl<V: Vault> Authorizer<V> {
         result
     }
 
-    async fn shown(
+    async fn solve_challenge(
         &self,
         config: &AcmeConfig,
         name: &str,
         kind: Challenge,
         proofs: &[Proof],
-        work: &mut Work,
+        work: &mut ActiveOrder,
     ) -> Result<(), IssueError> {
         if kind == Challenge::Dns01 && !work.records_are_visible() {
             let (within, another) = (self.order_timeout / 6 * 5, work.kinds.len() > 1);

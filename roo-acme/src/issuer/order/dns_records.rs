@@ -12,7 +12,7 @@ use crate::dns::{AcmeDnsAccount, DnsConfig, DnsError, DnsRecord, DnsWriter, chal
 use crate::issuer::error::IssueError;
 use crate::issuer::ledger_cache::LedgerCache;
 use crate::issuer::order::dns_wait::{propagation_time, turn_of};
-use crate::issuer::order::stored::{OrderStore, StoredOrder, Work};
+use crate::issuer::order::stored::{ActiveOrder, OrderStore, StoredOrder};
 use crate::issuer::store::FencedStore;
 use crate::storage::{Item, Vault, record};
 
@@ -31,7 +31,7 @@ impl<V: Vault> Dns01Solver<V> {
         config: &AcmeConfig,
         name: &str,
         proofs: &[Proof],
-        work: &mut Work,
+        work: &mut ActiveOrder,
     ) -> Result<(), IssueError> {
         let another = work.kinds.len() > 1;
         let failed = |fault| IssueError::Dns { another, fault };

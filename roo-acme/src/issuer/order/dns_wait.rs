@@ -14,7 +14,7 @@ use crate::config::rate_limits::later;
 use crate::dns::{DnsError, DnsRecord, Propagation, TxtSet};
 use crate::issuer::error::IssueError;
 use crate::issuer::order::dns_records::Dns01Solver;
-use crate::issuer::order::stored::{StoredOrder, Work};
+use crate::issuer::order::stored::{ActiveOrder, StoredOrder};
 use crate::schedule::ca_selection::{Held, Scope};
 use crate::storage::Vault;
 
@@ -35,7 +35,7 @@ impl<V: Vault> Dns01Solver<V> {
         &self,
         config: &AcmeConfig,
         name: &str,
-        work: &mut Work,
+        work: &mut ActiveOrder,
     ) -> Result<(), IssueError> {
         let began = Instant::now();
         while let Some(what) = self.waits_for(config, name, &work.stored, work.kinds.len() > 1).await? {

@@ -39,7 +39,7 @@ use crate::issuer::ledger_cache::LedgerCache;
 use crate::issuer::order::authorize::Authorizer;
 use crate::issuer::order::dns_records::Dns01Solver;
 use crate::issuer::order::intent::OrderPlacer;
-use crate::issuer::order::stored::{ORDER_AGE_MAX, OrderStore, StoredOrder, Work, order_of};
+use crate::issuer::order::stored::{ActiveOrder, ORDER_AGE_MAX, OrderStore, StoredOrder, order_of};
 use crate::issuer::store::{FencedStore, wish_of};
 use crate::schedule::attempts::Cause;
 use crate::schedule::request::Wish;
@@ -96,13 +96,13 @@ impl<V: Vault> OrderRunner<V> {
         former: Option<&Certificate>,
     ) -> Result<Certificate, IssueError> {
         let keys = self.keys.for_name(name);
-        let mut work = match self.continued(session, config, name, former).await? {
+        let mut work = match self.resume_stored_order(session, config, name, former).await? {
             Some(work) => work,
-            None => self.started(session, config, name, former, (keys.first, None)).await?,
+            None => self.create_order(session, config, name, former, (keys.first, None)).await?,
         };
         // At most two rounds: the second order carries what the first one brought.
         let certificate = loop {
-            let fetched = self.fetched(config, name, &mut work).await;
+            let fetched = self.fetch_certificate(config, name, &mut work).await;
             let (first, error) = match (fetched, work.stored.first.take(), keys.second) {
                 (Ok(second), Some(first), _) => break first.with_second(second),
                 (Ok(only), None, None) => break only,
@@ -110,7 +110,7 @@ impl<V: Vault> OrderRunner<V> {
                     self.ledgers.note_issued(config, name).await?;
                     let former = former.and_then(Certificate::beside);
                     let beside = (kind, Some(first.clone()));
-                    match self.started(session, config, name, former.as_ref(), beside).await {
+                    match self.create_order(session, config, name, former.as_ref(), beside).await {
                         Ok(next) => {
                             work = next;
                             continue;
@@ -138,11 +138,11 @@ impl<V: Vault> OrderRunner<V> {
     pub(crate) async fn dry_run(&self, config: &AcmeConfig, name: &str) -> Result<(), IssueError> {
         let session = &self.accounts.session(config).await?;
         let tried = async {
-            let mut work = match self.continued(session, config, name, None).await? {
+            let mut work = match self.resume_stored_order(session, config, name, None).await? {
                 Some(work) => work,
-                None => self.started(session, config, name, None, (self.keys.for_name(name).first, None)).await?,
+                None => self.create_order(session, config, name, None, (self.keys.for_name(name).first, None)).await?,
             };
-            self.fetched(config, name, &mut work).await
+            self.fetch_certificate(config, name, &mut work).await
         };
         if let Err(error) = tried.await {
             return Err(self.after_failure(session, config, name, error).await);
@@ -151,9 +151,14 @@ impl<V: Vault> OrderRunner<V> {
         Ok(())
     }
 
-    /// The certificate that an order brings.
-    async fn fetched(&self, config: &AcmeConfig, name: &str, work: &mut Work) -> Result<Certificate, IssueError> {
-        let chain_pem = self.completed(config, name, work).await?;
+    /// Completes the order and returns its certificate.
+    async fn fetch_certificate(
+        &self,
+        config: &AcmeConfig,
+        name: &str,
+        work: &mut ActiveOrder,
+    ) -> Result<Certificate, IssueError> {
+        let chain_pem = self.complete_order(config, name, work).await?;
         let certificate = Certificate::from_pem(chain_pem, work.stored.key_pem.clone(), &config.directory)?;
         match certificate.covers(name) {
             true => Ok(certificate),
@@ -162,20 +167,20 @@ impl<V: Vault> OrderRunner<V> {
     }
 
     /// The stored order for `name`, if the CA can still complete it.
-    async fn continued(
+    async fn resume_stored_order(
         &self,
         session: &Session,
         config: &AcmeConfig,
         name: &str,
         former: Option<&Certificate>,
-    ) -> Result<Option<Work>, IssueError> {
+    ) -> Result<Option<ActiveOrder>, IssueError> {
         let Some(mut stored) = self.orders.load(name).await? else { return Ok(None) };
         let age = self.clock.now().duration_since(stored.created_at);
         if stored.directory == config.directory && age < ORDER_AGE_MAX {
             let beside = former.and_then(Certificate::beside);
             let former = if stored.first.is_some() { beside.as_ref() } else { former };
             let mut order = match stored.url.clone() {
-                Some(url) => self.resumed(session, config, name, &stored, &url).await?,
+                Some(url) => self.fetch_stored_order(session, config, name, &stored, &url).await?,
                 None => Some(self.placer.recover(session, config, name, former, &mut stored).await?),
             };
             if let Some(Stage::Pending | Stage::Processing) = order.as_mut().map(Order::stage)
@@ -196,7 +201,7 @@ impl<V: Vault> OrderRunner<V> {
                         kinds.retain(|kind| *kind != stored.challenge());
                         kinds.insert(0, stored.challenge());
                     }
-                    return Ok(Some(Work { order, stored, kinds }));
+                    return Ok(Some(ActiveOrder { order, stored, kinds }));
                 }
                 None => tracing::info!(name, "creating a new order"),
             }
@@ -223,7 +228,7 @@ impl<V: Vault> OrderRunner<V> {
     }
 
     /// The CA's view of a stored order, if it can still be completed.
-    async fn resumed(
+    async fn fetch_stored_order(
         &self,
         session: &Session,
         config: &AcmeConfig,
@@ -258,15 +263,16 @@ impl<V: Vault> OrderRunner<V> {
         Ok(Some(order))
     }
 
-    /// A new order for `name` with a key of this kind, stored, and with it the certificate beside which it is ordered.
-    async fn started(
+    /// Creates and stores an order for `name` with this key type. An order for a second key type also stores the first
+    /// certificate.
+    async fn create_order(
         &self,
         session: &Session,
         config: &AcmeConfig,
         name: &str,
         former: Option<&Certificate>,
         (kind, first): (KeyKind, Option<Certificate>),
-    ) -> Result<Work, IssueError> {
+    ) -> Result<ActiveOrder, IssueError> {
         let failed = self.store.attempts(name).await?.and_then(|attempts| attempts.challenge);
         let kinds = kinds_of(config, name, failed)?;
         let mut stored = StoredOrder {
@@ -284,11 +290,16 @@ impl<V: Vault> OrderRunner<V> {
             requested_at: self.requested_at(name).await?,
         };
         let order = self.placer.place(session, config, name, former, &mut stored).await?;
-        Ok(Work { order, stored, kinds })
+        Ok(ActiveOrder { order, stored, kinds })
     }
 
-    /// Takes the order to its end; returns the chain.
-    async fn completed(&self, config: &AcmeConfig, name: &str, work: &mut Work) -> Result<String, IssueError> {
+    /// Completes the order and returns the PEM chain.
+    async fn complete_order(
+        &self,
+        config: &AcmeConfig,
+        name: &str,
+        work: &mut ActiveOrder,
+    ) -> Result<String, IssueError> {
         self.authorizer.authorize(config, name, work).await?;
         if work.order.stage() == Stage::Ready {
             let request = keys::signing_request(name, &work.stored.key_pem)?;

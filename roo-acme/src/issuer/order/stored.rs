@@ -55,15 +55,15 @@ pub fn order_waits_for(stored: &[u8]) -> Option<String> {
     record::decode::<StoredOrder>(stored).ok()?.waits_for
 }
 
-/// An order being worked on.
-pub(crate) struct Work {
+/// An order in progress: its state at the CA and its stored record.
+pub(crate) struct ActiveOrder {
     pub(crate) order: Order,
     pub(crate) stored: StoredOrder,
     /// How the name may be proven, the preferred kind first.
     pub(crate) kinds: Vec<Challenge>,
 }
 
-impl Work {
+impl ActiveOrder {
     /// What may be in the DNS for it.
     pub(crate) fn records(&self) -> &[DnsRecord] {
         &self.stored.records
@@ -101,7 +101,12 @@ impl<V: Vault> OrderStore<V> {
     }
 
     /// Remembers how the name is proven, for whoever continues the order.
-    pub(crate) async fn note_challenge(&self, name: &str, work: &mut Work, kind: Challenge) -> Result<(), IssueError> {
+    pub(crate) async fn note_challenge(
+        &self,
+        name: &str,
+        work: &mut ActiveOrder,
+        kind: Challenge,
+    ) -> Result<(), IssueError> {
         if work.stored.challenge() != kind {
             work.stored.challenge = Some(kind);
             self.save(name, &work.stored).await?;
@@ -124,7 +129,7 @@ impl<V: Vault> OrderStore<V> {
     }
 
     /// Remembers that the name servers show the records.
-    pub(crate) async fn note_records_visible(&self, name: &str, work: &mut Work) -> Result<(), VaultError> {
+    pub(crate) async fn note_records_visible(&self, name: &str, work: &mut ActiveOrder) -> Result<(), VaultError> {
         work.stored.records_visible = true;
         self.save(name, &work.stored).await
     }
