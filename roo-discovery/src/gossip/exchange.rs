@@ -40,7 +40,7 @@ pub(super) async fn call(gossip: &Gossip, peer: &str) -> Result<(), Error> {
 async fn call_address(gossip: &Gossip, address: SocketAddr) -> Result<(), Error> {
     let stream = timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await.map_err(|_| Error::Timeout)??;
     stream.set_nodelay(true)?;
-    let (local, peer) = ends(&stream)?;
+    let (local, peer) = socket_addresses(&stream)?;
     let mut channel = gossip.endpoint.call(stream).await?;
     let (asked, ours) = (gossip.now(), gossip.message(None, local));
     let own = ours.from;
@@ -55,7 +55,7 @@ async fn call_address(gossip: &Gossip, address: SocketAddr) -> Result<(), Error>
 }
 
 /// The local and the remote address.
-fn ends(stream: &TcpStream) -> io::Result<(IpAddr, IpAddr)> {
+fn socket_addresses(stream: &TcpStream) -> io::Result<(IpAddr, IpAddr)> {
     Ok((stream.local_addr()?.ip().to_canonical(), stream.peer_addr()?.ip().to_canonical()))
 }
 
@@ -84,7 +84,7 @@ pub(super) async fn serve(gossip: Arc<Gossip>, listener: TcpListener) {
 
 async fn answer(gossip: &Gossip, stream: TcpStream) -> Result<(), Error> {
     stream.set_nodelay(true)?;
-    let (local, peer) = ends(&stream)?;
+    let (local, peer) = socket_addresses(&stream)?;
     let mut channel = gossip.endpoint.accept(stream).await?;
     let theirs = state(channel.receive().await?)?;
     let asked = gossip.now();

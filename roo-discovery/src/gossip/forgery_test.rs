@@ -76,7 +76,7 @@ fn an_unsigned_entry_gives_way_to_the_signed_one_and_is_ignored_if_tls_is_requir
         let honest = told(&mut victim, 1, &mut observer).entries.remove(0);
         let records = Some(Arc::new(shop(66)));
         merge(&mut observer, Entry { heartbeat: u64::MAX, version: u64::MAX, records, proof: None, ..honest });
-        assert_eq!(observer.census(0).legacy, u32::from(!requires_proofs));
+        assert_eq!(observer.counts(0).legacy, u32::from(!requires_proofs));
         let message = told(&mut victim, 1, &mut observer);
         assert!(observer.merge(&message, ip(66), 0, 0).has_new_records);
         assert_eq!(observer.others()[&victim.id].records.as_deref(), Some(&shop(1)));

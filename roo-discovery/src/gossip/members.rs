@@ -49,10 +49,10 @@ pub(super) struct Member {
     footprint: usize,
 }
 
-/// The members by health. This process counts as alive; those that said goodbye do not count.
+/// The number of members by health. This process counts as alive; members that have left do not count.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, schemars::JsonSchema)]
 #[schemars(inline)]
-pub(super) struct Census {
+pub(super) struct MemberCounts {
     pub(super) alive: u32,
     pub(super) suspect: u32,
     pub(super) dead: u32,
@@ -115,17 +115,17 @@ impl Members {
         &self.others
     }
 
-    pub(super) fn census(&self, now: Millis) -> Census {
-        let mut census = Census { alive: 1, ..Census::default() };
+    pub(super) fn counts(&self, now: Millis) -> MemberCounts {
+        let mut counts = MemberCounts { alive: 1, ..MemberCounts::default() };
         for member in self.others.values().filter(|member| member.address.is_some()) {
-            census.legacy += u32::from(member.proof.is_none() && member.health(now) != Health::Dead);
+            counts.legacy += u32::from(member.proof.is_none() && member.health(now) != Health::Dead);
             match member.health(now) {
-                Health::Alive => census.alive += 1,
-                Health::Suspect => census.suspect += 1,
-                Health::Dead => census.dead += 1,
+                Health::Alive => counts.alive += 1,
+                Health::Suspect => counts.suspect += 1,
+                Health::Dead => counts.dead += 1,
             }
         }
-        census
+        counts
     }
 
     /// Raises the heartbeat, publishes `records`, and expires silent members. Returns how many records did not fit.

@@ -36,7 +36,7 @@ use self::channel::Endpoint;
 pub use self::config::Config;
 use self::error::Error;
 use self::identity::Identity;
-use self::members::{Census, Members, Millis};
+use self::members::{MemberCounts, Members, Millis};
 use self::message::{Frame, MEMBER_BYTES_MAX, Message};
 use self::view::{Update, View};
 use crate::RecordId;
@@ -68,7 +68,7 @@ pub struct Gossip {
 #[schemars(inline)]
 pub struct Round {
     exchanges: Vec<Exchange>,
-    members: Census,
+    members: MemberCounts,
 }
 
 #[derive(Serialize, JsonSchema)]
@@ -114,7 +114,7 @@ impl Gossip {
         self.beat();
         let peers = self.state.lock().0.neighbours(self.fanout, &self.seeds, self.now());
         let exchanges = join_all(peers.into_iter().map(|peer| self.call(peer))).await;
-        Round { exchanges: exchanges.into_iter().flatten().collect(), members: self.state.lock().0.census(self.now()) }
+        Round { exchanges: exchanges.into_iter().flatten().collect(), members: self.state.lock().0.counts(self.now()) }
     }
 
     /// `None` if the peer is this process, as when all members have the same seeds.
@@ -125,7 +125,7 @@ impl Gossip {
             Err(error) => {
                 // A member that is down is normal, unless no other is known.
                 let is_down = matches!(error, Error::Io(_) | Error::Timeout);
-                if !is_down || self.state.lock().0.census(self.now()).alive == 1 {
+                if !is_down || self.state.lock().0.counts(self.now()).alive == 1 {
                     self.warn(format!("cannot gossip with {peer}: {error}"));
                 }
                 Some(error.to_string())
@@ -148,7 +148,7 @@ impl Gossip {
             self.warn(format!("{left_out} records are not gossiped: a member may publish {MEMBER_BYTES_MAX} bytes"));
         }
         self.apply(view.update(members, true, now), now);
-        let Census { alive, suspect, dead, .. } = members.census(now);
+        let MemberCounts { alive, suspect, dead, .. } = members.counts(now);
         for (state, count) in [("alive", alive), ("suspect", suspect), ("dead", dead)] {
             metrics::gauge!("roo_gossip_members", "state" => state).set(f64::from(count));
         }
@@ -197,8 +197,8 @@ impl Gossip {
         let unix_now = jiff::Timestamp::now().as_second();
         for update in updates {
             let heard = match update {
-                Update::Put(record, seen) => self.registry.hear(record, HEARD_TTL, unix_now - (now - seen) / 1000),
-                Update::Expire(record) => self.registry.hear(record, Duration::ZERO, unix_now),
+                Update::Put(record, seen) => self.registry.put_heard(record, HEARD_TTL, unix_now - (now - seen) / 1000),
+                Update::Expire(record) => self.registry.put_heard(record, Duration::ZERO, unix_now),
                 Update::Delete(id) => {
                     self.registry.forget(&id);
                     Ok(())

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use fastrand::Rng;
 
 use super::identity::Identity;
-use super::members::{Census, Members, Millis};
+use super::members::{MemberCounts, Members, Millis};
 use super::message::{Entry, MEMBERS_MAX, Message};
 use super::view::{Update, View};
 use crate::{Instance, InstanceId, Record, RecordId, Source};
@@ -222,9 +222,9 @@ fn a_mesh_is_upgraded_member_by_member_and_nothing_is_lost() {
             }
         }
         (0..TTL_ROUNDS).for_each(|_| network.round());
-        let census = |process: &Process| process.members.census(process.now(network.time));
+        let counts = |process: &Process| process.members.counts(process.now(network.time));
         assert!(
-            network.processes.values().map(census).all(|census| (census.alive, census.legacy) == (12, 0)),
+            network.processes.values().map(counts).all(|counts| (counts.alive, counts.legacy) == (12, 0)),
             "{seed}"
         );
     }
@@ -257,9 +257,10 @@ fn the_dead_are_suspected_then_expire_and_replays_do_not_bring_them_back() {
             let before = std::mem::replace(&mut showing, network.showing("s5"));
             assert!(showing.is_subset(&before), "seed {seed}: resurrected in round {round}");
             let process = &network.processes[&1];
-            let census = process.members.census(process.now(network.time));
+            let counts = process.members.counts(process.now(network.time));
             assert!(
-                round != 20 || (census == Census { alive: 7, suspect: 1, dead: 0, legacy: 0 } && showing.len() == 7)
+                round != 20
+                    || (counts == MemberCounts { alive: 7, suspect: 1, dead: 0, legacy: 0 } && showing.len() == 7)
             );
             assert!(round < TTL_ROUNDS + 6 || showing.is_empty(), "seed {seed}: still shown in round {round}");
         }
@@ -319,6 +320,6 @@ fn the_table_is_bounded_and_the_dead_make_room() {
     assert_eq!(members.message(None, peer, 0).entries.len(), MEMBERS_MAX);
     members.beat(Vec::new(), 1000);
     assert!(!members.merge(&message(5000..5010), peer, 1000, 1000).is_full);
-    assert_eq!((members.census(1000).alive, members.others().len()), (11, MEMBERS_MAX - 1));
+    assert_eq!((members.counts(1000).alive, members.others().len()), (11, MEMBERS_MAX - 1));
     assert!(!members.merge(&message(6000..6001), peer, 0, 1000).has_new_records, "it was delayed for its whole TTL");
 }

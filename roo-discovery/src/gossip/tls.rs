@@ -35,7 +35,7 @@ pub(super) fn configure(key: &str) -> Result<(TlsConnector, TlsAcceptor), Error>
     let signer = provider.key_provider.load_private_key(private.into())?;
     let public = signer.public_key().ok_or_else(no_key)?.into_owned();
     let own = Arc::new(CertifiedKey::new(vec![public.to_vec().into()], signer));
-    let verifier = Arc::new(SameKey { public, algorithms: provider.signature_verification_algorithms });
+    let verifier = Arc::new(DerivedKeyVerifier { public, algorithms: provider.signature_verification_algorithms });
 
     let mut client = ClientConfig::builder_with_provider(provider.clone())
         .with_protocol_versions(&[&TLS13])?
@@ -56,14 +56,14 @@ pub(super) fn configure(key: &str) -> Result<(TlsConnector, TlsAcceptor), Error>
 
 /// Accepts a peer that signs with the derived key.
 #[derive(Debug)]
-struct SameKey {
+struct DerivedKeyVerifier {
     public: SubjectPublicKeyInfoDer<'static>,
     algorithms: WebPkiSupportedAlgorithms,
 }
 
 type Verified = Result<HandshakeSignatureValid, Error>;
 
-impl SameKey {
+impl DerivedKeyVerifier {
     fn check(&self, shown: &CertificateDer<'_>) -> Result<(), Error> {
         let is_same = shown[..] == self.public[..];
         if is_same { Ok(()) } else { Err(CertificateError::ApplicationVerificationFailure.into()) }
@@ -96,7 +96,7 @@ macro_rules! signature_methods {
     };
 }
 
-impl ServerCertVerifier for SameKey {
+impl ServerCertVerifier for DerivedKeyVerifier {
     fn verify_server_cert(
         &self,
         shown: &CertificateDer<'_>,
@@ -111,7 +111,7 @@ impl ServerCertVerifier for SameKey {
     signature_methods!();
 }
 
-impl ClientCertVerifier for SameKey {
+impl ClientCertVerifier for DerivedKeyVerifier {
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
         &[]
     }

@@ -133,7 +133,9 @@ impl LocalHost {
             Announcement::Local if is_shared || !record.labels.is_empty() => {
                 *announcement = Announcement::Cluster(self.registry.hold(record, self.ttl)?);
             }
-            Announcement::Local => self.registry.hear(record, Duration::MAX, jiff::Timestamp::now().as_second())?,
+            Announcement::Local => {
+                self.registry.put_heard(record, Duration::MAX, jiff::Timestamp::now().as_second())?
+            }
         }
         Ok(())
     }

@@ -190,11 +190,11 @@ impl Registry {
     }
 
     /// Adds or renews a record that stays in this process, and that was alive at `seen` (Unix seconds).
-    pub(crate) fn hear(&self, record: impl Into<Record>, ttl: Duration, seen: i64) -> Result<(), RegistryError> {
-        self.change(|table| table.hear(record.into(), Instant::now().checked_add(ttl), seen))
+    pub(crate) fn put_heard(&self, record: impl Into<Record>, ttl: Duration, seen: i64) -> Result<(), RegistryError> {
+        self.change(|table| table.put_heard(record.into(), Instant::now().checked_add(ttl), seen))
     }
 
-    /// Deletes a record that was [heard](Self::hear).
+    /// Deletes a record that was [heard](Self::put_heard).
     pub(crate) fn forget(&self, id: &RecordId) {
         self.change(|table| table.forget(id, Cause::Deleted));
     }

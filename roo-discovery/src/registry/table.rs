@@ -193,7 +193,12 @@ impl Table {
         (wanted.filter_map(|id| self.resolve(id)).collect(), ids)
     }
 
-    pub(super) fn hear(&mut self, record: Record, deadline: Option<Instant>, seen: i64) -> Result<(), RegistryError> {
+    pub(super) fn put_heard(
+        &mut self,
+        record: Record,
+        deadline: Option<Instant>,
+        seen: i64,
+    ) -> Result<(), RegistryError> {
         let id = record.id();
         if self.heard.len() >= RECORDS_MAX && !self.heard.contains_key(&id) {
             return Err(RegistryError::TooMany);
@@ -248,7 +253,7 @@ impl Table {
         own.record = record;
         let before = mem::replace(&mut own.ttl, ttl);
         *self.ttls.entry(ttl).or_default() += 1;
-        self.uncount(before);
+        self.decrement_ttl_count(before);
         self.rewrite(&id);
         self.refresh(&id, Cause::Deleted);
     }
@@ -300,7 +305,7 @@ impl Table {
         let ttl = own.ttl;
         self.growth -= own.growth;
         self.own.remove(id);
-        self.uncount(ttl);
+        self.decrement_ttl_count(ttl);
         match &mut self.pending {
             Some(pending) => {
                 let is_put_sent = pending.insert(id.clone(), expiry.map_or(Write::Delete, Write::Expire)).is_none();
@@ -389,7 +394,7 @@ impl Table {
         self.reschedule(Layer::Echo, id, deadline, None);
     }
 
-    fn uncount(&mut self, ttl: Duration) {
+    fn decrement_ttl_count(&mut self, ttl: Duration) {
         match self.ttls.get_mut(&ttl) {
             Some(count) if *count > 1 => *count -= 1,
             _ => drop(self.ttls.remove(&ttl)),

@@ -76,8 +76,8 @@ fn a_record_released_during_its_write_reappears_only_if_it_stays_in_the_cluster(
 #[test]
 fn the_instances_of_a_heard_host_follow_its_labels_and_expire_with_it() {
     let (mut table, deadline) = (connected(), Instant::now() + TTL);
-    table.hear(host(&["service:a", "service:b"]), Some(deadline), 1).unwrap();
-    table.hear(host(&["service:b"]), Some(deadline), 2).unwrap();
+    table.put_heard(host(&["service:a", "service:b"]), Some(deadline), 1).unwrap();
+    table.put_heard(host(&["service:b"]), Some(deadline), 2).unwrap();
     assert_eq!(changes(&mut table), [None, None, None, None, Some(Cause::Deleted)]);
     assert_eq!((table.unstored.size(), table.snapshot.all_hosts().len()), (1, 1));
     table.expire(deadline);
@@ -113,11 +113,11 @@ fn growth_counts_until_the_record_is_stored_or_released() {
 #[test]
 fn heard_records_have_a_size_limit_and_are_still_renewed_at_it() {
     let (mut table, labels) = (connected(), labels(|number| format!("{number:0512}")));
-    let kept = (0..1000).take_while(|number| table.hear(named(*number, &labels), None, 1).is_ok()).count();
+    let kept = (0..1000).take_while(|number| table.put_heard(named(*number, &labels), None, 1).is_ok()).count();
     assert_eq!(kept, HEARD_BYTES_MAX / named(100, &labels).footprint());
-    table.hear(named(0, &labels), None, 2).unwrap();
+    table.put_heard(named(0, &labels), None, 2).unwrap();
     table.forget(&named(100, &labels).id(), Cause::Deleted);
-    table.hear(named(999, &labels), None, 2).unwrap();
+    table.put_heard(named(999, &labels), None, 2).unwrap();
 }
 
 #[test]
@@ -127,7 +127,7 @@ fn labels_give_a_limited_number_of_instances() {
     let filler = |number: usize| (RecordId::Host(number.to_string().parse().unwrap()), instance());
     table.derived.extend((0..RECORDS_MAX - 511).map(filler));
     assert!(matches!(table.hold(named(1, &labels), TTL), Err(RegistryError::TooManyLabels)));
-    assert!(matches!(table.hear(named(1, &labels), None, 1), Err(RegistryError::TooManyLabels)));
+    assert!(matches!(table.put_heard(named(1, &labels), None, 1), Err(RegistryError::TooManyLabels)));
     table.hold(named(0, &labels), TTL).unwrap();
     table.hold(host(&["service:a"]), TTL).unwrap();
 }

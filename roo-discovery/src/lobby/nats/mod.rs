@@ -81,7 +81,7 @@ impl Nats {
         shutdown.run_until_cancelled(bus.run(messages, keep_alive)).await;
         if !handover.is_cancelled() {
             // Without the goodbye, the host expires.
-            let _ = timeout(GOODBYE_TIMEOUT, bus.say_goodbye()).await;
+            let _ = timeout(GOODBYE_TIMEOUT, bus.announce_shutdown()).await;
         }
     }
 }
@@ -167,7 +167,7 @@ impl Bus {
                 tracing::warn!(host = %host.name, %error, "skipped a label from NATS");
             }
             let now = jiff::Timestamp::now().as_second();
-            return self.registry.hear(host, self.ttl, now).map_err(|error| error.to_string());
+            return self.registry.put_heard(host, self.ttl, now).map_err(|error| error.to_string());
         }
         // Also for a host of the cluster: a copy from the bus would reappear when that host leaves.
         self.registry.forget(&RecordId::Host(host.name));
@@ -194,7 +194,7 @@ impl Bus {
         }
     }
 
-    async fn say_goodbye(&self) {
+    async fn announce_shutdown(&self) {
         let Some(local) = self.local.as_ref().filter(|_| *self.connected.borrow()) else { return };
         let host = local.borrow().clone();
         self.publish(envelope::encode(Kind::Goodbye, &host, None)).await;

@@ -19,11 +19,11 @@ const MISSED_KEEP_ALIVES: u32 = 3;
 pub(super) struct Relay {
     pub(super) id: u32,
     silence_max: Duration,
-    hosts: BTreeMap<HostName, Speaker>,
+    hosts: BTreeMap<HostName, Publisher>,
 }
 
-/// Who announces a host.
-enum Speaker {
+/// The process that publishes a host's announcements.
+enum Publisher {
     /// This node, which last sent this record.
     This(Arc<HostRecord>),
     /// The host or another relay, last heard at this time.
@@ -38,7 +38,7 @@ impl Relay {
     /// Notes a message about a host of the cluster, sent by the relay `from` or by the host itself.
     pub(super) fn heard(&mut self, name: &HostName, from: Option<u32>, now: Instant) {
         if from.is_none_or(|id| id < self.id) {
-            self.hosts.insert(name.clone(), Speaker::Other(now));
+            self.hosts.insert(name.clone(), Publisher::Other(now));
         }
     }
 
@@ -52,18 +52,20 @@ impl Relay {
         let mut gone = std::mem::take(&mut self.hosts);
         let mut messages = Vec::new();
         for host in hosts {
-            let speaker = match gone.remove(&host.name) {
-                Some(Speaker::Other(heard)) if now.duration_since(heard) < self.silence_max => Speaker::Other(heard),
-                Some(Speaker::This(sent)) if sent == *host && !is_keep_alive => Speaker::This(sent),
+            let publisher = match gone.remove(&host.name) {
+                Some(Publisher::Other(heard)) if now.duration_since(heard) < self.silence_max => {
+                    Publisher::Other(heard)
+                }
+                Some(Publisher::This(sent)) if sent == *host && !is_keep_alive => Publisher::This(sent),
                 _ => {
                     messages.push((Kind::Hi, host.clone()));
-                    Speaker::This(host.clone())
+                    Publisher::This(host.clone())
                 }
             };
-            self.hosts.insert(host.name.clone(), speaker);
+            self.hosts.insert(host.name.clone(), publisher);
         }
-        for speaker in gone.into_values() {
-            if let Speaker::This(sent) = speaker {
+        for publisher in gone.into_values() {
+            if let Publisher::This(sent) = publisher {
                 messages.push((Kind::Goodbye, sent));
             }
         }
