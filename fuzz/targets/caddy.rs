@@ -1,3 +1,3 @@
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|input: &[u8]| roo_docker::fuzz::caddy(input));
+libfuzzer_sys::fuzz_target!(|input: &[u8]| roo_import::fuzz::caddy(input));

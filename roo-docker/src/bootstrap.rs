@@ -36,7 +36,7 @@ pub async fn confirm_bootstrap(
     allows_worker: bool,
 ) -> Result<(), String> {
     let (Some(container), Ok(engine)) = (own_container(), Engine::connect(host, tls)) else { return Ok(()) };
-    match within(awaited(&engine, &container, service, responding, allows_worker)).await {
+    match within(reason_to_wait(&engine, &container, service, responding, allows_worker)).await {
         Ok(awaited) => awaited.map_or(Ok(()), Err),
         Err(error) => {
             let error = if let KinError::Engine(error) = error { error } else { error.to_string() };
@@ -50,7 +50,7 @@ fn wait(reason: &str, fix: &str) -> String {
     format!("{reason}. Fix: {fix}")
 }
 
-async fn awaited(
+async fn reason_to_wait(
     engine: &Engine,
     container: &str,
     service: Option<&str>,
@@ -66,7 +66,7 @@ async fn awaited(
     let Some(service) = service else { return Ok(None) };
     let machines = match engine.machines(&service).await {
         Ok(machines) => machines,
-        Err(EngineError::NotManager { .. }) if allows_worker => return silent_tasks(engine, responding).await,
+        Err(EngineError::NotManager { .. }) if allows_worker => return unresponsive_tasks(engine, responding).await,
         Err(EngineError::NotManager { .. }) => return Ok(Some(manager_wait(&service))),
         // A socket proxy hides the tasks, or the daemon belongs to another swarm.
         Err(EngineError::Refused { status: 403 | 404, .. }) => return Ok(None),
@@ -84,14 +84,14 @@ async fn awaited(
         let never_ran = !machine.had_container || (machine.never_started && is_first_task);
         let is_awaited = Some(&node) != own_node.as_ref() && (machine.is_scheduled || !never_ran);
         if is_awaited && !machine.addresses.iter().any(responds) {
-            silent.extend(engine.swarm_node(&node).await?.map(|node| Silent { node, machine, never_ran }));
+            silent.extend(engine.swarm_node(&node).await?.map(|node| UnresponsiveNode { node, machine, never_ran }));
         }
     }
     Ok((!silent.is_empty()).then(|| machines_wait(&service, &silent)))
 }
 
-/// What a worker waits for. It knows only the running tasks.
-async fn silent_tasks(engine: &Engine, responding: &[IpAddr]) -> Result<Option<String>, KinError> {
+/// The reason to wait on a Swarm worker, which can see only the running tasks.
+async fn unresponsive_tasks(engine: &Engine, responding: &[IpAddr]) -> Result<Option<String>, KinError> {
     // A task responds on only one of its networks, so silent ones can be named only if there are too few responses.
     let networks = kin_of(engine).await?.networks.into_iter().map(|network| network.others);
     let tasks = networks.filter(|tasks| tasks.len() > responding.len()).flatten();
@@ -118,15 +118,15 @@ fn may_have_data(machines: &[String]) -> String {
     format!("Roo on {}, which may have the data of an existing cluster", machines.join(" and on "))
 }
 
-/// A machine on which Roo does not respond.
-struct Silent {
+/// A Swarm node on which Roo does not respond.
+struct UnresponsiveNode {
     node: SwarmNode,
     machine: Machine,
     /// It is no longer awaited once it leaves the placement.
     never_ran: bool,
 }
 
-impl Silent {
+impl UnresponsiveNode {
     fn cause_and_fix(&self, service: &SwarmService) -> (String, String) {
         let SwarmNode { id, is_down, is_manager, .. } = &self.node;
         if *is_down {
@@ -163,7 +163,7 @@ impl Silent {
     }
 }
 
-fn machines_wait(service: &SwarmService, silent: &[Silent]) -> String {
+fn machines_wait(service: &SwarmService, silent: &[UnresponsiveNode]) -> String {
     let names: Vec<String> = silent.iter().map(|silent| silent.node.name.clone()).collect();
     let (causes, fixes): (Vec<_>, Vec<_>) =
         silent.iter().take(EXPLAINED_MAX).map(|silent| silent.cause_and_fix(service)).unzip();

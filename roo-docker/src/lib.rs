@@ -34,14 +34,14 @@
 //! # Layout
 //!
 //! Layers, lowest first: `boolean`, `subnets`, `snapshot` (the published types), `labels` (labels to routes, without I/O),
-//! `import` (the files of nginx and Caddy to a route file),
 //! `translate` (the labels of other proxies to Roo's), `engine` (the Docker API client), `peers` (the other tasks of Roo's own service),
 //! `bootstrap` (whether a task may start a cluster), `installation` (the commands that handle a task), `watch` (the loops that publish snapshots).
+//!
+//! The converters for the files of nginx and Caddy are re-exported from `roo-import`.
 
 mod boolean;
 mod bootstrap;
 mod engine;
-mod import;
 mod installation;
 mod labels;
 mod peers;
@@ -56,7 +56,6 @@ pub use engine::model::Endpoint;
 pub use engine::published::Publication;
 pub use engine::scaling::{ScaleError, Scaling};
 pub use engine::tls::{PemReader, Tls};
-pub use import::{Import, ImportFiles, ImportOptions, convert_caddy, convert_nginx, successors, traefik_differences};
 pub use installation::{TaskCommands, task_commands};
 pub use labels::conflicts::{Claim, Settled, read_labels, settle};
 pub use labels::description::{Description, is_proxy_variable};
@@ -64,6 +63,9 @@ pub use labels::{Closed, is_secret_label, label_table, led_to};
 pub use peers::{
     Kin, KinError, KinNetwork, Placement, PublishedPort, kin, meant, placement, proxied_ipv6_ports, publication,
     published_ports,
+};
+pub use roo_import::{
+    Import, ImportFiles, ImportOptions, convert_caddy, convert_nginx, successors, traefik_differences,
 };
 pub use snapshot::{
     Exposed, LabelRoute, LocalTask, Outage, OutageCause, Ports, Problem, Scale, ScaledContainer, Secret, Service,

@@ -7,11 +7,12 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-const ROOTS: [&str; 6] = [
+const ROOTS: [&str; 7] = [
     "roo/src/main.rs",
     "roo-acme/src/lib.rs",
     "roo-discovery/src/lib.rs",
     "roo-docker/src/lib.rs",
+    "roo-import/src/lib.rs",
     "roo-kv/src/lib.rs",
     "roo-proxy/src/lib.rs",
 ];

@@ -26,7 +26,7 @@ use tokio::time::timeout;
 use crate::engine::model::task::Listed;
 use crate::engine::model::{ContainerEvent, Endpoint, OwnContainer, OwnService, container};
 use crate::engine::tls::{Tls, TlsError};
-use crate::engine::transport::{Wire, WireError};
+use crate::engine::transport::{Transport, TransportError};
 use crate::labels::description::Description;
 use crate::snapshot::Exposed;
 
@@ -54,7 +54,7 @@ pub(crate) enum EngineError {
 /// A client of one engine. Connects per call; holds nothing open but event streams.
 pub(crate) struct Engine {
     docker: Docker,
-    wire: Wire,
+    transport: Transport,
     host: String,
 }
 
@@ -74,28 +74,28 @@ impl Engine {
     /// file and reads those of TLS, nothing more.
     pub(crate) fn connect(host: Option<&str>, tls: Option<&Tls>) -> Result<Self, EngineError> {
         let host = host.unwrap_or(DEFAULT_SOCKET);
-        let wire = if let Some(path) = socket_path(host) {
+        let transport = if let Some(path) = socket_path(host) {
             if !Path::new(path).exists() {
                 return Err(EngineError::NoSocket { path: path.into() });
             }
-            Wire::unix(path)
+            Transport::unix(path)
         } else if let Some((authority, is_tls)) = tcp_authority(host) {
             let systems = is_tls.then(Tls::default);
-            Wire::tcp(authority, tls.or(systems.as_ref()))?
+            Transport::tcp(authority, tls.or(systems.as_ref()))?
         } else {
             return Err(EngineError::Host { host: host.into() });
         };
         let carry = {
-            let wire = wire.clone();
+            let transport = transport.clone();
             move |request: BollardRequest| {
-                let wire = wire.clone();
+                let transport = transport.clone();
                 let path = request.uri().path_and_query().map(ToString::to_string).unwrap_or_default();
-                async move { wire.send(&path).await.map_err(|error| BollardError::IOError { err: error.into_io() }) }
+                async move { transport.send(&path).await.map_err(|error| BollardError::IOError { err: error.into_io() }) }
             }
         };
         let seconds = CALL_TIMEOUT.as_secs();
         match Docker::connect_with_custom_transport(carry, Some("http://docker"), seconds, API_DEFAULT_VERSION) {
-            Ok(docker) => Ok(Self { docker, wire, host: host.to_owned() }),
+            Ok(docker) => Ok(Self { docker, transport, host: host.to_owned() }),
             Err(error) => Err(refine(host, "answer", error)),
         }
     }
@@ -136,7 +136,7 @@ impl Engine {
 
     /// Known after the first call.
     pub(crate) fn is_podman(&self) -> bool {
-        self.wire.is_podman()
+        self.transport.is_podman()
     }
 
     /// Podman has no swarm, and refuses the calls for one as unknown. It closes a stream of swarm events at once.
@@ -154,19 +154,19 @@ impl Engine {
     }
 
     async fn get<T: DeserializeOwned>(&self, call: &'static str, path: &str) -> Result<T, EngineError> {
-        let answer = match timeout(CALL_TIMEOUT, self.wire.get(path)).await {
+        let answer = match timeout(CALL_TIMEOUT, self.transport.get(path)).await {
             Err(_) => return Err(EngineError::Timeout { call, after: CALL_TIMEOUT }),
             Ok(answer) => answer.map_err(|error| self.failed(call, error))?,
         };
-        serde_json::from_slice(&answer).map_err(|error| self.failed(call, WireError::Answer(error.to_string())))
+        serde_json::from_slice(&answer).map_err(|error| self.failed(call, TransportError::Answer(error.to_string())))
     }
 
-    fn failed(&self, call: &'static str, error: WireError) -> EngineError {
+    fn failed(&self, call: &'static str, error: TransportError) -> EngineError {
         match error {
-            WireError::Refused { message, .. } if message.contains(NOT_A_MANAGER) => {
+            TransportError::Refused { message, .. } if message.contains(NOT_A_MANAGER) => {
                 EngineError::NotManager { message }
             }
-            WireError::Refused { status, message } => EngineError::Refused { call, status, message },
+            TransportError::Refused { status, message } => EngineError::Refused { call, status, message },
             other => EngineError::Failed { host: self.host.clone(), call, reason: other.to_string() },
         }
     }

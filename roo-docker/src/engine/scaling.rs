@@ -128,7 +128,7 @@ fn stopping_tasks<'a>(tasks: impl Iterator<Item = &'a Listed>, replicas: u32, gr
 
 impl Engine {
     async fn post(&self, call: &'static str, path: &str, body: Bytes, limit: Duration) -> Result<(), EngineError> {
-        match timeout(limit, self.wire.post(path, body)).await {
+        match timeout(limit, self.transport.post(path, body)).await {
             Ok(outcome) => outcome.map_err(|error| self.failed(call, error)),
             Err(_) => Err(EngineError::Timeout { call, after: limit }),
         }

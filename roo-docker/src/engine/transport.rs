@@ -20,9 +20,9 @@ use tokio_rustls::TlsConnector;
 
 use crate::engine::tls::{Tls, TlsError};
 
-/// A route to the Docker daemon and the API version that it speaks. Cheap to clone.
+/// The Docker daemon's socket and its API version. Cheap to clone.
 #[derive(Clone)]
-pub(crate) struct Wire {
+pub(crate) struct Transport {
     socket: Socket,
     version: Arc<OnceCell<Version>>,
 }
@@ -43,9 +43,9 @@ enum Socket {
     Tcp { authority: Arc<str>, tls: Option<(TlsConnector, ServerName<'static>)> },
 }
 
-/// Why there is no answer.
+/// Why a request to the daemon failed.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum WireError {
+pub(crate) enum TransportError {
     #[error("status {status}: {message}")]
     Refused { status: u16, message: String },
     #[error("{0}")]
@@ -56,7 +56,7 @@ pub(crate) enum WireError {
     Answer(String),
 }
 
-impl WireError {
+impl TransportError {
     /// As those have it who know of no other.
     pub(crate) fn into_io(self) -> std::io::Error {
         match self {
@@ -66,7 +66,7 @@ impl WireError {
     }
 }
 
-impl Wire {
+impl Transport {
     pub(crate) fn unix(path: &str) -> Self {
         Self { socket: Socket::Unix(PathBuf::from(path).into()), version: Arc::default() }
     }
@@ -83,23 +83,23 @@ impl Wire {
     }
 
     /// Asks for a path. May be dropped at any time.
-    pub(crate) async fn get(&self, path_and_query: &str) -> Result<Bytes, WireError> {
+    pub(crate) async fn get(&self, path_and_query: &str) -> Result<Bytes, TransportError> {
         read(self.send(path_and_query).await?, &[StatusCode::OK]).await
     }
 
     /// Posts JSON, or nothing. A container that is already in the wanted state gives a 304.
-    pub(crate) async fn post(&self, path_and_query: &str, body: Bytes) -> Result<(), WireError> {
+    pub(crate) async fn post(&self, path_and_query: &str, body: Bytes) -> Result<(), TransportError> {
         let response = self.request(path_and_query, Some(body)).await?;
         read(response, &[StatusCode::OK, StatusCode::NO_CONTENT, StatusCode::NOT_MODIFIED]).await.map(drop)
     }
 
     /// Sends a GET request with the daemon's API version in front of the path.
-    pub(crate) async fn send(&self, path_and_query: &str) -> Result<Response<Incoming>, WireError> {
+    pub(crate) async fn send(&self, path_and_query: &str) -> Result<Response<Incoming>, TransportError> {
         self.request(path_and_query, None).await
     }
 
     /// A POST if there is a body, otherwise a GET.
-    async fn request(&self, path_and_query: &str, body: Option<Bytes>) -> Result<Response<Incoming>, WireError> {
+    async fn request(&self, path_and_query: &str, body: Option<Bytes>) -> Result<Response<Incoming>, TransportError> {
         let version = match path_and_query {
             PING => "",
             _ => &self.version.get_or_try_init(|| self.read_version()).await?.prefix,
@@ -116,7 +116,7 @@ impl Wire {
         self.version.get().is_some_and(|version| version.is_podman)
     }
 
-    async fn read_version(&self) -> Result<Version, WireError> {
+    async fn read_version(&self) -> Result<Version, TransportError> {
         let response = self.socket.send(PING, None).await?;
         let version = response.headers().get("api-version").and_then(|value| value.to_str().ok());
         let parts = version.and_then(|version| version.split_once('.'));
@@ -129,11 +129,15 @@ impl Wire {
 impl Socket {
     /// Sends a request over a connection of its own, which ends with the response's body. Boxed, so that the HTTP client is
     /// compiled only in this crate.
-    fn send<'a>(&'a self, path: &'a str, body: Option<Bytes>) -> BoxFuture<'a, Result<Response<Incoming>, WireError>> {
+    fn send<'a>(
+        &'a self,
+        path: &'a str,
+        body: Option<Bytes>,
+    ) -> BoxFuture<'a, Result<Response<Incoming>, TransportError>> {
         Box::pin(self.connect_and_send(path, body))
     }
 
-    async fn connect_and_send(&self, path: &str, body: Option<Bytes>) -> Result<Response<Incoming>, WireError> {
+    async fn connect_and_send(&self, path: &str, body: Option<Bytes>) -> Result<Response<Incoming>, TransportError> {
         match self {
             Self::Unix(socket) => exchange(UnixStream::connect(socket).await?, "docker", path, body).await,
             Self::Tcp { authority, tls } => {
@@ -150,14 +154,14 @@ impl Socket {
     }
 }
 
-async fn read(response: Response<Incoming>, expected: &[StatusCode]) -> Result<Bytes, WireError> {
+async fn read(response: Response<Incoming>, expected: &[StatusCode]) -> Result<Bytes, TransportError> {
     let status = response.status();
     let body = Limited::new(response.into_body(), ANSWER_BYTES_MAX).collect().await;
-    let body = body.map_err(|error| WireError::Answer(error.to_string()))?.to_bytes();
+    let body = body.map_err(|error| TransportError::Answer(error.to_string()))?.to_bytes();
     if expected.contains(&status) {
         return Ok(body);
     }
-    Err(WireError::Refused { status: status.as_u16(), message: message(&body) })
+    Err(TransportError::Refused { status: status.as_u16(), message: message(&body) })
 }
 
 async fn exchange(
@@ -165,13 +169,13 @@ async fn exchange(
     host: &str,
     path: &str,
     body: Option<Bytes>,
-) -> Result<Response<Incoming>, WireError> {
+) -> Result<Response<Incoming>, TransportError> {
     let request = match body {
         Some(_) => Request::post(path).header(CONTENT_TYPE, "application/json"),
         None => Request::get(path),
     };
     let request = request.header(HOST, host).body(Full::new(body.unwrap_or_default()));
-    let request = request.map_err(|error| WireError::Answer(error.to_string()))?;
+    let request = request.map_err(|error| TransportError::Answer(error.to_string()))?;
     let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
     // What goes wrong with it is told to whoever waits for the response or reads its body.
     tokio::spawn(connection);
@@ -186,10 +190,10 @@ fn server_name(host: &str) -> Result<ServerName<'static>, TlsError> {
 /// What the engine says of a refusal.
 fn message(body: &[u8]) -> String {
     #[derive(Deserialize)]
-    struct Said {
+    struct ErrorBody {
         message: String,
     }
-    let said = serde_json::from_slice(body).map(|Said { message }| message);
+    let said = serde_json::from_slice(body).map(|ErrorBody { message }| message);
     said.unwrap_or_else(|_| String::from_utf8_lossy(body).chars().take(MESSAGE_CHARS_MAX).collect())
 }
 

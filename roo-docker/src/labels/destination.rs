@@ -3,9 +3,10 @@
 use std::collections::BTreeSet;
 use std::net::Ipv6Addr;
 
+use roo_import::hostname::check_name;
 use url::{Host, Url};
 
-use super::{Fault, origin::check_name};
+use super::Fault;
 use crate::snapshot::{Service, Target};
 
 impl Target {

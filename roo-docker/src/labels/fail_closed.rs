@@ -8,14 +8,14 @@ use super::{Fault, guards};
 use crate::snapshot::{LabelRoute, Setting, SettingValue};
 
 impl LabelRoute {
-    /// Whether requests fare the same on both.
-    pub(crate) fn agrees(&self, other: &Self) -> bool {
-        self.to == other.to && self.said(|_| true) == other.said(|_| true)
+    /// Whether both routes have the same destinations and settings.
+    pub(crate) fn is_equivalent(&self, other: &Self) -> bool {
+        self.to == other.to && self.setting_values(|_| true) == other.setting_values(|_| true)
     }
 
-    /// Whether the same clients get in on both.
-    pub(crate) fn admits_as(&self, other: &Self) -> bool {
-        self.said(Setting::is_guard) == other.said(Setting::is_guard)
+    /// Whether both routes have the same access restrictions.
+    pub(crate) fn has_same_guards(&self, other: &Self) -> bool {
+        self.setting_values(Setting::is_guard) == other.setting_values(Setting::is_guard)
     }
 
     /// Whether it asks something of its clients.
@@ -35,7 +35,7 @@ impl LabelRoute {
         self.is_closed = true;
     }
 
-    fn said(&self, of: impl Fn(&Setting) -> bool) -> Vec<(&str, &SettingValue)> {
+    fn setting_values(&self, of: impl Fn(&Setting) -> bool) -> Vec<(&str, &SettingValue)> {
         let settings = self.settings.iter().filter(|setting| of(setting));
         settings.map(|setting| (setting.field.as_str(), &setting.value)).collect()
     }

@@ -140,17 +140,18 @@ fn distinct(sheet: &mut Sheet, asked: Vec<LabelRoute>, mut closed: Closed) -> Ve
             continue;
         };
         if first.to.is_empty() {
-            first.is_closed |= route.is_closed || !route.admits_as(first);
+            first.is_closed |= route.is_closed || !route.has_same_guards(first);
             continue;
         }
         let is_served = !route.to.is_empty();
         let (origin, label) = (first.rule(), first.label.clone());
-        let restricts_more = route.is_closed && !first.is_guarded() || route.is_guarded() && !route.admits_as(first);
+        let restricts_more =
+            route.is_closed && !first.is_guarded() || route.is_guarded() && !route.has_same_guards(first);
         if restricts_more || !is_served && closed.has(&route) {
             first.close();
             closed.add(&route);
             sheet.fault(route.label, Fault::GuardedTwice { origin, label });
-        } else if is_served && !route.agrees(first) {
+        } else if is_served && !route.is_equivalent(first) {
             let (kept, dropped) = (first.urls(), route.urls());
             sheet.fault(route.label, Fault::ClaimedTwice { origin, label, kept, dropped });
         }

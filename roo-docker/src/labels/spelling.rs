@@ -15,34 +15,37 @@ pub(super) fn unknown(label: &str) -> Fault {
 
 /// The label that was most likely meant. `None`: nobody can tell, so it may be one that keeps people out.
 pub(super) fn meant(label: &str) -> Option<String> {
-    if let Some(rest) = behind("com.", label) {
-        let is_key = behind(native::HOST, rest).is_some();
+    if let Some(rest) = strip_prefix_ignore_case("com.", label) {
+        let is_key = strip_prefix_ignore_case(native::HOST, rest).is_some();
         return meant(rest).or_else(|| is_key.then(|| format!("{}<host>:<scheme>", key_form::PREFIX)));
     }
-    let Some(rest) = behind(native::ROUTES, label) else { return near(label).map(str::to_owned) };
+    let Some(rest) = strip_prefix_ignore_case(native::ROUTES, label) else {
+        return closest_label(label).map(str::to_owned);
+    };
     // The name of a route is kept as it was written.
     if let Some((group, rest)) = native::split(&format!("{}{rest}", native::ROUTES)) {
-        return near(&rest).filter(|name| native::is_of_a_route(name)).map(|name| group.label(name));
+        return closest_label(&rest).filter(|name| native::is_of_a_route(name)).map(|name| group.label(name));
     }
     // Without the name of a route nobody knows which one a guard was meant for.
-    let nearest = near(&format!("roo.{rest}")).filter(|name| !guards::may_restrict(name));
+    let nearest = closest_label(&format!("roo.{rest}")).filter(|name| !guards::may_restrict(name));
     nearest.map(|_| native::HOST_OF_NO_NAME.to_owned())
 }
 
-/// What follows `start` in a label, whatever its capitals.
-fn behind<'a>(start: &str, label: &'a str) -> Option<&'a str> {
+/// The rest of `label` after the case-insensitive prefix `start`.
+fn strip_prefix_ignore_case<'a>(start: &str, label: &'a str) -> Option<&'a str> {
     let (begin, rest) = label.split_at_checked(start.len())?;
     begin.eq_ignore_ascii_case(start).then_some(rest)
 }
 
-fn near(label: &str) -> Option<&'static str> {
+fn closest_label(label: &str) -> Option<&'static str> {
     by_other_name(label).or_else(|| by_spelling(label))
 }
 
 /// The label of the field that has this name in a document or as a flag: `roo.limit` for `roo.rate-limit`.
 fn by_other_name(label: &str) -> Option<&'static str> {
-    let name = behind("roo.", label)?;
-    let stream = ["tcp", "udp"].into_iter().find_map(|own| Some((own, behind(own, name)?.strip_prefix('.')?)));
+    let name = strip_prefix_ignore_case("roo.", label)?;
+    let stream =
+        ["tcp", "udp"].into_iter().find_map(|own| Some((own, strip_prefix_ignore_case(own, name)?.strip_prefix('.')?)));
     let (transport, name) = stream.unwrap_or(("http", name));
     let is_map = |field: &&Field| field.entry_name().is_some();
     let field = fields::find(name).or_else(|| fields::find(name.rsplit_once('.')?.0).filter(is_map))?;

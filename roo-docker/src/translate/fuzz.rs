@@ -5,7 +5,6 @@
 use std::collections::BTreeSet;
 
 use super::{LabelSources, read_labels};
-pub use crate::import::fuzz::{caddy, nginx};
 use crate::labels::description::{Description, environment};
 
 /// The input is `NAME=value` lines, with an empty line between services. They serve as labels and as variables.
@@ -57,4 +56,4 @@ fn check(descriptions: Vec<Description>) {
 }
 
 #[cfg(test)]
-roo_test_support::replay_tests!(labels, traefik_rule, nginx, caddy);
+roo_test_support::replay_tests!(labels, traefik_rule);

@@ -17,22 +17,22 @@ use crate::translate::{self, DefaultRule, LabelSources};
 use crate::watch::tasks::{Attachment, address, problem};
 use crate::watch::{log_new_outages, network_mode, replicas, stopped, unix_ms};
 
-/// The networks around this machine's containers, and how their labels are read.
+/// The networks of this host's containers, and the settings for reading their labels.
 #[derive(Default)]
-pub(super) struct Around {
-    /// Those that we reach.
+pub(super) struct HostNetworks {
+    /// The subnets that Roo can reach.
     pub(super) nets: Vec<IpNet>,
-    /// The ids of those that end at this machine, by name.
+    /// The ids of the host-local networks, by name.
     pub(super) bridges: BTreeMap<String, String>,
-    /// Where we reach the containers with `network_mode: host`.
+    /// The address of the containers with `network_mode: host`.
     pub(super) host: Option<IpAddr>,
-    /// The ids of the containers that were told to end.
+    /// The ids of the containers that received a stop signal.
     pub(super) signalled: BTreeSet<String>,
     pub(super) label_sources: LabelSources,
     pub(super) is_podman: bool,
 }
 
-impl Around {
+impl HostNetworks {
     /// The address of a container, and the id of its network if that ends at this machine. The container's own id stands for
     /// the host's network, whose id is not unique with Podman.
     fn address_of(&self, container: &Listed, network: Option<&str>) -> Option<(IpAddr, Option<String>)> {
@@ -48,22 +48,22 @@ impl Around {
     }
 }
 
-/// Services by what became of their containers.
+/// Tracks the services whose last container exited recently, because they may restart.
 #[derive(Default)]
-pub(super) struct Left {
+pub(super) struct ExitedServices {
     running: BTreeSet<String>,
-    /// Those whose last container has ended a moment ago, and when.
+    /// When the last container of each such service exited.
     since: BTreeMap<String, Instant>,
 }
 
-impl Left {
+impl ExitedServices {
     /// Whether a service is still expected back.
     pub(super) fn is_waiting(&self) -> bool {
         !self.since.is_empty()
     }
 
-    /// Notes the services whose last container has ended since the look `before`. Who should be back by now is forgotten.
-    fn note(&mut self, services: &[Service], before: &[Service]) {
+    /// Records the services whose last container exited since the poll `before`, and drops those whose grace period is over.
+    fn update(&mut self, services: &[Service], before: &[Service]) {
         // Without an outage, a service has no task if it sleeps, or if no route needs its address.
         let sleeps =
             |service: &Service| service.scale.is_some() && service.tasks.is_empty() && service.outage.is_none();
@@ -83,14 +83,13 @@ impl Left {
     }
 }
 
-/// Keeps services for a while that none runs of any more: containers are started again, and replaced by others after they have
-/// gone.
-fn keep(services: &mut Vec<Service>, before: &[Service], left: &mut Left) {
-    left.note(services, before);
+/// Keeps a service without a running container for a grace period, because its container may be restarted or replaced.
+fn keep_exited(services: &mut Vec<Service>, before: &[Service], exited: &mut ExitedServices) {
+    exited.update(services, before);
     let has_exited = |service: &Service| service.outage.as_ref().is_some_and(|it| it.cause == OutageCause::Exited);
     let running = services.iter().filter(|service| !has_exited(service));
     let asked: BTreeSet<String> = running.flat_map(|service| &service.routes).map(|route| route.rule()).collect();
-    for service in before.iter().filter(|service| left.since.contains_key(&service.name)) {
+    for service in before.iter().filter(|service| exited.since.contains_key(&service.name)) {
         if services.iter().all(|other| other.name != service.name) {
             let mut gone =
                 Service { tasks: Vec::new(), is_gone: true, awaited: false, outage: None, ..service.clone() };
@@ -105,7 +104,7 @@ fn keep(services: &mut Vec<Service>, before: &[Service], left: &mut Left) {
     services.sort_by(|a, b| a.name.cmp(&b.name));
     for service in services {
         let cause = service.outage.as_ref().map(|outage| outage.cause);
-        service.awaited |= left.since.contains_key(&service.name) && cause != Some(OutageCause::Unhealthy);
+        service.awaited |= exited.since.contains_key(&service.name) && cause != Some(OutageCause::Unhealthy);
         // A service that is scaled to zero keeps its routes, so that a request can start it.
         let is_stopping = !service.is_running() && service.scale.is_none();
         service.is_down = cause.map_or(is_stopping, |cause| cause != OutageCause::Starting);
@@ -115,19 +114,19 @@ fn keep(services: &mut Vec<Service>, before: &[Service], left: &mut Left) {
 pub(super) fn publish(
     publisher: &watch::Sender<Arc<Snapshot>>,
     listed: Vec<Listed>,
-    around: &Around,
+    host_networks: &HostNetworks,
     ending: &BTreeSet<String>,
-    left: &mut Left,
+    exited: &mut ExitedServices,
 ) {
     let local_tasks = listed.iter().filter_map(Listed::local_task).collect();
-    let (mut services, problems) = services(listed, around, ending);
+    let (mut services, problems) = services(listed, host_networks, ending);
     let before = publisher.borrow().clone();
-    keep(&mut services, &before.services, left);
+    keep_exited(&mut services, &before.services, exited);
     for problem in problems.iter().filter(|problem| !before.problems.contains(problem)) {
         tracing::warn!(service = %problem.service, label = %problem.label, "{}", problem.message);
     }
     let of_tasks = services.iter().flat_map(|service| &service.tasks).filter_map(|task| task.bridge.as_ref());
-    let bridges = around.bridges.values().chain(of_tasks).cloned().collect();
+    let bridges = host_networks.bridges.values().chain(of_tasks).cloned().collect();
     let is_new = before.state != State::Watching
         || before.services != services
         || before.problems != problems
@@ -224,14 +223,18 @@ impl Listed {
 }
 
 /// Containers as services, with what is wrong with their labels.
-fn services(listed: Vec<Listed>, around: &Around, ending: &BTreeSet<String>) -> (Vec<Service>, Vec<crate::Problem>) {
+fn services(
+    listed: Vec<Listed>,
+    host_networks: &HostNetworks,
+    ending: &BTreeSet<String>,
+) -> (Vec<Service>, Vec<crate::Problem>) {
     let serves = |container: &Listed| {
-        around.address_of(container, None).is_some() && container.is_ready() && !ending.contains(&container.id)
+        host_networks.address_of(container, None).is_some() && container.is_ready() && !ending.contains(&container.id)
     };
     let mut of_services = replicas::group(listed);
-    let outdated = of_services
-        .iter_mut()
-        .filter_map(|(name, containers)| replicas::retain_current(name, containers, &around.label_sources, serves));
+    let outdated = of_services.iter_mut().filter_map(|(name, containers)| {
+        replicas::retain_current(name, containers, &host_networks.label_sources, serves)
+    });
     let outdated: Vec<crate::Problem> = outdated.collect();
     let describe = |(name, containers): (&String, &Vec<Listed>)| {
         let first = containers.iter().min_by_key(|container| container.is_stopped())?;
@@ -248,7 +251,7 @@ fn services(listed: Vec<Listed>, around: &Around, ending: &BTreeSet<String>) -> 
     };
     let read = |with_stopped: bool| {
         let groups = of_services.iter().filter(|(_, containers)| with_stopped || !stopped::are_all_stopped(containers));
-        translate::read_labels(groups.filter_map(describe).collect(), &around.label_sources)
+        translate::read_labels(groups.filter_map(describe).collect(), &host_networks.label_sources)
     };
     let is_stopped = |service: &Service| of_services.get(&service.name).is_some_and(|it| stopped::are_all_stopped(it));
     // Traefik's labels refer to those of other containers, so a stopped one could invalidate those of a running one.
@@ -263,7 +266,7 @@ fn services(listed: Vec<Listed>, around: &Around, ending: &BTreeSet<String>) -> 
         let mut outage = None;
         let containers = of_services.get(&service.name).map_or(&[][..], Vec::as_slice);
         if is_stopped(service) {
-            stopped::mark(service, containers, if around.is_podman { "podman" } else { "docker" });
+            stopped::mark(service, containers, if host_networks.is_podman { "podman" } else { "docker" });
             continue;
         }
         if let Some(scale) = &mut service.scale {
@@ -274,7 +277,7 @@ fn services(listed: Vec<Listed>, around: &Around, ending: &BTreeSet<String>) -> 
             led.contains(&service.name.to_ascii_lowercase()) || !service.faulty.is_empty() || service.unclear;
         for container in containers.iter().filter(|container| !container.is_stopped()) {
             outage = outage.or_else(|| container.outage(&service.name));
-            match around.address_of(container, service.network.as_deref()) {
+            match host_networks.address_of(container, service.network.as_deref()) {
                 _ if container.is_restarting() || !is_needed && network_mode::is_host(container) => {}
                 Some((address, bridge)) if container.is_ready() => {
                     let state = if ending.contains(&container.id) { TaskState::Stopping } else { TaskState::Running };
@@ -291,7 +294,7 @@ fn services(listed: Vec<Listed>, around: &Around, ending: &BTreeSet<String>) -> 
         service.outage = outage.filter(|_| is_needed && !service.is_running());
         let is_changing = |container: &Listed| {
             let is_up = !container.is_stopped() && !container.is_restarting() && !container.is_paused();
-            is_up && (container.has_health("starting") || around.signalled.contains(&container.id))
+            is_up && (container.has_health("starting") || host_networks.signalled.contains(&container.id))
         };
         service.awaited = !service.is_running() && containers.iter().any(is_changing);
     }

@@ -12,8 +12,8 @@ fn listed(id: &str, labels: &serde_json::Value, status: &str, address: &str) -> 
     .expect("a container")
 }
 
-fn around() -> Around {
-    Around { nets: vec!["10.9.0.0/16".parse().expect("a network")], ..Around::default() }
+fn host_networks() -> HostNetworks {
+    HostNetworks { nets: vec!["10.9.0.0/16".parse().expect("a network")], ..HostNetworks::default() }
 }
 
 #[test]
@@ -24,7 +24,7 @@ fn others_reach_no_container_that_is_in_bridges_alone() {
         let mut container = listed("1", &labels, "Up 3 seconds", "10.9.0.1");
         let networks = container.network_settings.as_mut().and_then(|settings| settings.networks.as_mut());
         networks.expect("networks").get_mut("other").expect("a network").ip = "10.9.1.1".to_owned();
-        let (services, _) = services(vec![container], &Around { bridges, ..around() }, &BTreeSet::new());
+        let (services, _) = services(vec![container], &HostNetworks { bridges, ..host_networks() }, &BTreeSet::new());
         (services[0].tasks[0].address.to_string(), services[0].tasks[0].bridge.clone())
     };
     assert_eq!(seen(&[]), ("10.9.0.1".to_owned(), None));
@@ -34,16 +34,16 @@ fn others_reach_no_container_that_is_in_bridges_alone() {
 
 #[tokio::test(start_paused = true)]
 async fn a_service_whose_last_container_has_ended_is_awaited_for_a_while() {
-    let around = around();
+    let host_networks = host_networks();
     let seen = |hosts: &[(&str, &str)]| {
         let container =
             |(id, host): &(&str, &str)| listed(id, &json!({ "roo.host": host }), "Up 3 seconds", "10.9.0.1");
-        services(hosts.iter().map(container).collect(), &around, &BTreeSet::new()).0
+        services(hosts.iter().map(container).collect(), &host_networks, &BTreeSet::new()).0
     };
-    let mut left = Left::default();
+    let mut exited = ExitedServices::default();
     let mut next = |before: &[Service], hosts: &[(&str, &str)]| {
         let mut services = seen(hosts);
-        keep(&mut services, before, &mut left);
+        keep_exited(&mut services, before, &mut exited);
         let told: Vec<(String, bool)> = services.iter().map(|s| (s.name.clone(), s.awaited)).collect();
         (services, told)
     };
@@ -69,7 +69,7 @@ fn a_container_is_there_although_a_label_is_not_right() {
         [(json!({ "roo.host": "a.example", "roo.auth.basic": "x" }), 1), (json!({ "roo.host": "" }), 0)]
     {
         let container = listed("1", &labels, "Up 9 days", "10.9.0.1");
-        let (services, problems) = services(vec![container], &around(), &BTreeSet::new());
+        let (services, problems) = services(vec![container], &host_networks(), &BTreeSet::new());
         let [service] = &services[..] else { panic!("{services:?}") };
         let seen = (service.routes.len(), service.faulty.len(), service.tasks.len(), problems.len());
         assert_eq!(seen, (0, faulty, 1, 1), "{labels}");
@@ -79,14 +79,14 @@ fn a_container_is_there_although_a_label_is_not_right() {
 #[tokio::test]
 async fn who_takes_the_place_of_a_container_with_a_wrong_label_has_its_origin() {
     let seen = |id: &str, labels: &serde_json::Value| {
-        services(vec![listed(id, labels, "Up 9 days", "10.9.0.1")], &around(), &BTreeSet::new()).0
+        services(vec![listed(id, labels, "Up 9 days", "10.9.0.1")], &host_networks(), &BTreeSet::new()).0
     };
     let before = seen("1", &json!({ "roo.host": "a.example", "roo.auth.basic": "x" }));
     let mut now = seen("2", &json!({ "roo.host": "a.example" }));
-    keep(&mut now, &before, &mut Left::default());
+    keep_exited(&mut now, &before, &mut ExitedServices::default());
     assert_eq!(now.iter().map(|service| service.name.as_str()).collect::<Vec<_>>(), ["name-2"]);
     let mut now = seen("2", &json!({ "roo.host": "a.example" }));
-    keep(&mut now, &seen("1", &json!({ "roo.host": "" })), &mut Left::default());
+    keep_exited(&mut now, &seen("1", &json!({ "roo.host": "" })), &mut ExitedServices::default());
     let told: Vec<(&str, bool)> = now.iter().map(|service| (service.name.as_str(), service.is_gone)).collect();
     assert_eq!(told, [("name-1", true), ("name-2", false)], "which one it had is not known here");
 }
@@ -97,7 +97,7 @@ fn containers_of_compose_are_instances_of_one_service() {
     let task = json!({ "roo.host": "c.example", SWARM_TASK: "t" });
     let mut once = compose("a.example");
     once["com.docker.compose.oneoff"] = json!("True");
-    let around = around();
+    let host_networks = host_networks();
     let (services, problems) = services(
         vec![
             listed("2", &compose("a.example"), "Up 3 seconds (unhealthy)", "10.9.0.2"),
@@ -110,7 +110,7 @@ fn containers_of_compose_are_instances_of_one_service() {
             listed("8", &compose("a.example"), "Restarting (1) 2 seconds ago", ""),
             listed("9", &once, "Up 3 seconds", "10.9.0.9"),
         ],
-        &around,
+        &host_networks,
         &BTreeSet::new(),
     );
     let named: Vec<&str> = services.iter().map(|service| service.name.as_str()).collect();
@@ -135,7 +135,7 @@ fn service_with(fields: &serde_json::Value) -> Service {
     container.as_object_mut().expect("an object").extend(fields.as_object().expect("an object").clone());
     let nets = ["10.9.0.0/16", "fd00:9::/64"].map(|net| net.parse().expect("a network")).into();
     let listed = vec![serde_json::from_value(container).expect("a container")];
-    services(listed, &Around { nets, ..around() }, &BTreeSet::new()).0.remove(0)
+    services(listed, &HostNetworks { nets, ..host_networks() }, &BTreeSet::new()).0.remove(0)
 }
 
 #[test]
@@ -183,7 +183,7 @@ fn summary(listed: Vec<Listed>) -> String {
             if service.routes.iter().any(|route| route.is_guarded()) { "!" } else { "" }
         )
     };
-    services(listed, &around(), &BTreeSet::new()).0.iter().map(line).collect::<Vec<_>>().join(" ")
+    services(listed, &host_networks(), &BTreeSet::new()).0.iter().map(line).collect::<Vec<_>>().join(" ")
 }
 
 #[test]
@@ -224,11 +224,18 @@ async fn requests_wait_while_a_container_stops_or_starts_but_not_while_it_is_unh
         ("Up (unhealthy)", true, (true, true, 0)),
         ("Up (unhealthy)", false, (false, true, 0)),
     ] {
-        let (mut left, publisher) = (Left::default(), watch::Sender::default());
-        publish(&publisher, vec![of_shop("1", 1, "Up", &[HOST])], &around(), &BTreeSet::new(), &mut left);
-        let around = Around { signalled: is_signalled.then(|| "1".to_owned()).into_iter().collect(), ..around() };
+        let (mut exited, publisher) = (ExitedServices::default(), watch::Sender::default());
+        publish(&publisher, vec![of_shop("1", 1, "Up", &[HOST])], &host_networks(), &BTreeSet::new(), &mut exited);
+        let host_networks =
+            HostNetworks { signalled: is_signalled.then(|| "1".to_owned()).into_iter().collect(), ..host_networks() };
         for _ in 0..2 {
-            publish(&publisher, vec![of_shop("1", 1, status, &[HOST])], &around, &around.signalled, &mut left);
+            publish(
+                &publisher,
+                vec![of_shop("1", 1, status, &[HOST])],
+                &host_networks,
+                &host_networks.signalled,
+                &mut exited,
+            );
             let service = publisher.borrow().services[0].clone();
             assert_eq!((service.awaited, service.is_down, service.tasks.len()), expected, "{status}");
             tokio::time::advance(COMES_BACK_WITHIN * 2).await;

@@ -15,11 +15,11 @@ use crate::engine::{Engine, EngineError};
 use crate::snapshot::{Snapshot, State, Task, TaskState};
 use crate::watch::backoff::Backoff;
 use crate::watch::config::Config;
-use crate::watch::container_services::{Around, Left, publish};
+use crate::watch::container_services::{ExitedServices, HostNetworks, publish};
 use crate::watch::details::Details;
 use crate::watch::environments::Environments;
 use crate::watch::events::{Stopping, stopping};
-use crate::watch::served::Served;
+use crate::watch::served::ServedContainers;
 use crate::watch::{backoff, keep_alive, network_mode, podman, replicas};
 
 /// What is followed of an engine's own containers.
@@ -70,17 +70,21 @@ async fn run(
     events: watch::Sender<Started>,
 ) {
     let mut backoff = backoff(&config);
-    let mut memory = Memory { left: Left::default(), served: Served::load(file).await, details: Details::default() };
+    let mut watch_state = WatchState {
+        exited: ExitedServices::default(),
+        served: ServedContainers::load(file).await,
+        details: Details::default(),
+    };
     loop {
         let changed = events.subscribe();
         // What happened while nobody listened is in the list alone.
-        let ending = Ending::default();
+        let ending = StoppingContainers::default();
         let error = match Engine::connect(config.host.as_deref(), config.tls.as_ref()) {
             Ok(engine) => tokio::select! {
                 biased;
                 error = listen(&engine, &sender, &events, &ending, &publisher) => error,
                 error = keep_alive(&engine, config.ping) => error,
-                error = follow(&engine, &config, &publisher, changed, &mut backoff, &ending, &mut memory) => error,
+                error = follow(&engine, &config, &publisher, changed, &mut backoff, &ending, &mut watch_state) => error,
             },
             Err(error) => error,
         };
@@ -91,10 +95,10 @@ async fn run(
     }
 }
 
-/// What outlasts a connection to the daemon.
-struct Memory {
-    left: Left,
-    served: Served,
+/// The state that is kept across reconnections to the daemon.
+struct WatchState {
+    exited: ExitedServices,
+    served: ServedContainers,
     details: Details,
 }
 
@@ -103,7 +107,7 @@ async fn listen(
     engine: &Engine,
     sender: &mpsc::Sender<Stopping>,
     changed: &watch::Sender<Started>,
-    ending: &Ending,
+    ending: &StoppingContainers,
     publisher: &watch::Sender<Arc<Snapshot>>,
 ) -> EngineError {
     let events = engine.container_events();
@@ -113,19 +117,19 @@ async fn listen(
             Some(Ok(event)) => {
                 match stopping(engine, &event).await {
                     Some(stopping) => {
-                        ending.all.note(&event.container, true);
+                        ending.all.set(&event.container, true);
                         if event.health().is_none() {
-                            ending.signalled.note(&event.container, true);
+                            ending.signalled.set(&event.container, true);
                         }
                         // What was seen before must not say otherwise.
-                        publisher.send_if_modified(|snapshot| is_ending(snapshot, &event.container));
+                        publisher.send_if_modified(|snapshot| mark_stopping(snapshot, &event.container));
                         if sender.send(stopping).await.is_err() {
                             return EngineError::EventsEnded;
                         }
                     }
                     None if event.is_well() => {
-                        ending.all.note(&event.container, false);
-                        ending.signalled.note(&event.container, false);
+                        ending.all.set(&event.container, false);
+                        ending.signalled.set(&event.container, false);
                     }
                     None => {}
                 }
@@ -149,8 +153,8 @@ async fn follow(
     publisher: &watch::Sender<Arc<Snapshot>>,
     mut changed: watch::Receiver<Started>,
     backoff: &mut Backoff,
-    ending: &Ending,
-    Memory { left, served, details }: &mut Memory,
+    ending: &StoppingContainers,
+    WatchState { exited, served, details }: &mut WatchState,
 ) -> EngineError {
     let mut pause = config.resync;
     let mut networks = BTreeMap::new();
@@ -172,8 +176,9 @@ async fn follow(
                 details.fill(engine, &mut listed, &config.label_sources).await;
                 network_mode::share_addresses(&mut listed);
                 let bridges = bridges(engine, &listed, &mut networks).await;
-                let (signalled, ending) = (ending.signalled.among(&listed), ending.all.among(&listed));
-                let around = Around {
+                let (signalled, ending) =
+                    (ending.signalled.retain_running(&listed), ending.all.retain_running(&listed));
+                let host_networks = HostNetworks {
                     nets: config.subnets.now(),
                     host: network_mode::host_address(config.host.as_deref(), &listed, &bridges),
                     bridges,
@@ -183,7 +188,7 @@ async fn follow(
                 };
                 let ids = listed.iter().map(|container| container.id.clone()).collect();
                 let groups = replicas::group(listed.clone());
-                publish(publisher, listed, &around, &ending, left);
+                publish(publisher, listed, &host_networks, &ending, exited);
                 let snapshot = publisher.borrow().clone();
                 let routed = snapshot.services.iter().filter(|service| !service.routes.is_empty());
                 let routed = routed.filter_map(|service| groups.get(&service.name)).flatten();
@@ -198,7 +203,7 @@ async fn follow(
                 sleep_until(began + config.debounce).await;
                 pause = SETTLE.min(config.resync);
             }
-            () = sleep(if left.is_waiting() { SETTLE } else { pause }) => pause = config.resync,
+            () = sleep(if exited.is_waiting() { SETTLE } else { pause }) => pause = config.resync,
         }
     }
 }
@@ -221,11 +226,11 @@ async fn bridges(engine: &Engine, listed: &[Listed], known: &mut BTreeMap<String
     bridges
 }
 
-/// The containers that were told to end or are ill. They run on for a while, and may be well again.
+/// The containers that received a stop signal or are unhealthy. They still run, and may become healthy again.
 #[derive(Default)]
-struct Ending {
+struct StoppingContainers {
     all: Ids,
-    /// Those that were told to end. Their health no longer matters.
+    /// The containers that received a stop signal. Their health no longer matters.
     signalled: Ids,
 }
 
@@ -233,7 +238,7 @@ struct Ending {
 struct Ids(Mutex<BTreeSet<String>>);
 
 impl Ids {
-    fn note(&self, container: &str, ends: bool) {
+    fn set(&self, container: &str, ends: bool) {
         let mut ending = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         match ends {
             true => drop(ending.insert(container.to_owned())),
@@ -241,16 +246,16 @@ impl Ids {
         }
     }
 
-    /// Those of them that still run; the others are forgotten.
-    fn among(&self, listed: &[Listed]) -> BTreeSet<String> {
+    /// Drops the ids of containers that no longer run, and returns the rest.
+    fn retain_running(&self, listed: &[Listed]) -> BTreeSet<String> {
         let mut ending = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         ending.retain(|id| listed.iter().any(|container| container.id == *id && !container.is_stopped()));
         ending.clone()
     }
 }
 
-/// Marks the task that a container is; whether it was not marked.
-fn is_ending(snapshot: &mut Arc<Snapshot>, container: &str) -> bool {
+/// Marks the container's task as stopping. Returns whether the snapshot changed.
+fn mark_stopping(snapshot: &mut Arc<Snapshot>, container: &str) -> bool {
     let is_it = |task: &Task| task.id == container && task.state != TaskState::Stopping;
     if !snapshot.services.iter().flat_map(|service| &service.tasks).any(is_it) {
         return false;

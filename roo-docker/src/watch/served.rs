@@ -10,14 +10,14 @@ use crate::engine::model::container::Listed;
 use crate::labels::scale::RANGE;
 
 #[derive(Default)]
-pub(super) struct Served {
+pub(super) struct ServedContainers {
     ids: BTreeSet<String>,
     /// It has one id per line.
     file: Option<PathBuf>,
     has_write_failed: bool,
 }
 
-impl Served {
+impl ServedContainers {
     pub(super) async fn load(file: Option<PathBuf>) -> Self {
         let Some(path) = &file else { return Self::default() };
         let text = tokio::fs::read_to_string(path).await.unwrap_or_else(|error| {

@@ -54,8 +54,8 @@ pub(super) struct Effects {
 }
 
 impl Effects {
-    /// Pays for options before they are applied.
-    pub(super) fn pay_for(&mut self, options: &Options<'_>) -> Option<()> {
+    /// Charges the cost of `options` to the budget before they are applied.
+    pub(super) fn charge_budget(&mut self, options: &Options<'_>) -> Option<()> {
         let cost = options.cost() + options.0.len() * self.fields.len() * budget::STEP;
         self.cost += options.0.values().map(|label| label.name.len() + label.value.len()).sum::<usize>();
         self.budget.spend(cost)
@@ -128,8 +128,8 @@ impl Effects {
         self.redirects.iter().any(|redirect| redirect.get("from").is_none())
     }
 
-    /// Whether both send a request to the same place with the same path.
-    pub(super) fn leads_as(&self, other: &Self) -> bool {
+    /// Whether both routers proxy a request to the same destination with the same path.
+    pub(super) fn has_same_destination(&self, other: &Self) -> bool {
         let same = |name: &&str| self.fields.get(*name) == other.fields.get(*name);
         let keeps_url = self.steps.is_empty() && self.redirects.is_empty() && self.closed.is_none();
         keeps_url && self.service == other.service && ["to", "port"].iter().all(same)

@@ -15,7 +15,7 @@ const HTTPS_NAMES: [&str; 8] =
 /// its static configuration.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct EntryPoints {
-    meanings: BTreeMap<String, Meaning>,
+    meanings: BTreeMap<String, Mapping>,
     /// By entry point; each is `name@provider`.
     middlewares: BTreeMap<String, Vec<String>>,
     is_exposed_by_default: bool,
@@ -25,7 +25,7 @@ pub struct EntryPoints {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Meaning {
+enum Mapping {
     Listener(Listener),
     Redirect,
     /// Roo does not take its place.
@@ -110,12 +110,12 @@ impl EntryPoints {
 
     /// The names that the setting maps to a listener.
     pub(super) fn mapped_to(&self, listener: Listener) -> impl Iterator<Item = &str> {
-        let own = self.meanings.iter().filter(move |(_, meaning)| **meaning == Meaning::Listener(listener));
+        let own = self.meanings.iter().filter(move |(_, meaning)| **meaning == Mapping::Listener(listener));
         own.map(|(name, _)| name.as_str())
     }
 
     pub(super) fn is_off(&self, name: &str) -> bool {
-        self.meanings.get(&name.to_ascii_lowercase()) == Some(&Meaning::Off)
+        self.meanings.get(&name.to_ascii_lowercase()) == Some(&Mapping::Off)
     }
 
     /// `None` for an unknown name; `Some(None)` for an entry point that is off or only redirects to HTTPS, as Roo does by itself.
@@ -127,16 +127,16 @@ impl EntryPoints {
             _ => None,
         };
         match self.meanings.get(&name) {
-            Some(Meaning::Listener(listener)) => Some(Some(*listener)),
-            Some(Meaning::Redirect | Meaning::Off) => Some(None),
-            Some(Meaning::Stream(..)) => None,
+            Some(Mapping::Listener(listener)) => Some(Some(*listener)),
+            Some(Mapping::Redirect | Mapping::Off) => Some(None),
+            Some(Mapping::Stream(..)) => None,
             None => usual(),
         }
     }
 
     /// The port of an entry point for a TCP or UDP router. One that selects `by_name` can share a port with HTTPS.
     pub(super) fn stream_port(&self, name: &str, protocol: Protocol, by_name: bool) -> Option<u16> {
-        if let Some(Meaning::Stream(own, port)) = self.meanings.get(&name.to_ascii_lowercase()) {
+        if let Some(Mapping::Stream(own, port)) = self.meanings.get(&name.to_ascii_lowercase()) {
             return (*own == protocol).then_some(*port);
         }
         let listener = self.listener(name)??;
@@ -153,16 +153,16 @@ impl EntryPoints {
     #[must_use]
     pub fn meaning(&self, name: &str) -> Option<String> {
         Some(match self.meanings.get(&name.to_ascii_lowercase()) {
-            Some(Meaning::Stream(protocol, port)) => format!("{}:{port}", protocol.as_str()),
-            Some(Meaning::Redirect) => "redirect".to_owned(),
-            Some(Meaning::Off) => "off".to_owned(),
+            Some(Mapping::Stream(protocol, port)) => format!("{}:{port}", protocol.as_str()),
+            Some(Mapping::Redirect) => "redirect".to_owned(),
+            Some(Mapping::Off) => "off".to_owned(),
             _ => self.listener(name)??.origin("").replace("://", ""),
         })
     }
 
     /// The listeners of a router that names no entry point.
     pub(in super::super) fn defaults(&self) -> Vec<Listener> {
-        let redirects = self.meanings.values().any(|meaning| *meaning == Meaning::Redirect);
+        let redirects = self.meanings.values().any(|meaning| *meaning == Mapping::Redirect);
         // Traefik leaves out the entry point of its own API.
         let mapped = self.meanings.keys().filter(|name| *name != "traefik").filter_map(|name| self.listener(name)?);
         let additional = mapped.filter(|listener| listener.port.is_some());
@@ -187,18 +187,18 @@ impl std::str::FromStr for EntryPoints {
             };
             let meaning = match (scheme, port) {
                 ("https", port) => {
-                    Meaning::Listener(Listener { is_plain: false, port: port.filter(|port| *port != 443) })
+                    Mapping::Listener(Listener { is_plain: false, port: port.filter(|port| *port != 443) })
                 }
-                ("http", port) => Meaning::Listener(Listener { is_plain: true, port: port.filter(|port| *port != 80) }),
-                ("redirect", None) => Meaning::Redirect,
-                ("off", None) => Meaning::Off,
-                ("tcp" | "udp", Some(port)) => Meaning::Stream(Protocol::of(scheme), port),
+                ("http", port) => Mapping::Listener(Listener { is_plain: true, port: port.filter(|port| *port != 80) }),
+                ("redirect", None) => Mapping::Redirect,
+                ("off", None) => Mapping::Off,
+                ("tcp" | "udp", Some(port)) => Mapping::Stream(Protocol::of(scheme), port),
                 _ => return None,
             };
             let is_qualified = |one: &String| {
                 one.split_once('@').is_some_and(|(name, provider)| !name.is_empty() && !provider.is_empty())
             };
-            let is_valid = middlewares.iter().all(|one| matches!(meaning, Meaning::Listener(_)) && is_qualified(one));
+            let is_valid = middlewares.iter().all(|one| matches!(meaning, Mapping::Listener(_)) && is_qualified(one));
             is_valid.then(|| (name.trim().to_owned(), meaning, middlewares))
         };
         let invalid = |item| {

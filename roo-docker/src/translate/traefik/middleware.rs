@@ -52,7 +52,7 @@ pub(super) fn apply(all: &All<'_>, label: &str, names: &[&str], effects: &mut Ef
 
 /// Applies one middleware. Returns the members if it is a chain.
 fn one<'a>(all: &All<'a>, name: &str, declared: &Options<'a>, effects: &mut Effects) -> Vec<&'a str> {
-    if effects.pay_for(declared).is_none() {
+    if effects.charge_budget(declared).is_none() {
         return Vec::new();
     }
     let label = declared.any_label();

@@ -32,7 +32,6 @@ use self::effects::Effects;
 use self::entry_points::Listener;
 use self::priority::Candidate;
 use self::router::Router;
-use self::rule::Rule;
 use self::terms::{Prefixes, Term};
 use super::{DraftRoute, Drafts, Fields, LabelSources, Protocol, problem};
 use crate::labels::description::Description;
@@ -101,7 +100,7 @@ fn attempt(all: &All<'_>, sources: &LabelSources, problems: &mut Vec<Problem>) -
             let effects = &loser.router.listeners[&listener];
             if !effects.always_redirects()
                 && !effects.is_internal
-                && loser.router.rule.iter().any(Rule::is_bound_to_names)
+                && loser.router.rule.iter().any(rule::is_bound_to_names)
             {
                 let (prefix, name) = (&loser.term.prefix, winner.name);
                 let message =
@@ -164,7 +163,7 @@ fn candidates<'r, 'a>(
     let valid = || routers.iter().filter_map(|router| Some((router, router.rule.as_ref()?)));
     let mut known: BTreeMap<Listener, BTreeSet<&str>> = BTreeMap::new();
     for (router, rule) in valid() {
-        let hosts = || rule.hosts().into_iter().chain(has_any_host.then_some("*"));
+        let hosts = || rule::hosts(rule).into_iter().chain(has_any_host.then_some("*"));
         router.listeners.keys().for_each(|listener| known.entry(*listener).or_default().extend(hosts()));
     }
     let mut candidates: BTreeMap<_, Vec<_>> = BTreeMap::new();
@@ -175,13 +174,14 @@ fn candidates<'r, 'a>(
         for (listener, effects) in &router.listeners {
             let restricts_access = effects.restricts_access();
             let prefixes = if restricts_access { Prefixes::ByText } else { Prefixes::BySegment };
-            let hosts = if rule.is_bound_to_names() { &rule.hosts().into_iter().collect() } else { &known[listener] };
+            let hosts =
+                if rule::is_bound_to_names(rule) { &rule::hosts(rule).into_iter().collect() } else { &known[listener] };
             for host in hosts.iter().take_while(|_| !router.budget.is_used_up()) {
                 let terms = terms::of(rule, host, prefixes, &router.budget).map(terms::by_prefix);
                 let is_too_complex = terms.is_none();
                 let terms = terms.unwrap_or_else(|| {
                     report(Severity::Error, "has too many alternatives, so the router is closed: split it");
-                    vec![Term::at(Some(&rule.outer_prefix()), Vec::new())]
+                    vec![Term::at(Some(&rule::outer_prefix(rule)), Vec::new())]
                 });
                 is_served |= !terms.is_empty();
                 takes_any_host |= *host == "*" && !terms.is_empty();
@@ -193,7 +193,7 @@ fn candidates<'r, 'a>(
         }
         // Roo redirects to HTTPS by itself.
         let needs_no_host = |effects: &Effects| effects.always_redirects() || effects.is_internal;
-        if !router.listeners.values().all(needs_no_host) && rule.hosts().is_empty() && !takes_any_host {
+        if !router.listeners.values().all(needs_no_host) && rule::hosts(rule).is_empty() && !takes_any_host {
             let flag =
                 if scope.is_empty() || has_any_host { "" } else { "; --host '*' serves it for all unknown hosts" };
             match is_served {

@@ -1,7 +1,8 @@
 //! Traefik's own forms of regular expressions: v2's `{name:regex}` templates, and replacements in a URL.
 
+use roo_import::host::HostPattern;
+
 use super::budget;
-use crate::import::host::HostPattern;
 
 /// Reads the argument of `HostRegexp`.
 pub(super) fn host(text: &str) -> Result<HostPattern, String> {

@@ -54,7 +54,7 @@ impl<'a> Router<'a> {
         };
         let mut report =
             |label: &str, message: &str| problems.push(problem(owner.name(), label, Severity::Error, message));
-        let (rule, invalid) = match written.map(|rule| Rule::parse(rule.value)) {
+        let (rule, invalid) = match written.map(|rule| rule::parse(rule.value)) {
             Some(Ok(rule)) => {
                 if let Some(regex) = rule.unknown() {
                     let fix = "write `.` for a letter outside ASCII in a class or after (?i), and `/` or `$` for `\\b`";
@@ -165,7 +165,7 @@ impl<'a> Router<'a> {
     /// Gives an open router the rest of a rule with an invalid host. In a protected one, that may be a typo for any host.
     fn reread_rule(&mut self, text: &str, reason: &str, lacks_middlewares: bool) -> Problem {
         let is_open = !self.restricts_access();
-        self.rule = Rule::parse_without_invalid_hosts(text).filter(|_| is_open && !lacks_middlewares);
+        self.rule = rule::parse_without_invalid_hosts(text).filter(|_| is_open && !lacks_middlewares);
         let (severity, message) = match (&self.rule, is_open) {
             (Some(_), _) => (Severity::Warning, format!("is served only for its other hosts: {reason}")),
             (None, true) => (

@@ -1,10 +1,10 @@
 //! Parses the rule of a router, in the syntax of v2 or v3.
 
+use roo_import::condition::{Condition, Literal};
+use roo_import::pattern::{Patterns, Unit, for_header};
 use serde_json::json;
 
 use super::pattern;
-use crate::import::condition::{Condition, Literal};
-use crate::import::pattern::{Patterns, Unit, for_header};
 use crate::labels::origin::HostPort;
 use crate::labels::path;
 
@@ -14,77 +14,75 @@ const DEPTH_MAX: usize = 16;
 /// A parsed rule. The text of a path is as it was written.
 pub(super) type Rule = Condition;
 
-impl Rule {
-    /// The error completes "the rule is invalid: …".
-    pub(super) fn parse(text: &str) -> Result<Self, String> {
-        Self::parse_with(text, matcher)
-    }
+/// The error completes "the rule is invalid: …".
+pub(super) fn parse(text: &str) -> Result<Rule, String> {
+    parse_with(text, matcher)
+}
 
-    /// As Traefik reads a rule that [`Self::parse`] refuses for a `Host` argument: that argument matches no request.
-    pub(super) fn parse_without_invalid_hosts(text: &str) -> Option<Self> {
-        let lenient: Matcher = |name, arguments| match name.to_ascii_lowercase().as_str() {
-            "host" | "hostheader" if arguments.iter().all(|text| !text.is_empty() && text.is_ascii()) => {
-                Ok(Rule::Any(arguments.iter().filter_map(|text| host(text).ok()).collect()))
-            }
-            _ => matcher(name, arguments),
-        };
-        Self::parse_with(text, lenient).ok().filter(|rule| !rule.hosts().is_empty() && rule.unknown().is_none())
-    }
-
-    /// [`Self::parse`] with other matchers than those of HTTP.
-    pub(super) fn parse_with(text: &str, matcher: Matcher) -> Result<Self, String> {
-        if text.len() > BYTES_MAX {
-            return Err(format!("it is longer than {BYTES_MAX} bytes"));
+/// As Traefik reads a rule that [`parse`] refuses for a `Host` argument: that argument matches no request.
+pub(super) fn parse_without_invalid_hosts(text: &str) -> Option<Rule> {
+    let lenient: Matcher = |name, arguments| match name.to_ascii_lowercase().as_str() {
+        "host" | "hostheader" if arguments.iter().all(|text| !text.is_empty() && text.is_ascii()) => {
+            Ok(Rule::Any(arguments.iter().filter_map(|text| host(text).ok()).collect()))
         }
-        let mut parser = Parser { rest: text, matcher };
-        let rule = parser.any(0)?;
-        if parser.rest.trim().is_empty() { Ok(rule) } else { Err(parser.expected("&& or ||")) }
-    }
+        _ => matcher(name, arguments),
+    };
+    parse_with(text, lenient).ok().filter(|rule| !hosts(rule).is_empty() && rule.unknown().is_none())
+}
 
-    /// The matchers that are not negated.
-    pub(super) fn matchers(&self) -> Vec<&Self> {
-        match self {
-            Self::All(rules) | Self::Any(rules) => rules.iter().flat_map(Self::matchers).collect(),
-            Self::Not(_) => Vec::new(),
-            matcher => vec![matcher],
+/// [`parse`] with other matchers than those of HTTP.
+pub(super) fn parse_with(text: &str, matcher: Matcher) -> Result<Rule, String> {
+    if text.len() > BYTES_MAX {
+        return Err(format!("it is longer than {BYTES_MAX} bytes"));
+    }
+    let mut parser = Parser { rest: text, matcher };
+    let rule = parser.any(0)?;
+    if parser.rest.trim().is_empty() { Ok(rule) } else { Err(parser.expected("&& or ||")) }
+}
+
+/// The matchers that are not negated.
+pub(super) fn matchers(rule: &Rule) -> Vec<&Rule> {
+    match rule {
+        Rule::All(rules) | Rule::Any(rules) => rules.iter().flat_map(matchers).collect(),
+        Rule::Not(_) => Vec::new(),
+        matcher => vec![matcher],
+    }
+}
+
+/// The hosts and wildcards that it names.
+pub(super) fn hosts(rule: &Rule) -> Vec<&str> {
+    let hosts = matchers(rule).into_iter().flat_map(|matcher| match matcher {
+        Rule::Host(host) => std::slice::from_ref(host),
+        Rule::HostRegex(pattern) => pattern.hosts.as_slice(),
+        _ => &[],
+    });
+    hosts.map(String::as_str).collect()
+}
+
+/// A prefix that contains all paths that it matches.
+pub(super) fn outer_prefix(rule: &Rule) -> String {
+    let common = |mut outer: String, other: String| {
+        while !other.starts_with(&outer) {
+            outer.truncate(outer[..outer.len() - 1].rfind('/').map_or(0, |slash| slash + 1));
         }
-    }
+        outer
+    };
+    let prefix = match rule {
+        Rule::All(rules) => rules.iter().map(outer_prefix).max_by_key(String::len),
+        Rule::Any(rules) => rules.iter().map(outer_prefix).reduce(common),
+        Rule::Path(path) => prefix_of(path).flatten(),
+        _ => None,
+    };
+    prefix.unwrap_or_else(|| "/".to_owned())
+}
 
-    /// The hosts and wildcards that it names.
-    pub(super) fn hosts(&self) -> Vec<&str> {
-        let hosts = self.matchers().into_iter().flat_map(|matcher| match matcher {
-            Self::Host(host) => std::slice::from_ref(host),
-            Self::HostRegex(pattern) => pattern.hosts.as_slice(),
-            _ => &[],
-        });
-        hosts.map(String::as_str).collect()
-    }
-
-    /// A prefix that contains all paths that it matches.
-    pub(super) fn outer_prefix(&self) -> String {
-        let common = |mut outer: String, other: String| {
-            while !other.starts_with(&outer) {
-                outer.truncate(outer[..outer.len() - 1].rfind('/').map_or(0, |slash| slash + 1));
-            }
-            outer
-        };
-        let prefix = match self {
-            Self::All(rules) => rules.iter().map(Self::outer_prefix).max_by_key(String::len),
-            Self::Any(rules) => rules.iter().map(Self::outer_prefix).reduce(common),
-            Self::Path(path) => prefix_of(path).flatten(),
-            _ => None,
-        };
-        prefix.unwrap_or_else(|| "/".to_owned())
-    }
-
-    /// Whether it matches no other hosts than the exact names that it has.
-    pub(super) fn is_bound_to_names(&self) -> bool {
-        match self {
-            Self::All(rules) => rules.iter().any(Self::is_bound_to_names),
-            Self::Any(rules) => rules.iter().all(Self::is_bound_to_names),
-            Self::Host(host) => !host.starts_with('*'),
-            _ => false,
-        }
+/// Whether it matches no other hosts than the exact names that it has.
+pub(super) fn is_bound_to_names(rule: &Rule) -> bool {
+    match rule {
+        Rule::All(rules) => rules.iter().any(is_bound_to_names),
+        Rule::Any(rules) => rules.iter().all(is_bound_to_names),
+        Rule::Host(host) => !host.starts_with('*'),
+        _ => false,
     }
 }
 

@@ -7,7 +7,7 @@ use super::budget::OBJECT;
 use super::effects::Effects;
 use super::entry_points::{EntryPoints, Listener};
 use super::router::Router;
-use super::rule::Rule;
+use super::rule::{self, Rule};
 use super::terms::{self, Prefixes};
 use crate::snapshot::{Problem, Severity};
 
@@ -17,12 +17,12 @@ pub(super) fn close_in_service(routers: &mut [Router<'_>], has_any_host: bool, p
     let is_partial = |matcher: &&Rule| matches!(matcher, Rule::HostRegex(pattern) if pattern.is_partial());
     let protected = || routers.iter().filter(|router| router.restricts_access());
     let invalid = protected().find(|router| router.rule.is_none()).map(|router| router.label);
-    let partial = protected().find(|router| router.rule.iter().any(|rule| rule.matchers().iter().any(is_partial)));
+    let partial = protected().find(|router| router.rule.iter().any(|rule| rule::matchers(rule).iter().any(is_partial)));
     let partial = partial.map(|router| router.label);
     for router in routers {
         let Some(rule) = &router.rule else { continue };
-        let has_wildcard =
-            rule.hosts().iter().any(|host| host.starts_with('*')) || has_any_host && !rule.is_bound_to_names();
+        let has_wildcard = rule::hosts(rule).iter().any(|host| host.starts_with('*'))
+            || has_any_host && !rule::is_bound_to_names(rule);
         if let Some(label) = invalid.or(partial.filter(|_| has_wildcard)) {
             close(router, router.service, label, problems);
         }
@@ -40,7 +40,7 @@ pub(super) fn close_at_mentioned_hosts(routers: &mut [Router<'_>], problems: &mu
         }
     }
     for router in routers {
-        let hosts = router.rule.iter().flat_map(Rule::hosts);
+        let hosts = router.rule.iter().flat_map(rule::hosts);
         let mut causes = hosts.filter_map(|host| unclear.get(host));
         let cause = causes.find(|(priority, service, _)| *priority >= router.priority && *service != router.service);
         if let Some((_, service, label)) = cause.copied() {
@@ -59,13 +59,13 @@ pub(super) fn close_unplaced(routers: &mut [Router<'_>], entry_points: &EntryPoi
     let may_be_unknown = |one: &Listener| !known.contains(one) && entry_points.mapped_to(*one).next().is_none();
     let mut by_host: BTreeMap<&str, Vec<&Router<'_>>> = BTreeMap::new();
     for router in routers.iter().filter(|router| !router.listeners.is_empty()) {
-        router.rule.iter().flat_map(Rule::hosts).for_each(|host| by_host.entry(host).or_default().push(router));
+        router.rule.iter().flat_map(rule::hosts).for_each(|host| by_host.entry(host).or_default().push(router));
     }
     let mut to_close = Vec::new();
     for (place, router) in routers.iter().enumerate() {
         let Some((label, listeners)) = &router.unplaced else { continue };
         for (listener, effects) in listeners.iter().filter(|(listener, _)| may_be_unknown(listener)) {
-            if let Some(other) = stand_in(router, *listener, effects, &by_host) {
+            if let Some(other) = exposing_router(router, *listener, effects, &by_host) {
                 let message = format!(
                     "may mean the entry point of router '{other}', which would then answer the requests of this one. Router '{}' is closed",
                     router.name
@@ -83,7 +83,7 @@ pub(super) fn close_unplaced(routers: &mut [Router<'_>], entry_points: &EntryPoi
 
 /// The open router that would take the requests of `router` to another place. `None` also if closing `router` would close a
 /// whole host of another router.
-fn stand_in<'a>(
+fn exposing_router<'a>(
     router: &Router<'_>,
     listener: Listener,
     effects: &Effects,
@@ -93,7 +93,7 @@ fn stand_in<'a>(
     let at =
         |host: &str| by_host.get(host).into_iter().flatten().filter(|other| other.listeners.contains_key(&listener));
     let mut found = None;
-    for host in rule.hosts() {
+    for host in rule::hosts(rule) {
         let terms = terms::of(rule, host, Prefixes::ByText, &router.budget)?;
         if terms.iter().any(|term| term.to_match().is_none()) && at(host).next().is_some() {
             return None;
@@ -101,10 +101,11 @@ fn stand_in<'a>(
         let wildcard = format!("*.{}", host.split_once('.').unwrap_or_default().1);
         for other in at(host).chain(at(&wildcard)) {
             router.budget.spend(OBJECT + effects.cost)?;
-            let (theirs, outer) = (&other.listeners[&listener], other.rule.as_ref()?.outer_prefix());
+            let (theirs, outer) = (&other.listeners[&listener], rule::outer_prefix(other.rule.as_ref()?));
             let is_passed_over =
                 other.priority < router.priority && terms.iter().any(|term| term.prefix.starts_with(&outer));
-            let is_exposed = !theirs.restricts_access() && !theirs.always_redirects() && !effects.leads_as(theirs);
+            let is_exposed =
+                !theirs.restricts_access() && !theirs.always_redirects() && !effects.has_same_destination(theirs);
             found = found.or((is_passed_over && is_exposed).then_some(other.name));
         }
     }

@@ -205,7 +205,7 @@ impl<'a> StreamRouter<'a> {
         let (name, provider) = all.reference(written);
         let found = all.find(|declared| declared.tcp_middlewares.get(&name).filter(|_| provider.is_none()));
         let agreed = found.first().filter(|(_, first)| found.iter().all(|(_, other)| other.has_values_of(first)));
-        let agreed = agreed.filter(|(_, options)| self.effects.pay_for(options).is_some());
+        let agreed = agreed.filter(|(_, options)| self.effects.charge_budget(options).is_some());
         let Some(mut options) = agreed.map(|(_, options)| (*options).clone()) else {
             let reason = "which is not defined beside it, or in several ways: define it once, or use roo.tcp.* labels";
             return self.effects.close(listed, &format!("names the TCP middleware '{written}', {reason}"));
@@ -263,7 +263,7 @@ impl<'a> StreamRouter<'a> {
             (Some((name, None)), _) => own.iter().find(|(own, _)| **own == name).map(|(_, options)| *options),
             _ => None,
         };
-        let Some(mut options) = found.filter(|options| self.effects.pay_for(options).is_some()).cloned() else {
+        let Some(mut options) = found.filter(|options| self.effects.charge_budget(options).is_some()).cloned() else {
             let reason = "does not lead to one Traefik service that is defined beside it: name one with `service`";
             return self.effects.close(named.map_or(self.label, |label| label.name), reason);
         };

@@ -20,7 +20,7 @@ pub(super) struct Selection {
 impl Selection {
     /// The error completes "the rule cannot be translated: …".
     pub(super) fn parse(text: &str) -> Result<Self, String> {
-        let selection = Self::of(&Rule::parse_with(text, matcher)?);
+        let selection = Self::of(&rule::parse_with(text, matcher)?);
         let reason = "Roo takes a list of names, optionally joined by && to a list of ClientIP";
         let Self { mut hosts, clients } = selection.ok_or(reason)?;
         if hosts.is_empty() || hosts.iter().any(|host| host == ANY_HOST) {
@@ -61,8 +61,8 @@ pub(super) fn names(text: &str) -> Vec<String> {
         true => Ok(Rule::Unknown(name.to_owned())),
         false => matcher(name, arguments),
     };
-    let rule = Rule::parse_with(text, lenient).ok().filter(Rule::is_bound_to_names);
-    let names = rule.iter().flat_map(Rule::hosts).filter(|host| !host.starts_with('*'));
+    let rule = rule::parse_with(text, lenient).ok().filter(rule::is_bound_to_names);
+    let names = rule.iter().flat_map(rule::hosts).filter(|host| !host.starts_with('*'));
     names.map(str::to_owned).collect()
 }
 

@@ -1,10 +1,10 @@
 //! Splits a rule, for one host, into alternatives that each have a path prefix and conditions.
 
+use roo_import::condition::Literal;
 use serde_json::{Value, json};
 
 use super::budget::{self, Budget, STEP};
 use super::rule::{Rule, prefix_of};
-use crate::import::condition::Literal;
 
 /// The alternatives of one rule for one host.
 const TERMS_MAX: usize = 256;

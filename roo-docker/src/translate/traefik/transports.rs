@@ -78,7 +78,7 @@ impl std::str::FromStr for Transports {
 pub(super) fn apply(declared: &BTreeMap<String, Options<'_>>, named: Option<Label<'_>>, effects: &mut Effects) {
     let name = named.map_or_else(|| "default".to_owned(), |label| bare_name(label.value));
     if let Some(options) = declared.get(&name).filter(|_| named.is_some()) {
-        let Some(mut options) = effects.pay_for(options).map(|()| options.clone()) else { return };
+        let Some(mut options) = effects.charge_budget(options).map(|()| options.clone()) else { return };
         effects.fields.extend(take_fields(&mut options));
         effects.ignore(options.0.into_values());
     } else if let Some(fields) = effects.transports.0.get(&name) {

@@ -101,7 +101,7 @@ pub(super) fn lowest_port(backend: &Declared<'_>) -> Option<String> {
 }
 
 pub(super) fn load_balancer(backend: &Declared<'_>, declared: &Options<'_>, effects: &mut Effects) {
-    if effects.pay_for(declared).is_none() {
+    if effects.charge_budget(declared).is_none() {
         return;
     }
     let (mut others, mut options) = (declared.clone(), Options::default());

@@ -1,0 +1,292 @@
+//! Joins what nginx tries in several locations into the `files.lookup` of one rule.
+//!
+//! Until [`finish`], a document spells out its lookup and index files, and `files.headers` holds the edits of the location
+//! that serves the files, in the form of `headers.response`.
+
+use serde_json::{Value, json};
+
+use super::State;
+use super::syntax::Directive;
+use crate::rule::{self, GUARDS};
+use crate::{members, pattern, push, remove, text, texts};
+
+pub(super) const PATH: &str = "{path}";
+pub(super) const DIRECTORY: &str = "{path}/";
+/// Marks a document that serves a file of an `internal` location.
+pub(super) const INTERNAL: &str = "internal";
+const LIMITS: [&str; 2] = ["rate_limit", "max_body_bytes"];
+
+const NOT_SUPPORTED: &str =
+    "has a fallback for missing files that Roo lacks; use a file, a script, or an upstream for the same path";
+
+pub(super) fn items(document: &Value) -> Vec<&str> {
+    document.pointer("/files/lookup").map_or(vec![PATH], |items| texts(items).collect())
+}
+
+pub(super) fn root(document: &Value) -> Option<&str> {
+    rule::directory(document).or(document["files"]["root"].as_str())
+}
+
+pub(super) fn rewrites(document: &Value) -> &[Value] {
+    match document.get("rewrite") {
+        Some(Value::Array(all)) => all,
+        one => one.map_or(&[], std::slice::from_ref),
+    }
+}
+
+/// Gives `document` these fields of `other`, or removes them.
+pub(super) fn copy(document: &mut Value, other: &Value, names: &[&str]) {
+    for name in names {
+        match other.get(name) {
+            Some(value) => document[name] = value.clone(),
+            None => drop(remove(document, name)),
+        }
+    }
+}
+
+/// Adds an alternative to `fastcgi.scripts`, unless all scripts may run.
+pub(super) fn admit_script(mut document: Value, script: &str) -> Value {
+    if let Some(scripts) = document["fastcgi"]["scripts"].as_str() {
+        let mut all: Vec<_> =
+            scripts.split('|').filter(|it| it.trim_start_matches('^') != script && *it != script).collect();
+        all.extend((!all.contains(&script.trim_start_matches('^'))).then_some(script));
+        document["fastcgi"]["scripts"] = all.join("|").trim_start_matches('|').into();
+    }
+    document
+}
+
+/// Whether `headers.response` applies to anything but the files that the path names.
+fn has_fallback(document: &Value) -> bool {
+    rule::forwards(document) || items(document).iter().any(|item| !item.contains(PATH))
+}
+
+/// The path and the query of `second` in terms of the path of `first`. The query may still have groups of `from`.
+fn target<'v>(first: &Value, second: &'v Value) -> Option<(String, Option<String>, &'v str)> {
+    let (own, theirs) = (rewrites(first), rewrites(second));
+    if own == theirs {
+        return Some((PATH.into(), None, ""));
+    }
+    let (last, earlier) = theirs.split_last()?;
+    let (from, mut to) = (text(&last["from"]), text(&last["to"]).replace("${1}", "$1"));
+    match from {
+        "^(.*)$" | "^(.+)$" if earlier == own => to = to.replace(".php/$1", ".php$1").replace("$1", PATH),
+        "^/(.*)$" | "^/(.+)$" | "^/?(.*)$" if earlier == own => to = to.replace("/$1", PATH),
+        _ if to.contains('$') && earlier != own || !from.ends_with('$') => return None,
+        _ => {}
+    }
+    let loses_query = earlier.iter().any(|it| text(&it["to"]).contains('?') && !own.contains(it));
+    let (path, query) = to.split_once('?').map_or((&*to, None), |(path, query)| (path, Some(query.to_owned())));
+    (!(path.contains('$') || loses_query && rule::is_php(second))).then(|| (path.to_owned(), query, from))
+}
+
+impl State<'_> {
+    /// A document that serves what `first` finds, and is `second` otherwise.
+    pub(super) fn or_else(&self, first: &Value, second: &Value, cause: &Directive) -> Result<Value, String> {
+        let warn = |message: &str| self.context.warn(cause.fault(message));
+        if rule::refuses(second) {
+            if second["respond"] != json!({ "status": 404 }) {
+                warn("refuses a missing file in its own way, but Roo answers 404");
+            }
+            return Ok(first.clone());
+        }
+        if first["files"]["headers"]["add"]["Set-Cookie"].is_array() {
+            warn("joins the repeated `Set-Cookie` of a file into one header; set the cookies in the application");
+        }
+        let target = target(first, second).filter(|_| second.get("to").is_some() && root(first).is_some());
+        let (path, query, from) = target.ok_or_else(|| cause.fault(NOT_SUPPORTED))?;
+        let mut document = match rule::forwards(second) {
+            true if rule::is_php(second) || from.is_empty() => self.with_upstream(first, second, cause),
+            true => None,
+            false => Some(first.clone()),
+        }
+        .ok_or_else(|| cause.fault(NOT_SUPPORTED))?;
+        let mut own: Vec<_> = items(first).into_iter().map(str::to_owned).collect();
+        let mut theirs = match (root(second), rule::is_php(second)) {
+            (None, true) => vec![format!("/{}", text(&second["fastcgi"]["index"]))],
+            (None, false) => Vec::new(),
+            (Some(_), _) => moved_items(second, &path),
+        };
+        if let Some(scripts) = second["fastcgi"]["scripts"].as_str() {
+            document = scripts.split('|').fold(document, admit_script);
+        }
+        for item in theirs.iter_mut().filter(|item| item.contains(".php") && rule::is_php(second)) {
+            let script = &item[..item.find(".php").unwrap_or_default() + 4];
+            let (start, script) = script.strip_prefix(PATH).map_or(("^", script), |end| ("", end));
+            document = admit_script(document, &format!("{start}{}$", pattern::escape(script)));
+            let Some(query) = query.as_deref() else { continue };
+            if query.is_empty() || query.ends_with('?') {
+                warn("drops the request's query, but Roo passes it to the script");
+            }
+            match query.trim_end_matches('?') {
+                "" => {}
+                // An item has either a query or a PATH_INFO, and no groups.
+                query if query.contains('$') || item.ends_with(PATH) => {
+                    let query = query.replace(PATH, if from.starts_with("^/") { "/$1" } else { "$1" });
+                    let all = [rewrites(first), &[json!({ "from": from, "to": format!("${{0}}?{query}") })]].concat();
+                    document["rewrite"] = all.into();
+                    if own.iter().any(|item| item == DIRECTORY) || rule::is_php(first) {
+                        warn("adds to the query, which Roo also does for a script that exists");
+                    }
+                }
+                query => *item = format!("{item}?{query}"),
+            }
+        }
+        if !rule::is_php(second) {
+            let below = root(second).zip(root(first)).and_then(|(theirs, own)| theirs.strip_prefix(own));
+            let below = below.filter(|it| it.is_empty() || it.starts_with('/'));
+            if below.is_none() && !theirs.is_empty() {
+                warn("falls back to another directory, which Roo does not; move the file");
+            }
+            theirs.retain(|item| !item.contains(".php") && (item != DIRECTORY || below == Some("")));
+            theirs = theirs.iter().filter_map(|it| Some(format!("{}{it}", below?))).collect();
+        }
+        if theirs.iter().any(|item| item == DIRECTORY) && !own.iter().any(|item| item == DIRECTORY) {
+            copy(&mut document["files"], &second["files"], &["index"]);
+        }
+        theirs.retain(|item| !own.contains(item));
+        if theirs.iter().any(|item| !item.contains(PATH)) && !rule::forwards(second) {
+            let headers = if path == PATH { &second["headers"]["response"] } else { &second["files"]["headers"] };
+            if !has_fallback(&document) {
+                document["headers"] = json!({ "response": headers });
+            }
+            self.compare_headers(&document, headers, cause);
+            copy(&mut document, second, &[INTERNAL]);
+        }
+        own.extend(theirs);
+        document["files"]["lookup"] = own.into();
+        self.with_guards_of(document, second, cause)
+    }
+
+    /// `document` with the upstream of `other`, and without its guards. `None` if it has another upstream.
+    pub(super) fn with_upstream(&self, document: &Value, other: &Value, cause: &Directive) -> Option<Value> {
+        let server = |it: &Value| {
+            let scripts = it["fastcgi"]["root"].as_str().or(root(it)).filter(|_| rule::is_php(it));
+            (it["to"].clone(), it["fastcgi"]["params"].clone(), scripts.map(str::to_owned))
+        };
+        if has_fallback(document) {
+            self.compare_headers(document, &other["headers"]["response"], cause);
+        }
+        if rule::forwards(document) {
+            return (server(document) == server(other)).then(|| document.clone());
+        }
+        if document["files"]["list"] == true {
+            self.context.warn(cause.fault("leads to an upstream, so Roo lists no directory here"));
+        }
+        let mut joined = other.clone();
+        copy(&mut joined, document, &[&GUARDS[..], &LIMITS, &["rewrite", "files", INTERNAL]].concat());
+        joined["files"]["root"] = root(document)?.into();
+        if let Some(scripts) = server(other).2 {
+            joined["fastcgi"]["scripts"] = "".into();
+            remove(&mut joined["fastcgi"], "root");
+            if Some(&*scripts) != root(document) {
+                joined["fastcgi"]["root"] = scripts.into();
+            }
+        }
+        Some(joined)
+    }
+
+    fn compare_headers(&self, document: &Value, headers: &Value, cause: &Directive) {
+        if values(&document["headers"]["response"]) != values(headers) {
+            let fault =
+                "leads to locations with different response headers, of which Roo sends one set; make them the same";
+            self.context.warn(cause.fault(fault));
+        }
+    }
+
+    /// One rule has one set of guards, so those of `other` apply to all its requests.
+    pub(super) fn with_guards_of(&self, document: Value, other: &Value, cause: &Directive) -> Result<Value, String> {
+        let (mut added, enforced) = (json!({}), self.enforced_guards());
+        for name in GUARDS.into_iter().chain(LIMITS) {
+            let (own, theirs) = (document.get(name), other.get(name));
+            if own.or(enforced.get(name)) == theirs || own.or(theirs).is_none() {
+                continue;
+            }
+            theirs.into_iter().for_each(|value| added[name] = value.clone());
+            if name != "max_body_bytes" {
+                let fault = format!("leads to a location with another `{name}`, which Roo applies to the files too");
+                self.context.warn(cause.fault(fault));
+            }
+        }
+        rule::guarded(document, &added).map_err(|fault| cause.fault(fault))
+    }
+}
+
+/// The items of a document for a request whose path there is `path`.
+fn moved_items(document: &Value, path: &str) -> Vec<String> {
+    let moved = |item: &str| match item {
+        DIRECTORY if path.ends_with('/') => {
+            texts(&document["files"]["index"]).map(|name| format!("{path}{name}")).collect()
+        }
+        // The other names of a fallback page are taken to be missing.
+        _ if item.contains(PATH) && path != PATH && (item != PATH || path.ends_with('/')) => Vec::new(),
+        _ => vec![item.replace(PATH, path)],
+    };
+    items(document).into_iter().flat_map(moved).collect()
+}
+
+/// The headers that these edits set or add, each with its values joined.
+fn values(edits: &Value) -> serde_json::Map<String, Value> {
+    let joined = |value: &Value| value.as_str().map_or_else(|| Vec::from_iter(texts(value)).join(", "), str::to_owned);
+    members(&edits["set"])
+        .chain(members(&edits["add"]))
+        .map(|(name, value)| (name.to_ascii_lowercase(), joined(value).into()))
+        .collect()
+}
+
+/// Writes a document in Roo's form, without what Roo does by default.
+pub(super) fn finish(mut document: Value) -> Value {
+    if remove(&mut document, INTERNAL).is_some() && document.get("auth").is_none() {
+        // Otherwise the 404 for the file's own path would cover it here.
+        document["auth"] = "none".into();
+    }
+    let (has_fallback, is_php) = (has_fallback(&document), rule::is_php(&document));
+    let mut files = remove(&mut document, "files").unwrap_or_default();
+    match remove(&mut files, "headers") {
+        Some(own) if has_fallback => {
+            let (mut own, others) = (values(&own), values(&document["headers"]["response"]));
+            for name in others.keys() {
+                own.entry(name).or_insert(if name == "cache-control" { "no-cache" } else { "" }.into());
+            }
+            // A file has a Cache-Control of Roo's, to which the others' would be added.
+            let is_added = |name: &str| {
+                name == "cache-control" && document.pointer("/headers/response/set/Cache-Control").is_none()
+            };
+            own.retain(|name, value| others.get(name) != Some(value) || is_added(name));
+            // This replaces the `Vary` that Roo gives a file.
+            if let Some(Value::String(vary)) = own.get_mut("vary").filter(|it| !text(it).contains("Accept-Encoding")) {
+                vary.push_str(if vary.is_empty() { "Accept-Encoding" } else { ", Accept-Encoding" });
+            }
+            own.into_iter().for_each(|(name, value)| files["headers"][name] = value);
+        }
+        Some(own) => document["headers"] = json!({ "response": own }),
+        None => {}
+    }
+    if document.get("headers") == Some(&json!({ "response": null })) {
+        remove(&mut document, "headers");
+    }
+    if let Some(written) = remove(&mut files, "lookup") {
+        let script = document["fastcgi"]["index"].as_str().unwrap_or("index.php");
+        let index: Vec<_> = texts(&files["index"]).collect();
+        let lookup: Vec<_> = texts(&written).filter(|item| *item != DIRECTORY || !index.is_empty()).collect();
+        let (front, only_front) = (format!("/{script}"), format!("^/{}$", pattern::escape(script)));
+        let is_default = match &lookup[..] {
+            [PATH, DIRECTORY] => !rule::forwards(&document),
+            [PATH] => rule::forwards(&document) && !is_php,
+            [PATH, DIRECTORY, last] => *last == front && index == [script],
+            [PATH, last] => *last == front && document["fastcgi"]["scripts"] == only_front,
+            _ => false,
+        };
+        let has_default_index =
+            if is_php { is_default || index == [script, "index.html"] } else { index == ["index.html"] };
+        let ends = is_php && lookup.last().is_none_or(|last| !last.contains(".php") || last.starts_with(PATH));
+        let lookup: Vec<_> = lookup.into_iter().chain(ends.then_some("=404")).map(str::to_owned).collect();
+        lookup.into_iter().filter(|_| !is_default).for_each(|item| push(&mut files["lookup"], item));
+        if has_default_index {
+            remove(&mut files, "index");
+        }
+    }
+    if members(&files).next().is_some() {
+        document["files"] = files;
+    }
+    document
+}
