@@ -10,8 +10,8 @@ use axum::response::Response;
 use axum::routing::{MethodFilter, MethodRouter};
 use futures_util::future::BoxFuture;
 
-type Responding = BoxFuture<'static, Response>;
-type Erased<S> = Box<dyn Fn(Request, S) -> Responding + Send + Sync>;
+type ResponseFuture = BoxFuture<'static, Response>;
+type Erased<S> = Box<dyn Fn(Request, S) -> ResponseFuture + Send + Sync>;
 
 /// The handlers of one path, which take the state `S`.
 pub(crate) struct Methods<S>(Vec<(MethodFilter, Erased<S>)>);
@@ -55,7 +55,7 @@ impl<S: Clone + Send + Sync + 'static> Methods<S> {
 fn add(
     router: MethodRouter,
     filter: MethodFilter,
-    handler: Arc<dyn Fn(Request) -> Responding + Send + Sync>,
+    handler: Arc<dyn Fn(Request) -> ResponseFuture + Send + Sync>,
 ) -> MethodRouter {
     router.on(filter, move |request: Request| handler(request))
 }

@@ -34,11 +34,11 @@ pub(crate) fn level(store: &Store, level: u8) -> Result<(), Refusal> {
 }
 
 pub(crate) fn quota(store: &Store, max: usize) -> Result<(), Refusal> {
-    room_for(store, max, 0)
+    quota_for(store, max, 0)
 }
 
 /// As [`quota`], for a write that is large enough to count by itself.
-pub(crate) fn room_for(store: &Store, max: usize, added: usize) -> Result<(), Refusal> {
+pub(crate) fn quota_for(store: &Store, max: usize, added: usize) -> Result<(), Refusal> {
     let bytes = store.state_bytes() + added;
     if bytes < max { Ok(()) } else { Err(Refusal::Full { bytes, max }) }
 }

@@ -25,7 +25,7 @@ struct Failures {
 }
 
 impl Failures {
-    fn left(&self, now: Instant) -> Duration {
+    fn remaining(&self, now: Instant) -> Duration {
         WINDOW.saturating_sub(now.saturating_duration_since(self.since))
     }
 }
@@ -38,7 +38,7 @@ impl Attempts {
     pub(crate) fn check(&self, address: IpAddr, now: Instant) -> Result<(), Duration> {
         let table = self.0.lock();
         let exhausted = table.get(&network(address)).filter(|failures| failures.guesses.len() >= GUESSES_MAX);
-        exhausted.map(|failures| failures.left(now)).filter(|left| !left.is_zero()).map_or(Ok(()), Err)
+        exhausted.map(|failures| failures.remaining(now)).filter(|remaining| !remaining.is_zero()).map_or(Ok(()), Err)
     }
 
     /// Counts a wrong token. `guess` identifies it if it could have been the root token. A repeated guess counts once, so
@@ -48,7 +48,7 @@ impl Attempts {
     /// How long the address should wait.
     pub(crate) fn fail(&self, address: IpAddr, now: Instant, guess: Option<u64>) -> Result<(), Duration> {
         let (address, mut table) = (network(address), self.0.lock());
-        if table.get(&address).is_some_and(|failures| failures.left(now).is_zero()) {
+        if table.get(&address).is_some_and(|failures| failures.remaining(now).is_zero()) {
             table.remove(&address);
         }
         if table.len() >= ADDRESSES_MAX
@@ -61,7 +61,7 @@ impl Attempts {
         let new_guess = guess.filter(|guess| !failures.guesses.contains(guess));
         failures.guesses.extend(new_guess);
         failures.count = failures.count.saturating_add(1);
-        if failures.count > FAILURES_MAX { Err(failures.left(now)) } else { Ok(()) }
+        if failures.count > FAILURES_MAX { Err(failures.remaining(now)) } else { Ok(()) }
     }
 }
 

@@ -149,7 +149,7 @@ const GROUPS: [(&str, &[&str]); 8] = [
 
 /// Parses the arguments of the process and does what they say.
 pub(crate) fn main() -> ExitCode {
-    end_when_nobody_reads();
+    exit_on_broken_pipe();
     if lobbyctl::is_called() {
         return lobbyctl::main();
     }
@@ -173,8 +173,8 @@ pub(crate) fn main() -> ExitCode {
     }
 }
 
-/// Whoever reads what is printed may have seen enough, as `head` has: then there is nothing left to do. `println!` panics.
-fn end_when_nobody_reads() {
+/// Exits with status 0 when the reader of stdout closes the pipe, as `head` does. `println!` panics in that case.
+fn exit_on_broken_pipe() {
     let report = panic::take_hook();
     panic::set_hook(Box::new(move |panic| {
         let said = panic.payload().downcast_ref::<String>().map_or("", String::as_str);

@@ -63,7 +63,7 @@ pub(super) async fn handle_events(mut events: Events, visits: Arc<Visits>) {
 }
 
 /// Opens the access log's file anew at each signal, for who moves it away.
-pub(super) async fn reopen_when_asked(mut asked: Signal, control: Control, shutdown: CancellationToken) {
+pub(super) async fn reopen_on_signal(mut asked: Signal, control: Control, shutdown: CancellationToken) {
     while let Some(Some(())) = shutdown.run_until_cancelled(asked.recv()).await {
         if !control.reopen_access_log() {
             tracing::warn!("SIGUSR1 reopens the access log, but this node has none; set --access-log");

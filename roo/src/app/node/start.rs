@@ -92,7 +92,7 @@ impl Node {
         let bans = bans::start(&mut context);
         cache::start(&mut context);
         essential::spawn(proxy::handle_events(events, certs.on_demand.clone()));
-        context.tasks.spawn(proxy::reopen_when_asked(reopen, context.control.clone(), context.shutdown.clone()));
+        context.tasks.spawn(proxy::reopen_on_signal(reopen, context.control.clone(), context.shutdown.clone()));
 
         store::renewals::start(&context.store, &context.control, context.config.store_bytes);
         store::revocations::start(&context.store, &context.loading, &context.control);
@@ -220,7 +220,7 @@ async fn open_proxy(
     proxy: &Proxy,
     store: &Store,
     loading: Loading,
-    scaled: discovery::docker::scale::Board,
+    scaled: discovery::docker::scale::ScalerStatus,
     waiting: Option<Waiting>,
 ) -> Result<(), Failure> {
     // In an upgrade, the previous process serves the clients of these sockets.

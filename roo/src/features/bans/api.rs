@@ -17,7 +17,7 @@ use crate::api::entry::revision_header;
 use crate::api::methods::{delete, get};
 use crate::api::{Api, ApiError, Endpoints, InPath, InQuery, Json, Rights, api_state};
 use crate::context::Context;
-use crate::features::bans::enforce::{BanBook, Record};
+use crate::features::bans::enforce::{BanCache, Record};
 use crate::features::bans::model::{BanAdded, BanList, NewBan};
 use crate::input::address::{client_network, network_text};
 use crate::input::json::{self, JsonDuration};
@@ -47,9 +47,9 @@ enum Cause {
     CrowdSec,
 }
 
-api_state!(BansApi { bans: BanBook, control: Control });
+api_state!(BansApi { bans: BanCache, control: Control });
 
-pub(crate) fn state(api: &Arc<Api>, context: &Context<'_>, bans: &BanBook) -> Arc<BansApi> {
+pub(crate) fn state(api: &Arc<Api>, context: &Context<'_>, bans: &BanCache) -> Arc<BansApi> {
     Arc::new(BansApi { api: api.clone(), bans: bans.clone(), control: context.control.clone() })
 }
 

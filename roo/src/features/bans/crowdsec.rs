@@ -9,7 +9,7 @@ use tokio::time::Instant;
 
 use super::attempts::Attempts;
 use super::decisions::{Chunk, Poll, Update};
-use super::enforce::BanBook;
+use super::enforce::BanCache;
 use super::fetch::{self, UpdateError};
 use crate::config::CrowdSecConfig;
 use crate::context::Context;
@@ -24,7 +24,7 @@ const CHUNKS_PER_WRITE: usize = 8;
 /// The stream sends each change once, and CrowdSec loses some. All decisions are fetched again after this time.
 const RESYNC_INTERVAL: Duration = Duration::from_hours(1);
 
-pub(super) fn start(context: &mut Context<'_>, bans: &BanBook) {
+pub(super) fn start(context: &mut Context<'_>, bans: &BanCache) {
     let Some(config) = context.config.admission.crowdsec.clone() else { return };
     let (bans, problems) = (bans.clone(), context.problems.clone());
     super::spawn_with_lock(context, "crowdsec".to_owned(), move |locks, lock| {
@@ -34,7 +34,7 @@ pub(super) fn start(context: &mut Context<'_>, bans: &BanBook) {
 
 struct Poller {
     config: CrowdSecConfig,
-    bans: BanBook,
+    bans: BanCache,
     locks: Locks,
     lock: Lock,
 }

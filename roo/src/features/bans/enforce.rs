@@ -23,9 +23,9 @@ const PAUSE_MAX: Duration = Duration::from_millis(500);
 /// The longest wait for this node to apply a write.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The bans as this node knows them. Cheap to clone.
+/// This node's copy of the bans. Cheap to clone.
 #[derive(Clone)]
-pub(crate) struct BanBook(Arc<Inner>);
+pub(crate) struct BanCache(Arc<Inner>);
 
 struct Inner {
     control: Control,
@@ -36,9 +36,9 @@ struct Inner {
     has_changed: Notify,
 }
 
-impl BanBook {
-    pub(super) fn start(context: &mut Context<'_>) -> BanBook {
-        let book = BanBook(Arc::new(Inner {
+impl BanCache {
+    pub(super) fn start(context: &mut Context<'_>) -> BanCache {
+        let cache = BanCache(Arc::new(Inner {
             control: context.control.clone(),
             table: Mutex::default(),
             applied: watch::Sender::new(Revision(0)),
@@ -46,8 +46,8 @@ impl BanBook {
             has_changed: Notify::new(),
         }));
         let watch = context.loading.watch("bans", keys::BAN_PREFIX);
-        super::spawn(context, book.clone().enforce(watch));
-        book
+        super::spawn(context, cache.clone().enforce(watch));
+        cache
     }
 
     pub(crate) fn table(&self) -> MutexGuard<'_, Table> {

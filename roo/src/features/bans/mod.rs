@@ -20,15 +20,15 @@ use crate::api::openapi::bodies;
 use crate::context::Context;
 use crate::store::lock::{Lock, Locks};
 use crate::store::{keys, singleton};
-use enforce::BanBook;
+use enforce::BanCache;
 
 /// Earlier releases would ignore the stored bans and lists.
 pub(crate) const FEATURE_LEVEL: u8 = keys::level::BAN_PREFIX;
 
 /// Starts the tasks.
-pub(crate) fn start(context: &mut Context<'_>) -> BanBook {
+pub(crate) fn start(context: &mut Context<'_>) -> BanCache {
     exemptions::start(context);
-    let bans = BanBook::start(context);
+    let bans = BanCache::start(context);
     writer::start(context, &bans);
     crowdsec::start(context, &bans);
     lists::start(context);

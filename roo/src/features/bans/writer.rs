@@ -6,7 +6,7 @@ use roo_kv::{Compare, Expect, Op, Store, Test, Txn};
 use roo_proxy::BanCause;
 use serde_json::json;
 
-use super::enforce::BanBook;
+use super::enforce::BanCache;
 use crate::context::Context;
 use crate::store::{clock, keys, singleton};
 
@@ -14,14 +14,14 @@ const BATCH_MAX: usize = 250;
 const BATCH_PAUSE: Duration = Duration::from_millis(250);
 const DELETE_INTERVAL: Duration = Duration::from_secs(10);
 
-pub(super) fn start(context: &mut Context<'_>, bans: &BanBook) {
+pub(super) fn start(context: &mut Context<'_>, bans: &BanCache) {
     let store = context.store.clone();
     super::spawn(context, write(store.clone(), bans.clone()));
     let bans = bans.clone();
     super::spawn(context, singleton::on_leader(store.clone(), move || delete_ended(store.clone(), bans.clone())));
 }
 
-async fn write(store: Store, bans: BanBook) {
+async fn write(store: Store, bans: BanCache) {
     store.feature_level_reached(super::FEATURE_LEVEL).await;
     loop {
         bans.wait_for_unwritten().await;
@@ -49,7 +49,7 @@ async fn write(store: Store, bans: BanBook) {
     }
 }
 
-async fn delete_ended(store: Store, bans: BanBook) {
+async fn delete_ended(store: Store, bans: BanCache) {
     let mut pause = DELETE_INTERVAL;
     loop {
         tokio::time::sleep(std::mem::replace(&mut pause, DELETE_INTERVAL)).await;

@@ -17,9 +17,9 @@ use tokio::sync::watch;
 
 use self::fallback::Fallback;
 pub(crate) use self::table::agent_table;
-use self::table::{Evidence, Usable};
-use super::docker::{self, Local, SwarmBook};
-use crate::features::routes::RouteBook;
+use self::table::{LocalState, Usable};
+use super::docker::{self, Local, SwarmState};
+use crate::features::routes::RouteCache;
 use crate::process::essential;
 use crate::store::keys;
 use crate::store::loading::Loading;
@@ -27,13 +27,13 @@ use crate::store::loading::Loading;
 /// How long the first catalog waits for the Docker daemon's list of containers.
 const DAEMON_WAIT: Duration = Duration::from_secs(1);
 
-/// The catalog as this node knows it.
+/// This node's copy of the service catalog.
 #[derive(Clone)]
-pub(crate) struct CatalogBook {
+pub(crate) struct CatalogCache {
     pages: watch::Receiver<Option<Arc<Catalog>>>,
 }
 
-impl CatalogBook {
+impl CatalogCache {
     /// The catalog now; empty until it is loaded.
     pub(crate) fn now(&self) -> Arc<Catalog> {
         self.pages.borrow().clone().unwrap_or_default()
@@ -43,8 +43,9 @@ impl CatalogBook {
 /// Instances by key.
 type Records = BTreeMap<Key, Arc<Instance>>;
 
+/// The instances from which the catalog is built.
 #[derive(Default)]
-struct Known {
+struct CatalogState {
     /// What is in the store.
     records: Records,
     /// The leases of those that are tasks or containers.
@@ -62,12 +63,12 @@ pub(super) fn publish(
     store: &Store,
     loading: &Loading,
     control: Control,
-    swarm: Option<&SwarmBook>,
-    routes: RouteBook,
+    swarm: Option<&SwarmState>,
+    routes: RouteCache,
     mut unstored: watch::Receiver<Unstored>,
     latency_defaults: LatencyLimits,
-) -> CatalogBook {
-    let (mut services, mut containers) = (swarm.map(SwarmBook::services), swarm.map(SwarmBook::containers));
+) -> CatalogCache {
+    let (mut services, mut containers) = (swarm.map(SwarmState::services), swarm.map(SwarmState::containers));
     let loaded = swarm.map(|swarm| swarm.loaded_instances.clone());
     let (sender, pages) = watch::channel(None);
     let mut changes = loading.watch("services", keys::INSTANCE_PREFIX);
@@ -85,7 +86,7 @@ pub(super) fn publish(
             let _ = tokio::time::timeout(DAEMON_WAIT, listed).await;
             let _ = stored_routes.wait_for(Option::is_some).await;
         }
-        let (mut known, mut published) = (Known::default(), None::<Usable>);
+        let (mut catalog_state, mut published) = (CatalogState::default(), None::<Usable>);
         let mut revision = Revision(0);
         let mut seen = status.borrow_and_update().clone();
         fallback.observe(&seen);
@@ -97,9 +98,9 @@ pub(super) fn publish(
                 batch = changes.next_all() => {
                     let Ok(batch) = batch else { return };
                     revision = batch.revision;
-                    known.apply(batch);
+                    catalog_state.apply(batch);
                     is_loaded = true;
-                    let in_use: BTreeSet<LeaseId> = known.leases.values().copied().collect();
+                    let in_use: BTreeSet<LeaseId> = catalog_state.leases.values().copied().collect();
                     if *leases.borrow() != in_use {
                         leases.send_replace(in_use);
                     }
@@ -107,7 +108,8 @@ pub(super) fn publish(
                 }
                 Ok(()) = unstored.changed() => {
                     let instances = unstored.borrow_and_update().clone();
-                    known.unstored = instances.iter().map(|(id, instance)| (keys::record(id), instance.clone())).collect();
+                    catalog_state.unstored =
+                        instances.iter().map(|(id, instance)| (keys::record(id), instance.clone())).collect();
                     true
                 }
                 Some(()) = changed(&mut services) => false,
@@ -122,7 +124,7 @@ pub(super) fn publish(
                     }
                     // The status changes with every write; where the members are hardly ever.
                     let status = status.borrow_and_update();
-                    let have_moved = !places(&status.members).eq(places(&seen.members));
+                    let have_moved = !member_addresses(&status.members).eq(member_addresses(&seen.members));
                     if !fallback.observe(&status) && !have_moved {
                         continue;
                     }
@@ -139,10 +141,10 @@ pub(super) fn publish(
                 containers: latest(containers.as_ref()),
             };
             let stored = stored_routes.borrow_and_update().clone().unwrap_or_default();
-            let rules = fallback.update(&store, &local, &stored, &known.records, &guards.borrow());
+            let rules = fallback.update(&store, &local, &stored, &catalog_state.records, &guards.borrow());
             let usable = Usable::of(
-                &known,
-                &Evidence { follows_store: !fallback.is_active(), confirmed: &confirmed.borrow(), local: &local },
+                &catalog_state,
+                &LocalState { follows_store: !fallback.is_active(), confirmed: &confirmed.borrow(), local: &local },
             );
             if let Some(rules) = rules {
                 // As in a stored rollout: the old instances leave, the routes change, and the new instances join.
@@ -152,7 +154,7 @@ pub(super) fn publish(
                         .table()
                         .with_latency_limits(usable.latency_limits(latency_defaults)),
                 );
-                routes.serve_unstored(rules).await;
+                routes.serve_overrides(rules).await;
             }
             // The proxy first: what has left must not be sent anything once the catalog says so.
             if published.as_ref() != Some(&usable) {
@@ -164,13 +166,13 @@ pub(super) fn publish(
                 loaded.send_replace(revision);
             }
             if is_catalog_new {
-                let instances = known.unstored.values().chain(known.records.values()).cloned();
+                let instances = catalog_state.unstored.values().chain(catalog_state.records.values()).cloned();
                 let catalog = Catalog::new(instances, seen.members.iter().filter_map(node));
                 sender.send_replace(Some(Arc::new(catalog)));
             }
         }
     });
-    CatalogBook { pages }
+    CatalogCache { pages }
 }
 
 fn log_fallback(before: Option<&Usable>, now: &Usable) {
@@ -183,7 +185,7 @@ fn log_fallback(before: Option<&Usable>, now: &Usable) {
     }
 }
 
-impl Known {
+impl CatalogState {
     fn apply(&mut self, batch: Batch) {
         if batch.reset {
             self.records.clear();
@@ -237,8 +239,8 @@ fn parse(key: &Key, entry: &Entry) -> Result<Instance, String> {
     if own == *key { Ok(instance) } else { Err(format!("its fields belong to the key `{own}`")) }
 }
 
-/// Who is where.
-fn places(members: &[Member]) -> impl Iterator<Item = (NodeId, &str)> {
+/// The ID and address of each member.
+fn member_addresses(members: &[Member]) -> impl Iterator<Item = (NodeId, &str)> {
     members.iter().map(|member| (member.id, member.address.as_str()))
 }
 
@@ -278,25 +280,25 @@ mod tests {
 
     #[test]
     fn what_is_not_understood_says_what_it_said_before() {
-        let mut known = Known::default();
+        let mut catalog_state = CatalogState::default();
         let batch = |reset, events| Batch { reset, events, revision: Revision(1) };
         let (a, b) = ("com.roo.service:shop:a", "com.roo.service:shop:b");
-        known.apply(batch(true, vec![put(a, &record("a", 1)), put(b, &record("b", 2))]));
-        assert_eq!(ports(&known.records), [1, 2]);
+        catalog_state.apply(batch(true, vec![put(a, &record("a", 1)), put(b, &record("b", 2))]));
+        assert_eq!(ports(&catalog_state.records), [1, 2]);
         // Of a later version, and under the key of another.
         let later = record("a", 3).replace("\"version\":1", "\"version\":2");
-        known.apply(batch(false, vec![put(a, &later), put(b, &record("a", 4))]));
-        assert_eq!(ports(&known.records), [1, 2]);
+        catalog_state.apply(batch(false, vec![put(a, &later), put(b, &record("a", 4))]));
+        assert_eq!(ports(&catalog_state.records), [1, 2]);
         let delete = Event::Delete { key: a.parse().unwrap(), revision: Revision(2), expired: true, previous: None };
-        known.apply(batch(false, vec![delete]));
-        assert_eq!(ports(&known.records), [2]);
-        known.apply(batch(true, Vec::new()));
-        assert!(known.records.is_empty());
+        catalog_state.apply(batch(false, vec![delete]));
+        assert_eq!(ports(&catalog_state.records), [2]);
+        catalog_state.apply(batch(true, Vec::new()));
+        assert!(catalog_state.records.is_empty());
     }
 
     #[test]
     fn tasks_are_remembered_that_nobody_has_taken_out() {
-        let mut known = Known::default();
+        let mut catalog_state = CatalogState::default();
         let batch = |events| Batch { reset: false, events, revision: Revision(1) };
         let task = |id| record(id, 80).replace("\"api\"", "\"docker\"");
         let (a, b) = ("com.roo.service:shop:a", "com.roo.service:shop:b");
@@ -306,26 +308,28 @@ mod tests {
             expired,
             previous: None,
         };
-        known.apply(batch(vec![put(a, &task("a")), put(b, &task("b"))]));
-        known.apply(batch(vec![delete(a, false), delete(b, true)]));
-        assert!(known.records.is_empty());
-        assert_eq!(known.former.keys().map(ToString::to_string).collect::<Vec<_>>(), [b]);
-        known.apply(batch(vec![put(a, &task("a"))]));
-        assert!(known.former.is_empty(), "somebody knows again");
+        catalog_state.apply(batch(vec![put(a, &task("a")), put(b, &task("b"))]));
+        catalog_state.apply(batch(vec![delete(a, false), delete(b, true)]));
+        assert!(catalog_state.records.is_empty());
+        assert_eq!(catalog_state.former.keys().map(ToString::to_string).collect::<Vec<_>>(), [b]);
+        catalog_state.apply(batch(vec![put(a, &task("a"))]));
+        assert!(catalog_state.former.is_empty(), "somebody knows again");
     }
 
     #[test]
     fn a_container_in_a_bridge_is_for_its_own_node_alone() {
-        let mut known = Known::default();
+        let mut catalog_state = CatalogState::default();
         let local = record("a", 1).replace("\"api\"", r#""container","metadata":{"bridge":"br1"}"#);
         let events = vec![put("com.roo.service:shop:a", &local), put("com.roo.service:shop:b", &record("b", 2))];
-        known.apply(Batch { reset: true, events, revision: Revision(1) });
+        catalog_state.apply(Batch { reset: true, events, revision: Revision(1) });
         let seen = |state, bridge: &str| {
             let containers = roo_docker::Snapshot { state, bridges: [bridge.to_owned()].into(), ..Default::default() };
             let local = Local { node: NodeId(1), services: None, containers: Some(containers.into()) };
-            let table =
-                Usable::of(&known, &Evidence { follows_store: true, confirmed: &BTreeSet::new(), local: &local })
-                    .table();
+            let table = Usable::of(
+                &catalog_state,
+                &LocalState { follows_store: true, confirmed: &BTreeSet::new(), local: &local },
+            )
+            .table();
             ["port: 1,", "port: 2,"].map(|port| format!("{table:?}").contains(port))
         };
         assert_eq!(seen(roo_docker::State::Connecting, "br2"), [true, true]);

@@ -17,31 +17,31 @@ pub(crate) mod registrar;
 mod stored;
 
 use self::api::compat;
-use self::catalog::CatalogBook;
+use self::catalog::CatalogCache;
 use self::dialects::{Dialects, Setup};
-use self::docker::{SwarmBook, departure};
+use self::docker::{SwarmState, departure};
 use self::registrar::Registrar;
 use super::Feature;
 use crate::api::gate::Exempt;
 use crate::api::openapi::bodies;
 use crate::context::Context;
 use crate::error::Failure;
-use crate::features::routes::RouteBook;
+use crate::features::routes::RouteCache;
 
 /// What the other subsystems use of service discovery.
 pub(crate) struct Discovery {
-    pub(crate) catalog: CatalogBook,
+    pub(crate) catalog: CatalogCache,
     pub(crate) registrar: Registrar,
     pub(crate) dialects: Dialects,
     /// `None` without `--swarm`.
-    pub(crate) swarm: Option<SwarmBook>,
-    pub(crate) scaled: docker::scale::Board,
+    pub(crate) swarm: Option<SwarmState>,
+    pub(crate) scaled: docker::scale::ScalerStatus,
 }
 
 /// Starts the registry, loads the catalog into the proxy and, with `--swarm`, watches Docker.
 pub(crate) fn start(
     context: &mut Context<'_>,
-    routes: &RouteBook,
+    routes: &RouteCache,
     dns: Option<dns::DnsSockets>,
 ) -> Result<Discovery, Failure> {
     let registrar = Registrar::new(context.store.clone());

@@ -17,7 +17,7 @@ use crate::features::certs::Certs;
 use crate::features::certs::status::CertificateBook;
 use crate::features::domains::CustomerDomains;
 use crate::features::routes::domains::{self, Domain, check_syntax};
-use crate::features::routes::{self, RouteBook};
+use crate::features::routes::{self, RouteCache};
 use crate::input::{json, quote};
 use crate::model::Written;
 use crate::model::domains::{self as model, DomainList, DomainStatus, NewDomain};
@@ -35,12 +35,12 @@ struct ListQuery {
     limit: Option<usize>,
 }
 
-api_state!(DomainsApi { domains: Arc<CustomerDomains>, routes: RouteBook, certificates: CertificateBook });
+api_state!(DomainsApi { domains: Arc<CustomerDomains>, routes: RouteCache, certificates: CertificateBook });
 
 pub(crate) fn state(
     api: &Arc<Api>,
     domains: &Arc<CustomerDomains>,
-    routes: &RouteBook,
+    routes: &RouteCache,
     certs: &Certs,
 ) -> Arc<DomainsApi> {
     Arc::new(DomainsApi {

@@ -21,7 +21,7 @@ use super::Feature;
 use crate::api::openapi::bodies;
 use crate::context::Context;
 use crate::context::problems::Problems;
-use crate::features::routes::RouteBook;
+use crate::features::routes::RouteCache;
 use crate::features::routes::domains::{self, Domain, Record};
 use crate::model::domains::Source;
 use crate::store::singleton;
@@ -33,7 +33,7 @@ const DNS_CHECKS_MAX: usize = 16;
 pub(crate) struct CustomerDomains {
     store: Store,
     control: Control,
-    routes: RouteBook,
+    routes: RouteCache,
     problems: Problems,
     dns: dns::Checker,
     /// `--store-bytes`.
@@ -42,7 +42,7 @@ pub(crate) struct CustomerDomains {
 
 impl CustomerDomains {
     /// `http_port` is that of this node's HTTP listener.
-    pub(crate) fn start(context: &mut Context<'_>, routes: &RouteBook, http_port: Option<u16>) -> Arc<Self> {
+    pub(crate) fn start(context: &mut Context<'_>, routes: &RouteCache, http_port: Option<u16>) -> Arc<Self> {
         let config = context.config;
         let domains = Arc::new(Self {
             store: context.store.clone(),

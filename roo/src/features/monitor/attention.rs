@@ -8,13 +8,13 @@ use roo_docker::{Outage, OutageCause};
 use roo_kv::{Key, Status};
 use serde::{Deserialize, Serialize};
 
-use super::calls::{self, Answers, Node};
+use super::calls::{self, Node, NodeResponses};
 use super::finding::Finding;
 use super::finding::Severity::{self, Error, Warning};
-use super::witnesses::Witnesses;
+use super::reporting_nodes::ReportingNodes;
 use super::{Monitor, Selection, status};
 use crate::features::certs::status::Problem;
-use crate::features::discovery::docker::SwarmBook;
+use crate::features::discovery::docker::SwarmState;
 use crate::features::discovery::model::LabelProblem;
 use crate::features::routes::State;
 use crate::store::keys;
@@ -42,10 +42,10 @@ pub(super) fn serve(monitor: &Arc<Monitor>) {
 impl Monitor {
     /// The problems of the cluster, and of the selected routes. Those of Docker services need [`Selection::All`].
     pub(crate) async fn attention(&self, selection: &Selection) -> Vec<Finding> {
-        self.witnessed_attention(selection).await.0
+        self.attention_with_nodes(selection).await.0
     }
 
-    pub(super) async fn witnessed_attention(&self, selection: &Selection) -> (Vec<Finding>, Witnesses) {
+    pub(super) async fn attention_with_nodes(&self, selection: &Selection) -> (Vec<Finding>, ReportingNodes) {
         let (answers, mut statuses) = tokio::join!(self.reports(selection), self.partial_statuses(selection));
         let (certificates, state) = (self.certificate_findings().await, self.routes.state());
         statuses.complete(&answers, &certificates);
@@ -65,10 +65,10 @@ impl Monitor {
             findings.extend(self.services().await);
             self.record_problems(&findings);
         }
-        (findings, statuses.witnesses)
+        (findings, statuses.reporting_nodes)
     }
 
-    pub(super) async fn reports(&self, selection: &Selection) -> Answers<Report> {
+    pub(super) async fn reports(&self, selection: &Selection) -> NodeResponses<Report> {
         calls::ask_all(&self.store, TOPIC, selection, calls::TIMEOUT).await
     }
 
@@ -86,7 +86,7 @@ impl Monitor {
             let message = format!("{node} has a peer at {address} that belongs to another cluster, {cluster}");
             Finding::new("quorum", Error, message, self.store.foreign_cluster_fix(&address)).about(cluster)
         }));
-        if let Some(error) = self.swarm.as_ref().and_then(SwarmBook::error) {
+        if let Some(error) = self.swarm.as_ref().and_then(SwarmState::error) {
             let fix = "check the Docker daemon and the mount of its socket; routes stay as they are meanwhile";
             findings.push(Finding::new("docker", Warning, format!("{node} cannot read from Docker: {error}"), fix));
         }
@@ -125,7 +125,7 @@ impl Monitor {
     }
 
     async fn services(&self) -> Vec<Finding> {
-        let report = SwarmBook::report(self.swarm.as_ref(), &self.store, &self.routes.state()).await;
+        let report = SwarmState::report(self.swarm.as_ref(), &self.store, &self.routes.state()).await;
         // The outage of a service without a shared network has the same message.
         let is_repeated = |problem: &LabelProblem| {
             report.outages.iter().any(|it| it.service == problem.service && it.message.ends_with(&problem.message))
@@ -198,7 +198,7 @@ fn not_current(status: &Status) -> Option<Finding> {
     })
 }
 
-fn nodes(answers: &Answers<Report>, has_quorum: bool) -> Vec<Finding> {
+fn nodes(answers: &NodeResponses<Report>, has_quorum: bool) -> Vec<Finding> {
     let missing = answers.missing.iter().map(|(node, error)| {
         let finding = if calls::is_unsupported(error) {
             let message = format!("{node} is starting or runs an older release, so its figures are missing");

@@ -53,12 +53,12 @@ impl fmt::Display for Node {
 }
 
 /// The results of a call to all nodes.
-pub(crate) struct Answers<T> {
+pub(crate) struct NodeResponses<T> {
     pub(super) answered: Vec<(Node, T)>,
     pub(super) missing: Vec<(Node, CallError)>,
 }
 
-impl<T> Answers<T> {
+impl<T> NodeResponses<T> {
     pub(crate) fn by_node(self) -> HashMap<NodeId, T> {
         self.answered.into_iter().map(|(node, answer)| (node.id, answer)).collect()
     }
@@ -109,12 +109,12 @@ pub(crate) async fn ask_all<A: DeserializeOwned>(
     topic: &str,
     question: &impl Serialize,
     timeout: Duration,
-) -> Answers<A> {
+) -> NodeResponses<A> {
     let nodes = Node::all(&store.status());
     let timeout = |node: &Node| if node.is_reachable { timeout } else { timeout / UNREACHABLE_DIVISOR };
     let calls: Vec<_> = nodes.iter().map(|node| ask(store, node.id, topic, question, timeout(node))).collect();
     let results = join_all(calls).await;
-    let mut answers = Answers { answered: Vec::new(), missing: Vec::new() };
+    let mut answers = NodeResponses { answered: Vec::new(), missing: Vec::new() };
     for (node, result) in nodes.into_iter().zip(results) {
         match result {
             Ok(answer) => answers.answered.push((node, answer)),

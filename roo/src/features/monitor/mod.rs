@@ -14,12 +14,12 @@ mod identity;
 pub(crate) mod model;
 mod notify;
 mod problems;
+mod reporting_nodes;
 pub(crate) mod requests;
 pub(crate) mod status;
 pub(crate) mod traffic;
 mod waits;
 mod warnings;
-mod witnesses;
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
@@ -39,8 +39,8 @@ use crate::context::problems::Problems;
 use crate::features::certs::Certs;
 use crate::features::certs::status::CertificateBook;
 use crate::features::discovery::Discovery;
-use crate::features::discovery::docker::{SwarmBook, scale};
-use crate::features::routes::RouteBook;
+use crate::features::discovery::docker::{SwarmState, scale};
+use crate::features::routes::RouteCache;
 use crate::metrics::Metrics;
 use crate::store::keys;
 use crate::store::vault::Vault;
@@ -50,11 +50,11 @@ pub(crate) struct Monitor {
     store: Store,
     vault: Arc<Vault>,
     control: Control,
-    pub(crate) routes: RouteBook,
+    pub(crate) routes: RouteCache,
     problems: Problems,
     pub(crate) certificates: CertificateBook,
-    swarm: Option<SwarmBook>,
-    scaled: scale::Board,
+    swarm: Option<SwarmState>,
+    scaled: scale::ScalerStatus,
     traffic: Mutex<traffic::Recorder>,
     archive: traffic::archive::Archive,
     settings: doctor::Settings,
@@ -69,7 +69,7 @@ pub(crate) struct Monitor {
 impl Monitor {
     pub(crate) fn start(
         context: &mut Context<'_>,
-        routes: &RouteBook,
+        routes: &RouteCache,
         certs: &Certs,
         discovery: &Discovery,
         metrics: &Metrics,

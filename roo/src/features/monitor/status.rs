@@ -8,12 +8,12 @@ use roo_proxy::{HostPattern, RuleKey, Scheme};
 use serde::{Deserialize, Serialize};
 
 use super::attention::{self, ITEMS_MAX};
-use super::calls::{self, Answers};
+use super::calls::{self, NodeResponses};
 use super::finding::{Finding, Severity};
+use super::reporting_nodes::ReportingNodes;
 use super::traffic::{self, Ranking};
-use super::witnesses::Witnesses;
 use super::{Monitor, Selection};
-use crate::features::discovery::docker::SwarmBook;
+use crate::features::discovery::docker::SwarmState;
 use crate::features::routes::model::RouteStatus;
 use crate::features::routes::{State, Stored, apply, value};
 use crate::store::keys;
@@ -213,7 +213,7 @@ pub(crate) struct Statuses {
     /// The recent requests and 5xx responses, by rule.
     pub(crate) requests: HashMap<String, u64>,
     pub(crate) errors: HashMap<String, u64>,
-    pub(super) witnesses: Witnesses,
+    pub(super) reporting_nodes: ReportingNodes,
 }
 
 impl Monitor {
@@ -233,22 +233,22 @@ impl Monitor {
             calls::ask_all::<Problems>(&self.store, INSTANCES_TOPIC, selection, calls::TIMEOUT),
             self.scores(Ranking::Requests),
             self.scores_by_node(Ranking::Errors),
-            SwarmBook::report(self.swarm.as_ref(), &self.store, &state),
+            SwarmState::report(self.swarm.as_ref(), &self.store, &state),
         );
         let mut statuses = Statuses { requests, ..Statuses::default() };
         for (node, errors) in &errors.answered {
             for (rule, _) in errors.iter().filter(|(_, count)| **count >= ERRORS_MIN) {
-                statuses.witnesses.add("errors", rule, node.id);
+                statuses.reporting_nodes.add("errors", rule, node.id);
             }
         }
         statuses.errors = traffic::summed_scores(errors);
         for (node, problems) in directories.answered {
-            problems.iter().for_each(|(rule, _)| statuses.witnesses.add("route", rule, node.id));
+            problems.iter().for_each(|(rule, _)| statuses.reporting_nodes.add("route", rule, node.id));
             statuses.directories.extend(problems);
         }
         statuses.instance_errors.extend(instance_errors.answered.into_iter().flat_map(|(_, problems)| problems));
         for (node, report) in answers.answered {
-            report.unavailable.iter().for_each(|(rule, _)| statuses.witnesses.add("route", rule, node.id));
+            report.unavailable.iter().for_each(|(rule, _)| statuses.reporting_nodes.add("route", rule, node.id));
             statuses.unavailable.extend(report.unavailable);
             statuses.contacted.extend(report.contacted);
             statuses.ports.extend(report.ports);
@@ -284,17 +284,17 @@ fn url(rule: &RuleKey, listener: Option<u16>) -> Option<String> {
 }
 
 impl Statuses {
-    pub(super) fn complete(&mut self, answers: &Answers<attention::Report>, certificates: &[Finding]) {
+    pub(super) fn complete(&mut self, answers: &NodeResponses<attention::Report>, certificates: &[Finding]) {
         self.nodes = answers.answered.len();
-        self.witnesses.set_members(answers);
+        self.reporting_nodes.set_members(answers);
         for (node, report) in &answers.answered {
             for finding in &report.findings {
-                self.witnesses.add(&finding.check, finding.subject.as_deref().unwrap_or_default(), node.id);
+                self.reporting_nodes.add(&finding.check, finding.subject.as_deref().unwrap_or_default(), node.id);
             }
             for (rule, is_down) in &report.unhealthy_routes {
                 *self.down_on.entry(rule.clone()).or_default() += usize::from(*is_down);
                 if *is_down {
-                    self.witnesses.add("instances", rule, node.id);
+                    self.reporting_nodes.add("instances", rule, node.id);
                 }
             }
         }

@@ -5,7 +5,7 @@ use roo_kv::{Peers, Phase, Status};
 use super::Monitor;
 use super::finding::Finding;
 use super::finding::Severity::Error;
-use crate::features::discovery::docker::{SOURCE_PREFIX, SwarmBook};
+use crate::features::discovery::docker::{SOURCE_PREFIX, SwarmState};
 use crate::features::routes::State;
 
 impl Monitor {
@@ -26,7 +26,7 @@ impl Monitor {
 
     /// An error if this is a cluster on Swarm, and no node follows the labels of services.
     pub(super) async fn unread_services(&self, status: &Status, routes: &State) -> Option<Finding> {
-        if !status.is_ready() || SwarmBook::has_reader(self.swarm.as_ref(), &self.store).await {
+        if !status.is_ready() || SwarmState::has_reader(self.swarm.as_ref(), &self.store).await {
             return None;
         }
         let is_task = matches!(&self.settings.peers, Peers::Dns { name, .. } if name.starts_with("tasks."));

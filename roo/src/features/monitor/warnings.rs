@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::Monitor;
 use super::finding::{Finding, Severity};
-use crate::features::discovery::docker::{NGINX_PROXY_PASSWORDS, SwarmBook, service_of};
+use crate::features::discovery::docker::{NGINX_PROXY_PASSWORDS, SwarmState, service_of};
 use crate::store::keys;
 
 const SERVICES_NAMED_MAX: usize = 10;
@@ -40,7 +40,7 @@ impl Monitor {
             self.sleeping_auth_services().into_iter().filter(|it| it.subject.as_deref().is_some_and(&may_list));
         let mut warnings: Vec<String> = sleeping.map(|it| format!("{}; {}", it.message, it.fix)).collect();
         let mut open =
-            SwarmBook::report(self.swarm.as_ref(), &self.store, &self.routes.state()).await.open_virtual_hosts;
+            SwarmState::report(self.swarm.as_ref(), &self.store, &self.routes.state()).await.open_virtual_hosts;
         open.retain(|service| may_list(service));
         if !open.is_empty() {
             let more = open.split_off(open.len().min(SERVICES_NAMED_MAX)).len();

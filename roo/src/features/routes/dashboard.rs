@@ -7,7 +7,7 @@ use roo_proxy::{HostName, HostPattern, Route, RouteDocument, RuleKey};
 use serde_json::{Value, json};
 
 use super::State;
-use super::known::Known;
+use super::table_builder::TableBuilder;
 use crate::api::auth::session::sso::{ISSUER_HEADER, PROOF, PROOF_HEADER};
 use crate::config::DashboardLogin;
 
@@ -19,7 +19,7 @@ pub(super) struct SsoRoute {
     login: DashboardLogin,
 }
 
-impl Known {
+impl TableBuilder {
     /// Routes `host` to the dashboard's listener, and asks for its certificate.
     pub(super) fn serve_dashboard(
         &mut self,

@@ -6,7 +6,7 @@ use rpds::{RedBlackTreeMapSync, RedBlackTreeSetSync};
 use serde::{Deserialize, Serialize};
 
 use super::State;
-use super::known::{Known, changes};
+use super::table_builder::{TableBuilder, changes};
 use crate::model::domains::Source;
 use crate::store::keys;
 
@@ -149,7 +149,7 @@ impl State {
     }
 }
 
-impl Known {
+impl TableBuilder {
     /// Applies changes of domains. Returns whether the names that need a certificate have changed.
     pub(super) fn apply_domains(&mut self, batch: Batch) -> bool {
         self.state.revisions.domains = batch.revision;

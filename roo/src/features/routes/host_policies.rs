@@ -25,12 +25,12 @@ pub(crate) enum Effect {
 pub(crate) const WOULD_BE_CLOSED: &str = "would be closed";
 
 impl Effect {
-    /// Its text after the write.
-    pub(crate) fn as_done(&self) -> String {
+    /// Describes the change for a write that has been applied.
+    pub(crate) fn describe_applied(&self) -> String {
         match self {
             Self::Closed(reason) => format!("is closed and answers 503: {reason}"),
             Self::Opened => "is no longer closed, and is open to all".to_owned(),
-            Self::Lost(loss) => loss.as_done(),
+            Self::Lost(loss) => loss.describe_applied(),
         }
     }
 }

@@ -10,11 +10,11 @@ pub(crate) mod domains;
 pub(crate) mod file;
 pub(crate) mod history;
 mod host_policies;
-mod known;
 pub(crate) mod level;
 pub(crate) mod literals;
 pub(crate) mod model;
 mod names;
+mod overrides;
 pub(crate) mod pause;
 pub(crate) mod placeholders;
 mod prepare;
@@ -23,7 +23,7 @@ pub(crate) mod secrets;
 mod state;
 pub(crate) mod stopped;
 pub(crate) mod suggest;
-mod unstored;
+mod table_builder;
 mod validate;
 pub(crate) mod value;
 mod watches;
@@ -41,13 +41,13 @@ use roo_proxy::{HostPattern, Origin, RouteDocument, Scheme};
 use rpds::RedBlackTreeMapSync;
 use tokio::sync::{mpsc, oneshot, watch};
 
-use self::known::{Decoder, Known};
 pub(crate) use self::names::certificate_keys;
+pub(crate) use self::overrides::LocalOverrides;
 #[cfg(test)]
 pub(crate) use self::prepare::validate;
 pub(crate) use self::prepare::{Prepared, Writer, prepare};
 pub(crate) use self::state::{State, StoredPolicy};
-pub(crate) use self::unstored::Unstored;
+use self::table_builder::{Decoder, TableBuilder};
 pub(crate) use self::validate::{Invalid, check_policy_size, check_policy_users};
 use self::watches::Watches;
 use super::Feature;
@@ -64,14 +64,14 @@ const APPLY_TIMEOUT: Duration = Duration::from_secs(2);
 /// Between attempts to decode a stored value that failed.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The routes as this node knows them, by key.
+/// This node's copy of the stored routes, by key.
 #[derive(Clone)]
-pub(crate) struct RouteBook {
+pub(crate) struct RouteCache {
     pages: watch::Receiver<Option<Routes>>,
     state: watch::Receiver<State>,
     /// Held during an apply. Of applies that are planned at once, all but one would have to be planned again.
     applying: Arc<tokio::sync::Mutex<()>>,
-    unstored: mpsc::Sender<(Unstored, oneshot::Sender<()>)>,
+    overrides: mpsc::Sender<(LocalOverrides, oneshot::Sender<()>)>,
 }
 
 /// All routes at one revision, by key.
@@ -87,7 +87,7 @@ pub(crate) struct Stored {
     pub(crate) served: Option<Origin>,
 }
 
-impl RouteBook {
+impl RouteCache {
     /// How many routes there are.
     pub(crate) fn len(&self) -> usize {
         self.pages.borrow().as_ref().map_or(0, |routes| routes.size())
@@ -98,11 +98,11 @@ impl RouteBook {
         self.pages.clone()
     }
 
-    /// Has this node's proxy use these rules in place of the stored ones, and returns once it does.
-    pub(crate) async fn serve_unstored(&self, rules: Unstored) {
+    /// Overrides the stored rules in this node's proxy. Returns once the overrides are applied.
+    pub(crate) async fn serve_overrides(&self, rules: LocalOverrides) {
         let (done, is_done) = oneshot::channel();
         // Both fail only after the store has stopped.
-        let _ = self.unstored.send((rules, done)).await;
+        let _ = self.overrides.send((rules, done)).await;
         let _ = is_done.await;
     }
 
@@ -160,47 +160,47 @@ pub(crate) fn publish(
     visited: watch::Receiver<BTreeSet<String>>,
     wanted: watch::Sender<Names>,
     dashboard: Option<SocketAddr>,
-) -> Result<RouteBook, Failure> {
+) -> Result<RouteCache, Failure> {
     let (page_sender, pages) = watch::channel(None);
     let (state_sender, state) = watch::channel(State::default());
     let control = context.control.clone();
-    let send = move |known: &Known, names_changed: bool| {
+    let send = move |builder: &TableBuilder, names_changed: bool| {
         // Under the state's lock, so that the API lists every route that a request has reached.
         state_sender.send_modify(|state| {
-            control.set_routes(known.state.table.clone());
+            control.set_routes(builder.state.table.clone());
             // Before it is told that all is loaded.
             if names_changed {
-                wanted.send_replace(known.names.clone());
+                wanted.send_replace(builder.names.clone());
             }
-            *state = known.state.clone();
+            *state = builder.state.clone();
         });
-        page_sender.send_replace(Some(known.state.routes.clone()));
+        page_sender.send_replace(Some(builder.state.routes.clone()));
     };
-    let mut known = Known::new(context.vault.clone());
-    known.state.address_lists = context.config.admission.lists.keys().cloned().collect();
-    known.state.unix_upstreams = context.config.unix_upstreams.as_slice().into();
-    known.state.table.set_https_ports(context.control.https_ports());
+    let mut builder = TableBuilder::new(context.vault.clone());
+    builder.state.address_lists = context.config.admission.lists.keys().cloned().collect();
+    builder.state.unix_upstreams = context.config.unix_upstreams.as_slice().into();
+    builder.state.table.set_https_ports(context.control.https_ports());
     if let Some((host, listener)) = context.config.dashboard_host.as_ref().zip(dashboard) {
-        let served = known.serve_dashboard(host, listener, context.config.dashboard_login.clone());
+        let served = builder.serve_dashboard(host, listener, context.config.dashboard_login.clone());
         served.map_err(|error| Failure::Failed(format!("--dashboard-host: {error}")))?;
     }
-    let watches = context.loading.track("routes", Watches::new(&context.store, Known::PREFIXES));
-    let (unstored, unstored_rules) = mpsc::channel(1);
-    essential::spawn(follow(watches, known, visited, unstored_rules, send));
+    let watches = context.loading.track("routes", Watches::new(&context.store, TableBuilder::PREFIXES));
+    let (overrides, override_updates) = mpsc::channel(1);
+    essential::spawn(follow(watches, builder, visited, override_updates, send));
     history::start(context);
-    let book = RouteBook { pages, state, applying: Arc::default(), unstored };
-    Ok(book)
+    let cache = RouteCache { pages, state, applying: Arc::default(), overrides };
+    Ok(cache)
 }
 
 async fn follow(
     mut watches: Tracked<Watches<4>>,
-    mut known: Known,
+    mut builder: TableBuilder,
     mut visited: watch::Receiver<BTreeSet<String>>,
-    mut unstored: mpsc::Receiver<(Unstored, oneshot::Sender<()>)>,
-    send: impl Fn(&Known, bool),
+    mut overrides: mpsc::Receiver<(LocalOverrides, oneshot::Sender<()>)>,
+    send: impl Fn(&TableBuilder, bool),
 ) -> Result<(), WatchError> {
-    known.apply_all(watches.next_all().await?);
-    send(&known, !known.names.is_empty());
+    builder.apply_all(watches.next_all().await?);
+    send(&builder, !builder.names.is_empty());
     let mut retry = tokio::time::interval(RETRY_INTERVAL);
     retry.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
@@ -208,31 +208,31 @@ async fn follow(
         tokio::select! {
             biased;
             Ok(()) = visited.changed() => {
-                names_changed = known.visit(visited.borrow_and_update().clone());
+                names_changed = builder.set_visited(visited.borrow_and_update().clone());
                 if !names_changed {
                     continue;
                 }
             }
-            Some((rules, done)) = unstored.recv() => {
-                let names_changed = known.set_unstored(rules);
-                send(&known, names_changed);
+            Some((rules, done)) = overrides.recv() => {
+                let names_changed = builder.set_overrides(rules);
+                send(&builder, names_changed);
                 let _ = done.send(());
                 continue;
             }
-            _ = retry.tick(), if known.has_failed() => {
-                if !known.retry() {
+            _ = retry.tick(), if builder.has_failed() => {
+                if !builder.retry() {
                     continue;
                 }
                 names_changed = true;
             }
-            batches = watches.next_all() => names_changed = known.apply_all(batches?),
+            batches = watches.next_all() => names_changed = builder.apply_all(batches?),
         }
-        send(&known, names_changed);
+        send(&builder, names_changed);
     }
 }
 
 #[cfg(test)]
-impl RouteBook {
+impl RouteCache {
     /// One that follows no store.
     fn detached() -> Self {
         let applying = Default::default();
@@ -240,7 +240,7 @@ impl RouteBook {
             pages: watch::channel(None).1,
             state: watch::channel(State::default()).1,
             applying,
-            unstored: mpsc::channel(1).0,
+            overrides: mpsc::channel(1).0,
         }
     }
 }

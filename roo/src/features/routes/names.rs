@@ -7,11 +7,11 @@ use roo_kv::Key;
 use roo_proxy::{CATCH_ALL_CERTIFICATE, HostPattern, Origin, Route, Scheme};
 
 use super::Stored;
-use super::known::Known;
+use super::table_builder::TableBuilder;
 
-impl Known {
-    /// Takes in which names are visited. Whether the names have changed.
-    pub(super) fn visit(&mut self, visited: BTreeSet<String>) -> bool {
+impl TableBuilder {
+    /// Sets the names that have on-demand certificates. Returns whether the names to certify have changed.
+    pub(super) fn set_visited(&mut self, visited: BTreeSet<String>) -> bool {
         let before = std::mem::replace(&mut self.visited, visited);
         let other: Vec<String> = before.symmetric_difference(&self.visited).cloned().collect();
         other.iter().filter(|name| self.note(name)).count() > 0

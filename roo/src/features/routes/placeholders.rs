@@ -23,7 +23,7 @@ const VARIABLES: [(&str, &str); 10] = [
 const URL_FIELDS: [&str; 2] = ["redirect.to", "rewrite.to"];
 
 #[derive(PartialEq)]
-struct Found {
+struct ForeignPlaceholder {
     field: &'static Field,
     text: String,
     fix: String,
@@ -32,20 +32,23 @@ struct Found {
 /// Refuses such a placeholder in a URL, unless the `replaced` document has it too.
 pub(super) fn check(document: &Value, replaced: &dyn Fn() -> Value) -> Result<(), Invalid> {
     let before = std::cell::LazyCell::new(|| find(&replaced()));
-    let is_refused = |found: &Found| URL_FIELDS.contains(&found.field.path()) && !before.contains(found);
-    let Some(Found { field, text, fix }) = find(document).into_iter().find(is_refused) else { return Ok(()) };
+    let is_refused = |found: &ForeignPlaceholder| URL_FIELDS.contains(&found.field.path()) && !before.contains(found);
+    let Some(ForeignPlaceholder { field, text, fix }) = find(document).into_iter().find(is_refused) else {
+        return Ok(());
+    };
     let message = format!("{} has `{text}`, which Roo would send as it is written: {fix}", field.path());
     Err(Invalid { field: Some(field.path().to_owned()), message, hint: None })
 }
 
 /// For the canonical document of a route or a policy. Each continues a sentence that starts with its name.
 pub(crate) fn warnings(document: &Value) -> impl Iterator<Item = String> + use<> {
-    let warning = |Found { field, text, fix }| format!("sends `{text}` in {} as it is written: {fix}", field.path());
+    let warning =
+        |ForeignPlaceholder { field, text, fix }| format!("sends `{text}` in {} as it is written: {fix}", field.path());
     find(document).into_iter().map(warning)
 }
 
 /// The first one of each value.
-fn find(document: &Value) -> Vec<Found> {
+fn find(document: &Value) -> Vec<ForeignPlaceholder> {
     let mut found = Vec::new();
     for field in fields::all().iter().filter(|field| field.placeholders().is_some()) {
         for parent in items(field.parent().map_or(document, |parent| value::at(document, parent.path()))) {
@@ -64,13 +67,13 @@ fn items(value: &Value) -> &[Value] {
     value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice)
 }
 
-fn first_in(field: &'static Field, text: &str, has_groups: bool) -> Option<Found> {
+fn first_in(field: &'static Field, text: &str, has_groups: bool) -> Option<ForeignPlaceholder> {
     let own = field.placeholders()?;
     text.match_indices(['$', '{', '%', '\\']).find_map(|(at, _)| {
         let rest = &text[at..];
         if URL_FIELDS.contains(&field.path()) && matches!(rest.as_bytes(), [b'\\', b'0'..=b'9', ..]) {
             let fix = format!("write ${{{}}} for a group of `from`", &rest[1..2]);
-            return Some(Found { field, text: rest[..2].to_owned(), fix });
+            return Some(ForeignPlaceholder { field, text: rest[..2].to_owned(), fix });
         }
         if text[..at].ends_with('$') || has_groups && rest.starts_with('$') {
             return None;
@@ -86,7 +89,7 @@ fn first_in(field: &'static Field, text: &str, has_groups: bool) -> Option<Found
             [] => "this field has no placeholders".to_owned(),
             _ => format!("its placeholders are {}", own.join(", ")),
         };
-        Some(Found { field, text: written.to_owned(), fix })
+        Some(ForeignPlaceholder { field, text: written.to_owned(), fix })
     })
 }
 

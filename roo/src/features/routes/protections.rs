@@ -41,8 +41,8 @@ impl Loss {
         !matches!(self, Self::Replaced(_))
     }
 
-    /// Its text after the write.
-    pub(crate) fn as_done(&self) -> String {
+    /// Describes the change for a write that has been applied.
+    pub(crate) fn describe_applied(&self) -> String {
         match self {
             Self::Dropped(what) => format!("no longer has {what}"),
             Self::Widened(field) | Self::Replaced(field) => format!("may admit clients that `{field}` refused"),

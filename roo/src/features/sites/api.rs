@@ -12,7 +12,7 @@ use serde::Deserialize;
 use crate::api::methods::{get, post, put};
 use crate::api::{Api, ApiError, Endpoints, InPath, InQuery, Json, Rights, api_state, query};
 use crate::context::Context;
-use crate::features::routes::RouteBook;
+use crate::features::routes::RouteCache;
 use crate::features::sites::manifest::{CHUNK_BYTES, MANIFEST_BYTES_MAX};
 use crate::features::sites::model::{Manifest, Site, SiteList, SitePublished, SiteVersion};
 use crate::features::sites::{SiteError, SiteStore};
@@ -37,9 +37,9 @@ struct RemoveQuery {
     force: bool,
 }
 
-api_state!(SitesApi { sites: SiteStore, routes: RouteBook, control: Control });
+api_state!(SitesApi { sites: SiteStore, routes: RouteCache, control: Control });
 
-pub(crate) fn state(api: &Arc<Api>, context: &Context<'_>, sites: &SiteStore, routes: &RouteBook) -> Arc<SitesApi> {
+pub(crate) fn state(api: &Arc<Api>, context: &Context<'_>, sites: &SiteStore, routes: &RouteCache) -> Arc<SitesApi> {
     Arc::new(SitesApi {
         api: api.clone(),
         sites: sites.clone(),

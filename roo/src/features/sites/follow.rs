@@ -79,7 +79,8 @@ pub(super) async fn run(mut watch: Tracked, control: Control, summary: watch::Se
 fn load(name: &SiteName, entries: &Entries) -> Result<Option<(Record, Arc<Site>)>, SiteError> {
     let Some(record) = entries.read_record(name)? else { return Ok(None) };
     let current = entries.manifest(name, &record.current)?;
-    let former: Vec<_> = record.outlasting().iter().map(|it| (it.assets(entries, &current), it.until)).collect();
+    let former: Vec<_> =
+        record.unexpired_versions().iter().map(|it| (it.assets(entries, &current), it.until)).collect();
     let current: Option<Vec<_>> = files(entries, current).into_iter().collect();
     let mut site = Site::new(current.ok_or_else(|| SiteError::Unreadable(name.clone()))?);
     for (assets, until) in former {

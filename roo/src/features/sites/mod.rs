@@ -163,10 +163,10 @@ impl SiteStore {
 }
 
 async fn remove_abandoned(store: Store) {
-    let mut seen = write::Seen::new();
+    let mut last_writes = write::LastWrites::new();
     loop {
         tokio::time::sleep(IDLE_AFTER).await;
-        if let Err(error) = write::collect_idle(&store, &mut seen).await {
+        if let Err(error) = write::collect_idle(&store, &mut last_writes).await {
             tracing::warn!(%error, "cannot remove abandoned uploads of sites");
         }
     }

@@ -23,8 +23,8 @@ pub(super) struct Retired {
 }
 
 impl Record {
-    /// All versions but the current one whose time has not ended, the newest first.
-    pub(super) fn outlasting(&self) -> Vec<Retired> {
+    /// The earlier versions whose retention period has not ended, the newest first.
+    pub(super) fn unexpired_versions(&self) -> Vec<Retired> {
         let (now, until) = (clock::now().as_second(), self.switched.saturating_add(DELETED_FOR_SECONDS));
         let previous = self.previous.iter().map(|version| Retired { manifest: version.manifest.clone(), until });
         previous.chain(self.retired.iter().cloned()).filter(|version| now < version.until).collect()

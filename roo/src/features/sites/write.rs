@@ -154,7 +154,7 @@ impl Publish<'_> {
                 .then_some(Record { previous: None, retired: Vec::new(), ..record }),
             record => {
                 let record = record.filter(|_| self.keeps_previous);
-                let retired = record.as_ref().map(Record::outlasting).unwrap_or_default();
+                let retired = record.as_ref().map(Record::unexpired_versions).unwrap_or_default();
                 let (previous, switched) = (record.map(|record| record.current), clock::now().as_second());
                 Some(Record { current: new.clone(), previous, switched, bytes: 0, retired })
             }
@@ -246,18 +246,19 @@ fn unused<'a>(name: &SiteName, entries: &'a Entries) -> Result<Vec<&'a String>, 
             used.append(&mut entries.used_by(name, version)?);
         }
         let current = entries.manifest(name, &record.current)?;
-        used.extend(record.outlasting().iter().flat_map(|version| version.chunks(entries, &current)));
+        used.extend(record.unexpired_versions().iter().flat_map(|version| version.chunks(entries, &current)));
     }
     Ok(entries.chunks.keys().filter(|hash| !used.contains(*hash)).collect())
 }
 
 /// The last write of each site, as of the previous [`collect_idle`].
-pub(super) type Seen = BTreeMap<SiteName, Revision>;
+pub(super) type LastWrites = BTreeMap<SiteName, Revision>;
 
 /// [Collects](collect) the sites that have unused chunks, and have had no write since the previous call.
-pub(super) async fn collect_idle(store: &Store, seen: &mut Seen) -> Result<(), SiteError> {
+pub(super) async fn collect_idle(store: &Store, last_writes: &mut LastWrites) -> Result<(), SiteError> {
     let contents = scan(store).await?;
-    let before = std::mem::replace(seen, contents.0.iter().map(|(name, site)| (name.clone(), site.revision)).collect());
+    let before =
+        std::mem::replace(last_writes, contents.0.iter().map(|(name, site)| (name.clone(), site.revision)).collect());
     for (name, entries) in &contents.0 {
         if before.get(name) == Some(&entries.revision) && unused(name, entries).is_ok_and(|unused| !unused.is_empty()) {
             collect(store, name).await?;
@@ -317,17 +318,17 @@ mod tests {
         upload(&docs, "abandoned").await;
         upload(&shop, "first").await;
 
-        let mut seen = Seen::new();
-        collect_idle(&store, &mut seen).await.unwrap();
+        let mut last_writes = LastWrites::new();
+        collect_idle(&store, &mut last_writes).await.unwrap();
         assert!(has(&docs, "abandoned").await);
         upload(&shop, "second").await;
         let mut stale = Snapshot::read(&store).await.unwrap();
-        collect_idle(&store, &mut seen).await.unwrap();
+        collect_idle(&store, &mut last_writes).await.unwrap();
         assert!(!has(&docs, "abandoned").await && has(&docs, "page").await && has(&shop, "first").await);
         // A publish that has seen the chunk must read again.
         assert_eq!(stale.write(&store, Vec::new()).await.unwrap(), None);
 
-        collect_idle(&store, &mut seen).await.unwrap();
+        collect_idle(&store, &mut last_writes).await.unwrap();
         assert!(!scan(&store).await.unwrap().0.contains_key(&shop));
         store.shutdown().await;
     }

@@ -12,17 +12,17 @@ use crate::api::{Api, Endpoints, api_state};
 use crate::features::certs::Certs;
 use crate::features::certs::client_certificates::ClientCertificateBook;
 use crate::features::certs::status::CertificateBook;
-use crate::features::routes::RouteBook;
+use crate::features::routes::RouteCache;
 
 api_state!(CertsApi {
     certificates: CertificateBook,
     client_certificates: ClientCertificateBook,
     authority: roo_acme::Authority,
     issuing: roo_acme::Settings,
-    routes: RouteBook,
+    routes: RouteCache,
 });
 
-pub(crate) fn state(api: &Arc<Api>, certs: &Certs, routes: &RouteBook) -> Arc<CertsApi> {
+pub(crate) fn state(api: &Arc<Api>, certs: &Certs, routes: &RouteCache) -> Arc<CertsApi> {
     Arc::new(CertsApi {
         api: api.clone(),
         certificates: certs.certificates.clone(),

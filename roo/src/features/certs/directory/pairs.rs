@@ -24,7 +24,7 @@ type Files = BTreeMap<PathBuf, File>;
 /// The pairs among `files` in the order of their paths, and a notice for each file that no pair needs.
 pub(super) fn find(files: &Files) -> (Vec<Pair>, Vec<Notice>) {
     let mut pairs = by_public_key(files);
-    let used = Used::by(&pairs, files);
+    let used = UsedByPairs::by(&pairs, files);
     // Importing these fails, with the exact reason.
     let unmatched = files.iter().filter(|(path, file)| !file.certificates.is_empty() && !used.covers(path, file));
     let by_name = unmatched.filter_map(|(path, _)| Some(Pair::new(files, path, None, &key_by_name(files, path)?)));
@@ -32,7 +32,7 @@ pub(super) fn find(files: &Files) -> (Vec<Pair>, Vec<Notice>) {
     pairs.extend(by_name);
     pairs.sort_by(|a, b| a.certificate.cmp(&b.certificate));
 
-    let used = Used::by(&pairs, files);
+    let used = UsedByPairs::by(&pairs, files);
     let unused = files.iter().filter(|(path, file)| !used.covers(path, file));
     let notices = unused.map(|(path, file)| notice(path, file)).collect();
     (pairs, notices)
@@ -90,13 +90,13 @@ impl Pair {
 }
 
 /// What some pairs use.
-struct Used<'a> {
+struct UsedByPairs<'a> {
     paths: HashSet<&'a Path>,
     certificates: HashSet<&'a CertificateLinks>,
     public_keys: HashSet<&'a Vec<u8>>,
 }
 
-impl<'a> Used<'a> {
+impl<'a> UsedByPairs<'a> {
     fn by(pairs: &'a [Pair], files: &'a Files) -> Self {
         let paths: HashSet<&Path> = pairs.iter().flat_map(Pair::paths).map(PathBuf::as_path).collect();
         let certificates = paths.iter().flat_map(|path| &files[*path].certificates).collect();

@@ -22,16 +22,16 @@ use crate::api::{Api, Endpoints, api_state};
 use crate::context::Context;
 use crate::features::certs::status::CertificateBook;
 use crate::features::discovery::Discovery;
-use crate::features::discovery::docker::SwarmBook;
+use crate::features::discovery::docker::SwarmState;
 use crate::features::monitor::Monitor;
-use crate::features::routes::RouteBook;
+use crate::features::routes::RouteCache;
 use crate::process::upgrade::Request;
 
 api_state!(ClusterApi {
     monitor: Arc<Monitor>,
-    routes: RouteBook,
+    routes: RouteCache,
     certificates: CertificateBook,
-    swarm: Option<SwarmBook>,
+    swarm: Option<SwarmState>,
     control: Control,
     authority: roo_acme::Authority,
     legacy: Legacy,

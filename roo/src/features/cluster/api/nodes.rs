@@ -18,10 +18,10 @@ use crate::model::{DONE, Done, Id};
 /// Of a request that names a node or confirms a rescue.
 pub(crate) const BODY_BYTES_MAX: usize = 1 << 20;
 
-/// What may stand behind the `?` of a removal.
+/// The query parameters of a node's removal.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct Removal {
+pub(crate) struct RemoveQuery {
     /// Remove it although it is up.
     #[serde(default, deserialize_with = "flag")]
     force: bool,
@@ -42,9 +42,9 @@ pub(crate) async fn list(State(api): Shared) -> Json<Vec<NodeDetails>> {
 pub(crate) async fn remove(
     state: Shared,
     Path(id): Path<String>,
-    removal: InQuery<Removal>,
+    removal: InQuery<RemoveQuery>,
 ) -> Result<Json<Done>, ApiError> {
-    let Query(Removal { force }) = removal?;
+    let Query(RemoveQuery { force }) = removal?;
     change(state, MemberChange::Remove { node: node(&id)?, force }).await
 }
 

@@ -57,7 +57,7 @@ impl Failover {
 
     async fn lead(&self) {
         self.store.feature_level_reached(LEVEL).await;
-        let _leading = Leading(self);
+        let _leadership = LeadershipGuard(self);
         self.edit_report(|report| report.retain(|it| self.config.names.iter().any(|(name, _)| *name == it.name)));
         let health = watch::Sender::default();
         let mut writers = Vec::new();
@@ -112,10 +112,10 @@ impl Failover {
     }
 }
 
-/// Ends the problems with the leadership.
-struct Leading<'a>(&'a Failover);
+/// Clears the reported problems when this node stops being the leader.
+struct LeadershipGuard<'a>(&'a Failover);
 
-impl Drop for Leading<'_> {
+impl Drop for LeadershipGuard<'_> {
     fn drop(&mut self) {
         self.0.clear_problems_except(|_| false);
     }

@@ -44,7 +44,7 @@ const LEADERLESS_MAX: Duration = Duration::from_secs(5);
 const CAMPAIGN_TIMEOUT: Duration = Duration::from_millis(900);
 
 /// Why a session ends: the code and reason of the close frame.
-type End = (u16, String);
+type CloseReason = (u16, String);
 
 struct Session {
     socket: WebSocket,
@@ -117,14 +117,14 @@ pub(crate) async fn connect(State(api): Shared, rights: Rights, handshake: Hands
 }
 
 impl Session {
-    async fn run(&mut self) -> Result<Infallible, End> {
+    async fn run(&mut self) -> Result<Infallible, CloseReason> {
         let (subscription, snapshot) = self.registry.subscribe(Interest::Everything);
         let overflow = subscription.overflow.clone();
         let served = overflow.run_until_cancelled(self.serve(subscription, snapshot)).await;
         served.unwrap_or_else(|| Err((close_code::AGAIN, "the agent is too slow".to_owned())))
     }
 
-    async fn serve(&mut self, mut subscription: Subscription, snapshot: Snapshot) -> Result<Infallible, End> {
+    async fn serve(&mut self, mut subscription: Subscription, snapshot: Snapshot) -> Result<Infallible, CloseReason> {
         let mut scopes = Scopes::default();
         (scopes.read, scopes.write) = (self.rights.read.prefixes(), self.rights.write.prefixes());
         self.send(ToAgent::Hello(scopes)).await?;
@@ -144,14 +144,14 @@ impl Session {
             }
             for shared in notices.drain(..) {
                 if let Some(message) = self.forward(&shared) {
-                    in_time(self.socket.feed(message)).await?;
+                    with_send_timeout(self.socket.feed(message)).await?;
                 }
             }
-            in_time(self.socket.flush()).await?;
+            with_send_timeout(self.socket.flush()).await?;
         }
     }
 
-    async fn send_records(&mut self, snapshot: Snapshot) -> Result<(), End> {
+    async fn send_records(&mut self, snapshot: Snapshot) -> Result<(), CloseReason> {
         let (mut chunk, mut bytes) = (Vec::new(), 0);
         for record in snapshot.records() {
             if self.may_read(&record.id()) {
@@ -167,12 +167,12 @@ impl Session {
         if chunk.is_empty() { Ok(()) } else { self.send(ToAgent::Changes(chunk)).await }
     }
 
-    fn check_admission(&self) -> Result<(), End> {
+    fn check_admission(&self) -> Result<(), CloseReason> {
         let revoked = || (close_code::POLICY, "the token was revoked or has expired, or the API was locked".to_owned());
         self.admission.is_valid().then_some(()).ok_or_else(revoked)
     }
 
-    async fn receive(&mut self, message: Option<Result<Message, axum::Error>>) -> Result<(), End> {
+    async fn receive(&mut self, message: Option<Result<Message, axum::Error>>) -> Result<(), CloseReason> {
         let has_message = message.is_some();
         let text = match message {
             Some(Ok(Message::Text(text))) => text,
@@ -198,7 +198,7 @@ impl Session {
         }
     }
 
-    async fn answer(&mut self, message: ToNode) -> Result<Option<ToAgent>, End> {
+    async fn answer(&mut self, message: ToNode) -> Result<Option<ToAgent>, CloseReason> {
         Ok(match message {
             ToNode::Put { record, ttl } => {
                 let id = record.id();
@@ -250,7 +250,7 @@ impl Session {
     }
 
     /// Usage changes the replicas of a service, so it needs the right to write its instances.
-    async fn report_usage(&mut self, usage: BTreeMap<String, ServiceUsage>) -> Result<(), End> {
+    async fn report_usage(&mut self, usage: BTreeMap<String, ServiceUsage>) -> Result<(), CloseReason> {
         let mut allowed = Vec::new();
         for service in self.control.scaled_services() {
             let Some((used, prefix)) = usage.get(&service.name).zip(prefix_of(&service.name)) else { continue };
@@ -347,12 +347,12 @@ impl Session {
         self.rights.read == Scope::All || self.rights.may_read(keys::record(id).as_str())
     }
 
-    async fn send(&mut self, message: ToAgent) -> Result<(), End> {
-        in_time(self.socket.send(Message::text(encode(&message)))).await
+    async fn send(&mut self, message: ToAgent) -> Result<(), CloseReason> {
+        with_send_timeout(self.socket.send(Message::text(encode(&message)))).await
     }
 }
 
-async fn in_time(send: impl Future<Output = Result<(), axum::Error>>) -> Result<(), End> {
+async fn with_send_timeout(send: impl Future<Output = Result<(), axum::Error>>) -> Result<(), CloseReason> {
     let sent =
         timeout(SEND_TIMEOUT, send).await.map_err(|_| (close_code::AGAIN, "the agent does not read".to_owned()))?;
     sent.map_err(|error| (close_code::ERROR, error.to_string()))

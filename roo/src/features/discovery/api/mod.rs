@@ -16,16 +16,16 @@ use crate::api::methods::get;
 use crate::api::{Api, Endpoints, api_state};
 use crate::context::Context;
 use crate::features::discovery::Discovery;
-use crate::features::discovery::catalog::CatalogBook;
-use crate::features::discovery::docker::SwarmBook;
-use crate::features::discovery::docker::scale::Board;
+use crate::features::discovery::catalog::CatalogCache;
+use crate::features::discovery::docker::SwarmState;
+use crate::features::discovery::docker::scale::ScalerStatus;
 use crate::features::discovery::registrar::Registrar;
 
 api_state!(DiscoveryApi {
-    catalog: CatalogBook,
+    catalog: CatalogCache,
     registrar: Registrar,
-    swarm: Option<SwarmBook>,
-    scaled: Board,
+    swarm: Option<SwarmState>,
+    scaled: ScalerStatus,
     compat: Compat,
     control: Control,
 });

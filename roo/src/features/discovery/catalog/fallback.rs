@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use super::Records;
 use super::guards::Guards;
 use crate::features::discovery::docker::{self, Local};
-use crate::features::routes::{Routes, Unstored};
+use crate::features::routes::{LocalOverrides, Routes};
 use crate::store::keys;
 
 /// Longer than an election.
@@ -24,11 +24,11 @@ pub(super) struct Fallback {
     is_disk_full: bool,
     is_active: bool,
     /// The rules of services and of containers. They stay while the daemon does not respond.
-    rules: [Unstored; 2],
+    rules: [LocalOverrides; 2],
     /// Those, and the guards that managers have reported.
-    served: Unstored,
+    served: LocalOverrides,
     /// The rules of services for other nodes; `None` unless this node is a manager that knows them.
-    pub(super) offered: watch::Sender<Option<Unstored>>,
+    pub(super) offered: watch::Sender<Option<LocalOverrides>>,
 }
 
 impl Fallback {
@@ -65,11 +65,11 @@ impl Fallback {
         routes: &Routes,
         records: &Records,
         guards: &Guards,
-    ) -> Option<Unstored> {
+    ) -> Option<LocalOverrides> {
         self.follow_daemon(store, local, routes, records);
         let knows_labels = local.is_manager() && (self.is_active || self.unready_since.is_none());
         self.offered.send_replace(knows_labels.then(|| self.rules[0].clone()));
-        let guards = if local.is_manager() { Unstored::new() } else { guards.missing_in(routes) };
+        let guards = if local.is_manager() { LocalOverrides::new() } else { guards.missing_in(routes) };
         let served = self.rules.clone().into_iter().flatten().chain(guards).collect();
         (std::mem::replace(&mut self.served, served) != self.served).then(|| self.served.clone())
     }
@@ -80,7 +80,7 @@ impl Fallback {
             return;
         }
         let stored: Vec<&Instance> = records.values().map(AsRef::as_ref).collect();
-        let former = |index: usize| if is_needed { self.rules[index].clone() } else { Unstored::new() };
+        let former = |index: usize| if is_needed { self.rules[index].clone() } else { LocalOverrides::new() };
         let rules = [
             local.service_rules(store, routes).unwrap_or_else(|| former(0)),
             local.container_rules(store, routes, &stored).unwrap_or_else(|| former(1)),
@@ -91,7 +91,7 @@ impl Fallback {
     }
 }
 
-fn are_stored(rules: &Unstored, routes: &Routes) -> bool {
+fn are_stored(rules: &LocalOverrides, routes: &Routes) -> bool {
     rules.iter().all(|(key, rule)| rule.as_ref() == routes.get(key).and_then(|it| Some(&it.parsed.as_ref().ok()?.1)))
 }
 

@@ -12,7 +12,7 @@ use roo_proxy::{Route, RouteDocument};
 use tokio::sync::watch;
 
 use crate::features::discovery::docker::SOURCE_PREFIX;
-use crate::features::routes::{Routes, Unstored};
+use crate::features::routes::{LocalOverrides, Routes};
 use crate::process::essential;
 
 /// The request is the caller's latest revision of a rule, and the response a list of keys and JSON documents.
@@ -30,7 +30,7 @@ pub(super) struct Guards {
 
 impl Guards {
     /// Those that `routes` still lack.
-    pub(super) fn missing_in(&self, routes: &Routes) -> Unstored {
+    pub(super) fn missing_in(&self, routes: &Routes) -> LocalOverrides {
         let is_missing = |key: &Key| routes.get(key).is_none_or(|stored| stored.revision.0 <= self.revision);
         self.rules
             .iter()
@@ -40,21 +40,21 @@ impl Guards {
     }
 }
 
-/// Responds to polls while `unstored` has the rules that this manager serves in place of the stored ones.
+/// Responds to polls while `overrides` has the rules that this manager serves in place of the stored ones.
 pub(super) fn serve(
     store: &Store,
     routes: watch::Receiver<Option<Routes>>,
-    unstored: watch::Receiver<Option<Unstored>>,
+    overrides: watch::Receiver<Option<LocalOverrides>>,
 ) {
     store.serve_calls(TOPIC, move |_, request: Bytes| {
         // In this order, a rule that is just being stored is in one of the two.
-        let known = unstored.borrow().clone().zip(routes.borrow().clone());
+        let known = overrides.borrow().clone().zip(routes.borrow().clone());
         async move {
-            let (unstored, routes) = known.ok_or("this node does not know the labels of services")?;
+            let (overrides, routes) = known.ok_or("this node does not know the labels of services")?;
             let since = Revision(postcard::from_bytes(&request).map_err(|error| error.to_string())?);
-            let newer = routes.iter().filter(|(key, stored)| stored.revision > since && !unstored.contains_key(*key));
+            let newer = routes.iter().filter(|(key, stored)| stored.revision > since && !overrides.contains_key(*key));
             let newer = newer.filter_map(|(key, stored)| Some((key, &stored.parsed.as_ref().ok()?.1)));
-            let rules = newer.chain(unstored.iter().filter_map(|(key, rule)| Some((key, rule.as_ref()?))));
+            let rules = newer.chain(overrides.iter().filter_map(|(key, rule)| Some((key, rule.as_ref()?))));
             let guards = rules.filter(|(_, rule)| is_of_service(rule) && rule.is_protected());
             let guards: Vec<_> = guards.map(|(key, rule)| (key.as_str(), rule.to_json())).collect();
             postcard::to_stdvec(&guards).map(Bytes::from).map_err(|error| error.to_string())

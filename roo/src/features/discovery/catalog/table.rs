@@ -17,13 +17,13 @@ use roo_discovery::{Address, Host, Instance, State};
 use roo_kv::{Key, LeaseId};
 use roo_proxy::{DestinationHost, Endpoint, LatencyLimits, OwnTasks, ServiceTable, Transport};
 
-use super::{Known, Records};
+use super::{CatalogState, Records};
 use crate::features::discovery::docker::{self, Local, Near, PLAIN_SOURCE, SOURCE};
 use crate::features::discovery::latency;
 use crate::store::keys;
 
-/// What this node knows besides the store's records.
-pub(super) struct Evidence<'a> {
+/// The state of this node that, besides the store's records, decides which instances are usable.
+pub(super) struct LocalState<'a> {
     /// `false` while the [fallback](super::fallback) is active.
     pub(super) follows_store: bool,
     /// Leases that are being renewed.
@@ -45,18 +45,19 @@ pub(super) struct Usable {
 }
 
 impl Usable {
-    pub(super) fn of(known: &Known, evidence: &Evidence<'_>) -> Self {
-        let Evidence { follows_store, confirmed, local } = evidence;
-        let is_stale = |key: &Key| known.leases.get(key).is_none_or(|lease| !confirmed.contains(lease));
-        let has_stale_tasks = || known.records.iter().any(|(key, it)| it.source.as_str() == SOURCE && is_stale(key));
+    pub(super) fn of(catalog_state: &CatalogState, local_state: &LocalState<'_>) -> Self {
+        let LocalState { follows_store, confirmed, local } = local_state;
+        let is_stale = |key: &Key| catalog_state.leases.get(key).is_none_or(|lease| !confirmed.contains(lease));
+        let has_stale_tasks =
+            || catalog_state.records.iter().any(|(key, it)| it.source.as_str() == SOURCE && is_stale(key));
         let port = |service: &str| {
-            let mut stored = known.records.values();
+            let mut stored = catalog_state.records.values();
             Some(stored.find(|instance| instance.service.as_str().eq_ignore_ascii_case(service))?.address.port)
         };
         let tasks = (!follows_store || has_stale_tasks()).then(|| local.tasks(port)).flatten();
         let containers = local.containers(port);
-        let (mut instances, mut stale_tasks) = (known.unstored.clone(), Vec::new());
-        for (key, instance) in &known.records {
+        let (mut instances, mut stale_tasks) = (catalog_state.unstored.clone(), Vec::new());
+        for (key, instance) in &catalog_state.records {
             let usable = match instance.source.as_str() {
                 SOURCE if tasks.is_some() => None,
                 SOURCE if is_stale(key) => {
@@ -75,19 +76,20 @@ impl Usable {
         for mut instance in tasks.into_iter().chain(containers).flatten() {
             let key = keys::instance(&instance.service, &instance.id);
             // A new container is stored after its routes.
-            let is_new = instance.source.as_str() == PLAIN_SOURCE && !known.records.contains_key(&key);
+            let is_new = instance.source.as_str() == PLAIN_SOURCE && !catalog_state.records.contains_key(&key);
             if is_new && *follows_store {
                 continue;
             }
             // An operator or another node's daemon may have stopped it.
-            let is_stopped = known.records.get(&key).is_some_and(|stored| stored.state == State::Stopping);
+            let is_stopped = catalog_state.records.get(&key).is_some_and(|stored| stored.state == State::Stopping);
             if is_stopped || local.is_paused(&instance) {
                 instance.state = State::Stopping;
             }
             instances.insert(key, Arc::new(instance));
         }
         let unconfirmed = stale_tasks.iter().map(|task| (task.service.to_string(), task.address.port)).collect();
-        let on_this_machine = stale_tasks.into_iter().chain(known.former.values()).filter(|task| local.runs(task));
+        let on_this_machine =
+            stale_tasks.into_iter().chain(catalog_state.former.values()).filter(|task| local.runs(task));
         let up = |task: &Arc<Instance>| Arc::new(Instance { state: State::Up, ..Instance::clone(task) });
         Self {
             near: local.near(),
@@ -206,8 +208,8 @@ mod tests {
     const LEASE: LeaseId = LeaseId(7);
 
     /// Instances of `shop` on one lease: id, source, node.
-    fn known(records: &[(&str, &str, u64)]) -> Known {
-        let mut known = Known::default();
+    fn catalog_state(records: &[(&str, &str, u64)]) -> CatalogState {
+        let mut catalog_state = CatalogState::default();
         for (id, source, node) in records {
             let record = serde_json::json!({
                 "version": 1, "service": "shop", "id": id, "address": "10.0.0.1:80", "source": source,
@@ -215,10 +217,10 @@ mod tests {
             });
             let instance = Instance::parse(record.to_string().as_bytes()).expect("an instance");
             let key = keys::instance(&instance.service, &instance.id);
-            known.leases.insert(key.clone(), LEASE);
-            known.records.insert(key, Arc::new(instance));
+            catalog_state.leases.insert(key.clone(), LEASE);
+            catalog_state.records.insert(key, Arc::new(instance));
         }
-        known
+        catalog_state
     }
 
     /// A daemon that reports the task or container `new` of `shop`.
@@ -230,14 +232,17 @@ mod tests {
     }
 
     fn usable(
-        known: &Known,
+        catalog_state: &CatalogState,
         follows_store: bool,
         confirmed: &[LeaseId],
         services: Snapshot,
         containers: Snapshot,
     ) -> Usable {
         let local = Local { node: NodeId(1), services: Some(services.into()), containers: Some(containers.into()) };
-        Usable::of(known, &Evidence { follows_store, confirmed: &confirmed.iter().copied().collect(), local: &local })
+        Usable::of(
+            catalog_state,
+            &LocalState { follows_store, confirmed: &confirmed.iter().copied().collect(), local: &local },
+        )
     }
 
     fn addresses(usable: &Usable) -> Vec<String> {
@@ -246,7 +251,7 @@ mod tests {
 
     #[test]
     fn task_addresses_come_from_the_store_the_daemon_or_the_dns() {
-        let known = known(&[("old", SOURCE, 1)]);
+        let catalog_state = catalog_state(&[("old", SOURCE, 1)]);
         let away = || daemon(Watch::Unreachable { error: String::new() });
         let refused = || Snapshot { tasks_error: Some(String::new()), ..daemon(Watch::Watching) };
         for (follows_store, confirmed, services, expected) in [
@@ -257,7 +262,7 @@ mod tests {
             (false, &[], away(), &[]),
             (true, &[], refused(), &[]),
         ] {
-            let usable = usable(&known, follows_store, confirmed, services, Snapshot::default());
+            let usable = usable(&catalog_state, follows_store, confirmed, services, Snapshot::default());
             assert_eq!(addresses(&usable), expected, "store: {follows_store}, confirmed: {confirmed:?}");
             assert_eq!(usable.needs_dns(), expected.is_empty());
             assert_eq!(format!("{:?}", usable.table()).contains("10.0.0.1"), expected == ["10.0.0.1:80"]);
@@ -266,20 +271,21 @@ mod tests {
 
     #[test]
     fn only_tasks_on_this_machine_are_kept_for_a_dns_failure() {
-        let mut known = known(&[("here", SOURCE, 1), ("elsewhere", SOURCE, 1)]);
+        let mut catalog_state = catalog_state(&[("here", SOURCE, 1), ("elsewhere", SOURCE, 1)]);
         let local_tasks = [("here".to_owned(), LocalTask { service: "shop".to_owned(), is_paused: false })].into();
         let containers = Snapshot { local_tasks, ..Snapshot::default() };
         for _ in ["unconfirmed", "expired"] {
-            let usable = usable(&known, false, &[], Snapshot::default(), containers.clone());
+            let usable = usable(&catalog_state, false, &[], Snapshot::default(), containers.clone());
             assert_eq!(usable.on_this_machine.iter().map(|task| task.id.as_str()).collect::<Vec<_>>(), ["here"]);
-            known.former = std::mem::take(&mut known.records);
+            catalog_state.former = std::mem::take(&mut catalog_state.records);
         }
     }
 
     #[test]
     fn unconfirmed_containers_of_other_nodes_are_resolved_by_id() {
-        let known = known(&[("0123456789abcdef", PLAIN_SOURCE, 2), ("mine", PLAIN_SOURCE, 1), ("static", "api", 2)]);
-        let usable = usable(&known, false, &[], Snapshot::default(), daemon(Watch::Watching));
+        let catalog_state =
+            catalog_state(&[("0123456789abcdef", PLAIN_SOURCE, 2), ("mine", PLAIN_SOURCE, 1), ("static", "api", 2)]);
+        let usable = usable(&catalog_state, false, &[], Snapshot::default(), daemon(Watch::Watching));
         assert_eq!(addresses(&usable), ["0123456789ab.:80", "10.0.0.2:80", "10.0.0.1:80"]);
     }
 }

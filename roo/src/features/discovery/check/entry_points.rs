@@ -123,7 +123,7 @@ impl Traefik {
             {
                 return Some(format!("{name}=off"));
             }
-            let assumed = || (!middlewares(options).is_empty()).then(|| self.assumed_meaning(options));
+            let assumed = || (!middlewares(options).is_empty()).then(|| self.default_mapping(options));
             let meaning = self.meaning(name, options).or_else(|| given.meaning(name)).or_else(assumed)?;
             let middlewares = if meaning.starts_with("http") { middlewares(options) } else { Vec::new() };
             let is_usual = middlewares.is_empty() && EntryPoints::default().meaning(name).as_ref() == Some(&meaning);
@@ -223,7 +223,7 @@ impl Traefik {
                 None => {}
             }
             let meaning = self.meaning(name, options).or_else(|| given.meaning(name));
-            let meaning = meaning.unwrap_or_else(|| self.assumed_meaning(options));
+            let meaning = meaning.unwrap_or_else(|| self.default_mapping(options));
             let all = if meaning.starts_with("http") { middlewares(options) } else { Vec::new() };
             for middleware in
                 all.iter().filter(|one| !given.middlewares(name).contains(one) && !is_everywhere(one, services))
@@ -277,9 +277,9 @@ impl Traefik {
         }
     }
 
-    /// For an entry point with middlewares whose options tell no scheme. It keeps its port if that is published, or if
-    /// another entry point has 443.
-    fn assumed_meaning(&self, options: &BTreeMap<String, String>) -> String {
+    /// The `--traefik-entrypoints` value for an entry point that has middlewares, but whose scheme is unknown. HTTPS is
+    /// assumed: on its own port if that is published or another entry point uses 443, and otherwise on 443.
+    fn default_mapping(&self, options: &BTreeMap<String, String>) -> String {
         let is_taken = self.entry_points.values().any(|other| self.outer_port(other) == Some(443));
         let is_published = address(options).is_some_and(|(_, port, _)| self.published(port).is_some());
         self.outer_port(options)

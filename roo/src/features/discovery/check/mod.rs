@@ -30,7 +30,9 @@ use self::compose::Project;
 use crate::cli::client::block_on;
 use crate::cli::output::{self, counted};
 use crate::error::Failure;
-use crate::features::discovery::docker::{Conflict, Held, SOURCE_PREFIX as SWARM_SOURCE_PREFIX, Wishes, rule_of};
+use crate::features::discovery::docker::{
+    Conflict, DesiredRules, SOURCE_PREFIX as SWARM_SOURCE_PREFIX, StoredRules, rule_of,
+};
 use crate::features::routes::cli::apply::import::ImportArgs;
 use crate::features::routes::file::Source;
 
@@ -195,7 +197,7 @@ impl Report {
             problems.extend(project.networks.problems(&services, &|name| project.full_name(name)));
         }
         problems.extend(ports::problems(&services, &ports));
-        let services = settle(services, &mut problems);
+        let services = retain_stored_routes(services, &mut problems);
         rule_syntax::report(&served, traefiks.iter().find_map(|traefik| traefik.is_v3), &mut problems);
         problems.sort();
         problems.dedup();
@@ -238,15 +240,16 @@ fn policies_of(route: &LabelRoute) -> &[String] {
     }
 }
 
-/// Leaves each service the routes that a node would store for it, closed ones included.
-fn settle(services: Vec<Service>, problems: &mut Vec<Problem>) -> Vec<Service> {
+/// Keeps only the routes that a node would store for each service, including closed ones.
+fn retain_stored_routes(services: Vec<Service>, problems: &mut Vec<Problem>) -> Vec<Service> {
     let snapshot = Snapshot { services, ..Snapshot::default() };
-    let Wishes { granted, conflicts, warnings, .. } = Wishes::of(SWARM_SOURCE_PREFIX, &snapshot, &Held::new());
+    let DesiredRules { granted, conflicts, warnings, .. } =
+        DesiredRules::of(SWARM_SOURCE_PREFIX, &snapshot, &StoredRules::new());
     for (found, severity) in [(conflicts, Severity::Error), (warnings, Severity::Warning)] {
         let problem = |Conflict { service, label, message, .. }| Problem { service, label, message, severity };
         problems.extend(found.into_iter().map(problem));
     }
-    let stored = granted.values().map(|wish| ((wish.service, wish.rule.to_string()), &wish.route));
+    let stored = granted.values().map(|desired| ((desired.service, desired.rule.to_string()), &desired.route));
     let stored: BTreeMap<_, _> = stored.collect();
     let settled = |service: &Service| {
         let as_stored = |asked: &LabelRoute| {

@@ -10,8 +10,8 @@ use serde_json::json;
 use super::{Args, files};
 use crate::cli::output::{self, counted};
 use crate::error::Failure;
+use crate::features::routes::apply::desired::DesiredState;
 use crate::features::routes::apply::model::{EntryKind, EntryProblem};
-use crate::features::routes::apply::wanted::Wanted;
 use crate::features::routes::cli::apply::report;
 use crate::features::routes::file::{self, RouteFile, Source};
 use crate::features::routes::{Prepared, literals, value};
@@ -90,7 +90,8 @@ pub(super) fn print(args: &Args, report: Report) -> Result<(), Failure> {
 fn check(sources: &[Source]) -> Result<Report, String> {
     let file = RouteFile::parse(sources)?;
     let request = file.request();
-    let Wanted { routes, policies, .. } = Wanted::parse(&request).map_err(|problems| file.describe(&problems))?;
+    let DesiredState { routes, policies, .. } =
+        DesiredState::parse(&request).map_err(|problems| file.describe(&problems))?;
     let (mut report, mut table, mut conflicts) = (Report::default(), RouteTable::default(), Vec::new());
     for (name, (_, policy)) in &policies {
         table.set_policy(name, policy.clone());

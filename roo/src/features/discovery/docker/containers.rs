@@ -16,9 +16,9 @@ use tokio_util::sync::CancellationToken;
 
 use super::change::Change;
 use super::daemon::Addresses;
+use super::desired_rules::{Conflict, DesiredRule, DesiredRules, StoredRules, service_of};
 use super::instances::{self, Door, PLAIN_SOURCE, Record, Records};
 use super::plan::tell;
-use super::wishes::{Conflict, Held, Wish, Wishes, service_of};
 use super::writer::put_or_delete;
 use super::{document, level, origins, rollout, stopped};
 use crate::features::routes::stopped::Stopped;
@@ -32,7 +32,7 @@ pub(crate) const SOURCE_PREFIX: &str = crate::features::routes::value::CONTAINER
 const TICK: Duration = Duration::from_secs(2);
 
 /// The routes in the store, by key.
-type Known = BTreeMap<Key, Stored>;
+type StoredRoutes = BTreeMap<Key, Stored>;
 
 #[derive(Debug, Clone)]
 struct Stored {
@@ -54,15 +54,15 @@ impl Stored {
         service_of(SOURCE_PREFIX, self.route.as_ref()?)
     }
 
-    /// Whether it is an open rule of the service that `wish` protects. It would route to the protected containers too.
-    fn would_expose(&self, wish: &Wish<'_>) -> bool {
+    /// Whether it is an open rule of the service that `desired` protects. It would route to the protected containers too.
+    fn would_expose(&self, desired: &DesiredRule<'_>) -> bool {
         let is_open = self.route.as_ref().is_some_and(|route| !route.restricts_access());
-        is_open && wish.route.restricts_access() && self.service() == Some(wish.service)
+        is_open && desired.route.restricts_access() && self.service() == Some(desired.service)
     }
 }
 
-/// Keeps the store as this node's containers say.
-pub(super) struct Plain {
+/// Writes the routes and instances of this node's standalone containers to the store.
+pub(super) struct ContainerWriter {
     store: Store,
     vault: Arc<Vault>,
     snapshots: watch::Receiver<Arc<Snapshot>>,
@@ -72,55 +72,56 @@ pub(super) struct Plain {
     stopped_changes: Watch,
     stopped: Option<Stopped>,
     records: Option<Records>,
-    known: Option<Known>,
+    stored_routes: Option<StoredRoutes>,
     lease: Option<LeaseId>,
     is_renewal_due: bool,
     /// The last snapshot for which the store was left without outdated addresses.
     stored: Option<Arc<Snapshot>>,
-    fading: BTreeSet<LeaseId>,
-    ill: Ill,
+    expiring_leases: BTreeSet<LeaseId>,
+    unhealthy: UnhealthyContainers,
     /// The routes that this node's proxy has loaded.
     served: watch::Receiver<Option<Routes>>,
     addresses: watch::Receiver<Addresses>,
     writes: rollout::Writes,
 }
 
-/// Containers that this node's engine said to end or to be ill. They may be well again; those that a person has stopped stay so.
+/// Containers that the local Docker daemon reported as stopping or unhealthy. They may recover, unlike those that a user
+/// has marked as stopping.
 #[derive(Default)]
-struct Ill {
-    /// And whether the store has heard.
-    ill: BTreeMap<Key, bool>,
-    /// Of which only the store said so.
+struct UnhealthyContainers {
+    /// The value is whether the store has recorded that state.
+    unhealthy: BTreeMap<Key, bool>,
+    /// Marked as stopping in the store, but not by the daemon.
     stopped: BTreeSet<Key>,
 }
 
-impl Ill {
+impl UnhealthyContainers {
     fn follow(&mut self, snapshot: &Snapshot, records: &Records) {
         let stops = |record: &Record| record.instance.state == roo_discovery::State::Stopping;
-        self.ill.retain(|key, heard| {
+        self.unhealthy.retain(|key, heard| {
             let Some(record) = records.get(key) else { return false };
             let is_back = *heard && !stops(record);
             *heard |= stops(record);
             !is_back
         });
-        let ill: BTreeSet<Key> = instances::stopping(snapshot).collect();
+        let unhealthy: BTreeSet<Key> = instances::stopping(snapshot).collect();
         self.stopped.retain(|key| records.get(key).is_some_and(stops));
-        for (key, _) in records.iter().filter(|(key, record)| stops(record) && !ill.contains(*key)) {
-            if !self.ill.contains_key(key) {
+        for (key, _) in records.iter().filter(|(key, record)| stops(record) && !unhealthy.contains(*key)) {
+            if !self.unhealthy.contains_key(key) {
                 self.stopped.insert(key.clone());
             }
         }
-        for key in ill.difference(&self.stopped) {
-            self.ill.entry(key.clone()).or_default();
+        for key in unhealthy.difference(&self.stopped) {
+            self.unhealthy.entry(key.clone()).or_default();
         }
     }
 
     fn contains(&self, key: &Key) -> bool {
-        self.ill.contains_key(key)
+        self.unhealthy.contains_key(key)
     }
 }
 
-impl Plain {
+impl ContainerWriter {
     pub(super) fn new(
         store: Store,
         vault: Arc<Vault>,
@@ -140,12 +141,12 @@ impl Plain {
             snapshots,
             conflicts,
             records: None,
-            known: None,
+            stored_routes: None,
             lease: None,
             is_renewal_due: true,
             stored: None,
-            fading: BTreeSet::new(),
-            ill: Ill::default(),
+            expiring_leases: BTreeSet::new(),
+            unhealthy: UnhealthyContainers::default(),
             served,
             addresses,
             writes: rollout::Writes::new(loaded),
@@ -186,14 +187,14 @@ impl Plain {
                 batch = self.routes.next() => match batch {
                     Ok(batch) => {
                         self.writes.saw_routes(&batch);
-                        mirror::apply(self.known.get_or_insert_default(), batch, |key, entry| {
+                        mirror::apply(self.stored_routes.get_or_insert_default(), batch, |key, entry| {
                             Some(Stored::of(&self.vault, key, &entry))
                         });
                     }
                     Err(_) => return,
                 },
             }
-            match self.settle(due).await {
+            match self.reconcile(due).await {
                 Ok(()) => {}
                 Err(Error::LeaseNotFound { .. }) => self.lease = None,
                 Err(error) => {
@@ -203,9 +204,10 @@ impl Plain {
         }
     }
 
-    async fn settle(&mut self, due: bool) -> Result<(), Error> {
+    async fn reconcile(&mut self, due: bool) -> Result<(), Error> {
         let snapshot = self.snapshots.borrow_and_update().clone();
-        let (Some(records), Some(known), Some(stopped)) = (&self.records, &self.known, &self.stopped) else {
+        let (Some(records), Some(stored_routes), Some(stopped)) = (&self.records, &self.stored_routes, &self.stopped)
+        else {
             return Ok(());
         };
         if snapshot.state == State::Connecting || snapshot.synced_at.is_none() {
@@ -230,7 +232,7 @@ impl Plain {
         let Some(lease) = self.lease.or_else(former).or_else(|| stopped.lease_of(&stopped_key)) else {
             if !snapshot.services.is_empty() {
                 self.lease = Some(self.store.lease_grant(instances::TTL).await?);
-                return Box::pin(self.settle(false)).await;
+                return Box::pin(self.reconcile(false)).await;
             }
             return Ok(());
         };
@@ -247,16 +249,22 @@ impl Plain {
         }
         let own = records.iter().filter(|(_, record)| record.lease == Some(lease) || is_own(record));
         let own: Records = own.map(|(key, record)| (key.clone(), record.clone())).collect();
-        self.ill.follow(&snapshot, records);
-        let containers = Containers { records: records.values().collect(), own: lease, fading: &self.fading, stopped };
-        let (routes, mut conflicts) = plan(&snapshot, known, &containers, level::lag(&self.store).as_ref());
+        self.unhealthy.follow(&snapshot, records);
+        let containers = Containers {
+            records: records.values().collect(),
+            own: lease,
+            expiring_leases: &self.expiring_leases,
+            stopped,
+        };
+        let (routes, mut conflicts) = plan(&snapshot, stored_routes, &containers, level::lag(&self.store).as_ref());
         if status.members.len() > 1 {
-            conflicts.extend(unreached(&snapshot, &containers));
+            conflicts.extend(unreachable_containers(&snapshot, &containers));
         }
         tell(&self.conflicts, conflicts);
         let served = self.served.borrow().clone().unwrap_or_default();
-        let admitted = rollout::admitted(&snapshot, &own, &unsettled(known, &routes, &served));
-        let mut changes = instances::plan(&admitted, &own, lease, &door, |key| self.ill.contains(key));
+        let admitted =
+            rollout::admitted(&snapshot, &own, &services_with_pending_routes(stored_routes, &routes, &served));
+        let mut changes = instances::plan(&admitted, &own, lease, &door, |key| self.unhealthy.contains(key));
         // Another node that asks the same engine may have been first. It is relieved when it is gone.
         changes.retain(|change| own.contains_key(change.key()) || !records.contains_key(change.key()));
         self.stored = None;
@@ -275,7 +283,7 @@ impl Plain {
                 Err(error) => tracing::warn!(%error, "cannot encrypt a route; retrying"),
             }
         }
-        let own_routes = known.iter().filter(|(_, stored)| stored.lease == Some(lease));
+        let own_routes = stored_routes.iter().filter(|(_, stored)| stored.lease == Some(lease));
         let own_routes = own_routes.filter_map(|(key, stored)| Some((key, stored.revision, stored.route.as_ref()?)));
         let list = stopped::list(SOURCE_PREFIX, &snapshot, own_routes);
         if stopped.is_outdated(&self.store, &stopped_key, &list, lease) {
@@ -283,19 +291,24 @@ impl Plain {
             self.store.txn(Txn { compare: Vec::new(), success, failure: Vec::new() }).await?;
         }
         if due {
-            self.fading = fading(&self.store, &snapshot, known, lease).await;
+            self.expiring_leases = expiring_leases(&self.store, &snapshot, stored_routes, lease).await;
         }
         Ok(())
     }
 }
 
-/// The services that have routes in the store or in the proxy, and a change of them that is yet to be written or loaded.
-fn unsettled<'a>(known: &'a Known, changes: &'a [Change], served: &'a Routes) -> BTreeSet<&'a str> {
-    let in_store = |key: &Key| known.get(key)?.service();
+/// The services with routes in the store or the proxy that have a route change waiting to be written or loaded.
+fn services_with_pending_routes<'a>(
+    stored_routes: &'a StoredRoutes,
+    changes: &'a [Change],
+    served: &'a Routes,
+) -> BTreeSet<&'a str> {
+    let in_store = |key: &Key| stored_routes.get(key)?.service();
     let in_proxy = |key: &Key| service_of(SOURCE_PREFIX, &served.get(key)?.parsed.as_ref().ok()?.1);
-    let is_loaded = |key: &&Key| known.get(*key).map(|one| one.revision) == served.get(*key).map(|one| one.revision);
-    let unloaded = known.keys().chain(served.keys()).filter(|key| !is_loaded(key));
-    let with_routes: BTreeSet<&str> = known.values().filter_map(Stored::service).collect();
+    let is_loaded =
+        |key: &&Key| stored_routes.get(*key).map(|one| one.revision) == served.get(*key).map(|one| one.revision);
+    let unloaded = stored_routes.keys().chain(served.keys()).filter(|key| !is_loaded(key));
+    let with_routes: BTreeSet<&str> = stored_routes.values().filter_map(Stored::service).collect();
     let unwritten = changes.iter().flat_map(|change| match change {
         Change::Put { key, route, .. } => {
             [in_store(key), service_of(SOURCE_PREFIX, route).filter(|service| with_routes.contains(service))]
@@ -305,19 +318,24 @@ fn unsettled<'a>(known: &'a Known, changes: &'a [Change], served: &'a Routes) ->
     unloaded.flat_map(|key| [in_store(key), in_proxy(key)]).chain(unwritten).flatten().collect()
 }
 
-/// The leases of other nodes that have routes which this one wants as well, and are not kept alive any more.
-async fn fading(store: &Store, snapshot: &Snapshot, known: &Known, own: LeaseId) -> BTreeSet<LeaseId> {
+/// The leases of other nodes that are no longer renewed, and own routes that this node's labels declare too.
+async fn expiring_leases(
+    store: &Store,
+    snapshot: &Snapshot,
+    stored_routes: &StoredRoutes,
+    own: LeaseId,
+) -> BTreeSet<LeaseId> {
     let wanted = snapshot.services.iter().flat_map(|service| service.routes.iter().chain(&service.faulty));
     let wanted = wanted.filter_map(document::key);
     let leases: BTreeSet<LeaseId> =
-        wanted.filter_map(|key| known.get(&key)?.lease).filter(|lease| *lease != own).collect();
-    let mut fading = BTreeSet::new();
+        wanted.filter_map(|key| stored_routes.get(&key)?.lease).filter(|lease| *lease != own).collect();
+    let mut expiring_leases = BTreeSet::new();
     for lease in leases {
         if store.lease(lease).await.is_ok_and(|found| found.left < instances::TTL / 2) {
-            fading.insert(lease);
+            expiring_leases.insert(lease);
         }
     }
-    fading
+    expiring_leases
 }
 
 /// The containers in the store, as one node sees them.
@@ -325,8 +343,8 @@ struct Containers<'a> {
     records: Vec<&'a Record>,
     /// Its lease.
     own: LeaseId,
-    /// Those of nodes that are gone.
-    fading: &'a BTreeSet<LeaseId>,
+    /// The leases of nodes that are gone.
+    expiring_leases: &'a BTreeSet<LeaseId>,
     /// The routes that may be replaced.
     stopped: &'a Stopped,
 }
@@ -341,16 +359,17 @@ impl Containers<'_> {
         self.records.iter().filter(serves).map(|record| record.lease)
     }
 
-    fn are_elsewhere(&self, service: &str, origin: &str) -> bool {
+    fn run_on_other_nodes(&self, service: &str, origin: &str) -> bool {
         self.leases(service, origin).any(|lease| lease != Some(self.own))
     }
 
-    /// Whether a route is this node's to lead on: it was written for a container of another node that is gone, and there is one
-    /// here.
-    fn inherit(&self, stored: &Stored, service: &str, origin: &str) -> bool {
+    /// Whether this node takes over a route: the other node's container that it was written for is gone, and the
+    /// service has a container on this node.
+    fn should_take_over(&self, stored: &Stored, service: &str, origin: &str) -> bool {
         let Some(writer) = stored.lease else { return false };
-        let is_gone =
-            || self.fading.contains(&writer) || self.leases(service, origin).all(|lease| lease != Some(writer));
+        let is_gone = || {
+            self.expiring_leases.contains(&writer) || self.leases(service, origin).all(|lease| lease != Some(writer))
+        };
         let is_of_service = || stored.service().is_some_and(|own| own.eq_ignore_ascii_case(service));
         is_gone() && is_of_service() && self.leases(service, origin).any(|lease| lease == Some(self.own))
     }
@@ -359,61 +378,61 @@ impl Containers<'_> {
 /// What to write so that the routes of this node's containers are there, and no others on its lease.
 fn plan(
     snapshot: &Snapshot,
-    known: &Known,
+    stored_routes: &StoredRoutes,
     containers: &Containers<'_>,
     lag: Option<&level::Lag>,
 ) -> (Vec<Change>, Vec<Conflict>) {
-    let own = || known.iter().filter(|(_, stored)| stored.lease == Some(containers.own));
-    let held: Held<'_> = own().filter_map(|(key, stored)| Some((key, stored.route.as_ref()?))).collect();
-    let mut wishes = Wishes::of(SOURCE_PREFIX, snapshot, &held);
+    let own = || stored_routes.iter().filter(|(_, stored)| stored.lease == Some(containers.own));
+    let stored_rules: StoredRules<'_> = own().filter_map(|(key, stored)| Some((key, stored.route.as_ref()?))).collect();
+    let mut desired_rules = DesiredRules::of(SOURCE_PREFIX, snapshot, &stored_rules);
     if let Some(lag) = lag {
-        level::hold_back(&mut wishes, SOURCE_PREFIX, &held, lag);
+        level::withhold_unsupported(&mut desired_rules, SOURCE_PREFIX, &stored_rules, lag);
     }
     let mut changes = Vec::new();
     for (key, stored) in own() {
         let rule = key.as_str().strip_prefix(keys::ROUTE_PREFIX).unwrap_or_default();
         let service = stored.service().unwrap_or_default();
         // Another node that leads requests there will say so itself.
-        if !wishes.keeps(key, service) && !containers.are_elsewhere(service, rule) {
+        if !desired_rules.keeps(key, service) && !containers.run_on_other_nodes(service, rule) {
             let restricts_access = stored.route.as_ref().is_none_or(RouteDocument::restricts_access);
             changes.push(Change::Delete { key: key.clone(), seen: stored.revision, restricts_access });
         }
     }
-    let mut conflicts = [wishes.conflicts, wishes.warnings].concat();
-    for (key, wish) in wishes.granted {
-        let seen = match known.get(&key) {
+    let mut conflicts = [desired_rules.conflicts, desired_rules.warnings].concat();
+    for (key, desired) in desired_rules.granted {
+        let seen = match stored_routes.get(&key) {
             None => None,
             Some(stored) => {
                 let is_own = stored.lease == Some(containers.own);
-                let is_same = stored.route.as_ref() == Some(&wish.route);
-                if !is_own && wishes.stopped.contains(wish.service) {
+                let is_same = stored.route.as_ref() == Some(&desired.route);
+                if !is_own && desired_rules.stopped.contains(desired.service) {
                     continue;
                 }
                 let takes_over = || {
                     containers.stopped.has_route(&key, stored.revision)
-                        || containers.inherit(stored, wish.service, &wish.rule.to_string())
+                        || containers.should_take_over(stored, desired.service, &desired.rule.to_string())
                 };
-                match is_own || takes_over() || stored.would_expose(&wish) {
+                match is_own || takes_over() || stored.would_expose(&desired) {
                     true if !(is_own && is_same) => Some(stored.revision),
                     false if !is_same => {
-                        conflicts.push(wish.conflict("another route already has this origin"));
+                        conflicts.push(desired.conflict("another route already has this origin"));
                         continue;
                     }
                     _ => continue,
                 }
             }
         };
-        changes.push(Change::Put { key, route: wish.route.into(), seen });
+        changes.push(Change::Put { key, route: desired.route.into(), seen });
     }
     changes.sort_by_key(Change::order);
     (changes, conflicts)
 }
 
-/// Containers that the other nodes of the cluster can't reach, although they have their routes and no container of their own.
-fn unreached(snapshot: &Snapshot, containers: &Containers<'_>) -> Vec<Conflict> {
+/// Warns of containers that other nodes cannot reach, although they serve the routes and have no local container.
+fn unreachable_containers(snapshot: &Snapshot, containers: &Containers<'_>) -> Vec<Conflict> {
     let is_bridged = |service: &&Service| service.tasks.iter().any(|task| task.bridge.is_some());
     let told = |service: &Service| {
-        let is_alone = |route: &&LabelRoute| !containers.are_elsewhere(&service.name, &document::rule(route));
+        let is_alone = |route: &&LabelRoute| !containers.run_on_other_nodes(&service.name, &document::rule(route));
         let name = service.name.to_ascii_lowercase();
         let needs_it = |route: &&LabelRoute| route.to.iter().any(|target| target.service().as_ref() == Some(&name));
         let route = service.routes.iter().filter(needs_it).find(is_alone)?;

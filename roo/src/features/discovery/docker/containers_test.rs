@@ -13,12 +13,17 @@ fn door() -> Door {
 }
 
 /// What a node plans for its lease, with these containers in the store.
-fn plan(snapshot: &Snapshot, known: &Known, own: LeaseId, there: &[&Record]) -> (Vec<Change>, Vec<Conflict>) {
-    let fading = BTreeSet::new();
+fn plan(
+    snapshot: &Snapshot,
+    stored_routes: &StoredRoutes,
+    own: LeaseId,
+    there: &[&Record],
+) -> (Vec<Change>, Vec<Conflict>) {
+    let expiring_leases = BTreeSet::new();
     super::plan(
         snapshot,
-        known,
-        &Containers { records: there.to_vec(), own, fading: &fading, stopped: &Stopped::default() },
+        stored_routes,
+        &Containers { records: there.to_vec(), own, expiring_leases: &expiring_leases, stopped: &Stopped::default() },
         None,
     )
 }
@@ -46,7 +51,7 @@ fn container(hosts: &str, lease: LeaseId) -> Record {
     Record { revision: Revision(3), lease: Some(lease), instance }
 }
 
-fn written(changes: &[Change], lease: LeaseId) -> Known {
+fn written(changes: &[Change], lease: LeaseId) -> StoredRoutes {
     let put = |change: &Change| match change {
         Change::Put { key, route, .. } => {
             Some((key.clone(), Stored { revision: Revision(3), lease: Some(lease), route: Some((**route).clone()) }))
@@ -63,16 +68,16 @@ fn deleted(changes: &[Change]) -> Vec<String> {
 
 #[test]
 fn one_node_writes_and_the_others_leave_it_alone() {
-    let (changes, conflicts) = plan(&snapshot("a.example"), &Known::new(), MINE, &[]);
-    let known = written(&changes, MINE);
-    assert_eq!((known.len(), conflicts.len()), (1, 0));
+    let (changes, conflicts) = plan(&snapshot("a.example"), &StoredRoutes::new(), MINE, &[]);
+    let stored_routes = written(&changes, MINE);
+    assert_eq!((stored_routes.len(), conflicts.len()), (1, 0));
     let writer = container("a.example", MINE);
     for (lease, others) in [(MINE, &[][..]), (OTHERS, &[&writer])] {
-        let (changes, conflicts) = plan(&snapshot("a.example"), &known, lease, others);
+        let (changes, conflicts) = plan(&snapshot("a.example"), &stored_routes, lease, others);
         assert_eq!((changes.len(), conflicts.len()), (0, 0));
     }
     // Somebody else's route for the same origin.
-    let other: Known = known
+    let other: StoredRoutes = stored_routes
         .iter()
         .map(|(key, stored)| (key.clone(), Stored { route: None, lease: None, ..stored.clone() }))
         .collect();
@@ -82,18 +87,19 @@ fn one_node_writes_and_the_others_leave_it_alone() {
 
 #[test]
 fn who_has_the_container_too_inherits_the_route_of_one_that_has_left() {
-    let known = written(&plan(&snapshot("a.example"), &Known::new(), OTHERS, &[]).0, OTHERS);
+    let stored_routes = written(&plan(&snapshot("a.example"), &StoredRoutes::new(), OTHERS, &[]).0, OTHERS);
     let own = container("a.example", MINE);
     let [same, namesake] = ["a.example", "b.example"].map(|host| container(host, OTHERS));
-    let taken = |there: &[&Record]| plan(&snapshot("a.example"), &known, MINE, there).0.len();
+    let taken = |there: &[&Record]| plan(&snapshot("a.example"), &stored_routes, MINE, there).0.len();
     assert_eq!(taken(&[&own, &same]), 0);
     assert_eq!(taken(&[&own, &namesake]), 1);
     assert_eq!(taken(&[&own]), 1);
     assert_eq!(taken(&[]), 0, "nobody has one: they would take it from each other for ever");
-    let fading = BTreeSet::from([OTHERS]);
+    let expiring_leases = BTreeSet::from([OTHERS]);
     let stopped = Stopped::default();
-    let containers = Containers { records: vec![&own, &same], own: MINE, fading: &fading, stopped: &stopped };
-    assert_eq!(super::plan(&snapshot("a.example"), &known, &containers, None).0.len(), 1);
+    let containers =
+        Containers { records: vec![&own, &same], own: MINE, expiring_leases: &expiring_leases, stopped: &stopped };
+    assert_eq!(super::plan(&snapshot("a.example"), &stored_routes, &containers, None).0.len(), 1);
 }
 
 #[test]
@@ -103,50 +109,50 @@ fn who_was_ill_comes_back_and_who_was_stopped_by_a_person_does_not() {
         seen.services[0].tasks = vec![task("a", state)];
         seen
     };
-    let (mut ill, mut records) = (Ill::default(), Records::new());
-    let mut settle = |records: &mut Records, state| {
+    let (mut unhealthy, mut records) = (UnhealthyContainers::default(), Records::new());
+    let mut reconcile = |records: &mut Records, state| {
         let seen = seen(state);
-        ill.follow(&seen, records);
-        for change in instances::plan(&seen, records, MINE, &door(), |key| ill.contains(key)) {
+        unhealthy.follow(&seen, records);
+        for change in instances::plan(&seen, records, MINE, &door(), |key| unhealthy.contains(key)) {
             let instances::Change::Put { key, instance, .. } = change else { panic!("{change:?}") };
             records.insert(key, Record { revision: Revision(3), lease: Some(MINE), instance });
         }
         records.values().next().map(|record| record.instance.state)
     };
-    assert_eq!(settle(&mut records, TaskState::Running), Some(InstanceState::Up));
+    assert_eq!(reconcile(&mut records, TaskState::Running), Some(InstanceState::Up));
     for _ in 0..2 {
-        assert_eq!(settle(&mut records, TaskState::Stopping), Some(InstanceState::Stopping));
-        assert_eq!(settle(&mut records, TaskState::Running), Some(InstanceState::Up));
+        assert_eq!(reconcile(&mut records, TaskState::Stopping), Some(InstanceState::Stopping));
+        assert_eq!(reconcile(&mut records, TaskState::Running), Some(InstanceState::Up));
     }
-    assert_eq!(settle(&mut records, TaskState::Running), Some(InstanceState::Up));
+    assert_eq!(reconcile(&mut records, TaskState::Running), Some(InstanceState::Up));
     for record in records.values_mut() {
         record.instance.state = InstanceState::Stopping;
     }
     for state in [TaskState::Running, TaskState::Stopping, TaskState::Running] {
-        assert_eq!(settle(&mut records, state), Some(InstanceState::Stopping));
+        assert_eq!(reconcile(&mut records, state), Some(InstanceState::Stopping));
     }
 }
 
 #[test]
 fn a_route_stays_while_a_label_of_its_container_is_not_right() {
     let mut seen = snapshot("a.example");
-    let known = written(&plan(&seen, &Known::new(), MINE, &[]).0, MINE);
+    let stored_routes = written(&plan(&seen, &StoredRoutes::new(), MINE, &[]).0, MINE);
     seen.services[0].faulty = std::mem::take(&mut seen.services[0].routes);
-    assert!(plan(&seen, &known, MINE, &[]).0.is_empty());
-    assert!(plan(&snapshot(","), &known, MINE, &[]).0.is_empty(), "which hosts it wants is not known");
+    assert!(plan(&seen, &stored_routes, MINE, &[]).0.is_empty());
+    assert!(plan(&snapshot(","), &stored_routes, MINE, &[]).0.is_empty(), "which hosts it wants is not known");
 }
 
 #[test]
 fn a_route_goes_with_the_last_container_that_wants_it() {
-    let (changes, _) = plan(&snapshot("a.example,b.example"), &Known::new(), MINE, &[]);
-    let known = written(&changes, MINE);
-    assert_eq!(deleted(&plan(&snapshot("b.example"), &known, MINE, &[]).0), ["com.roo.host:a.example:https"]);
-    assert_eq!(deleted(&plan(&snapshot(""), &known, MINE, &[]).0).len(), 2);
+    let (changes, _) = plan(&snapshot("a.example,b.example"), &StoredRoutes::new(), MINE, &[]);
+    let stored_routes = written(&changes, MINE);
+    assert_eq!(deleted(&plan(&snapshot("b.example"), &stored_routes, MINE, &[]).0), ["com.roo.host:a.example:https"]);
+    assert_eq!(deleted(&plan(&snapshot(""), &stored_routes, MINE, &[]).0).len(), 2);
     let (same, namesake) = (container("a.example,b.example", OTHERS), container("b.example", OTHERS));
-    assert!(deleted(&plan(&snapshot(""), &known, MINE, &[&same]).0).is_empty());
-    let left = deleted(&plan(&snapshot(""), &known, MINE, &[&namesake]).0);
+    assert!(deleted(&plan(&snapshot(""), &stored_routes, MINE, &[&same]).0).is_empty());
+    let left = deleted(&plan(&snapshot(""), &stored_routes, MINE, &[&namesake]).0);
     assert_eq!(left, ["com.roo.host:a.example:https"], "it has another site");
-    assert!(deleted(&plan(&snapshot(""), &known, OTHERS, &[]).0).is_empty(), "another node's");
+    assert!(deleted(&plan(&snapshot(""), &stored_routes, OTHERS, &[]).0).is_empty(), "another node's");
 }
 
 #[test]
@@ -157,8 +163,8 @@ fn a_protected_container_takes_the_open_rule_of_its_namesake_on_another_node() {
     let value = roo_docker::SettingValue::Text("staff".to_owned());
     protected.services[0].routes[0].settings.push(roo_docker::Setting { label, field, value });
     let there = [&container("a.example", MINE), &container("a.example", OTHERS)];
-    let known = written(&plan(&open, &Known::new(), OTHERS, &there).0, OTHERS);
-    let known = written(&plan(&protected, &known, MINE, &there).0, MINE);
-    let (changes, conflicts) = plan(&open, &known, OTHERS, &there);
-    assert_eq!((known.len(), changes.len(), conflicts.len()), (1, 0, 1));
+    let stored_routes = written(&plan(&open, &StoredRoutes::new(), OTHERS, &there).0, OTHERS);
+    let stored_routes = written(&plan(&protected, &stored_routes, MINE, &there).0, MINE);
+    let (changes, conflicts) = plan(&open, &stored_routes, OTHERS, &there);
+    assert_eq!((stored_routes.len(), changes.len(), conflicts.len()), (1, 0, 1));
 }

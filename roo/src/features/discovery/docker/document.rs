@@ -18,14 +18,14 @@ fn any_destination(asked: &LabelRoute) -> Value {
     json!({ "to": format!("{scheme}://service.invalid:80") })
 }
 
-/// A label that no route can be made of.
+/// A label that is invalid for its route.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Refused {
+pub(super) struct LabelError {
     pub(super) label: String,
     pub(super) message: String,
 }
 
-impl Refused {
+impl LabelError {
     fn new(label: &str, message: impl ToString) -> Self {
         Self { label: label.to_owned(), message: message.to_string() }
     }
@@ -34,8 +34,8 @@ impl Refused {
 /// The regular expressions of all rules of a service. Every node compiles them for each rule.
 const REGEX_BYTES_MAX: usize = 256 << 20;
 
-/// Draws up the rules of one service.
-pub(super) struct Drawer<'a> {
+/// Builds the rules of one service.
+pub(super) struct RuleBuilder<'a> {
     /// The kind of source, and the service.
     source: String,
     service: &'a str,
@@ -43,24 +43,24 @@ pub(super) struct Drawer<'a> {
     spent: Cell<usize>,
 }
 
-impl<'a> Drawer<'a> {
+impl<'a> RuleBuilder<'a> {
     pub(super) fn new(source: &str, service: &'a str) -> Self {
         Self { source: format!("{source}{service}"), service, spent: Cell::new(0) }
     }
 
-    /// Whether the service has exceeded its limit, so that no further rule is drawn.
+    /// Whether the service has exceeded its limit, so that no further rule is built.
     pub(super) fn is_exhausted(&self) -> bool {
         self.spent.get() > REGEX_BYTES_MAX
     }
 
-    /// The rule that labels ask for. Settings of its origin are left to [`super::origin_tls`] unless it is the root rule.
+    /// Builds the rule that labels declare. Settings of its origin are left to [`super::origin_tls`] unless it is the root rule.
     ///
     /// # Errors
-    /// The labels at fault, in the words of the proxy.
-    pub(super) fn draw(&self, asked: &LabelRoute) -> Result<(RuleKey, RouteDocument), Vec<Refused>> {
-        let rule: RuleKey = rule(asked).parse().map_err(|error| vec![Refused::new(&asked.label, error)])?;
+    /// The invalid labels, with the proxy's error messages.
+    pub(super) fn build(&self, asked: &LabelRoute) -> Result<(RuleKey, RouteDocument), Vec<LabelError>> {
+        let rule: RuleKey = rule(asked).parse().map_err(|error| vec![LabelError::new(&asked.label, error)])?;
         if let Some(setting) = asked.settings.iter().find(|one| one.asks_for_certificates() && asked.scheme == "http") {
-            return Err(vec![Refused::new(
+            return Err(vec![LabelError::new(
                 &setting.label,
                 "`client_tls` is for https origins: http has no TLS handshake",
             )]);
@@ -72,7 +72,7 @@ impl<'a> Drawer<'a> {
         }
         let mut route = self.parse(&document, &asked.settings).map_err(|message| {
             let faults = if self.is_exhausted() { Vec::new() } else { self.refused_settings(asked) };
-            if faults.is_empty() { vec![Refused::new(&asked.to_label, message)] } else { faults }
+            if faults.is_empty() { vec![LabelError::new(&asked.to_label, message)] } else { faults }
         })?;
         if asked.scheme == "http" {
             // One group of labels may be for both schemes.
@@ -82,12 +82,12 @@ impl<'a> Drawer<'a> {
         checked.remove_origin_settings(|_| !rule.is_root());
         match routes::prepare(Writer::Labels, &rule, checked) {
             Ok(_) => Ok((rule, route)),
-            Err(error) => Err(vec![Refused::new(&asked.label, error)]),
+            Err(error) => Err(vec![LabelError::new(&asked.label, error)]),
         }
     }
 
     /// Finds the settings at fault. Fields of one object may need each other, so those that fail alone are tried together.
-    fn refused_settings(&self, asked: &LabelRoute) -> Vec<Refused> {
+    fn refused_settings(&self, asked: &LabelRoute) -> Vec<LabelError> {
         let (base, settings) = (any_destination(asked), &asked.settings);
         let (mut valid, mut failed): (Vec<&Setting>, Vec<&Setting>) = (Vec::new(), Vec::new());
         for setting in settings {
@@ -99,7 +99,7 @@ impl<'a> Drawer<'a> {
             let message = self.parse(&base, valid.iter().chain(group).copied()).err()?;
             let is_named = |setting: &&&Setting| message.contains(&setting.field);
             let named = group.iter().rev().filter(is_named).max_by_key(|setting| setting.field.len());
-            Some(Refused::new(&named.or(group.first())?.label, &message))
+            Some(LabelError::new(&named.or(group.first())?.label, &message))
         };
         failed.chunk_by(|a, b| object(a) == object(b)).filter_map(refuse).collect()
     }
@@ -201,12 +201,12 @@ mod tests {
     use super::*;
     use roo_docker::{Description, read_labels};
 
-    fn drawn(labels: &[(&str, &str)]) -> Result<(RuleKey, RouteDocument), Vec<Refused>> {
+    fn built(labels: &[(&str, &str)]) -> Result<(RuleKey, RouteDocument), Vec<LabelError>> {
         let labels = labels.iter().map(|(label, value)| ((*label).to_owned(), (*value).to_owned())).collect();
         let service = Description { name: "shop_web".to_owned(), service_labels: labels, ..Description::default() };
         let (services, problems) = read_labels(vec![service]);
         assert_eq!(problems, []);
-        Drawer::new(SOURCE_PREFIX, "shop_web").draw(&services[0].routes[0])
+        RuleBuilder::new(SOURCE_PREFIX, "shop_web").build(&services[0].routes[0])
     }
 
     #[test]
@@ -217,7 +217,7 @@ mod tests {
             (("roo.respond", "a, b"), r#""respond":{"body":"a, b","status":200}"#),
             (("roo.respond.status", "410"), r#""respond":{"status":410}"#),
         ] {
-            let (_, route) = drawn(&[("roo.host", "shop.example"), label]).expect("a route");
+            let (_, route) = built(&[("roo.host", "shop.example"), label]).expect("a route");
             assert!(route.to.is_empty() && route.to_json().contains(expected), "{}", route.to_json());
         }
     }
@@ -226,7 +226,7 @@ mod tests {
     fn every_label_of_a_route_reaches_its_document() {
         let made = rcgen::generate_simple_self_signed(vec!["clients.example".to_owned()]).expect("a certificate");
         let ca = made.cert.pem().trim_end().to_owned();
-        let drawn = drawn(&[
+        let built = built(&[
             ("roo.host", "shop.example:8443"),
             ("roo.to", "http://tasks.shop_web:80 90, https://tasks.shop_next:443/base 10"),
             ("roo.balance", "least-requests"),
@@ -260,8 +260,8 @@ mod tests {
                  "tls":{"server_name":"inner.example","client_certificate":"shop","insecure":true},
                  "client_tls":{"min_version":"1.3","ca":CA,"optional":true},"certificate_key":"p256+rsa2048","source":"docker:shop_web"}"#;
         let wanted = RouteDocument::parse(wanted.replace("CA", &json!(ca).to_string()).as_bytes());
-        assert_eq!(Ok(drawn.1), wanted);
-        assert_eq!(drawn.0.to_string(), "shop.example:8443:https");
+        assert_eq!(Ok(built.1), wanted);
+        assert_eq!(built.0.to_string(), "shop.example:8443:https");
     }
 
     #[test]
@@ -301,7 +301,7 @@ mod tests {
         for (more, expected) in variants {
             let words = common.split_whitespace().chain(more.split_whitespace());
             let labels: Vec<(&str, &str)> = words.filter_map(|word| word.split_once('=')).collect();
-            let (rule, route) = drawn(&labels).expect("a route");
+            let (rule, route) = built(&labels).expect("a route");
             assert_eq!(rule.to_string(), "shop.example:https/api/;shop_web");
             let document: Value = serde_json::from_str(&route.to_json().to_lowercase()).expect("JSON");
             for (pointer, value) in expected.as_object().expect("an object") {
@@ -323,7 +323,7 @@ mod tests {
 
     #[test]
     fn each_label_that_the_proxy_refuses_is_named() {
-        let faults = drawn(&[
+        let faults = built(&[
             ("roo.host", "shop.example"),
             ("roo.port", "80"),
             ("roo.balance", "random"),
@@ -354,10 +354,10 @@ mod tests {
         assert!(faults[0].message.contains("least-requests") && faults[1].message.contains("500ms"), "{faults:?}");
 
         let by_http = [("roo.host", "shop.example"), ("roo.port", "80"), ("roo.origin.scheme", "http")];
-        let faults = drawn(&[&by_http[..], &[("roo.client-tls.ca", "a CA")]].concat()).expect_err("no handshake");
+        let faults = built(&[&by_http[..], &[("roo.client-tls.ca", "a CA")]].concat()).expect_err("no handshake");
         assert_eq!((faults.len(), faults[0].label.as_str()), (1, "roo.client-tls.ca"));
 
-        let faults = drawn(&[("roo.host", "shop.example"), ("roo.to", "ftp://x")]).expect_err("no destination");
+        let faults = built(&[("roo.host", "shop.example"), ("roo.to", "ftp://x")]).expect_err("no destination");
         assert_eq!(faults[0].label, "roo.to");
     }
 }

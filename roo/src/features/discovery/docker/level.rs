@@ -4,7 +4,7 @@ use roo_kv::Store;
 use roo_proxy::fields::{self, Field};
 use roo_proxy::{Route, RuleKey};
 
-use super::wishes::{Held, Wish, Wishes, service_of};
+use super::desired_rules::{DesiredRule, DesiredRules, StoredRules, service_of};
 use crate::features::routes::level;
 use crate::store::keys;
 
@@ -26,32 +26,42 @@ pub(super) fn lag(store: &Store) -> Option<Lag> {
 
 /// Refuses the rules that need the level. Their services keep what they have, except that a protected rule is closed. Level 1 has
 /// no rules, so there an origin is closed where a service's own route would answer for one of its protected rules.
-pub(super) fn hold_back(wishes: &mut Wishes<'_>, source: &str, held: &Held<'_>, lag: &Lag) {
-    let is_new = |wish: &Wish<'_>| level::needed(&wish.rule, &wish.route) > lag.level;
-    let refused: Vec<Wish<'_>> = wishes.granted.extract_if(.., |_, wish| is_new(wish)).map(|(_, wish)| wish).collect();
-    for wish in refused {
-        wishes.conflicts.push(wish.conflict(format!("{} is not applied: {}", wish.label, lag.reason)));
-        wishes.unclear.insert(wish.service);
+pub(super) fn withhold_unsupported(
+    desired_rules: &mut DesiredRules<'_>,
+    source: &str,
+    stored_rules: &StoredRules<'_>,
+    lag: &Lag,
+) {
+    let is_new = |desired: &DesiredRule<'_>| level::needed(&desired.rule, &desired.route) > lag.level;
+    let refused: Vec<DesiredRule<'_>> =
+        desired_rules.granted.extract_if(.., |_, desired| is_new(desired)).map(|(_, desired)| desired).collect();
+    for desired in refused {
+        desired_rules.conflicts.push(desired.conflict(format!("{} is not applied: {}", desired.label, lag.reason)));
+        desired_rules.unclear.insert(desired.service);
         if lag.level > 1 {
-            let origin = wish.route.origin_settings();
+            let origin = desired.route.origin_settings();
             let is_too_new = |field: &Field| field.protects() && field.level() > lag.level && origin.has(field);
-            if wish.route.restricts_access() || fields::all().iter().any(is_too_new) {
-                let route =
-                    wish.route.to_closed(format!("the labels of {} need a higher feature level", wish.service)).into();
-                wishes.granted.insert(keys::rule(&wish.rule), Wish { route, ..wish });
+            if desired.route.restricts_access() || fields::all().iter().any(is_too_new) {
+                let route = desired
+                    .route
+                    .to_closed(format!("the labels of {} need a higher feature level", desired.service))
+                    .into();
+                desired_rules.granted.insert(keys::rule(&desired.rule), DesiredRule { route, ..desired });
             }
             continue;
         }
-        let rule = RuleKey::from(wish.rule.origin.clone());
+        let rule = RuleKey::from(desired.rule.origin.clone());
         let key = keys::rule(&rule);
-        let stored = || service_of(source, held.get(&key)?).filter(|holder| wishes.keeps(&key, holder));
-        let owner = wishes.granted.get(&key).map(|root| root.service).or_else(stored);
-        if wish.rule.transport.is_none()
-            && wish.route.restricts_access()
-            && owner.is_none_or(|owner| owner == wish.service)
+        let stored = || service_of(source, stored_rules.get(&key)?).filter(|holder| desired_rules.keeps(&key, holder));
+        let owner = desired_rules.granted.get(&key).map(|root| root.service).or_else(stored);
+        if desired.rule.transport.is_none()
+            && desired.route.restricts_access()
+            && owner.is_none_or(|owner| owner == desired.service)
         {
-            let route = Route { source: wish.route.source.clone(), ..NOWHERE.parse().unwrap_or_default() }.into();
-            wishes.granted.insert(key, Wish { service: wish.service, label: wish.label, rule, route });
+            let route = Route { source: desired.route.source.clone(), ..NOWHERE.parse().unwrap_or_default() }.into();
+            desired_rules
+                .granted
+                .insert(key, DesiredRule { service: desired.service, label: desired.label, rule, route });
         }
     }
 }

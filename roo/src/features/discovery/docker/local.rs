@@ -8,12 +8,12 @@ use roo_docker::{LocalTask, OutageCause, Snapshot, State};
 use roo_kv::{NodeId, Store};
 
 use super::change::Change;
+use super::desired_rules::{DesiredRules, StoredRules, service_of};
 use super::instances::{self, Door};
 use super::origins::{self, Near};
-use super::wishes::{Held, Wishes, service_of};
 use super::{PLAIN_SOURCE, PLAIN_SOURCE_PREFIX, level, plan};
 use crate::features::routes::stopped::Stopped;
-use crate::features::routes::{Routes, Unstored};
+use crate::features::routes::{LocalOverrides, Routes};
 
 /// The latest snapshots of this node's daemon; `None` without `--swarm`.
 pub(crate) struct Local {
@@ -39,7 +39,7 @@ impl Local {
     }
 
     /// The rules that the labels of services would change in `routes`, if the daemon is a manager that responds.
-    pub(crate) fn service_rules(&self, store: &Store, routes: &Routes) -> Option<Unstored> {
+    pub(crate) fn service_rules(&self, store: &Store, routes: &Routes) -> Option<LocalOverrides> {
         let snapshot = self.services.as_ref().filter(|_| self.is_manager())?;
         let changes = plan::plan(snapshot, routes, &Stopped::default(), level::lag(store).as_ref()).changes.into_iter();
         let rules = changes.map(|change| match change {
@@ -51,23 +51,30 @@ impl Local {
 
     /// The rules of this machine's containers, if the daemon responds. Those that are stored are included, since their lease
     /// may expire.
-    pub(crate) fn container_rules(&self, store: &Store, routes: &Routes, stored: &[&Instance]) -> Option<Unstored> {
+    pub(crate) fn container_rules(
+        &self,
+        store: &Store,
+        routes: &Routes,
+        stored: &[&Instance],
+    ) -> Option<LocalOverrides> {
         let understood = routes.iter().filter_map(|(key, stored)| Some((key, &stored.parsed.as_ref().ok()?.1)));
-        let held: Held<'_> = understood.filter(|(_, route)| service_of(PLAIN_SOURCE_PREFIX, route).is_some()).collect();
-        let mut wishes = Wishes::of(PLAIN_SOURCE_PREFIX, current(self.containers.as_ref())?, &held);
+        let stored_rules: StoredRules<'_> =
+            understood.filter(|(_, route)| service_of(PLAIN_SOURCE_PREFIX, route).is_some()).collect();
+        let mut desired_rules =
+            DesiredRules::of(PLAIN_SOURCE_PREFIX, current(self.containers.as_ref())?, &stored_rules);
         if let Some(lag) = level::lag(store) {
-            level::hold_back(&mut wishes, PLAIN_SOURCE_PREFIX, &held, &lag);
+            level::withhold_unsupported(&mut desired_rules, PLAIN_SOURCE_PREFIX, &stored_rules, &lag);
         }
         let remote = || stored.iter().filter(|it| it.source.as_str() == PLAIN_SOURCE && !self.has_written(it));
-        wishes.granted.retain(|key, wish| {
-            let Some(route) = held.get(key) else { return !routes.contains_key(key) };
-            let (holder, rule) = (service_of(PLAIN_SOURCE_PREFIX, route).unwrap_or_default(), wish.rule.to_string());
+        desired_rules.granted.retain(|key, desired| {
+            let Some(route) = stored_rules.get(key) else { return !routes.contains_key(key) };
+            let (holder, rule) = (service_of(PLAIN_SOURCE_PREFIX, route).unwrap_or_default(), desired.rule.to_string());
             // A rule that another node's container relies on may only gain a guard.
-            let adds_guard = holder == wish.service && wish.route.restricts_access() && !route.restricts_access();
+            let adds_guard = holder == desired.service && desired.route.restricts_access() && !route.restricts_access();
             adds_guard
                 || !remote().any(|it| it.service.as_str().eq_ignore_ascii_case(holder) && origins::may_serve(it, &rule))
         });
-        Some(wishes.granted.into_iter().map(|(key, wish)| (key, Some(wish.route))).collect())
+        Some(desired_rules.granted.into_iter().map(|(key, desired)| (key, Some(desired.route))).collect())
     }
 
     /// The services whose containers must get no requests, although Docker's DNS may resolve their names.

@@ -8,6 +8,7 @@ mod change;
 mod containers;
 mod daemon;
 pub(crate) mod departure;
+mod desired_rules;
 mod document;
 mod exposure;
 mod images;
@@ -27,7 +28,6 @@ mod step_down;
 mod stopped;
 mod takeover;
 mod task_events;
-mod wishes;
 mod writer;
 
 use std::path::Path;
@@ -43,13 +43,14 @@ use super::registrar::Registrar;
 use crate::config::DockerAt;
 use crate::features::discovery::model::{self as services, DockerView};
 use crate::features::routes::stopped::Stopped;
-use crate::features::routes::{self, RouteBook};
+use crate::features::routes::{self, RouteCache};
 use crate::process::essential;
 use crate::store::keys;
 use crate::store::lock::Locks;
 use crate::store::vault::Vault;
-use containers::Plain;
+use containers::ContainerWriter;
 pub(crate) use containers::SOURCE_PREFIX as PLAIN_SOURCE_PREFIX;
+pub(crate) use desired_rules::{Conflict, DesiredRules, StoredRules};
 pub(crate) use document::rule as rule_of;
 use images::Images;
 pub(crate) use instances::{CONFIRMED_FOR, PLAIN_SOURCE, SOURCE, awaited_after, container_host, is_awaited};
@@ -58,7 +59,6 @@ pub(crate) use origins::{Near, own_tasks};
 pub(crate) use pem::install_pem_reader;
 pub(crate) use report::NGINX_PROXY_PASSWORDS;
 use report::Report;
-pub(crate) use wishes::{Conflict, Held, Wishes};
 use writer::Writer;
 
 /// Begins the `source` of routes that come from labels; the service's name follows.
@@ -72,14 +72,14 @@ pub(crate) fn writes(source: &str) -> bool {
     [instances::SOURCE, instances::PLAIN_SOURCE].contains(&source)
 }
 
-/// What this node knows about the Swarm.
+/// This node's view of the Swarm: snapshots of the Docker daemon, and label conflicts.
 #[derive(Clone)]
-pub(crate) struct SwarmBook {
+pub(crate) struct SwarmState {
     snapshots: watch::Receiver<Arc<Snapshot>>,
     conflicts: watch::Receiver<Vec<Conflict>>,
     handle: roo_docker::Handle,
     store: Store,
-    routes: RouteBook,
+    routes: RouteCache,
     locks: Locks,
     containers: watch::Receiver<Arc<Snapshot>>,
     plain_conflicts: watch::Receiver<Vec<Conflict>>,
@@ -87,7 +87,7 @@ pub(crate) struct SwarmBook {
     pub(super) loaded_instances: watch::Sender<Revision>,
 }
 
-impl SwarmBook {
+impl SwarmState {
     /// What this machine's engine tells of containers without a service, for [`Near`].
     pub(super) fn containers(&self) -> watch::Receiver<Arc<Snapshot>> {
         self.containers.clone()
@@ -104,10 +104,10 @@ impl SwarmBook {
     }
 
     /// Label problems and outages: of services as this manager or else the lock holder sees them, of local containers, and of
-    /// the stopped containers of other nodes. `book` is `None` on a node without `--swarm`.
-    pub(crate) async fn report(book: Option<&Self>, store: &Store, routes: &routes::State) -> Report {
-        let mut report = match book {
-            Some(book) => book.own_report().await,
+    /// the stopped containers of other nodes. `swarm` is `None` on a node without `--swarm`.
+    pub(crate) async fn report(swarm: Option<&Self>, store: &Store, routes: &routes::State) -> Report {
+        let mut report = match swarm {
+            Some(swarm) => swarm.own_report().await,
             None => Report::read(store).await.unwrap_or_default(),
         };
         let own = keys::stopped(&store.status().node_id.to_string());
@@ -157,8 +157,8 @@ impl SwarmBook {
     }
 
     /// Whether some node follows the services, or this one may be about to. A node holds the lock only while it reads them.
-    pub(crate) async fn has_reader(book: Option<&Self>, store: &Store) -> bool {
-        book.is_some_and(|book| matches!(book.snapshots.borrow().state, State::Watching | State::Connecting))
+    pub(crate) async fn has_reader(swarm: Option<&Self>, store: &Store) -> bool {
+        swarm.is_some_and(|swarm| matches!(swarm.snapshots.borrow().state, State::Watching | State::Connecting))
             || Locks::new(store.clone()).holder(writer::LOCK).await.is_some()
     }
 
@@ -203,9 +203,9 @@ pub(super) fn publish(
     data_dir: &Path,
     store: Store,
     vault: Arc<Vault>,
-    routes: &RouteBook,
+    routes: &RouteCache,
     shutdown: CancellationToken,
-) -> SwarmBook {
+) -> SwarmState {
     let config = roo_docker::Config { host, tls, label_sources, ..roo_docker::Config::default() };
     let containers =
         roo_docker::follow_containers_with_file(config.clone(), data_dir.join(SERVED_FILE), shutdown.clone());
@@ -218,7 +218,7 @@ pub(super) fn publish(
     let (loaded_instances, loaded) = watch::channel(Revision(0));
     let (plain_sender, plain_conflicts) = watch::channel(Vec::new());
     essential::spawn(
-        Plain::new(
+        ContainerWriter::new(
             store.clone(),
             vault.clone(),
             containers.snapshots.clone(),
@@ -233,7 +233,7 @@ pub(super) fn publish(
     essential::spawn(watcher.task);
     let (conflict_sender, conflicts) = watch::channel(Vec::new());
     let locks = Locks::new(store.clone());
-    let book = SwarmBook {
+    let swarm = SwarmState {
         snapshots: watcher.snapshots.clone(),
         conflicts,
         handle: watcher.handle,
@@ -250,10 +250,10 @@ pub(super) fn publish(
         snapshots: watcher.snapshots.clone(),
         started,
         compared: roo_docker::Started::new(),
-        handle: book.handle.clone(),
+        handle: swarm.handle.clone(),
     };
     essential::spawn(images.run(shutdown.clone()));
-    let writer = Writer::new(store, vault, routes.follow(), watcher.snapshots, book.handle.clone(), conflict_sender);
+    let writer = Writer::new(store, vault, routes.follow(), watcher.snapshots, swarm.handle.clone(), conflict_sender);
     essential::spawn(writer.run(shutdown));
-    book
+    swarm
 }

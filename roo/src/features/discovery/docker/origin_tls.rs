@@ -5,41 +5,42 @@ use std::collections::BTreeMap;
 use roo_kv::Key;
 use roo_proxy::{RouteDocument, RuleKey};
 
-use super::wishes::{Conflict, Wish};
+use super::desired_rules::{Conflict, DesiredRule};
 use crate::store::keys;
 
 /// Removes these settings from path rules and named rules. One that asks for other client authentication than its origin has
 /// is closed. `standing` gives the stored rules that stay. Returns warnings.
-pub(super) fn settle<'h>(
-    granted: &mut BTreeMap<Key, Wish<'_>>,
+pub(super) fn remove_misplaced<'h>(
+    granted: &mut BTreeMap<Key, DesiredRule<'_>>,
     standing: impl Fn(&Key) -> Option<&'h RouteDocument>,
     conflicts: &mut Vec<Conflict>,
 ) -> Vec<Conflict> {
-    let below = granted.extract_if(.., |_, wish| !wish.rule.is_root() && !wish.route.misplaced(&wish.rule).is_empty());
+    let below = granted
+        .extract_if(.., |_, desired| !desired.rule.is_root() && !desired.route.misplaced(&desired.rule).is_empty());
     let mut warnings = Vec::new();
-    for (key, mut wish) in below.collect::<Vec<_>>() {
-        let root = keys::rule(&RuleKey::from(wish.rule.origin.clone()));
+    for (key, mut desired) in below.collect::<Vec<_>>() {
+        let root = keys::rule(&RuleKey::from(desired.rule.origin.clone()));
         let root = granted.get(&root).map(|root| &root.route).or_else(|| standing(&root));
         let (asked, of_root) =
-            (wish.route.origin_settings(), root.map(RouteDocument::origin_settings).unwrap_or_default());
-        for one in wish.route.misplaced(&wish.rule).iter().filter(|one| !asked.agrees_with(&of_root, one.field)) {
+            (desired.route.origin_settings(), root.map(RouteDocument::origin_settings).unwrap_or_default());
+        for one in desired.route.misplaced(&desired.rule).iter().filter(|one| !asked.agrees_with(&of_root, one.field)) {
             let message = |effect: &str| {
                 format!(
                     "{}: {}, so {effect}: set it for {} without roo.path",
-                    wish.label, one.message, wish.rule.origin
+                    desired.label, one.message, desired.rule.origin
                 )
             };
             if one.field.protects() {
-                conflicts.push(wish.conflict(message("the rule is closed")));
-                let reason = format!("the origin lacks the client authentication that {} asks for", wish.service);
-                wish.route.settings_mut().closed = Some(reason);
+                conflicts.push(desired.conflict(message("the rule is closed")));
+                let reason = format!("the origin lacks the client authentication that {} asks for", desired.service);
+                desired.route.settings_mut().closed = Some(reason);
             } else {
                 let label = one.field.label().unwrap_or(one.field.path());
-                warnings.push(wish.conflict(message(&format!("{label} is ignored"))));
+                warnings.push(desired.conflict(message(&format!("{label} is ignored"))));
             }
         }
-        wish.route.remove_origin_settings(|_| true);
-        granted.insert(key, wish);
+        desired.route.remove_origin_settings(|_| true);
+        granted.insert(key, desired);
     }
     warnings
 }

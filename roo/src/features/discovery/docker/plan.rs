@@ -5,7 +5,7 @@ use roo_proxy::RouteDocument;
 use tokio::sync::watch;
 
 use super::change::Change;
-use super::wishes::{self, Conflict, Held, Wishes};
+use super::desired_rules::{self, Conflict, DesiredRules, StoredRules};
 use super::{SOURCE_PREFIX, containers, level};
 use crate::features::routes::Routes;
 use crate::features::routes::stopped::Stopped;
@@ -33,42 +33,46 @@ pub(super) fn tell(sender: &watch::Sender<Vec<Conflict>>, conflicts: Vec<Conflic
 /// Compares labels and store. Rules above the feature level of `lag` are held back.
 pub(super) fn plan(snapshot: &Snapshot, current: &Routes, stopped: &Stopped, lag: Option<&level::Lag>) -> Plan {
     let understood = current.iter().filter_map(|(key, stored)| Some((key, &stored.parsed.as_ref().ok()?.1)));
-    let held: Held<'_> = understood.filter(|(_, route)| service_of(route).is_some()).collect();
-    let mut wishes = Wishes::of(SOURCE_PREFIX, snapshot, &held);
+    let stored_rules: StoredRules<'_> = understood.filter(|(_, route)| service_of(route).is_some()).collect();
+    let mut desired_rules = DesiredRules::of(SOURCE_PREFIX, snapshot, &stored_rules);
     if let Some(lag) = lag {
-        level::hold_back(&mut wishes, SOURCE_PREFIX, &held, lag);
+        level::withhold_unsupported(&mut desired_rules, SOURCE_PREFIX, &stored_rules, lag);
     }
     let mut changes = Vec::new();
-    for (key, route) in &held {
+    for (key, route) in &stored_rules {
         if let (Some(service), Some(stored)) = (service_of(route), current.get(*key))
-            && !wishes.keeps(key, service)
+            && !desired_rules.keeps(key, service)
         {
             let (key, restricts_access) = ((*key).clone(), route.restricts_access());
             changes.push(Change::Delete { key, seen: stored.revision, restricts_access });
         }
     }
-    let mut conflicts = [wishes.conflicts, wishes.warnings].concat();
-    for (key, wish) in wishes.granted {
+    let mut conflicts = [desired_rules.conflicts, desired_rules.warnings].concat();
+    for (key, desired) in desired_rules.granted {
         let stored = current.get(&key);
         let is_vacant = stored.is_some_and(|stored| stopped.has_route(&key, stored.revision));
         match stored.map(|stored| &stored.parsed) {
-            Some(Ok((_, present))) if service_of(present).is_none() && wishes.stopped.contains(wish.service) => {}
+            Some(Ok((_, present)))
+                if service_of(present).is_none() && desired_rules.stopped.contains(desired.service) => {}
             Some(Ok((_, present))) if is_of_container(present) && !is_vacant => {
                 conflicts.push(
-                    wish.conflict("a standalone container has this origin; remove the label from one of the two"),
+                    desired.conflict("a standalone container has this origin; remove the label from one of the two"),
                 );
             }
-            Some(Ok((_, present))) if service_of(present).is_none() && !is_vacant => conflicts.push(
-                wish.conflict("a manual route already has this origin; remove it with `roo route rm` to use the label"),
-            ),
+            Some(Ok((_, present))) if service_of(present).is_none() && !is_vacant => conflicts
+                .push(desired.conflict(
+                    "a manual route already has this origin; remove it with `roo route rm` to use the label",
+                )),
             // Perhaps a newer node understands it.
             Some(Err(_)) => conflicts.push(
-                wish.conflict("this node cannot parse the stored route with this origin, and leaves it unchanged"),
+                desired.conflict("this node cannot parse the stored route with this origin, and leaves it unchanged"),
             ),
-            Some(Ok((_, present))) if *present == wish.route => {}
-            _ => {
-                changes.push(Change::Put { key, route: wish.route.into(), seen: stored.map(|stored| stored.revision) })
-            }
+            Some(Ok((_, present))) if *present == desired.route => {}
+            _ => changes.push(Change::Put {
+                key,
+                route: desired.route.into(),
+                seen: stored.map(|stored| stored.revision),
+            }),
         }
     }
     changes.sort_by_key(Change::order);
@@ -81,7 +85,7 @@ fn is_of_container(route: &RouteDocument) -> bool {
 
 /// The service whose labels a route comes from.
 pub(super) fn service_of(route: &RouteDocument) -> Option<&str> {
-    wishes::service_of(SOURCE_PREFIX, route)
+    desired_rules::service_of(SOURCE_PREFIX, route)
 }
 
 #[cfg(test)]

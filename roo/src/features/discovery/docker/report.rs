@@ -10,7 +10,7 @@ use roo_proxy::Origin;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::wishes::{Conflict, service_of};
+use super::desired_rules::{Conflict, service_of};
 use super::{PLAIN_SOURCE, PLAIN_SOURCE_PREFIX, document, instances, origins};
 use crate::features::discovery::model::LabelProblem;
 use crate::features::routes;

@@ -15,13 +15,13 @@ use super::instances::{self, Change, Records};
 /// Far below the TTL of the lease, which is not renewed during the wait.
 const LOAD_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The snapshot without the new containers of `unsettled` services, whose routes are still changing.
-pub(super) fn admitted<'a>(snapshot: &'a Snapshot, own: &Records, unsettled: &BTreeSet<&str>) -> Cow<'a, Snapshot> {
-    if unsettled.is_empty() {
+/// The snapshot without the new containers of `pending` services, whose routes are still changing.
+pub(super) fn admitted<'a>(snapshot: &'a Snapshot, own: &Records, pending: &BTreeSet<&str>) -> Cow<'a, Snapshot> {
+    if pending.is_empty() {
         return Cow::Borrowed(snapshot);
     }
     let mut admitted = snapshot.clone();
-    for name in unsettled {
+    for name in pending {
         let stored = own.values().map(|record| &record.instance);
         let stored: Vec<_> = stored.filter(|one| one.service.as_str().eq_ignore_ascii_case(name)).collect();
         match admitted.services.iter_mut().find(|service| service.name == *name) {

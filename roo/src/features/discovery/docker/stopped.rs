@@ -6,7 +6,7 @@ use roo_docker::{Claim, OutageCause, Service, Snapshot};
 use roo_kv::{Key, Revision};
 use roo_proxy::{RouteDocument, TlsPolicy};
 
-use super::wishes::{Wish, service_of};
+use super::desired_rules::{DesiredRule, service_of};
 use crate::features::routes::stopped::StoppedList;
 
 fn names(snapshot: &Snapshot, matches: impl Fn(&Service) -> bool) -> BTreeSet<&str> {
@@ -34,19 +34,19 @@ pub(super) fn yield_claims<T>(claims: &mut Vec<Claim<'_, T>>, stopped: &BTreeSet
 
 /// Removes the rules of `exited` containers that match the same requests as a rule with another name, such as a canary's.
 /// A rule with the origin's client authentication stays, since all rules of the origin rely on it.
-pub(super) fn yield_requests(granted: &mut BTreeMap<Key, Wish<'_>>, exited: &BTreeSet<&str>) {
-    let is_shadowing = |wish: &Wish<'_>| {
-        let matches_same = |other: &Wish<'_>| {
-            let (a, b) = (&wish.rule, &other.rule);
+pub(super) fn yield_requests(granted: &mut BTreeMap<Key, DesiredRule<'_>>, exited: &BTreeSet<&str>) {
+    let is_shadowing = |desired: &DesiredRule<'_>| {
+        let matches_same = |other: &DesiredRule<'_>| {
+            let (a, b) = (&desired.rule, &other.rule);
             (&a.origin, &a.path, a.transport) == (&b.origin, &b.path, b.transport)
-                && wish.route.settings().matching == other.route.settings().matching
+                && desired.route.settings().matching == other.route.settings().matching
         };
-        exited.contains(wish.service)
-            && wish.route.client_tls == TlsPolicy::default()
+        exited.contains(desired.service)
+            && desired.route.client_tls == TlsPolicy::default()
             && granted.values().any(|other| !exited.contains(other.service) && matches_same(other))
     };
     let shadowing: Vec<Key> =
-        granted.iter().filter(|(_, wish)| is_shadowing(wish)).map(|(key, _)| key.clone()).collect();
+        granted.iter().filter(|(_, desired)| is_shadowing(desired)).map(|(key, _)| key.clone()).collect();
     granted.retain(|key, _| !shadowing.contains(key));
 }
 

@@ -11,10 +11,10 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use super::change::Change;
+use super::desired_rules::Conflict;
 use super::instances::{self, Door, Records};
 use super::plan::{Plan, plan, service_of, tell};
 use super::report::Report;
-use super::wishes::Conflict;
 use super::{SOURCE_PREFIX, document, level, stopped};
 use crate::features::routes::Routes;
 use crate::features::routes::stopped::{Stopped, StoppedList};

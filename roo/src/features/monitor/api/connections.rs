@@ -16,11 +16,11 @@ const LIMIT_MAX: usize = 100_000;
 
 /// `?limit=N`.
 #[derive(Debug, Deserialize)]
-pub(crate) struct Bound {
+pub(crate) struct LimitQuery {
     limit: Option<usize>,
 }
 
-fn limit(query: InQuery<Bound>) -> Result<usize, ApiError> {
+fn limit(query: InQuery<LimitQuery>) -> Result<usize, ApiError> {
     let Query(bound) = query?;
     match bound.limit.unwrap_or(LIMIT) {
         limit @ 1..=LIMIT_MAX => Ok(limit),
@@ -29,7 +29,10 @@ fn limit(query: InQuery<Bound>) -> Result<usize, ApiError> {
 }
 
 /// `GET /roo/v1/connections?limit=N`: the open connections of clients.
-pub(crate) async fn connections(State(api): Shared, query: InQuery<Bound>) -> Result<Json<Vec<Connection>>, ApiError> {
+pub(crate) async fn connections(
+    State(api): Shared,
+    query: InQuery<LimitQuery>,
+) -> Result<Json<Vec<Connection>>, ApiError> {
     let row = |view: ConnectionView| Connection {
         peer: view.peer.to_string(),
         listener: view.listener.into(),
@@ -48,7 +51,7 @@ pub(crate) async fn connections(State(api): Shared, query: InQuery<Bound>) -> Re
 }
 
 /// `GET /roo/v1/upstreams?limit=N`: the instances that routes lead to, as far as they were asked.
-pub(crate) async fn upstreams(State(api): Shared, query: InQuery<Bound>) -> Result<Json<Vec<Upstream>>, ApiError> {
+pub(crate) async fn upstreams(State(api): Shared, query: InQuery<LimitQuery>) -> Result<Json<Vec<Upstream>>, ApiError> {
     let row = |UpstreamDetails { view, retried, waiting, .. }| {
         let UpstreamView { route, upstream, address, state, active, idle, cause, ejections, out_seconds } = view;
         let (route, upstream, state) = (route.to_string(), upstream.to_string(), state.to_owned());

@@ -17,7 +17,7 @@ use url::Url;
 use super::{MonitorApi, Shared};
 use crate::api::{ApiError, InQuery, Json, Rights};
 use crate::features::bans::model::Ban;
-use crate::features::discovery::docker::{SwarmBook, scale};
+use crate::features::discovery::docker::{SwarmState, scale};
 use crate::features::discovery::model::Outage;
 use crate::features::monitor::model::explain::{
     self as model, Candidate, EjectionSettings, ForwardingSettings, MatchedRoute, NearOrigin, TriedRule,
@@ -49,8 +49,8 @@ pub(crate) async fn explain(
     let stream = match url.parse::<RuleKey>() {
         Ok(rule) if rule.transport.is_some() => Some(rule),
         Err(error @ roo_proxy::RuleKeyError::Stream { .. }) => return Err(bad_url(&url, &error)),
-        _ => match Asked::parse(&url)? {
-            Asked { scheme: Scheme::Https, host, url, .. } => {
+        _ => match RequestTarget::parse(&url)? {
+            RequestTarget { scheme: Scheme::Https, host, url, .. } => {
                 super::explain_stream::tcp_origin(&api.control, &host, url.port()).await
             }
             _ => None,
@@ -61,7 +61,7 @@ pub(crate) async fn explain(
         add_ban(&api, &rights, client, &mut told);
         return Ok(Json(told));
     }
-    let asked = Asked::parse(&url)?;
+    let asked = RequestTarget::parse(&url)?;
     let mut told = begin(&api, asked.url.to_string());
     let request = ExplainRequest {
         scheme: asked.scheme,
@@ -90,7 +90,7 @@ pub(crate) async fn explain(
             told.why = Some(Some(domain.unwrap_or_else(|| "no route has this host, port and scheme".to_owned())));
             told.near = Some(nearest(&api, &rights, asked.origin()).await);
             if rights.may_read(keys::route(&asked.origin()).as_str()) {
-                let report = SwarmBook::report(api.swarm.as_ref(), &api.store, &api.routes.state()).await;
+                let report = SwarmState::report(api.swarm.as_ref(), &api.store, &api.routes.state()).await;
                 told.problems = Some(report.problems_of(&asked.origin()).into_iter().cloned().collect());
             }
         }
@@ -182,8 +182,8 @@ fn hidden_fields(state: &routes::State, rights: &Rights, rule: &RuleKey) -> BTre
     hidden
 }
 
-/// What is asked for.
-struct Asked {
+/// The parsed URL of the request to explain.
+struct RequestTarget {
     url: Url,
     /// The path and query as they were written: `url` has resolved dot segments, which the proxy does not.
     target: String,
@@ -191,7 +191,7 @@ struct Asked {
     host: HostName,
 }
 
-impl Asked {
+impl RequestTarget {
     /// Reads a URL; without a scheme it is https.
     fn parse(text: &str) -> Result<Self, ApiError> {
         let full = if text.contains("://") { text.to_owned() } else { format!("https://{text}") };
@@ -224,7 +224,7 @@ fn bad_url(text: &str, fault: &dyn std::fmt::Display) -> ApiError {
 async fn forward(
     api: &MonitorApi,
     rights: &Rights,
-    asked: &Asked,
+    asked: &RequestTarget,
     forwarding: &Forwarding,
     told: &mut model::Explanation,
 ) -> Result<(), ApiError> {
@@ -256,7 +256,7 @@ async fn forward(
             percent_max,
         }),
     });
-    let report = SwarmBook::report(api.swarm.as_ref(), &api.store, &api.routes.state()).await;
+    let report = SwarmState::report(api.swarm.as_ref(), &api.store, &api.routes.state()).await;
     let (mut instances, mut outages) = (forwarding.instances.clone(), Vec::new());
     let (scaled, mut scaling) = (api.scaled.services(), Vec::new());
     for instance in &mut instances {

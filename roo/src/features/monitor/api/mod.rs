@@ -19,13 +19,13 @@ use roo_proxy::Control;
 use crate::api::methods::{get, post};
 use crate::api::{Api, Endpoints, api_state};
 use crate::context::Context;
-use crate::features::bans::enforce::BanBook;
+use crate::features::bans::enforce::BanCache;
 use crate::features::certs::status::CertificateBook;
-use crate::features::discovery::docker::SwarmBook;
-use crate::features::discovery::docker::scale::Board;
+use crate::features::discovery::docker::SwarmState;
+use crate::features::discovery::docker::scale::ScalerStatus;
 use crate::features::domains::api::DomainsApi;
 use crate::features::monitor::Monitor;
-use crate::features::routes::RouteBook;
+use crate::features::routes::RouteCache;
 use crate::metrics::Metrics;
 
 api_state!(MonitorApi {
@@ -33,11 +33,11 @@ api_state!(MonitorApi {
     metrics: Metrics,
     debug: bool,
     control: Control,
-    routes: RouteBook,
+    routes: RouteCache,
     certificates: CertificateBook,
-    swarm: Option<SwarmBook>,
-    scaled: Board,
-    bans: BanBook,
+    swarm: Option<SwarmState>,
+    scaled: ScalerStatus,
+    bans: BanCache,
     domains: Arc<DomainsApi>,
 });
 
@@ -46,7 +46,7 @@ pub(crate) fn state(
     context: &Context<'_>,
     monitor: &Arc<Monitor>,
     metrics: &Metrics,
-    bans: &BanBook,
+    bans: &BanCache,
     domains: &Arc<DomainsApi>,
 ) -> Arc<MonitorApi> {
     Arc::new(MonitorApi {

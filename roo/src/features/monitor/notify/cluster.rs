@@ -9,8 +9,8 @@ use super::debounce::Debounce;
 use super::outbox::{Backoff, Outbox};
 use super::{Notifier, QUEUED};
 use crate::features::monitor::finding::{Finding, Severity};
+use crate::features::monitor::reporting_nodes::ReportingNodes;
 use crate::features::monitor::status::Statuses;
-use crate::features::monitor::witnesses::Witnesses;
 use crate::features::monitor::{Monitor, Selection};
 use crate::features::routes::{State, Stored};
 use crate::store::lock::{Fenced, Lock, Locks};
@@ -60,12 +60,12 @@ async fn report(notifier: &Notifier, locks: &Locks, lock: &Lock, stopping: &Canc
     let (mut outbox, mut debounce, mut backoff) = (stored.clone(), Debounce::new(notifier.checks), Backoff::default());
     loop {
         let check = async {
-            let (mut found, witnesses) = monitor.witnessed_attention(&Selection::All).await;
+            let (mut found, reporting_nodes) = monitor.attention_with_nodes(&Selection::All).await;
             found.retain(is_reported);
-            let kept = unresolved(monitor, &outbox, &found, &witnesses).await;
-            (found, kept, witnesses)
+            let kept = unresolved(monitor, &outbox, &found, &reporting_nodes).await;
+            (found, kept, reporting_nodes)
         };
-        let Some((found, kept, witnesses)) = stopping.run_until_cancelled(check).await else { return };
+        let Some((found, kept, reporting_nodes)) = stopping.run_until_cancelled(check).await else { return };
         let status = monitor.store.status();
         // Without a quorum the list is incomplete, and another node may have the lock.
         if status.is_ready() {
@@ -77,7 +77,7 @@ async fn report(notifier: &Notifier, locks: &Locks, lock: &Lock, stopping: &Canc
                     problem.message.push_str("; the route was removed");
                 }
             });
-            outbox.note_witnesses(&found, &witnesses);
+            outbox.record_reporting_nodes(&found, &reporting_nodes);
             // A message is stored before it is sent, and its removal before the next one is.
             loop {
                 if outbox != stored {
@@ -102,7 +102,12 @@ async fn report(notifier: &Notifier, locks: &Locks, lock: &Lock, stopping: &Canc
 
 /// The reported problems that were not `found` again, but are not known to have ended. A finding also disappears when the
 /// nodes that see it do not answer, and that of a route after an edit, a pause, a restart or a worse problem.
-async fn unresolved(monitor: &Monitor, outbox: &Outbox, found: &[Finding], witnesses: &Witnesses) -> Vec<Finding> {
+async fn unresolved(
+    monitor: &Monitor,
+    outbox: &Outbox,
+    found: &[Finding],
+    reporting_nodes: &ReportingNodes,
+) -> Vec<Finding> {
     let is_gone = |old: &&Finding| !found.iter().any(|new| new.check == old.check && new.subject == old.subject);
     let gone: Vec<&Finding> = outbox.reported.values().filter(is_gone).collect();
     let rules: Vec<String> = gone.iter().filter_map(|old| rule_of(old)).map(str::to_owned).collect();
@@ -110,7 +115,7 @@ async fn unresolved(monitor: &Monitor, outbox: &Outbox, found: &[Finding], witne
         if rules.is_empty() { Statuses::default() } else { monitor.statuses(&Selection::Prefixes(rules)).await };
     let state = monitor.routes.state();
     let is_open = |old: &&Finding| {
-        let is_unchecked = witnesses.are_silent(outbox.witnesses_of(old));
+        let is_unchecked = reporting_nodes.are_unreachable(outbox.reporting_nodes_of(old));
         let Some(rule) = rule_of(old) else { return is_unchecked };
         route(&state, rule).is_some_and(|it| is_unchecked || !statuses.has_recovered(&old.check, &state, rule, it))
     };

@@ -11,7 +11,7 @@ use super::debounce::Debounce;
 use super::message::{Message, Status, shortened};
 use super::{DROPPED, Notifier, SENT};
 use crate::features::monitor::finding::Finding;
-use crate::features::monitor::witnesses::Witnesses;
+use crate::features::monitor::reporting_nodes::ReportingNodes;
 use crate::store::clock;
 
 /// These two keep the stored value small. Further problems are reported when others have ended.
@@ -75,12 +75,12 @@ impl Outbox {
     }
 
     /// Remembers who sees the reported ones of the problems that were `found` just now.
-    pub(super) fn note_witnesses(&mut self, found: &[Finding], witnesses: &Witnesses) {
-        self.witnesses.extend(found.iter().map(|problem| (key(problem), witnesses.of(problem))));
+    pub(super) fn record_reporting_nodes(&mut self, found: &[Finding], reporting: &ReportingNodes) {
+        self.witnesses.extend(found.iter().map(|problem| (key(problem), reporting.of(problem))));
         self.witnesses.retain(|key, nodes| !nodes.is_empty() && self.reported.contains_key(key));
     }
 
-    pub(super) fn witnesses_of(&self, problem: &Finding) -> &[NodeId] {
+    pub(super) fn reporting_nodes_of(&self, problem: &Finding) -> &[NodeId] {
         self.witnesses.get(&key(problem)).map_or(&[], Vec::as_slice)
     }
 

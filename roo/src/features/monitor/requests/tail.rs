@@ -21,28 +21,28 @@ const RESPONSE_REQUESTS_MAX: usize = 5000;
 const RECENT_MAX: usize = 200;
 
 #[derive(Hash, Serialize, Deserialize)]
-struct Question {
+struct TailRequest {
     tail: Option<String>,
     filter: Filter,
     has_query: bool,
 }
 
 #[derive(Serialize, Deserialize)]
-struct Answer {
+struct TailResponse {
     requests: Vec<LiveRequest>,
     dropped: u64,
     is_start: bool,
 }
 
 pub(super) fn serve(monitor: &Arc<Monitor>) {
-    calls::serve(monitor, TOPIC, |monitor, question: Question| async move { monitor.own_tail(question).await });
+    calls::serve(monitor, TOPIC, |monitor, request: TailRequest| async move { monitor.own_tail(request).await });
 }
 
 impl Monitor {
     /// Polls the tail with this name on all nodes. Without a name, returns the recent failures.
     pub(crate) async fn tail(&self, tail: Option<String>, filter: Filter, has_query: bool) -> LiveRequests {
-        let question = Question { tail, filter, has_query };
-        let answers = calls::ask_all::<Answer>(&self.store, TOPIC, &question, calls::TIMEOUT).await;
+        let request = TailRequest { tail, filter, has_query };
+        let answers = calls::ask_all::<TailResponse>(&self.store, TOPIC, &request, calls::TIMEOUT).await;
         let mut all = LiveRequests { requests: Vec::new(), dropped: 0, started: false, nodes: answers.coverage() };
         for (_, answer) in answers.answered {
             all.requests.extend(answer.requests);
@@ -56,12 +56,12 @@ impl Monitor {
         all
     }
 
-    async fn own_tail(&self, question: Question) -> Answer {
+    async fn own_tail(&self, request: TailRequest) -> TailResponse {
         // The ID depends on the caller's scope, so that the name of somebody else's tail is of no use.
         let mut hasher = DefaultHasher::new();
-        question.hash(&mut hasher);
-        let id = question.tail.is_some().then(|| hasher.finish());
-        let mut batch = self.control.tail(id, &question.filter.compile(self.dashboard_rule.clone())).await;
+        request.hash(&mut hasher);
+        let id = request.tail.is_some().then(|| hasher.finish());
+        let mut batch = self.control.tail(id, &request.filter.compile(self.dashboard_rule.clone())).await;
         batch.requests.sort_by_key(|view| std::cmp::Reverse(view.time));
         if batch.is_start {
             let mut counts = [0; 2];
@@ -72,14 +72,14 @@ impl Monitor {
             });
         }
         let (node, total, mut bytes) = (Id::of(self.store.status().node_id), batch.requests.len(), 0);
-        let rows = batch.requests.into_iter().map(|view| row(view, &node, question.has_query));
+        let rows = batch.requests.into_iter().map(|view| row(view, &node, request.has_query));
         let requests: Vec<LiveRequest> = rows
             .take_while(|row| {
                 bytes += postcard::to_stdvec(row).map_or(0, |encoded| encoded.len());
                 bytes <= ANSWER_BYTES_MAX
             })
             .collect();
-        Answer { dropped: batch.dropped + (total - requests.len()) as u64, requests, is_start: batch.is_start }
+        TailResponse { dropped: batch.dropped + (total - requests.len()) as u64, requests, is_start: batch.is_start }
     }
 }
 

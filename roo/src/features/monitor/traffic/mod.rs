@@ -19,7 +19,7 @@ use self::coverage::Coverage;
 use self::history::{Batch, HOUR, History, ROUTE_STEP, TOTAL_STEP};
 use self::totals::Totals;
 use self::window::{Intervals, Window};
-use super::calls::{self, Answers, Node};
+use super::calls::{self, Node, NodeResponses};
 use super::{Monitor, Selection};
 use crate::metrics::Metrics;
 use crate::metrics::sampler::Sampler;
@@ -58,7 +58,7 @@ pub(crate) enum Ranking {
 }
 
 #[derive(Serialize, Deserialize)]
-struct Question {
+struct TrafficQuery {
     selections: Vec<Selection>,
     /// [`TOTAL_STEP`] for [`Selection::All`], or [`ROUTE_STEP`].
     step: u64,
@@ -102,7 +102,7 @@ impl Recorder {
         &self.history
     }
 
-    fn answer(&mut self, Question { selections, step, seconds }: &Question) -> Intervals {
+    fn answer(&mut self, TrafficQuery { selections, step, seconds }: &TrafficQuery) -> Intervals {
         let (history, now) = (self.current(), now().as_secs());
         let points = |selection| history.points(selection, *step, now.saturating_sub(*seconds));
         let is_complete = *step == TOTAL_STEP || history.is_complete();
@@ -112,7 +112,7 @@ impl Recorder {
 }
 
 pub(super) fn serve(monitor: &Arc<Monitor>) {
-    calls::serve(monitor, TOPIC, |monitor, question: Question| async move { monitor.traffic.lock().answer(&question) });
+    calls::serve(monitor, TOPIC, |monitor, query: TrafficQuery| async move { monitor.traffic.lock().answer(&query) });
     calls::serve(monitor, SCORES_TOPIC, |monitor, ranking: Ranking| async move {
         monitor.traffic.lock().current().scores(ranking, now().as_secs().saturating_sub(RECENT - 1))
     });
@@ -132,7 +132,7 @@ fn now() -> Duration {
     crate::store::clock::since_epoch()
 }
 
-pub(super) fn summed_scores(answers: Answers<HashMap<String, u64>>) -> HashMap<String, u64> {
+pub(super) fn summed_scores(answers: NodeResponses<HashMap<String, u64>>) -> HashMap<String, u64> {
     let mut scores = HashMap::<String, u64>::new();
     for (route, score) in answers.answered.into_iter().flat_map(|(_, scores)| scores) {
         let sum = scores.entry(route).or_default();
@@ -145,7 +145,8 @@ impl Monitor {
     /// The response of `/roo/v1/traffic`.
     pub(crate) async fn traffic(&self, selection: Selection) -> Traffic {
         let step = if selection == Selection::All { TOTAL_STEP } else { ROUTE_STEP };
-        let (window, answers) = self.ask_traffic(Question { selections: vec![selection], step, seconds: HOUR }).await;
+        let (window, answers) =
+            self.ask_traffic(TrafficQuery { selections: vec![selection], step, seconds: HOUR }).await;
         let nodes: Vec<&Intervals> = answers.answered.iter().map(|(_, intervals)| intervals).collect();
         let merged = window.merge(&nodes, 0);
         let series = window.series(&nodes, &merged);
@@ -171,7 +172,7 @@ impl Monitor {
     /// The recent totals and a sparkline for each rule, and the number of nodes that did not answer.
     pub(crate) async fn recent_traffic(&self, rules: &[String]) -> (Vec<RecentTraffic>, usize) {
         let selections = rules.iter().cloned().map(Selection::Rule).collect();
-        let (window, answers) = self.ask_traffic(Question { selections, step: ROUTE_STEP, seconds: SPARK }).await;
+        let (window, answers) = self.ask_traffic(TrafficQuery { selections, step: ROUTE_STEP, seconds: SPARK }).await;
         let nodes: Vec<&Intervals> = answers.answered.iter().map(|(_, intervals)| intervals).collect();
         let (spark_seconds, _) = window.coverage(&nodes);
         let row = |index| {
@@ -188,13 +189,13 @@ impl Monitor {
         summed_scores(self.scores_by_node(ranking).await)
     }
 
-    pub(super) async fn scores_by_node(&self, ranking: Ranking) -> Answers<HashMap<String, u64>> {
+    pub(super) async fn scores_by_node(&self, ranking: Ranking) -> NodeResponses<HashMap<String, u64>> {
         calls::ask_all(&self.store, SCORES_TOPIC, &ranking, calls::TIMEOUT).await
     }
 
-    async fn ask_traffic(&self, question: Question) -> (Window, Answers<Intervals>) {
-        let answers = calls::ask_all(&self.store, TOPIC, &question, calls::TIMEOUT).await;
-        let Question { step, seconds, .. } = question;
+    async fn ask_traffic(&self, query: TrafficQuery) -> (Window, NodeResponses<Intervals>) {
+        let answers = calls::ask_all(&self.store, TOPIC, &query, calls::TIMEOUT).await;
+        let TrafficQuery { step, seconds, .. } = query;
         (Window { now: now().as_secs(), step, len: (seconds / step) as usize }, answers)
     }
 }

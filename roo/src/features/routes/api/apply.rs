@@ -16,7 +16,7 @@ use crate::api::audit::Steps;
 use crate::api::entry::revision_header;
 use crate::api::{ApiError, InQuery, Json, Rights};
 use crate::features::routes::apply::model::{Applied, ApplyRequest, EntryKind};
-use crate::features::routes::apply::{self, Applier, Caller, Error, wanted};
+use crate::features::routes::apply::{self, Applier, Caller, Error, desired};
 use crate::features::routes::history::Author;
 use crate::features::routes::{Writer, web_root};
 use crate::input::json;
@@ -108,7 +108,7 @@ impl ApiCaller {
     fn parse(&self, body: &[u8]) -> Result<ApplyRequest, ApiError> {
         let request: ApplyRequest = json::parse_large(body, VALUES_MAX)
             .map_err(|error| ApiError::bad_request("bad-apply", format!("invalid request: {error}")))?;
-        for key in wanted::keys_of(&request) {
+        for key in desired::keys_of(&request) {
             self.rights.check_write(key.as_str())?;
             self.rights.check_read(key.as_str())?;
         }

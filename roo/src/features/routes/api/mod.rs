@@ -16,11 +16,11 @@ use roo_proxy::Control;
 use crate::api::methods::{get, post, put};
 use crate::api::{Api, Endpoints, api_state};
 use crate::context::Context;
-use crate::features::routes::RouteBook;
+use crate::features::routes::RouteCache;
 
-api_state!(RoutesApi { routes: RouteBook, control: Control });
+api_state!(RoutesApi { routes: RouteCache, control: Control });
 
-pub(crate) fn state(api: &Arc<Api>, context: &Context<'_>, routes: &RouteBook) -> Arc<RoutesApi> {
+pub(crate) fn state(api: &Arc<Api>, context: &Context<'_>, routes: &RouteCache) -> Arc<RoutesApi> {
     Arc::new(RoutesApi { api: api.clone(), routes: routes.clone(), control: context.control.clone() })
 }
 

@@ -197,7 +197,7 @@ fn written(
     let mut warnings = policy.map(|policy| value_warnings(state, name, policy)).unwrap_or_default();
     warnings.extend(route_warnings(state, rights, &users));
     let opened = effects(&before.table, state, rights).into_iter().filter(|(_, it)| !matches!(it, Effect::Closed(_)));
-    warnings.extend(opened.map(|(rule, effect)| format!("route {rule} {}", effect.as_done())));
+    warnings.extend(opened.map(|(rule, effect)| format!("route {rule} {}", effect.describe_applied())));
     PolicyChanged { written: Written::new(revision, warnings), used_by: users.len() }
 }
 

@@ -30,7 +30,7 @@ impl Node {
         let dir = tempfile::tempdir().unwrap();
         let store = testing::start(dir.path(), Secret::from_text("a secret that tests share").unwrap()).await;
         let vault = Arc::new(Vault::new(store.clone(), None, false));
-        Self { applier: Applier { store, vault, routes: RouteBook::detached(), store_bytes: 1 << 30 }, _dir: dir }
+        Self { applier: Applier { store, vault, routes: RouteCache::detached(), store_bytes: 1 << 30 }, _dir: dir }
     }
 
     async fn apply(&self, file: &Value, yes: bool) -> Result<Applied, Error> {

@@ -16,8 +16,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
+use super::desired::DesiredState;
 use super::plan::put;
-use super::wanted::Wanted;
 use super::write::unchanged;
 use super::{Applier, Caller, Error};
 use crate::context::Context;
@@ -25,7 +25,7 @@ use crate::context::problems::{Problem, Problems};
 use crate::features::routes::apply::model::{Applied, ApplyRequest};
 use crate::features::routes::file::{self, RouteFile};
 use crate::features::routes::history::{self, Author};
-use crate::features::routes::{RouteBook, Writer};
+use crate::features::routes::{RouteCache, Writer};
 use crate::process::essential;
 use crate::store::keys;
 use crate::task::spawn_blocking;
@@ -45,11 +45,11 @@ pub(crate) fn check(path: &Path) -> Result<(), String> {
         return Err("standard input cannot be followed; name a file or a directory".to_owned());
     }
     let file = RouteFile::load(&[path.to_owned()])?;
-    Wanted::parse(&file.request()).map(drop).map_err(|problems| file.describe(&problems))
+    DesiredState::parse(&file.request()).map(drop).map_err(|problems| file.describe(&problems))
 }
 
 /// The file is not applied while `awaits_restore`, since a restore refuses a cluster that has routes.
-pub(crate) fn start(context: &Context<'_>, routes: &RouteBook, awaits_restore: fn() -> bool) {
+pub(crate) fn start(context: &Context<'_>, routes: &RouteCache, awaits_restore: fn() -> bool) {
     let Some(path) = context.config.apply.clone() else { return };
     let (store, vault, store_bytes) = (context.store.clone(), context.vault.clone(), context.config.store_bytes);
     let applier = Applier { store, vault, routes: routes.clone(), store_bytes };

@@ -5,13 +5,13 @@
 #[cfg(test)]
 mod apply_test;
 mod current;
+pub(crate) mod desired;
 pub(crate) mod diff;
 mod export;
 pub(crate) mod follow;
 pub(crate) mod model;
 mod numbered;
 mod plan;
-pub(crate) mod wanted;
 mod write;
 
 use std::sync::Arc;
@@ -24,7 +24,7 @@ use self::current::Current;
 use self::plan::Plan;
 use super::history::Author;
 use super::prepare::Refusal;
-use super::{RouteBook, Writer};
+use super::{RouteCache, Writer};
 use crate::features::routes::apply::model::{Applied, ApplyRequest, EntryProblem};
 use crate::input::quote;
 use crate::model::OK;
@@ -45,7 +45,7 @@ const PLANS_MAX: usize = 10;
 pub(crate) struct Applier {
     pub(crate) store: Store,
     pub(crate) vault: Arc<Vault>,
-    pub(crate) routes: RouteBook,
+    pub(crate) routes: RouteCache,
     /// `--store-bytes`.
     pub(crate) store_bytes: usize,
 }

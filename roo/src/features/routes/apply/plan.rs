@@ -8,7 +8,7 @@ use roo_proxy::{RouteDocument, RouteTable, RuleKey, fields};
 use serde_json::Value;
 
 use super::current::{Current, Owner};
-use super::wanted::{self, Wanted};
+use super::desired::{self, DesiredState};
 use super::{Caller, Error, SOURCE_PREFIX, diff, numbered};
 use crate::features::routes::apply::model::EntryKind::{Policy, Route};
 use crate::features::routes::apply::model::{ApplyRequest, EntryChange, EntryKind, EntryProblem};
@@ -71,7 +71,7 @@ pub(super) fn plan(
     state: State,
     caller: &dyn Caller,
 ) -> Result<Plan, Error> {
-    let wanted = Wanted::parse_for(caller.writer(), request, Some(&|key| current.document(key)))?;
+    let desired = DesiredState::parse_for(caller.writer(), request, Some(&|key| current.document(key)))?;
     let policies: Policies =
         current.policies.keys().filter_map(|name| Some((name.clone(), current.policy(name)?))).collect();
     let mut planner = Planner {
@@ -90,10 +90,10 @@ pub(super) fn plan(
         manual: 0,
         plan: Plan::default(),
     };
-    let remaining = planner.prune_routes(&wanted);
-    planner.plan_policies(&wanted, &remaining)?;
-    let numbered = planner.numbered_losses(&wanted, &remaining);
-    for (key, (name, rule, route)) in wanted.routes {
+    let remaining = planner.prune_routes(&desired);
+    planner.plan_policies(&desired, &remaining)?;
+    let numbered = planner.numbered_losses(&desired, &remaining);
+    for (key, (name, rule, route)) in desired.routes {
         planner.plan_route(key, name, rule, route)?;
     }
     let by_key = planner.lost.drain(..).filter(|(rule, _)| !numbered.contains_key(&numbered::group(rule)));
@@ -104,9 +104,9 @@ pub(super) fn plan(
 
 impl Planner<'_> {
     /// Returns the keys of the routes that are not listed and stay.
-    fn prune_routes(&mut self, wanted: &Wanted<'_>) -> Vec<Key> {
+    fn prune_routes(&mut self, desired: &DesiredState<'_>) -> Vec<Key> {
         let (current, mut remaining) = (self.current, Vec::new());
-        for (key, entry) in current.routes.iter().filter(|(key, _)| !wanted.routes.contains_key(*key)) {
+        for (key, entry) in current.routes.iter().filter(|(key, _)| !desired.routes.contains_key(*key)) {
             let rule = self.is_pruned(key, || Owner::of_route(entry)).then(|| keys::rule_of(key.as_str())).flatten();
             let Some(rule) = rule else {
                 remaining.push(key.clone());
@@ -123,8 +123,8 @@ impl Planner<'_> {
     }
 
     /// By [`numbered::group`], for the groups in which the set has numbered rules, and whose rules the caller can all read.
-    fn numbered_losses(&self, wanted: &Wanted<'_>, remaining: &[Key]) -> BTreeMap<RuleKey, Vec<String>> {
-        let own = wanted.routes.values().map(|(_, rule, _)| rule).chain(self.rules.iter().map(|(rule, _)| rule));
+    fn numbered_losses(&self, desired: &DesiredState<'_>, remaining: &[Key]) -> BTreeMap<RuleKey, Vec<String>> {
+        let own = desired.routes.values().map(|(_, rule, _)| rule).chain(self.rules.iter().map(|(rule, _)| rule));
         let groups = own.filter(|rule| numbered::is_numbered(rule)).map(numbered::group);
         let mut groups: BTreeMap<_, [numbered::Rules; 2]> = groups.map(|group| (group, Default::default())).collect();
         if groups.is_empty() {
@@ -132,10 +132,10 @@ impl Planner<'_> {
         }
         let stored = |key: &Key| self.current.route(key).filter(|_| self.caller.may_read(key));
         let before = self.current.routes.keys().map(|key| (0, key));
-        for (version, key) in before.chain(wanted.routes.keys().chain(remaining).map(|key| (1, key))) {
+        for (version, key) in before.chain(desired.routes.keys().chain(remaining).map(|key| (1, key))) {
             let Some(rule) = keys::rule_of(key.as_str()) else { continue };
             let Some(rules) = groups.get_mut(&numbered::group(&rule)) else { continue };
-            let listed = wanted.routes.get(key).filter(|_| version == 1).map(|(.., prepared)| prepared.route.clone());
+            let listed = desired.routes.get(key).filter(|_| version == 1).map(|(.., prepared)| prepared.route.clone());
             let policies = [&self.policies_before, &self.policies_after][version];
             match listed.or_else(|| stored(key)).and_then(|route| route.with_policies(|name| policies.get(name)).ok()) {
                 Some(route) => drop(rules[version].insert(rule, value::document(&route))),
@@ -155,13 +155,13 @@ impl Planner<'_> {
         is_own && self.request.prune
     }
 
-    fn plan_policies(&mut self, wanted: &Wanted<'_>, remaining: &[Key]) -> Result<(), Error> {
+    fn plan_policies(&mut self, desired: &DesiredState<'_>, remaining: &[Key]) -> Result<(), Error> {
         let current = self.current;
         let others = std::cell::LazyCell::new(|| count_users(remaining.iter().filter_map(|key| current.route(key))));
         let listed =
-            std::cell::LazyCell::new(|| count_users(wanted.routes.values().map(|(.., prepared)| &prepared.route)));
+            std::cell::LazyCell::new(|| count_users(desired.routes.values().map(|(.., prepared)| &prepared.route)));
         let users = |counts: &BTreeMap<PolicyName, usize>, name: &PolicyName| counts.get(name).copied().unwrap_or(0);
-        for (name, (written, policy)) in &wanted.policies {
+        for (name, (written, policy)) in &desired.policies {
             let (key, seen) = (keys::policy(name), current.policies.get(name).map(|entry| entry.mod_revision));
             let before = self.policies_before.get(name).cloned();
             let owner = seen.map(|_| current.policy_owner(name));
@@ -170,7 +170,7 @@ impl Planner<'_> {
             if let Err(invalid) =
                 routes::check_policy_size(policy, before.as_ref(), users(&others, name) + users(&listed, name))
             {
-                self.conflicts.push(wanted::problem(Policy, written, invalid));
+                self.conflicts.push(desired::problem(Policy, written, invalid));
             }
             let (old, new) = (current.document(&key), value::policy_document(policy));
             // Listed routes are compared with their policies merged in.
@@ -190,7 +190,7 @@ impl Planner<'_> {
             let stored = StoredPolicy { revision: seen.unwrap_or(Revision(0)), parsed: Ok(policy.clone()) };
             self.state.policies.insert_mut(name.clone(), stored);
         }
-        for (name, entry) in current.policies.iter().filter(|(name, _)| !wanted.policies.contains_key(*name)) {
+        for (name, entry) in current.policies.iter().filter(|(name, _)| !desired.policies.contains_key(*name)) {
             let key = keys::policy(name);
             if !self.is_pruned(&key, || current.policy_owner(name)) {
                 continue;
@@ -212,7 +212,7 @@ impl Planner<'_> {
             if let Err(invalid) = routes::check_policy_users(name, policy, after)
                 && after > self.state.users(name).len()
             {
-                return Err(Error::Invalid(vec![wanted::problem(Policy, name.as_str(), invalid)]));
+                return Err(Error::Invalid(vec![desired::problem(Policy, name.as_str(), invalid)]));
             }
         }
         Ok(())

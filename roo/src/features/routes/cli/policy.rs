@@ -145,7 +145,7 @@ async fn add(client: &ClientArgs, args: &AddArgs) -> Result<(), Failure> {
     let action = if stored.is_some() { "replaced" } else { "added" };
     client.done(&response, format_args!("{action} policy {name} (used by {})", output::counted(routes, "route")))?;
     new.iter().flat_map(|new| old.differences_in(new)).for_each(|line| client.report(line));
-    lost.iter().for_each(|lost| output::warn(format_args!("policy {name} {}", lost.as_done())));
+    lost.iter().for_each(|lost| output::warn(format_args!("policy {name} {}", lost.describe_applied())));
     print_warnings(&response);
     Ok(())
 }

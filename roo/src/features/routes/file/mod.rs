@@ -42,8 +42,8 @@ struct Entry {
     lines: BTreeMap<String, usize>,
 }
 
-/// A line and what is wrong in it.
-type Fault = (usize, String);
+/// A line number and an error message.
+type LineError = (usize, String);
 
 /// The text of a file, and its name for messages.
 pub(crate) struct Source {
@@ -153,7 +153,7 @@ impl RouteFile {
         lines.into_iter().map(line).collect::<Vec<_>>().join("\n")
     }
 
-    fn add(&mut self, file: &str, root: &Node, variables: &mut Variables, faults: &mut Vec<Fault>) {
+    fn add(&mut self, file: &str, root: &Node, variables: &mut Variables, faults: &mut Vec<LineError>) {
         if let Some(entries) = shown::entries(root) {
             self.has_section |= !entries.is_empty();
             for (kind, name, node) in entries {
@@ -184,9 +184,9 @@ impl RouteFile {
         name: String,
         node: &Node,
         variables: Option<&mut Variables>,
-    ) -> Result<(), Fault> {
+    ) -> Result<(), LineError> {
         let entries = if kind == EntryKind::Route { &mut self.routes } else { &mut self.policies };
-        let fault = |(line, fault): Fault| (line, format!("{kind} {}: {fault}", quote(&name)));
+        let fault = |(line, fault): LineError| (line, format!("{kind} {}: {fault}", quote(&name)));
         if let Some(first) = entries.get(&name) {
             let place = format!("{}, line {}", first.file, first.lines[""]);
             return Err(fault((node.key_line, format!("it is also in {place}; keep one"))));
@@ -229,7 +229,7 @@ struct Converter<'a> {
 }
 
 impl Converter<'_> {
-    fn value(&mut self, node: &Node, path: &str) -> Result<Value, Fault> {
+    fn value(&mut self, node: &Node, path: &str) -> Result<Value, LineError> {
         check_tag(node)?;
         Ok(match &node.value {
             yaml::Value::Null => Value::Null,
@@ -257,7 +257,7 @@ impl Converter<'_> {
         })
     }
 
-    fn child(&mut self, node: &Node, path: String, line: usize) -> Result<Value, Fault> {
+    fn child(&mut self, node: &Node, path: String, line: usize) -> Result<Value, LineError> {
         // Aliases can repeat a long key many times.
         if path.len() > PATH_BYTES_MAX {
             return Err((line, format!("the key {} is longer than {PATH_BYTES_MAX} bytes", quote(&path))));
@@ -271,7 +271,7 @@ impl Converter<'_> {
 const PATH_BYTES_MAX: usize = 1024;
 
 /// Refuses what would be dropped silently. An empty value passes.
-fn check_mapping(node: &Node, what: &str) -> Result<(), Fault> {
+fn check_mapping(node: &Node, what: &str) -> Result<(), LineError> {
     check_tag(node)?;
     match &node.value {
         yaml::Value::Null => Ok(()),
@@ -284,7 +284,7 @@ fn check_mapping(node: &Node, what: &str) -> Result<(), Fault> {
     }
 }
 
-fn check_tag(node: &Node) -> Result<(), Fault> {
+fn check_tag(node: &Node) -> Result<(), LineError> {
     let fault = "YAML tags such as `!env` are not supported; write ${NAME} for a variable, or quote a leading `!`";
     if node.has_custom_tag { Err((node.line, fault.to_owned())) } else { Ok(()) }
 }

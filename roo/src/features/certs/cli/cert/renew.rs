@@ -50,7 +50,7 @@ pub(super) async fn renew(client: &ClientArgs, args: &Renew) -> Result<(), Failu
     let done = wait(client, &args.name, &before, |now| replacement(&before, now).is_some()).await?;
     client.print(&done, |CertificateDetails { summary: now, .. }| {
         if let Some(Issued { serial, not_after, .. }) = &now.issued {
-            say(&format!("renewed: {}, serial {serial}, until {not_after}", now.name));
+            print_line(&format!("renewed: {}, serial {serial}, until {not_after}", now.name));
         }
     });
     Ok(())
@@ -69,9 +69,9 @@ pub(super) async fn revoke(client: &ClientArgs, args: &Revoke) -> Result<(), Fai
         serial(now) != serial(&before) || now.issued.as_ref().is_some_and(is_final)
     };
     client.print(&wait(client, &args.name, &before, revoked).await?, |done| {
-        say(&format!("revoked: {}, serial {}", before.name, serial(&before).unwrap_or_default()));
+        print_line(&format!("revoked: {}, serial {}", before.name, serial(&before).unwrap_or_default()));
         if let Some(Issued { serial, not_after, .. }) = replacement(&before, &done.summary) {
-            say(&format!("replacement: serial {serial}, until {not_after}"));
+            print_line(&format!("replacement: serial {serial}, until {not_after}"));
         }
     });
     Ok(())
@@ -121,6 +121,6 @@ async fn wait(
     tokio::time::timeout(Duration::from_secs(client.timeout), looking).await.unwrap_or_else(late)
 }
 
-fn say(line: &str) {
+fn print_line(line: &str) {
     println!("{}", output::printable(line));
 }

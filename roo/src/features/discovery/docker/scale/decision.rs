@@ -32,8 +32,9 @@ pub(super) struct Sample {
     pub(super) is_slow: bool,
 }
 
+/// The state and load of a service, from which the scaler decides.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Situation<'a> {
+pub(super) struct ScalerInput<'a> {
     pub(super) replicas: u32,
     pub(super) running: u32,
     /// It was used since it was stopped.
@@ -67,51 +68,51 @@ pub(super) struct Decision {
 }
 
 /// The change to make now, if any.
-pub(super) fn decide(limits: &Limits, now: &Situation<'_>) -> Option<Decision> {
-    let to = |replicas: u32, cause| (replicas != now.replicas).then_some(Decision { replicas, cause });
-    if now.replicas == 0 && now.is_demanded {
+pub(super) fn decide(limits: &Limits, input: &ScalerInput<'_>) -> Option<Decision> {
+    let to = |replicas: u32, cause| (replicas != input.replicas).then_some(Decision { replicas, cause });
+    if input.replicas == 0 && input.is_demanded {
         return to(limits.min.max(1).min(limits.max), Cause::Request);
     }
-    if now.unchanged_for < SETTLE {
+    if input.unchanged_for < SETTLE {
         return None;
     }
-    if !(limits.min..=limits.max).contains(&now.replicas) {
-        return to(now.replicas.clamp(limits.min, limits.max), Cause::Range);
+    if !(limits.min..=limits.max).contains(&input.replicas) {
+        return to(input.replicas.clamp(limits.min, limits.max), Cause::Range);
     }
-    if now.replicas == 0 {
+    if input.replicas == 0 {
         return None;
     }
-    if limits.min == 0 && now.unused_for >= limits.idle {
+    if limits.min == 0 && input.unused_for >= limits.idle {
         return to(0, Cause::Idle(limits.idle));
     }
-    if limits.min == 0 && now.has_exited {
+    if limits.min == 0 && input.has_exited {
         return to(0, Cause::Exited);
     }
-    let recent = now.samples.last_chunk::<SMOOTHING>()?;
+    let recent = input.samples.last_chunk::<SMOOTHING>()?;
     let load = median(recent);
     let needed = u32::try_from(load.div_ceil(limits.target.into())).unwrap_or(u32::MAX);
-    if needed > now.replicas {
+    if needed > input.replicas {
         return to(needed.min(limits.max), Cause::Load(load));
     }
     if is_slow(recent) {
-        let has_had_effect = now.running >= now.replicas && now.unchanged_for >= SLOW_STEP;
-        return to((now.replicas + u32::from(has_had_effect)).min(limits.max), Cause::Latency);
+        let has_had_effect = input.running >= input.replicas && input.unchanged_for >= SLOW_STEP;
+        return to((input.replicas + u32::from(has_had_effect)).min(limits.max), Cause::Latency);
     }
-    let peak = peak_if_low(limits, now)?;
-    to((now.replicas - 1).max(limits.min).max(1), Cause::LowLoad(peak))
+    let peak = peak_if_low(limits, input)?;
+    to((input.replicas - 1).max(limits.min).max(1), Cause::LowLoad(peak))
 }
 
 /// The highest load of the window, if one replica less would have carried it easily.
-fn peak_if_low(limits: &Limits, now: &Situation<'_>) -> Option<u64> {
+fn peak_if_low(limits: &Limits, input: &ScalerInput<'_>) -> Option<u64> {
     let window = limits.idle.min(DOWN_WINDOW_MAX);
     // Requests in flight do not show whether a replica that was added for latency is still needed.
-    if now.unchanged_for < window / 4 || now.since_slow_step.is_some_and(|since| since < limits.idle) {
+    if input.unchanged_for < window / 4 || input.since_slow_step.is_some_and(|since| since < limits.idle) {
         return None;
     }
     let count = usize::try_from(window.as_secs()).ok()?.max(SMOOTHING);
-    let mut periods = now.samples[now.samples.len().checked_sub(count)?..].windows(SMOOTHING);
+    let mut periods = input.samples[input.samples.len().checked_sub(count)?..].windows(SMOOTHING);
     let peak = periods.clone().map(median).max()?;
-    let capacity = u64::from(now.replicas - 1) * u64::from(limits.target) * DOWN_PERCENT / 100;
+    let capacity = u64::from(input.replicas - 1) * u64::from(limits.target) * DOWN_PERCENT / 100;
     (peak <= capacity && !periods.any(is_slow)).then_some(peak)
 }
 

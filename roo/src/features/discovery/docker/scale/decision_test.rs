@@ -24,7 +24,7 @@ fn replay(limits: Limits, mut replicas: u32, shape: &[u64], fast_from: u32) -> V
         let in_flight = if running == 0 { 0 } else { *load };
         samples.push(Sample { in_flight, is_slow: in_flight > 0 && running < fast_from });
         let since = |then: u64| Duration::from_secs(second - then);
-        let situation = Situation {
+        let input = ScalerInput {
             replicas,
             running,
             is_demanded: *load > 0,
@@ -34,7 +34,7 @@ fn replay(limits: Limits, mut replicas: u32, shape: &[u64], fast_from: u32) -> V
             unchanged_for: since(changed),
             since_slow_step: slow_step.map(since),
         };
-        if let Some(decision) = decide(&limits, &situation) {
+        if let Some(decision) = decide(&limits, &input) {
             (replicas, changed) = (decision.replicas, second);
             slow_step = (decision.cause == Cause::Latency).then_some(second).or(slow_step);
             changes.push((second, replicas));

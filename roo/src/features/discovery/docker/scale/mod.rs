@@ -1,16 +1,16 @@
 //! Scale to zero and autoscaling, for services with the label `roo.scale`.
 //!
 //! The node that holds the Swarm lock runs the [`Scaler`] of Swarm services, and each node runs one for its own containers.
-//! Every second a scaler sends the status of its services to the [`Board`] of all nodes, which respond with their usage. A
-//! node that holds a request asks for such a round at once. Nothing is stored.
+//! Every second a scaler sends the status of its services to the [`ScalerStatus`] of all nodes, which respond with
+//! their usage. A node that holds a request asks for such a round at once. Nothing is stored.
 //!
 //! To scale to 0, a scaler first announces that requests must be held. It stops the service only if the responses to that
 //! very announcement show no use.
 
 mod actions;
-mod board;
 mod decision;
 mod scaler;
+mod scaler_status;
 mod service;
 mod settings;
 mod startup;
@@ -23,30 +23,30 @@ use roo_kv::Store;
 use roo_proxy::Control;
 use tokio_util::sync::CancellationToken;
 
-use super::{SwarmBook, instances};
+use super::{SwarmState, instances};
 use crate::config::DockerAt;
 use crate::process::essential;
-pub(crate) use board::{Board, Status};
 use scaler::{Kind, Scaler};
+pub(crate) use scaler_status::{ScalerStatus, Status};
 pub(super) use settings::warnings;
 
 /// Follows the scalers of the cluster, and runs this node's own if it watches Docker.
 pub(crate) fn start(
     store: &Store,
     control: &Control,
-    swarm: Option<&SwarmBook>,
+    swarm: Option<&SwarmState>,
     docker: &DockerAt,
     shutdown: &CancellationToken,
-) -> Board {
-    let board = Board::start(store, control.clone(), swarm.map(SwarmBook::services), shutdown.clone());
+) -> ScalerStatus {
+    let scaler_status = ScalerStatus::start(store, control.clone(), swarm.map(SwarmState::services), shutdown.clone());
     if let Some(swarm) = swarm {
         let scaling = Scaling::new(docker.host.clone(), docker.tls.clone());
         for (kind, snapshots) in [(Kind::Swarm, swarm.services()), (Kind::Containers, swarm.containers())] {
-            let scaler = Scaler::new(kind, store.clone(), board.clone(), scaling.clone(), snapshots);
+            let scaler = Scaler::new(kind, store.clone(), scaler_status.clone(), scaling.clone(), snapshots);
             essential::spawn(shutdown.clone().run_until_cancelled_owned(scaler.run()));
         }
     }
-    board
+    scaler_status
 }
 
 /// The scaled service behind a destination URL.

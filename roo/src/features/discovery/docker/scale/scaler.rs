@@ -13,8 +13,8 @@ use tokio::time::{Instant, MissedTickBehavior, sleep};
 
 use super::super::writer;
 use super::actions::scale_containers;
-use super::board::{ANNOUNCE, Announcement, Board, CALL_TIMEOUT, Status};
 use super::decision::Decision;
+use super::scaler_status::{ANNOUNCE, Announcement, CALL_TIMEOUT, ScalerStatus, Status};
 use super::service::Tracked;
 use super::settings;
 use super::startup::Startup;
@@ -37,7 +37,7 @@ pub(super) enum Kind {
 pub(super) struct Scaler {
     kind: Kind,
     store: Store,
-    board: Board,
+    scaler_status: ScalerStatus,
     scaling: Scaling,
     snapshots: watch::Receiver<Arc<Snapshot>>,
     /// By name in lower case.
@@ -51,16 +51,16 @@ impl Scaler {
     pub(super) fn new(
         kind: Kind,
         store: Store,
-        board: Board,
+        scaler_status: ScalerStatus,
         scaling: Scaling,
         snapshots: watch::Receiver<Arc<Snapshot>>,
     ) -> Self {
         let (services, meter, calls) = (BTreeMap::new(), Meter::default(), JoinSet::new());
-        Self { kind, store, board, scaling, snapshots, services, meter, calls, has_reported_read_only: false }
+        Self { kind, store, scaler_status, scaling, snapshots, services, meter, calls, has_reported_read_only: false }
     }
 
     pub(super) async fn run(mut self) {
-        let mut wakes = self.board.wakes();
+        let mut wakes = self.scaler_status.wakes();
         let mut samples = tokio::time::interval(SAMPLE_INTERVAL);
         samples.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut is_due = false;
@@ -126,9 +126,9 @@ impl Scaler {
             let name = service.name.to_ascii_lowercase();
             let mut tracked = before.remove(&name).unwrap_or_else(|| Tracked::new(service, scale, now));
             tracked.observe(service, scale, now, || {
-                let board = self.board.clone();
+                let scaler_status = self.scaler_status.clone();
                 Startup::begin(service.id.clone(), self.snapshots.clone(), settings::timeout(scale), move || {
-                    board.wake()
+                    scaler_status.wake()
                 })
             });
             self.services.insert(name, tracked);
@@ -149,7 +149,7 @@ impl Scaler {
             let response = response.inspect_err(|error| tracing::debug!(%node, %error, "no usage report for scaling"));
             reports.push((node, response.ok().and_then(|report| serde_json::from_slice(&report).ok())));
         }
-        self.meter.add_up(&reports, &self.board.services())
+        self.meter.add_up(&reports, &self.scaler_status.services())
     }
 
     fn begin(&mut self, name: String, decision: Decision) {

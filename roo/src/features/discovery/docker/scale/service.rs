@@ -5,8 +5,8 @@ use std::time::Duration;
 use roo_docker::{Outage, Scale, ScaleError, Service, TaskState};
 use tokio::time::Instant;
 
-use super::board::Status;
-use super::decision::{Cause, DOWN_WINDOW_MAX, Decision, Limits, Sample, Situation, decide};
+use super::decision::{Cause, DOWN_WINDOW_MAX, Decision, Limits, Sample, ScalerInput, decide};
+use super::scaler_status::Status;
 use super::settings;
 use super::startup::Startup;
 use super::usage::Usage;
@@ -131,7 +131,7 @@ impl Tracked {
             return None;
         }
         let Scale { min, max, target, replicas, .. } = self.scale;
-        let situation = Situation {
+        let input = ScalerInput {
             replicas,
             running: self.running(),
             is_demanded: self.is_demanded,
@@ -141,7 +141,7 @@ impl Tracked {
             unchanged_for: now - self.changed_at,
             since_slow_step: self.slow_step_at.map(|at| now - at),
         };
-        let decision = decide(&Limits { min, max, target, idle: settings::idle(&self.scale) }, &situation)?;
+        let decision = decide(&Limits { min, max, target, idle: settings::idle(&self.scale) }, &input)?;
         if decision.replicas < replicas && !may_scale_down {
             return None;
         }

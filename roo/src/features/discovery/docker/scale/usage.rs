@@ -6,7 +6,7 @@ use std::time::Duration;
 use roo_kv::NodeId;
 use tokio::time::Instant;
 
-use super::board::{Report, Status};
+use super::scaler_status::{Report, Status};
 
 /// A node that does not respond may be serving requests, so it prevents scaling down for this long.
 const SILENCE_MAX: Duration = Duration::from_secs(30);

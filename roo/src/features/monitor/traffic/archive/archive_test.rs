@@ -27,11 +27,11 @@ fn figures(routes: impl IntoIterator<Item = (impl ToString, u64)>) -> Interval<'
     interval
 }
 
-fn ask(files: &Files, scope: Selection, seconds: u64) -> Answer {
+fn ask(files: &Files, scope: Selection, seconds: u64) -> QueryResult {
     Query { scope, target: None, seconds }.run(files, Unsaved::default(), NOW)
 }
 
-fn requests(answer: &Answer) -> Vec<u64> {
+fn requests(answer: &QueryResult) -> Vec<u64> {
     answer.intervals.points[0].iter().map(|(_, totals)| totals.requests()).collect()
 }
 

@@ -19,8 +19,8 @@ use tokio::time::sleep;
 use self::files::{Files, RESOLUTIONS, Resolution};
 use self::interval::{Interval, Row};
 pub(crate) use self::problems::is_ongoing;
-use self::query::Answer;
 pub(crate) use self::query::Query;
+use self::query::QueryResult;
 use super::history::Batch;
 use super::now;
 use super::totals::Totals;
@@ -33,7 +33,7 @@ use crate::input::{duration, quote};
 use crate::store::{disk_reserve, free_bytes};
 use crate::task::spawn_blocking;
 
-/// The question is a [`Query`], and the answer an [`Answer`].
+/// The request is a [`Query`], and the response a [`QueryResult`].
 const TOPIC: &str = "traffic-history/1";
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// Between writes, and between checks for problems.
@@ -142,7 +142,7 @@ impl Monitor {
 
     /// The response of `/roo/v1/traffic-history`.
     pub(crate) async fn traffic_history(&self, query: &Query) -> TrafficHistory {
-        let answers = calls::ask_all::<Answer>(&self.store, TOPIC, query, TIMEOUT).await;
+        let answers = calls::ask_all::<QueryResult>(&self.store, TOPIC, query, TIMEOUT).await;
         let all = || answers.answered.iter().map(|(_, answer)| answer);
         let (now, step) = (now().as_secs(), Resolution::covering(query.seconds).step);
         let window = Window { now, step, len: (now / step - now.saturating_sub(query.seconds) / step) as usize + 1 };

@@ -22,7 +22,7 @@ pub(crate) struct Query {
 }
 
 #[derive(Default, Serialize, Deserialize)]
-pub(super) struct Answer {
+pub(super) struct QueryResult {
     pub(super) intervals: Intervals,
     pub(super) routes: Vec<(String, Totals)>,
     pub(super) problems: Vec<PastProblem>,
@@ -30,7 +30,7 @@ pub(super) struct Answer {
 
 impl Query {
     /// Blocks. A file that cannot be read is a gap.
-    pub(super) fn run(&self, files: &Files, unsaved: Unsaved, now: u64) -> Answer {
+    pub(super) fn run(&self, files: &Files, unsaved: Unsaved, now: u64) -> QueryResult {
         let resolution = Resolution::covering(self.seconds);
         let first = resolution.start_of(now.saturating_sub(self.seconds.min(resolution.span)));
         let mut intervals = Intervals { now, is_complete: true, points: vec![Vec::new()], ..Intervals::default() };
@@ -59,7 +59,7 @@ impl Query {
             add(start, interval);
         }
         problems::join(&mut problems, PROBLEMS_MAX);
-        Answer { intervals, routes: busiest(routes), problems }
+        QueryResult { intervals, routes: busiest(routes), problems }
     }
 
     fn is_of_all(&self) -> bool {

@@ -19,8 +19,8 @@ use crate::cli::prompt::Consent;
 use crate::cli::response::{self, Response};
 use crate::cli::{cause, output, stdio};
 use crate::error::Failure;
+use crate::features::routes::apply::desired::DesiredState;
 use crate::features::routes::apply::model::{Applied, ApplyRequest, EntryProblem};
-use crate::features::routes::apply::wanted::Wanted;
 use crate::features::routes::file::{RouteFile, schema};
 use crate::model::{self, ErrorDetails};
 
@@ -172,7 +172,7 @@ async fn send(
         let body = response::body(&request);
         // The node would refuse a key in a CA file too, but the API may be plain HTTP.
         if str::from_utf8(&body).is_ok_and(|text| text.contains("PRIVATE KEY")) {
-            Wanted::parse(&request).map_err(|problems| Failure::Usage(refusal(&problems)))?;
+            DesiredState::parse(&request).map_err(|problems| Failure::Usage(refusal(&problems)))?;
         }
         let (head, body) = args.client.request(Method::POST, "/roo/v1/apply", body).await?;
         if head.status.is_success() {

@@ -8,7 +8,7 @@ use crate::cli::output::{self, counted};
 use crate::input::printable;
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Verdict {
+enum Fidelity {
     Same,
     /// It has only general differences.
     Similar,
@@ -36,14 +36,14 @@ impl Report {
             let (messages, others): (Vec<&String>, Vec<&String>) =
                 messages.iter().partition(|message| errors.contains(message) || warnings.contains(message));
             others.iter().for_each(|message| general.entry(*message).or_default().push(site));
-            let verdict = match messages.iter().any(|message| errors.contains(message)) {
-                true => Verdict::Closed,
-                false if !messages.is_empty() => Verdict::Differs,
-                false if others.is_empty() => Verdict::Same,
-                false => Verdict::Similar,
+            let fidelity = match messages.iter().any(|message| errors.contains(message)) {
+                true => Fidelity::Closed,
+                false if !messages.is_empty() => Fidelity::Differs,
+                false if others.is_empty() => Fidelity::Same,
+                false => Fidelity::Similar,
             };
-            counts[verdict as usize] += 1;
-            groups.entry((verdict, messages)).or_default().push(site);
+            counts[fidelity as usize] += 1;
+            groups.entry((fidelity, messages)).or_default().push(site);
         }
         let line = |message: &String| match (errors.contains(message), import.notes.contains(message)) {
             (true, _) => format!("  error: {}", printable(message)),
@@ -51,8 +51,12 @@ impl Report {
             _ => format!("  warning: {}", printable(message)),
         };
         let (mut lines, shown) = (Vec::new(), BTreeSet::from_iter(import.sites.values().flatten()));
-        for ((verdict, messages), sites) in groups {
-            lines.push(format!("{}: {}", ["same", "similar", "differs", "closed"][verdict as usize], sites.join(", ")));
+        for ((fidelity, messages), sites) in groups {
+            lines.push(format!(
+                "{}: {}",
+                ["same", "similar", "differs", "closed"][fidelity as usize],
+                sites.join(", ")
+            ));
             lines.extend(messages.into_iter().map(line));
         }
         let mut by_sites = BTreeMap::<String, Vec<&String>>::new();

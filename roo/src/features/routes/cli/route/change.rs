@@ -55,10 +55,13 @@ pub(crate) async fn write(
 pub(crate) fn print_warnings(response: &[u8]) {
     /// The field that several responses have.
     #[derive(serde::Deserialize)]
-    struct Warned {
+    struct ResponseWarnings {
         warnings: Vec<String>,
     }
-    serde_json::from_slice(response).into_iter().flat_map(|Warned { warnings }| warnings).for_each(output::warn);
+    serde_json::from_slice(response)
+        .into_iter()
+        .flat_map(|ResponseWarnings { warnings }| warnings)
+        .for_each(output::warn);
 }
 
 /// Keeps a private key in a route document from being sent. The node would refuse it, but the API may be plain HTTP.
@@ -127,7 +130,7 @@ impl Change {
                 client.report(format_args!("replaced route {rule} -> {}{}", new.target(), suffix(new)));
                 old.differences_in(new).iter().for_each(|line| client.report(line));
                 for lost in old.protections_lost_in(new) {
-                    output::warn(format_args!("route {rule} {}", lost.as_done()));
+                    output::warn(format_args!("route {rule} {}", lost.describe_applied()));
                 }
             }
             Kind::Remove(old) => client.report(format_args!("removed route {rule}{}", suffix(old))),

@@ -13,7 +13,7 @@ use crate::cli::client::{self, ClientArgs, escape};
 use crate::cli::prompt::Consent;
 use crate::cli::{cause, output};
 use crate::error::Failure;
-use crate::features::routes::apply::{SOURCE_PREFIX, wanted};
+use crate::features::routes::apply::{SOURCE_PREFIX, desired};
 use crate::features::routes::cli::{dry_run, entry};
 use crate::features::routes::file::typed;
 use crate::features::routes::model::Policy;
@@ -203,7 +203,7 @@ pub(crate) async fn edit(
         let mut edited = stored.clone();
         edits.iter().try_for_each(|edit| edit.apply(&mut edited, 0))?;
         if let (Target::Route(rule), Some(to)) = (target, edited.get_mut("to")) {
-            wanted::add_transport(rule, to);
+            desired::add_transport(rule, to);
         }
         let (old, new, body) = (target.document(&stored), target.document(&edited), edited.to_string());
         refuse_private_key(body.as_bytes())?;
@@ -234,7 +234,7 @@ pub(crate) async fn edit(
         }
         client.done(&response, format_args!("changed {target}"))?;
         old.differences_in(&new).iter().for_each(|line| client.report(line));
-        lost.iter().for_each(|lost| output::warn(format_args!("{target} {}", lost.as_done())));
+        lost.iter().for_each(|lost| output::warn(format_args!("{target} {}", lost.describe_applied())));
         if let Some(set) = source.strip_prefix(SOURCE_PREFIX) {
             output::warn(format_args!("{target} belongs to the set `{set}`; its next apply reverts this change"));
         }

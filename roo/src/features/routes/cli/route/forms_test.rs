@@ -12,7 +12,7 @@ use roo_proxy::fields::{self, Field, Kind};
 use serde_json::Value;
 
 use super::*;
-use crate::features::discovery::docker::{Held, SOURCE_PREFIX, Wishes};
+use crate::features::discovery::docker::{DesiredRules, SOURCE_PREFIX, StoredRules};
 use crate::features::routes::validate;
 
 const COMBINATIONS: usize = 100;
@@ -93,9 +93,13 @@ fn by_labels(document: &Value, transport: &str) -> RouteDocument {
     let described = Description { name: "web".to_owned(), service_labels: labels, ..Description::default() };
     let (services, problems) = read_labels(vec![described]);
     let snapshot = Snapshot { services, ..Snapshot::default() };
-    let wishes = Wishes::of(SOURCE_PREFIX, &snapshot, &Held::new());
-    assert!(problems.is_empty() && wishes.conflicts.is_empty(), "{document}: {problems:?} {:?}", wishes.conflicts);
-    let mut route = wishes.granted.into_values().next().unwrap().route;
+    let desired_rules = DesiredRules::of(SOURCE_PREFIX, &snapshot, &StoredRules::new());
+    assert!(
+        problems.is_empty() && desired_rules.conflicts.is_empty(),
+        "{document}: {problems:?} {:?}",
+        desired_rules.conflicts
+    );
+    let mut route = desired_rules.granted.into_values().next().unwrap().route;
     route.source = None;
     route
 }

@@ -28,7 +28,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(3);
 type Parameters = Vec<(String, String)>;
 
 /// Why a socket is closed.
-enum End {
+enum CloseReason {
     Closed,
     /// The client has not answered a ping, or read a message, for the TTL.
     Silent,
@@ -118,53 +118,58 @@ fn serve(
         let overflow = subscription.overflow.clone();
         let end = tokio::select! {
             biased;
-            () = overflow.cancelled() => End::Slow,
-            () = compat.shutdown.cancelled() => End::Stopping,
-            () = revoked => End::Revoked,
+            () = overflow.cancelled() => CloseReason::Slow,
+            () = compat.shutdown.cancelled() => CloseReason::Stopping,
+            () = revoked => CloseReason::Revoked,
             end = run(&mut socket, &mut subscription, &admission, ttl) => end,
         };
         drop(subscription);
         if let Some(held) = held {
             let change = audited("delete", held.id());
             match end {
-                End::Silent => held.expire(Duration::ZERO),
+                CloseReason::Silent => held.expire(Duration::ZERO),
                 _ => drop(held),
             }
             admission.audit(change, None).await;
         }
         let (code, reason) = match end {
-            End::Closed => (close_code::NORMAL, String::new()),
-            End::Silent => (close_code::POLICY, format!("no pong for {} s", ttl.as_secs())),
-            End::Slow => (close_code::AGAIN, "the subscriber is too slow; connect again".to_owned()),
-            End::Revoked => (close_code::POLICY, "the token was revoked or has expired".to_owned()),
-            End::Invalid(error) => (close_code::PROTOCOL, format!("invalid frame: {error}")),
-            End::Stopping => (close_code::AWAY, "the server is stopping".to_owned()),
+            CloseReason::Closed => (close_code::NORMAL, String::new()),
+            CloseReason::Silent => (close_code::POLICY, format!("no pong for {} s", ttl.as_secs())),
+            CloseReason::Slow => (close_code::AGAIN, "the subscriber is too slow; connect again".to_owned()),
+            CloseReason::Revoked => (close_code::POLICY, "the token was revoked or has expired".to_owned()),
+            CloseReason::Invalid(error) => (close_code::PROTOCOL, format!("invalid frame: {error}")),
+            CloseReason::Stopping => (close_code::AWAY, "the server is stopping".to_owned()),
         };
         socket::close(socket, code, &reason).await;
     })
 }
 
-async fn run(socket: &mut WebSocket, subscription: &mut Subscription, admission: &Admission, ttl: Duration) -> End {
+async fn run(
+    socket: &mut WebSocket,
+    subscription: &mut Subscription,
+    admission: &Admission,
+    ttl: Duration,
+) -> CloseReason {
     let (mut heard_at, mut pinged_at) = (Instant::now(), Instant::now());
     loop {
         let message = tokio::select! {
             // A pong that has arrived counts, also if this process was the one that was late.
             biased;
             received = socket.recv() => match received {
-                Some(Ok(Message::Close(_))) | None => return End::Closed,
-                Some(Err(error)) => return End::Invalid(error),
+                Some(Ok(Message::Close(_))) | None => return CloseReason::Closed,
+                Some(Err(error)) => return CloseReason::Invalid(error),
                 Some(Ok(_)) => {
                     heard_at = Instant::now();
                     // Pongs would pile up for a client that sends pings and does not read.
                     if timeout(ttl, socket.flush()).await.is_err() {
-                        return End::Silent;
+                        return CloseReason::Silent;
                     }
                     continue;
                 }
             },
             () = sleep_until(pinged_at + ttl / PINGS_PER_TTL) => {
                 if pinged_at > heard_at && heard_at.elapsed() >= ttl {
-                    return End::Silent;
+                    return CloseReason::Silent;
                 }
                 pinged_at = Instant::now();
                 Message::Ping(Bytes::new())
@@ -172,12 +177,12 @@ async fn run(socket: &mut WebSocket, subscription: &mut Subscription, admission:
             Some(shared) = subscription.notices.recv() => socket::shared_text(&shared, || wire::message(shared.notice())),
         };
         if !admission.is_valid() {
-            return End::Revoked;
+            return CloseReason::Revoked;
         }
         match timeout(ttl, socket.send(message)).await {
             Ok(Ok(())) => {}
-            Ok(Err(_)) => return End::Closed,
-            Err(_) => return End::Silent,
+            Ok(Err(_)) => return CloseReason::Closed,
+            Err(_) => return CloseReason::Silent,
         }
     }
 }

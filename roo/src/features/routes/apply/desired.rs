@@ -19,9 +19,9 @@ use crate::store::keys;
 /// For the compiled regular expressions of a whole set.
 const REGEX_BYTES_MAX: usize = 64 << 20;
 
-/// Valid entries, each with its name as it was written.
+/// The validated routes and policies of an apply, each with its name as it was written.
 #[derive(Default)]
-pub(crate) struct Wanted<'a> {
+pub(crate) struct DesiredState<'a> {
     pub(crate) routes: BTreeMap<Key, (&'a str, RuleKey, Prepared)>,
     pub(crate) policies: BTreeMap<PolicyName, (&'a str, NamedPolicy)>,
     regex_bytes: usize,
@@ -41,7 +41,7 @@ fn rule(name: &str) -> Result<RuleKey, Invalid> {
     RuleKey::parse_typed(name.strip_prefix(keys::ROUTE_PREFIX).unwrap_or(name), Scheme::Https).map_err(invalid)
 }
 
-impl<'a> Wanted<'a> {
+impl<'a> DesiredState<'a> {
     /// With the checks that need no node.
     pub(crate) fn parse(request: &'a ApplyRequest) -> Result<Self, Vec<EntryProblem>> {
         // An administrator gets no other error.
@@ -50,19 +50,19 @@ impl<'a> Wanted<'a> {
     }
 
     pub(super) fn parse_for(writer: Writer, request: &'a ApplyRequest, stored: Stored<'_>) -> Result<Self, Error> {
-        let (mut wanted, mut problems) = (Self::default(), Vec::new());
+        let (mut desired, mut problems) = (Self::default(), Vec::new());
         let policies = request.policies.iter().map(|entry| (Policy, entry));
         for (kind, (name, value)) in policies.chain(request.routes.iter().map(|entry| (Route, entry))) {
             let added = match kind {
-                Policy => wanted.add_policy(writer, name, value, stored),
-                Route => wanted.add_route(writer, name, value.clone(), stored),
+                Policy => desired.add_policy(writer, name, value, stored),
+                Route => desired.add_route(writer, name, value.clone(), stored),
             };
             match added {
                 Ok(()) => {}
                 Err(Refusal::Invalid(invalid)) => problems.push(problem(kind, name, invalid)),
                 Err(refusal) => return Err(Error::Refused(refusal)),
             }
-            if wanted.regex_bytes > REGEX_BYTES_MAX {
+            if desired.regex_bytes > REGEX_BYTES_MAX {
                 let limit = REGEX_BYTES_MAX >> 20;
                 let fix = "split the set, or use ASCII classes such as [0-9a-z_] instead of \\w";
                 let message =
@@ -74,7 +74,7 @@ impl<'a> Wanted<'a> {
                 break;
             }
         }
-        if problems.is_empty() { Ok(wanted) } else { Err(Error::Invalid(problems)) }
+        if problems.is_empty() { Ok(desired) } else { Err(Error::Invalid(problems)) }
     }
 
     fn add_policy(

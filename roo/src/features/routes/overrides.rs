@@ -5,22 +5,22 @@ use std::collections::{BTreeMap, BTreeSet};
 use roo_kv::Key;
 use roo_proxy::RouteDocument;
 
-use super::known::Known;
+use super::table_builder::TableBuilder;
 use crate::store::keys;
 
-/// By key. `None` removes a stored rule.
-pub(crate) type Unstored = BTreeMap<Key, Option<RouteDocument>>;
+/// Rules that replace the stored ones on this node, by key. `None` hides a stored rule.
+pub(crate) type LocalOverrides = BTreeMap<Key, Option<RouteDocument>>;
 
-impl Known {
-    /// Replaces all unstored rules. Returns whether the names have changed.
-    pub(super) fn set_unstored(&mut self, rules: Unstored) -> bool {
-        let before = std::mem::replace(&mut self.unstored, rules);
+impl TableBuilder {
+    /// Replaces all overrides. Returns whether the names have changed.
+    pub(super) fn set_overrides(&mut self, rules: LocalOverrides) -> bool {
+        let before = std::mem::replace(&mut self.overrides, rules);
         let is_changed = |key: &&Key| {
             let stored =
                 self.state.routes.get(*key).and_then(|stored| stored.parsed.as_ref().ok()).map(|(_, route)| route);
-            before.get(*key).map_or(stored, Option::as_ref) != self.unstored.get(*key).map_or(stored, Option::as_ref)
+            before.get(*key).map_or(stored, Option::as_ref) != self.overrides.get(*key).map_or(stored, Option::as_ref)
         };
-        let changed: BTreeSet<Key> = before.keys().chain(self.unstored.keys()).filter(is_changed).cloned().collect();
+        let changed: BTreeSet<Key> = before.keys().chain(self.overrides.keys()).filter(is_changed).cloned().collect();
         let mut origins = BTreeSet::new();
         for key in changed {
             let Some(rule) = keys::rule_of(key.as_str()) else { continue };

@@ -22,14 +22,24 @@ fn apply(store: &mut Store, services: &[(&str, &[&str])], lag: Option<&str>) -> 
     };
     let snapshot = Snapshot { services: read_labels(services.iter().map(describe).collect()).0, ..Snapshot::default() };
     let before = store.clone();
-    let held = before.iter().collect();
-    let mut wishes = Wishes::of(SOURCE_PREFIX, &snapshot, &held);
+    let stored_rules = before.iter().collect();
+    let mut desired_rules = DesiredRules::of(SOURCE_PREFIX, &snapshot, &stored_rules);
     if let Some(lag) = lag {
-        level::hold_back(&mut wishes, SOURCE_PREFIX, &held, &level::Lag { level: 1, reason: lag.to_owned() });
+        level::withhold_unsupported(
+            &mut desired_rules,
+            SOURCE_PREFIX,
+            &stored_rules,
+            &level::Lag { level: 1, reason: lag.to_owned() },
+        );
     }
-    store.retain(|key, route| wishes.keeps(key, service_of(SOURCE_PREFIX, route).unwrap()));
-    store.extend(wishes.granted.into_iter().map(|(key, wish)| (key, wish.route)));
-    wishes.conflicts.iter().chain(&wishes.warnings).map(|told| format!("{}: {}", told.service, told.message)).collect()
+    store.retain(|key, route| desired_rules.keeps(key, service_of(SOURCE_PREFIX, route).unwrap()));
+    store.extend(desired_rules.granted.into_iter().map(|(key, desired)| (key, desired.route)));
+    desired_rules
+        .conflicts
+        .iter()
+        .chain(&desired_rules.warnings)
+        .map(|told| format!("{}: {}", told.service, told.message))
+        .collect()
 }
 
 /// Each rule as `<below the origin> <service> <state>`.
@@ -89,9 +99,9 @@ fn a_protected_rule_stays_while_only_its_port_is_not_detected() {
         let service_labels = labels.map(|(label, value)| (label.to_owned(), value.to_owned())).into();
         let described = Description { name: "web".to_owned(), service_labels, ..Description::default() };
         let snapshot = Snapshot { services: read_labels(vec![described]).0, ..Snapshot::default() };
-        let wishes = Wishes::of(SOURCE_PREFIX, &snapshot, &store.iter().collect());
-        assert_eq!(wishes.granted.values().any(|wish| wish.route.settings().closed.is_some()), is_closed);
-        assert!(store.keys().all(|key| wishes.keeps(key, "web")));
+        let desired_rules = DesiredRules::of(SOURCE_PREFIX, &snapshot, &store.iter().collect());
+        assert_eq!(desired_rules.granted.values().any(|desired| desired.route.settings().closed.is_some()), is_closed);
+        assert!(store.keys().all(|key| desired_rules.keeps(key, "web")));
     }
 }
 

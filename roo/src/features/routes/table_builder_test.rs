@@ -38,12 +38,12 @@ fn delete(origin: &str) -> Event {
 /// After these changes, one batch each: the names that want a certificate, how many routes are served and stored,
 /// and whether the last batch changed the names.
 fn after(batches: &[(bool, &[Event])]) -> (Vec<String>, usize, usize, bool) {
-    let (mut known, mut changed) = (Known::new(Plain), false);
+    let (mut builder, mut changed) = (TableBuilder::new(Plain), false);
     for (reset, events) in batches {
         let batch = Batch { reset: *reset, events: events.to_vec(), revision: Revision(1) };
-        changed = known.apply(batch);
+        changed = builder.apply(batch);
     }
-    (known.names.keys().cloned().collect(), known.state.table.len(), known.state.routes.size(), changed)
+    (builder.names.keys().cloned().collect(), builder.state.table.len(), builder.state.routes.size(), changed)
 }
 
 #[test]
@@ -60,12 +60,12 @@ fn a_name_is_wanted_while_it_has_an_https_origin() {
 
 #[test]
 fn a_visited_name_is_wanted_while_there_is_a_route_above_it() {
-    let mut known = Known::new(Plain);
+    let mut builder = TableBuilder::new(Plain);
     let visited = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect::<BTreeSet<_>>();
-    assert!(!known.visit(visited(&["a.shop.example", "b.other.example"])), "there is no route");
+    assert!(!builder.set_visited(visited(&["a.shop.example", "b.other.example"])), "there is no route");
     let mut apply = |event: Event| {
-        let changed = known.apply(Batch { reset: false, events: vec![event], revision: Revision(1) });
-        (changed, known.names.keys().cloned().collect::<Vec<_>>().join(" "))
+        let changed = builder.apply(Batch { reset: false, events: vec![event], revision: Revision(1) });
+        (changed, builder.names.keys().cloned().collect::<Vec<_>>().join(" "))
     };
     let keys = r#"{"to":"http://a","certificate_key":"p384"}"#;
     assert_eq!(apply(put("*.shop.example:https", keys)), (true, "*.shop.example a.shop.example".to_owned()));
@@ -73,18 +73,18 @@ fn a_visited_name_is_wanted_while_there_is_a_route_above_it() {
     assert_eq!(apply(delete("*.shop.example:https")), (true, "a.shop.example".to_owned()));
     assert!(apply(put("*.shop.example:https", keys)).0);
     assert_eq!(apply(delete("a.shop.example:https")), (true, "*.shop.example a.shop.example".to_owned()));
-    assert!(known.names.get("a.shop.example").copied().flatten().is_some(), "keys as the wildcard's route says");
-    assert!(known.visit(BTreeSet::new()));
-    assert_eq!(known.names.keys().collect::<Vec<_>>(), ["*.shop.example"]);
+    assert!(builder.names.get("a.shop.example").copied().flatten().is_some(), "keys as the wildcard's route says");
+    assert!(builder.set_visited(BTreeSet::new()));
+    assert_eq!(builder.names.keys().collect::<Vec<_>>(), ["*.shop.example"]);
 }
 
 #[test]
 fn a_route_chooses_the_keys_of_its_hosts_certificate() {
     let with = |keys: &str| format!(r#"{{"to":"http://a","certificate_key":"{keys}"}}"#);
-    let mut known = Known::new(Plain);
+    let mut builder = TableBuilder::new(Plain);
     let mut apply = |event: Event| {
-        let changed = known.apply(Batch { reset: false, events: vec![event], revision: Revision(1) });
-        let keys = known.names.get("a.example").copied().flatten();
+        let changed = builder.apply(Batch { reset: false, events: vec![event], revision: Revision(1) });
+        let keys = builder.names.get("a.example").copied().flatten();
         (changed, keys.map(|keys| (keys.first, keys.second)))
     };
     use roo_acme::KeyKind::{P384, Rsa2048};
@@ -116,15 +116,16 @@ fn a_name_is_wanted_while_it_has_a_path_rule() {
 
 #[test]
 fn a_route_that_is_not_understood_is_closed_until_it_decodes() {
-    let mut known = Known::new(Plain);
+    let mut builder = TableBuilder::new(Plain);
     let rule: RuleKey = "a.example:https/admin/".parse().expect("a rule");
-    let is_closed = |known: &Known| known.state.table.rule(&rule).map(|route| route.settings().closed.is_some());
+    let is_closed =
+        |builder: &TableBuilder| builder.state.table.rule(&rule).map(|route| route.settings().closed.is_some());
     for (value, expected) in [("http://a", false), (r#"{"to": "http://a", "later": 1}"#, true), ("{", true)] {
         let events = vec![put("a.example:https/admin/", value), put("C.example:https", "http://c")];
-        known.apply(Batch { reset: false, events, revision: Revision(1) });
-        assert_eq!((is_closed(&known), known.state.table.len()), (Some(expected), 1), "{value}");
+        builder.apply(Batch { reset: false, events, revision: Revision(1) });
+        assert_eq!((is_closed(&builder), builder.state.table.len()), (Some(expected), 1), "{value}");
     }
-    assert!(!known.retry() && known.has_failed());
+    assert!(!builder.retry() && builder.has_failed());
 
     /// As a vault that has since received the secret.
     struct Unlocked;
@@ -137,9 +138,9 @@ fn a_route_that_is_not_understood_is_closed_until_it_decodes() {
             Plain.policy(key, value)
         }
     }
-    known.decoder = Box::new(Unlocked);
-    assert!(known.retry() && !known.has_failed());
-    assert_eq!(is_closed(&known), Some(false));
+    builder.decoder = Box::new(Unlocked);
+    assert!(builder.retry() && !builder.has_failed());
+    assert_eq!(is_closed(&builder), Some(false));
 }
 
 /// By the CPU time of this thread. Rebuilding the host for each rule takes over ten times as long.
@@ -151,15 +152,15 @@ fn rules_of_one_host_cost_about_as_much_as_hosts() {
         fields.skip(11).take(2).map(|ticks| ticks.parse::<u64>().expect("utime and stime")).sum::<u64>()
     };
     let cost = |rule: fn(usize) -> String| {
-        let (mut known, before) = (Known::new(Plain), cpu_time());
+        let (mut builder, before) = (TableBuilder::new(Plain), cpu_time());
         for (route, served) in [(Some("http://a"), 2000), (Some("http://b"), 2000), (None, 0)] {
             let event = |rule: String| route.map_or_else(|| delete(&rule), |route| put(&rule, route));
-            known.apply(Batch {
+            builder.apply(Batch {
                 reset: false,
                 events: (0..2000).map(rule).map(event).collect(),
                 revision: Revision(1),
             });
-            assert_eq!(known.state.table.len(), served);
+            assert_eq!(builder.state.table.len(), served);
         }
         cpu_time() - before
     };
@@ -178,9 +179,9 @@ fn the_last_change_of_a_rule_in_a_batch_wins() {
 
 #[test]
 fn an_unreadable_policy_closes_the_routes_of_its_hosts() {
-    let mut known = Known::new(Plain);
+    let mut builder = TableBuilder::new(Plain);
     let batch = |events: &[Event]| Batch { reset: false, events: events.to_vec(), revision: Revision(1) };
-    known.apply(batch(&[put("a.home.test:http", "http://a"), put("b.test:http", "http://a")]));
+    builder.apply(batch(&[put("a.home.test:http", "http://a"), put("b.test:http", "http://a")]));
     let name: PolicyName = "login".parse().expect("a name");
     let change = |key: Key, value: Option<&str>| match put("", value.unwrap_or_default()) {
         Event::Put { entry, .. } if value.is_some() => Event::Put { key, entry, previous: None },
@@ -193,9 +194,9 @@ fn an_unreadable_policy_closes_the_routes_of_its_hosts() {
         (None, hosts, true),
         (None, None, false),
     ] {
-        known.apply_policies(batch(&[change(keys::policy(&name), policy), change(keys::policy_hosts(&name), hosts)]));
-        let closed = known.state.all_closed().map(|(key, _)| key.clone()).collect::<Vec<_>>();
+        builder.apply_policies(batch(&[change(keys::policy(&name), policy), change(keys::policy_hosts(&name), hosts)]));
+        let closed = builder.state.all_closed().map(|(key, _)| key.clone()).collect::<Vec<_>>();
         assert_eq!(closed, Vec::from_iter(is_closed.then(|| key("a.home.test:http"))), "{policy:?}");
-        assert_eq!(known.state.policies.contains_key(&name), hosts.is_some());
+        assert_eq!(builder.state.policies.contains_key(&name), hosts.is_some());
     }
 }

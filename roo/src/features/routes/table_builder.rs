@@ -11,7 +11,7 @@ use roo_proxy::{Origin, RouteDocument, RouteError, RuleKey};
 
 use super::dashboard::SsoRoute;
 use super::pause::Target;
-use super::{State, Stored, StoredPolicy, Unstored, value};
+use super::{LocalOverrides, State, Stored, StoredPolicy, value};
 use crate::store::keys;
 
 /// Decodes stored values. The vault in production; tests need no store with it.
@@ -20,43 +20,43 @@ pub(super) trait Decoder: Send {
     fn policy(&self, key: &Key, value: &[u8]) -> Result<NamedPolicy, String>;
 }
 
-/// The routes, and what follows from them.
-pub(super) struct Known {
+/// Builds the route table, and the set of names that need a certificate, from changes in the store.
+pub(super) struct TableBuilder {
     decoder: Box<dyn Decoder>,
     pub(super) state: State,
     /// Those with an https origin, and those that are visited below one.
     pub(super) names: Names,
     pub(super) visited: BTreeSet<String>,
     pub(super) dashboard_sso: Option<SsoRoute>,
-    pub(super) unstored: Unstored,
+    pub(super) overrides: LocalOverrides,
     /// Routes and policies that could not be decoded. A node may get a re-encrypted value before the new cluster secret.
     failed: BTreeMap<Key, Entry>,
     /// The values under [`keys::POLICY_HOSTS_PREFIX`].
     policy_hosts: BTreeMap<PolicyName, Bytes>,
-    /// Changes of one origin that wait for [`Known::flush_rules`].
+    /// Changes of one origin that wait for [`TableBuilder::flush_rules`].
     pending: Vec<(RuleKey, Option<RouteDocument>)>,
 }
 
-impl Known {
+impl TableBuilder {
     pub(super) const PREFIXES: [&str; 4] =
         [keys::POLICIES_AND_HOSTS_PREFIX, keys::PAUSE_PREFIX, keys::ROUTE_PREFIX, keys::DOMAIN_PREFIX];
 
     pub(super) fn new(decoder: impl Decoder + 'static) -> Self {
-        let (state, names, visited, unstored, failed) = Default::default();
+        let (state, names, visited, overrides, failed) = Default::default();
         Self {
             decoder: Box::new(decoder),
             state,
             names,
             visited,
             dashboard_sso: None,
-            unstored,
+            overrides,
             failed,
             policy_hosts: BTreeMap::new(),
             pending: Vec::new(),
         }
     }
 
-    /// Applies the batches of [`Known::PREFIXES`]. Returns whether the names have changed.
+    /// Applies the batches of [`TableBuilder::PREFIXES`]. Returns whether the names have changed.
     pub(super) fn apply_all(&mut self, [policies, pauses, routes, domains]: [Vec<Batch>; 4]) -> bool {
         policies.into_iter().for_each(|batch| self.apply_policies(batch));
         pauses.into_iter().for_each(|batch| self.apply_pauses(batch));
@@ -187,15 +187,15 @@ impl Known {
         }
     }
 
-    /// Queues the change of a stored rule, unless it is for the dashboard's host. An unstored rule takes precedence.
+    /// Queues the change of a stored rule, unless it is for the dashboard's host. A local override takes precedence.
     fn change_rule(&mut self, rule: &RuleKey, mut route: Option<RouteDocument>) {
         if self.state.reserved(rule).is_some() {
             return;
         }
-        if !self.unstored.is_empty()
-            && let Some(unstored) = self.unstored.get(&keys::rule(rule))
+        if !self.overrides.is_empty()
+            && let Some(overrides) = self.overrides.get(&keys::rule(rule))
         {
-            route = unstored.clone().map(|route| self.with_pause(rule, route));
+            route = overrides.clone().map(|route| self.with_pause(rule, route));
         }
         if self.pending.last().is_some_and(|(last, _)| last.origin != rule.origin) {
             self.flush_rules();
@@ -211,7 +211,7 @@ impl Known {
         self.state.table.change_rules(std::mem::take(&mut self.pending));
     }
 
-    /// Records a policy or the copy of its hosts. Returns its name, for [`Known::serve_policy`].
+    /// Records a policy or the copy of its hosts. Returns its name, for [`TableBuilder::serve_policy`].
     fn set_policy(&mut self, key: &Key, entry: Option<Entry>) -> Option<PolicyName> {
         if let Some(name) = key.as_str().strip_prefix(keys::POLICY_HOSTS_PREFIX) {
             let name: PolicyName = name.parse().ok()?;
@@ -287,5 +287,5 @@ fn warn_of_private_key(key: &Key, route: &RouteDocument, value: &[u8]) {
 }
 
 #[cfg(test)]
-#[path = "known_test.rs"]
+#[path = "table_builder_test.rs"]
 mod tests;

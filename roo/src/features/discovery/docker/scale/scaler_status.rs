@@ -1,4 +1,4 @@
-//! What this node knows about scaled services: the latest announcement of each scaler. It keeps the proxy in step.
+//! The status of scaled services on this node: the latest announcement of each scaler, which is applied to the proxy.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -91,9 +91,9 @@ impl Status {
     }
 }
 
-/// Cheap to clone.
+/// The latest status that each scaler has announced. Cheap to clone.
 #[derive(Clone)]
-pub(crate) struct Board {
+pub(crate) struct ScalerStatus {
     store: Store,
     control: Control,
     /// Of the Swarm's services, with `--swarm`.
@@ -105,22 +105,22 @@ pub(crate) struct Board {
 /// By scaler.
 type Announced = BTreeMap<String, (Instant, Vec<Status>)>;
 
-impl Board {
+impl ScalerStatus {
     pub(super) fn start(
         store: &Store,
         control: Control,
         snapshots: Option<watch::Receiver<Arc<Snapshot>>>,
         shutdown: CancellationToken,
     ) -> Self {
-        let board =
+        let scaler_status =
             Self { store: store.clone(), control, snapshots, announced: Arc::default(), wakes: watch::Sender::new(()) };
-        let (receiver, wakes) = (board.clone(), board.wakes.clone());
+        let (receiver, wakes) = (scaler_status.clone(), scaler_status.wakes.clone());
         store.serve_calls(ANNOUNCE, move |_, message| std::future::ready(receiver.receive(&message)));
         store.serve_calls(WAKE, move |_, _| {
             wakes.send_replace(());
             std::future::ready(Ok::<Bytes, String>(Bytes::new()))
         });
-        let announced = board.announced.clone();
+        let announced = scaler_status.announced.clone();
         store.serve_calls(COPY, move |_, _| {
             let all = announced.lock();
             let copy = all
@@ -128,8 +128,8 @@ impl Board {
                 .map(|(scaler, (_, services))| Announcement { scaler: scaler.clone(), services: services.clone() });
             std::future::ready(Ok::<Bytes, String>(json!(copy.collect::<Vec<_>>()).to_string().into()))
         });
-        essential::spawn(shutdown.run_until_cancelled_owned(board.clone().run()));
-        board
+        essential::spawn(shutdown.run_until_cancelled_owned(scaler_status.clone().run()));
+        scaler_status
     }
 
     /// Learns which services sleep before any scaler has announced them: from the other nodes, or else from this node's Docker

@@ -7,13 +7,13 @@ use roo_docker::{Claim, Closed, LabelRoute, Service, Settled, Snapshot, settle};
 use roo_kv::Key;
 use roo_proxy::{RouteDocument, RuleKey};
 
-use super::document::{self, Drawer, Refused};
+use super::document::{self, LabelError, RuleBuilder};
 use super::{exposure, origin_tls, scale, shares, stopped, takeover};
 use crate::features::routes::literals;
 use crate::store::keys;
 
 /// The stored rules of one writer.
-pub(crate) type Held<'a> = BTreeMap<&'a Key, &'a RouteDocument>;
+pub(crate) type StoredRules<'a> = BTreeMap<&'a Key, &'a RouteDocument>;
 
 /// A label that wants a rule which somebody else has, or that is no valid route.
 #[derive(Debug, Clone, PartialEq, Eq, serde::Serialize)]
@@ -31,9 +31,9 @@ impl Conflict {
     }
 }
 
-/// A rule as it is to be stored.
+/// A rule that labels declare, in the form in which it is stored.
 #[derive(Debug)]
-pub(crate) struct Wish<'a> {
+pub(crate) struct DesiredRule<'a> {
     pub(crate) service: &'a str,
     /// The label that asks for it.
     pub(super) label: &'a str,
@@ -41,17 +41,17 @@ pub(crate) struct Wish<'a> {
     pub(crate) route: RouteDocument,
 }
 
-impl Wish<'_> {
+impl DesiredRule<'_> {
     pub(super) fn conflict(&self, message: impl Into<String>) -> Conflict {
         let (service, label) = (self.service.to_owned(), self.label.to_owned());
         Conflict { service, label, origin: self.rule.to_string(), message: message.into() }
     }
 }
 
-/// What the labels of a snapshot come to.
+/// The rules that the labels of a snapshot declare, with their conflicts and warnings.
 #[derive(Debug, Default)]
-pub(crate) struct Wishes<'a> {
-    pub(crate) granted: BTreeMap<Key, Wish<'a>>,
+pub(crate) struct DesiredRules<'a> {
+    pub(crate) granted: BTreeMap<Key, DesiredRule<'a>>,
     /// Stored rules that stay as they are while labels are invalid.
     standing: BTreeSet<Key>,
     /// Services whose stored rules all stay, unless they are granted anew.
@@ -63,18 +63,18 @@ pub(crate) struct Wishes<'a> {
     pub(crate) warnings: Vec<Conflict>,
 }
 
-impl<'a> Wishes<'a> {
-    /// Draws up what labels ask for, for routes of this kind of `source`.
-    pub(crate) fn of(source: &str, snapshot: &'a Snapshot, held: &Held<'_>) -> Self {
-        let holder = |asked: &LabelRoute| service_of(source, held.get(&document::key(asked)?)?);
-        let mut wishes = Self { stopped: stopped::services(snapshot), ..Self::default() };
+impl<'a> DesiredRules<'a> {
+    /// Builds the rules that the labels declare, for routes of this kind of `source`.
+    pub(crate) fn of(source: &str, snapshot: &'a Snapshot, stored_rules: &StoredRules<'_>) -> Self {
+        let holder = |asked: &LabelRoute| service_of(source, stored_rules.get(&document::key(asked)?)?);
+        let mut desired_rules = Self { stopped: stopped::services(snapshot), ..Self::default() };
         let (mut claims, mut to_close) = (Vec::new(), Vec::new());
         for service in &snapshot.services {
-            wishes.claim(source, service, &mut claims, &mut to_close);
+            desired_rules.claim(source, service, &mut claims, &mut to_close);
         }
-        stopped::yield_claims(&mut claims, &wishes.stopped);
+        stopped::yield_claims(&mut claims, &desired_rules.stopped);
         let unclear = || snapshot.services.iter().filter(|service| service.unclear);
-        wishes.unclear = unclear().map(|service| service.name.as_str()).collect();
+        desired_rules.unclear = unclear().map(|service| service.name.as_str()).collect();
         // What a service has that nobody can say it wants is not given to others while it is there.
         let there: BTreeSet<&str> = unclear().filter(|one| !one.is_stopped()).map(|one| one.name.as_str()).collect();
         if !there.is_empty() {
@@ -89,34 +89,41 @@ impl<'a> Wishes<'a> {
         let Settled { granted, standing, refused } =
             settle(claims, |route| successors.get(&route.rule()).copied().or_else(|| holder(route)));
         for (service, asked, (rule, route)) in granted {
-            wishes.granted.insert(keys::rule(&rule), Wish { service, label: &asked.label, rule, route });
+            desired_rules.granted.insert(keys::rule(&rule), DesiredRule { service, label: &asked.label, rule, route });
         }
-        wishes.standing = standing.into_iter().filter_map(document::key).collect();
-        for (asked, told) in refused.into_iter().filter(|(_, told)| !wishes.stopped.contains(told.service.as_str())) {
-            let winner = document::key(asked).and_then(|key| wishes.granted.get(&key));
+        desired_rules.standing = standing.into_iter().filter_map(document::key).collect();
+        for (asked, told) in
+            refused.into_iter().filter(|(_, told)| !desired_rules.stopped.contains(told.service.as_str()))
+        {
+            let winner = document::key(asked).and_then(|key| desired_rules.granted.get(&key));
             let risk = winner.and_then(|winner| exposure::of_conflict(asked, winner)).unwrap_or_default();
-            wishes.conflicts.push(Conflict::new(&told.service, asked, &told.label, told.message + &risk));
+            desired_rules.conflicts.push(Conflict::new(&told.service, asked, &told.label, told.message + &risk));
         }
-        let standing = |key: &Key| held.get(key).copied().filter(|_| wishes.standing.contains(key));
-        wishes.warnings = origin_tls::settle(&mut wishes.granted, standing, &mut wishes.conflicts);
+        let standing = |key: &Key| stored_rules.get(key).copied().filter(|_| desired_rules.standing.contains(key));
+        desired_rules.warnings =
+            origin_tls::remove_misplaced(&mut desired_rules.granted, standing, &mut desired_rules.conflicts);
         let exited = stopped::exited(snapshot);
-        wishes.warnings.extend(shares::equalize(&mut wishes.granted, &exited, &mut wishes.conflicts));
+        desired_rules.warnings.extend(shares::equalize(
+            &mut desired_rules.granted,
+            &exited,
+            &mut desired_rules.conflicts,
+        ));
         for closing in to_close {
-            wishes.close(source, &closing, held);
+            desired_rules.close(source, &closing, stored_rules);
         }
         for service in unclear().filter(|service| service.closes_unnamed) {
-            wishes.close_unnamed(source, service, held);
+            desired_rules.close_unnamed(source, service, stored_rules);
         }
-        stopped::yield_requests(&mut wishes.granted, &exited);
-        wishes.warnings.extend(exposure::warnings(&wishes.granted));
-        for wish in wishes.granted.values() {
-            let literals = literals::warnings(&wish.route).into_iter();
-            wishes
-                .warnings
-                .extend(literals.map(|warning| wish.conflict(format!("{}: {} {warning}", wish.label, wish.rule))));
+        stopped::yield_requests(&mut desired_rules.granted, &exited);
+        desired_rules.warnings.extend(exposure::warnings(&desired_rules.granted));
+        for desired in desired_rules.granted.values() {
+            let literals = literals::warnings(&desired.route).into_iter();
+            desired_rules.warnings.extend(
+                literals.map(|warning| desired.conflict(format!("{}: {} {warning}", desired.label, desired.rule))),
+            );
         }
-        wishes.warnings.extend(snapshot.services.iter().flat_map(scale::warnings));
-        wishes
+        desired_rules.warnings.extend(snapshot.services.iter().flat_map(scale::warnings));
+        desired_rules
     }
 
     /// Whether a stored rule of `service` must not be deleted.
@@ -130,75 +137,75 @@ impl<'a> Wishes<'a> {
         source: &str,
         service: &'a Service,
         claims: &mut Vec<Claim<'a, (RuleKey, RouteDocument)>>,
-        to_close: &mut Vec<Closing<'a>>,
+        to_close: &mut Vec<RuleToClose<'a>>,
     ) {
         let name = service.name.as_str();
-        let drawer = Rc::new(Drawer::new(source, name));
-        let drawn: Vec<_> = service.routes.iter().map(|asked| (asked, drawer.draw(asked))).collect();
+        let builder = Rc::new(RuleBuilder::new(source, name));
+        let built: Vec<_> = service.routes.iter().map(|asked| (asked, builder.build(asked))).collect();
         let mut closed = Closed::default();
-        drawn
+        built
             .iter()
-            .filter(|(asked, drawn)| drawn.is_err() && asked.is_guarded())
+            .filter(|(asked, built)| built.is_err() && asked.is_guarded())
             .for_each(|(asked, _)| closed.add(asked));
         let faulty = service.faulty.iter().map(|asked| (asked, Err(Vec::new())));
-        for (asked, drawn) in drawn.into_iter().chain(faulty) {
+        for (asked, built) in built.into_iter().chain(faulty) {
             // A route that would be found in the place of a closed one is on hold.
-            let (wish, faults) = match drawn {
-                Ok(wish) => ((!closed.has(asked)).then_some(wish), Vec::new()),
+            let (desired, faults) = match built {
+                Ok(desired) => ((!closed.has(asked)).then_some(desired), Vec::new()),
                 Err(faults) => (None, faults),
             };
-            let is_invalid =
-                asked.is_closed || faults.iter().any(|fault| drawer.is_exhausted() || asked.is_closed_by(&fault.label));
-            if wish.is_none() && (is_invalid || asked.is_guarded() || asked.is_of_router()) {
-                to_close.push(Closing { service: name, asked, is_invalid, drawer: drawer.clone() });
+            let is_invalid = asked.is_closed
+                || faults.iter().any(|fault| builder.is_exhausted() || asked.is_closed_by(&fault.label));
+            if desired.is_none() && (is_invalid || asked.is_guarded() || asked.is_of_router()) {
+                to_close.push(RuleToClose { service: name, asked, is_invalid, builder: builder.clone() });
             }
-            for Refused { label, message } in faults {
+            for LabelError { label, message } in faults {
                 self.conflicts.push(Conflict::new(name, asked, &label, format!("{label}: {message}")));
             }
-            claims.push(Claim { service: name, route: asked, wish });
+            claims.push(Claim { service: name, route: asked, wish: desired });
         }
     }
 
-    fn close(&mut self, source: &str, closing: &Closing<'a>, held: &Held<'_>) {
-        let Closing { service, asked, is_invalid, ref drawer } = *closing;
+    fn close(&mut self, source: &str, closing: &RuleToClose<'a>, stored_rules: &StoredRules<'_>) {
+        let RuleToClose { service, asked, is_invalid, ref builder } = *closing;
         let Ok(rule) = document::rule(asked).parse::<RuleKey>() else { return };
         let key = keys::rule(&rule);
-        let stored = held.get(&key).copied();
+        let stored = stored_rules.get(&key).copied();
         let own = stored.filter(|stored| service_of(source, stored) == Some(service));
         // Another service serves only its own content there.
         let is_taken = self.granted.contains_key(&key) || own.is_none() && self.standing.contains(&key);
-        if is_taken || !is_invalid && own.is_some_and(|own| drawer.has_settings_of(own, asked)) {
+        if is_taken || !is_invalid && own.is_some_and(|own| builder.has_settings_of(own, asked)) {
             return;
         }
-        let route = drawer.closed(&rule, Some(asked), own);
+        let route = builder.closed(&rule, Some(asked), own);
         // An open router only keeps its place: a stored rule does that, and one without its conditions would take more.
         let takes_more = rule.name.is_some() && route.settings().matching.is_none();
         if !is_invalid && !asked.is_guarded() && (own.is_some() || takes_more) {
             return;
         }
-        self.granted.insert(key, Wish { service, label: &asked.label, rule, route });
+        self.granted.insert(key, DesiredRule { service, label: &asked.label, rule, route });
     }
 
     /// Closes the stored rules of a service that may be the ones that its unreadable labels were meant to protect.
-    fn close_unnamed(&mut self, source: &str, service: &'a Service, held: &Held<'_>) {
+    fn close_unnamed(&mut self, source: &str, service: &'a Service, stored_rules: &StoredRules<'_>) {
         let service = service.name.as_str();
-        for (key, stored) in held.iter().filter(|(_, stored)| service_of(source, stored) == Some(service)) {
+        for (key, stored) in stored_rules.iter().filter(|(_, stored)| service_of(source, stored) == Some(service)) {
             let rule = keys::rule_of(key.as_str());
             if let Some(rule) = rule.filter(|_| !self.granted.contains_key(*key)) {
-                let route = Drawer::new(source, service).closed(&rule, None, Some(stored));
-                self.granted.insert((*key).clone(), Wish { service, label: "roo.host", rule, route });
+                let route = RuleBuilder::new(source, service).closed(&rule, None, Some(stored));
+                self.granted.insert((*key).clone(), DesiredRule { service, label: "roo.host", rule, route });
             }
         }
     }
 }
 
-/// A route that is not served as its labels say, and may restrict access or keep requests from other routes.
-struct Closing<'a> {
+/// A route that cannot be served as labelled. It may have to be closed, if it restricts access or shadows other routes.
+struct RuleToClose<'a> {
     service: &'a str,
     asked: &'a LabelRoute,
     /// `false`: its own labels are valid, so a stored rule with the same settings may stay.
     is_invalid: bool,
-    drawer: Rc<Drawer<'a>>,
+    builder: Rc<RuleBuilder<'a>>,
 }
 
 /// The service whose labels a route of this kind of `source` comes from.
@@ -207,5 +214,5 @@ pub(super) fn service_of<'r>(source: &str, route: &'r RouteDocument) -> Option<&
 }
 
 #[cfg(test)]
-#[path = "wishes_test.rs"]
+#[path = "desired_rules_test.rs"]
 mod tests;
