@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::Control;
 use crate::route::host::HostPattern;
+use crate::route::host::WildcardDepth::OneLabel;
 use crate::router::Entry;
 use crate::worker::cache::CachePurge;
 
@@ -21,11 +22,9 @@ impl Control {
     /// The rules with a cache that may have responses which a purge of `host` covers.
     pub fn cache_rules(&self, host: &HostPattern) -> Vec<Arc<str>> {
         let routes = Arc::clone(&self.0.routes.load());
-        let covers = |wide: &HostPattern, narrow: &HostPattern| {
-            wide.is_any() || wide == narrow || matches!(narrow, HostPattern::Exact(name) if wide.matches(name))
-        };
         let alias = if let HostPattern::Exact(name) = host { routes.alias(name) } else { None };
-        let serves = |own: &HostPattern| covers(own, host) || covers(host, own) || alias == Some(own);
+        let serves =
+            |own: &HostPattern| own.contains(host, OneLabel) || host.contains(own, OneLabel) || alias == Some(own);
         let is_meant = |entry: &&Arc<Entry>| entry.key.as_ref().is_some_and(|key| serves(&key.origin.host));
         routes
             .entries()

@@ -1,12 +1,11 @@
 //! Routes a request by the host `*`, after all other ways to serve its host.
 
 use super::node_health;
-use super::routing::{Found, Verdict, check_connection, check_listener, select, to_https, verdict};
+use super::routing::{Found, Verdict, check_listener, select_or_redirect, verdict};
 use crate::codec::Request;
 use crate::message::failure::Failure;
 use crate::message::request_id::RequestId;
 use crate::route::origin::Scheme;
-use crate::router::index::UNKNOWN_PATH;
 use crate::router::target::Target;
 use crate::worker::client::Client;
 
@@ -42,13 +41,7 @@ fn route(client: &Client, target: &Target, request: &Request<'_>) -> Result<Foun
             return Err(Failure::Misdirected);
         }
         check_listener(client, rules)?;
-        check_connection(client, target, rules.first())?;
-        if let Some(entry) = select(client, rules, request)? {
-            return Ok(Found::Route(entry));
-        }
     }
-    if scheme == Scheme::Http && routes.catches(Some(&target.host), Scheme::Https) {
-        return Ok(Found::Redirect(to_https(target, shared.https_port, &request.path)?));
-    }
-    Err(if rules.is_some() { Failure::Policy(&UNKNOWN_PATH) } else { Failure::UnknownHost })
+    let redirects = || scheme == Scheme::Http && routes.catches(Some(&target.host), Scheme::Https);
+    select_or_redirect(client, target, request, rules.map(|rules| &**rules), redirects)
 }

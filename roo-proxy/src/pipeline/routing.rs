@@ -271,14 +271,27 @@ fn route_by_rules(
         Some(rules) => Some(rules),
         None => find_rules(client, target, version)?,
     };
-    if let Some(rules) = &rules {
+    let redirects = || scheme == Scheme::Http && shared.routes.load().serves(&target.host, Scheme::Https);
+    select_or_redirect(client, target, request, rules.as_deref(), redirects)
+}
+
+/// Selects one of an origin's `rules`. If none matches, `redirects` decides between a redirect to HTTPS and an error.
+#[inline(always)]
+pub(super) fn select_or_redirect(
+    client: &Client,
+    target: &Target,
+    request: &Request<'_>,
+    rules: Option<&Rules>,
+    redirects: impl FnOnce() -> bool,
+) -> Result<Found, Failure> {
+    if let Some(rules) = rules {
         check_connection(client, target, rules.first())?;
         if let Some(entry) = select(client, rules, request)? {
             return Ok(Found::Route(entry));
         }
     }
-    if scheme == Scheme::Http && shared.routes.load().serves(&target.host, Scheme::Https) {
-        return Ok(Found::Redirect(to_https(target, shared.https_port, &request.path)?));
+    if redirects() {
+        return Ok(Found::Redirect(to_https(target, client.worker.shared.https_port, &request.path)?));
     }
     Err(if rules.is_some() { Failure::Policy(&UNKNOWN_PATH) } else { Failure::UnknownHost })
 }
@@ -318,7 +331,7 @@ fn has_avoided_listener(client: &Client, port: u16) -> bool {
 }
 
 /// The rule for a request; `None` if none matches.
-pub(super) fn select(client: &Client, rules: &Rules, request: &Request<'_>) -> Result<Option<Arc<Entry>>, Failure> {
+fn select(client: &Client, rules: &Rules, request: &Request<'_>) -> Result<Option<Arc<Entry>>, Failure> {
     if let Some(entry) = rules.only() {
         return Ok(Some(entry.clone()));
     }
@@ -331,7 +344,7 @@ pub(super) fn select(client: &Client, rules: &Rules, request: &Request<'_>) -> R
 }
 
 #[inline(always)]
-pub(super) fn check_connection(client: &Client, target: &Target, entry: &Entry) -> Result<(), Failure> {
+fn check_connection(client: &Client, target: &Target, entry: &Entry) -> Result<(), Failure> {
     if is_misdirected(client, target, entry) { Err(misdirected(client, target)) } else { Ok(()) }
 }
 
@@ -353,7 +366,7 @@ fn is_misdirected(client: &Client, target: &Target, entry: &Entry) -> bool {
     })
 }
 
-pub(super) fn to_https(target: &Target, port: u16, path: &str) -> Result<HeaderValue, Failure> {
+fn to_https(target: &Target, port: u16, path: &str) -> Result<HeaderValue, Failure> {
     let host = &target.host;
     let path = if path.starts_with('/') { path } else { "/" };
     let location = if port == Scheme::Https.default_port() {

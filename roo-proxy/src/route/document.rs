@@ -35,6 +35,8 @@ pub struct RouteDocument {
     files: Option<Arc<FileSource>>,
     files_root: Option<Arc<FileSource>>,
     is_fastcgi: bool,
+    /// Set if it is closed because a setting that protects its whole origin is invalid.
+    pub(super) closes_origin: bool,
 }
 
 /// The feature level of `site:` and `file:` destinations.
@@ -259,6 +261,7 @@ impl RouteDocument {
             files: self.files.clone(),
             files_root: FileSource::root_of(tree),
             is_fastcgi: self.is_fastcgi,
+            closes_origin: self.closes_origin,
         })
     }
 
@@ -330,6 +333,7 @@ impl RouteDocument {
             files,
             files_root,
             is_fastcgi,
+            closes_origin: false,
         };
         if is_fastcgi {
             fastcgi::check_route(&route)?;
@@ -376,7 +380,14 @@ choice_view!(TlsVersion { "1.2" => Tls12, "1.3" => Tls13 } or Tls12);
 
 impl From<Route> for RouteDocument {
     fn from(route: Route) -> RouteDocument {
-        RouteDocument { route, extension: Extension::default(), files: None, files_root: None, is_fastcgi: false }
+        RouteDocument {
+            route,
+            extension: Extension::default(),
+            files: None,
+            files_root: None,
+            is_fastcgi: false,
+            closes_origin: false,
+        }
     }
 }
 

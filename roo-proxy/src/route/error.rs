@@ -1,6 +1,7 @@
 //! Why bytes are not a route.
 
 use crate::route::destination::DestinationError;
+use crate::route::origin::parse_port;
 
 /// Why bytes are not a route.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -52,7 +53,7 @@ pub enum RouteError {
         number: u64,
     },
     /// A destination does not parse.
-    #[error("the destination {url:?} is not valid: {source}")]
+    #[error("the destination {url:?} is not valid: {}", destination_problem(.url, .source))]
     Destination {
         /// The URL as found.
         url: String,
@@ -97,4 +98,12 @@ pub enum RouteError {
         /// The name as found.
         name: String,
     },
+}
+
+/// [`DestinationError`] is released, so it cannot get a variant for a bare port.
+fn destination_problem(url: &str, source: &DestinationError) -> String {
+    match (source, parse_port(url.trim())) {
+        (DestinationError::SchemeMissing, Ok(port)) => format!("it is only a port: write localhost:{port}"),
+        _ => source.to_string(),
+    }
 }

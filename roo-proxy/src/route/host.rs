@@ -131,6 +131,29 @@ impl HostPattern {
             HostPattern::Wildcard(suffix) => name.parent() == Some(suffix.as_str()),
         }
     }
+
+    /// Whether this pattern has every name of `inner`. `*` has all names.
+    pub(crate) fn contains(&self, inner: &HostPattern, depth: WildcardDepth) -> bool {
+        let matches = match (self, inner, depth) {
+            (
+                HostPattern::Wildcard(suffix),
+                HostPattern::Exact(name) | HostPattern::Wildcard(name),
+                WildcardDepth::Any,
+            ) => name.as_str().strip_suffix(suffix.as_str()).is_some_and(|labels| labels.ends_with('.')),
+            (_, HostPattern::Exact(name), _) => self.matches(name),
+            (_, HostPattern::Wildcard(_), _) => false,
+        };
+        matches || self.is_any() || self == inner
+    }
+}
+
+/// How many labels the star of `*.example` stands for.
+#[derive(Clone, Copy)]
+pub(crate) enum WildcardDepth {
+    /// In routes and cache purges.
+    OneLabel,
+    /// In the `hosts` and `except` of a named policy.
+    Any,
 }
 
 impl From<HostName> for HostPattern {
@@ -299,6 +322,25 @@ mod tests {
         assert!(!matches("a.www.example.com"));
         assert!(HostPattern::parse("www.*.com").is_err());
         assert!(HostPattern::parse("*").is_err());
+    }
+
+    #[test]
+    fn containment_depends_on_the_wildcard_depth() {
+        for (outer, inner, one_label, any) in [
+            ("*", "*.example", true, true),
+            ("*.example", "*", false, false),
+            ("*.example", "*.example", true, true),
+            ("*.example", "a.example", true, true),
+            ("*.example", "a.b.example", false, true),
+            ("*.example", "*.b.example", false, true),
+            ("*.example", "example", false, false),
+            ("*.example", "a.myexample", false, false),
+            ("a.example", "*.a.example", false, false),
+        ] {
+            let [outer, inner] = [outer, inner].map(|text| HostPattern::parse_or_any(text).unwrap());
+            let found = [WildcardDepth::OneLabel, WildcardDepth::Any].map(|depth| outer.contains(&inner, depth));
+            assert_eq!(found, [one_label, any], "{outer} and {inner}");
+        }
     }
 
     proptest! {

@@ -270,6 +270,8 @@ mod tests {
         for (text, fault) in [
             ("", "empty"),
             ("service", "no scheme"),
+            ("9001", "only a port: write localhost:9001"),
+            (r#"{"to":["9001"]}"#, "only a port: write localhost:9001"),
             ("ftp://a", "ftp"),
             ("http://u@a", "user or password"),
             ("http://a:0", "1 to 65535"),

@@ -15,9 +15,6 @@ use super::view::View;
 use super::{Route, RouteDocument, json};
 use crate::fields::{self, Field, PerOrigin};
 
-/// How the reason starts with which a root rule closes its whole origin.
-const ORIGIN_CLOSED: &str = "the whole origin is closed, since its main rule has an invalid";
-
 /// The values of the fields that the root rule sets for its origin.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OriginSettings(Parsed);
@@ -32,6 +29,20 @@ pub struct Misplaced {
     pub message: String,
     /// The fix.
     pub hint: String,
+    /// The two parts of `message`.
+    problem: String,
+    cause: Option<&'static str>,
+}
+
+impl Misplaced {
+    /// `message` without a colon, for a warning that appends the fix with one.
+    pub(crate) fn as_clause(&self) -> String {
+        with_cause(&self.problem, ", since ", self.cause)
+    }
+}
+
+fn with_cause(problem: &str, separator: &str, cause: Option<&str>) -> String {
+    cause.map_or_else(|| problem.to_owned(), |cause| format!("{problem}{separator}{cause}"))
 }
 
 impl OriginSettings {
@@ -134,11 +145,12 @@ impl RouteDocument {
         let is_passed_through = self.settings().stream.is_some() && !self.terminates_tls();
         let misplaced = |field: &'static Field| {
             let (name, is_for_tls) = (field.path(), field.per_origin() == Some(PerOrigin::Handshake));
-            let (message, hint) = if is_for_tls && is_passed_through {
-                (format!("`{name}` has no effect unless Roo terminates TLS"), r#"set "terminate_tls": true"#.to_owned())
+            let (problem, cause, hint) = if is_for_tls && is_passed_through {
+                let hint = r#"set "terminate_tls": true"#.to_owned();
+                (format!("`{name}` has no effect unless Roo terminates TLS"), None, hint)
             } else if is_for_tls && key.origin.scheme == Scheme::Http {
                 let hint = "write the route under an origin that ends with :https".to_owned();
-                (format!("`{name}` is for https origins: http has no TLS handshake"), hint)
+                (format!("`{name}` is for https origins"), Some("http has no TLS handshake"), hint)
             } else if !key.is_root() && key.transport.is_none() {
                 let why = if is_for_tls {
                     "the TLS handshake comes before the path"
@@ -146,11 +158,11 @@ impl RouteDocument {
                     "it decides how a rule is chosen"
                 };
                 let hint = format!("set it on the route {}; it then applies to all its paths", key.origin);
-                (format!("`{name}` belongs to the origin: {why}"), hint)
+                (format!("`{name}` belongs to the origin"), Some(why), hint)
             } else {
                 return None;
             };
-            Some(Misplaced { field, message, hint })
+            Some(Misplaced { field, message: with_cause(&problem, ": ", cause), hint, problem, cause })
         };
         OriginSettings::all_fields().filter(|field| settings.has(field)).filter_map(misplaced).collect()
     }
@@ -169,29 +181,35 @@ impl RouteDocument {
     pub fn to_closed_document(&self, reason: impl Into<String>) -> RouteDocument {
         let mut closed = RouteDocument::from(self.route.to_closed(reason));
         closed.set_origin_settings(&self.origin_settings());
+        closed.closes_origin = self.closes_origin;
         closed
     }
 
     /// Why all rules of its origin are closed, if it is a root rule whose protection of the origin could not be read.
-    pub(crate) fn closes_origin(&self) -> Option<&str> {
-        self.settings().closed.as_deref().filter(|reason| reason.starts_with(ORIGIN_CLOSED))
+    pub(crate) fn origin_closed_reason(&self) -> Option<&str> {
+        self.settings().closed.as_deref().filter(|_| self.closes_origin)
     }
 
     /// As [`Route::closed_from`], with all settings of its origin that are valid. On a root rule, an invalid one that
     /// protects the origin closes its other rules too.
     pub fn closed_from(stored: &[u8], reason: impl Into<String>) -> RouteDocument {
         let document = json::text(stored).and_then(json::parse).unwrap_or_default();
-        let (mut settings, mut reason) = (OriginSettings::default(), reason.into());
+        let (mut settings, mut reason, mut closes_origin) = (OriginSettings::default(), reason.into(), false);
         for field in OriginSettings::all_fields().filter(|field| !document[field.name()].is_null()) {
             let part = json!({ "closed": "", field.name(): document[field.name()] }).to_string();
             match RouteDocument::parse(part.as_bytes()) {
                 Ok(valid) => settings.copy_from(&valid.origin_settings(), field),
-                Err(_) if field.protects() => reason = format!("{ORIGIN_CLOSED} {}: {reason}", field.path()),
+                Err(_) if field.protects() => {
+                    let name = field.path();
+                    reason = format!("the whole origin is closed, since its main rule has an invalid {name}: {reason}");
+                    closes_origin = true;
+                }
                 Err(_) => {}
             }
         }
         let mut closed = RouteDocument::from(Route::closed_from(stored, reason));
         closed.set_origin_settings(&settings);
+        closed.closes_origin = closes_origin;
         closed
     }
 }

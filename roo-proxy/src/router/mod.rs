@@ -1,5 +1,6 @@
 //! The route snapshot: from host, port and scheme to the rules of an origin, and from the request to one of them.
 
+mod acme_challenge;
 mod aliases;
 mod catch_all;
 pub(crate) mod choice;
@@ -12,6 +13,7 @@ pub(crate) mod index;
 pub(crate) mod listener;
 pub(crate) mod metrics;
 mod origin_settings;
+mod origin_warnings;
 mod policies;
 mod probe;
 pub(crate) mod rewrite;

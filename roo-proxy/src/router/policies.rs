@@ -3,9 +3,8 @@
 use std::cmp::Reverse;
 use std::sync::Arc;
 
-use super::identity::identity_headers;
+use super::RouteTable;
 use super::rules::Rules;
-use super::{Entry, RouteTable};
 use crate::map::{Shared, shared};
 use crate::route::RouteDocument;
 use crate::route::host::{HostName, HostPattern};
@@ -30,6 +29,11 @@ struct HostPolicy {
 impl NamedPolicies {
     pub(super) fn new() -> NamedPolicies {
         NamedPolicies { all: shared(), with_hosts: Arc::default(), exempt: None }
+    }
+
+    /// The same policies, of which none applies by its `hosts`.
+    pub(super) fn without_host_policies(&self) -> NamedPolicies {
+        NamedPolicies { with_hosts: Arc::default(), ..self.clone() }
     }
 
     /// The route with the policies that it names and then those that cover it, or closed if they cannot be merged.
@@ -146,21 +150,5 @@ impl RouteTable {
     pub(super) fn bypasses_policy(&self, name: &HostName, rules: &Rules) -> bool {
         let mut restricting = self.policies.with_hosts.iter().filter(|own| own.restricts_access);
         restricting.any(|own| own.policy.hosts().is_some_and(|hosts| hosts.is_bypassed(name, &rules.origin().host)))
-    }
-
-    /// The rule without its host policies, for an http-01 challenge that its own application answers.
-    pub(crate) fn for_challenge(&self, entry: &Arc<Entry>) -> Option<Arc<Entry>> {
-        let key = entry.key.as_ref().filter(|key| !self.host_policies(key).is_empty())?;
-        let written = self.rules_of(&key.origin)?.get(key)?.written();
-        let build = || {
-            let named = NamedPolicies { with_hosts: Arc::default(), ..self.policies.clone() };
-            let rules = Rules::changed(None, [(key.clone(), Some(written.clone()))].into(), &named)?;
-            // The application trusts the identity headers of the login, so a client must not set them.
-            let mut identity = identity_headers(&entry.route);
-            identity.extend(entry.foreign_identity.iter().cloned());
-            let stripping = rules.with_foreign_identity(|_| identity.as_slice().into());
-            Some(stripping.unwrap_or(rules).first().clone())
-        };
-        entry.for_challenge.get_or_init(build).clone()
     }
 }

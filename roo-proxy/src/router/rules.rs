@@ -117,7 +117,7 @@ impl Rules {
         let own: Vec<_> = drafts.iter().map(|draft| draft.route.origin_settings()).collect();
         let origin = OriginSettings::of_rules(drafts.iter().map(|draft| draft.key).zip(&own));
         let root = drafts.first().filter(|draft| draft.key.is_root());
-        let closed = root.and_then(|root| root.route.closes_origin()).map(str::to_owned);
+        let closed = root.and_then(|root| root.route.origin_closed_reason()).map(str::to_owned);
         let finish = |(draft, own): (Draft<'_>, _)| draft.finish(own, &origin, closed.clone(), policies);
         Rules::of(drafts.into_iter().zip(&own).map(finish).collect())
     }

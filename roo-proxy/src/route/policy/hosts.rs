@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use crate::fields;
-use crate::route::host::{HostName, HostPattern};
+use crate::route::host::{HostName, HostPattern, WildcardDepth};
 use crate::route::input::{Input, Result};
 use crate::route::key::{PathPrefix, RuleKey};
 use crate::route::parsed::Parsed;
@@ -47,13 +47,13 @@ impl PolicyHosts {
             HostPattern::Wildcard(suffix) => suffix.as_str().len(),
             HostPattern::Exact(_) => usize::MAX,
         };
-        self.hosts.iter().filter(|own| includes(own, host)).map(rank).max()
+        self.hosts.iter().filter(|own| own.contains(host, WildcardDepth::Any)).map(rank).max()
     }
 
     /// Whether `hosts` has `name`, but not the host of the wider route that would serve it.
     pub(crate) fn is_bypassed(&self, name: &HostName, route: &HostPattern) -> bool {
         let name = HostPattern::Exact(name.clone());
-        let has = |host| self.hosts.iter().any(|own| includes(own, host));
+        let has = |host| self.hosts.iter().any(|own| own.contains(host, WildcardDepth::Any));
         has(&name) && !has(route) && !self.except.iter().any(|except| except.includes(&name, &PathPrefix::root()))
     }
 
@@ -122,15 +122,8 @@ impl Exception {
         if self.host.is_any() && self.path.is_root() {
             return host.is_any();
         }
-        includes(&self.host, host) && path.as_str().starts_with(self.path.as_str())
+        self.host.contains(host, WildcardDepth::Any) && path.as_str().starts_with(self.path.as_str())
     }
-}
-
-/// Whether `outer` has every name of `inner`.
-fn includes(outer: &HostPattern, inner: &HostPattern) -> bool {
-    let (HostPattern::Exact(name) | HostPattern::Wildcard(name)) = inner;
-    let is_below = |suffix: &HostName| name.as_str().strip_suffix(suffix.as_str()).is_some_and(|it| it.ends_with('.'));
-    outer.is_any() || outer == inner || matches!(outer, HostPattern::Wildcard(suffix) if is_below(suffix))
 }
 
 pub(in crate::route) fn host(input: &Input<'_>) -> Result<Parsed> {

@@ -1,9 +1,11 @@
 //! Merges named policies into a route. No restriction of either is lost.
 
+use super::named::timeouts;
 use super::{NamedPolicy, PolicyName};
 use crate::fields::{self, Field, Kind, Merge};
 use crate::route::networks::NetworkSet;
 use crate::route::parsed::Parsed;
+use crate::route::view::View;
 use crate::route::{Route, RouteDocument};
 
 /// Why the named policies of a route cannot be applied. Such a route is closed.
@@ -109,25 +111,23 @@ impl RouteDocument {
             services.extend(take_auth_services(&mut tree));
         }
         set_auth_services(&mut tree, [services, own_services].concat(), has_forward);
-        let merged = self.with_settings(&tree);
-        let mut merged = merged.ok_or_else(|| MergeError::Conflict { name: last.clone(), field: "policies" })?;
-        merged.route.inherit_timeouts(&tree);
+        let conflict = || MergeError::Conflict { name: last.clone(), field: "policies" };
+        let mut merged = self.with_settings(&tree).ok_or_else(conflict)?;
+        merged.route = merged.route.with_timeouts_of(&tree).ok_or_else(conflict)?;
         Ok(merged)
     }
 }
 
 impl Route {
-    fn inherit_timeouts(&mut self, policies: &Parsed) {
-        for (own, name) in [
-            (&mut self.response_timeout, "response_timeout"),
-            (&mut self.connect_timeout, "connect_timeout"),
-            (&mut self.replacement_timeout, "replacement_timeout"),
-            (&mut self.body_timeout, "body_timeout"),
-            (&mut self.tunnel_timeout, "tunnel_timeout"),
-            (&mut self.idle_timeout, "idle_timeout"),
-        ] {
-            *own = own.or_else(|| policies.get(name));
+    /// This route, with each timeout that it lacks taken from `policies`.
+    fn with_timeouts_of(self, policies: &Parsed) -> Option<Route> {
+        let mut own = self.write();
+        for name in timeouts() {
+            if own[name].is_unset() {
+                own.set(name, policies[name].clone());
+            }
         }
+        Some(Route { to: self.to, settings: self.settings, ..Route::read(&own)? })
     }
 }
 

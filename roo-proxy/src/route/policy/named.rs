@@ -144,6 +144,6 @@ impl NamedPolicy {
     }
 }
 
-fn timeouts() -> impl Iterator<Item = &'static str> {
+pub(super) fn timeouts() -> impl Iterator<Item = &'static str> {
     fields::root().children().filter(|field| field.is_timeout()).map(|field| field.name())
 }

@@ -8,7 +8,7 @@ use arc_swap::ArcSwap;
 use percent_encoding::percent_decode_str;
 
 use super::FIELD_BYTES;
-use crate::route::host::{HostName, HostPattern};
+use crate::route::host::{HostName, HostPattern, WildcardDepth};
 
 /// A response that was not used during this many purges counts as purged.
 const KEPT_MAX: usize = 1024;
@@ -47,8 +47,10 @@ impl Labels {
 
 impl CachePurge {
     fn covers(&self, labels: &Labels) -> bool {
-        let is_host =
-            |host: &HostPattern| host.is_any() || host.matches(&labels.host) || labels.rule_host.as_ref() == Some(host);
+        let is_host = |host: &HostPattern| {
+            host.contains(&HostPattern::Exact(labels.host.clone()), WildcardDepth::OneLabel)
+                || labels.rule_host.as_ref() == Some(host)
+        };
         let has_tag = |tag: &String| labels.tags.split(|byte| b", \t".contains(byte)).any(|own| own == tag.as_bytes());
         let mut path = percent_decode_str(&labels.path);
         self.host.as_ref().is_none_or(is_host)
