@@ -4,7 +4,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::Control;
 use crate::route::host::{HostName, HostPattern};
-use crate::worker::domains::{DomainRequest, DomainVerdict, Question};
+use crate::worker::domains::{DomainQuery, DomainRequest, DomainVerdict};
 
 impl Control {
     /// Sets where handshakes for unknown names are sent while a route has `domains.ask`. If the channel is full, they are
@@ -17,7 +17,7 @@ impl Control {
     pub async fn ask_domain(&self, host: &HostPattern, name: &HostName) -> DomainVerdict {
         let (reply, verdict) = oneshot::channel();
         // If it is not sent, `reply` is dropped.
-        drop(self.0.domains.questions.send(Question { host: host.clone(), name: name.clone(), reply }).await);
+        drop(self.0.domains.questions.send(DomainQuery { host: host.clone(), name: name.clone(), reply }).await);
         verdict.await.unwrap_or(DomainVerdict::Unavailable("the route has no domains.ask"))
     }
 }

@@ -8,7 +8,7 @@ use tokio::time::Instant;
 
 use super::Control;
 use super::explain_request::ExplainRequest;
-use crate::forward::pick::first_answers;
+use crate::forward::pick::await_first_lookup;
 use crate::route::destination::DestinationHost;
 use crate::route::host::{HostName, HostPattern};
 use crate::route::origin::{Origin, Scheme};
@@ -164,7 +164,7 @@ async fn group(shared: &Shared, entry: &Entry, deadline: Instant) -> Arc<Group> 
     if unanswered.is_empty() {
         return group;
     }
-    first_answers(unanswered, deadline).await;
+    await_first_lookup(unanswered, deadline).await;
     renewed(shared, entry)
 }
 

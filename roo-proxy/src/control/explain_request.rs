@@ -16,7 +16,7 @@ use crate::route::host::HostName;
 use crate::route::origin::Scheme;
 use crate::router::Entry;
 use crate::router::choice::{Choice, Member};
-use crate::router::conditions::Facts;
+use crate::router::conditions::MatchInput;
 use crate::router::index::{AMBIGUOUS_PATH, Index, UNKNOWN_PATH};
 use crate::router::rewrite::Url;
 
@@ -134,7 +134,7 @@ impl Control {
         };
         explained.warnings = table.warnings(&rules.origin().host).into_iter().map(|warning| warning.message).collect();
         let (request, client) = (asked.head(), || asked.client);
-        let (facts, index) = (Facts::new(&request, &client), rules.index());
+        let (facts, index) = (MatchInput::new(&request, &client), rules.index());
         let own = crate::pipeline::endpoint_rule(rules, &request);
         let place = match &own {
             Some(own) => index.choices.iter().position(|choice| choice.members.iter().any(|it| it.entry.id == own.id)),
@@ -199,7 +199,7 @@ impl From<Failure> for RefusalView {
     }
 }
 
-fn rule_views(index: &Index, facts: &Facts<'_>, found: Option<usize>, picked: Option<u64>) -> Vec<RuleView> {
+fn rule_views(index: &Index, facts: &MatchInput<'_>, found: Option<usize>, picked: Option<u64>) -> Vec<RuleView> {
     let mut views = Vec::new();
     for (place, choice) in index.choices.iter().enumerate() {
         for member in &choice.members {

@@ -13,7 +13,7 @@ use crate::router::Entry;
 use crate::upstream::address::Address;
 use crate::upstream::group::Member;
 use crate::upstream::instance::Cause;
-use crate::worker::inspect::{ConnectionView, Inquiry};
+use crate::worker::inspect::{ConnectionView, WorkerQuery};
 use crate::worker::shared::Shared;
 
 /// An instance of a route: one address that its requests go to.
@@ -55,9 +55,9 @@ pub struct UpstreamDetails {
 impl super::Control {
     /// Resolves once the event loop of each worker has responded or ended. It stays pending while a worker hangs.
     pub async fn ping_workers(&self) {
-        for worker in &self.0.inquiries {
+        for worker in &self.0.queries {
             let (reply, response) = oneshot::channel();
-            drop(worker.send(Inquiry::Ping { reply }).await);
+            drop(worker.send(WorkerQuery::Ping { reply }).await);
             let _ = response.await;
         }
     }
@@ -68,7 +68,7 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 
 /// Asks all workers for their connections, at most `limit` in all.
 pub(crate) async fn all_connections(shared: &Shared, limit: usize) -> Vec<ConnectionView> {
-    let answers = ask(shared, |reply| Inquiry::Connections { limit, reply }).await;
+    let answers = ask(shared, |reply| WorkerQuery::Connections { limit, reply }).await;
     let mut views: Vec<_> = answers.into_iter().flatten().collect();
     views.truncate(limit);
     views
@@ -77,7 +77,7 @@ pub(crate) async fn all_connections(shared: &Shared, limit: usize) -> Vec<Connec
 /// The instances of all routes that were asked, at most `limit` of them, with what all workers keep for each.
 pub(crate) async fn all_upstreams(shared: &Shared, limit: usize) -> Vec<UpstreamDetails> {
     let mut kept: HashMap<Address, usize> = HashMap::new();
-    for (address, idle) in ask(shared, |reply| Inquiry::Idle { reply }).await.into_iter().flatten() {
+    for (address, idle) in ask(shared, |reply| WorkerQuery::Idle { reply }).await.into_iter().flatten() {
         *kept.entry(address).or_default() += idle;
     }
     let (mut views, now) = (Vec::new(), Instant::now());
@@ -127,10 +127,10 @@ pub(super) fn upstream(entry: &Entry, member: &Member, kept: &HashMap<Address, u
     }
 }
 
-pub(super) async fn ask<T>(shared: &Shared, inquiry: impl Fn(oneshot::Sender<T>) -> Inquiry) -> Vec<T> {
-    let asked = shared.inquiries.iter().map(async |worker| {
+pub(super) async fn ask<T>(shared: &Shared, query: impl Fn(oneshot::Sender<T>) -> WorkerQuery) -> Vec<T> {
+    let asked = shared.queries.iter().map(async |worker| {
         let (reply, answer) = oneshot::channel();
-        worker.send(inquiry(reply)).await.ok()?;
+        worker.send(query(reply)).await.ok()?;
         answer.await.ok()
     });
     let within = asked.map(|asked| tokio::time::timeout(ANSWER_WITHIN, asked));

@@ -149,7 +149,7 @@ impl Control {
         let counts = &self.0.counts;
         Stats {
             connections: counts.connections.load(Ordering::Relaxed),
-            requests: counts.under_way(),
+            requests: counts.requests_in_flight(),
             tunnels: counts.tunnels.load(Ordering::Relaxed),
             certificate_waiters: counts.certificate_waiters.load(Ordering::Relaxed),
             tls_answer_waiters: self.0.tls_answers.receiver_count(),

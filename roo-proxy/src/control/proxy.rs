@@ -21,7 +21,7 @@ use crate::telemetry::access_log::Writer;
 use crate::telemetry::event::{self, Events};
 use crate::telemetry::metrics;
 use crate::tls::Configs;
-use crate::worker::Seed;
+use crate::worker::WorkerParams;
 use crate::worker::inspect::INQUIRIES_MAX;
 use crate::worker::shared::{Shared, Stop};
 
@@ -66,14 +66,14 @@ impl Proxy {
         if shared.config.opens_ports {
             names.spawn(proxy.stop.essential(opener.run()));
         }
-        for ((index, doors), inquiries) in doors.into_iter().enumerate().zip(inquired) {
-            let seed = Seed {
+        for ((index, doors), queries) in doors.into_iter().enumerate().zip(inquired) {
+            let seed = WorkerParams {
                 index,
                 shared: shared.clone(),
                 tls: tls.clone(),
                 stop: proxy.stop.clone(),
                 names: names.clone(),
-                inquiries,
+                queries,
             };
             proxy.workers.push(thread::start_worker(seed, doors)?);
         }

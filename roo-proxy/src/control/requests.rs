@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::Control;
 use super::inspect::ask;
 use crate::telemetry::live::{RequestFilter, RequestSample, TailBatch};
-use crate::worker::inspect::Inquiry;
+use crate::worker::inspect::WorkerQuery;
 
 impl Control {
     /// Polls the tail with the ID `tail`: returns the HTTP requests that ended since its last poll.
@@ -14,7 +14,7 @@ impl Control {
     /// ends a minute after its last poll. Dropping the future may lose requests.
     pub async fn tail(&self, tail: Option<u64>, filter: &RequestFilter) -> TailBatch {
         let mut all = TailBatch::default();
-        for batch in ask(&self.0, |reply| Inquiry::Tail { tail, filter: filter.clone(), reply }).await {
+        for batch in ask(&self.0, |reply| WorkerQuery::Tail { tail, filter: filter.clone(), reply }).await {
             all.requests.extend(batch.requests);
             all.dropped += batch.dropped;
             all.is_start |= batch.is_start;
@@ -24,6 +24,6 @@ impl Control {
 
     /// Samples of the HTTP requests of the last five to six minutes, one for each worker and minute.
     pub async fn request_samples(&self) -> Vec<Arc<RequestSample>> {
-        ask(&self.0, |reply| Inquiry::Samples { reply }).await.into_iter().flatten().collect()
+        ask(&self.0, |reply| WorkerQuery::Samples { reply }).await.into_iter().flatten().collect()
     }
 }

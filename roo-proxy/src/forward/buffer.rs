@@ -14,7 +14,7 @@ use bytes::{Buf, BytesMut};
 use http::{HeaderMap, StatusCode};
 use tokio::time::{Instant, sleep_until};
 
-use super::{BodyRules, Downstream, More, Outgoing, Unanswered};
+use super::{BodyRules, Downstream, More, Outgoing, SendError};
 use crate::codec::{Decoder, Encoder, Framing, Step};
 use crate::fields::keys;
 use crate::message::failure::{Failure, Refusal};
@@ -64,7 +64,7 @@ const FORM_TYPES: &[&str] = &["application/x-www-form-urlencoded", "multipart/fo
 
 /// How much of a request body is read first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Plan {
+pub(crate) enum BufferPlan {
     /// Up to [`UPLOAD_BYTES_MAX`], as far as there is space. The rest is streamed.
     Small,
     /// All of it. A body above this size is refused.
@@ -72,7 +72,7 @@ pub(crate) enum Plan {
 }
 
 /// `None` if the body is streamed. `arrived` is how much of it can be read without waiting.
-pub(crate) fn plan(outgoing: &Outgoing<'_>, entry: &Entry, arrived: usize) -> Option<Plan> {
+pub(crate) fn plan(outgoing: &Outgoing<'_>, entry: &Entry, arrived: usize) -> Option<BufferPlan> {
     if entry.route.is_fastcgi() {
         return fastcgi_plan(outgoing.request.framing, entry, arrived);
     }
@@ -86,8 +86,8 @@ pub(crate) fn plan(outgoing: &Outgoing<'_>, entry: &Entry, arrived: usize) -> Op
         }
         (Buffering::Small, _) if announces_trailers() => return None,
         (Buffering::Small, _) if outgoing.expects() && entry.route.get(keys::AWAIT_CONTINUE) => return None,
-        (Buffering::Small, _) => Plan::Small,
-        (Buffering::UpTo(bytes), _) => Plan::Whole(bytes),
+        (Buffering::Small, _) => BufferPlan::Small,
+        (Buffering::UpTo(bytes), _) => BufferPlan::Whole(bytes),
     };
     let is_streamed = outgoing.upgrade.is_some()
         || streaming::is_stream(fields)
@@ -96,12 +96,12 @@ pub(crate) fn plan(outgoing: &Outgoing<'_>, entry: &Entry, arrived: usize) -> Op
 }
 
 /// FastCGI needs the length before the body, so only a body that states it can be streamed.
-fn fastcgi_plan(framing: Framing, entry: &Entry, arrived: usize) -> Option<Plan> {
+fn fastcgi_plan(framing: Framing, entry: &Entry, arrived: usize) -> Option<BufferPlan> {
     let bytes_max = entry.route.request_buffer_max();
     match (entry.route.request_buffering(), framing) {
         (Buffering::Off, Framing::Length(_)) => None,
         (_, Framing::Length(length)) if length <= bytes_max.min(arrived as u64) => None,
-        _ => Some(Plan::Whole(bytes_max)),
+        _ => Some(BufferPlan::Whole(bytes_max)),
     }
 }
 
@@ -233,14 +233,14 @@ pub(crate) async fn read<D: Downstream>(
     worker: &Worker,
     outgoing: &Outgoing<'_>,
     entry: &Entry,
-    plan: Plan,
+    plan: BufferPlan,
     client: &mut D,
-) -> Result<Option<Box<BufferedBody>>, Unanswered> {
+) -> Result<Option<Box<BufferedBody>>, SendError> {
     let (framing, storage) = (outgoing.request.framing, &worker.shared.spools);
     let (spooled_max, bytes_max) = match plan {
         // One more, to see the end of a body of just that size.
-        Plan::Small => (UPLOAD_BYTES_MAX + 1, u64::MAX),
-        Plan::Whole(max) => (u64::MAX, max),
+        BufferPlan::Small => (UPLOAD_BYTES_MAX + 1, u64::MAX),
+        BufferPlan::Whole(max) => (u64::MAX, max),
     };
     // Streaming is no shortage on a node that is set to keep bodies off the disk.
     let count_shortage = |is_refused: bool| {
@@ -258,7 +258,7 @@ pub(crate) async fn read<D: Downstream>(
     if outgoing.expects() {
         client.send_continue();
     }
-    let may_be_duplex = plan == Plan::Small
+    let may_be_duplex = plan == BufferPlan::Small
         && framing == Framing::Chunked
         && !streaming::has_type(&outgoing.request.fields, FORM_TYPES);
     let body_timeout = entry.route.body_timeout.unwrap_or(worker.shared.config.timeouts.body);
@@ -268,12 +268,12 @@ pub(crate) async fn read<D: Downstream>(
     let is_urgent = may_be_duplex && (!has_type(DOCUMENT_TYPES) || has_type(SEQUENCE_TYPES));
     let mut body = Box::new(BufferedBody::new(spool, framing));
     let (mut timer, mut stall, mut progress) = (pin!(sleep_until(began + pause_max)), Stall::default(), 0);
-    let full = poll_fn(|context| -> Poll<Result<Option<Full>, Unanswered>> {
+    let full = poll_fn(|context| -> Poll<Result<Option<Full>, SendError>> {
         if let Poll::Ready(full) = body.poll_fill(context, client, bytes_max)? {
             return Poll::Ready(Ok(full));
         }
         if client.poll_gone(context).is_ready() {
-            return Poll::Ready(Err(Unanswered::Gone));
+            return Poll::Ready(Err(SendError::Gone));
         }
         if body.decoder.content() > progress {
             progress = body.decoder.content();
@@ -289,12 +289,12 @@ pub(crate) async fn read<D: Downstream>(
     .await?;
     if full == Some(Full::Node) {
         // An application that needs a length would take a chunked body for an empty one.
-        let is_refused = plan != Plan::Small && framing == Framing::Chunked;
+        let is_refused = plan != BufferPlan::Small && framing == Framing::Chunked;
         count_shortage(is_refused);
         if is_refused {
             return Err(BUFFER_FULL.into());
         }
     }
-    body.begin_replay(plan == Plan::Small);
+    body.begin_replay(plan == BufferPlan::Small);
     Ok(Some(body))
 }

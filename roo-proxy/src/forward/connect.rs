@@ -119,7 +119,7 @@ async fn open(
             let mut socket = socket.map_err(ConnectError::Refused)?;
             // FastCGI connects for each request, and only one with a body needs these system calls.
             if !upstream.is_fastcgi {
-                tune(&socket).map_err(ConnectError::Refused)?;
+                set_socket_options(&socket).map_err(ConnectError::Refused)?;
             }
             if let Some(tunnel) = &upstream.tunnel {
                 tunnel.address().map_or(Ok(()), |server| check_address(worker, upstream, server))?;
@@ -127,7 +127,7 @@ async fn open(
                 socket = opened.inspect_err(|error| tracing::warn!("{error}")).map_err(ConnectError::Refused)?;
             }
             let mut stream = Stream::new(socket, activity.clone());
-            announce(&mut stream, upstream, ends).await?;
+            send_proxy_header(&mut stream, upstream, ends).await?;
             match &upstream.tls {
                 None => UpstreamStream::Plain(stream),
                 Some(profile) => UpstreamStream::Tls(Box::new(handshake(worker, profile, stream).await?)),
@@ -137,7 +137,7 @@ async fn open(
             address_filter::unix(path, &worker.shared.config.unix_upstreams).map_err(ConnectError::Forbidden)?;
             let socket = connect_unix(Path::new(&**path)).await.map_err(ConnectError::Refused)?;
             let mut stream = Stream::new(socket, activity.clone());
-            announce(&mut stream, upstream, ends).await?;
+            send_proxy_header(&mut stream, upstream, ends).await?;
             UpstreamStream::Unix(stream)
         }
     };
@@ -186,15 +186,19 @@ async fn connect_unix(path: &Path) -> io::Result<UnixStream> {
     }
 }
 
-/// Says whose connection this one stands for, if the route wants that said.
-async fn announce<S: AsyncWrite + Unpin>(stream: &mut S, upstream: &Upstream, ends: &Ends) -> Result<(), ConnectError> {
+/// Sends the PROXY protocol header, if the route has `send_proxy`.
+async fn send_proxy_header<S: AsyncWrite + Unpin>(
+    stream: &mut S,
+    upstream: &Upstream,
+    ends: &Ends,
+) -> Result<(), ConnectError> {
     match upstream.send_proxy {
         Some(version) => stream.write_all(&version.header(ends)).await.map_err(ConnectError::Refused),
         None => Ok(()),
     }
 }
 
-pub(super) fn tune(socket: &TcpStream) -> io::Result<()> {
+pub(super) fn set_socket_options(socket: &TcpStream) -> io::Result<()> {
     socket.set_nodelay(true)?;
     // A full buffer has room again only once much of it is gone: who reads slowly would seem to have stopped.
     SockRef::from(socket).set_tcp_notsent_lowat(keepalive::UNSENT_BYTES_MAX)

@@ -16,7 +16,7 @@ use crate::route::host::{HostName, HostPattern};
 use crate::route::url::ServiceUrl;
 use crate::router::Entry;
 use crate::worker::Worker;
-use crate::worker::domains::{DomainVerdict, Question};
+use crate::worker::domains::{DomainQuery, DomainVerdict};
 
 const TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -32,7 +32,7 @@ pub(crate) async fn run(worker: Rc<Worker>) {
     let receiver = worker.shared.domains.receiver.lock().unwrap_or_else(PoisonError::into_inner).take();
     let Some(mut questions) = receiver else { return pending().await };
     let mut endpoints = Map::<HostPattern, Rc<Endpoint>>::default();
-    while let Some(Question { host, name, reply }) = questions.recv().await {
+    while let Some(DomainQuery { host, name, reply }) = questions.recv().await {
         let routes = worker.shared.routes.load();
         let Some(entry) = routes.asking_entry(&host) else { continue };
         if endpoints.get(&host).is_none_or(|known| known.entry.id != entry.id) {

@@ -40,8 +40,8 @@ impl Picked {
     }
 }
 
-/// Why a request gets no instance now.
-pub(crate) enum Unpicked {
+/// Why no instance is available for a request.
+pub(crate) enum PickError {
     NoInstance,
     /// All candidates are at `max_in_flight_per_instance`. Has the instance if the request is tied to one.
     Full(Option<Arc<Instance>>),
@@ -119,9 +119,9 @@ impl<'a> Criteria<'a> {
 
 /// Chooses among the route's current instances.
 #[inline(always)]
-pub(crate) fn pick(worker: &Worker, entry: &Entry, criteria: &Criteria<'_>) -> Result<Picked, Unpicked> {
+pub(crate) fn pick(worker: &Worker, entry: &Entry, criteria: &Criteria<'_>) -> Result<Picked, PickError> {
     let group = current_group(worker, entry);
-    let group = group.as_deref().ok_or(Unpicked::NoInstance)?;
+    let group = group.as_deref().ok_or(PickError::NoInstance)?;
     if (criteria.pinned_client.is_some() || criteria.affinity.is_some())
         && let Some(picked) = by_affinity(worker, entry, group, criteria)
     {
@@ -134,7 +134,7 @@ pub(crate) fn pick(worker: &Worker, entry: &Entry, criteria: &Criteria<'_>) -> R
         .as_ref()
         .is_some_and(|queue| !criteria.skips_queue && !queue.any_instance.is_empty())
     {
-        return Err(Unpicked::Full(None));
+        return Err(PickError::Full(None));
     }
     // A cookie that names no instance begins a new session.
     let turn = if criteria.affinity.is_some() { entry.upstreams.next_turn() } else { criteria.turn };
@@ -143,14 +143,14 @@ pub(crate) fn pick(worker: &Worker, entry: &Entry, criteria: &Criteria<'_>) -> R
 
 /// The instance that the load balancing chooses, or another one if that is stalled or at its limit.
 #[inline(always)]
-pub(super) fn by_balance(entry: &Entry, group: &Group, criteria: &Criteria<'_>) -> Result<Picked, Unpicked> {
+pub(super) fn by_balance(entry: &Entry, group: &Group, criteria: &Criteria<'_>) -> Result<Picked, PickError> {
     let (instance, chosen) =
-        entry.upstreams.choose(group, criteria.turn, criteria.tried).ok_or(Unpicked::NoInstance)?;
+        entry.upstreams.choose(group, criteria.turn, criteria.tried).ok_or(PickError::NoInstance)?;
     if group.members.len() == 1 && !instance.progress.is_stalled() {
-        return criteria.take(group, instance, chosen).ok_or(Unpicked::Full(None));
+        return criteria.take(group, instance, chosen).ok_or(PickError::Full(None));
     }
     let picked = criteria.take_checked(entry, group, (instance, chosen), || false);
-    picked.or_else(|| divert(entry, group, criteria)).ok_or(Unpicked::Full(None))
+    picked.or_else(|| pick_overflow(entry, group, criteria)).ok_or(PickError::Full(None))
 }
 
 /// The instance that the client's connection is pinned to, else the one with the highest score. One that is gone
@@ -161,14 +161,14 @@ fn by_affinity(
     entry: &Entry,
     group: &Group,
     criteria: &Criteria<'_>,
-) -> Option<Result<Picked, Unpicked>> {
+) -> Option<Result<Picked, PickError>> {
     let take = |instance: &Arc<Instance>| {
         let is_probe = instance.is_out() && criteria.is_first() && instance.try_probe(Instant::now());
         let choice = (instance, if is_probe { Chosen::Probe } else { Chosen::Turn });
         let is_next = (is_probe || !instance.is_gone()) && (criteria.skips_queue || instance.line.is_empty());
         match is_next.then(|| criteria.take_checked(entry, group, choice, || true)).flatten() {
             Some(picked) => Some(Ok(Picked { has_affinity: true, ..picked })),
-            None => (!instance.is_gone()).then(|| Err(Unpicked::Full(Some(instance.clone())))),
+            None => (!instance.is_gone()).then(|| Err(PickError::Full(Some(instance.clone())))),
         }
     };
     let candidates = || group.members.iter().filter(|member| member.takes() && criteria.is_untried(member));
@@ -186,7 +186,7 @@ fn by_affinity(
 
 /// Another instance with capacity. An avoided one is the last resort, unless the request can queue for a healthy one.
 #[cold]
-fn divert(entry: &Entry, group: &Group, criteria: &Criteria<'_>) -> Option<Picked> {
+fn pick_overflow(entry: &Entry, group: &Group, criteria: &Criteria<'_>) -> Option<Picked> {
     let (upstreams, turn) = (&entry.upstreams, entry.upstreams.next_diverted_turn());
     let candidates = |is_avoided: bool| {
         let untried = group.members.iter().filter(|member| member.takes() && criteria.is_untried(member));
@@ -227,7 +227,7 @@ pub(crate) fn is_member(worker: &Worker, entry: &Entry, instance: &Instance) -> 
 /// Waits for the first DNS answers of a route that has no instance yet.
 pub(crate) async fn resolve(worker: &Worker, entry: &Entry, deadline: Instant) {
     let names = current_group(worker, entry).as_deref().filter(|group| group.taking() == 0).map(Group::awaited_names);
-    first_answers(names.unwrap_or_default(), deadline).await;
+    await_first_lookup(names.unwrap_or_default(), deadline).await;
 }
 
 const STARTING: Failure = Failure::Unavailable(&Refusal {
@@ -236,7 +236,7 @@ const STARTING: Failure = Failure::Unavailable(&Refusal {
     message: "the service is starting and has no healthy instance yet",
 });
 
-/// The error for [`Unpicked::NoInstance`].
+/// The error for [`PickError::NoInstance`].
 pub(crate) fn no_instance(entry: &Entry) -> Failure {
     let group = entry.upstreams.group();
     match (group.as_deref(), &entry.route.settings().health) {
@@ -262,7 +262,7 @@ fn current_group(worker: &Worker, entry: &Entry) -> Guard<Option<Arc<Group>>> {
 /// Rebuilds the route's group if names, services or health have changed.
 pub(super) fn renew(worker: &Worker, entry: &Entry) {
     let services = worker.shared.services.load();
-    if let Some(up) = entry.upstreams.renew(&Seen { worker, services: &services }) {
+    if let Some(up) = entry.upstreams.renew(&WorkerSources { worker, services: &services }) {
         entry.measures().up(up);
     }
 }
@@ -270,16 +270,16 @@ pub(super) fn renew(worker: &Worker, entry: &Entry) {
 /// Rebuilds the route's group with new instances.
 pub(super) fn reset(worker: &Worker, entry: &Entry) {
     let services = worker.shared.services.load();
-    entry.measures().up(entry.upstreams.reset(&Seen { worker, services: &services }));
+    entry.measures().up(entry.upstreams.reset(&WorkerSources { worker, services: &services }));
 }
 
-/// What a worker knows of names and services.
-struct Seen<'a> {
+/// A worker's DNS cache and service table.
+struct WorkerSources<'a> {
     worker: &'a Worker,
     services: &'a ServiceTable,
 }
 
-impl Sources for Seen<'_> {
+impl Sources for WorkerSources<'_> {
     fn name(&self, text: &Arc<str>) -> Arc<Name> {
         self.worker.names.name(text)
     }
@@ -297,8 +297,8 @@ impl Sources for Seen<'_> {
     }
 }
 
-/// Waits until a name has answered with an address, or all have answered without, or the deadline.
-pub(crate) async fn first_answers(names: Vec<Arc<Name>>, deadline: Instant) {
+/// Waits until one name has resolved to an address, all lookups have ended without one, or the deadline has passed.
+pub(crate) async fn await_first_lookup(names: Vec<Arc<Name>>, deadline: Instant) {
     let mut answers: FuturesUnordered<_> = names
         .into_iter()
         .map(|name| async move {

@@ -66,7 +66,7 @@ impl<'a> Outgoing<'a> {
             target,
             id,
             peer: &client.peer,
-            behind: client.behind(request),
+            behind: client.forwarded_ip(request),
             upgrade,
             trace,
             began,

@@ -12,12 +12,12 @@
 //! No pick outlives a wait, because the address may belong to another container by then, and the route may have new guards.
 //! Only the first pick and an attempt on a pooled connection are inline. All else is boxed to keep the future small.
 
-mod answered;
 mod attempt;
 mod connection;
 mod fastcgi;
 mod http2;
 mod outcome;
+mod pending_response;
 mod queue;
 mod retry;
 
@@ -29,7 +29,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::pick::{self, Criteria, Picked, Unpicked};
+use super::pick::{self, Criteria, PickError, Picked};
 use super::request::Outgoing;
 use super::upload::{Body, Downstream};
 use crate::message::failure::Failure;
@@ -38,8 +38,8 @@ use crate::telemetry::access_log::Note;
 use crate::upstream::group::Tried;
 use crate::upstream::instance::Chosen;
 use crate::worker::Worker;
-use crate::worker::client::apart;
-pub(crate) use answered::{Answered, Final, Unanswered};
+use crate::worker::client::boxed;
+pub(crate) use pending_response::{FinalHead, PendingResponse, SendError};
 
 /// The route of a request.
 #[derive(Clone, Copy)]
@@ -54,7 +54,7 @@ pub(crate) struct Routed<'a> {
 ///
 /// # Errors
 ///
-/// The last failure. After [`Unanswered::Rerouted`], `body` can be sent again.
+/// The last failure. After [`SendError::Rerouted`], `body` can be sent again.
 pub(crate) async fn send<D: Downstream>(
     worker: &Rc<Worker>,
     outgoing: &Outgoing<'_>,
@@ -62,7 +62,7 @@ pub(crate) async fn send<D: Downstream>(
     client: &mut D,
     body: &mut Body,
     note: &mut Option<Box<Note>>,
-) -> Result<Answered, Unanswered> {
+) -> Result<PendingResponse, SendError> {
     let (upstreams, is_in_session) =
         (&routed.entry.upstreams, outgoing.edits.is_some_and(|edits| edits.affinity.is_some()));
     let mut sending = Sending {
@@ -87,25 +87,25 @@ pub(crate) async fn send<D: Downstream>(
         {
             break 'first picked;
         }
-        apart(|| sending.wait_for_first(client)).await?
+        boxed(|| sending.wait_for_first(client)).await?
     };
     loop {
         // Pinned in place: awaiting the future directly would copy it.
         let attempted = pin!(sending.attempt(&mut picked, client)).await;
         match attempted {
             Ok(answered) if sending.error_status.is_none() => return Ok(answered.served_by(picked)),
-            Ok(answered) => return apart(|| sending.retry_status(answered, picked, client)).await,
-            Err(missed) => picked = apart(|| sending.retry(missed, picked, client)).await?,
+            Ok(answered) => return boxed(|| sending.retry_status(answered, picked, client)).await,
+            Err(missed) => picked = boxed(|| sending.retry(missed, picked, client)).await?,
         }
     }
 }
 
 /// Runs a future unless the client hangs up.
-pub(crate) async fn attended<D: Downstream, F: Future>(client: &mut D, future: F) -> Result<F::Output, Unanswered> {
+pub(crate) async fn attended<D: Downstream, F: Future>(client: &mut D, future: F) -> Result<F::Output, SendError> {
     let mut future = pin!(future);
     poll_fn(|context| match future.as_mut().poll(context) {
         Poll::Ready(output) => Poll::Ready(Ok(output)),
-        Poll::Pending => client.poll_gone(context).map(|()| Err(Unanswered::Gone)),
+        Poll::Pending => client.poll_gone(context).map(|()| Err(SendError::Gone)),
     })
     .await
 }
@@ -165,7 +165,7 @@ fn criteria<'a>(outgoing: &'a Outgoing<'_>, turn: usize, tried: &'a Tried, skips
 
 impl Sending<'_> {
     #[inline(always)]
-    fn pick(&self, skips_queue: bool) -> Result<Picked, Unpicked> {
+    fn pick(&self, skips_queue: bool) -> Result<Picked, PickError> {
         pick::pick(self.worker, self.entry, &criteria(self.outgoing, self.turn, &self.tried, skips_queue))
     }
 

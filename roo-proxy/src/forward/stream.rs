@@ -145,7 +145,7 @@ pub(crate) fn is_in_rotation(worker: &Worker, entry: &Entry, picked: &Picked) ->
 pub(crate) fn report(worker: &Worker, entry: &Entry, picked: &Picked, failure: Option<Failure>) {
     let instance = picked.instance();
     if let Some(failure) = failure {
-        worker.tell(entry, &instance.upstream.url, failure);
+        worker.report_failure(entry, &instance.upstream.url, failure);
         return instance_failed(entry, instance, picked.chosen, Cause::Unconnected(failure));
     }
     instance.responded();

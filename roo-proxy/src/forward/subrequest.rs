@@ -15,7 +15,9 @@ use http::{HeaderName, HeaderValue, Response, StatusCode, Version};
 use tokio::sync::OnceCell;
 use tokio::time::Instant;
 
-use super::{Answered, Body, Downstream, Final, More, Outgoing, RequestEdits, Routed, Unanswered, header_map, send};
+use super::{
+    Body, Downstream, FinalHead, More, Outgoing, PendingResponse, RequestEdits, Routed, SendError, header_map, send,
+};
 use crate::codec::proxy_protocol::Ends;
 use crate::codec::{self, Decoder, Fields, Framing, Request, Step};
 use crate::message::failure::Failure;
@@ -123,7 +125,7 @@ impl SubrequestClient {
 
     /// Returns the status of the response, and ignores its body.
     pub(crate) async fn status(&self, worker: &Rc<Worker>, request: Subrequest<'_>) -> Result<u16, Failure> {
-        let (timeout, caller) = (request.timeout, Caller::new(worker));
+        let (timeout, caller) = (request.timeout, SubrequestPeer::new(worker));
         let entry = self.entry.get_or_try_init(|| self.build_entry()).await?;
         let head = tokio::time::timeout(timeout, Box::pin(self.head(entry, &caller, request, None)));
         let mut answered = head.await.map_err(|_| Failure::Timeout)??;
@@ -165,7 +167,7 @@ impl SubrequestClient {
         }
         let (deadline, bytes_max) = (Instant::now() + request.timeout, request.body_bytes_max);
         let entry = self.entry.get_or_try_init(|| self.build_entry()).await?;
-        let caller = Caller::new(worker);
+        let caller = SubrequestPeer::new(worker);
         let read = match tokio::time::timeout_at(deadline, Box::pin(self.head(entry, &caller, request, body))).await {
             Ok(answered) => tokio::time::timeout_at(deadline, read(worker, answered?, bytes_max)).await,
             Err(elapsed) => Err(elapsed),
@@ -177,7 +179,7 @@ impl SubrequestClient {
             let until = Instant::now() + outgoing::retry_after(response.headers()).min(PAUSE_MAX);
             pause.store(Some(Arc::new((until, response.status()))));
         }
-        response.inspect_err(|failure| Unanswered::Failed(*failure).report(worker, entry, 0))
+        response.inspect_err(|failure| SendError::Failed(*failure).report(worker, entry, 0))
     }
 
     async fn build_entry(&self) -> Result<Entry, Failure> {
@@ -193,10 +195,10 @@ impl SubrequestClient {
     async fn head(
         &self,
         entry: &Entry,
-        caller: &Caller<'_>,
+        caller: &SubrequestPeer<'_>,
         subrequest: Subrequest<'_>,
         body: Option<Bytes>,
-    ) -> Result<Answered, Failure> {
+    ) -> Result<PendingResponse, Failure> {
         let Subrequest { path_and_query, headers, id, .. } = subrequest;
         let fields = Fields::of(headers.iter().map(|(name, value)| (name.as_str(), value.as_bytes())));
         // NTLM and Negotiate authenticate the connection, so it must not serve the next subrequest.
@@ -235,24 +237,24 @@ impl SubrequestClient {
         let mut unsent = Body::untouched(!request.framing.is_empty(), request.is_idempotent());
         let answered = send(caller.worker, &outgoing, &routed, &mut NoClient(body), &mut unsent, &mut None).await;
         answered.map_err(|unanswered| match unanswered {
-            Unanswered::Failed(failure) => failure,
-            Unanswered::Gone | Unanswered::Intercepted | Unanswered::Rerouted => Failure::Reset,
+            SendError::Failed(failure) => failure,
+            SendError::Gone | SendError::Intercepted | SendError::Rerouted => Failure::Reset,
         })
     }
 }
 
-async fn read(worker: &Worker, mut answered: Answered, bytes_max: usize) -> Result<Response<Bytes>, Failure> {
+async fn read(worker: &Worker, mut answered: PendingResponse, bytes_max: usize) -> Result<Response<Bytes>, Failure> {
     if answered.read(false).is_err() {
         answered.repair()?;
     }
-    let Final { response: head, framing, reusable } = answered.read_again(false)?;
+    let FinalHead { response: head, framing, reusable } = answered.read_again(false)?;
     let status = StatusCode::from_u16(head.status).ok().filter(|status| !status.is_informational());
     let mut response = Response::new(Bytes::new());
     *response.status_mut() = status.ok_or(Failure::InvalidResponse { why: "the status is not a final one" })?;
     *response.headers_mut() = header_map(&head, framing, None);
     response.headers_mut().remove(CONTENT_LENGTH);
 
-    let Answered { mut connection, upload, head, .. } = answered;
+    let PendingResponse { mut connection, upload, head, .. } = answered;
     consume(&mut connection.input, head);
     let mut decoder = Decoder::tolerant(framing);
     *response.body_mut() = read_body(worker, &mut connection, &mut decoder, bytes_max).await?;
@@ -290,20 +292,20 @@ async fn read_body(
 }
 
 /// Stands in for a client connection. Upstream connections that are pinned to it close when it is dropped.
-struct Caller<'a> {
+struct SubrequestPeer<'a> {
     worker: &'a Rc<Worker>,
     peer: Peer,
 }
 
-impl<'a> Caller<'a> {
-    fn new(worker: &'a Rc<Worker>) -> Caller<'a> {
+impl<'a> SubrequestPeer<'a> {
+    fn new(worker: &'a Rc<Worker>) -> SubrequestPeer<'a> {
         let address = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
         let ends = Ends::new(address, address);
-        Caller { worker, peer: Peer::new(worker.next_client(), ends, false, Scheme::Http) }
+        SubrequestPeer { worker, peer: Peer::new(worker.next_client(), ends, false, Scheme::Http) }
     }
 }
 
-impl Drop for Caller<'_> {
+impl Drop for SubrequestPeer<'_> {
     fn drop(&mut self) {
         self.worker.pool.forget(self.peer.id);
         self.worker.links.forget(self.peer.id);

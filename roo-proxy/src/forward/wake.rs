@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep_until};
 
 use super::pick;
 use crate::router::Entry;
-use crate::upstream::scaled::{Found, ServiceState};
+use crate::upstream::scaled::{RouteServices, ServiceState};
 use crate::worker::Worker;
 
 /// Requests and connections that a node holds for one service.
@@ -30,21 +30,21 @@ pub(crate) enum WakeError {
 }
 
 /// Adds one to a counter of each scaled service of a route, until it is dropped.
-pub(crate) struct Use {
-    found: Arc<Found>,
+pub(crate) struct UsageGuard {
+    found: Arc<RouteServices>,
     counter: fn(&ServiceState) -> &AtomicU64,
 }
 
-impl Use {
-    fn new(found: Arc<Found>, counter: fn(&ServiceState) -> &AtomicU64) -> Use {
+impl UsageGuard {
+    fn new(found: Arc<RouteServices>, counter: fn(&ServiceState) -> &AtomicU64) -> UsageGuard {
         for service in &found.services {
             counter(service).fetch_add(1, SeqCst);
         }
-        Use { found, counter }
+        UsageGuard { found, counter }
     }
 }
 
-impl Drop for Use {
+impl Drop for UsageGuard {
     fn drop(&mut self) {
         for service in &self.found.services {
             (self.counter)(service).fetch_sub(1, SeqCst);
@@ -54,7 +54,7 @@ impl Drop for Use {
 
 /// The scaled services that the route leads to.
 #[inline(always)]
-pub(crate) fn services(worker: &Worker, entry: &Entry) -> Option<Arc<Found>> {
+pub(crate) fn services(worker: &Worker, entry: &Entry) -> Option<Arc<RouteServices>> {
     let scaled = &worker.shared.scaled;
     if scaled.has_none(&entry.upstreams) {
         return None;
@@ -69,8 +69,8 @@ pub(crate) fn is_scaled(worker: &Worker, entry: &Entry) -> bool {
 }
 
 /// Keeps the route's scaled services awake until the result is dropped. Call [`ready`] next.
-pub(crate) fn begin(worker: &Worker, entry: &Entry) -> Option<Use> {
-    let begun = Use::new(services(worker, entry)?, |service| &service.in_flight);
+pub(crate) fn begin(worker: &Worker, entry: &Entry) -> Option<UsageGuard> {
+    let begun = UsageGuard::new(services(worker, entry)?, |service| &service.in_flight);
     for service in &begun.found.services {
         service.total.fetch_add(1, SeqCst);
     }
@@ -78,13 +78,13 @@ pub(crate) fn begin(worker: &Worker, entry: &Entry) -> Option<Use> {
 }
 
 /// As [`begin`], but it only delays a stop and does not restart the idle time.
-pub(crate) fn begin_monitor(found: Arc<Found>) -> Use {
-    Use::new(found, |service| &service.monitors)
+pub(crate) fn begin_monitor(found: Arc<RouteServices>) -> UsageGuard {
+    UsageGuard::new(found, |service| &service.monitors)
 }
 
 /// Counts a queued request as load, for autoscaling.
-pub(crate) fn begin_queued(worker: &Worker, entry: &Entry) -> Option<Use> {
-    Some(Use::new(services(worker, entry)?, |service| &service.in_flight))
+pub(crate) fn begin_queued(worker: &Worker, entry: &Entry) -> Option<UsageGuard> {
+    Some(UsageGuard::new(services(worker, entry)?, |service| &service.in_flight))
 }
 
 /// Reports that all instances are over the soft latency limit, so that another one is started.
@@ -114,16 +114,16 @@ pub(crate) fn deadline(worker: &Worker, entry: &Entry) -> Option<Instant> {
     Some(Instant::now() + timeout(&found))
 }
 
-fn timeout(found: &Found) -> Duration {
+fn timeout(found: &RouteServices) -> Duration {
     found.services.iter().map(|service| service.settings.load().timeout).max().unwrap_or_default()
 }
 
 /// The error for a route whose services have all failed to start.
-pub(crate) fn failure(found: &Found) -> Option<WakeError> {
+pub(crate) fn failure(found: &RouteServices) -> Option<WakeError> {
     found.services.iter().all(|service| service.settings.load().has_failed).then(|| not_started(found))
 }
 
-fn not_started(found: &Found) -> WakeError {
+fn not_started(found: &RouteServices) -> WakeError {
     WakeError::NotStarted { reason: found.services.iter().find_map(|service| service.settings.load().reason.clone()) }
 }
 
@@ -137,7 +137,7 @@ pub(crate) async fn ready(worker: &Worker, entry: &Entry) -> Result<(), WakeErro
         return Ok(());
     }
     let Some(found) = services(worker, entry) else { return Ok(()) };
-    let _held = Use::new(found.clone(), |service| &service.held);
+    let _held = UsageGuard::new(found.clone(), |service| &service.held);
     if found.services.iter().any(|service| service.held.load(Relaxed) > HELD_MAX) {
         return Err(WakeError::QueueFull);
     }

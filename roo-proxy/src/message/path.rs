@@ -9,7 +9,7 @@ const DECODINGS_MAX: usize = 8;
 
 /// Whether a segment is `..` (RFC 3986 §5.2.4), also to services that decode repeatedly, take `\` for `/`, drop what
 /// follows a `;`, or trim whitespace.
-pub(crate) fn climbs(path_and_query: &str) -> bool {
+pub(crate) fn has_parent_segment(path_and_query: &str) -> bool {
     let path = path_and_query.split('?').next().unwrap_or_default();
     path.as_bytes().split(|byte| *byte == b'/').any(segment_climbs)
 }

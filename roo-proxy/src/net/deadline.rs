@@ -13,8 +13,8 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
+use super::connection_info::ConnectionInfo;
 use super::idle_timeouts::Patience;
-use super::visit::Visit;
 use super::wake_queue::Due;
 use crate::config::Timeouts;
 
@@ -66,7 +66,7 @@ pub(crate) struct Activity {
     received: Cell<u64>,
     sent: Cell<u64>,
     /// What else is known of it, if it is a client's.
-    visit: OnceCell<Box<Visit>>,
+    info: OnceCell<Box<ConnectionInfo>>,
     /// Of the one task that waits for the end of the phase, or for the drain.
     waker: RefCell<Option<Waker>>,
 }
@@ -126,15 +126,15 @@ impl Activity {
         }
     }
 
-    /// Tells that the connection is a client's. Once said, it stays.
-    pub(crate) fn is_of(&self, visit: Visit) {
-        // A second word would be a mistake without consequence.
-        let _ = self.visit.set(Box::new(visit));
+    /// Marks the connection as a client's.
+    pub(crate) fn set_info(&self, info: ConnectionInfo) {
+        // A second call is ignored.
+        let _ = self.info.set(Box::new(info));
     }
 
-    /// What is known of the client's connection, if it is one.
-    pub(crate) fn visit(&self) -> Option<&Visit> {
-        self.visit.get().map(AsRef::as_ref)
+    /// `None` unless the connection is a client's.
+    pub(crate) fn info(&self) -> Option<&ConnectionInfo> {
+        self.info.get().map(AsRef::as_ref)
     }
 
     /// Bytes that came in, and that went out.
@@ -381,7 +381,7 @@ impl Sweep {
             ends: Cell::new(false),
             received: Cell::new(0),
             sent: Cell::new(0),
-            visit: OnceCell::new(),
+            info: OnceCell::new(),
             waker: RefCell::default(),
         });
         self.activities.borrow_mut().push(Rc::downgrade(&activity));

@@ -27,14 +27,14 @@ pub(crate) fn yield_to_sockets<T>(context: &mut Context<'_>) -> Poll<T> {
 
 /// Paces the compression or the read-ahead of one response. All large responses of a worker together get one turn per poll
 /// of the sockets.
-pub(crate) struct Turns {
+pub(crate) struct Pacer {
     bytes_left: usize,
     waiting: Option<LocalBoxFuture<'static, ()>>,
 }
 
-impl Turns {
-    pub(crate) fn new() -> Turns {
-        Turns { bytes_left: FIRST_TURN_BYTES, waiting: None }
+impl Pacer {
+    pub(crate) fn new() -> Pacer {
+        Pacer { bytes_left: FIRST_TURN_BYTES, waiting: None }
     }
 
     /// Ready if more input may be processed. After `Pending`, the caller must call it again when it is woken, or drop it,
@@ -42,7 +42,7 @@ impl Turns {
     pub(crate) fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<()> {
         if self.bytes_left == 0 {
             ready!(self.waiting.get_or_insert_with(|| Box::pin(next_turn())).as_mut().poll(context));
-            *self = Turns { bytes_left: TURN_BYTES, waiting: None };
+            *self = Pacer { bytes_left: TURN_BYTES, waiting: None };
         }
         Poll::Ready(())
     }

@@ -2,6 +2,7 @@
 
 pub(crate) mod budget;
 pub(crate) mod buffer;
+pub(crate) mod connection_info;
 pub(crate) mod copy;
 pub(crate) mod deadline;
 pub(crate) mod descriptors;
@@ -14,5 +15,4 @@ pub(crate) mod listener;
 pub(crate) mod spool;
 pub(crate) mod stream;
 mod udp_listener;
-pub(crate) mod visit;
 pub(crate) mod wake_queue;

@@ -22,7 +22,7 @@ use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;
 
 use super::buffer::BUFFER_BYTES;
-use super::fairness::Turns;
+use super::fairness::Pacer;
 use extents::Extents;
 use storage::SpoolFile;
 pub(crate) use storage::{Disk, Purpose, SMALL_BODY_BYTES, Storage};
@@ -93,7 +93,7 @@ pub(crate) struct Spool {
     queue: VecDeque<BytesMut>,
     queued: usize,
     /// Paces reading ahead. Dropped with the spool, so a response whose client has caught up does not block the next turn.
-    pub(crate) turns: Turns,
+    pub(crate) turns: Pacer,
 }
 
 impl Spool {
@@ -112,7 +112,7 @@ impl Spool {
             writing: None,
             queue: VecDeque::new(),
             queued: 0,
-            turns: Turns::new(),
+            turns: Pacer::new(),
         }
     }
 

@@ -191,7 +191,7 @@ impl<S: AsFd> Stream<S> {
 
     #[cold]
     fn poll_evicted(&mut self, context: &Context<'_>) -> Poll<()> {
-        if self.activity.visit().is_none() {
+        if self.activity.info().is_none() {
             return Poll::Pending;
         }
         let new = || Box::new(Backlog { stall: Stall::default(), unsent_max: INITIAL_UNSENT_BYTES });

@@ -8,7 +8,7 @@ use bytes::{Bytes, BytesMut};
 use crate::codec::{Decoder, Malformed, Step};
 use crate::forward::More;
 use crate::net::buffer::{BUFFER_BYTES, Buffers, consume};
-use crate::net::fairness::Turns;
+use crate::net::fairness::Pacer;
 use crate::upstream::connection::Connection;
 
 /// Rewrites a body piece by piece. Each method appends to `output`. An error truncates the response.
@@ -28,7 +28,7 @@ pub(crate) struct TransformedBody {
     transform: Box<dyn BodyTransform>,
     output: BytesMut,
     needs_flush: bool,
-    turns: Turns,
+    turns: Pacer,
     /// Output that was taken.
     sent: u64,
     /// Reported once `output` is empty.
@@ -54,7 +54,7 @@ impl TransformedBody {
             transform,
             output: BytesMut::new(),
             needs_flush: false,
-            turns: Turns::new(),
+            turns: Pacer::new(),
             sent: 0,
             end: None,
         }

@@ -1,7 +1,7 @@
 //! Routes a request by the host `*`, after all other ways to serve its host.
 
 use super::node_health;
-use super::routing::{Found, Verdict, check_listener, select_or_redirect, verdict};
+use super::routing::{RouteAction, RouteMatch, action_for, check_listener, select_or_redirect};
 use crate::codec::Request;
 use crate::message::failure::Failure;
 use crate::message::request_id::RequestId;
@@ -9,25 +9,25 @@ use crate::route::origin::Scheme;
 use crate::router::target::Target;
 use crate::worker::client::Client;
 
-/// Gives `*` a request that [`judge`](super::judge) has refused for its host, and passes other results on.
+/// Gives `*` a request that [`route_request`](super::route_request) has refused for its host, and passes other results on.
 ///
 /// The connection does not remember the result, since its next request may be a health check.
 #[cold]
 pub(super) fn or_catch_all(
-    routed: Result<Verdict, Failure>,
+    routed: Result<RouteAction, Failure>,
     client: &Client,
     request: &Request<'_>,
     id: &RequestId,
-) -> Result<Verdict, Failure> {
+) -> Result<RouteAction, Failure> {
     let is_health_check = || client.tls.is_none() && node_health::is_check(request);
     if !matches!(routed, Err(Failure::UnknownHost)) || client.is_dispatch() || is_health_check() {
         return routed;
     }
     let target = Target::of(request, &client.recent)?;
-    verdict(route(client, &target, request)?, target, request, id)
+    action_for(route(client, &target, request)?, target, request, id)
 }
 
-fn route(client: &Client, target: &Target, request: &Request<'_>) -> Result<Found, Failure> {
+fn route(client: &Client, target: &Target, request: &Request<'_>) -> Result<RouteMatch, Failure> {
     let (shared, scheme) = (&client.worker.shared, client.peer.client_scheme(&request.fields));
     let routes = shared.routes.load();
     let find = |scheme| routes.find_catch_all(client.listener(), &target.host, target.port, scheme);

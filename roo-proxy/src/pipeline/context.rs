@@ -8,7 +8,7 @@ use bytes::Bytes;
 use http::{HeaderName, Response};
 
 use super::StreamedBody;
-use super::routing::{Verdict, check_path, failure_reply};
+use super::routing::{RouteAction, check_path, failure_reply};
 use crate::codec::{Kind, Request};
 use crate::forward::RequestEdits;
 use crate::message::failure::{Failure, Refusal};
@@ -38,7 +38,7 @@ pub(super) struct RequestContext<'a> {
     pub(super) edits: RequestEdits,
     pub(super) state: Vec<Box<dyn Any>>,
     /// Set by a policy at the end of a wait: the request leaves this route and starts again with this result of routing.
-    pub(super) rerouted: Option<Result<Verdict, Failure>>,
+    pub(super) rerouted: Option<Result<RouteAction, Failure>>,
     /// Set by a policy that replies with a large body. The [`LocalReply`] then has an empty one.
     pub(super) streamed_body: Option<Box<StreamedBody>>,
     /// Set once the request has reached the cache.
@@ -62,7 +62,7 @@ impl RequestContext<'_> {
 impl RequestContext<'_> {
     /// The address of the client, behind any trusted proxies.
     pub(super) fn client_ip(&self) -> IpAddr {
-        self.client.behind(self.request).unwrap_or_else(|| self.client.peer.ends.source.ip())
+        self.client.forwarded_ip(self.request).unwrap_or_else(|| self.client.peer.ends.source.ip())
     }
 
     /// The values of a request header, with the edits of earlier policies.

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use http::{HeaderValue, Response, StatusCode};
 
-use super::routing::Verdict;
+use super::routing::RouteAction;
 use crate::codec::Request;
 use crate::message::failure::{Failure, Refusal};
 use crate::route::stream::Transport;
@@ -40,7 +40,7 @@ const FROM_A_PAGE: Refusal = Refusal {
 };
 
 #[inline(never)]
-pub(super) fn route(client: &Client, request: &Request<'_>) -> Result<Verdict, Failure> {
+pub(super) fn route(client: &Client, request: &Request<'_>) -> Result<RouteAction, Failure> {
     let target = Target::of(request, &client.recent)?;
     if client.peer.ends.destination.ip().to_canonical().is_loopback()
         && browser::is_from_foreign_page(request, &target.field)
@@ -56,12 +56,12 @@ pub(super) fn route(client: &Client, request: &Request<'_>) -> Result<Verdict, F
         _ => {}
     }
     let entry = client.worker.shared.dispatch.entry(&known(client, first)?);
-    Ok(Verdict::Forward { entry: entry.ok_or(Failure::Policy(&UNKNOWN_SERVICE))?, target })
+    Ok(RouteAction::Forward { entry: entry.ok_or(Failure::Policy(&UNKNOWN_SERVICE))?, target })
 }
 
 /// Responds with a port that forwards to the service, on the address that the client is connected to.
 #[cold]
-fn open_port(client: &Client, request: &Request<'_>, transport: Transport, name: &str) -> Result<Verdict, Failure> {
+fn open_port(client: &Client, request: &Request<'_>, transport: Transport, name: &str) -> Result<RouteAction, Failure> {
     let service = known(client, name.strip_suffix('/').unwrap_or(name))?;
     if request.method != "GET" {
         return Err(Failure::BadRequest { why: "use GET to open a port" });
@@ -74,7 +74,7 @@ fn open_port(client: &Client, request: &Request<'_>, transport: Transport, name:
     let mut response = Response::new(Bytes::from(port.to_string()));
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("text/plain"));
     response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
-    Ok(Verdict::Answer(response))
+    Ok(RouteAction::Respond(response))
 }
 
 /// The name in lower case, if such a service exists.

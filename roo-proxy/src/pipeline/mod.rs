@@ -1,6 +1,6 @@
 //! The steps of a request that do not depend on the HTTP version.
 //!
-//! [`judge`] validates and routes the request. If the route has policies, a [`PolicyRun`] takes the request through the
+//! [`route_request`] validates and routes the request. If the route has policies, a [`PolicyRun`] takes the request through the
 //! request phase before it is forwarded, and its response through the response phase.
 
 mod body;
@@ -26,6 +26,6 @@ pub(crate) use body::TransformedBody;
 pub(crate) use policies::ban::key as failure_key;
 pub(crate) use policies::endpoint_rule;
 pub(crate) use reroute::{has_route_changed, route_again, route_unknown_host};
-pub(crate) use routing::{Verdict, check_path, enter_route, failure_reply, judge};
+pub(crate) use routing::{RouteAction, check_path, enter_route, failure_reply, route_request};
 pub(crate) use run::PolicyRun;
 pub(crate) use streamed_body::StreamedBody;

@@ -6,7 +6,7 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use super::catch_all::or_catch_all;
-use super::routing::{Verdict, judge};
+use super::routing::{RouteAction, route_request};
 use crate::codec::Request;
 use crate::message::failure::Failure;
 use crate::message::request_id::RequestId;
@@ -24,28 +24,29 @@ pub(crate) fn has_route_changed(
 ) -> bool {
     let current = client.worker.shared.routes.version();
     let is_same = current == version.get()
-        || matches!(judge_again(client, request, id, entry), Ok(Verdict::Forward { entry: found, .. }) if found.id == entry.id);
+        || matches!(reroute_request(client, request, id, entry), Ok(RouteAction::Forward { entry: found, .. }) if found.id == entry.id);
     if is_same {
         version.set(current);
     }
     !is_same
 }
 
-/// As [`judge`]. Only a request that `*` had taken may go there: any other is for a host that was known when it arrived.
-pub(super) fn judge_again(
+/// As [`route_request`]. `*` may take the request only if it had it before: any other request is for a host that was
+/// known when it arrived.
+pub(super) fn reroute_request(
     client: &Client,
     request: &Request<'_>,
     id: &RequestId,
     previous: &Entry,
-) -> Result<Verdict, Failure> {
-    let routed = judge(client, request, id);
+) -> Result<RouteAction, Failure> {
+    let routed = route_request(client, request, id);
     match previous.key.as_ref().is_some_and(|key| key.origin.host.is_any()) {
         true => or_catch_all(routed, client, request, id),
         false => routed,
     }
 }
 
-/// As [`judge`], for a request that has waited on the route `previous`.
+/// As [`route_request`], for a request that has waited on the route `previous`.
 #[cold]
 pub(crate) fn route_again(
     client: &Client,
@@ -53,32 +54,32 @@ pub(crate) fn route_again(
     id: &RequestId,
     previous: &Entry,
     version: &Cell<u64>,
-) -> Result<Verdict, Failure> {
+) -> Result<RouteAction, Failure> {
     version.set(client.worker.shared.routes.version());
-    let verdict = judge_again(client, request, id, previous);
-    match &verdict {
+    let action = reroute_request(client, request, id, previous);
+    match &action {
         // The host existed when the request arrived.
         Err(Failure::UnknownHost) => return Err(Failure::NoUpstream),
-        Ok(Verdict::Forward { entry, .. }) if entry.key == previous.key => {
+        Ok(RouteAction::Forward { entry, .. }) if entry.key == previous.key => {
             entry.upstreams.inherit_outage(&previous.upstreams, Instant::now());
         }
         _ => {}
     }
-    verdict
+    action
 }
 
-/// For a request that [`judge`] has refused for its host: waits for `domains.ask`, and then tries `*`.
+/// For a request that [`route_request`] has refused for its host: waits for `domains.ask`, and then tries `*`.
 pub(crate) async fn route_unknown_host(
     client: &Client,
     request: &Request<'_>,
     id: &RequestId,
-) -> Result<Verdict, Failure> {
+) -> Result<RouteAction, Failure> {
     let mut routed = Err(Failure::UnknownHost);
     if let Some(decided) = request_domain(client, request) {
         let _waiting = client.activity.wait();
         let decided = tokio::time::timeout(client.worker.shared.config.certificate_wait, decided);
         client.worker.stop.drain.run_until_cancelled(decided).await;
-        routed = judge(client, request, id);
+        routed = route_request(client, request, id);
     }
     or_catch_all(routed, client, request, id)
 }

@@ -1,4 +1,4 @@
-//! The walk of one request, whichever protocol it came by: what is to be done with it.
+//! Validates and routes a request of any HTTP version.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -12,13 +12,13 @@ use crate::forward::upgrade_wanted;
 use crate::message::failure::Failure;
 use crate::message::grpc;
 use crate::message::local_reply::{self, Form};
-use crate::message::path::climbs;
+use crate::message::path::has_parent_segment;
 use crate::message::request_id::RequestId;
 use crate::message::websocket::WEBSOCKET;
 use crate::route::RequestIdPolicy;
 use crate::route::origin::Scheme;
 use crate::router::Entry;
-use crate::router::conditions::Facts;
+use crate::router::conditions::MatchInput;
 use crate::router::index::{MISSING_SLASH, UNKNOWN_PATH};
 use crate::router::rules::Rules;
 use crate::router::target::Target;
@@ -32,68 +32,70 @@ const CHALLENGES: &str = "/.well-known/acme-challenge/";
 /// A `..` segment could leave the path that a destination prepends.
 pub(super) const DOT_SEGMENT: Failure = Failure::BadRequest { why: "the path must not have .. as a segment" };
 
-/// What is to be done with a request.
-pub(crate) enum Verdict {
-    /// We answer it ourselves.
-    Answer(Response<Bytes>),
-    /// It goes to one of the route's upstreams.
+/// The result of routing a request.
+pub(crate) enum RouteAction {
+    /// Roo responds itself.
+    Respond(Response<Bytes>),
+    /// The request goes to one of the route's upstreams.
     Forward { entry: Arc<Entry>, target: Rc<Target> },
 }
 
-/// The steps before anything is sent, in order. Each either ends the walk or hands on to the next.
+/// Validates a request, and finds its route or the response that Roo sends itself.
 ///
 /// # Errors
 ///
-/// Why the request is not served.
-pub(crate) fn judge(client: &Client, request: &Request<'_>, id: &RequestId) -> Result<Verdict, Failure> {
+/// Why the request is refused.
+pub(crate) fn route_request(client: &Client, request: &Request<'_>, id: &RequestId) -> Result<RouteAction, Failure> {
     if client.tls.as_ref().is_some_and(|tls| tls.served.is_temporary) {
         return challenge_only(client, request);
     }
     if (client.peer.scheme == Scheme::Http || request.path.starts_with(CHALLENGES))
         && !client.is_dispatch()
-        && let Some(answer) = fixed_reply(client, request)
+        && let Some(answer) = static_reply(client, request)
     {
-        return answer.map(Verdict::Answer).or_else(|failure| forward_challenge(client, request, id, failure));
+        return answer.map(RouteAction::Respond).or_else(|failure| forward_challenge(client, request, id, failure));
     }
     check_and_route(client, request, id)
 }
 
 #[inline(always)]
-fn check_and_route(client: &Client, request: &Request<'_>, id: &RequestId) -> Result<Verdict, Failure> {
+fn check_and_route(client: &Client, request: &Request<'_>, id: &RequestId) -> Result<RouteAction, Failure> {
     if client.forwards_banned(request) {
         return Err(Failure::Policy(&BANNED));
     }
     if request.fields.bytes() > client.worker.shared.config.limits.header_bytes {
         return Err(Failure::HeaderTooLarge);
     }
-    unambiguous(client, request)?;
+    reject_ambiguous(client, request)?;
     if client.is_dispatch() {
         return super::dispatch::route(client, request);
     }
     let target = Target::of(request, &client.recent)?;
-    verdict(route(client, &target, request)?, target, request, id)
+    action_for(route(client, &target, request)?, target, request, id)
 }
 
 #[inline(always)]
-pub(super) fn verdict(
-    found: Found,
+pub(super) fn action_for(
+    found: RouteMatch,
     target: Rc<Target>,
     request: &Request<'_>,
     id: &RequestId,
-) -> Result<Verdict, Failure> {
+) -> Result<RouteAction, Failure> {
     match found {
-        Found::Route(entry) => {
+        RouteMatch::Route(entry) => {
             check_path(&entry, &request.path)?;
-            Ok(Verdict::Forward { entry, target })
+            Ok(RouteAction::Forward { entry, target })
         }
-        Found::Redirect(location) => Ok(Verdict::Answer(local_reply::redirect(location, form(request), id))),
+        RouteMatch::Redirect(location) => {
+            Ok(RouteAction::Respond(local_reply::redirect(location, accepted_form(request), id)))
+        }
     }
 }
 
 /// Refuses a path that could leave the path of the route's destination.
 #[inline(always)]
 pub(crate) fn check_path(entry: &Entry, path: &str) -> Result<(), Failure> {
-    if entry.upstreams.has_path && climbs(path) { Err(DOT_SEGMENT) } else { Ok(()) }
+    if entry.upstreams.has_path && has_parent_segment(path) { Err(DOT_SEGMENT) } else { Ok(()) }
 }
 
 /// Records the route of a request, and keeps the client's request id if the route says so.
@@ -110,7 +112,7 @@ pub(crate) fn failure_reply(failure: Failure, request: &Request<'_>, id: &Reques
     if request.version >= Version::HTTP_2 && grpc::is_call(&request.fields) {
         return grpc::failure(failure);
     }
-    let mut response = local_reply::failure(failure, form(request), id);
+    let mut response = local_reply::failure(failure, accepted_form(request), id);
     if matches!(failure, Failure::Policy(refusal) if *refusal == MISSING_SLASH) {
         let (path, query) = request.path.split_at(request.path.find('?').unwrap_or(request.path.len()));
         let location = HeaderValue::from_bytes(format!("{path}/{query}").as_bytes());
@@ -121,13 +123,13 @@ pub(crate) fn failure_reply(failure: Failure, request: &Request<'_>, id: &Reques
     response
 }
 
-/// The form of our own answer that the client likes best.
-fn form(request: &Request<'_>) -> Form {
+/// The format of a local response that the client prefers, by `Accept`.
+fn accepted_form(request: &Request<'_>) -> Form {
     Form::accepted(request.fields.of_kind(Kind::Accept).next())
 }
 
-/// Refuses what somebody behind us might understand differently.
-fn unambiguous(client: &Client, request: &Request<'_>) -> Result<(), Failure> {
+/// Refuses a request that an upstream might parse differently (request smuggling).
+fn reject_ambiguous(client: &Client, request: &Request<'_>) -> Result<(), Failure> {
     if !request.path.starts_with('/') && request.path != "*" && request.method != "CONNECT" {
         return Err(Failure::BadRequest { why: "the request target is not a path" });
     }
@@ -163,14 +165,14 @@ fn check_upgrade_body(request: &Request<'_>) -> Result<(), Failure> {
 
 /// A connection with the temporary certificate serves one challenge response and reaches no route.
 #[cold]
-fn challenge_only(client: &Client, request: &Request<'_>) -> Result<Verdict, Failure> {
+fn challenge_only(client: &Client, request: &Request<'_>) -> Result<RouteAction, Failure> {
     client.activity.retire();
-    let reply = request.path.starts_with(CHALLENGES).then(|| fixed_reply(client, request)).flatten();
-    reply.unwrap_or(Err(Failure::Misdirected)).map(Verdict::Answer)
+    let reply = request.path.starts_with(CHALLENGES).then(|| static_reply(client, request)).flatten();
+    reply.unwrap_or(Err(Failure::Misdirected)).map(RouteAction::Respond)
 }
 
-/// The answer from [`Replies`](crate::Replies), or 404 for an unknown challenge by HTTP.
-fn fixed_reply(client: &Client, request: &Request<'_>) -> Option<Result<Response<Bytes>, Failure>> {
+/// The response from [`Replies`](crate::Replies), or 404 for an unknown challenge over HTTP.
+fn static_reply(client: &Client, request: &Request<'_>) -> Option<Result<Response<Bytes>, Failure>> {
     let path_and_query = &*request.path;
     let (worker, all) = (&client.worker, &client.worker.shared.replies);
     let version = Some(all.version());
@@ -202,14 +204,14 @@ fn forward_challenge(
     request: &Request<'_>,
     id: &RequestId,
     unknown: Failure,
-) -> Result<Verdict, Failure> {
+) -> Result<RouteAction, Failure> {
     if !forwards_challenges(client, request) {
         return Err(unknown);
     }
     let is_token = |token: &str| token.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_'));
     let has_token = request.path.strip_prefix(CHALLENGES).is_some_and(|token| !token.is_empty() && is_token(token));
-    let mut verdict = check_and_route(client, request, id)?;
-    if let Verdict::Forward { entry, .. } = &mut verdict
+    let mut action = check_and_route(client, request, id)?;
+    if let RouteAction::Forward { entry, .. } = &mut action
         && has_token
         && matches!(request.method, "GET" | "HEAD")
         && request.framing.is_empty()
@@ -219,7 +221,7 @@ fn forward_challenge(
     {
         *entry = own;
     }
-    Ok(verdict)
+    Ok(action)
 }
 
 /// Whether the host has an HTTP route and Roo orders no certificate for it, so that its service may order one.
@@ -232,13 +234,13 @@ fn forwards_challenges(client: &Client, request: &Request<'_>) -> bool {
     !is_ordered && routes.find_on(client.listener(), host, target.port, Scheme::Http).is_some()
 }
 
-pub(super) enum Found {
+pub(super) enum RouteMatch {
     Route(Arc<Entry>),
     Redirect(HeaderValue),
 }
 
 /// The whitelist: what has no route is not served.
-fn route(client: &Client, target: &Target, request: &Request<'_>) -> Result<Found, Failure> {
+fn route(client: &Client, target: &Target, request: &Request<'_>) -> Result<RouteMatch, Failure> {
     let (shared, scheme) = (&client.worker.shared, client.peer.client_scheme(&request.fields));
     if scheme != client.peer.scheme
         && let Some(rules) = shared.routes.load().find_on(client.listener(), &target.host, target.port, scheme)
@@ -248,12 +250,12 @@ fn route(client: &Client, target: &Target, request: &Request<'_>) -> Result<Foun
         if rules.first().asked.is_some() {
             return Err(Failure::Misdirected);
         }
-        return select(client, rules, request)?.map(Found::Route).ok_or(Failure::Policy(&UNKNOWN_PATH));
+        return select(client, rules, request)?.map(RouteMatch::Route).ok_or(Failure::Policy(&UNKNOWN_PATH));
     }
     let version = shared.routes.version();
     if let Some(entry) = target.route(version) {
         check_connection(client, target, &entry)?;
-        return Ok(Found::Route(entry));
+        return Ok(RouteMatch::Route(entry));
     }
     route_by_rules(client, target, request, (scheme, version))
 }
@@ -265,7 +267,7 @@ fn route_by_rules(
     target: &Target,
     request: &Request<'_>,
     (scheme, version): (Scheme, u64),
-) -> Result<Found, Failure> {
+) -> Result<RouteMatch, Failure> {
     let shared = &client.worker.shared;
     let rules = match target.rules(version) {
         Some(rules) => Some(rules),
@@ -283,15 +285,15 @@ pub(super) fn select_or_redirect(
     request: &Request<'_>,
     rules: Option<&Rules>,
     redirects: impl FnOnce() -> bool,
-) -> Result<Found, Failure> {
+) -> Result<RouteMatch, Failure> {
     if let Some(rules) = rules {
         check_connection(client, target, rules.first())?;
         if let Some(entry) = select(client, rules, request)? {
-            return Ok(Found::Route(entry));
+            return Ok(RouteMatch::Route(entry));
         }
     }
     if redirects() {
-        return Ok(Found::Redirect(to_https(target, client.worker.shared.https_port, &request.path)?));
+        return Ok(RouteMatch::Redirect(to_https(target, client.worker.shared.https_port, &request.path)?));
     }
     Err(if rules.is_some() { Failure::Policy(&UNKNOWN_PATH) } else { Failure::UnknownHost })
 }
@@ -338,8 +340,8 @@ fn select(client: &Client, rules: &Rules, request: &Request<'_>) -> Result<Optio
     if let Some(entry) = super::policies::endpoint_rule(rules, request) {
         return Ok(Some(entry));
     }
-    let address = || Some(client.behind(request).unwrap_or_else(|| client.peer.ends.source.ip()));
-    let facts = Facts::new(request, &address);
+    let address = || Some(client.forwarded_ip(request).unwrap_or_else(|| client.peer.ends.source.ip()));
+    let facts = MatchInput::new(request, &address);
     rules.index().select(&facts)?.map(|choice| choice.pick(&facts).cloned().ok_or(Failure::NoUpstream)).transpose()
 }
 

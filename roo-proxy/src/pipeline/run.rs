@@ -14,10 +14,12 @@ use super::policies::cache;
 use super::policies::wake::Wake;
 use super::policies::{self, Decision, Policy, Replacement};
 use super::response::ResponseHead;
-use super::routing::Verdict;
+use super::routing::RouteAction;
 use crate::codec::{self, Fields, Framing, Kind, Request};
 use crate::forward::wait::Wait;
-use crate::forward::{Answered, BodyRules, Downstream, Outgoing, RequestEdits, Routed, Unanswered, attended, wake};
+use crate::forward::{
+    BodyRules, Downstream, Outgoing, PendingResponse, RequestEdits, Routed, SendError, attended, wake,
+};
 use crate::message::failure::Failure;
 use crate::message::header_edits::{HeaderEdits, is_reserved};
 use crate::message::request_id::{self, RequestId};
@@ -33,7 +35,7 @@ pub(crate) struct PolicyRun<'a> {
     chain: &'a [Box<dyn Policy>],
     context: RequestContext<'a>,
     has_waited: bool,
-    /// Set when a phase ends in [`Unanswered::Intercepted`].
+    /// Set when a phase ends in [`SendError::Intercepted`].
     interception: Option<Interception>,
     response_headers: HeaderEdits,
     transform: Option<Box<dyn BodyTransform>>,
@@ -95,7 +97,7 @@ impl<'a> PolicyRun<'a> {
         routed: &Routed<'_>,
         record: &mut Record,
         client: &mut D,
-    ) -> Result<Option<Rc<BodyRules>>, Unanswered> {
+    ) -> Result<Option<Rc<BodyRules>>, SendError> {
         let (activity, framing) = (&self.context.client.activity, self.context.request.framing);
         let wake: &dyn Policy = &Wake;
         for policy in self.chain.iter().map(|policy| &**policy as &dyn Policy).chain([wake]) {
@@ -110,7 +112,7 @@ impl<'a> PolicyRun<'a> {
                     let decided = attended(client, future).await?;
                     // A refusal by a guard stands. A wait for the old route's instances says nothing about the new route.
                     if (decided.is_ok() || wait.is_some()) && (routed.has_changed)() {
-                        return Err(Unanswered::Rerouted);
+                        return Err(SendError::Rerouted);
                     }
                     decided
                 }
@@ -122,10 +124,10 @@ impl<'a> PolicyRun<'a> {
             };
             if let Err(reply) = decided {
                 self.interception = Some(Interception::Reply(reply));
-                return Err(Unanswered::Intercepted);
+                return Err(SendError::Intercepted);
             }
             if self.context.rerouted.is_some() {
-                return Err(Unanswered::Intercepted);
+                return Err(SendError::Intercepted);
             }
             // Later policies must not do work, such as a subrequest, for a request that is known to be too large.
             self.context.edits.check_length(self.context.request)?;
@@ -135,7 +137,7 @@ impl<'a> PolicyRun<'a> {
     }
 
     /// The new result of routing, if a policy held the request until its route was replaced.
-    pub(crate) fn take_reroute(&mut self) -> Option<Result<Verdict, Failure>> {
+    pub(crate) fn take_reroute(&mut self) -> Option<Result<RouteAction, Failure>> {
         self.context.rerouted.take()
     }
 
@@ -167,7 +169,7 @@ impl<'a> PolicyRun<'a> {
         &'b mut self,
         response: &mut codec::Response<'b>,
         framing: Framing,
-        answered: &Answered,
+        answered: &PendingResponse,
         record: &mut Record,
     ) -> Option<Framing> {
         if self.context.cache.is_some() {
@@ -200,7 +202,7 @@ impl<'a> PolicyRun<'a> {
 
     /// Takes the upstream's response that a policy replaces. Continue with [`PolicyRun::local_reply`].
     #[inline(never)]
-    pub(crate) fn intercept(&mut self, answered: Answered, framing: Framing, reusable: bool, record: &Record) {
+    pub(crate) fn intercept(&mut self, answered: PendingResponse, framing: Framing, reusable: bool, record: &Record) {
         if matches!(self.interception, Some(Interception::Fill)) {
             let reply = cache::fill(&mut self.context, answered, (framing, reusable), record);
             self.interception = reply.map(Interception::Reply);
@@ -217,16 +219,16 @@ impl<'a> PolicyRun<'a> {
     /// The response phase for a request without an upstream's response. `None` if the client has disconnected.
     pub(crate) async fn local_reply<D: Downstream>(
         &mut self,
-        unanswered: Unanswered,
+        unanswered: SendError,
         record: &mut Record,
         client: &mut D,
     ) -> Option<Response<Bytes>> {
         record.authenticated(self.context.user.as_ref());
         record.refused_user(self.context.refused_user.take());
         let interception = match unanswered {
-            Unanswered::Gone | Unanswered::Rerouted => return None,
-            Unanswered::Failed(failure) => Interception::Reply(self.context.fail(failure)),
-            Unanswered::Intercepted => self.interception.take()?,
+            SendError::Gone | SendError::Rerouted => return None,
+            SendError::Failed(failure) => Interception::Reply(self.context.fail(failure)),
+            SendError::Intercepted => self.interception.take()?,
         };
         let replacement = match interception {
             Interception::Replacement(replacement) => replacement,

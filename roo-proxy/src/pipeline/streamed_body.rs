@@ -10,7 +10,7 @@ use futures_util::stream::LocalBoxStream;
 use super::body::BodyTransform;
 use crate::codec::Framing;
 use crate::net::buffer::BUFFER_BYTES;
-use crate::net::fairness::Turns;
+use crate::net::fairness::Pacer;
 
 /// Produces a body piece by piece, and only when it is polled.
 pub(crate) struct StreamedBody {
@@ -24,7 +24,7 @@ pub(crate) struct StreamedBody {
     pub(super) transform: Option<Box<dyn BodyTransform>>,
     /// The part of the last piece that is not transformed yet.
     input: Bytes,
-    turns: Turns,
+    turns: Pacer,
 }
 
 impl StreamedBody {
@@ -35,7 +35,7 @@ impl StreamedBody {
 
     /// For pieces that come from an upstream.
     pub(super) fn arriving(length: Option<u64>, pieces: LocalBoxStream<'static, io::Result<Bytes>>) -> StreamedBody {
-        let (pieces, input, turns) = (Some(pieces), Bytes::new(), Turns::new());
+        let (pieces, input, turns) = (Some(pieces), Bytes::new(), Pacer::new());
         StreamedBody { length, is_arriving: true, needs_flush: false, pieces, transform: None, input, turns }
     }
 

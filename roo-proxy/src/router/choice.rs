@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use super::Entry;
-use super::conditions::{self, Compare, Facts, Miss};
+use super::conditions::{self, MatchInput, Mismatch, PathComparison};
 use super::rules::Rule;
 use super::spelling::{below, decoded_and_cleaned, folded};
 use crate::fields::keys;
@@ -139,43 +139,48 @@ impl Choice {
 
     /// Tests the conditions, but not the prefix.
     #[inline]
-    pub(super) fn test<'a>(&'a self, facts: &Facts<'a>, path: &str, compare: Compare) -> Result<(), Miss<'a>> {
+    pub(super) fn test<'a>(
+        &'a self,
+        facts: &MatchInput<'a>,
+        path: &str,
+        compare: PathComparison,
+    ) -> Result<(), Mismatch<'a>> {
         self.conditions().map_or(Ok(()), |conditions| conditions::test(conditions, facts, path, compare))
     }
 
     /// The path that its conditions test in place of the canonical one.
     #[inline]
-    pub(super) fn cleaned_path(&self, facts: &Facts<'_>) -> Option<String> {
+    pub(super) fn cleaned_path(&self, facts: &MatchInput<'_>) -> Option<String> {
         (self.cleans_paths && !facts.target.is_regular()).then(|| decoded_and_cleaned(facts.target.path))
     }
 
     /// Tests the conditions for routing. A preflight that Roo answers also matches by the method that it asks about.
     #[inline]
-    pub(super) fn takes<'a>(&'a self, facts: &Facts<'a>, path: &str) -> Result<(), Miss<'a>> {
-        self.test(facts, path, Compare::Exactly).or_else(|miss| match self.preflight(facts) {
-            Some(asked) => self.test(&asked, path, Compare::Exactly),
+    pub(super) fn takes<'a>(&'a self, facts: &MatchInput<'a>, path: &str) -> Result<(), Mismatch<'a>> {
+        self.test(facts, path, PathComparison::Exactly).or_else(|miss| match self.preflight(facts) {
+            Some(asked) => self.test(&asked, path, PathComparison::Exactly),
             None => Err(miss),
         })
     }
 
     /// What a preflight asks about, if Roo answers it for this choice.
     #[inline]
-    fn preflight<'a>(&self, facts: &Facts<'a>) -> Option<Facts<'a>> {
+    fn preflight<'a>(&self, facts: &MatchInput<'a>) -> Option<MatchInput<'a>> {
         self.has_cors.then(|| facts.of_preflight()).flatten()
     }
 
     /// Why it does not take the request, if it does not.
-    pub(crate) fn miss<'a>(&'a self, facts: &Facts<'a>) -> Option<Miss<'a>> {
+    pub(crate) fn miss<'a>(&'a self, facts: &MatchInput<'a>) -> Option<Mismatch<'a>> {
         let (path, prefix) = (facts.target.canonical(), self.prefix.without_final_slash());
         if below(&path, prefix).is_none() {
-            return Some(Miss::Prefix(prefix));
+            return Some(Mismatch::Prefix(prefix));
         }
         self.takes(facts, self.cleaned_path(facts).as_deref().unwrap_or(&path)).err()
     }
 
     /// The member for a request; `None` if none has a share.
     #[inline]
-    pub(crate) fn pick(&self, facts: &Facts<'_>) -> Option<&Arc<Entry>> {
+    pub(crate) fn pick(&self, facts: &MatchInput<'_>) -> Option<&Arc<Entry>> {
         match &self.members[..] {
             [only] => (only.share > 0).then_some(&only.entry),
             _ => self.at(facts, self.turn.fetch_add(1, Ordering::Relaxed)),
@@ -183,11 +188,11 @@ impl Choice {
     }
 
     /// As [`Choice::pick`], without taking a turn.
-    pub(crate) fn peek(&self, facts: &Facts<'_>) -> Option<&Arc<Entry>> {
+    pub(crate) fn peek(&self, facts: &MatchInput<'_>) -> Option<&Arc<Entry>> {
         self.at(facts, self.turn.load(Ordering::Relaxed))
     }
 
-    fn at(&self, facts: &Facts<'_>, turn: usize) -> Option<&Arc<Entry>> {
+    fn at(&self, facts: &MatchInput<'_>, turn: usize) -> Option<&Arc<Entry>> {
         let has_cookie = |name: &String| cookie(facts.request, name).is_some();
         let mut known =
             self.members.iter().filter(|it| it.share > 0 && it.sticky_cookie.as_ref().is_some_and(has_cookie));

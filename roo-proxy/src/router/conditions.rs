@@ -6,40 +6,40 @@ use std::net::IpAddr;
 
 use percent_encoding::percent_decode;
 
-use super::spelling::{Scanned, below, folded};
+use super::spelling::{TargetScan, below, folded};
 use crate::codec::{Request, items};
 use crate::message::cors::preflight_method;
 use crate::route::policy::{Match, ValueMatch};
 
-/// What rules can ask about a request.
+/// The parts of a request that the conditions of a rule can test.
 #[derive(Clone, Copy)]
-pub(crate) struct Facts<'a> {
+pub(crate) struct MatchInput<'a> {
     pub(super) request: &'a Request<'a>,
     method: &'a [u8],
-    pub(super) target: Scanned<'a>,
+    pub(super) target: TargetScan<'a>,
     /// The client's address behind any trusted proxies. Few rules ask for it.
     pub(super) client: &'a dyn Fn() -> Option<IpAddr>,
 }
 
-impl<'a> Facts<'a> {
+impl<'a> MatchInput<'a> {
     #[inline]
-    pub(crate) fn new(request: &'a Request<'a>, client: &'a dyn Fn() -> Option<IpAddr>) -> Facts<'a> {
-        Facts { request, method: request.method.as_bytes(), target: Scanned::new(&request.path), client }
+    pub(crate) fn new(request: &'a Request<'a>, client: &'a dyn Fn() -> Option<IpAddr>) -> MatchInput<'a> {
+        MatchInput { request, method: request.method.as_bytes(), target: TargetScan::new(&request.path), client }
     }
 
     /// The same request for another path and query.
-    pub(crate) fn with_target(self, target: &'a str) -> Facts<'a> {
-        Facts { target: Scanned::new(target), ..self }
+    pub(crate) fn with_target(self, target: &'a str) -> MatchInput<'a> {
+        MatchInput { target: TargetScan::new(target), ..self }
     }
 
     /// The same request for another path.
-    pub(crate) fn with_path(self, path: &'a str) -> Facts<'a> {
-        Facts { target: self.target.with_path(path), ..self }
+    pub(crate) fn with_path(self, path: &'a str) -> MatchInput<'a> {
+        MatchInput { target: self.target.with_path(path), ..self }
     }
 
     /// For a CORS preflight, the request that it asks about.
-    pub(super) fn of_preflight(&self) -> Option<Facts<'a>> {
-        preflight_method(self.request).map(|method| Facts { method, ..*self })
+    pub(super) fn of_preflight(&self) -> Option<MatchInput<'a>> {
+        preflight_method(self.request).map(|method| MatchInput { method, ..*self })
     }
 
     fn header_values(&self, name: &'a str) -> impl Iterator<Item = Cow<'a, [u8]>> {
@@ -75,7 +75,7 @@ fn form_decoded(text: &str) -> Cow<'_, [u8]> {
 
 /// How paths are compared.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Compare {
+pub(super) enum PathComparison {
     Exactly,
     /// The conditions hold if they may for an upstream that ignores case or a final slash.
     Possibly,
@@ -85,7 +85,7 @@ pub(super) enum Compare {
 
 /// The first condition that a request does not meet.
 #[derive(Clone, Copy)]
-pub(crate) enum Miss<'a> {
+pub(crate) enum Mismatch<'a> {
     Exact(&'a str),
     Prefix(&'a str),
     Regex(&'a str),
@@ -98,50 +98,55 @@ pub(crate) enum Miss<'a> {
 }
 
 /// `path` is canonical.
-pub(super) fn test<'a>(conditions: &'a Match, facts: &Facts<'a>, path: &str, compare: Compare) -> Result<(), Miss<'a>> {
+pub(super) fn test<'a>(
+    conditions: &'a Match,
+    facts: &MatchInput<'a>,
+    path: &str,
+    compare: PathComparison,
+) -> Result<(), Mismatch<'a>> {
     let Match { methods, headers, query, clients, not, any, all, .. } = conditions;
-    test_path(conditions, path, compare == Compare::Possibly)?;
+    test_path(conditions, path, compare == PathComparison::Possibly)?;
     // Upstreams answer HEAD with their handler for GET.
     let is_method = |own: &str| facts.method.eq_ignore_ascii_case(own.as_bytes());
     if !methods.is_empty() && !methods.iter().any(|own| is_method(own.as_str()) || own == "GET" && is_method("HEAD")) {
-        return Err(Miss::Method(methods));
+        return Err(Mismatch::Method(methods));
     }
     if let Some((name, wanted)) = headers.iter().find(|(name, wanted)| !facts.has_header(name.as_str(), wanted)) {
-        return Err(Miss::Header(name.as_str(), wanted));
+        return Err(Mismatch::Header(name.as_str(), wanted));
     }
     if let Some((name, wanted)) = query.iter().find(|(name, wanted)| !has(facts.query_values(name), wanted)) {
-        return Err(Miss::Query(name, wanted));
+        return Err(Mismatch::Query(name, wanted));
     }
     let is_listed = |client: IpAddr| clients.iter().any(|network| network.contains(&client.to_canonical()));
     if !clients.is_empty() && !(facts.client)().is_some_and(is_listed) {
-        return Err(Miss::Client);
+        return Err(Mismatch::Client);
     }
     let negated = match compare {
-        Compare::Exactly => Compare::Exactly,
-        Compare::Possibly => Compare::Certainly,
-        Compare::Certainly => Compare::Possibly,
+        PathComparison::Exactly => PathComparison::Exactly,
+        PathComparison::Possibly => PathComparison::Certainly,
+        PathComparison::Certainly => PathComparison::Possibly,
     };
     if not.iter().any(|inner| test(inner, facts, path, negated).is_ok()) {
-        return Err(Miss::Not);
+        return Err(Mismatch::Not);
     }
     if !any.is_empty() && any.iter().all(|inner| test(inner, facts, path, compare).is_err()) {
-        return Err(Miss::Any);
+        return Err(Mismatch::Any);
     }
     all.iter().try_for_each(|inner| test(inner, facts, path, compare))
 }
 
-pub(super) fn test_path<'a>(conditions: &'a Match, path: &str, is_lenient: bool) -> Result<(), Miss<'a>> {
+pub(super) fn test_path<'a>(conditions: &'a Match, path: &str, is_lenient: bool) -> Result<(), Mismatch<'a>> {
     if let Some(exact) = &conditions.exact
         && exact != path
         && !(is_lenient && folded(exact).trim_end_matches('/') == folded(path).trim_end_matches('/'))
     {
-        return Err(Miss::Exact(exact));
+        return Err(Mismatch::Exact(exact));
     }
     if let Some(prefix) = conditions.prefix.as_ref().map(|prefix| prefix.without_final_slash())
         && below(path, prefix).is_none()
         && !(is_lenient && below(&folded(path), &folded(prefix)).is_some())
     {
-        return Err(Miss::Prefix(prefix));
+        return Err(Mismatch::Prefix(prefix));
     }
     if let Some(pattern) = &conditions.regex
         && !pattern.regex().is_match(path.as_bytes())
@@ -150,8 +155,8 @@ pub(super) fn test_path<'a>(conditions: &'a Match, path: &str, is_lenient: bool)
             let bare = path.trim_end_matches('/');
             [bare, &format!("{bare}/")].iter().any(|path| pattern.is_match_ignoring_case(path.as_bytes()))
         };
-        if !(is_lenient && (matches(path) || !Scanned::new(path).is_regular() && matches(&folded(path)))) {
-            return Err(Miss::Regex(pattern.as_str()));
+        if !(is_lenient && (matches(path) || !TargetScan::new(path).is_regular() && matches(&folded(path)))) {
+            return Err(Mismatch::Regex(pattern.as_str()));
         }
     }
     Ok(())
@@ -172,7 +177,7 @@ pub(crate) fn tests_path(conditions: &Match) -> bool {
     exact.is_some() || prefix.is_some() || regex.is_some() || not.iter().chain(any).chain(all).any(tests_path)
 }
 
-impl fmt::Display for Miss<'_> {
+impl fmt::Display for Mismatch<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         // An exact value is not shown: it may be a token.
         let fault = |wanted: &ValueMatch| match wanted {
@@ -182,21 +187,21 @@ impl fmt::Display for Miss<'_> {
             ValueMatch::Absent => "is present".to_owned(),
         };
         match self {
-            Miss::Exact(path) => write!(f, "the path is not {path}"),
-            Miss::Prefix(prefix) => write!(f, "the path is not below {prefix}/"),
-            Miss::Regex(pattern) => write!(f, "the path does not match {pattern}"),
-            Miss::Method(methods) => {
+            Mismatch::Exact(path) => write!(f, "the path is not {path}"),
+            Mismatch::Prefix(prefix) => write!(f, "the path is not below {prefix}/"),
+            Mismatch::Regex(pattern) => write!(f, "the path does not match {pattern}"),
+            Mismatch::Method(methods) => {
                 write!(
                     f,
                     "the method is not {}",
                     methods.iter().map(|own| own.as_str()).collect::<Vec<_>>().join(" or ")
                 )
             }
-            Miss::Header(name, wanted) => write!(f, "the header {name} {}", fault(wanted)),
-            Miss::Query(name, wanted) => write!(f, "the query parameter {name} {}", fault(wanted)),
-            Miss::Client => f.write_str("the client address is not in match.clients"),
-            Miss::Not => f.write_str("a condition of match.not holds"),
-            Miss::Any => f.write_str("no alternative of match.any holds"),
+            Mismatch::Header(name, wanted) => write!(f, "the header {name} {}", fault(wanted)),
+            Mismatch::Query(name, wanted) => write!(f, "the query parameter {name} {}", fault(wanted)),
+            Mismatch::Client => f.write_str("the client address is not in match.clients"),
+            Mismatch::Not => f.write_str("a condition of match.not holds"),
+            Mismatch::Any => f.write_str("no alternative of match.any holds"),
         }
     }
 }

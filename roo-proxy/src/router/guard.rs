@@ -1,21 +1,21 @@
 //! Decides whether a request reaches something that a stricter rule covers.
 //!
-//! Spellings, rewrites, files and scripts list the other paths of a resource. [`Visit::stricter`] finds the rules of such a
-//! path, and [`Via::guards`] says which of their guards count. `docs/reference/protected-paths.md` prints that table.
+//! Spellings, rewrites, files and scripts list the other paths of a resource. [`GuardCheck::bypassed_rule`] finds the rules of such a
+//! path, and [`AliasKind::guards`] says which of their guards count. `docs/reference/protected-paths.md` prints that table.
 
 use super::Entry;
 use super::choice::{Choice, Member};
-use super::conditions::{Compare, Facts, tests_path};
+use super::conditions::{MatchInput, PathComparison, tests_path};
 use super::index::Index;
 use super::rewrite::{public_path, rewritten};
-use super::spelling::{Scanned, any_reading, below, cleaned, folded};
+use super::spelling::{TargetScan, any_reading, below, cleaned, folded};
 use super::upstream_guard::is_same_upstream;
 use crate::fields::keys;
 use crate::route::Access;
 
 /// How another path leads to the resource of a request.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Via {
+pub(crate) enum AliasKind {
     /// The path with merged slashes and without dot segments.
     Cleaned,
     /// Any reading of the path.
@@ -38,9 +38,9 @@ pub(crate) enum Via {
     ShortUrl,
 }
 
-/// When a guard of another rule counts.
+/// When the guard of another rule applies to a request.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Counts {
+enum GuardScope {
     No,
     /// If the request's rule lacks it, as for all that follow.
     Yes,
@@ -53,47 +53,47 @@ enum Counts {
     Always,
 }
 
-impl Via {
+impl AliasKind {
     /// For a restriction, a fixed error, a limit, and a redirect or other fixed response.
-    const fn guards(self) -> [Counts; 4] {
-        use Counts::{Always, ForPhp, No, SameUpstream, UnlessException, UnlessPublic, Yes};
+    const fn guards(self) -> [GuardScope; 4] {
+        use GuardScope::{Always, ForPhp, No, SameUpstream, UnlessException, UnlessPublic, Yes};
         match self {
-            Via::Cleaned => [No, No, No, Yes],
-            Via::Spelling => [Always, Yes, SameUpstream, No],
-            Via::Upstream => [Yes, No, No, No],
-            Via::Rewrite => [No, Yes, ForPhp, No],
-            Via::OwnPath => [Yes, Yes, Yes, No],
-            Via::FixedFile => [UnlessPublic, UnlessPublic, UnlessPublic, No],
-            Via::FrontScript => [Yes, No, Yes, No],
-            Via::IndexFile => [UnlessPublic, UnlessException, No, No],
-            Via::Original => [Yes, UnlessException, No, No],
-            Via::ShortUrl => [UnlessException, UnlessException, No, No],
+            AliasKind::Cleaned => [No, No, No, Yes],
+            AliasKind::Spelling => [Always, Yes, SameUpstream, No],
+            AliasKind::Upstream => [Yes, No, No, No],
+            AliasKind::Rewrite => [No, Yes, ForPhp, No],
+            AliasKind::OwnPath => [Yes, Yes, Yes, No],
+            AliasKind::FixedFile => [UnlessPublic, UnlessPublic, UnlessPublic, No],
+            AliasKind::FrontScript => [Yes, No, Yes, No],
+            AliasKind::IndexFile => [UnlessPublic, UnlessException, No, No],
+            AliasKind::Original => [Yes, UnlessException, No, No],
+            AliasKind::ShortUrl => [UnlessException, UnlessException, No, No],
         }
     }
 }
 
 /// Another path of a file or a script.
 pub(crate) struct Alias<'a> {
-    pub(crate) via: Via,
+    pub(crate) via: AliasKind,
     /// Encoded, and from the root of the rule's files.
     pub(crate) path: &'a str,
     /// The rules through which the path leads to the resource, if not all.
     pub(crate) through: Option<&'a dyn Fn(&Entry) -> bool>,
 }
 
-/// A request, and the rule that takes it.
-pub(crate) struct Visit<'a> {
+/// A request and its rule, to be checked against the guards of the origin's other rules.
+pub(crate) struct GuardCheck<'a> {
     pub(crate) index: &'a Index,
     pub(crate) entry: &'a Entry,
     pub(crate) access: &'a Access,
-    pub(crate) facts: Facts<'a>,
+    pub(crate) facts: MatchInput<'a>,
     /// The path and query after `strip_prefix` and `rewrite`, if they change it.
     pub(crate) changed: Option<&'a str>,
 }
 
-impl Visit<'_> {
-    /// The place of a choice that covers `alias`, or else the requested path, with a guard that the request would avoid.
-    pub(crate) fn stricter(&self, alias: Option<&Alias<'_>>) -> Option<usize> {
+impl GuardCheck<'_> {
+    /// The index of a choice that covers `alias`, or else the requested path, with a guard that the request would bypass.
+    pub(crate) fn bypassed_rule(&self, alias: Option<&Alias<'_>>) -> Option<usize> {
         let (facts, sent) = (&self.facts, self.facts.target);
         let Some(Alias { via, path, through }) = alias else {
             if let Some(place) = self.by_cleaning() {
@@ -103,16 +103,17 @@ impl Visit<'_> {
             if self.entry.route.settings().cors.is_some() && facts.of_preflight().is_some() {
                 return None;
             }
-            let spelled = self.covering(Via::Spelling, facts, &|_| true);
-            return spelled.or_else(|| self.at_upstream(facts, self.changed.map(Scanned::new), &|_| true));
+            let spelled = self.covering(AliasKind::Spelling, facts, &|_| true);
+            return spelled.or_else(|| self.at_upstream(facts, self.changed.map(TargetScan::new), &|_| true));
         };
-        let changed = self.changed.map(Scanned::new);
+        let changed = self.changed.map(TargetScan::new);
         let public = changed.and_then(|changed| public_path(self.entry, sent.path, changed.path, path));
         let facts = &facts.with_path(public.as_deref().unwrap_or(path));
         let leads_there = |other: &Choice| through.is_none_or(|test| self.is_served_by(other, facts, test));
         // Where the rule itself has no path for the resource, another rule may have its own path.
-        let is_public =
-            changed.is_none() || public.is_some() || matches!(via, Via::OwnPath | Via::FixedFile | Via::FrontScript);
+        let is_public = changed.is_none()
+            || public.is_some()
+            || matches!(via, AliasKind::OwnPath | AliasKind::FixedFile | AliasKind::FrontScript);
         is_public.then(|| self.covering(*via, facts, &leads_there)).flatten().or_else(|| {
             let changed = changed.map(|changed| changed.with_path(path));
             self.at_upstream(facts, changed, &|other| self.avoids(*via, other) && leads_there(other))
@@ -120,21 +121,21 @@ impl Visit<'_> {
     }
 
     /// Whether `other` has a guard that counts for such a path.
-    fn avoids(&self, via: Via, other: &Choice) -> bool {
+    fn avoids(&self, via: AliasKind, other: &Choice) -> bool {
         let [restriction, error, limit, reply] = via.guards();
         let counts = |cell, lacks: &dyn Fn(&Access) -> bool| {
             let applies = |member: &Member| match cell {
-                Counts::No => false,
-                Counts::Yes | Counts::Always => true,
-                Counts::SameUpstream => {
+                GuardScope::No => false,
+                GuardScope::Yes | GuardScope::Always => true,
+                GuardScope::SameUpstream => {
                     let is_shared = |to| self.entry.route.upstreams().any(|own| is_same_upstream(to, own));
                     !member.has_upstream() || member.entry.route.upstreams().any(is_shared)
                 }
-                Counts::ForPhp => self.entry.route.is_fastcgi(),
-                Counts::UnlessPublic => !self.access.is_public(),
-                Counts::UnlessException => !self.is_exception_to(other),
+                GuardScope::ForPhp => self.entry.route.is_fastcgi(),
+                GuardScope::UnlessPublic => !self.access.is_public(),
+                GuardScope::UnlessException => !self.is_exception_to(other),
             };
-            other.members.iter().any(|member| applies(member) && (cell == Counts::Always || lacks(&member.access)))
+            other.members.iter().any(|member| applies(member) && (cell == GuardScope::Always || lacks(&member.access)))
         };
         let lacks_limit = |theirs: &Access| match self.entry.route.files() {
             Some(_) => !self.access.has_limits_without_body_of(theirs),
@@ -156,7 +157,7 @@ impl Visit<'_> {
     }
 
     /// Whether `test` holds for `choice`. A rule that serves nothing stands for the rule whose path it hides.
-    fn is_served_by(&self, choice: &Choice, facts: &Facts<'_>, test: &dyn Fn(&Entry) -> bool) -> bool {
+    fn is_served_by(&self, choice: &Choice, facts: &MatchInput<'_>, test: &dyn Fn(&Entry) -> bool) -> bool {
         let serves = |choice: &Choice| !choice.denies && choice.members.iter().any(Member::has_upstream);
         let holds = |choice: &Choice| choice.members.iter().any(|member| test(&member.entry));
         let hidden = || self.index.choices.iter().find(|other| serves(other) && other.miss(facts).is_none());
@@ -165,29 +166,29 @@ impl Visit<'_> {
 
     /// Only a choice that is tried before the request's own can hide its path.
     fn by_cleaning(&self) -> Option<usize> {
-        let Visit { index, facts, .. } = self;
+        let GuardCheck { index, facts, .. } = self;
         let may_hide = !facts.target.is_regular() && index.choices.iter().any(|choice| choice.replies);
         let own = may_hide.then(|| index.find(facts))??;
         let mut places = cleaned(facts.target.path).into_iter().filter_map(|path| index.find(&facts.with_path(&path)));
-        places.find(|place| *place < own && self.avoids(Via::Cleaned, &index.choices[*place]))
+        places.find(|place| *place < own && self.avoids(AliasKind::Cleaned, &index.choices[*place]))
     }
 
     /// Checks the path that the upstream gets: `changed`, or else that of `facts`.
     fn at_upstream(
         &self,
-        facts: &Facts<'_>,
-        changed: Option<Scanned<'_>>,
+        facts: &MatchInput<'_>,
+        changed: Option<TargetScan<'_>>,
         counts: &dyn Fn(&Choice) -> bool,
     ) -> Option<usize> {
         let entered = self.index.areas_of(self.entry).iter().find(|area| {
             let other = &self.index.choices[area.restricted];
-            area.is_entered(other, facts, changed) && self.avoids(Via::Upstream, other) && counts(other)
+            area.is_entered(other, facts, changed) && self.avoids(AliasKind::Upstream, other) && counts(other)
         });
         entered.map(|area| area.restricted).or_else(|| self.by_rewrite(changed?, counts))
     }
 
     /// A rewritten path is public below each part of the rule's prefix that the rule removes.
-    fn by_rewrite(&self, target: Scanned<'_>, counts: &dyn Fn(&Choice) -> bool) -> Option<usize> {
+    fn by_rewrite(&self, target: TargetScan<'_>, counts: &dyn Fn(&Choice) -> bool) -> Option<usize> {
         let (route, prefix) = (&self.entry.route, self.entry.stripped_prefix().unwrap_or(self.entry.prefix()).as_str());
         let (files, strips) = (route.file_source(), route.settings().strip_prefix.is_some());
         // To an HTTP upstream, a rewrite that only removes a prefix is the same as `strip_prefix`.
@@ -206,8 +207,8 @@ impl Visit<'_> {
             let path = [&prefix[..end], target.path, target.query].concat();
             let facts = self.facts.with_target(&path);
             let is_removed =
-                || matches!(rewritten(self.entry, &path), Ok(Some(it)) if Scanned::new(&it).path == target.path);
-            self.covering(Via::Rewrite, &facts, &|other| {
+                || matches!(rewritten(self.entry, &path), Ok(Some(it)) if TargetScan::new(&it).path == target.path);
+            self.covering(AliasKind::Rewrite, &facts, &|other| {
                 (strips || end == 0 || is_removed())
                     && !is_front_script()
                     && !self.points_into(other, &prefix[..end])
@@ -228,7 +229,7 @@ impl Visit<'_> {
 
     /// A choice that the request avoids, and that may take a reading of the path in `facts`. If the path has too many
     /// readings to tell, that is any choice that it avoids.
-    fn covering(&self, via: Via, facts: &Facts<'_>, counts: &dyn Fn(&Choice) -> bool) -> Option<usize> {
+    fn covering(&self, via: AliasKind, facts: &MatchInput<'_>, counts: &dyn Fn(&Choice) -> bool) -> Option<usize> {
         let choices = &self.index.choices;
         if self.index.has_one_reading(&facts.target) {
             return self.index.find(facts).filter(|at| self.avoids(via, &choices[*at]) && counts(&choices[*at]));
@@ -236,7 +237,7 @@ impl Visit<'_> {
         let (first, mut found) = (choices.iter().position(|other| self.avoids(via, other))?, None);
         let is_ambiguous = any_reading(facts.target.path, |path| {
             found = self.index.first_possible(path, facts, |other| {
-                self.avoids(via, other) && other.test(facts, path, Compare::Possibly).is_ok() && counts(other)
+                self.avoids(via, other) && other.test(facts, path, PathComparison::Possibly).is_ok() && counts(other)
             });
             found.is_some()
         });
@@ -246,8 +247,8 @@ impl Visit<'_> {
 
 impl Index {
     /// The first choice that passes `test` among those whose prefix may match `path`, up to the one that matches exactly.
-    fn first_possible(&self, path: &str, facts: &Facts<'_>, test: impl Fn(&Choice) -> bool) -> Option<usize> {
-        let folded_path = (!Scanned::new(path).is_folded()).then(|| folded(path));
+    fn first_possible(&self, path: &str, facts: &MatchInput<'_>, test: impl Fn(&Choice) -> bool) -> Option<usize> {
+        let folded_path = (!TargetScan::new(path).is_folded()).then(|| folded(path));
         let folded_path = folded_path.as_deref().unwrap_or(path);
         let candidates =
             self.choices.iter().enumerate().filter(|(_, choice)| below(folded_path, &choice.folded_prefix).is_some());
@@ -262,7 +263,7 @@ impl Index {
                 return Some(place);
             }
             if below(path, choice.prefix.without_final_slash()).is_some()
-                && choice.test(facts, path, Compare::Exactly).is_ok()
+                && choice.test(facts, path, PathComparison::Exactly).is_ok()
             {
                 matched = Some(choice);
             }

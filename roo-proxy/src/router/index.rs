@@ -8,11 +8,11 @@ use http::StatusCode;
 
 use super::Entry;
 use super::choice::Choice;
-use super::conditions::{Facts, tests_path};
-use super::guard::Visit;
+use super::conditions::{MatchInput, tests_path};
+use super::guard::GuardCheck;
 use super::rewrite::rewritten;
 use super::rules::Rule;
-use super::spelling::{Scanned, cleaned};
+use super::spelling::{TargetScan, cleaned};
 use super::upstream_guard::{self, UpstreamGuard};
 use crate::map::Map;
 use crate::message::failure::{Failure, Refusal};
@@ -102,7 +102,7 @@ impl Index {
     ///
     /// If the upstream could take the request for one of another rule, which restricts access or has a limit.
     #[inline]
-    pub(crate) fn select(&self, facts: &Facts<'_>) -> Result<Option<&Choice>, Failure> {
+    pub(crate) fn select(&self, facts: &MatchInput<'_>) -> Result<Option<&Choice>, Failure> {
         let Some(place) = self.find(facts) else { return Ok(None) };
         match self.bypassed(place, facts) {
             Some(_) => Err(Failure::Policy(self.refusal(place, facts))),
@@ -112,7 +112,7 @@ impl Index {
 
     /// The response to a request that is [`Index::bypassed`]: a redirect if it only lacks the final slash of a guarded path.
     #[cold]
-    pub(crate) fn refusal(&self, own: usize, facts: &Facts<'_>) -> &'static Refusal {
+    pub(crate) fn refusal(&self, own: usize, facts: &MatchInput<'_>) -> &'static Refusal {
         let (path, directory) = (facts.target.path, format!("{}/", facts.target.path));
         // A browser would read `//host` and `/\host` in `Location` as another site.
         let is_plain = !path.ends_with('/') && !path.contains(['\\', ';', '#']) && cleaned(path).is_empty();
@@ -126,7 +126,7 @@ impl Index {
 
     /// The place of the first choice that matches.
     #[inline]
-    pub(crate) fn find(&self, facts: &Facts<'_>) -> Option<usize> {
+    pub(crate) fn find(&self, facts: &MatchInput<'_>) -> Option<usize> {
         let path = facts.target.canonical();
         let cleaned = self.choices.first()?.cleaned_path(facts);
         let tested = cleaned.as_deref().unwrap_or(&path);
@@ -140,7 +140,7 @@ impl Index {
 
     /// The choice whose guards the request could avoid by way of the choice at `own`.
     #[inline]
-    pub(crate) fn bypassed(&self, own: usize, facts: &Facts<'_>) -> Option<&Choice> {
+    pub(crate) fn bypassed(&self, own: usize, facts: &MatchInput<'_>) -> Option<&Choice> {
         let is_plain = facts.target.is_regular() && self.has_one_reading(&facts.target);
         if is_plain && !self.has_guards() {
             return None;
@@ -153,8 +153,8 @@ impl Index {
             }
             // A path that cannot be rewritten is refused when it is forwarded.
             let changed = maps_paths.then(|| rewritten(entry, &facts.request.path).ok()?).flatten();
-            let visit = Visit { index: self, entry, access, facts: *facts, changed: changed.as_deref() };
-            Some(&self.choices[visit.stricter(None)?])
+            let guard_check = GuardCheck { index: self, entry, access, facts: *facts, changed: changed.as_deref() };
+            Some(&self.choices[guard_check.bypassed_rule(None)?])
         })
     }
 
@@ -165,7 +165,7 @@ impl Index {
 
     /// Whether no other reading of a path can lead to a rule with a guard.
     #[inline]
-    pub(super) fn has_one_reading(&self, target: &Scanned<'_>) -> bool {
+    pub(super) fn has_one_reading(&self, target: &TargetScan<'_>) -> bool {
         match self.spelling {
             SpellingCheck::None => true,
             SpellingCheck::NotFolded => target.is_folded(),

@@ -49,7 +49,7 @@ pub(crate) struct WaitMeasures {
 
 /// The `reason` of [`UPSTREAM_AVOIDED`].
 #[derive(Clone, Copy)]
-enum Avoidance {
+enum AvoidReason {
     Stalled,
     Connect,
     NoResponse,
@@ -57,7 +57,7 @@ enum Avoidance {
     Latency,
 }
 
-impl Avoidance {
+impl AvoidReason {
     const NAMES: [&str; 5] = ["stalled", "connect", "no-response", "status", "latency"];
 }
 
@@ -65,7 +65,7 @@ impl Avoidance {
 #[derive(Default)]
 struct ByReason {
     waits: [OnceLock<WaitMeasures>; 4],
-    avoided: [OnceLock<Counter>; Avoidance::NAMES.len()],
+    avoided: [OnceLock<Counter>; AvoidReason::NAMES.len()],
 }
 
 #[derive(Default)]
@@ -164,22 +164,22 @@ impl RouteMeasures {
     }
 
     pub(crate) fn stalled(&self, origin: &Arc<str>) {
-        self.avoided(origin, Avoidance::Stalled);
+        self.avoided(origin, AvoidReason::Stalled);
     }
 
     pub(crate) fn ejected(&self, origin: &Arc<str>, cause: Cause) {
         self.ejections.increment(1);
         let reason = match cause {
-            Cause::Unconnected(_) => Avoidance::Connect,
-            Cause::Unanswered(_) => Avoidance::NoResponse,
-            Cause::Status(_) => Avoidance::Status,
-            Cause::Slow => Avoidance::Latency,
+            Cause::Unconnected(_) => AvoidReason::Connect,
+            Cause::Unanswered(_) => AvoidReason::NoResponse,
+            Cause::Status(_) => AvoidReason::Status,
+            Cause::Slow => AvoidReason::Latency,
         };
         self.avoided(origin, reason);
     }
 
-    fn avoided(&self, origin: &Arc<str>, reason: Avoidance) {
-        let name = Avoidance::NAMES[reason as usize];
+    fn avoided(&self, origin: &Arc<str>, reason: AvoidReason) {
+        let name = AvoidReason::NAMES[reason as usize];
         let register = || metrics::counter!(UPSTREAM_AVOIDED, "route" => origin.clone(), "reason" => name);
         self.by_reason.get_or_init(Box::default).avoided[reason as usize].get_or_init(register).increment(1);
     }

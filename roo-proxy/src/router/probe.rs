@@ -2,7 +2,7 @@
 
 use http::Version;
 
-use super::conditions::{Facts, test_path};
+use super::conditions::{MatchInput, test_path};
 use super::rewrite::rewritten;
 use super::rules::Rule;
 use super::upstream_guard::is_same_upstream;
@@ -34,7 +34,7 @@ impl RouteTable {
             framing: Framing::None,
         };
         let client = || None;
-        let choice = self.rules_of(origin)?.index().select(&Facts::new(&request, &client)).ok()??;
+        let choice = self.rules_of(origin)?.index().select(&MatchInput::new(&request, &client)).ok()??;
         Some(&choice.members[0].entry)
     }
 

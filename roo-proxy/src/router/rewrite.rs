@@ -8,9 +8,9 @@ use regex_automata::util::interpolate;
 
 use super::Entry;
 use super::index::AMBIGUOUS_PATH;
-use super::spelling::{Scanned, below, cleaned, decoded_and_cleaned, merged};
+use super::spelling::{TargetScan, below, cleaned, decoded_and_cleaned, merged};
 use crate::message::failure::Failure;
-use crate::message::path::climbs;
+use crate::message::path::has_parent_segment;
 use crate::route::origin::Scheme;
 use crate::route::policy::{Redirect, Rewrite};
 
@@ -30,7 +30,7 @@ pub(crate) fn rewritten(entry: &Entry, target: &str) -> Result<Option<String>, F
     if !target.starts_with('/') {
         return Ok(None);
     }
-    let (settings, Scanned { path, query, .. }) = (entry.route.settings(), Scanned::new(target));
+    let (settings, TargetScan { path, query, .. }) = (entry.route.settings(), TargetScan::new(target));
     let (mut changed, mut query) = (None, Cow::Borrowed(query));
     if let Some(prefix) = entry.stripped_prefix().filter(|prefix| !prefix.is_root()) {
         changed = Some(stripped(path, prefix.as_str()).to_owned());
@@ -39,14 +39,15 @@ pub(crate) fn rewritten(entry: &Entry, target: &str) -> Result<Option<String>, F
         changed = replaced(entry, rewrite, changed.as_deref().unwrap_or(path), &mut query)?.or(changed);
     }
     match changed {
-        Some(path) if climbs(&path) => Err(Failure::Policy(&AMBIGUOUS_PATH)),
+        Some(path) if has_parent_segment(&path) => Err(Failure::Policy(&AMBIGUOUS_PATH)),
         changed => Ok(changed.map(|path| path + &query)),
     }
 }
 
 /// The path that the rule changes to `path`, in the way in which it has changed `sent` to `changed`.
 pub(crate) fn public_path(entry: &Entry, sent: &str, changed: &str, path: &str) -> Option<String> {
-    let both = [sent, changed].map(|it| if Scanned::new(it).is_regular() { Cow::from(it) } else { merged(it).into() });
+    let both =
+        [sent, changed].map(|it| if TargetScan::new(it).is_regular() { Cow::from(it) } else { merged(it).into() });
     let [mut from, mut to] = both.each_ref().map(|it| it.trim_end_matches('/'));
     let is_same = |a: &str, b: &str| a == b || percent_decode_str(a).eq(percent_decode_str(b));
     // What remains are the prefix that the rule has replaced, and its replacement.
@@ -56,7 +57,7 @@ pub(crate) fn public_path(entry: &Entry, sent: &str, changed: &str, path: &str) 
         (from, to) = (sent.0, changed.0);
     }
     let leads_there =
-        |public: &String| matches!(rewritten(entry, public), Ok(Some(it)) if is_same(Scanned::new(&it).path, path));
+        |public: &String| matches!(rewritten(entry, public), Ok(Some(it)) if is_same(TargetScan::new(&it).path, path));
     let mount = entry.stripped_prefix().map(|prefix| prefix.without_final_slash());
     below(path, to).map(|rest| [from, rest].concat()).filter(leads_there).or_else(|| Some([mount?, path].concat()))
 }
@@ -75,7 +76,7 @@ fn other_spellings(entry: &Entry, path: &str) -> impl Iterator<Item = String> {
 /// The new path, if the rewrite applies. `query` is empty or starts with `?`.
 fn replaced(entry: &Entry, rewrite: &Rewrite, path: &str, query: &mut Cow<'_, str>) -> Result<Option<String>, Failure> {
     let matches = |path: &str| rewrite.from.regex().is_match(path.as_bytes());
-    let own = Scanned::new(path).canonical();
+    let own = TargetScan::new(path).canonical();
     let clean = other_spellings(entry, path).find(|clean| matches(clean)).filter(|_| !matches(&own));
     let path = clean.map_or(own, Cow::Owned);
     let Some(groups) = rewrite.from.regex().captures(path.as_bytes()) else { return Ok(None) };
@@ -145,7 +146,7 @@ pub(crate) fn redirected<'a>(entry: &'a Entry, url: &Url<'_>) -> Option<(&'a Red
 }
 
 fn location(entry: &Entry, redirect: &Redirect, url: &Url<'_>) -> Option<String> {
-    let target = Scanned::new(url.target);
+    let target = TargetScan::new(url.target);
     let subject;
     let groups = match &redirect.from {
         None => None,

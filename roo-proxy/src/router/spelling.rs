@@ -6,7 +6,7 @@ use crate::route::key::{next_byte, push_canonical};
 
 /// What one pass over a request target finds.
 #[derive(Clone, Copy)]
-pub(super) struct Scanned<'a> {
+pub(super) struct TargetScan<'a> {
     pub(super) path: &'a str,
     /// Empty, or starts with `?`.
     pub(super) query: &'a str,
@@ -36,10 +36,10 @@ static CLASSES: [u8; 256] = {
     table
 };
 
-impl<'a> Scanned<'a> {
+impl<'a> TargetScan<'a> {
     /// `*` counts as `/`.
     #[inline]
-    pub(super) fn new(target: &'a str) -> Scanned<'a> {
+    pub(super) fn new(target: &'a str) -> TargetScan<'a> {
         let target = if target.starts_with('/') { target } else { "/" };
         let (mut classes, mut previous, mut end) = (0, 0, 0);
         for byte in target.bytes().take_while(|byte| *byte != b'?') {
@@ -54,11 +54,11 @@ impl<'a> Scanned<'a> {
             classes |= IRREGULAR;
         }
         let (path, query) = target.split_at(end);
-        Scanned { path, query, classes }
+        TargetScan { path, query, classes }
     }
 
-    pub(super) fn with_path(self, path: &'a str) -> Scanned<'a> {
-        Scanned { query: self.query, ..Scanned::new(path) }
+    pub(super) fn with_path(self, path: &'a str) -> TargetScan<'a> {
+        TargetScan { query: self.query, ..TargetScan::new(path) }
     }
 
     /// The path as rules match it.
@@ -125,7 +125,7 @@ const READINGS_BYTES_MAX: usize = 256 * 1024;
 ///
 /// Also true for a path with too many readings to test.
 pub(super) fn any_reading(path: &str, mut test: impl FnMut(&str) -> bool) -> bool {
-    if Scanned::new(path).is_regular() {
+    if TargetScan::new(path).is_regular() {
         return test(path);
     }
     let mut readings = vec![path.as_bytes().to_vec()];
@@ -152,7 +152,7 @@ pub(super) fn any_reading(path: &str, mut test: impl FnMut(&str) -> bool) -> boo
 /// The paths that servers make of `path` by merging slashes, resolving dot segments and decoding `%2F`, the most usual
 /// first. All are canonical, and differ from the canonical form of `path`.
 pub(crate) fn cleaned(path: &str) -> Vec<String> {
-    let (scanned, mut found) = (Scanned::new(path), Vec::new());
+    let (scanned, mut found) = (TargetScan::new(path), Vec::new());
     if scanned.is_regular() {
         return found;
     }
@@ -261,15 +261,18 @@ pub fn fuzz(input: &[u8]) {
     if !input.iter().all(|byte| crate::codec::TARGET[usize::from(*byte)]) {
         return;
     }
-    let scanned = Scanned::new(text);
+    let scanned = TargetScan::new(text);
     let path = scanned.path;
     assert_eq!(scanned.canonical(), canonical(path.as_bytes()));
     assert!(!scanned.is_regular() || STEPS.iter().all(|step| step(path.as_bytes()) == path.as_bytes()));
     assert!(!scanned.is_folded() || folded(path) == path);
-    let climbs = crate::message::path::climbs(path);
+    let has_parent_segment = crate::message::path::has_parent_segment(path);
     any_reading(path, |reading| {
-        assert!(climbs || reading.split('/').all(|segment| segment != ".."), "{path} can be read as {reading}");
-        climbs
+        assert!(
+            has_parent_segment || reading.split('/').all(|segment| segment != ".."),
+            "{path} can be read as {reading}"
+        );
+        has_parent_segment
     });
 }
 
@@ -308,12 +311,12 @@ mod tests {
                 is_found = reading.split('/').any(|segment| segment == "..");
                 is_found
             });
-            prop_assert!(!is_found || crate::message::path::climbs(&path));
+            prop_assert!(!is_found || crate::message::path::has_parent_segment(&path));
         }
 
         #[test]
         fn no_step_changes_a_regular_path(path in "/[a/.;%2eA\\\\#]{0,8}") {
-            if Scanned::new(&path).is_regular() {
+            if TargetScan::new(&path).is_regular() {
                 prop_assert!(STEPS.iter().all(|step| step(path.as_bytes()) == path.as_bytes()));
             }
         }

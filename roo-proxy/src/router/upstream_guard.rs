@@ -7,9 +7,9 @@ use std::sync::Arc;
 
 use super::Entry;
 use super::choice::{Choice, Member};
-use super::conditions::{Compare, Facts};
+use super::conditions::{MatchInput, PathComparison};
 use super::rewrite::rewritten;
-use super::spelling::{Scanned, any_reading, below, canonical, folded};
+use super::spelling::{TargetScan, any_reading, below, canonical, folded};
 use crate::map::Map;
 use crate::route::destination::Destination;
 
@@ -66,7 +66,7 @@ fn between(own: &Member, other: &Member, restricted: usize) -> Vec<UpstreamGuard
             let is_needed = !is_aligned || own.route.settings().changes_path();
             if is_needed && !guards.iter().any(|guard| guard.area == area && guard.base == mine.path) {
                 let (base, own_area) = (mine.path.clone(), self::area(own, mine));
-                let own_query = Scanned::new(&rewritten_prefix(own)).query.to_owned();
+                let own_query = TargetScan::new(&rewritten_prefix(own)).query.to_owned();
                 guards.push(UpstreamGuard { restricted, area, base, own_area, own_query, is_aligned });
             }
         }
@@ -80,7 +80,7 @@ pub(super) fn is_same_upstream(a: &Destination, b: &Destination) -> bool {
 
 /// Where the prefix of a rule leads at a destination.
 fn area(entry: &Entry, destination: &Destination) -> String {
-    joined(&destination.path, Scanned::new(&rewritten_prefix(entry)).path)
+    joined(&destination.path, TargetScan::new(&rewritten_prefix(entry)).path)
 }
 
 fn rewritten_prefix(entry: &Entry) -> String {
@@ -96,7 +96,12 @@ fn joined(base: &str, path: &str) -> String {
 
 impl UpstreamGuard {
     /// Whether the request, as the own rule forwards it, is one that `restricted` would have matched.
-    pub(super) fn is_entered(&self, restricted: &Choice, facts: &Facts<'_>, changed: Option<Scanned<'_>>) -> bool {
+    pub(super) fn is_entered(
+        &self,
+        restricted: &Choice,
+        facts: &MatchInput<'_>,
+        changed: Option<TargetScan<'_>>,
+    ) -> bool {
         let matches = |path: &str, query: &str, compare| {
             let mut facts = *facts;
             facts.target.query = query;
@@ -105,7 +110,7 @@ impl UpstreamGuard {
             restricted.test(&facts, if public.is_empty() { "/" } else { &public }, compare).is_ok()
         };
         // If the rule itself points there, that is its author's choice. The client must still stay below its prefix.
-        let points_there = matches(&self.own_area, &self.own_query, Compare::Exactly);
+        let points_there = matches(&self.own_area, &self.own_query, PathComparison::Exactly);
         // A rewritten path has no `..`, and the index has checked the spelling of an aligned one.
         if changed.map_or(self.is_aligned, |_| points_there) {
             return false;
@@ -114,7 +119,7 @@ impl UpstreamGuard {
         any_reading(&format!("{}{}", self.base, target.path), |reading| {
             let reading = folded(reading);
             !(points_there && below(&reading, &self.own_area).is_some())
-                && matches(&reading, target.query, Compare::Possibly)
+                && matches(&reading, target.query, PathComparison::Possibly)
         })
     }
 }

@@ -21,8 +21,8 @@ use crate::net::{budget, deadline, keepalive};
 use crate::route::origin::Scheme;
 use crate::telemetry::metrics;
 use crate::worker::admission::banned;
-use crate::worker::client::Open;
-use crate::worker::inspect::{self, Inquiry};
+use crate::worker::client::ConnectionPermit;
+use crate::worker::inspect::{self, WorkerQuery};
 use crate::worker::load::Crowd;
 use crate::worker::{Worker, date};
 
@@ -43,13 +43,13 @@ pub(crate) struct Doors {
 
 /// Serves the sockets until drained or cut. Must run on a `LocalRuntime`.
 pub(crate) async fn run(
-    (worker, inquiries): (Rc<Worker>, mpsc::Receiver<Inquiry>),
+    (worker, queries): (Rc<Worker>, mpsc::Receiver<WorkerQuery>),
     first: Vec<Door<TcpListener>>,
     more: UnboundedReceiver<Door>,
     http3: Vec<UdpSocket>,
 ) {
     let sweeping = tokio::task::spawn_local(worker.stop.essential(sweep(worker.clone())));
-    let answering = tokio::task::spawn_local(worker.stop.essential(inspect::answer(worker.clone(), inquiries)));
+    let answering = tokio::task::spawn_local(worker.stop.essential(inspect::answer(worker.clone(), queries)));
     let banning = tokio::task::spawn_local(worker.stop.essential(banned::wake_watchers(worker.clone())));
     let probing =
         (worker.index == 0).then(|| tokio::task::spawn_local(worker.stop.essential(health::run(worker.clone()))));
@@ -160,21 +160,21 @@ pub(super) fn is_of_one_connection(fault: &io::Error) -> bool {
 
 /// Each connection is a task of its own: a panic ends that one alone.
 pub(super) fn start(worker: &Rc<Worker>, scheme: Scheme, socket: TcpStream, peer: std::net::SocketAddr) {
-    match Open::admit(worker, scheme) {
+    match ConnectionPermit::admit(worker, scheme) {
         Some(open) => {
             worker.tracker.spawn_local(connection::serve(worker.clone(), open, socket, peer));
         }
-        None if scheme == Scheme::Http => turn_away(worker, socket),
+        None if scheme == Scheme::Http => reject_overloaded(worker, socket),
         None => {}
     }
 }
 
-/// In a flood most are closed without a word: turning away must cost less than serving.
-fn turn_away(worker: &Rc<Worker>, socket: TcpStream) {
+/// In a flood most connections are closed without a response: rejecting must cost less than serving.
+fn reject_overloaded(worker: &Rc<Worker>, socket: TcpStream) {
     let turned = worker.turned_away.clone();
     if Rc::strong_count(&turned) <= TURNED_AWAY_MAX {
         tokio::task::spawn_local(async move {
-            connection::turn_away(socket).await;
+            connection::reject_overloaded(socket).await;
             drop(turned);
         });
     }

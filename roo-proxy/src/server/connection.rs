@@ -16,20 +16,20 @@ use super::{handshake, headerless_check, http1, http2};
 use crate::codec::proxy_protocol::{self, Ends};
 use crate::message::failure::Failure;
 use crate::message::peer::Peer;
+use crate::net::connection_info::ConnectionInfo;
 use crate::net::deadline::{Activity, Phase};
 use crate::net::stream::Stream;
-use crate::net::visit::Visit;
 use crate::route::origin::Scheme;
 use crate::telemetry::event::Event;
 use crate::telemetry::metrics::Handshake;
 use crate::tls::{ClientCertificate, ClientTls, Secured};
 use crate::worker::Worker;
 use crate::worker::admission::banned::Banned;
-use crate::worker::client::{Client, Open, apart};
+use crate::worker::client::{Client, ConnectionPermit, boxed};
 use crate::worker::load::Crowd;
 
 /// Serves one connection until it ends.
-pub(crate) async fn serve(worker: Rc<Worker>, mut open: Open, mut socket: TcpStream, peer: SocketAddr) {
+pub(crate) async fn serve(worker: Rc<Worker>, mut open: ConnectionPermit, mut socket: TcpStream, peer: SocketAddr) {
     // Without it small responses would wait for acknowledgements; a socket that cannot is on its way out.
     let _ = socket.set_nodelay(true);
     let _ = SockRef::from(&socket).set_tcp_notsent_lowat(Crowd::of(&worker).initial_unsent_bytes());
@@ -40,8 +40,8 @@ pub(crate) async fn serve(worker: Rc<Worker>, mut open: Open, mut socket: TcpStr
     let is_proxied = !open.is_dispatch && contains(&worker.shared.config.proxy_protocol_from, ends.source.ip());
     if is_proxied {
         let answers_checks = open.scheme == Scheme::Http;
-        match apart(|| announced(&worker, &mut socket, ends, answers_checks)).await {
-            Some(announced) => ends = announced,
+        match boxed(|| read_proxy_header(&worker, &mut socket, ends, answers_checks)).await {
+            Some(read_proxy_header) => ends = read_proxy_header,
             None => return,
         }
     }
@@ -49,7 +49,7 @@ pub(crate) async fn serve(worker: Rc<Worker>, mut open: Open, mut socket: TcpStr
         return;
     }
     if open.scheme == Scheme::Https && tcp::shares_port(&worker, local.port()) {
-        match apart(|| tcp::serve_shared_port(&worker, socket, ends, local.port())).await {
+        match boxed(|| tcp::serve_shared_port(&worker, socket, ends, local.port())).await {
             Some(unread) => socket = unread,
             None => return,
         }
@@ -60,9 +60,9 @@ pub(crate) async fn serve(worker: Rc<Worker>, mut open: Open, mut socket: TcpStr
     }
 }
 
-/// Reads the PROXY header that is due: the ends of the connection that this one stands for. With `answers_checks`, a
+/// Reads the PROXY protocol header, and returns the addresses of the original connection. With `answers_checks`, a
 /// health check without the header gets its response, and the connection ends.
-pub(super) async fn announced(
+pub(super) async fn read_proxy_header(
     worker: &Worker,
     socket: &mut TcpStream,
     own: Ends,
@@ -92,21 +92,21 @@ pub(super) fn contains(networks: &[IpNet], address: IpAddr) -> bool {
     networks.iter().any(|network| network.contains(&address))
 }
 
-async fn serve_plain(worker: Rc<Worker>, open: Open, socket: TcpStream, ends: Ends) {
-    let activity = visit(&worker, Scheme::Http, ends.source);
-    says(&activity, "HTTP/1.1", None);
+async fn serve_plain(worker: Rc<Worker>, open: ConnectionPermit, socket: TcpStream, ends: Ends) {
+    let activity = track_connection(&worker, Scheme::Http, ends.source);
+    record_protocol(&activity, "HTTP/1.1", None);
     // The first byte is due as soon as a whole head: who connects here has something to say.
     activity.enter(Phase::Head);
     let stream = Stream::new(socket, activity.clone());
     let peer = peer(&worker, &open, ends);
     let banned = Banned::new(&worker, ends.source.ip());
-    banned.interrupt(apart(|| http1::serve(stream, Client::new(worker, open, peer, activity, None)))).await;
+    banned.interrupt(boxed(|| http1::serve(stream, Client::new(worker, open, peer, activity, None)))).await;
 }
 
-async fn serve_tls(worker: Rc<Worker>, open: Open, socket: TcpStream, ends: Ends, is_proxied: bool) {
-    let activity = visit(&worker, Scheme::Https, ends.source);
+async fn serve_tls(worker: Rc<Worker>, open: ConnectionPermit, socket: TcpStream, ends: Ends, is_proxied: bool) {
+    let activity = track_connection(&worker, Scheme::Https, ends.source);
     let port = open.listener.port().unwrap_or(ends.destination.port());
-    let accepted = apart(|| handshake::accept(&worker, Stream::new(socket, activity.clone()), port, &ends)).await;
+    let accepted = boxed(|| handshake::accept(&worker, Stream::new(socket, activity.clone()), port, &ends)).await;
     worker.measures.handshake(accepted.as_ref().err().copied().unwrap_or(Handshake::Done));
     let Ok(handshake::Accepted { stream, name, is_default, served, is_http2, asked, certificate, is_by_address }) =
         accepted
@@ -125,15 +125,15 @@ async fn serve_tls(worker: Rc<Worker>, open: Open, socket: TcpStream, ends: Ends
         !is_proxied && !is_by_address && !asked.as_ref().is_some_and(|asked| asked.requests_certificate());
     let alt_svc = offers_http3.then(|| worker.shared.alt_svc(ends.destination.port())).flatten();
     let tls = ClientTls { name, is_default, served, asked, certificate, version, cipher, alt_svc };
-    says(&activity, if is_http2 { "HTTP/2" } else { "HTTP/1.1" }, Some(version));
+    record_protocol(&activity, if is_http2 { "HTTP/2" } else { "HTTP/1.1" }, Some(version));
     let banned = Banned::new(&worker, ends.source.ip());
     let client = Client::new(worker, open, peer, activity, Some(tls));
     if let Some(certificate) = client.tls.as_ref().and_then(|tls| tls.certificate.clone()) {
-        banned.interrupt(apart(|| serve_authenticated(stream, client, certificate, is_http2))).await;
+        banned.interrupt(boxed(|| serve_authenticated(stream, client, certificate, is_http2))).await;
     } else if is_http2 {
-        banned.interrupt(apart(|| http2::serve(stream, client))).await;
+        banned.interrupt(boxed(|| http2::serve(stream, client))).await;
     } else {
-        banned.interrupt(apart(|| http1::serve(stream, client))).await;
+        banned.interrupt(boxed(|| http1::serve(stream, client))).await;
     }
 }
 
@@ -142,40 +142,40 @@ async fn serve_authenticated(stream: Secured, client: Rc<Client>, certificate: A
     let (shared, address) = (client.worker.shared.clone(), client.peer.ends.source.ip());
     let connection = async {
         if is_http2 {
-            apart(|| http2::serve(stream, client)).await;
+            boxed(|| http2::serve(stream, client)).await;
         } else {
-            apart(|| http1::serve(stream, client)).await;
+            boxed(|| http1::serve(stream, client)).await;
         }
     };
     handshake::client_auth::until_revoked(&shared, certificate, address, connection).await;
 }
 
-/// A client's connection as those see it who look at what is going on.
-pub(super) fn visit(worker: &Worker, scheme: Scheme, peer: SocketAddr) -> Rc<Activity> {
+/// Registers a client's connection for timeouts and for the connection list.
+pub(super) fn track_connection(worker: &Worker, scheme: Scheme, peer: SocketAddr) -> Rc<Activity> {
     let activity = worker.sweep.activity();
     // A dual-stack socket shows IPv4 peers as mapped addresses.
     let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
-    activity.is_of(Visit::new(peer, scheme));
+    activity.set_info(ConnectionInfo::new(peer, scheme));
     activity
 }
 
 /// Another client of this worker.
-pub(super) fn peer(worker: &Worker, open: &Open, ends: Ends) -> Peer {
+pub(super) fn peer(worker: &Worker, open: &ConnectionPermit, ends: Ends) -> Peer {
     let trusted = worker.shared.is_trusted_proxy(ends.source.ip());
     Peer::new(worker.next_client(), ends, trusted, open.scheme)
 }
 
-/// The handshake has settled what is spoken.
-pub(super) fn says(activity: &Activity, protocol: &'static str, tls: Option<&'static str>) {
-    if let Some(visit) = activity.visit() {
-        visit.protocol.set(Some(protocol));
-        visit.tls.set(tls);
+/// Records the negotiated protocol and TLS version.
+pub(super) fn record_protocol(activity: &Activity, protocol: &'static str, tls: Option<&'static str>) {
+    if let Some(info) = activity.info() {
+        info.protocol.set(Some(protocol));
+        info.tls.set(tls);
     }
 }
 
-/// Tells a plain client that there are too many, within a moment.
-pub(crate) async fn turn_away(mut socket: TcpStream) {
-    let answer = http1::turned_away(Failure::TooManyConnections);
+/// Sends a plain HTTP client the error for too many connections, with a short timeout.
+pub(crate) async fn reject_overloaded(mut socket: TcpStream) {
+    let answer = http1::rejection_response(Failure::TooManyConnections);
     let telling = async {
         socket.write_all(&answer).await?;
         socket.shutdown().await?;

@@ -12,10 +12,10 @@ use tokio_util::sync::CancellationToken;
 use super::accept::{self, Doors};
 use crate::upstream::resolver::{self, Names};
 use crate::worker::shared::Stop;
-use crate::worker::{Seed, Worker};
+use crate::worker::{Worker, WorkerParams};
 
 /// Starts a worker. The receiver resolves when its thread is at its end.
-pub(crate) fn start_worker(seed: Seed, doors: Doors) -> Result<oneshot::Receiver<()>, StartError> {
+pub(crate) fn start_worker(seed: WorkerParams, doors: Doors) -> Result<oneshot::Receiver<()>, StartError> {
     let (alive, ended) = oneshot::channel();
     spawn(&format!("roo-proxy-{}", seed.index), move |runtime, started| {
         let _alive = Alive { _sender: alive, stop: seed.stop.clone() };

@@ -15,7 +15,7 @@ use super::latency::Latency;
 use super::limits::Slowness;
 use super::options::Options;
 use super::outlier::Outcomes;
-use super::queue::{Line, Queue};
+use super::queue::{Queue, WaitList};
 use super::stall::Progress;
 use crate::message::failure::Failure;
 use crate::route::Ejection;
@@ -34,7 +34,7 @@ pub(crate) struct Instance {
     in_flight_max: Option<u32>,
     queue: Option<Arc<Queue>>,
     /// Queued requests that no other instance may serve.
-    pub(crate) line: Line,
+    pub(crate) line: WaitList,
     pub(crate) progress: Progress,
     /// Attempts on it that were followed by a retry.
     pub(crate) retried: AtomicU64,
@@ -124,7 +124,7 @@ impl Instance {
             in_flight: AtomicUsize::new(0),
             in_flight_max: options.instance_limit,
             queue: options.queue.clone(),
-            line: Line::default(),
+            line: WaitList::default(),
             progress: Progress::default(),
             retried: AtomicU64::new(0),
             is_refusing: AtomicBool::new(false),

@@ -39,18 +39,18 @@ pub(crate) struct Queue {
     waiting: AtomicUsize,
     released: Notify,
     /// Requests that any instance can serve. Sticky and hashed ones wait in the line of their instance.
-    pub(crate) any_instance: Line,
+    pub(crate) any_instance: WaitList,
 }
 
 /// Requests that wait for the same limit, first in, first out.
 #[derive(Default)]
-pub(crate) struct Line {
+pub(crate) struct WaitList {
     waiting: AtomicUsize,
     /// Held by the first request. Tokio's mutex is fair.
     front: Mutex<()>,
 }
 
-impl Line {
+impl WaitList {
     /// A new request must not pass a line that is not empty.
     pub(crate) fn is_empty(&self) -> bool {
         self.waiting.load(SeqCst) == 0
@@ -59,7 +59,13 @@ impl Line {
 
 impl Queue {
     pub(super) fn new(timeout: Duration, size: usize) -> Queue {
-        Queue { timeout, size, waiting: AtomicUsize::new(0), released: Notify::new(), any_instance: Line::default() }
+        Queue {
+            timeout,
+            size,
+            waiting: AtomicUsize::new(0),
+            released: Notify::new(),
+            any_instance: WaitList::default(),
+        }
     }
 
     pub(crate) fn timeout(&self) -> Duration {
@@ -85,7 +91,7 @@ impl Queue {
     /// If the queue is full or the timeout expires.
     pub(crate) async fn wait<T>(
         &self,
-        line: &Line,
+        line: &WaitList,
         waited: Duration,
         mut acquire: impl FnMut() -> Option<T>,
     ) -> Result<T, Failure> {

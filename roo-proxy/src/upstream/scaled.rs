@@ -81,11 +81,11 @@ pub(crate) struct ScaledServices {
 pub(crate) struct ScaledCache {
     /// The version at which the route had none.
     none_at: AtomicU64,
-    found: ArcSwapOption<Found>,
+    found: ArcSwapOption<RouteServices>,
 }
 
 /// The scaled services that the destinations of a route name.
-pub(crate) struct Found {
+pub(crate) struct RouteServices {
     pub(crate) services: Vec<Arc<ServiceState>>,
     /// Whether the route has no other destination.
     pub(crate) are_all: bool,
@@ -144,7 +144,7 @@ impl ScaledServices {
 
     /// The scaled services of a route. Calls `on_start` if one was started since the last call.
     #[inline(never)]
-    pub(crate) fn find(&self, upstreams: &Upstreams, on_start: impl FnOnce()) -> Option<Arc<Found>> {
+    pub(crate) fn find(&self, upstreams: &Upstreams, on_start: impl FnOnce()) -> Option<Arc<RouteServices>> {
         let (cache, version) = (&upstreams.scaled, self.version.load(Acquire));
         let before = cache.found.load_full();
         if before.as_ref().is_some_and(|found| found.version == version) {
@@ -165,7 +165,7 @@ impl ScaledServices {
         if before.is_some_and(|found| found.starts != starts) {
             on_start();
         }
-        let found = Arc::new(Found { services, are_all, version, starts });
+        let found = Arc::new(RouteServices { services, are_all, version, starts });
         cache.found.store(Some(found.clone()));
         Some(found)
     }

@@ -29,13 +29,13 @@ pub(crate) struct Client {
     pub(crate) asked: Cell<u64>,
     /// Each response that is read ahead holds a clone.
     pub(crate) read_aheads: std::cell::OnceCell<Rc<()>>,
-    open: Open,
+    open: ConnectionPermit,
 }
 
 impl Client {
     pub(crate) fn new(
         worker: Rc<Worker>,
-        open: Open,
+        open: ConnectionPermit,
         peer: Peer,
         activity: Rc<Activity>,
         tls: Option<ClientTls>,
@@ -54,9 +54,9 @@ impl Client {
         self.open.listener
     }
 
-    /// Who asks through this client, if that is a trusted proxy and says so.
+    /// The original client's address from the forwarding headers, if the peer is a trusted proxy.
     #[inline(always)]
-    pub(crate) fn behind(&self, request: &Request<'_>) -> Option<IpAddr> {
+    pub(crate) fn forwarded_ip(&self, request: &Request<'_>) -> Option<IpAddr> {
         let is_trusted = |address| self.worker.shared.is_trusted_proxy(address);
         self.peer.trusted.then(|| behind(&request.fields, is_trusted)).flatten()
     }
@@ -67,12 +67,12 @@ impl Client {
         let shared = &self.worker.shared;
         self.peer.trusted
             && !shared.admission.bans.is_empty()
-            && self.behind(request).is_some_and(|address| shared.refuses_banned(address))
+            && self.forwarded_ip(request).is_some_and(|address| shared.refuses_banned(address))
     }
 
     /// Runs a response until it ends, or until the client behind a trusted proxy is banned.
     pub(crate) async fn until_banned(&self, request: &Request<'_>, response: impl Future<Output = ()> + Unpin) {
-        match self.behind(request) {
+        match self.forwarded_ip(request) {
             Some(address) => Banned::new(&self.worker, address).interrupt(response).await.unwrap_or_default(),
             None => response.await,
         }
@@ -86,34 +86,34 @@ impl Drop for Client {
     }
 }
 
-/// A connection counted as open until dropped.
-pub(crate) struct Open {
+/// Counts a connection towards the limit until it is dropped.
+pub(crate) struct ConnectionPermit {
     worker: Rc<Worker>,
     pub(crate) scheme: Scheme,
     pub(crate) is_dispatch: bool,
     pub(crate) listener: Listener,
 }
 
-impl Open {
+impl ConnectionPermit {
     /// Counts a connection, or nothing if there are too many.
-    pub(crate) fn admit(worker: &Rc<Worker>, scheme: Scheme) -> Option<Open> {
+    pub(crate) fn admit(worker: &Rc<Worker>, scheme: Scheme) -> Option<ConnectionPermit> {
         let max = worker.shared.config.limits.connections.max(1);
         let before = worker.shared.counts.connections.fetch_add(1, Ordering::Relaxed);
         worker.measures.open(scheme).increment(1.0);
-        let open = Open { worker: worker.clone(), scheme, is_dispatch: false, listener: Listener::Main };
+        let open = ConnectionPermit { worker: worker.clone(), scheme, is_dispatch: false, listener: Listener::Main };
         (before < max).then_some(open)
     }
 }
 
-impl Drop for Open {
+impl Drop for ConnectionPermit {
     fn drop(&mut self) {
         self.worker.shared.counts.connections.fetch_sub(1, Ordering::Relaxed);
         self.worker.measures.open(self.scheme).decrement(1.0);
     }
 }
 
-/// A part of a connection's task in memory of its own: a connection that waits has only what it waits with. Made by a
-/// call, since what is made in place takes its room in the task for ever.
-pub(crate) fn apart<F: Future>(part: impl FnOnce() -> F) -> Pin<Box<F>> {
+/// Boxes a future, so that its state does not enlarge the task of an idle connection. It takes a closure, since a future
+/// that the caller builds keeps its space in the task.
+pub(crate) fn boxed<F: Future>(part: impl FnOnce() -> F) -> Pin<Box<F>> {
     Box::into_pin(Box::write(Box::new_uninit(), part()))
 }

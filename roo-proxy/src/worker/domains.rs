@@ -50,7 +50,7 @@ impl DomainVerdict {
 }
 
 /// A request for the first worker: ask the endpoint of `host` about `name`.
-pub(crate) struct Question {
+pub(crate) struct DomainQuery {
     pub(crate) host: HostPattern,
     pub(crate) name: HostName,
     pub(crate) reply: oneshot::Sender<DomainVerdict>,
@@ -58,9 +58,9 @@ pub(crate) struct Question {
 
 pub(crate) struct Domains {
     pub(crate) requests: OnceLock<mpsc::Sender<DomainRequest>>,
-    pub(crate) questions: mpsc::Sender<Question>,
+    pub(crate) questions: mpsc::Sender<DomainQuery>,
     /// The first worker takes it.
-    pub(crate) receiver: Mutex<Option<mpsc::Receiver<Question>>>,
+    pub(crate) receiver: Mutex<Option<mpsc::Receiver<DomainQuery>>>,
 }
 
 impl Default for Domains {

@@ -9,8 +9,8 @@ use serde::Serialize;
 use tokio::sync::{mpsc, oneshot};
 
 use super::Worker;
+use crate::net::connection_info::ConnectionInfo;
 use crate::net::deadline::{Activity, Phase};
-use crate::net::visit::Visit;
 use crate::telemetry::live::{RequestFilter, RequestSample, TailBatch};
 use crate::upstream::address::Address;
 
@@ -43,8 +43,8 @@ pub struct ConnectionView {
     pub worker: usize,
 }
 
-/// What a worker is asked.
-pub(crate) enum Inquiry {
+/// A query from the control side for a worker's state.
+pub(crate) enum WorkerQuery {
     Connections { limit: usize, reply: oneshot::Sender<Vec<ConnectionView>> },
     Idle { reply: oneshot::Sender<HashMap<Address, usize>> },
     Ping { reply: oneshot::Sender<()> },
@@ -56,15 +56,15 @@ pub(crate) enum Inquiry {
 pub(crate) const INQUIRIES_MAX: usize = 4;
 
 /// Answers as long as anybody may ask.
-pub(crate) async fn answer(worker: Rc<Worker>, mut inquiries: mpsc::Receiver<Inquiry>) {
-    while let Some(inquiry) = inquiries.recv().await {
+pub(crate) async fn answer(worker: Rc<Worker>, mut queries: mpsc::Receiver<WorkerQuery>) {
+    while let Some(query) = queries.recv().await {
         // Whoever asked may have stopped waiting.
-        match inquiry {
-            Inquiry::Connections { limit, reply } => drop(reply.send(connections(&worker, limit))),
-            Inquiry::Idle { reply } => drop(reply.send(worker.pool.idle())),
-            Inquiry::Ping { reply } => drop(reply),
-            Inquiry::Tail { tail, filter, reply } => drop(reply.send(worker.live.read(tail, &filter))),
-            Inquiry::Samples { reply } => drop(reply.send(worker.live.reservoir.samples())),
+        match query {
+            WorkerQuery::Connections { limit, reply } => drop(reply.send(connections(&worker, limit))),
+            WorkerQuery::Idle { reply } => drop(reply.send(worker.pool.idle())),
+            WorkerQuery::Ping { reply } => drop(reply),
+            WorkerQuery::Tail { tail, filter, reply } => drop(reply.send(worker.live.read(tail, &filter))),
+            WorkerQuery::Samples { reply } => drop(reply.send(worker.live.reservoir.samples())),
         }
     }
 }
@@ -72,18 +72,18 @@ pub(crate) async fn answer(worker: Rc<Worker>, mut inquiries: mpsc::Receiver<Inq
 fn connections(worker: &Worker, limit: usize) -> Vec<ConnectionView> {
     let mut views = Vec::new();
     worker.sweep.each(|activity| {
-        if let Some(visit) = activity.visit()
+        if let Some(info) = activity.info()
             && views.len() < limit
         {
-            views.push(connection(worker, activity, visit));
+            views.push(connection(worker, activity, info));
         }
     });
     views
 }
 
-fn connection(worker: &Worker, activity: &Activity, visit: &Visit) -> ConnectionView {
+fn connection(worker: &Worker, activity: &Activity, info: &ConnectionInfo) -> ConnectionView {
     let state = match activity.phase() {
-        Phase::Untimed if visit.protocol.get().is_none() => "handshake",
+        Phase::Untimed if info.protocol.get().is_none() => "handshake",
         Phase::Untimed => "closing",
         Phase::Idle => "idle",
         Phase::Head => "head",
@@ -93,17 +93,17 @@ fn connection(worker: &Worker, activity: &Activity, visit: &Visit) -> Connection
     };
     let (received_bytes, sent_bytes) = activity.bytes();
     ConnectionView {
-        peer: visit.peer,
-        listener: visit.scheme.as_str(),
-        protocol: visit.protocol.get(),
-        tls: visit.tls.get(),
+        peer: info.peer,
+        listener: info.scheme.as_str(),
+        protocol: info.protocol.get(),
+        tls: info.tls.get(),
         state,
-        age_seconds: visit.since.elapsed().as_secs(),
-        requests: visit.requests.get(),
+        age_seconds: info.since.elapsed().as_secs(),
+        requests: info.requests.get(),
         active: activity.exchanges(),
         received_bytes,
         sent_bytes,
-        route: visit.route.borrow().1.clone(),
+        route: info.route.borrow().1.clone(),
         worker: worker.index,
     }
 }

@@ -41,7 +41,7 @@ impl Crowd {
 
     fn with_margin(worker: &Worker, margin: usize) -> Crowd {
         let (counts, budget) = (&worker.shared.counts, &worker.shared.budget);
-        Crowd::by(counts.connections.load(Ordering::Relaxed), || margin * counts.under_way(), budget)
+        Crowd::by(counts.connections.load(Ordering::Relaxed), || margin * counts.requests_in_flight(), budget)
     }
 
     fn by(connected: usize, requests: impl FnOnce() -> usize, budget: &Budget) -> Crowd {

@@ -42,7 +42,7 @@ use crate::upstream::connection::{Connection, UpstreamStream};
 use crate::upstream::http2::Links;
 use crate::upstream::pool::Pool;
 use crate::upstream::resolver::{NameCache, Names};
-use inspect::Inquiry;
+use inspect::WorkerQuery;
 use load::Crowd;
 use shared::Shared;
 use shared::Stop;
@@ -83,20 +83,20 @@ pub(crate) struct Worker {
     pub(crate) tracker: TaskTracker,
 }
 
-/// What a worker is made from; may be sent to its thread.
-pub(crate) struct Seed {
+/// The arguments for starting a worker. They can be sent to its thread.
+pub(crate) struct WorkerParams {
     pub(crate) index: usize,
     pub(crate) shared: Arc<Shared>,
     pub(crate) tls: Arc<Configs>,
     pub(crate) stop: Stop,
     pub(crate) names: Arc<Names>,
-    pub(crate) inquiries: mpsc::Receiver<Inquiry>,
+    pub(crate) queries: mpsc::Receiver<WorkerQuery>,
 }
 
 impl Worker {
     /// The worker, and what it will be asked.
-    pub(crate) fn new(seed: Seed) -> (Rc<Worker>, mpsc::Receiver<Inquiry>) {
-        let Seed { index, shared, tls, stop, names, inquiries } = seed;
+    pub(crate) fn new(seed: WorkerParams) -> (Rc<Worker>, mpsc::Receiver<WorkerQuery>) {
+        let WorkerParams { index, shared, tls, stop, names, queries } = seed;
         shared.budget.install();
         let pool = Pool::new(shared.config.limits.idle_upstream_connections);
         let worker = Rc::new(Worker {
@@ -124,11 +124,11 @@ impl Worker {
             tracker: TaskTracker::new(),
             shared,
         });
-        (worker, inquiries)
+        (worker, queries)
     }
 
-    /// Tells the proxy's owner of a failure if a destination is to blame.
-    pub(crate) fn tell(&self, entry: &Entry, destination: &Arc<str>, failure: Failure) {
+    /// Emits an event for a failure that a destination has caused.
+    pub(crate) fn report_failure(&self, entry: &Entry, destination: &Arc<str>, failure: Failure) {
         if !failure.is_upstream() {
             return;
         }
@@ -151,9 +151,10 @@ impl Worker {
         }
         if connection.input.is_empty() {
             self.buffers.give(std::mem::take(&mut connection.input));
-            // The newest are used first: one that was made for a crowd would slow down large responses long after it.
-            let is_outlived = connection.is_narrow && Crowd::has_dispersed(self);
-            if is_complete && !is_outlived {
+            // The pool reuses its newest connection first. A small receive buffer, set under high load, would therefore slow
+            // down large responses long after the load has ended.
+            let is_too_narrow = connection.is_narrow && Crowd::has_dispersed(self);
+            if is_complete && !is_too_narrow {
                 self.pool.put(connection);
             }
         }

@@ -59,8 +59,8 @@ impl Record {
     #[inline(always)]
     pub(crate) fn begin(client: Rc<Client>, request: Option<&Request<'_>>, id: &RequestId) -> Record {
         client.asked.set(client.asked.get() + 1);
-        if let Some(visit) = client.activity.visit() {
-            visit.requests.set(visit.requests.get() + 1);
+        if let Some(info) = client.activity.info() {
+            info.requests.set(info.requests.get() + 1);
         }
         client.worker.requests().fetch_add(1, Ordering::Relaxed);
         let mut record = Record {
@@ -82,7 +82,7 @@ impl Record {
                 .worker
                 .journal
                 .as_ref()
-                .map(|journal| journal.note(request.and_then(|request| client.behind(request)), request, id)),
+                .map(|journal| journal.note(request.and_then(|request| client.forwarded_ip(request)), request, id)),
             span: None,
             _exchanging: client.activity.exchange(),
             client,
@@ -109,8 +109,8 @@ impl Record {
     /// It has a route.
     #[inline(always)]
     pub(crate) fn routed(&mut self, entry: Arc<Entry>) {
-        if let Some(visit) = self.client.activity.visit() {
-            visit.routed(entry.id, &entry.origin);
+        if let Some(info) = self.client.activity.info() {
+            info.routed(entry.id, &entry.origin);
         }
         // Where there is one alone, it is meant whatever comes of it.
         self.destination = (entry.upstreams.list.len() == 1).then_some(0);
@@ -124,7 +124,7 @@ impl Record {
         if let given @ RequestId::Given(_) = RequestId::of(&request.fields, true) {
             *id = given;
             if let Some(journal) = &self.client.worker.journal {
-                self.note = Some(journal.note(self.client.behind(request), Some(request), id));
+                self.note = Some(journal.note(self.client.forwarded_ip(request), Some(request), id));
             }
             if let Some(span) = &mut self.span {
                 span.request_id = id.to_string();
@@ -138,12 +138,12 @@ impl Record {
         let failure = Failure::of_response(malformed);
         self.failed(failure);
         if let (Some(entry), Some(place)) = (&self.entry, self.destination) {
-            self.client.worker.tell(entry, &entry.upstreams.list[place].url, failure);
+            self.client.worker.report_failure(entry, &entry.upstreams.list[place].url, failure);
         }
     }
 
-    /// An answer of ours with a body of so many bytes was sent, whole or not.
-    pub(crate) fn said(&mut self, bytes: usize, whole: bool) {
+    /// Records a local response: the size of its body, and whether it was sent completely.
+    pub(crate) fn sent_local(&mut self, bytes: usize, whole: bool) {
         if whole {
             (self.sent, self.end) = (bytes as u64, End::Whole);
         }
@@ -209,7 +209,8 @@ impl Record {
             return;
         }
         let client = &self.client;
-        let address = || request.and_then(|request| client.behind(request)).unwrap_or(client.peer.ends.source.ip());
+        let address =
+            || request.and_then(|request| client.forwarded_ip(request)).unwrap_or(client.peer.ends.source.ip());
         let finished = Finished {
             request,
             id,
@@ -268,7 +269,7 @@ fn begin_span(client: &Client, request: &Request<'_>, id: &RequestId, trace: &mu
     {
         trace.sample_by_id(sampled);
     }
-    let span = || Box::new(Span::begin(request, id, trace, &client.peer, client.behind(request)));
+    let span = || Box::new(Span::begin(request, id, trace, &client.peer, client.forwarded_ip(request)));
     (trace.is_sampled() && queue.admit()).then(span)
 }
 

@@ -14,7 +14,7 @@ use super::admission::Admission;
 use super::cache::Cache;
 use super::domains::Domains;
 use super::http3::Http3;
-use super::inspect::Inquiry;
+use super::inspect::WorkerQuery;
 use super::rate::Limiter;
 use super::rate::cluster::ClusterLimiters;
 use super::sessions::Sessions;
@@ -98,25 +98,25 @@ pub(crate) struct Shared {
     /// Set if spans are exported.
     pub(crate) spans: Arc<OnceLock<Queue>>,
     /// To each worker, for those who want to know what it does.
-    pub(crate) inquiries: Vec<mpsc::Sender<Inquiry>>,
+    pub(crate) queries: Vec<mpsc::Sender<WorkerQuery>>,
 }
 
-/// A count on a cache line of its own, so that workers do not slow each other down.
+/// A counter on its own cache line, to avoid false sharing between workers.
 #[derive(Default)]
 #[repr(align(128))]
-pub(crate) struct OwnLine(pub(crate) AtomicUsize);
+pub(crate) struct PaddedCounter(pub(crate) AtomicUsize);
 
 pub(crate) struct Counts {
     pub(crate) connections: AtomicUsize,
     /// By worker: the one count that every request moves twice.
-    pub(crate) requests: Vec<OwnLine>,
+    pub(crate) requests: Vec<PaddedCounter>,
     pub(crate) tunnels: AtomicUsize,
     pub(crate) certificate_waiters: AtomicUsize,
 }
 
 impl Counts {
-    /// The requests of all workers.
-    pub(crate) fn under_way(&self) -> usize {
+    /// The sum over all workers.
+    pub(crate) fn requests_in_flight(&self) -> usize {
         self.requests.iter().map(|count| count.0.load(Ordering::Relaxed)).sum()
     }
 }
@@ -127,7 +127,7 @@ impl Shared {
         listeners: &Listeners,
         events: EventSender,
         access: Option<Writer>,
-        inquiries: Vec<mpsc::Sender<Inquiry>>,
+        queries: Vec<mpsc::Sender<WorkerQuery>>,
     ) -> Shared {
         let own = config.other_listeners.iter().copied().chain(listeners.addresses().map(|(_, address)| address));
         let https = listeners.addresses().find(|(scheme, _)| *scheme == Scheme::Https);
@@ -178,7 +178,7 @@ impl Shared {
             config,
             counts: Counts {
                 connections: AtomicUsize::new(0),
-                requests: (0..listeners.workers()).map(|_| OwnLine::default()).collect(),
+                requests: (0..listeners.workers()).map(|_| PaddedCounter::default()).collect(),
                 tunnels: AtomicUsize::new(0),
                 certificate_waiters: AtomicUsize::new(0),
             },
@@ -186,7 +186,7 @@ impl Shared {
             admission: Admission::default(),
             access,
             spans: Arc::default(),
-            inquiries,
+            queries,
         }
     }
 

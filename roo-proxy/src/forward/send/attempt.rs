@@ -30,8 +30,8 @@ pub(super) struct Attempt<'a> {
     pub(super) resumed: Option<Instant>,
 }
 
-/// Why no response head came.
-pub(super) enum Lost {
+/// Why an attempt ended without a response head.
+pub(super) enum AttemptError {
     Client(Failure),
     Gone,
     Late,
@@ -52,12 +52,12 @@ impl Attempt<'_> {
         &mut self,
         context: &mut Context<'_>,
         client: &mut D,
-    ) -> Poll<Result<usize, Lost>> {
+    ) -> Poll<Result<usize, AttemptError>> {
         if self.upload.starved {
             self.resumed = Some(Instant::now());
         }
         match self.upload.poll(context, client, &mut self.connection.stream) {
-            Poll::Ready(Err(UploadFault::Client(failure))) => return Poll::Ready(Err(Lost::Client(failure))),
+            Poll::Ready(Err(UploadFault::Client(failure))) => return Poll::Ready(Err(AttemptError::Client(failure))),
             // It may have answered before it closed.
             Poll::Ready(Err(UploadFault::Upstream)) => self.upload.refuse(),
             // A request that only waits for its response holds no buffer.
@@ -79,22 +79,22 @@ impl Attempt<'_> {
             match head {
                 Ok(Some(length)) => return Poll::Ready(Ok(length)),
                 Ok(None) => {}
-                Err(malformed) => return Poll::Ready(Err(Lost::Malformed(malformed))),
+                Err(malformed) => return Poll::Ready(Err(AttemptError::Malformed(malformed))),
             }
             match self.connection.poll_read(self.buffers, context, BUFFER_BYTES / 4) {
-                Poll::Ready(Ok(0)) => return Poll::Ready(Err(Lost::Closed)),
-                Poll::Ready(Err(error)) => return Poll::Ready(Err(lost_by(&error))),
+                Poll::Ready(Ok(0)) => return Poll::Ready(Err(AttemptError::Closed)),
+                Poll::Ready(Err(error)) => return Poll::Ready(Err(classify_io_error(&error))),
                 Poll::Ready(Ok(_)) => {}
                 Poll::Pending => break,
             }
         }
         if self.connection.activity.poll_expired(context).is_ready() {
-            return Poll::Ready(Err(Lost::Late));
+            return Poll::Ready(Err(AttemptError::Late));
         }
         if self.connection.activity.is_response_slow() && self.upload.has_sent_at_most(PROBED_BODY_BYTES_MAX) {
             self.connection.start_probing();
         }
-        client.poll_gone(context).map(|()| Err(Lost::Gone))
+        client.poll_gone(context).map(|()| Err(AttemptError::Gone))
     }
 
     /// The length of the final head, if it is complete. Interim ones are passed on.
@@ -148,11 +148,15 @@ fn seems_interim(input: &[u8]) -> bool {
 }
 
 #[cold]
-fn lost_by(error: &io::Error) -> Lost {
+fn classify_io_error(error: &io::Error) -> AttemptError {
     match error.kind() {
         io::ErrorKind::TimedOut | io::ErrorKind::HostUnreachable | io::ErrorKind::NetworkUnreachable => {
-            Lost::Unreachable
+            AttemptError::Unreachable
         }
-        _ => error.get_ref().and_then(|cause| cause.downcast_ref()).copied().map_or(Lost::Closed, Lost::Malformed),
+        _ => error
+            .get_ref()
+            .and_then(|cause| cause.downcast_ref())
+            .copied()
+            .map_or(AttemptError::Closed, AttemptError::Malformed),
     }
 }

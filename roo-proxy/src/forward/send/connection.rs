@@ -7,8 +7,8 @@ use std::time::Duration;
 use bytes::BytesMut;
 use tokio::time::Instant;
 
-use super::attempt::{Attempt, Lost};
-use super::{Answered, Missed, Sending, attended};
+use super::attempt::{Attempt, AttemptError};
+use super::{Missed, PendingResponse, Sending, attended};
 use crate::codec::HeadEnd;
 use crate::fields::keys;
 use crate::forward::connect;
@@ -19,7 +19,7 @@ use crate::net::idle_timeouts::Patience;
 use crate::upstream::address::Address;
 use crate::upstream::connection::{ConnectError, Connection};
 use crate::upstream::pool::Key;
-use crate::worker::client::apart;
+use crate::worker::client::boxed;
 
 /// For a connection to a task that is being replaced, or was just started.
 const CHANGING_CONNECT_WITHIN: Duration = Duration::from_secs(1);
@@ -39,28 +39,28 @@ impl<'a> Sending<'a> {
         &mut self,
         picked: &mut Picked,
         client: &mut D,
-    ) -> Result<Answered, Missed> {
+    ) -> Result<PendingResponse, Missed> {
         let instance = picked.instance();
         if let Some(note) = self.note.as_mut() {
             note.tries(&instance.upstream.url, &instance.address);
         }
         let key = connect::key(self.worker, &instance.upstream, &instance.address, self.outgoing.peer);
         if instance.upstream.is_http2 {
-            return apart(|| self.attempt_http2(key, picked, client)).await;
+            return boxed(|| self.attempt_http2(key, picked, client)).await;
         }
         if instance.upstream.is_fastcgi {
-            return apart(|| self.attempt_fastcgi(key, picked, client)).await;
+            return boxed(|| self.attempt_fastcgi(key, picked, client)).await;
         }
         while let Some(connection) = self.worker.pool.take(&key).filter(|connection| self.may_reuse(connection)) {
             // As `converse`, but in place: nearly all requests go this way.
             let mut attempt = self.begin(connection, self.head(picked));
             let missed = match poll_fn(|context| poll_attempt(&mut attempt, picked, context, client)).await {
-                Ok(head) => return Ok(self.heard(attempt, head, picked)),
-                Err(lost) => self.missed(lost, attempt, picked, true),
+                Ok(head) => return Ok(self.on_response_head(attempt, head, picked)),
+                Err(lost) => self.on_attempt_error(lost, attempt, picked, true),
             };
             self.retry_same_instance(missed, picked)?;
         }
-        apart(|| self.attempt_new_connection(key, picked, client)).await
+        boxed(|| self.attempt_new_connection(key, picked, client)).await
     }
 
     /// A request that cannot be repeated must not cross the upstream's close of an idle connection.
@@ -82,10 +82,10 @@ impl<'a> Sending<'a> {
         key: Key,
         picked: &mut Picked,
         client: &mut D,
-    ) -> Result<Answered, Missed> {
+    ) -> Result<PendingResponse, Missed> {
         let connection = self.new_connection(key, picked, client).await?;
         let head = self.head(picked);
-        self.converse(connection, head, picked, client, false).await
+        self.send_and_read_head(connection, head, picked, client, false).await
     }
 
     pub(super) async fn new_connection<D: Downstream>(
@@ -98,12 +98,12 @@ impl<'a> Sending<'a> {
         let deadline = self.connect_deadline(picked, began);
         let (upstream, ends) = (&picked.instance().upstream, &self.outgoing.peer.ends);
         // Boxed, so that its memory is freed before the response is awaited.
-        let connecting = apart(|| connect::connect(self.worker, upstream, ends, key, deadline));
+        let connecting = boxed(|| connect::connect(self.worker, upstream, ends, key, deadline));
         let connected = attended(client, connecting).await.map_err(|_| Missed::Gone)?;
         let mut connection = connected.map_err(|error| self.not_connected(picked, &error))?;
         let (mut confirmation, opened) = (self.confirmation(picked), Instant::now());
         while let Some(wait) = confirmation {
-            let closed = apart(|| tokio::time::timeout(wait, poll_fn(|context| connection.poll_refusal(context))));
+            let closed = boxed(|| tokio::time::timeout(wait, poll_fn(|context| connection.poll_refusal(context))));
             if attended(client, closed).await.map_err(|_| Missed::Gone)?.is_ok() {
                 let error = std::io::Error::other("the port accepts connections and closes them at once");
                 return Err(self.not_connected(picked, &ConnectError::Refused(error)));
@@ -200,19 +200,19 @@ impl<'a> Sending<'a> {
         }
     }
 
-    /// One request on one connection, until the head of its response.
-    pub(super) async fn converse<D: Downstream>(
+    /// Sends the request on one connection, and reads the response head.
+    pub(super) async fn send_and_read_head<D: Downstream>(
         &mut self,
         connection: Box<Connection>,
         head: BytesMut,
         picked: &mut Picked,
         client: &mut D,
         reused: bool,
-    ) -> Result<Answered, Missed> {
+    ) -> Result<PendingResponse, Missed> {
         let mut attempt = self.begin(connection, head);
         match poll_fn(|context| poll_attempt(&mut attempt, picked, context, client)).await {
-            Ok(head) => Ok(self.heard(attempt, head, picked)),
-            Err(lost) => Err(self.missed(lost, attempt, picked, reused)),
+            Ok(head) => Ok(self.on_response_head(attempt, head, picked)),
+            Err(lost) => Err(self.on_attempt_error(lost, attempt, picked, reused)),
         }
     }
 }
@@ -223,7 +223,7 @@ fn poll_attempt<D: Downstream>(
     picked: &mut Picked,
     context: &mut Context<'_>,
     client: &mut D,
-) -> Poll<Result<usize, Lost>> {
+) -> Poll<Result<usize, AttemptError>> {
     let polled = attempt.poll(context, client);
     if polled.is_pending() {
         picked.in_flight.waits_for_client(attempt.upload.starved);

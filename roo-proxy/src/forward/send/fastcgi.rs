@@ -1,6 +1,6 @@
 //! The attempt step for FastCGI, on a new connection.
 
-use super::{Answered, Missed, Sending};
+use super::{Missed, PendingResponse, Sending};
 use crate::codec::Framing;
 use crate::forward::buffer::BUFFER_FULL;
 use crate::forward::fastcgi::{CgiRequest, Script};
@@ -16,7 +16,7 @@ impl Sending<'_> {
         key: Key,
         picked: &mut Picked,
         client: &mut D,
-    ) -> Result<Answered, Missed> {
+    ) -> Result<PendingResponse, Missed> {
         let outgoing = self.outgoing;
         let body_bytes = match outgoing.buffered.unwrap_or(outgoing.request.framing) {
             Framing::None => 0,
@@ -34,12 +34,12 @@ impl Sending<'_> {
         };
         let mut connection = self.new_connection(key, picked, client).await?;
         if let Some(socket) = connection.stream.socket().filter(|_| body_bytes > 0) {
-            connect::tune(socket).map_err(|_| Missed::Unsent(Failure::Reset))?;
+            connect::set_socket_options(socket).map_err(|_| Missed::Unsent(Failure::Reset))?;
         }
         let (http_head, mut records) = (self.head(picked), self.worker.buffers.take());
         let shape = CgiRequest::new(outgoing, &http_head, body_bytes).write(script, &mut records);
         self.worker.buffers.give(http_head);
         connection.stream = Exchange::wrap(connection.stream, shape.map_err(Missed::Over)?, self.entry.origin.clone());
-        self.converse(connection, records, picked, client, false).await
+        self.send_and_read_head(connection, records, picked, client, false).await
     }
 }

@@ -4,8 +4,8 @@ use std::rc::Rc;
 
 use tokio::time::Instant;
 
-use super::attempt::{Attempt, Lost};
-use super::{Answered, Missed, Sending, attended};
+use super::attempt::{Attempt, AttemptError};
+use super::{Missed, PendingResponse, Sending, attended};
 use crate::forward::Outgoing;
 use crate::forward::pick::Picked;
 use crate::forward::{Downstream, connect};
@@ -32,7 +32,7 @@ impl Sending<'_> {
         mut key: Key,
         picked: &mut Picked,
         client: &mut D,
-    ) -> Result<Answered, Missed> {
+    ) -> Result<PendingResponse, Missed> {
         if header_list_bytes(self.outgoing) > SHARED_FIELDS_BYTES_MAX {
             key.client = self.outgoing.peer.id;
         }
@@ -87,7 +87,7 @@ impl Sending<'_> {
         picked: &mut Picked,
         client: &mut D,
         reused: bool,
-    ) -> Result<Answered, Missed> {
+    ) -> Result<PendingResponse, Missed> {
         let scheme = picked.instance().upstream.destination.scheme;
         let websockets = turn.link().takes_websockets();
         let mut head = self.head(picked);
@@ -101,26 +101,26 @@ impl Sending<'_> {
         };
         let stream = UpstreamStream::Http2(Box::new(exchange));
         let connection = Box::new(Connection::new(stream, activity, key.clone()));
-        self.converse(connection, head, picked, client, reused).await
+        self.send_and_read_head(connection, head, picked, client, reused).await
     }
 
     /// What no answer to a stream of HTTP/2 means; `None` if the same as in HTTP/1. Its head has gone before its upload.
-    pub(super) fn missed_http2(&mut self, lost: &Lost, attempt: &mut Attempt<'_>) -> Option<Missed> {
+    pub(super) fn missed_http2(&mut self, lost: &AttemptError, attempt: &mut Attempt<'_>) -> Option<Missed> {
         let input_is_empty = attempt.connection.input.is_empty();
         let exchange = attempt.connection.http2()?;
         match lost {
-            Lost::Late if !attempt.upload.starved => {
+            AttemptError::Late if !attempt.upload.starved => {
                 // The connection may be dead, or just the one request slow.
                 exchange.doubt();
                 None
             }
-            Lost::Closed if exchange.has_large_trailers() => Some(Missed::Over(Failure::HeaderTooLarge)),
-            Lost::Closed if exchange.lost().is_some_and(|lost| lost.is_invalid) => {
+            AttemptError::Closed if exchange.has_large_trailers() => Some(Missed::Over(Failure::HeaderTooLarge)),
+            AttemptError::Closed if exchange.lost().is_some_and(|lost| lost.is_invalid) => {
                 Some(Missed::Over(Failure::InvalidResponse {
                     why: "the response breaks the rules or limits of HTTP/2",
                 }))
             }
-            Lost::Closed => {
+            AttemptError::Closed => {
                 if exchange.lost().is_some_and(|lost| lost.unprocessed) {
                     // Whatever the method: nobody has seen it. The body must still be there as well.
                     if let Some(kept) = exchange.take_kept() {

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::attempt::{Attempt, Lost};
-use super::{Answered, Missed, Sending};
+use super::attempt::{Attempt, AttemptError};
+use super::{Missed, PendingResponse, Sending};
 use crate::forward::pick::{Picked, is_member};
 use crate::forward::{report, slow};
 use crate::message::failure::Failure;
@@ -17,19 +17,24 @@ use crate::upstream::connection::ConnectError;
 use crate::upstream::instance::{Cause, Chosen};
 
 impl Sending<'_> {
-    /// What is left of an attempt whose response has a head of this length.
+    /// Ends a successful attempt. `head` is the length of the response head.
     #[inline(always)]
-    pub(super) fn heard(&mut self, mut attempt: Attempt<'_>, head: usize, picked: &mut Picked) -> Answered {
+    pub(super) fn on_response_head(
+        &mut self,
+        mut attempt: Attempt<'_>,
+        head: usize,
+        picked: &mut Picked,
+    ) -> PendingResponse {
         let now = Instant::now();
         self.answered(picked, &attempt, head, now);
-        attempt.upload.lacks_leave = Self::keeps_waiting(&attempt);
+        attempt.upload.lacks_leave = Self::withholds_continue(&attempt);
         let Attempt { mut connection, mut upload, .. } = attempt;
         connection.stop_probing();
         connection.activity.enter(Phase::Exchange);
         if upload.is_over() {
             upload.release_buffer(&self.worker.buffers);
         }
-        Answered { connection, upload, head, place: picked.instance().upstream.place, answered: now }
+        PendingResponse { connection, upload, head, place: picked.instance().upstream.place, answered: now }
     }
 
     #[inline(always)]
@@ -95,33 +100,41 @@ impl Sending<'_> {
     }
 
     #[cold]
-    pub(super) fn missed(&mut self, lost: Lost, mut attempt: Attempt<'_>, picked: &mut Picked, reused: bool) -> Missed {
+    pub(super) fn on_attempt_error(
+        &mut self,
+        lost: AttemptError,
+        mut attempt: Attempt<'_>,
+        picked: &mut Picked,
+        reused: bool,
+    ) -> Missed {
         // There was a connection: the next one gets its whole time.
         self.restart_connect_timeout();
-        if !reused && matches!(lost, Lost::Closed) && attempt.connection.input.is_empty() {
+        if !reused && matches!(lost, AttemptError::Closed) && attempt.connection.input.is_empty() {
             picked.instance().reset_connection();
         }
         let missed = match (self.missed_http2(&lost, &mut attempt), lost) {
             (Some(missed), _) => missed,
-            (None, Lost::Client(failure)) => return Missed::Over(failure),
-            (None, Lost::Gone) => return Missed::Gone,
-            (None, Lost::Late) if attempt.upload.starved && !Self::keeps_waiting(&attempt) => {
+            (None, AttemptError::Client(failure)) => return Missed::Over(failure),
+            (None, AttemptError::Gone) => return Missed::Gone,
+            (None, AttemptError::Late) if attempt.upload.starved && !Self::withholds_continue(&attempt) => {
                 return Missed::Over(Failure::RequestTimeout);
             }
-            (None, Lost::Late) => {
+            (None, AttemptError::Late) => {
                 self.log_timeout(picked, "response_timeout", self.response_timeout());
                 Missed::Over(Failure::Timeout)
             }
-            (None, Lost::Malformed(what)) => Missed::Over(Failure::of_response(what)),
-            (None, Lost::Unreachable) => return self.unreachable(attempt, picked),
-            (None, Lost::Closed) if !attempt.upload.written => {
+            (None, AttemptError::Malformed(what)) => Missed::Over(Failure::of_response(what)),
+            (None, AttemptError::Unreachable) => return self.unreachable(attempt, picked),
+            (None, AttemptError::Closed) if !attempt.upload.written => {
                 *self.body = attempt.upload.into_body();
                 Missed::Unsent(Failure::Reset)
             }
-            (None, Lost::Closed) if attempt.connection.input.is_empty() && self.may_repeat(&mut attempt.upload) => {
+            (None, AttemptError::Closed)
+                if attempt.connection.input.is_empty() && self.may_repeat(&mut attempt.upload) =>
+            {
                 Missed::Unheard(Failure::Reset)
             }
-            (None, Lost::Closed) => Missed::Over(Failure::Reset),
+            (None, AttemptError::Closed) => Missed::Over(Failure::Reset),
         };
         match missed {
             // A stale pooled connection says nothing about the instance.
@@ -163,8 +176,8 @@ impl Sending<'_> {
         report::failed(self.entry, &mut picked.in_flight, picked.chosen, cause);
     }
 
-    /// Whether it was the upstream that kept the client from sending its body, by never giving the leave that it waits for.
-    fn keeps_waiting(attempt: &Attempt<'_>) -> bool {
+    /// Whether the client has not sent its body because the upstream never sent `100 Continue`.
+    fn withholds_continue(attempt: &Attempt<'_>) -> bool {
         attempt.needs_leave && attempt.interims == 0 && !attempt.upload.begun
     }
 }

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::{Sending, Unanswered, attended};
+use super::{SendError, Sending, attended};
 use crate::forward::Downstream;
-use crate::forward::pick::{self, Picked, Unpicked};
+use crate::forward::pick::{self, PickError, Picked};
 use crate::forward::wait::Wait;
 use crate::router::metrics::WaitReason;
 use crate::upstream::group::Tried;
@@ -27,13 +27,13 @@ fn ends_hold(reason: WaitReason, chosen: Chosen, is_refusing: bool, try_reconnec
 
 impl Sending<'_> {
     /// The first instance for a request that found no healthy one with capacity.
-    pub(super) async fn wait_for_first<D: Downstream>(&mut self, client: &mut D) -> Result<Picked, Unanswered> {
+    pub(super) async fn wait_for_first<D: Downstream>(&mut self, client: &mut D) -> Result<Picked, SendError> {
         attended(client, pick::resolve(self.worker, self.entry, self.connect_by())).await?;
         self.wait_for_instance(client).await
     }
 
     /// Picks an instance, and holds the request while one is expected.
-    pub(super) async fn wait_for_instance<D: Downstream>(&mut self, client: &mut D) -> Result<Picked, Unanswered> {
+    pub(super) async fn wait_for_instance<D: Downstream>(&mut self, client: &mut D) -> Result<Picked, SendError> {
         let entry = self.entry;
         self.tried = Tried::default();
         loop {
@@ -64,7 +64,7 @@ impl Sending<'_> {
     }
 
     /// Holds the request for one interval.
-    pub(super) async fn hold<D: Downstream>(&mut self, reason: WaitReason, client: &mut D) -> Result<(), Unanswered> {
+    pub(super) async fn hold<D: Downstream>(&mut self, reason: WaitReason, client: &mut D) -> Result<(), SendError> {
         let (entry, now) = (self.entry, Instant::now());
         let Some(_waiting) = entry.upstreams.wait() else {
             self.is_hold_refused = true;
@@ -85,9 +85,9 @@ impl Sending<'_> {
         &mut self,
         skips_queue: bool,
         client: &mut D,
-    ) -> Result<Option<Picked>, Unanswered> {
+    ) -> Result<Option<Picked>, SendError> {
         let instance = match self.pick_on_route(skips_queue)? {
-            Err(Unpicked::Full(instance)) => instance,
+            Err(PickError::Full(instance)) => instance,
             picked => return Ok(picked.ok()),
         };
         let queue = self.entry.upstreams.options.queue.as_ref().ok_or(TOO_MANY)?;
@@ -96,8 +96,8 @@ impl Sending<'_> {
         let Sending { worker, entry, outgoing, is_rerouted, turn, .. } = *self;
         let criteria = super::criteria(outgoing, turn, &self.tried, true);
         let acquire = || match pick::pick(worker, entry, &criteria) {
-            _ if is_rerouted() => Some(Err(Unanswered::Rerouted)),
-            Err(Unpicked::Full(_)) => None,
+            _ if is_rerouted() => Some(Err(SendError::Rerouted)),
+            Err(PickError::Full(_)) => None,
             picked => Some(Ok(picked.ok())),
         };
         let wait = Wait::begin(entry, WaitReason::Queue, self.note);
@@ -108,16 +108,17 @@ impl Sending<'_> {
         picked
     }
 
-    /// Checks the route after the pick: an instance that was published after a new guard is then never seen without it.
-    pub(super) fn pick_on_route(&self, skips_queue: bool) -> Result<Result<Picked, Unpicked>, Unanswered> {
+    /// Picks an instance, and only then checks that the route is unchanged. In this order a request cannot reach an
+    /// instance that was published after a new guard without passing that guard.
+    pub(super) fn pick_on_route(&self, skips_queue: bool) -> Result<Result<Picked, PickError>, SendError> {
         let picked = self.pick(skips_queue);
-        if (self.is_rerouted)() { Err(Unanswered::Rerouted) } else { Ok(picked) }
+        if (self.is_rerouted)() { Err(SendError::Rerouted) } else { Ok(picked) }
     }
 
-    fn no_instance(&self) -> Unanswered {
+    fn no_instance(&self) -> SendError {
         let failure = pick::no_instance(self.entry);
         if let Some(upstream) = self.entry.upstreams.list.first() {
-            self.worker.tell(self.entry, &upstream.url, failure);
+            self.worker.report_failure(self.entry, &upstream.url, failure);
         }
         failure.into()
     }

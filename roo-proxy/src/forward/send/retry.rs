@@ -8,7 +8,7 @@ use tokio::io::AsyncReadExt;
 use tokio::time::{Instant, timeout};
 
 use super::connection::CONFIRM_AFTER;
-use super::{Answered, Missed, Sending, Unanswered, attended};
+use super::{Missed, PendingResponse, SendError, Sending, attended};
 use crate::forward::connect::open_within;
 use crate::forward::pick::{Picked, is_member};
 use crate::forward::upload::{Downstream, Upload};
@@ -36,12 +36,12 @@ impl Sending<'_> {
         missed: Missed,
         picked: Picked,
         client: &mut D,
-    ) -> Result<Picked, Unanswered> {
+    ) -> Result<Picked, SendError> {
         let (upstreams, instance, chosen) = (&self.entry.upstreams, picked.instance().clone(), picked.chosen);
         let has_affinity = picked.has_affinity && picked.has_peers;
         drop(picked);
         let failure = match missed {
-            Missed::Gone => return Err(Unanswered::Gone),
+            Missed::Gone => return Err(SendError::Gone),
             Missed::Outdated => {
                 self.restart_connect_timeout();
                 return self.wait_for_first(client).await;
@@ -50,7 +50,7 @@ impl Sending<'_> {
                 failure
             }
         };
-        self.worker.tell(self.entry, &instance.upstream.url, failure);
+        self.worker.report_failure(self.entry, &instance.upstream.url, failure);
         if matches!(missed, Missed::Over(_)) {
             return Err(failure.into());
         }
@@ -111,10 +111,10 @@ impl Sending<'_> {
     /// responds too.
     pub(super) async fn retry_status<D: Downstream>(
         &mut self,
-        mut first: Answered,
+        mut first: PendingResponse,
         picked: Picked,
         client: &mut D,
-    ) -> Result<Answered, Unanswered> {
+    ) -> Result<PendingResponse, SendError> {
         let status = self.error_status.take().unwrap_or_default();
         if let Some(mut other) = self.pick_for_status(&mut first, status, &picked) {
             self.count_retry(picked.instance());
@@ -130,7 +130,7 @@ impl Sending<'_> {
                     }
                     return Ok(second.served_by(other));
                 }
-                Err(Missed::Gone) => return Err(Unanswered::Gone),
+                Err(Missed::Gone) => return Err(SendError::Gone),
                 Err(_) => first.connection.activity.enter(Phase::Exchange),
             }
             if let Some(note) = self.note.as_mut() {
@@ -141,7 +141,7 @@ impl Sending<'_> {
     }
 
     /// Another instance that can take the request at once, if the response is to be retried.
-    fn pick_for_status(&mut self, first: &mut Answered, status: u16, picked: &Picked) -> Option<Picked> {
+    fn pick_for_status(&mut self, first: &mut PendingResponse, status: u16, picked: &Picked) -> Option<Picked> {
         let (request, is_pinned) = (self.outgoing.request, self.outgoing.peer.is_pinned.get());
         if !self.entry.upstreams.options.retries_status
             || picked.has_affinity

@@ -12,11 +12,11 @@ use crate::pipeline::explain::Explainer;
 use crate::route::policy::duration_text;
 use crate::router::Entry;
 use crate::router::metrics::WaitReason;
-use crate::upstream::queue::{Line, Queue, TOO_MANY};
+use crate::upstream::queue::{Queue, TOO_MANY, WaitList};
 
 pub(super) fn compile(entry: &Entry) -> Option<Box<dyn Policy>> {
     let (max, queue) = (entry.route.settings().max_in_flight?, entry.upstreams.options.queue.clone());
-    Some(Box::new(InFlight(Arc::new(Limit { max, count: AtomicU32::new(0), queue, line: Line::default() }))))
+    Some(Box::new(InFlight(Arc::new(Limit { max, count: AtomicU32::new(0), queue, line: WaitList::default() }))))
 }
 
 struct InFlight(Arc<Limit>);
@@ -25,7 +25,7 @@ struct Limit {
     max: u32,
     count: AtomicU32,
     queue: Option<Arc<Queue>>,
-    line: Line,
+    line: WaitList,
 }
 
 /// Counts a request until its response or tunnel has ended.

@@ -12,8 +12,8 @@ use crate::fields::keys;
 use crate::message::failure::{Failure, Refusal};
 use crate::pipeline::context::{LocalReply, RequestContext};
 use crate::pipeline::explain::Explainer;
-use crate::pipeline::reroute::judge_again;
-use crate::pipeline::routing::Verdict;
+use crate::pipeline::reroute::reroute_request;
+use crate::pipeline::routing::RouteAction;
 use crate::route::policy::{Maintenance, duration_text};
 use crate::router::Entry;
 
@@ -26,7 +26,7 @@ pub(super) const MAINTENANCE: Refusal = Refusal {
 /// Requests that a node holds for one route. Further ones get the 503 at once.
 const HELD_MAX: usize = 1000;
 
-struct Pause {
+struct MaintenanceMode {
     settings: Maintenance,
     retry_after: Duration,
     places: Semaphore,
@@ -35,10 +35,10 @@ struct Pause {
 pub(super) fn compile(entry: &Entry) -> Option<Box<dyn Policy>> {
     let settings = entry.route.settings().maintenance.clone()?;
     let retry_after = entry.route.get(keys::MAINTENANCE_RETRY_AFTER);
-    Some(Box::new(Pause { settings, retry_after, places: Semaphore::new(HELD_MAX) }))
+    Some(Box::new(MaintenanceMode { settings, retry_after, places: Semaphore::new(HELD_MAX) }))
 }
 
-impl Policy for Pause {
+impl Policy for MaintenanceMode {
     fn explain(&self, explainer: &mut Explainer<'_>) {
         if let Some(client) = explainer.client.filter(|client| is_exempt(&self.settings, *client)) {
             return explainer.effect("maintenance", format!("{client} is exempt and passes"));
@@ -58,18 +58,18 @@ impl Policy for Pause {
         };
         Decision::Wait(Box::pin(async move {
             let _place = place;
-            let verdict = tokio::select! {
-                verdict = next_route(context) => Some(verdict),
+            let action = tokio::select! {
+                action = next_route(context) => Some(action),
                 () = tokio::time::sleep(hold) => None,
                 () = context.client.worker.stop.drain.cancelled() => None,
             };
-            context.rerouted = Some(verdict.ok_or_else(|| self.refusal(context))?);
+            context.rerouted = Some(action.ok_or_else(|| self.refusal(context))?);
             Ok(())
         }))
     }
 }
 
-impl Pause {
+impl MaintenanceMode {
     fn refusal(&self, context: &RequestContext<'_>) -> LocalReply {
         let mut reply = match &self.settings.message {
             Some(message) => context.refuse_with_message(&MAINTENANCE, message),
@@ -82,7 +82,7 @@ impl Pause {
 }
 
 /// Routes the request again after each change of the routes, until it reaches a route that would not hold it.
-async fn next_route(context: &RequestContext<'_>) -> Result<Verdict, Failure> {
+async fn next_route(context: &RequestContext<'_>) -> Result<RouteAction, Failure> {
     let mut changes = context.client.worker.shared.routes_changed.subscribe();
     let holds = |entry: &Entry| {
         let maintenance = entry.route.settings().maintenance.as_ref();
@@ -93,9 +93,9 @@ async fn next_route(context: &RequestContext<'_>) -> Result<Verdict, Failure> {
         let _ = changes.changed().await;
     }
     loop {
-        match judge_again(context.client, context.request, context.id, context.entry) {
-            Ok(Verdict::Forward { entry, .. }) if holds(&entry) => {}
-            verdict => return verdict,
+        match reroute_request(context.client, context.request, context.id, context.entry) {
+            Ok(RouteAction::Forward { entry, .. }) if holds(&entry) => {}
+            action => return action,
         }
         // The sender outlives the workers.
         let _ = changes.changed().await;

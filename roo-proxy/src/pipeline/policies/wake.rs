@@ -12,7 +12,7 @@ use crate::message::local_reply::Form;
 use crate::pipeline::context::{LocalReply, RequestContext};
 use crate::pipeline::explain::Explainer;
 use crate::router::metrics::WaitReason;
-use crate::upstream::scaled::Found;
+use crate::upstream::scaled::RouteServices;
 
 const STARTING: Refusal =
     Refusal { status: StatusCode::SERVICE_UNAVAILABLE, reason: "service-starting", message: "the service is starting" };
@@ -44,7 +44,9 @@ impl Policy for Wake {
         if is_monitor(context, &found) {
             let open = wake::begin_monitor(found.clone());
             if !wake::is_ready(worker, entry) {
-                return Decision::Reply(wake::failure(&found).map_or_else(asleep, |error| refusal(context, &error)));
+                return Decision::Reply(
+                    wake::failure(&found).map_or_else(scaled_to_zero_reply, |error| refusal(context, &error)),
+                );
             }
             context.keep(open);
             return Decision::Continue;
@@ -65,7 +67,7 @@ impl Policy for Wake {
     }
 }
 
-fn is_monitor(context: &RequestContext<'_>, found: &Found) -> bool {
+fn is_monitor(context: &RequestContext<'_>, found: &RouteServices) -> bool {
     let name = USER_AGENT;
     let Some(agent) = context.original_header(&name).next() else { return false };
     let is_named = |monitor: &String| {
@@ -80,7 +82,7 @@ fn is_browser(context: &RequestContext<'_>) -> bool {
 }
 
 /// The response to a monitor. The request is never forwarded.
-fn asleep() -> LocalReply {
+fn scaled_to_zero_reply() -> LocalReply {
     let mut response = Response::new(Bytes::from_static(b"the service is asleep\n"));
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("text/plain; charset=utf-8"));
     response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));

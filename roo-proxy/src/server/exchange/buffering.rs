@@ -3,8 +3,8 @@
 use tokio::time::Instant;
 
 use super::Responder;
-use crate::forward::buffer::{self, Plan};
-use crate::forward::{Outgoing, Routed, Unanswered};
+use crate::forward::buffer::{self, BufferPlan};
+use crate::forward::{Outgoing, Routed, SendError};
 use crate::message::failure::Failure;
 use crate::worker::client::Client;
 
@@ -14,7 +14,7 @@ pub(super) fn plan(
     downstream: &mut impl Responder,
     outgoing: &mut Outgoing<'_>,
     routed: &Routed<'_>,
-) -> Result<Option<Plan>, Failure> {
+) -> Result<Option<BufferPlan>, Failure> {
     let received = downstream.received();
     outgoing.buffered = downstream.buffered().as_ref().map(|body| body.framing);
     if received == 0 && outgoing.buffered.is_none() {
@@ -32,10 +32,10 @@ pub(super) async fn read(
     client: &Client,
     downstream: &mut impl Responder,
     received: &mut u64,
-    plan: Plan,
+    plan: BufferPlan,
     outgoing: &mut Outgoing<'_>,
     routed: &Routed<'_>,
-) -> Result<(), Unanswered> {
+) -> Result<(), SendError> {
     // The step has its own timeout.
     let _waiting = client.activity.wait();
     let read = buffer::read(&client.worker, outgoing, routed.entry, plan, downstream).await;
@@ -43,5 +43,5 @@ pub(super) async fn read(
     let Some(body) = read? else { return Ok(()) };
     outgoing.buffered = Some(downstream.buffered().insert(body).framing);
     outgoing.began = Instant::now();
-    if (routed.has_changed)() { Err(Unanswered::Rerouted) } else { Ok(()) }
+    if (routed.has_changed)() { Err(SendError::Rerouted) } else { Ok(()) }
 }

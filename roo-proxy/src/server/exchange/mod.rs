@@ -23,17 +23,17 @@ use tokio::time::Instant;
 
 use crate::codec::{Framing, Request};
 use crate::fields::keys;
-use crate::forward::{Answered, Body, Final, Outgoing, Routed, Unanswered, send};
+use crate::forward::{Body, FinalHead, Outgoing, PendingResponse, Routed, SendError, send};
 use crate::message::failure::Failure;
 use crate::message::request_id::RequestId;
 use crate::net::buffer::consume;
 use crate::pipeline::{
-    PolicyRun, Verdict, enter_route, failure_reply, has_route_changed, judge, node_health, route_again,
+    PolicyRun, RouteAction, enter_route, failure_reply, has_route_changed, node_health, route_again, route_request,
     route_unknown_host,
 };
 use crate::router::target::Target;
 use crate::telemetry::access_log::End;
-use crate::worker::client::{Client, apart};
+use crate::worker::client::{Client, boxed};
 use crate::worker::request_record::{Observed, Record};
 use relay::{BodyKind, Relay};
 pub(super) use responder::{Abort, LocalResponse, Responder, UpstreamResponse};
@@ -49,14 +49,14 @@ pub(super) async fn serve<D: Responder>(
     let Observed { record, id, .. } = &mut observed;
     let version = Cell::new(client.worker.shared.routes.version());
     let mut body = Body::untouched(!request.framing.is_empty(), request.is_idempotent());
-    let (mut routed, mut began) = (checked.and_then(|()| judge(client, request, id)), record.began);
+    let (mut routed, mut began) = (checked.and_then(|()| route_request(client, request, id)), record.began);
     if matches!(routed, Err(Failure::UnknownHost)) {
-        routed = apart(|| route_unknown_host(client, request, id)).await;
+        routed = boxed(|| route_unknown_host(client, request, id)).await;
     }
     let (reply, closes) = loop {
         let (entry, target) = match routed {
-            Ok(Verdict::Forward { entry, target }) => (entry, target),
-            Ok(Verdict::Answer(reply)) => break (reply, false),
+            Ok(RouteAction::Forward { entry, target }) => (entry, target),
+            Ok(RouteAction::Respond(reply)) => break (reply, false),
             Err(failure) => {
                 if let Some(reply) = node_health::reply(client, request, failure) {
                     record.is_traffic = false;
@@ -77,23 +77,23 @@ pub(super) async fn serve<D: Responder>(
             return record.end;
         };
         routed = match (&mut run, unanswered) {
-            (_, Unanswered::Rerouted) => {
+            (_, SendError::Rerouted) => {
                 began = Instant::now();
                 route_again(client, request, id, &entry, &version)
             }
             (Some(run), _) => {
                 let Some(rerouted) = run.take_reroute() else {
-                    return apart(|| exchange.send_policy_reply(run, unanswered)).await;
+                    return boxed(|| exchange.send_policy_reply(run, unanswered)).await;
                 };
                 began = Instant::now();
                 rerouted
             }
-            (None, Unanswered::Failed(failure)) => Err(failure),
+            (None, SendError::Failed(failure)) => Err(failure),
             (None, _) => return End::Left,
         };
     };
     let mut exchange = Exchange { client, request, id, record, downstream };
-    apart(|| exchange.send_local(reply, None, closes)).await
+    boxed(|| exchange.send_local(reply, None, closes)).await
 }
 
 /// Runs a response or a tunnel until it ends, its client is banned, or its session is revoked.
@@ -114,12 +114,12 @@ struct Exchange<'a, D> {
     downstream: &'a mut D,
 }
 
-/// What is left to do after the response head.
-enum Remainder {
+/// The work that remains after the response head is queued.
+enum AfterHead {
     /// The whole response is queued.
     Flush,
     Relay(Box<Relay>),
-    Tunnel(Box<Answered>),
+    Tunnel(Box<PendingResponse>),
 }
 
 impl<D: Responder> Exchange<'_, D> {
@@ -134,10 +134,10 @@ impl<D: Responder> Exchange<'_, D> {
         began: Instant,
         body: &mut Body,
         mut run: Option<&mut PolicyRun<'_>>,
-    ) -> Result<(), Unanswered> {
+    ) -> Result<(), SendError> {
         let (client, request) = (self.client, self.request);
         let body_rules = match &mut run {
-            Some(run) => apart(|| run.on_request(routed, self.record, self.downstream)).await?,
+            Some(run) => boxed(|| run.on_request(routed, self.record, self.downstream)).await?,
             None => None,
         };
         self.downstream.begin_forwarding(body_rules, &routed.entry.route);
@@ -152,7 +152,7 @@ impl<D: Responder> Exchange<'_, D> {
             && !client.is_dispatch()
             && let Some(plan) = buffering::plan(self.downstream, &mut outgoing, routed)?
         {
-            apart(|| buffering::read(client, self.downstream, &mut self.record.received, plan, &mut outgoing, routed))
+            boxed(|| buffering::read(client, self.downstream, &mut self.record.received, plan, &mut outgoing, routed))
                 .await?;
         }
         let answered = {
@@ -169,14 +169,14 @@ impl<D: Responder> Exchange<'_, D> {
             .respond(answered, routed, run.as_deref_mut())
             .inspect_err(|unanswered| unanswered.report(&client.worker, routed.entry, place))?
         {
-            Remainder::Flush => poll_fn(|context| self.poll_flush(context)).await,
-            Remainder::Relay(relay) => {
-                let relaying = apart(|| relay.run(client, routed.entry, self.record, self.downstream));
+            AfterHead::Flush => poll_fn(|context| self.poll_flush(context)).await,
+            AfterHead::Relay(relay) => {
+                let relaying = boxed(|| relay.run(client, routed.entry, self.record, self.downstream));
                 while_admitted(client, request, run.as_deref(), relaying).await
             }
-            Remainder::Tunnel(answered) => {
+            AfterHead::Tunnel(answered) => {
                 let closes_idle = !routed.entry.route.get(keys::KEEP_WEBSOCKETS);
-                let tunnel = apart(|| self.downstream.tunnel(client, self.record, *answered, closes_idle));
+                let tunnel = boxed(|| self.downstream.tunnel(client, self.record, *answered, closes_idle));
                 while_admitted(client, request, run.as_deref(), tunnel).await
             }
         }
@@ -187,13 +187,13 @@ impl<D: Responder> Exchange<'_, D> {
     #[inline(always)]
     fn respond(
         &mut self,
-        mut answered: Answered,
+        mut answered: PendingResponse,
         routed: &Routed<'_>,
         mut run: Option<&mut PolicyRun<'_>>,
-    ) -> Result<Remainder, Unanswered> {
+    ) -> Result<AfterHead, SendError> {
         let (worker, is_head) = (&self.client.worker, self.request.is_head());
         let ends_with_head = D::HAS_END_STREAM && answered.ends_with_head();
-        let Final { mut response, framing, reusable } = match answered.read(is_head) {
+        let FinalHead { mut response, framing, reusable } = match answered.read(is_head) {
             Ok(head) => head,
             Err(_) => {
                 answered.repair_or_report(routed.entry, is_head)?;
@@ -211,17 +211,17 @@ impl<D: Responder> Exchange<'_, D> {
             if let Some(run) = run {
                 run.intercept(answered, framing, reusable, self.record);
             }
-            return Err(Unanswered::Intercepted);
+            return Err(SendError::Intercepted);
         };
         if is_upgrade {
             let status = self.downstream.send_upgrade(self.client, response, self.id);
-            self.record.status = Some(status.map_err(|_| Unanswered::Gone)?);
+            self.record.status = Some(status.map_err(|_| SendError::Gone)?);
             consume(&mut answered.connection.input, answered.head);
-            return Ok(Remainder::Tunnel(Box::new(answered)));
+            return Ok(AfterHead::Tunnel(Box::new(answered)));
         }
         self.client.announce_http3(&mut response);
         self.record.status = Some(response.status);
-        let whole = answered.whole(edited);
+        let whole = answered.complete_body_bytes(edited);
         let body = whole.or(ends_with_head.then_some(0));
         let sent = self.downstream.send_response(UpstreamResponse {
             head: &response,
@@ -232,26 +232,26 @@ impl<D: Responder> Exchange<'_, D> {
             upstream: &answered,
             reusable,
         });
-        let sent = sent.map_err(|_| Unanswered::Gone);
+        let sent = sent.map_err(|_| SendError::Gone);
         let Some(bytes) = whole else {
             let kind = BodyKind::of(&response, framing);
             consume(&mut answered.connection.input, answered.head);
             sent?;
             let transformed = run.and_then(PolicyRun::take_transform);
-            return Ok(Remainder::Relay(Box::new(Relay::new(answered, kind, transformed, reusable, ends_with_head))));
+            return Ok(AfterHead::Relay(Box::new(Relay::new(answered, kind, transformed, reusable, ends_with_head))));
         };
         consume(&mut answered.connection.input, answered.head + bytes);
         self.record.ended = Some(answered.answered);
         worker.release(answered.connection, reusable && answered.upload.is_complete());
         sent?;
         self.record.sent = bytes as u64;
-        Ok(Remainder::Flush)
+        Ok(AfterHead::Flush)
     }
 
     /// Sends the local reply to a request without an upstream response, on a route with policies.
-    async fn send_policy_reply(&mut self, run: &mut PolicyRun<'_>, unanswered: Unanswered) -> End {
+    async fn send_policy_reply(&mut self, run: &mut PolicyRun<'_>, unanswered: SendError) -> End {
         self.id = run.response_id(self.id);
-        let closes = matches!(unanswered, Unanswered::Failed(failure) if failure.closes());
+        let closes = matches!(unanswered, SendError::Failed(failure) if failure.closes());
         match run.local_reply(unanswered, self.record, self.downstream).await {
             Some(reply) => self.send_local(reply, Some(run), closes).await,
             None => End::Left,
@@ -282,7 +282,7 @@ impl<D: Responder> Exchange<'_, D> {
         });
         match (sent, body.filter(|_| !is_head)) {
             (Ok(()), Some(body)) => {
-                let sending = apart(|| streamed::send(body, self.client, self.record, self.downstream));
+                let sending = boxed(|| streamed::send(body, self.client, self.record, self.downstream));
                 while_admitted(self.client, self.request, run.as_deref(), sending).await;
             }
             (Ok(()), None) => {

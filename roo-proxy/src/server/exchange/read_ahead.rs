@@ -50,9 +50,9 @@ pub(super) fn limit(route: &RouteDocument, framing: Framing, is_media: bool) -> 
     }
 }
 
-/// How the upstream's part of a response has ended.
+/// How reading the response from the upstream has ended.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Ending {
+pub(super) enum UpstreamEnd {
     /// The connection can take another request.
     Complete,
     /// The client's decoder finds out whether the body is complete.
@@ -94,7 +94,7 @@ impl ReadAhead {
         storage: &Arc<Storage>,
         upstream: &mut Connection,
         body: &Decoder,
-    ) -> Poll<Ending> {
+    ) -> Poll<UpstreamEnd> {
         let spool = match &mut upstream.spool {
             Some(spool) => spool,
             none => none.insert(Box::new(ready!(self.poll_start(context, storage, &upstream.input, body)))),
@@ -107,14 +107,14 @@ impl ReadAhead {
         context: &mut Context<'_>,
         spool: &mut Spool,
         upstream: &mut (impl AsyncRead + Unpin),
-    ) -> Poll<Ending> {
+    ) -> Poll<UpstreamEnd> {
         loop {
             match self.decode() {
                 Ok(false) => {}
                 Ok(true) if self.undecoded.is_empty() && !self.decoder.is_irregular() => {
-                    return Poll::Ready(Ending::Complete);
+                    return Poll::Ready(UpstreamEnd::Complete);
                 }
-                Ok(true) | Err(_) => return Poll::Ready(Ending::Closed),
+                Ok(true) | Err(_) => return Poll::Ready(UpstreamEnd::Closed),
             }
             ready!(spool.turns.poll_ready(context));
             let space = match ready!(spool.poll_ready(context)) {
@@ -129,9 +129,9 @@ impl ReadAhead {
             let expected = if self.has_length { self.decoder.expects() } else { u64::MAX };
             let mut read = BytesMut::new();
             match ready!(poll_more(context, upstream, &mut read, expected.min(space as u64) as usize)) {
-                Ok(0) => return Poll::Ready(Ending::Closed),
+                Ok(0) => return Poll::Ready(UpstreamEnd::Closed),
                 Ok(_) => {}
-                Err(_) => return Poll::Ready(Ending::Failed),
+                Err(_) => return Poll::Ready(UpstreamEnd::Failed),
             }
             spool.push(&read);
             spool.turns.spend(read.len());
@@ -140,8 +140,8 @@ impl ReadAhead {
     }
 
     /// Whether the upstream has sent the whole body.
-    pub(super) fn is_whole(&mut self, ending: Ending) -> bool {
-        ending != Ending::Failed && (self.decoder.is_end() || self.decoder.closed())
+    pub(super) fn is_whole(&mut self, ending: UpstreamEnd) -> bool {
+        ending != UpstreamEnd::Failed && (self.decoder.is_end() || self.decoder.closed())
     }
 
     pub(super) fn poll_start(
@@ -229,7 +229,7 @@ mod tests {
             let mut spool = Spool::new(storage.clone(), Purpose::ReadAhead, BYTES);
             read_ahead.decoder = body;
             let ending = poll_fn(|context| read_ahead.poll_fill(context, &mut spool, &mut tokio::io::repeat(0))).await;
-            assert!(ending == Ending::Complete);
+            assert!(ending == UpstreamEnd::Complete);
             spool
         }));
         let other_connection = async {

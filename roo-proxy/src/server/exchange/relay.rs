@@ -5,10 +5,10 @@ use std::task::{Context, Poll, ready};
 
 use tokio::time::Instant;
 
-use super::read_ahead::{self, Ending, ReadAhead};
+use super::read_ahead::{self, ReadAhead, UpstreamEnd};
 use super::{Abort, Responder};
 use crate::codec::{Decoder, Framing, Response, Step};
-use crate::forward::{Answered, More, Upload, UploadFault, report};
+use crate::forward::{More, PendingResponse, Upload, UploadFault, report};
 use crate::message::failure::Failure;
 use crate::message::streaming;
 use crate::net::budget::{ReceiveBuffer, STREAM_WINDOW_BYTES, Stall};
@@ -77,13 +77,13 @@ struct SlowClient {
 
 impl Relay {
     pub(super) fn new(
-        answered: Answered,
+        answered: PendingResponse,
         kind: BodyKind,
         transformed: Option<Box<TransformedBody>>,
         reusable: bool,
         has_ended: bool,
     ) -> Relay {
-        let Answered { connection: upstream, upload, answered, .. } = answered;
+        let PendingResponse { connection: upstream, upload, answered, .. } = answered;
         let body = Decoder::tolerant(kind.framing);
         Relay {
             upstream,
@@ -236,9 +236,9 @@ impl Relay {
             let activity = worker.sweep.activity();
             activity.allow(Patience::of(&entry.route, &worker.shared.config.timeouts));
             activity.enter(Phase::Exchange);
-            let response = Box::new(self.upstream.split_off_response(activity, ending == Ending::Failed));
+            let response = Box::new(self.upstream.split_off_response(activity, ending == UpstreamEnd::Failed));
             let reusable =
-                std::mem::take(&mut self.reusable) && ending == Ending::Complete && self.upload.is_complete();
+                std::mem::take(&mut self.reusable) && ending == UpstreamEnd::Complete && self.upload.is_complete();
             worker.release(std::mem::replace(&mut self.upstream, response), reusable);
         }
         if self.is_blocked {

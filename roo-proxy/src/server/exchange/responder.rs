@@ -8,7 +8,7 @@ use http::HeaderMap;
 
 use crate::codec::{Decoder, Framing, Malformed, Request, Response};
 use crate::forward::buffer::BufferedBody;
-use crate::forward::{Answered, BodyRules, Downstream, More};
+use crate::forward::{BodyRules, Downstream, More, PendingResponse};
 use crate::message::failure::Failure;
 use crate::message::request_id::RequestId;
 use crate::pipeline::TransformedBody;
@@ -61,7 +61,7 @@ pub(crate) trait Responder: Downstream {
 
     /// Copies bytes in both directions after [`send_upgrade`](Self::send_upgrade). With `closes_idle`, a drain closes an
     /// idle WebSocket early.
-    async fn tunnel(&mut self, client: &Client, record: &mut Record, upstream: Answered, closes_idle: bool);
+    async fn tunnel(&mut self, client: &Client, record: &mut Record, upstream: PendingResponse, closes_idle: bool);
 
     fn send_local(&mut self, local: LocalResponse<'_>) -> Result<(), Abort>;
 
@@ -128,7 +128,7 @@ pub(crate) struct UpstreamResponse<'a> {
     pub(crate) framing: Framing,
     /// The whole body. `None` if it is streamed.
     pub(crate) body: Option<&'a [u8]>,
-    pub(crate) upstream: &'a Answered,
+    pub(crate) upstream: &'a PendingResponse,
     /// Whether the upstream keeps its connection open.
     pub(crate) reusable: bool,
 }

@@ -66,7 +66,7 @@ pub(super) fn config(key: Arc<CertifiedKey>, protocol: &[u8]) -> Result<ServerCo
     let mut config = ServerConfig::builder_with_provider(Arc::new(provider))
         .with_safe_default_protocol_versions()?
         .with_no_client_auth()
-        .with_cert_resolver(Arc::new(Only(key)));
+        .with_cert_resolver(Arc::new(SingleCertResolver(key)));
     config.alpn_protocols = vec![protocol.to_vec()];
     config.session_storage = Arc::new(NoServerSessionStorage {});
     config.send_tls13_tickets = 0;
@@ -74,9 +74,9 @@ pub(super) fn config(key: Arc<CertifiedKey>, protocol: &[u8]) -> Result<ServerCo
 }
 
 #[derive(Debug)]
-struct Only(Arc<CertifiedKey>);
+struct SingleCertResolver(Arc<CertifiedKey>);
 
-impl ResolvesServerCert for Only {
+impl ResolvesServerCert for SingleCertResolver {
     fn resolve(&self, _: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
         Some(self.0.clone())
     }

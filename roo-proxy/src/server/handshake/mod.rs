@@ -30,7 +30,7 @@ use crate::telemetry::metrics::Handshake;
 use crate::tls::certificate::Served;
 use crate::tls::{Asked, ClientCertificate, Secured};
 use crate::worker::Worker;
-use crate::worker::client::apart;
+use crate::worker::client::boxed;
 use crate::worker::load::Crowd;
 use crate::worker::shared::Shared;
 
@@ -64,11 +64,11 @@ pub(crate) async fn accept(worker: &Rc<Worker>, stream: Stream, port: u16, ends:
     // The time in which a certificate is waited for is not the client's.
     let within = within.saturating_sub(began.elapsed());
     if acme::is_asked_by(&start.client_hello()) {
-        return Err(apart(|| acme::answer(worker, start, within)).await);
+        return Err(boxed(|| acme::answer(worker, start, within)).await);
     }
     let mut routed = routed_name(worker, &start, port);
     if routed.is_none() {
-        apart(|| await_domain(worker, &start)).await;
+        boxed(|| await_domain(worker, &start)).await;
         routed = routed_name(worker, &start, port);
     }
     let mut is_by_address = false;
@@ -88,7 +88,7 @@ pub(crate) async fn accept(worker: &Rc<Worker>, stream: Stream, port: u16, ends:
     if served.is_none() {
         // Browsers always send ALPN; nginx and many load balancers do not.
         let is_proxy = start.client_hello().alpn().is_none() || worker.shared.is_trusted_proxy(source);
-        served = apart(|| first_certificate(worker, &name, entry.as_deref(), is_proxy)).await;
+        served = boxed(|| first_certificate(worker, &name, entry.as_deref(), is_proxy)).await;
     }
     let Some(served) = served else {
         refuse(start.io).await;
@@ -113,7 +113,7 @@ pub(crate) async fn accept(worker: &Rc<Worker>, stream: Stream, port: u16, ends:
             if let Some(entry) = &entry {
                 client_auth::log_refusal(entry, source, &error);
             }
-            apart(|| say_last(io)).await;
+            boxed(|| send_alert(io)).await;
             return Err(Handshake::Failed);
         }
     };
@@ -160,8 +160,8 @@ pub(super) fn route_of(shared: &Shared, name: &HostName, port: u16) -> Option<Ar
     of_port.map(|rules| rules.first()).or_else(|| routes.entry_of(name, Scheme::Https)).cloned()
 }
 
-/// Sends the alert that tells the client what is wrong, if that can be at once.
-async fn say_last(mut stream: Stream) {
+/// Sends the pending TLS alert, unless the write would block.
+async fn send_alert(mut stream: Stream) {
     stream.release();
     // The client may be gone already, which is just as well.
     let _ = stream.flush().now_or_never();

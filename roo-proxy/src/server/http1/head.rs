@@ -14,7 +14,7 @@ use crate::message::failure::Failure;
 use crate::net::buffer::{BUFFER_BYTES, poll_more};
 use crate::net::deadline::Phase;
 use crate::net::stream::Wire;
-use crate::worker::client::apart;
+use crate::worker::client::boxed;
 
 /// What comes next on a connection.
 pub(super) enum Next {
@@ -57,7 +57,7 @@ where
         match next.await {
             Ok(next) => next,
             // Most requests never come here: what it needs is not theirs.
-            Err(moment) => apart(|| self.last(end, skipped, moment)).await,
+            Err(moment) => boxed(|| self.last(end, skipped, moment)).await,
         }
     }
 

@@ -24,14 +24,14 @@ impl<S: Wire> Connection<S> {
         record.status = Some(status);
         self.client.activity.ends.set(true);
         let is_sent = self.flush(&mut output).await;
-        record.said(body_bytes, is_sent);
+        record.sent_local(body_bytes, is_sent);
         record.observe(None, &id);
         if is_sent { AfterResponse::LingeringClose } else { AfterResponse::Abort }
     }
 }
 
 /// The response for a connection that is refused before its first request.
-pub(crate) fn turned_away(failure: Failure) -> BytesMut {
+pub(crate) fn rejection_response(failure: Failure) -> BytesMut {
     refusal(failure, &RequestId::new()).0
 }
 

@@ -24,11 +24,11 @@ use crate::message::failure::Failure;
 use crate::net::buffer::consume;
 use crate::net::deadline::Phase;
 use crate::net::stream::Wire;
-use crate::worker::client::{Client, apart};
+use crate::worker::client::{Client, boxed};
 use crate::worker::load::Crowd;
 use downstream::Http1Downstream;
 use head::Next;
-pub(crate) use local::turned_away;
+pub(crate) use local::rejection_response;
 
 /// A client's connection.
 struct Connection<S> {
@@ -65,12 +65,12 @@ where
         };
         let after = match next {
             // Most connections wait most of the time: what an exchange needs is not theirs then.
-            Next::Head => apart(|| connection.exchanges(&mut awaited)).await,
+            Next::Head => boxed(|| connection.exchanges(&mut awaited)).await,
             Next::Refused(failure) => {
                 if failure == Failure::RequestTimeout {
                     goodbye = SILENCE_MAX;
                 }
-                apart(|| connection.refuse(failure)).await
+                boxed(|| connection.refuse(failure)).await
             }
             Next::End | Next::Late => break AfterResponse::LingeringClose,
         };
@@ -83,7 +83,7 @@ where
         }
     };
     if after != AfterResponse::Abort {
-        apart(|| connection.close(goodbye, after == AfterResponse::Close)).await;
+        boxed(|| connection.close(goodbye, after == AfterResponse::Close)).await;
     }
 }
 
@@ -111,7 +111,7 @@ where
                     let end = pin!(exchange::serve(&client, request, Ok(()), &mut downstream)).await;
                     Some(downstream.release(end))
                 }
-                Err(fault) => Some(apart(|| self.refuse((*fault).into())).await),
+                Err(fault) => Some(boxed(|| self.refuse((*fault).into())).await),
             };
             let Some(after) = after else {
                 self.input = BytesMut::from(&head[..]);

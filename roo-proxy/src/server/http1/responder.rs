@@ -15,7 +15,7 @@ use super::local::write_local;
 use crate::codec::{Decoder, Encoder, Framing, Kind, Request, Response, items};
 use crate::forward::buffer::BufferedBody;
 use crate::forward::{
-    Answered, BodyRules, Downstream, Incoming, More, client_framing, tunnel, upgrade_wanted, write_interim,
+    BodyRules, Downstream, Incoming, More, PendingResponse, client_framing, tunnel, upgrade_wanted, write_interim,
 };
 use crate::message::failure::Failure;
 use crate::message::request_id::RequestId;
@@ -76,7 +76,7 @@ impl<S: Wire> Http1Downstream<'_, S> {
     }
 
     /// Sends the rest of a body that the upstream has not waited for before its 101. Returns whether all was sent.
-    async fn finish_upload(&mut self, upstream: &mut Answered) -> bool {
+    async fn finish_upload(&mut self, upstream: &mut PendingResponse) -> bool {
         poll_fn(|context| {
             if upstream.upload.poll(context, self, &mut upstream.connection.stream).is_ready() || self.is_truncated {
                 return Poll::Ready(());
@@ -139,7 +139,7 @@ impl<S: Wire> Responder for Http1Downstream<'_, S> {
         Ok(response.status)
     }
 
-    async fn tunnel(&mut self, client: &Client, record: &mut Record, mut upstream: Answered, closes_idle: bool) {
+    async fn tunnel(&mut self, client: &Client, record: &mut Record, mut upstream: PendingResponse, closes_idle: bool) {
         let is_uploaded = self.request.framing.is_empty() || self.finish_upload(&mut upstream).await;
         record.received = self.received();
         if is_uploaded && self.connection.flush(&mut self.output).await {

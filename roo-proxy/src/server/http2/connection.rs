@@ -17,7 +17,7 @@ use super::task_set::{Bell, Crew, Part};
 use super::uploads::{Place, Uploads};
 use super::{FIRST_REQUEST_WITHIN, pings, stream};
 use crate::net::stream::Wire;
-use crate::worker::client::{Client, apart};
+use crate::worker::client::{Client, boxed};
 use crate::worker::load::Crowd;
 
 pub(super) struct Connection<S> {
@@ -95,7 +95,7 @@ where
             bell,
         };
         if let Some(pings) = connection.frames.ping_pong() {
-            connection.pings = apart(|| pings::unanswered(pings, client.activity.clone()));
+            connection.pings = boxed(|| pings::unanswered(pings, client.activity.clone()));
         }
         Some(connection)
     }
@@ -161,7 +161,7 @@ where
             match self.frames.poll_accept(&mut context) {
                 Poll::Ready(Some(Ok((request, respond)))) => {
                     let (client, uploads, batch) = (self.client.clone(), self.uploads.clone(), self.batch.clone());
-                    self.exchanges.join(apart(|| stream::answer(client, request, respond, uploads, batch)));
+                    self.exchanges.join(boxed(|| stream::answer(client, request, respond, uploads, batch)));
                     // Each call polls the whole connection.
                     if !self.batch.accept() {
                         break false;

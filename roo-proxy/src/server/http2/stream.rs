@@ -27,7 +27,7 @@ use crate::net::h2_send::poll_room;
 use crate::server::exchange;
 use crate::server::multiplexed::{Head, Headers, RequestStream, StreamDownstream, StreamError, frame};
 use crate::telemetry::access_log::End;
-use crate::worker::client::{Client, apart};
+use crate::worker::client::{Client, boxed};
 
 /// Answers one request. Dropping the future means that the client is gone; the upstream is let go.
 pub(super) async fn answer(
@@ -67,7 +67,7 @@ pub(super) async fn answer(
     let end = pin!(exchange::serve(&client, &request, checked, &mut downstream)).await;
     let body = &mut downstream.stream.body;
     if !body.has_ended() && !body.is_end() && end == End::Whole && key.is_none() && !grpc::is_call(&request.fields) {
-        apart(|| discard(body)).await;
+        boxed(|| discard(body)).await;
     }
 }
 

@@ -17,7 +17,7 @@ use super::request;
 use crate::server::http2::Place;
 use crate::telemetry::http3::Http3Counters;
 use crate::worker::admission::banned::Banned;
-use crate::worker::client::{Client, apart};
+use crate::worker::client::{Client, boxed};
 use crate::worker::load::Crowd;
 
 /// Unread request bytes of one stream.
@@ -113,7 +113,7 @@ impl Connection {
                 continue;
             }
             self.next_id.set(u64::from(send.id()) + 4);
-            self.requests.spawn_local(apart(|| request::serve(self.clone(), send, receive)));
+            self.requests.spawn_local(boxed(|| request::serve(self.clone(), send, receive)));
         }
         Error::Closed
     }

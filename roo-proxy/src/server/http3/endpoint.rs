@@ -19,11 +19,11 @@ use super::socket::Socket;
 use crate::codec::proxy_protocol::Ends;
 use crate::net::deadline::Phase;
 use crate::route::origin::Scheme;
-use crate::server::connection::{contains, peer, says, visit};
+use crate::server::connection::{contains, peer, record_protocol, track_connection};
 use crate::telemetry::http3::Http3Counters;
 use crate::telemetry::metrics::Handshake;
 use crate::worker::Worker;
-use crate::worker::client::{Client, Open, apart};
+use crate::worker::client::{Client, ConnectionPermit, boxed};
 
 /// With so many connections in their handshake or closing, a client must first prove its address (Retry).
 const RETRY_THRESHOLD: usize = 128;
@@ -120,21 +120,21 @@ impl Endpoint {
             // Fails only for a validated address.
             return drop(incoming.retry());
         }
-        let Some(open) = Open::admit(worker, Scheme::Https) else { return incoming.refuse() };
+        let Some(open) = ConnectionPermit::admit(worker, Scheme::Https) else { return incoming.refuse() };
         let (endpoint, handshake) = (self.clone(), self.acceptor.accept(shared, incoming));
         self.connections.spawn_local(async move {
             let worker = &endpoint.worker;
-            let activity = visit(worker, Scheme::Https, ends.source);
+            let activity = track_connection(worker, Scheme::Https, ends.source);
             let accepted = handshake.await;
             worker.measures.handshake(accepted.as_ref().err().copied().unwrap_or(Handshake::Done));
             let Ok((quic, tls)) = accepted else { return };
             activity.is_multiplexed(true);
             activity.enter(Phase::Idle);
-            says(&activity, "HTTP/3", Some(tls.version));
+            record_protocol(&activity, "HTTP/3", Some(tls.version));
             let peer = peer(worker, &open, ends);
             let client = Client::new(worker.clone(), open, peer, activity, Some(tls));
             endpoint.established.update(|count| count + 1);
-            apart(|| connection::serve(client, quic, endpoint.counters.clone())).await;
+            boxed(|| connection::serve(client, quic, endpoint.counters.clone())).await;
             endpoint.established.update(|count| count - 1);
         });
     }

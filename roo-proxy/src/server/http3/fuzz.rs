@@ -7,7 +7,7 @@ use bytes::Bytes;
 use super::control::check_settings;
 use super::frame::{Decoder, SETTINGS, read_varint};
 use super::qpack::{self, Section};
-use super::request::{Pseudo, headers, trailers};
+use super::request::{PseudoHeaders, headers, trailers};
 use crate::server::fuzz::{forwarded, is_one_request};
 use crate::server::multiplexed::frame;
 
@@ -58,7 +58,7 @@ pub fn qpack(input: &[u8]) {
     assert!(section.fields().map(lower_case).eq(again.fields().map(lower_case)));
 
     let _ = trailers(&section);
-    let pseudo = Pseudo::of(&section);
+    let pseudo = PseudoHeaders::of(&section);
     let Ok(fields) = pseudo.check().and_then(|()| headers(&section, None)) else { return };
     let mut request = pseudo.request(false);
     request.fields = fields;

@@ -29,7 +29,7 @@ pub(super) async fn serve(connection: Rc<Connection>, send: SendStream, receive:
         Err(Error::TooLarge) => (Section::default(), Err(Failure::HeaderTooLarge)),
         Err(error) => return stream.fail(error),
     };
-    let pseudo = Pseudo::of(&section);
+    let pseudo = PseudoHeaders::of(&section);
     let key = (pseudo.method == Some("CONNECT") && pseudo.protocol == Some(WEBSOCKET)).then(websocket::key);
     let mut request = pseudo.request(key.is_some());
     checked = checked.and_then(|()| pseudo.check()).and_then(|()| {
@@ -70,7 +70,7 @@ fn is_usually_bodiless(request: &Request<'_>) -> bool {
 
 /// The valid pseudo-headers at the start of a section.
 #[derive(Default)]
-pub(super) struct Pseudo<'a> {
+pub(super) struct PseudoHeaders<'a> {
     method: Option<&'a str>,
     scheme: Option<&'a str>,
     authority: Option<&'a str>,
@@ -79,9 +79,9 @@ pub(super) struct Pseudo<'a> {
     error: Option<&'static str>,
 }
 
-impl<'a> Pseudo<'a> {
-    pub(super) fn of(section: &'a Section) -> Pseudo<'a> {
-        let mut pseudo = Pseudo::default();
+impl<'a> PseudoHeaders<'a> {
+    pub(super) fn of(section: &'a Section) -> PseudoHeaders<'a> {
+        let mut pseudo = PseudoHeaders::default();
         for (name, value) in section.fields().take_while(|(name, _)| is_pseudo(name)) {
             let (slot, allowed, why) = match name {
                 b":method" => (&mut pseudo.method, &TOKEN, ":method is repeated or not valid"),

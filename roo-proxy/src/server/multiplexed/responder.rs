@@ -10,7 +10,7 @@ use http::{HeaderMap, HeaderValue, StatusCode};
 use super::{Head, Headers, RequestStream, StreamDownstream, StreamError, websocket};
 use crate::codec::{Decoder, Framing, Request, Response, Step};
 use crate::forward::buffer::BufferedBody;
-use crate::forward::{Answered, BodyRules, Downstream, More};
+use crate::forward::{BodyRules, Downstream, More, PendingResponse};
 use crate::message::failure::Failure;
 use crate::message::request_id::RequestId;
 use crate::message::websocket::{ACCEPT, WEBSOCKET};
@@ -88,7 +88,7 @@ impl<S: RequestStream> Responder for StreamDownstream<'_, S> {
         Ok(StatusCode::OK.as_u16())
     }
 
-    async fn tunnel(&mut self, client: &Client, record: &mut Record, upstream: Answered, closes_idle: bool) {
+    async fn tunnel(&mut self, client: &Client, record: &mut Record, upstream: PendingResponse, closes_idle: bool) {
         record.end = End::Whole;
         websocket::tunnel(client, &mut self.stream, upstream.connection, closes_idle).await;
     }

@@ -19,7 +19,7 @@ use crate::upstream::connection::UpstreamStream;
 
 /// Copies until both directions have ended, a read has failed, or nothing has moved for `idle`. The end of one direction
 /// is passed on as a half-close.
-pub(super) async fn both_ways(
+pub(super) async fn bidirectional(
     client: &mut (impl AsyncRead + AsyncWrite + HasSocket + Unpin),
     upstream: &mut UpstreamStream,
     record: &Record,

@@ -23,11 +23,11 @@ const MINUTE: Duration = Duration::from_secs(60);
 const IDLE_MINUTES_MAX: u32 = 10;
 
 /// Closes all ports when it is dropped.
-struct Opener(Arc<Shared>);
+struct PortManager(Arc<Shared>);
 
 /// Runs until the drain.
 pub(crate) async fn run(shared: Arc<Shared>, stop: Stop) {
-    let opener = Opener(shared);
+    let opener = PortManager(shared);
     let following = async {
         stop.opened.cancelled().await;
         let (ports, mut routes) = (&opener.0.stream_ports, opener.0.routes_changed.subscribe());
@@ -55,7 +55,7 @@ fn has_expired(port: &Port) -> bool {
     port.idle_minutes.fetch_add(1, Ordering::Relaxed) >= IDLE_MINUTES_MAX
 }
 
-impl Opener {
+impl PortManager {
     fn follow(&self) {
         let ports = &self.0.stream_ports;
         let wanted: BTreeSet<_> = self.0.routes.load().stream_ports(&ports.https).collect();
@@ -118,7 +118,7 @@ impl Opener {
     }
 }
 
-impl Drop for Opener {
+impl Drop for PortManager {
     fn drop(&mut self) {
         self.0.stream_ports.change(Vec::clear);
     }

@@ -137,7 +137,7 @@ impl Record {
     }
 
     /// Wakes the route's service if it sleeps. The service is in use until the result is dropped.
-    pub(super) async fn wake(&self) -> Result<Option<wake::Use>, &'static str> {
+    pub(super) async fn wake(&self) -> Result<Option<wake::UsageGuard>, &'static str> {
         let in_use = wake::begin(&self.worker, &self.entry);
         if in_use.is_some() {
             Box::pin(wake::ready(&self.worker, &self.entry)).await.map_err(|_| "service-not-started")?;

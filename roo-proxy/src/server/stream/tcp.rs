@@ -23,12 +23,12 @@ use crate::net::stream::{HasSocket, Stream};
 use crate::route::stream::Transport;
 use crate::router::Entry;
 use crate::server::accept::is_of_one_connection;
-use crate::server::connection::{announced, contains};
+use crate::server::connection::{contains, read_proxy_header};
 use crate::server::handshake::{client_auth, terminate};
 use crate::telemetry::metrics::Handshake;
 use crate::upstream::keepalive;
 use crate::worker::Worker;
-use crate::worker::client::apart;
+use crate::worker::client::boxed;
 use crate::worker::stream_ports::Port;
 
 /// After an error such as running out of file descriptors.
@@ -46,9 +46,9 @@ pub(super) async fn accept(worker: Rc<Worker>, port: Arc<Port>, listener: TcpLis
         match accepted {
             Ok((socket, peer)) => {
                 // Boxed, because spawning copies a future several times.
-                worker
-                    .tracker
-                    .spawn_local(apart(|| serve_own_port(Counted::new(worker.clone()), port.clone(), socket, peer)));
+                worker.tracker.spawn_local(boxed(|| {
+                    serve_own_port(ConnectionGuard::new(worker.clone()), port.clone(), socket, peer)
+                }));
             }
             Err(error) if is_of_one_connection(&error) => {}
             Err(error) => {
@@ -60,25 +60,30 @@ pub(super) async fn accept(worker: Rc<Worker>, port: Arc<Port>, listener: TcpLis
 }
 
 /// Counts a connection towards the node's limit until it is dropped.
-struct Counted {
+struct ConnectionGuard {
     worker: Rc<Worker>,
     is_over_limit: bool,
 }
 
-impl Counted {
-    fn new(worker: Rc<Worker>) -> Counted {
+impl ConnectionGuard {
+    fn new(worker: Rc<Worker>) -> ConnectionGuard {
         let others = worker.shared.counts.connections.fetch_add(1, Ordering::Relaxed);
-        Counted { is_over_limit: others >= worker.shared.config.limits.connections.max(1), worker }
+        ConnectionGuard { is_over_limit: others >= worker.shared.config.limits.connections.max(1), worker }
     }
 }
 
-impl Drop for Counted {
+impl Drop for ConnectionGuard {
     fn drop(&mut self) {
         self.worker.shared.counts.connections.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
-async fn serve_own_port(counted: Counted, port: Arc<Port>, mut socket: TcpStream, peer: SocketAddr) -> Option<()> {
+async fn serve_own_port(
+    counted: ConnectionGuard,
+    port: Arc<Port>,
+    mut socket: TcpStream,
+    peer: SocketAddr,
+) -> Option<()> {
     let (worker, number) = (&counted.worker, port.address.port());
     if counted.is_over_limit {
         return None;
@@ -89,7 +94,7 @@ async fn serve_own_port(counted: Counted, port: Arc<Port>, mut socket: TcpStream
         Some(entry) => entry,
         None => {
             if contains(&worker.shared.config.proxy_protocol_from, ends.source.ip()) {
-                ends = apart(|| announced(worker, &mut socket, ends, false)).await?;
+                ends = boxed(|| read_proxy_header(worker, &mut socket, ends, false)).await?;
             }
             let find = |name| worker.shared.routes.load().find_stream((Transport::Tcp, number), name).cloned();
             let terminates_all = find(None).map(|any| any.route.terminates_tls());
@@ -97,7 +102,7 @@ async fn serve_own_port(counted: Counted, port: Arc<Port>, mut socket: TcpStream
                 let timeout = worker.shared.config.timeouts.handshake;
                 // The server of a `*` route may have no TLS, so Roo cannot agree to it in that server's place.
                 let takes_postgres = terminates_all != Some(false);
-                hello = apart(|| hello::peek(&mut socket, takes_postgres, timeout)).await.unwrap_or_default();
+                hello = boxed(|| hello::peek(&mut socket, takes_postgres, timeout)).await.unwrap_or_default();
                 if terminates_all.is_none() && hello.name.is_none() {
                     return None;
                 }
@@ -141,7 +146,7 @@ pub(crate) async fn serve_shared_port(
 async fn serve(worker: &Rc<Worker>, entry: Arc<Entry>, socket: TcpStream, ends: Ends, is_postgres: bool) {
     let Some(record) = Record::admit(worker, entry, Transport::Tcp, ends, false) else { return };
     if record.entry.route.terminates_tls() {
-        record.run(apart(|| forward_tls(&record, socket))).await;
+        record.run(boxed(|| forward_tls(&record, socket))).await;
     } else {
         record.run(pin!(forward(&record, socket, is_postgres))).await;
     }
@@ -157,7 +162,7 @@ async fn forward_tls(record: &Record, socket: TcpStream) -> Result<(), &'static 
     let Some(certificate) = client_auth::certificate(&stream, &record.entry) else {
         return forward(record, stream, false).await;
     };
-    let forwarding = apart(|| forward(record, stream, false));
+    let forwarding = boxed(|| forward(record, stream, false));
     let ended = client_auth::until_revoked(&worker.shared, certificate, record.ends.source.ip(), forwarding).await;
     ended.unwrap_or(Err("certificate-revoked"))
 }
@@ -170,16 +175,16 @@ async fn forward(
 ) -> Result<(), &'static str> {
     let (worker, entry) = (&record.worker, &record.entry);
     let _in_use = record.wake().await?;
-    let connected = apart(|| stream::connect(worker, entry, &record.ends)).await;
+    let connected = boxed(|| stream::connect(worker, entry, &record.ends)).await;
     let (mut upstream, picked) = connected.map_err(|failure| failure.reason())?;
     let connect_timeout = entry.route.connect_timeout.unwrap_or(worker.shared.config.timeouts.connect);
     if is_postgres {
-        let agreed = apart(|| tokio::time::timeout(connect_timeout, postgres::request_tls(&mut upstream))).await;
+        let agreed = boxed(|| tokio::time::timeout(connect_timeout, postgres::request_tls(&mut upstream))).await;
         agreed.ok().and_then(Result::ok).ok_or(Failure::Tls.reason())?;
     }
     record.connected(&picked);
     let idle = entry.route.idle_timeout.unwrap_or(worker.shared.config.timeouts.tunnel);
     let probing = Probing::new(record, &picked, connect_timeout);
-    record.end.set(copy::both_ways(&mut client, &mut upstream, record, idle, probing).await);
+    record.end.set(copy::bidirectional(&mut client, &mut upstream, record, idle, probing).await);
     Ok(())
 }

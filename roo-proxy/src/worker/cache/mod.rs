@@ -40,7 +40,7 @@ pub(crate) struct Resource {
     /// The request headers that its responses have varied by.
     pub(crate) vary: ArcSwap<Vec<HeaderName>>,
     /// Whether the last response could not be shared: for anonymous requests, and for personal ones.
-    pub(crate) is_unshared: [AtomicBool; 2],
+    pub(crate) hit_for_miss: [AtomicBool; 2],
 }
 
 /// How long a response may be used.
@@ -157,8 +157,8 @@ impl Cache {
         let item = match self.items().get(&key[..]) {
             Some(item) => item,
             None => {
-                let (id, (vary, is_unshared)) = (self.next_id(), Default::default());
-                let value = Value::Resource(Arc::new(Resource { id, vary, is_unshared }));
+                let (id, (vary, hit_for_miss)) = (self.next_id(), Default::default());
+                let value = Value::Resource(Arc::new(Resource { id, vary, hit_for_miss }));
                 let item = self.item(value, key.len() + ITEM_BYTES / 2, 0)?;
                 self.items().get_with(key.into(), || item)
             }

@@ -14,7 +14,7 @@ use crate::fields::keys;
 use crate::forward::subrequest::{Subrequest, SubrequestClient};
 use crate::message::failure::{Failure, Refusal};
 use crate::message::local_reply::ROO_ERROR;
-use crate::message::path::climbs;
+use crate::message::path::has_parent_segment;
 use crate::message::{cookie, grpc};
 use crate::pipeline::context::{LocalReply, RequestContext};
 use crate::pipeline::explain::Explainer;
@@ -63,7 +63,7 @@ struct SessionCookies(Vec<HeaderValue>);
 
 impl Policy for Services {
     fn explain(&self, explainer: &mut Explainer<'_>) {
-        if climbs(explainer.url.target) {
+        if has_parent_segment(explainer.url.target) {
             explainer.effect("auth.forward", format!("answers 400: {DOT_SEGMENT}"));
             return explainer.end(Err(DOT_SEGMENT));
         }
@@ -74,7 +74,7 @@ impl Policy for Services {
 
     fn on_request<'a>(&'a self, context: &'a mut RequestContext<'_>) -> Decision<'a> {
         // The auth service may let `/public/…` pass, while the upstream resolves `/public/../admin`.
-        if climbs(context.path_and_query()) {
+        if has_parent_segment(context.path_and_query()) {
             return Decision::Reply(context.fail(DOT_SEGMENT));
         }
         Decision::Wait(Box::pin(async move {
@@ -109,7 +109,7 @@ impl Forward {
             Ok(response) if response.status().as_u16() < 500 => Err(refuse(context, response)),
             Ok(_) => {
                 let failure = Failure::InvalidResponse { why: "the auth service responded with a 5xx status" };
-                context.client.worker.tell(context.entry, &self.url, failure);
+                context.client.worker.report_failure(context.entry, &self.url, failure);
                 Err(unavailable(context))
             }
             Err(_) => Err(unavailable(context)),

@@ -15,7 +15,7 @@ use tokio::time::{Instant, timeout_at};
 use super::miss::Miss;
 use super::reply::{Content, PIECE_BYTES};
 use crate::codec::{Decoder, Framing, Step};
-use crate::forward::{Answered, report};
+use crate::forward::{PendingResponse, report};
 use crate::message::failure::Failure;
 use crate::net::buffer::{BUFFER_BYTES, consume};
 use crate::pipeline::StreamedBody;
@@ -45,11 +45,11 @@ impl Source {
     pub(super) fn new(
         worker: Rc<Worker>,
         entry: Arc<Entry>,
-        answered: Answered,
+        answered: PendingResponse,
         framing: Framing,
         reusable: bool,
     ) -> Source {
-        let Answered { mut connection, upload, head, .. } = answered;
+        let PendingResponse { mut connection, upload, head, .. } = answered;
         consume(&mut connection.input, head);
         let length = match framing {
             Framing::None => Some(0),

@@ -95,10 +95,11 @@ async fn find(
             stale => stale,
         };
         let updating = stale.clone().filter(|it| it.head.is_usable(it.head.freshness.stale_while_revalidate));
-        let is_unshared = resource.is_unshared[usize::from(personal.is_some())].load(Relaxed);
+        let hit_for_miss = resource.hit_for_miss[usize::from(personal.is_some())].load(Relaxed);
         // A personal page is seldom public, so its request keeps the conditions that save the download.
         let is_whole = !request.is_head() && !conditions.has_range();
-        let fills = is_whole && (stale.is_some() || !conditions.is_conditional() || personal.is_none() && !is_unshared);
+        let fills =
+            is_whole && (stale.is_some() || !conditions.is_conditional() || personal.is_none() && !hit_for_miss);
         let mut miss = Box::new(Miss {
             settings: settings.clone(),
             base: key[..base_length].to_vec(),
@@ -110,7 +111,7 @@ async fn find(
             replaces_conditions: fills || updating.is_some(),
             fetch: Fetch::unlisted(),
         });
-        if updating.is_none() && (!fills || is_unshared || waits >= WAITS_MAX) {
+        if updating.is_none() && (!fills || hit_for_miss || waits >= WAITS_MAX) {
             return Found::Miss(miss);
         }
         key.push(u8::from(personal.is_some()));
@@ -143,7 +144,7 @@ async fn find(
         }
         if is_late && phase == Phase::Receiving {
             // It may be a stream that does not say so.
-            miss.set_unshared(true);
+            miss.set_hit_for_miss(true);
         }
         if is_late || matches!(phase, Phase::Failed | Phase::Unshared) {
             waits = WAITS_MAX;

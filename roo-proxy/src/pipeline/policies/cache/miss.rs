@@ -14,7 +14,7 @@ use super::freshness::{self, VARY_MAX, is_about_request};
 use super::request::variant_key;
 use super::{Settings, TAG_HEADERS};
 use crate::codec::{Framing, Request, Response};
-use crate::forward::{Answered, header_map};
+use crate::forward::{PendingResponse, header_map};
 use crate::message::cache_status::CacheStatus;
 use crate::message::header_edits::HeaderEdits;
 use crate::message::streaming;
@@ -78,8 +78,8 @@ impl Miss {
         self.stale.clone().filter(|stale| is_usable(&stale.head))
     }
 
-    pub(super) fn set_unshared(&self, is_unshared: bool) {
-        self.resource.is_unshared[usize::from(self.personal.is_some())].store(is_unshared, Relaxed);
+    pub(super) fn set_hit_for_miss(&self, hit_for_miss: bool) {
+        self.resource.hit_for_miss[usize::from(self.personal.is_some())].store(hit_for_miss, Relaxed);
     }
 
     pub(super) fn receive(
@@ -87,7 +87,7 @@ impl Miss {
         sent: &Sent<'_>,
         response: &Response<'_>,
         framing: Framing,
-        answered: &Answered,
+        answered: &PendingResponse,
     ) -> (CacheStatus, Received) {
         let (cache, status) = (&sent.worker.shared.cache, response.status);
         if status >= 500
@@ -104,7 +104,7 @@ impl Miss {
         if sent.request.is_head() || is_about_request(status) {
             let is_partial = sent.request.is_head() || matches!(status, 206 | 304);
             if !is_partial {
-                self.set_unshared(true);
+                self.set_hit_for_miss(true);
             }
             let reason = if is_partial { self.personal.unwrap_or(CacheStatus::Partial) } else { CacheStatus::Status };
             self.fetch.end(Phase::Unshared);
@@ -159,7 +159,7 @@ impl Miss {
 
     /// The response is not stored. Later requests do not wait for each other, and the page that it replaces is dropped.
     pub(super) fn refuse(self, cache: &Cache, status: u16) {
-        self.set_unshared(true);
+        self.set_hit_for_miss(true);
         if let Some(stale) = self.stale.as_ref().filter(|_| status < 500 && self.personal.is_none()) {
             cache.remove(&stale.head.key);
         }
@@ -172,7 +172,7 @@ impl Miss {
         sent: &Sent<'_>,
         stale: Stored,
         mut update: HeaderMap,
-        answered: &Answered,
+        answered: &PendingResponse,
     ) -> (CacheStatus, Received) {
         let (cache, status, mut headers) =
             (&sent.worker.shared.cache, stale.head.status.as_u16(), stale.head.headers.clone());
@@ -197,7 +197,7 @@ impl Miss {
     /// Stores the response, and gives it to the requests that wait for it.
     pub(super) fn complete(self, cache: &Cache, stored: Stored) {
         // A response that needs a revalidation for each request is not worth waiting for.
-        self.set_unshared(stored.head.freshness.initial_age >= stored.head.freshness.lifetime);
+        self.set_hit_for_miss(stored.head.freshness.initial_age >= stored.head.freshness.lifetime);
         cache.store(stored.clone());
         self.fetch.progress.send_modify(|progress| {
             (progress.phase, progress.head, progress.body) = (Phase::Complete, Some(stored.head), Some(stored.body));
@@ -211,7 +211,7 @@ impl Miss {
         (status, mut headers): (u16, HeaderMap),
         shared: Option<Shared>,
         previous: Option<&Arc<Head>>,
-        answered: &Answered,
+        answered: &PendingResponse,
     ) -> Arc<Head> {
         let mut tags = Vec::<u8>::new();
         for name in TAG_HEADERS {

@@ -33,7 +33,7 @@ use self::reply::{Conditions, Content};
 use super::{Decision, Policy};
 use crate::codec::{Framing, Response};
 use crate::fields::keys;
-use crate::forward::Answered;
+use crate::forward::PendingResponse;
 use crate::message::cache_status::CacheStatus;
 use crate::pipeline::context::{LocalReply, RequestContext};
 use crate::pipeline::explain::Explainer;
@@ -150,7 +150,7 @@ pub(in crate::pipeline) enum Verdict {
 pub(in crate::pipeline) fn on_upstream_response(
     context: &mut RequestContext<'_>,
     (response, framing): (&mut Response<'_>, Framing),
-    answered: &Answered,
+    answered: &PendingResponse,
     record: &mut Record,
 ) -> Verdict {
     let Some(mut state) = context.cache.take() else { return Verdict::Pass };
@@ -185,7 +185,7 @@ pub(in crate::pipeline) fn on_upstream_response(
 /// Takes over the upstream's connection after [`Verdict::Fill`], and returns the reply for the client.
 pub(in crate::pipeline) fn fill(
     context: &mut RequestContext<'_>,
-    answered: Answered,
+    answered: PendingResponse,
     (framing, reusable): (Framing, bool),
     record: &Record,
 ) -> Option<LocalReply> {

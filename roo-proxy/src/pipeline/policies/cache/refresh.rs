@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use super::body::Source;
 use super::miss::{Miss, Received, Sent};
 use crate::codec::{Fields, Framing, Request, Response};
-use crate::forward::{Body, Downstream, Final, More, Outgoing, RequestEdits, Routed, send, wake};
+use crate::forward::{Body, Downstream, FinalHead, More, Outgoing, RequestEdits, Routed, send, wake};
 use crate::message::failure::Failure;
 use crate::message::request_id::RequestId;
 use crate::pipeline::context::RequestContext;
@@ -67,7 +67,7 @@ async fn fetch(
     if answered.read(false).is_err() {
         answered.repair_or_report(&entry, false).ok()?;
     }
-    let Final { mut response, framing, reusable } = answered.read(false).ok()?;
+    let FinalHead { mut response, framing, reusable } = answered.read(false).ok()?;
     client.drop_alt_svc(&mut response);
     let sent = Sent { worker, entry: &entry, target: &target, request, edits: &edits.headers };
     let (_, received) = miss.receive(&sent, &response, framing, &answered);

@@ -10,57 +10,58 @@ use super::source::original_of;
 use super::without_query;
 use crate::route::files::source::SPECIAL;
 use crate::router::Entry;
-use crate::router::conditions::Facts;
-use crate::router::guard::{Alias, Via, Visit};
+use crate::router::conditions::MatchInput;
+use crate::router::guard::{Alias, AliasKind, GuardCheck};
 use crate::router::rewrite::rewritten;
 use crate::router::rules::Rules;
 use crate::router::spelling::below;
 
-/// The key of a rule whose guard a request would avoid.
-pub(super) type Stricter = Option<Arc<str>>;
+/// The key of a rule whose guard a request would bypass.
+pub(super) type BypassedRule = Option<Arc<str>>;
 
 impl Search<'_> {
     /// `None` if the origin has no other rule.
-    pub(super) fn with_rules<T>(&self, task: impl FnOnce(&Rules, Facts<'_>) -> Option<T>) -> Option<T> {
+    pub(super) fn with_rules<T>(&self, task: impl FnOnce(&Rules, MatchInput<'_>) -> Option<T>) -> Option<T> {
         let routes = self.shared.routes.load();
         let rules = routes.rules_of(&self.entry.key.as_ref()?.origin).filter(|rules| rules.only().is_none())?;
-        task(rules, Facts::new(self.request, &|| self.client))
+        task(rules, MatchInput::new(self.request, &|| self.client))
     }
 
     /// Runs `list` if any rule of the origin has a guard.
-    pub(super) fn check(&self, list: impl FnOnce(&Aliases<'_>) -> Option<usize>) -> Stricter {
+    pub(super) fn check(&self, list: impl FnOnce(&Aliases<'_>) -> Option<usize>) -> BypassedRule {
         self.with_rules(|rules, facts| {
             let index = Some(rules.index()).filter(|index| index.has_guards())?;
-            let visit = Visit { index, entry: self.entry, access: &self.files.access, facts, changed: self.changed };
-            Some(index.choices[list(&Aliases(self, visit))?].members[0].entry.origin.clone())
+            let guard_check =
+                GuardCheck { index, entry: self.entry, access: &self.files.access, facts, changed: self.changed };
+            Some(index.choices[list(&Aliases(self, guard_check))?].members[0].entry.origin.clone())
         })
     }
 }
 
 /// All paths are decoded and relative to the root. Each method returns the place of a stricter choice.
-pub(super) struct Aliases<'a>(&'a Search<'a>, Visit<'a>);
+pub(super) struct Aliases<'a>(&'a Search<'a>, GuardCheck<'a>);
 
 impl Aliases<'_> {
-    pub(super) fn path(&self, via: Via, path: &str) -> Option<usize> {
-        self.1.stricter(Some(&Alias { via, path: &encoded(path), through: None }))
+    pub(super) fn path(&self, via: AliasKind, path: &str) -> Option<usize> {
+        self.1.bypassed_rule(Some(&Alias { via, path: &encoded(path), through: None }))
     }
 
     pub(super) fn of_file(&self, role: Role, file: &str) -> Option<usize> {
         let via = match role {
             Role::Requested => None,
-            Role::Index => Some(Via::IndexFile),
-            Role::Tried => Some(Via::OwnPath),
-            Role::Fixed => Some(Via::FixedFile),
+            Role::Index => Some(AliasKind::IndexFile),
+            Role::Tried => Some(AliasKind::OwnPath),
+            Role::Fixed => Some(AliasKind::FixedFile),
             Role::Listing | Role::Fallback | Role::NotFound => return None,
         };
         // A rule whose prefix names a variant serves it on purpose.
         let original = original_of(file).filter(|_| original_of(self.0.entry.prefix().without_final_slash()).is_none());
-        via.and_then(|via| self.path(via, file)).or_else(|| self.path(via.unwrap_or(Via::Original), original?)).or_else(
-            || match role {
+        via.and_then(|via| self.path(via, file))
+            .or_else(|| self.path(via.unwrap_or(AliasKind::Original), original?))
+            .or_else(|| match role {
                 Role::Fixed | Role::Index if self.1.access.is_public() => None,
                 _ => self.short_urls(role, original.unwrap_or(file)),
-            },
-        )
+            })
     }
 
     /// `admin` for `admin.html`, and `admin/` for `admin/index.html`.
@@ -81,7 +82,7 @@ impl Aliases<'_> {
                         .any(|step| step.candidate(Some(short)).as_deref() == Some(file))
                         || matches!(rewritten(other, &path), Ok(Some(it)) if without_query(&it) == encoded(file)))
             };
-            self.1.stricter(Some(&Alias { via: Via::ShortUrl, path: &path, through: Some(&finds) }))
+            self.1.bypassed_rule(Some(&Alias { via: AliasKind::ShortUrl, path: &path, through: Some(&finds) }))
         })
     }
 

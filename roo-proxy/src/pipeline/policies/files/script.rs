@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use percent_encoding::{percent_decode_str, utf8_percent_encode};
 
-use super::aliases::Stricter;
+use super::aliases::BypassedRule;
 use super::disk::Kind;
 use super::order::{Role, Step};
 use super::search::{Found, Search};
@@ -13,12 +13,12 @@ use super::{NOT_FOUND, without_query};
 use crate::fields::keys;
 use crate::forward::fastcgi::Script;
 use crate::message::failure::Refusal;
-use crate::message::path::climbs;
+use crate::message::path::has_parent_segment;
 use crate::route::fastcgi::{Application, SCRIPT_SUFFIX};
 use crate::route::files::path::{PLACEHOLDER, is_served, requested};
 use crate::router::Entry;
 use crate::router::conditions::tests_path;
-use crate::router::guard::Via;
+use crate::router::guard::AliasKind;
 use crate::router::rewrite::{QUERY_DELIMITERS, rewritten};
 
 type Result<T> = std::result::Result<T, &'static Refusal>;
@@ -37,14 +37,14 @@ pub(super) struct Scripts {
     script_in_prefix: Option<String>,
 }
 
-pub(super) struct Run {
+pub(super) struct ScriptCall {
     pub(super) script: Script,
     /// The path and query, if the list gives the script a query.
     pub(super) target: Option<String>,
 }
 
-/// What a request's path names.
-pub(super) enum Named {
+/// The result of looking up a request's path as a script.
+pub(super) enum ScriptLookup {
     Script(Found<'static>),
     Missing,
     /// No script, or one that may not run.
@@ -71,15 +71,15 @@ impl Scripts {
         })
     }
 
-    pub(super) async fn by_name(&self, search: &Search<'_>) -> Result<Named> {
-        let Some((script, rest)) = split_script(search.path()) else { return Ok(Named::Nothing) };
+    pub(super) async fn by_name(&self, search: &Search<'_>) -> Result<ScriptLookup> {
+        let Some((script, rest)) = split_script(search.path()) else { return Ok(ScriptLookup::Nothing) };
         Ok(match search.name(script) {
-            Some(file) if !self.application.may_run(&file) => Named::Nothing,
+            Some(file) if !self.application.may_run(&file) => ScriptLookup::Nothing,
             Some(file) if self.exists(search, Role::Requested, &file).await? => {
-                Named::Script(self.run(search, Role::Requested, &file, rest, None).await?)
+                ScriptLookup::Script(self.run(search, Role::Requested, &file, rest, None).await?)
             }
-            _ if search.files.disk.is_some() => Named::Missing,
-            _ => Named::Nothing,
+            _ if search.files.disk.is_some() => ScriptLookup::Missing,
+            _ => ScriptLookup::Nothing,
         })
     }
 
@@ -127,7 +127,7 @@ impl Scripts {
             return Err(&NOT_FOUND);
         }
         let named = (role == Role::Requested).then(|| String::from_utf8_lossy(&path_info));
-        if let Some(rule) = self.stricter(search, file, named.as_deref()).await {
+        if let Some(rule) = self.bypassed_rule(search, file, named.as_deref()).await {
             return Ok(Found::Guarded(rule));
         }
         let root = match &search.files.disk {
@@ -137,7 +137,7 @@ impl Scripts {
         let (application, root) = (self.application.clone(), root.and_then(|real| self.application.root_for(&real)));
         let name = [&self.mount(search), "/", file].concat();
         let script = Script { application, root, file: file.to_owned(), name, path_info, user: None };
-        Ok(Found::Script(Box::new(Run { script, target })))
+        Ok(Found::Script(Box::new(ScriptCall { script, target })))
     }
 
     /// The decoded prefix that this rule removes, if it or another rule does so by `strip_prefix`.
@@ -151,7 +151,7 @@ impl Scripts {
     }
 
     /// Checks the other paths of a script. `path_info` is set if the path names the script.
-    async fn stricter(&self, search: &Search<'_>, file: &str, path_info: Option<&str>) -> Stricter {
+    async fn bypassed_rule(&self, search: &Search<'_>, file: &str, path_info: Option<&str>) -> BypassedRule {
         let index = &*self.application.index;
         let is_front = search.files.steps.iter().any(|step| step.role == Role::Fixed && step.path == file);
         let path = percent_decode_str(search.path().trim_start_matches('/')).decode_utf8_lossy();
@@ -166,28 +166,29 @@ impl Scripts {
         }
         let parent = &file[..file.rfind('/').map_or(0, |slash| slash + 1)];
         let directory = (is_front || &file[parent.len()..] == index).then_some(parent);
-        let stricter = search.check(|aliases| {
+        let bypassed_rule = search.check(|aliases| {
             // Routing has checked a path that is the script's own.
-            let own = (path_info != Some("")).then_some(if is_front { Via::FrontScript } else { Via::OwnPath });
+            let own =
+                (path_info != Some("")).then_some(if is_front { AliasKind::FrontScript } else { AliasKind::OwnPath });
             own.and_then(|via| aliases.path(via, file)).or_else(|| match directory {
                 _ if is_front && path_info != Some("") => None,
                 Some(_) if self.names_scripts => None,
                 Some(directory) if is_named => {
-                    aliases.path(Via::OwnPath, directory).or_else(|| aliases.short_urls(Role::Index, file))
+                    aliases.path(AliasKind::OwnPath, directory).or_else(|| aliases.short_urls(Role::Index, file))
                 }
                 _ => aliases.short_urls(Role::Requested, file),
             })
         });
-        let alias = match (&stricter, directory, page) {
+        let alias = match (&bypassed_rule, directory, page) {
             (None, Some(directory), Some(page)) if !page.is_empty() => {
                 [directory, page.trim_start_matches('/')].concat()
             }
             (None, Some(_), None) if is_front && !path.is_empty() => {
                 [file, "/", path.strip_prefix(parent).unwrap_or(&path)].concat()
             }
-            _ => return stricter,
+            _ => return bypassed_rule,
         };
-        let stricter = search.check(|aliases| aliases.path(Via::OwnPath, &alias))?;
+        let bypassed_rule = search.check(|aliases| aliases.path(AliasKind::OwnPath, &alias))?;
         // A fixed error is not meant for a page of the application if it is for files on disk, for all paths below the
         // script, or for this page below any name, as one for dot files is.
         let is_for_files = match page.and_then(|page| page.split('/').find(|name| !name.is_empty())) {
@@ -197,17 +198,21 @@ impl Scripts {
             None if page.is_some() => false,
             None => {
                 let others = [[file, "/"].concat(), [parent, "-", &alias[file.len()..]].concat()];
-                let covers = |path: &String| search.check(|aliases| aliases.path(Via::OwnPath, path));
-                others.iter().any(|path| covers(path).as_ref() == Some(&stricter))
+                let covers = |path: &String| search.check(|aliases| aliases.path(AliasKind::OwnPath, path));
+                others.iter().any(|path| covers(path).as_ref() == Some(&bypassed_rule))
             }
         };
-        if is_for_files { search.check(|aliases| aliases.path(Via::FrontScript, &alias)) } else { Some(stricter) }
+        if is_for_files {
+            search.check(|aliases| aliases.path(AliasKind::FrontScript, &alias))
+        } else {
+            Some(bypassed_rule)
+        }
     }
 }
 
 async fn is_on_disk(search: &Search<'_>, directory: &str, name: &str) -> bool {
     // With dot segments, the application may read the page as another one.
-    !climbs(search.path())
+    !has_parent_segment(search.path())
         && is_served(name)
         && search.kind(&[directory, name].concat()).await.is_ok_and(|kind| kind != Kind::Missing)
 }

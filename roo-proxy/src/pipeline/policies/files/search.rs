@@ -10,7 +10,7 @@ use http::header::ACCEPT;
 use super::disk::Kind;
 use super::order::Role;
 use super::response::Representation;
-use super::script::{Named, Run};
+use super::script::{ScriptCall, ScriptLookup};
 use super::source::Source;
 use super::{Files, NO_ROOT, NOT_FOUND, WRONG_METHOD, without_query};
 use crate::codec::{self, Request};
@@ -38,7 +38,7 @@ pub(super) struct Search<'a> {
 pub(super) enum Found<'a> {
     /// With its path, relative to the root.
     File(Role, Cow<'a, str>, Representation),
-    Script(Box<Run>),
+    Script(Box<ScriptCall>),
     /// A directory without its final slash, and the location that has it.
     Directory(String),
     /// Something that the rule with this key covers.
@@ -117,9 +117,9 @@ impl<'a> Search<'a> {
             }
             if let (Role::Requested, Some(scripts)) = (step.role, &files.scripts) {
                 match Box::pin(scripts.by_name(self)).await? {
-                    Named::Script(found) => return Ok(found),
-                    Named::Missing => is_script_missing = true,
-                    Named::Nothing => {}
+                    ScriptLookup::Script(found) => return Ok(found),
+                    ScriptLookup::Missing => is_script_missing = true,
+                    ScriptLookup::Nothing => {}
                 }
             }
         }

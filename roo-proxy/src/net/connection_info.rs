@@ -8,9 +8,9 @@ use tokio::time::Instant;
 
 use crate::route::origin::Scheme;
 
-/// What is known of a client's connection besides its [`Activity`](super::deadline::Activity).
+/// The details of a client's connection that are not in its [`Activity`](super::deadline::Activity).
 #[derive(Debug)]
-pub(crate) struct Visit {
+pub(crate) struct ConnectionInfo {
     pub(crate) peer: SocketAddr,
     pub(crate) scheme: Scheme,
     pub(crate) since: Instant,
@@ -21,9 +21,9 @@ pub(crate) struct Visit {
     pub(crate) route: RefCell<(u64, Option<Arc<str>>)>,
 }
 
-impl Visit {
-    pub(crate) fn new(peer: SocketAddr, scheme: Scheme) -> Visit {
-        Visit {
+impl ConnectionInfo {
+    pub(crate) fn new(peer: SocketAddr, scheme: Scheme) -> ConnectionInfo {
+        ConnectionInfo {
             peer,
             scheme,
             since: Instant::now(),
@@ -34,7 +34,7 @@ impl Visit {
         }
     }
 
-    /// A request has a route, most often the same as the one before.
+    /// Records the route of a request. It is usually that of the previous request.
     pub(crate) fn routed(&self, id: u64, origin: &Arc<str>) {
         if self.route.borrow().0 != id {
             self.route.replace((id, Some(origin.clone())));

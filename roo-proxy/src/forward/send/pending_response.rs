@@ -15,37 +15,36 @@ use crate::upstream::connection::Connection;
 use crate::upstream::instance::Cause;
 use crate::worker::Worker;
 
-/// An upstream's response head, at the front of the connection's input, and what is left of the request.
-pub(crate) struct Answered {
+/// An upstream's response whose head is at the front of the connection's input, with the unsent part of the request.
+pub(crate) struct PendingResponse {
     pub(crate) connection: Box<Connection>,
     pub(crate) upload: Upload,
     /// The length of the head.
     pub(crate) head: usize,
-    /// Which of the route's destinations has answered.
+    /// Which of the route's destinations has responded.
     pub(crate) place: usize,
-    /// When the head was there.
+    /// When the head arrived.
     pub(crate) answered: Instant,
 }
 
-/// A final response head, and what it says of the connection.
-pub(crate) struct Final<'a> {
+/// The parsed head of a final (not 1xx) response.
+pub(crate) struct FinalHead<'a> {
     pub(crate) response: Response<'a>,
     pub(crate) framing: Framing,
     /// Whether the upstream would take another request behind the body.
     pub(crate) reusable: bool,
 }
 
-impl Answered {
+impl PendingResponse {
     /// Counts the request as in flight until the connection is released.
     #[inline(always)]
-    pub(super) fn served_by(mut self, picked: Picked) -> Answered {
+    pub(super) fn served_by(mut self, picked: Picked) -> PendingResponse {
         self.connection.in_flight = Some(picked.in_flight);
         self
     }
 
-    /// The bytes of a response's body if all of it came behind its head and the request is sent: then there is nothing
-    /// left to wait for.
-    pub(crate) fn whole(&self, framing: Framing) -> Option<usize> {
+    /// The length of the response body, if all of it arrived with the head and the request has been sent.
+    pub(crate) fn complete_body_bytes(&self, framing: Framing) -> Option<usize> {
         let bytes = match framing {
             Framing::None => 0,
             Framing::Length(length) => usize::try_from(length).ok()?,
@@ -64,7 +63,7 @@ impl Answered {
     /// Drops a response that a policy replaces. The connection is reused only if the whole body has already arrived.
     #[cold]
     pub(crate) fn discard(mut self, worker: &Worker, framing: Framing, reusable: bool) {
-        if let Some(bytes) = self.whole(framing) {
+        if let Some(bytes) = self.complete_body_bytes(framing) {
             consume(&mut self.connection.input, self.head + bytes);
             worker.release(self.connection, reusable && self.upload.is_complete());
         }
@@ -75,9 +74,9 @@ impl Answered {
     /// # Errors
     ///
     /// If it is not valid, its body has no one end, or it is one that another should follow. Then try
-    /// [`Answered::repair`].
+    /// [`PendingResponse::repair`].
     #[inline(always)]
-    pub(crate) fn read(&self, to_head: bool) -> Result<Final<'_>, Malformed> {
+    pub(crate) fn read(&self, to_head: bool) -> Result<FinalHead<'_>, Malformed> {
         let response = Response::parse(&self.connection.input[..self.head])?;
         if response.is_interim() {
             return Err(Malformed("the final response has a 1xx status"));
@@ -90,23 +89,23 @@ impl Answered {
         }
         let reusable = fields.keeps(is_http10) && framing != Framing::UntilClose;
         self.connection.kept_for.set(fields.kept_for().map(|seconds| Duration::from_secs(seconds.into())));
-        Ok(Final { response, framing, reusable })
+        Ok(FinalHead { response, framing, reusable })
     }
 
-    /// As [`Answered::read`], after [`Answered::repair`].
+    /// As [`PendingResponse::read`], after [`PendingResponse::repair`].
     #[cold]
-    pub(crate) fn read_again(&self, to_head: bool) -> Result<Final<'_>, Failure> {
+    pub(crate) fn read_again(&self, to_head: bool) -> Result<FinalHead<'_>, Failure> {
         self.read(to_head).map_err(Failure::of_response)
     }
 
-    /// As [`Answered::repair`]. A head that stays invalid counts against the instance.
+    /// As [`PendingResponse::repair`]. A head that stays invalid counts against the instance.
     #[cold]
     pub(crate) fn repair_or_report(&mut self, entry: &Entry, to_head: bool) -> Result<(), Failure> {
         let repaired = self.repair().and_then(|()| self.read_again(to_head).map(|_| ()));
         repaired.inspect_err(|failure| report::body_failed(entry, &mut self.connection, Cause::Unanswered(*failure)))
     }
 
-    /// Rewrites a head that [`Answered::read`] refuses, so that it can be read again. The connection will not be reused.
+    /// Rewrites a head that [`PendingResponse::read`] refuses, so that it can be read again. The connection will not be reused.
     ///
     /// # Errors
     ///
@@ -119,12 +118,12 @@ impl Answered {
     }
 }
 
-/// Why there is no response head.
+/// Why sending a request produced no response head.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Unanswered {
-    /// The client is to be told.
+pub(crate) enum SendError {
+    /// The client gets an error response.
     Failed(Failure),
-    /// The client has hung up.
+    /// The client has disconnected.
     Gone,
     /// A policy responds instead of the upstream.
     Intercepted,
@@ -132,17 +131,17 @@ pub(crate) enum Unanswered {
     Rerouted,
 }
 
-impl Unanswered {
+impl SendError {
     /// Reports a failure of the route's destination at `place`, if that is to blame.
     pub(crate) fn report(self, worker: &Worker, entry: &Entry, place: usize) {
-        if let Unanswered::Failed(failure) = self {
-            worker.tell(entry, &entry.upstreams.list[place].url, failure);
+        if let SendError::Failed(failure) = self {
+            worker.report_failure(entry, &entry.upstreams.list[place].url, failure);
         }
     }
 }
 
-impl From<Failure> for Unanswered {
-    fn from(failure: Failure) -> Unanswered {
-        Unanswered::Failed(failure)
+impl From<Failure> for SendError {
+    fn from(failure: Failure) -> SendError {
+        SendError::Failed(failure)
     }
 }
