@@ -52,7 +52,7 @@ impl<'a> Sending<'a> {
             return boxed(|| self.attempt_fastcgi(key, picked, client)).await;
         }
         while let Some(connection) = self.worker.pool.take(&key).filter(|connection| self.may_reuse(connection)) {
-            // As `converse`, but in place: nearly all requests go this way.
+            // As `send_and_read_head`, but inlined: nearly all requests take this path.
             let mut attempt = self.begin(connection, self.head(picked));
             let missed = match poll_fn(|context| poll_attempt(&mut attempt, picked, context, client)).await {
                 Ok(head) => return Ok(self.on_response_head(attempt, head, picked)),
