@@ -72,6 +72,8 @@ for name in "${chosen[@]}"; do
   [[ " ${core_lanes[*]} " == *" $name "* ]] || needs=test targets=()
 done
 
+# Incremental compilation only pays off after an edit, so a first build goes without it.
+[ -d "${CARGO_TARGET_DIR:-target}/debug" ] || export CARGO_INCREMENTAL=${CARGO_INCREMENTAL:-0}
 export ROO_BIN=${CARGO_TARGET_DIR:-$PWD/target}/debug/roo
 # Tests poll until an attempt succeeds. With RUST_BACKTRACE set, each failed one would capture a backtrace.
 export RUST_LIB_BACKTRACE=${RUST_LIB_BACKTRACE:-0}
