@@ -3,8 +3,10 @@
 //! Both are profile.proto, the format of <https://github.com/google/pprof>. Neither needs compiler flags or build
 //! variables, so both work after `cargo install`.
 
+mod cpu;
 mod format;
 mod heap;
+mod proto;
 
 use std::time::Duration;
 
@@ -47,12 +49,7 @@ pub(crate) async fn cpu(time: Duration) -> Result<Profile, ProfileError> {
     let guard =
         pprof::ProfilerGuardBuilder::default().frequency(FREQUENCY).blocklist(BLOCKLIST).build().map_err(failed)?;
     tokio::time::sleep(time).await;
-    spawn_blocking(move || {
-        let report = guard.report().build().map_err(failed)?;
-        report.pprof().map(Profile::new).map_err(failed)
-    })
-    .await
-    .map_err(failed)?
+    spawn_blocking(move || Ok(cpu::from_report(&guard.report().build().map_err(failed)?))).await.map_err(failed)?
 }
 
 /// pprof loads the unwind tables, which allocates, in the first signal that it handles. That would deadlock a thread

@@ -6,27 +6,30 @@ use std::io::Read;
 
 use flate2::Compression;
 use flate2::read::GzEncoder;
-use pprof::protos::{self, Function, Line, Location, Mapping, Message, Sample};
+use prost::Message;
+
+use super::proto::{self, Function, Line, Location, Mapping, Sample};
 
 /// A profile in which every location has a function.
-pub(crate) struct Profile(protos::Profile);
+pub(crate) struct Profile(proto::Profile);
 
 impl Profile {
     /// The IDs of locations and functions in `profile` must be their positions, counted from 1.
-    pub(super) fn new(mut profile: protos::Profile) -> Profile {
-        for location in &mut profile.location {
+    pub(super) fn new(mut profile: proto::Profile) -> Profile {
+        let mut locations = std::mem::take(&mut profile.location);
+        for location in &mut locations {
             location.mapping_id = 1;
             // `go tool pprof` would ask `/debug/pprof/symbol` for an address without a name, and has no token.
             if location.line.is_empty() {
-                let name = add_string(&mut profile.string_table, &format!("{:#x}", location.address));
+                let name = profile.add_string(&format!("{:#x}", location.address));
                 let id = profile.function.len() as u64 + 1;
                 profile.function.push(Function { id, name, ..Function::default() });
                 location.line.push(Line { function_id: id, line: 0 });
             }
         }
-        let filename = add_string(&mut profile.string_table, "roo");
-        profile.mapping =
-            vec![Mapping { id: 1, memory_limit: u64::MAX, filename, has_functions: true, ..Mapping::default() }];
+        profile.location = locations;
+        let filename = profile.add_string("roo");
+        profile.mapping = vec![Mapping { id: 1, memory_limit: u64::MAX, filename, has_functions: true }];
         Profile(profile)
     }
 
@@ -116,10 +119,4 @@ impl Profile {
     fn string(&self, index: i64) -> &str {
         &self.0.string_table[index as usize]
     }
-}
-
-/// Appends `text` to a profile's string table and returns its index.
-pub(super) fn add_string(table: &mut Vec<String>, text: &str) -> i64 {
-    table.push(text.to_owned());
-    table.len() as i64 - 1
 }

@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use flate2::read::GzDecoder;
 use jemalloc_pprof::{StackProfile, WeightedStack};
-use pprof::protos::{self, Message, ValueType};
+use prost::Message;
 
-use super::format::{Profile, add_string};
-use super::{ProfileError, failed};
+use super::format::Profile;
+use super::{ProfileError, failed, proto};
 use crate::task::spawn_blocking;
 
 /// In the order of Go's heap profiles.
@@ -86,9 +86,7 @@ impl Dump {
         for (sample, values) in profile.sample.iter_mut().zip(self.stacks.values()) {
             sample.value = values.to_vec();
         }
-        let strings = &mut profile.string_table;
-        let types =
-            SAMPLE_TYPES.map(|(ty, unit)| ValueType { ty: add_string(strings, ty), unit: add_string(strings, unit) });
+        let types = SAMPLE_TYPES.map(|names| profile.add_value_type(names));
         profile.default_sample_type = types[view as usize].ty;
         profile.sample_type = types.to_vec();
         profile.period = self.period;
@@ -105,7 +103,7 @@ pub(crate) async fn symbols(addresses: Vec<usize>) -> Result<String, ProfileErro
 }
 
 /// A profile with a sample for each stack of return addresses, in their order, but without its values.
-fn resolve(stacks: impl IntoIterator<Item = Vec<usize>>) -> Result<protos::Profile, ProfileError> {
+fn resolve(stacks: impl IntoIterator<Item = Vec<usize>>) -> Result<proto::Profile, ProfileError> {
     let mut profile = StackProfile::default();
     for addrs in stacks {
         profile.push_stack(WeightedStack { addrs, weight: 0.0 }, None);
@@ -113,7 +111,7 @@ fn resolve(stacks: impl IntoIterator<Item = Vec<usize>>) -> Result<protos::Profi
     let gzipped = profile.to_pprof(SAMPLE_TYPES[0], ("space", "bytes"), None);
     let mut encoded = Vec::new();
     GzDecoder::new(gzipped.as_slice()).read_to_end(&mut encoded).map_err(failed)?;
-    protos::Profile::decode(encoded.as_slice()).map_err(failed)
+    proto::Profile::decode(encoded.as_slice()).map_err(failed)
 }
 
 /// The objects and bytes that sampled ones stand for: an object of `size` is sampled with `1 - e^(-size / period)`.
