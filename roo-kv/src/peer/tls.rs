@@ -11,6 +11,7 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use futures_util::stream;
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose,
 };
@@ -33,10 +34,6 @@ const NODE_SUFFIX: &str = ".node.roo";
 
 /// How long a certificate is valid before and after the moment at which it is made.
 const VALID: Duration = Duration::from_secs(7 * 24 * 3600);
-/// How old a certificate gets before another is made.
-const RENEW_AFTER: Duration = Duration::from_secs(24 * 3600);
-/// How often the clock is looked at: it may be set at any time.
-const LOOK_EVERY: Duration = Duration::from_secs(5);
 
 /// What a node shows to peers and demands of them, now.
 #[derive(Clone)]
@@ -86,22 +83,8 @@ impl Credentials {
 
     /// Keeps the certificate fresh and follows the secrets until told to stop.
     pub(crate) async fn keep(self, stop: CancellationToken) {
-        let mut secrets = self.keyring.follow();
-        // The secret may have changed since `new` signed the first certificate.
-        secrets.mark_changed();
-        loop {
-            tokio::select! {
-                // The sender lives as long as the keyring, which is held here.
-                _ = secrets.changed() => self.renew(),
-                () = tokio::time::sleep(LOOK_EVERY) => {
-                    let made = self.shown.borrow().made;
-                    if is_due(made, SystemTime::now()) {
-                        self.renew();
-                    }
-                }
-                () = stop.cancelled() => return,
-            }
-        }
+        let signed_at = || Some(self.shown.borrow().made);
+        stop.run_until_cancelled(self.keyring.keep_renewed(stream::empty(), signed_at, || self.renew())).await;
     }
 
     fn renew(&self) {
@@ -114,12 +97,6 @@ impl Credentials {
             Err(error) => tracing::error!(%error, "cannot renew the peer certificate"),
         }
     }
-}
-
-/// Whether it is time for a new certificate.
-fn is_due(made: SystemTime, now: SystemTime) -> bool {
-    // An error: the clock was set back to before it was made.
-    now.duration_since(made).map_or(true, |age| age >= RENEW_AFTER)
 }
 
 fn shown(secrets: &Secrets, node: NodeId, now: SystemTime) -> Result<Shown, StartError> {
@@ -211,6 +188,7 @@ mod tests {
     use crate::disk::RealDisk;
 
     use super::*;
+    use crate::secret::renewal::{CHECK_INTERVAL, RENEW_AFTER};
 
     const NODE: NodeId = NodeId(0xabc);
 
@@ -282,19 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_certificate_is_due_every_day_and_when_the_clock_was_set() {
-        let made = SystemTime::now();
-        let hour = Duration::from_secs(3600);
-        for (now, due) in [
-            (made, false),
-            (made + 23 * hour, false),
-            (made + 24 * hour, true),
-            (made + 10_000 * hour, true),
-            (made - hour, true),
-        ] {
-            assert_eq!(is_due(made, now), due);
-        }
-        // Even where the clock starts in 1970.
+    fn a_certificate_can_be_signed_where_the_clock_starts_in_1970() {
         assert!(node_params(NODE, SystemTime::UNIX_EPOCH).is_ok());
     }
 
@@ -314,12 +280,12 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let (_, credentials) = credentials(dir.path(), 1);
         tokio::spawn(credentials.clone().keep(CancellationToken::new()));
-        tokio::time::sleep(LOOK_EVERY / 2).await;
+        tokio::time::sleep(CHECK_INTERVAL / 2).await;
         let before = credentials.server();
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(CHECK_INTERVAL).await;
         assert!(Arc::ptr_eq(&before, &credentials.server()));
         credentials.shown.send_modify(|shown| shown.made -= RENEW_AFTER);
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(CHECK_INTERVAL).await;
         assert!(!Arc::ptr_eq(&before, &credentials.server()));
     }
 
@@ -330,7 +296,7 @@ mod tests {
         let (_, peer) = credentials(&dir.path().join("peer"), 2);
         keyring.adopt(&secret(2)).unwrap();
         tokio::spawn(node.clone().keep(CancellationToken::new()));
-        tokio::time::sleep(LOOK_EVERY / 2).await;
+        tokio::time::sleep(CHECK_INTERVAL / 2).await;
         assert!(meet(&node, &peer).await && meet(&peer, &node).await);
     }
 

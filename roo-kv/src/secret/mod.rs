@@ -1,6 +1,7 @@
 //! What the nodes of one cluster share, and the keys that are derived from it.
 
 pub(crate) mod keyring;
+pub(crate) mod renewal;
 pub(crate) mod seal;
 
 use std::fmt;

@@ -2,8 +2,9 @@
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
 
+use futures_util::stream;
 use rustls::ServerConfig;
 use tokio::net::TcpStream;
 use tokio::sync::watch;
@@ -13,10 +14,6 @@ use tokio_util::sync::CancellationToken;
 
 use crate::api::api_ca;
 
-/// How old a certificate gets before another is made.
-const RENEW_AFTER: Duration = Duration::from_secs(24 * 3600);
-/// How often the clock is looked at: it may be set at any time.
-const LOOK_EVERY: Duration = Duration::from_secs(5);
 /// The name of the machine, or of the container.
 const HOSTNAME: &str = "/proc/sys/kernel/hostname";
 /// What a connection of TLS begins with: a record of a handshake (RFC 8446, section 5.1).
@@ -54,33 +51,25 @@ impl ApiTls {
 
     /// Keeps the certificate fresh and follows the secrets and the names of the node until told to stop.
     pub(crate) async fn keep(self, stop: CancellationToken) {
-        let (mut secrets, mut status) = (self.store.keyring().follow(), self.store.status_changes());
-        // The secret may have changed since `new` signed the first certificate.
-        secrets.mark_changed();
-        loop {
-            let due = tokio::select! {
-                // Both senders live as long as the store, which is held here.
-                _ = secrets.changed() => true,
-                _ = status.changed() => false,
-                () = tokio::time::sleep(LOOK_EVERY) => false,
-                () = stop.cancelled() => return,
-            };
-            let now = SystemTime::now();
-            if due || self.is_due(now) {
-                match make(&self.store, self.listen, now) {
-                    Ok(shown) => drop(self.shown.send_replace(shown)),
-                    // The former one is good for days, and it is tried again within one.
-                    Err(error) => tracing::error!(%error, "cannot renew the certificate of the API"),
-                }
-            }
-        }
+        let status_changes = stream::unfold(self.store.status_changes(), async |mut status| {
+            Some((status.changed().await.ok()?, status))
+        });
+        let keyring = self.store.keyring();
+        stop.run_until_cancelled(keyring.keep_renewed(status_changes, || self.signed_at(), || self.renew())).await;
     }
 
-    fn is_due(&self, now: SystemTime) -> bool {
+    /// `None` if the node's names have changed since.
+    fn signed_at(&self) -> Option<SystemTime> {
         let shown = self.shown.borrow();
-        // An error: the clock was set back to before it was made.
-        let old = now.duration_since(shown.made).map_or(true, |age| age >= RENEW_AFTER);
-        old || shown.names != names(self.listen, &self.store.status().address)
+        (shown.names == names(self.listen, &self.store.status().address)).then_some(shown.made)
+    }
+
+    fn renew(&self) {
+        match make(&self.store, self.listen, SystemTime::now()) {
+            Ok(shown) => drop(self.shown.send_replace(shown)),
+            // The former one is good for days, and it is tried again within one.
+            Err(error) => tracing::error!(%error, "cannot renew the certificate of the API"),
+        }
     }
 }
 
