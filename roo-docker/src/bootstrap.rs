@@ -27,14 +27,14 @@ const OPEN_PORTS: &str = "open TCP 2377, TCP and UDP 7946, and UDP 4789 between 
 /// [`kin`](crate::kin) is.
 ///
 /// # Errors
-/// What the task must wait for and how to fix that, as `REASON. Fix: FIX`.
-pub async fn confirm_bootstrap(
+/// What the task must wait for and how to fix that.
+pub async fn check_bootstrap(
     host: Option<&str>,
     tls: Option<&Tls>,
     service: Option<&str>,
     responding: &[IpAddr],
     allows_worker: bool,
-) -> Result<(), String> {
+) -> Result<(), BootstrapWait> {
     let (Some(container), Ok(engine)) = (own_container(), Engine::connect(host, tls)) else { return Ok(()) };
     match within(reason_to_wait(&engine, &container, service, responding, allows_worker)).await {
         Ok(awaited) => awaited.map_or(Ok(()), Err),
@@ -46,8 +46,33 @@ pub async fn confirm_bootstrap(
     }
 }
 
-fn wait(reason: &str, fix: &str) -> String {
-    format!("{reason}. Fix: {fix}")
+/// [`check_bootstrap`] with the error as text.
+///
+/// # Errors
+/// `REASON. Fix: FIX`.
+pub async fn confirm_bootstrap(
+    host: Option<&str>,
+    tls: Option<&Tls>,
+    service: Option<&str>,
+    responding: &[IpAddr],
+    allows_worker: bool,
+) -> Result<(), String> {
+    check_bootstrap(host, tls, service, responding, allows_worker).await.map_err(|wait| wait.to_string())
+}
+
+/// Why a task may not bootstrap a cluster yet.
+#[derive(Debug, thiserror::Error)]
+#[error("{reason}. Fix: {fix}")]
+#[non_exhaustive]
+pub struct BootstrapWait {
+    /// Continues "waiting for".
+    pub reason: String,
+    /// What the operator can do.
+    pub fix: String,
+}
+
+fn wait(reason: &str, fix: &str) -> BootstrapWait {
+    BootstrapWait { reason: reason.to_owned(), fix: fix.to_owned() }
 }
 
 async fn reason_to_wait(
@@ -56,7 +81,7 @@ async fn reason_to_wait(
     service: Option<&str>,
     responding: &[IpAddr],
     allows_worker: bool,
-) -> Result<Option<String>, KinError> {
+) -> Result<Option<BootstrapWait>, KinError> {
     let (service, own_node) = match engine.container(container).await {
         Ok(Some(own)) if !own.endpoints.is_empty() => (own.service.map(|service| service.name), own.node),
         Ok(None) => (service.map(str::to_owned), None),
@@ -91,7 +116,7 @@ async fn reason_to_wait(
 }
 
 /// The reason to wait on a Swarm worker, which can see only the running tasks.
-async fn unresponsive_tasks(engine: &Engine, responding: &[IpAddr]) -> Result<Option<String>, KinError> {
+async fn unresponsive_tasks(engine: &Engine, responding: &[IpAddr]) -> Result<Option<BootstrapWait>, KinError> {
     // A task responds on only one of its networks, so silent ones can be named only if there are too few responses.
     let networks = kin_of(engine).await?.networks.into_iter().map(|network| network.others);
     let tasks = networks.filter(|tasks| tasks.len() > responding.len()).flatten();
@@ -100,7 +125,7 @@ async fn unresponsive_tasks(engine: &Engine, responding: &[IpAddr]) -> Result<Op
     Ok((!silent.is_empty()).then(|| wait(&may_have_data(&silent), OPEN_PORTS)))
 }
 
-fn manager_wait(service: &str) -> String {
+fn manager_wait(service: &str) -> BootstrapWait {
     wait(
         &format!(
             "a task of {service} on a manager, because only managers know whether another machine has the data of an \
@@ -163,7 +188,7 @@ impl UnresponsiveNode {
     }
 }
 
-fn machines_wait(service: &SwarmService, silent: &[UnresponsiveNode]) -> String {
+fn machines_wait(service: &SwarmService, silent: &[UnresponsiveNode]) -> BootstrapWait {
     let names: Vec<String> = silent.iter().map(|silent| silent.node.name.clone()).collect();
     let (causes, fixes): (Vec<_>, Vec<_>) =
         silent.iter().take(EXPLAINED_MAX).map(|silent| silent.cause_and_fix(service)).unzip();

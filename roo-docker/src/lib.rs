@@ -51,7 +51,7 @@ mod translate;
 mod watch;
 
 pub use boolean::parse_bool;
-pub use bootstrap::confirm_bootstrap;
+pub use bootstrap::{BootstrapWait, check_bootstrap, confirm_bootstrap};
 pub use engine::model::Endpoint;
 pub use engine::published::Publication;
 pub use engine::scaling::{ScaleError, Scaling};

@@ -36,28 +36,43 @@ pub struct KinNetwork {
 
 /// Why the others are not known. Each text is what is waited for.
 #[derive(Debug, thiserror::Error)]
+#[error("{}: {}", self.reason(), self.fix())]
 pub enum KinError {
     /// The process is in no container that the engine knows.
-    #[error(
-        "a secret, because this process does not run in a container of the Docker daemon, so peer tasks cannot \
-         attest it: {GIVE_ONE}"
-    )]
     NoContainer,
     /// Its container belongs to no service.
-    #[error(
-        "a secret, because the container {0} is not a task of a Swarm service, so peer tasks cannot attest it: \
-         {GIVE_ONE}"
-    )]
     NoTask(String),
     /// No network has its tasks in it.
-    #[error("a secret, because this task has no address on a network shared with its peer tasks: {GIVE_ONE}")]
     NoNetwork,
     /// The engine did not tell.
-    #[error("the Docker daemon to list the peer tasks ({0}), or for a secret: {GIVE_ONE}")]
     Engine(String),
 }
 
-const GIVE_ONE: &str = "create the Docker secret roo_secret and add it to the service, or set ROO_SECRET";
+impl KinError {
+    /// What the task waits for. It continues "waiting for".
+    #[must_use]
+    pub fn reason(&self) -> String {
+        let cause = match self {
+            Self::NoContainer => {
+                "this process does not run in a container of the Docker daemon, so peer tasks cannot attest it"
+            }
+            Self::NoTask(id) => {
+                &format!("the container {id} is not a task of a Swarm service, so peer tasks cannot attest it")
+            }
+            Self::NoNetwork => "this task has no address on a network shared with its peer tasks",
+            Self::Engine(error) => {
+                return format!("the Docker daemon to list the peer tasks ({error}), or for a secret");
+            }
+        };
+        format!("a secret, because {cause}")
+    }
+
+    /// What the operator can do.
+    #[must_use]
+    pub fn fix(&self) -> &'static str {
+        "create the Docker secret roo_secret and add it to the service, or set ROO_SECRET"
+    }
+}
 
 impl From<EngineError> for KinError {
     fn from(error: EngineError) -> Self {

@@ -46,10 +46,10 @@ impl Wait {
         Self::new(reason, "none is needed unless this lasts; then check that the nodes reach each other's Raft port")
     }
 
-    /// Decodes the error of an [`Orchestrator`](crate::Orchestrator), which that trait defines as the text of a wait. A text
-    /// without a fix gets a reference to the log.
-    pub(crate) fn from_orchestrator(text: &str) -> Self {
-        let (reason, fix) = text.rsplit_once(SEPARATOR).unwrap_or((text, "read this node's log"));
+    /// Decodes the error of an [`Orchestrator`](crate::Orchestrator) that implements only the methods that return text. A
+    /// text without a fix gets a reference to the log.
+    pub(crate) fn from_orchestrator(text: String) -> Self {
+        let (reason, fix) = text.rsplit_once(SEPARATOR).unwrap_or((&text, "read this node's log"));
         Self::new(reason, fix)
     }
 

@@ -2,8 +2,8 @@
 
 use std::net::IpAddr;
 
-use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
+use futures_util::{FutureExt, TryFutureExt};
 use roo_docker::KinError;
 use roo_kv::{Installation, Kin, KinNetwork, KinTask, Orchestrator, Wait};
 
@@ -23,21 +23,28 @@ pub(super) struct Swarm {
 
 impl Orchestrator for Swarm {
     fn kin(&self) -> BoxFuture<'_, Result<Kin, String>> {
-        let DockerAt { host, tls } = &self.docker;
-        let asking = roo_docker::kin(host.as_deref(), tls.as_ref());
-        async move { asking.await.map(as_kin).map_err(|error| as_wait(&error)) }.boxed()
+        self.peer_tasks().map_err(|wait| wait.to_string()).boxed()
     }
 
     fn meant(&self) -> BoxFuture<'_, Result<Option<usize>, String>> {
-        let DockerAt { host, tls } = &self.docker;
-        let asking = roo_docker::meant(host.as_deref(), tls.as_ref());
-        async move { asking.await.map_err(|error| as_wait(&error)) }.boxed()
+        self.replicas().map_err(|wait| wait.to_string()).boxed()
     }
 
-    fn confirm_bootstrap<'a>(&'a self, responding: &'a [IpAddr]) -> BoxFuture<'a, Result<(), String>> {
+    fn peer_tasks(&self) -> BoxFuture<'_, Result<Kin, Wait>> {
+        let DockerAt { host, tls } = &self.docker;
+        roo_docker::kin(host.as_deref(), tls.as_ref()).map_ok(as_kin).map_err(as_wait).boxed()
+    }
+
+    fn replicas(&self) -> BoxFuture<'_, Result<Option<usize>, Wait>> {
+        let DockerAt { host, tls } = &self.docker;
+        roo_docker::meant(host.as_deref(), tls.as_ref()).map_err(as_wait).boxed()
+    }
+
+    fn check_bootstrap<'a>(&'a self, responding: &'a [IpAddr]) -> BoxFuture<'a, Result<(), Wait>> {
         let DockerAt { host, tls } = &self.docker;
         let service = self.service.as_deref();
-        roo_docker::confirm_bootstrap(host.as_deref(), tls.as_ref(), service, responding, self.has_expect).boxed()
+        let check = roo_docker::check_bootstrap(host.as_deref(), tls.as_ref(), service, responding, self.has_expect);
+        check.map_err(|wait| Wait::new(wait.reason, wait.fix)).boxed()
     }
 
     fn installation(&self, task: Option<IpAddr>) -> BoxFuture<'_, Option<Installation>> {
@@ -51,10 +58,8 @@ impl Orchestrator for Swarm {
     }
 }
 
-/// The text of a [`KinError`] has its fix after the last colon.
-fn as_wait(error: &KinError) -> String {
-    let text = error.to_string();
-    text.rsplit_once(": ").map_or(text.clone(), |(reason, fix)| Wait::new(reason, fix).to_string())
+fn as_wait(error: KinError) -> Wait {
+    Wait::new(error.reason(), error.fix())
 }
 
 fn as_kin(kin: roo_docker::Kin) -> Kin {

@@ -70,9 +70,9 @@ impl Driver {
 
     /// Takes the secret of the others, and says what the formation of the cluster may do.
     async fn form(&self, complained: &mut bool) {
-        let clearance = match self.kinship.orchestrator.kin().await {
+        let clearance = match self.kinship.orchestrator.peer_tasks().await {
             Ok(kin) => self.form_with(&kin).await,
-            Err(what) => Clearance::Wait(Wait::from_orchestrator(&what)),
+            Err(wait) => Clearance::Wait(wait),
         };
         if let Clearance::Wait(what) = &clearance
             && !std::mem::replace(complained, true)
@@ -117,7 +117,7 @@ impl Driver {
 
     async fn clearance(&self, kin: &Kin, others: Vec<String>) -> Clearance {
         let service = &kin.service;
-        let meant = self.kinship.orchestrator.meant().await;
+        let meant = self.kinship.orchestrator.replicas().await;
         let lacks = match &meant {
             Ok(Some(_)) => None,
             Ok(None) => Some(Wait::new(
@@ -127,7 +127,7 @@ impl Driver {
                  ROO_EXPECT starts a cluster on workers alone, but that cannot read the labels of services",
             )),
             Err(why) => Some(Wait::new(
-                format!("the number of replicas of {service} ({})", Wait::from_orchestrator(why).reason()),
+                format!("the number of replicas of {service} ({})", why.reason()),
                 "let Roo list the tasks of the swarm, or set ROO_EXPECT to that number",
             )),
         };
@@ -157,7 +157,7 @@ impl Driver {
 
     /// Two that did not see each other may each have founded a cluster.
     async fn look_for_rivals(&self) {
-        let Ok(kin) = self.kinship.orchestrator.kin().await else { return };
+        let Ok(kin) = self.kinship.orchestrator.peer_tasks().await else { return };
         let answers = self.ask(&kin).await;
         let addresses: Vec<String> = answers.iter().map(|(address, _)| address.to_string()).collect();
         self.kinship.node.handshake.retain_foreign_clusters(&addresses);

@@ -25,6 +25,7 @@ use std::fmt;
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use futures_util::TryFutureExt as _;
 use futures_util::future::BoxFuture;
 use zeroize::Zeroizing;
 
@@ -36,7 +37,7 @@ use crate::node::Node;
 use crate::peer::AlpnHandler;
 use crate::secret::keyring::Keyring;
 use crate::types::error::StartError;
-use crate::types::wait::Installation;
+use crate::types::wait::{Installation, Wait};
 
 /// Whoever runs this node and knows which others belong to it.
 pub trait Orchestrator: fmt::Debug + Send + Sync + 'static {
@@ -44,7 +45,7 @@ pub trait Orchestrator: fmt::Debug + Send + Sync + 'static {
     /// and for strangers who ask for the secret, who wait for it: takes five seconds at most. The future may be dropped.
     ///
     /// # Errors
-    /// The text of a [`Wait`](crate::Wait).
+    /// The text of a [`Wait`].
     fn kin(&self) -> BoxFuture<'_, Result<Kin, String>>;
 
     /// How many tasks the service is meant to have, whether or not they run; `None` where this node is not told. The same
@@ -58,9 +59,24 @@ pub trait Orchestrator: fmt::Debug + Send + Sync + 'static {
     /// the addresses of the nodes that have responded and are in no cluster. The future may be dropped.
     ///
     /// # Errors
-    /// The text of the [`Wait`](crate::Wait) that holds the bootstrap back.
+    /// The text of the [`Wait`] that holds the bootstrap back.
     fn confirm_bootstrap<'a>(&'a self, _responding: &'a [IpAddr]) -> BoxFuture<'a, Result<(), String>> {
         Box::pin(std::future::ready(Ok(())))
+    }
+
+    /// [`kin`](Self::kin) with the error as a value. The store calls this form and the next two, whose defaults decode the text.
+    fn peer_tasks(&self) -> BoxFuture<'_, Result<Kin, Wait>> {
+        Box::pin(self.kin().map_err(Wait::from_orchestrator))
+    }
+
+    /// [`meant`](Self::meant) with the error as a value.
+    fn replicas(&self) -> BoxFuture<'_, Result<Option<usize>, Wait>> {
+        Box::pin(self.meant().map_err(Wait::from_orchestrator))
+    }
+
+    /// [`confirm_bootstrap`](Self::confirm_bootstrap) with the error as a value.
+    fn check_bootstrap<'a>(&'a self, responding: &'a [IpAddr]) -> BoxFuture<'a, Result<(), Wait>> {
+        Box::pin(self.confirm_bootstrap(responding).map_err(Wait::from_orchestrator))
     }
 
     /// How an operator handles the task at this address, or this node's own. Takes five seconds at most. The future may be

@@ -97,7 +97,7 @@ impl Door {
         {
             return kin.clone();
         }
-        let kin = self.kinship.orchestrator.kin().await;
+        let kin = self.kinship.orchestrator.peer_tasks().await.map_err(|wait| wait.to_string());
         *view = Some((Instant::now(), kin.clone()));
         kin
     }

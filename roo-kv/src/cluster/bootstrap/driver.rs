@@ -205,10 +205,7 @@ impl Former {
         let Some(orchestrator) = self.orchestrator.as_ref().filter(|_| may_bootstrap) else { return decision };
         let addresses = survey.seen.values().filter_map(|seen| seen.address.parse::<SocketAddr>().ok());
         let responding: Vec<_> = addresses.map(|address| address.ip()).collect();
-        orchestrator
-            .confirm_bootstrap(&responding)
-            .await
-            .map_or_else(|text| Decision::Wait(Wait::from_orchestrator(&text)), |()| decision)
+        orchestrator.check_bootstrap(&responding).await.map_or_else(Decision::Wait, |()| decision)
     }
 
     /// Where others may be.
