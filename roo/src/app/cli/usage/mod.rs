@@ -6,6 +6,7 @@ mod argv;
 mod examples;
 pub(crate) mod manual;
 mod short_help;
+mod unknown_flag;
 #[cfg(test)]
 mod usage_test;
 
@@ -28,8 +29,9 @@ const EXIT_CODES: &str =
 pub(crate) fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Cli, clap::Error> {
     let command = command();
     let args = argv::normalize(&command, args.into_iter().collect());
-    let command = if args.iter().any(|arg| arg == "-h") { short_help::apply(command) } else { command };
-    Cli::from_arg_matches(&command.try_get_matches_from(args)?)
+    let mut command = if args.iter().any(|arg| arg == "-h") { short_help::apply(command) } else { command };
+    let matches = command.try_get_matches_from_mut(&args);
+    Cli::from_arg_matches(&matches.map_err(|error| unknown_flag::suggest(error, &command, &args))?)
 }
 
 /// The whole command tree.
