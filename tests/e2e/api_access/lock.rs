@@ -49,6 +49,9 @@ async fn without_a_secret_the_cli_in_a_task_locks_and_keeps_working() -> Result<
     in_task(&node, &dir, &["api", "lock"]).await?;
     ensure!(is_locked(&node).await?);
     ensure!(text(&roo(Some(&node), &["kv", "get", "a"]).await?).contains("the API is locked"));
+    let root = as_caller(&node, None).get("/").await?;
+    ensure!(root.status == 403 && root.json()?["message"] == "access denied", "{root:?}");
+    ensure!(root.text().contains("Authorization: Bearer") && root.text().contains("in a browser"), "{root:?}");
     in_task(&node, &dir, &["kv", "put", "a", "2"]).await?;
     ensure!(in_task(&node, &dir, &["status"]).await?.contains("\napi:          locked\n"));
     let checks = in_task(&node, &dir, &["doctor", "--skip", "descriptors,disk"]).await?;

@@ -25,7 +25,6 @@ const PREFIXES_MAX: usize = 256;
 
 pub(super) fn routes() -> Routes {
     Paths::new()
-        .route("/", get(root))
         .route("/v1/discovery", get(local))
         .route("/v1/discoveries", get(list))
         .route("/v1/resolve", get(resolve))
@@ -40,6 +39,25 @@ pub(super) fn error(error: ApiError) -> Response {
         }
         status => (status, [(X_CONTENT_TYPE_OPTIONS, "nosniff")], error.text() + "\n").into_response(),
     }
+}
+
+/// `GET /` is also the first thing that a person tries, so its refusal says how to sign in.
+pub(super) fn root_route() -> Routes {
+    Paths::new().route("/", get(root))
+}
+
+pub(super) fn root_error(refusal: ApiError) -> Response {
+    if refusal.status() != StatusCode::UNAUTHORIZED {
+        return error(refusal);
+    }
+    let hint = format!("{}. To sign in to the dashboard, open this address in a browser", refusal.text());
+    (StatusCode::FORBIDDEN, json(&Denied { message: "access denied", hint })).into_response()
+}
+
+#[derive(Serialize)]
+struct Denied {
+    message: &'static str,
+    hint: String,
 }
 
 /// `GET /`: the list. On a node, a client that asks for HTML has got the dashboard instead.

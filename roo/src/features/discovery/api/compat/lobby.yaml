@@ -2,7 +2,7 @@ title: Lobby
 intro: See [the differences from Lobby](discovery.md#lobby). A refusal is always 403; other errors are plain text.
 errors:
   text/plain: {schema: {type: string}}
-  application/json: {schema: {type: object, required: all, properties: {message: {const: access denied}}}}
+  application/json: {schema: {type: object, required: [message], properties: {message: {const: access denied}, hint: {type: string}}}}
 paths:
   /:
     get:

@@ -55,8 +55,9 @@ impl Compat {
     }
 }
 
-pub(crate) fn apis(compat: &Compat) -> [Dialect; 4] {
+pub(crate) fn apis(compat: &Compat) -> [Dialect; 5] {
     [
+        Dialect { routes: lobby::root_route().with_state(compat.clone()), format_error: lobby::root_error },
         Dialect { routes: lobby::routes().with_state(compat.clone()), format_error: lobby::error },
         Dialect { routes: prometheus::routes().with_state(compat.clone()), format_error: prometheus::error },
         Dialect { routes: hound_dog::routes().with_state(compat.clone()), format_error: hound_dog::error },
@@ -66,7 +67,7 @@ pub(crate) fn apis(compat: &Compat) -> [Dialect; 4] {
 
 #[cfg(test)]
 pub(crate) fn paths() -> Vec<String> {
-    let apis = [lobby::routes(), prometheus::routes(), hound_dog::routes(), gossip::routes()];
+    let apis = [lobby::root_route(), lobby::routes(), prometheus::routes(), hound_dog::routes(), gossip::routes()];
     apis.iter().flat_map(Paths::paths).map(Into::into).collect()
 }
 
