@@ -29,6 +29,8 @@ async fn a_challenge_response_is_served_after_the_issuer_has_stopped() -> Result
     let start = Start::new(&context, "node");
     let mut node = ordering_at(start.clone(), &pebble.directory(), &pebble.ca_file).spawn().await?;
     node.ready().await?;
+    let names_the_ca = |line: &str| line.contains("certificates come from") && line.contains(&pebble.directory());
+    ensure!(node.process.output().lines().any(names_the_ca), "{}", node.process.output());
     node.route("shop.example:https", "http://127.0.0.1:9").await?;
     let (validation, _) = tokio::time::timeout(crate::support::wait::PATIENCE, stalled.accept()).await??;
     let (mut validation, mut line) = (BufReader::new(validation), String::new());

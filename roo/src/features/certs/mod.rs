@@ -16,7 +16,7 @@ mod tickets;
 
 use std::sync::Arc;
 
-use roo_acme::{Clock, Issuer, Names, Settings};
+use roo_acme::{Authority, Clock, Issuer, Names, Settings};
 use tokio::sync::{mpsc, watch};
 
 use self::client_certificates::ClientCertificateBook;
@@ -39,9 +39,20 @@ pub(crate) struct Certs {
     pub(crate) issuing: Settings,
 }
 
+fn log_authority(authority: &Authority) {
+    match authority {
+        Authority::Acme(cas) => {
+            cas.iter().for_each(|ca| tracing::info!(directory = ca.directory, "certificates come from an ACME CA"));
+        }
+        Authority::Internal => tracing::info!("certificates come from the internal CA"),
+        Authority::Off => tracing::info!("no CA is configured, so no certificate is ordered"),
+    }
+}
+
 /// Starts everything but the issuer, which the caller runs once `wanted`, the names that need a certificate, is complete.
 pub(crate) fn start(context: &mut Context<'_>, wanted: watch::Receiver<Names>) -> (Certs, Issuer<Vault>) {
     let Context { config, store, loading, vault, control, shutdown, tasks, .. } = context;
+    log_authority(&config.authority);
     let requests = requests::follow(store, vault.clone());
     let certificates = certificates::publish(
         loading,
