@@ -40,7 +40,9 @@ fn every_link_resolves() -> Result<()> {
 #[test]
 fn every_page_that_code_and_scripts_mention_exists() -> Result<()> {
     let mut paths = ["Makefile", "Dockerfile", "Cargo.toml", "roo-docker-compose.yml"].map(str::to_owned).to_vec();
-    for folder in [".ci", "misc", "roo", "roo-acme", "roo-discovery", "roo-docker", "roo-kv", "roo-proxy", "tests"] {
+    for folder in
+        [".ci", "misc", "roo", "roo-acme", "roo-discovery", "roo-docker", "roo-import", "roo-kv", "roo-proxy", "tests"]
+    {
         paths.extend(files(folder)?);
     }
     let (mut count, mut broken) = (0, Vec::new());
