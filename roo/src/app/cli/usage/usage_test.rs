@@ -112,7 +112,7 @@ fn a_config_file_alone_means_run() {
 #[test]
 fn an_unknown_flag_gets_the_flag_whose_help_names_it() {
     for line in ["roo route add a.example b:80 --gzip", "roo routes add --brotli", "roo route add a.example --zstd=3"] {
-        let error = parse(words(line)).err().expect("an unknown flag").to_string();
+        let error = parse(words(line)).expect_err("an unknown flag").to_string();
         assert!(error.contains("'--compress'") && !error.contains("'-- --"), "{error}");
     }
 }
