@@ -1,4 +1,4 @@
-//! Suggests a flag by its help, for an unknown flag whose spelling is like that of no other.
+//! Suggests a flag for an unknown one by the words of its help.
 
 use std::ffi::OsString;
 
@@ -8,9 +8,9 @@ use clap::{Arg, Command, Error};
 /// A word in the help of more flags than this identifies none of them.
 const SUGGESTIONS_MAX: usize = 3;
 
-/// Replaces clap's tip to pass the flag as a value with the flags whose help has its name: `--gzip` gets `--compress`.
+/// Replaces clap's tips, which go by spelling, with the flags whose help has the unknown name: `--gzip` gets `--compress`.
 pub(super) fn suggest(mut error: Error, root: &Command, args: &[OsString]) -> Error {
-    if error.kind() != ErrorKind::UnknownArgument || error.get(ContextKind::SuggestedArg).is_some() {
+    if error.kind() != ErrorKind::UnknownArgument {
         return error;
     }
     let Some(ContextValue::String(unknown)) = error.get(ContextKind::InvalidArg) else { return error };
@@ -23,6 +23,8 @@ pub(super) fn suggest(mut error: Error, root: &Command, args: &[OsString]) -> Er
     let flags: Vec<String> = flags.filter_map(Arg::get_long).map(|long| format!("--{long}")).collect();
     if (1..=SUGGESTIONS_MAX).contains(&flags.len()) {
         error.remove(ContextKind::Suggested);
+        // The usage line repeats clap's own suggestion.
+        error.remove(ContextKind::Usage);
         error.insert(ContextKind::SuggestedArg, ContextValue::Strings(flags));
     }
     error
