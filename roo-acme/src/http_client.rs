@@ -19,8 +19,8 @@ use rustls::client::danger::ServerCertVerifier;
 use rustls::{ClientConfig, RootCertStore};
 
 use crate::error::{AuthorityError, with_sources};
-pub(crate) use network::Connector;
 pub use network::{Connecting, Network, set_network};
+pub(crate) use network::{Connector, user_agent};
 
 /// The end of the last `Retry-After` in response to a `POST`, by URL. Only the configured acme-dns server gets those.
 static PAUSES: Mutex<BTreeMap<String, Timestamp>> = Mutex::new(BTreeMap::new());
@@ -125,8 +125,7 @@ impl WebClient {
     /// # Errors
     /// What was in the way, in one line.
     pub(crate) async fn send(&self, mut request: Request<Full<Bytes>>) -> Result<(StatusCode, Bytes), String> {
-        let agent = HeaderValue::from_static(concat!("roo/", env!("CARGO_PKG_VERSION")));
-        request.headers_mut().insert(USER_AGENT, agent);
+        request.headers_mut().insert(USER_AGENT, user_agent());
         request.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
         let (url, is_post, now) = (request.uri().to_string(), request.method() == Method::POST, Timestamp::now());
         let pauses = || PAUSES.lock().unwrap_or_else(PoisonError::into_inner);

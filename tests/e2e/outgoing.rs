@@ -37,6 +37,9 @@ const PROXY: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 12);
 /// The first segment of each requested path, and whether the request came from the proxy.
 type Calls = Arc<Mutex<Vec<(String, bool)>>>;
 
+/// The `User-Agent` of each request that the certificate issuer sends to the acme-dns server.
+static AGENTS: Mutex<Vec<String>> = Mutex::new(Vec::new());
+
 /// Serves all outside services on port 443, and returns their certificate.
 async fn serve_outside(calls: Calls) -> Result<String> {
     let made = rcgen::generate_simple_self_signed([OUTSIDE, EXEMPT, Ipv4Addr::LOCALHOST].map(|ip| ip.to_string()))?;
@@ -50,6 +53,11 @@ async fn serve_outside(calls: Calls) -> Result<String> {
             let (calls, handshake) = (calls.clone(), tls.accept(stream));
             let service = service_fn(move |request: Request<Incoming>| {
                 calls.lock().expect("a lock").push((service_of(&request), peer.ip() == PROXY));
+                let agent = request.headers().get("user-agent").and_then(|agent| agent.to_str().ok());
+                AGENTS
+                    .lock()
+                    .expect("a lock")
+                    .extend(agent.filter(|_| service_of(&request) == "acme-dns").map(str::to_owned));
                 let url = format!("https://{OUTSIDE}/issuer");
                 let body = json!({
                     "new": [], "keys": [], "networks": ["198.51.100.0/24"],
@@ -146,6 +154,9 @@ async fn outside_services_are_called_through_the_proxy_and_others_directly() -> 
             Ok(())
         })
         .await?;
+        let version = node.api.get("/roo/v1/status").await?.json()?["version"].clone();
+        let agent = AGENTS.lock().expect("a lock").pop();
+        assert_eq!(agent, version.as_str().map(|version| format!("roo/{version}")));
 
         for (password, error, logged) in [
             ("hunter3", "check its user and password", ["check its user and password", "(called through HTTPS_PROXY)"]),

@@ -7,6 +7,8 @@ use futures_util::future::try_join_all;
 use http::Method;
 use rustls_pki_types::CertificateDer;
 
+use crate::monitor::notify::webhook;
+use crate::support::cli::{ok, roo, text};
 use crate::support::cluster::{Cluster, Node, Start, tail};
 use crate::support::context::Context;
 use crate::support::dns::Dns;
@@ -44,7 +46,7 @@ pub fn ordering_at(start: Start, directory: &str, ca_file: &Path) -> Start {
     start.without_authority().args(["--acme-directory", directory, "--acme-ca-file", &file]).args(LOCAL_ONLY)
 }
 
-/// Turns off the probe and the staging CA, so that no test relies on their defaults to stay on this machine.
+/// Turns off the probe, and the staging attempt of earlier releases, so that no test relies on their defaults to stay on this machine.
 pub const LOCAL_ONLY: [&str; 2] = ["--acme-probe=false", "--acme-rehearsal=off"];
 
 /// A port that is free on 127.0.0.1 to 127.0.0.3.
@@ -339,38 +341,43 @@ async fn visited_names_below_a_wildcard_get_certificates_of_their_own_a_few_a_we
 }
 
 #[tokio::test]
-async fn what_a_ca_allows_is_known_after_a_restart() -> Result<()> {
-    let context = Context::new();
-    let port = common_port()?;
-    let pebble = Pebble::start(&context, port, Ipv4Addr::LOCALHOST).await?;
+async fn a_limit_delays_no_routed_name_and_every_view_explains_the_wait_of_a_rationed_one() -> Result<()> {
+    let (context, port) = (Context::new(), common_port()?);
+    let (pebble, (hook, inbox)) = (Pebble::start(&context, port, Ipv4Addr::LOCALHOST).await?, webhook().await?);
     let start = ordering_at(Start::new(&context, "node").http(port), &pebble.directory(), &pebble.ca_file);
-    // One of three is never used.
-    let start = start.args(["--acme-challenge", "http-01", "--acme-limits", "orders=3/1h"]);
+    let flags = format!(
+        "--acme-challenge http-01 --acme-limits orders=2/7d,exact=1/7d --acme-resolver {} --notify {} --notify-after 1s",
+        pebble.dns.address,
+        hook.url()
+    );
+    let start = start.args(flags.split(' '));
     let mut node = start.spawn().await?;
     node.ready().await?;
-    let upstream = Upstream::saying("allowed").await?;
+    let prints = async |node: &Node, args: &[&str], parts: &[&str]| {
+        until(&format!("{args:?} prints {parts:?}"), async || {
+            let printed = text(&roo(Some(node), args).await?);
+            ensure!(parts.iter().all(|part| printed.contains(part)), "{printed}");
+            Ok(())
+        })
+        .await
+    };
+    let account = pebble.directory().replace("/dir", "/my-account/");
     for name in ["one.example", "two.example"] {
-        node.route(&format!("{name}:https"), &upstream.url()).await?;
-        until("it has a certificate", async || {
-            let shown = node.api.get(&format!("/roo/v1/certs/{name}")).await?.json()?;
-            ensure!(shown["state"] == "ready", "{shown}");
-            Ok(())
-        })
-        .await?;
+        node.route(&format!("{name}:https"), "http://127.0.0.1:1").await?;
+        prints(&node, &["cert", "show", name], &["ready", "http-01 worked", &account]).await?;
     }
-    node.route("three.example:https", &upstream.url()).await?;
-    for _ in 0..2 {
-        until("the third waits", async || {
-            let shown = node.api.get("/roo/v1/certs/three.example").await?.json()?;
-            let why = shown["waits"]["why"].as_str().unwrap_or_default();
-            ensure!(shown["state"] == "waiting" && why.contains("orders"), "{shown}");
-            Ok(())
-        })
-        .await?;
-        node.process.kill().await?;
-        node = start.spawn().await?;
-        node.ready().await?;
+    ok(&node, &["domain", "add", "customer.example", "--route", "one.example"]).await?;
+    inbox.ends_with("customer.example", "firing").await?;
+    node.process.kill().await?;
+    node = start.spawn().await?;
+    node.ready().await?;
+    let reason = ["customer.example", "until 2", "the limit `orders`"];
+    for view in [&["cert", "ls"][..], &["cert", "show", "customer.example"], &["doctor", "--skip", "dns"]] {
+        prints(&node, view, &reason).await?;
     }
+    prints(&node, &["status"], &["1 name with a certificate problem"]).await?;
     ensure!(pebble.issued() == 2, "{}", tail(&pebble.log()));
+    ok(&node, &["cert", "renew", "customer.example"]).await?;
+    ensure!(node.api.get("/roo/v1/status").await?.json()?["certificate_problems"] == 0);
     Ok(())
 }

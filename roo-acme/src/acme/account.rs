@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use instant_acme::{Account, CertificateIdentifier, Error, Identifier, NewOrder, RevocationReason, RevocationRequest};
+use instant_acme::{Account, CertificateIdentifier, Error, Identifier, NewOrder};
 use jiff::Timestamp;
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, PrivatePkcs8KeyDer};
@@ -10,10 +10,11 @@ use serde::{Deserialize, Serialize};
 
 use super::error::Fault;
 use super::http::Https;
+use super::key::Key;
 use super::nonce::with_nonces;
 use super::order::{Listed, Order};
 use super::retry::with_retries;
-use super::signed_request::{Caller, Key};
+use super::signed_request::Caller;
 use crate::cert::renewal::Window;
 use crate::cert::{Certificate, Reason};
 use crate::config::authority::AcmeConfig;
@@ -54,11 +55,25 @@ impl Session {
         if is_retry && let Some(url) = caller.find_its_own().await? {
             return Ok(StoredAccount { url, key_pem, next_key_pem: None, contact: None });
         }
-        let (contact, eab) = (contact_of(config), config.external_account.as_ref());
+        let (mut contact, eab) = (contact_of(config), config.external_account.as_ref());
         if eab.is_some() && contact.is_none() {
             return Err(Fault::NeedsContact);
         }
-        let url = caller.register(contact.as_deref(), eab).await.map_err(|fault| match fault {
+        let is_of_contact =
+            |fault: &Fault| fault.is_of_type("invalidContact") || fault.is_of_type("unsupportedContact");
+        let mut registered = caller.register(contact.as_deref(), eab).await;
+        if let Err(fault) = &registered
+            && is_of_contact(fault)
+            && eab.is_none()
+            && contact.take().is_some()
+        {
+            tracing::warn!(directory = config.directory, %fault, "registering without a contact; correct or remove --acme-email");
+            registered = caller.register(None, None).await;
+        }
+        let url = registered.map_err(|fault| match fault {
+            Fault::Refused { ref reason } if is_of_contact(&fault) => {
+                Fault::Refused { reason: format!("{reason} (set --acme-email to an address that the CA accepts)") }
+            }
             _ if eab.is_none() && fault.is_of_type("externalAccountRequired") => {
                 AuthorityError::ExternalAccount { url: config.directory.clone() }.into()
             }
@@ -171,9 +186,12 @@ impl Session {
         Err(Fault::Profile { wanted: wanted.to_owned(), offered })
     }
 
-    /// When the CA would like `certificate` to be renewed and how long not to ask again (RFC 9773 section 4);
-    /// `None` if the certificate has no id there, [`Fault::Silent`] if the CA gives no such advice.
-    pub(crate) async fn renewal(&self, certificate: &Certificate) -> Result<Option<(Window, Duration)>, Fault> {
+    /// When the CA would like `certificate` to be renewed, how long not to ask again, and the URL of its explanation
+    /// (RFC 9773 section 4); `None` if the certificate has no id there, [`Fault::Silent`] if the CA gives no such advice.
+    pub(crate) async fn renewal(
+        &self,
+        certificate: &Certificate,
+    ) -> Result<Option<(Window, Duration, Option<String>)>, Fault> {
         let leaf = leaf_of(certificate);
         let Some(id) = leaf.as_ref().and_then(|leaf| CertificateIdentifier::try_from(leaf).ok()) else {
             return Ok(None);
@@ -189,22 +207,30 @@ impl Session {
                     });
                 }
                 let (start, end) = (at(start.unix_timestamp()), at(end.unix_timestamp()));
-                Ok(Some((Window { start, end }, retry_after)))
+                Ok(Some((Window { start, end }, retry_after, info.explanation_url)))
             }
             Err(Error::Unsupported(_)) => Err(Fault::Silent),
             Err(error) => Err(error.into()),
         }
     }
 
-    /// Has the CA revoke the certificate (RFC 8555 section 7.6). One that was revoked before is no error.
-    pub(crate) async fn revoke(&self, certificate: &CertificateDer<'_>, reason: Reason) -> Result<(), Fault> {
-        let request = RevocationRequest { certificate, reason: Some(code_of(reason)) };
-        match with_nonces!(self.account.revoke(&request)) {
-            Err(Error::Api(problem)) if problem.r#type.as_deref().is_some_and(|t| t.ends_with(":alreadyRevoked")) => {
-                Ok(())
-            }
-            outcome => Ok(outcome?),
-        }
+    /// Has the CA revoke a certificate of this account.
+    pub(crate) async fn revoke(&self, leaf: &[u8], reason: Reason) -> Result<(), Fault> {
+        self.caller.revoke(leaf, code_of(reason)).await
+    }
+
+    /// Has the CA revoke the certificate whose key is `key_pem`. It needs no account.
+    pub(crate) async fn revoke_with_key(
+        config: &AcmeConfig,
+        settings: &Settings,
+        key_pem: &str,
+        leaf: &[u8],
+        reason: Reason,
+    ) -> Result<(), Fault> {
+        let key = key_of(key_pem).and_then(|der| Key::new(&der));
+        let key =
+            key.map_err(|_| Fault::Refused { reason: "the certificate's key type cannot sign a request".to_owned() })?;
+        Caller::new(Https::new(config, settings)?, &config.directory, "", key).revoke(leaf, code_of(reason)).await
     }
 
     /// The URLs of our orders; `None` if the CA keeps no list of them. Several exchanges.
@@ -243,13 +269,14 @@ fn key_of(pem: &str) -> Result<PrivatePkcs8KeyDer<'static>, Fault> {
     Ok(PrivatePkcs8KeyDer::from_pem_slice(pem.as_bytes()).map_err(|_| BAD_KEY)?)
 }
 
-fn code_of(reason: Reason) -> RevocationReason {
+/// RFC 5280 section 5.3.1.
+fn code_of(reason: Reason) -> u8 {
     match reason {
-        Reason::Unspecified => RevocationReason::Unspecified,
-        Reason::KeyCompromise => RevocationReason::KeyCompromise,
-        Reason::AffiliationChanged => RevocationReason::AffiliationChanged,
-        Reason::Superseded => RevocationReason::Superseded,
-        Reason::CessationOfOperation => RevocationReason::CessationOfOperation,
+        Reason::Unspecified => 0,
+        Reason::KeyCompromise => 1,
+        Reason::AffiliationChanged => 3,
+        Reason::Superseded => 4,
+        Reason::CessationOfOperation => 5,
     }
 }
 

@@ -58,7 +58,7 @@ pub(crate) enum Fault {
 
 impl Fault {
     /// Whether the CA refused with a problem of this type (RFC 8555 section 6.7).
-    pub(super) fn is_of_type(&self, kind: &str) -> bool {
+    pub(crate) fn is_of_type(&self, kind: &str) -> bool {
         matches!(self, Self::Refused { reason } | Self::Unwilling { reason } if reason.split([':', ';']).next() == Some(kind))
     }
 

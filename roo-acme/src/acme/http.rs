@@ -22,7 +22,7 @@ use crate::config::clock::Clock;
 use crate::config::settings::Settings;
 use crate::config::transport::Transport;
 use crate::error::AuthorityError;
-use crate::http_client::{Connector, Plain, client, default_trust, retry_at};
+use crate::http_client::{Connector, Plain, client, default_trust, retry_at, user_agent};
 
 /// The client handed to the ACME library.
 #[derive(Clone)]
@@ -53,8 +53,7 @@ impl Https {
 
     /// Sends `request`; what could be misread is an error.
     pub(super) async fn exchange(self, mut request: Request<BodyWrapper<Bytes>>) -> Result<Response<Bytes>, HttpError> {
-        let agent = HeaderValue::from_static(concat!("roo/", env!("CARGO_PKG_VERSION")));
-        request.headers_mut().insert(USER_AGENT, agent);
+        request.headers_mut().insert(USER_AGENT, user_agent());
         let is_question = request.method() == Method::GET;
         let exchange = async {
             let (mut parts, body) = self.way.exchange(request).await?.into_parts();

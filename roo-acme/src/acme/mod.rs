@@ -5,6 +5,7 @@
 mod account;
 mod error;
 mod http;
+mod key;
 mod nonce;
 mod order;
 mod order_fields;

@@ -102,7 +102,7 @@ impl Order {
     }
 
     /// The first of `kinds` that all open authorizations offer.
-    async fn offered(&mut self, kinds: &[Challenge]) -> Result<Challenge, Fault> {
+    pub(crate) async fn offered(&mut self, kinds: &[Challenge]) -> Result<Challenge, Fault> {
         self.learn_authorizations().await?;
         let mut fitting = kinds.to_vec();
         let mut offered = Vec::new();
@@ -233,6 +233,17 @@ impl Order {
         }
         let unknown = || Fault::Refused { reason: format!("the order became invalid, and {NO_REASON}") };
         self.challenge_error(None).await.or(last).unwrap_or_else(unknown)
+    }
+
+    /// Whether a challenge of this invalid order has failed. It may also have expired, or the CA may have failed to sign.
+    pub(crate) async fn has_failed_challenge(&mut self) -> bool {
+        let mut authorizations = self.inner.authorizations();
+        let Some(Ok(mut authorization)) = authorizations.next().await else { return true };
+        with_nonces!(async { authorization.refresh().await.map(drop) }).is_err()
+            || authorization.challenges.iter().any(|challenge| match challenge.status {
+                ChallengeStatus::Valid => false,
+                status => status == ChallengeStatus::Invalid || challenge.error.is_some(),
+            })
     }
 
     /// The error of a challenge that has not succeeded, of this `kind` or of any.

@@ -1,18 +1,15 @@
-//! Signed requests that the ACME library has no word for: looking at what the account has ordered, and registering or
-//! changing to a key that was stored before.
+//! Signed requests that the ACME library has no word for: looking at what the account has ordered, registering or
+//! changing to a key that was stored before, and revoking with a certificate's key.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use aws_lc_rs::hmac;
-use aws_lc_rs::rand::SystemRandom;
-use aws_lc_rs::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, KeyPair};
 use base64::Engine as _;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use bytes::Bytes;
 use http::header::{CONTENT_TYPE, LINK, LOCATION};
 use http::{HeaderMap, Method, Request, Response};
 use instant_acme::{BodyWrapper, Error, Problem};
-use rustls_pki_types::PrivatePkcs8KeyDer;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -20,6 +17,7 @@ use tokio::sync::OnceCell;
 
 use super::error::Fault;
 use super::http::Https;
+use super::key::Key;
 use super::nonce::{NONCES_MAX, is_of_nonce};
 use crate::config::ca_list::ExternalAccount;
 
@@ -31,13 +29,10 @@ pub(super) struct Caller {
     found: OnceCell<Directory>,
     /// What the last answer has given for the next request.
     nonce: Mutex<Option<String>>,
-    /// The account's URL; empty before it is registered.
+    /// The account's URL; empty before it is registered, and for a certificate's key.
     account: String,
     key: Key,
 }
-
-/// A key that signs requests: ECDSA on P-256 (ES256, RFC 7518 section 3.4).
-pub(super) struct Key(EcdsaKeyPair);
 
 /// Where things are (RFC 8555 section 7.1.1).
 #[derive(Deserialize)]
@@ -46,6 +41,7 @@ struct Directory {
     new_nonce: String,
     new_account: String,
     key_change: Option<String>,
+    revoke_cert: Option<String>,
 }
 
 impl Caller {
@@ -66,9 +62,7 @@ impl Caller {
         if let Some(eab) = eab {
             request["externalAccountBinding"] = binding(eab, &self.key, new_account);
         }
-        location_in(
-            self.post_by(&self.key, &json!({ "jwk": self.key.jwk() }), new_account, Some(&request)).await?.headers(),
-        )
+        location_in(self.post(new_account, Some(&request)).await?.headers())
     }
 
     /// The URL of the account with the present key, if the CA has one.
@@ -142,13 +136,27 @@ impl Caller {
         let Some(url) = &self.directory().await?.key_change else {
             return Err(Fault::Refused { reason: "it does not support account key rollover".to_owned() });
         };
-        let protected = json!({ "alg": "ES256", "jwk": next.jwk(), "url": url });
+        let protected = json!({ "alg": next.algorithm(), "jwk": next.jwk(), "url": url });
         let change = json!({ "account": self.account, "oldKey": self.key.jwk() });
         self.post(url, Some(&next.signed(&protected, Some(&change))?)).await.map(drop)
     }
 
+    /// Has the CA revoke a certificate (RFC 8555 section 7.6). One that was revoked before is no error.
+    pub(super) async fn revoke(&self, leaf: &[u8], reason: u8) -> Result<(), Fault> {
+        let Some(url) = &self.directory().await?.revoke_cert else {
+            return Err(Fault::Refused { reason: "it does not support revocation".to_owned() });
+        };
+        let request = json!({ "certificate": BASE64_URL_SAFE_NO_PAD.encode(leaf), "reason": reason });
+        match self.post(url, Some(&request)).await {
+            Err(fault) if !fault.is_of_type("alreadyRevoked") => Err(fault),
+            _ => Ok(()),
+        }
+    }
+
     async fn post(&self, url: &str, payload: Option<&Value>) -> Result<Response<Bytes>, Fault> {
-        self.post_by(&self.key, &json!({ "kid": self.account }), url, payload).await
+        let who =
+            if self.account.is_empty() { json!({ "jwk": self.key.jwk() }) } else { json!({ "kid": self.account }) };
+        self.post_by(&self.key, &who, url, payload).await
     }
 
     /// Posts `payload`, or asks by an empty one, signed by `who`. A nonce that is not taken is followed by another, which
@@ -166,7 +174,7 @@ impl Caller {
             None => nonce_in(self.ask(Method::HEAD, &self.directory().await?.new_nonce).await?.headers())?,
         };
         for _ in 0..NONCES_MAX {
-            let mut protected = json!({ "alg": "ES256", "nonce": nonce, "url": url });
+            let mut protected = json!({ "alg": key.algorithm(), "nonce": nonce, "url": url });
             if let (Some(protected), Some(who)) = (protected.as_object_mut(), who.as_object()) {
                 protected.extend(who.clone());
             }
@@ -199,30 +207,6 @@ impl Caller {
     async fn ask(&self, method: Method, url: &str) -> Result<Response<Bytes>, Fault> {
         let request = Request::builder().method(method).uri(url).body(BodyWrapper::default()).map_err(Error::from)?;
         Ok(self.http.clone().exchange(request).await?)
-    }
-}
-
-impl Key {
-    /// From PKCS#8.
-    pub(super) fn new(der: &PrivatePkcs8KeyDer<'_>) -> Result<Self, Fault> {
-        let key = EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, der.secret_pkcs8_der());
-        Ok(Self(key.map_err(|_| Error::KeyRejected)?))
-    }
-
-    /// The public half (RFC 7518 section 6.2.1): the point is uncompressed, both halves behind one byte.
-    fn jwk(&self) -> Value {
-        let (x, y) = self.0.public_key().as_ref()[1..].split_at(32);
-        let text = |half: &[u8]| BASE64_URL_SAFE_NO_PAD.encode(half);
-        json!({ "kty": "EC", "crv": "P-256", "x": text(x), "y": text(y) })
-    }
-
-    /// `payload`, or nothing, with its signature (RFC 7515 section 7.2.2).
-    fn signed(&self, protected: &Value, payload: Option<&Value>) -> Result<Value, Fault> {
-        let protected = BASE64_URL_SAFE_NO_PAD.encode(protected.to_string());
-        let payload = payload.map(|payload| BASE64_URL_SAFE_NO_PAD.encode(payload.to_string())).unwrap_or_default();
-        let signature = self.0.sign(&SystemRandom::new(), format!("{protected}.{payload}").as_bytes());
-        let signature = BASE64_URL_SAFE_NO_PAD.encode(signature.map_err(|_| Error::Crypto)?);
-        Ok(json!({ "protected": protected, "payload": payload, "signature": signature }))
     }
 }
 
@@ -268,8 +252,6 @@ const LISTED_MAX: usize = 10_000;
 mod tests {
     #![allow(clippy::unwrap_used)]
 
-    use aws_lc_rs::signature::{ECDSA_P256_SHA256_FIXED, UnparsedPublicKey};
-
     use super::*;
 
     #[test]
@@ -285,17 +267,5 @@ mod tests {
         for none in [&[][..], &[index], &["nonsense"], &["<open;rel=\"next\""]] {
             assert_eq!(next(none), None, "{none:?}");
         }
-    }
-
-    #[test]
-    fn a_request_bears_the_signature_of_its_header_and_payload() {
-        let pair = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
-        let key = Key::new(&PrivatePkcs8KeyDer::from(pair.serialize_der())).unwrap();
-        let signed = key.signed(&json!({ "alg": "ES256" }), Some(&json!({ "a": 1 }))).unwrap();
-        let text = |part: &str| signed[part].as_str().unwrap().to_owned();
-        let public = UnparsedPublicKey::new(&ECDSA_P256_SHA256_FIXED, key.0.public_key().as_ref().to_owned());
-        let signature = BASE64_URL_SAFE_NO_PAD.decode(text("signature")).unwrap();
-        public.verify(format!("{}.{}", text("protected"), text("payload")).as_bytes(), &signature).unwrap();
-        assert_eq!(key.signed(&json!({}), None).unwrap()["payload"], "");
     }
 }

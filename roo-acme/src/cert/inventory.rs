@@ -2,7 +2,7 @@
 
 use std::ops::Deref;
 
-use rpds::RedBlackTreeMapSync;
+use rpds::{RedBlackTreeMapSync, RedBlackTreeSetSync};
 
 use crate::cert::Facts;
 use crate::cert::keys::Keys;
@@ -25,6 +25,8 @@ pub struct ByName<T> {
     recent: RedBlackTreeMapSync<u64, String>,
     /// Only in [`Names`]. They are published together with the names, so that no name is ordered before its issuer is known.
     issuers: RedBlackTreeMapSync<String, IssuerKind>,
+    /// Only in [`Names`].
+    rationed: RedBlackTreeSetSync<String>,
 }
 
 /// The issuer that was chosen for one name.
@@ -53,6 +55,21 @@ impl Names {
     /// The issuer that was chosen for a name.
     pub fn issuer(&self, name: &str) -> Option<IssuerKind> {
         self.issuers.get(name).copied()
+    }
+
+    /// Marks a name that has no route of its own: an on-demand name or a customer's. Only the first orders of such names
+    /// wait for [`crate::Limits`].
+    pub fn set_rationed(&mut self, name: &str, is_rationed: bool) {
+        if self.is_rationed(name) != is_rationed {
+            self.changed(name.to_owned());
+            self.rationed =
+                if is_rationed { self.rationed.insert(name.to_owned()) } else { self.rationed.remove(name) };
+        }
+    }
+
+    /// See [`Names::set_rationed`].
+    pub fn is_rationed(&self, name: &str) -> bool {
+        self.rationed.contains(name)
     }
 }
 
@@ -91,8 +108,8 @@ impl<T> ByName<T> {
 
 impl<T> Default for ByName<T> {
     fn default() -> Self {
-        let (entries, recent, issuers) = Default::default();
-        Self { entries, version: 0, recent, issuers }
+        let (entries, recent, issuers, rationed) = Default::default();
+        Self { entries, version: 0, recent, issuers, rationed }
     }
 }
 

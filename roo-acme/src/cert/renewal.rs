@@ -72,7 +72,8 @@ impl Window {
 }
 
 /// When to renew: at a point of the CA's window that is chosen by chance, the same on every node; without advice at
-/// two thirds of the life, up to a twentieth of it earlier, so that names issued together are not renewed together.
+/// two thirds of the life, or half of one under ten days, and up to a twentieth of it earlier, so that names issued
+/// together are not renewed together.
 /// Advice to wait longer than nine tenths of the life is not followed. One that was brought in is left alone until a
 /// week, or a sixth of a short life, before its end.
 pub fn renew_at(name: &str, facts: &Facts, renewal: Option<&Renewal>) -> Timestamp {
@@ -84,9 +85,10 @@ pub fn renew_at(name: &str, facts: &Facts, renewal: Option<&Renewal>) -> Timesta
     let advised = renewal.filter(|renewal| renewal.serial == facts.serial).and_then(|renewal| renewal.window);
     let (start, life) = (facts.not_before.as_second(), life_seconds(facts));
     let after = |seconds: i64| Timestamp::from_second(start + seconds).unwrap_or(facts.not_before);
+    let due = if life < SHORT_LIFE { life / 2 } else { life / 3 * 2 };
     match advised {
         Some(window) => window.point(spread_of(&[name, &facts.serial])).min(after(life / 10 * 9)),
-        None => after(life / 3 * 2 - life / 20 * i64::from(spread_of(&[name])) / i64::from(u16::MAX)),
+        None => after(due - life / 20 * i64::from(spread_of(&[name])) / i64::from(u16::MAX)),
     }
 }
 
@@ -131,6 +133,8 @@ fn spread_of(texts: &[&str]) -> u16 {
 
 /// Seconds before the end of a certificate that was brought in when another is ordered in its place.
 const IMPORTED_LEFT: i64 = 7 * 24 * 3600;
+/// Seconds; as in Let's Encrypt's integration guide.
+const SHORT_LIFE: i64 = 10 * 24 * 3600;
 /// A certificate is young until then.
 const HASTY: Duration = Duration::from_hours(24);
 /// Names are first asked about within this time.
@@ -200,6 +204,14 @@ mod tests {
         let at = |n: i64| renew_at(&format!("{n}.example"), &facts, None).as_second();
         let points: std::collections::BTreeSet<i64> = (0..200).map(at).collect();
         assert!(points.len() > 190, "{} different times of 200", points.len());
+    }
+
+    #[test]
+    fn without_advice_a_life_under_ten_days_is_renewed_at_its_half() {
+        for (life, due) in [(6 * DAY, 3 * DAY), (10 * DAY - 2, 5 * DAY - 1), (12 * DAY, 8 * DAY)] {
+            let at = renew_at("a.example", &facts(0, life), None).as_second();
+            assert!((due - life / 20..=due).contains(&at), "{at} of {life}");
+        }
     }
 
     #[test]

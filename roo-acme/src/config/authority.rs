@@ -45,7 +45,7 @@ pub struct AcmeConfig {
     pub limits: Limits,
     /// The profile to order by (draft-ietf-acme-profiles); `None` = the CA's default.
     pub profile: Option<String>,
-    /// Where a name that it has refused often is tried first.
+    /// Has no effect: no order is tried at a staging CA first.
     pub rehearsal: Option<Box<AcmeConfig>>,
 }
 
@@ -70,12 +70,12 @@ impl AcmeConfig {
         }
     }
 
-    /// The stage at which orders from it are rehearsed, if one is known: Let's Encrypt's.
+    /// Its staging CA, if one is known: Let's Encrypt's.
     pub fn known_rehearsal(&self) -> Option<Self> {
         (self.directory == LETS_ENCRYPT_PRODUCTION).then(|| self.rehearsing(LETS_ENCRYPT_STAGING))
     }
 
-    /// The same at another directory, to rehearse there what is then ordered here.
+    /// The same contact, trust and challenge types at another directory.
     #[must_use]
     pub fn rehearsing(&self, directory: &str) -> Self {
         Self {
@@ -181,7 +181,7 @@ impl Authority {
         matches!(self.for_name(name), Self::Acme(_))
     }
 
-    /// How far its certificates are trusted, compared with others': 0 internal, 1 rehearsal, 2 anything else.
+    /// How far its certificates are trusted, compared with others': 0 internal, 1 staging, 2 anything else.
     pub(crate) fn standing(&self) -> u8 {
         self.id().map_or(0, Self::standing_of)
     }
@@ -322,7 +322,7 @@ mod tests {
     }
 
     #[test]
-    fn orders_of_lets_encrypt_are_rehearsed_at_its_staging() {
+    fn only_lets_encrypt_has_a_known_staging_ca() {
         let production = at(LETS_ENCRYPT_PRODUCTION);
         assert_eq!(production.known_rehearsal().map(|stage| stage.directory), Some(LETS_ENCRYPT_STAGING.to_owned()));
         assert!(at("https://ca.example/directory").known_rehearsal().is_none());

@@ -15,7 +15,7 @@ use crate::config::eligibility::Choices;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Cas {
     all: Vec<AcmeConfig>,
-    pub(super) choices: Choices,
+    pub(crate) choices: Choices,
 }
 
 impl Cas {

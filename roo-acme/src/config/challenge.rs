@@ -36,7 +36,7 @@ impl Challenge {
         }
     }
 
-    const ALL: [Self; 3] = [Self::Http01, Self::TlsAlpn01, Self::Dns01];
+    pub(crate) const ALL: [Self; 3] = [Self::Http01, Self::TlsAlpn01, Self::Dns01];
 }
 
 impl fmt::Display for Challenge {
@@ -63,7 +63,8 @@ pub struct UnknownChallenge {
 
 /// The kinds of challenge in use, the preferred one first.
 ///
-/// By default http-01, then tls-alpn-01, then dns-01 if it is set up. Wildcards are always proven by dns-01.
+/// By default http-01, then tls-alpn-01, then dns-01 if it is set up; a name that the probe does not reach starts with dns-01.
+/// An order starts with the type that last worked for the name. Wildcards are always validated by dns-01.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Challenges {
     /// In order of preference, each once; empty for the default.
@@ -132,6 +133,11 @@ impl Challenges {
     /// How dns-01 is done.
     pub(crate) fn dns(&self) -> Option<&DnsConfig> {
         self.dns.as_deref()
+    }
+
+    /// Whether dns-01 is set up, and no configured order of types says when to use it.
+    pub(crate) fn may_start_with_dns(&self) -> bool {
+        self.dns.is_some() && self.preference.is_empty()
     }
 
     /// The kinds by which `name` can be proven, the one to be tried first at the front: the one after that which

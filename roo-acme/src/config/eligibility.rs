@@ -37,6 +37,10 @@ impl Choices {
         self.0.as_ref()?.0.borrow().issuer(name)
     }
 
+    pub(crate) fn is_rationed(&self, name: &str) -> bool {
+        self.0.as_ref().is_some_and(|(wanted, _)| wanted.borrow().is_rationed(name))
+    }
+
     pub(crate) fn eligible(&self, name: &str) -> Eligible {
         match self.issuer(name) {
             Some(IssuerKind::Acme) => Eligible::All,

@@ -19,16 +19,16 @@ pub struct Limit {
     pub window: Duration,
 }
 
-/// The limits of a CA; `None` = no limit is known.
+/// The limits of a CA; `None` = no limit is known. They delay only [rationed names](crate::Names::set_rationed).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Limits {
     /// New orders of the account.
     pub orders: Option<Limit>,
     /// New certificates of a registered domain.
     pub domain: Option<Limit>,
-    /// Certificates of exactly the same names.
+    /// Certificates of exactly the same names. Has no effect.
     pub exact: Option<Limit>,
-    /// Failed validations of a name.
+    /// Failed validations of a name. Has no effect.
     pub failures: Option<Limit>,
 }
 
@@ -58,11 +58,8 @@ impl Limits {
     /// # Errors
     /// A sentence.
     pub fn set(&mut self, text: &str, duration: impl Fn(&str) -> Result<Duration, String>) -> Result<(), String> {
-        let expected = || {
-            format!(
-                "invalid limit `{text}`: expected a value such as orders=300/3h, domain=50/7d, exact=5/7d or failures=5/1h, or none"
-            )
-        };
+        let expected =
+            || format!("invalid limit `{text}`: expected a value such as orders=300/3h or domain=50/7d, or none");
         if text == "none" {
             *self = Self::default();
             return Ok(());
@@ -92,7 +89,7 @@ impl Limit {
     }
 
     /// After how long one more is there.
-    fn interval(&self) -> Duration {
+    pub(crate) fn interval(&self) -> Duration {
         self.window / self.count.max(1)
     }
 
@@ -112,9 +109,9 @@ impl Limit {
         later(self.free_at(full_at), self.interval() * (self.usable() / 3))
     }
 
-    /// When the bucket is full again after one is spent at `now`.
+    /// When the bucket is full again after one is spent at `now`. It is never emptier than empty.
     pub(crate) fn spent(&self, full_at: Timestamp, now: Timestamp) -> Timestamp {
-        later(full_at.max(now), self.interval())
+        later(full_at.max(now), self.interval()).min(self.latest(now))
     }
 
     /// When it is full again at the latest, whatever was spent until `now`.
@@ -231,9 +228,8 @@ mod tests {
                 }
                 ours = limit.spent(ours, at(now));
                 seen = now + delay;
-                let window = limit.window;
-                prop_assert!(limit.spent(theirs, at(seen)) <= later(at(seen), window), "at {now}");
-                theirs = limit.spent(theirs, at(seen));
+                theirs = later(theirs.max(at(seen)), limit.interval());
+                prop_assert!(theirs <= later(at(seen), limit.window), "at {now}");
             }
         }
     }

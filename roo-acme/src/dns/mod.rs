@@ -114,6 +114,15 @@ impl DnsConfig {
         Ok(if is_wildcard { challenge } else { end })
     }
 
+    /// Whether the writer may serve `name`. One that hosts zones tells only when it is asked to write.
+    pub(crate) async fn may_serve(&self, name: &str) -> bool {
+        match &self.writer {
+            DnsWriter::Update(_) | DnsWriter::Hook(_) => true,
+            DnsWriter::Provider(provider) if provider.hosts_zones() || provider.is_own_name(name) => true,
+            _ => self.place(name).await.is_ok_and(|place| place != challenge_name(name)),
+        }
+    }
+
     /// Writes `record`, which proves `name`. What is there already stays: names may be proven side by side.
     pub(crate) async fn present(
         &self,

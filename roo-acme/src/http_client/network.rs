@@ -7,7 +7,7 @@ use std::sync::OnceLock;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use http::Uri;
+use http::{HeaderValue, Uri};
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioIo;
 use tokio::net::TcpStream;
@@ -16,6 +16,7 @@ use tower::Service;
 use super::{Trust, Verifier};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+const USER_AGENT: HeaderValue = HeaderValue::from_static(concat!("roo/", env!("CARGO_PKG_VERSION")));
 
 static NETWORK: OnceLock<Box<dyn Network>> = OnceLock::new();
 
@@ -26,6 +27,11 @@ pub trait Network: Send + Sync + 'static {
 
     /// Verifies servers that have no CA file of their own. `None` trusts the system's roots.
     fn verifier(&self) -> Option<Verifier>;
+
+    /// The `User-Agent` of requests (RFC 8555 section 6.1). By default it has this crate's version.
+    fn user_agent(&self) -> HeaderValue {
+        USER_AGENT
+    }
 }
 
 /// What [`Network::tunnel`] returns.
@@ -34,6 +40,10 @@ pub type Connecting = Pin<Box<dyn Future<Output = io::Result<TcpStream>> + Send>
 /// Sets the network of the process. Only the first call counts.
 pub fn set_network(network: impl Network) {
     NETWORK.get_or_init(|| Box::new(network));
+}
+
+pub(crate) fn user_agent() -> HeaderValue {
+    NETWORK.get().map_or(USER_AGENT, |network| network.user_agent())
 }
 
 pub(super) fn trust() -> Option<Trust> {

@@ -16,9 +16,9 @@ use crate::issuer::key_policy::KeyPolicy;
 use crate::issuer::ledger_cache::LedgerCache;
 use crate::issuer::order::OrderRunner;
 use crate::issuer::order::authorize::Authorizer;
+use crate::issuer::order::challenge_choice::ChallengeChoice;
 use crate::issuer::order::dns_records::Dns01Solver;
 use crate::issuer::order::intent::OrderPlacer;
-use crate::issuer::order::staging::Staging;
 use crate::issuer::order::stored::OrderStore;
 use crate::issuer::prober::Prober;
 use crate::issuer::renewal_info::RenewalInfo;
@@ -78,10 +78,12 @@ impl<V: Vault> Components<V> {
             authority: authority.clone(),
             clock: settings.clock.clone(),
         });
+        let prober = Arc::new(Prober::new(store.clone(), authority.clone(), settings.clock.clone()));
+        let choice = ChallengeChoice { store: store.clone(), ledgers: ledgers.clone(), prober: prober.clone() };
         let runner = Arc::new(OrderRunner {
             store: store.clone(),
             orders: orders.clone(),
-            ledgers: ledgers.clone(),
+            choice,
             accounts: accounts.clone(),
             placer: placer.clone(),
             dns01: dns01.clone(),
@@ -91,17 +93,15 @@ impl<V: Vault> Components<V> {
             clock: settings.clock.clone(),
             order_timeout: settings.order_timeout,
         });
-        let staging = Staging { orders: orders.clone(), runner: runner.clone(), order_timeout: settings.order_timeout };
         let revoker = Revoker {
             store: store.clone(),
             accounts: accounts.clone(),
             authority: authority.clone(),
-            clock: settings.clock.clone(),
+            settings: settings.clone(),
         };
         let retirer = Arc::new(Retirer {
             store: store.clone(),
             orders: orders.clone(),
-            ledgers: ledgers.clone(),
             dns01: dns01.clone(),
             authority: authority.clone(),
             clock: settings.clock.clone(),
@@ -113,14 +113,12 @@ impl<V: Vault> Components<V> {
             authority: authority.clone(),
             clock: settings.clock.clone(),
         };
-        let prober = Arc::new(Prober::new(store.clone(), authority.clone(), settings.clock.clone()));
         let reconciler = Reconciler {
             store: store.clone(),
             ledgers: ledgers.clone(),
             failures: failures.clone(),
             runner: runner.clone(),
             customers,
-            staging,
             revoker,
             retirer: retirer.clone(),
             renewal_info,

@@ -26,22 +26,13 @@ pub(crate) enum IssueError {
     Acme(#[from] Fault),
     /// The CA could not see the proof by this kind of challenge.
     #[error("{challenge}: {fault}")]
-    Unproven {
-        challenge: Challenge,
-        /// Whether the name may be proven in another way.
-        another: bool,
-        fault: Fault,
-    },
-    /// The stage where the order was rehearsed refused it; the CA itself was not asked.
-    #[error("the staging attempt at {directory} failed, so no production order was made: {error}")]
-    Rehearsal { directory: String, error: Box<IssueError> },
+    Unproven { challenge: Challenge, fault: Fault },
+    /// The CA has given the order up, although no challenge has failed.
+    #[error("the order became invalid: {0}")]
+    Invalid(Fault),
     /// The DNS did not show the proof; the CA was not asked to look.
-    #[error("dns-01: {fault}")]
-    Dns {
-        /// Whether the name may be proven in another way.
-        another: bool,
-        fault: DnsError,
-    },
+    #[error("dns-01: {0}")]
+    Dns(DnsError),
     /// No failure: the order is stored, and waits for the DNS without an order slot.
     #[error("waiting for {}", .0.why)]
     Suspended(Held),
@@ -113,29 +104,17 @@ impl IssueError {
                 | Fault::NeedsContact
                 | Fault::Setup(_) => false,
             },
-            Self::Unproven { .. } | Self::Key(_) | Self::Certificate(_) => true,
+            Self::Unproven { .. } | Self::Invalid(_) | Self::Key(_) | Self::Certificate(_) => true,
             _ => false,
-        }
-    }
-
-    /// What the order waits for, if it has not failed.
-    pub(crate) fn suspension(&self) -> Option<&Held> {
-        match self {
-            Self::Suspended(held) => Some(held),
-            Self::Rehearsal { error, .. } => error.suspension(),
-            _ => None,
         }
     }
 
     pub(crate) fn failure_cause(&self) -> Option<Cause> {
         match self {
-            Self::Unproven { challenge, another, fault: Fault::Refused { .. } } => {
-                (*another || *challenge != Challenge::Dns01).then_some(Cause::Validation)
+            Self::Unproven { fault: Fault::Refused { .. }, .. } => Some(Cause::Validation),
+            Self::Acme(Fault::Slow { .. }) | Self::TooSlow { .. } | Self::Dns(DnsError::NotVisible { .. }) => {
+                Some(Cause::Timeout)
             }
-            Self::Acme(Fault::Slow { .. })
-            | Self::TooSlow { .. }
-            | Self::Dns { fault: DnsError::NotVisible { .. }, .. } => Some(Cause::Timeout),
-            Self::Rehearsal { error, .. } => error.failure_cause(),
             _ => None,
         }
     }
@@ -201,38 +180,30 @@ impl IssueError {
                     | Fault::NeedsContact
                     | Fault::Setup(_)
             ),
-            // What else takes time, the DNS and a rehearsal, has bounds of its own.
-            Self::Account(_) | Self::TooSlow { .. } => true,
+            // What else takes time, the DNS, has bounds of its own.
+            Self::Account(_) | Self::Invalid(_) | Self::TooSlow { .. } => true,
             _ => false,
         }
-    }
-
-    /// Whether the CA has something against this very name, as another one would.
-    pub(crate) fn is_of_name(&self) -> bool {
-        let (Self::Unproven { fault, .. } | Self::Acme(fault)) = self else { return false };
-        matches!(fault, Fault::Refused { .. } | Fault::Unwilling { .. } | Fault::NotOffered { .. })
     }
 
     /// For the memory of failures; it happened at `now`.
     pub(crate) fn failure(&self, now: Timestamp) -> Failure {
         let (kind, retry_at) = match self {
-            Self::Acme(fault) | Self::Account(fault) | Self::NotRevoked(fault) | Self::Unproven { fault, .. } => {
-                kind_of(fault, now)
-            }
-            Self::Dns { .. } | Self::Vault(_) | Self::TooSlow { .. } => (FailureKind::Unreachable, None),
+            Self::Acme(fault)
+            | Self::Account(fault)
+            | Self::NotRevoked(fault)
+            | Self::Invalid(fault)
+            | Self::Unproven { fault, .. } => kind_of(fault, now),
+            Self::Dns(_) | Self::Vault(_) | Self::TooSlow { .. } => (FailureKind::Unreachable, None),
             _ => (FailureKind::Refused, None),
         };
-        let (challenge, another) = match self {
-            Self::Unproven { challenge, another, .. } => (Some(*challenge), *another),
-            Self::Rehearsal { error, .. } => {
-                let inner = error.failure(now);
-                (inner.challenge, inner.another)
-            }
-            Self::Dns { another, .. } => (Some(Challenge::Dns01), *another),
+        let (challenge, is_validation) = match self {
+            Self::Unproven { challenge, .. } => (Some(*challenge), true),
+            Self::Dns(_) => (Some(Challenge::Dns01), false),
             _ => (None, false),
         };
         let revocation = self.ends_revocation();
-        Failure { error: with_sources(self), kind, retry_at, challenge, another, ca: None, revocation }
+        Failure { error: with_sources(self), kind, retry_at, challenge, is_validation, types: 0, ca: None, revocation }
     }
 }
 
@@ -311,7 +282,7 @@ mod tests {
 
     #[test]
     fn another_ca_is_asked_for_what_is_this_ones_own_reason() {
-        let unproven = |fault| IssueError::Unproven { challenge: Challenge::Http01, another: false, fault };
+        let unproven = |fault| IssueError::Unproven { challenge: Challenge::Http01, fault };
         for (error, expected) in [
             (acme(Fault::Unreachable { reason: reason() }), true),
             (acme(Fault::Limited { reason: reason(), retry_after: None }), true),

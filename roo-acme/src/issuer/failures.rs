@@ -4,7 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::config::authority::{AcmeConfig, Authority};
+use crate::config::challenge::Challenge;
 use crate::config::clock::Clock;
+use crate::config::eligibility::is_address;
 use crate::error::with_sources;
 use crate::issuer::dns_watch;
 use crate::issuer::error::{ClaimLost, IssueError};
@@ -36,13 +38,16 @@ impl<V: Vault> FailureRecorder<V> {
             Authority::Acme(cas) if cas.is_choice() => Some(cas),
             _ => None,
         };
-        if let (Some(config), IssueError::Unproven { .. }) = (ca, error) {
-            self.ledgers.note_unproven(config, name).await?;
-        }
         let mut failure = error.failure(now);
         if let (Some(config), Some(_)) = (ca, cas) {
             failure.error = format!("{}: {}", config.directory, failure.error);
             failure.ca = error.is_of_ca().then(|| config.directory.clone());
+        }
+        let kinds = ca.and_then(|config| config.challenges.for_name(name, None).ok()).unwrap_or_default();
+        let mut is_in_history = false;
+        if let Some(challenge) = failure.challenge {
+            failure.types = kinds.len();
+            is_in_history = self.store.note_result(name, challenge, Some(&failure.error)).await.is_ok();
         }
         metrics::counter!("roo_acme_orders_total", "result" => failure.kind.label()).increment(1);
         let earlier = self.store.attempts(name).await;
@@ -53,7 +58,15 @@ impl<V: Vault> FailureRecorder<V> {
         let left = left.filter(|left| !left.is_zero());
         let mut attempts = Attempts::after(earlier.as_ref(), &failure, now, fastrand::f64(), left);
         attempts.at_acme = ca.is_some() || self.authority.validates(name);
-        attempts.cause = error.failure_cause();
+        if attempts.challenge.is_some()
+            && !failure.revocation
+            && let Ok(history) = self.store.history(name).await
+        {
+            let own = Some(attempts.last_error.as_str()).filter(|_| !is_in_history);
+            attempts.last_error = own.into_iter().chain(history.errors()).collect::<Vec<_>>().join("; ");
+        }
+        let uses_addresses = !is_address(name) && kinds.iter().any(|kind| *kind != Challenge::Dns01);
+        attempts.cause = error.failure_cause().filter(|cause| *cause != Cause::Validation || uses_addresses);
         if let Some(config) = ca.filter(|_| attempts.cause == Some(Cause::Validation) && attempts.dns.is_none()) {
             attempts.dns = dns_watch::initial_state(config, name).await;
         }
@@ -64,17 +77,9 @@ impl<V: Vault> FailureRecorder<V> {
             self.ledgers.note_rate_limit(config, name, scope, failure.retry_at.unwrap_or(attempts.next_at)).await?;
         }
         if let (Some(cas), Some(at)) = (cas, &failure.ca) {
-            let spent = self.ledgers.spent(name).await.unwrap_or_default();
-            let seeker = Seeker {
-                name,
-                facts: None,
-                renewal: None,
-                attempts: Some(&attempts),
-                spent: &spent,
-                begun: None,
-                is_manual: false,
-                is_customer: false,
-            };
+            let is_rationed = self.ledgers.is_rationed(name);
+            let seeker =
+                Seeker { name, facts: None, attempts: Some(&attempts), begun: None, is_manual: false, is_rationed };
             attempts.next_at = match choose(cas, &seeker, &self.ledgers.lock(), now) {
                 Choice::Ask(other, _) if other.directory != *at => now,
                 Choice::Ask(..) => attempts.next_at,

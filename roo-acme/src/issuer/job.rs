@@ -16,7 +16,6 @@ use crate::issuer::failures::FailureRecorder;
 use crate::issuer::key_policy::KeyPolicy;
 use crate::issuer::ledger_cache::LedgerCache;
 use crate::issuer::order::OrderRunner;
-use crate::issuer::order::staging::Staging;
 use crate::issuer::outcome::Outcome;
 use crate::issuer::prober::Prober;
 use crate::issuer::renewal_info::RenewalInfo;
@@ -37,7 +36,6 @@ pub(crate) struct Reconciler<V> {
     pub(crate) failures: Arc<FailureRecorder<V>>,
     pub(crate) runner: Arc<OrderRunner<V>>,
     pub(crate) customers: Option<Arc<dyn Customers>>,
-    pub(crate) staging: Staging<V>,
     pub(crate) revoker: Revoker<V>,
     pub(crate) retirer: Arc<Retirer<V>>,
     pub(crate) renewal_info: RenewalInfo<V>,
@@ -98,12 +96,13 @@ impl<V: Vault> Reconciler<V> {
         // What failed before somebody asked for another try does not hold it back.
         let lately = attempts.as_ref().filter(|attempts| attempts.count_for(asked));
         let ca = match self.authority.for_name(name) {
-            Authority::Acme(cas) => {
-                match self.ledgers.reserve(cas, name, known, renewal.as_ref(), lately, asked.is_some()).await? {
-                    Choice::Ask(config, purpose) => Some((config, purpose)),
-                    Choice::Wait(held) => return Ok(Outcome::Held(held)),
+            Authority::Acme(cas) => match self.ledgers.reserve(cas, name, known, lately, asked.is_some()).await? {
+                Choice::Ask(config, purpose) => Some((config, purpose)),
+                Choice::Wait(held) => {
+                    tracing::info!(name, until = %held.until, reason = held.why, "the order is delayed");
+                    return Ok(Outcome::Held(held));
                 }
-            }
+            },
             Authority::Internal | Authority::Off => None,
         };
         tracing::info!(name, ?urgency, "getting a certificate");
@@ -111,12 +110,7 @@ impl<V: Vault> Reconciler<V> {
             self.prober.start(name);
         }
         let timeout = self.order_timeout;
-        let issuing = async {
-            if let Some((config, _)) = ca {
-                self.staging.try_staging(config, name, lately).await?;
-            }
-            self.issue(name, ca.map(|(config, _)| config), certificate.as_ref()).await
-        };
+        let issuing = self.issue(name, ca.map(|(config, _)| config), certificate.as_ref());
         let issued = tokio::time::timeout(timeout, issuing).await;
         let new = match issued.unwrap_or(Err(IssueError::TooSlow { timeout })) {
             Ok(new) => new.facts(),
@@ -124,15 +118,14 @@ impl<V: Vault> Reconciler<V> {
                 if let Some((config, purpose)) = ca {
                     self.ledgers.refund_order(config, name, purpose, &error).await?;
                 }
-                if let Some(held) = error.suspension() {
-                    return Ok(Outcome::Held(held.clone()));
+                if let IssueError::Suspended(held) = error {
+                    return Ok(Outcome::Held(held));
                 }
                 return Ok(self.fail(name, ca.map(|(config, _)| config), &error).await?);
             }
         };
         if let Some((config, _)) = ca {
             self.ledgers.note_success(config).await?;
-            self.ledgers.note_issued(config, name).await?;
         }
         if new.managed == Managed::Import {
             if let Some(wish) = &wish {

@@ -7,7 +7,6 @@ use jiff::Timestamp;
 
 use crate::acme::Fault;
 use crate::cert::Facts;
-use crate::cert::renewal::Renewal;
 use crate::config::authority::{AcmeConfig, Authority};
 use crate::config::ca_list::Cas;
 use crate::config::clock::Clock;
@@ -18,9 +17,9 @@ use crate::issuer::order::stored::OrderStore;
 use crate::issuer::store::FencedStore;
 use crate::schedule::attempts::Attempts;
 use crate::schedule::ca_selection::{Choice, Scope, Seeker, choose};
-use crate::schedule::ledger::{Ledger, Ledgers, Purpose, Spent, SpentBy, correct};
+use crate::schedule::ledger::{Ledger, Ledgers, Purpose};
 use crate::schedule::txt_usage::TxtUsage;
-use crate::storage::{Item, Vault, VaultError, record};
+use crate::storage::{Item, Vault, VaultError};
 
 /// The rate-limit ledgers of all CAs. Only the holder of the issuer lock changes them.
 pub(crate) struct LedgerCache<V> {
@@ -87,21 +86,24 @@ impl<V: Vault> LedgerCache<V> {
         Ok(())
     }
 
+    /// Whether `name` is an on-demand name or a customer's.
+    pub(crate) fn is_rationed(&self, name: &str) -> bool {
+        matches!(&*self.authority, Authority::Acme(cas) if cas.choices.is_rationed(name))
+            || self.customers.as_ref().is_some_and(|customers| customers.contains(name))
+    }
+
     /// The CA to ask for `name`. The order is counted, and that is stored, before anybody is asked.
     pub(crate) async fn reserve<'a>(
         &self,
         cas: &'a Cas,
         name: &str,
         facts: Option<&Facts>,
-        renewal: Option<&Renewal>,
         attempts: Option<&Attempts>,
         is_manual: bool,
     ) -> Result<Choice<'a>, IssueError> {
         let begun = self.orders.counted_at(name).await?;
-        let spent = self.spent(name).await?;
-        let is_customer = self.customers.as_ref().is_some_and(|customers| customers.contains(name));
         let seeker =
-            Seeker { name, facts, renewal, attempts, spent: &spent, begun: begun.as_deref(), is_manual, is_customer };
+            Seeker { name, facts, attempts, begun: begun.as_deref(), is_manual, is_rationed: self.is_rationed(name) };
         let now = self.clock.now();
         let (choice, counted) = {
             let mut ledgers = self.lock();
@@ -131,9 +133,7 @@ impl<V: Vault> LedgerCache<V> {
     ) -> Result<(), ClaimLost> {
         let made = !matches!(
             error,
-            IssueError::Account(_)
-                | IssueError::Rehearsal { .. }
-                | IssueError::Acme(Fault::Profile { .. } | Fault::NeedsContact | Fault::Setup(_))
+            IssueError::Account(_) | IssueError::Acme(Fault::Profile { .. } | Fault::NeedsContact | Fault::Setup(_))
         );
         // What goes on may still bring a certificate.
         if purpose != Purpose::New || (made && !error.ends_order()) {
@@ -159,39 +159,6 @@ impl<V: Vault> LedgerCache<V> {
             self.write_ledger(cas.first()).await?;
         }
         Ok(result)
-    }
-
-    /// Counts a certificate of exactly this name.
-    pub(crate) async fn note_issued(&self, config: &AcmeConfig, name: &str) -> Result<(), IssueError> {
-        let Some(limit) = config.limits.exact else { return Ok(()) };
-        let now = self.clock.now();
-        self.spend(config, name, |spent| spent.exact = limit.spent(spent.exact, now)).await
-    }
-
-    /// Counts a failed validation of the name.
-    pub(crate) async fn note_unproven(&self, config: &AcmeConfig, name: &str) -> Result<(), ClaimLost> {
-        let Some(limit) = config.limits.failures else { return Ok(()) };
-        let now = self.clock.now();
-        match self.spend(config, name, |spent| spent.failures = limit.spent(spent.failures, now)).await {
-            Err(error) if error.is_claim_lost() => Err(ClaimLost),
-            // The back-off of the name keeps below the limit as well.
-            _ => Ok(()),
-        }
-    }
-
-    async fn spend(&self, config: &AcmeConfig, name: &str, change: impl FnOnce(&mut Spent)) -> Result<(), IssueError> {
-        let mut spent = self.spent(name).await?;
-        let now = self.clock.now();
-        change(spent.entry(config.directory.clone()).or_default());
-        spent.retain(|_, spent| spent.exact.max(spent.failures) > now);
-        Ok(self.store.save(&spent_of(name), record::encode(&spent)).await?)
-    }
-
-    /// What the name has spent of the limits of CAs.
-    pub(crate) async fn spent(&self, name: &str) -> Result<SpentBy, IssueError> {
-        let mut spent: SpentBy = self.store.read(spent_of(name), record::decode).await?.unwrap_or_default();
-        correct(&mut spent, &self.authority, self.clock.now());
-        Ok(spent)
     }
 
     /// Tells the metrics what is left.
@@ -276,11 +243,6 @@ impl<V: Vault> LedgerCache<V> {
 
 /// How long a CA that does not tell when to renew is not asked again, for any certificate.
 const SILENT_FOR: jiff::SignedDuration = jiff::SignedDuration::from_hours(7 * 24);
-
-fn spent_of(name: &str) -> Item {
-    let name = name.to_owned();
-    Item::Spent { name }
-}
 
 fn ledger_of(config: &AcmeConfig) -> Item {
     let directory = config.directory.clone();

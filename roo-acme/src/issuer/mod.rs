@@ -175,8 +175,7 @@ impl<V: Vault> Issuer<V> {
             while jobs.len() < self.settings.concurrent_orders_max.max(1) && claimed_at.elapsed() < TURN {
                 let busy = jobs.names();
                 let Some(name) = notes.memory.next(&busy) else { break };
-                if self.customers.as_ref().is_some_and(|all| all.contains(&name)) && notes.memory.defer_customer(&name)
-                {
+                if components.ledgers.is_rationed(&name) && notes.memory.defer_rationed(&name) {
                     continue;
                 }
                 let wanted = self.is_wanted(&name);

@@ -1,16 +1,20 @@
 //! Looks at names beside their orders: a few at once, one after the other for each, and none that would have to wait.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use tokio::sync::{OnceCell, watch};
 
-use crate::config::authority::Authority;
+use crate::config::authority::{AcmeConfig, Authority};
 use crate::config::clock::Clock;
 use crate::config::eligibility::is_address;
+use crate::dns::addresses_of;
 use crate::error::with_sources;
+use crate::issuer::account::account_url;
 use crate::issuer::store::FencedStore;
-use crate::probe::reachability::SelfCheck;
+use crate::probe::reachability::{Reachability, SelfCheck};
 use crate::probe::{self, Probe};
 use crate::storage::{Answer, Claim, Item, Vault};
 
@@ -45,6 +49,18 @@ impl<V: Vault> Prober<V> {
         self.check.get_or_try_init(|| published(self.store.vault.as_ref(), &self.store.claim)).await.ok()
     }
 
+    /// Whether the CA should reach this cluster at port 80 of `name`. `false` if the probe is off or cannot tell at once.
+    pub(crate) async fn reaches(&self, config: &AcmeConfig, name: &str) -> bool {
+        let Some(probe) = config.challenges.probe() else { return false };
+        let Some(check) = self.self_check().await else { return false };
+        let reaches = async {
+            let addresses = addresses_of(probe.resolver, name).await.unwrap_or_default();
+            !(config.is_public() && addresses.iter().all(is_private))
+                && matches!(Reachability::of(name, &addresses, probe.http_port, check).await, Reachability::Cluster)
+        };
+        tokio::time::timeout(REACH_TIMEOUT, reaches).await.unwrap_or(false)
+    }
+
     /// Begins to look at `name`, unless too many are looked at; what is found is stored. Who is being looked at is looked at
     /// once more afterwards. Never waits, never fails.
     pub(crate) fn start(&self, name: &str) {
@@ -57,7 +73,10 @@ impl<V: Vault> Prober<V> {
             let check = check.get_or_try_init(|| published(vault.as_ref(), &claim)).await.ok();
             loop {
                 let has_failed = matches!(vault.load(&Item::Attempts { name: name.clone() }).await, Ok(Some(_)));
-                let found = probe::look(&config, &probe, &name, check, has_failed, clock.now()).await;
+                let account = vault.load(&Item::Account { directory: config.directory.clone() }).await;
+                let account = account.ok().flatten().and_then(|stored| account_url(&stored));
+                let found =
+                    probe::look(&config, &probe, &name, check, has_failed, account.as_deref(), clock.now()).await;
                 if let Err(error) = kept(vault.as_ref(), &claim, &name, &found).await {
                     tracing::debug!(name, error = with_sources(&error), "cannot store the probe findings");
                 }
@@ -66,6 +85,14 @@ impl<V: Vault> Prober<V> {
                 }
             }
         });
+    }
+}
+
+/// Whether a public CA cannot connect to `address`. Overlay networks use 100.64.0.0/10.
+fn is_private(address: &IpAddr) -> bool {
+    match address {
+        IpAddr::V4(ip) => ip.is_private() || ip.is_loopback() || matches!(ip.octets(), [100, 64..128, ..]),
+        IpAddr::V6(ip) => ip.is_unique_local() || ip.is_loopback(),
     }
 }
 
@@ -126,3 +153,5 @@ impl Drop for Place {
 
 /// At the same time.
 const PROBES_MAX: usize = 8;
+/// An order waits for this check.
+const REACH_TIMEOUT: Duration = Duration::from_secs(2);

@@ -39,7 +39,11 @@ impl<V: Vault> RenewalInfo<V> {
             Err(error) => Err(error),
         };
         match asked {
-            Ok(Some((window, retry_after))) => {
+            Ok(Some((window, retry_after, explanation))) => {
+                if let Some(explanation) = explanation.filter(|_| known.and_then(|known| known.window) != Some(window))
+                {
+                    tracing::info!(name, start = %window.start, explanation, "the CA explains its renewal window (ARI)");
+                }
                 let renewal = Renewal::answered(&facts, window, retry_after, now);
                 self.store.save(&renewal_of(name), renewal.encode()).await?;
                 tracing::debug!(name, start = %window.start, end = %window.end, "fetched the renewal window (ARI)");

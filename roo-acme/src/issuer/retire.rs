@@ -9,8 +9,8 @@ use serde::{Deserialize, Serialize};
 use crate::cert::Managed;
 use crate::config::authority::Authority;
 use crate::config::clock::Clock;
+use crate::config::rate_limits::later;
 use crate::issuer::error::IssueError;
-use crate::issuer::ledger_cache::LedgerCache;
 use crate::issuer::order::dns_records::Dns01Solver;
 use crate::issuer::order::stored::OrderStore;
 use crate::issuer::outcome::Outcome;
@@ -28,7 +28,6 @@ struct Unused {
 pub(crate) struct Retirer<V> {
     pub(crate) store: Arc<FencedStore<V>>,
     pub(crate) orders: Arc<OrderStore<V>>,
-    pub(crate) ledgers: Arc<LedgerCache<V>>,
     pub(crate) dns01: Arc<Dns01Solver<V>>,
     pub(crate) authority: Arc<Authority>,
     pub(crate) clock: Clock,
@@ -72,19 +71,14 @@ impl<V: Vault> Retirer<V> {
             return Ok(Outcome::Retired);
         }
         self.take_records_back(name).await?;
-        // The CA remembers for a while what it gave out, and so must we.
-        let spent = self.ledgers.spent(name).await?;
-        let owed = spent.values().map(|spent| spent.exact.max(spent.failures)).max().filter(|until| *until > now);
         // The mark last: as long as it is there, somebody comes back to finish.
         for item in kept.into_iter().chain([mark]) {
-            if owed.is_none() || !matches!(item, Item::Spent { .. } | Item::Unused { .. }) {
-                self.store.remove(&item).await?;
-            }
+            self.store.remove(&item).await?;
         }
         if present.is_some() {
             tracing::info!(name, %since, "removed the certificate of an unused name");
         }
-        Ok(owed.map_or(Outcome::Retired, |until| Outcome::Unused { look_at: until }))
+        Ok(Outcome::Retired)
     }
 
     /// Takes back what an order that nobody will finish has left in the DNS.
@@ -120,10 +114,6 @@ fn items(name: &str) -> [Item; 8] {
         Item::Probe { name: name() },
         Item::Certificate { name: name() },
     ]
-}
-
-fn later(from: Timestamp, by: Duration) -> Timestamp {
-    from.saturating_add(by).unwrap_or(Timestamp::MAX)
 }
 
 /// How long to leave a name alone that could not be looked at.

@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
-use crate::cert::{Certificate, Facts, Revoked};
-use crate::config::authority::Authority;
-use crate::config::clock::Clock;
+use crate::acme::{Fault, Session};
+use crate::cert::{Certificate, Facts, Reason, Revoked};
+use crate::config::authority::{AcmeConfig, Authority};
+use crate::config::settings::Settings;
 use crate::issuer::account::Accounts;
 use crate::issuer::error::IssueError;
 use crate::issuer::store::FencedStore;
@@ -16,7 +17,7 @@ pub(crate) struct Revoker<V> {
     pub(crate) store: Arc<FencedStore<V>>,
     pub(crate) accounts: Arc<Accounts<V>>,
     pub(crate) authority: Arc<Authority>,
-    pub(crate) clock: Clock,
+    pub(crate) settings: Settings,
 }
 
 impl<V: Vault> Revoker<V> {
@@ -39,7 +40,7 @@ impl<V: Vault> Revoker<V> {
         let &Revocation { reason, renew, ref serial, .. } = revocation;
         let facts = match certificate {
             Some(present) if serial.as_ref().is_none_or(|serial| *serial == present.serial) => {
-                let revoked = Some(Revoked { at: self.clock.now(), reason, renew });
+                let revoked = Some(Revoked { at: self.settings.clock.now(), reason, renew });
                 let noted = Certificate { revoked, ..present.clone() };
                 Some(self.store.replace(name, Some(&present), noted).await?.facts())
             }
@@ -65,10 +66,39 @@ impl<V: Vault> Revoker<V> {
         let Some(config) = self.authority.acme(&meant.authority) else {
             return Err(IssueError::NoAccountThere { authority: meant.authority });
         };
-        let session = self.accounts.session(config).await?;
+        let held = [present.cloned(), present.and_then(Certificate::beside)];
         for leaf in meant.leaves() {
-            session.revoke(&leaf, revocation.reason).await.map_err(IssueError::NotRevoked)?;
+            let own = held.iter().flatten().find(|held| held.details().is_ok_and(|details| details.leaf == leaf));
+            self.revoke_leaf(config, &leaf, own.map(|own| own.key_pem.as_str()), revocation.reason).await?;
         }
         Ok(())
+    }
+
+    /// A leaked key signs its own revocation, because only that makes the CA block it. Otherwise the account signs: Let's
+    /// Encrypt takes a request by the key for `keyCompromise`. Each is the fallback for the other.
+    async fn revoke_leaf(
+        &self,
+        config: &AcmeConfig,
+        leaf: &[u8],
+        key_pem: Option<&str>,
+        reason: Reason,
+    ) -> Result<(), IssueError> {
+        let with_key = |key_pem| Session::revoke_with_key(config, &self.settings, key_pem, leaf, reason);
+        let is_leaked = reason == Reason::KeyCompromise;
+        if let Some(key_pem) = key_pem.filter(|_| is_leaked) {
+            match with_key(key_pem).await {
+                Err(fault @ (Fault::Refused { .. } | Fault::Unwilling { .. } | Fault::AccountGone { .. })) => {
+                    tracing::warn!(%fault, "cannot revoke with the certificate's key, so the CA may not block it; using the account");
+                }
+                result => return result.map_err(IssueError::NotRevoked),
+            }
+        }
+        let mut result = self.accounts.session(config).await?.revoke(leaf, reason).await;
+        let is_of_account =
+            |fault: &Fault| matches!(fault, Fault::AccountGone { .. }) || fault.is_of_type("unauthorized");
+        if let Some(key_pem) = key_pem.filter(|_| !is_leaked && result.as_ref().is_err_and(is_of_account)) {
+            result = with_key(key_pem).await;
+        }
+        result.map_err(IssueError::NotRevoked)
     }
 }

@@ -11,6 +11,7 @@ use crate::cert::inventory::{Inventory, Names};
 use crate::cert::renewal::Renewal;
 use crate::config::authority::Authority;
 use crate::config::clock::Clock;
+use crate::config::rate_limits::later;
 use crate::issuer::dns_watch;
 use crate::issuer::outcome::Outcome;
 use crate::schedule::attempts::Attempts;
@@ -18,7 +19,7 @@ use crate::schedule::ca_selection::{Held, Scope};
 use crate::schedule::queue::{Place, Queue};
 use crate::schedule::request::Wishes;
 use crate::schedule::wildcard::wildcard_above;
-use crate::schedule::{View, judge};
+use crate::schedule::{Urgency, View, judge};
 
 /// What a node remembers. Grows with the wanted names at most.
 #[derive(Default)]
@@ -46,8 +47,10 @@ pub(crate) struct Memory {
     silent: BTreeMap<String, Timestamp>,
     /// Names that wait for a CA's limits or pauses, and until when.
     holds: BTreeMap<String, Timestamp>,
-    /// Customers' names without a certificate wait until then.
-    customers_from: Option<Timestamp>,
+    /// The [`World::terms`] of each name at the start of its last job. A hold ends when they change.
+    terms: BTreeMap<String, (Option<Timestamp>, bool)>,
+    /// Rationed names without a certificate wait until then.
+    rationed_from: Option<Timestamp>,
     /// When we looked first.
     since: Option<Timestamp>,
     /// Names that were not wanted when they were looked at, and when to look again.
@@ -66,6 +69,13 @@ pub(crate) struct World {
     pub(crate) wanted: Names,
     pub(crate) have: Inventory,
     pub(crate) wishes: Wishes,
+}
+
+impl World {
+    /// The pending request for `name`, and whether it is rationed.
+    fn terms(&self, name: &str) -> (Option<Timestamp>, bool) {
+        (self.wishes.get(name).map(|wish| wish.at), self.wanted.is_rationed(name))
+    }
 }
 
 impl Memory {
@@ -144,7 +154,7 @@ impl Memory {
             name,
         );
         self.queue.put(name, judged.unwrap_or(Place::Nowhere));
-        if bypasses_acme {
+        if bypasses_acme || judged == Ok(Place::Due(Urgency::Wished)) {
             self.queue.exempt(name);
         }
         if let Err(why) = judged
@@ -187,13 +197,16 @@ impl Memory {
 
     /// The name to work on next, while others are `busy`.
     pub(crate) fn next(&mut self, busy: &BTreeSet<String>) -> Option<String> {
-        self.queue.next(self.clock.now(), busy)
+        let name = self.queue.next(self.clock.now(), busy)?;
+        self.terms.extend(self.seen.as_ref().map(|world| (name.clone(), world.terms(&name))));
+        Some(name)
     }
 
-    /// Puts a customer's new name back while their share of the CA's limits is used up. Returns whether it did.
-    pub(crate) fn defer_customer(&mut self, name: &str) -> bool {
-        let is_new = self.seen.as_ref().is_some_and(|world| !world.have.contains_key(name));
-        let Some(until) = self.customers_from.filter(|until| is_new && *until > self.clock.now()) else { return false };
+    /// Puts a rationed new name back while their share of the CA's limits is used up. Returns whether it did.
+    pub(crate) fn defer_rationed(&mut self, name: &str) -> bool {
+        let is_new =
+            self.seen.as_ref().is_some_and(|world| !world.have.contains_key(name) && !world.wishes.contains_key(name));
+        let Some(until) = self.rationed_from.filter(|until| is_new && *until > self.clock.now()) else { return false };
         self.queue.put(name, Place::At(until));
         true
     }
@@ -317,7 +330,7 @@ impl Memory {
         tracing::debug!(name, until = %held.until, why = held.why, "no order yet");
         match held.scope {
             Scope::Name => {}
-            Scope::Customers => self.customers_from = Some(held.until),
+            Scope::Rationed => self.rationed_from = Some(held.until),
             Scope::Domain => self.queue.hold_domain(&name, held.until, self.clock.now()),
             Scope::New => self.queue.hold_new(held.until),
             Scope::All => self.queue.hold_all(Some(held.until)),
@@ -339,6 +352,7 @@ impl Memory {
         if !wanted {
             self.renewals.remove(name);
             self.reported.remove(name);
+            self.terms.remove(name);
             if !world.wishes.contains_key(name) {
                 self.attempts.remove(name);
             }
@@ -349,14 +363,11 @@ impl Memory {
         if !wanted || have.is_some() {
             self.asked.remove(name);
         }
-        if self.holds.get(name).is_some_and(|until| !wanted || *until <= now) {
+        let has_other_terms = || self.terms.get(name).is_some_and(|terms| *terms != world.terms(name));
+        if self.holds.get(name).is_some_and(|until| !wanted || *until <= now || has_other_terms()) {
             self.holds.remove(name);
         }
     }
-}
-
-fn later(from: Timestamp, by: Duration) -> Timestamp {
-    from.saturating_add(by).unwrap_or(Timestamp::MAX)
 }
 
 /// A clock that is set back by more has told wrong times before.

@@ -5,10 +5,12 @@ use std::sync::Arc;
 use crate::acme::StoredAccount;
 use crate::cert::{Certificate, Managed};
 use crate::config::authority::AcmeConfig;
+use crate::config::challenge::Challenge;
 use crate::config::clock::Clock;
 use crate::error::with_sources;
 use crate::issuer::error::IssueError;
-use crate::schedule::attempts::Attempts;
+use crate::schedule::attempts::{Attempts, one_line};
+use crate::schedule::challenge_history::ChallengeHistory;
 use crate::schedule::request::Wish;
 use crate::storage::record::{self, RecordError};
 use crate::storage::{Claim, Item, Vault, VaultError};
@@ -47,6 +49,18 @@ impl<V: Vault> FencedStore<V> {
     pub(crate) async fn attempts(&self, name: &str) -> Result<Option<Attempts>, IssueError> {
         let stored = self.read(attempts_of(name), Attempts::decode).await?;
         Ok(stored.map(|attempts| attempts.corrected(self.clock.now())))
+    }
+
+    pub(crate) async fn history(&self, name: &str) -> Result<ChallengeHistory, VaultError> {
+        let stored = self.vault.load(&Item::Spent { name: name.to_owned() }).await?;
+        Ok(stored.and_then(|bytes| ChallengeHistory::decode(&bytes).ok()).unwrap_or_default())
+    }
+
+    /// Adds the result of a challenge to the name's history.
+    pub(crate) async fn note_result(&self, name: &str, kind: Challenge, error: Option<&str>) -> Result<(), VaultError> {
+        let mut history = self.history(name).await?;
+        history.note(kind, error.map(one_line), self.clock.now());
+        self.save(&Item::Spent { name: name.to_owned() }, history.encode()).await
     }
 
     pub(crate) async fn certificate(&self, name: &str) -> Result<Option<Certificate>, IssueError> {

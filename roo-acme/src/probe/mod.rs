@@ -53,12 +53,15 @@ pub(crate) async fn look(
     name: &str,
     check: Option<&SelfCheck>,
     has_failed: bool,
+    account: Option<&str>,
     now: Timestamp,
 ) -> Probe {
     let looking = async {
         let Ok(lookup) = Lookup::new(probe.resolver) else { return Vec::new() };
-        let (addresses, caa) =
-            tokio::join!(addresses(config, probe, &lookup, name, check, has_failed), caa(config, &lookup, name));
+        let (addresses, caa) = tokio::join!(
+            addresses(config, probe, &lookup, name, check, has_failed),
+            caa(config, &lookup, name, account)
+        );
         addresses.into_iter().chain(caa).collect()
     };
     let findings = tokio::time::timeout(WITHIN, looking).await.unwrap_or_default();
@@ -76,7 +79,7 @@ async fn addresses(
 ) -> Vec<String> {
     let kinds = config.challenges.for_name(name, None).unwrap_or_default();
     // By dns-01 alone it need not lead anywhere.
-    if kinds.iter().all(|kind| *kind == Challenge::Dns01) {
+    if kinds.iter().all(|kind| *kind == Challenge::Dns01) || !has_failed && config.challenges.may_start_with_dns() {
         return Vec::new();
     }
     let Ok(found) = lookup.addresses(name).await else { return Vec::new() };
@@ -92,8 +95,8 @@ async fn addresses(
     }
 }
 
-/// Whether CAA records forbid this CA (RFC 8659): those of the closest name above that has any count.
-async fn caa(config: &AcmeConfig, lookup: &Lookup, name: &str) -> Option<String> {
+/// Whether CAA records forbid this CA (RFC 8659) or this `account` (RFC 8657): those of the closest name above that has any count.
+async fn caa(config: &AcmeConfig, lookup: &Lookup, name: &str, account: Option<&str>) -> Option<String> {
     let is_wildcard = name.starts_with("*.");
     let mut at = parse(name.strip_prefix("*.").unwrap_or(name)).ok()?;
     let records = loop {
@@ -114,28 +117,35 @@ async fn caa(config: &AcmeConfig, lookup: &Lookup, name: &str) -> Option<String>
         }
     };
     let allowed = allowed(&records, is_wildcard)?;
-    let identities = identities(config).await?;
-    if identities.is_empty() || identities.iter().any(|identity| allowed.contains(identity)) {
-        return None;
+    let identities = identities(config).await.filter(|identities| !identities.is_empty())?;
+    let (ours, others): (Vec<_>, Vec<_>) = allowed.into_iter().partition(|(ca, _)| identities.contains(ca));
+    if !ours.is_empty() {
+        let (pinned, account) = (ours.into_iter().map(|(_, uri)| uri).collect::<Option<Vec<_>>>()?, account?);
+        return pinned.iter().all(|uri| uri != account).then(|| {
+            let pinned = pinned.join(", ");
+            format!("the CAA records of {at} allow only the account {pinned}: add one with accounturi={account}")
+        });
     }
-    let whom = if allowed.is_empty() { "no CA at all".to_owned() } else { format!("{} only", allowed.join(", ")) };
+    let others: Vec<String> = others.into_iter().map(|(ca, _)| ca).collect();
+    let whom = if others.is_empty() { "no CA at all".to_owned() } else { format!("{} only", others.join(", ")) };
     Some(format!("the CAA records of {at} allow {whom}, and this CA is {}", identities.join(", ")))
 }
 
-/// The CAs that `records` allow; `None` if they say nothing of that kind (RFC 8659 sections 4.2 and 4.3).
-fn allowed(records: &[CAA], is_wildcard: bool) -> Option<Vec<String>> {
-    let of = |tag: &str| -> Vec<String> {
-        let values = records.iter().filter(|caa| caa.tag.eq_ignore_ascii_case(tag));
-        values
-            .map(|caa| {
-                let text = String::from_utf8_lossy(&caa.value);
-                text.split(';').next().unwrap_or_default().trim().to_ascii_lowercase()
-            })
-            .collect()
+/// The CAs that `records` allow, each with its `accounturi`; `None` if they say nothing of that kind (RFC 8659 sections 4.2
+/// and 4.3).
+fn allowed(records: &[CAA], is_wildcard: bool) -> Option<Vec<(String, Option<String>)>> {
+    let parse = |caa: &CAA| {
+        let text = String::from_utf8_lossy(&caa.value);
+        let ca = text.split(';').next().unwrap_or_default().trim().to_ascii_lowercase();
+        let mut parameters = text.split(';').filter_map(|parameter| parameter.split_once('='));
+        let account = parameters.find(|(tag, _)| tag.trim().eq_ignore_ascii_case("accounturi"));
+        (ca, account.map(|(_, uri)| uri.trim().to_owned()))
     };
+    let of =
+        |tag: &str| -> Vec<_> { records.iter().filter(|caa| caa.tag.eq_ignore_ascii_case(tag)).map(parse).collect() };
     let (issue, wild) = (of("issue"), of("issuewild"));
     let values = if is_wildcard && !wild.is_empty() { wild } else { issue };
-    (!values.is_empty()).then(|| values.into_iter().filter(|value| !value.is_empty()).collect())
+    (!values.is_empty()).then(|| values.into_iter().filter(|(ca, _)| !ca.is_empty()).collect())
 }
 
 /// What the CA calls itself in CAA records (RFC 8555 section 7.1.1).
@@ -179,12 +189,18 @@ mod tests {
             let records: Vec<CAA> = records.iter().map(|caa| (*caa).clone()).collect();
             allowed(&records, wild)
         };
-        let names = |names: &[&str]| Some(names.iter().map(|name| (*name).to_owned()).collect::<Vec<_>>());
+        let names =
+            |names: &[&str]| Some(names.iter().map(|name| ((*name).to_owned(), None::<String>)).collect::<Vec<_>>());
         assert_eq!(of(&[&le, &other, &mail], false), names(&["letsencrypt.org", "other.example"]));
         assert_eq!(of(&[&le], true), names(&["letsencrypt.org"]));
         assert_eq!(of(&[&le, &nobody_wild], true), names(&[]));
         assert_eq!(of(&[&le, &nobody_wild], false), names(&["letsencrypt.org"]));
         assert_eq!(of(&[&nobody_wild], false), None);
         assert_eq!(of(&[&mail], false), None);
+        let pinned = caa("issue", "ca.example; a=b ; AccountURI = https://ca.example/Acct?id=1");
+        assert_eq!(
+            of(&[&pinned], false),
+            Some(vec![("ca.example".into(), Some("https://ca.example/Acct?id=1".into()))])
+        );
     }
 }

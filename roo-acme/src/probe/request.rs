@@ -17,6 +17,8 @@ use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 use tokio_rustls::TlsConnector;
 
+use crate::http_client::user_agent;
+
 type Outcome = Result<Response<Bytes>, Box<dyn std::error::Error + Send + Sync>>;
 
 /// A longer body is not the probe's text, and is returned as empty.
@@ -50,7 +52,7 @@ async fn exchange(stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static, 
     let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
     let mut driver = JoinSet::new();
     driver.spawn(connection);
-    let request = Request::get(path).header(HOST, name).header(USER_AGENT, concat!("roo/", env!("CARGO_PKG_VERSION")));
+    let request = Request::get(path).header(HOST, name).header(USER_AGENT, user_agent());
     let (head, body) = sender.send_request(request.body(Empty::<Bytes>::new())?).await?.into_parts();
     let body = Limited::new(body, BODY_BYTES_MAX).collect().await;
     Ok(Response::from_parts(head, body.map(|body| body.to_bytes()).unwrap_or_default()))

@@ -7,6 +7,7 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use crate::config::challenge::Challenge;
+use crate::config::rate_limits::{Limit, later};
 use crate::schedule::backoff::Backoff;
 use crate::schedule::ca_selection::TRIES;
 use crate::schedule::dns_switch::DnsState;
@@ -21,7 +22,8 @@ pub struct Attempts {
     pub failures: u32,
     /// How many of them were the authority saying no; the others did not reach it.
     pub refusals: u32,
-    /// What went wrong last, for people; one line, never holds a secret. At most 1 KiB.
+    /// What went wrong last, and the error of each challenge type that has failed; one line, never holds a secret. At most
+    /// 1 KiB for each.
     pub last_error: String,
     /// When it went wrong last.
     #[serde(with = "timestamp")]
@@ -53,6 +55,9 @@ pub struct Attempts {
     /// Whether the last attempt was at an ACME CA. Its backoff does not delay the internal CA.
     #[serde(default = "was_at_acme")]
     pub(crate) at_acme: bool,
+    /// When the failed validations no longer count against [`FAILED_VALIDATIONS`].
+    #[serde(with = "timestamp", default)]
+    pub(crate) validations_until: Timestamp,
 }
 
 /// For records without the field. If that is wrong, it costs one early attempt at the internal CA.
@@ -100,8 +105,10 @@ pub(crate) struct Failure {
     pub(crate) retry_at: Option<Timestamp>,
     /// By which kind of challenge the name could not be proven.
     pub(crate) challenge: Option<Challenge>,
-    /// Whether there is another kind that was not tried.
-    pub(crate) another: bool,
+    /// Whether the CA has tried that challenge. An error of the DNS provider comes before that.
+    pub(crate) is_validation: bool,
+    /// How many challenge types the name has, if `challenge` is set.
+    pub(crate) types: usize,
     /// The CA whose own reason it was, by its directory, if it was one's.
     pub(crate) ca: Option<String>,
     /// It ends a revocation.
@@ -112,7 +119,7 @@ pub(crate) struct Failure {
 impl Failure {
     /// One that has nothing to do with challenges.
     pub(crate) fn new(error: String, kind: FailureKind, retry_at: Option<Timestamp>) -> Self {
-        Self { error, kind, retry_at, challenge: None, another: false, ca: None, revocation: false }
+        Self { error, kind, retry_at, challenge: None, is_validation: false, types: 0, ca: None, revocation: false }
     }
 }
 
@@ -168,8 +175,7 @@ impl Attempts {
     /// present certificate still holds: waits shrink with it, so that there are tries before its end.
     ///
     /// Refusals and silences wait by their own counts: a CA that was away for a day must not push a name
-    /// into the long waits meant for names that the CA refuses. The first fall-back to another kind of challenge
-    /// follows soon.
+    /// into the long waits meant for names that the CA refuses. Each challenge type gets its first try soon.
     pub(crate) fn after(
         earlier: Option<&Self>,
         failure: &Failure,
@@ -183,8 +189,9 @@ impl Attempts {
         let (refusals, delay) = match failure.kind {
             FailureKind::Refused => {
                 let refusals = refusals.saturating_add(1);
-                let backoff = if failure.another && refusals == 1 { Backoff::UNREACHABLE } else { Backoff::REFUSED };
-                (refusals, backoff.delay(refusals, spread))
+                let backoff = if (refusals as usize) < failure.types { Backoff::UNREACHABLE } else { Backoff::REFUSED };
+                // A rate limit ends when the CA says, however often it was hit.
+                (refusals, backoff.delay(if failure.retry_at.is_some() { 1 } else { refusals }, spread))
             }
             FailureKind::Unreachable => {
                 let silences = silences.saturating_add(1);
@@ -193,7 +200,11 @@ impl Attempts {
         };
         let delay = left.map_or(delay, |left| delay.min((left / 8).max(SHORTENED_MIN)));
         let asked = failure.retry_at.unwrap_or(now).min(later(now, RETRY_AFTER_MAX));
-        let next_at = later(now, delay).max(asked);
+        let mut validations_until = earlier.map_or(Timestamp::UNIX_EPOCH, |attempts| attempts.validations_until);
+        if failure.is_validation {
+            validations_until = FAILED_VALIDATIONS.spent(validations_until, now);
+        }
+        let next_at = later(now, delay).max(asked).max(next_validation(validations_until, now));
         // Rounded up.
         let wait = next_at.duration_since(now).as_secs().unsigned_abs() + 1;
         let mut cas = earlier.map(|attempts| attempts.cas.clone()).unwrap_or_default();
@@ -218,6 +229,7 @@ impl Attempts {
             cause: None,
             dns: earlier.and_then(|attempts| attempts.dns.clone()),
             at_acme: false,
+            validations_until,
         }
     }
 
@@ -240,9 +252,13 @@ impl Attempts {
     }
 }
 
-fn later(from: Timestamp, by: Duration) -> Timestamp {
-    from.saturating_add(by).unwrap_or(Timestamp::MAX)
+/// The earliest time after a failure at which a validation stays within [`FAILED_VALIDATIONS`].
+pub(super) fn next_validation(validations_until: Timestamp, failed_at: Timestamp) -> Timestamp {
+    FAILED_VALIDATIONS.free_at(validations_until).min(later(failed_at, FAILED_VALIDATIONS.interval()))
 }
+
+/// Let's Encrypt's limit for one name.
+const FAILED_VALIDATIONS: Limit = Limit { count: 5, window: Duration::from_hours(1) };
 
 /// A longer `Retry-After` is cut to this: no published limit is longer than a week.
 const RETRY_AFTER_MAX: Duration = Duration::from_hours(7 * 24);
@@ -253,7 +269,7 @@ const SHORTENED_MIN: Duration = Duration::from_mins(20);
 const ERROR_BYTES_MAX: usize = 1024;
 
 /// The text as one line without control characters, cut at a character boundary.
-fn one_line(text: &str) -> String {
+pub(crate) fn one_line(text: &str) -> String {
     let mut line = String::new();
     for character in text.trim().chars() {
         if line.len() + character.len_utf8() > ERROR_BYTES_MAX {
@@ -298,7 +314,7 @@ mod tests {
     #[test]
     fn another_kind_of_challenge_follows_soon_but_only_once() {
         let now = Timestamp::from_second(1_800_000_000).unwrap();
-        let by = |challenge| Failure { challenge: Some(challenge), another: true, ..failure(FailureKind::Refused) };
+        let by = |challenge| Failure { challenge: Some(challenge), types: 2, ..failure(FailureKind::Refused) };
         let first = Attempts::after(None, &by(Challenge::Http01), now, 0.0, None);
         assert_eq!((seconds_until_next(&first), first.challenge), (5, Some(Challenge::Http01)));
         let second = Attempts::after(Some(&first), &by(Challenge::TlsAlpn01), now, 0.0, None);

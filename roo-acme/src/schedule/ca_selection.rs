@@ -1,31 +1,27 @@
 //! Which of several CAs is asked for a name, and why a name waits: pure decisions.
 
-use std::fmt;
-
 use jiff::Timestamp;
 
 use crate::cert::Facts;
-use crate::cert::renewal::Renewal;
 use crate::config::authority::AcmeConfig;
 use crate::config::ca_list::Cas;
 use crate::config::rate_limits::registered_domain;
 use crate::schedule::attempts::Attempts;
-use crate::schedule::ledger::{Ledgers, Purpose, SpentBy};
+use crate::schedule::ledger::{Ledgers, Purpose};
 
 /// A name that needs a certificate, and what is known of it.
 pub(crate) struct Seeker<'a> {
     pub(crate) name: &'a str,
     /// Its present certificate.
     pub(crate) facts: Option<&'a Facts>,
-    pub(crate) renewal: Option<&'a Renewal>,
+    /// Its failures, unless a person has asked for another try since.
     pub(crate) attempts: Option<&'a Attempts>,
-    pub(crate) spent: &'a SpentBy,
     /// The CA at which an order has begun.
     pub(crate) begun: Option<&'a str>,
-    /// A person has asked for the order, so a rate limit that another name has hit does not delay it.
+    /// A person has asked for the order, so only a rate limit that the order itself hits delays it.
     pub(crate) is_manual: bool,
-    /// See [`crate::Customers`].
-    pub(crate) is_customer: bool,
+    /// See [`crate::Names::set_rationed`].
+    pub(crate) is_rationed: bool,
 }
 
 /// What follows for a name that needs a certificate.
@@ -51,8 +47,8 @@ pub(crate) struct Held {
 pub(crate) enum Scope {
     /// This one.
     Name,
-    /// New ones of customers.
-    Customers,
+    /// New ones that are rationed.
+    Rationed,
     /// New ones of its registered domain.
     Domain,
     /// All new ones.
@@ -61,15 +57,15 @@ pub(crate) enum Scope {
     All,
 }
 
-/// The first CA that is not held back: for this name by what it answered before, for all by a pause, or by a limit that
-/// would be reached. One that pauses is waited for until it has failed a few times in a row. One at which an order has
-/// begun comes before the others, and the order was counted when it began.
+/// The first CA that is not held back: for this name by what it answered before, for all by a pause, or by a rate
+/// limit. One that pauses is waited for until it has failed a few times in a row. One at which an order has
+/// begun comes before the others, and the order was counted when it began. A new request by a person is always sent.
 pub(crate) fn choose<'a>(cas: &'a Cas, seeker: &Seeker<'_>, ledgers: &Ledgers, now: Timestamp) -> Choice<'a> {
     let has_begun = |config: &&AcmeConfig| seeker.begun == Some(config.directory.as_str());
     let others = cas.for_name(seeker.name).filter(|config| !has_begun(config));
     let mut held: Option<Held> = None;
     for config in cas.for_name(seeker.name).filter(has_begun).chain(others) {
-        let purpose = purpose(config, seeker, now);
+        let purpose = purpose(config, seeker);
         let (found, is_waited_for) = match held_at(config, seeker, purpose, ledgers, now) {
             None => return Choice::Ask(config, purpose),
             Some(found) => found,
@@ -81,6 +77,9 @@ pub(crate) fn choose<'a>(cas: &'a Cas, seeker: &Seeker<'_>, ledgers: &Ledgers, n
         if is_waited_for {
             break;
         }
+    }
+    if let Some(config) = cas.for_name(seeker.name).next().filter(|_| seeker.is_manual && seeker.attempts.is_none()) {
+        return Choice::Ask(config, purpose(config, seeker));
     }
     let nobody = || Held {
         until: now,
@@ -110,43 +109,24 @@ fn held_at(
         let why = format!("{directory} has failed {} times in a row", ledger.failures);
         return Some((Held { until: ledger.paused_until, scope: Scope::All, why }, ledger.failures < TRIES));
     }
-    if seeker.begun == Some(directory) {
+    if seeker.begun == Some(directory) || seeker.is_manual || purpose != Purpose::New {
         return None;
     }
-    if let Some((scope, until)) =
-        ledger.rate_limit(seeker.name, now).filter(|_| purpose == Purpose::New && !seeker.is_manual)
-    {
+    let reported = ledger.rate_limit(seeker.name, now).map(|(scope, until)| {
         let subject = if scope == Scope::Domain { registered_domain(seeker.name) } else { "new orders" };
-        let why = format!("{directory} has reported a rate limit for {subject}");
-        return Some((Held { until, scope, why }, false));
-    }
-    if seeker.is_customer
-        && purpose == Purpose::New
-        && let Some((scope, until)) = ledger.reserved(&config.limits, seeker.name, now)
-    {
-        let why = format!("customer domains have used their share of the limits of {directory}");
-        return Some((Held { until, scope, why }, false));
-    }
-    let spent = seeker.spent.get(directory).copied().unwrap_or_default();
-    let reached = ledger.reached(&config.limits, seeker.name, spent, purpose, now)?;
-    let scope = match reached.limit {
-        "orders" => Scope::New,
-        "domain" => Scope::Domain,
-        _ => Scope::Name,
+        Held { until, scope, why: format!("{directory} has reported a rate limit for {subject}") }
+    });
+    let reserved = || {
+        let (limit, until) = seeker.is_rationed.then(|| ledger.reserved(&config.limits, seeker.name, now))??;
+        let why = format!("on-demand and customer names have used their share of the limit `{limit}` of {directory}");
+        Some(Held { until, scope: if limit == "orders" { Scope::Rationed } else { Scope::Name }, why })
     };
-    let why = format!("the limit `{}` of {directory} is reached", reached.limit);
-    Some((Held { until: reached.until, scope, why }, false))
+    Some((reported.or_else(reserved)?, false))
 }
 
 /// What an order for `seeker` is in the eyes of the CA.
-fn purpose(config: &AcmeConfig, seeker: &Seeker<'_>, now: Timestamp) -> Purpose {
-    let Some(facts) = seeker.facts.filter(|facts| facts.authority == config.directory && facts.not_after > now) else {
-        return Purpose::New;
-    };
-    // Within the window only: Let's Encrypt counts what comes before or after it.
-    let advised = seeker.renewal.filter(|renewal| renewal.serial == facts.serial).and_then(|renewal| renewal.window);
-    let is_due = advised.is_some_and(|window| window.start <= now && now < window.end);
-    if is_due { Purpose::Replacement } else { Purpose::Renewal }
+fn purpose(config: &AcmeConfig, seeker: &Seeker<'_>) -> Purpose {
+    if seeker.facts.is_some_and(|facts| facts.authority == config.directory) { Purpose::Renewal } else { Purpose::New }
 }
 
 impl Held {
@@ -155,12 +135,6 @@ impl Held {
         let (sooner, later) = if self.until <= other.until { (self, other) } else { (other, self) };
         let why = format!("{}; {}", sooner.why, later.why);
         Self { until: sooner.until, scope: sooner.scope.min(later.scope), why }
-    }
-}
-
-impl fmt::Display for Held {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "waits until {} at least: {}", self.until, self.why)
     }
 }
 
@@ -173,7 +147,7 @@ mod tests {
 
     use super::*;
     use crate::config::rate_limits::{Limit, Limits};
-    use crate::schedule::ledger::{Ledger, Spent};
+    use crate::schedule::ledger::Ledger;
 
     const NOW: i64 = 1_800_000_000;
 
@@ -218,8 +192,7 @@ mod tests {
                 ledgers.insert(config.directory.clone(), ledger);
             }
             let begun = self.begun.map(|name| ca(name).directory);
-            let spent = SpentBy::new();
-            let seeker = Seeker { begun: begun.as_deref(), attempts: Some(&attempts), ..newcomer(&spent) };
+            let seeker = Seeker { begun: begun.as_deref(), attempts: Some(&attempts), is_rationed: true, ..NEWCOMER };
             match choose(&cas, &seeker, &ledgers, at(0)) {
                 Choice::Ask(config, _) => Ok(config.directory["https://".len()..][..1].to_owned()),
                 Choice::Wait(held) => Err((held.until.as_second() - NOW, held.scope)),
@@ -227,18 +200,14 @@ mod tests {
         }
     }
 
-    fn newcomer(spent: &SpentBy) -> Seeker<'_> {
-        Seeker {
-            name: "a.shop.example",
-            facts: None,
-            renewal: None,
-            attempts: None,
-            spent,
-            begun: None,
-            is_manual: false,
-            is_customer: false,
-        }
-    }
+    const NEWCOMER: Seeker<'static> = Seeker {
+        name: "a.shop.example",
+        facts: None,
+        attempts: None,
+        begun: None,
+        is_manual: false,
+        is_rationed: false,
+    };
 
     #[test]
     fn the_first_that_is_well_is_asked() {
@@ -257,48 +226,39 @@ mod tests {
     }
 
     #[test]
-    fn a_limit_that_is_reached_sends_to_the_next_ca_or_holds_those_it_counts_for() {
+    fn a_rationed_name_goes_to_the_next_ca_or_waits_for_a_limit() {
         let (well, is) = (Known::default(), |name: &str| Ok(name.to_owned()));
         assert_eq!(Known { orders: [5, 0], ..well }.choice(), is("b"));
-        assert_eq!(Known { orders: [5, 9], ..well }.choice(), Err((5, Scope::New)));
-        assert_eq!(Known { domain: [7, 9], ..well }.choice(), Err((7, Scope::Domain)));
-        assert_eq!(Known { orders: [5, 0], domain: [0, 9], ..well }.choice(), Err((5, Scope::Domain)));
-        assert_eq!(Known { orders: [5, 9], domain: [8, 9], ..well }.choice(), Err((8, Scope::Domain)));
+        assert_eq!(Known { orders: [5, 9], ..well }.choice(), Err((5, Scope::Rationed)));
+        assert_eq!(Known { domain: [7, 9], ..well }.choice(), Err((7, Scope::Name)));
+        assert_eq!(Known { orders: [5, 0], domain: [0, 9], ..well }.choice(), Err((5, Scope::Name)));
+        assert_eq!(Known { orders: [5, 9], domain: [8, 9], ..well }.choice(), Err((8, Scope::Name)));
         assert_eq!(Known { orders: [5, 9], begun: Some("a"), ..well }.choice(), is("a"), "it was counted before");
     }
 
     #[test]
-    fn with_nothing_known_the_first_is_asked() {
-        let (cas, spent) = (Cas::from(ca("a")), SpentBy::new());
-        assert_eq!(choose(&cas, &newcomer(&spent), &Ledgers::new(), at(0)), Choice::Ask(&ca("a"), Purpose::New));
-    }
-
-    #[test]
-    fn renewals_are_counted_as_the_ca_counts_them() {
+    fn an_estimate_delays_only_the_first_automatic_order_of_a_rationed_name() {
         let cas = Cas::from(ca("a"));
         let directory = cas.first().directory.clone();
-        let full = Ledger { orders: at(50), ..Ledger::default() };
-        let ledgers = Ledgers::from([(directory.clone(), full)]);
         let certificate = crate::Certificate::decode(include_bytes!("../../fixtures/certificate-v1.record")).unwrap();
-        let facts = Facts { authority: directory.clone(), not_after: at(9), ..certificate.facts() };
-        let window = Some(crate::Window { start: at(0), end: at(1) });
-        let advice = Renewal { serial: facts.serial.clone(), window, ask_at: at(5) };
-        let spent = SpentBy::from([(directory, Spent { exact: at(20), ..Spent::default() })]);
-        let (nothing, exact) = (SpentBy::new(), spent);
-        let decide = |facts, renewal, spent| match choose(
-            &cas,
-            &Seeker { facts, renewal, ..newcomer(spent) },
-            &ledgers,
-            at(0),
-        ) {
-            Choice::Ask(_, purpose) => Ok(purpose),
-            Choice::Wait(held) => Err(held.until.as_second() - NOW),
-        };
-        assert_eq!(decide(None, None, &nothing), Err(50));
-        assert_eq!(decide(Some(&facts), None, &nothing), Ok(Purpose::Renewal));
-        assert_eq!(decide(Some(&facts), None, &exact), Err(20));
-        assert_eq!(decide(Some(&facts), Some(&advice), &exact), Ok(Purpose::Replacement));
-        let elsewhere = Facts { authority: "https://b.example/d".to_owned(), ..facts.clone() };
-        assert_eq!(decide(Some(&elsewhere), Some(&advice), &nothing), Err(50), "new there");
+        let expired = Facts { authority: directory.clone(), not_after: at(-9), ..certificate.facts() };
+        let elsewhere = Facts { authority: "https://b.example/d".to_owned(), ..expired.clone() };
+        let full = Ledger { orders: at(50), ..Ledger::default() };
+        let reported = Ledger { rate_limits: [("shop.example".to_owned(), at(50))].into(), ..Ledger::default() };
+        let paused = Ledger { paused_until: at(50), ..Ledger::default() };
+        let rationed = || Seeker { is_rationed: true, ..NEWCOMER };
+        for (case, seeker, is_asked) in [
+            ("routed", NEWCOMER, [true, false, false]),
+            ("rationed", rationed(), [false, false, false]),
+            ("renewal", Seeker { facts: Some(&expired), ..rationed() }, [true, true, false]),
+            ("new at this CA", Seeker { facts: Some(&elsewhere), ..rationed() }, [false, false, false]),
+            ("manual", Seeker { is_manual: true, ..rationed() }, [true, true, true]),
+        ] {
+            let asks = |ledger: &Ledger| {
+                let ledgers = Ledgers::from([(directory.clone(), ledger.clone())]);
+                matches!(choose(&cas, &seeker, &ledgers, at(0)), Choice::Ask(..))
+            };
+            assert_eq!([&full, &reported, &paused].map(asks), is_asked, "{case}");
+        }
     }
 }

@@ -7,7 +7,7 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use crate::probe::reachability::Reachability;
-use crate::schedule::attempts::{Attempts, Cause};
+use crate::schedule::attempts::{Attempts, Cause, next_validation};
 
 /// Early attempts of each kind between two certificates, so that flapping DNS cannot spend the CA's limits.
 const EARLY_ATTEMPTS_MAX: u8 = 2;
@@ -50,17 +50,18 @@ impl Attempts {
         let Some(dns) = &mut self.dns else { return };
         let addresses: BTreeSet<IpAddr> = addresses.iter().copied().collect();
         let has_moved = addresses != dns.addresses;
+        let soon = now.max(next_validation(self.validations_until, self.last_at)).min(self.next_at);
         match reach {
             // With split DNS the name is right here all along, which says nothing about the CA's view.
             Reachability::Cluster if has_moved || dns.problem.is_some() => {
                 dns.confirmed += 1;
                 // The CA may have cached the old address, so the backoff starts over.
-                (self.next_at, self.challenge, self.refusals) = (now, None, 0);
+                (self.next_at, self.challenge, self.refusals) = (soon, None, 0);
             }
             // Without hairpin NAT only the CA can tell. The attempt replaces the scheduled one.
             Reachability::Unknown(_) if has_moved && dns.unconfirmed < EARLY_ATTEMPTS_MAX => {
                 dns.unconfirmed += 1;
-                (self.next_at, self.challenge) = (now, None);
+                (self.next_at, self.challenge) = (soon, None);
             }
             _ => {}
         }

@@ -7,7 +7,6 @@ use std::time::Duration;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use crate::config::authority::Authority;
 use crate::config::rate_limits::{Limit, Limits, later, registered_domain};
 use crate::schedule::backoff::Backoff;
 use crate::schedule::ca_selection::Scope;
@@ -57,55 +56,14 @@ pub struct Ledger {
     pub(crate) txt: TxtUsage,
 }
 
-/// What one name has spent at one CA. Stored with the name.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
-pub(crate) struct Spent {
-    /// When as many certificates of exactly this name may be had as ever.
-    #[serde(with = "timestamp", default)]
-    pub(crate) exact: Timestamp,
-    /// When as many validations may fail as ever.
-    #[serde(with = "timestamp", default)]
-    pub(crate) failures: Timestamp,
-}
-
-/// What a name has spent, by directory.
-pub(crate) type SpentBy = BTreeMap<String, Spent>;
-
 /// What an order is in the eyes of a CA that limits orders
 /// (<https://letsencrypt.org/docs/rate-limits/#limit-exemptions-for-renewals>).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Purpose {
-    /// The first certificate of the name there: all limits count.
+    /// The first certificate of the name there: the limits count.
     New,
     /// Another one of exactly the same name.
     Renewal,
-    /// One that replaces the former as the CA advised (RFC 9773 section 5): no limit counts.
-    Replacement,
-}
-
-/// A limit that is reached.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Reached {
-    pub(crate) limit: &'static str,
-    pub(crate) until: Timestamp,
-}
-
-/// Takes back what a clock that was ahead has counted.
-pub(crate) fn correct(spent: &mut SpentBy, authority: &Authority, now: Timestamp) {
-    for (directory, spent) in spent {
-        if let Some(config) = authority.acme(directory) {
-            spent.correct(&config.limits, now);
-        }
-    }
-}
-
-impl Spent {
-    /// As [`Ledger::correct`].
-    pub(crate) fn correct(&mut self, limits: &Limits, now: Timestamp) {
-        let latest = |limit: Option<Limit>| limit.map_or(Timestamp::MAX, |limit| limit.latest(now));
-        self.exact = self.exact.min(latest(limits.exact));
-        self.failures = self.failures.min(latest(limits.failures));
-    }
 }
 
 impl Default for Ledger {
@@ -153,7 +111,7 @@ impl Ledger {
         let domain = match scope {
             Scope::Domain => registered_domain(name),
             Scope::New => ALL_DOMAINS,
-            Scope::Name | Scope::Customers | Scope::All => return false,
+            Scope::Name | Scope::Rationed | Scope::All => return false,
         };
         self.rate_limits.retain(|_, until| *until > now);
         self.rate_limits.insert(domain.to_owned(), until.min(later(now, RATE_LIMIT_MAX)));
@@ -191,34 +149,10 @@ impl Ledger {
         news
     }
 
-    /// The limit that an order for `name` would reach at `now`: of several the one that holds it longest.
-    pub(crate) fn reached(
-        &self,
-        limits: &Limits,
-        name: &str,
-        spent: Spent,
-        purpose: Purpose,
-        now: Timestamp,
-    ) -> Option<Reached> {
-        let is_new = purpose == Purpose::New;
-        let of_name = purpose != Purpose::Replacement;
-        let buckets = [
-            ("orders", limits.orders.filter(|_| is_new), self.orders),
-            ("domain", limits.domain.filter(|_| is_new), self.domain(name)),
-            ("exact", limits.exact.filter(|_| of_name), spent.exact),
-            ("failures", limits.failures.filter(|_| of_name), spent.failures),
-        ];
-        let reached = buckets.into_iter().filter_map(|(name, limit, full_at)| {
-            let until = limit?.free_at(full_at);
-            (until > now).then_some(Reached { limit: name, until })
-        });
-        reached.max_by_key(|reached| reached.until)
-    }
-
-    /// Until when a first order for a customer's `name` would use the part of a limit that is reserved for other names.
-    pub(crate) fn reserved(&self, limits: &Limits, name: &str, now: Timestamp) -> Option<(Scope, Timestamp)> {
-        let buckets = [(Scope::Customers, limits.orders, self.orders), (Scope::Name, limits.domain, self.domain(name))];
-        let free = buckets.into_iter().filter_map(|(scope, limit, at)| Some((scope, limit?.free_above_reserve_at(at))));
+    /// The limit whose reserve for routed names a first order for the rationed `name` would use, and until when.
+    pub(crate) fn reserved(&self, limits: &Limits, name: &str, now: Timestamp) -> Option<(&'static str, Timestamp)> {
+        let buckets = [("orders", limits.orders, self.orders), ("domain", limits.domain, self.domain(name))];
+        let free = buckets.into_iter().filter_map(|(name, limit, at)| Some((name, limit?.free_above_reserve_at(at))));
         free.filter(|(_, until)| *until > now).max_by_key(|(_, until)| *until)
     }
 
@@ -279,14 +213,12 @@ mod tests {
     fn what_a_clock_that_was_ahead_has_counted_holds_nobody_for_longer_than_a_limit_does() {
         const DAY: i64 = 86_400;
         let limits = Limits::known(LETS_ENCRYPT_PRODUCTION);
-        let (mut ledger, mut spent, ahead) = (Ledger::default(), Spent::default(), at(365 * DAY));
+        let (mut ledger, ahead) = (Ledger::default(), at(365 * DAY));
         ledger.order(&limits, "a.shop.example", Purpose::New, ahead);
         ledger.failed(ahead, at(366 * DAY), 0.0);
-        spent.exact = limits.exact.unwrap().spent(spent.exact, ahead);
         ledger.correct(&limits, at(0));
-        spent.correct(&limits, at(0));
         assert!(ledger.paused_until <= at(DAY / 24), "{ledger:?}");
-        let reached = |after: i64| ledger.reached(&limits, "a.shop.example", spent, Purpose::New, at(after));
+        let reached = |after: i64| ledger.reserved(&limits, "a.shop.example", at(after));
         assert!(reached(8 * DAY).is_none(), "{:?}", reached(8 * DAY));
         // What a clock that is right has counted stays.
         let mut counted = Ledger::default();
@@ -304,8 +236,7 @@ mod tests {
             count += 1;
         }
         assert_eq!(count, 200);
-        assert_eq!(ledger.reserved(&limits, "customer.example", at(0)), Some((Scope::Customers, at(36))));
-        assert_eq!(ledger.reached(&limits, "own.example", Spent::default(), Purpose::New, at(0)), None);
+        assert_eq!(ledger.reserved(&limits, "customer.example", at(0)), Some(("orders", at(36))));
     }
 
     #[test]
@@ -337,43 +268,17 @@ mod tests {
     }
 
     #[test]
-    fn each_purpose_meets_the_limits_that_count_for_it() {
-        let limits = Limits::known(LETS_ENCRYPT_PRODUCTION);
-        let (free, full) = (Spent::default(), at(7 * 86_400));
-        let exact = Spent { exact: full, ..free };
-        let failures = Spent { failures: full, ..free };
-        let spent_orders = Ledger { orders: full, ..Ledger::default() };
-        let spent_domain = Ledger { domains: [("shop.example".to_owned(), full)].into(), ..Ledger::default() };
-        let well = Ledger::default();
-        for (ledger, spent, expected) in [
-            (&well, free, [None, None, None]),
-            (&spent_orders, free, [Some("orders"), None, None]),
-            (&spent_domain, free, [Some("domain"), None, None]),
-            (&well, exact, [Some("exact"), Some("exact"), None]),
-            (&well, failures, [Some("failures"), Some("failures"), None]),
-        ] {
-            let purposes = [Purpose::New, Purpose::Renewal, Purpose::Replacement];
-            let reached = |purpose| ledger.reached(&limits, "a.shop.example", spent, purpose, at(0));
-            assert_eq!(purposes.map(|purpose| reached(purpose).map(|reached| reached.limit)), expected);
-        }
-        let other = spent_domain.reached(&limits, "a.other.example", free, Purpose::New, at(0));
-        assert_eq!(other, None);
-        assert_eq!(spent_domain.reached(&Limits::default(), "a.shop.example", exact, Purpose::New, at(0)), None);
-    }
-
-    #[test]
     fn what_is_spent_comes_back_with_time_or_when_nothing_came_of_it() {
         let limits = Limits::known(LETS_ENCRYPT_PRODUCTION);
         let mut ledger = Ledger::default();
-        for _ in 0..49 {
-            assert_eq!(ledger.reached(&limits, "a.shop.example", Spent::default(), Purpose::New, at(0)), None);
+        for _ in 0..33 {
+            assert_eq!(ledger.reserved(&limits, "a.shop.example", at(0)), None);
             assert!(ledger.order(&limits, "a.shop.example", Purpose::New, at(0)));
         }
-        let reached = ledger.reached(&limits, "b.shop.example", Spent::default(), Purpose::New, at(0)).unwrap();
-        assert_eq!((reached.limit, reached.until), ("domain", at(7 * 86_400 / 50)));
+        assert_eq!(ledger.reserved(&limits, "b.shop.example", at(0)), Some(("domain", at(7 * 86_400 / 50))));
         assert!(ledger.fruitless(&limits, "a.shop.example", true));
-        assert_eq!(ledger.reached(&limits, "b.shop.example", Spent::default(), Purpose::New, at(0)), None);
-        assert_eq!(ledger.remaining(&limits, at(0)).collect::<Vec<_>>(), [("orders", 250), ("domain", 1)]);
+        assert_eq!(ledger.reserved(&limits, "b.shop.example", at(0)), None);
+        assert_eq!(ledger.remaining(&limits, at(0)).collect::<Vec<_>>(), [("orders", 266), ("domain", 17)]);
         assert!(!ledger.order(&limits, "a.shop.example", Purpose::Renewal, at(0)));
         // Domains with nothing spent are forgotten.
         ledger.order(&limits, "a.other.example", Purpose::New, at(8 * 86_400));

@@ -3,6 +3,7 @@
 pub(crate) mod attempts;
 pub(crate) mod backoff;
 pub(crate) mod ca_selection;
+pub(crate) mod challenge_history;
 pub(crate) mod dns_switch;
 pub(crate) mod ledger;
 pub(crate) mod limit_scope;
@@ -114,6 +115,10 @@ pub(crate) fn judge(view: &View<'_>, name: &str) -> Result<Place, Unprovable> {
     }
     let place = match need(view.now, view.authority, name, facts, view.attempts.get(name), wish, renewal) {
         Need::Now(Urgency::Missing) if view.asked.contains(name) => Place::Due(Urgency::Asked),
+        // The replacement of a revoked or expired certificate does not wait among the new names.
+        Need::Now(Urgency::Missing) => {
+            Place::Due(facts.map_or(Urgency::Missing, |it| Urgency::Renewal { not_after: it.not_after }))
+        }
         Need::Now(urgency) => Place::Due(urgency),
         Need::At(_) if view.unused.contains_key(name) => Place::Due(Urgency::Retire),
         Need::At(at) => {

@@ -77,7 +77,7 @@ impl Queue {
         }
     }
 
-    /// Exempts a name that needs no ACME CA from their limits and pauses, until its next [`put`](Self::put).
+    /// Exempts a name from the CAs' limits and pauses, until its next [`put`](Self::put).
     pub(crate) fn exempt(&mut self, name: &str) {
         if matches!(self.places.get(name), Some(Place::Due(urgency)) if *urgency != Urgency::Check) {
             self.exempt.insert(name.to_owned());

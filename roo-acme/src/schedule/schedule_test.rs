@@ -46,6 +46,7 @@ fn attempts(next_at: i64) -> Attempts {
         cause: None,
         dns: None,
         at_acme: false,
+        validations_until: Timestamp::UNIX_EPOCH,
     }
 }
 
@@ -146,7 +147,7 @@ fn nothing_is_ordered_when_off() {
 
 #[test]
 fn a_good_certificate_waits_for_two_thirds_of_its_life() {
-    for days in [6, 47, 90, 365] {
+    for days in [10, 47, 90, 365] {
         let life = days * DAY;
         let mut world = World::wanting(&["a.example"]);
         let young = facts(LETS_ENCRYPT_PRODUCTION, NOW - life / 2, NOW + life / 2);
@@ -316,7 +317,7 @@ fn waiting_handshakes_go_first_then_renewals_then_missing_ones() {
     world.have.insert_mut("c.example".to_owned(), expired);
     world.asked.insert("e.example".to_owned());
     let plan = world.plan(&production(), 9);
-    let expected = ["e.example", "b.example", "a.example", "c.example", "d.example"];
+    let expected = ["e.example", "c.example", "b.example", "a.example", "d.example"];
     assert_eq!(plan.due, expected);
     assert_eq!(world.plan(&production(), 2).due, expected[..2]);
 }

@@ -1,18 +1,19 @@
 //! What a name waits for, for people who ask.
 
+use std::collections::BTreeMap;
+
 use jiff::Timestamp;
 use serde::Serialize;
-use serde::de::DeserializeOwned;
 
 use crate::cert::renewal::Renewal;
 use crate::cert::{Certificate, Facts};
 use crate::config::authority::Authority;
 use crate::schedule::attempts::Attempts;
 use crate::schedule::ca_selection::{Choice, Seeker, choose};
-use crate::schedule::ledger::{Ledger, Ledgers, SpentBy, correct};
+use crate::schedule::ledger::{Ledger, Ledgers};
 use crate::schedule::request::Wish;
 use crate::schedule::{self, Need};
-use crate::storage::record::{self, RecordError};
+use crate::storage::record::RecordError;
 use crate::storage::{Item, Vault, VaultError, timestamp};
 
 /// Why no CA is asked for a name that needs a certificate.
@@ -25,8 +26,46 @@ pub struct Waiting {
     pub why: String,
 }
 
-/// What keeps the CAs from being asked for `name` at `now`; `None` if nothing does, or if it needs no certificate now. Changes
-/// nothing, so any node may ask. The future may be dropped.
+/// What is stored for one name.
+#[derive(Debug, Clone, Default)]
+#[non_exhaustive]
+pub struct NameRecords {
+    /// Its certificate.
+    pub facts: Option<Facts>,
+    /// Its failures since the last success.
+    pub attempts: Option<Attempts>,
+    /// The CA's renewal window.
+    pub renewal: Option<Renewal>,
+    /// A pending renewal or revocation request.
+    pub wish: Option<Wish>,
+}
+
+impl NameRecords {
+    /// The rate limit or outage that delays the next order for `name` beyond its backoff; `None` if there is none, or if it
+    /// needs no certificate now. `ledgers` are by directory.
+    pub fn waiting(
+        &self,
+        authority: &Authority,
+        name: &str,
+        ledgers: &BTreeMap<String, Ledger>,
+        now: Timestamp,
+    ) -> Option<Waiting> {
+        let Authority::Acme(cas) = authority.for_name(name) else { return None };
+        let (facts, wish) = (self.facts.as_ref(), self.wish.as_ref());
+        let Need::Now(_) = schedule::need(now, authority, name, facts, None, wish, self.renewal.as_ref()) else {
+            return None;
+        };
+        let attempts = self.attempts.as_ref().filter(|attempts| attempts.count_for(wish));
+        let (is_manual, is_rationed) = (wish.is_some(), cas.choices.is_rationed(name));
+        let seeker = Seeker { name, facts, attempts, begun: None, is_manual, is_rationed };
+        match choose(cas, &seeker, ledgers, attempts.map_or(now, |attempts| attempts.next_at.max(now))) {
+            Choice::Ask(..) => None,
+            Choice::Wait(held) => Some(Waiting { until: held.until, why: held.why }),
+        }
+    }
+}
+
+/// [`NameRecords::waiting`], read from the vault. Changes nothing, so any node may ask. The future may be dropped.
 ///
 /// # Errors
 /// If the vault can't be read.
@@ -44,13 +83,6 @@ pub async fn waiting<V: Vault>(
     let attempts = attempts.map(|attempts| attempts.corrected(now));
     let renewal = read(vault, item(|name| Item::Renewal { name }), Renewal::decode).await?;
     let wish = read(vault, item(|name| Item::Wish { name }), Wish::decode).await?;
-    let (known, tried, asked) = (facts.as_ref(), attempts.as_ref(), wish.as_ref());
-    let need = schedule::need(now, authority, name, known, tried, asked, renewal.as_ref());
-    if !matches!(need, Need::Now(_)) {
-        return Ok(None);
-    }
-    let mut spent: SpentBy = read(vault, item(|name| Item::Spent { name }), decode).await?.unwrap_or_default();
-    correct(&mut spent, authority, now);
     let mut ledgers = Ledgers::new();
     for config in cas.iter() {
         let directory = config.directory.clone();
@@ -59,30 +91,13 @@ pub async fn waiting<V: Vault>(
         ledger.correct(&config.limits, now);
         ledgers.insert(directory, ledger);
     }
-    let seeker = Seeker {
-        name,
-        facts: known,
-        renewal: renewal.as_ref(),
-        attempts: tried,
-        spent: &spent,
-        begun: None,
-        is_manual: asked.is_some(),
-        is_customer: false,
-    };
-    Ok(match choose(cas, &seeker, &ledgers, now) {
-        Choice::Ask(..) => None,
-        Choice::Wait(held) => Some(Waiting { until: held.until, why: held.why }),
-    })
+    Ok(NameRecords { facts, attempts, renewal, wish }.waiting(authority, name, &ledgers, now))
 }
 
 /// Why no certificate will ever be ordered for `name` as things are set up, in one sentence; `None` if one can be.
 pub fn unprovable(authority: &Authority, name: &str) -> Option<String> {
     let Authority::Acme(cas) = authority.for_name(name) else { return None };
     cas.challenges().for_name(name, None).err().map(|why| why.to_string())
-}
-
-fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, RecordError> {
-    record::decode(bytes)
 }
 
 /// What can't be decoded is reported by whoever has to go by it.

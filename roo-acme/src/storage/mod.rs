@@ -41,7 +41,7 @@ pub trait Vault: Send + Sync + 'static {
     /// Removes `item`, fenced like [`Vault::save`]. Removing what is not there is no error.
     fn remove(&self, item: &Item, claim: &Claim) -> impl Future<Output = Result<(), VaultError>> + Send;
 
-    /// The names of which an order, attempts, spent limits, advice on renewal or a mark of disuse is kept, certificate or not.
+    /// The names of which an order, attempts, a challenge history, advice on renewal or a mark of disuse is kept, certificate or not.
     fn names(&self) -> impl Future<Output = Result<Vec<String>, VaultError>> + Send;
 
     /// The names that have a mark of disuse.
@@ -117,7 +117,7 @@ pub enum Item {
         /// The name that failed.
         name: String,
     },
-    /// What a name has spent of the limits of CAs.
+    /// The last result of each challenge type: [`crate::ChallengeHistory`]. Earlier releases kept rate-limit usage here.
     Spent {
         /// The name ordered.
         name: String,
@@ -161,7 +161,7 @@ impl fmt::Display for Item {
             Self::Order { name } => write!(f, "order for {name}"),
             Self::Certificate { name } => write!(f, "certificate of {name}"),
             Self::Attempts { name } => write!(f, "attempts for {name}"),
-            Self::Spent { name } => write!(f, "rate-limit usage of {name}"),
+            Self::Spent { name } => write!(f, "challenge history of {name}"),
             Self::Wish { name } => write!(f, "renewal or revocation request for {name}"),
             Self::Renewal { name } => write!(f, "renewal information for {name}"),
             Self::Unused { name } => write!(f, "unused marker of {name}"),

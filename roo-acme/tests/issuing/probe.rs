@@ -99,6 +99,21 @@ async fn caa_records_that_forbid_the_ca_are_told() {
     eventually("another failure", async || failures(2)).await;
     let found = eventually("what was found after it", async || probe(&cluster, name)).await;
     assert_eq!(found.findings, [expected]);
+
+    let account = ca.config.directory.replace("directory", "account/1");
+    for (label, uri) in [("pinned", account.as_str()), ("foreign", "https://ca.example/account/7")] {
+        let name = format!("{label}.shop.example");
+        knot.update("shop.example", &format!("add {name}. 60 A 127.0.0.1")).unwrap();
+        knot.update("shop.example", &format!("add {name}. 60 CAA 0 issue \"ca.example; accounturi={uri}\"")).unwrap();
+        let stale = Probe { at: jiff::Timestamp::now(), findings: vec!["stale".to_owned()] };
+        cluster.put_item(Item::Probe { name: name.clone() }, stale.encode());
+        cluster.want(&[&name]);
+        let found =
+            eventually(&name, async || Some(probe(&cluster, &name)).filter(|it| it.as_ref() != Some(&stale))).await;
+        let expected =
+            format!("the CAA records of {name}. allow only the account {uri}: add one with accounturi={account}");
+        assert_eq!(found.map(|found| found.findings), (uri != account).then(|| vec![expected]));
+    }
     node.stop().await;
 }
 

@@ -64,6 +64,12 @@ impl Cluster {
         });
     }
 
+    /// Adds on-demand or customers' names.
+    pub(crate) fn want_rationed(&self, names: &[&str]) {
+        self.wanted.send_modify(|wanted| names.iter().for_each(|name| wanted.set_rationed(name, true)));
+        self.want(names);
+    }
+
     /// As the API does when a person asks.
     pub(crate) fn wish(&self, name: &str, wish: Wish) {
         self.state().put(Item::Wish { name: name.to_owned() }, wish.encode());

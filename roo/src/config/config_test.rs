@@ -283,13 +283,13 @@ fn lets_encrypt_is_treated_with_care_by_default() {
     let usual = cas(&[]);
     assert_eq!(usual.first().limits, roo_acme::Limits::known(roo_acme::LETS_ENCRYPT_PRODUCTION));
     assert!(usual.first().limits.domain.is_some_and(|limit| limit.count == 50));
-    let rehearsal = |cas: &roo_acme::Cas| cas.first().rehearsal.as_ref().map(|config| config.directory.clone());
-    assert_eq!(rehearsal(&usual).as_deref(), Some(roo_acme::LETS_ENCRYPT_STAGING));
+    assert_eq!(usual.first().rehearsal, None);
+    assert_eq!(usual, cas(&[("acme-rehearsal", "https://staging.example/d")]), "it is accepted and has no effect");
     assert_eq!(usual, cas(&[("acme-probe", "true")]), "names are looked at");
     assert_ne!(usual, cas(&[("acme-probe", "false")]));
     let other = cas(&[("acme-directory", "https://ca.example/d"), ("acme-limits", "orders=7/1h")]);
     assert_eq!(other.first().limits.orders.map(|limit| limit.count), Some(7));
-    assert_eq!((other.first().limits.domain, rehearsal(&other)), (None, None));
+    assert_eq!(other.first().limits.domain, None);
     let of = |text: &str| resolve(&[("retire-after", text)], &[], &[]).expect("valid").retire_after;
     assert_eq!(resolve(&[], &[], &[]).expect("valid").retire_after, Some(Duration::from_hours(7 * 24)));
     assert_eq!((of("0"), of("1h")), (None, Some(Duration::from_hours(1))));

@@ -329,9 +329,8 @@ pub(crate) const SETTINGS: &[Setting] = &[
         .default("p256").see("certificates.md#key-types"),
     CERTIFICATES.setting("acme-profile", "NAME", "ACME profile to request; URL=NAME for one directory")
         .list().text().if_unset("the CA's"),
-    CERTIFICATES.setting("acme-rehearsal", "URL", "Staging directory to try first after the CA has refused a name three times, or `off`")
-        .if_unset("Let's Encrypt's staging, for its production").see("../internals/certificate-issuance.md#failures-and-backoff"),
-    CERTIFICATES.setting("acme-limits", "LIMITS", "The CA's rate limits, for example orders=300/3h,domain=50/7d,exact=5/7d,failures=5/1h, or `none`; URL=LIMITS for one directory")
+    CERTIFICATES.setting("acme-rehearsal", "URL", "Has no effect: Roo tries no order at a staging CA first"),
+    CERTIFICATES.setting("acme-limits", "LIMITS", "The CA's rate limits, which ration on-demand and customer names, for example orders=300/3h,domain=50/7d, or `none`; URL=LIMITS for one directory")
         .list().if_unset("Let's Encrypt's published limits, none for others").see("certificates.md#ca-rate-limits"),
     CERTIFICATES.setting("acme-wildcards", "BOOL", "Serve a wildcard certificate for the names that it covers")
         .switch().default("true").see("../how-to/automatic-https.md#wildcard-certificates"),

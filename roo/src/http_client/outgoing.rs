@@ -30,6 +30,10 @@ pub(crate) fn install(settings: &Settings) {
 struct AcmeNetwork;
 
 impl roo_acme::Network for AcmeNetwork {
+    fn user_agent(&self) -> http::HeaderValue {
+        http::HeaderValue::from_static(concat!("roo/", env!("CARGO_PKG_VERSION")))
+    }
+
     fn tunnel(&self, host: &str, port: u16) -> Option<Connecting> {
         Some(Box::pin(outgoing::tunnel(host, port)?.connect()))
     }

@@ -130,25 +130,37 @@ impl Vault {
 
     /// What the CA advised on renewing the certificate of `name`, as far as this node knows.
     pub(crate) async fn renewal(&self, name: &str) -> Option<roo_acme::Renewal> {
-        let key = key_of(&roo_acme::Item::Renewal { name: name.to_owned() });
-        let entry = self.store.get(&key, ReadLevel::Stale).await.ok()??;
-        let plain = self.open(&key, &entry.value).ok()?;
-        roo_acme::Renewal::decode(&plain).ok()
+        roo_acme::Renewal::decode(&self.opened(&keys::renewal(name)).await?).ok()
+    }
+
+    /// Whether an order for `name` is in flight, as far as this node knows.
+    pub(crate) async fn has_order(&self, name: &str) -> bool {
+        matches!(self.store.get(&keys::order(name), ReadLevel::Stale).await, Ok(Some(_)))
     }
 
     /// What the order in flight for `name` waits for, as far as this node knows.
     pub(crate) async fn order_waits_for(&self, name: &str) -> Option<String> {
-        let key = keys::order(name);
-        let entry = self.store.get(&key, ReadLevel::Stale).await.ok()??;
-        roo_acme::order_waits_for(&self.open(&key, &entry.value).ok()?)
+        roo_acme::order_waits_for(&self.opened(&keys::order(name)).await?)
     }
 
     /// What was found when `name` was looked at last, as far as this node knows.
     pub(crate) async fn probe(&self, name: &str) -> Option<roo_acme::Probe> {
-        let key = keys::probe(name);
-        let entry = self.store.get(&key, ReadLevel::Stale).await.ok()??;
-        let plain = self.open(&key, &entry.value).ok()?;
-        roo_acme::Probe::decode(&plain).ok()
+        roo_acme::Probe::decode(&self.opened(&keys::probe(name)).await?).ok()
+    }
+
+    /// The last result of each challenge type for `name`, as far as this node knows.
+    pub(crate) async fn challenge_history(&self, name: &str) -> Option<roo_acme::ChallengeHistory> {
+        roo_acme::ChallengeHistory::decode(&self.opened(&keys::spent(name)).await?).ok()
+    }
+
+    /// The URL of the account at a CA, as far as this node knows.
+    pub(crate) async fn account_url(&self, directory: &str) -> Option<String> {
+        roo_acme::account_url(&self.opened(&keys::account(directory)).await?)
+    }
+
+    async fn opened(&self, key: &Key) -> Option<Vec<u8>> {
+        let entry = self.store.get(key, ReadLevel::Stale).await.ok()??;
+        self.open(key, &entry.value).ok()
     }
 
     async fn fenced(&self, claim: &Claim, op: Op) -> Result<Revision, VaultError> {

@@ -172,6 +172,14 @@ def a_certificate_says_what_it_waits_for(page):
     expect(row(page, "secure.test")).to_contain_text(why)
     page.get_by_role("link", name="secure.test").click()
     expect(page.locator("main")).to_contain_text(why.capitalize())
+
+    limit = "waiting until 2030-01-01T00:00:00Z: the CA has reported a rate limit"
+    shown.update(next_try=None, note=limit, accounts=["https://ca.test/account/7"])
+    go(page, "/certificates")
+    expect(row(page, "secure.test")).to_contain_text(limit)
+    page.get_by_role("link", name="secure.test").click()
+    expect(page.locator("main")).to_contain_text("https://ca.test/account/7")
+    expect(page.locator("main")).not_to_contain_text("the next one")
     page.unroute(certificates)
 
 

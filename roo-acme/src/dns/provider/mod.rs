@@ -107,6 +107,11 @@ impl DnsProvider {
         !matches!(self.0.client, Client::OneValue(_))
     }
 
+    /// Whether `name` is below the provider's own domain, as `home.duckdns.org` is.
+    pub(super) fn is_own_name(&self, name: &str) -> bool {
+        name.split('.').any(|label| label == self.0.row.name)
+    }
+
     /// Adds the value of `record` and keeps the other values at its name. The default TTL is that of a challenge record.
     pub(super) async fn add(&self, config: &DnsConfig, record: &DnsRecord, ttl: Option<u32>) -> Result<(), DnsError> {
         self.apply(config, record, ttl, Change::Add).await

@@ -21,7 +21,12 @@ use crate::issuer::account::registration::{Registrar, cas_with_eab};
 use crate::issuer::account::sessions::Sessions;
 use crate::issuer::error::IssueError;
 use crate::issuer::store::FencedStore;
-use crate::storage::Vault;
+use crate::storage::{Vault, record};
+
+/// The URL of the account in a stored [`crate::Item::Account`].
+pub fn account_url(stored: &[u8]) -> Option<String> {
+    Some(record::decode::<StoredAccount>(stored).ok()?.url)
+}
 
 /// Opens, updates and replaces the ACME account at each CA.
 pub(crate) struct Accounts<V> {
@@ -76,7 +81,7 @@ impl<V: Vault> Accounts<V> {
                 self.store.save_account(config, &stored).await?;
             }
             Err(fault) => {
-                tracing::warn!(directory = config.directory, %fault, "cannot update the ACME account contact")
+                tracing::warn!(directory = config.directory, %fault, "cannot update the ACME account contact; check --acme-email")
             }
         }
         Ok(())

@@ -36,19 +36,22 @@ impl<V: Vault> Authorizer<V> {
         work: &mut ActiveOrder,
     ) -> Result<(), IssueError> {
         let mut answers = Vec::new();
-        let result = async {
-            let (kind, proofs) = work.order.proofs(&work.kinds).await?;
-            answers.extend(proofs.iter().filter_map(|proof| answer(name, kind, proof)));
-            self.orders.note_challenge(name, work, kind).await?;
-            match work.order.stage() {
-                Stage::Pending => self.solve_challenge(config, name, kind, &proofs, work).await,
-                _ => Ok(()),
-            }
-        };
-        let result = result.await;
+        let mut result = self.solve(config, name, work, &mut answers).await;
+        // The DNS provider may not have the zone. The CA has not validated yet, so the same order can use another type.
+        let others: Vec<Challenge> = work.kinds.iter().copied().filter(|kind| *kind != Challenge::Dns01).collect();
+        if let Err(error @ IssueError::Dns(_)) = &result
+            && work.stored.written_at.is_none()
+            && work.order.offered(&others).await.is_ok()
+        {
+            tracing::info!(name, %error, "cannot write the TXT record; using another challenge type");
+            self.store.note_result(name, Challenge::Dns01, Some(&error.to_string())).await?;
+            self.dns01.abandon(config, name, &mut work.stored).await;
+            work.kinds = others;
+            result = self.solve(config, name, work, &mut answers).await;
+        }
         match &result {
             // The record may still be propagating, unless another order needs its place.
-            Err(IssueError::Dns { .. })
+            Err(IssueError::Dns(_))
                 if work.stored.written_at.is_none()
                     || config.challenges.dns().is_some_and(DnsConfig::keeps_one_value) =>
             {
@@ -63,6 +66,24 @@ impl<V: Vault> Authorizer<V> {
         result
     }
 
+    /// Solves the first challenge that the CA offers, and adds the responses that it publishes to `answers`.
+    async fn solve(
+        &self,
+        config: &AcmeConfig,
+        name: &str,
+        work: &mut ActiveOrder,
+        answers: &mut Vec<Answer>,
+    ) -> Result<(), IssueError> {
+        let (kind, proofs) = work.order.proofs(&work.kinds).await?;
+        answers.extend(proofs.iter().filter_map(|proof| answer(name, kind, proof)));
+        self.orders.note_challenge(name, work, kind).await?;
+        if work.order.stage() == Stage::Pending {
+            self.solve_challenge(config, name, kind, &proofs, work).await?;
+            self.store.note_result(name, kind, None).await?;
+        }
+        Ok(())
+    }
+
     async fn solve_challenge(
         &self,
         config: &AcmeConfig,
@@ -72,9 +93,9 @@ impl<V: Vault> Authorizer<V> {
         work: &mut ActiveOrder,
     ) -> Result<(), IssueError> {
         if kind == Challenge::Dns01 && !work.records_are_visible() {
-            let (within, another) = (self.order_timeout / 6 * 5, work.kinds.len() > 1);
+            let within = self.order_timeout / 6 * 5;
             let written = timeout(within, self.dns01.write_records(config, name, proofs, work)).await;
-            let late = |_| Err(IssueError::Dns { another, fault: DnsError::Slow { waited: within } });
+            let late = |_| Err(IssueError::Dns(DnsError::Slow { waited: within }));
             written.unwrap_or_else(late)?;
             self.dns01.await_propagation(config, name, work).await?;
             self.orders.note_records_visible(name, work).await?;
@@ -84,8 +105,12 @@ impl<V: Vault> Authorizer<V> {
             self.store.vault.publish_answer(&answer, &self.store.claim).await?;
         }
         let Err(fault) = work.order.validate(kind, self.order_timeout).await else { return Ok(()) };
-        if work.order.stage() == Stage::Invalid || matches!(fault, Fault::Refused { .. } | Fault::Unwilling { .. }) {
-            return Err(IssueError::Unproven { challenge: kind, another: work.kinds.len() > 1, fault });
+        let is_invalid = work.order.stage() == Stage::Invalid;
+        if is_invalid && !work.order.has_failed_challenge().await {
+            return Err(IssueError::Invalid(fault));
+        }
+        if is_invalid || matches!(fault, Fault::Refused { .. } | Fault::Unwilling { .. }) {
+            return Err(IssueError::Unproven { challenge: kind, fault });
         }
         Err(fault.into())
     }

@@ -33,11 +33,10 @@ impl<V: Vault> Dns01Solver<V> {
         proofs: &[Proof],
         work: &mut ActiveOrder,
     ) -> Result<(), IssueError> {
-        let another = work.kinds.len() > 1;
-        let failed = |fault| IssueError::Dns { another, fault };
+        let failed = IssueError::Dns;
         let dns = config.challenges.dns().ok_or_else(|| failed(DnsError::NotConfigured))?;
         let place = dns.place(name).await.map_err(failed)?;
-        let account = self.account(dns, name, another).await?;
+        let account = self.account(dns, name).await?;
         if let Some(account) = account.as_ref().filter(|account| account.fulldomain != place) {
             let (challenge, target) = (challenge_name(name), account.fulldomain.clone());
             return Err(failed(DnsError::NotDelegated { challenge, target }));
@@ -65,7 +64,7 @@ impl<V: Vault> Dns01Solver<V> {
 
     /// The account for `name`, where the writer needs one: from the file, or else the cluster's, registered if there
     /// is none yet.
-    async fn account(&self, dns: &DnsConfig, name: &str, another: bool) -> Result<Option<AcmeDnsAccount>, IssueError> {
+    async fn account(&self, dns: &DnsConfig, name: &str) -> Result<Option<AcmeDnsAccount>, IssueError> {
         let DnsWriter::AcmeDns(api) = &dns.writer else { return Ok(None) };
         if let Some(account) = api.account(name) {
             return Ok(Some(account.clone()));
@@ -75,7 +74,7 @@ impl<V: Vault> Dns01Solver<V> {
         if let Some(account) = self.store.read(item.clone(), record::decode).await? {
             return Ok(Some(account));
         }
-        let account = api.register().await.map_err(|fault| IssueError::Dns { another, fault })?;
+        let account = api.register().await.map_err(IssueError::Dns)?;
         self.store.vault.create(&item, record::encode(&account)).await?;
         // If another job was first, its account counts.
         self.store.read(item, record::decode).await
@@ -98,6 +97,22 @@ impl<V: Vault> Dns01Solver<V> {
             unfinished.abort();
         }
         Ok(())
+    }
+
+    /// Forgets a record whose write has failed. It may have been written all the same, so one removal is tried in the background.
+    pub(crate) async fn abandon(&self, config: &AcmeConfig, name: &str, stored: &mut StoredOrder) {
+        let records = std::mem::take(&mut stored.records);
+        match config.challenges.dns().filter(|dns| !dns.keeps_one_value()).cloned() {
+            Some(dns) => {
+                let name = name.to_owned();
+                tokio::spawn(async move {
+                    for record in &records {
+                        dns.clean_up(&name, record).await.ok();
+                    }
+                });
+            }
+            None => self.clean_up(config, name, &records).await,
+        }
     }
 
     /// Removes the records of an order that no longer needs them. A slow removal continues in the background.

@@ -38,7 +38,7 @@ impl<V: Vault> Dns01Solver<V> {
         work: &mut ActiveOrder,
     ) -> Result<(), IssueError> {
         let began = Instant::now();
-        while let Some(what) = self.waits_for(config, name, &work.stored, work.kinds.len() > 1).await? {
+        while let Some(what) = self.waits_for(config, name, &work.stored).await? {
             if began.elapsed() > SUSPEND_AFTER {
                 return Err(IssueError::Suspended(self.suspend(name, &mut work.stored, what).await?));
             }
@@ -56,7 +56,7 @@ impl<V: Vault> Dns01Solver<V> {
             return Ok(None);
         };
         // The attempt that follows reports an error.
-        if let Ok(Some(what)) = self.waits_for(config, name, &stored, false).await {
+        if let Ok(Some(what)) = self.waits_for(config, name, &stored).await {
             return self.suspend(name, &mut stored, what).await.map(Some);
         }
         self.orders.note_wait(name, &mut stored, None).await?;
@@ -72,20 +72,19 @@ impl<V: Vault> Dns01Solver<V> {
         Ok(Held { until: later(self.clock.now(), pause), scope: Scope::Name, why: what })
     }
 
-    /// What must happen before the CA validates, if anything. `another` is for [`IssueError::Dns`].
+    /// What must happen before the CA validates, if anything.
     async fn waits_for(
         &self,
         config: &AcmeConfig,
         name: &str,
         stored: &StoredOrder,
-        another: bool,
     ) -> Result<Option<String>, IssueError> {
         let Some((record, written_at)) = stored.written() else {
             let other = self.ledgers.txt_usage(|usage| usage.other_turn(name, self.clock.now())).await?;
             return Ok(other.as_deref().map(turn_of));
         };
         let progress = self.progress(config, record, written_at).await;
-        let mut set = match progress.map_err(|fault| IssueError::Dns { another, fault })? {
+        let mut set = match progress.map_err(IssueError::Dns)? {
             Progress::Visible(set) => set,
             Progress::WaitsFor(what) => return Ok(Some(what)),
         };

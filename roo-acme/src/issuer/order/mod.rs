@@ -13,10 +13,10 @@
 //! The intent to order is stored before the CA is asked, see [`crate::issuer::order::intent`].
 
 pub(crate) mod authorize;
+pub(crate) mod challenge_choice;
 pub(crate) mod dns_records;
 mod dns_wait;
 pub(crate) mod intent;
-pub(crate) mod staging;
 pub(crate) mod stored;
 
 use std::sync::Arc;
@@ -28,15 +28,14 @@ use crate::acme::{Fault, Order, Session, Stage};
 use crate::cert::keys::{self, KeyKind};
 use crate::cert::{Certificate, CertificateError};
 use crate::config::authority::AcmeConfig;
-use crate::config::challenge::Challenge;
 use crate::config::clock::Clock;
 use crate::config::rate_limits::later;
 use crate::issuer::account::Accounts;
 use crate::issuer::error::IssueError;
 use crate::issuer::failures::FailureRecorder;
 use crate::issuer::key_policy::KeyPolicy;
-use crate::issuer::ledger_cache::LedgerCache;
 use crate::issuer::order::authorize::Authorizer;
+use crate::issuer::order::challenge_choice::ChallengeChoice;
 use crate::issuer::order::dns_records::Dns01Solver;
 use crate::issuer::order::intent::OrderPlacer;
 use crate::issuer::order::stored::{ActiveOrder, ORDER_AGE_MAX, OrderStore, StoredOrder, order_of};
@@ -52,7 +51,7 @@ const STUCK_AFTER: Duration = Duration::from_hours(1);
 pub(crate) struct OrderRunner<V> {
     pub(crate) store: Arc<FencedStore<V>>,
     pub(crate) orders: Arc<OrderStore<V>>,
-    pub(crate) ledgers: Arc<LedgerCache<V>>,
+    pub(crate) choice: ChallengeChoice<V>,
     pub(crate) accounts: Arc<Accounts<V>>,
     pub(crate) placer: Arc<OrderPlacer<V>>,
     pub(crate) dns01: Arc<Dns01Solver<V>>,
@@ -107,7 +106,6 @@ impl<V: Vault> OrderRunner<V> {
                 (Ok(second), Some(first), _) => break first.with_second(second),
                 (Ok(only), None, None) => break only,
                 (Ok(first), None, Some(kind)) => {
-                    self.ledgers.note_issued(config, name).await?;
                     let former = former.and_then(Certificate::beside);
                     let beside = (kind, Some(first.clone()));
                     match self.create_order(session, config, name, former.as_ref(), beside).await {
@@ -132,23 +130,6 @@ impl<V: Vault> OrderRunner<V> {
         let certificate = self.store.replace(name, former, certificate).await?;
         self.store.discard(order_of(name)).await;
         Ok(certificate)
-    }
-
-    /// Takes an order at a CA whose certificates nobody wants to its end, and keeps nothing of it.
-    pub(crate) async fn dry_run(&self, config: &AcmeConfig, name: &str) -> Result<(), IssueError> {
-        let session = &self.accounts.session(config).await?;
-        let tried = async {
-            let mut work = match self.resume_stored_order(session, config, name, None).await? {
-                Some(work) => work,
-                None => self.create_order(session, config, name, None, (self.keys.for_name(name).first, None)).await?,
-            };
-            self.fetch_certificate(config, name, &mut work).await
-        };
-        if let Err(error) = tried.await {
-            return Err(self.after_failure(session, config, name, error).await);
-        }
-        self.store.discard(order_of(name)).await;
-        Ok(())
     }
 
     /// Completes the order and returns its certificate.
@@ -194,13 +175,7 @@ impl<V: Vault> OrderRunner<V> {
             }
             match order {
                 Some(order) => {
-                    let failed = self.store.attempts(name).await?.and_then(|attempts| attempts.challenge);
-                    let mut kinds = kinds_of(config, name, failed)?;
-                    // One that failed before the CA was asked to look leaves the order open to another.
-                    if failed != stored.challenge {
-                        kinds.retain(|kind| *kind != stored.challenge());
-                        kinds.insert(0, stored.challenge());
-                    }
+                    let kinds = self.choice.kinds(config, name, Some(stored.challenge())).await?;
                     return Ok(Some(ActiveOrder { order, stored, kinds }));
                 }
                 None => tracing::info!(name, "creating a new order"),
@@ -252,9 +227,10 @@ impl<V: Vault> OrderRunner<V> {
         if stage == Stage::Invalid {
             // It failed while nobody looked: counted, so that issuers dying one after the other do not run
             // into the CA's limits, but not waited for.
-            let another = kinds_of(config, name, None)?.len() > 1;
-            let fault = order.refusal().await;
-            let refusal = IssueError::Unproven { challenge: stored.challenge(), another, fault };
+            let refusal = match (order.refusal().await, order.has_failed_challenge().await) {
+                (fault, true) => IssueError::Unproven { challenge: stored.challenge(), fault },
+                (fault, false) => IssueError::Invalid(fault),
+            };
             tracing::info!(name, url, %refusal, "the stored order has failed");
             self.failures.record(name, Some(config), &refusal).await?;
             return Ok(None);
@@ -273,8 +249,7 @@ impl<V: Vault> OrderRunner<V> {
         former: Option<&Certificate>,
         (kind, first): (KeyKind, Option<Certificate>),
     ) -> Result<ActiveOrder, IssueError> {
-        let failed = self.store.attempts(name).await?.and_then(|attempts| attempts.challenge);
-        let kinds = kinds_of(config, name, failed)?;
+        let kinds = self.choice.kinds(config, name, None).await?;
         let mut stored = StoredOrder {
             directory: config.directory.clone(),
             url: None,
@@ -301,15 +276,16 @@ impl<V: Vault> OrderRunner<V> {
         work: &mut ActiveOrder,
     ) -> Result<String, IssueError> {
         self.authorizer.authorize(config, name, work).await?;
-        if work.order.stage() == Stage::Ready {
-            let request = keys::signing_request(name, &work.stored.key_pem)?;
-            work.order.finalize(&request).await?;
+        let signed = async {
+            if work.order.stage() == Stage::Ready {
+                let request = keys::signing_request(name, &work.stored.key_pem)?;
+                work.order.finalize(&request).await?;
+            }
+            Ok(work.order.chain(self.order_timeout).await?)
+        };
+        match signed.await {
+            Err(IssueError::Acme(fault)) if work.order.stage() == Stage::Invalid => Err(IssueError::Invalid(fault)),
+            result => result,
         }
-        Ok(work.order.chain(self.order_timeout).await?)
     }
-}
-
-/// `schedule` lets no name through for which there is no challenge.
-fn kinds_of(config: &AcmeConfig, name: &str, failed: Option<Challenge>) -> Result<Vec<Challenge>, Fault> {
-    config.challenges.for_name(name, failed).map_err(|why| Fault::Refused { reason: why.to_string() })
 }

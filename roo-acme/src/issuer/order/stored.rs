@@ -145,12 +145,6 @@ impl<V: Vault> OrderStore<V> {
         };
         Ok(stored.filter(counts).map(|stored| stored.directory))
     }
-
-    /// At which CA there is an order for `name`.
-    pub(crate) async fn ordered_at(&self, name: &str) -> Result<Option<String>, IssueError> {
-        let stored = self.load(name).await?;
-        Ok(stored.map(|stored| stored.directory))
-    }
 }
 
 /// CAs forget pending orders after about a week; what was found valid is good for less.

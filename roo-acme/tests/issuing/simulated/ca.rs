@@ -123,6 +123,12 @@ struct State {
     fails_to_sign: bool,
     /// The challenge of the first order fails, and is retried for ever.
     retries_first_challenge: bool,
+    /// The first order becomes invalid after it is finalized, as when Boulder fails to sign.
+    drops_first_order: bool,
+    /// Challenge types that fail for every name.
+    blocked: &'static [&'static str],
+    /// The reason of each request to revoke, and whether a certificate's key has signed it.
+    signers: Vec<(u64, bool)>,
 }
 
 struct Order {
@@ -130,6 +136,8 @@ struct Order {
     profile: Option<String>,
     status: &'static str,
     replaces: Option<String>,
+    /// The challenge type that was started.
+    kind: Option<String>,
     serial: u64,
 }
 
@@ -175,6 +183,24 @@ impl Ca {
 
     pub(crate) fn stall_first_order(&self) {
         self.state().stalls_first_order = true;
+    }
+
+    pub(crate) fn drop_first_order(&self) {
+        self.state().drops_first_order = true;
+    }
+
+    /// These challenge types fail from now on.
+    pub(crate) fn block(&self, kinds: &'static [&'static str]) {
+        self.state().blocked = kinds;
+    }
+
+    /// The challenge types that were started for `name`.
+    pub(crate) fn kinds(&self, name: &str) -> Vec<String> {
+        self.state().orders.iter().filter(|order| order.name == name).filter_map(|order| order.kind.clone()).collect()
+    }
+
+    pub(crate) fn signers(&self) -> Vec<(u64, bool)> {
+        self.state().signers.clone()
     }
 
     pub(crate) fn retry_first_challenge(&self) {
@@ -271,6 +297,7 @@ impl Ca {
             "authorization" => reply(200, "", &state.authorization(self.0.base, number)),
             "challenge" => {
                 if state.orders[number].status == "pending" {
+                    state.orders[number].kind = Some(path[2].to_owned());
                     let end = now.saturating_add(state.validation_time).unwrap();
                     state.validations.entry(number).or_insert(end);
                     self.decide(&mut state, now);
@@ -281,6 +308,12 @@ impl Ca {
             "finalize" if state.fails_to_sign => {
                 state.orders[number].status = "invalid";
                 problem(500, "serverInternal", "enrollment failed", 0)
+            }
+            "finalize" if state.drops_first_order && number == 0 => {
+                state.orders[number].status = "processing";
+                let response = reply(200, "", &state.order(self.0.base, number));
+                state.orders[number].status = "invalid";
+                response
             }
             "finalize" if state.stalls_first_order && number == 0 => {
                 state.orders[number].status = "processing";
@@ -295,7 +328,10 @@ impl Ca {
                 let serial = state.orders[number].serial;
                 reply(200, "", &Value::Null).map(|_| Bytes::from(state.certificates[&serial].pem.clone()))
             }
-            "revocation" => Self::revocation(&mut state),
+            "revocation" => {
+                state.signers.push((payload["reason"].as_u64().unwrap(), header["jwk"].is_object()));
+                Self::revocation(&mut state)
+            }
             "advice" => Self::advice(&mut state, path[1], now),
             other => panic!("asked for {other}"),
         })
@@ -341,7 +377,7 @@ impl Ca {
         tally.orders += 1;
         tally.replacing += usize::from(replaces.is_some());
         let profile = payload["profile"].as_str().map(str::to_owned);
-        state.orders.push(Order { name, profile, status: "pending", replaces, serial: 0 });
+        state.orders.push(Order { name, profile, status: "pending", replaces, kind: None, serial: 0 });
         let number = state.orders.len() - 1;
         reply(201, &format!("{}/order/{number}", self.0.base), &state.order(self.0.base, number))
     }
@@ -369,7 +405,8 @@ impl Ca {
             return;
         }
         let name = state.orders[number].name.clone();
-        let mut forbidden = state.forbidden.contains(&name).then_some(1);
+        let is_blocked = state.orders[number].kind.as_deref().is_some_and(|kind| state.blocked.contains(&kind));
+        let mut forbidden = (is_blocked || state.forbidden.contains(&name)).then_some(1);
         let failing = state.failing.get_mut(&name).filter(|left| **left > 0).or(forbidden.as_mut());
         state.orders[number].status = match failing {
             Some(left) => {
@@ -476,6 +513,10 @@ impl State {
             "finalize": format!("{base}/finalize/{number}"),
             "certificate": format!("{base}/certificate/{number}"),
         });
+        if self.drops_first_order && number == 0 && order.status == "invalid" {
+            body["error"] =
+                json!({ "type": "urn:ietf:params:acme:error:serverInternal", "detail": "Error finalizing order" });
+        }
         if let Some(profile) = &order.profile {
             body["profile"] = json!(profile);
         }
@@ -494,6 +535,7 @@ impl State {
         let challenges = ["http-01", "tls-alpn-01", "dns-01"].map(|kind| {
             let mut challenge = self.challenge(base, number);
             challenge["type"] = json!(kind);
+            challenge["url"] = json!(format!("{base}/challenge/{number}/{kind}"));
             challenge
         });
         json!({
@@ -516,7 +558,7 @@ impl State {
             "invalid" if self.blames_itself => {
                 ("invalid", json!({ "type": "urn:ietf:params:acme:error:serverInternal", "detail": "RPC failed" }))
             }
-            "invalid" if self.fails_to_sign => ("valid", Value::Null),
+            "invalid" if self.fails_to_sign || self.drops_first_order && number == 0 => ("valid", Value::Null),
             "invalid" => ("invalid", json!({ "type": "urn:ietf:params:acme:error:dns", "detail": "NXDOMAIN" })),
             _ => ("valid", Value::Null),
         };
@@ -539,9 +581,16 @@ impl State {
         if next <= now.saturating_add(limit.window).unwrap() {
             return None;
         }
-        let detail = format!("too many {:?} for {subject:?} at {now}", limit.what);
+        // Boulder's wording.
+        let detail = match limit.what {
+            What::Orders => "too many new orders from this account".to_owned(),
+            What::Domain => format!("too many certificates already issued for {subject:?}"),
+            What::Set => "too many certificates already issued for this exact set of identifiers".to_owned(),
+            What::Failures => format!("too many failed authorizations for {subject:?}"),
+        };
+        let seconds = next.duration_since(now.saturating_add(limit.window).unwrap()).as_secs() + 1;
         self.refusals.push(detail.clone());
-        Some(problem(429, "rateLimited", &detail, 3600))
+        Some(problem(429, "rateLimited", &detail, u32::try_from(seconds).unwrap()))
     }
 }
 
@@ -549,7 +598,7 @@ impl State {
 fn subject(what: What, name: &str) -> String {
     match what {
         What::Orders => String::new(),
-        What::Domain => name.rsplitn(3, '.').take(2).collect::<Vec<_>>().join(" "),
+        What::Domain => roo_acme::registered_domain(name).to_owned(),
         What::Set | What::Failures => name.to_owned(),
     }
 }

@@ -19,10 +19,11 @@ const NAME: &str = "shop.example";
 const WILDCARD: &str = "*.shop.example";
 const MINUTE: Duration = Duration::from_mins(1);
 
-/// Logs its calls. A removal hangs while the file `hang` exists.
+/// Logs its calls, and has no zone `other.example`. A removal hangs while the file `hang` exists.
 const HOOK: &str = r#"#!/bin/sh
 cd "${0%/*}"
 echo "$ROO_DNS_NAME $3" >> "$1"
+case $2 in *.other.example) echo no such zone; exit 1 ;; esac
 while [ "$1" = cleanup ] && [ -e hang ]; do sleep 0.5; done
 "#;
 
@@ -258,4 +259,49 @@ async fn the_certificate_follows_a_dns_switch_although_dns_01_failed_last() {
     })
     .await;
     assert_eq!(ca.tally(NAME).orders, 4);
+}
+
+#[tokio::test]
+async fn a_new_name_starts_with_dns_01_where_its_zone_has_it() {
+    let mut setup = Setup::new().await;
+    let (cluster, ca) = (setup.world.cluster.clone(), setup.world.ca.clone());
+    let dns = DnsConfig { wait: Duration::ZERO, ..setup.dns(&[]) };
+    cluster.want_rationed(&["customer.example"]);
+    setup.start(Challenges::default().with_dns(dns), &[NAME, "other.example"]);
+    for (name, kind) in [(NAME, "dns-01"), ("other.example", "http-01"), ("customer.example", "http-01")] {
+        setup.issued(name).await;
+        cluster.wish(name, roo_acme::Wish { at: setup.world.now(), revoke: None });
+        eventually("a renewal", async || {
+            setup.skip(MINUTE);
+            (cluster.issued(name) > 1).then_some(())
+        })
+        .await;
+        assert_eq!((ca.kinds(name), ca.tally(name).orders), (vec![kind.to_owned(); 2], 2), "{name}");
+    }
+    assert_eq!((cluster.failures_ever(), setup.calls("present", "other.example").len()), (0, 1));
+
+    ca.fail("www.other.example", usize::MAX);
+    cluster.want(&["www.other.example"]);
+    let error = eventually("a failure", async || cluster.attempts("www.other.example")).await.last_error;
+    assert!(
+        error.starts_with("http-01: ") && error.contains("; dns-01: ") && error.contains("no such zone"),
+        "{error}"
+    );
+}
+
+#[tokio::test]
+async fn a_new_name_starts_with_http_01_if_the_probe_reaches_it_as_the_ca_would() {
+    for (address, is_public_ca, kind) in [(1, false, "http-01"), (2, false, "dns-01"), (1, true, "dns-01")] {
+        let mut setup = Setup::new().await;
+        let answers = Answers::start(&setup.world.cluster).await;
+        setup.resolver.add(NAME, RData::A(A::new(127, 0, 0, address)));
+        if !is_public_ca {
+            setup.world.configure = |config| config.extra_roots_pem = Some(Vec::new());
+        }
+        let probe = ProbeConfig { resolver: Some(setup.resolver.address), http_port: answers.port };
+        let dns = DnsConfig { wait: Duration::ZERO, ..setup.dns(&[]) };
+        setup.start(Challenges::default().with_dns(dns).with_probe(probe), &[NAME]);
+        setup.issued(NAME).await;
+        assert_eq!(setup.world.ca.kinds(NAME), [kind], "127.0.0.{address}, public CA: {is_public_ca}");
+    }
 }

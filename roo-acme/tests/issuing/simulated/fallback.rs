@@ -42,16 +42,6 @@ async fn a_ca_that_comes_to_no_decision_is_left() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_rehearsal_that_comes_to_no_decision_leaves_time_for_the_order() {
-    let world = World::rehearsing(rules(90 * DAY, &[]), rules(90 * DAY, &[]));
-    world.second().hang();
-    world.ca.fail("a.example", 4);
-    world.cluster.want(&["a.example"]);
-    tokio::time::sleep(7 * DAY).await;
-    assert_eq!(world.authority("a.example"), DIRECTORY);
-}
-
-#[tokio::test(start_paused = true)]
 async fn what_one_ca_must_not_issue_another_one_does() {
     const LIMITS: &[Limit] = &[Limit { what: What::Domain, count: 1, window: DAY }];
     let world = World::of_two(2, rules(90 * DAY, LIMITS), rules(90 * DAY, &[]));
@@ -79,41 +69,18 @@ async fn a_name_that_can_not_be_proven_is_not_carried_from_ca_to_ca() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_name_that_was_refused_often_is_rehearsed_before_the_ca_is_asked_again() {
-    let world = World::rehearsing(rules(90 * DAY, &[]), rules(90 * DAY, &[]));
+async fn a_staging_ca_that_refuses_the_name_is_not_asked() {
+    let mut world = World::of_two(0, rules(90 * DAY, &[]), rules(90 * DAY, &[]));
+    world.configure = |config| config.rehearsal = Some(Box::new(config.rehearsing(SECOND)));
+    world.start_node();
     world.ca.fail("a.example", 4);
-    world.second().fail("a.example", 2);
-    world.cluster.want(&["a.example", "b.example"]);
-    tokio::time::sleep(7 * DAY).await;
-    assert_eq!((world.authority("a.example"), world.authority("b.example")), (DIRECTORY, DIRECTORY));
-    let (ca, stage) = (world.ca.tally("a.example"), world.second().tally("a.example"));
-    assert_eq!((ca.failures, ca.issued), (4, 1), "{ca:?}");
-    // Two that failed there cost nothing here; after the next one it was refused here once more, and after the last it was not.
-    assert_eq!((stage.failures, stage.issued), (2, 2), "{stage:?}");
-    assert_eq!(world.second().tally("b.example").orders, 0, "nobody refused it");
-    assert_eq!(world.cluster.attempts("a.example"), None);
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_rehearsal_that_does_not_come_about_stands_in_no_ones_way() {
-    let world = World::rehearsing(rules(90 * DAY, &[]), rules(90 * DAY, &[]));
-    world.second().go_down(30 * DAY);
-    world.ca.fail("a.example", 4);
+    world.second().forbid("a.example");
     world.cluster.want(&["a.example"]);
-    tokio::time::sleep(7 * DAY).await;
-    assert_eq!(world.authority("a.example"), DIRECTORY);
+    tokio::time::sleep(DAY).await;
+    assert_eq!((world.authority("a.example"), world.second().requests("directory")), (DIRECTORY, 0));
 }
 
 impl World {
-    /// Nodes whose orders from the first CA are rehearsed at the second one.
-    fn rehearsing(first: Rules, second: Rules) -> Self {
-        let mut world = Self::of_two(0, first, second);
-        world.rehearses = true;
-        let node = world.node();
-        world.nodes.push(node);
-        world
-    }
-
     /// Nodes with two CAs.
     pub(super) fn of_two(nodes: usize, first: Rules, second: Rules) -> Self {
         let mut world = Self::new(0, |clock| Ca::new(first, clock));

@@ -24,7 +24,7 @@ const NAMES_PER_DOMAIN: usize = 250;
 const RENEWED: usize = 20;
 
 #[tokio::test(start_paused = true)]
-async fn ten_thousand_new_names_never_reach_a_limit_of_the_ca() {
+async fn ten_thousand_new_names_come_as_fast_as_the_limits_of_the_ca_allow() {
     // Seven domains still allow more new names at once than the limit on orders does.
     let domains = if crate::is_soak() { 40 } else { 7 };
     let mut world = World::at_lets_encrypt(3);
@@ -55,7 +55,6 @@ async fn ten_thousand_new_names_never_reach_a_limit_of_the_ca() {
             names.iter().filter(|name| world.cluster.issued(name) > 0).count()
         );
         assert!(days < 40, "{} names have none", names.iter().filter(|name| world.cluster.issued(name) == 0).count());
-        assert_eq!(world.ca.refusals().first(), None, "on day {days}");
         // The small domains are not kept waiting by the others, nor renewals by new names.
         let now = world.now();
         for name in &old {
@@ -68,9 +67,12 @@ async fn ten_thousand_new_names_never_reach_a_limit_of_the_ca() {
             let served: Vec<usize> = (0..domains).map(served).collect();
             let (least, most) = (served.iter().min().unwrap(), served.iter().max().unwrap());
             assert!(*least > 40 && most - least < 12, "{served:?}");
-            let waits = names.iter().find(|name| world.cluster.issued(name) == 0).unwrap();
+            let waits = names
+                .iter()
+                .find(|name| world.cluster.issued(name) + usize::from(world.cluster.attempts(name).is_some()) == 0)
+                .unwrap();
             let why = world.waiting(waits).await.unwrap().why;
-            assert!(why.contains("the limit `domain`"), "{why}");
+            assert!(why.contains("has reported a rate limit for shop"), "{why}");
         }
         for _ in 0..3 {
             world.kill_one().await;
@@ -80,6 +82,9 @@ async fn ten_thousand_new_names_never_reach_a_limit_of_the_ca() {
     assert!(in_the_middle > days / 2, "all were killed in the middle of an order on {in_the_middle} of {days} days");
     // As soon as the limit on domains allows: 50 at once, then one every 202 minutes.
     assert!((26..=31).contains(&days), "{days} days");
+    // A reported limit holds back the other names, so it is hit only by the orders that are in flight together.
+    let refusals = world.ca.refusals();
+    assert!(refusals.len() < 2 * names.len() && !refusals.iter().any(|it| it.contains("failed")), "{}", refusals.len());
     for name in &old {
         assert!(world.ca.tally(name).issued > 5, "{name}: {:?}", world.ca.tally(name));
     }
@@ -90,13 +95,15 @@ async fn ten_thousand_new_names_never_reach_a_limit_of_the_ca() {
 
 impl World {
     /// What a name waits for, as people are told.
-    async fn waiting(&self, name: &str) -> Option<Waiting> {
+    pub(super) async fn waiting(&self, name: &str) -> Option<Waiting> {
         let config = AcmeConfig { limits: self.limits, ..AcmeConfig::at(DIRECTORY) };
         let vault = NodeVault::new(&self.cluster);
-        waiting(vault.as_ref(), &Authority::Acme(config.into()), name, self.now()).await.unwrap()
+        let authority =
+            Authority::from(config).for_names(self.cluster.wanted.subscribe(), self.cluster.have.subscribe());
+        waiting(vault.as_ref(), &authority, name, self.now()).await.unwrap()
     }
 
-    fn at_lets_encrypt(nodes: usize) -> Self {
+    pub(super) fn at_lets_encrypt(nodes: usize) -> Self {
         let rules = Rules { life: 90 * DAY, latency: Duration::from_millis(400), gives_advice: false, limits: LIMITS };
         let mut world = Self::new(0, |clock| Ca::new(rules, clock));
         world.limits = Limits::known(LETS_ENCRYPT_PRODUCTION);

@@ -4,12 +4,14 @@
 
 mod ca;
 mod ca_errors;
+mod challenge_types;
 mod dns_waits;
 mod fallback;
 mod many;
 mod name_server;
 mod orders;
 mod profiles;
+mod rate_limits;
 mod registration;
 mod stalled;
 mod wishes;
@@ -35,8 +37,8 @@ struct World {
     limits: Limits,
     /// The one to fall back to, if there is one.
     second: Option<Ca>,
-    /// The second one is where orders from the first one are rehearsed.
-    rehearses: bool,
+    /// Changes the configuration of the first one.
+    configure: fn(&mut AcmeConfig),
     /// The EAB credentials for the second one.
     second_eab: Option<ExternalAccount>,
     challenges: Challenges,
@@ -62,7 +64,7 @@ impl World {
             ca,
             limits: Limits::default(),
             second: None,
-            rehearses: false,
+            configure: |_| {},
             second_eab: None,
             challenges: Challenges::default(),
             profile: None,
@@ -102,17 +104,14 @@ impl World {
         let external_account = self.second_eab.clone();
         let email = external_account.as_ref().map(|_| "admin@shop.example".to_owned());
         let second = self.second.as_ref().map(|_| AcmeConfig { external_account, email, ..AcmeConfig::at(ca::SECOND) });
-        let (rehearsal, second) = if self.rehearses { (second.map(Box::new), None) } else { (None, second) };
-        let authority = Authority::Acme(Cas::new(
-            AcmeConfig {
-                limits: self.limits,
-                profile: self.profile.map(str::to_owned),
-                rehearsal,
-                challenges: self.challenges.clone(),
-                ..AcmeConfig::at(ca::DIRECTORY)
-            },
-            second,
-        ));
+        let mut first = AcmeConfig {
+            limits: self.limits,
+            profile: self.profile.map(str::to_owned),
+            challenges: self.challenges.clone(),
+            ..AcmeConfig::at(ca::DIRECTORY)
+        };
+        (self.configure)(&mut first);
+        let authority = Authority::Acme(Cas::new(first, second));
         Node::start_configured(NodeVault::new(&self.cluster), &self.cluster, authority, settings)
     }
 

@@ -94,6 +94,25 @@ async fn an_account_is_kept_when_the_ca_refuses_one_name_or_everybody() {
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_refused_contact_is_left_out_except_with_eab() {
+    let mut world = World::new(0, |clock| Ca::new(RULES, clock));
+    world.configure = |config| {
+        config.email = Some("you@example.com".to_owned());
+        config.external_account = ExternalAccount::parse("kid-1:c2VjcmV0").ok();
+    };
+    world.start_node();
+    world.cluster.want(&["a.example"]);
+    sleep(HOUR).await;
+    let error = world.cluster.attempts("a.example").unwrap().last_error;
+    assert!(error.contains("--acme-email") && world.ca.accounts() == 0, "{error}");
+
+    world.configure = |config| config.email = Some("you@example.com".to_owned());
+    world.kill_one().await;
+    sleep(DAY).await;
+    assert_eq!((world.authority("a.example"), world.ca.accounts()), (DIRECTORY, 1));
+}
+
 impl World {
     fn with_eab_fallback(nodes: usize) -> Self {
         let mut world = Self::of_two(0, RULES, RULES);

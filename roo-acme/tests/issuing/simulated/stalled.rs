@@ -61,3 +61,17 @@ async fn a_renewal_window_that_does_not_end_after_its_start_is_ignored() {
         assert_eq!(world.ca.tally(NAME).issued > 1, is_valid, "{window}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_explanation_of_a_renewal_window_is_logged_once() {
+    const WINDOW: &str = r#"{"suggestedWindow":{"start":"2026-02-01T00:00:00Z","end":"2026-02-02T00:00:00Z"},
+        "explanationURL":"https://ca.example/incident"}"#;
+    let log = tempfile::NamedTempFile::new().unwrap();
+    let _guard =
+        tracing::subscriber::set_default(tracing_subscriber::fmt().with_writer(log.reopen().unwrap()).finish());
+    let world = world();
+    world.ca.inject(|step, _| (step == "advice").then_some(Page(200, WINDOW, 21_600)));
+    sleep(2 * DAY).await;
+    assert!(world.ca.requests("advice") > 1);
+    assert_eq!(std::fs::read_to_string(log.path()).unwrap().matches("https://ca.example/incident").count(), 1);
+}

@@ -5,6 +5,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 use roo_acme::{Certificate, Meant, Reason, Revocation, Wish};
 
+use super::ca::Incident::Problem;
 use super::ca::{Ca, Rules};
 use super::{DAY, HOUR, World};
 
@@ -89,6 +90,33 @@ async fn a_revocation_is_asked_for_again_when_the_ca_is_busy() {
     assert!(world.cluster.certificate("a.example").unwrap().revoked.is_some());
     assert_eq!(world.ca.revocations(), 3);
     assert!(world.cluster.wishes.borrow().is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_key_signs_a_revocation_if_it_has_leaked_or_its_account_is_gone() {
+    let refusal = Problem(400, "malformed", "only accounts may revoke", 0);
+    for (reason, is_account_gone, refusal, signers) in [
+        (Reason::KeyCompromise, false, None, vec![(1, true), (1, true)]),
+        (Reason::KeyCompromise, true, None, vec![(1, true), (1, true)]),
+        (Reason::KeyCompromise, false, Some(refusal), vec![(1, false), (1, true)]),
+        (Reason::Superseded, false, None, vec![(4, false), (4, false)]),
+        (Reason::Superseded, true, None, vec![(4, true), (4, true)]),
+    ] {
+        let mut world = World::new(0, |clock| Ca::new(rules(Duration::ZERO), clock));
+        world.nodes.push(world.node_with("p256+p384".parse().unwrap()));
+        world.cluster.want(&["a.example"]);
+        tokio::time::sleep(HOUR).await;
+        if is_account_gone {
+            world.ca.deactivate_accounts(403);
+        }
+        refusal.into_iter().for_each(|refusal| world.ca.fail_once("revocation", refusal));
+        let mut wish = revoked(world.now(), &world.cluster.certificate("a.example").unwrap());
+        wish.revoke.as_mut().unwrap().reason = reason;
+        world.cluster.wish("a.example", wish);
+        tokio::time::sleep(HOUR).await;
+        assert!(world.cluster.certificate("a.example").unwrap().revoked.is_some(), "{reason:?}, {is_account_gone}");
+        assert_eq!(world.ca.signers(), signers, "{reason:?}, {is_account_gone}");
+    }
 }
 
 fn revoked(at: Timestamp, certificate: &Certificate) -> Wish {

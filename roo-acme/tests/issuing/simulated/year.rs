@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use roo_acme::Item;
 
-use super::ca::{Ca, Limit, Rules, What};
+use super::ca::{Ca, Rules};
 use super::{DAY, HOUR, World};
 
 #[tokio::test(start_paused = true)]
@@ -67,7 +67,9 @@ impl Year {
     /// Nothing was done too often.
     fn judge(&self, world: &World, names: &[String]) {
         let days = self.days();
-        let renewals = usize::try_from(days as u64 * DAY.as_secs() * 3 / 2 / self.life.as_secs()).unwrap();
+        // Without advice, a short life is renewed at its half.
+        let every = if self.gives_advice { self.life * 2 / 3 } else { self.life / 2 };
+        let renewals = usize::try_from(days as u64 * DAY.as_secs() / every.as_secs()).unwrap();
         for name in names {
             let tally = world.ca.tally(name);
             assert!(tally.issued > renewals / 2 && tally.issued <= renewals + renewals / 10 + 2, "{name}: {tally:?}");
@@ -129,6 +131,7 @@ async fn a_name_that_is_not_wanted_any_more_is_retired_after_a_while() {
             Item::Order { name: name.to_owned() },
             Item::Attempts { name: name.to_owned() },
             Item::Renewal { name: name.to_owned() },
+            Item::Spent { name: name.to_owned() },
             Item::Unused { name: name.to_owned() },
         ] {
             assert_eq!(world.cluster.item(&item), None, "{item}");
@@ -138,28 +141,6 @@ async fn a_name_that_is_not_wanted_any_more_is_retired_after_a_while() {
     world.cluster.unwant("back.example");
     tokio::time::sleep(5 * DAY).await;
     assert!(world.cluster.certificate("back.example").is_some(), "its time is counted anew");
-}
-
-#[tokio::test(start_paused = true)]
-async fn what_a_retired_name_has_cost_is_remembered() {
-    const LIMITS: &[Limit] = &[Limit { what: What::Set, count: 3, window: DAY }];
-    let rules = Rules { life: 90 * DAY, latency: Duration::ZERO, gives_advice: false, limits: LIMITS };
-    let mut world = World::new(0, |clock| Ca::new(rules, clock));
-    world.limits.exact = Some(roo_acme::Limit { count: 3, window: DAY });
-    world.retire_after = Some(HOUR);
-    let node = world.node();
-    world.nodes.push(node);
-    for _ in 0..5 {
-        world.cluster.want(&["a.example"]);
-        tokio::time::sleep(HOUR).await;
-        world.cluster.unwant("a.example");
-        tokio::time::sleep(2 * HOUR).await;
-        assert!(world.cluster.certificate("a.example").is_none());
-    }
-    assert_eq!(world.ca.refusals().first(), None);
-    world.cluster.want(&["a.example"]);
-    tokio::time::sleep(DAY).await;
-    assert!(world.cluster.certificate("a.example").is_some());
 }
 
 #[tokio::test(start_paused = true)]

@@ -38,6 +38,7 @@ pub(super) fn publish(
     let (sender, have) = watch::channel(Inventory::default());
     let (needed, store) = (wanted.clone(), loading.store().clone());
     let mut changes = loading.watch("certificates", keys::CERTIFICATE_PREFIX);
+    let ledgers = super::ledgers::follow(&store, vault.clone());
     essential::spawn(async move {
         let mut known = Known::default();
         let mut set_back = clock::set_back();
@@ -61,7 +62,7 @@ pub(super) fn publish(
             }
         }
     });
-    CertificateBook::new(have, wanted, wishes, authority, orders_visited)
+    CertificateBook::new(have, wanted, wishes, ledgers, authority, orders_visited)
 }
 
 /// The certificates, and what may be told of them.

@@ -7,6 +7,7 @@ pub(crate) mod cli;
 pub(crate) mod client_certificates;
 mod directory;
 pub(crate) mod import;
+mod ledgers;
 pub(crate) mod model;
 pub(crate) mod on_demand;
 pub(crate) mod requests;

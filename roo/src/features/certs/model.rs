@@ -28,6 +28,7 @@ pub(crate) struct Certificate {
     pub(crate) asked: Option<Wish>,
     /// The wildcard whose certificate is served instead.
     pub(crate) served_by: Option<String>,
+    pub(crate) waits: Option<Wait>,
 }
 
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
@@ -64,7 +65,19 @@ pub(crate) struct CertificateDetails {
     pub(crate) second: Option<SecondCertificate>,
     #[schemars(with = "Option<external::Probe>")]
     pub(crate) probe: Option<Probe>,
-    pub(crate) waits: Option<Wait>,
+    /// The last result of each challenge type that was tried, the oldest first.
+    pub(crate) challenges: Vec<ChallengeResult>,
+    /// The URLs of the cluster's ACME accounts, in the order of the CAs.
+    pub(crate) accounts: Vec<String>,
+}
+
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub(crate) struct ChallengeResult {
+    #[serde(rename = "type")]
+    pub(crate) kind: String,
+    pub(crate) at: Time,
+    /// Null if it worked.
+    pub(crate) error: Option<String>,
 }
 
 /// The certificate with the second key type.

@@ -7,14 +7,17 @@ use std::time::Duration;
 
 use aws_lc_rs::digest::{SHA256, digest};
 use jiff::{SignedDuration, Timestamp};
-use roo_acme::{Attempts, Authority, Facts, Inventory, Managed, Names, Renewal, Wish, Wishes, wildcard_above};
+use roo_acme::{
+    Attempts, Authority, Facts, Inventory, Managed, NameRecords, Names, Renewal, Waiting, Wish, Wishes, wildcard_above,
+};
 use roo_proxy::HostName;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 pub(crate) use self::selection::Problem;
+use crate::features::certs::ledgers::Ledgers;
 use crate::features::certs::model::{
-    Certificate, CertificateDetails, Issued, STATES, SecondCertificate, ServedCertificate, Wait,
+    Certificate, CertificateDetails, ChallengeResult, Issued, STATES, SecondCertificate, ServedCertificate, Wait,
 };
 use crate::model::Time;
 use crate::store::clock;
@@ -31,21 +34,23 @@ pub(crate) struct CertificateBook {
     have: watch::Receiver<Inventory>,
     wanted: watch::Receiver<Names>,
     wishes: watch::Receiver<Wishes>,
+    ledgers: watch::Receiver<Ledgers>,
     authority: Authority,
     /// Whether visits have names ordered below wildcards that can have no certificate.
     orders_visited: bool,
 }
 
 impl CertificateBook {
-    pub(crate) fn new(
+    pub(super) fn new(
         have: watch::Receiver<Inventory>,
         wanted: watch::Receiver<Names>,
         wishes: watch::Receiver<Wishes>,
+        ledgers: watch::Receiver<Ledgers>,
         authority: Authority,
         orders_visited: bool,
     ) -> Self {
         let authority = authority.for_names(wanted.clone(), have.clone());
-        Self { have, wanted, wishes, authority, orders_visited }
+        Self { have, wanted, wishes, ledgers, authority, orders_visited }
     }
 
     /// The configured authority, with the issuers that routes choose.
@@ -113,8 +118,18 @@ impl CertificateBook {
             return None;
         }
         let (summary, probe) = (standing.row(name), vault.probe(name).await);
-        let waits = standing.waits.clone().map(|why| Wait { until: None, why });
-        let mut shown = CertificateDetails { summary, routes, probe, waits, ..Default::default() };
+        let mut shown = CertificateDetails { summary, routes, probe, ..Default::default() };
+        for result in vault.challenge_history(name).await.unwrap_or_default().results {
+            let kind = result.challenge.to_string();
+            shown.challenges.push(ChallengeResult { kind, at: result.at.into(), error: result.error });
+        }
+        if let Authority::Acme(cas) = &self.authority
+            && self.authority.validates(name)
+        {
+            for ca in cas.iter() {
+                shown.accounts.extend(vault.account_url(&ca.directory).await);
+            }
+        }
         let Ok(Some(certificate)) = vault.certificate(name).await else { return Some(shown) };
         if let Some(second) = certificate.beside()
             && let Ok(details) = second.details()
@@ -203,11 +218,17 @@ impl CertificateBook {
         have.keys().chain(waiting).cloned().collect()
     }
 
+    /// The one answer to why a name has no certificate. Every view reads it.
     async fn standing(&self, name: &str, vault: &Vault) -> Standing<'_> {
         let attempts = vault.attempts(name).await.filter(|attempts| attempts.failures > 0);
         let waits_for = vault.order_waits_for(name).await.or_else(|| attempts.as_ref()?.waits_for());
         let waits = waits_for.filter(|_| self.is_wanted(name)).map(|what| format!("waiting for {what}"));
         let mut standing = Standing { waits, ..self.standing_after(name, attempts, vault.renewal(name).await) };
+        // An order in flight is past the limits, although it may have used the last of one.
+        standing.held = match self.held(name, &standing) {
+            Some(_) if standing.attempts.is_none() && vault.has_order(name).await => None,
+            held => held,
+        };
         if standing.state() == "waiting"
             && standing.waits.is_none()
             && standing.wish.is_none()
@@ -231,7 +252,20 @@ impl CertificateBook {
             served_by: self.served_by(name),
             unprovable: self.unprovable(name),
             waits: None,
+            held: None,
         }
+    }
+
+    /// The rate limit or outage that delays the order which `name` needs now.
+    fn held(&self, name: &str, standing: &Standing<'_>) -> Option<Waiting> {
+        let uses_wildcard = standing.served_by.is_some() && standing.facts.is_none() && standing.wish.is_none();
+        if !standing.wanted || uses_wildcard {
+            return None;
+        }
+        let mut records = NameRecords::default();
+        (records.facts, records.attempts) = (standing.facts.clone(), standing.attempts.clone());
+        (records.renewal, records.wish) = (standing.renewal.clone(), standing.wish.clone());
+        records.waiting(&self.authority, name, &self.ledgers.borrow(), clock::now())
     }
 
     /// The wildcard whose certificate is served for `name`, for want of a good one of its own.
@@ -256,6 +290,8 @@ struct Standing<'a> {
     unprovable: Option<String>,
     /// The change in the DNS that the next step waits for.
     waits: Option<String>,
+    /// The rate limit or outage that delays the next order.
+    held: Option<Waiting>,
 }
 
 impl Standing<'_> {
@@ -274,14 +310,15 @@ impl Standing<'_> {
 
     /// What a person should know, in a line.
     fn note(&self) -> String {
-        if let Some(attempts) = &self.attempts {
-            let next = Timestamp::from_second(attempts.next_at.as_second()).unwrap_or(attempts.next_at);
-            let times = if attempts.failures == 1 { "once" } else { &format!("{} times", attempts.failures) };
-            let waits = self.waits.as_ref().map(|waits| format!("{waits}; ")).unwrap_or_default();
-            return format!("{waits}failed {times}, next try {next}: {}", attempts.last_error);
-        }
-        if let Some(waits) = &self.waits {
-            return waits.clone();
+        let held = self.held.as_ref().map(|Waiting { until, why }| format!("waiting until {until:.0}: {why}"));
+        let failed = self.attempts.as_ref().map(|Attempts { failures, last_error, .. }| {
+            let times = if *failures == 1 { "once" } else { &format!("{failures} times") };
+            let next = self.next_try().map_or("no retry".to_owned(), |next| format!("next try {next:.0}"));
+            format!("failed {times}, {next}: {last_error}")
+        });
+        let causes: Vec<String> = [held, self.waits.clone(), failed].into_iter().flatten().collect();
+        if !causes.is_empty() {
+            return causes.join("; ");
         }
         if let Some(why) = self.unprovable.as_ref().filter(|_| self.facts.is_none() && self.served_by.is_none()) {
             return why.clone();
@@ -292,6 +329,20 @@ impl Standing<'_> {
             None if self.facts.as_ref().is_some_and(is_ending) => "expires soon: import a new one".to_owned(),
             None => self.served_by.as_ref().map(|name| format!("served by {name}")).unwrap_or_default(),
         }
+    }
+
+    /// When a failed attempt is repeated. A refused revocation is not.
+    fn next_try(&self) -> Option<Timestamp> {
+        let next_at = self.attempts.as_ref().filter(|attempts| !attempts.revocation)?.next_at;
+        Some(self.held.as_ref().map_or(next_at, |held| held.until.max(next_at)))
+    }
+
+    fn wait(&self) -> Option<Wait> {
+        if let Some(why) = self.unprovable.clone().filter(|_| self.facts.is_none()) {
+            return Some(Wait { until: None, why });
+        }
+        let why: Vec<&str> = self.held.iter().map(|held| &held.why).chain(&self.waits).map(String::as_str).collect();
+        (!why.is_empty()).then(|| Wait { until: self.held.as_ref().map(|held| held.until.into()), why: why.join("; ") })
     }
 
     fn row(&self, name: &str) -> Certificate {
@@ -313,11 +364,12 @@ impl Standing<'_> {
             note: self.note(),
             issued,
             failures: attempts.map_or(0, |attempts| attempts.failures),
-            next_try: attempts.map(|attempts| attempts.next_at.into()),
+            next_try: self.next_try().map(Time::from),
             last_error: attempts.map(|attempts| attempts.last_error.clone()),
             last_error_at: attempts.map(|attempts| attempts.last_at.into()),
             asked: self.wish.clone().map(Wish::told),
             served_by: self.served_by.clone(),
+            waits: self.wait(),
         }
     }
 
@@ -384,7 +436,8 @@ mod tests {
             wanted.insert_mut(name.to_owned(), None);
         }
         let (have, wanted) = (watch::channel(have).1, watch::channel(wanted).1);
-        CertificateBook::new(have, wanted, watch::channel(Wishes::default()).1, Authority::Internal, false)
+        let (wishes, ledgers) = (watch::channel(Wishes::default()).1, watch::channel(Ledgers::new()).1);
+        CertificateBook::new(have, wanted, wishes, ledgers, Authority::Internal, false)
     }
 
     #[test]
@@ -403,6 +456,29 @@ mod tests {
             assert_eq!(served.as_deref(), Some(by), "{own:?}");
             assert_eq!(book.served_by(name).as_deref(), Some(by).filter(|by| *by != name), "{own:?}");
         }
+    }
+
+    #[test]
+    fn a_rate_limit_is_shown_beside_other_causes_and_a_refused_revocation_has_no_next_try() {
+        let book = book([("a.example", ending(Timestamp::now() + DAY))]);
+        let failed = |revocation: bool| {
+            let at = "2026-01-01T00:00:00Z";
+            let record = serde_json::json!({ "failures": 1, "refusals": 1, "last_error": "no", "last_at": at, "next_at": at, "revocation": revocation });
+            book.standing_after("a.example", serde_json::from_value(record).ok(), None)
+        };
+        let until: Timestamp = "2026-01-02T00:00:00Z".parse().expect("a time");
+        let held = Some(Waiting { until, why: "a limit".to_owned() });
+        let row = Standing { held, waits: Some("waiting for DNS".to_owned()), ..failed(false) }.row("a.example");
+        assert_eq!(
+            row.note,
+            format!("waiting until {until}: a limit; waiting for DNS; failed once, next try {until}: no")
+        );
+        assert_eq!(
+            row.waits.map(|it| (it.until, it.why)),
+            Some((Some(until.into()), "a limit; waiting for DNS".into()))
+        );
+        let row = failed(true).row("a.example");
+        assert_eq!((row.note.as_str(), row.next_try), ("failed once, no retry: no", None));
     }
 
     #[test]

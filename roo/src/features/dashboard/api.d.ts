@@ -200,7 +200,8 @@ declare namespace Api {
     key?: string;
     fingerprint_sha256?: string;
     routes?: string[];
-    waits?: { why?: string } | null;
+    accounts?: string[];
+    waits?: { until?: string; why?: string } | null;
   }
 
   interface Service {

@@ -204,7 +204,7 @@ async fn status_of(
     let note = certificate.note.filter(|note| !note.is_empty());
     match certificate.state.as_str() {
         "ready" => (DomainStatus::Ready, None),
-        "waiting" | "missing" => (DomainStatus::Ordering, None),
+        "waiting" | "missing" => (DomainStatus::Ordering, note),
         state => (DomainStatus::Failed, note.or_else(|| Some(format!("the certificate is {state}")))),
     }
 }

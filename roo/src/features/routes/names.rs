@@ -44,9 +44,13 @@ impl TableBuilder {
             true => Some("internal".to_owned()),
             false => self.state.table.certificate_issuer(&host),
         };
+        let is_rationed = host.as_ref().is_some_and(|host| !host.is_any() && host.to_string() != name);
         let issuer = host.and_then(issuer_of);
         let issuer = issuer.map(|issuer| if issuer == "acme" { IssuerKind::Acme } else { IssuerKind::Internal });
-        if self.names.get(name).copied() == wanted && self.names.issuer(name) == issuer {
+        if self.names.get(name).copied() == wanted
+            && self.names.issuer(name) == issuer
+            && self.names.is_rationed(name) == is_rationed
+        {
             return false;
         }
         match wanted {
@@ -54,6 +58,7 @@ impl TableBuilder {
             None => drop(self.names.remove_mut(name)),
         }
         self.names.set_issuer(name, issuer);
+        self.names.set_rationed(name, is_rationed);
         true
     }
 

@@ -74,6 +74,7 @@ fn a_visited_name_is_wanted_while_there_is_a_route_above_it() {
     assert!(apply(put("*.shop.example:https", keys)).0);
     assert_eq!(apply(delete("a.shop.example:https")), (true, "*.shop.example a.shop.example".to_owned()));
     assert!(builder.names.get("a.shop.example").copied().flatten().is_some(), "keys as the wildcard's route says");
+    assert!(builder.names.is_rationed("a.shop.example") && !builder.names.is_rationed("*.shop.example"));
     assert!(builder.set_visited(BTreeSet::new()));
     assert_eq!(builder.names.keys().collect::<Vec<_>>(), ["*.shop.example"]);
 }

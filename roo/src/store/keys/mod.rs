@@ -249,7 +249,7 @@ pub(crate) fn ledger(directory: &str) -> Key {
     known(format!("{LEDGER_PREFIX}{directory}"))
 }
 
-/// The key of what `name` has spent of the limits of CAs.
+/// The key of the challenge history of `name`.
 pub(crate) fn spent(name: &str) -> Key {
     known(format!("{SPENT_PREFIX}{name}"))
 }

@@ -121,7 +121,7 @@ table! {
     LEDGER_PREFIX = "com.roo.acme.ledger:", Sealed, Roo, Copied, 1;
     /// `<name>`: the order in flight.
     ORDER_PREFIX = "com.roo.acme.order:", Sealed, Issuer, Copied, 1;
-    /// `<name>`: its usage of the CAs' rate limits.
+    /// `<name>`: the last result of each challenge type.
     SPENT_PREFIX = "com.roo.acme.spent:", Sealed, Issuer, Copied, 1;
     /// `<name>`: failures and the next retry.
     ATTEMPTS_PREFIX = "com.roo.acme.attempts:", Sealed, Issuer, Copied, 1;

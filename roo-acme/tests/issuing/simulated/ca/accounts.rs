@@ -20,6 +20,9 @@ pub(super) struct Accounts {
 impl Accounts {
     /// Handles `newAccount`. EAB credentials work once, as Google's do.
     pub(super) fn register(&mut self, base: &str, header: &Value, payload: &Value) -> Response<Bytes> {
+        if payload["contact"][0].as_str().is_some_and(|contact| contact.ends_with("@example.com")) {
+            return problem(400, "invalidContact", "contact email has forbidden domain", 0);
+        }
         let has_eab = payload["externalAccountBinding"].is_object();
         if has_eab && std::mem::replace(&mut self.is_eab_used, true) {
             return problem(403, "unauthorized", "the external account key has been used", 0);

@@ -16,7 +16,7 @@ use crate::api::{ApiError, InQuery, Json, Rights};
 use crate::features::certs::import::{self, Import, NotImported};
 use crate::features::certs::model::{
     self as certs, Certificate, CertificateDeleted, CertificateDetails, Exported, Imported, KeyPair, Requested, Revoke,
-    STATES, Wait,
+    STATES,
 };
 use crate::features::certs::on_demand;
 use crate::features::certs::requests::{self, WishError};
@@ -24,7 +24,7 @@ use crate::features::certs::status::is_imported;
 use crate::features::routes::api::routes::{CURSOR, TOTAL};
 use crate::input::{json, quote};
 use crate::model::OK;
-use crate::store::{clock, keys};
+use crate::store::keys;
 
 /// Of a request body.
 pub(crate) const BODY_BYTES_MAX: usize = 2 << 20;
@@ -86,16 +86,7 @@ pub(crate) async fn show(
     let mut routes = api.routes.served_by(&pattern);
     routes.retain(|origin| rights.may_list(&format!("{}{origin}", keys::ROUTE_PREFIX)));
     let shown = api.certificates.show(&pattern.to_string(), &api.vault, routes).await;
-    let mut shown = shown.ok_or_else(|| unknown(&name))?;
-    let now = clock::now();
-    // That the store can't be read now is told where it matters.
-    let waiting = roo_acme::waiting(&*api.vault, &api.authority, &pattern.to_string(), now).await;
-    shown.waits = match api.certificates.unprovable(&pattern.to_string()) {
-        Some(why) if shown.summary.issued.is_none() => Some(Wait { until: None, why }),
-        _ if shown.waits.is_some() => shown.waits,
-        _ => waiting.ok().flatten().map(|waiting| Wait { until: Some(waiting.until.into()), why: waiting.why }),
-    };
-    Ok(Json(shown))
+    shown.map(Json).ok_or_else(|| unknown(&name))
 }
 
 /// `POST /roo/v1/certs/{name}/renew`: asks the node that issues for another one.

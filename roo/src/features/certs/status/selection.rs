@@ -28,25 +28,37 @@ impl CertificateBook {
         names
     }
 
-    /// The routed names whose certificate fails, expires soon, has expired, is revoked or cannot be ordered.
+    /// The routed names whose certificate fails, waits for a rate limit, expires soon, has expired, is revoked or cannot be ordered.
     pub(crate) async fn problems(&self, vault: &Vault) -> Vec<Problem> {
         let mut failed = self.failed(vault).await;
         let wanted = self.wanted.borrow().clone();
-        let problem = |name: &String| {
-            let standing = self.standing_after(name, failed.remove(name), None);
-            Some(Problem {
-                description: self.describe(&standing)?,
+        let mut problems = Vec::new();
+        for name in wanted.keys() {
+            // Most names are healthy, which takes no read of the store to see.
+            let known = self.standing_after(name, failed.remove(name), None);
+            if self.describe(&known).is_none() && self.held(name, &known).is_none() {
+                continue;
+            }
+            let standing = self.standing(name, vault).await;
+            problems.extend(self.describe(&standing).map(|description| Problem {
+                description,
                 name: name.clone(),
                 is_served: standing.state() == "ready" || standing.served_by.is_some(),
                 is_imported: standing.facts.as_ref().is_some_and(is_imported),
-            })
-        };
-        wanted.keys().filter_map(problem).collect()
+            }));
+        }
+        problems
     }
 
     fn describe(&self, standing: &Standing<'_>) -> Option<String> {
-        if standing.attempts.is_some() {
-            return Some(standing.note());
+        if standing.attempts.is_some() || standing.held.is_some() {
+            let verb = match standing.state() {
+                "revoked" => "is revoked; ",
+                "expired" => "has expired; ",
+                _ if standing.held.is_some() || standing.waits.is_some() => "is ",
+                _ => "",
+            };
+            return Some(format!("{verb}{}", standing.note()));
         }
         if standing.served_by.is_some() {
             return None;

@@ -48,6 +48,8 @@ pub(crate) async fn show(State(api): Shared, rights: Rights) -> Json<Status> {
     let mut route_warnings = api.routes.state().all_warnings(|key| rights.may_read(key.as_str()));
     let may_list = |service: &str| rights.may_list(keys::ROUTE_PREFIX) && rights.may_list_service(service);
     route_warnings.extend(api.monitor.service_warnings(may_list).await);
+    let mut problems = api.certificates.problems(&api.vault).await;
+    problems.retain(|problem| rights.may_list_certificate(&problem.name));
     let connections = api.control.stats().connections;
     Json(Status {
         node: Id::of(status.node_id),
@@ -88,6 +90,7 @@ pub(crate) async fn show(State(api): Shared, rights: Rights) -> Json<Status> {
         routes: route_count(&api, &rights),
         route_warnings,
         certificates: certificate_count(&api, &rights),
+        certificate_problems: problems.len(),
         connections,
         issuer: api.vault.issuer().await,
         swarm,

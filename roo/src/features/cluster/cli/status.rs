@@ -46,6 +46,10 @@ fn render(status: &Status) -> String {
         let all = labels.chain(view.outages.iter().map(|it| ("down", &it.service, &it.message)));
         lines.extend(all.map(|(name, service, message)| (name, format!("service {service}: {message}"))));
     }
+    if status.certificate_problems > 0 {
+        let names = output::counted(status.certificate_problems, "name");
+        lines.push(("warning", format!("{names} with a certificate problem; `roo cert ls` shows why")));
+    }
     lines.extend(status.route_warnings.iter().map(|text| ("warning", text.clone())));
     let voters = output::counted(status.voters.len(), "voter");
     let learners = output::counted(status.learners.len(), "learner");

@@ -58,6 +58,8 @@ pub(crate) struct Status {
     pub(crate) routes: usize,
     pub(crate) route_warnings: Vec<String>,
     pub(crate) certificates: usize,
+    /// The names whose certificate fails, waits for a rate limit, is revoked or expires.
+    pub(crate) certificate_problems: usize,
     pub(crate) connections: usize,
     /// The node that orders certificates.
     pub(crate) issuer: Option<String>,

@@ -118,7 +118,8 @@ fn of_names(
         |of: &str, attempts: &Attempts| format!("{},error=\"{}\"", name(of), escaped(&attempts.last_error));
     gauge("roo_tls_cert_not_after_seconds", &mut certificates.iter().map(|(of, not_after)| (name(of), *not_after)));
     gauge("roo_tls_cert_failures", &mut failed.iter().map(|(of, attempts)| (name(of), i64::from(attempts.failures))));
-    gauge("roo_tls_cert_next_try_seconds", &mut failed.iter().map(|(of, a)| (name(of), a.next_at.as_second())));
+    let retried = failed.iter().filter(|(_, attempts)| !attempts.revocation);
+    gauge("roo_tls_cert_next_try_seconds", &mut retried.map(|(of, a)| (name(of), a.next_at.as_second())));
     gauge(
         "roo_tls_cert_last_error_seconds",
         &mut failed.iter().map(|(of, a)| (with_error(of, a), a.last_at.as_second())),

@@ -32,7 +32,7 @@ pub(crate) struct Noun {
 enum Verb {
     /// List certificates, and names that are waiting for one
     Ls,
-    /// Show a certificate's details, renewal time and last error
+    /// Show a certificate's details, renewal time, ACME account and errors
     Show {
         /// Host name or wildcard
         name: String,

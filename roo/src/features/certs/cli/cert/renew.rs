@@ -4,14 +4,18 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use clap::Args;
+use clap::builder::PossibleValue;
 use http::Method;
 use serde_json::json;
 
 use super::{ClientArgs, Failure, Response, details, output, path, response};
 use crate::features::certs::model::{self as certs, Certificate, CertificateDetails, Issued};
 
-/// As RFC 5280 calls them.
-const REASONS: [&str; 5] = ["unspecified", "keyCompromise", "affiliationChanged", "superseded", "cessationOfOperation"];
+/// As RFC 5280 calls them. Let's Encrypt refuses `affiliationChanged`, so it is accepted but not offered.
+fn reasons() -> Vec<PossibleValue> {
+    let offered = ["unspecified", "keyCompromise", "superseded", "cessationOfOperation"].map(PossibleValue::new);
+    offered.into_iter().chain([PossibleValue::new("affiliationChanged").hide(true)]).collect()
+}
 
 /// Between looks at how far it is.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
@@ -29,8 +33,8 @@ pub(super) struct Renew {
 pub(super) struct Revoke {
     /// Host name or wildcard, as `roo cert ls` shows it
     name: String,
-    /// Revocation reason: unspecified, keyCompromise, affiliationChanged, superseded or cessationOfOperation
-    #[arg(long, value_name = "REASON", default_value = "unspecified", value_parser = REASONS, hide_possible_values = true)]
+    /// Revocation reason: unspecified, keyCompromise, superseded or cessationOfOperation
+    #[arg(long, value_name = "REASON", default_value = "unspecified", value_parser = clap::builder::PossibleValuesParser::new(reasons()), hide_possible_values = true)]
     reason: String,
     /// Order no replacement: the name is not served over HTTPS until `roo cert renew`
     #[arg(long)]
@@ -96,6 +100,7 @@ async fn wait(
     before: &Certificate,
     done: impl Fn(&Certificate) -> bool,
 ) -> Result<Response<CertificateDetails>, Failure> {
+    let mut note = String::new();
     let looking = async {
         loop {
             let details = details(client, name).await?;
@@ -105,20 +110,25 @@ async fn wait(
             }
             if now.last_error_at.is_some() && now.last_error_at != before.last_error_at {
                 let error = now.last_error.as_deref().unwrap_or_default();
-                let next = now.next_try.as_ref().map_or("never", |time| time.0.as_str());
-                return Err(Failure::Failed(format!("the request failed: {error}\nnext retry: {next}")));
+                let what = match now.state == "revoked" && before.state != "revoked" {
+                    true => "the certificate is revoked, but the order of its replacement failed",
+                    false => "the request failed",
+                };
+                let next =
+                    now.next_try.as_ref().map_or("Roo does not retry".to_owned(), |at| format!("next retry: {}", at.0));
+                return Err(Failure::Failed(format!("{what}: {error}\n{next}")));
             }
+            note = if now.note.is_empty() { String::new() } else { format!(" ({})", now.note) };
             tokio::time::sleep(LOOK_EVERY).await;
         }
     };
-    let late = |_| {
-        let text = format!(
-            "not done within {} s, but the request is still pending; `roo cert show {name}` shows its progress",
+    let result = tokio::time::timeout(Duration::from_secs(client.timeout), looking).await;
+    result.unwrap_or_else(|_| {
+        Err(Failure::Failed(format!(
+            "not done within {} s, but the request is still pending{note}; `roo cert show {name}` shows its progress",
             client.timeout
-        );
-        Err(Failure::Failed(text))
-    };
-    tokio::time::timeout(Duration::from_secs(client.timeout), looking).await.unwrap_or_else(late)
+        )))
+    })
 }
 
 fn print_line(line: &str) {

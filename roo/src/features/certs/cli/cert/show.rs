@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::{ClientArgs, Failure, details, output};
-use crate::features::certs::model::CertificateDetails;
+use crate::features::certs::model::{CertificateDetails, ChallengeResult};
 
 pub(super) async fn run(client: &ClientArgs, name: &str) -> Result<(), Failure> {
     client.print(&details(client, name).await?, print);
@@ -19,6 +19,7 @@ fn print(details: &CertificateDetails) {
         ("names", json!(issued.map(|it| &it.names))),
         ("routes", json!(details.routes)),
         ("source", json!(issued.map(|it| &it.source))),
+        ("account", json!(details.accounts)),
         ("managed", json!(issued.map(|it| it.managed))),
         ("issuer", json!(issued.map(|it| &it.issuer))),
         ("serial", json!(issued.map(|it| &it.serial))),
@@ -31,13 +32,17 @@ fn print(details: &CertificateDetails) {
         ("revoked", json!(issued.map(|it| it.revoked))),
         ("asked", json!(summary.asked)),
         ("next try", json!(summary.next_try)),
-        ("waits", json!(details.waits)),
+        ("waits", json!(summary.waits)),
         ("last error", json!(summary.last_error)),
         ("failed at", json!(summary.last_error_at)),
         ("at", json!(probe.map(|probe| probe.at.to_string()))),
         ("findings", json!(probe.map(|probe| &probe.findings))),
     ];
-    for (title, text) in lines.map(|(title, value)| (title, text(&value))) {
+    let results = details.challenges.iter().map(|ChallengeResult { kind, at, error }| {
+        let at = text(&json!(at));
+        ("challenge", error.as_ref().map_or_else(|| format!("{at} {kind} worked"), |error| format!("{at} {error}")))
+    });
+    for (title, text) in lines.map(|(title, value)| (title, text(&value))).into_iter().chain(results) {
         if !text.is_empty() {
             println!("{:<12}{}", format!("{title}:"), output::printable(&text));
         }

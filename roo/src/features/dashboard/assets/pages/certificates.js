@@ -90,8 +90,8 @@ export function certificatesPage() {
 
 /** @param {Api.Certificate[]} rows */
 function certificateTable(rows) {
-  const note = (/** @type {Api.Certificate} */ { last_error: error, note }) => {
-    const text = note?.startsWith("waiting for") ? note : (error ?? note);
+  const note = (/** @type {Api.Certificate} */ { last_error: error, note, waits }) => {
+    const text = waits ? note : (error ?? note);
     return h("span", { class: error ? "bad" : "muted", title: text }, text);
   };
   return table(rows, (row) => row.name, [
@@ -107,7 +107,7 @@ function certificateTable(rows) {
 /** @param {Api.Certificate} certificate */
 function problem({ last_error: error, failures, next_try: nextTry, note, waits }) {
   if (!error) return (note || waits?.why) && notice("info", prose(capitalized(note || (waits?.why ?? ""))));
-  const attempts = h("p.hint", `${counted(failures, "failed attempt")}; the next one is `, time(nextTry), ".");
+  const attempts = nextTry && h("p.hint", `${counted(failures, "failed attempt")}; the next one is `, time(nextTry), ".");
   return notice("error", [waits?.why && h("p", capitalized(waits.why)), prose(error), attempts]);
 }
 
@@ -146,6 +146,7 @@ export function certificatePage(name) {
       ["Valid", from && until && `${date(from)} to ${date(until)}`],
       ["Names", certificate.names?.join(", ")],
       ["Routes", routes.length > 0 && h("ul", links, more)],
+      ["ACME account", mono(certificate.accounts?.join(", "))],
       ["Key", certificate.key],
       ["Serial", mono(certificate.serial)],
       ["SHA-256", mono(certificate.fingerprint_sha256)],
