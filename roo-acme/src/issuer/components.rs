@@ -19,7 +19,6 @@ use crate::issuer::order::authorize::Authorizer;
 use crate::issuer::order::challenge_choice::ChallengeChoice;
 use crate::issuer::order::dns_records::Dns01Solver;
 use crate::issuer::order::intent::OrderPlacer;
-use crate::issuer::order::stored::OrderStore;
 use crate::issuer::prober::Prober;
 use crate::issuer::renewal_info::RenewalInfo;
 use crate::issuer::retire::Retirer;
@@ -50,39 +49,18 @@ impl<V: Vault> Components<V> {
         let authority = Arc::new(authority.clone());
         let keys = Arc::new(KeyPolicy { wanted, default: settings.keys });
         let store = Arc::new(FencedStore::new(vault, claim, settings.clock.clone()));
-        let orders = Arc::new(OrderStore { store: store.clone(), clock: settings.clock.clone() });
-        let ledgers = Arc::new(LedgerCache::new(
-            store.clone(),
-            orders.clone(),
-            authority.clone(),
-            settings.clock.clone(),
-            customers.clone(),
-        ));
+        let ledgers = Arc::new(LedgerCache::new(store.clone(), authority.clone(), customers.clone()));
         let accounts = Arc::new(Accounts::new(store.clone(), settings.clone()));
-        let placer = Arc::new(OrderPlacer::new(orders.clone()));
-        let dns01 = Arc::new(Dns01Solver {
-            store: store.clone(),
-            orders: orders.clone(),
-            ledgers: ledgers.clone(),
-            clock: settings.clock.clone(),
-        });
-        let authorizer = Authorizer {
-            store: store.clone(),
-            orders: orders.clone(),
-            dns01: dns01.clone(),
-            order_timeout: settings.order_timeout,
-        };
-        let failures = Arc::new(FailureRecorder {
-            store: store.clone(),
-            ledgers: ledgers.clone(),
-            authority: authority.clone(),
-            clock: settings.clock.clone(),
-        });
-        let prober = Arc::new(Prober::new(store.clone(), authority.clone(), settings.clock.clone()));
+        let placer = Arc::new(OrderPlacer::new(store.clone()));
+        let dns01 = Arc::new(Dns01Solver { store: store.clone(), ledgers: ledgers.clone() });
+        let authorizer =
+            Authorizer { store: store.clone(), dns01: dns01.clone(), order_timeout: settings.order_timeout };
+        let failures =
+            Arc::new(FailureRecorder { store: store.clone(), ledgers: ledgers.clone(), authority: authority.clone() });
+        let prober = Arc::new(Prober::new(store.clone(), authority.clone()));
         let choice = ChallengeChoice { store: store.clone(), ledgers: ledgers.clone(), prober: prober.clone() };
         let runner = Arc::new(OrderRunner {
             store: store.clone(),
-            orders: orders.clone(),
             choice,
             accounts: accounts.clone(),
             placer: placer.clone(),
@@ -90,7 +68,6 @@ impl<V: Vault> Components<V> {
             authorizer,
             failures: failures.clone(),
             keys: keys.clone(),
-            clock: settings.clock.clone(),
             order_timeout: settings.order_timeout,
         });
         let revoker = Revoker {
@@ -99,19 +76,12 @@ impl<V: Vault> Components<V> {
             authority: authority.clone(),
             settings: settings.clone(),
         };
-        let retirer = Arc::new(Retirer {
-            store: store.clone(),
-            orders: orders.clone(),
-            dns01: dns01.clone(),
-            authority: authority.clone(),
-            clock: settings.clock.clone(),
-        });
+        let retirer = Arc::new(Retirer { store: store.clone(), dns01: dns01.clone(), authority: authority.clone() });
         let renewal_info = RenewalInfo {
             store: store.clone(),
             ledgers: ledgers.clone(),
             accounts: accounts.clone(),
             authority: authority.clone(),
-            clock: settings.clock.clone(),
         };
         let reconciler = Reconciler {
             store: store.clone(),
@@ -125,10 +95,9 @@ impl<V: Vault> Components<V> {
             prober: prober.clone(),
             keys: keys.clone(),
             authority: authority.clone(),
-            clock: settings.clock.clone(),
             order_timeout: settings.order_timeout,
         };
-        let dns_watch = Arc::new(DnsWatch { store, prober: prober.clone(), authority, clock: settings.clock.clone() });
+        let dns_watch = Arc::new(DnsWatch { store, prober: prober.clone(), authority });
         Self { reconciler, retirer, accounts, ledgers, placer, prober, dns_watch }
     }
 }

@@ -7,7 +7,6 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::config::authority::{AcmeConfig, Authority};
-use crate::config::clock::Clock;
 use crate::config::eligibility::is_address;
 use crate::dns::{Lookup, addresses_of, uncached_addresses};
 use crate::issuer::prober::Prober;
@@ -28,7 +27,6 @@ pub(crate) struct DnsWatch<V> {
     pub(crate) store: Arc<FencedStore<V>>,
     pub(crate) prober: Arc<Prober<V>>,
     pub(crate) authority: Arc<Authority>,
-    pub(crate) clock: Clock,
 }
 
 impl<V: Vault> DnsWatch<V> {
@@ -55,7 +53,7 @@ impl<V: Vault> DnsWatch<V> {
         let (probe, item) = (cas.challenges().probe()?, attempts_of(name));
         let (bytes, version) = self.store.vault.look(&item).await.ok()?;
         let waits =
-            |attempts: &Attempts| !is_address(name) && attempts.is_watched() && attempts.next_at > self.clock.now();
+            |attempts: &Attempts| !is_address(name) && attempts.is_watched() && attempts.next_at > self.store.now();
         let Some(before) = bytes.and_then(|bytes| Attempts::decode(&bytes).ok()).filter(waits) else {
             return Some(false);
         };
@@ -63,7 +61,7 @@ impl<V: Vault> DnsWatch<V> {
         let addresses = uncached_addresses(&Lookup::new(probe.resolver).ok()?, name, port).await.ok()?;
         let reach = Reachability::of(name, &addresses, probe.http_port, check).await;
         let mut after = before.clone();
-        after.observe(&addresses, reach, self.clock.now());
+        after.observe(&addresses, reach, self.store.now());
         if after != before
             && !self.store.vault.swap(&item, Some(after.encode()), version, &self.store.claim).await.ok()?
         {

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use crate::config::authority::{AcmeConfig, Authority};
 use crate::config::challenge::Challenge;
-use crate::config::clock::Clock;
 use crate::config::eligibility::is_address;
 use crate::error::with_sources;
 use crate::issuer::dns_watch;
@@ -22,7 +21,6 @@ pub(crate) struct FailureRecorder<V> {
     pub(crate) store: Arc<FencedStore<V>>,
     pub(crate) ledgers: Arc<LedgerCache<V>>,
     pub(crate) authority: Arc<Authority>,
-    pub(crate) clock: Clock,
 }
 
 impl<V: Vault> FailureRecorder<V> {
@@ -33,7 +31,7 @@ impl<V: Vault> FailureRecorder<V> {
         ca: Option<&AcmeConfig>,
         error: &IssueError,
     ) -> Result<Attempts, ClaimLost> {
-        let now = self.clock.now();
+        let now = self.store.now();
         let cas = match self.authority.for_name(name) {
             Authority::Acme(cas) if cas.is_choice() => Some(cas),
             _ => None,

@@ -9,7 +9,6 @@ use crate::cert::internal_ca::InternalCa;
 use crate::cert::renewal::{self, Renewal};
 use crate::cert::{Certificate, Facts, Managed};
 use crate::config::authority::{AcmeConfig, Authority};
-use crate::config::clock::Clock;
 use crate::config::customers::Customers;
 use crate::issuer::error::{ClaimLost, IssueError};
 use crate::issuer::failures::FailureRecorder;
@@ -42,7 +41,6 @@ pub(crate) struct Reconciler<V> {
     pub(crate) prober: Arc<Prober<V>>,
     pub(crate) keys: Arc<KeyPolicy>,
     pub(crate) authority: Arc<Authority>,
-    pub(crate) clock: Clock,
     pub(crate) order_timeout: Duration,
 }
 
@@ -67,7 +65,7 @@ impl<V: Vault> Reconciler<V> {
             Some(certificate) => self.renewal_info.renewal(name, certificate).await?,
             None => None,
         };
-        let now = self.clock.now();
+        let now = self.store.now();
         let (known, asked) = (facts.as_ref(), wish.as_ref());
         let need = schedule::need(now, &self.authority, name, known, attempts.as_ref(), asked, renewal.as_ref());
         let Need::Now(urgency) = need else {
@@ -161,7 +159,7 @@ impl<V: Vault> Reconciler<V> {
         wish: Option<Wish>,
         renewal: Option<Renewal>,
     ) -> Result<Outcome, IssueError> {
-        let now = self.clock.now();
+        let now = self.store.now();
         let (known, asked) = (facts.as_ref(), wish.as_ref());
         let otherwise = schedule::need(now, &self.authority, name, known, None, asked, renewal.as_ref());
         // Why a revocation was refused is told until another certificate has come, or another wish.
@@ -184,7 +182,7 @@ impl<V: Vault> Reconciler<V> {
         if let Some(config) = ca {
             return self.runner.order(config, name, former).await;
         }
-        let now = self.clock.now();
+        let now = self.store.now();
         let certificate = self.internal_ca(now).await?.issue_with(name, now, self.keys.for_name(name))?;
         self.store.replace(name, former, certificate).await
     }
@@ -207,7 +205,7 @@ impl<V: Vault> Reconciler<V> {
         self.prober.start(name);
         let (failures, next_at) = (attempts.failures, attempts.next_at);
         tracing::warn!(name, error = attempts.last_error, failures, %next_at, "no certificate yet");
-        let now = self.clock.now();
+        let now = self.store.now();
         let pause_until = match self.authority.for_name(name) {
             _ if error.is_of_store() => now.saturating_add(Backoff::UNREACHABLE.delay(1, fastrand::f64())).ok(),
             Authority::Acme(cas) if error.concerns_all_names(name) => self.ledgers.all_paused_until(cas, now),

@@ -9,11 +9,9 @@ use crate::acme::Fault;
 use crate::cert::Facts;
 use crate::config::authority::{AcmeConfig, Authority};
 use crate::config::ca_list::Cas;
-use crate::config::clock::Clock;
 use crate::config::customers::Customers;
 use crate::error::with_sources;
 use crate::issuer::error::{ClaimLost, IssueError};
-use crate::issuer::order::stored::OrderStore;
 use crate::issuer::store::FencedStore;
 use crate::schedule::attempts::Attempts;
 use crate::schedule::ca_selection::{Choice, Scope, Seeker, choose};
@@ -24,9 +22,7 @@ use crate::storage::{Item, Vault, VaultError};
 /// The rate-limit ledgers of all CAs. Only the holder of the issuer lock changes them.
 pub(crate) struct LedgerCache<V> {
     store: Arc<FencedStore<V>>,
-    orders: Arc<OrderStore<V>>,
     authority: Arc<Authority>,
-    clock: Clock,
     customers: Option<Arc<dyn Customers>>,
     ledgers: Mutex<Ledgers>,
     /// Serializes writes, so that the newest ledger is written last.
@@ -36,20 +32,10 @@ pub(crate) struct LedgerCache<V> {
 impl<V: Vault> LedgerCache<V> {
     pub(crate) fn new(
         store: Arc<FencedStore<V>>,
-        orders: Arc<OrderStore<V>>,
         authority: Arc<Authority>,
-        clock: Clock,
         customers: Option<Arc<dyn Customers>>,
     ) -> Self {
-        Self {
-            store,
-            orders,
-            authority,
-            clock,
-            customers,
-            ledgers: Mutex::default(),
-            writing: tokio::sync::Mutex::default(),
-        }
+        Self { store, authority, customers, ledgers: Mutex::default(), writing: tokio::sync::Mutex::default() }
     }
 
     pub(crate) fn lock(&self) -> MutexGuard<'_, Ledgers> {
@@ -80,7 +66,7 @@ impl<V: Vault> LedgerCache<V> {
                 }
                 Err(error) => return Err(error),
             };
-            ledger.correct(&config.limits, self.clock.now());
+            ledger.correct(&config.limits, self.store.now());
             self.lock().insert(config.directory.clone(), ledger);
         }
         Ok(())
@@ -101,10 +87,10 @@ impl<V: Vault> LedgerCache<V> {
         attempts: Option<&Attempts>,
         is_manual: bool,
     ) -> Result<Choice<'a>, IssueError> {
-        let begun = self.orders.counted_at(name).await?;
+        let begun = self.store.counted_at(name).await?;
         let seeker =
             Seeker { name, facts, attempts, begun: begun.as_deref(), is_manual, is_rationed: self.is_rationed(name) };
-        let now = self.clock.now();
+        let now = self.store.now();
         let (choice, counted) = {
             let mut ledgers = self.lock();
             let choice = choose(cas, &seeker, &ledgers, now);
@@ -163,7 +149,7 @@ impl<V: Vault> LedgerCache<V> {
 
     /// Tells the metrics what is left.
     fn show_budget(&self, config: &AcmeConfig) {
-        let now = self.clock.now();
+        let now = self.store.now();
         for (limit, left) in self.lock().entry(config.directory.clone()).or_default().remaining(&config.limits, now) {
             let gauge =
                 metrics::gauge!("roo_acme_budget_remaining", "ca" => config.directory.clone(), "limit" => limit);
@@ -190,14 +176,14 @@ impl<V: Vault> LedgerCache<V> {
         scope: Scope,
         until: Timestamp,
     ) -> Result<(), ClaimLost> {
-        let now = self.clock.now();
+        let now = self.store.now();
         let changed = self.lock().entry(config.directory.clone()).or_default().rate_limited(name, scope, until, now);
         if changed { self.write_ledger(config).await } else { Ok(()) }
     }
 
     /// Takes note that the CA does not tell when to renew.
     pub(crate) async fn note_silent(&self, config: &AcmeConfig) -> Result<(), ClaimLost> {
-        let now = self.clock.now();
+        let now = self.store.now();
         let news = {
             let mut ledgers = self.lock();
             let ledger = ledgers.entry(config.directory.clone()).or_default();
@@ -212,7 +198,7 @@ impl<V: Vault> LedgerCache<V> {
 
     /// CAs that do not tell when to renew, and until when they are not asked.
     pub(crate) fn silent(&self) -> BTreeMap<String, Timestamp> {
-        let now = self.clock.now();
+        let now = self.store.now();
         let silent = |ledger: &Ledger| Some(ledger.silent_until).filter(|until| *until > now);
         let ledgers = self.lock();
         ledgers.iter().filter_map(|(directory, ledger)| Some((directory.clone(), silent(ledger)?))).collect()

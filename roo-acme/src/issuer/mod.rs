@@ -174,7 +174,7 @@ impl<V: Vault> Issuer<V> {
             self.look(notes);
             while jobs.len() < self.settings.concurrent_orders_max.max(1) && claimed_at.elapsed() < TURN {
                 let busy = jobs.names();
-                let Some(name) = notes.memory.next(&busy) else { break };
+                let Some(name) = notes.memory.next(&self.authority, &busy) else { break };
                 if components.ledgers.is_rationed(&name) && notes.memory.defer_rationed(&name) {
                     continue;
                 }

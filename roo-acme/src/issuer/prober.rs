@@ -8,7 +8,6 @@ use std::time::Duration;
 use tokio::sync::{OnceCell, watch};
 
 use crate::config::authority::{AcmeConfig, Authority};
-use crate::config::clock::Clock;
 use crate::config::eligibility::is_address;
 use crate::dns::addresses_of;
 use crate::error::with_sources;
@@ -22,7 +21,6 @@ use crate::storage::{Answer, Claim, Item, Vault};
 pub(crate) struct Prober<V> {
     store: Arc<FencedStore<V>>,
     authority: Arc<Authority>,
-    clock: Clock,
     /// The names being looked at, and whether they are to be looked at once more.
     busy: watch::Sender<BTreeMap<String, bool>>,
     /// What any node answers, published by the first probe that needs it; it ends with the claim.
@@ -30,8 +28,8 @@ pub(crate) struct Prober<V> {
 }
 
 impl<V: Vault> Prober<V> {
-    pub(crate) fn new(store: Arc<FencedStore<V>>, authority: Arc<Authority>, clock: Clock) -> Self {
-        Self { store, authority, clock, busy: watch::Sender::default(), check: Arc::default() }
+    pub(crate) fn new(store: Arc<FencedStore<V>>, authority: Arc<Authority>) -> Self {
+        Self { store, authority, busy: watch::Sender::default(), check: Arc::default() }
     }
 
     /// Whether no name is looked at: what is found can be stored only as long as the claim is held.
@@ -68,7 +66,7 @@ impl<V: Vault> Prober<V> {
         let Some(probe) = cas.challenges().probe().filter(|_| !is_address(name)).cloned() else { return };
         let Some(place) = Place::take(&self.busy, name) else { return };
         let (vault, claim, check) = (self.store.vault.clone(), self.store.claim.clone(), self.check.clone());
-        let (config, name, clock) = (cas.first().clone(), name.to_owned(), self.clock.clone());
+        let (config, name, clock) = (cas.first().clone(), name.to_owned(), self.store.clock.clone());
         tokio::spawn(async move {
             let check = check.get_or_try_init(|| published(vault.as_ref(), &claim)).await.ok();
             loop {

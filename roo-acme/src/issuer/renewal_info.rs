@@ -6,7 +6,6 @@ use crate::acme::Fault;
 use crate::cert::Certificate;
 use crate::cert::renewal::Renewal;
 use crate::config::authority::Authority;
-use crate::config::clock::Clock;
 use crate::issuer::account::Accounts;
 use crate::issuer::error::IssueError;
 use crate::issuer::ledger_cache::LedgerCache;
@@ -19,13 +18,12 @@ pub(crate) struct RenewalInfo<V> {
     pub(crate) ledgers: Arc<LedgerCache<V>>,
     pub(crate) accounts: Arc<Accounts<V>>,
     pub(crate) authority: Arc<Authority>,
-    pub(crate) clock: Clock,
 }
 
 impl<V: Vault> RenewalInfo<V> {
     /// When the CA would like `certificate` to be renewed; asks it if that is due or not known.
     pub(crate) async fn renewal(&self, name: &str, certificate: &Certificate) -> Result<Option<Renewal>, IssueError> {
-        let (now, facts) = (self.clock.now(), certificate.facts());
+        let (now, facts) = (self.store.now(), certificate.facts());
         let Some(config) = self.authority.acme(&facts.authority).filter(|_| facts.not_after > now) else {
             return Ok(None);
         };

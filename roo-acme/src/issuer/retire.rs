@@ -8,11 +8,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::cert::Managed;
 use crate::config::authority::Authority;
-use crate::config::clock::Clock;
 use crate::config::rate_limits::later;
 use crate::issuer::error::IssueError;
 use crate::issuer::order::dns_records::Dns01Solver;
-use crate::issuer::order::stored::OrderStore;
 use crate::issuer::outcome::Outcome;
 use crate::issuer::store::FencedStore;
 use crate::storage::{Item, Vault, record, timestamp};
@@ -27,10 +25,8 @@ struct Unused {
 /// Removes the records of names that are no longer routed.
 pub(crate) struct Retirer<V> {
     pub(crate) store: Arc<FencedStore<V>>,
-    pub(crate) orders: Arc<OrderStore<V>>,
     pub(crate) dns01: Arc<Dns01Solver<V>>,
     pub(crate) authority: Arc<Authority>,
-    pub(crate) clock: Clock,
 }
 
 impl<V: Vault> Retirer<V> {
@@ -41,13 +37,13 @@ impl<V: Vault> Retirer<V> {
             Err(error) if error.is_claim_lost() => Outcome::ClaimLost,
             Err(error) => {
                 tracing::debug!(name, %error, "cannot clean up an unused name; will retry");
-                Outcome::Unused { look_at: later(self.clock.now(), LOOK_AGAIN) }
+                Outcome::Unused { look_at: later(self.store.now(), LOOK_AGAIN) }
             }
         }
     }
 
     async fn marked_or_removed(&self, name: &str, grace: Duration) -> Result<Outcome, IssueError> {
-        let now = self.clock.now();
+        let now = self.store.now();
         let [mark, kept @ ..] = items(name);
         let Some(Unused { since }) = self.store.read(mark.clone(), record::decode).await? else {
             let mut is_kept = false;
@@ -84,7 +80,7 @@ impl<V: Vault> Retirer<V> {
     /// Takes back what an order that nobody will finish has left in the DNS.
     pub(crate) async fn take_records_back(&self, name: &str) -> Result<(), IssueError> {
         if let Authority::Acme(cas) = self.authority.for_name(name)
-            && let Some(mut stored) = self.orders.load(name).await?
+            && let Some(mut stored) = self.store.order(name).await?
         {
             self.dns01.withdraw(cas.first(), name, &mut stored).await?;
         }

@@ -28,8 +28,6 @@ pub(crate) struct Memory {
     pub(crate) retires: bool,
     pub(crate) clock: Clock,
     queue: Queue,
-    /// Those of `holds` that began while an ACME CA was the issuer.
-    acme_holds: BTreeSet<String>,
     /// The world as it was at the last look.
     seen: Option<World>,
     /// When that was, by our clock.
@@ -48,7 +46,7 @@ pub(crate) struct Memory {
     /// Names that wait for a CA's limits or pauses, and until when.
     holds: BTreeMap<String, Timestamp>,
     /// The [`World::terms`] of each name at the start of its last job. A hold ends when they change.
-    terms: BTreeMap<String, (Option<Timestamp>, bool)>,
+    terms: BTreeMap<String, (Option<Timestamp>, bool, bool)>,
     /// Rationed names without a certificate wait until then.
     rationed_from: Option<Timestamp>,
     /// When we looked first.
@@ -72,9 +70,9 @@ pub(crate) struct World {
 }
 
 impl World {
-    /// The pending request for `name`, and whether it is rationed.
-    fn terms(&self, name: &str) -> (Option<Timestamp>, bool) {
-        (self.wishes.get(name).map(|wish| wish.at), self.wanted.is_rationed(name))
+    /// The pending request for `name`, whether it is rationed, and whether an ACME CA issues for it.
+    fn terms(&self, authority: &Authority, name: &str) -> (Option<Timestamp>, bool, bool) {
+        (self.wishes.get(name).map(|wish| wish.at), self.wanted.is_rationed(name), authority.validates(name))
     }
 }
 
@@ -128,11 +126,8 @@ impl Memory {
     /// Puts a name into its place.
     fn judge(&mut self, authority: &Authority, name: &str, world: &World) {
         let now = self.clock.now();
-        self.tidy(name, world, now);
+        self.tidy(authority, name, world, now);
         let bypasses_acme = matches!(authority, Authority::Acme(_)) && !authority.validates(name);
-        if (bypasses_acme || !self.holds.contains_key(name)) && self.acme_holds.remove(name) {
-            self.holds.remove(name);
-        }
         let judged = judge(
             &View {
                 now,
@@ -196,9 +191,9 @@ impl Memory {
     }
 
     /// The name to work on next, while others are `busy`.
-    pub(crate) fn next(&mut self, busy: &BTreeSet<String>) -> Option<String> {
+    pub(crate) fn next(&mut self, authority: &Authority, busy: &BTreeSet<String>) -> Option<String> {
         let name = self.queue.next(self.clock.now(), busy)?;
-        self.terms.extend(self.seen.as_ref().map(|world| (name.clone(), world.terms(&name))));
+        self.terms.extend(self.seen.as_ref().map(|world| (name.clone(), world.terms(authority, &name))));
         Some(name)
     }
 
@@ -260,9 +255,6 @@ impl Memory {
     pub(crate) fn note(&mut self, authority: &Authority, name: String, outcome: Outcome) {
         if name.starts_with("*.") {
             self.changed.insert(name.clone());
-        }
-        if matches!(outcome, Outcome::Held(_)) && authority.validates(&name) {
-            self.acme_holds.insert(name.clone());
         }
         self.remember(name.clone(), outcome);
         let world = self.seen.clone().unwrap_or_default();
@@ -342,7 +334,7 @@ impl Memory {
     }
 
     /// Forgets what has no use any more.
-    fn tidy(&mut self, name: &str, world: &World, now: Timestamp) {
+    fn tidy(&mut self, authority: &Authority, name: &str, world: &World, now: Timestamp) {
         let (wanted, have) = (world.wanted.contains_key(name), world.have.get(name));
         let fresh = self.fresh.get(name);
         let shown = |fresh: &Facts| have.is_some_and(|have| have.not_before >= fresh.not_before);
@@ -363,7 +355,7 @@ impl Memory {
         if !wanted || have.is_some() {
             self.asked.remove(name);
         }
-        let has_other_terms = || self.terms.get(name).is_some_and(|terms| *terms != world.terms(name));
+        let has_other_terms = || self.terms.get(name).is_some_and(|terms| *terms != world.terms(authority, name));
         if self.holds.get(name).is_some_and(|until| !wanted || *until <= now || has_other_terms()) {
             self.holds.remove(name);
         }
@@ -412,7 +404,7 @@ mod tests {
         }
         memory.look(&Authority::Internal, World { wanted: next, ..World::default() });
         let mut busy = BTreeSet::new();
-        while let Some(name) = memory.next(&busy) {
+        while let Some(name) = memory.next(&Authority::Internal, &busy) {
             busy.insert(name);
         }
         (busy.into_iter().collect(), memory.wakes_at())
@@ -460,6 +452,7 @@ mod tests {
             let (mut memory, mut world) = (Memory::default(), World::default());
             world.wanted.insert_mut("nas.lan".to_owned(), None);
             memory.look(before, world.clone());
+            memory.next(before, &BTreeSet::new());
             memory.note(before, "nas.lan".to_owned(), outcome);
             memory.look(before, world.clone());
             assert!(!memory.is_due(), "case {number}");

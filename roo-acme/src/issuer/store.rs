@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use jiff::Timestamp;
+
 use crate::acme::StoredAccount;
 use crate::cert::{Certificate, Managed};
 use crate::config::authority::AcmeConfig;
@@ -19,12 +21,16 @@ use crate::storage::{Claim, Item, Vault, VaultError};
 pub(crate) struct FencedStore<V> {
     pub(crate) vault: Arc<V>,
     pub(crate) claim: Claim,
-    clock: Clock,
+    pub(crate) clock: Clock,
 }
 
 impl<V: Vault> FencedStore<V> {
     pub(crate) fn new(vault: Arc<V>, claim: Claim, clock: Clock) -> Self {
         Self { vault, claim, clock }
+    }
+
+    pub(crate) fn now(&self) -> Timestamp {
+        self.clock.now()
     }
 
     pub(crate) async fn save(&self, item: &Item, bytes: Vec<u8>) -> Result<(), VaultError> {

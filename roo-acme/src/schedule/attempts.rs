@@ -44,7 +44,7 @@ pub struct Attempts {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub cas: BTreeMap<String, AtCa>,
     /// What went wrong last was a revocation that will not be tried again.
-    #[serde(default, skip_serializing_if = "is_false")]
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub revocation: bool,
     /// The cause of the last failure, where it changes the next attempt.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -72,10 +72,6 @@ pub(crate) enum Cause {
     Validation,
     /// The order made no progress at the CA or in the DNS.
     Timeout,
-}
-
-fn is_false(flag: &bool) -> bool {
-    !flag
 }
 
 /// Failures of one name at one CA, for reasons of the CA's own.

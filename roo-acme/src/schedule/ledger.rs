@@ -30,7 +30,7 @@ const ALL_DOMAINS: &str = "*";
 pub(crate) type Ledgers = BTreeMap<String, Ledger>;
 
 /// What is known about one CA.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ledger {
     /// Failures in a row that would have met any name.
     #[serde(default)]
@@ -64,21 +64,6 @@ pub(crate) enum Purpose {
     New,
     /// Another one of exactly the same name.
     Renewal,
-}
-
-impl Default for Ledger {
-    fn default() -> Self {
-        let long_ago = Timestamp::UNIX_EPOCH;
-        Self {
-            failures: 0,
-            paused_until: long_ago,
-            orders: long_ago,
-            domains: BTreeMap::new(),
-            silent_until: long_ago,
-            rate_limits: BTreeMap::new(),
-            txt: TxtUsage::default(),
-        }
-    }
 }
 
 impl Ledger {

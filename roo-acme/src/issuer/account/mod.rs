@@ -8,9 +8,9 @@
 
 pub(crate) mod registration;
 pub(crate) mod rollover;
-pub(crate) mod sessions;
 
-use std::sync::Arc;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError};
 
 use crate::acme::{Fault, Session, StoredAccount};
 use crate::cert::keys::{self, KeyKind};
@@ -18,7 +18,6 @@ use crate::config::authority::{AcmeConfig, Authority};
 use crate::config::settings::Settings;
 use crate::error::with_sources;
 use crate::issuer::account::registration::{Registrar, cas_with_eab};
-use crate::issuer::account::sessions::Sessions;
 use crate::issuer::error::IssueError;
 use crate::issuer::store::FencedStore;
 use crate::storage::{Vault, record};
@@ -28,23 +27,36 @@ pub fn account_url(stored: &[u8]) -> Option<String> {
     Some(record::decode::<StoredAccount>(stored).ok()?.url)
 }
 
+/// The session at one CA. It stays locked while the account is opened, registered or replaced.
+type Slot = Arc<tokio::sync::Mutex<Option<Arc<Session>>>>;
+
 /// Opens, updates and replaces the ACME account at each CA.
 pub(crate) struct Accounts<V> {
     store: Arc<FencedStore<V>>,
     registrar: Registrar<V>,
     settings: Settings,
-    sessions: Sessions,
+    /// By directory.
+    sessions: Mutex<BTreeMap<String, Slot>>,
 }
 
 impl<V: Vault> Accounts<V> {
     pub(crate) fn new(store: Arc<FencedStore<V>>, settings: Settings) -> Self {
         let registrar = Registrar { store: store.clone(), settings: settings.clone() };
-        Self { store, registrar, settings, sessions: Sessions::default() }
+        Self { store, registrar, settings, sessions: Mutex::default() }
+    }
+
+    fn slot(&self, config: &AcmeConfig) -> Slot {
+        self.sessions
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .entry(config.directory.clone())
+            .or_default()
+            .clone()
     }
 
     /// The cluster's account there, opened once under one claim, and registered if there is none yet.
     pub(crate) async fn session(&self, config: &AcmeConfig) -> Result<Arc<Session>, IssueError> {
-        let mut slot = self.sessions.at(config).lock_owned().await;
+        let mut slot = self.slot(config).lock_owned().await;
         if let Some(session) = &*slot {
             return Ok(session.clone());
         }
@@ -139,7 +151,7 @@ impl<V: Vault> Accounts<V> {
             },
             _ => return error,
         };
-        let mut slot = self.sessions.at(config).lock_owned().await;
+        let mut slot = self.slot(config).lock_owned().await;
         // Another job may have replaced it already.
         if slot.as_ref().is_some_and(|current| current.url() == session.url()) {
             let (directory, account) = (&config.directory, session.url());

@@ -14,14 +14,13 @@ use crate::dns::{DnsConfig, DnsError};
 use crate::error::with_sources;
 use crate::issuer::error::IssueError;
 use crate::issuer::order::dns_records::Dns01Solver;
-use crate::issuer::order::stored::{ActiveOrder, OrderStore};
+use crate::issuer::order::stored::ActiveOrder;
 use crate::issuer::store::FencedStore;
 use crate::storage::{Answer, Vault};
 
 /// Completes the authorizations of an order.
 pub(crate) struct Authorizer<V> {
     pub(crate) store: Arc<FencedStore<V>>,
-    pub(crate) orders: Arc<OrderStore<V>>,
     pub(crate) dns01: Arc<Dns01Solver<V>>,
     pub(crate) order_timeout: Duration,
 }
@@ -60,7 +59,7 @@ impl<V: Vault> Authorizer<V> {
             Err(error) if !error.ends_order() => {}
             _ => {
                 self.retract(answers).await;
-                self.dns01.clean_up(config, name, work.records()).await;
+                self.dns01.clean_up(config, name, &work.stored.records).await;
             }
         }
         result
@@ -76,7 +75,9 @@ impl<V: Vault> Authorizer<V> {
     ) -> Result<(), IssueError> {
         let (kind, proofs) = work.order.proofs(&work.kinds).await?;
         answers.extend(proofs.iter().filter_map(|proof| answer(name, kind, proof)));
-        self.orders.note_challenge(name, work, kind).await?;
+        if work.stored.challenge.replace(kind) != Some(kind) {
+            self.store.save_order(name, &work.stored).await?;
+        }
         if work.order.stage() == Stage::Pending {
             self.solve_challenge(config, name, kind, &proofs, work).await?;
             self.store.note_result(name, kind, None).await?;
@@ -92,13 +93,14 @@ impl<V: Vault> Authorizer<V> {
         proofs: &[Proof],
         work: &mut ActiveOrder,
     ) -> Result<(), IssueError> {
-        if kind == Challenge::Dns01 && !work.records_are_visible() {
+        if kind == Challenge::Dns01 && !work.stored.records_visible {
             let within = self.order_timeout / 6 * 5;
             let written = timeout(within, self.dns01.write_records(config, name, proofs, work)).await;
             let late = |_| Err(IssueError::Dns(DnsError::Slow { waited: within }));
             written.unwrap_or_else(late)?;
             self.dns01.await_propagation(config, name, work).await?;
-            self.orders.note_records_visible(name, work).await?;
+            work.stored.records_visible = true;
+            self.store.save_order(name, &work.stored).await?;
         }
         let awaited = proofs.iter().filter(|proof| proof.awaited);
         for answer in awaited.filter_map(|proof| answer(name, kind, proof)) {

@@ -7,21 +7,18 @@ use tokio::task::AbortHandle;
 
 use crate::acme::Proof;
 use crate::config::authority::AcmeConfig;
-use crate::config::clock::Clock;
 use crate::dns::{AcmeDnsAccount, DnsConfig, DnsError, DnsRecord, DnsWriter, challenge_name};
 use crate::issuer::error::IssueError;
 use crate::issuer::ledger_cache::LedgerCache;
 use crate::issuer::order::dns_wait::{propagation_time, turn_of};
-use crate::issuer::order::stored::{ActiveOrder, OrderStore, StoredOrder};
+use crate::issuer::order::stored::{ActiveOrder, StoredOrder};
 use crate::issuer::store::FencedStore;
 use crate::storage::{Item, Vault, record};
 
 /// Publishes and removes the TXT records of dns-01 challenges.
 pub(crate) struct Dns01Solver<V> {
     pub(crate) store: Arc<FencedStore<V>>,
-    pub(crate) orders: Arc<OrderStore<V>>,
     pub(crate) ledgers: Arc<LedgerCache<V>>,
-    pub(crate) clock: Clock,
 }
 
 impl<V: Vault> Dns01Solver<V> {
@@ -46,7 +43,7 @@ impl<V: Vault> Dns01Solver<V> {
         if stored.written().is_some_and(|(written, _)| *written == record) {
             return Ok(());
         }
-        let (now, time) = (self.clock.now(), propagation_time(config));
+        let (now, time) = (self.store.now(), propagation_time(config));
         if dns.keeps_one_value()
             && let Some(other) = self.ledgers.txt_usage(|usage| usage.take_turn(name, now, time)).await?
         {
@@ -56,10 +53,10 @@ impl<V: Vault> Dns01Solver<V> {
         stored.records.retain(|known| *known != record);
         stored.records.push(record.clone());
         stored.written_at = None;
-        self.orders.save(name, stored).await?;
+        self.store.save_order(name, stored).await?;
         dns.present(name, &record, account.as_ref()).await.map_err(failed)?;
-        stored.written_at = Some(self.clock.now());
-        Ok(self.orders.save(name, stored).await?)
+        stored.written_at = Some(self.store.now());
+        Ok(self.store.save_order(name, stored).await?)
     }
 
     /// The account for `name`, where the writer needs one: from the file, or else the cluster's, registered if there
@@ -91,7 +88,7 @@ impl<V: Vault> Dns01Solver<V> {
             return Ok(());
         }
         (stored.written_at, stored.records_visible, stored.waits_for) = (None, false, None);
-        self.orders.save(name, stored).await?;
+        self.store.save_order(name, stored).await?;
         // A removal that went on could delete the same value after it is written again.
         if let Some(unfinished) = self.start_removal(config, name, &stored.records).await {
             unfinished.abort();
@@ -122,7 +119,7 @@ impl<V: Vault> Dns01Solver<V> {
 
     /// Returns the task if it has not finished within [`REMOVAL_WAIT`].
     async fn start_removal(&self, config: &AcmeConfig, name: &str, records: &[DnsRecord]) -> Option<AbortHandle> {
-        let (dns, now) = (config.challenges.dns().filter(|_| !records.is_empty())?, self.clock.now());
+        let (dns, now) = (config.challenges.dns().filter(|_| !records.is_empty())?, self.store.now());
         // The single value is another order's by now.
         if self.ledgers.txt_usage(|usage| usage.other_turn(name, now)).await.ok()?.is_some() {
             return None;

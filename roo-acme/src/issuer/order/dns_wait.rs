@@ -52,14 +52,14 @@ impl<V: Vault> Dns01Solver<V> {
         if config.challenges.dns().is_none() {
             return Ok(None);
         }
-        let Some(mut stored) = self.orders.load(name).await?.filter(|stored| stored.waits_for.is_some()) else {
+        let Some(mut stored) = self.store.order(name).await?.filter(|stored| stored.waits_for.is_some()) else {
             return Ok(None);
         };
         // The attempt that follows reports an error.
         if let Ok(Some(what)) = self.waits_for(config, name, &stored).await {
             return self.suspend(name, &mut stored, what).await.map(Some);
         }
-        self.orders.note_wait(name, &mut stored, None).await?;
+        self.store.note_wait(name, &mut stored, None).await?;
         Ok(None)
     }
 
@@ -67,9 +67,9 @@ impl<V: Vault> Dns01Solver<V> {
         if stored.waits_for.is_none() {
             tracing::info!(name, waits_for = what, "the order waits for the DNS");
         }
-        self.orders.note_wait(name, stored, Some(what.clone())).await?;
+        self.store.note_wait(name, stored, Some(what.clone())).await?;
         let pause = (self.elapsed(stored.written_at.unwrap_or(stored.created_at)) / 4).clamp(POLL_MIN, POLL_MAX);
-        Ok(Held { until: later(self.clock.now(), pause), scope: Scope::Name, why: what })
+        Ok(Held { until: later(self.store.now(), pause), scope: Scope::Name, why: what })
     }
 
     /// What must happen before the CA validates, if anything.
@@ -80,7 +80,7 @@ impl<V: Vault> Dns01Solver<V> {
         stored: &StoredOrder,
     ) -> Result<Option<String>, IssueError> {
         let Some((record, written_at)) = stored.written() else {
-            let other = self.ledgers.txt_usage(|usage| usage.other_turn(name, self.clock.now())).await?;
+            let other = self.ledgers.txt_usage(|usage| usage.other_turn(name, self.store.now())).await?;
             return Ok(other.as_deref().map(turn_of));
         };
         let progress = self.progress(config, record, written_at).await;
@@ -100,7 +100,7 @@ impl<V: Vault> Dns01Solver<V> {
                 None => {}
             }
         }
-        let is_fresh = self.ledgers.txt_usage(|usage| usage.try_validate(name, record, set, self.clock.now())).await?;
+        let is_fresh = self.ledgers.txt_usage(|usage| usage.try_validate(name, record, set, self.store.now())).await?;
         Ok((!is_fresh).then(|| format!("the previous TXT record at {} to expire from the CA's cache", record.name)))
     }
 
@@ -110,7 +110,7 @@ impl<V: Vault> Dns01Solver<V> {
             return Ok(None);
         }
         let sibling = name.strip_prefix("*.").map_or_else(|| format!("*.{name}"), str::to_owned);
-        let order = self.orders.load(&sibling).await?;
+        let order = self.store.order(&sibling).await?;
         let order = order.filter(|order| order.challenge() == Challenge::Dns01 && !order.records_visible);
         Ok(order.map(|order| (sibling, order)))
     }
@@ -145,7 +145,7 @@ impl<V: Vault> Dns01Solver<V> {
 
     /// A time from a clock that was far ahead counts as long ago.
     fn elapsed(&self, since: Timestamp) -> Duration {
-        self.clock.now().duration_since(since).unsigned_abs()
+        self.store.now().duration_since(since).unsigned_abs()
     }
 }
 

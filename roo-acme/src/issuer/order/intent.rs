@@ -28,12 +28,13 @@ use crate::acme::{Fault, Listed, Order, Session, Stage};
 use crate::cert::Certificate;
 use crate::config::authority::AcmeConfig;
 use crate::issuer::error::IssueError;
-use crate::issuer::order::stored::{OrderStore, StoredOrder};
+use crate::issuer::order::stored::StoredOrder;
+use crate::issuer::store::FencedStore;
 use crate::storage::Vault;
 
 /// Creates orders at the CA, and recovers those whose URL was not stored.
 pub(crate) struct OrderPlacer<V> {
-    orders: Arc<OrderStore<V>>,
+    store: Arc<FencedStore<V>>,
     /// What the orders in the accounts' lists are for, by URL.
     listed: Mutex<BTreeMap<String, Listed>>,
     /// Read by jobs while the CA makes an order that the store does not know yet.
@@ -41,8 +42,8 @@ pub(crate) struct OrderPlacer<V> {
 }
 
 impl<V: Vault> OrderPlacer<V> {
-    pub(crate) fn new(orders: Arc<OrderStore<V>>) -> Self {
-        Self { orders, listed: Mutex::default(), unsettled: RwLock::default() }
+    pub(crate) fn new(store: Arc<FencedStore<V>>) -> Self {
+        Self { store, listed: Mutex::default(), unsettled: RwLock::default() }
     }
 
     /// Has the CA make an order for `name`, and stores what is known of it before and after.
@@ -57,7 +58,7 @@ impl<V: Vault> OrderPlacer<V> {
         if let Some(profile) = session.profile_for(name, config.profile.as_deref()) {
             session.check_profile(profile)?;
         }
-        self.orders.save(name, stored).await?;
+        self.store.save_order(name, stored).await?;
         self.ordered(session, config, name, former, stored).await
     }
 
@@ -85,7 +86,7 @@ impl<V: Vault> OrderPlacer<V> {
             "recovered the order for the stored intent"
         );
         stored.url = Some(order.url().to_owned());
-        self.orders.save(name, stored).await?;
+        self.store.save_order(name, stored).await?;
         Ok(order)
     }
 
@@ -101,7 +102,7 @@ impl<V: Vault> OrderPlacer<V> {
         let former = former.filter(|former| former.authority == config.directory);
         let order = session.order(name, session.profile_for(name, config.profile.as_deref()), former).await?;
         stored.url = Some(order.url().to_owned());
-        self.orders.save(name, stored).await?;
+        self.store.save_order(name, stored).await?;
         tracing::debug!(name, order = order.url(), "ordered");
         Ok(order)
     }

@@ -28,7 +28,6 @@ use crate::acme::{Fault, Order, Session, Stage};
 use crate::cert::keys::{self, KeyKind};
 use crate::cert::{Certificate, CertificateError};
 use crate::config::authority::AcmeConfig;
-use crate::config::clock::Clock;
 use crate::config::rate_limits::later;
 use crate::issuer::account::Accounts;
 use crate::issuer::error::IssueError;
@@ -38,7 +37,7 @@ use crate::issuer::order::authorize::Authorizer;
 use crate::issuer::order::challenge_choice::ChallengeChoice;
 use crate::issuer::order::dns_records::Dns01Solver;
 use crate::issuer::order::intent::OrderPlacer;
-use crate::issuer::order::stored::{ActiveOrder, ORDER_AGE_MAX, OrderStore, StoredOrder, order_of};
+use crate::issuer::order::stored::{ActiveOrder, ORDER_AGE_MAX, StoredOrder, order_of};
 use crate::issuer::store::{FencedStore, wish_of};
 use crate::schedule::attempts::Cause;
 use crate::schedule::request::Wish;
@@ -50,7 +49,6 @@ const STUCK_AFTER: Duration = Duration::from_hours(1);
 /// Drives an order from its creation to the stored certificate.
 pub(crate) struct OrderRunner<V> {
     pub(crate) store: Arc<FencedStore<V>>,
-    pub(crate) orders: Arc<OrderStore<V>>,
     pub(crate) choice: ChallengeChoice<V>,
     pub(crate) accounts: Arc<Accounts<V>>,
     pub(crate) placer: Arc<OrderPlacer<V>>,
@@ -58,7 +56,6 @@ pub(crate) struct OrderRunner<V> {
     pub(crate) authorizer: Authorizer<V>,
     pub(crate) failures: Arc<FailureRecorder<V>>,
     pub(crate) keys: Arc<KeyPolicy>,
-    pub(crate) clock: Clock,
     pub(crate) order_timeout: Duration,
 }
 
@@ -72,19 +69,15 @@ impl<V: Vault> OrderRunner<V> {
         former: Option<&Certificate>,
     ) -> Result<Certificate, IssueError> {
         let session = &self.accounts.session(config).await?;
-        match self.order_inner(session, config, name, former).await {
-            Ok(certificate) => Ok(certificate),
-            Err(error) => Err(self.after_failure(session, config, name, error).await),
-        }
-    }
-
-    /// Removes the order and replaces the account, as far as `error` calls for it. Returns the error to report.
-    async fn after_failure(&self, session: &Session, config: &AcmeConfig, name: &str, error: IssueError) -> IssueError {
+        let error = match self.order_inner(session, config, name, former).await {
+            Ok(certificate) => return Ok(certificate),
+            Err(error) => error,
+        };
         if error.ends_order() {
             self.store.discard(order_of(name)).await;
         }
         // Boxed, since futures within futures of it are too deep for the compiler.
-        Box::pin(self.accounts.replace_lost_account(config, session, error)).await
+        Err(Box::pin(self.accounts.replace_lost_account(config, session, error)).await)
     }
 
     async fn order_inner(
@@ -120,7 +113,7 @@ impl<V: Vault> OrderRunner<V> {
                 (Err(error), None, _) => return Err(error),
             };
             // One is better than none; what may pass is waited for, but not a limit while nothing is served.
-            let serves = former.is_some_and(|former| former.not_after > self.clock.now());
+            let serves = former.is_some_and(|former| former.not_after > self.store.now());
             if !error.ends_order() && (serves || !error.is_limit()) {
                 return Err(error);
             }
@@ -155,8 +148,8 @@ impl<V: Vault> OrderRunner<V> {
         name: &str,
         former: Option<&Certificate>,
     ) -> Result<Option<ActiveOrder>, IssueError> {
-        let Some(mut stored) = self.orders.load(name).await? else { return Ok(None) };
-        let age = self.clock.now().duration_since(stored.created_at);
+        let Some(mut stored) = self.store.order(name).await? else { return Ok(None) };
+        let age = self.store.now().duration_since(stored.created_at);
         if stored.directory == config.directory && age < ORDER_AGE_MAX {
             let beside = former.and_then(Certificate::beside);
             let former = if stored.first.is_some() { beside.as_ref() } else { former };
@@ -169,7 +162,7 @@ impl<V: Vault> OrderRunner<V> {
             {
                 tracing::info!(name, url = stored.url, "the order makes no progress; creating a new one");
                 self.dns01.withdraw(config, name, &mut stored).await?;
-                (stored.url, stored.records, stored.created_at) = (None, Vec::new(), self.clock.now());
+                (stored.url, stored.records, stored.created_at) = (None, Vec::new(), self.store.now());
                 stored.requested_at = self.requested_at(name).await?;
                 order = Some(self.placer.place(session, config, name, former, &mut stored).await?);
             }
@@ -194,7 +187,7 @@ impl<V: Vault> OrderRunner<V> {
             return Ok(false);
         }
         let propagation = stored.written_at.map_or(Duration::ZERO, |_| dns_wait::propagation_time(config));
-        let is_old = later(since, STUCK_AFTER.saturating_add(propagation)) < self.clock.now();
+        let is_old = later(since, STUCK_AFTER.saturating_add(propagation)) < self.store.now();
         Ok(is_old || self.requested_at(name).await?.is_some_and(|at| Some(at) != stored.requested_at))
     }
 
@@ -254,7 +247,7 @@ impl<V: Vault> OrderRunner<V> {
             directory: config.directory.clone(),
             url: None,
             key_pem: keys::generate(kind)?,
-            created_at: self.clock.now(),
+            created_at: self.store.now(),
             intended_under: self.store.claim.fence,
             challenge: kinds.first().copied(),
             first,

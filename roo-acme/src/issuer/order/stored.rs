@@ -1,14 +1,11 @@
 //! The stored state of an order in flight.
 
-use std::sync::Arc;
-
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use crate::acme::Order;
 use crate::cert::Certificate;
 use crate::config::challenge::Challenge;
-use crate::config::clock::Clock;
 use crate::dns::DnsRecord;
 use crate::issuer::error::IssueError;
 use crate::issuer::store::FencedStore;
@@ -63,17 +60,6 @@ pub(crate) struct ActiveOrder {
     pub(crate) kinds: Vec<Challenge>,
 }
 
-impl ActiveOrder {
-    /// What may be in the DNS for it.
-    pub(crate) fn records(&self) -> &[DnsRecord] {
-        &self.stored.records
-    }
-
-    pub(crate) fn records_are_visible(&self) -> bool {
-        self.stored.records_visible
-    }
-}
-
 impl StoredOrder {
     /// The record that is in the DNS, and since when. An order has one name, so it needs one record.
     pub(crate) fn written(&self) -> Option<(&DnsRecord, Timestamp)> {
@@ -85,33 +71,14 @@ impl StoredOrder {
     }
 }
 
-/// Reads and writes the record of the order in flight for each name.
-pub(crate) struct OrderStore<V> {
-    pub(crate) store: Arc<FencedStore<V>>,
-    pub(crate) clock: Clock,
-}
-
-impl<V: Vault> OrderStore<V> {
-    pub(crate) async fn load(&self, name: &str) -> Result<Option<StoredOrder>, IssueError> {
-        self.store.read(order_of(name), record::decode).await
+/// The record of the order in flight for each name.
+impl<V: Vault> FencedStore<V> {
+    pub(crate) async fn order(&self, name: &str) -> Result<Option<StoredOrder>, IssueError> {
+        self.read(order_of(name), record::decode).await
     }
 
-    pub(crate) async fn save(&self, name: &str, stored: &StoredOrder) -> Result<(), VaultError> {
-        self.store.save(&order_of(name), record::encode(stored)).await
-    }
-
-    /// Remembers how the name is proven, for whoever continues the order.
-    pub(crate) async fn note_challenge(
-        &self,
-        name: &str,
-        work: &mut ActiveOrder,
-        kind: Challenge,
-    ) -> Result<(), IssueError> {
-        if work.stored.challenge() != kind {
-            work.stored.challenge = Some(kind);
-            self.save(name, &work.stored).await?;
-        }
-        Ok(())
+    pub(crate) async fn save_order(&self, name: &str, stored: &StoredOrder) -> Result<(), VaultError> {
+        self.save(&order_of(name), record::encode(stored)).await
     }
 
     /// Stores what the order waits for, if that has changed.
@@ -125,20 +92,14 @@ impl<V: Vault> OrderStore<V> {
             return Ok(());
         }
         stored.waits_for = what;
-        self.save(name, stored).await
-    }
-
-    /// Remembers that the name servers show the records.
-    pub(crate) async fn note_records_visible(&self, name: &str, work: &mut ActiveOrder) -> Result<(), VaultError> {
-        work.stored.records_visible = true;
-        self.save(name, &work.stored).await
+        self.save_order(name, stored).await
     }
 
     /// At which CA there is an order for `name` that was counted against its limits and still counts: one that was intended
     /// long ago and perhaps never made is made anew.
     pub(crate) async fn counted_at(&self, name: &str) -> Result<Option<String>, IssueError> {
-        let stored = self.load(name).await?;
-        let now = self.clock.now();
+        let stored = self.order(name).await?;
+        let now = self.now();
         let counts = |stored: &StoredOrder| {
             let age = now.duration_since(stored.created_at);
             age < if stored.url.is_some() { ORDER_AGE_MAX } else { INTENT_COUNTS }
