@@ -15,6 +15,7 @@ use crate::issuer::account::account_url;
 use crate::issuer::store::FencedStore;
 use crate::probe::reachability::{Reachability, SelfCheck};
 use crate::probe::{self, Probe};
+use crate::schedule::attempts::Attempts;
 use crate::storage::{Answer, Claim, Item, Vault};
 
 /// Runs probes in the background and stores their findings.
@@ -70,7 +71,8 @@ impl<V: Vault> Prober<V> {
         tokio::spawn(async move {
             let check = check.get_or_try_init(|| published(vault.as_ref(), &claim)).await.ok();
             loop {
-                let has_failed = matches!(vault.load(&Item::Attempts { name: name.clone() }).await, Ok(Some(_)));
+                let attempts = vault.load(&Item::Attempts { name: name.clone() }).await.ok().flatten();
+                let has_failed = attempts.and_then(|it| Attempts::decode(&it).ok()?.challenge).is_some();
                 let account = vault.load(&Item::Account { directory: config.directory.clone() }).await;
                 let account = account.ok().flatten().and_then(|stored| account_url(&stored));
                 let found =

@@ -305,3 +305,21 @@ async fn a_new_name_starts_with_http_01_if_the_probe_reaches_it_as_the_ca_would(
         assert_eq!(setup.world.ca.kinds(NAME), [kind], "127.0.0.{address}, public CA: {is_public_ca}");
     }
 }
+
+#[tokio::test]
+async fn a_closed_port_is_not_reported_while_dns_01_works() {
+    let mut setup = Setup::new().await;
+    setup.resolver.add(NAME, RData::A(A::new(127, 0, 0, 2)));
+    setup.world.ca.drop_first_order();
+    let (cluster, item) = (setup.world.cluster.clone(), Item::Probe { name: NAME.to_owned() });
+    let probe = ProbeConfig { resolver: Some(setup.resolver.address), http_port: 1 };
+    let dns = DnsConfig { wait: Duration::ZERO, ..setup.dns(&[]) };
+    setup.start(Challenges::default().with_dns(dns).with_probe(probe), &[NAME]);
+    eventually("a failure to sign", async || cluster.attempts(NAME)).await;
+    eventually("a certificate", async || {
+        setup.skip(MINUTE / 60);
+        cluster.certificate(NAME)
+    })
+    .await;
+    assert_eq!((cluster.item(&item), setup.world.ca.kinds(NAME)), (None, vec!["dns-01".to_owned(); 2]));
+}

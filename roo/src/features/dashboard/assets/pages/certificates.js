@@ -107,7 +107,8 @@ function certificateTable(rows) {
 /** @param {Api.Certificate} certificate */
 function problem({ last_error: error, failures, next_try: nextTry, note, waits }) {
   if (!error) return (note || waits?.why) && notice("info", prose(capitalized(note || (waits?.why ?? ""))));
-  const attempts = nextTry && h("p.hint", `${counted(failures, "failed attempt")}; the next one is `, time(nextTry), ".");
+  const attempts =
+    nextTry && h("p.hint", `${counted(failures, "failed attempt")}; the next one is `, time(nextTry), ".");
   return notice("error", [waits?.why && h("p", capitalized(waits.why)), prose(error), attempts]);
 }
 
