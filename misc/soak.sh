@@ -96,7 +96,7 @@ run() {
     apps) misc/install-apps.sh && cargo_test --test e2e -- --ignored --test-threads=1 apps:: ;;
     issuers) cargo_test --test e2e -- issuers --nocapture ;;
     membership) cargo_test --test e2e -- --ignored membership:: ;;
-    safety) cargo_test --test e2e -- --nocapture safety:: ;;
+    safety) cargo_test --test e2e -- --nocapture safety:: guards:: ;;
     imports) cargo_test --test e2e -- --nocapture proxy_files::difference:: ;;
     released) beside 8c5efe6 feature_level::released:: && beside 4b42354 feature_level::rolling:: && beside 407ebbe1 feature_level::rolling:: &&
       beside e8466bc0 feature_level::rolling:: && beside 874dbade feature_level::rolling:: ;;

@@ -94,7 +94,7 @@ pub use route::{Access, RouteDocument, Strictness};
 pub use route::{Balance, Ejection, RequestIdPolicy, Route, RouteError, TlsPolicy, TlsVersion, UpstreamTls, Weighted};
 pub use route::{fields, files};
 pub use router::choice::shares_requests;
-pub use router::{CATCH_ALL_CERTIFICATE, RouteTable, RuleWarning};
+pub use router::{CATCH_ALL_CERTIFICATE, PolicyFinding, RouteTable, RuleFinding, RuleWarning};
 pub use server::thread::StartError;
 pub use telemetry::event::{Event, Events};
 pub use telemetry::live::{RequestFilter, RequestSample, RequestView, SampledRequest, TailBatch};

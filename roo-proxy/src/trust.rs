@@ -4,6 +4,7 @@
 //! a self-signed certificate with `CA:TRUE`, which `openssl req -x509` makes by default. A listed certificate must still be
 //! within its validity period, allow the purpose, and name the server.
 
+pub(crate) mod list;
 pub(crate) mod revocation;
 
 use std::sync::{Arc, OnceLock};
@@ -17,6 +18,7 @@ use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, 
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 use x509_parser::prelude::{ExtendedKeyUsage, FromDer, X509Certificate};
 
+pub use list::has_older_list;
 use revocation::{Chain, Revocations};
 
 /// Whether the system's root certificates are trusted besides the listed ones.

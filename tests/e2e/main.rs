@@ -40,6 +40,7 @@ mod failing;
 mod failover;
 mod feature_level;
 mod grpc;
+mod guards;
 mod http3;
 mod imports;
 mod installer;

@@ -10,15 +10,15 @@ use super::Control;
 use super::explain::{Explanation, forwarding};
 use crate::codec::{Fields, Framing, Request};
 use crate::message::failure::Failure;
-use crate::pipeline::check_path;
 use crate::pipeline::explain::{Explainer, Lookup, PolicyEffect, PolicyReply, explain_lookup};
+use crate::pipeline::{check_path, is_unknown_challenge};
 use crate::route::host::HostName;
 use crate::route::origin::Scheme;
-use crate::router::Entry;
 use crate::router::choice::{Choice, Member};
 use crate::router::conditions::MatchInput;
 use crate::router::index::{AMBIGUOUS_PATH, Index, UNKNOWN_PATH};
 use crate::router::rewrite::Url;
+use crate::router::{Entry, RouteTable};
 
 /// A request to explain.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -128,12 +128,18 @@ impl Control {
             warnings: Vec::new(),
         };
         let listener = self.0.listener_for(asked.scheme, asked.port.unwrap_or(asked.scheme.default_port()));
+        let (request, client) = (asked.head(), || asked.client);
+        if asked.scheme == Scheme::Http
+            && is_unknown_challenge(&self.0, listener, (&asked.host, asked.port), &request.path)
+        {
+            explained.refusal = Some(Failure::UnknownChallenge.into());
+            return (explained, None);
+        }
         let own = table.find_on(listener, &asked.host, asked.port, asked.scheme);
         let Some(rules) = own.or_else(|| table.find_catch_all(listener, &asked.host, asked.port, asked.scheme)) else {
             return (explained, None);
         };
         explained.warnings = table.warnings(&rules.origin().host).into_iter().map(|warning| warning.message).collect();
-        let (request, client) = (asked.head(), || asked.client);
         let (facts, index) = (MatchInput::new(&request, &client), rules.index());
         let own = crate::pipeline::endpoint_rule(rules, &request);
         let place = match &own {
@@ -166,6 +172,7 @@ impl Control {
             None if picked.is_none() => Err(Failure::NoUpstream),
             None => check_path(entry, url.target),
         };
+        explained.policies.splice(..0, host_policy_effects(&table, entry));
         let forwarded = routed.and(forwarded);
         explained.refusal = forwarded.as_ref().err().map(|failure| (*failure).into());
         explained.upstream_path = forwarded.unwrap_or_default();
@@ -199,10 +206,23 @@ impl From<Failure> for RefusalView {
     }
 }
 
+/// Which policies with `hosts` cover the rule, and whether they apply to this request.
+fn host_policy_effects(table: &RouteTable, entry: &Entry) -> Vec<PolicyEffect> {
+    let effect = |name| match entry.excepted_policies().contains(name) {
+        true => format!("the policy {name} does not apply, because its except has this path or client"),
+        false => format!("the policy {name} applies, because its hosts cover this route"),
+    };
+    let names = entry.key.iter().flat_map(|key| table.host_policies(key));
+    names.map(|name| PolicyEffect { policy: "policies".to_owned(), effect: effect(name) }).collect()
+}
+
 fn rule_views(index: &Index, facts: &MatchInput<'_>, found: Option<usize>, picked: Option<u64>) -> Vec<RuleView> {
     let mut views = Vec::new();
     for (place, choice) in index.choices.iter().enumerate() {
-        for member in &choice.members {
+        // A rule has one line: for the derived rule that takes the request, or else for itself.
+        let is_replaced = |member: &Member| found.is_some_and(|found| index.choices[found].has_rule(&member.entry));
+        let is_shown = |member: &&Member| Some(place) == found || !choice.is_derived() && !is_replaced(member);
+        for member in choice.members.iter().filter(is_shown) {
             let why = match choice.miss(facts) {
                 Some(miss) => miss.to_string(),
                 None if Some(place) == found => why_matched(choice, member),

@@ -187,7 +187,7 @@ impl SubrequestClient {
         let built = tokio::task::spawn_blocking(|| Entry::for_subrequests(origin, route)).await;
         let mut entry = built.map_err(|_| Failure::NoUpstream)?;
         if let Some(tunnel) = &self.tunnel {
-            entry.upstreams.set_tunnel(tunnel);
+            entry.upstreams_mut().set_tunnel(tunnel);
         }
         Ok(entry)
     }

@@ -26,6 +26,6 @@ pub(crate) use body::TransformedBody;
 pub(crate) use policies::ban::key as failure_key;
 pub(crate) use policies::endpoint_rule;
 pub(crate) use reroute::{has_route_changed, route_again, route_unknown_host};
-pub(crate) use routing::{RouteAction, check_path, enter_route, failure_reply, route_request};
+pub(crate) use routing::{RouteAction, check_path, enter_route, failure_reply, is_unknown_challenge, route_request};
 pub(crate) use run::PolicyRun;
 pub(crate) use streamed_body::StreamedBody;

@@ -16,15 +16,18 @@ use crate::message::path::has_parent_segment;
 use crate::message::request_id::RequestId;
 use crate::message::websocket::WEBSOCKET;
 use crate::route::RequestIdPolicy;
+use crate::route::host::HostName;
 use crate::route::origin::Scheme;
 use crate::router::Entry;
 use crate::router::conditions::MatchInput;
 use crate::router::index::{MISSING_SLASH, UNKNOWN_PATH};
+use crate::router::listener::Listener;
 use crate::router::rules::Rules;
 use crate::router::target::Target;
 use crate::worker::admission::bans::BANNED;
 use crate::worker::client::Client;
 use crate::worker::request_record::Record;
+use crate::worker::shared::Shared;
 
 /// Where http-01 challenges are answered (RFC 8555 §8.3).
 const CHALLENGES: &str = "/.well-known/acme-challenge/";
@@ -197,7 +200,7 @@ fn static_reply(client: &Client, request: &Request<'_>) -> Option<Result<Respons
     }
 }
 
-/// Routes a challenge that is not Roo's own. A CA has no credentials, so policies with `hosts` do not apply to it.
+/// Routes a challenge that is not Roo's own like any other request, if the host's service may answer it.
 #[cold]
 fn forward_challenge(
     client: &Client,
@@ -205,33 +208,34 @@ fn forward_challenge(
     id: &RequestId,
     unknown: Failure,
 ) -> Result<RouteAction, Failure> {
-    if !forwards_challenges(client, request) {
-        return Err(unknown);
+    let forwards =
+        |target: Rc<Target>| forwards_challenges(&client.worker.shared, client.listener(), &target.host, target.port);
+    if Target::of(request, &client.recent).is_ok_and(forwards) {
+        check_and_route(client, request, id)
+    } else {
+        Err(unknown)
     }
-    let is_token = |token: &str| token.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_'));
-    let has_token = request.path.strip_prefix(CHALLENGES).is_some_and(|token| !token.is_empty() && is_token(token));
-    let mut action = check_and_route(client, request, id)?;
-    if let RouteAction::Forward { entry, .. } = &mut action
-        && has_token
-        && matches!(request.method, "GET" | "HEAD")
-        && request.framing.is_empty()
-        && upgrade_wanted(request).is_none()
-        && entry.key.as_ref().is_some_and(|key| key.origin.scheme == Scheme::Http)
-        && let Some(own) = client.worker.shared.routes.load().for_challenge(entry)
-    {
-        *entry = own;
-    }
-    Ok(action)
 }
 
 /// Whether the host has an HTTP route and Roo orders no certificate for it, so that its service may order one.
-fn forwards_challenges(client: &Client, request: &Request<'_>) -> bool {
-    let (shared, Ok(target)) = (&client.worker.shared, Target::of(request, &client.recent)) else { return false };
-    let (routes, host) = (shared.routes.load(), &target.host);
+fn forwards_challenges(shared: &Shared, listener: Listener, host: &HostName, port: Option<u16>) -> bool {
+    let routes = shared.routes.load();
     let stream = shared.stream_ports.https.iter().find_map(|port| routes.find_shared_stream(*port, host));
     let is_ordered = routes.wants_certificate(&host.clone().into())
         || stream.map_or_else(|| routes.serves(host, Scheme::Https), |entry| entry.route.terminates_tls());
-    !is_ordered && routes.find_on(client.listener(), host, target.port, Scheme::Http).is_some()
+    !is_ordered && routes.find_on(listener, host, port, Scheme::Http).is_some()
+}
+
+/// Whether a request over HTTP gets [`Failure::UnknownChallenge`] in place of its route.
+pub(crate) fn is_unknown_challenge(
+    shared: &Shared,
+    listener: Listener,
+    (host, port): (&HostName, Option<u16>),
+    path: &str,
+) -> bool {
+    path.starts_with(CHALLENGES)
+        && shared.replies.load().find(path.split('?').next().unwrap_or_default()).is_none()
+        && !forwards_challenges(shared, listener, host, port)
 }
 
 pub(super) enum RouteMatch {

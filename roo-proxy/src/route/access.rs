@@ -168,7 +168,8 @@ impl Route {
 impl RouteDocument {
     /// Which clients it admits.
     pub fn access(&self) -> Access {
-        if self.feature_level() == 1 { Access::default() } else { Access::of(&self.settings_tree()) }
+        let is_plain = !self.route.needs_level_2() && self.extension.fields().is_empty();
+        if is_plain { Access::default() } else { Access::of(&self.settings_tree()) }
     }
 
     /// [`Access::is_restricted`], without copying anything.
@@ -179,6 +180,11 @@ impl RouteDocument {
     /// Whether it [restricts access](RouteDocument::restricts_access) or asks for client certificates.
     pub fn is_protected(&self) -> bool {
         self.restricts_access() || self.client_tls.ca.is_some()
+    }
+
+    /// Whether it has single sign-on that admits no bearer token, and so no request over plain HTTP.
+    pub fn needs_https_login(&self) -> bool {
+        self.extension.at(fields::keys::OIDC.path()).is_some_and(|oidc| !oidc["bearer_audience"].is_on())
     }
 
     /// This route with the authentication, the client lists and the named policies of `other` instead of its own.

@@ -7,14 +7,15 @@ use super::document::Source;
 use super::extension::Extension;
 use super::input::Input;
 use super::parsed::Parsed;
-use super::{RouteDocument, RouteError};
+use super::{RouteDocument, RouteError, json};
 use crate::fields::keys;
 use crate::parse::{PemBundle, revocation_lists_pem};
 use crate::trust;
-use crate::trust::revocation::Revocations;
+use crate::trust::list::{self, List};
 
 /// Replaces each bundle by its certificates, as canonical PEM, and moves the revocation lists in `client_tls.ca` to
-/// `client_tls.crl`. Earlier releases stored bundles with private keys and damaged blocks, and those routes must load.
+/// `client_tls.crl`, which keeps the newest of each CA. Earlier releases stored bundles with private keys and damaged
+/// blocks, and lists with any signature. Those routes must load.
 pub(super) fn normalize(document: &mut RouteDocument, source: Source) -> Result<(), RouteError> {
     let (route, written) = (&mut document.route, document.extension.at(keys::CLIENT_CRL.path()));
     let appended = route.client_tls.ca.as_ref().map(revocation_lists_pem);
@@ -23,16 +24,20 @@ pub(super) fn normalize(document: &mut RouteDocument, source: Source) -> Result<
         fault: format!("client_tls.ca contains no valid PEM certificate: {fault}"),
     })?;
     let (Some(ca), Some(appended)) = (&route.client_tls.ca, appended) else { return Ok(()) };
-    let checked = |field: &str, lists: Result<String, String>| {
-        let lists = lists
-            .and_then(|lists| if lists.is_empty() { Ok(lists) } else { Revocations::new(&lists, ca).map(|_| lists) });
-        lists.map_err(|fault| RouteError::ClientTls { fault: format!("{field} {fault}") })
+    let invalid = |field: &str, fault: String| RouteError::ClientTls { fault: format!("{field} {fault}") };
+    let written = written.and_then(Parsed::as_str).unwrap_or_default();
+    let both =
+        appended.map_err(|error| format!("cannot be read: {error}")).map(|appended| [written, &appended].concat());
+    let lists = match both.and_then(|both| checked(&both, ca, source)) {
+        Ok(lists) => lists,
+        // The fault is in the appended lists, unless the written ones have it by themselves.
+        Err(fault) => match (checked(written, ca, source), source) {
+            (Err(fault), _) => return Err(invalid("client_tls.crl", fault)),
+            (Ok(_), Source::New) => return Err(invalid("client_tls.ca", fault)),
+            (Ok(lists), Source::Stored) => lists,
+        },
     };
-    let written = checked("client_tls.crl", Ok(written.and_then(Parsed::as_str).unwrap_or_default().to_owned()))?;
-    let appended = checked("client_tls.ca", appended.map_err(|error| format!("cannot be read: {error}")));
-    let appended = if source == Source::Stored { appended.unwrap_or_default() } else { appended? };
-    if !appended.is_empty() {
-        let lists = revocation_lists_pem(written + &appended).map_err(|_| super::document::view_mismatch())?;
+    if lists != written {
         let mut rest = document.extension.added_to(Parsed::object([]));
         let members = rest["client_tls"].members().map(|(name, value)| (name, value.clone()));
         let client_tls = Parsed::object(members.chain([("crl", lists.into())]));
@@ -40,6 +45,36 @@ pub(super) fn normalize(document: &mut RouteDocument, source: Source) -> Result<
         document.extension = Extension::of(&rest, true);
     }
     Ok(())
+}
+
+/// The lists to keep, as canonical PEM. The error continues a sentence about them.
+fn checked(pem: &str, ca: &str, source: Source) -> Result<String, String> {
+    if pem.is_empty() {
+        return Ok(String::new());
+    }
+    let mut lists = List::all(pem, ca)?;
+    list::check_issuers(&lists)?;
+    if source == Source::New {
+        list::check_signatures(&lists)?;
+        lists = list::newest(lists);
+    }
+    lists
+        .iter()
+        .map(|list| revocation_lists_pem(&list.der).map_err(|error| format!("cannot be read: {error}")))
+        .collect()
+}
+
+impl RouteDocument {
+    /// Whether a node of feature level 6 could not read its revocation lists: they are too long, or one is an intermediate's.
+    pub(super) fn has_lists_of_level_7(&self) -> bool {
+        /// For `source`, which a writer may add later.
+        const MARGIN: usize = 256;
+        let lists = self.extension.at(keys::CLIENT_CRL.path()).and_then(Parsed::as_str);
+        lists.zip(self.client_tls.ca.as_deref()).is_some_and(|(lists, ca)| {
+            self.to_json().len() + MARGIN > json::DOCUMENT_BYTES_MAX
+                || List::all(lists, ca).is_ok_and(|lists| lists.iter().any(List::is_of_intermediate))
+        })
+    }
 }
 
 /// Reads `client_tls.crl`.

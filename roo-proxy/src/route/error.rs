@@ -9,7 +9,7 @@ pub enum RouteError {
     /// Nothing but white space.
     #[error("the route is empty: write a URL such as http://service:80")]
     Empty,
-    /// More than 64 KiB.
+    /// More than 64 KiB, without revocation lists.
     #[error("the route is {bytes} bytes long, more than 65536")]
     TooLong {
         /// The length found.

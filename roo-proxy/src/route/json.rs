@@ -7,14 +7,42 @@ use serde_json::{Map, Value};
 
 use super::RouteError;
 
-const DOCUMENT_BYTES_MAX: usize = 64 * 1024;
+/// Without its revocation lists.
+pub(super) const DOCUMENT_BYTES_MAX: usize = 64 * 1024;
+/// With them. A value of the store has up to 1 MiB, and the route history must hold the document too.
+const WITH_LISTS_BYTES_MAX: usize = 960 * 1024;
 
 /// A stored value without byte order mark and surrounding white space.
 pub(super) fn text(bytes: &[u8]) -> Result<&str, RouteError> {
     if bytes.len() > DOCUMENT_BYTES_MAX {
-        return Err(RouteError::TooLong { bytes: bytes.len() });
+        check_long(bytes)?;
     }
     Ok(std::str::from_utf8(bytes).map_err(|_| RouteError::NotText)?.trim_start_matches('\u{feff}').trim())
+}
+
+/// The JSON of a value that may be invalid or too long; null if there is none.
+pub(super) fn salvaged(bytes: &[u8]) -> Value {
+    let text = std::str::from_utf8(bytes).unwrap_or_default();
+    parse(text.trim_start_matches('\u{feff}').trim()).unwrap_or_default()
+}
+
+fn check_long(bytes: &[u8]) -> Result<(), RouteError> {
+    let document = salvaged(bytes);
+    let pem = ["ca", "crl"].into_iter().filter_map(|name| document["client_tls"][name].as_str());
+    let blocks = pem.flat_map(|pem| pem.split("-----BEGIN ")).filter(|block| block.starts_with("X509 CRL"));
+    let rest = bytes.len().saturating_sub(blocks.map(|block| Value::from(block).to_string().len()).sum());
+    if rest > DOCUMENT_BYTES_MAX {
+        return Err(RouteError::TooLong { bytes: rest });
+    }
+    if bytes.len() > WITH_LISTS_BYTES_MAX {
+        let fault = format!(
+            "the route is {} bytes long with its revocation lists, more than {WITH_LISTS_BYTES_MAX}: give only the newest list \
+             of each CA, without expired certificates",
+            bytes.len()
+        );
+        return Err(RouteError::ClientTls { fault });
+    }
+    Ok(())
 }
 
 /// Refuses a field that is given twice: keeping the last one could drop a restriction.

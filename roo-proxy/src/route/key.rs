@@ -293,6 +293,10 @@ mod tests {
     fn errors_name_the_fix() {
         for (text, fix) in [
             ("shop.example/api", "scheme is missing"),
+            ("[::1]", "IPv6"),
+            ("http://[::1]:8080/a", "IPv6"),
+            ("2001:db8::1:https", "IPv6"),
+            ("[::1]:443:tcp", "IPv6"),
             ("a:https/api/*", "remove the *"),
             ("a:https/a?b", "match.query"),
             ("a:https/a/../b", ".. segments"),

@@ -31,9 +31,13 @@ pub(super) fn read_addresses(input: &Input<'_>) -> Result<Parsed> {
 pub(super) fn read_client(input: &Input<'_>) -> Result<Parsed> {
     let network = network(input.value.as_str().unwrap_or_default().trim());
     let network = network.ok_or_else(|| input.error("write a network or an address, such as 10.0.0.0/8 or ::1"))?;
+    Ok(Parsed::Network(canonical(network)))
+}
+
+/// An IPv4-mapped network as IPv4.
+pub(super) fn canonical(network: IpNet) -> IpNet {
     let mapped = network.prefix_len().checked_sub(96).filter(|_| network.addr().to_canonical() != network.addr());
-    let canonical = mapped.and_then(|length| IpNet::new(network.addr().to_canonical(), length).ok());
-    Ok(Parsed::Network(canonical.unwrap_or(network)))
+    mapped.and_then(|length| IpNet::new(network.addr().to_canonical(), length).ok()).unwrap_or(network)
 }
 
 /// Tells whether a network is within one of a list, in time that does not grow with the list.

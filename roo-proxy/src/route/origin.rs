@@ -32,6 +32,9 @@ impl FromStr for Origin {
 
     fn from_str(text: &str) -> Result<Origin, OriginError> {
         let text = text.trim();
+        if is_ipv6(text.split_once("://").map_or(text, |(_, rest)| rest)) {
+            return Err(OriginError::Host { source: NameError::Character { character: '[' } });
+        }
         let (rest, scheme) = match text.split_once("://") {
             Some((scheme, rest)) => match rest.split_at(rest.find(['/', '?', '#']).unwrap_or(rest.len())) {
                 (authority, "" | "/") => (authority, scheme),
@@ -49,6 +52,24 @@ impl FromStr for Origin {
         };
         let host = HostPattern::parse_or_any(host).map_err(|source| OriginError::Host { source })?;
         Ok(Origin::new(host, port, scheme))
+    }
+}
+
+/// Whether an IPv6 address, with or without brackets, comes before any port and scheme.
+fn is_ipv6(text: &str) -> bool {
+    let text = text.trim_end_matches(":https").trim_end_matches(":http");
+    let bracketed = text.strip_prefix('[').and_then(|rest| rest.split_once(']'));
+    bracketed.map_or(text, |(address, _)| address).parse::<std::net::Ipv6Addr>().is_ok()
+}
+
+/// [`NameError`] is released, so it cannot get a variant for an IPv6 address.
+fn host_problem(source: &NameError) -> String {
+    match source {
+        NameError::Character { character: '[' } => {
+            "an IPv6 address cannot be the host of a route: use a name, or `*`, which also serves requests by address"
+                .to_owned()
+        }
+        _ => source.to_string(),
     }
 }
 
@@ -133,7 +154,7 @@ pub enum OriginError {
         path: String,
     },
     /// The host does not parse.
-    #[error("{source}")]
+    #[error("{}", host_problem(.source))]
     Host {
         /// What is wrong with it.
         source: NameError,

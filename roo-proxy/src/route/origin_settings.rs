@@ -130,6 +130,12 @@ impl RouteDocument {
         OriginSettings(Parsed::object(values.filter(|(_, value)| value.is_on())))
     }
 
+    /// Whether other rules rely on one of its fields, because it is a setting of its origin or host.
+    pub fn has_shared_settings(&self) -> bool {
+        let mut marked = fields::root().children().filter(|field| field.per_origin().is_some());
+        marked.any(|field| self.value_of(field).is_some_and(|value| value.is_on()))
+    }
+
     /// Replaces all settings of its origin.
     pub fn set_origin_settings(&mut self, settings: &OriginSettings) {
         let mut all = self.extension.added_to(Parsed::object([]));
@@ -193,7 +199,7 @@ impl RouteDocument {
     /// As [`Route::closed_from`], with all settings of its origin that are valid. On a root rule, an invalid one that
     /// protects the origin closes its other rules too.
     pub fn closed_from(stored: &[u8], reason: impl Into<String>) -> RouteDocument {
-        let document = json::text(stored).and_then(json::parse).unwrap_or_default();
+        let document = json::salvaged(stored);
         let (mut settings, mut reason, mut closes_origin) = (OriginSettings::default(), reason.into(), false);
         for field in OriginSettings::all_fields().filter(|field| !document[field.name()].is_null()) {
             let part = json!({ "closed": "", field.name(): document[field.name()] }).to_string();

@@ -17,7 +17,7 @@ impl Route {
     /// The closed rule for a stored value that does not parse. It keeps the fields that say which requests the rule takes,
     /// if they are valid, and those that belong to the origin.
     pub fn closed_from(stored: &[u8], reason: impl Into<String>) -> Route {
-        let document = json::text(stored).and_then(json::parse).unwrap_or_default();
+        let document = json::salvaged(stored);
         let part = |names: &[&str]| {
             let fields = names.iter().filter_map(|name| Some(((*name).to_owned(), document.get(name)?.clone())));
             let mut part: Map<String, Value> = fields.collect();

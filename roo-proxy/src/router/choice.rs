@@ -4,6 +4,8 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use ipnet::IpNet;
+
 use super::Entry;
 use super::conditions::{self, MatchInput, Mismatch, PathComparison};
 use super::rules::Rule;
@@ -33,6 +35,10 @@ pub(crate) struct Choice {
     has_cors: bool,
     /// Whether its origin has `clean_paths`.
     cleans_paths: bool,
+    /// For [derived](super::exceptions) rules: the conditions of their rules, and that of the exception.
+    derived_conditions: Option<Box<Match>>,
+    /// The clients whose requests a derived rule takes in its place.
+    excepted_clients: Vec<IpNet>,
     ring: Ring,
     turn: AtomicUsize,
 }
@@ -85,7 +91,23 @@ impl Choice {
             let closes_all = closed.is_some() && matching.is_none() && weight.is_none();
             (has_plain, !closes_all, std::cmp::Reverse(priority), weight.is_some() && matching.is_none())
         });
-        groups.iter().map(|group| Choice::new(group)).collect()
+        groups.iter().flat_map(|group| Choice::with_derived(group)).collect()
+    }
+
+    /// The choices of the rules that are derived from a group, and then its own.
+    fn with_derived(rules: &[&Rule]) -> Vec<Choice> {
+        let (mut own, mut choices) = (Choice::new(rules), Vec::new());
+        // The rules of a group have the same host and prefix, and so the same exceptions, unless they are closed.
+        let derived = rules.iter().map(|rule| &rule.entry.derived).find(|derived| !derived.is_empty());
+        for (place, excepted) in derived.into_iter().flatten().filter_map(|it| it.excepted.as_deref()).enumerate() {
+            let members: Vec<Rule> = rules.iter().map(|rule| rule.derived(place)).collect();
+            let all = own.conditions().into_iter().chain([&excepted.condition]).cloned().collect();
+            let derived_conditions = Some(Box::new(Match { all, ..Match::default() }));
+            choices.push(Choice { derived_conditions, ..Choice::new(&Vec::from_iter(&members)) });
+            own.excepted_clients.extend(&excepted.networks);
+        }
+        choices.push(own);
+        choices
     }
 
     fn new(rules: &[&Rule]) -> Choice {
@@ -117,6 +139,8 @@ impl Choice {
             replies: responding().next().is_some() || rules.iter().any(|rule| !rule.settings().redirects.is_empty()),
             has_cors: rules.iter().all(|rule| rule.settings().cors.is_some()),
             cleans_paths: rules[0].entry.cleans_paths,
+            derived_conditions: None,
+            excepted_clients: Vec::new(),
             ring: Ring::of(shares(&members)),
             members,
             turn: AtomicUsize::new(0),
@@ -127,14 +151,32 @@ impl Choice {
         self.restricts_access || self.has_limits || self.denies
     }
 
-    /// Whether the rule of `entry` is a member, in this or another version.
-    pub(crate) fn has(&self, entry: &Entry) -> bool {
+    pub(crate) fn is_derived(&self) -> bool {
+        self.derived_conditions.is_some()
+    }
+
+    /// Whether the rule of `entry` is a member, in this or another version, derived or not.
+    pub(crate) fn has_rule(&self, entry: &Entry) -> bool {
         self.members.iter().any(|member| member.entry.origin == entry.origin)
+    }
+
+    /// As [`Choice::has_rule`], unless the member has a policy that `entry` lacks.
+    pub(super) fn has(&self, entry: &Entry) -> bool {
+        let lacks_all =
+            |member: &Entry| entry.excepted_policies().iter().all(|it| member.excepted_policies().contains(it));
+        self.members.iter().any(|member| member.entry.origin == entry.origin && lacks_all(&member.entry))
+    }
+
+    /// Whether it gets no request of this client, because derived rules take them all.
+    pub(super) fn excepts_client(&self, facts: &MatchInput<'_>) -> bool {
+        let is_listed = |client: IpAddr| self.excepted_clients.iter().any(|it| it.contains(&client.to_canonical()));
+        !self.excepted_clients.is_empty() && (facts.client)().is_some_and(is_listed)
     }
 
     #[inline]
     pub(super) fn conditions(&self) -> Option<&Match> {
-        self.members[0].entry.route.settings.as_ref()?.matching.as_ref()
+        let own = || self.members[0].entry.route.settings.as_ref()?.matching.as_ref();
+        self.derived_conditions.as_deref().or_else(own)
     }
 
     /// Tests the conditions, but not the prefix.

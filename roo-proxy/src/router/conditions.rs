@@ -165,7 +165,7 @@ pub(super) fn test_path<'a>(conditions: &'a Match, path: &str, is_lenient: bool)
 fn has<'a>(mut values: impl Iterator<Item = Cow<'a, [u8]>>, wanted: &ValueMatch) -> bool {
     match wanted {
         ValueMatch::Exact(text) => values.any(|value| *value == *text.as_bytes()),
-        ValueMatch::Regex(pattern) => values.any(|value| pattern.regex().is_match(&value)),
+        ValueMatch::Regex(pattern) => values.any(|value| pattern.matches_value(&value)),
         ValueMatch::Present => values.next().is_some(),
         ValueMatch::Absent => values.next().is_none(),
     }

@@ -4,9 +4,12 @@ use std::any::Any;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, LazyLock, OnceLock};
 
+use super::exceptions::{Derived, Excepted};
+use super::identity::identity_headers;
 use super::metrics::RouteMeasures;
 use crate::fields::keys;
 use crate::route::key::{PathPrefix, RuleKey};
+use crate::route::policy::PolicyName;
 use crate::route::{Route, RouteDocument};
 use crate::tls::Asked;
 use crate::upstream::Upstreams;
@@ -21,7 +24,8 @@ pub(crate) struct Entry {
     pub(crate) origin: Arc<str>,
     /// The route as it is served: with its named policies, and with the settings of its origin.
     pub(crate) route: RouteDocument,
-    pub(crate) upstreams: Upstreams,
+    /// Shared with the rules that are derived from it.
+    pub(crate) upstreams: Arc<Upstreams>,
     /// What its clients' handshakes must bring, if that is anything special.
     pub(crate) asked: Option<Arc<Asked>>,
     /// Handshakes that wait for a certificate.
@@ -36,8 +40,10 @@ pub(crate) struct Entry {
     stripped: Option<PathPrefix>,
     /// `None` for an entry that is in no table.
     pub(crate) key: Option<RuleKey>,
-    /// See [`RouteTable::for_challenge`](super::RouteTable::for_challenge).
-    pub(super) for_challenge: OnceLock<Option<Arc<Entry>>>,
+    /// See [`exceptions`](super::exceptions). In the order in which they are tried.
+    pub(super) derived: Box<[Arc<Entry>]>,
+    /// Set if it is a derived rule.
+    pub(super) excepted: Option<Box<Excepted>>,
     measures: OnceLock<RouteMeasures>,
 }
 
@@ -46,16 +52,48 @@ impl Entry {
     pub(super) fn new(key: &RuleKey, route: RouteDocument, previous: Option<&Arc<Entry>>) -> Entry {
         let mut entry = Entry { key: Some(key.clone()), ..Entry::named(key.to_string().into(), route) };
         if let Some(previous) = previous {
-            entry.upstreams.inherit(&previous.upstreams);
+            entry.upstreams_mut().inherit(&previous.upstreams);
         }
         entry
+    }
+
+    /// Call it last: the derived rules copy from this one.
+    pub(super) fn with_derived(self, derived: Derived) -> Entry {
+        let derive = |(excepted, route): (Excepted, RouteDocument)| {
+            // The application trusts the identity headers of the login, so a client without it must not set them.
+            let own = identity_headers(&route);
+            let all = identity_headers(&self.route).into_iter().chain(self.foreign_identity.iter().cloned());
+            Arc::new(Entry {
+                foreign_identity: all.filter(|name| !own.contains(name)).collect(),
+                key: self.key.clone(),
+                excepted: Some(Box::new(excepted)),
+                ..Entry::with_shared(self.origin.clone(), route, self.upstreams.clone(), self.asked.clone())
+            })
+        };
+        let derived = derived.into_iter().map(derive).collect();
+        Entry { derived, ..self }
+    }
+
+    /// What [`Entry::with_derived`] was given.
+    pub(super) fn derived_routes(&self) -> Derived {
+        self.derived.iter().filter_map(|own| Some((*own.excepted.clone()?, own.route.clone()))).collect()
+    }
+
+    /// The policies that cover its rule, and that it lacks because it is a derived one.
+    pub(crate) fn excepted_policies(&self) -> &[PolicyName] {
+        self.excepted.as_ref().map_or(&[], |excepted| &excepted.policies)
+    }
+
+    /// Only for an entry that is still being built.
+    pub(crate) fn upstreams_mut(&mut self) -> &mut Upstreams {
+        Arc::get_mut(&mut self.upstreams).expect("a new entry has no derived rules yet")
     }
 
     /// An entry in no table and without metrics, for requests that a policy makes itself.
     pub(crate) fn for_subrequests(origin: Arc<str>, route: impl Into<RouteDocument>) -> Entry {
         let mut entry = Entry { measures: RouteMeasures::none().into(), ..Entry::named(origin, route.into()) };
         // Policies have their own fallbacks and short timeouts.
-        entry.upstreams.options.waits_for_restart = false;
+        entry.upstreams_mut().options.waits_for_restart = false;
         entry
     }
 
@@ -65,12 +103,23 @@ impl Entry {
     }
 
     fn named(origin: Arc<str>, route: RouteDocument) -> Entry {
+        let upstreams = Upstreams::new(&route, origin.clone()).with_options(Options::of(&route));
+        let asked = Asked::new(&route);
+        Entry::with_shared(origin, route, Arc::new(upstreams), asked)
+    }
+
+    fn with_shared(
+        origin: Arc<str>,
+        route: RouteDocument,
+        upstreams: Arc<Upstreams>,
+        asked: Option<Arc<Asked>>,
+    ) -> Entry {
         static ID: AtomicU64 = AtomicU64::new(1);
         Entry {
             id: ID.fetch_add(1, Ordering::Relaxed),
-            upstreams: Upstreams::new(&route, origin.clone()).with_options(Options::of(&route)),
+            upstreams,
             origin,
-            asked: Asked::new(&route),
+            asked,
             cleans_paths: route.get(keys::CLEAN_PATHS),
             stripped: route.get(keys::STRIP_PREFIX_PATH),
             route,
@@ -78,7 +127,8 @@ impl Entry {
             policies: OnceLock::new(),
             foreign_identity: Box::default(),
             key: None,
-            for_challenge: OnceLock::new(),
+            derived: Box::default(),
+            excepted: None,
             measures: OnceLock::new(),
         }
     }
@@ -111,6 +161,7 @@ impl Entry {
 impl super::RouteTable {
     /// Whether the entry's rule was neither changed nor removed.
     pub(crate) fn is_current(&self, entry: &Entry) -> bool {
-        entry.key.as_ref().is_none_or(|key| self.entry(key).is_some_and(|current| current.id == entry.id))
+        let has = |rule: &Arc<Entry>| rule.id == entry.id || rule.derived.iter().any(|derived| derived.id == entry.id);
+        entry.key.as_ref().is_none_or(|key| self.entry(key).is_some_and(has))
     }
 }

@@ -143,6 +143,7 @@ impl GuardCheck<'_> {
         };
         (other.is_guarded() || other.replies)
             && !other.has(self.entry)
+            && !other.excepts_client(&self.facts)
             && (other.restricts_access && counts(restriction, &|theirs| !self.access.is_as_strict_as(theirs))
                 || other.denies && counts(error, &|_| true)
                 || other.has_limits && counts(limit, &lacks_limit)
@@ -152,6 +153,7 @@ impl GuardCheck<'_> {
     fn is_exception_to(&self, other: &Choice) -> bool {
         let (path, conditions) = (self.facts.target.canonical(), self.entry.route.settings().matching.as_ref());
         path == self.entry.prefix().without_final_slash()
+            || other.has_rule(self.entry)
             || conditions.is_some_and(|own| own.exact.as_deref() == Some(&*path))
             || (other.denies || other.conditions().is_none()) && other.miss(&self.facts).is_none()
     }

@@ -1,12 +1,13 @@
 //! The route snapshot: from host, port and scheme to the rules of an origin, and from the request to one of them.
 
-mod acme_challenge;
 mod aliases;
 mod catch_all;
 pub(crate) mod choice;
 pub(crate) mod conditions;
 pub(crate) mod dispatch;
 mod entry;
+mod exceptions;
+mod findings;
 pub(crate) mod guard;
 pub(crate) mod identity;
 pub(crate) mod index;
@@ -15,6 +16,7 @@ pub(crate) mod metrics;
 mod origin_settings;
 mod origin_warnings;
 mod policies;
+mod policy_findings;
 mod probe;
 pub(crate) mod rewrite;
 pub(crate) mod rules;
@@ -37,9 +39,10 @@ use crate::route::{Route, RouteDocument};
 pub use catch_all::CATCH_ALL_CERTIFICATE;
 pub(crate) use catch_all::catch_all_certificate;
 pub(crate) use entry::Entry;
+pub use findings::{RuleFinding, RuleWarning};
 use policies::NamedPolicies;
+pub use policy_findings::PolicyFinding;
 use rules::{Changes, Rule, Rules};
-pub use warnings::RuleWarning;
 
 /// A set of routes. A copy costs nothing and shares what is the same in both, so that a change of one among many is
 /// cheap: keep one, change it, and give a copy to [`Control::set_routes`](crate::Control::set_routes).

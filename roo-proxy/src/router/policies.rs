@@ -9,44 +9,56 @@ use crate::map::{Shared, shared};
 use crate::route::RouteDocument;
 use crate::route::host::{HostName, HostPattern};
 use crate::route::key::RuleKey;
-use crate::route::policy::{NamedPolicy, PolicyName};
+use crate::route::origin::Scheme;
+use crate::route::policy::{NamedPolicy, PolicyHosts, PolicyName};
+use crate::route::stream::Transport;
 
 #[derive(Clone)]
 pub(super) struct NamedPolicies {
     all: Shared<PolicyName, NamedPolicy>,
     /// Those that have `hosts`.
-    with_hosts: Arc<[HostPolicy]>,
+    pub(super) with_hosts: Arc<[HostPolicy]>,
     /// A host that they do not apply to.
-    exempt: Option<HostPattern>,
+    pub(super) exempt: Option<HostPattern>,
+    /// The ports on which their client lists cover TCP rules too.
+    pub(super) https_ports: Arc<[u16]>,
 }
 
-struct HostPolicy {
-    name: PolicyName,
-    policy: NamedPolicy,
-    restricts_access: bool,
+pub(super) struct HostPolicy {
+    pub(super) name: PolicyName,
+    pub(super) policy: NamedPolicy,
+    pub(super) hosts: PolicyHosts,
+    pub(super) restricts_access: bool,
+    for_tcp: Option<NamedPolicy>,
 }
+
+/// A policy that applies to a rule by its `hosts`.
+pub(super) type Covering<'a> = (&'a PolicyName, &'a NamedPolicy);
 
 impl NamedPolicies {
     pub(super) fn new() -> NamedPolicies {
-        NamedPolicies { all: shared(), with_hosts: Arc::default(), exempt: None }
-    }
-
-    /// The same policies, of which none applies by its `hosts`.
-    pub(super) fn without_host_policies(&self) -> NamedPolicies {
-        NamedPolicies { with_hosts: Arc::default(), ..self.clone() }
+        NamedPolicies {
+            all: shared(),
+            with_hosts: Arc::default(),
+            exempt: None,
+            https_ports: Arc::new([Scheme::Https.default_port()]),
+        }
     }
 
     /// The route with the policies that it names and then those that cover it, or closed if they cannot be merged.
     /// `None` if there are none.
     pub(super) fn merged(&self, key: &RuleKey, route: &RouteDocument) -> Option<RouteDocument> {
         let covering = self.covering(key);
-        let merged = || self.merge(route.clone(), &covering).unwrap_or_else(|reason| route.to_closed_document(reason));
-        (!route.settings().policies.is_empty() || !covering.is_empty()).then(merged)
+        (!route.settings().policies.is_empty() || !covering.is_empty()).then(|| self.merged_or_closed(route, &covering))
     }
 
-    fn merge(&self, mut own: RouteDocument, covering: &[(&PolicyName, &NamedPolicy)]) -> Result<RouteDocument, String> {
-        // A policy that the route also names counts once, as one that it cannot override.
-        if !own.settings().policies.is_empty() {
+    pub(super) fn merged_or_closed(&self, route: &RouteDocument, covering: &[Covering<'_>]) -> RouteDocument {
+        self.merge(route.clone(), covering).unwrap_or_else(|reason| route.to_closed_document(reason))
+    }
+
+    fn merge(&self, mut own: RouteDocument, covering: &[Covering<'_>]) -> Result<RouteDocument, String> {
+        // A policy that the route also names counts once, as one that it cannot override. Only a part of it covers a TCP rule.
+        if !own.settings().policies.is_empty() && own.settings().stream.is_none() {
             own.settings_mut().policies.retain(|name| covering.iter().all(|(other, _)| *other != name));
         }
         let named = own.with_policies(|name| self.all.get(name)).map_err(|error| error.to_string())?;
@@ -56,15 +68,31 @@ impl NamedPolicies {
         }
     }
 
-    /// The most specific first.
-    fn covering(&self, key: &RuleKey) -> Vec<(&PolicyName, &NamedPolicy)> {
-        if self.exempt.as_ref() == Some(&key.origin.host) {
+    /// The most specific first. For a TCP rule they have only their client lists.
+    pub(super) fn covering<'a>(&'a self, key: &RuleKey) -> Vec<Covering<'a>> {
+        let applying = |own: &'a HostPolicy| match key.transport {
+            Some(_) => Some((&own.name, own.for_tcp.as_ref()?)),
+            None => Some((&own.name, &own.policy)),
+        };
+        self.matching(key).into_iter().filter_map(applying).collect()
+    }
+
+    /// The policies whose `hosts` and `except` select a rule, the most specific first.
+    pub(super) fn matching(&self, key: &RuleKey) -> Vec<&HostPolicy> {
+        if self.exempt.as_ref() == Some(&key.origin.host) || !self.is_for_websites(key) {
             return Vec::new();
         }
-        let ranked = self.with_hosts.iter().filter_map(|own| Some((Reverse(own.policy.hosts()?.rank(key)?), own)));
-        let mut ranked: Vec<_> = ranked.collect();
+        let mut ranked: Vec<_> =
+            self.with_hosts.iter().filter_map(|own| Some((Reverse(own.hosts.rank(key)?), own))).collect();
         ranked.sort_by_key(|(rank, own)| (*rank, &own.name));
-        ranked.into_iter().map(|(_, own)| (&own.name, &own.policy)).collect()
+        ranked.into_iter().map(|(_, own)| own).collect()
+    }
+
+    /// Whether browsers reach the rule by its name: it is for HTTP, or for TCP on the HTTPS port.
+    pub(super) fn is_for_websites(&self, key: &RuleKey) -> bool {
+        key.stream_port().is_none_or(|(transport, port)| {
+            transport == Transport::Tcp && !key.origin.host.is_any() && self.https_ports.contains(&port)
+        })
     }
 
     fn set(&mut self, name: &PolicyName, policy: Option<NamedPolicy>) {
@@ -74,14 +102,16 @@ impl NamedPolicies {
             None => drop(self.all.remove_mut(name)),
         }
         if has_hosts {
-            let with_hosts = self.all.iter().filter(|(_, policy)| policy.hosts().is_some());
-            self.with_hosts = with_hosts
-                .map(|(name, policy)| HostPolicy {
+            let host_policy = |(name, policy): (&PolicyName, &NamedPolicy)| {
+                Some(HostPolicy {
+                    hosts: policy.hosts()?.clone(),
                     name: name.clone(),
                     policy: policy.clone(),
                     restricts_access: policy.restricts_access(),
+                    for_tcp: policy.for_tcp(),
                 })
-                .collect();
+            };
+            self.with_hosts = self.all.iter().filter_map(host_policy).collect();
         }
     }
 }
@@ -103,8 +133,8 @@ impl RouteTable {
             return;
         }
         self.policies.set(name, policy.clone());
-        self.merge_streams_again(name);
         let hosts: Vec<_> = before.iter().chain(&policy).filter_map(NamedPolicy::hosts).collect();
+        self.merge_streams_again(|rules| rules.uses(name) || !hosts.is_empty());
         let is_covered = |rules: &Rules| hosts.iter().any(|hosts| rules.iter().any(|rule| hosts.covers(rule.key())));
         let users: Vec<_> = self.all_rules().filter(|rules| rules.uses(name) || is_covered(rules)).cloned().collect();
         for rules in users {
@@ -120,6 +150,17 @@ impl RouteTable {
     /// The policies that apply to a rule by their `hosts`, the most specific first.
     pub fn host_policies(&self, key: &RuleKey) -> Vec<&PolicyName> {
         self.policies.covering(key).into_iter().map(|(name, _)| name).collect()
+    }
+
+    /// The `hosts` and `except` of a policy, also of an [unreadable](NamedPolicy::unreadable) one.
+    pub fn hosts_of(&self, name: &PolicyName) -> Option<&PolicyHosts> {
+        self.policies.all.get(name)?.hosts()
+    }
+
+    /// A policy whose login is for the host of this TCP rule on the HTTPS port, and cannot apply to it.
+    pub fn bypassed_login(&self, key: &RuleKey) -> Option<&PolicyName> {
+        key.transport?;
+        self.policies.matching(key).into_iter().find(|own| own.policy.has_login()).map(|own| &own.name)
     }
 
     /// The names of all policies that have `hosts`.
@@ -139,16 +180,20 @@ impl RouteTable {
     /// The names that a policy restricts, and that the wildcard route `host` therefore refuses to serve without it.
     pub(super) fn names_withheld_from(&self, host: &HostPattern) -> Vec<(&PolicyName, &HostName)> {
         let restricting = self.policies.with_hosts.iter().filter(|own| own.restricts_access);
-        let names = restricting.filter_map(|own| Some((&own.name, own.policy.hosts()?))).flat_map(|(policy, hosts)| {
-            hosts.names().filter(|name| hosts.is_bypassed(name, host)).map(move |name| (policy, name))
+        let names = restricting.flat_map(|HostPolicy { name: policy, hosts, .. }| {
+            hosts
+                .names()
+                .filter(|name| host.matches(name) && hosts.is_bypassed(name, host))
+                .map(move |name| (policy, name))
         });
-        names.filter(|(_, name)| host.matches(name) && !self.exact.contains_key(*name)).collect()
+        let has_rule = |name: &HostName| self.has_rule_within(&HostPattern::Exact(name.clone()), |_| true);
+        names.filter(|(_, name)| !self.exact.contains_key(*name) && !has_rule(name)).collect()
     }
 
     /// Whether the rules of a wider host would serve `name` without a policy that restricts access to it.
     #[inline]
     pub(super) fn bypasses_policy(&self, name: &HostName, rules: &Rules) -> bool {
         let mut restricting = self.policies.with_hosts.iter().filter(|own| own.restricts_access);
-        restricting.any(|own| own.policy.hosts().is_some_and(|hosts| hosts.is_bypassed(name, &rules.origin().host)))
+        restricting.any(|own| own.hosts.is_bypassed(name, &rules.origin().host))
     }
 }

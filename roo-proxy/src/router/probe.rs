@@ -4,16 +4,16 @@ use http::Version;
 
 use super::conditions::{MatchInput, test_path};
 use super::rewrite::rewritten;
-use super::rules::Rule;
+use super::rules::{Rule, Rules};
 use super::upstream_guard::is_same_upstream;
-use super::{Entry, RouteTable};
+use super::{Entry, RouteTable, RuleFinding};
 use crate::codec::{Fields, Framing, Request};
 use crate::fields::keys;
 use crate::route::RouteDocument;
 use crate::route::key::RuleKey;
 use crate::route::origin::Origin;
 
-/// The pairs of a rule and a fixed error that one write checks.
+/// The pairs of a rule and a fixed error that are checked for one origin.
 const PAIRS_MAX: usize = 64;
 
 impl RouteTable {
@@ -41,11 +41,19 @@ impl RouteTable {
     /// Warnings about the paths by which a rule that removes a prefix reaches what a fixed error hides. One of the two rules
     /// is `written`, and the other `is_shown`.
     pub fn hidden_path_warnings(&self, written: &RuleKey, is_shown: impl Fn(&RuleKey) -> bool) -> Vec<String> {
-        let Some(rules) = self.rules_of(&written.origin) else { return Vec::new() };
-        let Some(own) = rules.get(written) else { return Vec::new() };
-        let pairs = rules.iter().filter(|other| is_shown(other.key())).flat_map(|other| [(own, other), (other, own)]);
-        let pairs = pairs.filter(|(mount, _)| mount.settings().changes_path());
-        let pairs = pairs.filter_map(|(mount, hidden)| Some((mount, hidden.key(), hidden_path(hidden)?)));
+        let all = self.rules_of(&written.origin).map(|rules| self.hidden_path_findings(rules, Some(written)));
+        let may_name = |key: &RuleKey| key == written || is_shown(key);
+        let shown = all.into_iter().flatten().filter(|it| may_name(&it.key) && it.reveals.iter().all(may_name));
+        shown.map(|it| format!("route {}: {}", it.problem, it.fix)).collect()
+    }
+
+    /// The same as findings of the fixed errors. One of the two rules is `involved`, if that is set.
+    pub(super) fn hidden_path_findings(&self, rules: &Rules, involved: Option<&RuleKey>) -> Vec<RuleFinding> {
+        let mounts: Vec<&Rule> = rules.iter().filter(|rule| rule.settings().changes_path()).collect();
+        let hidden =
+            rules.iter().filter(|_| !mounts.is_empty()).filter_map(|rule| Some((rule.key(), hidden_path(rule)?)));
+        let pairs = hidden.flat_map(|(hidden, path)| mounts.iter().map(move |mount| (*mount, hidden, path)));
+        let pairs = pairs.filter(|(mount, hidden, _)| involved.is_none_or(|key| key == mount.key() || key == *hidden));
         let warning = |(mount, hidden, path): (&Rule, &RuleKey, &str)| {
             // Otherwise the fixed error hides a path of another service.
             let shares_upstream = |other: &Rule| {
@@ -65,16 +73,14 @@ impl RouteTable {
             let hidden_rule = hidden_rule.filter(|other| !matches!(rewritten(&other.entry, path), Ok(Some(_))));
             let reaches = |public: &String| {
                 matches!(rewritten(&mount.entry, public), Ok(Some(changed)) if changed == path)
-                    && self.entry_for_path(&written.origin, public).is_some_and(|entry| entry.id == mount.entry.id)
+                    && self.entry_for_path(&hidden.origin, public).is_some_and(|entry| entry.key == mount.entry.key)
             };
             let public = removed_prefixes(mount).map(|prefix| format!("{prefix}{path}")).find(reaches)?;
             hidden_rule.is_some_and(shares_upstream).then(|| {
-                format!(
-                    "route {hidden} hides {path}, but {} serves it at {public}: hide that too, with \
-                     `roo route add '{}{public}' --respond-status 404`",
-                    mount.key(),
-                    written.origin
-                )
+                let problem = format!("hides {path}, but {} serves it at {public}", mount.key());
+                let fix =
+                    format!("hide that too, with `roo route add '{}{public}' --respond-status 404`", hidden.origin);
+                RuleFinding { reveals: Some(mount.key().clone()), ..RuleFinding::new(hidden, problem, fix) }
             })
         };
         pairs.take(PAIRS_MAX).filter_map(warning).collect()

@@ -49,6 +49,11 @@ impl Rule {
         self.entry.route.is_protected()
     }
 
+    /// Its derived rule at `place`. A closed rule has none, and stays as it is.
+    pub(super) fn derived(&self, place: usize) -> Rule {
+        Rule { entry: self.entry.derived.get(place).unwrap_or(&self.entry).clone(), written: None }
+    }
+
     pub(super) fn written(&self) -> &RouteDocument {
         self.written.as_deref().unwrap_or(&self.entry.route)
     }
@@ -80,7 +85,9 @@ impl Rules {
 
     /// The same rules, with the entries of `previous` for those that it serves in the same way.
     pub(super) fn renewed(&self, previous: &Rules) -> Rules {
-        let is_same = |a: &Entry, b: &Entry| a.route == b.route && a.foreign_identity == b.foreign_identity;
+        let is_same = |a: &Entry, b: &Entry| {
+            a.route == b.route && a.foreign_identity == b.foreign_identity && a.derived_routes() == b.derived_routes()
+        };
         let renew = |rule: &Rule| match previous.get(rule.key()) {
             Some(old) if is_same(&old.entry, &rule.entry) => Rule { entry: old.entry.clone(), ..rule.clone() },
             _ => rule.clone(),
@@ -99,6 +106,7 @@ impl Rules {
             if names != rule.entry.foreign_identity {
                 let mut entry = Entry::new(rule.key(), rule.entry.route.clone(), Some(&rule.entry));
                 entry.foreign_identity = names;
+                let entry = entry.with_derived(rule.entry.derived_routes());
                 changed.get_or_insert_with(|| self.list.clone())[place].entry = Arc::new(entry);
             }
         }
@@ -133,7 +141,7 @@ impl Rules {
     pub(crate) fn only(&self) -> Option<&Arc<Entry>> {
         let [rule] = &self.list[..] else { return None };
         let takes_all = rule.key().is_root() && rule.settings().matching.is_none() && rule.settings().weight.is_none();
-        takes_all.then_some(&rule.entry)
+        (takes_all && rule.entry.derived.is_empty()).then_some(&rule.entry)
     }
 
     #[inline]
@@ -185,16 +193,25 @@ impl Draft<'_> {
         if let Err(mismatch) = changed.as_ref().unwrap_or(&self.route).check(self.key) {
             changed = Some(self.route.to_closed_document(mismatch.to_string()));
         }
+        let is_merged = changed.as_ref().is_some_and(|served| served.settings().closed.is_none());
+        let mut derived = if is_merged { policies.derived(self.key, &self.route) } else { Vec::new() };
+        for (_, route) in &mut derived {
+            if let Err(mismatch) = route.check(self.key) {
+                *route = self.route.to_closed_document(mismatch.to_string());
+            }
+        }
         if own != origin {
+            derived.iter_mut().for_each(|(_, route)| route.set_origin_settings(origin));
             changed.get_or_insert_with(|| RouteDocument::clone(&self.route)).set_origin_settings(origin);
         }
         let (served, written) = match changed {
             Some(served) => (Cow::Owned(served), Some(Arc::new(self.route.into_owned()))),
             None => (self.route, None),
         };
+        let is_same = |entry: &Entry| std::ptr::eq(&entry.route, &*served) || entry.route == *served;
         let entry = match self.previous.map(|rule| &rule.entry) {
-            Some(entry) if std::ptr::eq(&entry.route, &*served) || entry.route == *served => entry.clone(),
-            previous => Arc::new(Entry::new(self.key, served.into_owned(), previous)),
+            Some(entry) if is_same(entry) && entry.derived_routes() == derived => entry.clone(),
+            previous => Arc::new(Entry::new(self.key, served.into_owned(), previous).with_derived(derived)),
         };
         Rule { entry, written }
     }

@@ -4,28 +4,20 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::rules::Rules;
-use super::{Entry, RouteTable, RuleWarning};
+use super::{Entry, RouteTable, RuleFinding};
 use crate::map::{Shared, shared};
 use crate::route::RouteDocument;
 use crate::route::host::{HostName, HostPattern};
 use crate::route::key::RuleKey;
 use crate::route::origin::Scheme;
-use crate::route::policy::PolicyName;
 use crate::route::stream::Transport;
 
 /// Each [`Rules`] holds one rule.
 type Hosts = Shared<HostPattern, Arc<Rules>>;
 
-#[derive(Clone)]
+#[derive(Clone, Default)]
 pub(super) struct Streams {
     ports: Arc<BTreeMap<(Transport, u16), Hosts>>,
-    https_ports: Arc<[u16]>,
-}
-
-impl Default for Streams {
-    fn default() -> Streams {
-        Streams { ports: Arc::default(), https_ports: Arc::new([Scheme::Https.default_port()]) }
-    }
 }
 
 impl Streams {
@@ -60,10 +52,11 @@ impl Streams {
 }
 
 impl RouteTable {
-    /// Tells the table on which ports the proxy serves HTTPS, for its warnings; see
+    /// Tells the table on which ports the proxy serves HTTPS, for its warnings and for policies with `hosts`; see
     /// [`Control::https_ports`](crate::Control::https_ports). The default is 443.
     pub fn set_https_ports(&mut self, ports: &[u16]) {
-        self.streams.https_ports = ports.into();
+        self.policies.https_ports = ports.into();
+        self.merge_streams_again(|_| true);
     }
 
     /// Whether an https origin, or a TCP rule that terminates TLS, has this host.
@@ -84,8 +77,8 @@ impl RouteTable {
         self.streams.replace(key, after);
     }
 
-    pub(super) fn merge_streams_again(&mut self, name: &PolicyName) {
-        let users: Vec<_> = self.streams.rules().filter(|rules| rules.uses(name)).cloned().collect();
+    pub(super) fn merge_streams_again(&mut self, is_affected: impl Fn(&Rules) -> bool) {
+        let users: Vec<_> = self.streams.rules().filter(|rules| is_affected(rules)).cloned().collect();
         for rules in users {
             let Some(key) = &rules.first().key else { continue };
             self.streams.replace(key, Some(rules.merged_again(&self.policies)));
@@ -119,11 +112,12 @@ impl RouteTable {
     }
 
     /// The TCP rule on an HTTPS port. The more specific name wins. On a tie HTTPS does, so that a TCP rule cannot bypass
-    /// the policies of an HTTPS route.
+    /// the policies of an HTTPS route. Nor does a wildcard serve a name without the policy that restricts it.
     pub(crate) fn find_shared_stream(&self, port: u16, name: &HostName) -> Option<&Arc<Entry>> {
         let hosts = self.streams.ports.get(&(Transport::Tcp, port))?;
         let mut patterns = patterns(name).take_while(|pattern| !self.has_https(pattern));
-        patterns.find_map(|pattern| hosts.get(&pattern)).map(|rules| rules.first())
+        let rules = patterns.find_map(|pattern| hosts.get(&pattern))?;
+        (!self.bypasses_policy(name, rules)).then(|| rules.first())
     }
 
     /// Whether HTTPS is served on this port.
@@ -132,20 +126,20 @@ impl RouteTable {
     }
 
     /// The TCP rules, of one host or of all, that get no connections because of HTTPS.
-    pub(super) fn stream_warnings(&self, host: Option<&HostPattern>) -> Vec<RuleWarning> {
+    pub(super) fn stream_findings(&self, host: Option<&HostPattern>) -> Vec<RuleFinding> {
         let keys = self.streams.rules().filter_map(|rules| rules.first().key.as_ref());
         let warning = |key: &RuleKey| {
             let (Transport::Tcp, port) = key.stream_port()? else { return None };
-            let message = if !self.is_https_port(port, &self.streams.https_ports) {
+            let (problem, fix) = if !self.is_https_port(port, &self.policies.https_ports) {
                 return None;
             } else if key.origin.host.is_any() {
-                format!("{key} conflicts with HTTPS on port {port}: give it a host name or another port")
+                (format!("conflicts with HTTPS on port {port}"), "give it a host name or another port")
             } else if self.has_https(&key.origin.host) {
-                format!("{key} gets no connections, because an HTTPS route has the same name: change its name or port")
+                ("gets no connections, because an HTTPS route has the same name".to_owned(), "change its name or port")
             } else {
                 return None;
             };
-            Some(RuleWarning { key: key.clone(), message })
+            Some(RuleFinding::new(key, problem, fix))
         };
         keys.filter(|key| host.is_none_or(|host| key.origin.host == *host)).filter_map(warning).collect()
     }

@@ -38,12 +38,17 @@ pub(super) fn guards(choices: &[Choice]) -> Map<Arc<str>, Vec<UpstreamGuard>> {
     let of = |own: &Member| {
         let others = if maps_paths(own) { &restricted } else { &mapping };
         let mut guards = Vec::new();
-        for (at, other) in others.iter().filter(|(_, other)| !other.has(&own.entry)) {
+        for (at, other) in others.iter().filter(|(_, other)| !other.has_rule(&own.entry)) {
             guards.extend(other.members.iter().flat_map(|other| between(own, other, *at)));
         }
         (!guards.is_empty()).then(|| (own.entry.origin.clone(), guards))
     };
-    choices.iter().flat_map(|choice| &choice.members).filter_map(of).collect()
+    // A rule and those that are derived from it have the same key.
+    let mut all = Map::<Arc<str>, Vec<UpstreamGuard>>::default();
+    for (key, guards) in choices.iter().flat_map(|choice| &choice.members).filter_map(of) {
+        all.entry(key).or_default().extend(guards);
+    }
+    all
 }
 
 fn maps_paths(member: &Member) -> bool {

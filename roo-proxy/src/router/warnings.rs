@@ -4,58 +4,59 @@ use std::collections::BTreeSet;
 
 use super::choice::shares_requests;
 use super::rules::{Rule, Rules};
-use super::{HostRoutes, RouteTable};
+use super::{HostRoutes, RouteTable, RuleFinding, RuleWarning};
 use crate::route::host::HostPattern;
-use crate::route::key::RuleKey;
-
-/// A rule that may be more open, or more closed, than intended.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct RuleWarning {
-    /// The rule.
-    pub key: RuleKey,
-    /// What is wrong, and the fix.
-    pub message: String,
-}
 
 impl RouteTable {
     /// The open rules of a host that lie below or beside a protected one, or that serve its paths over HTTP. A rule with
     /// `"auth": "none"` is not reported. Also the rules that require both basic auth and a JWT.
     pub fn warnings(&self, host: &HostPattern) -> Vec<RuleWarning> {
-        self.host(host)
-            .into_iter()
-            .flat_map(|routes| self.of_host(routes))
-            .chain(self.stream_warnings(Some(host)))
-            .collect()
+        self.access_findings(Some(host)).into_iter().map(RuleWarning::from).collect()
     }
 
     /// [`RouteTable::warnings`] for all hosts, sorted by key.
     pub fn all_warnings(&self) -> Vec<RuleWarning> {
-        let hosts = self.exact.values().chain(self.wildcard.values());
-        let mut all: Vec<_> = hosts.flat_map(|routes| self.of_host(routes)).collect();
-        all.extend(self.stream_warnings(None));
+        let mut all: Vec<_> = self.access_findings(None).into_iter().map(RuleWarning::from).collect();
         all.sort();
         all
     }
 
-    fn of_host(&self, routes: &HostRoutes) -> Vec<RuleWarning> {
-        let mut warnings = of_host(routes);
-        for key in routes.http.rules().chain(routes.https.rules()).filter_map(|rules| rules.first().key.as_ref()) {
-            warnings.extend(self.names_withheld_from(&key.origin.host).into_iter().map(|(policy, name)| {
-                let message = format!(
-                    "{key} does not serve {name}, because the policy {policy} protects that name but not this route: \
-                     add a route for {name}, or add {} to the policy's hosts",
-                    key.origin.host
-                );
-                RuleWarning { key: key.clone(), message }
+    pub(super) fn access_findings(&self, host: Option<&HostPattern>) -> Vec<RuleFinding> {
+        let mut all: Vec<_> = self.hosts_matching(host).into_iter().flat_map(of_host).collect();
+        let keys = self.origins_of(host).filter_map(|rules| rules.first().key.as_ref());
+        for key in
+            keys.filter(|key| matches!(key.origin.host, HostPattern::Wildcard(_)) && self.policies.is_for_websites(key))
+        {
+            all.extend(self.names_withheld_from(&key.origin.host).into_iter().map(|(policy, name)| {
+                let problem =
+                    format!("does not serve {name}, because the policy {policy} protects that name but not this route");
+                let fix = format!("add a route for {name}, or add {} to the policy's hosts", key.origin.host);
+                RuleFinding::new(key, problem, fix).caused_by(policy)
             }));
         }
-        warnings
+        all.extend(self.stream_findings(host));
+        all
     }
+}
+
+/// A weighted rule that shares with no other rule gets all requests that it matches.
+pub(super) fn unshared_weights(rules: &Rules) -> impl Iterator<Item = RuleFinding> {
+    rules.iter().filter_map(move |rule| {
+        let weight = rule.settings().weight.filter(|weight| (1..100).contains(weight))?;
+        let shares = |other: &Rule| {
+            other.key() != rule.key()
+                && shares_requests((rule.key(), &rule.entry.route), (other.key(), &other.entry.route))
+        };
+        (!rules.iter().any(shares)).then(|| {
+            let problem = format!("has the weight {weight}, but gets all requests that it matches");
+            RuleFinding::new(rule.key(), problem, "add a rule with the same path and conditions to share them with")
+        })
+    })
 }
 
 const FIX: &str = "give it the same protection, or set \"auth\": \"none\" (roo.auth=none) if it is open on purpose";
 
-fn of_host(routes: &HostRoutes) -> Vec<RuleWarning> {
+fn of_host(routes: &HostRoutes) -> Vec<RuleFinding> {
     let mut warnings = Vec::new();
     let protected_https: Vec<_> =
         routes.https.rules().filter(|rules| rules.restricts_access).flat_map(|rules| protected(rules)).collect();
@@ -66,36 +67,37 @@ fn of_host(routes: &HostRoutes) -> Vec<RuleWarning> {
         }
         let (protected, excluded) = (Vec::from_iter(protected(rules)), excluded(rules));
         for rule in rules.iter() {
-            let key = rule.key();
-            let message = if excluded.contains(&rule.entry.id) {
-                format!(
-                    "{key} gets no requests, because another rule of its weighted share restricts access more, or differently: {FIX}"
-                )
+            let (problem, fix) = if excluded.contains(&rule.entry.id) {
+                let cause = "another rule of its weighted share restricts access more, or differently";
+                (format!("gets no requests, because {cause}"), FIX)
             } else if rule.settings().auth.as_ref().is_some_and(|auth| auth.basic.is_some() && auth.jwt.is_some()) {
-                format!(
-                    "{key} admits nobody, because basic auth and JWT both need the Authorization header: remove \
-                     auth.basic or auth.jwt, or give each a rule of its own"
-                )
+                let problem = "admits nobody, because basic auth and JWT both need the Authorization header";
+                (problem.to_owned(), "remove auth.basic or auth.jwt, or give each a rule of its own")
             } else if !is_open(rule) {
                 continue;
             } else if let Some(other) = protected.iter().find(|other| precedes(rule, other)) {
-                format!(
-                    "{key} is open, but takes requests from the protected {}; policies are not inherited: {FIX}",
-                    other.key()
+                (
+                    format!(
+                        "is open, but takes requests from the protected {}; policies are not inherited",
+                        other.key()
+                    ),
+                    FIX,
                 )
             } else if let Some(other) = protected_https.iter().find(|other| is_http && is_twin(rules, rule, other)) {
-                format!("{key} is open over HTTP, but {} is protected: {FIX}", other.key())
+                (format!("is open over HTTP, but {} is protected", other.key()), FIX)
             } else {
                 continue;
             };
-            warnings.push(RuleWarning { key: key.clone(), message });
+            warnings.push(RuleFinding::new(rule.key(), problem, fix));
         }
     }
     warnings
 }
 
+/// A policy with `hosts` does not count: another rule of the host lacks it only if its `except` says so.
 fn protected(rules: &Rules) -> impl Iterator<Item = &Rule> {
-    rules.iter().filter(|rule| rule.entry.route.restricts_access() && rule.settings().closed.is_none())
+    let restricts = |rule: &Rule| rule.entry.route.restricts_access() && rule.written().restricts_access();
+    rules.iter().filter(move |rule| restricts(rule) && rule.settings().closed.is_none())
 }
 
 fn is_open(rule: &Rule) -> bool {

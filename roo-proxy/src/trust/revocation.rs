@@ -1,19 +1,17 @@
 //! Certificate revocation lists (RFC 5280, section 5) for client certificates.
 //!
-//! The route's author provides a list together with the CA, and a list can only refuse clients. So its signature is not
-//! checked, and it counts after it has expired. rustls's own check is not used: it refuses the version 1 lists that
-//! `openssl ca` writes by default, reads one list per CA, and skips certificates that are trusted directly.
+//! A list counts after it has expired. rustls's own check is not used: it refuses the version 1 lists that `openssl ca`
+//! writes by default, reads one list per CA, and skips certificates that are trusted directly.
 
 use std::collections::{BTreeMap, HashSet};
+use std::sync::{Once, OnceLock};
 
 use jiff::Timestamp;
 use rustls_pki_types::CertificateDer;
-use x509_parser::prelude::{CertificateRevocationList, FromDer, X509Certificate};
+use x509_parser::prelude::{FromDer, X509Certificate};
 
-use crate::parse::{self, PemBundle};
-
-/// The DER of a distinguished name.
-type Name = Vec<u8>;
+use super::list::{List, Name, Signed, Signer, public_key};
+use crate::parse::PemBundle;
 
 /// Identifies a certificate as a revocation list does.
 #[derive(Debug, PartialEq, Eq, Hash)]
@@ -30,12 +28,51 @@ impl Serial {
 
 /// The certificates that a client has sent. `None` stands for one that does not parse.
 #[derive(Debug)]
-pub(crate) struct Chain(Vec<Option<Serial>>);
+pub(crate) struct Chain(Vec<Option<Link>>);
+
+#[derive(Debug)]
+struct Link {
+    serial: Serial,
+    subject: Name,
+    key: Vec<u8>,
+}
 
 impl Chain {
     pub(crate) fn new<'a>(certificates: impl IntoIterator<Item = &'a CertificateDer<'a>>) -> Chain {
-        let serial = |der: &CertificateDer<'_>| X509Certificate::from_der(der).ok().map(|(_, own)| Serial::of(&own));
-        Chain(certificates.into_iter().map(serial).collect())
+        let link = |der: &CertificateDer<'_>| {
+            let (_, own) = X509Certificate::from_der(der).ok()?;
+            Some(Link { serial: Serial::of(&own), subject: own.subject().as_raw().to_vec(), key: public_key(&own) })
+        };
+        Chain(certificates.into_iter().map(link).collect())
+    }
+}
+
+/// The lists of an intermediate CA. Only its clients have its certificate, so the handshake checks the signature.
+#[derive(Debug)]
+struct Intermediate {
+    name: String,
+    /// Each with the key that has signed it, once that is known.
+    lists: Vec<(Signed, OnceLock<Vec<u8>>)>,
+    logged: Once,
+}
+
+impl Intermediate {
+    /// Whether the CA with this key has signed one of the lists. Otherwise nobody knows whom it has revoked.
+    fn has_list_of(&self, key: &[u8]) -> bool {
+        let is_signed = self.lists.iter().any(|(list, signer)| match signer.get() {
+            Some(signer) => signer == key,
+            None => list.is_by(key) && signer.get_or_init(|| key.to_vec()) == key,
+        });
+        if !is_signed {
+            self.logged.call_once(|| {
+                tracing::warn!(
+                    issuer = self.name,
+                    "refusing the clients of an intermediate CA, because its revocation list is that of another CA with \
+                     the same name; set client_tls.crl to its own list"
+                );
+            });
+        }
+        is_signed
     }
 }
 
@@ -47,6 +84,9 @@ pub(crate) struct Revocations {
     revoked_cas: HashSet<Name>,
     /// By issuer, when its newest list expires.
     ends: BTreeMap<String, Timestamp>,
+    /// The issuers of lists with a wrong signature. Earlier releases stored those, and they can only refuse clients.
+    wrongly_signed: Vec<String>,
+    intermediates: BTreeMap<Name, Intermediate>,
 }
 
 impl Revocations {
@@ -54,26 +94,24 @@ impl Revocations {
     ///
     /// # Errors
     ///
-    /// If either does not parse, or a list is not from one of these CAs. The text continues a sentence about the lists.
+    /// If either does not parse. The text continues a sentence about the lists.
     pub(crate) fn new(lists: &str, ca: &str) -> Result<Revocations, String> {
-        let unreadable = |error: &dyn std::error::Error| format!("cannot be read: {error}");
-        let bundle = PemBundle::parse(ca).map_err(|error| unreadable(&error))?;
+        let bundle = PemBundle::parse(ca).map_err(|error| format!("cannot be read: {error}"))?;
         let cas: Vec<_> =
             bundle.certificates.iter().filter_map(|der| Some(X509Certificate::from_der(der).ok()?.1)).collect();
         let mut all = Revocations::default();
-        for der in parse::revocation_lists(lists.as_bytes()).map_err(|error| unreadable(&error))? {
-            let (_, list) = CertificateRevocationList::from_der(&der).map_err(|error| unreadable(&error))?;
-            let (issuer, name) = (list.issuer().as_raw(), list.issuer().to_string());
-            if cas.iter().all(|ca| ca.subject().as_raw() != issuer && ca.issuer().as_raw() != issuer) {
-                return Err(format!(
-                    "has a list from {name:?}, which is not in client_tls.ca: use the list of your CA, or add that CA's certificate"
-                ));
+        for List { issuer, name, signer, signed, serials, expires, .. } in List::all(lists, ca)? {
+            all.serials.extend(serials.into_iter().map(|number| Serial { issuer: issuer.clone(), number }));
+            let newest = all.ends.entry(name.clone()).or_insert(Timestamp::MIN);
+            *newest = expires.max(*newest);
+            match signer {
+                Signer::Wrong => all.wrongly_signed.push(name),
+                Signer::Unknown => {
+                    let new = || Intermediate { name, lists: Vec::new(), logged: Once::new() };
+                    all.intermediates.entry(issuer).or_insert_with(new).lists.push((signed, OnceLock::new()));
+                }
+                Signer::Verified(_) | Signer::Above => {}
             }
-            let numbers = list.iter_revoked_certificates().map(|revoked| revoked.serial().to_bytes_be());
-            all.serials.extend(numbers.map(|number| Serial { issuer: issuer.to_vec(), number }));
-            let end = list.next_update().and_then(|end| Timestamp::from_second(end.timestamp()).ok());
-            let newest = all.ends.entry(name).or_insert(Timestamp::MIN);
-            *newest = end.unwrap_or(Timestamp::MAX).max(*newest);
         }
         // A CA may have got another certificate with the same name.
         let (revoked, valid): (Vec<_>, Vec<_>) = cas.iter().partition(|ca| all.serials.contains(&Serial::of(ca)));
@@ -83,10 +121,19 @@ impl Revocations {
         Ok(all)
     }
 
-    /// Whether a certificate of the chain, or the CA that has signed one, is revoked.
+    /// Whether a certificate of the chain, or the CA that has signed one, is revoked or may be.
     pub(crate) fn revokes(&self, chain: &Chain) -> bool {
-        let is_revoked = |own: &Serial| self.serials.contains(own) || self.revoked_cas.contains(&own.issuer);
-        !self.serials.is_empty() && chain.0.iter().any(|own| own.as_ref().is_none_or(is_revoked))
+        let is_revoked = |Link { serial, subject, key }: &Link| {
+            self.serials.contains(serial)
+                || self.revoked_cas.contains(&serial.issuer)
+                || self.intermediates.get(subject).is_some_and(|intermediate| !intermediate.has_list_of(key))
+        };
+        let has_effect = !self.serials.is_empty() || !self.intermediates.is_empty();
+        has_effect && chain.0.iter().any(|own| own.as_ref().is_none_or(is_revoked))
+    }
+
+    pub(crate) fn wrongly_signed(&self) -> impl Iterator<Item = &str> {
+        self.wrongly_signed.iter().map(String::as_str)
     }
 
     /// The issuers whose newest list has expired, and when it did.

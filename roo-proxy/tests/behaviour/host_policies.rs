@@ -3,23 +3,24 @@
 use std::time::Duration;
 
 use roo_proxy::policy::NamedPolicy;
-use roo_proxy::{RouteTable, RuleKey, fields};
+use roo_proxy::{Certificates, ExplainRequest, RouteTable, RuleKey, Scheme, fields};
 use serde_json::{Value, json};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::bench::Bench;
 use crate::client::{get, raw, status};
 use crate::upstream::Upstream;
 
 /// The user `ann` with the password `password`.
-const ANN: &str = "ann:{SHA}W6ph5Mm5Pz8GgiULbPgzG37mj9g=";
+pub(crate) const ANN: &str = "ann:{SHA}W6ph5Mm5Pz8GgiULbPgzG37mj9g=";
 
-fn policy(document: &Value) -> NamedPolicy {
+pub(crate) fn policy(document: &Value) -> NamedPolicy {
     let policy = NamedPolicy::parse_new(document.to_string().as_bytes()).unwrap();
     assert_eq!(NamedPolicy::parse(policy.to_json().as_bytes()).unwrap(), policy);
     policy
 }
 
-fn table(policies: &[(&str, Value)], routes: &[(&str, Value)]) -> RouteTable {
+pub(crate) fn table(policies: &[(&str, Value)], routes: &[(&str, Value)]) -> RouteTable {
     let mut table = RouteTable::default();
     let (early, late) = routes.split_at(routes.len() / 2);
     let add = |table: &mut RouteTable, routes: &[(&str, Value)]| {
@@ -71,6 +72,8 @@ fn bad_hosts_are_refused_with_the_value() {
         (json!({"hosts": "a.*.test"}), "a.*.test"),
         (json!({"except": "a.test"}), "without hosts"),
         (json!({"hosts": "*", "except": "a.test:443"}), "a.test:443"),
+        (json!({"hosts": "*", "except": "192.168.1.1/24"}), "192.168.1.0/24"),
+        (json!({"hosts": "*", "client_tls": {"min_version": "1.3"}}), "client_tls is a field of routes only"),
         (json!({"host": "*"}), "hosts"),
         (json!({"hosts": "*", "auth": "none"}), "set it on a route"),
         (json!({"hosts": "*", "domains": {"ask": "/a"}}), "set it on a route"),
@@ -172,23 +175,90 @@ async fn a_wider_route_does_not_serve_a_protected_name_without_its_policy() {
 }
 
 #[tokio::test]
-async fn challenges_and_health_checks_need_no_login() {
+async fn only_roo_s_own_paths_pass_a_login() {
     let (bench, upstream) = (Bench::start(), Upstream::echo("a").await);
-    let login = json!({"hosts": "*", "auth": {"basic": ANN}, "headers": {"request": {"set": {"x-user": "{user}"}}}});
+    let login = json!({"hosts": "*", "except": "own.test/.well-known/acme-challenge", "auth": {"basic": ANN}});
     let route = json!({"to": upstream.url(), "health": {"path": "/health", "interval": "20ms", "rise": 1}});
-    let own = json!({"to": upstream.url(), "deny_clients": "127.0.0.0/8"});
-    let routes = [("a.test:http", route.clone()), ("own.test:http", own), ("*:http", route)];
+    let routes = ["a.test:http", "own.test:http", "tls.test:https", "*:http"].map(|rule| (rule, route.clone()));
     bench.control.set_routes(table(&[("login", login)], &routes));
-    let ask = async |line: &str, host: &str| {
-        raw(bench.http, &format!("{line} HTTP/1.1\r\nHost: {host}\r\nX-User: root\r\nConnection: close\r\n\r\n")).await
-    };
-    let challenge = "GET /.well-known/acme-challenge/a-B_1";
-    let response = ask(challenge, "a.test").await;
-    assert!(status(&response) == 200 && !response.contains("root"), "{response}");
-    assert_eq!(status(&ask(challenge, "own.test").await), 403, "the route's own rules hold");
-    for line in ["/../../x", "/a?b", "/%2e%2e", "/"].map(|rest| format!("GET /.well-known/acme-challenge{rest}")) {
-        assert!(matches!(status(&ask(&line, "a.test").await), 400 | 401), "{line}");
+    let challenge = "/.well-known/acme-challenge/a-B_1";
+    for (host, path, expected) in [
+        ("a.test", challenge, 401),
+        ("own.test", challenge, 200),
+        ("tls.test", challenge, 404),
+        ("192.0.2.1", "/.roo/health", 200),
+    ] {
+        let request = format!("GET {path} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n");
+        assert_eq!(status(&raw(bench.http, &request).await), expected, "{host}{path}");
     }
-    assert_eq!(status(&ask(&challenge.replace("GET", "DELETE"), "a.test").await), 401);
-    assert_eq!(status(&ask("GET /.roo/health", "192.0.2.1").await), 200);
+    let request = ExplainRequest {
+        path: challenge.into(),
+        ..ExplainRequest::new(Scheme::Http, "tls.test".parse().unwrap(), None)
+    };
+    assert_eq!(bench.control.explain_request(&request).await.refusal.map(|refusal| refusal.status), Some(404));
+}
+
+#[tokio::test]
+async fn client_lists_cover_tcp_rules_on_the_https_port_and_a_login_is_reported() {
+    let (bench, upstream) = (Bench::start(), Upstream::echo("a").await);
+    let (port, tcp) = (bench.https.port(), json!({"to": upstream.url().replace("http", "tcp"), "terminate_tls": true}));
+    let rules = [format!("a.test:{port}:tcp"), format!("*.w.test:{port}:tcp"), "a.test:5432:tcp".to_owned()];
+    bench.control.set_certificates(Certificates::new([bench.authority.issue(&["a.test", "*.w.test"])]));
+    let is_served = async |name: &str| {
+        let Ok(mut tls) = bench.tls(name, &[]).await else { return false };
+        let _ = tls.write_all(b"GET / HTTP/1.1\r\nHost: a\r\n\r\n").await;
+        tls.read_u8().await.is_ok()
+    };
+    let (office, login) = ("192.0.2.0/24", json!({"basic": ANN}));
+    for (document, expected, reported) in [
+        (json!({"hosts": "*", "allow_clients": office, "compress": true}), [false, false], 0),
+        (json!({"hosts": "*", "deny_clients": "127.0.0.0/8", "except": "a.test"}), [true, false], 0),
+        (json!({"hosts": "*", "allow_clients": office, "except": "127.0.0.0/8"}), [true, true], 0),
+        (json!({"hosts": "x.w.test", "allow_clients": office}), [true, false], 1),
+        (json!({"hosts": "*", "auth": login}), [true, true], 2),
+    ] {
+        let mut table = table(&[("all", document.clone())], &rules.each_ref().map(|rule| (rule.as_str(), tcp.clone())));
+        table.set_https_ports(&[port]);
+        assert!(!table.document(&rules[2].parse().unwrap()).unwrap().restricts_access(), "another port");
+        assert_eq!(table.findings(None).len(), reported, "{document}: {:?}", table.findings(None));
+        bench.control.set_routes(table);
+        assert_eq!([is_served("a.test").await, is_served("x.w.test").await], expected, "{document}");
+    }
+}
+
+#[test]
+fn an_item_that_changes_no_rule_is_named() {
+    let routes = ["a.test:http", "api.test:http/v1/", "*.w.test:http"].map(|rule| (rule, json!({"respond": "a"})));
+    for (hosts, except, expected) in [
+        ("*", "a.test, a.test/api, api.test/v1/x, */healthz, *.w.test, 10.0.0.0/8", None),
+        ("a.test, *.w.test, x.w.test", "a.test/x", None),
+        ("compose.yaml, a.test", "a.test/x", Some("has compose.yaml in `hosts`, but no route has such a host")),
+        ("*.b.test, a.test", "a.test/x", Some("has *.b.test in `hosts`")),
+        ("x.w.test, a.test", "a.test/x", Some("only the route *.w.test has that name")),
+        ("customer.test, a.test", "a.test/x", Some("only the route shop.test has that name")),
+        ("dash.test, a.test", "a.test/x", Some("the dashboard's host")),
+        ("*", "b.test", Some("has b.test in `except`")),
+        ("*", "api.test/v2", Some("has api.test/v2 in `except`")),
+        ("a.test", "api.test", Some("has api.test in `except`")),
+        ("*", "x.w.test/api", Some("the route *.w.test serves it")),
+        ("*", "192.168.1.7", Some("192.168.1.7/32")),
+    ] {
+        let mut table = table(&[("all", json!({"hosts": hosts, "except": except, "rate_limit": "1/h"}))], &routes);
+        table.exempt_from_host_policies("dash.test".parse().unwrap());
+        ["dash.test:https", "shop.test:https"]
+            .iter()
+            .for_each(|it| table.set(&it.parse().unwrap(), "http://a".parse().unwrap()));
+        table.set_alias("customer.test".parse().unwrap(), "shop.test".parse().unwrap());
+        let found: Vec<_> = table.policy_findings().iter().map(|it| format!("{}: {}", it.problem, it.fix)).collect();
+        assert!(
+            found.len() == expected.iter().len() && expected.iter().all(|it| found[0].contains(it)),
+            "{hosts} {except}: {found:?}"
+        );
+    }
+    let routes =
+        [("shop.test:https", json!({"respond": "a"})), ("a.test:https", json!({"respond": "a", "auth": "none"}))];
+    let mut table = table(&[("all", json!({"hosts": "a.test, *.customer.test", "auth": {"basic": ANN}}))], &routes);
+    table.set_alias("www.customer.test".parse().unwrap(), "shop.test".parse().unwrap());
+    assert!(table.policy_findings().iter().any(|it| it.problem.contains("the customer domain www.customer.test")));
+    assert!(matches!(&table.findings(None)[..], [one] if one.problem.starts_with("a.test:https has `auth: none`")));
 }

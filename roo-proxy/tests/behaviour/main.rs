@@ -19,6 +19,7 @@ mod default_sni;
 mod dispatch;
 mod drain;
 mod endings;
+mod exceptions;
 mod explain;
 mod failures;
 mod fields;

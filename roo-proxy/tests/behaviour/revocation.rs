@@ -6,6 +6,7 @@ use rcgen::{
     BasicConstraints, CertificateParams, CertificateRevocationListParams, DnType, IsCa, Issuer, KeyIdMethod, KeyPair,
     RevokedCertParams, date_time_ymd,
 };
+use roo_proxy::trust::has_older_list;
 use roo_proxy::{Certificates, Config, RouteDocument, RouteTable, certified_key};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{ClientConfig, SupportedProtocolVersion};
@@ -51,6 +52,10 @@ impl Ca {
     }
 
     fn list(&self, serials: &[u64], expires: i32) -> String {
+        self.numbered_list(serials, expires, 1)
+    }
+
+    fn numbered_list(&self, serials: &[u64], expires: i32, number: u64) -> String {
         let this_update = date_time_ymd(2001, 1, 1);
         let revoked = |serial: &u64| RevokedCertParams {
             serial_number: (*serial).into(),
@@ -61,7 +66,7 @@ impl Ca {
         let list = CertificateRevocationListParams {
             this_update,
             next_update: date_time_ymd(expires, 1, 1),
-            crl_number: 1.into(),
+            crl_number: number.into(),
             issuing_distribution_point: None,
             revoked_certs: serials.iter().map(revoked).collect(),
             key_identifier_method: KeyIdMethod::Sha256,
@@ -121,6 +126,8 @@ async fn a_revoked_certificate_is_refused_however_it_is_trusted() {
     let (with_chain, without_chain, same_serial) =
         (team.client(11, &team.pem), team.client(12, ""), other.client(0x80, ""));
     let (list, cas) = (root.list(&[0x80], 3000), [&*root.pem, &team.pem, &other.pem].concat());
+    let of_root_and =
+        |ca: &Ca, serials: &[u64]| json!({"ca": root.pem, "crl": root.list(&[], 3000) + &ca.list(serials, 3000)});
     let clients = [&anna, &bob, &with_chain, &without_chain, &same_serial];
     for (client_tls, expected) in [
         (json!({"ca": cas}), [true; 5]),
@@ -131,6 +138,9 @@ async fn a_revoked_certificate_is_refused_however_it_is_trusted() {
         (json!({"ca": format!("{cas}{list}"), "crl": team.list(&[12], 3000)}), [true, false, true, false, true]),
         (json!({"ca": cas, "crl": root.list(&[2], 3000)}), [true, true, false, false, true]),
         (json!({"ca": root.pem, "crl": root.list(&[2], 3000)}), [true, true, false, false, false]),
+        (of_root_and(&team, &[]), [true, true, true, false, false]),
+        (of_root_and(&team, &[11]), [true, true, false, false, false]),
+        (of_root_and(&Ca::new("team", 2, Some(&root)), &[]), [true, true, false, false, false]),
         (json!({"ca": format!("{}{}", anna.1, bob.1), "crl": list}), [true, false, false, false, false]),
     ] {
         bench.only_routes(&[("a.shop.test:https", route(&upstream, client_tls.clone()))]);
@@ -216,4 +226,63 @@ fn a_list_that_would_have_no_effect_is_refused_and_an_expired_one_is_reported() 
             "{warnings:?}"
         );
     }
+}
+
+fn written(client_tls: &Value) -> Result<RouteDocument, String> {
+    let text = json!({"to": "http://a", "client_tls": client_tls}).to_string();
+    RouteDocument::parse_new(text.as_bytes()).map_err(|error| error.to_string())
+}
+
+#[test]
+fn the_list_of_a_namesake_is_refused_when_new_and_reported_when_stored() {
+    let (ca, namesake) = (Ca::new("Easy-RSA CA", 1, None), Ca::new("Easy-RSA CA", 1, None));
+    let list = namesake.list(&[5], 3000);
+    for client_tls in [json!({"ca": ca.pem, "crl": list}), json!({"ca": format!("{}{list}", ca.pem)})] {
+        assert!(written(&client_tls).unwrap_err().contains("signature"));
+        let mut table = RouteTable::default();
+        let stored = json!({"to": "http://a", "client_tls": client_tls}).to_string().parse().unwrap();
+        table.set_document(&"a.test:https".parse().unwrap(), stored);
+        assert!(matches!(&table.findings(None)[..], [one] if one.problem.contains("has not signed")));
+    }
+}
+
+#[test]
+fn a_newer_list_replaces_only_that_of_its_own_ca() {
+    let (ca, namesake) = (Ca::new("root", 1, None), Ca::new("root", 1, None));
+    let (old, new, other) =
+        (ca.numbered_list(&[5], 3000, 1), ca.numbered_list(&[6], 3000, 2), namesake.list(&[7], 3000));
+    let (cas, both) = (format!("{}{}", ca.pem, namesake.pem), format!("{other}{new}"));
+    for client_tls in [
+        json!({"ca": format!("{cas}{new}"), "crl": format!("{old}{other}")}),
+        json!({"ca": format!("{cas}{old}"), "crl": both}),
+    ] {
+        assert_eq!(written(&client_tls), written(&json!({"ca": cas, "crl": both})));
+    }
+    for (after, is_older) in [
+        ((&cas, &both), false),
+        ((&cas, &format!("{other}{old}")), true),
+        ((&cas, &new), true),
+        ((&ca.pem, &new), false),
+    ] {
+        assert_eq!(has_older_list((&cas, &both), (after.0, after.1)), is_older);
+    }
+    assert!(!has_older_list((&cas, &old), (&cas, &new)));
+}
+
+#[test]
+fn long_lists_and_those_of_an_intermediate_need_feature_level_7() {
+    let root = Ca::new("root", 1, None);
+    let (team, short) = (Ca::new("team", 2, Some(&root)), root.list(&[5], 3000));
+    let long = root.list(&Vec::from_iter((0..10_000).map(|number| u64::MAX - number)), 3000);
+    for (crl, level) in [(&short, 6), (&long, 7), (&format!("{short}{}", team.list(&[5], 3000)), 7)] {
+        let route = written(&json!({"ca": root.pem, "crl": crl})).unwrap();
+        assert_eq!((route.feature_level(), route.to_json().parse()), (level, Ok(route)));
+    }
+    assert!(
+        written(&json!({"ca": root.pem, "crl": long.repeat(3)})).unwrap_err().contains("with its revocation lists")
+    );
+    let padded = json!({"to": "http://a", "source": "x".repeat(70_000), "client_tls": {"ca": root.pem, "crl": long}});
+    assert!(padded.to_string().parse::<RouteDocument>().unwrap_err().to_string().contains("more than 65536"));
+    let closed = RouteDocument::closed_from(padded.to_string().as_bytes(), "too long");
+    assert!(closed.client_tls.ca.is_some(), "the other rules of the origin rely on it");
 }

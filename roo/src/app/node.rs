@@ -3,6 +3,7 @@
 mod bound;
 mod buffers;
 mod disk;
+mod first_start;
 mod level;
 mod member_listeners;
 mod proxy;

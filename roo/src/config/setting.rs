@@ -308,7 +308,7 @@ pub(crate) const SETTINGS: &[Setting] = &[
         .default("24h"),
     STORAGE.setting("backup-keep", "N", "How many of its own backups a node keeps in --backup-dir")
         .default("14"),
-    STORAGE.setting("await-restore", "BOOL", "Order no certificates until `roo restore` has run; for a new cluster that will be restored from a backup")
+    STORAGE.setting("await-restore", "BOOL", "Serve no requests and order no certificates until `roo restore` has run; for a new cluster that will be restored from a backup")
         .switch().see("../how-to/backup.md#restore"),
 
     CERTIFICATES.setting("acme-directory", "URLS", "ACME directories in order of preference (comma-separated); `internal` for Roo's own CA, `off` for none")

@@ -22,8 +22,11 @@ type Parts = watch::Sender<Vec<(&'static str, Option<Revision>)>>;
 pub(crate) struct Loading {
     store: Store,
     required: watch::Receiver<Option<Revision>>,
+    /// The revision that [`Loading::catch_up`] has asked for.
+    floor: watch::Sender<Revision>,
     parts: Parts,
     has_loaded: Arc<AtomicBool>,
+    awaits_file: Arc<AtomicBool>,
 }
 
 impl Loading {
@@ -31,8 +34,10 @@ impl Loading {
         Self {
             store: store.clone(),
             required: store.serving_revision(),
+            floor: watch::Sender::default(),
             parts: Parts::default(),
             has_loaded: Arc::default(),
+            awaits_file: Arc::default(),
         }
     }
 
@@ -47,7 +52,8 @@ impl Loading {
 
     /// As [`Self::watch`], for any source of changes.
     pub(crate) fn track<S>(&self, name: &'static str, source: S) -> Tracked<S> {
-        Tracked { source, part: self.add(name), required: self.required.clone(), delivered: None, reported: None }
+        let (required, floor) = (self.required.clone(), self.floor.subscribe());
+        Tracked { source, part: self.add(name), required, floor, delivered: None, reported: None }
     }
 
     /// For data from outside the store: `name` is not loaded until the token is dropped.
@@ -71,6 +77,27 @@ impl Loading {
             *report.entry(*name).or_insert(true) &= required.is_some() && *published >= required;
         }
         report
+    }
+
+    /// Sets whether the proxy waits for the first `--apply`. The API does not wait for it, so that it can show why.
+    pub(crate) fn set_awaits_file(&self, awaits_file: bool) {
+        self.awaits_file.store(awaits_file, Ordering::Release);
+    }
+
+    /// [`Self::report`], and the first `--apply` while the proxy waits for it.
+    pub(crate) fn readiness(&self) -> BTreeMap<&'static str, bool> {
+        let mut report = self.report();
+        report.extend(self.awaits_file.load(Ordering::Acquire).then_some(("apply", false)));
+        report
+    }
+
+    /// Waits until all caches have all that this node has applied by now.
+    pub(crate) async fn catch_up(&self) {
+        let revision = self.store.revision();
+        self.floor.send_modify(|floor| *floor = revision.max(*floor));
+        let mut parts = self.parts.subscribe();
+        // `self` holds the sender.
+        let _ = parts.wait_for(|parts| parts.iter().all(|(_, published)| *published >= Some(revision))).await;
     }
 
     /// Whether [`Self::wait`] has returned before.
@@ -139,6 +166,7 @@ pub(crate) struct Tracked<S = Watch> {
     source: S,
     part: Part,
     required: watch::Receiver<Option<Revision>>,
+    floor: watch::Receiver<Revision>,
     delivered: Option<Revision>,
     reported: Option<Revision>,
 }
@@ -152,7 +180,8 @@ impl<S: Source> Tracked<S> {
     /// As [`Watch::next_all`]. The caller must have published the previous changes. Cancel safe.
     pub(crate) async fn next_all(&mut self) -> Result<S::Changes, WatchError> {
         loop {
-            let required = *self.required.borrow_and_update();
+            let floor = *self.floor.borrow_and_update();
+            let required = self.required.borrow_and_update().map(|required| required.max(floor));
             if self.reported < required && (self.delivered >= required || self.source.is_idle()) {
                 self.reported = required;
                 self.part.set(required);
@@ -165,6 +194,7 @@ impl<S: Source> Tracked<S> {
                     return Ok(changes);
                 }
                 changed = self.required.changed() => changed.map_err(|_| WatchError::Closed)?,
+                Ok(()) = self.floor.changed() => {}
                 () = tokio::time::sleep(IDLE_CHECK_INTERVAL), if self.reported < required => {}
             }
         }
@@ -203,6 +233,12 @@ mod tests {
         assert!(loading.wait().now_or_never().is_none());
         drop(token);
         loading.wait().await;
+
+        put("a3").await;
+        assert!(loading.catch_up().now_or_never().is_none(), "the cache lacks a write");
+        assert_eq!(watch.next_all().await.unwrap().events.len(), 1);
+        assert!(watch.next_all().now_or_never().is_none());
+        loading.catch_up().await;
         store.shutdown().await;
     }
 }

@@ -110,6 +110,7 @@ async fn a_write_that_closes_or_opens_covered_routes_names_them_and_asks() -> Re
         ("policy set login except=own.test,a.test", opens),
         ("policy add login --hosts b.test --compress", opens),
         ("policy rm login", opens),
+        ("policy set login except=own.test,*/api", "which would lose basic authentication (auth.basic) for */api"),
         (&format!("route add b.test:http --respond a --basic-auth {bob}"), "route b.test:http would be closed"),
         (&format!("route set a.test:http auth.basic={bob}"), "route a.test:http would be closed"),
     ] {
@@ -123,6 +124,57 @@ async fn a_write_that_closes_or_opens_covered_routes_names_them_and_asks() -> Re
     }
     ensure!(revisions(&node).await? == before);
     expect(&node, "a.test", 401).await?;
-    contains(&roo.run("policy rm login", 0).await?, &["route a.test:http no longer has basic authentication"])?;
+
+    let closing = json!({ "respond": "a", "auth": { "basic": bob } }).to_string();
+    let validated = node.api.call(Method::POST, "/roo/v1/validate/b.test:http", closing).await?.json()?;
+    ensure!(validated["closes"][0].is_string() && validated["closes"] == validated["weakens"], "{validated}");
+
+    // As a script does it.
+    roo.pipe("another password", "policy add login --basic-auth-user ann", 0).await?;
+    let policy = &roo.json("policy show login --json").await?["policy"];
+    ensure!(policy["hosts"] == json!(["*"]) && policy["except"] == json!(["own.test"]), "{policy}");
+    contains(&roo.run("policy rm login", 1).await?, &[opens, "--force"])?;
+    expect(&node, "a.test", 401).await?;
+    roo.run("policy add small --hosts * --compress", 0).await?;
+    roo.run("policy rm small", 0).await?;
+    let removed = roo.run("policy rm login --force", 0).await?;
+    contains(&removed, &["route a.test:http no longer has basic authentication"])?;
     expect(&node, "a.test", 200).await
+}
+
+#[tokio::test]
+async fn a_write_status_and_doctor_report_the_same_findings() -> Result<()> {
+    let context = Context::new();
+    let node = start(Start::new(&context, "node").secret()?).await?;
+    let (roo, team) = (Cli::new(&context, &node.api), scoped(&context, &node).await?);
+    let tcp = format!("db.home.test:{}:tcp", node.https.port());
+    let sso = "--oidc-issuer http://127.0.0.1:9 --oidc-client-id a --oidc-client-secret b --oidc-allow any";
+    let mut expected = Vec::new();
+    for (line, finding) in [
+        (
+            "policy add login --hosts *.home.test --except */healthz --forward-auth http://127.0.0.1:7/check"
+                .to_owned(),
+            "has *.home.test in `hosts`",
+        ),
+        ("route add id.home.test:http 127.0.0.1:7".to_owned(), "serves the login service of the policy login"),
+        (format!("route add {tcp} 127.0.0.1:8 --terminate-tls"), "without the login of the policy login"),
+        ("policy add typo --hosts compose.yaml --compress".to_owned(), "policy typo has compose.yaml in `hosts`"),
+        (format!("route add plain.test:http --respond a {sso}"), "single sign-on needs HTTPS"),
+        ("route add a.test:http/;canary --respond a --weight 10".to_owned(), "gets all requests that it matches"),
+    ] {
+        contains(&roo.run(&line, 0).await?, &[finding])?;
+        expected.push(finding);
+    }
+    // The first one has ended with the first route.
+    for report in [roo.run("status", 0).await?, node.api.get("/roo/v1/doctor?skip=dns").await?.text()] {
+        contains(&report, &expected[1..])?;
+        ensure!(!report.contains(expected[0]), "{report}");
+    }
+    let other = tcp.replace("db.", "app.");
+    contains(&team.run(&format!("route add {other} 127.0.0.1:8"), 1).await?, &["only an administrator"])?;
+    contains(
+        &team.pipe(&format!("routes: {{'{other}': '127.0.0.1:8'}}"), "apply -", 1).await?,
+        &["only an administrator"],
+    )?;
+    team.run(&format!("route add {} 127.0.0.1:8", tcp.replace(".home", "")), 0).await.map(drop)
 }

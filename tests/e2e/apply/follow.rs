@@ -99,9 +99,41 @@ async fn the_file_is_applied_after_an_awaited_restore() -> Result<()> {
     let file = context.path("sites.yml").to_string_lossy().into_owned();
     let new = start(Start::new(&context, "new").secret()?.args(["--await-restore", "--apply", file.as_str()])).await?;
     logs(&new, "--apply: waiting").await?;
+    logs(&new, "serving no requests, because --await-restore").await?;
+    expect(&new, "192.0.2.1/.roo/health", None, 503).await?;
     Cli::new(&context, &new.api).run("restore store.backup", 0).await?;
     expect(&new, "file.test/", None, 200).await?;
     let listed = names(&new).await?;
     ensure!(listed == json!(["file.test:http", "old.test:http"]), "{listed}");
     Ok(())
+}
+
+#[tokio::test]
+async fn a_new_node_serves_nothing_before_its_first_apply_and_an_empty_file_removes_nothing() -> Result<()> {
+    let context = Context::new();
+    let (files, login) =
+        (Cli::offline(&context), format!("policies: {{all: {{hosts: '*', auth: {{basic: '{ANN}'}}}}}}"));
+    files.write("sites/a.yml", "routes: {a.test:http: {respond: private}}")?;
+    files.write("sites/login.yml", "")?;
+    let plan = Start::new(&context, "node").args(["--apply", &context.path("sites").to_string_lossy()]);
+    let reports = async |node: &Node, parts: &[&str]| {
+        until("it is reported", async || contains(&node.api.get("/roo/v1/attention").await?.text(), parts)).await
+    };
+    let mut node = plan.spawn().await?;
+    reports(&node, &["serves no requests", "login.yml has no `routes`"]).await?;
+    Cli::new(&context, &node.api).run("route add manual.test:http --respond private", 0).await?;
+    node.stop().await?;
+    node = plan.spawn().await?;
+    reports(&node, &["serves no requests"]).await?;
+    contains(&node.api.get("/readyz").await?.text(), &["[-] apply"])?;
+    expect(&node, "manual.test/.roo/health", None, 503).await?;
+
+    files.write("sites/login.yml", &login)?;
+    node.ready().await?;
+    ensure!(get(&node, "manual.test/", None).await?.status == 401);
+    files.write("sites/login.yml", "# generated")?;
+    reports(&node, &["login.yml has no `routes`"]).await?;
+    contains(&Cli::new(&context, &node.api).run("apply sites --name run --prune --yes", 2).await?, &["login.yml"])?;
+    node.stop().await?;
+    expect(&start(plan).await?, "a.test/", None, 401).await.map(drop)
 }

@@ -219,6 +219,24 @@ def a_policy_is_added_attached_weakened_detached_and_removed(page):
     until("the policy is gone", lambda: NODE.call("GET", "/roo/v1/policies") == [])
 
 
+def a_route_that_a_policy_would_close_is_not_called_less_protected(page):
+    users = ["bob:{SHA}W6ph5Mm5Pz8GgiULbPgzG37mj9g="]
+    NODE.call("PUT", "/roo/v1/policies/all", {"hosts": ["own.test"], "auth": {"basic": users}})
+    start_route(page, "own.test:http", "Password")
+    field(page, "User name").fill("ann")
+    page.get_by_placeholder("Password").fill("pw")
+    dialog = page.get_by_role("dialog")
+    expect(dialog).to_contain_text("A route would be closed")
+    press(page, "Add route")
+    expect(dialog.get_by_role("alert")).to_contain_text("This route would be closed")
+    expect(dialog).not_to_contain_text("weakens")
+    switch(page, "Save and close routes")
+    finish(page, "Add anyway")
+    expect_status("own.test", 503)
+    NODE.call("DELETE", "/roo/v1/kv/com.roo.host:own.test:http")
+    NODE.call("DELETE", "/roo/v1/policies/all")
+
+
 def a_site_is_rolled_back_and_removed(page):
     (DIRECTORY / "public").mkdir()
     for text in "first", "second":
@@ -352,6 +370,7 @@ run(
     an_allow_list_cannot_be_left_empty_and_widening_it_asks,
     a_route_gets_single_sign_on_and_keeps_its_secret,
     a_policy_is_added_attached_weakened_detached_and_removed,
+    a_route_that_a_policy_would_close_is_not_called_less_protected,
     a_site_is_rolled_back_and_removed,
     a_certificate_is_uploaded,
     a_customer_domain_is_added_filtered_and_removed,

@@ -315,6 +315,12 @@ impl Client<'_> {
                 ensure!(has_hsts && answer.header("x-frame-options") == "SAMEORIGIN", "{:?}", answer.headers);
                 expect(&answer, 200, "GET / ")
             }
+            "A login for all sites except on the LAN" => {
+                expect(&self.get("/", &[]).await?, 401, "")?;
+                expect(&self.get("/healthz", &[]).await?, 200, "GET /healthz ")?;
+                expect(&self.get("/healthz/../a", &[]).await?, 400, "")?;
+                expect(&self.get_from(LAN, "/", &[]).await?, 200, "GET / ")
+            }
             _ => bail!("this recipe has no check"),
         }
     }

@@ -78,6 +78,23 @@ async fn revoked_clients_are_refused_and_logged() -> Result<()> {
         })
         .await?;
     }
+
+    let file = "routes: {a.test: {respond: app, client_tls: {ca: '${file:ca.pem}', crl: '${file:long.der}'}}}";
+    std::fs::write(directory.join("sites.yml"), file)?;
+    let entries =
+        (0..10_000).map(|n| format!("R\t400101000000Z\t250101000000Z,keyCompromise\t4{n:039X}\tunknown\t/CN={n}\n"));
+    std::fs::write(
+        directory.join("index"),
+        std::fs::read_to_string(directory.join("index"))? + &String::from_iter(entries),
+    )?;
+    openssl(directory, &format!("{ca} -gencrl -crldays 9 -out long.pem")).await?;
+    openssl(directory, "crl -in long.pem -outform DER -out long.der").await?;
+    let (is_done, said) = roo(&node, directory, "apply sites.yml --adopt", "index").await?;
+    ensure!(is_done && said.len() < 10_000, "{said:.2000}");
+    ensure!(is_admitted(&node, directory, "anna").await? && !is_admitted(&node, directory, "bob").await?);
+    let (_, said) = add("--client-ca ca.pem --client-crl crl.der", "index").await?;
+    ensure!(said.contains("may admit clients that `client_tls.crl` refused"), "{said}");
+
     for (flags, cause) in [
         ("--client-ca - --client-crl -", "has read it already"),
         ("--client-ca ca.pem --client-crl -", "holds no X509 CRL"),

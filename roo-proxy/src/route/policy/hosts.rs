@@ -1,13 +1,18 @@
 //! `hosts` and `except`: the routes that a named policy applies to by itself.
 
+use std::fmt;
+
+use ipnet::IpNet;
 use serde_json::Value;
 
+use super::Match;
 use crate::fields;
+use crate::route::document::Source;
 use crate::route::host::{HostName, HostPattern, WildcardDepth};
 use crate::route::input::{Input, Result};
 use crate::route::key::{PathPrefix, RuleKey};
 use crate::route::parsed::Parsed;
-use crate::route::parser;
+use crate::route::{networks, parser};
 
 /// The hosts of a named policy. Unlike in a route, `*.example` stands for names at any depth.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -18,15 +23,18 @@ pub struct PolicyHosts {
 
 /// An item of `except`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Exception {
-    host: HostPattern,
-    path: PathPrefix,
+#[non_exhaustive]
+pub enum Exception {
+    /// The requests for these hosts, at or below the path.
+    Requests(HostPattern, PathPrefix),
+    /// The requests of these clients.
+    Clients(IpNet),
 }
 
 impl PolicyHosts {
-    /// Whether the policy applies to this rule. It never applies to TCP or UDP.
+    /// Whether this is an HTTP rule that the policy applies to, at least for some requests.
     pub fn covers(&self, rule: &RuleKey) -> bool {
-        self.rank(rule).is_some()
+        rule.transport.is_none() && self.rank(rule).is_some()
     }
 
     /// A JSON object with only `hosts` and `except`.
@@ -39,7 +47,7 @@ impl PolicyHosts {
     /// How specific the item of `hosts` is that covers the rule. The higher rank wins where policies differ.
     pub(crate) fn rank(&self, rule: &RuleKey) -> Option<usize> {
         let host = &rule.origin.host;
-        if rule.transport.is_some() || self.except.iter().any(|except| except.includes(host, &rule.path)) {
+        if self.except.iter().any(|except| except.includes(host, &rule.path)) {
             return None;
         }
         let rank = |own: &HostPattern| match own {
@@ -53,8 +61,33 @@ impl PolicyHosts {
     /// Whether `hosts` has `name`, but not the host of the wider route that would serve it.
     pub(crate) fn is_bypassed(&self, name: &HostName, route: &HostPattern) -> bool {
         let name = HostPattern::Exact(name.clone());
-        let has = |host| self.hosts.iter().any(|own| own.contains(host, WildcardDepth::Any));
-        has(&name) && !has(route) && !self.except.iter().any(|except| except.includes(&name, &PathPrefix::root()))
+        self.has(&name)
+            && !self.has(route)
+            && !self.except.iter().any(|except| except.includes(&name, &PathPrefix::root()))
+    }
+
+    /// The items of `hosts`.
+    pub(crate) fn items(&self) -> &[HostPattern] {
+        &self.hosts
+    }
+
+    pub(crate) fn exceptions(&self) -> &[Exception] {
+        &self.except
+    }
+
+    /// Whether `hosts` has all names of `host`, whatever `except` says.
+    pub(crate) fn has(&self, host: &HostPattern) -> bool {
+        self.hosts.iter().any(|own| own.contains(host, WildcardDepth::Any))
+    }
+
+    /// The networks in `except`.
+    pub(crate) fn networks(&self) -> impl Iterator<Item = IpNet> {
+        self.except.iter().filter_map(Exception::network)
+    }
+
+    /// Level 6 reads an IPv4 network as a host with a path, and closes all routes for an IPv6 network.
+    pub(super) fn feature_level(&self) -> u8 {
+        if self.networks().next().is_some() { 7 } else { 6 }
     }
 
     /// The items of `hosts` that are single names.
@@ -90,7 +123,7 @@ impl PolicyHosts {
     pub(super) fn write(&self, document: &mut Parsed) {
         let lists: [Vec<Parsed>; 2] = [
             self.hosts.iter().map(|host| host.to_string().into()).collect(),
-            self.except.iter().map(|except| except.text().into()).collect(),
+            self.except.iter().map(|except| except.to_string().into()).collect(),
         ];
         for (field, items) in fields::policy_hosts().iter().zip(lists).filter(|(_, items)| !items.is_empty()) {
             document.set(field.name(), Parsed::List(items));
@@ -108,22 +141,66 @@ impl PolicyHosts {
 }
 
 impl Exception {
+    /// An address with bits beyond the prefix length is a host with a path, as it was before `except` took networks.
     fn parse(text: &str) -> Option<Exception> {
+        if let Some(network) = written_network(text).filter(|network| network.trunc() == *network) {
+            return Some(Exception::Clients(networks::canonical(network)));
+        }
         let (host, path) = text.split_at(text.find('/').unwrap_or(text.len()));
-        Some(Exception { host: HostPattern::parse_or_any(host).ok()?, path: path.parse().ok()? })
+        Some(Exception::Requests(HostPattern::parse_or_any(host).ok()?, path.parse().ok()?))
     }
 
-    fn text(&self) -> String {
-        format!("{}{}", self.host, self.path.without_final_slash())
+    pub(crate) fn network(&self) -> Option<IpNet> {
+        if let Exception::Clients(network) = self { Some(*network) } else { None }
     }
 
-    fn includes(&self, host: &HostPattern, path: &PathPrefix) -> bool {
+    /// Whether it has all requests of a rule.
+    pub(crate) fn includes(&self, host: &HostPattern, path: &PathPrefix) -> bool {
+        let Exception::Requests(own_host, own_path) = self else { return false };
         // Without a path, `*` is the route for unknown hosts. Leaving out all hosts would leave none.
-        if self.host.is_any() && self.path.is_root() {
+        if own_host.is_any() && own_path.is_root() {
             return host.is_any();
         }
-        self.host.contains(host, WildcardDepth::Any) && path.as_str().starts_with(self.path.as_str())
+        own_host.contains(host, WildcardDepth::Any) && path.as_str().starts_with(own_path.as_str())
     }
+
+    /// Whether it has some requests of a rule, but not all.
+    pub(crate) fn splits(&self, rule: &RuleKey) -> bool {
+        let Exception::Requests(host, path) = self else { return true };
+        host.contains(&rule.origin.host, WildcardDepth::Any)
+            && *path != rule.path
+            && path.as_str().starts_with(rule.path.as_str())
+    }
+
+    /// Whether it has all requests of `other`, where both split the same rule.
+    pub(crate) fn contains(&self, other: &Exception) -> bool {
+        match (self, other) {
+            (Exception::Clients(own), Exception::Clients(other)) => own.contains(other),
+            (Exception::Requests(_, own), Exception::Requests(_, other)) => other.as_str().starts_with(own.as_str()),
+            _ => false,
+        }
+    }
+
+    /// Selects its requests among those of a rule that it splits.
+    pub(crate) fn condition(&self) -> Match {
+        match self {
+            Exception::Requests(_, path) => Match { prefix: Some(path.clone()), ..Match::default() },
+            Exception::Clients(network) => Match { clients: vec![*network], ..Match::default() },
+        }
+    }
+}
+
+impl fmt::Display for Exception {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Exception::Requests(host, path) => write!(f, "{host}{}", path.without_final_slash()),
+            Exception::Clients(network) => write!(f, "{network}"),
+        }
+    }
+}
+
+fn written_network(text: &str) -> Option<IpNet> {
+    text.trim_end_matches('/').parse().ok()
 }
 
 pub(in crate::route) fn host(input: &Input<'_>) -> Result<Parsed> {
@@ -134,6 +211,14 @@ pub(in crate::route) fn host(input: &Input<'_>) -> Result<Parsed> {
 }
 
 pub(in crate::route) fn exception(input: &Input<'_>) -> Result<Parsed> {
-    let exception = Exception::parse(input.text()?).map(|exception| exception.text().into());
-    exception.ok_or_else(|| input.error("write a host without scheme or port, such as auth.example or */oauth2"))
+    let text = input.text()?;
+    let inexact = written_network(text).filter(|network| network.trunc() != *network);
+    if let Some(network) = inexact.filter(|_| input.budget.source == Source::New) {
+        return Err(input.error(format!("write the network's own address, {}", network.trunc())));
+    }
+    Exception::parse(text).map(|exception| exception.to_string().into()).ok_or_else(|| {
+        input.error(
+            "write a host without scheme or port, such as auth.example or */oauth2, or a network such as 192.168.1.0/24",
+        )
+    })
 }

@@ -1,7 +1,7 @@
 //! Merges named policies into a route. No restriction of either is lost.
 
 use super::named::timeouts;
-use super::{NamedPolicy, PolicyName};
+use super::{NamedPolicy, PolicyName, oidc};
 use crate::fields::{self, Field, Kind, Merge};
 use crate::route::networks::NetworkSet;
 use crate::route::parsed::Parsed;
@@ -188,6 +188,9 @@ fn merge(field: &'static Field, own: &mut Parsed, other: &Parsed) -> Result<(), 
         (Merge::Min, Parsed::Number(own), Parsed::Number(other)) => *own = (*own).min(*other),
         (Merge::First, ..) => {}
         (_, own, _) if own == other => {}
+        (_, own, _) if field.path() == fields::keys::OIDC.path() => {
+            *own = oidc::merged(own, other).ok_or(field.path())?
+        }
         _ => return Err(field.path()),
     }
     Ok(())

@@ -77,6 +77,11 @@ impl NamedPolicy {
         let (document, budget) = (json::parse(text)?, RegexBudget::new(source));
         let root = Input::root(&document, &budget);
         let known = fields::root().children().filter(|field| field.is_in_policies()).chain(fields::policy_hosts());
+        let mut of_routes = fields::root().children().filter(|field| !field.is_in_policies());
+        if let Some(field) = of_routes.find(|field| root.get(field.name()).is_some()) {
+            let fault = "is a field of routes only: remove it from the policy, and set it on each route".to_owned();
+            return Err(RouteError::Setting { field: field.path().to_owned(), fault });
+        }
         root.check_names(known.map(|field| field.name()))?;
         let hosts = PolicyHosts::read(&root)?;
         let mut parsed = parser::object(&Input::root(&PolicyHosts::removed_from(&document), &budget))?;
@@ -112,6 +117,25 @@ impl NamedPolicy {
         self.settings().restricts_access() || later.iter().any(|field| field.restricts_access())
     }
 
+    /// Whether it has an authentication method.
+    pub(crate) fn has_login(&self) -> bool {
+        matches!(self.tree()["auth"], Parsed::Object(_))
+    }
+
+    /// Its client lists, which are all that can apply to a TCP rule; `None` if it has none. A connection has no rule to
+    /// derive, so the networks in `except` join `allow_clients`.
+    pub(crate) fn for_tcp(&self) -> Option<NamedPolicy> {
+        let lists = fields::root().children().filter(|field| field.restricts_access() && field.applies_to("tcp"));
+        let mut tree = Parsed::object(lists.map(|field| (field.name(), self.tree()[field.name()].clone())));
+        tree.members().next()?;
+        if let Parsed::List(mut allowed) = tree.take("allow_clients") {
+            allowed.extend(self.hosts().into_iter().flat_map(PolicyHosts::networks).map(Parsed::Network));
+            tree.set("allow_clients", Parsed::List(allowed));
+        }
+        let closed = || Settings { closed: Some(view_mismatch().to_string()), ..Settings::default() };
+        Some(NamedPolicy(Arc::new((Settings::read(&tree).unwrap_or_else(closed), tree, None))))
+    }
+
     /// The JSON document that [`NamedPolicy::parse`] turns back into this policy.
     pub fn to_json(&self) -> String {
         let mut document = self.tree().clone();
@@ -130,7 +154,8 @@ impl NamedPolicy {
             .fields()
             .into_iter()
             .map(|field| field.level())
-            .chain((self.hosts().is_some() || timeouts().any(|name| !self.tree()[name].is_unset())).then_some(6))
+            .chain(timeouts().any(|name| !self.tree()[name].is_unset()).then_some(6))
+            .chain(self.hosts().map(PolicyHosts::feature_level))
             .fold(self.settings().feature_level(), u8::max)
     }
 

@@ -6,6 +6,7 @@ use http::HeaderName;
 use serde_json::Value;
 
 use super::{ServiceUrl, forward_auth};
+use crate::fields::keys;
 use crate::route::input::{Input, Result};
 use crate::route::parsed::Parsed;
 use crate::route::view::{View, view};
@@ -32,6 +33,8 @@ pub(crate) struct OidcSettings {
     pub(crate) scopes: Vec<String>,
     pub(crate) allow: Allow,
     pub(crate) groups_claim: String,
+    /// The allow rules of the policies that were merged in. No document can set it.
+    allow_also: Vec<FurtherAllow>,
     pub(crate) claims_to_headers: Vec<(String, HeaderName)>,
     pub(crate) session: Duration,
     pub(crate) bearer_audience: Vec<String>,
@@ -48,6 +51,12 @@ impl OidcSettings {
         self.provider.as_deref() == Some("github")
     }
 
+    /// The allow rules that a user must all pass, each with its `groups_claim`.
+    pub(crate) fn allow_rules(&self) -> impl Iterator<Item = (&Allow, &str)> {
+        let further = self.allow_also.iter().map(|rule| (&rule.allow, rule.groups_claim.as_str()));
+        std::iter::once((&self.allow, self.groups_claim.as_str())).chain(further)
+    }
+
     /// Whether two rules of a host can read each other's session cookie.
     pub(crate) fn shares_session_with(&self, other: &OidcSettings) -> bool {
         self.issuer == other.issuer && self.client_id == other.client_id && self.client_secret == other.client_secret
@@ -61,6 +70,7 @@ view!(OidcSettings {
     scopes,
     allow,
     groups_claim,
+    allow_also,
     claims_to_headers,
     session,
     bearer_audience,
@@ -70,6 +80,62 @@ view!(OidcSettings {
     logout_url,
     endpoints
 });
+
+struct FurtherAllow {
+    allow: Allow,
+    groups_claim: String,
+}
+
+view!(FurtherAllow { allow, groups_claim });
+
+/// The login of a route together with that of a policy, in which no restriction of either is lost. `None` unless both have
+/// the same provider and client.
+pub(super) fn merged(own: &Parsed, policy: &Parsed) -> Option<Parsed> {
+    let is_github = |oidc: &Parsed| oidc["provider"].as_str() == Some("github");
+    let is_same = ["issuer", "client_id", "client_secret"].into_iter().all(|name| own[name] == policy[name]);
+    // Other endpoints could vouch for any user.
+    let has_other_endpoints = !own["endpoints"].is_unset() && own["endpoints"] != policy["endpoints"];
+    if !is_same || is_github(own) != is_github(policy) || has_other_endpoints {
+        return None;
+    }
+    let overlay = |below: &Parsed, above: &Parsed| {
+        Parsed::object(below.members().chain(above.members()).map(|(name, value)| (name, value.clone())))
+    };
+    let mut both = overlay(policy, own);
+    let mut set_list = |name: &str, items: Vec<Parsed>| {
+        both.set(name, Some(Parsed::List(items)).filter(Parsed::is_on).unwrap_or_default())
+    };
+
+    let rule_of = |oidc: &Parsed| Parsed::object(["allow", "groups_claim"].map(|name| (name, oidc[name].clone())));
+    let (mut further, rule) = (own["allow_also"].items().to_vec(), rule_of(policy));
+    if rule != rule_of(own) && !further.contains(&rule) {
+        further.push(rule);
+    }
+    set_list("allow_also", further);
+
+    let audiences = own["bearer_audience"].items().iter().filter(|it| policy["bearer_audience"].items().contains(it));
+    set_list("bearer_audience", audiences.cloned().collect());
+
+    if own["scopes"] != policy["scopes"] {
+        let default = keys::OIDC_SCOPES.default_value().write();
+        let [mut scopes, theirs] =
+            [&own["scopes"], &policy["scopes"]].map(|list| if list.is_on() { list } else { &default }.items().to_vec());
+        scopes.retain(|scope| !theirs.contains(scope));
+        set_list("scopes", [theirs, scopes].concat());
+    }
+    for name in ["session", "refresh"] {
+        if let (Parsed::Duration(own), Parsed::Duration(theirs)) = (&own[name], &policy[name]) {
+            both.set(name, Parsed::Duration(*own.min(theirs)));
+        }
+    }
+    // A parameter of the policy may ask for a second factor.
+    for (name, below, above) in [("claims_to_headers", policy, own), ("login_parameters", own, policy)] {
+        if !both[name].is_unset() {
+            both.set(name, overlay(&below[name], &above[name]));
+        }
+    }
+    Some(both)
+}
 
 /// Who is admitted: everybody, or the users that have all `claims` and are in one of the lists, if there are any.
 pub(crate) struct Allow {

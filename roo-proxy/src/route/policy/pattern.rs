@@ -70,6 +70,13 @@ impl Pattern {
         &self.0.regex
     }
 
+    /// For the value of a header or a query parameter. `.` matches only characters, so a value that is not UTF-8 is also
+    /// read as Latin-1.
+    pub(crate) fn matches_value(&self, value: &[u8]) -> bool {
+        let latin_1 = || value.iter().copied().map(char::from).collect::<String>();
+        self.regex().is_match(value) || str::from_utf8(value).is_err() && self.regex().is_match(latin_1().as_bytes())
+    }
+
     /// Also true if that cannot be known, because the expression is too large without case.
     pub(crate) fn is_match_ignoring_case(&self, text: &[u8]) -> bool {
         let compile = || builder(self.as_str(), self.0.cache_bytes).case_insensitive(true).build().ok();
@@ -98,7 +105,8 @@ impl Pattern {
 
 fn builder(text: &str, cache_bytes: usize) -> RegexBuilder {
     let mut builder = RegexBuilder::new(text);
-    builder.dfa_size_limit(cache_bytes);
+    // A decoded query parameter may have a line feed.
+    builder.dfa_size_limit(cache_bytes).dot_matches_new_line(true);
     builder
 }
 

@@ -99,7 +99,9 @@ fn errors_name_the_field_and_the_fix() {
     }
     let twice = r#"{"to": "http://a", "auth": {"basic": [], "basic": []}}"#.parse::<Route>();
     assert!(twice.unwrap_err().to_string().contains("given twice"));
-    assert!(NamedPolicy::parse(br#"{"to": "http://a"}"#).unwrap_err().to_string().contains("to is not a known field"));
+    assert!(
+        NamedPolicy::parse(br#"{"to": "http://a"}"#).unwrap_err().to_string().contains("to is a field of routes only")
+    );
 }
 
 #[test]

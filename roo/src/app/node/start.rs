@@ -11,6 +11,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use super::bound::Bound;
+use super::first_start::{self, Opening};
 use super::{Before, Node, level, member_listeners, proxy, rate_usage, trust, upgrade};
 use crate::api::{self, Api, ApiRouter};
 use crate::config::{Config, Mode};
@@ -53,6 +54,7 @@ impl Node {
         let stream_sockets = std::mem::take(&mut handed.streams);
         let bound = Bound::bind(&config, handed)?;
         let (listeners, https) = (bound.addresses(), bound.proxy.https());
+        let marker = first_start::mark(&config);
         let (store, vault) = open_store(&config, bound.raft, waiting.as_mut()).await?;
         let (dashboard, dashboard_address) = bound.dashboard.unzip();
         let own_listeners: Vec<_> =
@@ -122,12 +124,14 @@ impl Node {
             .mount(monitor::api::endpoints(), &monitor_api)
             .mount(cluster::api::endpoints(), &cluster_api)
             .mount(dashboard::endpoints(), api);
+        let is_applied = CancellationToken::new();
+        let opening = Opening::new(&context, marker, is_applied.clone());
         api::start(&mut context, bound.api, bound.api_address, dashboard, router)?;
         start_issuer(&mut context, issuer, certificates.clone());
         // Only now does `is_awaited` reflect --await-restore.
-        routes::apply::follow::start(&context, &routes, restore::is_awaited);
+        routes::apply::follow::start(&context, &routes, restore::is_awaited, is_applied);
         let is_upgrade = waiting.is_some();
-        open_proxy(&proxy, &context.store, context.loading.clone(), scaled, waiting).await?;
+        open_proxy(&proxy, &context.store, opening, scaled, waiting).await?;
         if is_upgrade {
             level::announce_after_handover(&config, context.store.clone());
         }
@@ -219,7 +223,7 @@ fn start_issuer(context: &mut Context<'_>, issuer: Issuer<Vault>, certificates: 
 async fn open_proxy(
     proxy: &Proxy,
     store: &Store,
-    loading: Loading,
+    opening: Opening,
     scaled: discovery::docker::scale::ScalerStatus,
     waiting: Option<Waiting>,
 ) -> Result<(), Failure> {
@@ -227,13 +231,15 @@ async fn open_proxy(
     if waiting.is_none() {
         proxy.announce_start();
     }
+    let is_stalled = opening.is_stalled.clone();
     let opened = task::spawn(proxy.open_after(async move {
-        loading.wait().await;
+        opening.wait().await;
         scaled.load().await;
         // Loading has decrypted and parsed everything into temporary copies.
         allocator::purge().await;
     }));
     let Some(waiting) = waiting else { return Ok(()) };
+    let opened = is_stalled.run_until_cancelled(opened);
     // In an upgrade the previous process serves until this one is ready, from a state that is no newer than the stored one.
     if !store.serve_own_state() {
         drop(tokio::time::timeout(REFILL_TIMEOUT, opened).await);

@@ -76,7 +76,7 @@ fn has_source(route: &[u8], prefix: &str) -> bool {
     routes::value::source(route).is_some_and(|source| source.starts_with(prefix))
 }
 
-/// Whether certificate orders are on hold until `roo restore` has run.
+/// Whether requests and certificate orders are on hold until `roo restore` has run.
 pub(crate) fn is_awaited() -> bool {
     IS_AWAITED.load(Ordering::Relaxed)
 }

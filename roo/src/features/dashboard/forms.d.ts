@@ -20,6 +20,7 @@ declare namespace Api {
   interface DryRun {
     changes: { field: string; from: unknown; to: unknown }[];
     weakens: string[];
+    closes: string[];
     warnings: string[];
     rule?: string;
     name?: string;

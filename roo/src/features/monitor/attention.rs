@@ -241,9 +241,13 @@ fn routes(state: &State, selection: &Selection) -> Vec<Finding> {
         }
         findings.push(Finding::new("route", Error, message, fix).about(name(key)));
     }
-    for warning in state.all_open().filter(|warning| selection.includes(&warning.key.to_string())) {
-        let (message, fix) = warning.message.split_once(": ").unwrap_or((&warning.message, "protect the route"));
-        findings.push(Finding::new("route", Warning, format!("route {message}"), fix).about(&warning.key));
+    for found in state.findings() {
+        let is_selected =
+            |key: &Key| *selection == Selection::All || found.rule.is_some() && selection.includes(&name(key));
+        if found.is_shown(is_selected) {
+            let subject = found.rule.map(|rule| rule.to_string()).or(found.policy.map(|name| name.to_string()));
+            findings.push(Finding { subject, ..Finding::new("route", Warning, found.problem, found.fix) });
+        }
     }
     for (target, pause) in state.pauses.iter() {
         if state.under(&target.prefix()).any(|(key, _)| selection.includes(&name(key))) {

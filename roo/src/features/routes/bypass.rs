@@ -2,31 +2,27 @@
 
 use std::collections::BTreeMap;
 
-use roo_kv::Key;
-use roo_proxy::{Destination, RouteDocument, RuleWarning, Scheme};
-
-use crate::store::keys;
+use roo_proxy::{Destination, RouteDocument, RuleFinding, RuleKey, Scheme, Transport};
 
 /// The open TCP routes among `routes` that have a destination of a protected HTTP route.
-pub(crate) fn warnings<'a>(routes: impl Iterator<Item = (&'a Key, &'a RouteDocument)> + Clone) -> Vec<RuleWarning> {
-    let is_of = |key: &Key, scheme: &str| key.as_str().ends_with(scheme) && !key.as_str().contains('/');
-    let open: Vec<_> = routes.clone().filter(|(key, route)| is_of(key, ":tcp") && !route.is_protected()).collect();
+pub(crate) fn findings<'a>(routes: impl Iterator<Item = (&'a RuleKey, &'a RouteDocument)> + Clone) -> Vec<RuleFinding> {
+    let open: Vec<_> = routes
+        .clone()
+        .filter(|(rule, route)| rule.transport == Some(Transport::Tcp) && !route.is_protected())
+        .collect();
     if open.is_empty() {
         return Vec::new();
     }
-    let protected = routes.filter(|(key, route)| route.is_protected() && !is_of(key, ":tcp") && !is_of(key, ":udp"));
+    let protected = routes.filter(|(rule, route)| route.is_protected() && rule.transport.is_none());
     let backends: BTreeMap<_, _> =
-        protected.flat_map(|(key, route)| route.to.iter().map(move |to| (backend(&to.destination), key))).collect();
-    let warning = |(key, route): (&Key, &RouteDocument)| {
+        protected.flat_map(|(rule, route)| route.to.iter().map(move |to| (backend(&to.destination), rule))).collect();
+    let finding = |(rule, route): (&RuleKey, &RouteDocument)| {
         let other = route.to.iter().find_map(|to| backends.get(&backend(&to.destination)))?;
-        let (key, other) = (keys::rule_of(key.as_str())?, keys::rule_of(other.as_str())?);
-        let message = format!(
-            "{key} is open, but leads to the same service and port as the protected {other}: set allow_clients \
-             (roo.tcp.clients.allow), to 0.0.0.0/0, ::/0 if it is open on purpose"
-        );
-        Some(RuleWarning { key, message })
+        let problem = format!("is open, but leads to the same service and port as the protected {other}");
+        let fix = "set allow_clients (roo.tcp.clients.allow), to 0.0.0.0/0, ::/0 if it is open on purpose";
+        Some(RuleFinding::new(rule, problem, fix))
     };
-    open.into_iter().filter_map(warning).collect()
+    open.into_iter().filter_map(finding).collect()
 }
 
 /// Equal for `web`, `tasks.web` and `web.service.roo` at one port.

@@ -5,8 +5,8 @@ use roo_proxy::{HostName, HostPattern, RuleKey};
 use rpds::{RedBlackTreeMapSync, RedBlackTreeSetSync};
 use serde::{Deserialize, Serialize};
 
-use super::State;
 use super::table_builder::{TableBuilder, changes};
+use super::{Finding, State};
 use crate::model::domains::Source;
 use crate::store::keys;
 
@@ -112,41 +112,48 @@ impl State {
         Some(self.table.domains_max(host).unwrap_or(MAX_DEFAULT)).filter(|max| self.domains.count(host) >= *max)
     }
 
-    /// Which domains are not served because `rule` exists, or because it was the last HTTPS rule of its host.
-    pub(super) fn domain_warning(&self, rule: &RuleKey) -> Option<String> {
-        let host = &rule.origin.host;
-        if self.table.document(rule).is_none() {
+    /// Why customer domains are not served. `rules` are all those of `host`, or of all hosts.
+    pub(super) fn domain_findings(&self, host: Option<&HostPattern>, rules: &[RuleKey]) -> Vec<Finding> {
+        let is_meant = |own: &&HostPattern| host.is_none_or(|host| host == *own);
+        let hosts = self.domains.counts.keys().filter(is_meant).filter(|host| !self.table.has_https(host));
+        let unserved = hosts.map(|host| {
             let count = self.domains.count(host);
-            let message = || format!("{host} has no HTTPS route, so its customer domains ({count}) are not served");
-            return (count > 0 && !self.table.has_https(host)).then(message);
-        }
+            let problem = format!("{host} has no HTTPS route, so its customer domains ({count}) are not served");
+            Finding::of_host(&https_rule(host), problem, "add the route, or remove them with `roo domain rm`")
+        });
+        let shared = self.table.asking_hosts().filter(is_meant).filter_map(|host| self.shared_endpoint(host));
+        unserved.chain(shared).chain(rules.iter().filter_map(|rule| self.overridden_domain(rule))).collect()
+    }
+
+    fn overridden_domain(&self, rule: &RuleKey) -> Option<Finding> {
+        let host = &rule.origin.host;
         let name = match host {
             HostPattern::Exact(name) => Some(name).filter(|name| self.domains.all.contains_key(*name)),
             HostPattern::Wildcard(_) => self.domains.all.keys().find(|name| host.matches(name)),
         }?;
-        Some(format!(
-            "route {rule} overrides the customer domain {name}, which loses all rules and policies of its route; \
-             remove one of them"
-        ))
+        let problem = format!(
+            "route {rule} overrides the customer domain {name}, which loses all rules and policies of its route"
+        );
+        self.table.document(rule).map(|_| Finding::of_host(rule, problem, "remove one of them"))
     }
 
     /// Two applications with one `domains.ask` endpoint both approve each name, so neither gets it.
-    pub(super) fn shared_endpoint_warning(&self, rule: &RuleKey, shown: impl Fn(&Key) -> bool) -> Option<String> {
-        let (host, table) = (&rule.origin.host, &self.table);
+    fn shared_endpoint(&self, host: &HostPattern) -> Option<Finding> {
+        let table = &self.table;
         let other = table.asking_hosts().find(|other| {
-            *other != host
-                && table.asks_same_endpoint(host, other)
-                && !table.asks_for_same_application(host, other)
-                && self.under(&format!("{other}:")).any(|(key, _)| shown(key))
+            *other != host && table.asks_same_endpoint(host, other) && !table.asks_for_same_application(host, other)
         })?;
-        Some(format!(
-            "{host} and {other} have the same domains.ask, and a name that both approve is refused; remove it from one"
-        ))
+        let problem = format!("{host} and {other} have the same domains.ask, and a name that both approve is refused");
+        Some(Finding::of_host(&https_rule(host), problem, "remove it from one").revealing(https_rule(other)))
     }
 
     pub(crate) fn is_dashboard_host(&self, host: &HostPattern) -> bool {
         matches!(host, HostPattern::Exact(name) if Some(name) == self.dashboard_host.as_ref())
     }
+}
+
+fn https_rule(host: &HostPattern) -> RuleKey {
+    roo_proxy::Origin::new(host.clone(), None, roo_proxy::Scheme::Https).into()
 }
 
 impl TableBuilder {

@@ -1,13 +1,13 @@
-//! What named policies with `hosts` do to routes: which ones a write closes or opens, and which ones lock out their login.
+//! What named policies with `hosts` do to routes: which ones a write closes or opens.
 
 use std::fmt;
 
 use roo_kv::Key;
-use roo_proxy::policy::{NamedPolicy, PolicyName, ServiceUrl};
+use roo_proxy::policy::PolicyName;
 use roo_proxy::{RouteDocument, RouteTable, RuleKey};
 
 use super::protections::{Loss, weakened};
-use super::{State, bypass, value};
+use super::{State, value};
 use crate::store::keys;
 
 /// The most effects that one response lists.
@@ -19,10 +19,9 @@ pub(crate) enum Effect {
     /// A closed route is served again, without any restriction.
     Opened,
     Lost(Loss),
+    /// Only for this path or network of an `except`.
+    LostFor(Loss, String),
 }
-
-/// How [`Effect::Closed`] starts as text.
-pub(crate) const WOULD_BE_CLOSED: &str = "would be closed";
 
 impl Effect {
     /// Describes the change for a write that has been applied.
@@ -31,6 +30,7 @@ impl Effect {
             Self::Closed(reason) => format!("is closed and answers 503: {reason}"),
             Self::Opened => "is no longer closed, and is open to all".to_owned(),
             Self::Lost(loss) => loss.describe_applied(),
+            Self::LostFor(loss, item) => format!("{} for {item}", loss.describe_applied()),
         }
     }
 }
@@ -38,9 +38,10 @@ impl Effect {
 impl fmt::Display for Effect {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Closed(reason) => write!(f, "{WOULD_BE_CLOSED}: {reason}"),
+            Self::Closed(reason) => write!(f, "would be closed: {reason}"),
             Self::Opened => f.write_str("would no longer be closed, and would be open to all"),
             Self::Lost(loss) => loss.fmt(f),
+            Self::LostFor(loss, item) => write!(f, "{loss} for {item}"),
         }
     }
 }
@@ -53,7 +54,15 @@ pub(crate) fn effects(
 ) -> Vec<(RuleKey, Effect)> {
     let covered = rules.filter(|rule| [before, after].iter().any(|table| !table.host_policies(rule).is_empty()));
     let of_rule = |rule: RuleKey| {
-        let effects = after.document(&rule).map(|new| compare(before.document(&rule), new)).unwrap_or_default();
+        let mut effects = after.document(&rule).map(|new| compare(before.document(&rule), new)).unwrap_or_default();
+        for item in after.exceptions(&rule) {
+            let (Some(old), Some(new)) = (before.document_for(&rule, item), after.document_for(&rule, item)) else {
+                continue;
+            };
+            let is_reported = |loss: &Loss| effects.iter().any(|it| matches!(it, Effect::Lost(known) if known == loss));
+            let lost: Vec<_> = losses(old, new).into_iter().filter(|loss| !is_reported(loss)).collect();
+            effects.extend(lost.into_iter().map(|loss| Effect::LostFor(loss, item.to_string())));
+        }
         effects.into_iter().map(move |effect| (rule.clone(), effect))
     };
     covered.flat_map(of_rule).take(EFFECTS_MAX).collect()
@@ -64,12 +73,16 @@ fn compare(old: Option<&RouteDocument>, new: &RouteDocument) -> Vec<Effect> {
     match (old, &new.settings().closed) {
         (_, Some(reason)) => Vec::from_iter((!was_closed).then(|| Effect::Closed(reason.clone()))),
         _ if was_closed => Vec::from_iter((!new.is_protected()).then_some(Effect::Opened)),
-        (Some(old), None) if old != new && admits_more(old, new) => {
-            let lost = weakened(&value::document(old), &value::document(new));
-            lost.into_iter().filter(Loss::needs_consent).map(Effect::Lost).collect()
-        }
-        _ => Vec::new(),
+        (Some(old), None) => losses(old, new).into_iter().map(Effect::Lost).collect(),
+        (None, None) => Vec::new(),
     }
+}
+
+fn losses(old: &RouteDocument, new: &RouteDocument) -> Vec<Loss> {
+    if old == new || !admits_more(old, new) {
+        return Vec::new();
+    }
+    weakened(&value::document(old), &value::document(new)).into_iter().filter(Loss::needs_consent).collect()
 }
 
 fn admits_more(old: &RouteDocument, new: &RouteDocument) -> bool {
@@ -99,30 +112,4 @@ impl State {
         let keys = self.has_hosts(name).then(|| self.routes.keys()).into_iter().flatten();
         keys.filter(|key| keys::rule_of(key.as_str()).is_some_and(covers)).collect()
     }
-
-    /// A warning if a policy covers the route to its own login service, which no client could then reach.
-    pub(crate) fn login_warning(&self, rule: &RuleKey) -> Option<String> {
-        let route = self.table.document(rule)?;
-        let serves_login = |name: &&PolicyName| {
-            let policy = self.policies.get(*name).and_then(|stored| stored.parsed.as_ref().ok());
-            policy.into_iter().flat_map(login_services).any(|service| {
-                let has_backend = |to| bypass::backend(to) == bypass::backend(&service.destination);
-                let is_own_host =
-                    service.destination.host.to_string().parse().is_ok_and(|it| rule.origin.host.matches(&it));
-                is_own_host || route.to.iter().any(|to| has_backend(&to.destination))
-            })
-        };
-        let name = self.table.host_policies(rule).into_iter().find(serves_login)?;
-        let item = format!("{}{}", rule.origin.host, rule.path.without_final_slash());
-        Some(format!(
-            "route {rule} serves the login service of the policy {name}, which also covers it: if users must reach it \
-             to log in, add {item} to the policy's `except`"
-        ))
-    }
-}
-
-fn login_services(policy: &NamedPolicy) -> Vec<ServiceUrl> {
-    let document = value::policy_document(policy);
-    let urls = ["auth.forward.url", "auth.oidc.issuer"].map(|path| value::at(&document, path));
-    urls.into_iter().filter_map(|url| url.as_str()?.parse().ok()).collect()
 }

@@ -8,10 +8,12 @@ pub(crate) mod cli;
 pub(crate) mod dashboard;
 pub(crate) mod domains;
 pub(crate) mod file;
+mod findings;
 pub(crate) mod history;
 mod host_policies;
 pub(crate) mod level;
 pub(crate) mod literals;
+mod logins;
 pub(crate) mod model;
 mod names;
 mod overrides;
@@ -41,6 +43,7 @@ use roo_proxy::{HostPattern, Origin, RouteDocument, Scheme};
 use rpds::RedBlackTreeMapSync;
 use tokio::sync::{mpsc, oneshot, watch};
 
+pub(crate) use self::findings::Finding;
 pub(crate) use self::names::certificate_keys;
 pub(crate) use self::overrides::LocalOverrides;
 #[cfg(test)]
@@ -179,6 +182,8 @@ pub(crate) fn publish(
     let mut builder = TableBuilder::new(context.vault.clone());
     builder.state.address_lists = context.config.admission.lists.keys().cloned().collect();
     builder.state.unix_upstreams = context.config.unix_upstreams.as_slice().into();
+    builder.state.trusts_proxies =
+        !context.config.trusted_proxies.is_empty() || !context.config.admission.proxy_lists.is_empty();
     builder.state.table.set_https_ports(context.control.https_ports());
     if let Some((host, listener)) = context.config.dashboard_host.as_ref().zip(dashboard) {
         let served = builder.serve_dashboard(host, listener, context.config.dashboard_login.clone());

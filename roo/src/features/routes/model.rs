@@ -129,6 +129,8 @@ pub(crate) struct Validation {
     pub(crate) loses: Vec<String>,
     /// With named policies merged in: the protections that it drops, and those that may admit more clients.
     pub(crate) weakens: Vec<String>,
+    /// The item of `weakens` that says that a policy with `hosts` would close the route.
+    pub(crate) closes: Vec<String>,
     /// Its differences from the stored route.
     pub(crate) changes: Vec<FieldChange>,
     pub(crate) warnings: Vec<String>,
@@ -140,6 +142,8 @@ pub(crate) struct PolicyValidation {
     pub(crate) name: String,
     /// The protections of the stored policy that it drops, those that may admit more clients, and the routes that its `hosts` would close or open.
     pub(crate) weakens: Vec<String>,
+    /// The items of `weakens` that say that a route would be closed.
+    pub(crate) closes: Vec<String>,
     /// Its differences from the stored policy.
     pub(crate) changes: Vec<FieldChange>,
     /// The routes that would be closed.
@@ -155,6 +159,10 @@ pub(crate) struct Policy {
     #[schemars(with = "Option<external::PolicyDocument>")]
     pub(crate) policy: Option<Value>,
     pub(crate) error: Option<String>,
+    /// The `hosts` and `except` of a policy that cannot be read.
+    #[schemars(with = "Option<external::PolicyDocument>")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) covers: Option<Value>,
 }
 
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]

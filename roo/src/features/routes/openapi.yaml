@@ -51,7 +51,7 @@ paths:
     post:
       operationId: validateRoute
       summary: a dry run of writing the body
-      description: the same errors and `warnings`; `changes` lists the differences, `loses` the protections that it would drop, and `weakens` also those that admit more clients, with named policies merged in
+      description: the same errors and `warnings`; `changes` lists the differences, `loses` the protections that it would drop, and `weakens` also those that admit more clients, with named policies merged in; `closes` repeats those that close the route
       x-access: key
       requestBody:
         required: true

@@ -5,13 +5,16 @@ use std::borrow::Cow;
 use bytes::Bytes;
 use roo_kv::{Key, SealError};
 use roo_proxy::fields::{self, Field};
-use roo_proxy::policy::NamedPolicy;
-use roo_proxy::{RouteDocument, RuleKey};
+use roo_proxy::policy::{NamedPolicy, PolicyName};
+use roo_proxy::{RouteDocument, RouteTable, RuleKey};
 use serde_json::Value;
 
 use super::validate::check;
 use super::{Invalid, level, placeholders, secrets, value};
 use crate::store::vault::Vault;
+
+/// The longest route that a node of feature level 6 reads.
+const KEPT_TEXT_BYTES_MAX: usize = 64 << 10;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Writer {
@@ -30,6 +33,8 @@ pub(crate) enum Refusal {
     Invalid(#[from] Invalid),
     #[error("only an administrator may write `{}`", .0.path())]
     AdminOnly(&'static Field),
+    #[error("only an administrator may write the TCP route {0}, since the login of the policy {1} cannot apply to it")]
+    AvoidsLogin(Box<RuleKey>, PolicyName),
 }
 
 /// Returns the document that the write replaces, with its secrets, or null. `None` skips the checks that need it.
@@ -87,6 +92,12 @@ pub(crate) fn prepare_policy(writer: Writer, text: &[u8], replaced: Replaced<'_>
 }
 
 impl Writer {
+    /// A scoped token must not take a host out of a login for all sites by serving it over TCP.
+    pub(crate) fn check_login(self, table: &RouteTable, rule: &RuleKey) -> Result<(), Refusal> {
+        let policy = table.bypassed_login(rule).filter(|_| matches!(self, Self::Scoped { .. }));
+        policy.map_or(Ok(()), |policy| Err(Refusal::AvoidsLogin(Box::new(rule.clone()), policy.clone())))
+    }
+
     fn check(self, admin_field: impl FnOnce() -> Option<&'static Field>) -> Result<(), Refusal> {
         matches!(self, Self::Scoped { .. })
             .then(admin_field)
@@ -99,7 +110,8 @@ impl Prepared {
     /// The value to store. That is the user's `text` if it has no secrets and every node reads it as this route.
     pub(crate) fn seal(&self, vault: &Vault, key: &Key, text: Option<Bytes>) -> Result<Bytes, SealError> {
         let is_same = |text: &Bytes| RouteDocument::parse(text).is_ok_and(|read| read == self.route);
-        let text = text.filter(|text| !self.route.has_secrets() && is_same(text));
+        // The feature level is that of the canonical form, which may be shorter.
+        let text = text.filter(|text| !self.route.has_secrets() && text.len() <= KEPT_TEXT_BYTES_MAX && is_same(text));
         text.map_or_else(|| value::encode(vault, key, &self.route), Ok)
     }
 }

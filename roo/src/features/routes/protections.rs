@@ -5,11 +5,13 @@ use std::fmt;
 use roo_proxy::RouteDocument;
 use roo_proxy::fields::{self, Field, Kind};
 use roo_proxy::policy::{NamedPolicy, PolicyName};
-use serde_json::Value;
+use roo_proxy::trust::has_older_list;
+use serde_json::{Value, json};
 
 use super::value;
 
 const CLIENT_CA: &str = "client_tls.ca";
+const CLIENT_CRL: &str = "client_tls.crl";
 const OPTIONAL: &str = "client_tls.optional";
 const MIN_VERSION: &str = "client_tls.min_version";
 const CLIENT_CERTIFICATE: &str = "tls.client_certificate";
@@ -66,7 +68,15 @@ pub(crate) fn weakened(before: &Value, after: &Value) -> Vec<Loss> {
     let restricting = fields::all().iter().filter(|field| field.restricts_access() || field.path() == CLIENT_CA);
     let kept = restricting.filter(|field| !is_named(field) && !field.parent().is_some_and(is_named));
     let changed: Vec<Loss> = kept.filter_map(|field| changed(field, before, after)).collect();
-    dropped.into_iter().map(Loss::Dropped).chain(changed).collect()
+    dropped.into_iter().map(Loss::Dropped).chain(changed).chain(older_list(before, after)).collect()
+}
+
+fn older_list(before: &Value, after: &Value) -> Option<Loss> {
+    fn lists(document: &Value) -> Option<(&str, &str)> {
+        value::at(document, CLIENT_CA).as_str().zip(value::at(document, CLIENT_CRL).as_str())
+    }
+    let (before, after) = (lists(before)?, lists(after)?);
+    (before != after && has_older_list(before, after)).then_some(Loss::Widened(CLIENT_CRL))
 }
 
 /// As [`weakened`], with the named policies merged in if `policy` finds them all.
@@ -88,9 +98,20 @@ fn changed(field: &'static Field, before: &Value, after: &Value) -> Option<Loss>
     }
     Some(match field.kind() {
         Kind::Networks | Kind::Words if !field.is_required() => Loss::Widened(path),
-        _ if path == OIDC => widened_in_oidc(before, after).map_or(Loss::Replaced(path), Loss::Widened),
+        _ if path == OIDC => widened_in_any_rule(before, after).map_or(Loss::Replaced(path), Loss::Widened),
         _ => Loss::Replaced(path),
     })
+}
+
+/// With its policies merged in, a route may have several allow rules. Each needs a successor that admits no more.
+fn widened_in_any_rule(before: &Value, after: &Value) -> Option<&'static str> {
+    let [old, new] = [before, after].map(|document| {
+        let oidc = value::at(document, OIDC);
+        let rules = [oidc].into_iter().chain(oidc["allow_also"].as_array().into_iter().flatten());
+        let alone = |rule: &Value| json!({ "auth": { "oidc": { "allow": rule["allow"], "bearer_audience": oidc["bearer_audience"] } } });
+        rules.map(alone).collect::<Vec<_>>()
+    });
+    old.iter().find_map(|old| new.iter().map(|new| widened_in_oidc(old, new)).reduce(Option::and).flatten())
 }
 
 /// Each list of `auth.oidc` admits further users or tokens, so one that is not set is empty.
@@ -188,4 +209,20 @@ impl Protections<'_> {
 
 fn selected<const N: usize>(candidates: [(bool, &str); N]) -> Vec<String> {
     candidates.into_iter().filter(|(applies, _)| *applies).map(|(_, name)| name.to_owned()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn losing_one_of_two_allow_rules_needs_consent() {
+        let (own, all) = (json!({ "groups": ["admins"] }), json!({ "domains": ["shop.example"] }));
+        let login = |allow: &Value, also: Value| json!({ "auth": { "oidc": { "allow": allow, "allow_also": also } } });
+        let both = login(&own, json!([{ "allow": all }]));
+        let needs_consent = |before: &Value, after: &Value| weakened(before, after).iter().any(Loss::needs_consent);
+        for alone in [login(&own, Value::Null), login(&all, Value::Null)] {
+            assert!(needs_consent(&both, &alone) && !needs_consent(&alone, &both), "{alone}");
+        }
+    }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use roo_kv::{Key, Revision};
 use roo_proxy::policy::{NamedPolicy, PolicyName};
-use roo_proxy::{HostName, RouteDocument, RouteTable, RuleKey, RuleWarning, shares_requests};
+use roo_proxy::{HostName, RouteDocument, RouteTable, RuleKey};
 use rpds::RedBlackTreeMapSync;
 
 use super::pause::Pauses;
@@ -25,6 +25,8 @@ pub(crate) struct State {
     /// The names in `--address-lists`.
     pub(super) address_lists: Arc<[String]>,
     pub(super) unix_upstreams: Arc<[PathBuf]>,
+    /// Whether a proxy in front of Roo may report that a request came over HTTPS.
+    pub(super) trusts_proxies: bool,
     pub(super) revisions: Revisions,
 }
 
@@ -90,16 +92,14 @@ impl State {
         self.closed(rule).map(|reason| format!("route {rule} is closed and {effect}: {reason}"))
     }
 
-    /// What the writer of `rule` should know: that it is closed or paused, and which rules of its host are open beside
-    /// a protected one. Only rules that are `shown` are named.
+    /// What the writer of `rule` should know: that it is closed or paused, which of its values may be mistakes, and the
+    /// findings of its host. Only rules that are `shown` are named.
     pub(crate) fn warnings(&self, rule: &RuleKey, shown: impl Fn(&Key) -> bool) -> Vec<String> {
         let closed = self.closed_warning(rule);
         let pause = self.pauses.of(rule).filter(|_| self.table.rule(rule).is_some());
         let paused = pause.map(|(target, _)| format!("route {rule} is paused; `roo route resume {target}` ends that"));
-        let open = self.table.warnings(&rule.origin.host).into_iter();
-        let open = open.chain(self.table.origin_warnings(Some(&rule.origin.host)));
-        let open = open.filter(|warning| warning.key == *rule || shown(&keys::rule(&warning.key)));
-        let open = open.map(|warning| format!("route {}", warning.message));
+        let own = keys::rule(rule);
+        let found = self.findings_of_host(rule).into_iter().filter(|it| it.is_shown(|key| *key == own || shown(key)));
         let literals = self.table.document(rule).map(|route| {
             [
                 Vec::from_iter(literals::in_rule(rule)),
@@ -110,27 +110,8 @@ impl State {
             .concat()
         });
         let literals = literals.into_iter().flatten().map(|warning| format!("route {rule} {warning}"));
-        let notes = closed.into_iter().chain(paused).chain(self.unshared_weight_warning(rule));
-        let hidden = self.table.hidden_path_warnings(rule, |other| shown(&keys::rule(other)));
-        let notes = notes.chain(self.login_warning(rule)).chain(hidden);
-        let notes = notes.chain(self.shared_endpoint_warning(rule, &shown));
-        notes.chain(self.domain_warning(rule)).chain(literals).chain(open).take(WARNINGS_MAX).collect()
-    }
-
-    /// A weighted rule that shares with no other rule gets all requests that it matches.
-    fn unshared_weight_warning(&self, rule: &RuleKey) -> Option<String> {
-        let route = self.table.rule(rule)?;
-        let weight = route.settings().weight.filter(|weight| (1..100).contains(weight))?;
-        let others = self.under(&rule.origin.to_string()).filter_map(|(key, _)| keys::rule_of(key.as_str()));
-        let is_shared = others.filter(|other| other != rule).any(|other| {
-            self.table.rule(&other).is_some_and(|theirs| shares_requests((rule, route), (&other, theirs)))
-        });
-        (!is_shared).then(|| {
-            format!(
-                "route {rule} has the weight {weight}, but gets all requests that it matches: add a rule with the same \
-                 path and conditions to share them with"
-            )
-        })
+        let found = found.map(|finding| finding.to_string());
+        closed.into_iter().chain(paused).chain(literals).chain(found).take(WARNINGS_MAX).collect()
     }
 
     /// The same for all routes that are `shown`.
@@ -138,9 +119,8 @@ impl State {
         let closed = self.all_closed().filter(|(key, _)| shown(key)).map(|(_, warning)| warning);
         let paused = self.pauses.iter().filter(|(target, _)| self.under(&target.prefix()).any(|(key, _)| shown(key)));
         let paused = paused.map(|(target, pause)| format!("{target} is paused since {}", pause.since));
-        let open = self.all_open().filter(|warning| shown(&keys::rule(&warning.key)));
-        let open = open.map(|warning| format!("route {}", warning.message));
-        closed.chain(paused).chain(open).take(WARNINGS_MAX).collect()
+        let found = self.findings().into_iter().filter(|finding| finding.is_shown(&shown));
+        closed.chain(paused).chain(found.map(|finding| finding.to_string())).take(WARNINGS_MAX).collect()
     }
 
     /// The routes that are closed or reserved, each with its warning.
@@ -152,16 +132,6 @@ impl State {
         let is_reserved = move |key: &Key| reserved.as_ref().is_some_and(|prefix| key.as_str().starts_with(prefix));
         let closed = self.routes.iter().filter(move |(key, stored)| may_be_closed(stored) || is_reserved(key));
         closed.filter_map(|(key, _)| Some((key, self.closed_warning(&keys::rule_of(key.as_str())?)?)))
-    }
-
-    /// The rules that are open beside a protected one, or have a misplaced field or an expired revocation list.
-    pub(crate) fn all_open(&self) -> impl Iterator<Item = RuleWarning> {
-        let has_host_policies = self.table.policies_with_hosts().next().is_some();
-        let covered = |key: &Key| self.table.document(&has_host_policies.then(|| keys::rule_of(key.as_str()))??);
-        let routes = self.routes.iter().filter_map(|(key, stored)| Some((key, covered(key).or(stored.route())?)));
-        let bypasses = super::bypass::warnings(routes.collect::<Vec<_>>().into_iter());
-        let all = self.table.all_warnings().into_iter().chain(bypasses).chain(self.table.origin_warnings(None));
-        all.filter(|warning| self.reserved(&warning.key).is_none())
     }
 
     /// A route as an item of the API's list.

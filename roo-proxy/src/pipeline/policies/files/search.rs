@@ -67,7 +67,7 @@ impl<'a> Search<'a> {
             // If another rule runs the scripts of `/app`, this one must not send `//app/config.php` as a file.
             let is_own = self.with_rules(|rules, facts| {
                 let place = rules.index().find(&facts.with_path(&merged(without_query(&self.request.path))));
-                Some(place.is_some_and(|place| rules.index().choices[place].has(self.entry)))
+                Some(place.is_some_and(|place| rules.index().choices[place].has_rule(self.entry)))
             });
             is_own.unwrap_or(true).then_some(name.into())
         })

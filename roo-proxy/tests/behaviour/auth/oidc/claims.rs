@@ -51,3 +51,37 @@ async fn a_session_with_200_groups_is_split_and_leaves_no_part_behind() {
     browser.open(&site.bench, "/.roo/oidc/logout").await;
     assert!(browser.session().is_none());
 }
+
+#[tokio::test]
+async fn a_site_narrows_the_login_of_all_sites_and_cannot_widen_it() {
+    let site = Site::start().await;
+    let document = |changes: Value| site.rule(changes).parse::<Value>().unwrap();
+    let protect = |of_policy: Value, own: Value| {
+        let policy = json!({"hosts": "*", "auth": document(of_policy)["auth"]});
+        let table = crate::host_policies::table(&[("all", policy)], &[("shop.test:https", document(own))]);
+        site.bench.control.set_routes(table);
+    };
+    let (admins, staff) = (json!({"allow": {"groups": "admins"}}), json!({"allow": {"groups": "staff"}}));
+    let by_role = json!({"allow": {"groups": "admins"}, "groups_claim": "roles", "session": "1h"});
+    for (of_policy, own, claims, expected) in [
+        (&json!({}), &admins, json!({"groups": ["admins"]}), 200),
+        (&json!({}), &admins, json!({"groups": ["staff"]}), 403),
+        (&json!({}), &admins, json!({"groups": ["admins"], "email": "ann@mail.example"}), 403),
+        (&staff, &json!({"allow": "any"}), json!({"groups": ["other"]}), 403),
+        (&staff, &by_role, json!({"groups": ["staff"], "roles": ["admins"]}), 200),
+        (&staff, &by_role, json!({"groups": [], "roles": ["admins", "staff"]}), 403),
+    ] {
+        protect(of_policy.clone(), own.clone());
+        assert_eq!(site.status(&site.login(claims.clone()).await, "/").await, expected, "{of_policy} {own} {claims}");
+    }
+    let bearer = format!("Bearer {}", site.token(json!({})));
+    for (of_policy, own, expected) in [
+        (json!({}), json!({"bearer_audience": "shop"}), 401),
+        (json!({"bearer_audience": "shop, blog"}), json!({"bearer_audience": "shop"}), 200),
+        (json!({}), json!({"client_id": "other"}), 503),
+        (json!({}), json!({"endpoints": {"jwks": "http://127.0.0.1:9/keys"}}), 503),
+    ] {
+        protect(of_policy, own.clone());
+        assert_eq!(send(&site.bench, HOST, "GET /", &[("authorization", &bearer)], "").await.status, expected, "{own}");
+    }
+}

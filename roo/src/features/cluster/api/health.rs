@@ -27,7 +27,7 @@ pub(crate) async fn ready(State(api): Shared) -> (StatusCode, String) {
     // The status first: the store raises the revision that the caches must reach before it becomes ready.
     let status = api.store.status();
     let advice = api.store.wait().map(|wait| format!("waiting for {wait}")).unwrap_or_default();
-    readiness(&status.phase, &advice, status.disk_full, api.loading.report(), api.stopping.is_cancelled())
+    readiness(&status.phase, &advice, status.disk_full, api.loading.readiness(), api.stopping.is_cancelled())
 }
 
 fn readiness(

@@ -14,23 +14,25 @@ type Store = BTreeMap<Key, RouteDocument>;
 
 /// Brings `store` in line with these services, which all have the host `a.example`. Returns the reports.
 fn apply(store: &mut Store, services: &[(&str, &[&str])], lag: Option<&str>) -> Vec<String> {
+    apply_snapshot(store, &snapshot(services), lag.map(|reason| level::Lag { level: 1, reason: reason.to_owned() }))
+}
+
+fn snapshot(services: &[(&str, &[&str])]) -> Snapshot {
     let describe = |(name, lines): &(&str, &[&str])| {
         let lines =
             ["roo.host=a.example", "roo.port=80"].iter().chain(*lines).map(|line| line.split_once('=').unwrap());
         let service_labels = lines.map(|(label, value)| (label.to_owned(), value.to_owned())).collect();
         Description { name: (*name).to_owned(), service_labels, ..Description::default() }
     };
-    let snapshot = Snapshot { services: read_labels(services.iter().map(describe).collect()).0, ..Snapshot::default() };
+    Snapshot { services: read_labels(services.iter().map(describe).collect()).0, ..Snapshot::default() }
+}
+
+fn apply_snapshot(store: &mut Store, snapshot: &Snapshot, lag: Option<level::Lag>) -> Vec<String> {
     let before = store.clone();
     let stored_rules = before.iter().collect();
-    let mut desired_rules = DesiredRules::of(SOURCE_PREFIX, &snapshot, &stored_rules);
+    let mut desired_rules = DesiredRules::of(SOURCE_PREFIX, snapshot, &stored_rules);
     if let Some(lag) = lag {
-        level::withhold_unsupported(
-            &mut desired_rules,
-            SOURCE_PREFIX,
-            &stored_rules,
-            &level::Lag { level: 1, reason: lag.to_owned() },
-        );
+        level::withhold_unsupported(&mut desired_rules, SOURCE_PREFIX, &stored_rules, &lag);
     }
     store.retain(|key, route| desired_rules.keeps(key, service_of(SOURCE_PREFIX, route).unwrap()));
     store.extend(desired_rules.granted.into_iter().map(|(key, desired)| (key, desired.route)));
@@ -221,6 +223,43 @@ fn a_rule_with_an_invalid_label_keeps_the_settings_of_its_origin() {
         assert_eq!(rules(&store), ["web closed"]);
         assert_eq!(store.values().next().unwrap().origin_settings(), expected);
     }
+}
+
+fn example_label(path: &str) -> String {
+    let field = roo_proxy::fields::get(path).unwrap();
+    format!("{}={}", field.label().unwrap(), field.examples()[0].as_str().unwrap())
+}
+
+#[test]
+fn an_exited_container_leaves_its_requests_to_a_canary_and_keeps_the_settings_of_its_origin() {
+    let ca = example_label("client_tls.ca");
+    for own in [
+        &*ca,
+        "roo.certificate-issuer=internal",
+        "roo.certificate-key=p384",
+        "roo.clean-paths=true",
+        "roo.domains.ask=/ask",
+    ] {
+        for (main, canary) in [(ALICE, ALICE), (ALICE, BOB)] {
+            let mut snapshot = snapshot(&[("web", &[own, main]), ("canary", &["roo.weight=10", canary])]);
+            let web = snapshot.services.iter_mut().find(|service| service.name == "web").unwrap();
+            let cause = roo_docker::OutageCause::Exited;
+            (web.is_down, web.outage) =
+                (true, Some(roo_docker::Outage { service: "web".into(), cause, message: String::new() }));
+            let mut store = Store::new();
+            apply_snapshot(&mut store, &snapshot, None);
+            let routes = store.values().map(|route| (route.has_shared_settings(), route.settings().weight));
+            assert_eq!(Vec::from_iter(routes), [(true, Some(0)), (false, Some(10))], "{own}");
+        }
+    }
+}
+
+#[test]
+fn no_rule_of_an_origin_is_served_while_its_revocation_list_is_too_new() {
+    let (ca, crl, mut store) = (example_label("client_tls.ca"), example_label("client_tls.crl"), Store::new());
+    let snapshot = snapshot(&[("web", &[&ca, &crl]), ("api", &["roo.path=/api"])]);
+    apply_snapshot(&mut store, &snapshot, Some(level::Lag { level: 5, reason: String::new() }));
+    assert_eq!(rules(&store), ["web closed", "/api/ api closed"]);
 }
 
 #[test]

@@ -17,7 +17,8 @@ pub(super) fn warnings(granted: &Granted<'_>) -> Vec<Conflict> {
     for desired in granted.values() {
         by_host.entry(desired.rule.origin.host.to_string()).or_default().push(desired);
     }
-    let mut of_rules = bypass::warnings(granted.iter().map(|(key, desired)| (key, &desired.route)));
+    let bypasses = bypass::findings(granted.values().map(|desired| (&desired.rule, &desired.route)));
+    let mut of_rules: Vec<roo_proxy::RuleWarning> = bypasses.into_iter().map(Into::into).collect();
     let mut warnings = Vec::new();
     for (host, rules) in &by_host {
         if rules.iter().any(|desired| desired.route.restricts_access()) {

@@ -41,7 +41,14 @@ pub(super) fn withhold_unsupported(
         if lag.level > 1 {
             let origin = desired.route.origin_settings();
             let is_too_new = |field: &Field| field.protects() && field.level() > lag.level && origin.has(field);
-            if desired.route.restricts_access() || fields::all().iter().any(is_too_new) {
+            // The other rules of the origin would be served without the revocation lists.
+            let has_lists = fields::get("client_tls.crl").is_some_and(|field| origin.has(field));
+            let others = desired_rules
+                .granted
+                .values_mut()
+                .filter(|it| has_lists && it.rule.origin_text() == desired.rule.origin_text());
+            others.for_each(|it| it.route = it.route.to_closed("its origin needs a higher feature level").into());
+            if has_lists || desired.route.restricts_access() || fields::all().iter().any(is_too_new) {
                 let route = desired
                     .route
                     .to_closed(format!("the labels of {} need a higher feature level", desired.service))

@@ -33,7 +33,8 @@ pub(super) fn equalize(
                     desired.label
                 )
             };
-            if desired.route.restricts_access() {
+            let holds_origin = exited.contains(desired.service) && desired.route.has_shared_settings();
+            if desired.route.restricts_access() && !holds_origin {
                 conflicts
                     .extend((!exited.contains(desired.service)).then(|| desired.conflict(message("it gets none"))));
                 granted.remove(&key);

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use roo_docker::{Claim, OutageCause, Service, Snapshot};
 use roo_kv::{Key, Revision};
-use roo_proxy::{RouteDocument, TlsPolicy};
+use roo_proxy::RouteDocument;
 
 use super::desired_rules::{DesiredRule, service_of};
 use crate::features::routes::stopped::StoppedList;
@@ -33,7 +33,7 @@ pub(super) fn yield_claims<T>(claims: &mut Vec<Claim<'_, T>>, stopped: &BTreeSet
 }
 
 /// Removes the rules of `exited` containers that match the same requests as a rule with another name, such as a canary's.
-/// A rule with the origin's client authentication stays, since all rules of the origin rely on it.
+/// A rule with settings of its origin stays for the other rules, with the weight 0.
 pub(super) fn yield_requests(granted: &mut BTreeMap<Key, DesiredRule<'_>>, exited: &BTreeSet<&str>) {
     let is_shadowing = |desired: &DesiredRule<'_>| {
         let matches_same = |other: &DesiredRule<'_>| {
@@ -42,12 +42,16 @@ pub(super) fn yield_requests(granted: &mut BTreeMap<Key, DesiredRule<'_>>, exite
                 && desired.route.settings().matching == other.route.settings().matching
         };
         exited.contains(desired.service)
-            && desired.route.client_tls == TlsPolicy::default()
             && granted.values().any(|other| !exited.contains(other.service) && matches_same(other))
     };
     let shadowing: Vec<Key> =
         granted.iter().filter(|(_, desired)| is_shadowing(desired)).map(|(key, _)| key.clone()).collect();
-    granted.retain(|key, _| !shadowing.contains(key));
+    for key in shadowing {
+        match granted.get_mut(&key).filter(|desired| desired.route.has_shared_settings()) {
+            Some(desired) => desired.route.settings_mut().weight = Some(0),
+            None => drop(granted.remove(&key)),
+        }
+    }
 }
 
 /// What a writer publishes for the others, from the routes that it has `stored`. A service that is awaited keeps its routes.

@@ -15,6 +15,7 @@ use crate::api::audit::Steps;
 use crate::api::entry::revision_header;
 use crate::api::{ApiError, Json, Rights, key};
 use crate::features::kv::api::visible::facts;
+use crate::features::routes::api::policies::NewUsers;
 use crate::features::routes::api::{RoutesApi, Shared, route_write};
 use crate::input::json;
 use crate::model::store::{self, Comparison, Operation, OperationResult, Transaction, TransactionResult};
@@ -50,9 +51,11 @@ pub(crate) async fn run(
     let mut txn = parse(&body)?;
     check(&rights, &txn)?;
     let (mut leases, mut regex_bytes) = (BTreeSet::new(), 0);
+    let mut new_users = NewUsers::default();
     for op in txn.success.iter_mut().chain(&mut txn.failure) {
         let Op::Put { key, value, lease } = op else { continue };
-        let (prepared, bytes) = route_write::prepare_measured(&api, &rights, key, value.clone()).await?;
+        let (prepared, bytes) =
+            route_write::prepare_measured(&api, &rights, key, value.clone(), &mut new_users).await?;
         (*value, regex_bytes) = (prepared, regex_bytes + bytes);
         if regex_bytes > REGEX_BYTES_MAX {
             let what = "the compiled form of the transaction's regular expressions";

@@ -151,11 +151,7 @@ async fn rules_and_policies(
         }
         None => model::PolicyEffect { policy: policy.policy.clone(), effect: policy.effect.clone() },
     };
-    let covering = state.table.host_policies(&rule).into_iter().map(|name| model::PolicyEffect {
-        policy: "policies".to_owned(),
-        effect: format!("the policy {name} applies, because its hosts cover this route"),
-    });
-    told.policies = Some(covering.chain(explained.policies.iter().map(shown)).collect());
+    told.policies = Some(explained.policies.iter().map(shown).collect());
     // Asked for many clients, it would reveal a hidden list.
     let refusal = reply.filter(|reply| reply.status >= 400 && reply.policy != "respond" && hidden.is_empty());
     if let (Some(PolicyReply { policy, status, .. }), None) = (&refusal, &explained.refusal) {

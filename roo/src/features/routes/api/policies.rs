@@ -1,5 +1,7 @@
 //! `/roo/v1/policies`: named policies. Token scopes apply to their keys, `com.roo.policy:<name>`.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use axum::body::Body;
 use axum::extract::{Path, Query, State};
 use axum::http::{HeaderMap, StatusCode};
@@ -36,7 +38,7 @@ pub(crate) struct WriteQuery {
 pub(crate) async fn list(State(api): Shared, rights: Rights) -> Json<Vec<Policy>> {
     let state = api.routes.state();
     let readable = state.policies.iter().filter(|(name, _)| rights.may_read(keys::policy(name).as_str()));
-    Json(readable.map(|(name, stored)| row(name, stored, state.users(name).len())).collect())
+    Json(readable.map(|(name, stored)| row(&state, name, stored, state.users(name).len())).collect())
 }
 
 /// `GET /roo/v1/policies/{name}`.
@@ -46,7 +48,10 @@ pub(crate) async fn show(State(api): Shared, rights: Rights, path: InPath) -> Re
     let state = api.routes.state();
     let stored = state.policies.get(&name).ok_or_else(|| absent(&name))?;
     let users = state.users(&name);
-    Ok(Json(PolicyDetails { summary: row(&name, stored, users.len()), routes: readable_rules(&rights, &users) }))
+    Ok(Json(PolicyDetails {
+        summary: row(&state, &name, stored, users.len()),
+        routes: readable_rules(&rights, &users),
+    }))
 }
 
 /// `PUT /roo/v1/policies/{name}`.
@@ -92,10 +97,14 @@ pub(crate) async fn validate(
     let served = state.table.clone();
     state.table.set_policy(&name, policy.clone());
     state.policies.insert_mut(name.clone(), StoredPolicy { revision: Revision(0), parsed: Ok(policy) });
-    let effects = effects(&served, &state, &rights).into_iter();
-    weakens.extend(effects.map(|(rule, effect)| format!("affects the route {rule}, which {effect}")));
-    warnings.extend(route_warnings(&state, &rights, &state.users(&name)));
-    Ok(Json(PolicyValidation { ok: OK, name: name.to_string(), weakens, changes, warnings }))
+    let mut closes = Vec::new();
+    for (rule, effect) in effects(&served, &state, &rights) {
+        let sentence = format!("affects the route {rule}, which {effect}");
+        closes.extend(matches!(effect, Effect::Closed(_)).then(|| sentence.clone()));
+        weakens.push(sentence);
+    }
+    warnings.extend(route_warnings(&state, &rights, &name, &state.users(&name)));
+    Ok(Json(PolicyValidation { ok: OK, name: name.to_string(), weakens, closes, changes, warnings }))
 }
 
 /// `DELETE /roo/v1/policies/{name}`.
@@ -151,19 +160,28 @@ fn check_merged_size(state: &routes::State, name: &PolicyName, policy: &NamedPol
         .map_err(|invalid| bad_policy(invalid.message).hint(invalid.hint.unwrap_or_default()))
 }
 
-/// Refuses a route for which one of its policies has no room.
-pub(crate) fn check_new_user(state: &routes::State, rule: &RuleKey, route: &RouteDocument) -> Result<(), ApiError> {
-    for name in &route.settings().policies {
-        let Some(Ok(policy)) = state.policies.get(name).map(|stored| &stored.parsed) else { continue };
-        // Counting a policy's routes is needed only if there are that many in all.
-        if routes::check_policy_users(name, policy, state.routes.size() + 1).is_err() {
-            let users = state.users(name);
-            if !users.contains(&&keys::rule(rule)) {
-                routes::check_policy_users(name, policy, users.len() + 1)?;
+/// The routes of one write that use each policy.
+#[derive(Default)]
+pub(crate) struct NewUsers(BTreeMap<PolicyName, BTreeSet<Key>>);
+
+impl NewUsers {
+    /// Refuses a route that would take one of its policies past the size limit.
+    pub(super) fn add(&mut self, state: &routes::State, rule: &RuleKey, route: &RouteDocument) -> Result<(), ApiError> {
+        for name in route.settings().policies.iter().chain(state.table.host_policies(rule)) {
+            let Some(Ok(policy)) = state.policies.get(name).map(|stored| &stored.parsed) else { continue };
+            let written = self.0.entry(name.clone()).or_default();
+            written.insert(keys::rule(rule));
+            // Counting a policy's routes is needed only if there are that many in all.
+            if routes::check_policy_users(name, policy, state.routes.size() + written.len()).is_err() {
+                let users = state.users(name);
+                let added = written.iter().filter(|key| users.binary_search(key).is_err()).count();
+                if added > 0 {
+                    routes::check_policy_users(name, policy, users.len() + added)?;
+                }
             }
         }
+        Ok(())
     }
-    Ok(())
 }
 
 async fn write(
@@ -195,7 +213,7 @@ fn written(
         .filter(|stored| stored.revision == revision)
         .and_then(|stored| stored.parsed.as_ref().ok());
     let mut warnings = policy.map(|policy| value_warnings(state, name, policy)).unwrap_or_default();
-    warnings.extend(route_warnings(state, rights, &users));
+    warnings.extend(route_warnings(state, rights, name, &users));
     let opened = effects(&before.table, state, rights).into_iter().filter(|(_, it)| !matches!(it, Effect::Closed(_)));
     warnings.extend(opened.map(|(rule, effect)| format!("route {rule} {}", effect.describe_applied())));
     PolicyChanged { written: Written::new(revision, warnings), used_by: users.len() }
@@ -210,12 +228,13 @@ fn value_warnings(state: &routes::State, name: &PolicyName, policy: &NamedPolicy
         .collect()
 }
 
-fn route_warnings(state: &routes::State, rights: &Rights, users: &[&Key]) -> Vec<String> {
+/// The closed routes among its `users`, and the findings that the policy causes.
+fn route_warnings(state: &routes::State, rights: &Rights, name: &PolicyName, users: &[&Key]) -> Vec<String> {
     let rules = users.iter().filter(|key| rights.may_read(key.as_str())).filter_map(|key| keys::rule_of(key.as_str()));
-    rules
-        .filter_map(|rule| state.closed_warning(&rule).or_else(|| state.login_warning(&rule)))
-        .take(NAMED_MAX)
-        .collect()
+    let closed = rules.filter_map(|rule| state.closed_warning(&rule)).take(NAMED_MAX);
+    let caused =
+        state.findings_of_policy(name).into_iter().filter(|it| it.is_shown(|key| rights.may_read(key.as_str())));
+    closed.chain(caused.take(NAMED_MAX).map(|finding| finding.to_string())).collect()
 }
 
 fn effects(before: &RouteTable, after: &routes::State, rights: &Rights) -> Vec<(RuleKey, Effect)> {
@@ -224,13 +243,14 @@ fn effects(before: &RouteTable, after: &routes::State, rights: &Rights) -> Vec<(
     host_policies::effects(before, &after.table, rules.filter(|rule| rights.may_read(keys::rule(rule).as_str())))
 }
 
-fn row(name: &PolicyName, stored: &StoredPolicy, users: usize) -> Policy {
+fn row(state: &routes::State, name: &PolicyName, stored: &StoredPolicy, users: usize) -> Policy {
     Policy {
         name: name.to_string(),
         revision: stored.revision.0,
         used_by: users,
         policy: stored.parsed.as_ref().ok().map(|policy| secrets::redacted(value::policy_document(policy))),
         error: stored.parsed.as_ref().err().cloned(),
+        covers: state.table.hosts_of(name).filter(|_| stored.parsed.is_err()).and_then(|it| it.to_json().parse().ok()),
     }
 }
 
@@ -261,4 +281,26 @@ fn absent(name: &PolicyName) -> ApiError {
 
 fn bad_policy(error: impl ToString) -> ApiError {
     ApiError::bad_request("bad-policy", error.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn the_routes_of_one_transaction_count_together_against_the_size_limit() {
+        let headers: BTreeMap<_, _> = (0..8).map(|number| (format!("x-{number}"), "x".repeat(8000))).collect();
+        let policy = NamedPolicy::parse(json!({ "headers": { "request": { "set": headers } } }).to_string().as_bytes());
+        let (mut state, mut users) = (routes::State::default(), NewUsers::default());
+        state
+            .policies
+            .insert_mut("large".parse().unwrap(), StoredPolicy { revision: Revision(1), parsed: Ok(policy.unwrap()) });
+        let route = r#"{"to": "http://a", "policies": "large"}"#.parse().unwrap();
+        let refused =
+            (0..2200).position(|n| users.add(&state, &format!("n{n}.test:http").parse().unwrap(), &route).is_err());
+        assert!(matches!(refused, Some(2080..2100)), "{refused:?}");
+    }
 }

@@ -8,6 +8,7 @@ use roo_kv::{Key, Op, ReadLevel, Revision};
 use roo_proxy::{Control, RouteDocument, RuleKey, fields};
 
 use super::RoutesApi;
+use super::policies::NewUsers;
 use crate::api::{ApiError, Rights};
 use crate::features::routes::history::{self, Author};
 use crate::features::routes::prepare::Refusal;
@@ -19,7 +20,7 @@ use crate::store::keys;
 /// The value to store for a write to `key`. Other keys than routes keep their value, and so does a route without secrets
 /// that is in UTF-8.
 pub(crate) async fn prepare(api: &RoutesApi, rights: &Rights, key: &Key, value: Bytes) -> Result<Bytes, ApiError> {
-    Ok(prepare_measured(api, rights, key, value).await?.0)
+    Ok(prepare_measured(api, rights, key, value, &mut NewUsers::default()).await?.0)
 }
 
 /// As [`prepare`], with the memory that the route's regular expressions take on every node.
@@ -28,9 +29,10 @@ pub(crate) async fn prepare_measured(
     rights: &Rights,
     key: &Key,
     value: Bytes,
+    new_users: &mut NewUsers,
 ) -> Result<(Bytes, usize), ApiError> {
     let Some(rule) = keys::rule_of(key.as_str()) else { return Ok((value, 0)) };
-    let (prepared, text, regex_bytes) = validate(api, rights, &rule, value).await?;
+    let (prepared, text, regex_bytes) = validate(api, rights, &rule, value, new_users).await?;
     Ok((prepared.seal(&api.vault, key, Some(text))?, regex_bytes))
 }
 
@@ -40,6 +42,7 @@ pub(super) async fn validate(
     rights: &Rights,
     rule: &RuleKey,
     mut value: Bytes,
+    new_users: &mut NewUsers,
 ) -> Result<(Prepared, Bytes, usize), ApiError> {
     let (state, key) = (api.routes.state(), keys::rule(rule));
     if let Some(reason) = state.reserved(rule) {
@@ -53,10 +56,11 @@ pub(super) async fn validate(
     let stored = || value::decode(&api.vault, &key, &stored).as_ref().map(value::document).unwrap_or_default();
     let mut regex_bytes = 0;
     let route = routes::prepare::parse(&value, Some(&stored), &mut regex_bytes)?;
-    let prepared = routes::prepare(writer(&api.store, rights), rule, route)
-        .map_err(|refusal| refused(rights, "bad-route", refusal))?;
+    let writer = writer(&api.store, rights);
+    let prepared = writer.check_login(&state.table, rule).and_then(|()| routes::prepare(writer, rule, route));
+    let prepared = prepared.map_err(|refusal| refused(rights, "bad-route", refusal))?;
     api.require_level(prepared.level)?;
-    super::policies::check_new_user(&state, rule, &prepared.route)?;
+    new_users.add(&state, rule, &prepared.route)?;
     Ok((prepared, value, regex_bytes))
 }
 
@@ -74,6 +78,8 @@ pub(super) fn refused(rights: &Rights, code: &'static str, refusal: Refusal) -> 
     match refusal {
         Refusal::Invalid(invalid) => invalid_document(code, invalid),
         Refusal::AdminOnly(field) => rights.admin_only(field.path()),
+        Refusal::AvoidsLogin(..) => ApiError::new(StatusCode::FORBIDDEN, "not-allowed", refusal.to_string())
+            .hint("write an HTTPS route, or ask for the host to be added to the policy's `except`"),
     }
 }
 

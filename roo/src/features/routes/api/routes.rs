@@ -55,7 +55,8 @@ pub(crate) async fn validate(
     let rule = rule_in(path)?;
     let key = keys::rule(&rule);
     rights.check_write(key.as_str())?;
-    let route = route_write::validate(&api, &rights, &rule, body.to_vec().into()).await?.0.route;
+    let route =
+        route_write::validate(&api, &rights, &rule, body.to_vec().into(), &mut Default::default()).await?.0.route;
     let document = secrets::redacted(value::document(&route));
     let mut state = api.routes.state();
     let stored = state.routes.get(&key).filter(|_| rights.may_read(key.as_str())).and_then(Stored::route);
@@ -73,10 +74,11 @@ pub(crate) async fn validate(
     state.table.set_document(&rule, route);
     let effects = host_policies::effects(&before, &state.table, std::iter::once(rule.clone())).into_iter();
     let conflicts = effects.filter(|(_, effect)| !is_closed && matches!(effect, Effect::Closed(_)));
-    weakens.extend(conflicts.map(|(_, effect)| effect.to_string()));
+    let closes: Vec<_> = conflicts.map(|(_, effect)| effect.to_string()).collect();
+    weakens.extend_from_slice(&closes);
     let warnings = files.into_iter().chain(state.warnings(&rule, |key| rights.may_read(key.as_str()))).collect();
     let (rule, key) = (rule.to_string(), key.to_string());
-    Ok(Json(Validation { ok: OK, rule, key, route: document, loses, weakens, changes, warnings }))
+    Ok(Json(Validation { ok: OK, rule, key, route: document, loses, weakens, closes, changes, warnings }))
 }
 
 /// The rule in the path of a call. Without a scheme it is https.

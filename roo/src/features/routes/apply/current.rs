@@ -70,6 +70,11 @@ impl Current {
         set.map_or(Owner::Manual, |entry| Owner::Set(String::from_utf8_lossy(&entry.value).into_owned()))
     }
 
+    pub(super) fn has_set(&self, name: &str) -> bool {
+        self.policies.keys().any(|policy| self.policy_owner(policy).is_set(name))
+            || self.routes.values().any(|entry| Owner::of_route(entry).is_set(name))
+    }
+
     /// The document under the key of a route or a policy, with its secrets. Null if there is none.
     pub(super) fn document(&self, key: &Key) -> Value {
         let document = match key.as_str().strip_prefix(keys::POLICY_PREFIX) {

@@ -15,7 +15,9 @@ use roo_kv::{Key, ReadLevel, Revision, Txn};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use tokio::time::{Instant, sleep};
+use tokio_util::sync::CancellationToken;
 
+use super::current::Current;
 use super::desired::DesiredState;
 use super::plan::put;
 use super::write::unchanged;
@@ -39,7 +41,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(3);
 /// The most nodes and former files in the record.
 const RECORDED_MAX: usize = 256;
 
-/// Fails if the file is invalid by itself.
+/// Fails if the file is invalid by itself. One empty file among others does not keep a node from serving what it has.
 pub(crate) fn check(path: &Path) -> Result<(), String> {
     if path == Path::new("-") {
         return Err("standard input cannot be followed; name a file or a directory".to_owned());
@@ -48,12 +50,18 @@ pub(crate) fn check(path: &Path) -> Result<(), String> {
     DesiredState::parse(&file.request()).map(drop).map_err(|problems| file.describe(&problems))
 }
 
-/// The file is not applied while `awaits_restore`, since a restore refuses a cluster that has routes.
-pub(crate) fn start(context: &Context<'_>, routes: &RouteCache, awaits_restore: fn() -> bool) {
+/// The file is not applied while `awaits_restore`, since a restore refuses a cluster that has routes. `is_applied` is
+/// cancelled once the store has this file, or else an earlier or a later version of it.
+pub(crate) fn start(
+    context: &Context<'_>,
+    routes: &RouteCache,
+    awaits_restore: fn() -> bool,
+    is_applied: CancellationToken,
+) {
     let Some(path) = context.config.apply.clone() else { return };
     let (store, vault, store_bytes) = (context.store.clone(), context.vault.clone(), context.config.store_bytes);
     let applier = Applier { store, vault, routes: routes.clone(), store_bytes };
-    let follower = Follower { applier, problems: context.problems.clone(), path, included: Vec::new() };
+    let follower = Follower { applier, problems: context.problems.clone(), path, included: Vec::new(), is_applied };
     let stopping = context.stopping.clone();
     essential::spawn_finite(async move {
         stopping.run_until_cancelled(follower.run(awaits_restore)).await.unwrap_or_default()
@@ -65,6 +73,7 @@ struct Follower {
     problems: Problems,
     path: PathBuf,
     included: Vec<PathBuf>,
+    is_applied: CancellationToken,
 }
 
 /// For each file: its inode, size and change time.
@@ -89,9 +98,16 @@ impl Follower {
                 (tried, retry_at) = (Some(stamps.clone()), error.is_some().then(|| Instant::now() + RETRY_INTERVAL));
                 self.report(error);
             }
+            if tried.is_some() && !self.is_applied.is_cancelled() && self.has_stored_entries().await {
+                self.is_applied.cancel();
+            }
             polled = stamps;
             sleep(POLL_INTERVAL).await;
         }
+    }
+
+    async fn has_stored_entries(&self) -> bool {
+        Current::read(&self.applier.store, self.applier.vault.clone()).await.is_ok_and(|current| current.has_set(SET))
     }
 
     fn report(&self, error: Option<String>) {
@@ -125,9 +141,13 @@ impl Follower {
             return Ok(());
         }
         self.included.clone_from(&file.included);
+        file.check_none_empty()?;
         let request = ApplyRequest { name: Some(SET.to_owned()), prune: true, yes: true, ..file.request() };
         match self.apply_unless_replaced(request).await {
-            Ok(Some(applied)) => self.log(&applied),
+            Ok(Some(applied)) => {
+                self.log(&applied);
+                self.is_applied.cancel();
+            }
             Ok(None) => {
                 tracing::info!(path = %self.path.display(), "--apply: skipped, since another node has a newer file")
             }

@@ -206,9 +206,15 @@ impl Planner<'_> {
             self.plan.steps.push(Step { change, key, seen: Some(entry.mod_revision), ops });
         }
         // Before the routes are planned, each with a copy of its policies.
-        for (name, count) in listed.iter() {
-            let Some(policy) = self.policies_after.get(name) else { continue };
-            let after = users(&others, name) + count;
+        for (name, policy) in &self.policies_after {
+            let covered = policy.hosts().map_or(0, |hosts| {
+                let all = desired.routes.keys().chain(remaining).filter_map(|key| keys::rule_of(key.as_str()));
+                all.filter(|rule| hosts.covers(rule)).count()
+            });
+            if covered + users(&listed, name) == 0 {
+                continue;
+            }
+            let after = covered.max(users(&others, name) + users(&listed, name));
             if let Err(invalid) = routes::check_policy_users(name, policy, after)
                 && after > self.state.users(name).len()
             {
@@ -270,6 +276,7 @@ impl Planner<'_> {
         let lost = lost.into_iter().filter(Loss::needs_consent);
         self.lost.extend(lost.map(|loss| (rule.clone(), format!("route {rule} {loss}"))));
         let Some(action) = action else { return Ok(()) };
+        self.caller.writer().check_login(&self.state.table, &rule).map_err(Error::Refused)?;
         let ops = vec![put(key.clone(), prepared.seal(&self.current.vault, &key, None)?)];
         let (change, seen) = (change(Route, &rule, action, &old, &new), entry.map(|entry| entry.mod_revision));
         let (parsed, served) = (Ok((rule.origin.clone(), route.clone())), Some(rule.origin.clone()));
@@ -346,6 +353,15 @@ impl Planner<'_> {
             if *count <= RULES_CHECKED_PER_HOST && warnings.len() < WARNINGS_MAX {
                 warnings.extend(state.warnings(rule, |key| caller.may_read(key)));
             }
+        }
+        if plan.steps.iter().any(|step| step.change.kind == Policy)
+            && state.table.policies_with_hosts().next().is_some()
+        {
+            let caused = state
+                .findings()
+                .into_iter()
+                .filter(|it| it.policy.is_some() && it.is_shown(|key| caller.may_read(key)));
+            warnings.extend(caused.take(WARNINGS_MAX).map(|finding| finding.to_string()));
         }
         plan.warnings.extend(warnings);
         plan.warnings.truncate(WARNINGS_MAX);

@@ -5,14 +5,15 @@ use std::path::PathBuf;
 use bytes::Bytes;
 use clap::Subcommand;
 use http::{Method, StatusCode};
+use roo_proxy::fields;
 
 use super::dry_run;
 use super::route::edit::{self, SetArgs, Target, UnsetArgs};
 use super::route::{Document, Fields, PolicyFlags, print_warnings};
 use crate::cli::client::{self, ClientArgs, escape};
-use crate::cli::output;
 use crate::cli::prompt::Consent;
 use crate::cli::response::cells;
+use crate::cli::{cause, output};
 use crate::error::Failure;
 use crate::features::routes::apply::model::EntryKind;
 use crate::features::routes::file::shown;
@@ -28,7 +29,7 @@ pub(crate) enum Command {
         /// The name of the policy
         name: String,
     },
-    /// Add a policy, or replace it with all its settings
+    /// Add a policy, or replace its settings; flags keep its hosts and exceptions unless they give others
     Add(Box<AddArgs>),
     /// Change some fields of a policy, and keep the others
     Set {
@@ -44,11 +45,11 @@ pub(crate) enum Command {
         #[command(flatten)]
         args: UnsetArgs,
     },
-    /// Remove a policy that no route names
+    /// Remove a policy that no route names, and that protects no route by its hosts
     Rm {
         /// The name of the policy
         name: String,
-        /// Remove it even if routes use it; they then answer 503
+        /// Remove it even if routes use it; those that name it then answer 503, and those that it covers lose it
         #[arg(long)]
         force: bool,
         #[command(flatten)]
@@ -78,24 +79,33 @@ pub(crate) async fn run(client: &ClientArgs, command: &Command) -> Result<(), Fa
         | Command::Unset { name, args: UnsetArgs { edits, consent } } => {
             edit::edit(client, Target::Policy(name), edits, *consent).await
         }
-        Command::Rm { name, force, consent } => {
-            if let Some(prompt) = consent.prompt(false)
-                && stored(client, name)
-                    .await?
-                    .is_some_and(|stored| stored.policy.is_none_or(|it| !it["hosts"].is_null()))
-            {
-                // For the routes that it covers, a policy without settings is the same as none.
-                let risks = dry_run::policy_risks(client, name, "{}").await?;
-                if !risks.is_empty() {
-                    prompt.confirm(&risks)?;
-                }
+        Command::Rm { name, force, consent } => remove(client, name, *force, *consent).await,
+    }
+}
+
+async fn remove(client: &ClientArgs, name: &str, force: bool, consent: Consent) -> Result<(), Failure> {
+    let prompt = consent.prompt(false);
+    let needs_consent = prompt.is_some() || !force && !consent.yes;
+    let may_cover = |it: &Policy| it.used_by > 0 && it.policy.as_ref().is_none_or(|it| !it["hosts"].is_null());
+    if needs_consent && stored(client, name).await?.as_ref().is_some_and(may_cover) {
+        // For the routes that it covers, a policy without settings is the same as none.
+        let risks = dry_run::policy_risks(client, name, "{}").await?;
+        match prompt {
+            _ if risks.is_empty() => {}
+            Some(prompt) => prompt.confirm(&risks)?,
+            None => {
+                risks.iter().for_each(output::warn);
+                let fix = "nothing was changed; --force removes it anyway";
+                return Err(Failure::Failed(format!(
+                    "the policy `{name}` is used by the routes that it covers; {fix}"
+                )));
             }
-            let response = client.send(Method::DELETE, &format!("{}?force={force}", path(name)), Bytes::new()).await?;
-            client.done(&response, format_args!("removed policy {name}"))?;
-            print_warnings(&response);
-            Ok(())
         }
     }
+    let response = client.send(Method::DELETE, &format!("{}?force={force}", path(name)), Bytes::new()).await?;
+    client.done(&response, format_args!("removed policy {name}"))?;
+    print_warnings(&response);
+    Ok(())
 }
 
 async fn list(client: &ClientArgs) -> Result<(), Failure> {
@@ -123,8 +133,11 @@ async fn show(client: &ClientArgs, name: &str) -> Result<(), Failure> {
 }
 
 async fn add(client: &ClientArgs, args: &AddArgs) -> Result<(), Failure> {
-    let (name, value) = (&args.name, args.value()?);
+    let (name, mut fields) = (&args.name, Fields::default());
+    args.flags.add_to(&mut fields)?;
+    let document = args.document(&fields)?;
     let stored = stored(client, name).await?;
+    let value = document.unwrap_or_else(|| with_stored_hosts(fields, stored.as_ref()).to_string());
     let old = Document::new(stored.as_ref().and_then(|stored| stored.policy.clone()).unwrap_or_default());
     let new = Document::of_policy(&value);
     let lost = new.as_ref().map(|new| old.protections_lost_in(new)).unwrap_or_default();
@@ -150,18 +163,34 @@ async fn add(client: &ClientArgs, args: &AddArgs) -> Result<(), Failure> {
     Ok(())
 }
 
+/// A command that changes a password must not take the policy off its routes.
+fn with_stored_hosts(mut given: Fields, stored: Option<&Policy>) -> Fields {
+    let Some(stored) = stored.and_then(|stored| stored.policy.as_ref().or(stored.covers.as_ref())) else {
+        return given;
+    };
+    for name in fields::policy_hosts().iter().map(|field| field.path()) {
+        if given.get(name).is_none() {
+            given.option(name, &stored.get(name));
+        }
+    }
+    given
+}
+
 /// `None` also for a token that may write the policy but not read it.
 async fn stored(client: &ClientArgs, name: &str) -> Result<Option<Policy>, Failure> {
     let (head, stored) = client.request(Method::GET, &path(name), Bytes::new()).await?;
-    (head.status == StatusCode::OK).then(|| client::parse(&stored)).transpose()
+    match head.status {
+        StatusCode::OK => client::parse(&stored).map(Some),
+        StatusCode::NOT_FOUND | StatusCode::FORBIDDEN => Ok(None),
+        status => Err(cause::refusal(status, &stored)),
+    }
 }
 
 impl AddArgs {
-    fn value(&self) -> Result<String, Failure> {
-        let mut fields = Fields::default();
-        self.flags.add_to(&mut fields)?;
+    /// The content of `--file`; `None` if the flags have given `fields` instead.
+    fn document(&self, fields: &Fields) -> Result<Option<String>, Failure> {
         match (&self.file, fields.is_empty()) {
-            (None, false) => Ok(fields.to_string()),
+            (None, false) => Ok(None),
             (Some(file), true) => {
                 let text = text::read_file_or_stdin(file, roo_kv::VALUE_BYTES_MAX);
                 let text = text.map_err(|error| Failure::Failed(error.to_string()))?;
@@ -173,7 +202,7 @@ impl AddArgs {
                         "line {} is a comment, which JSON does not have: remove it",
                         line + 1
                     ))),
-                    None => Ok(shown::document(EntryKind::Policy, text.as_bytes()).unwrap_or(text)),
+                    None => Ok(Some(shown::document(EntryKind::Policy, text.as_bytes()).unwrap_or(text))),
                 }
             }
             (None, true) => Err(Failure::Usage("a policy needs a setting; `roo policy add --help` lists them".into())),

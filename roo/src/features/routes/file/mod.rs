@@ -30,8 +30,10 @@ pub(crate) struct RouteFile {
     policies: BTreeMap<String, Entry>,
     /// The files that `${file:…}` names.
     pub(crate) included: Vec<PathBuf>,
-    /// Whether a section is a mapping. Only such a file can mean "no routes".
+    /// Whether the file that was read last has a section that is a mapping. Only such a file can mean "no routes".
     has_section: bool,
+    /// The names of the files that have none.
+    empty: Vec<String>,
 }
 
 #[derive(Debug)]
@@ -117,17 +119,26 @@ impl RouteFile {
                 Ok(roots) => roots.iter().for_each(|root| file.add(&source.name, root, &mut variables, &mut faults)),
                 Err(error) => errors.push(error),
             }
+            if !std::mem::take(&mut file.has_section) {
+                file.empty.push(source.name.clone());
+            }
             faults.sort();
             faults.dedup();
             errors.extend(faults.into_iter().map(|(line, fault)| format!("{}: line {line}: {fault}", source.name)));
         }
-        if errors.is_empty() && !file.has_section {
-            let name = sources.first().map_or("the file", |source| &source.name);
-            errors.push(format!("{name} has no `routes` and no `policies`; an empty set is written as `routes: {{}}`"));
+        if errors.is_empty() && file.empty.len() == sources.len() {
+            errors.extend(file.check_none_empty().err());
         }
         errors.truncate(ERRORS_MAX);
         file.included = variables.included;
         if errors.is_empty() { Ok(file) } else { Err(errors.join("\n")) }
+    }
+
+    /// Call it before pruning: a file that a failed command has left empty must not remove what it had.
+    pub(crate) fn check_none_empty(&self) -> Result<(), String> {
+        self.empty.first().map_or(Ok(()), |name| {
+            Err(format!("{name} has no `routes` and no `policies`; an empty set is written as `routes: {{}}`"))
+        })
     }
 
     /// A request for its entries, with default options.

@@ -1,13 +1,14 @@
 //! `${NAME}`, `${NAME:-default}` and `${file:PATH}` in route files. Any other `$` is text, as password hashes need.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
+use roo_proxy::parse::{PemBundle, revocation_lists_pem};
 use serde_json::Value;
 
 use crate::input::quote;
-use crate::input::text::{self, FILE_BYTES_MAX};
+use crate::input::text::{self, FILE_BYTES_MAX, ReadCause, ReadError};
 
-/// The limit of a route document.
+/// The limit of a route document without its revocation lists.
 const INCLUDED_BYTES_MAX: usize = 64 << 10;
 
 #[derive(Default)]
@@ -46,7 +47,7 @@ impl Variables {
     fn value(&mut self, inner: &str) -> Result<String, String> {
         if let Some(path) = inner.strip_prefix("file:") {
             let path = self.directory.join(path.trim());
-            let text = text::read_file(&path, INCLUDED_BYTES_MAX).map_err(|error| error.to_string())?;
+            let text = read_included(&path).map_err(|error| error.to_string())?;
             if text.is_empty() {
                 return Err(format!("the file {} is empty", quote(&path.to_string_lossy())));
             }
@@ -64,6 +65,21 @@ impl Variables {
             format!("the variable {} is not set or is empty; set it, or write ${{{name}:-default}}", quote(name))
         })
     }
+}
+
+/// A revocation list or a certificate in DER becomes PEM.
+fn read_included(path: &Path) -> Result<String, ReadError> {
+    const DER_SEQUENCE: u8 = 0x30;
+    let bytes = text::read_bytes(path, PemBundle::BYTES_MAX)?;
+    let lists = revocation_lists_pem(&bytes).unwrap_or_default();
+    if lists.is_empty() && bytes.len() > INCLUDED_BYTES_MAX {
+        return Err(ReadError::new(path, ReadCause::TooLarge(INCLUDED_BYTES_MAX)));
+    }
+    text::decode(&bytes).map(String::from).or_else(|error| {
+        let pem = PemBundle::parse(&bytes).unwrap_or_default().certificates_pem() + &lists;
+        let is_der = bytes.first() == Some(&DER_SEQUENCE) && !pem.is_empty();
+        if is_der { Ok(pem) } else { Err(ReadError::new(path, ReadCause::Decode(error))) }
+    })
 }
 
 /// Escapes the text in `value`, so that a file with it is read back unchanged.

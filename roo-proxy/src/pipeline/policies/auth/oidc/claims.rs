@@ -7,7 +7,7 @@ use serde_json::{Map, Value};
 
 use crate::message::header_edits::HeaderEdits;
 use crate::pipeline::policies::auth::jwt::{claim, claim_header};
-use crate::route::policy::{OidcSettings, email_domain};
+use crate::route::policy::{Allow, OidcSettings, email_domain};
 use crate::router::identity::OIDC_HEADERS;
 use crate::worker::sessions::OidcUser;
 
@@ -52,42 +52,53 @@ fn has_value(settings: &OidcSettings, claims: &Value, name: &str, wanted: &str) 
     })
 }
 
+/// An allow rule, and the claim that lists the groups for it.
+type AllowRule<'a> = (&'a Allow, &'a str);
+
 /// The user's groups that the allow rule names.
-fn groups<'a>(settings: &'a OidcSettings, claims: &Value) -> Vec<&'a str> {
-    let named = settings.allow.groups.iter().map(String::as_str);
-    named.filter(|group| has_value(settings, claims, &settings.groups_claim, group)).collect()
+fn groups<'a>(settings: &OidcSettings, (allow, groups_claim): AllowRule<'a>, claims: &Value) -> Vec<&'a str> {
+    allow.groups.iter().map(String::as_str).filter(|group| has_value(settings, claims, groups_claim, group)).collect()
 }
 
 fn is_listed(list: &[String], own: Option<&str>) -> bool {
     own.is_some_and(|own| list.iter().any(|item| item.eq_ignore_ascii_case(own)))
 }
 
-pub(super) fn allows_address(settings: &OidcSettings, email: Option<&str>) -> bool {
-    is_listed(&settings.allow.emails, email) || is_listed(&settings.allow.domains, email.and_then(email_domain))
+pub(super) fn allows_address(allow: &Allow, email: Option<&str>) -> bool {
+    is_listed(&allow.emails, email) || is_listed(&allow.domains, email.and_then(email_domain))
 }
 
 /// The first claim of `allow.claims` that has none of its accepted values.
-fn unmet_claim<'a>(settings: &'a OidcSettings, claims: &Value) -> Option<&'a str> {
-    let mut by_name = settings.allow.claims.chunk_by(|a, b| a.0 == b.0);
+fn unmet_claim<'a>(settings: &OidcSettings, allow: &'a Allow, claims: &Value) -> Option<&'a str> {
+    let mut by_name = allow.claims.chunk_by(|a, b| a.0 == b.0);
     let unmet = by_name.find(|accepted| !accepted.iter().any(|(name, value)| has_value(settings, claims, name, value)));
     unmet?.first().map(|(name, _)| name.as_str())
 }
 
-pub(super) fn is_allowed(settings: &OidcSettings, claims: &Value) -> bool {
-    let allow = &settings.allow;
-    let is_covered = allow.is_any
-        || !allow.claims.is_empty() && allow.lists().iter().all(|(_, list)| list.is_empty())
-        || allows_address(settings, email(claims))
-        || is_listed(&allow.users, claims["preferred_username"].as_str())
-        || !groups(settings, claims).is_empty();
-    is_covered && unmet_claim(settings, claims).is_none()
+/// The first allow rule that the user does not pass.
+fn refusing_rule<'a>(settings: &'a OidcSettings, claims: &Value) -> Option<&'a Allow> {
+    let passes = |rule: AllowRule<'_>| {
+        let allow = rule.0;
+        let is_covered = allow.is_any
+            || !allow.claims.is_empty() && allow.lists().iter().all(|(_, list)| list.is_empty())
+            || allows_address(allow, email(claims))
+            || is_listed(&allow.users, claims["preferred_username"].as_str())
+            || !groups(settings, rule, claims).is_empty();
+        is_covered && unmet_claim(settings, allow, claims).is_none()
+    };
+    settings.allow_rules().find(|rule| !passes(*rule)).map(|(allow, _)| allow)
 }
 
-/// Why the allow rule refuses a user. It does not reveal what would be accepted.
+pub(super) fn is_allowed(settings: &OidcSettings, claims: &Value) -> bool {
+    refusing_rule(settings, claims).is_none()
+}
+
+/// Why an allow rule refuses a user. It does not reveal what would be accepted.
 pub(super) fn denial(settings: &OidcSettings, claims: &Value) -> String {
-    let lists = settings.allow.lists().into_iter().filter(|(_, list)| !list.is_empty());
+    let allow = refusing_rule(settings, claims).unwrap_or(&settings.allow);
+    let lists = allow.lists().into_iter().filter(|(_, list)| !list.is_empty());
     let lists: Vec<_> = lists.map(|(name, _)| format!("allow.{name}")).collect();
-    let mut cause = match unmet_claim(settings, claims) {
+    let mut cause = match unmet_claim(settings, allow, claims) {
         Some(name) => format!("The claim `{name}` has no value that allow.claims accepts."),
         None => format!("No entry of {} matches.", lists.join(" or ")),
     };
@@ -102,14 +113,15 @@ pub(super) fn denial(settings: &OidcSettings, claims: &Value) -> String {
 
 /// The claims and values that `allow.groups` and `allow.claims` name.
 fn named_values(settings: &OidcSettings) -> impl Iterator<Item = (&str, &str)> {
-    let groups = settings.allow.groups.iter().map(|group| (settings.groups_claim.as_str(), group.as_str()));
-    groups.chain(settings.allow.claims.iter().map(|(name, value)| (name.as_str(), value.as_str())))
+    settings.allow_rules().flat_map(|(allow, groups_claim)| {
+        let groups = allow.groups.iter().map(move |group| (groups_claim, group.as_str()));
+        groups.chain(allow.claims.iter().map(|(name, value)| (name.as_str(), value.as_str())))
+    })
 }
 
-/// The claims that the allow rule depends on.
+/// The claims that the allow rules depend on.
 fn needed(settings: &OidcSettings) -> impl Iterator<Item = &str> {
-    let uses_address = !settings.allow.emails.is_empty()
-        || !settings.allow.domains.is_empty()
+    let uses_address = settings.allow_rules().any(|(allow, _)| !allow.emails.is_empty() || !allow.domains.is_empty())
         || named_values(settings).any(|(name, _)| name == "email");
     named_values(settings).map(|(name, _)| name).chain(ADDRESS.into_iter().filter(move |_| uses_address))
 }
@@ -120,7 +132,13 @@ pub(super) fn is_used(rules: &[OidcSettings], name: &str) -> bool {
 
 /// Sets each identity header, or removes the client's copy of it.
 pub(super) fn headers(settings: &OidcSettings, claims: &Value) -> HeaderEdits {
-    let (email, groups) = (Value::from(email(claims)), Value::from(groups(settings, claims)));
+    let mut named = Vec::new();
+    for group in settings.allow_rules().flat_map(|rule| groups(settings, rule, claims)) {
+        if !named.contains(&group) {
+            named.push(group);
+        }
+    }
+    let (email, groups) = (Value::from(email(claims)), Value::from(named));
     let fixed = [claims.get("sub"), Some(&email), Some(&groups), claims.get("preferred_username")];
     let value = |name: &str| if name == "email" { Some(&email) } else { claim(claims, name) };
     let mapped = settings.claims_to_headers.iter().map(|(name, header)| (header.clone(), value(name)));

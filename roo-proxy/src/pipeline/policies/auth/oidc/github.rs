@@ -48,7 +48,10 @@ pub(super) async fn claims(
     let mut emails = api.list("/emails").await?;
     emails.retain(|email| email["verified"] == true);
     // A company address is often not the primary one.
-    let admitting = |email: &Value| rules.iter().filter(|rule| allows_address(rule, email["email"].as_str())).count();
+    let admitting = |email: &Value| {
+        let all = rules.iter().flat_map(OidcSettings::allow_rules);
+        all.filter(|(allow, _)| allows_address(allow, email["email"].as_str())).count()
+    };
     let email = emails.iter().max_by_key(|email| (admitting(email), email["primary"] == true));
 
     let mut groups = Vec::new();

@@ -25,7 +25,7 @@ pub(super) fn scopes(rules: &[OidcSettings], endpoints: &Endpoints) -> String {
 
 /// Roo adds optional scopes only to the default ones, since a provider may offer a scope and refuse it to this client.
 fn scopes_of(rule: &OidcSettings, endpoints: &Endpoints) -> Vec<String> {
-    let uses_groups = is_used(std::slice::from_ref(rule), &rule.groups_claim);
+    let uses_groups = rule.allow_rules().any(|(_, groups_claim)| is_used(std::slice::from_ref(rule), groups_claim));
     let mut scopes = vec![if rule.is_github() { "user:email" } else { "openid" }.to_owned()];
     scopes.extend_from_slice(&rule.scopes);
     if rule.is_github() {

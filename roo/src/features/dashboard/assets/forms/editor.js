@@ -147,7 +147,7 @@ class Editor {
   }
 
   /** @param {Api.DryRun} result */
-  review({ changes, weakens, warnings }) {
+  review({ changes, weakens, closes, warnings }) {
     const { noun, note } = this.subject;
     const text = (/** @type {unknown} */ value) =>
       [value]
@@ -159,7 +159,9 @@ class Editor {
       to !== null && h("ins", `${field}: ${text(to)}`, text(from) === text(to) && " (new secret)"),
     ]);
     const agree = (/** @type {boolean} */ isAgreed) => Object.assign(this, { isAgreed });
-    const losses = weakens.map((loss) => h("li", prose(`This ${noun} ${loss}.`)));
+    const listed = (/** @type {string[]} */ items) => items.map((item) => h("li", prose(`This ${noun} ${item}.`)));
+    const losses = weakens.filter((item) => !closes.includes(item));
+    const consent = losses.length ? "Save with less protection" : "Save and close routes";
     return h(
       "div.review",
       { tabindex: -1, oncreate: (/** @type {HTMLElement} */ element) => element.focus() },
@@ -167,10 +169,10 @@ class Editor {
       changes.length ? h("div.diff", lines) : h("p.muted", "Nothing has changed."),
       note && notice("info", prose(note)),
       warnings.map((warning) => notice("warning", prose(capitalized(warning)))),
-      weakens.length > 0 && [
-        notice("error", [h("strong", "This change weakens the protection."), h("ul", losses)]),
-        checkbox("Save with less protection", this.isAgreed, agree, { required: true }),
-      ],
+      closes.length > 0 && notice("error", [h("strong", "Closed routes answer 503."), h("ul", listed(closes))]),
+      losses.length > 0 &&
+        notice("error", [h("strong", "This change weakens the protection."), h("ul", listed(losses))]),
+      weakens.length > 0 && checkbox(consent, this.isAgreed, agree, { required: true }),
     );
   }
 
@@ -213,6 +215,7 @@ class Editor {
     const { error, result } = this;
     if (error) return notice("error", errorText(error));
     if (this.form.problem) return h("span.status.error", "A field is not valid");
+    if (result?.closes.length) return h("span.status.warning", "A route would be closed");
     if (result?.weakens.length && this.subject.stored) return h("span.status.warning", "Less protection");
     if (result?.warnings.length)
       return h("span.status.warning", `${counted(result.warnings.length, "warning")} to review`);

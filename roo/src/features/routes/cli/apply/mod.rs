@@ -93,6 +93,9 @@ pub(crate) async fn run(args: &Args) -> Result<(), Failure> {
         traefik::convert(&paths, entry_points.with_transports(args.traefik_transports.clone().unwrap_or_default()))?
     } else {
         let file = RouteFile::load(&paths).map_err(Failure::Usage)?;
+        if args.prune {
+            file.check_none_empty().map_err(Failure::Usage)?;
+        }
         return apply(args, &paths, &file, file.request(), None).await;
     };
     let report = Report::of(&import);

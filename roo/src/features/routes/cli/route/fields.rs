@@ -28,11 +28,11 @@ impl Fields {
         *field = value;
     }
 
-    pub(super) fn get(&self, name: &str) -> Option<&Value> {
+    pub(crate) fn get(&self, name: &str) -> Option<&Value> {
         name.split('.').try_fold(&self.0, |parent, part| parent.get(part))
     }
 
-    pub(super) fn option(&mut self, name: &str, value: &Option<impl Serialize>) {
+    pub(crate) fn option(&mut self, name: &str, value: &Option<impl Serialize>) {
         if let Some(value) = value {
             self.set(name, json!(value));
         }

@@ -1,0 +1,87 @@
+//! The one list of what is wrong with the rules of a table.
+
+use std::fmt::Display;
+use std::sync::Arc;
+
+use super::rules::Rules;
+use super::{HostRoutes, RouteTable};
+use crate::route::host::HostPattern;
+use crate::route::key::RuleKey;
+use crate::route::policy::PolicyName;
+
+/// A rule that may be more open, or more closed, than intended.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub struct RuleFinding {
+    /// The rule.
+    pub key: RuleKey,
+    /// What is wrong. It starts with the key.
+    pub problem: String,
+    /// What to do.
+    pub fix: String,
+    /// The policy with `hosts` that causes it.
+    pub policy: Option<PolicyName>,
+    /// Another rule whose settings it reveals.
+    pub reveals: Option<RuleKey>,
+}
+
+/// A [`RuleFinding`] as one text.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct RuleWarning {
+    /// The rule.
+    pub key: RuleKey,
+    /// What is wrong, and the fix.
+    pub message: String,
+}
+
+impl RuleFinding {
+    /// `problem` continues a sentence that starts with the key.
+    pub fn new(key: &RuleKey, problem: impl Display, fix: impl Into<String>) -> RuleFinding {
+        RuleFinding {
+            key: key.clone(),
+            problem: format!("{key} {problem}"),
+            fix: fix.into(),
+            policy: None,
+            reveals: None,
+        }
+    }
+
+    /// Sets [`RuleFinding::policy`].
+    #[must_use]
+    pub fn caused_by(self, policy: &PolicyName) -> RuleFinding {
+        RuleFinding { policy: Some(policy.clone()), ..self }
+    }
+}
+
+impl From<RuleFinding> for RuleWarning {
+    fn from(RuleFinding { key, problem, fix, .. }: RuleFinding) -> RuleWarning {
+        RuleWarning { key, message: format!("{problem}: {fix}") }
+    }
+}
+
+impl RouteTable {
+    /// All findings for one host or for all, sorted by key.
+    pub fn findings(&self, host: Option<&HostPattern>) -> Vec<RuleFinding> {
+        let mut all = [self.access_findings(host), self.origin_findings(host)].concat();
+        for rules in self.origins_of(host) {
+            all.extend(self.host_policy_findings(rules));
+            all.extend(self.hidden_path_findings(rules, None));
+            all.extend(super::warnings::unshared_weights(rules));
+        }
+        all.sort();
+        all
+    }
+
+    pub(super) fn hosts_matching(&self, host: Option<&HostPattern>) -> Vec<&HostRoutes> {
+        match host {
+            Some(host) => self.host(host).into_iter().collect(),
+            None => self.exact.values().chain(self.wildcard.values()).collect(),
+        }
+    }
+
+    /// The HTTP origins, and the TCP and UDP rules, of one host or of all.
+    pub(super) fn origins_of<'a>(&'a self, host: Option<&'a HostPattern>) -> impl Iterator<Item = &'a Arc<Rules>> {
+        let streams = self.streams.rules().filter(move |rules| host.is_none_or(|host| rules.origin().host == *host));
+        self.hosts_matching(host).into_iter().flat_map(HostRoutes::origins).chain(streams)
+    }
+}

@@ -1,0 +1,163 @@
+//! Reports where a policy with `hosts` does not do what it says.
+
+use super::policies::HostPolicy;
+use super::rules::{Rule, Rules};
+use super::{RouteTable, RuleFinding};
+use crate::route::host::{HostName, HostPattern, WildcardDepth};
+use crate::route::policy::{Exception, PolicyName};
+
+/// For one policy.
+const DOMAINS_NAMED_MAX: usize = 10;
+
+/// An item of `hosts` or `except` that does not have the effect that it suggests.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct PolicyFinding {
+    /// The policy.
+    pub policy: PolicyName,
+    /// What is wrong. It starts with the name of the policy.
+    pub problem: String,
+    /// What to do.
+    pub fix: String,
+}
+
+/// The rest of a sentence that starts with the policy, and the fix.
+type Problem = (String, String);
+
+impl RouteTable {
+    /// The items of `hosts` and `except` that change no rule, and the customer domains that a policy takes out of service.
+    pub fn policy_findings(&self) -> Vec<PolicyFinding> {
+        let mut all = Vec::new();
+        for own in self.policies.with_hosts.iter() {
+            let hosts = own.hosts.items().iter().filter_map(|item| self.unused_host(own, item));
+            let exceptions = own.hosts.exceptions().iter().filter_map(|item| self.unused_exception(own, item));
+            all.extend(hosts.chain(exceptions).chain(self.withheld_domains(own)).map(|(problem, fix)| PolicyFinding {
+                policy: own.name.clone(),
+                problem: format!("{} {problem}", own.name),
+                fix,
+            }));
+        }
+        all
+    }
+
+    fn unused_host(&self, own: &HostPolicy, item: &HostPattern) -> Option<Problem> {
+        // `*` cannot be mistyped, and is best written before the first route.
+        if item.is_any() || self.has_rule_within(item, |_| true) {
+            return None;
+        }
+        let unused = |cause: &str, fix: String| Some((format!("has {item} in `hosts`, but {cause}"), fix));
+        if self.policies.exempt.as_ref() == Some(item) {
+            return unused("no policy applies to the dashboard's host", "remove the item".to_owned());
+        }
+        let name = exact(item);
+        match name.and_then(|name| self.wider_host(name)) {
+            Some(route) if own.hosts.has(&route) => None,
+            // Such a name is reported as one that the route does not serve.
+            Some(route) if own.restricts_access && !route.is_any() => None,
+            Some(route) => unused(
+                &format!("only the route {route} has that name, and the policy does not cover it"),
+                format!("add a route for {item}, or add {route} to the policy's hosts"),
+            ),
+            None => unused("no route has such a host", "correct the item, or remove it".to_owned()),
+        }
+    }
+
+    fn unused_exception(&self, own: &HostPolicy, item: &Exception) -> Option<Problem> {
+        let Exception::Requests(host, path) = item else { return None };
+        let is_changed = |rule: &Rule| {
+            let key = rule.key();
+            own.hosts.has(&key.origin.host)
+                && (item.includes(&key.origin.host, &key.path) || key.transport.is_none() && item.splits(key))
+        };
+        if self.has_rule_within(host, is_changed) {
+            return None;
+        }
+        let (cause, fix) = match exact(host).filter(|_| own.hosts.has(host)).and_then(|name| self.wider_host(name)) {
+            Some(route) if own.hosts.has(&route) => (
+                format!("the policy still applies, because the route {route} serves it"),
+                format!("add a route for {host}"),
+            ),
+            // It lets that route serve the name.
+            Some(_) if path.is_root() => return None,
+            _ if path.is_root() && host.to_string().parse::<std::net::IpAddr>().is_ok() => {
+                ("no route has that host".to_owned(), format!("write {host}/32 for a client, or remove the item"))
+            }
+            _ => ("it matches no route that the policy covers".to_owned(), "correct the item, or remove it".to_owned()),
+        };
+        Some((format!("has {item} in `except`, but {cause}"), fix))
+    }
+
+    fn withheld_domains(&self, own: &HostPolicy) -> Vec<Problem> {
+        if !own.restricts_access || own.hosts.has(&HostPattern::any()) {
+            return Vec::new();
+        }
+        let is_withheld =
+            |(name, host): &(&HostName, &HostPattern)| own.hosts.is_bypassed(name, host) && self.alias(name).is_some();
+        let problem = |(name, host): (&HostName, &HostPattern)| {
+            let problem =
+                format!("protects the customer domain {name} but not its route {host}, so the domain is not served");
+            (problem, format!("add {host} to the policy's hosts, or give {name} a route of its own"))
+        };
+        self.aliases.iter().filter(is_withheld).take(DOMAINS_NAMED_MAX).map(problem).collect()
+    }
+
+    /// Whether a policy could apply to a rule that passes `test`, and whose host is among `hosts`.
+    pub(super) fn has_rule_within(&self, hosts: &HostPattern, test: impl Fn(&Rule) -> bool) -> bool {
+        let is_within = |rules: &Rules| {
+            let host = &rules.origin().host;
+            hosts.contains(host, WildcardDepth::Any) && self.policies.exempt.as_ref() != Some(host)
+        };
+        let passes = |rule: &Rule| self.policies.is_for_websites(rule.key()) && test(rule);
+        match exact(hosts) {
+            Some(_) => self.origins_of(Some(hosts)).any(|rules| is_within(rules) && rules.iter().any(passes)),
+            None => {
+                self.all_rules().chain(self.streams.rules()).any(|rules| is_within(rules) && rules.iter().any(passes))
+            }
+        }
+    }
+
+    /// The host whose rules get the requests for a name that has none of its own.
+    fn wider_host(&self, name: &HostName) -> Option<HostPattern> {
+        if self.exact.contains_key(name) {
+            return None;
+        }
+        let wildcard = name.parent().and_then(|parent| HostName::parse(parent).ok()).map(HostPattern::Wildcard);
+        let mut hosts = wildcard.into_iter().chain(self.alias(name).cloned()).chain([HostPattern::any()]);
+        hosts.find(|host| self.host(host).is_some())
+    }
+
+    /// The TCP rules that avoid a login, and the rules that ask in vain to be open.
+    pub(super) fn host_policy_findings(&self, rules: &Rules) -> Vec<RuleFinding> {
+        let of_rule = |rule: &Rule| {
+            let key = rule.key();
+            let item = format!("{}{}", key.origin.host, key.path.without_final_slash());
+            if let Some(policy) = self.bypassed_login(key).filter(|_| !self.has_https(&key.origin.host)) {
+                let problem = format!("is served without the login of the policy {policy}, which cannot apply to TCP");
+                let fix = format!("make it an HTTPS route, or add {item} to the policy's `except`");
+                return Some(RuleFinding::new(key, problem, fix).caused_by(policy));
+            }
+            let is_public = rule.written().settings().auth.is_some() && rule.written().access().is_public();
+            let is_excepted = |name| rule.entry.derived.iter().any(|it| it.excepted_policies().contains(name));
+            let matching = is_public.then(|| self.policies.matching(key))?;
+            let own = matching.into_iter().find(|own| own.policy.has_login() && !is_excepted(&own.name))?;
+            let problem = format!("has `auth: none`, but the login of the policy {} applies to it", own.name);
+            let item = match &rule.settings().matching {
+                Some(conditions) if !conditions.clients.is_empty() => "its clients".to_owned(),
+                _ => item,
+            };
+            let fix = format!("remove `auth: none`, or add {item} to the policy's `except`");
+            Some(RuleFinding::new(key, problem, fix).caused_by(&own.name))
+        };
+        let served =
+            rules.iter().filter(|rule| !self.policies.with_hosts.is_empty() && rule.settings().closed.is_none());
+        served.filter_map(of_rule).collect()
+    }
+}
+
+/// `None` for a wildcard and for `*`.
+fn exact(host: &HostPattern) -> Option<&HostName> {
+    match host {
+        HostPattern::Exact(name) if !host.is_any() => Some(name),
+        _ => None,
+    }
+}

@@ -1,0 +1,103 @@
+//! The one list of what is wrong with the served routes and policies. Writes, `roo status` and `roo doctor` show it.
+
+use std::fmt;
+
+use roo_kv::Key;
+use roo_proxy::policy::PolicyName;
+use roo_proxy::{HostPattern, PolicyFinding, RuleFinding, RuleKey};
+
+use super::{State, bypass};
+use crate::store::keys;
+
+pub(crate) struct Finding {
+    /// `None` if it is about `policy` itself.
+    pub(crate) rule: Option<RuleKey>,
+    /// The policy with `hosts` that causes it.
+    pub(crate) policy: Option<PolicyName>,
+    /// Another rule whose settings it reveals.
+    reveals: Option<RuleKey>,
+    pub(crate) problem: String,
+    pub(crate) fix: String,
+    /// What joins the two in a warning.
+    separator: &'static str,
+}
+
+impl Finding {
+    /// For a `problem` that names its subject itself.
+    pub(super) fn of_host(rule: &RuleKey, problem: String, fix: &str) -> Self {
+        Self { rule: Some(rule.clone()), policy: None, reveals: None, problem, fix: fix.to_owned(), separator: "; " }
+    }
+
+    pub(super) fn revealing(self, other: RuleKey) -> Self {
+        Self { reveals: Some(other), ..self }
+    }
+
+    /// Whether a caller that may read the keys that are `shown` may see it.
+    pub(crate) fn is_shown(&self, shown: impl Fn(&Key) -> bool) -> bool {
+        match &self.rule {
+            Some(rule) => [rule].into_iter().chain(&self.reveals).all(|rule| shown(&keys::rule(rule))),
+            None => self.policy.iter().all(|name| shown(&keys::policy(name))),
+        }
+    }
+}
+
+impl fmt::Display for Finding {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}{}{}", self.problem, self.separator, self.fix)
+    }
+}
+
+impl From<RuleFinding> for Finding {
+    fn from(RuleFinding { key, problem, fix, policy, reveals, .. }: RuleFinding) -> Self {
+        Self { rule: Some(key), policy, reveals, problem: format!("route {problem}"), fix, separator: ": " }
+    }
+}
+
+impl From<PolicyFinding> for Finding {
+    fn from(PolicyFinding { policy, problem, fix, .. }: PolicyFinding) -> Self {
+        Self {
+            rule: None,
+            policy: Some(policy),
+            reveals: None,
+            problem: format!("policy {problem}"),
+            fix,
+            separator: ": ",
+        }
+    }
+}
+
+impl State {
+    /// The findings of all policies and routes.
+    pub(crate) fn findings(&self) -> Vec<Finding> {
+        let mut all: Vec<Finding> = self.table.policy_findings().into_iter().map(Finding::from).collect();
+        let rules: Vec<RuleKey> = self.rules().collect();
+        all.extend(self.rule_findings(None, &rules));
+        let served = rules.iter().filter_map(|rule| Some((rule, self.table.document(rule)?)));
+        let bypasses = bypass::findings(served.filter(|(rule, _)| self.reserved(rule).is_none()));
+        all.extend(bypasses.into_iter().map(Finding::from));
+        all
+    }
+
+    /// Those that a policy causes by its `hosts`.
+    pub(crate) fn findings_of_policy(&self, name: &PolicyName) -> Vec<Finding> {
+        let all = if self.has_hosts(name) { self.findings() } else { Vec::new() };
+        all.into_iter().filter(|finding| finding.policy.as_ref() == Some(name)).collect()
+    }
+
+    /// Those of the host of `written`, which need not be stored yet.
+    pub(super) fn findings_of_host(&self, written: &RuleKey) -> Vec<Finding> {
+        let host = &written.origin.host;
+        let prefix = format!("{host}:");
+        let stored = self.under(&prefix).filter_map(|(key, _)| keys::rule_of(key.as_str()));
+        let mut rules: Vec<RuleKey> = stored.filter(|rule| rule != written).collect();
+        rules.push(written.clone());
+        self.rule_findings(Some(host), &rules)
+    }
+
+    /// `rules` are all those of `host`, or of all hosts.
+    fn rule_findings(&self, host: Option<&HostPattern>, rules: &[RuleKey]) -> Vec<Finding> {
+        let of_rules = self.table.findings(host).into_iter().chain(self.login_findings(rules)).map(Finding::from);
+        let is_served = |finding: &Finding| finding.rule.iter().all(|rule| self.reserved(rule).is_none());
+        of_rules.chain(self.domain_findings(host, rules)).filter(is_served).collect()
+    }
+}

@@ -1,0 +1,22 @@
+//! Generated sequences of what operators and Docker do to one node; `sequences.py` has the rules that must hold.
+
+use std::path::Path;
+
+use tokio::process::Command;
+
+use crate::docker::daemon::isolated;
+use crate::support::cli::text;
+use crate::support::context::roo_bin;
+use crate::support::process::python;
+use crate::support::{Result, ensure};
+
+#[tokio::test]
+async fn no_sequence_of_steps_opens_a_site_and_explain_names_each_status() -> Result<()> {
+    isolated(async {
+        let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("e2e/guards/sequences.py");
+        let output = Command::new(python()).arg("-B").arg(script).arg(roo_bin()).kill_on_drop(true).output().await?;
+        ensure!(output.status.success(), "{}", text(&output));
+        Ok(())
+    })
+    .await
+}
