@@ -252,11 +252,12 @@ fn nothing(upstream: &Upstream, awaits: bool) -> InstanceView {
 /// Adds the state of active health checks, slow start and latency limits.
 fn with_health(why: String, group: &Group, member: &Member) -> String {
     let readiness = match member.readiness {
+        Readiness::Pending if member.instance.health.is_none() => Some("has not accepted a connection yet".to_owned()),
         Readiness::Pending => Some("waits for its first health check".to_owned()),
         Readiness::Ready(steps @ ..STEPS) => Some(format!("slow start, at {} % of its weight", steps * 100 / STEPS)),
         Readiness::Ready(_) | Readiness::Unhealthy => None,
     };
-    let problem = member.instance.health.as_ref().and_then(|health| health.problem());
+    let problem = member.instance.probe_error().or_else(|| member.instance.health.as_ref()?.problem());
     let limits = group.limits_of(&member.instance);
     let slow = member.instance.slowness.exceeded().and_then(|limit| {
         let time = if limit == LatencyLimit::Hard { limits.hard } else { limits.soft }?;

@@ -34,7 +34,10 @@ impl Control {
         let entry = Arc::clone(self.0.routes.load().entry(rule)?);
         let (upstreams, group, now) = (&entry.upstreams, renewed(&self.0, &entry), Instant::now());
         let is_in_catalog = !group.has_names() && upstreams.list.iter().all(|upstream| upstream.service().is_some());
-        let has_evidence = upstreams.requests() > 0 || upstreams.tracks_health() || is_in_catalog;
+        let has_evidence = upstreams.requests() > 0
+            || upstreams.tracks_health()
+            || is_in_catalog
+            || group.members.iter().any(|member| member.instance.readiness.fails_probe());
         Some(RouteHealth {
             instances: group.members.iter().map(|member| upstream(&entry, member, &HashMap::new(), now)).collect(),
             is_known: (has_evidence || group.members.is_empty()) && !is_pending(&group),
@@ -64,7 +67,7 @@ impl Control {
         routes.entries().filter(forwards).filter_map(unhealthy).collect()
     }
 
-    /// The rules with an instance that has responded to a request or passed a health check.
+    /// The rules with an instance that has responded to a request, passed a health check, or accepts connections again.
     pub fn contacted_routes(&self) -> Vec<Arc<str>> {
         let routes = Arc::clone(&self.0.routes.load());
         routes.entries().filter(|entry| !contacted(entry).is_empty()).map(|entry| entry.origin.clone()).collect()
@@ -104,7 +107,7 @@ impl Control {
 fn contacted(entry: &Entry) -> Vec<Arc<Instance>> {
     let group = entry.upstreams.group();
     let instances = group.iter().flat_map(|group| &group.members).map(|member| &member.instance);
-    instances.filter(|instance| instance.is_contacted()).cloned().collect()
+    instances.filter(|instance| instance.is_contacted() || instance.readiness.has_recovered()).cloned().collect()
 }
 
 /// Whether it has no instance yet, but waits for a DNS answer or a replacement task.
@@ -114,6 +117,11 @@ fn is_pending(group: &Group) -> bool {
 
 /// `None` if all instances are healthy; otherwise whether none is.
 fn failure(group: &Group) -> Option<bool> {
-    let is_down = group.taking() <= group.out() && !is_pending(group);
-    (is_down || group.out() > 0 || group.members.iter().any(Member::is_unhealthy)).then_some(is_down)
+    let fails =
+        |member: &&Member| member.takes() && (member.instance.is_out() || member.instance.readiness.fails_probe());
+    let failing = group.members.iter().filter(fails).count();
+    let is_starting =
+        group.members.iter().any(|it| it.is_wanted() && it.instance.is_starting_replacement(Instant::now()));
+    let is_down = group.taking() <= failing && !is_pending(group) && !is_starting;
+    (is_down || failing > 0 || group.members.iter().any(Member::is_unhealthy)).then_some(is_down)
 }

@@ -25,7 +25,7 @@ pub struct UpstreamView {
     pub upstream: Arc<str>,
     /// One of its addresses.
     pub address: String,
-    /// `in`; `ejected`, if requests pass it over; `unhealthy`, until it passes its health checks;
+    /// `in`; `ejected`, if requests pass it over; `unhealthy`, until it accepts a connection and passes its health checks;
     /// `stopping`, if it has said so and gets nothing new; `stalled`, while it leaves requests unanswered.
     pub state: &'static str,
     /// Requests of this node whose response is not complete.
@@ -106,6 +106,7 @@ pub(super) fn upstream(entry: &Entry, member: &Member, kept: &HashMap<Address, u
         _ if member.stopping => "stopping",
         _ if member.is_unhealthy() => "unhealthy",
         Some(_) => "ejected",
+        None if instance.readiness.fails_probe() => "unhealthy",
         None if instance.progress.is_stalled() => "stalled",
         None => "in",
     };
@@ -121,6 +122,7 @@ pub(super) fn upstream(entry: &Entry, member: &Member, kept: &HashMap<Address, u
             .and_then(|out| out.cause)
             .map(Cause::reason)
             .or(stall)
+            .or_else(|| instance.probe_error())
             .or_else(|| instance.health.as_ref()?.problem()),
         ejections: out.map(|out| out.ejections),
         out_seconds: out.map(|out| out.left.as_secs()),

@@ -32,6 +32,7 @@ fn error(member: &Member, now: Instant) -> Option<(Option<ErrorKind>, String)> {
     let instance = &member.instance;
     let last = || instance.connect_error.lock().clone();
     Some(match instance.out(now).and_then(|out| out.cause) {
+        None if instance.readiness.fails_probe() && member.is_wanted() => last()?,
         None => {
             let problem = instance.health.as_ref().filter(|_| member.is_unhealthy())?.problem()?;
             (last().filter(|(_, text)| problem.contains(text)).and_then(|(kind, _)| kind), problem)

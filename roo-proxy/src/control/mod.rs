@@ -15,6 +15,7 @@ pub(crate) mod latency;
 mod node_health;
 pub(crate) mod proxy;
 mod rate_usage;
+mod readiness;
 pub(crate) mod remote_usage;
 mod requests;
 mod scaling;
@@ -36,6 +37,7 @@ use crate::tls::{TemporaryCertificate, TicketKeys, TlsAnswers};
 use crate::upstream::affinity::StickyKey;
 use crate::upstream::client_cert::ClientCertificates;
 use crate::worker::inspect::ConnectionView;
+use crate::worker::probes::ProbeRequest;
 use crate::worker::shared::{Ports, Shared};
 use inspect::{UpstreamDetails, UpstreamView};
 
@@ -78,6 +80,7 @@ impl Control {
         self.0.services.store(Arc::new(services));
         self.0.dispatch.retain(|service| self.0.has_service(service));
         self.0.scaled.changed.send_replace(());
+        self.0.probes.send(ProbeRequest::Services);
     }
 
     /// Swaps the certificates and wakes the handshakes that wait for one.

@@ -7,6 +7,7 @@ pub(crate) mod edits;
 pub(crate) mod fastcgi;
 pub(crate) mod health;
 pub(crate) mod pick;
+pub(crate) mod readiness;
 pub(crate) mod report;
 mod request;
 mod response;

@@ -19,6 +19,7 @@ use crate::upstream::group::{Group, Member, Sources, Tried};
 use crate::upstream::health::HealthStates;
 use crate::upstream::in_flight::InFlight;
 use crate::upstream::instance::{Chosen, Instance};
+use crate::upstream::readiness::REPLACEMENT_TIMEOUT;
 use crate::upstream::resolver::Name;
 use crate::worker::Worker;
 
@@ -207,14 +208,11 @@ fn pick_overflow(entry: &Entry, group: &Group, criteria: &Criteria<'_>) -> Optio
     take(false).or_else(|| if can_queue() { None } else { take(true) })
 }
 
-/// Covers the three checks, 30 s apart, after which Docker by default calls a new container unhealthy.
-const AWAITED_TASK_TIMEOUT: Duration = Duration::from_secs(120);
-
-/// How long a request may wait for an instance. Unless the user has set that, it lasts while Docker is starting a task.
+/// How long a request may wait for an instance. Unless the user has set that, it lasts while a replacement task starts.
 pub(super) fn hold_timeout(worker: &Worker, entry: &Entry) -> Duration {
     let global = worker.shared.config.timeouts.replacement;
-    let is_awaited = entry.upstreams.group().as_deref().is_some_and(|group| group.awaits);
-    let default = if is_awaited && global == Timeouts::default().replacement { AWAITED_TASK_TIMEOUT } else { global };
+    let is_awaited = entry.upstreams.group().as_deref().is_some_and(|group| group.awaits_replacement(Instant::now()));
+    let default = if is_awaited && global == Timeouts::default().replacement { REPLACEMENT_TIMEOUT } else { global };
     entry.route.replacement_timeout.unwrap_or(default)
 }
 
@@ -236,6 +234,12 @@ const STARTING: Failure = Failure::Unavailable(&Refusal {
     message: "the service is starting and has no healthy instance yet",
 });
 
+const NO_TASK: Failure = Failure::Unavailable(&Refusal {
+    status: StatusCode::SERVICE_UNAVAILABLE,
+    reason: "no-upstream",
+    message: "the service has no running task that Roo can reach",
+});
+
 /// The error for [`PickError::NoInstance`].
 pub(crate) fn no_instance(entry: &Entry) -> Failure {
     let group = entry.upstreams.group();
@@ -244,6 +248,7 @@ pub(crate) fn no_instance(entry: &Entry) -> Failure {
             retry_after: u32::try_from(check.interval.as_secs()).unwrap_or(u32::MAX).max(1),
         },
         (Some(group), _) if group.awaits => STARTING,
+        (Some(group), _) if group.members.is_empty() && entry.upstreams.are_swarm_services() => NO_TASK,
         (Some(group), _) if group.has_names() && group.members.is_empty() => Failure::Unresolved,
         _ => Failure::NoUpstream,
     }

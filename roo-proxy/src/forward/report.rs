@@ -56,8 +56,12 @@ pub(super) fn instance_failed(entry: &Entry, instance: &Instance, chosen: Chosen
 /// Keeps the system's own error for the route's status. A concurrent attempt records the same, so this never waits.
 pub(crate) fn record_connect_error(instance: &Instance, error: &ConnectError) {
     if let Some(mut last) = instance.connect_error.try_lock() {
-        *last =
-            Some((if let ConnectError::Refused(error) = error { Some(error.kind()) } else { None }, error.to_string()));
+        let kind = match error {
+            ConnectError::Refused(error) => Some(error.kind()),
+            ConnectError::Timeout => Some(ErrorKind::TimedOut),
+            _ => None,
+        };
+        *last = Some((kind, error.to_string()));
     }
 }
 

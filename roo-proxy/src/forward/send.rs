@@ -39,6 +39,7 @@ use crate::upstream::group::Tried;
 use crate::upstream::instance::Chosen;
 use crate::worker::Worker;
 use crate::worker::client::boxed;
+pub(super) use connection::CONFIRM_AFTER;
 pub(crate) use pending_response::{FinalHead, PendingResponse, SendError};
 
 /// The route of a request.

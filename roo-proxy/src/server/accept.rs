@@ -53,6 +53,8 @@ pub(crate) async fn run(
     let banning = tokio::task::spawn_local(worker.stop.essential(banned::wake_watchers(worker.clone())));
     let probing =
         (worker.index == 0).then(|| tokio::task::spawn_local(worker.stop.essential(health::run(worker.clone()))));
+    let connecting = (worker.index == 0)
+        .then(|| tokio::task::spawn_local(worker.stop.essential(crate::forward::readiness::run(worker.clone()))));
     let asking = (worker.index == 0).then(|| tokio::task::spawn_local(crate::forward::domains::run(worker.clone())));
     let has_http3 = !http3.is_empty();
     let serving = async {
@@ -81,6 +83,7 @@ pub(crate) async fn run(
     banning.abort();
     asking.inspect(JoinHandle::abort);
     probing.inspect(JoinHandle::abort);
+    connecting.inspect(JoinHandle::abort);
 }
 
 /// Registers a socket with the event loop that it is called on.

@@ -2,6 +2,7 @@
 
 use std::ptr::from_ref;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -10,6 +11,7 @@ use super::address::Address;
 use super::balance::{self, Ring, Share};
 use super::health::{HealthStates, Readiness, STEPS};
 use super::instance::{Chosen, Instance};
+use super::readiness::InstanceReadiness;
 use super::resolver::{Name, UNANSWERED, name_to_resolve};
 use super::{Upstream, Upstreams};
 use crate::route::Balance;
@@ -45,7 +47,7 @@ pub(crate) struct Member {
     /// It has said that it stops: it ends what it has.
     pub(crate) stopping: bool,
     /// It is a task of the orchestrator's: one that stops is asked where there is no other.
-    is_task: bool,
+    pub(crate) is_task: bool,
     /// It is a task that has no share only because it stops.
     is_spare: bool,
 }
@@ -55,24 +57,31 @@ impl Member {
         self.share > 0
     }
 
-    /// Whether it has no share only because it has not passed its health checks.
+    /// Whether it has no share only because it has not passed its health checks, or accepted its first connection.
     pub(crate) fn is_unhealthy(&self) -> bool {
         !self.takes() && self.is_wanted() && !matches!(self.readiness, Readiness::Ready(_))
     }
 
-    fn is_wanted(&self) -> bool {
+    pub(crate) fn is_wanted(&self) -> bool {
         !self.stopping && self.weight > 0
     }
 
+    fn has_just_changed(&self, now: Instant) -> bool {
+        self.stopping || self.instance.age(now) < STARTS_WITHIN
+    }
+
     fn current_readiness(&self, upstreams: &Upstreams, now: Instant) -> Readiness {
-        match &self.instance.health {
+        let readiness = match &self.instance.health {
             Some(health) => health.readiness(upstreams.is_checked, upstreams.slow_start, now),
             None => Readiness::Ready(STEPS),
-        }
+        };
+        let own = &self.instance.readiness;
+        let is_starting = (own.is_newcomer || self.is_task && own.fails_probe()) && !self.instance.has_started();
+        if is_starting && readiness != Readiness::Unhealthy { Readiness::Pending } else { readiness }
     }
 }
 
-/// For a task to listen once it runs.
+/// For any task to listen once it runs. A replacement has longer.
 const STARTS_WITHIN: Duration = Duration::from_secs(15);
 
 /// The instances that a request was sent to in vain.
@@ -171,10 +180,17 @@ impl Group {
     /// Whether somebody is about to take requests where nobody does: the last task of a service is being replaced, or has
     /// only just been started.
     pub(crate) fn is_changing(&self, now: Instant) -> bool {
-        let is_changing =
-            |member: &Member| member.is_task && (member.stopping || member.instance.age(now) < STARTS_WITHIN);
+        self.are_all_tasks(|member| member.has_just_changed(now) || member.instance.is_starting_replacement(now))
+    }
+
+    /// Whether a replacement task is awaited, or runs and has accepted no connection yet.
+    pub(crate) fn awaits_replacement(&self, now: Instant) -> bool {
+        self.awaits || self.members.iter().any(|it| it.is_wanted() && it.instance.is_starting_replacement(now))
+    }
+
+    fn are_all_tasks(&self, matches: impl Fn(&Member) -> bool) -> bool {
         let mut taking = self.members.iter().filter(|member| member.takes() || member.is_unhealthy()).peekable();
-        (self.awaits || taking.peek().is_some()) && taking.all(is_changing)
+        (self.awaits || taking.peek().is_some()) && taking.all(|member| member.is_task && matches(member))
     }
 
     /// How many take requests, out or not.
@@ -191,7 +207,7 @@ impl Group {
     /// far: on a machine whose engine has died nobody stops it, and it is the only one that can be reached from there.
     fn spares(&self) -> impl Iterator<Item = &Member> {
         let is_any_in = self.members.iter().any(|member| member.takes() && !member.instance.is_out());
-        let are_needed = !is_any_in && !self.is_changing(Instant::now());
+        let are_needed = !is_any_in && !self.are_all_tasks(|member| member.has_just_changed(Instant::now()));
         self.members.iter().filter(move |member| are_needed && member.is_spare)
     }
 
@@ -385,14 +401,32 @@ impl<'a, S: Sources> Found<'a, S> {
         }
     }
 
+    fn readiness_of_task(&self, upstream: &Upstream) -> InstanceReadiness {
+        let serves = |member: &Member| member.is_wanted() && member.instance.is_ready(self.now);
+        let is_newcomer = self.upstreams.readiness.has_prober.load(Relaxed) && self.previous.members.iter().any(serves);
+        // The scaler has its own timeout for a task that it wakes.
+        let is_woken =
+            self.previous.members.is_empty() && upstream.service().is_some_and(|it| self.sources.is_scaled(it));
+        InstanceReadiness::new(is_newcomer, !is_woken && self.upstreams.was_ready())
+    }
+
     fn add(&mut self, upstream: &Arc<Upstream>, address: Address, standing: Standing) {
-        let is_it =
-            |known: &&Member| known.instance.address == address && Arc::ptr_eq(&known.instance.upstream, upstream);
+        // A container that is started again, or its successor, may get the same address.
+        let has_restarted = |known: &Member| standing.is_task && known.stopping && !standing.stopping;
+        let is_it = |known: &&Member| {
+            known.instance.address == address
+                && Arc::ptr_eq(&known.instance.upstream, upstream)
+                && !has_restarted(known)
+        };
         let known = self.previous.members.iter().find(is_it).map(|known| known.instance.clone());
         let instance = known.unwrap_or_else(|| {
             let health = || self.sources.health_states().get(&self.upstreams.origin, &upstream.url, &address, self.now);
             let health = self.upstreams.tracks_health().then(health);
-            Arc::new(Instance::new(upstream.clone(), address, health, &self.upstreams.options, self.now))
+            let mut instance = Instance::new(upstream.clone(), address, health, &self.upstreams.options, self.now);
+            if standing.is_task {
+                instance.readiness = self.readiness_of_task(upstream);
+            }
+            Arc::new(instance)
         });
         let (Standing { stopping, is_task }, readiness) = (standing, Readiness::Ready(STEPS));
         self.group.members.push(Member {

@@ -16,6 +16,7 @@ use super::limits::Slowness;
 use super::options::Options;
 use super::outlier::Outcomes;
 use super::queue::{Queue, WaitList};
+use super::readiness::InstanceReadiness;
 use super::stall::Progress;
 use crate::message::failure::Failure;
 use crate::route::Ejection;
@@ -27,6 +28,7 @@ pub(crate) struct Instance {
     pub(crate) identity: Identity,
     /// Set if the route has active health checks or slow start.
     pub(crate) health: Option<Arc<Health>>,
+    pub(crate) readiness: InstanceReadiness,
     /// Its own clock begins here.
     born: Instant,
     /// Requests whose response is not complete.
@@ -120,6 +122,7 @@ impl Instance {
             health,
             upstream,
             address,
+            readiness: InstanceReadiness::default(),
             born: now,
             in_flight: AtomicUsize::new(0),
             in_flight_max: options.instance_limit,
@@ -177,6 +180,8 @@ impl Instance {
     /// Records that it has accepted a connection.
     pub(crate) fn connected(&self) {
         self.is_refusing.store(false, Ordering::Relaxed);
+        self.readiness.set_started();
+        self.readiness.set_fails_probe(false);
     }
 
     pub(crate) fn is_refusing(&self) -> bool {
@@ -229,9 +234,13 @@ impl Instance {
         })
     }
 
+    pub(super) fn has_answered(&self) -> bool {
+        self.has_answered.load(Ordering::Relaxed)
+    }
+
     /// Whether it has responded to a request or passed a health check.
     pub(crate) fn is_contacted(&self) -> bool {
-        self.has_answered.load(Ordering::Relaxed) || self.health.as_ref().is_some_and(|health| health.was_healthy())
+        self.has_answered() || self.health.as_ref().is_some_and(|health| health.was_healthy())
     }
 
     pub(crate) fn failures(&self) -> u32 {

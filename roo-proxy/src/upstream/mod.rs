@@ -20,6 +20,7 @@ mod outage;
 mod outlier;
 pub(crate) mod pool;
 pub(crate) mod queue;
+pub(crate) mod readiness;
 pub(crate) mod resolver;
 pub(crate) mod retry_budget;
 pub(crate) mod scaled;
@@ -41,7 +42,7 @@ use crate::outgoing::Tunnel;
 use crate::route::destination::{Destination, DestinationHost};
 use crate::route::origin::Scheme;
 use crate::route::protocol::Protocol;
-use crate::route::service_table::orchestrated;
+use crate::route::service_table::{ServiceTable, orchestrated};
 use crate::route::stream::Transport;
 use crate::route::{Balance, Ejection, RouteDocument, Weighted};
 use group::{Group, Sources, Tried};
@@ -85,6 +86,7 @@ pub(crate) struct Upstreams {
     /// Counts the requests that passed over a stalled or full instance.
     diverted: AtomicUsize,
     outage: outage::Outage,
+    pub(crate) readiness: readiness::RouteReadiness,
 }
 
 /// Counts a request as waiting until dropped.
@@ -163,6 +165,7 @@ impl Upstreams {
             created: Instant::now(),
             diverted: AtomicUsize::new(0),
             outage: outage::Outage::default(),
+            readiness: readiness::RouteReadiness::default(),
         }
     }
 
@@ -186,6 +189,30 @@ impl Upstreams {
     /// Diverted requests have a rotation of their own, so that the other instances keep their proportions.
     pub(crate) fn next_diverted_turn(&self) -> usize {
         self.diverted.fetch_add(1, Ordering::Relaxed)
+    }
+
+    pub(crate) fn age(&self, now: Instant) -> Duration {
+        now.saturating_duration_since(self.created)
+    }
+
+    /// Whether a destination stands for tasks or containers that the service table has.
+    pub(crate) fn has_tasks(&self, services: &ServiceTable) -> bool {
+        self.list.iter().any(|upstream| match &upstream.destination.host {
+            DestinationHost::Name(name) => {
+                services.tasks(name, self.source.as_deref(), &self.origin).is_some_and(|it| !it.endpoints.is_empty())
+            }
+            _ => false,
+        })
+    }
+
+    /// Whether all destinations are known to be Swarm services, and not just any names.
+    pub(crate) fn are_swarm_services(&self) -> bool {
+        let own = self.source.as_deref().and_then(|source| source.strip_prefix("docker:"));
+        !self.list.is_empty()
+            && self.list.iter().all(|upstream| match (&upstream.destination.host, upstream.service()) {
+                (DestinationHost::Name(name), Some(service)) => name.starts_with("tasks.") || own == Some(service),
+                _ => false,
+            })
     }
 
     /// Requests that are queued, or wait for a restart or a replacement task.

@@ -36,13 +36,14 @@ impl Upstreams {
         self.options.waits_for_restart && self.has_responded()
     }
 
-    fn has_responded(&self) -> bool {
+    pub(super) fn has_responded(&self) -> bool {
         self.outage.deadline.load(Relaxed) != 0
             || self.group().iter().flat_map(|group| &group.members).any(|member| member.instance.is_contacted())
     }
 
     /// Keeps the wait for a restart across an edit of the route, since a deployment often does both.
     pub(crate) fn inherit(&mut self, previous: &Upstreams) {
+        *self.readiness.was_ready.get_mut() = previous.was_ready();
         if self.list.iter().any(|own| previous.list.iter().any(|other| own.url == other.url)) {
             if previous.has_responded() && previous.outage.deadline.load(Relaxed) <= RESPONDING {
                 self.end_outage();

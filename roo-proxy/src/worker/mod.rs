@@ -9,6 +9,7 @@ pub(crate) mod http3;
 pub(crate) mod inspect;
 pub(crate) mod load;
 pub(crate) mod login;
+pub(crate) mod probes;
 pub(crate) mod rate;
 pub(crate) mod renewals;
 pub(crate) mod request_record;

@@ -15,6 +15,7 @@ use super::cache::Cache;
 use super::domains::Domains;
 use super::http3::Http3;
 use super::inspect::WorkerQuery;
+use super::probes::Probes;
 use super::rate::Limiter;
 use super::rate::cluster::ClusterLimiters;
 use super::sessions::Sessions;
@@ -50,6 +51,7 @@ pub(crate) struct Shared {
     /// Whether `/.roo/health` fails.
     pub(crate) is_unhealthy: AtomicBool,
     pub(crate) health_states: HealthStates,
+    pub(crate) probes: Probes,
     pub(crate) sticky_key: ArcSwap<StickyKey>,
     pub(crate) sessions: Sessions,
     pub(crate) domains: Domains,
@@ -153,6 +155,7 @@ impl Shared {
             routes_changed: watch::Sender::new(()),
             is_unhealthy: AtomicBool::new(false),
             health_states: HealthStates::default(),
+            probes: Probes::default(),
             sticky_key: ArcSwap::from_pointee(StickyKey::random()),
             sessions: Sessions::default(),
             domains: Domains::default(),

@@ -45,6 +45,7 @@ mod php;
 mod policy_limits;
 mod ports;
 mod proxy_protocol;
+mod readiness;
 mod replacement;
 mod resilience;
 mod respond;

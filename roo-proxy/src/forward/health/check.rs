@@ -38,7 +38,7 @@ const RESPONSE_BYTES_MAX: usize = 64 * 1024;
 const CLOSE_WITHIN: Duration = Duration::from_millis(20);
 
 /// The error says why the check failed. It contains nothing that the instance has sent, except numbers.
-pub(super) async fn run(
+pub(crate) async fn run(
     worker: &Rc<Worker>,
     entry: &Entry,
     settings: &Health,
@@ -53,8 +53,10 @@ pub(super) async fn run(
     let local = SocketAddr::from((Ipv4Addr::LOCALHOST, 1));
     let key = Key { address, profile: 0, apart: 0, client: 0 };
     let connected = connect(worker, upstream, &Ends::new(local, local), key, deadline).await;
-    if let (Err(error), None) = (&connected, settings.port) {
-        record_connect_error(instance, error);
+    match (&connected, settings.port) {
+        (Err(error), None) => record_connect_error(instance, error),
+        (Ok(_), None) => instance.readiness.set_started(),
+        (_, Some(_)) => {}
     }
     if settings.port.is_none()
         && connected.as_ref().is_err_and(ConnectError::suggests_restart)

@@ -1,6 +1,6 @@
 //! The prober: runs the active health checks of all routes, and advances slow start. A node has one, on its first worker.
 
-mod check;
+pub(super) mod check;
 mod grpc;
 
 use std::collections::HashMap;

@@ -29,7 +29,7 @@ const CHANGING_CONNECT_WITHIN: Duration = Duration::from_secs(1);
 const SAFE_IDLE_MAX: Duration = Duration::from_millis(1500);
 
 /// A published Docker port without a server behind it closes a connection within this time.
-pub(super) const CONFIRM_AFTER: Duration = Duration::from_millis(100);
+pub(crate) const CONFIRM_AFTER: Duration = Duration::from_millis(100);
 
 /// Time for a server that closes its connections to close its listener too.
 const STOP_DELAY: Duration = Duration::from_millis(20);

@@ -173,7 +173,11 @@ impl Sending<'_> {
     }
 
     fn failed(&self, picked: &mut Picked, cause: Cause) {
+        let was_refusing = picked.instance().is_refusing();
         report::failed(self.entry, &mut picked.in_flight, picked.chosen, cause);
+        if cause.is_unconnected() && !was_refusing {
+            self.worker.shared.probes.watch(self.entry);
+        }
     }
 
     /// Whether the client has not sent its body because the upstream never sent `100 Continue`.

@@ -86,7 +86,7 @@ fn forwarding() -> Vec<Field> {
             .falls_back_to("60s").with_label("roo.timeout.response").example("5m"),
         row("connect_timeout", TIMEOUT, "longest wait for DNS, TCP and TLS, shared by all attempts")
             .falls_back_to("5s").with_label("roo.timeout.connect").with_stream_label("connect-timeout").on(ALL).example("3s"),
-        row("replacement_timeout", TIMEOUT, "longest wait for a [restart](../how-to/load-balancing.md#restarts) or a [replacement task](../how-to/swarm.md#rolling-updates)")
+        row("replacement_timeout", TIMEOUT, "longest wait for a [restart](../how-to/load-balancing.md#restarts) or a [replacement task](../how-to/deploy-from-ci.md)")
             .falls_back_to("15s").with_label("roo.timeout.replacement").with_stream_label("replacement-timeout").on(HTTP_AND_TCP).example("1m"),
         row("body_timeout", TIMEOUT, "idle timeout of request and response bodies")
             .falls_back_to("60s").with_label("roo.timeout.body").example("10m"),

@@ -1,0 +1,81 @@
+//! Connects to instances on demand, so that what is reported about them does not depend on visitors.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use tokio::sync::oneshot;
+use tokio::time::Instant;
+
+use super::Control;
+use crate::route::destination::DestinationHost;
+use crate::route::key::RuleKey;
+use crate::router::Entry;
+use crate::upstream::Upstream;
+use crate::upstream::instance::Instance;
+use crate::worker::probes::ProbeRequest;
+
+impl Control {
+    /// Connects to each instance of an HTTP or FastCGI route whose last connection has failed. Dropping the future does not end
+    /// the attempts.
+    pub async fn connect_to_failing_instances(&self) {
+        let now = Instant::now();
+        self.connect(|entry| has_instance(entry, |instance| instance.is_unreachable(now))).await;
+    }
+
+    /// As [`Control::connect_to_failing_instances`], and to those that have never accepted a connection. It resolves their names.
+    pub async fn connect_to_unready_instances(&self) {
+        let now = Instant::now();
+        self.connect(|entry| self.is_untried(entry) || has_instance(entry, |instance| !instance.is_ready(now))).await;
+    }
+
+    /// Connects to the instances that have had no connection attempt, of the routes that are at least `age` old. It leaves
+    /// out DNS names that no request has needed. The proxy does so by itself only for tasks, and goes on with all that fail.
+    pub async fn connect_to_idle_instances(&self, age: Duration) {
+        let now = Instant::now();
+        let needs_dns = |upstream: &Arc<Upstream>| {
+            matches!(upstream.destination.host, DestinationHost::Name(_)) && !upstream.is_localhost
+        };
+        let is_idle = |entry: &Entry| {
+            self.is_untried(entry) && !entry.upstreams.list.iter().any(needs_dns)
+                || has_instance(entry, |instance| !instance.has_started() && !instance.is_unreachable(now))
+        };
+        self.connect(|entry| entry.upstreams.age(now) >= age && is_idle(entry)).await;
+    }
+
+    /// Whether a rule has an instance that accepts a connection and passes its health check now. It wakes no service, and
+    /// connects to no instance of a TCP or UDP route, except for its health check.
+    ///
+    /// # Errors
+    ///
+    /// Why it has none.
+    pub async fn verify_route(&self, rule: &RuleKey) -> Result<(), String> {
+        let entry = self.0.routes.load().entry(rule).cloned().ok_or("the route is not loaded")?;
+        let (reply, result) = oneshot::channel();
+        self.0.probes.send(ProbeRequest::Verify(entry, reply));
+        result.await.map_err(|_| "the proxy is stopping")?
+    }
+
+    /// Whether nothing has looked for the route's instances yet.
+    fn is_untried(&self, entry: &Entry) -> bool {
+        let is_unresolved = entry.upstreams.group().as_deref().is_none_or(|group| !group.unanswered().is_empty());
+        is_unresolved && !entry.upstreams.readiness.is_verified.load(Relaxed) && !self.is_scaled(entry)
+    }
+
+    async fn connect(&self, is_selected: impl Fn(&Entry) -> bool) {
+        // An application is expected to be down during maintenance.
+        let is_served = |entry: &Entry| entry.may_probe() && entry.route.settings().maintenance.is_none();
+        let entries: Vec<Arc<Entry>> =
+            self.0.routes.load().entries().filter(|entry| is_served(entry) && is_selected(entry)).cloned().collect();
+        if !entries.is_empty() {
+            let (done, end) = oneshot::channel();
+            self.0.probes.send(ProbeRequest::Connect(entries, done));
+            let _ = end.await;
+        }
+    }
+}
+
+fn has_instance(entry: &Entry, matches: impl Fn(&Instance) -> bool) -> bool {
+    let group = entry.upstreams.group();
+    group.iter().flat_map(|group| &group.members).any(|member| member.is_wanted() && matches(&member.instance))
+}

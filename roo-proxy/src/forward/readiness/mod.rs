@@ -1,0 +1,141 @@
+//! Connects to new tasks, and to instances that have refused a connection, until they accept one. A node does so on its first
+//! worker. A failure ejects nothing, so requests get the errors that they would get without it.
+
+mod on_demand;
+mod probe;
+
+use std::collections::HashMap;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use tokio::sync::Semaphore;
+use tokio::task::spawn_local;
+use tokio::time::{Instant, sleep};
+use tokio_util::task::AbortOnDropHandle;
+
+use self::probe::{Probes, Target};
+use super::pick;
+use crate::router::Entry;
+use crate::upstream::group::Member;
+use crate::upstream::health::Readiness;
+use crate::worker::Worker;
+use crate::worker::probes::ProbeRequest;
+
+/// Between two rounds.
+const TICK: Duration = Duration::from_millis(100);
+/// The pause between two attempts is this fraction of the time since the first, up to [`PAUSE_MAX`].
+const PAUSE_DIVISOR: u32 = 20;
+const PAUSE_MAX: Duration = Duration::from_secs(8);
+/// Attempts in flight on a node: so many to tasks, and as many to other instances, which may hang by the thousand.
+const ATTEMPTS_MAX: usize = 128;
+
+/// The attempts on one address so far.
+struct Attempts {
+    since: Instant,
+    next: Instant,
+    last: Option<AbortOnDropHandle<()>>,
+}
+
+struct Prober {
+    worker: Rc<Worker>,
+    /// The routes that may have an instance that is not ready, by their id.
+    watched: HashMap<u64, Arc<Entry>>,
+    attempts: HashMap<Target, Attempts>,
+    /// For other instances, and for tasks.
+    permits: [Rc<Semaphore>; 2],
+}
+
+/// Runs until it is dropped. Sleeps while all instances are ready.
+pub(crate) async fn run(worker: Rc<Worker>) {
+    let mut changes = worker.shared.routes_changed.subscribe();
+    let permits = [(); 2].map(|()| Rc::new(Semaphore::new(ATTEMPTS_MAX)));
+    let mut prober = Prober { worker: worker.clone(), watched: HashMap::new(), attempts: HashMap::new(), permits };
+    let mut has_changed = true;
+    loop {
+        for request in worker.shared.probes.take() {
+            match request {
+                ProbeRequest::Services => has_changed = true,
+                ProbeRequest::Watch(key) => {
+                    let entry = worker.shared.routes.load().entry(&key).filter(|entry| entry.may_probe()).cloned();
+                    prober.watched.extend(entry.map(|entry| (entry.id, entry)));
+                }
+                ProbeRequest::Connect(entries, done) => {
+                    drop(spawn_local(on_demand::connect(worker.clone(), entries, done)))
+                }
+                ProbeRequest::Verify(entry, reply) => {
+                    let worker = worker.clone();
+                    spawn_local(async move { reply.send(on_demand::verify(&worker, &entry).await) });
+                }
+            }
+        }
+        if has_changed {
+            prober.watch_tasks();
+        }
+        prober.round();
+        sleep(TICK).await;
+        has_changed = tokio::select! {
+            biased;
+            Ok(()) = changes.changed() => true,
+            () = std::future::ready(()), if !prober.watched.is_empty() => false,
+            () = worker.shared.probes.arrived.notified() => false,
+        };
+    }
+}
+
+impl Prober {
+    fn watch_tasks(&mut self) {
+        let (routes, services) = (self.worker.shared.routes.load(), self.worker.shared.services.load());
+        for entry in routes.entries().filter(|entry| entry.upstreams.has_tasks(&services) && entry.may_probe()) {
+            entry.upstreams.readiness.has_prober.store(true, Relaxed);
+            self.watched.insert(entry.id, entry.clone());
+        }
+    }
+
+    /// Starts the attempts that are due, and forgets the routes whose instances are all ready.
+    fn round(&mut self) {
+        let (worker, now, mut probes) = (&self.worker, Instant::now(), Probes::default());
+        self.watched.retain(|_, entry| {
+            if !worker.shared.routes.load().is_current(entry) {
+                return false;
+            }
+            pick::renew(worker, entry);
+            let (group, mut is_watched) = (entry.upstreams.group(), false);
+            for member in group.iter().flat_map(|group| &group.members).filter(|member| member.is_wanted()) {
+                // One that has just become ready gets its share in the next round.
+                is_watched |= member.readiness == Readiness::Pending;
+                if probe::is_needed(worker, entry, member, now) {
+                    is_watched = true;
+                    if is_due(entry, member, now) {
+                        probes.add(entry, member);
+                    }
+                }
+            }
+            is_watched
+        });
+        let mut former = std::mem::take(&mut self.attempts);
+        for (target, probe) in probes.0 {
+            let mut attempts = former.remove(&target).unwrap_or(Attempts { since: now, next: now, last: None });
+            if attempts.next <= now && attempts.last.as_ref().is_none_or(AbortOnDropHandle::is_finished) {
+                let (worker, permits) = (worker.clone(), self.permits[usize::from(probe.is_task)].clone());
+                attempts.next = now + ((now - attempts.since) / PAUSE_DIVISOR).min(PAUSE_MAX);
+                attempts.last = Some(AbortOnDropHandle::new(spawn_local(async move {
+                    let _permit = permits.acquire().await;
+                    probe.run(&worker).await;
+                })));
+            }
+            self.attempts.insert(target, attempts);
+        }
+    }
+}
+
+fn is_due(entry: &Entry, member: &Member, now: Instant) -> bool {
+    let instance = &member.instance;
+    // A health check of the same port makes the first connection.
+    let is_checked = entry.route.settings().health.as_ref().is_some_and(|check| check.port.is_none());
+    let is_left_to_check = is_checked && !instance.is_unreachable(now);
+    // During a restart, the waiting requests connect.
+    let is_left_to_requests = !member.is_task && entry.upstreams.is_restarting(now);
+    !is_left_to_check && !is_left_to_requests && instance.out(now).is_none_or(|out| out.left.is_zero())
+}

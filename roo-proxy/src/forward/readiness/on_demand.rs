@@ -1,0 +1,122 @@
+//! Connections that are made because somebody asks about a route.
+
+use std::collections::HashMap;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use futures_util::stream::FuturesUnordered;
+use futures_util::{StreamExt, stream};
+use tokio::sync::oneshot;
+use tokio::time::Instant;
+
+use super::probe::{self, Probes, Target};
+use crate::forward::health::check;
+use crate::forward::{pick, wake};
+use crate::route::destination::DestinationHost;
+use crate::router::Entry;
+use crate::upstream::address::Address;
+use crate::upstream::group::Member;
+use crate::upstream::scaled::RouteServices;
+use crate::worker::Worker;
+
+const ATTEMPTS_MAX: usize = 64;
+/// Bounds the instances and DNS names that one call adds. Requests find out about further routes.
+const NEW_GROUPS_MAX: usize = 1000;
+/// For the first lookups of all names together.
+const RESOLVE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Connects once to each instance that is not ready, and has the prober go on with those that fail.
+pub(super) async fn connect(worker: Rc<Worker>, entries: Vec<Arc<Entry>>, _done: oneshot::Sender<()>) {
+    let (mut entries, mut new_groups) = (unverified(&worker, entries).await, 0);
+    entries.retain(|entry| {
+        new_groups += usize::from(entry.upstreams.group().is_none());
+        entry.upstreams.group().is_some() || new_groups <= NEW_GROUPS_MAX
+    });
+    let (deadline, mut probes) = (Instant::now() + RESOLVE_TIMEOUT, Probes::default());
+    entries.iter().for_each(|entry| pick::renew(&worker, entry));
+    for entry in &entries {
+        pick::resolve(&worker, entry, deadline).await;
+        pick::renew(&worker, entry);
+        let (group, now) = (entry.upstreams.group(), Instant::now());
+        let members = group.iter().flat_map(|group| &group.members);
+        members.filter(|it| probe::is_needed(&worker, entry, it, now)).for_each(|it| probes.add(entry, it));
+    }
+    stream::iter(probes.0.into_values()).for_each_concurrent(ATTEMPTS_MAX, |probe| probe.run(&worker)).await;
+    for entry in &entries {
+        pick::renew(&worker, entry);
+        worker.shared.probes.watch(entry);
+    }
+}
+
+/// Leaves out the routes without a request whose only address accepts a connection. So a hundred thousand hosts of one
+/// application cost one connection, and no instances.
+async fn unverified(worker: &Rc<Worker>, entries: Vec<Arc<Entry>>) -> Vec<Arc<Entry>> {
+    let (mut by_target, mut rest) = (HashMap::<Target, (Address, Vec<Arc<Entry>>)>::new(), Vec::new());
+    for entry in entries {
+        match only_address(&entry).filter(|_| entry.upstreams.group().is_none()) {
+            Some(address) => {
+                let target = Target::new(&entry.upstreams.list[0], &address);
+                by_target.entry(target).or_insert_with(|| (address, Vec::new())).1.push(entry);
+            }
+            None => rest.push(entry),
+        }
+    }
+    let failed = stream::iter(by_target.into_values()).map(|(address, entries)| async move {
+        let first = &entries[0];
+        if probe::connect(worker, first, &first.upstreams.list[0], &address, false).await.is_err() {
+            return entries;
+        }
+        entries.iter().for_each(|entry| entry.upstreams.readiness.is_verified.store(true, Relaxed));
+        Vec::new()
+    });
+    rest.extend(failed.buffer_unordered(ATTEMPTS_MAX).concat().await);
+    rest
+}
+
+fn only_address(entry: &Entry) -> Option<Address> {
+    let [upstream] = &entry.upstreams.list[..] else { return None };
+    match &upstream.destination.host {
+        DestinationHost::Address(ip) => Some(Address::Ip((*ip, upstream.destination.port_or_default()).into())),
+        DestinationHost::Unix(path) => Some(Address::Unix(path.clone())),
+        DestinationHost::Name(_) | DestinationHost::Service(_) => None,
+    }
+}
+
+/// Whether an instance with a share accepts a connection and passes the route's health check now. A sleeping service counts as
+/// ready, and so does a running instance of a TCP or UDP route.
+pub(super) async fn verify(worker: &Rc<Worker>, entry: &Arc<Entry>) -> Result<(), String> {
+    let is_asleep = |found: Arc<RouteServices>| wake::failure(&found).is_none() && !wake::is_ready(worker, entry);
+    if entry.upstreams.list.is_empty() || wake::services(worker, entry).is_some_and(is_asleep) {
+        return Ok(());
+    }
+    pick::resolve(worker, entry, Instant::now() + RESOLVE_TIMEOUT).await;
+    pick::renew(worker, entry);
+    let group = entry.upstreams.group().clone().unwrap_or_default();
+    let mut members: Vec<&Member> = group.members.iter().filter(|member| member.is_wanted()).collect();
+    members.sort_by_key(|member| (!member.takes(), member.instance.is_out()));
+    let mut results: FuturesUnordered<_> =
+        members.into_iter().take(crate::upstream::TRIES).map(|member| verify_member(worker, entry, member)).collect();
+    let mut error = pick::no_instance(entry).to_string();
+    while let Some(result) = results.next().await {
+        let Err(cause) = result else { return Ok(()) };
+        error = cause;
+    }
+    Err(error)
+}
+
+async fn verify_member(worker: &Rc<Worker>, entry: &Entry, member: &Member) -> Result<(), String> {
+    let (instance, address) = (&member.instance, &member.instance.address);
+    if entry.may_probe() {
+        let result = probe::connect(worker, entry, &instance.upstream, address, member.is_task).await;
+        probe::record(entry, instance, &result);
+        worker.shared.probes.watch(entry);
+        result.map_err(|error| format!("{address}: {error}"))?;
+    }
+    if let Some(settings) = &entry.route.settings().health {
+        let result = Box::pin(check::run(worker, entry, settings, instance)).await;
+        result.map_err(|error| format!("{address}: the health check fails: {error}"))?;
+    }
+    if member.takes() { Ok(()) } else { Err(format!("{address}: it gets no requests yet")) }
+}

@@ -1,0 +1,120 @@
+//! One connection that finds out whether an instance is ready.
+
+use std::collections::HashMap;
+use std::io;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::rc::Rc;
+use std::sync::Arc;
+
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::time::{Instant, timeout, timeout_at};
+
+use crate::codec::proxy_protocol::Ends;
+use crate::forward::connect::{connect_http2, open_within};
+use crate::forward::report::record_connect_error;
+use crate::forward::send::CONFIRM_AFTER;
+use crate::forward::wake;
+use crate::router::Entry;
+use crate::upstream::Upstream;
+use crate::upstream::address::Address;
+use crate::upstream::connection::ConnectError;
+use crate::upstream::group::Member;
+use crate::upstream::instance::Instance;
+use crate::worker::Worker;
+
+/// Routes that connect to an address in the same way share one attempt.
+#[derive(PartialEq, Eq, Hash)]
+pub(super) struct Target {
+    address: Address,
+    /// The TLS settings, and the id of connections that are not shared.
+    ids: (usize, u64),
+    is_http2: bool,
+    sends_proxy: bool,
+}
+
+/// An attempt, and the instances that its result applies to.
+pub(super) struct Probe {
+    pub(super) is_task: bool,
+    instances: Vec<(Arc<Entry>, Arc<Instance>)>,
+}
+
+#[derive(Default)]
+pub(super) struct Probes(pub(super) HashMap<Target, Probe>);
+
+impl Target {
+    pub(super) fn new(upstream: &Upstream, address: &Address) -> Target {
+        let profile = upstream.tls.as_ref().map_or(0, |profile| Arc::as_ptr(profile) as usize);
+        Target {
+            address: address.clone(),
+            ids: (profile, upstream.apart),
+            is_http2: upstream.is_http2,
+            sends_proxy: upstream.send_proxy.is_some(),
+        }
+    }
+}
+
+impl Probes {
+    pub(super) fn add(&mut self, entry: &Arc<Entry>, member: &Member) {
+        let target = Target::new(&member.instance.upstream, &member.instance.address);
+        let probe = self.0.entry(target).or_insert_with(|| Probe { is_task: member.is_task, instances: Vec::new() });
+        probe.instances.push((entry.clone(), member.instance.clone()));
+    }
+}
+
+impl Probe {
+    pub(super) async fn run(self, worker: &Rc<Worker>) {
+        let Some((entry, instance)) = self.instances.first() else { return };
+        let result = connect(worker, entry, &instance.upstream, &instance.address, self.is_task).await;
+        self.instances.iter().for_each(|(entry, instance)| record(entry, instance, &result));
+    }
+}
+
+/// Whether the member is new or has refused a connection. Of a scaled service only running tasks count.
+pub(super) fn is_needed(worker: &Worker, entry: &Entry, member: &Member, now: Instant) -> bool {
+    member.is_wanted() && !member.instance.is_ready(now) && (member.is_task || !wake::is_scaled(worker, entry))
+}
+
+pub(super) fn record(entry: &Entry, instance: &Instance, result: &Result<(), ConnectError>) {
+    match result {
+        Ok(()) => {
+            if let Some(up) = entry.upstreams.probe_succeeded(instance, Instant::now()) {
+                entry.measures().up(up);
+            }
+        }
+        Err(error) => {
+            record_connect_error(instance, error);
+            instance.readiness.set_fails_probe(true);
+            if matches!(error, ConnectError::Forbidden(_) | ConnectError::Tls(_)) {
+                instance.readiness.set_started();
+            }
+        }
+    }
+}
+
+/// Connects as a request would and closes cleanly, so that the server logs no failed handshake. It sends no request.
+pub(super) async fn connect(
+    worker: &Rc<Worker>,
+    entry: &Entry,
+    upstream: &Upstream,
+    address: &Address,
+    is_task: bool,
+) -> Result<(), ConnectError> {
+    let deadline = Instant::now() + entry.route.connect_timeout.unwrap_or(worker.shared.config.timeouts.connect);
+    // A PROXY header, if the route sends one, names no client.
+    let local = SocketAddr::from((Ipv4Addr::LOCALHOST, 1));
+    let ends = Ends::new(local, local);
+    if upstream.is_http2 {
+        return Box::pin(connect_http2(worker, upstream, address, &ends, deadline)).await.map(drop);
+    }
+    let (mut stream, _) = Box::pin(open_within(worker, upstream, address, &ends, None, deadline)).await?;
+    let may_be_published = !is_task && matches!(address, Address::Ip(_)) && upstream.tls.is_none();
+    if may_be_published && matches!(timeout(CONFIRM_AFTER, stream.read_u8()).await, Ok(Err(_))) {
+        return Err(ConnectError::Refused(io::Error::other("the port accepts connections and closes them at once")));
+    }
+    if upstream.tls.is_some() {
+        // Closing with unread session tickets would reset the connection.
+        let _ = timeout_at(deadline, stream.shutdown()).await;
+        let _ = timeout(CONFIRM_AFTER, stream.read_u8()).await;
+    }
+    Ok(())
+}

@@ -1,0 +1,54 @@
+//! Requests to the prober, which connects to instances that are not ready.
+
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use tokio::sync::{Notify, oneshot};
+
+use crate::route::key::RuleKey;
+use crate::router::Entry;
+
+pub(crate) enum ProbeRequest {
+    /// Connect to the rule's instances until they are ready.
+    Watch(RuleKey),
+    /// Connect to the tasks that are new in the service table.
+    Services,
+    /// Connect once to each instance of these routes that is not ready, and then watch them. The sender is dropped afterwards.
+    Connect(Vec<Arc<Entry>>, oneshot::Sender<()>),
+    /// Reply whether the route has an instance that can take a request now, or why not.
+    Verify(Arc<Entry>, oneshot::Sender<Result<(), String>>),
+}
+
+/// The requests that the prober has yet to take.
+#[derive(Default)]
+pub(crate) struct Probes {
+    requests: Mutex<Vec<ProbeRequest>>,
+    pub(crate) arrived: Notify,
+}
+
+impl Probes {
+    pub(crate) fn send(&self, request: ProbeRequest) {
+        self.requests.lock().push(request);
+        self.arrived.notify_one();
+    }
+
+    /// Call it when an instance of the route begins to refuse connections.
+    pub(crate) fn watch(&self, entry: &Entry) {
+        if let Some(key) = &entry.key {
+            self.send(ProbeRequest::Watch(key.clone()));
+        }
+    }
+
+    pub(crate) fn take(&self) -> Vec<ProbeRequest> {
+        std::mem::take(&mut self.requests.lock())
+    }
+}
+
+impl Entry {
+    /// Whether the prober may connect to its instances. A database behind a TCP route would count that as a failed login.
+    pub(crate) fn may_probe(&self) -> bool {
+        !self.upstreams.list.is_empty()
+            && self.route.settings().closed.is_none()
+            && self.key.as_ref().is_some_and(|key| key.transport.is_none())
+    }
+}
