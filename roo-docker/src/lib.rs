@@ -78,6 +78,7 @@ pub use translate::{
 };
 pub use watch::config::Config;
 pub use watch::containers::{Containers, Started, follow_containers, follow_containers_with_file};
+pub use watch::deployments::{Deployments, Update, UpdateFailure};
 pub use watch::events::Stopping;
 pub use watch::images::{ToldImages, exposed_ports, look_at_images};
 pub use watch::network_mode::has_own_loopback;

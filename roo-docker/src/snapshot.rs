@@ -104,7 +104,7 @@ pub struct Service {
     pub port: Option<u16>,
     /// Those that run and can be reached, by id. Empty for a service that nobody leads requests to.
     pub tasks: Vec<Task>,
-    /// None of its tasks runs since a moment ago, and another one is meant to.
+    /// Its last task has ceased to run, and another one is coming.
     pub awaited: bool,
     /// Why it has no running task, if routes point to it and it has none.
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -9,8 +9,9 @@ pub(crate) mod published;
 pub(crate) mod scaling;
 pub(crate) mod tls;
 pub(crate) mod transport;
+pub(crate) mod updates;
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::path::Path;
 use std::time::Duration;
 
@@ -19,6 +20,7 @@ use bollard::query_parameters::{EventsOptionsBuilder, InspectNetworkOptionsBuild
 use bollard::{API_DEFAULT_VERSION, BollardRequest, Docker, models};
 use futures_util::future::BoxFuture;
 use futures_util::{Stream, StreamExt};
+use serde::Deserialize as _;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::time::timeout;
@@ -27,6 +29,7 @@ use crate::engine::model::task::Listed;
 use crate::engine::model::{ContainerEvent, Endpoint, OwnContainer, OwnService, container};
 use crate::engine::tls::{Tls, TlsError};
 use crate::engine::transport::{Transport, TransportError};
+use crate::engine::updates::UpdateStatus;
 use crate::labels::description::Description;
 use crate::snapshot::Exposed;
 
@@ -100,12 +103,15 @@ impl Engine {
         }
     }
 
-    /// All services of the swarm. Bounded by [`CALL_TIMEOUT`]; may be dropped at any time.
-    pub(crate) async fn services(&self) -> Result<Vec<Description>, EngineError> {
+    /// All services of the swarm, and their update statuses by id. Bounded by [`CALL_TIMEOUT`]; may be dropped at any time.
+    pub(crate) async fn services(&self) -> Result<(Vec<Description>, BTreeMap<String, UpdateStatus>), EngineError> {
         // Each is read for itself: one that is odd must not hide the others.
         let listed: Vec<Value> =
             self.list("list services", "/services").await.map_err(|error| self.without_swarm(error))?;
-        Ok(listed.iter().filter_map(Description::of).collect())
+        let status = |service: &Value| {
+            Some((service["ID"].as_str()?.to_owned(), UpdateStatus::deserialize(&service["UpdateStatus"]).ok()?))
+        };
+        Ok((listed.iter().filter_map(Description::of).collect(), listed.iter().filter_map(status).collect()))
     }
 
     /// The entries of `EndpointSpec.Ports` of one service.
@@ -198,10 +204,7 @@ impl Engine {
     }
 
     /// The variables of a container that configure another proxy; none if it is gone.
-    pub(crate) async fn environment(
-        &self,
-        id: &str,
-    ) -> Result<std::collections::BTreeMap<String, String>, EngineError> {
+    pub(crate) async fn environment(&self, id: &str) -> Result<BTreeMap<String, String>, EngineError> {
         let entries = match self.inspect_container(id).await {
             Ok(container) => container.config.and_then(|config| config.env).unwrap_or_default(),
             Err(EngineError::Refused { status: 404, .. }) => Vec::new(),

@@ -125,9 +125,11 @@ fn labels_of(spec: &Value) -> serde_json::Result<BTreeMap<String, String>> {
 }
 
 /// Equal for what tasks are not replaced for, on this node.
-fn fingerprint(template: &Value) -> u64 {
+pub(crate) fn fingerprint(template: &Value) -> u64 {
     // Where tasks may be moves only those that are elsewhere.
-    let fields = template.as_object().into_iter().flatten().filter(|(name, _)| *name != "Placement");
+    // The daemon reports the runtime for a service, but not for its tasks.
+    let fields = template.as_object().into_iter().flatten();
+    let fields = fields.filter(|(name, _)| !matches!(name.as_str(), "Placement" | "Runtime"));
     let mut hasher = DefaultHasher::new();
     fields.for_each(|field| field.hash(&mut hasher));
     hasher.finish()

@@ -4,6 +4,7 @@ pub(crate) mod backoff;
 pub(crate) mod config;
 mod container_services;
 pub(crate) mod containers;
+pub(crate) mod deployments;
 mod details;
 pub(crate) mod environments;
 pub(crate) mod events;
@@ -28,12 +29,14 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
 
+use crate::engine::updates::UpdateStatus;
 use crate::engine::{Engine, EngineError};
 use crate::labels::led_to;
 use crate::snapshot::{Exposed, OutageCause, Problem, Service, Snapshot, State};
 use crate::translate;
 use crate::watch::backoff::Backoff;
 use crate::watch::config::Config;
+use crate::watch::deployments::{Deployments, Tracker};
 use crate::watch::images::{Images, ToldImages};
 use crate::watch::outage::Outages;
 use crate::watch::port_rollout::Succession;
@@ -60,6 +63,7 @@ pub fn watch(config: Config, shutdown: CancellationToken) -> Watcher {
     let (requests, rescans) = mpsc::channel(RESCANS_MAX);
     let (followed, also) = watch::channel(BTreeSet::new());
     let (told, told_images) = watch::channel(ToldImages::new());
+    let (deployments_sender, deployments) = watch::channel(Arc::default());
     let pilot = Pilot {
         backoff: backoff(&config),
         config,
@@ -73,11 +77,13 @@ pub fn watch(config: Config, shutdown: CancellationToken) -> Watcher {
         tasks: Tasks::default(),
         outages: Outages::default(),
         succession: Succession::default(),
+        tracker: Tracker::default(),
+        deployments: deployments_sender,
         moved_at: Instant::now(),
     };
     Watcher {
         snapshots,
-        handle: Handle { requests, followed, told },
+        handle: Handle { requests, followed, told, deployments },
         task: tokio::spawn(async move {
             // Dropping the loop at any await is fine: all it holds is connections for reading.
             shutdown.run_until_cancelled(pilot.run()).await;
@@ -91,9 +97,17 @@ pub struct Handle {
     requests: mpsc::Sender<oneshot::Sender<Arc<Snapshot>>>,
     followed: watch::Sender<BTreeSet<String>>,
     told: watch::Sender<ToldImages>,
+    deployments: watch::Receiver<Arc<Deployments>>,
 }
 
 impl Handle {
+    /// The deployments of the services whose tasks are read. They are as new as the latest snapshot, and a change of theirs
+    /// publishes a snapshot too.
+    #[must_use]
+    pub fn deployments(&self) -> Arc<Deployments> {
+        self.deployments.borrow().clone()
+    }
+
     /// Has the tasks of these services read too, which have no labels but are led to: names in lower case. Whatever is
     /// none is passed over. Replaces what was given before.
     pub fn follow(&self, services: BTreeSet<String>) {
@@ -145,6 +159,8 @@ struct Pilot {
     tasks: Tasks,
     outages: Outages,
     succession: Succession,
+    tracker: Tracker,
+    deployments: watch::Sender<Arc<Deployments>>,
     /// When tasks, or what is wanted of them, were last seen to change.
     moved_at: Instant,
 }
@@ -154,8 +170,10 @@ struct Pilot {
 struct Seen {
     services: Vec<Service>,
     problems: Vec<Problem>,
-    /// Whether the tasks of any are being replaced.
-    updating: bool,
+    /// The ids of those whose tasks are being replaced.
+    updating: BTreeSet<String>,
+    /// By id.
+    statuses: BTreeMap<String, UpdateStatus>,
     /// The ids of those that are meant to have no task.
     off: BTreeSet<String>,
     images: BTreeMap<String, Exposed>,
@@ -218,7 +236,8 @@ impl Pilot {
     /// Reads tasks again and again, until services are due or asked for.
     async fn follow_tasks(&mut self, engine: &Engine, until: Instant) -> Option<EngineError> {
         loop {
-            let moving = (self.seen.updating || self.tasks.is_moving()) && self.moved_at.elapsed() < MOVING_MAX
+            let moving = (!self.seen.updating.is_empty() || self.tasks.is_moving())
+                && self.moved_at.elapsed() < MOVING_MAX
                 || self.moved_at.elapsed() < MOVING_MIN;
             let pause = match moving {
                 true if self.is_waking() => self.config.tasks_moving.min(WAKING_INTERVAL),
@@ -253,13 +272,14 @@ impl Pilot {
 
     /// Reads all services with their tasks and publishes what they ask for.
     async fn sync(&mut self, engine: &Engine) -> Result<(), EngineError> {
-        let mut descriptions = engine.services().await?;
+        let (mut descriptions, statuses) = engine.services().await?;
         let told = self.told_images.borrow_and_update().clone();
         let images = self.images.fill(engine, &mut descriptions, &told).await;
-        let updating = descriptions.iter().any(|service| service.updating);
+        let updating =
+            descriptions.iter().filter(|service| service.updating).map(|service| service.id.clone()).collect();
         let off = descriptions.iter().filter(|service| service.is_off).map(|service| service.id.clone()).collect();
         let (services, problems) = translate::read_labels(descriptions, &self.config.label_sources);
-        self.seen = Seen { services, problems, updating, off, images, at: Some(unix_ms()) };
+        self.seen = Seen { services, problems, updating, statuses, off, images, at: Some(unix_ms()) };
         self.sync_tasks(engine).await
     }
 
@@ -268,9 +288,9 @@ impl Pilot {
         let mut led = led_to(&self.seen.services);
         led.extend(self.also.borrow_and_update().iter().cloned());
         let matters = |service: &&Service| led.contains(&service.name.to_ascii_lowercase());
-        let wanted: Vec<&Service> = self.seen.services.iter().filter(matters).collect();
-        let mut tasks_of = wanted.iter().map(|service| service.name.to_ascii_lowercase()).collect();
-        let wanted = wanted.into_iter().map(|service| service.id.clone()).collect();
+        let followed: Vec<&Service> = self.seen.services.iter().filter(matters).collect();
+        let mut tasks_of = followed.iter().map(|service| service.name.to_ascii_lowercase()).collect();
+        let wanted = followed.iter().map(|service| service.id.clone()).collect();
         let tasks_error = match self.tasks.read(engine, &wanted).await {
             Ok(()) => None,
             // One that was removed meanwhile is not known any more, which its event tells; or it is a proxy before the
@@ -281,18 +301,23 @@ impl Pilot {
             }
             Err(error) => return Err(error),
         };
+        self.tracker.observe(engine, &followed, &self.seen.statuses).await;
+        if tasks_error.is_none() && !self.waiting.is_empty() {
+            // It is refused if a service was removed meanwhile, which leads to another look.
+            match self.tracker.compare(engine, &followed).await {
+                Ok(()) | Err(EngineError::Refused { .. }) => {}
+                Err(error) => return Err(error),
+            }
+        }
         let mut services = self.seen.services.clone();
         let mut problems = self.seen.problems.clone();
         let unreachable = self.tasks.place(&mut services, &self.config.subnets.now(), &led);
         problems.extend(unreachable.iter().cloned());
         problems.sort();
-        for service in &mut services {
-            service.awaited = !self.seen.off.contains(&service.id) && self.tasks.have_left(&service.id);
-        }
         if tasks_error.is_none() {
-            let (off, refresh) = (&self.seen.off, self.config.tasks_quiet);
-            let context = outage::Context { followed: &wanted, off, unreachable: &unreachable, refresh };
-            self.outages.diagnose(engine, &mut services, context).await;
+            let (Seen { off, updating, .. }, refresh) = (&self.seen, self.config.tasks_quiet);
+            let context = outage::Context { followed: &wanted, off, updating, unreachable: &unreachable, refresh };
+            self.tracker.deployments.exited = self.outages.diagnose(engine, &mut services, context).await;
         }
         self.succession.settle(&mut services);
         self.tell(Snapshot {
@@ -324,7 +349,11 @@ impl Pilot {
         if before.state != State::Watching {
             tracing::info!(services = snapshot.services.len(), "watching the swarm's services");
         }
-        if *before != snapshot || !self.waiting.is_empty() {
+        let have_deployments_changed = **self.deployments.borrow() != self.tracker.deployments;
+        if have_deployments_changed {
+            self.deployments.send_replace(Arc::new(self.tracker.deployments.clone()));
+        }
+        if *before != snapshot || have_deployments_changed || !self.waiting.is_empty() {
             self.publish(snapshot);
         }
     }

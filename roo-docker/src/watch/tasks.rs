@@ -2,10 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
-use std::time::Duration;
 
 use ipnet::IpNet;
-use tokio::time::Instant;
 
 use crate::engine::model::task::Listed;
 use crate::engine::{Engine, EngineError, Which};
@@ -20,8 +18,6 @@ pub(crate) struct Tasks {
     known: BTreeMap<String, Known>,
     /// Whether a task is on its way up or down.
     moving: bool,
-    /// The services of which a task ran that none runs of now, and since when.
-    left: BTreeMap<String, Instant>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -69,11 +65,6 @@ impl Tasks {
         self.moving
     }
 
-    /// Whether the last task of a service has ceased to run a moment ago. Who does not come back soon is not waited for.
-    pub(crate) fn have_left(&self, service: &str) -> bool {
-        self.left.contains_key(service)
-    }
-
     /// Takes in the tasks that shall run, and what is left of those that no longer shall.
     fn take(&mut self, wanted: Vec<Listed>, leaving: Vec<Listed>) {
         let mut known = BTreeMap::new();
@@ -97,15 +88,7 @@ impl Tasks {
             }
         }
         self.moving |= known.values().any(|task| task.state == TaskState::Stopping);
-        let before = std::mem::replace(&mut self.known, known);
-        let now = Instant::now();
-        for service in running(&before) {
-            self.left.entry(service.to_owned()).or_insert(now);
-        }
-        self.left.retain(|_, since| since.elapsed() < COMES_BACK_WITHIN);
-        for service in running(&self.known) {
-            self.left.remove(service);
-        }
+        self.known = known;
     }
 
     /// Gives each service its tasks, at the addresses that can be reached from `nets`. It is told of those that are `led` to
@@ -128,11 +111,6 @@ impl Tasks {
         }
         problems
     }
-}
-
-/// The services that a task runs of.
-fn running(tasks: &BTreeMap<String, Known>) -> impl Iterator<Item = &str> {
-    tasks.values().filter(|task| task.state == TaskState::Running).map(|task| task.service.as_str())
 }
 
 /// Why no address of a task can be reached.
@@ -187,6 +165,11 @@ impl Listed {
         matches!(self.status.state.as_str(), "complete" | "shutdown" | "failed" | "rejected" | "remove" | "orphaned")
     }
 
+    /// Whether it has ended without being asked to.
+    pub(crate) fn has_failed(&self) -> bool {
+        matches!(self.status.state.as_str(), "complete" | "failed" | "rejected")
+    }
+
     fn known(self, state: TaskState) -> Known {
         Known { service: self.service.clone(), attachments: self.attachments(), state }
     }
@@ -206,9 +189,6 @@ impl Listed {
         each.collect()
     }
 }
-
-/// For the last task to stop, and another one to start in its place. Services that fail again and again are not there.
-pub(crate) const COMES_BACK_WITHIN: Duration = Duration::from_secs(60);
 
 /// The label that chooses among networks.
 const NETWORK: &str = "roo.network";

@@ -50,27 +50,6 @@ fn a_task_counts_from_running_until_it_has_ended() {
     assert!(states(&tasks).is_empty());
 }
 
-#[tokio::test(start_paused = true)]
-async fn another_task_is_awaited_for_a_while() {
-    let mut tasks = Tasks::default();
-    let at = |id: &str, state: &str, desired: &str| listed(id, state, desired, &NETS);
-    tasks.take(vec![at("a", "starting", "running")], Vec::new());
-    assert!(!tasks.have_left("s"), "it never ran");
-    tasks.take(vec![at("a", "running", "running")], Vec::new());
-    assert!(!tasks.have_left("s"));
-    tasks.take(Vec::new(), vec![at("a", "running", "shutdown")]);
-    assert!(tasks.have_left("s"));
-    tokio::time::advance(COMES_BACK_WITHIN / 2).await;
-    tasks.take(vec![at("b", "starting", "running")], Vec::new());
-    assert!(tasks.have_left("s"));
-    tasks.take(vec![at("b", "running", "running")], Vec::new());
-    assert!(!tasks.have_left("s"));
-    tasks.take(Vec::new(), Vec::new());
-    tokio::time::advance(COMES_BACK_WITHIN).await;
-    tasks.take(vec![at("c", "failed", "running")], Vec::new());
-    assert!(!tasks.have_left("s"), "it does not come back");
-}
-
 fn placed(addresses: &[(&str, &str)], asked: Option<&str>) -> (Vec<String>, Vec<Problem>) {
     let mut tasks = Tasks::default();
     tasks.take(vec![listed("a", "running", "running", addresses)], Vec::new());

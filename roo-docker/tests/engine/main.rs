@@ -4,6 +4,7 @@
 
 mod calls;
 mod containers;
+mod deployments;
 mod fake;
 mod real;
 mod signals;

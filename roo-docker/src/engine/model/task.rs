@@ -12,6 +12,9 @@ pub(crate) struct Listed {
     pub(crate) service: String,
     #[serde(rename = "NodeID", default)]
     pub(crate) node: String,
+    /// Zero in a global service.
+    #[serde(default)]
+    pub(crate) slot: u64,
     #[serde(default)]
     pub(crate) status: Status,
     #[serde(default)]

@@ -1,0 +1,49 @@
+//! What the daemon reports about the updates of services.
+
+use std::collections::BTreeSet;
+
+use serde::Deserialize;
+use serde_json::Value;
+
+use super::model::task::Listed;
+use super::{Engine, EngineError, Which};
+use crate::labels::description::fingerprint;
+
+/// The `UpdateStatus` of a service. Swarm removes it with each change of the service, and sets it a moment later if it
+/// replaces tasks.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub(crate) struct UpdateStatus {
+    pub(crate) state: String,
+    pub(crate) started_at: String,
+    pub(crate) message: String,
+}
+
+/// A task, and the fingerprint of the template that it was created from.
+pub(crate) struct VersionedTask {
+    pub(crate) task: Listed,
+    pub(crate) template: Option<u64>,
+}
+
+impl Engine {
+    /// All current and past tasks of these services.
+    pub(crate) async fn versioned_history(
+        &self,
+        services: &BTreeSet<String>,
+    ) -> Result<Vec<VersionedTask>, EngineError> {
+        self.versioned(&Which::History(services)).await
+    }
+
+    /// The tasks that are meant to run, of these services at least.
+    pub(crate) async fn versioned_tasks(&self, services: &BTreeSet<String>) -> Result<Vec<VersionedTask>, EngineError> {
+        self.versioned(&Which::Wanted(Some(services))).await
+    }
+
+    async fn versioned(&self, which: &Which<'_>) -> Result<Vec<VersionedTask>, EngineError> {
+        let listed: Vec<Value> = self.list("list tasks", &format!("/tasks?filters={}", which.filters())).await?;
+        let versioned = |task: &Value| {
+            Some(VersionedTask { task: Listed::deserialize(task).ok()?, template: task.get("Spec").map(fingerprint) })
+        };
+        Ok(listed.iter().filter_map(versioned).collect())
+    }
+}
