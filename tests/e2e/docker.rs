@@ -3,6 +3,7 @@
 mod addresses;
 mod apply;
 pub(crate) mod daemon;
+mod deployments;
 mod dispatch;
 mod full_disk;
 mod guards;

@@ -70,7 +70,7 @@ pub(crate) struct WithClient<C: Subcommand> {
 }
 
 /// A duration in seconds, rounded up.
-fn whole_seconds(text: &str) -> Result<u64, DurationError> {
+pub(crate) fn whole_seconds(text: &str) -> Result<u64, DurationError> {
     let duration = roo_proxy::parse::duration(text)?;
     Ok(duration.as_secs().saturating_add(u64::from(duration.subsec_nanos() > 0)))
 }

@@ -83,7 +83,7 @@ async fn failing_expiring_and_expired_certificates_are_listed() -> Result<()> {
         assert_eq!(node.api.call(Method::PUT, "/roo/v1/certs", pair.to_string()).await?.status, 200);
     }
     for name in ["fine.example", "soon.example", "old.example", "new.example"] {
-        node.route(&format!("{name}:https"), "http://127.0.0.1:9").await?;
+        node.route(&format!("{name}:https"), r#"{"respond": "up"}"#).await?;
     }
     let expected =
         ["error certificate new.example", "error certificate old.example", "warning certificate soon.example"];

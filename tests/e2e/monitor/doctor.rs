@@ -107,9 +107,9 @@ async fn names_must_resolve_to_the_cluster_directly_or_through_a_load_balancer()
         let node =
             Start::new(&context, "node").args(FEW_CONNECTIONS).args(["--acme-resolver", &dns.address.to_string()]);
         let nodes = [start(node).await?];
-        let node = &nodes[0];
+        let (node, upstream) = (&nodes[0], Upstream::saying("up").await?);
         for rule in ["shop.example:http", "*.apps.example:http", "dev.localhost:http"] {
-            route(&nodes, rule, "http://127.0.0.1:9").await?;
+            route(&nodes, rule, &upstream.url()).await?;
         }
         let [balancer, stranger, nobody] = [7, 8, 9].map(|host| Ipv4Addr::new(127, 0, 0, host));
         forward(TcpListener::bind((balancer, 80)).await?, node.http);

@@ -232,6 +232,7 @@ def traffic(call, proxy):
     until(lambda: call("listUpstreams") and call("getRouteTraffic", "down.localhost:http")["hour"]["requests"])
     call("getTrafficHistory", since="7d", rule="down.localhost:http", exact="true")
     call("getRouteHealth", "down.localhost:http")
+    call("getReadiness", "down.localhost")
     call("listConnections", limit=10)
     call("listRequests", rule="down.localhost", client="127.0.0.1", tail="a", query="true")
     call("getTop", limit=5)

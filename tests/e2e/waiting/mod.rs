@@ -4,6 +4,9 @@ mod swarm;
 
 use std::time::Duration;
 
+use http::Method;
+
+use crate::support::api::{request, send};
 use crate::support::cluster::{Cluster, Node, Start};
 use crate::support::context::Context;
 use crate::support::ports::free_address;
@@ -98,5 +101,12 @@ async fn a_node_of_an_abandoned_cluster_names_the_other_cluster_and_no_rescue() 
         let text = old.api.get(path).await?.text();
         ensure!(!text.contains("rescue"), "{text}");
     }
+    let health = async |node: &Node| send(node.http, request(Method::GET, "127.0.0.1", "/.roo/health", "")).await;
+    until("only the abandoned node fails its health check", async || {
+        let statuses = (health(old).await?.status, health(&new).await?.status);
+        ensure!(statuses.0 == 503 && statuses.1 == 200, "{statuses:?}");
+        Ok(())
+    })
+    .await?;
     are_quiet(&[old, &new]).await
 }

@@ -136,6 +136,7 @@ pub(crate) struct DockerView {
     pub(crate) problems: Vec<LabelProblem>,
     pub(crate) conflicts: Vec<LabelProblem>,
     pub(crate) outages: Vec<Outage>,
+    pub(crate) failed_updates: Vec<FailedUpdate>,
     /// The node that writes routes from labels.
     #[schemars(extend("x-nullable" = true))]
     pub(crate) writer: Option<String>,
@@ -174,6 +175,20 @@ impl From<&roo_docker::Outage> for Outage {
     fn from(outage: &roo_docker::Outage) -> Self {
         Self { service: outage.service.clone(), cause: name_of(outage.cause), message: outage.message.clone() }
     }
+}
+
+/// An update that Swarm has rolled back or paused.
+// Also stored, in the report of the node that writes routes from labels.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub(crate) struct FailedUpdate {
+    pub(crate) service: String,
+    #[schemars(extend("enum" = ["paused", "rollback_started", "rollback_paused", "rollback_completed"]))]
+    pub(crate) state: String,
+    /// With the error of the failed task.
+    pub(crate) message: String,
+    /// Whether the service has no running task, and none is coming.
+    pub(crate) down: bool,
 }
 
 /// Services, or with `node` instances.

@@ -5,7 +5,7 @@ paths:
     get:
       operationId: getSwarm
       summary: Docker services
-      description: with label `problems`, `conflicts`, `outages` and the `writer` node
+      description: with label `problems`, `conflicts`, `outages`, `failed_updates` and the `writer` node
       x-access: admin
       responses: {"200": {description: What this node sees of Docker., json: {$ref: Swarm}}}
     post:

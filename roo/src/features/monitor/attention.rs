@@ -1,8 +1,9 @@
-//! What needs attention now. Cheap enough to poll: it sends no probes.
+//! What needs attention now. Cheap enough to poll: it connects only to instances that it would report as unreachable.
 
 use std::collections::HashSet;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use roo_docker::{Outage, OutageCause};
 use roo_kv::{Key, Status};
@@ -15,7 +16,7 @@ use super::reporting_nodes::ReportingNodes;
 use super::{Monitor, Selection, status};
 use crate::features::certs::status::Problem;
 use crate::features::discovery::docker::SwarmState;
-use crate::features::discovery::model::LabelProblem;
+use crate::features::discovery::model::{FailedUpdate, LabelProblem};
 use crate::features::routes::State;
 use crate::store::keys;
 
@@ -24,6 +25,8 @@ const TOPIC: &str = "attention/1";
 
 /// Keeps a report below the size limit of calls.
 pub(super) const ITEMS_MAX: usize = 500;
+/// An attempt that takes longer goes on, and its result is in the next report.
+const RECONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 const CURRENT_FIX: &str = "check its disk, and that it and the other nodes reach each other's Raft port";
 pub(super) const PORT_FIX: &str = "free the port, or give the route another one";
 
@@ -36,7 +39,10 @@ pub(super) struct Report {
 }
 
 pub(super) fn serve(monitor: &Arc<Monitor>) {
-    calls::serve(monitor, TOPIC, |monitor, selection: Selection| async move { monitor.own_report(&selection) });
+    calls::serve(monitor, TOPIC, |monitor, selection: Selection| async move {
+        let _ = tokio::time::timeout(RECONNECT_TIMEOUT, monitor.control.connect_to_failing_instances()).await;
+        monitor.own_report(&selection)
+    });
 }
 
 impl Monitor {
@@ -58,11 +64,12 @@ impl Monitor {
         findings.extend(reported.filter(|finding| finding.check != "node" || status.is_ready()).cloned());
         findings.extend(self.unpublished_ports().into_iter().map(super::doctor::UnpublishedPort::finding));
         findings.extend(self.store_quota());
-        findings.extend(statuses.findings(&state, selection));
+        let (of_routes, named_services) = statuses.findings(&state, selection);
+        findings.extend(of_routes);
         findings.extend(routes(&state, selection));
         findings.extend(certificates);
         if *selection == Selection::All {
-            findings.extend(self.services().await);
+            findings.extend(self.services(&named_services).await);
             self.record_problems(&findings);
         }
         (findings, statuses.reporting_nodes)
@@ -124,16 +131,19 @@ impl Monitor {
         outage(of, self.swarm.as_ref().is_some_and(|docker| docker.is_container(&of.service)))
     }
 
-    async fn services(&self) -> Vec<Finding> {
+    /// Leaves out the outages of the `named` services, which are in the findings of their routes.
+    async fn services(&self, named: &HashSet<String>) -> Vec<Finding> {
         let report = SwarmState::report(self.swarm.as_ref(), &self.store, &self.routes.state()).await;
         // The outage of a service without a shared network has the same message.
         let is_repeated = |problem: &LabelProblem| {
             report.outages.iter().any(|it| it.service == problem.service && it.message.ends_with(&problem.message))
         };
         let problems = report.problems.iter().chain(&report.conflicts).filter(|problem| !is_repeated(problem));
-        let outages = report.outages.iter().map(|outage| self.outage_finding(outage));
+        let outages = report.outages.iter().filter(|outage| !named.contains(&outage.service.to_lowercase()));
+        let outages = outages.map(|outage| self.outage_finding(outage));
         let mut findings: Vec<Finding> = problems.map(label).chain(outages).collect();
         findings.dedup();
+        findings.extend(report.failed_updates.iter().map(failed_update));
         findings.extend(self.sleeping_auth_services());
         findings
     }
@@ -153,6 +163,11 @@ fn label(LabelProblem { service, label, message, severity, origin }: &LabelProbl
     };
     let severity = Severity::error_if(severity.as_deref() != Some("warning"));
     Finding::new("label", severity, format!("service {service}: {message}"), fix).about(service)
+}
+
+fn failed_update(update: &FailedUpdate) -> Finding {
+    let message = format!("service {}: {}", update.service, update.message);
+    Finding::new("deployment", Severity::error_if(update.down), message, update.fix()).about(&update.service)
 }
 
 fn outage(Outage { service, cause, message }: &Outage, is_container: bool) -> Finding {

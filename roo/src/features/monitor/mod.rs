@@ -7,6 +7,7 @@ pub(crate) mod api;
 pub(crate) mod attention;
 pub(crate) mod calls;
 pub(crate) mod cli;
+mod connections;
 pub(crate) mod doctor;
 pub(crate) mod finding;
 pub(crate) mod health;
@@ -14,6 +15,7 @@ mod identity;
 pub(crate) mod model;
 mod notify;
 mod problems;
+pub(crate) mod readiness;
 mod reporting_nodes;
 pub(crate) mod requests;
 pub(crate) mod status;
@@ -104,10 +106,16 @@ impl Monitor {
         attention::serve(&monitor);
         status::serve(&monitor);
         doctor::serve(&monitor);
+        connections::serve(&monitor);
+        readiness::serve(&monitor);
         identity::serve(&monitor);
         requests::serve(&monitor);
         notify::start(context, &monitor);
-        let periodic = futures_util::future::join(traffic::record(monitor.clone()), identity::refresh(monitor.clone()));
+        let periodic = futures_util::future::join3(
+            traffic::record(monitor.clone()),
+            identity::refresh(monitor.clone()),
+            connections::connect_to_idle(monitor.clone()),
+        );
         let shutdown = context.shutdown.clone();
         context.tasks.spawn(async move {
             shutdown.run_until_cancelled(periodic).await;
@@ -154,6 +162,7 @@ pub(super) const FEATURE: Feature = Feature {
             model::diagnostics::Connection, model::diagnostics::Upstream, model::explain::Explanation,
             crate::model::traffic::RouteHealth, crate::model::traffic::Traffic, model::requests::LiveRequests,
             model::requests::Top, doctor::Diagnosis, finding::Findings, model::history::TrafficHistory,
+            crate::model::readiness::Readiness,
         ],
     },
     examples: cli::EXAMPLES,

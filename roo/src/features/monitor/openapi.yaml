@@ -34,6 +34,14 @@ paths:
       x-access: key
       responses: {"200": {description: The instances., json: {$ref: RouteHealth}}}
       x-errors: {"400": [bad-origin], "404": [not-found]}
+  /roo/v1/readiness/{target}:
+    parameters: [{name: target, in: path, required: true, description: A host or a rule., schema: {type: string}}]
+    get:
+      operationId: getReadiness
+      summary: whether all nodes serve the latest deployment, as `roo route wait` polls it
+      x-access: key
+      responses: {"200": {description: The state of the routes that the caller may read., json: {$ref: Readiness}}}
+      x-errors: {"400": [bad-origin]}
   /roo/v1/requests:
     get:
       operationId: listRequests

@@ -1,6 +1,6 @@
 //! The status of each route, with its cause and fix. The route list, the attention list and the doctor all read it here.
 
-use std::collections::{BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::{Arc, LazyLock};
 
 use roo_docker::OutageCause;
@@ -28,6 +28,8 @@ const INSTANCE_FIX: &str =
     "start the service or correct the route's destination; `roo route explain URL` shows its instances";
 /// Keeps a report below the size limit of calls. Routes beyond it are `idle` unless they have recent requests.
 const CONTACTED_MAX: usize = 5000;
+/// The further routes that the finding of an outage names.
+const ROUTES_NAMED_MAX: usize = 5;
 /// A route is `failing` from this many recent 5xx responses, if they are also [`ERROR_PERCENT_MIN`] of its requests.
 const ERRORS_MIN: u64 = 5;
 const ERROR_PERCENT_MIN: u64 = 5;
@@ -106,6 +108,8 @@ struct Facts {
     down_on: Option<(usize, usize)>,
     /// Why its Docker service has no task.
     outage: Option<Problem>,
+    /// That service, in lower case.
+    service: Option<String>,
     /// That outage does not end by itself, as the start of a task does.
     has_failed: bool,
     /// The address and the error of an unhealthy instance.
@@ -273,6 +277,18 @@ impl Monitor {
     }
 }
 
+/// The first finding of an outage, which names the routes of the others.
+fn merged(findings: Vec<Finding>) -> Option<Finding> {
+    let mut findings = findings.into_iter();
+    let mut first = findings.next()?;
+    let mut others: Vec<String> = findings.by_ref().take(ROUTES_NAMED_MAX).filter_map(|it| it.subject).collect();
+    others.extend((findings.len() > 0).then(|| format!("{} more", findings.len())));
+    if !others.is_empty() {
+        first.message = format!("{} (also down: {})", first.message, others.join(", "));
+    }
+    Some(first)
+}
+
 fn url(rule: &RuleKey, listener: Option<u16>) -> Option<String> {
     let host = &rule.origin.host;
     if host.is_any() || matches!(host, HostPattern::Wildcard(_)) || rule.transport.is_some() {
@@ -313,8 +329,15 @@ impl Statuses {
         facts.closed.is_none() && facts.unavailable.is_none() && (check == "route" || is_up || facts.is_sleeping)
     }
 
-    /// The findings about routes that are down, degraded or failing.
-    pub(super) fn findings(&self, state: &State, selection: &Selection) -> Vec<Finding> {
+    /// Why a route cannot serve, whatever its instances do.
+    pub(super) fn blocker(&self, state: &State, rule: &str, stored: &Stored) -> Option<String> {
+        let facts = self.facts(state, rule, stored);
+        facts.unavailable.or(facts.port).map(|(cause, fix)| format!("route {rule}: {cause}; {fix}"))
+    }
+
+    /// The findings about routes that are down, degraded or failing, and the services whose outages they name. All routes of
+    /// such a service share the finding of the first.
+    pub(super) fn findings(&self, state: &State, selection: &Selection) -> (Vec<Finding>, HashSet<String>) {
         let suspects =
             self.down_on.keys().chain(self.unavailable.keys()).chain(self.directories.keys()).map(|rule| &**rule);
         let mut rules: Vec<&str> =
@@ -324,15 +347,27 @@ impl Statuses {
         rules.dedup();
         let finding = |rule: &str| {
             let stored = state.routes.get(&keys::rule(&rule.parse().ok()?))?;
-            let (status, check) = decide(rule, self.facts(state, rule, stored));
+            let mut facts = self.facts(state, rule, stored);
+            let service = facts.service.take();
+            let (status, check) = decide(rule, facts);
             let cause = status.cause?;
             let message = match cause.strip_prefix("it ") {
                 Some(rest) => format!("route {rule} {rest}"),
                 None => format!("route {rule} is down: {cause}"),
             };
-            Some(Finding::new(check?, Severity::error_if(status.level == "error"), message, status.fix?).about(rule))
+            let finding = Finding::new(check?, Severity::error_if(status.level == "error"), message, status.fix?);
+            Some((finding.about(rule), service.filter(|_| check == Some("instances"))))
         };
-        rules.into_iter().filter_map(finding).collect()
+        let (mut findings, mut by_service) = (Vec::new(), BTreeMap::<String, Vec<Finding>>::new());
+        for (finding, service) in rules.into_iter().filter_map(finding) {
+            match service {
+                Some(service) => by_service.entry(service).or_default().push(finding),
+                None => findings.push(finding),
+            }
+        }
+        let services = by_service.keys().cloned().collect();
+        findings.extend(by_service.into_values().filter_map(merged));
+        (findings, services)
     }
 
     fn facts(&self, state: &State, name: &str, stored: &Stored) -> Facts {
@@ -355,9 +390,9 @@ impl Statuses {
             ["respond", "maintenance"].iter().any(|field| served.get(field).is_some_and(|value| *value != false))
         };
         let (directory, needs_directory) = (self.directories.get(name), route.files().is_some() || route.is_fastcgi());
-        let outage = (services.iter().flatten().next())
-            .filter(|_| self.affected.contains(name) && all_in(&|service| self.outages.contains_key(service)))
-            .and_then(|service| self.outages.get(service));
+        let service = (services.iter().flatten().next())
+            .filter(|_| self.affected.contains(name) && all_in(&|service| self.outages.contains_key(service)));
+        let outage = service.and_then(|service| self.outages.get(service));
         Facts {
             closed: state.reserved(&rule).or_else(|| state.closed(&rule).map(str::to_owned)).and_then(closed),
             pause: state.pauses.of(&rule).map(|(target, _)| target.to_string()),
@@ -368,6 +403,7 @@ impl Statuses {
             }),
             down_on: self.down_on.get(name).map(|down| (*down, self.nodes)),
             outage: outage.map(|(problem, _)| problem.clone()),
+            service: service.cloned(),
             has_failed: outage.is_some_and(|(_, has_failed)| *has_failed),
             instance_error: self.instance_errors.get(name).cloned(),
             certificate: self.certificates.get(&rule.origin.host.to_string()).filter(|_| needs_certificate).cloned(),

@@ -10,6 +10,7 @@ use roo_kv::Phase;
 use super::{ClusterApi, Shared, legacy, nodes};
 use crate::api::Rights;
 use crate::features::cluster::model::status::{Disk, Listener, Ports, Snapshot, Status};
+use crate::features::discovery::docker::SwarmState;
 use crate::features::discovery::model::{DockerView, Swarm};
 use crate::model::{Id, name_of};
 use crate::store::keys;
@@ -42,9 +43,10 @@ pub(crate) async fn show(State(api): Shared, rights: Rights) -> Json<Status> {
         taken: nodes::milliseconds(snapshot.taken),
     });
     let swarm = match &api.swarm {
-        Some(swarm) => Some(within_scope(swarm.summary().await, &rights)),
-        None => None,
+        Some(swarm) => Some(swarm.summary().await),
+        None => SwarmState::summary_of_others(&api.store, &api.routes.state()).await,
     };
+    let swarm = swarm.map(|swarm| within_scope(swarm, &rights));
     let mut route_warnings = api.routes.state().all_warnings(|key| rights.may_read(key.as_str()));
     let may_list = |service: &str| rights.may_list(keys::ROUTE_PREFIX) && rights.may_list_service(service);
     route_warnings.extend(api.monitor.service_warnings(may_list).await);
@@ -123,6 +125,7 @@ fn within_scope(mut swarm: Swarm, rights: &Rights) -> Swarm {
         problems,
         conflicts,
         outages,
+        failed_updates,
         synced_at: _,
         tasks_error: _,
         writer: _,
@@ -131,6 +134,7 @@ fn within_scope(mut swarm: Swarm, rights: &Rights) -> Swarm {
         [services, containers].into_iter().for_each(|list| list.retain(|service| is_listed(&service.name)));
         [problems, conflicts].into_iter().for_each(|list| list.retain(|problem| is_listed(&problem.service)));
         outages.retain(|outage| is_listed(&outage.service));
+        failed_updates.retain(|update| is_listed(&update.service));
     }
     swarm
 }

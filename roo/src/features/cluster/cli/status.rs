@@ -44,6 +44,7 @@ fn render(status: &Status) -> String {
     if let Some(view) = swarm.as_ref().and_then(|swarm| swarm.view.as_ref()) {
         let labels = view.problems.iter().chain(&view.conflicts).map(|it| ("label", &it.service, &it.message));
         let all = labels.chain(view.outages.iter().map(|it| ("down", &it.service, &it.message)));
+        let all = all.chain(view.failed_updates.iter().map(|it| ("deployment", &it.service, &it.message)));
         lines.extend(all.map(|(name, service, message)| (name, format!("service {service}: {message}"))));
     }
     if status.certificate_problems > 0 {

@@ -1,4 +1,4 @@
-//! Fails `/.roo/health` while the node stops, or is isolated: it has no quorum and reaches none of its upstreams.
+//! Fails `/.roo/health` while the node stops, or has no quorum and is either isolated from its upstreams or in an abandoned cluster.
 
 use std::time::Duration;
 
@@ -28,18 +28,35 @@ pub(super) fn start(context: &mut Context<'_>) {
 }
 
 async fn follow(store: &Store, control: &Control) {
-    let mut was_isolated = false;
+    let mut former = None;
     loop {
         let has_quorum = store.had_quorum_within(QUORUM_SILENCE);
-        let is_isolated = !has_quorum && reaches_no_upstream(control).await && !store.had_quorum_within(QUORUM_SILENCE);
-        control.set_healthy(!is_isolated);
-        match (std::mem::replace(&mut was_isolated, is_isolated), is_isolated) {
-            (false, true) => tracing::warn!("/.roo/health fails: this node has no quorum and reaches no upstream"),
-            (true, false) => tracing::info!("/.roo/health passes again"),
+        let cause = if has_quorum {
+            None
+        } else if is_abandoned(store) {
+            Some("its peers belong to another cluster")
+        } else {
+            (reaches_no_upstream(control).await && !store.had_quorum_within(QUORUM_SILENCE))
+                .then_some("reaches no upstream")
+        };
+        control.set_healthy(cause.is_none());
+        match (std::mem::replace(&mut former, cause), cause) {
+            (None, Some(cause)) => tracing::warn!("/.roo/health fails: this node has no quorum and {cause}"),
+            (Some(_), None) => tracing::info!("/.roo/health passes again"),
             _ => {}
         }
         sleep(if has_quorum { QUORUM_INTERVAL } else { PROBE_INTERVAL }).await;
     }
+}
+
+/// Whether the other voters have gone on without this node, so that its routes and certificates stay outdated. An election
+/// does not count, since most voters are reachable then.
+fn is_abandoned(store: &Store) -> bool {
+    let status = store.status();
+    let voters = || status.members.iter().filter(|member| member.voter);
+    !status.is_ready()
+        && !store.foreign_clusters().is_empty()
+        && voters().filter(|member| member.reachable).count() <= voters().count() / 2
 }
 
 /// Probes twice, because a packet may be lost, or a name not be resolved yet.

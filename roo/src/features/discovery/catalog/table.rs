@@ -37,6 +37,8 @@ pub(super) struct Usable {
     near: Near,
     /// See [`Local::unready`].
     unready: Vec<String>,
+    /// See [`Local::without_tasks`].
+    without_tasks: Vec<String>,
     instances: Records,
     /// Services whose tasks must be resolved by DNS, with their ports.
     unconfirmed: BTreeMap<String, u16>,
@@ -94,6 +96,7 @@ impl Usable {
         Self {
             near: local.near(),
             unready: local.unready(),
+            without_tasks: local.without_tasks(),
             instances,
             unconfirmed,
             on_this_machine: on_this_machine.map(up).collect(),
@@ -133,9 +136,11 @@ impl Usable {
                 stopping: false,
             });
         }
-        let unready = self.unready.iter().map(|name| {
-            let tasks = OwnTasks { name: name.clone(), are_all: true, ..OwnTasks::default() };
-            (format!("{}{name}", docker::PLAIN_SOURCE_PREFIX), tasks)
+        let without_tasks = self.without_tasks.iter().filter(|name| !services.contains_key(*name));
+        let without_tasks: Vec<_> = without_tasks.map(|name| (docker::SOURCE_PREFIX, name)).collect();
+        let unready = self.unready.iter().map(|name| (docker::PLAIN_SOURCE_PREFIX, name)).chain(without_tasks);
+        let unready = unready.map(|(source, name)| {
+            (format!("{source}{name}"), OwnTasks { name: name.clone(), are_all: true, ..OwnTasks::default() })
         });
         let own_tasks = docker::own_tasks(self.instances.values(), |instance| {
             self.near.reaches(instance).then(|| endpoint(instance))

@@ -85,6 +85,14 @@ impl Local {
         unready.map(|outage| outage.service.to_ascii_lowercase()).collect()
     }
 
+    /// The Swarm services that a manager knows to have no task, so that requests need not wait for Docker's DNS.
+    pub(crate) fn without_tasks(&self) -> Vec<String> {
+        let services = current(self.services.as_ref()).into_iter().flat_map(|snapshot| &snapshot.services);
+        let outages = services.filter_map(|one| one.outage.as_ref());
+        let down = outages.filter(|outage| outage.cause != OutageCause::NoSharedNetwork);
+        down.map(|outage| outage.service.to_ascii_lowercase()).collect()
+    }
+
     /// Whether this node wrote the record of a container.
     pub(crate) fn has_written(&self, container: &Instance) -> bool {
         Door::plain(self.node).has_written(container) == Some(true)

@@ -8,6 +8,7 @@ mod change;
 mod containers;
 mod daemon;
 pub(crate) mod departure;
+pub(crate) mod deployment;
 mod desired_rules;
 mod document;
 mod exposure;
@@ -125,7 +126,7 @@ impl SwarmState {
         let mut report = if snapshot.state != State::Watching && self.locks.holder(writer::LOCK).await.is_some() {
             Report::read(&self.store).await.unwrap_or_default()
         } else {
-            Report::of(&snapshot, &self.conflicts.borrow())
+            Report::of(&snapshot, &self.conflicts.borrow()).with_updates(&snapshot, &self.handle)
         };
         report.extend(Report::of(&self.containers.borrow(), &self.plain_conflicts.borrow()));
         report
@@ -145,6 +146,7 @@ impl SwarmState {
             problems: report.problems,
             conflicts: report.conflicts,
             outages: report.outages.iter().map(Into::into).collect(),
+            failed_updates: report.failed_updates,
             writer,
         };
         let (state, message, error) = match snapshot.state.clone() {
@@ -154,6 +156,19 @@ impl SwarmState {
             State::Unreachable { error } => ("unreachable", None, Some(error)),
         };
         services::Swarm { state: state.to_owned(), message, error, view: Some(view) }
+    }
+
+    /// What other nodes report, for a node without `--swarm`. `None` if no service is down and no update has failed.
+    pub(crate) async fn summary_of_others(store: &Store, routes: &routes::State) -> Option<services::Swarm> {
+        let Report { outages, failed_updates, .. } = Self::report(None, store, routes).await;
+        (!outages.is_empty() || !failed_updates.is_empty()).then(|| {
+            let view = DockerView {
+                outages: outages.iter().map(Into::into).collect(),
+                failed_updates,
+                ..DockerView::default()
+            };
+            services::Swarm { state: "off".to_owned(), view: Some(view), ..services::Swarm::default() }
+        })
     }
 
     /// Whether some node follows the services, or this one may be about to. A node holds the lock only while it reads them.

@@ -11,8 +11,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::desired_rules::{Conflict, service_of};
-use super::{PLAIN_SOURCE, PLAIN_SOURCE_PREFIX, document, instances, origins};
-use crate::features::discovery::model::LabelProblem;
+use super::{PLAIN_SOURCE, PLAIN_SOURCE_PREFIX, deployment, document, instances, origins};
+use crate::features::discovery::model::{FailedUpdate, LabelProblem};
 use crate::features::routes;
 use crate::model::name_of;
 use crate::store::keys;
@@ -31,6 +31,8 @@ pub(crate) struct Report {
     pub(crate) problems: Vec<LabelProblem>,
     pub(crate) conflicts: Vec<LabelProblem>,
     pub(crate) outages: Vec<Outage>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) failed_updates: Vec<FailedUpdate>,
     /// Origins that get no route because of a label problem, each with its service.
     on_hold: Vec<(String, String)>,
     /// The stopped services that are followed only for the routes in their labels.
@@ -69,10 +71,19 @@ impl Report {
             problems: snapshot.problems.iter().map(problem).collect(),
             conflicts: conflicts.iter().map(conflict).collect(),
             outages: current.filter_map(|service| service.reported_outage().cloned()).collect(),
+            failed_updates: Vec::new(),
             on_hold: on_hold.collect(),
             open_virtual_hosts: open.map(|service| service.name.clone()).collect(),
             affected_rules: BTreeSet::new(),
         }
+    }
+
+    /// Adds the updates of the services in `snapshot` that Swarm has rolled back or paused.
+    pub(super) fn with_updates(mut self, snapshot: &Snapshot, handle: &roo_docker::Handle) -> Self {
+        let (current, deployments) =
+            (snapshot.services.iter().filter(|_| snapshot.state == State::Watching), handle.deployments());
+        self.failed_updates = current.filter_map(|service| deployment::failed_update(service, &deployments)).collect();
+        self
     }
 
     /// Drops the outages that take no site down: the routes are paused, or other containers serve them. A service that no route
@@ -116,6 +127,7 @@ impl Report {
         limit(&mut self.problems);
         limit(&mut self.conflicts);
         limit(&mut self.outages);
+        limit(&mut self.failed_updates);
         limit(&mut self.on_hold);
         limit(&mut self.stopped);
         limit(&mut self.open_virtual_hosts);

@@ -193,7 +193,7 @@ impl Writer {
             if is_watching { plan(&self.seen, &current, &self.stopped, self.lag.as_ref()) } else { Plan::default() };
         let stored = current.iter().filter_map(|(key, stored)| Some((key, stored.revision, stored.route()?)));
         self.own_stopped = stopped::list(SOURCE_PREFIX, &self.seen, stored);
-        self.report = Report::of(&self.seen, &conflicts).into_value();
+        self.report = Report::of(&self.seen, &conflicts).with_updates(&self.seen, &self.handle).into_value();
         if is_watching || !matches!(self.seen.state, State::Unreachable { .. }) {
             tell(&self.conflicts, conflicts);
         }
@@ -292,7 +292,9 @@ impl Writer {
 
     async fn settle_tasks(&mut self, lock: &Lock, due: bool) -> Result<(), Lost> {
         let snapshot = self.seen.clone();
-        if self.records.is_empty() && snapshot.services.iter().all(|service| service.tasks.is_empty()) {
+        if self.records.is_empty()
+            && snapshot.services.iter().all(|service| service.tasks.is_empty() && !service.awaited)
+        {
             // Nobody keeps it alive from now on.
             self.lease = None;
             return Ok(());

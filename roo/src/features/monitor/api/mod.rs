@@ -9,6 +9,7 @@ mod history;
 pub(crate) mod metrics;
 pub(crate) mod monitor;
 pub(crate) mod notify;
+mod readiness;
 pub(crate) mod requests;
 mod route_list;
 
@@ -72,6 +73,7 @@ pub(crate) fn endpoints() -> Endpoints<MonitorApi> {
         .scoped("/roo/v1/traffic/{*rule}", get(monitor::traffic_of_rule))
         .scoped("/roo/v1/traffic-history", get(history::show))
         .scoped("/roo/v1/instances/{*rule}", get(monitor::instances))
+        .scoped("/roo/v1/readiness/{*target}", get(readiness::show))
         .scoped("/roo/v1/requests", get(requests::tail))
         .scoped("/roo/v1/top", get(requests::top))
         .scoped("/roo/v1/attention", get(monitor::attention))

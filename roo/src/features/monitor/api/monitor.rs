@@ -51,7 +51,7 @@ pub(super) fn may_see(rights: &Rights, check: &str, subject: Option<&str>) -> bo
     let subject = subject.unwrap_or_default();
     match check {
         "certificate" => rights.may_list_certificate(subject),
-        "label" | "service" => rights.may_list_service(subject),
+        "deployment" | "label" | "service" => rights.may_list_service(subject),
         "port" => rights.may_list(keys::ROUTE_PREFIX),
         _ => true,
     }

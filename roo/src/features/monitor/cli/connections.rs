@@ -33,7 +33,8 @@ pub(crate) async fn upstreams(client: &ClientArgs, command: &Command) -> Result<
         ["ROUTE", "UPSTREAM", "ADDRESS", "STATE", "ACTIVE", "IDLE", "CAUSE", "EJECTED FOR", "RETRIED", "WAITING"];
     let row =
         |Upstream { route, upstream, address, state, active, idle, cause, out_seconds, retried, waiting, .. }: &_| {
-            cells![route, upstream, address, state, active, idle, cause, out_seconds, retried, waiting]
+            let ejected_for = out_seconds.map(|seconds| format!("{seconds}s"));
+            cells![route, upstream, address, state, active, idle, cause, ejected_for, retried, waiting]
         };
     client.table(&format!("/roo/v1/upstreams?limit={limit}"), &header, row).await
 }

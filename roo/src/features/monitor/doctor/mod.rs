@@ -25,6 +25,7 @@ use super::calls::{self, Node};
 use super::finding::{Finding, Findings, Severity};
 use super::{Monitor, Selection};
 use crate::config::{Config, DockerAt};
+use crate::features::discovery::docker::SwarmState;
 use crate::input::quote;
 use crate::process::fd_limit;
 use crate::store::keys;
@@ -36,7 +37,7 @@ const TOPIC: &str = "doctor/1";
 const TIMEOUT: Duration = Duration::from_secs(12);
 
 /// All checks in the order of the output, each with its summary if it passes.
-const CHECKS: [(&str, &str); 26] = [
+const CHECKS: [(&str, &str); 27] = [
     ("quorum", "the cluster has a leader"),
     ("node", "all nodes answer"),
     ("peers", "every node reaches every other node"),
@@ -54,10 +55,11 @@ const CHECKS: [(&str, &str); 26] = [
     ("failover", "--failover-dns has withdrawn no address"),
     ("docker", "no node reports a Docker error, and on Swarm one reads the services"),
     ("label", "no label is invalid"),
-    ("service", "no routed Docker service is down"),
+    ("service", "no Docker service is down, apart from those of routes under `instances`"),
+    ("deployment", "no update of a routed Swarm service was rolled back or paused"),
     ("port", "no port is known to be closed or unpublished"),
     ("route", "no route is closed or unintentionally open"),
-    ("instances", "no instance is known to be unhealthy"),
+    ("instances", "no instance refuses connections or is known to be unhealthy"),
     ("errors", "no route answers many requests with 5xx"),
     ("pause", "no route is paused"),
     ("domain", "no domains.ask endpoint is known to fail"),
@@ -205,7 +207,13 @@ impl Monitor {
         let probes_links = links::CHECKS.iter().any(|check| !skip.contains(check));
         let names = async { if skip.contains(&"dns") { Results::default() } else { names::check(self).await } };
         let reports = calls::ask_all::<Report>(&self.store, TOPIC, &probes_links, TIMEOUT);
-        let (mut results, reports, attention) = tokio::join!(names, reports, self.attention(&Selection::All));
+        let attention = async {
+            if !skip.contains(&"instances") {
+                self.connect_on_all_nodes().await;
+            }
+            self.attention(&Selection::All).await
+        };
+        let (mut results, reports, attention) = tokio::join!(names, reports, attention);
         results.findings.extend(attention);
         for (node, error) in &reports.missing {
             let subject = Some(node.id.to_string());
@@ -224,7 +232,19 @@ impl Monitor {
                 results.findings.push(finding.clone());
             }
         }
-        for finding in reports.iter().flat_map(|(_, report)| &report.unresolved) {
+        let docker = SwarmState::report(self.swarm.as_ref(), &self.store, &self.routes.state()).await;
+        // Without the findings of their routes, the outages are reported by service.
+        if skip.contains(&"instances") {
+            for finding in docker.outages.iter().map(|outage| self.outage_finding(outage)) {
+                if !results.findings.iter().any(|it| it.check == finding.check && it.subject == finding.subject) {
+                    results.findings.push(finding);
+                }
+            }
+        }
+        // The outage of a Docker service is the cause, and is reported above.
+        let explained = docker.affected_rules;
+        let unresolved = reports.iter().flat_map(|(_, report)| &report.unresolved);
+        for finding in unresolved.filter(|it| it.subject.as_ref().is_none_or(|rule| !explained.contains(rule))) {
             if !results.findings.iter().any(|other| other.check == finding.check && other.subject == finding.subject) {
                 results.findings.push(finding.clone());
             }

@@ -24,7 +24,8 @@ export function pageOf({ check, subject }) {
     return { section: "routes", link: href("routes", subject, { range: param("range") }) };
   if (check === "pause") return { section: "routes", link: href("routes", "", { q: subject }) };
   if (check === "certificate") return { section: "certificates", link: href("certificates", subject) };
-  if (check === "label" || check === "service") return { section: "services", link: href("services", subject) };
+  if (["label", "service", "deployment"].includes(check))
+    return { section: "services", link: href("services", subject) };
   return undefined;
 }
 

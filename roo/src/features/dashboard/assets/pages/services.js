@@ -23,7 +23,7 @@ function state({ up, instances, scale }) {
 /** The problems of Docker services, or of one. @param {string} [name] */
 function problems(name) {
   const findings = useAttention().data?.findings.filter(
-    ({ check, subject }) => ["label", "service", "docker"].includes(check) && (!name || subject === name),
+    ({ check, subject }) => ["label", "service", "deployment", "docker"].includes(check) && (!name || subject === name),
   );
   return findings?.length ? card("Needs attention", findingList(findings)) : null;
 }

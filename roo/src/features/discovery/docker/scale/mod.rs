@@ -42,7 +42,14 @@ pub(crate) fn start(
     if let Some(swarm) = swarm {
         let scaling = Scaling::new(docker.host.clone(), docker.tls.clone());
         for (kind, snapshots) in [(Kind::Swarm, swarm.services()), (Kind::Containers, swarm.containers())] {
-            let scaler = Scaler::new(kind, store.clone(), scaler_status.clone(), scaling.clone(), snapshots);
+            let scaler = Scaler::new(
+                kind,
+                store.clone(),
+                scaler_status.clone(),
+                scaling.clone(),
+                snapshots,
+                swarm.handle.clone(),
+            );
             essential::spawn(shutdown.clone().run_until_cancelled_owned(scaler.run()));
         }
     }

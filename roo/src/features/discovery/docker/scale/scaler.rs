@@ -40,6 +40,7 @@ pub(super) struct Scaler {
     scaler_status: ScalerStatus,
     scaling: Scaling,
     snapshots: watch::Receiver<Arc<Snapshot>>,
+    handle: roo_docker::Handle,
     /// By name in lower case.
     services: BTreeMap<String, Tracked>,
     meter: Meter,
@@ -54,9 +55,21 @@ impl Scaler {
         scaler_status: ScalerStatus,
         scaling: Scaling,
         snapshots: watch::Receiver<Arc<Snapshot>>,
+        handle: roo_docker::Handle,
     ) -> Self {
         let (services, meter, calls) = (BTreeMap::new(), Meter::default(), JoinSet::new());
-        Self { kind, store, scaler_status, scaling, snapshots, services, meter, calls, has_reported_read_only: false }
+        Self {
+            kind,
+            store,
+            scaler_status,
+            scaling,
+            snapshots,
+            handle,
+            services,
+            meter,
+            calls,
+            has_reported_read_only: false,
+        }
     }
 
     pub(super) async fn run(mut self) {
@@ -131,6 +144,7 @@ impl Scaler {
                     scaler_status.wake()
                 })
             });
+            tracked.has_exited = service.outage.is_some() && self.handle.deployments().has_exited(service);
             self.services.insert(name, tracked);
         }
     }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use roo_docker::{Outage, Scale, ScaleError, Service, TaskState};
+use roo_docker::{Scale, ScaleError, Service, TaskState};
 use tokio::time::Instant;
 
 use super::decision::{Cause, DOWN_WINDOW_MAX, Decision, Limits, Sample, ScalerInput, decide};
@@ -22,6 +22,8 @@ const READ_ONLY_RETRY_AFTER: Duration = Duration::from_secs(30);
 pub(super) struct Tracked {
     service: Service,
     scale: Scale,
+    /// Whether its last task has exited with status 0, and Swarm does not replace it.
+    pub(super) has_exited: bool,
     samples: Vec<Sample>,
     /// The latest usage; `is_slow` covers the time since the last sample.
     usage: Usage,
@@ -52,6 +54,7 @@ impl Tracked {
         Self {
             service: service.clone(),
             scale: scale.clone(),
+            has_exited: false,
             samples: Vec::new(),
             usage: Usage::default(),
             used_at: now,
@@ -135,7 +138,7 @@ impl Tracked {
             replicas,
             running: self.running(),
             is_demanded: self.is_demanded,
-            has_exited: self.service.outage.as_ref().is_some_and(Outage::is_final_exit),
+            has_exited: self.has_exited,
             samples: &self.samples,
             unused_for: now - self.used_at,
             unchanged_for: now - self.changed_at,

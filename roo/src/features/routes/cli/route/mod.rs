@@ -11,6 +11,7 @@ mod flags;
 mod history;
 mod pause;
 mod show;
+mod wait;
 
 use clap::Subcommand;
 use roo_proxy::{Origin, RuleKey, Scheme};
@@ -61,6 +62,8 @@ pub(crate) enum Command {
     },
     /// Explain how a node would handle a request, without sending one
     Explain(explain::Args),
+    /// Wait until all nodes serve a host's latest deployment; exit with 1 if it fails
+    Wait(wait::Args),
     /// Put a host or a path into maintenance mode
     Pause(pause::Args),
     /// End the pause of a host or a path
@@ -96,6 +99,7 @@ pub(crate) async fn run<T: DeserializeOwned>(
             edit::edit(client, edit::Target::Route(&parse_rule(rule)?), edits, *consent).await
         }
         Command::Explain(args) => explain::run(client, &request_url(&args.url), args, print_explanation).await,
+        Command::Wait(args) => wait::run(client, args).await,
         Command::Pause(args) => pause::pause(client, args).await,
         Command::Resume { target } => pause::resume(client, target).await,
         Command::History(args) => history::list(client, args).await,

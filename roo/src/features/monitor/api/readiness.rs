@@ -1,0 +1,31 @@
+//! `/roo/v1/readiness`: whether a host serves its latest deployment.
+
+use axum::Json;
+use axum::extract::{Path, State};
+
+use super::Shared;
+use crate::api::{ApiError, InPath, Rights};
+use crate::features::monitor::Selection;
+use crate::features::monitor::readiness::{Unready, rules_of};
+use crate::features::routes::pause::Target;
+use crate::model::readiness::Readiness;
+use crate::store::keys;
+
+/// `GET /roo/v1/readiness/{target}`: of the target's rules that the caller may read.
+pub(crate) async fn show(State(api): Shared, rights: Rights, path: InPath) -> Result<Json<Readiness>, ApiError> {
+    let Path(text) = path?;
+    let target = text.parse::<Target>().map_err(|error| ApiError::bad_request("bad-origin", error.to_string()))?;
+    // The route may not exist yet.
+    let scope = format!("{}{}", keys::ROUTE_PREFIX, target.prefix());
+    let may_read_part = rights.read.prefixes().into_iter().flatten().any(|prefix| prefix.starts_with(&scope))
+        || rules_of(&api.routes.state(), &target).iter().any(|(rule, _)| rights.may_read(keys::rule(rule).as_str()));
+    if !may_read_part {
+        rights.check_read(&scope)?;
+    }
+    let (state, reason) = match api.monitor.readiness(&target, Selection::readable(rights.read.prefixes())).await {
+        Ok(()) => (Readiness::READY, None),
+        Err(Unready::Waiting(reason)) => (Readiness::WAITING, Some(reason)),
+        Err(Unready::Failed(reason)) => (Readiness::FAILED, Some(reason)),
+    };
+    Ok(Json(Readiness { target: target.to_string(), state: state.to_owned(), reason }))
+}

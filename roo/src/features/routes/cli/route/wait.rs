@@ -1,0 +1,110 @@
+//! `roo route wait`.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::Method;
+use serde_json::json;
+use tokio::time::{sleep, timeout};
+
+use super::{invalid_rule, without_key_prefix};
+use crate::cli::cause;
+use crate::cli::client::{self, ClientArgs, escape};
+use crate::cli::output::{self, printable};
+use crate::error::Failure;
+use crate::features::routes::pause::Target;
+use crate::model::readiness::Readiness;
+
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Args {
+    /// A host with all its routes, such as shop.example; or an origin, a path with everything below it, or a named rule
+    #[arg(required = true, value_name = "HOST")]
+    targets: Vec<String>,
+    /// How long to wait for the deployment
+    // It takes the place of the connection option, so it has the same name and type.
+    #[arg(long, overrides_with = "timeout", value_name = "DURATION", default_value = "5m", value_parser = client::whole_seconds)]
+    timeout: u64,
+}
+
+pub(super) async fn run(client: &ClientArgs, args: &Args) -> Result<(), Failure> {
+    let mut states = Vec::new();
+    for text in &args.targets {
+        let target: Target = without_key_prefix(text).parse().map_err(|error| invalid_rule(text, &error))?;
+        states.push(waiting(&target.to_string(), None));
+    }
+    let ended = timeout(Duration::from_secs(args.timeout), settle(client, &mut states)).await;
+    let is_late = ended.is_err();
+    ended.unwrap_or(Ok(()))?;
+    if client.json {
+        output::json(&json!(states));
+    }
+    let has_state = |state: &'static str| states.iter().find(move |it| it.state == state);
+    match has_state(Readiness::FAILED).or_else(|| has_state(Readiness::WAITING)).or(states.first().filter(|_| is_late))
+    {
+        None => {
+            states.iter().for_each(|it| client.report(format_args!("{} is ready", it.target)));
+            Ok(())
+        }
+        Some(Readiness { target, state, reason }) => {
+            let late = if state == Readiness::FAILED {
+                String::new()
+            } else {
+                format!(" is not ready after {} s", args.timeout)
+            };
+            let reason = reason.as_deref().unwrap_or("the time was too short to check it twice; raise --timeout");
+            Err(Failure::Failed(format!("{target}{late}: {}", printable(reason))))
+        }
+    }
+}
+
+/// Polls until all targets are ready or one has failed, twice in a row: Docker's events reach Roo a moment after its
+/// commands return.
+async fn settle(client: &ClientArgs, states: &mut [Readiness]) -> Result<(), Failure> {
+    let mut is_first = true;
+    loop {
+        let mut are_ready = true;
+        for state in states.iter_mut() {
+            let new = match poll(client, &state.target).await {
+                // The deployment may restart the node too.
+                Err(Failure::Unreachable(cause)) if !is_first => waiting(&state.target, cause.lines().next()),
+                polled => polled?,
+            };
+            let is_confirmed = new.state == state.state;
+            if new.state == Readiness::WAITING && new != *state {
+                client.report(format_args!(
+                    "waiting for {}: {}",
+                    new.target,
+                    printable(new.reason.as_deref().unwrap_or_default())
+                ));
+            }
+            *state = new;
+            if is_confirmed && state.state == Readiness::FAILED {
+                return Ok(());
+            }
+            are_ready &= is_confirmed && state.state == Readiness::READY;
+        }
+        if are_ready {
+            return Ok(());
+        }
+        is_first = false;
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
+async fn poll(client: &ClientArgs, target: &str) -> Result<Readiness, Failure> {
+    let (head, body) =
+        client.request(Method::GET, &format!("/roo/v1/readiness/{}", escape(target)), Bytes::new()).await?;
+    match head.status {
+        status if status.is_success() => client::parse(&body),
+        status if status.is_server_error() => {
+            Ok(waiting(target, cause::refusal(status, &body).to_string().lines().next()))
+        }
+        status => Err(cause::refusal(status, &body)),
+    }
+}
+
+fn waiting(target: &str, reason: Option<&str>) -> Readiness {
+    Readiness { target: target.to_owned(), state: Readiness::WAITING.to_owned(), reason: reason.map(str::to_owned) }
+}
