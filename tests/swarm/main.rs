@@ -9,9 +9,11 @@
 //! - the engines' logs are shown when a test fails
 
 mod alone;
+mod ci;
 mod composed;
 mod dashboard;
 mod deploy;
+mod deployments;
 mod doctor;
 mod doors;
 mod engine;
@@ -79,6 +81,7 @@ fn main() -> ExitCode {
         trial("services_and_containers_are_scaled", 2, scaling::services_and_containers_are_scaled),
         trial("requests_are_held_until_a_service_is_awake", 2, waking::requests_are_held_until_a_service_is_awake),
         trial("the_doctor_finds_overlay_and_ingress_faults", 2, doctor::overlay_and_ingress_faults_are_found),
+        trial("ci_deploys_as_the_page_says", 1, ci::the_page_works),
         trial("the_dashboard_is_exposed", 2, dashboard::the_page_works),
         trial("no_second_cluster_behind_a_closed_port", 3, async |fleet| {
             split::a_closed_port(fleet, deploy::Trust::Kin).await
@@ -100,6 +103,8 @@ fn main() -> ExitCode {
     let lacks_traefik = support::process::find_program("traefik").is_none();
     let traefik = trial("the_migration_from_traefik_works", 1, migrate::traefik::the_page_works);
     trials.push(traefik.with_ignored_flag(skips_long || lacks_traefik));
+    let deployments = trial("slow_and_broken_versions_beside_traefik", 1, deployments::beside_traefik);
+    trials.push(deployments.with_ignored_flag(skips_long || lacks_traefik));
     let compose = trial("one_machine_runs_the_compose_file", 1, one_machine::the_page_works);
     trials.push(compose.with_ignored_flag(one_machine::compose_plugin().is_none()));
     let standalone = trial("standalone_containers_get_only_their_requests", 1, standalone::get_only_their_requests);

@@ -45,6 +45,8 @@ pub const PORT_CLOSES: &str = "the port closes at ";
 pub const LISTENS_ON: &str = "ORIGIN_LISTENS_ON";
 /// For how many milliseconds after its start it binds no port.
 pub const BINDS_AFTER: &str = "ORIGIN_BINDS_AFTER";
+/// If set, it exits with status 3 instead of binding a port.
+pub const CRASHES: &str = "ORIGIN_CRASHES";
 /// Where it listens, if not at port 80.
 pub const PORT: &str = "ORIGIN_PORT";
 /// For how many milliseconds after its start it is not ready, if it takes a while.
@@ -102,6 +104,9 @@ pub fn check() -> ExitCode {
 async fn serve() -> Result<()> {
     let mut terminate = signal(SignalKind::terminate())?;
     tokio::time::sleep(milliseconds(BINDS_AFTER)).await;
+    if std::env::var_os(CRASHES).is_some() {
+        std::process::exit(3);
+    }
     let listener = TcpListener::bind((Ipv4Addr::UNSPECIFIED, port())).await?;
     tokio::spawn(echo(UdpSocket::bind((Ipv4Addr::UNSPECIFIED, port())).await?));
     let ready = Instant::now() + milliseconds(READY_AFTER);
