@@ -28,7 +28,7 @@ ENV PATH=/usr/bin:/bin ROO_DATA_DIR=/data
 VOLUME /data
 # HTTP, HTTPS, the API, Raft: publish the first two only.
 EXPOSE 80 443 443/udp 6299 6300
-# Checks liveness, not quorum: Swarm kills unhealthy tasks.
-HEALTHCHECK --interval=3s --timeout=5s --start-period=60s --retries=5 CMD ["/usr/bin/roo", "healthcheck"]
+# Checks liveness, not quorum. Swarm kills unhealthy tasks, so the check must fail for at least three minutes.
+HEALTHCHECK --interval=3s --timeout=30s --start-period=60s --retries=60 CMD ["/usr/bin/roo", "healthcheck", "--timeout", "10s"]
 ENTRYPOINT ["/usr/bin/roo"]
 CMD ["run"]

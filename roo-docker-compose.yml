@@ -2,7 +2,7 @@
 #
 #   docker network create -d overlay --attachable forenet     # once
 #   docker node update --label-add load_balancer=true NODE    # for each node that runs Roo
-#   docker stack deploy -c roo-docker-compose.yml roo
+#   ROO_API_LOCKED=true docker stack deploy -c roo-docker-compose.yml roo
 #
 # All ROO_* variables are optional and are taken from the deploying shell. An empty value means the default.
 version: "3.7"
@@ -35,11 +35,11 @@ services:
       - roo-backups:/backups # for ROO_BACKUP_DIR=/backups
       - ${ROO_DOCKER_SOCKET:-/var/run/docker.sock}:/var/run/docker.sock:ro # to read services, labels and events
     healthcheck: # liveness only: Swarm must not restart Roo during a quorum loss
-      test: ["CMD", "/usr/bin/roo", "healthcheck"]
-      interval: 3s
-      timeout: 5s
+      test: ["CMD", "/usr/bin/roo", "healthcheck", "--timeout", "10s"]
+      interval: 3s # an update goes on at the first check that passes
+      timeout: 30s
       start_period: 60s
-      retries: 5
+      retries: 60 # at least three minutes, so that a busy machine does not end a node that serves
     deploy:
       mode: global # one task per node
       endpoint_mode: dnsrr # roo_roo resolves to the tasks, so it also works on kernels without IPVS

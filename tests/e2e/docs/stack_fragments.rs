@@ -16,3 +16,33 @@ fn files_that_extend_the_stack_have_its_version() -> Result<()> {
     }
     Ok(())
 }
+
+/// Swarm stops an unhealthy task, and goes on with an update at the first check that passes.
+#[test]
+fn the_health_check_tolerates_three_slow_minutes_and_passes_early() -> Result<()> {
+    for (file, start, separator) in
+        [("roo-docker-compose.yml", "healthcheck:", ": "), ("Dockerfile", "HEALTHCHECK", "=")]
+    {
+        let text = read(file)?;
+        let check = text.split_once(start).unwrap_or_default().1;
+        let number = |name: &str| -> Result<u32> {
+            let value = check.split_once(&format!("{name}{separator}")).unwrap_or_default().1;
+            Ok(value.split(|c: char| !c.is_ascii_digit()).next().unwrap_or_default().parse()?)
+        };
+        let (interval, timeout, retries) = (number("interval")?, number("timeout")?, number("retries")?);
+        ensure!(interval <= 3 && timeout >= 30 && interval * retries >= 180, "{file}: {interval} {timeout} {retries}");
+    }
+    ensure!(!read("misc/compose.yaml")?.contains("healthcheck"), "the Compose file must keep the image's check");
+    Ok(())
+}
+
+#[test]
+fn the_first_deployment_on_swarm_locks_the_api() -> Result<()> {
+    for page in ["README.md", "docs/tutorials/docker-swarm.md"] {
+        let text = read(page)?;
+        let mut deployments = text.lines().filter(|line| line.contains("docker stack deploy")).peekable();
+        ensure!(deployments.peek().is_some() && deployments.all(|line| line.contains("ROO_API_LOCKED=true")), "{page}");
+        ensure!(text.contains("Authorization: Bearer"), "{page} shows no call with a token");
+    }
+    Ok(())
+}

@@ -6,7 +6,11 @@ use anyhow::{Context as _, Result, ensure};
 pub const SWARM_GUIDE: [&str; 2] = ["docs/tutorials/docker-swarm.md", "docs/how-to/swarm.md"];
 
 /// The pages that have a scenario of their own in `tests/swarm/`, each with the headings whose blocks it runs, in order.
-pub const SWARM_SCENARIOS: [(&str, &[&str]); 5] = [
+pub const SWARM_SCENARIOS: [(&str, &[&str]); 6] = [
+    (
+        "docs/how-to/deploy-from-ci.md",
+        &["Deploy and wait", "A failed update", "Staging behind a password", "Blue-green", "A network per stack"],
+    ),
     ("docs/tutorials/one-machine.md", &["Start Roo", "Add a site", "Check it", "Deploy a new version", "Update Roo"]),
     ("docs/how-to/dashboard.md", &["Expose the dashboard", "Log in"]),
     (
