@@ -5,6 +5,7 @@ use std::sync::Arc;
 use super::Control;
 use crate::route::host::HostPattern;
 use crate::route::host::WildcardDepth::OneLabel;
+use crate::route::service_table::ServiceTable;
 use crate::router::Entry;
 use crate::worker::cache::CachePurge;
 
@@ -42,6 +43,16 @@ impl Control {
             (entry.origin.clone(), hits, requests)
         };
         routes.entries().filter(|entry| entry.route.has_cache() && entry.policies.get().is_some()).map(counts).collect()
+    }
+
+    /// A service that is stopped or scaled to zero keeps the versions that ran last, and so its cached responses.
+    pub(super) fn with_last_versions(&self, mut services: ServiceTable) -> ServiceTable {
+        let (routes, previous) = (Arc::clone(&self.0.routes.load()), self.0.services.load());
+        let upstreams = routes.entries().filter(|entry| entry.route.has_cache()).flat_map(|it| &it.upstreams.list);
+        for service in upstreams.filter_map(|upstream| upstream.service()) {
+            services.versions.keep_last(service, &previous.versions);
+        }
+        services
     }
 
     /// No later request gets a response that `purge` covers, if its fetch has begun before this call.

@@ -10,18 +10,18 @@ use crate::message::failure::{Failure, Refusal};
 use crate::message::header_edits::{HeaderEdits, remove_all};
 use crate::upstream::group::Member;
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct RequestEdits {
     /// The new path and query. Must be a valid request target.
     pub(crate) path: Option<String>,
     /// Applied last, so they also cover `Host` and the headers that Roo adds. Trailers with these names are dropped.
     pub(crate) headers: HeaderEdits,
     pub(crate) body_limit: Option<BodyLimit>,
-    pub(crate) affinity: Option<Box<Affinity>>,
+    pub(crate) affinity: Option<Rc<Affinity>>,
     /// Whether an expired response replaces a failure, so that waiting for a restart would only delay the client.
     pub(crate) has_fallback: bool,
     /// Set on FastCGI routes.
-    pub(crate) script: Option<Box<Script>>,
+    pub(crate) script: Option<Rc<Script>>,
 }
 
 /// Scores an instance for one request. Each attempt goes to the healthy, untried instance with the highest score. If none

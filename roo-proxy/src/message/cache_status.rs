@@ -37,6 +37,7 @@ statuses! {
     Failed = "miss", "upstream-failed", "fwd=miss; detail=upstream-failed";
     Method = "bypass", "method", "fwd=method";
     Request = "bypass", "request", "fwd=bypass; detail=request";
+    Header = "bypass", "header", "fwd=bypass; detail=header";
     Cookie = "bypass", "cookie", "fwd=bypass; detail=cookie";
     Credentials = "bypass", "credentials", "fwd=bypass; detail=credentials";
     SetCookie = "bypass", "set-cookie", "fwd=miss; detail=set-cookie";
@@ -45,7 +46,6 @@ statuses! {
     Vary = "bypass", "vary", "fwd=miss; detail=vary";
     NoLifetime = "bypass", "no-lifetime", "fwd=miss; detail=no-lifetime";
     Status = "bypass", "status", "fwd=miss; detail=status";
-    Partial = "miss", "partial", "fwd=miss; detail=partial";
     Stream = "bypass", "stream", "fwd=miss; detail=stream";
     TooLarge = "bypass", "too-large", "fwd=miss; detail=too-large";
     Full = "bypass", "cache-full", "fwd=miss; detail=cache-full";

@@ -36,13 +36,13 @@ pub(super) struct RequestContext<'a> {
     /// Set by `auth.oidc`.
     pub(super) login: Option<Rc<Login>>,
     pub(super) edits: RequestEdits,
-    pub(super) state: Vec<Box<dyn Any>>,
+    pub(super) state: Vec<Rc<dyn Any>>,
     /// Set by a policy at the end of a wait: the request leaves this route and starts again with this result of routing.
     pub(super) rerouted: Option<Result<RouteAction, Failure>>,
     /// Set by a policy that replies with a large body. The [`LocalReply`] then has an empty one.
     pub(super) streamed_body: Option<Box<StreamedBody>>,
     /// Set once the request has reached the cache.
-    pub(super) cache: Option<Box<super::policies::cache::State>>,
+    pub(super) cache: Option<Box<super::policies::cache::State<'a>>>,
 }
 
 /// A response that Roo sends itself. The status must be 200 or above. Roo sets the framing headers and `Date`.
@@ -121,7 +121,7 @@ impl RequestContext<'_> {
 
     /// Keeps a value or a guard until the response has ended.
     pub(super) fn keep(&mut self, value: impl Any) {
-        self.state.push(Box::new(value));
+        self.state.push(Rc::new(value));
     }
 
     /// The value of this type that a policy kept last.

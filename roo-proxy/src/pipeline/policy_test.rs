@@ -87,8 +87,9 @@ impl TestPolicy {
             "limit" => context.edits.body_limit = Some(BodyLimit { bytes_max: 8, refusal: &TOO_LARGE }),
             "prefer" => {
                 let address = path["/prefer/".len()..].to_owned();
-                context.edits.affinity =
-                    Some(Box::new(move |member| Some(u64::from(member.instance.address.to_string() == address))));
+                context.edits.affinity = Some(std::rc::Rc::new(move |member| {
+                    Some(u64::from(member.instance.address.to_string() == address))
+                }));
             }
             _ => {}
         }

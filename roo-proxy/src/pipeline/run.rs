@@ -5,7 +5,7 @@ use std::rc::Rc;
 use bytes::{Bytes, BytesMut};
 use http::header::DATE;
 use http::{HeaderName, Response};
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout_at};
 
 use super::StreamedBody;
 use super::body::{BodyTransform, TransformedBody};
@@ -44,8 +44,6 @@ pub(crate) struct PolicyRun<'a> {
 enum Interception {
     Reply(LocalReply),
     Replacement(Replacement),
-    /// The cache reads the upstream's body, and replies from that.
-    Fill,
 }
 
 impl<'a> PolicyRun<'a> {
@@ -101,6 +99,7 @@ impl<'a> PolicyRun<'a> {
         let (activity, framing) = (&self.context.client.activity, self.context.request.framing);
         let wake: &dyn Policy = &Wake;
         for policy in self.chain.iter().map(|policy| &**policy as &dyn Policy).chain([wake]) {
+            let deadline = self.context.cache.as_ref().and_then(|cache| cache.deadline());
             let decided = match policy.on_request(&mut self.context) {
                 Decision::Continue => Ok(()),
                 Decision::Reply(reply) => Err(reply),
@@ -109,7 +108,12 @@ impl<'a> PolicyRun<'a> {
                     let _waiting = activity.wait();
                     self.has_waited = true;
                     let wait = policy.wait_reason().map(|reason| Wait::begin(routed.entry, reason, &mut record.note));
-                    let decided = attended(client, future).await?;
+                    let decided = match deadline {
+                        Some(deadline) => {
+                            attended(client, timeout_at(deadline, future)).await?.map_err(|_| Failure::Timeout)?
+                        }
+                        None => attended(client, future).await?,
+                    };
                     // A refusal by a guard stands. A wait for the old route's instances says nothing about the new route.
                     if (decided.is_ok() || wait.is_some()) && (routed.has_changed)() {
                         return Err(SendError::Rerouted);
@@ -134,6 +138,35 @@ impl<'a> PolicyRun<'a> {
         }
         record.authenticated(self.context.user.as_ref());
         Ok(self.context.edits.body_rules(self.context.request))
+    }
+
+    /// Whether the cache sends the request: then call [`PolicyRun::fetch`].
+    #[inline(always)]
+    pub(crate) fn is_cache_miss(&self) -> bool {
+        self.context.cache.as_ref().is_some_and(|cache| cache.is_miss())
+    }
+
+    /// Waits for the cache's fetch. Returns its response if that is only for this client, or `None` if the request must
+    /// still be sent.
+    ///
+    /// # Errors
+    ///
+    /// As [`PolicyRun::on_request`].
+    pub(crate) async fn fetch<D: Downstream>(
+        &mut self,
+        routed: &Routed<'_>,
+        record: &mut Record,
+        client: &mut D,
+    ) -> Result<Option<Box<PendingResponse>>, SendError> {
+        self.has_waited = true;
+        match cache::fetch(&mut self.context, routed, record, client).await? {
+            cache::Fetched::Response(answered) => Ok(Some(answered)),
+            cache::Fetched::Nothing => Ok(None),
+            cache::Fetched::Reply(reply) => {
+                self.interception = Some(Interception::Reply(reply));
+                Err(SendError::Intercepted)
+            }
+        }
     }
 
     /// The new result of routing, if a policy held the request until its route was replaced.
@@ -163,7 +196,8 @@ impl<'a> PolicyRun<'a> {
     }
 
     /// The response phase for an upstream's response, which it edits in place. Returns the framing of the body after any
-    /// transform, or `None` if a policy replaces the response: then continue with [`PolicyRun::intercept`].
+    /// transform, or `None` if a policy replaces the response: then discard it, and continue with
+    /// [`PolicyRun::local_reply`].
     #[inline(never)]
     pub(crate) fn on_response<'b>(
         &'b mut self,
@@ -172,16 +206,8 @@ impl<'a> PolicyRun<'a> {
         answered: &PendingResponse,
         record: &mut Record,
     ) -> Option<Framing> {
-        if self.context.cache.is_some() {
-            self.interception =
-                match cache::on_upstream_response(&mut self.context, (&mut *response, framing), answered, record) {
-                    cache::Verdict::Pass => None,
-                    cache::Verdict::Reply(reply) => Some(Interception::Reply(reply)),
-                    cache::Verdict::Fill => Some(Interception::Fill),
-                };
-            if self.interception.is_some() {
-                return None;
-            }
+        if let Some(state) = &self.context.cache {
+            cache::on_upstream_response(state, response, record);
         }
         let instance = answered.connection.in_flight.as_ref().map(|in_flight| &*in_flight.0);
         let head = ResponseHead::new(response.status, &response.fields, instance);
@@ -198,17 +224,6 @@ impl<'a> PolicyRun<'a> {
         }
         self.response_headers.apply_to_fields(&mut response.fields);
         Some(if self.transform.is_some() { Framing::Chunked } else { framing })
-    }
-
-    /// Takes the upstream's response that a policy replaces. Continue with [`PolicyRun::local_reply`].
-    #[inline(never)]
-    pub(crate) fn intercept(&mut self, answered: PendingResponse, framing: Framing, reusable: bool, record: &Record) {
-        if matches!(self.interception, Some(Interception::Fill)) {
-            let reply = cache::fill(&mut self.context, answered, (framing, reusable), record);
-            self.interception = reply.map(Interception::Reply);
-        } else {
-            answered.discard(&self.context.client.worker, framing, reusable);
-        }
     }
 
     /// The transform that [`PolicyRun::on_response`] has set up.
@@ -232,14 +247,10 @@ impl<'a> PolicyRun<'a> {
         };
         let replacement = match interception {
             Interception::Replacement(replacement) => replacement,
-            Interception::Fill => return None,
             Interception::Reply(mut reply) => {
-                if self.context.cache.is_some() {
-                    cache::on_local_reply(&mut self.context, &mut reply, record);
-                }
+                let cached = cache::on_local_reply(&mut self.context, &mut reply, record);
                 let LocalReply { response, reason } = reply;
                 record.error = reason;
-                let cached = self.context.cache.as_mut().and_then(|cache| cache.served.take());
                 let (status, instance) =
                     (response.status().as_u16(), cached.as_ref().and_then(|it| it.instance.as_deref()));
                 let replacement = self.replacement(&ResponseHead::new(status, &fields_of(&response), instance));

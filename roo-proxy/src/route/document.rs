@@ -139,6 +139,7 @@ impl RouteDocument {
         let levels = levels.chain(self.has_only_error_pages().then_some(3)).chain(self.files().map(|_| FILES_LEVEL));
         let levels =
             levels.chain(self.is_fastcgi.then_some(fastcgi::LEVEL)).chain(self.has_lists_of_level_7().then_some(7));
+        let levels = levels.chain(super::policy::cache::exceptions_level(&self.extension));
         levels.fold(if self.route.needs_level_2() { self.settings().feature_level() } else { 1 }, u8::max)
     }
 

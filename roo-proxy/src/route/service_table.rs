@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use super::destination::DestinationHost;
 use super::stream::Transport;
+use super::versions::Versions;
 
 /// An immutable set of services. Swapped in whole by [`Control::set_services`](crate::Control::set_services).
 #[derive(Clone, Debug)]
@@ -21,6 +22,7 @@ pub struct ServiceTable {
     latency_limits: HashMap<String, LatencyLimits>,
     /// By service and transport.
     stream_ports: HashMap<String, Vec<(Transport, u16)>>,
+    pub(crate) versions: Versions,
     pub(crate) is_loading: bool,
     /// Tells one table from another; never reused.
     generation: u64,
@@ -89,6 +91,7 @@ impl ServiceTable {
             own_tasks: HashMap::new(),
             latency_limits: HashMap::new(),
             stream_ports: HashMap::new(),
+            versions: Versions::default(),
             is_loading: false,
             generation: GENERATION.fetch_add(1, Ordering::Relaxed),
         }

@@ -75,6 +75,10 @@ async fn a_purge_reaches_all_nodes_and_names_the_one_that_is_away() -> Result<()
     let page = fill(near, "a.test", "/news/2").await?;
     ok(near, &["cache", "purge", "http://a.test/news/2#comments"]).await?;
     ensure!(visit(near, "a.test", "/news/2").await?.text() != page, "a URL with a fragment has purged nothing");
+    let (home, news) = (fill(near, "a.test", "/").await?, fill(near, "a.test", "/news/2").await?);
+    ok(near, &["cache", "purge", "a.test", "--exact"]).await?;
+    ensure!(fill(near, "a.test", "/").await? != home && fill(near, "a.test", "/news/2").await? == news);
+    pages[away][1] = fill(&cluster.nodes[away], "a.test", "/").await?;
 
     cluster.nodes[away].process.signal("STOP").await?;
     let purged = roo(Some(near), &["cache", "purge", "a.test"]).await;
@@ -149,5 +153,21 @@ async fn the_log_the_tail_and_the_metrics_show_a_failure_behind_a_stale_page() -
     ensure!(failures.contains("upstream-failed"), "{failures}");
     let usage = node.api.get("/roo/v1/cache").await?.json()?;
     ensure!(usage["routes"] == json!([{"route": "shop.test:http", "hits": 2, "requests": 4}]), "{usage}");
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_cluster_at_level_6_refuses_ignored_parameters_and_exceptions() -> Result<()> {
+    let context = Context::new();
+    let node = Start::new(&context, "node").args(["--feature-level", "6"]).spawn().await?;
+    node.ready().await?;
+    for cache in [json!({"ignore_query": ["fbclid"]}), json!({"ignore_cookies": ["*", "!id"]})] {
+        let route = json!({"to": "http://127.0.0.1:9", "cache": cache});
+        for (path, document) in [("policies/shop", json!({"cache": cache})), ("kv/com.roo.host:shop.test:http", route)]
+        {
+            let answer = node.api.call(Method::PUT, &format!("/roo/v1/{path}"), document.to_string()).await?;
+            ensure!(answer.status == 409 && answer.text().contains("feature level 7"), "{document}: {}", answer.text());
+        }
+    }
     Ok(())
 }

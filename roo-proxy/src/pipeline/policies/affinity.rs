@@ -1,6 +1,7 @@
 //! Sticky sessions and consistent hashing. A valid cookie goes before the hash.
 
 use std::net::IpAddr;
+use std::rc::Rc;
 use std::sync::Arc;
 
 use http::HeaderValue;
@@ -82,7 +83,7 @@ impl Policy for Affinity {
             (!sent.is_empty()).then(|| (sent, context.client.worker.shared.sticky_key.load_full(), own.scopes.clone()))
         });
         if hash.is_some() || sticky.is_some() {
-            context.edits.affinity = Some(Box::new(move |member: &Member| {
+            context.edits.affinity = Some(Rc::new(move |member: &Member| {
                 let identity = &member.instance.identity;
                 if let Some((sent, key, scopes)) = &sticky
                     && let Some(rank) =

@@ -15,6 +15,19 @@ use crate::router::metrics::WaitReason;
 use crate::upstream::queue::{Queue, TOO_MANY, WaitList};
 
 pub(super) fn compile(entry: &Entry) -> Option<Box<dyn Policy>> {
+    limit(entry).filter(|_| !follows_cache(entry))
+}
+
+pub(super) fn compile_after_cache(entry: &Entry) -> Option<Box<dyn Policy>> {
+    limit(entry).filter(|_| follows_cache(entry))
+}
+
+/// The limit protects the upstream, which a hit does not need.
+fn follows_cache(entry: &Entry) -> bool {
+    entry.route.has_cache() && !entry.upstreams.list.is_empty()
+}
+
+fn limit(entry: &Entry) -> Option<Box<dyn Policy>> {
     let (max, queue) = (entry.route.settings().max_in_flight?, entry.upstreams.options.queue.clone());
     Some(Box::new(InFlight(Arc::new(Limit { max, count: AtomicU32::new(0), queue, line: WaitList::default() }))))
 }

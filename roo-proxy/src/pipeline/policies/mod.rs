@@ -41,7 +41,7 @@ use crate::router::metrics::WaitReason;
 /// its first request. It cannot fail: settings are validated when the route is parsed.
 type Compile = fn(&Entry) -> Option<Box<dyn Policy>>;
 
-/// All policies, in the order in which both phases run them.
+/// The policies in the order in which both phases run them. [`of`] adds those of the node, and the cache.
 const POLICIES: &[Compile] = &[
     closed::compile,
     auth::oidc::logout::compile,
@@ -124,7 +124,8 @@ pub(super) fn of<'a>(entry: &'a Entry, config: &Config) -> Option<&'a Chain> {
     let compiled = entry.policies.get_or_init(|| {
         let own = POLICIES.iter().filter_map(|compile| compile(entry));
         // The cache comes after every guard, those of the node included.
-        let chain: Chain = own.chain(node_wide::compile(entry, config)).chain(cache::compile(entry)).collect();
+        let last = cache::compile(entry).into_iter().chain(in_flight::compile_after_cache(entry));
+        let chain: Chain = own.chain(node_wide::compile(entry, config)).chain(last).collect();
         if chain.is_empty() { None } else { Some(Box::new(chain)) }
     });
     compiled.as_deref().map(|chain| chain.downcast_ref().expect("only this function sets the field"))

@@ -90,5 +90,6 @@ keys! {
     CACHE_TTL: Option<Duration> = "cache.ttl";
     CACHE_STALE: Duration = "cache.stale";
     CACHE_IGNORE_COOKIES: Vec<String> = "cache.ignore_cookies";
+    CACHE_IGNORE_QUERY: Vec<String> = "cache.ignore_query";
     CACHE_MAX_BODY: u64 = "cache.max_body";
 }

@@ -524,11 +524,13 @@ fn availability() -> Vec<Field> {
 fn response_cache() -> Vec<Field> {
     vec![
         row("cache", Switch, "[cache](../how-to/cache.md) responses in memory, for as long as their headers allow").since_level(6),
-        row("cache.ttl", duration(SECOND, days(365)), "lifetime of a 200, 301, 308 or 404 that states none").if_unset("not cached").example("5m"),
+        row("cache.ttl", duration(SECOND, days(365)), "lifetime of a 200, 301 or 308 that states none; a 404 gets at most 10 s").if_unset("not cached").example("5m"),
         row("cache.stale", duration(Duration::ZERO, days(365)), "how long an expired response may replace a failure of the upstream")
             .falls_back_to("0s").example("1h"),
-        row("cache.ignore_cookies", Words, "cookies that the application does not need, with `*`; a request that has only these is sent without them")
+        row("cache.ignore_cookies", Words, "cookies that the application does not need, with `*`, and `!` before an exception; a request that has only these is sent without them")
             .value("NAME").example(r#"["_ga*"]"#).read_by(cache::cookie_pattern),
+        row("cache.ignore_query", Words, "query parameters that the application does not need, with `*`, and `!` before an exception; a page is fetched and stored without them")
+            .value("NAME").example(r#"["utm_*", "fbclid"]"#).read_by(cache::parameter_pattern).since_level(7),
         row("cache.max_body", Size, "the largest body that is stored").falls_back_to("8MiB").example("1MB"),
     ]
 }

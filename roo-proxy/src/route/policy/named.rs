@@ -156,6 +156,7 @@ impl NamedPolicy {
             .map(|field| field.level())
             .chain(timeouts().any(|name| !self.tree()[name].is_unset()).then_some(6))
             .chain(self.hosts().map(PolicyHosts::feature_level))
+            .chain(super::cache::exceptions_level(&Extension::of(self.tree(), false)))
             .fold(self.settings().feature_level(), u8::max)
     }
 

@@ -141,6 +141,10 @@ impl<D: Responder> Exchange<'_, D> {
             None => None,
         };
         self.downstream.begin_forwarding(body_rules, &routed.entry.route);
+        let fetched = match &mut run {
+            Some(run) if run.is_cache_miss() => boxed(|| run.fetch(routed, self.record, self.downstream)).await?,
+            _ => None,
+        };
         let (upgrade, trace) = (self.downstream.upgrade(request), self.record.trace.as_ref());
         let mut outgoing = Outgoing::new(client, request, target, self.id, upgrade, trace, began);
         if let Some(run) = &run {
@@ -155,7 +159,9 @@ impl<D: Responder> Exchange<'_, D> {
             boxed(|| buffering::read(client, self.downstream, &mut self.record.received, plan, &mut outgoing, routed))
                 .await?;
         }
-        let answered = {
+        let answered = if let Some(answered) = fetched {
+            Ok(*answered)
+        } else {
             // Until the response head arrives, only the upstream's timeouts apply.
             let _waiting = client.activity.wait();
             pin!(send(&client.worker, &outgoing, routed, self.downstream, body, &mut self.record.note)).await
@@ -208,9 +214,7 @@ impl<D: Responder> Exchange<'_, D> {
             None => Some(framing),
         };
         let Some(edited) = edited else {
-            if let Some(run) = run {
-                run.intercept(answered, framing, reusable, self.record);
-            }
+            answered.discard(worker, framing, reusable);
             return Err(SendError::Intercepted);
         };
         if is_upgrade {

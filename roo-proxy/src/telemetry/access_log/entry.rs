@@ -59,6 +59,12 @@ impl Note {
         self.wait = Some((reason, self.wait.map_or(time, |(_, before)| before + time)));
     }
 
+    /// Takes over what happened upstream from the note of the cache's fetch.
+    pub(crate) fn add_attempts(&mut self, fetch: Note) {
+        (self.upstream, self.retries, self.connect) = (fetch.upstream, fetch.retries, fetch.connect);
+        fetch.wait.into_iter().for_each(|(reason, time)| self.waited(reason, time));
+    }
+
     pub(crate) fn wait(&self) -> Option<(WaitReason, Duration)> {
         self.wait
     }

@@ -7,15 +7,16 @@ use std::sync::Arc;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::sync::watch;
+use tokio::time::Instant;
 
 use super::{Buffer, Head, Key};
 
 const SHARDS: usize = 32;
 
-/// How far a fetch has come. A fetch that ends in [`Phase::Requested`] has lost its client.
-#[derive(Default)]
+/// How far a fetch has come. A fetch that ends in [`Stage::Requested`] was cancelled.
 pub(crate) struct Progress {
-    pub(crate) phase: Phase,
+    pub(crate) stage: Stage,
+    pub(crate) began: Instant,
     pub(crate) head: Option<Arc<Head>>,
     /// The length of the body, if the head states it.
     pub(crate) length: Option<u64>,
@@ -24,18 +25,23 @@ pub(crate) struct Progress {
     pub(crate) body: Option<Bytes>,
 }
 
-#[derive(Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) enum Phase {
-    #[default]
+impl Default for Progress {
+    fn default() -> Progress {
+        Progress { stage: Stage::Requested, began: Instant::now(), head: None, length: None, buffer: None, body: None }
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Stage {
     Requested,
     Receiving,
     Complete,
-    /// The response is for its own client only.
+    /// The response is only for the request that began the fetch.
     Unshared,
     Failed,
 }
 
-type Shard = Mutex<HashMap<Key, watch::Receiver<Progress>>>;
+type Shard = Mutex<HashMap<Key, watch::Sender<Progress>>>;
 
 #[derive(Default)]
 pub(crate) struct Fetches {
@@ -56,15 +62,15 @@ impl Fetches {
     pub(crate) fn begin(self: &Arc<Self>, key: Key) -> Result<Fetch, watch::Receiver<Progress>> {
         let mut shard = self.shard(&key).lock();
         if let Some(progress) = shard.get(&key) {
-            return Err(progress.clone());
+            return Err(progress.subscribe());
         }
-        let (sender, receiver) = watch::channel(Progress::default());
-        shard.insert(key.clone(), receiver);
+        let sender = watch::Sender::new(Progress::default());
+        shard.insert(key.clone(), sender.clone());
         Ok(Fetch { progress: sender, listed: Some((self.clone(), key)) })
     }
 }
 
-/// Dropping it wakes the requests that wait for it.
+/// Each request that waits for it has a receiver of `progress`. Dropping it wakes them.
 pub(crate) struct Fetch {
     pub(crate) progress: watch::Sender<Progress>,
     listed: Option<(Arc<Fetches>, Key)>,
@@ -76,8 +82,12 @@ impl Fetch {
         Fetch { progress: watch::Sender::new(Progress::default()), listed: None }
     }
 
-    pub(crate) fn end(self, phase: Phase) {
-        self.progress.send_modify(|progress| progress.phase = phase);
+    pub(crate) fn is_listed(&self) -> bool {
+        self.listed.is_some()
+    }
+
+    pub(crate) fn fail(self) {
+        self.progress.send_modify(|progress| progress.stage = Stage::Failed);
     }
 }
 

@@ -32,6 +32,7 @@ impl Charge {
             }
             self.used.fetch_sub(bytes, Relaxed);
             cache.items().run_pending_tasks();
+            cache.recent().run_pending_tasks();
         }
         false
     }

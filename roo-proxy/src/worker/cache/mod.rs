@@ -2,12 +2,14 @@
 //!
 //! Each URL has a [`Resource`], whose ID starts the keys of its responses. Removing the resource therefore invalidates all
 //! variants, and the fetches in flight. Responses that no key leads to any more are evicted like any unused one.
+//!
+//! A resource joins the stored items with its first response, so URLs that are never stored evict no response.
 
 mod fetch;
 mod memory;
 mod purge;
 
-use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -16,12 +18,14 @@ use arc_swap::ArcSwap;
 use bytes::Bytes;
 use http::{HeaderMap, HeaderName, StatusCode};
 use moka::policy::EvictionPolicy;
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
-pub(crate) use self::fetch::{Fetch, Fetches, Phase, Progress};
+pub(crate) use self::fetch::{Fetch, Fetches, Progress, Stage};
 pub(crate) use self::memory::{Buffer, Charge};
 pub use self::purge::CachePurge;
 pub(crate) use self::purge::{Labels, Purges};
+use crate::message::cache_status::CacheStatus;
 use crate::upstream::instance::Instance;
 
 const BYTES_DEFAULT: u64 = 256 << 20;
@@ -34,23 +38,36 @@ const FIELD_BYTES: usize = 160;
 
 pub(crate) type Key = Arc<[u8]>;
 
+type Items = moka::sync::Cache<Key, Arc<Item>>;
+
 /// One URL.
 pub(crate) struct Resource {
     pub(crate) id: u64,
     /// The request headers that its responses have varied by.
     pub(crate) vary: ArcSwap<Vec<HeaderName>>,
-    /// Whether the last response could not be shared: for anonymous requests, and for personal ones.
-    pub(crate) hit_for_miss: [AtomicBool; 2],
+    /// For each audience, set if its last response could not be shared. Only misses read it.
+    pub(crate) hit_for_miss: Mutex<[Option<HitForMiss>; 4]>,
+    is_invalidated: AtomicBool,
+}
+
+#[derive(Clone, Copy)]
+pub(crate) struct HitForMiss {
+    pub(crate) reason: CacheStatus,
+    /// Until then, requests are not changed to fill the cache.
+    pub(crate) until: Instant,
 }
 
 /// How long a response may be used.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Freshness {
     pub(crate) lifetime: Duration,
+    /// Whether the lifetime is `cache.ttl`, of which `lifetime` is then only the limit.
+    pub(crate) needs_ttl: bool,
     pub(crate) initial_age: Duration,
     /// These two count from the end of `lifetime`.
     pub(crate) stale_while_revalidate: Duration,
-    pub(crate) stale_if_error: Duration,
+    /// `None` leaves it to `cache.stale`.
+    pub(crate) stale_if_error: Option<Duration>,
     /// Whether personal requests may share it.
     pub(crate) is_public: bool,
 }
@@ -63,6 +80,11 @@ pub(crate) struct Head {
     pub(crate) status: StatusCode,
     pub(crate) headers: HeaderMap,
     pub(crate) instance: Option<Arc<Instance>>,
+    /// The `source` of its route.
+    pub(crate) source: Option<String>,
+    /// The version of the application that made it, and PHP's resolved root.
+    pub(crate) version: u64,
+    pub(crate) root: Option<String>,
     pub(crate) freshness: Freshness,
     pub(crate) received: Instant,
     /// Stays the same when the response is revalidated.
@@ -73,11 +95,6 @@ pub(crate) struct Head {
 impl Head {
     pub(crate) fn age(&self) -> Duration {
         self.freshness.initial_age + self.received.elapsed()
-    }
-
-    /// Whether it is fresh, or has been stale for less than `grace`.
-    pub(crate) fn is_usable(&self, grace: Duration) -> bool {
-        self.age() < self.freshness.lifetime + grace
     }
 
     fn bytes(&self) -> usize {
@@ -110,7 +127,9 @@ pub(crate) struct Cache {
     bytes_max: AtomicU64,
     used: Arc<AtomicU64>,
     /// Created by the first request.
-    items: OnceLock<moka::sync::Cache<Key, Arc<Item>>>,
+    items: OnceLock<Items>,
+    /// The resources of recent misses.
+    recent: OnceLock<Items>,
     next_id: AtomicU64,
     pub(crate) purges: Purges,
     pub(crate) fetches: Arc<Fetches>,
@@ -118,8 +137,8 @@ pub(crate) struct Cache {
 
 impl Default for Cache {
     fn default() -> Cache {
-        let (used, items, next_id, purges, fetches) = Default::default();
-        Cache { bytes_max: BYTES_DEFAULT.into(), used, items, next_id, purges, fetches }
+        let (used, items, recent, next_id, purges, fetches) = Default::default();
+        Cache { bytes_max: BYTES_DEFAULT.into(), used, items, recent, next_id, purges, fetches }
     }
 }
 
@@ -137,14 +156,12 @@ impl Cache {
         self.bytes_max.load(Relaxed) / 4 * 3
     }
 
-    fn items(&self) -> &moka::sync::Cache<Key, Arc<Item>> {
-        self.items.get_or_init(|| {
-            moka::sync::Cache::<Key, Arc<Item>>::builder()
-                .max_capacity(self.stored_bytes_max())
-                .weigher(|_, item| item.weight)
-                .eviction_policy(EvictionPolicy::lru())
-                .build()
-        })
+    fn items(&self) -> &Items {
+        self.items.get_or_init(|| new_items(self.stored_bytes_max() / 24 * 23))
+    }
+
+    fn recent(&self) -> &Items {
+        self.recent.get_or_init(|| new_items(self.stored_bytes_max() / 24))
     }
 
     pub(crate) fn next_id(&self) -> u64 {
@@ -154,20 +171,25 @@ impl Cache {
     /// `None` if the URL has none yet, and there is no memory for it.
     pub(crate) fn resource(&self, host: &str, path: &str) -> Option<Arc<Resource>> {
         let key = resource_key(host, path);
-        let item = match self.items().get(&key[..]) {
+        let item = match self.items().get(&key[..]).or_else(|| self.recent().get(&key[..])) {
             Some(item) => item,
             None => {
-                let (id, (vary, hit_for_miss)) = (self.next_id(), Default::default());
-                let value = Value::Resource(Arc::new(Resource { id, vary, hit_for_miss }));
+                let (id, (vary, hit_for_miss, is_invalidated)) = (self.next_id(), Default::default());
+                let value = Value::Resource(Arc::new(Resource { id, vary, hit_for_miss, is_invalidated }));
                 let item = self.item(value, key.len() + ITEM_BYTES / 2, 0)?;
-                self.items().get_with(key.into(), || item)
+                self.recent().get_with(key.into(), || item)
             }
         };
         if let Value::Resource(resource) = &item.value { Some(resource.clone()) } else { None }
     }
 
     pub(crate) fn invalidate(&self, host: &str, path: &str) {
-        self.remove(&resource_key(host, path));
+        let key = resource_key(host, path);
+        for items in [self.recent(), self.items()] {
+            if let Some(Value::Resource(resource)) = items.remove(&key[..]).as_ref().map(|item| &item.value) {
+                resource.is_invalidated.store(true, SeqCst);
+            }
+        }
     }
 
     pub(crate) fn remove(&self, key: &[u8]) {
@@ -181,11 +203,21 @@ impl Cache {
         (!self.purges.cover(&stored.head.labels)).then(|| stored.clone())
     }
 
-    pub(crate) fn store(&self, stored: Stored) {
-        if !self.purges.cover(&stored.head.labels) {
-            let (key, bytes, body_bytes) = (stored.head.key.clone(), stored.head.bytes(), stored.body.len());
-            self.insert(key, Value::Response(stored), bytes, body_bytes);
+    pub(crate) fn store(&self, resource: &Arc<Resource>, stored: Stored) {
+        let labels = &stored.head.labels;
+        if self.purges.cover(labels) || resource.is_invalidated.load(SeqCst) {
+            return;
         }
+        let url = Key::from(resource_key(labels.host.as_str(), &labels.path));
+        if !self.items().contains_key(&url) {
+            self.insert(url.clone(), Value::Resource(resource.clone()), ITEM_BYTES / 2, 0);
+            // An invalidation on another worker may have missed that.
+            if resource.is_invalidated.load(SeqCst) {
+                self.remove(&url);
+            }
+        }
+        let (key, bytes, body_bytes) = (stored.head.key.clone(), stored.head.bytes(), stored.body.len());
+        self.insert(key, Value::Response(stored), bytes, body_bytes);
     }
 
     pub(crate) fn coded(&self, body_id: u64, coding: &[u8]) -> Option<Bytes> {
@@ -212,6 +244,11 @@ impl Cache {
         let mut charge = Charge::new(self);
         charge.grow(self, ITEM_BYTES + bytes).then(|| Arc::new(Item { value, weight, _charge: charge }))
     }
+}
+
+fn new_items(bytes_max: u64) -> Items {
+    let builder = Items::builder().max_capacity(bytes_max).weigher(|_, item| item.weight);
+    builder.eviction_policy(EvictionPolicy::lru()).build()
 }
 
 /// The start of the keys of a resource's responses.

@@ -21,6 +21,8 @@ pub struct CachePurge {
     pub host: Option<HostPattern>,
     /// The start of the path and query that the client sent.
     pub prefix: String,
+    /// Whether `prefix` is the whole path. If it has no query, it covers the path with any query.
+    pub exact: bool,
     /// One of the tags in `Cache-Tag` or `Surrogate-Key`.
     pub tag: Option<String>,
     /// The keys of the rules whose responses are meant.
@@ -52,9 +54,12 @@ impl CachePurge {
                 || labels.rule_host.as_ref() == Some(host)
         };
         let has_tag = |tag: &String| labels.tags.split(|byte| b", \t".contains(byte)).any(|own| own == tag.as_bytes());
-        let mut path = percent_decode_str(&labels.path);
+        let ignores_query = self.exact && !self.prefix.contains('?');
+        let cut = labels.path.split_once('?').filter(|_| ignores_query);
+        let mut path = percent_decode_str(cut.map_or(&labels.path, |(path, _)| path));
         self.host.as_ref().is_none_or(is_host)
             && percent_decode_str(&self.prefix).all(|byte| path.next() == Some(byte))
+            && (!self.exact || path.next().is_none())
             && self.tag.as_ref().is_none_or(has_tag)
             && self.rules.as_ref().is_none_or(|rules| rules.iter().any(|rule| **rule == *labels.rule))
     }

@@ -137,7 +137,8 @@ async fn switching_a_link_switches_scripts_and_assets_together() {
     let root = top.join("app/current/public");
     let in_container =
         json!({"files": {"root": root, "follow_links": true}, "fastcgi": {"root": top.join("mounted/current/public")}});
-    for route in [json!({"files": {"root": root}}), in_container] {
+    let cached = json!({"files": {"root": root}, "cache": {"ttl": "1h"}});
+    for route in [json!({"files": {"root": root}}), in_container, cached] {
         php.route(route);
         for (release, target) in [("1", "1".into()), ("2", top.join("app/2")), ("3", "3".into())] {
             php.write(&format!("app/{release}/public/index.php"), release);

@@ -59,7 +59,7 @@ async fn usage(State(api): Shared, rights: Rights) -> Result<Json<CacheUsage>, A
 async fn purge(State(api): Shared, rights: Rights, body: Body) -> Result<(HeaderMap, Json<Purged>), ApiError> {
     rights.check_write_any()?;
     let body = api.transit.receive(body, "a purge as JSON", BODY_BYTES_MAX).await?;
-    let NewPurge { host, prefix, tag } =
+    let NewPurge { host, prefix, exact, tag } =
         json::parse(&body).map_err(|error| bad_purge(format!("invalid purge: {error}")))?;
     let host = purges::host(&host).map_err(|error| {
         bad_purge(format!("invalid host {host:?}: {error}")).hint("write it without a scheme or a port")
@@ -71,6 +71,9 @@ async fn purge(State(api): Shared, rights: Rights, body: Body) -> Result<(Header
     }
     // A pasted URL may have a fragment, which no request has.
     prefix.truncate(prefix.find('#').unwrap_or(prefix.len()));
+    if exact && prefix.is_empty() {
+        prefix.push('/');
+    }
     if let Some(tag) = tag.as_ref().filter(|tag| tag.is_empty() || tag.contains([',', ' ', '\t'])) {
         return Err(bad_purge(format!("invalid tag {tag:?}")).hint("write one tag, without commas or spaces"));
     }
@@ -86,7 +89,7 @@ async fn purge(State(api): Shared, rights: Rights, body: Body) -> Result<(Header
             ApiError::not_found(format!("no route of {host} has a cache")).hint("`roo route ls` lists the routes")
         );
     }
-    let record = Record { host: host.to_string(), prefix, tag, rules: (!others.is_empty()).then_some(own) };
+    let record = Record { host: host.to_string(), prefix, exact, tag, rules: (!others.is_empty()).then_some(own) };
     let revision = api.put(keys::cache_purge(), json!(record).to_string().into()).await?;
     let (applied, pending) = purges::confirm(&api.store, revision).await;
     let members = api.store.status().members;

@@ -18,6 +18,9 @@ pub(crate) enum Command {
         /// A host, optionally with the start of a path, such as example.com/news/
         #[arg(value_name = "HOST[/PREFIX]")]
         target: String,
+        /// Only this page, and not the paths below it
+        #[arg(long)]
+        exact: bool,
         /// Only responses with this tag in Cache-Tag or Surrogate-Key
         #[arg(long, value_name = "TAG")]
         tag: Option<String>,
@@ -25,11 +28,15 @@ pub(crate) enum Command {
 }
 
 pub(crate) async fn run(client: &ClientArgs, command: &Command) -> Result<(), Failure> {
-    let Command::Purge { target, tag } = command;
+    let Command::Purge { target, exact, tag } = command;
     // A purge covers both schemes, so a URL can be pasted as it is.
     let target = target.strip_prefix("https://").or_else(|| target.strip_prefix("http://")).unwrap_or(target);
     let (host, prefix) = target.split_at(target.find('/').unwrap_or(target.len()));
-    let purge = json!({ "host": host, "prefix": prefix, "tag": tag });
+    let mut purge = json!({ "host": host, "prefix": prefix, "tag": tag });
+    // A node of an earlier release refuses the field.
+    if *exact {
+        purge["exact"] = true.into();
+    }
     let response = client.send(Method::POST, "/roo/v1/cache/purge", body(&purge)).await?;
     let Purged { applied, pending, .. } = client::parse(&response)?;
     let nodes = applied.len() + pending.len();
@@ -40,5 +47,10 @@ pub(crate) async fn run(client: &ClientArgs, command: &Command) -> Result<(), Fa
 
 pub(super) const EXAMPLES: &[Examples] = &[(
     "cache purge",
-    &["roo cache purge example.com", "roo cache purge example.com/news/", "roo cache purge example.com --tag post-17"],
+    &[
+        "roo cache purge example.com",
+        "roo cache purge example.com/news/",
+        "roo cache purge example.com/ --exact",
+        "roo cache purge example.com --tag post-17",
+    ],
 )];

@@ -12,6 +12,9 @@ pub(crate) struct NewPurge {
     pub(crate) host: String,
     /// Only URLs whose path and query start with this.
     pub(crate) prefix: Option<String>,
+    /// Only the page whose path is `prefix`, with any query unless `prefix` has one.
+    #[serde(default)]
+    pub(crate) exact: bool,
     /// Only responses with this tag in `Cache-Tag` or `Surrogate-Key`.
     pub(crate) tag: Option<String>,
 }

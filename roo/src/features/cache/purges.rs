@@ -21,6 +21,9 @@ const APPLY_TIMEOUT: Duration = Duration::from_secs(3);
 pub(super) struct Record {
     pub(super) host: String,
     pub(super) prefix: String,
+    /// A node of an earlier release ignores it, and purges all that starts with `prefix`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) exact: bool,
     pub(super) tag: Option<String>,
     /// Set if the caller may purge only some of the host's rules.
     pub(super) rules: Option<Vec<String>>,
@@ -38,7 +41,7 @@ fn purge_for(entry: &Entry, previous: Option<&Entry>) -> CachePurge {
     });
     if is_next && let Ok(record) = serde_json::from_slice::<Record>(&entry.value) {
         (purge.host, purge.prefix) = (host(&record.host).ok(), record.prefix);
-        (purge.tag, purge.rules) = (record.tag, record.rules);
+        (purge.exact, purge.tag, purge.rules) = (record.exact, record.tag, record.rules);
     }
     purge
 }

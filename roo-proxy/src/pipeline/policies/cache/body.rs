@@ -1,7 +1,9 @@
 //! Reads a body into the cache in a task of its own, so that no client can slow it down or end it.
 
+use std::any::Any;
 use std::future::poll_fn;
 use std::io;
+use std::ops::Range;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -12,10 +14,11 @@ use futures_util::{FutureExt, StreamExt, stream};
 use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, timeout_at};
 
-use super::miss::Miss;
+use super::miss::{Miss, Sent};
 use super::reply::{Content, PIECE_BYTES};
 use crate::codec::{Decoder, Framing, Step};
 use crate::forward::{PendingResponse, report};
+use crate::message::cache_status::CacheStatus;
 use crate::message::failure::Failure;
 use crate::net::buffer::{BUFFER_BYTES, consume};
 use crate::pipeline::StreamedBody;
@@ -23,7 +26,7 @@ use crate::router::Entry;
 use crate::upstream::connection::Connection;
 use crate::upstream::instance::Cause;
 use crate::worker::Worker;
-use crate::worker::cache::{Buffer, Head, Phase, Progress, Stored};
+use crate::worker::cache::{Buffer, Head, Progress, Stage, Stored};
 
 /// A body without a length that takes longer is a stream.
 const UNKNOWN_LENGTH_TIME_MAX: Duration = Duration::from_secs(30);
@@ -39,16 +42,12 @@ pub(super) struct Source {
     reusable: bool,
     /// A piece that was read, but did not fit into the cache.
     returned: Option<Bytes>,
+    _guards: Vec<Rc<dyn Any>>,
 }
 
 impl Source {
-    pub(super) fn new(
-        worker: Rc<Worker>,
-        entry: Arc<Entry>,
-        answered: PendingResponse,
-        framing: Framing,
-        reusable: bool,
-    ) -> Source {
+    pub(super) fn new(sent: &Sent<'_>, answered: PendingResponse, framing: Framing, reusable: bool) -> Source {
+        let (worker, entry, _guards) = (sent.client.worker.clone(), sent.entry.clone(), sent.guards.to_vec());
         let PendingResponse { mut connection, upload, head, .. } = answered;
         consume(&mut connection.input, head);
         let length = match framing {
@@ -57,7 +56,7 @@ impl Source {
             Framing::Chunked | Framing::UntilClose => None,
         };
         let (decoder, reusable) = (Decoder::tolerant(framing), reusable && upload.is_complete());
-        Source { worker, entry, connection: Some(connection), decoder, length, reusable, returned: None }
+        Source { worker, entry, connection: Some(connection), decoder, length, reusable, returned: None, _guards }
     }
 
     /// Cancel safe.
@@ -104,35 +103,25 @@ impl Source {
     }
 }
 
-/// A response that is to be stored once its body is complete.
-pub(super) struct Fill {
-    pub(super) miss: Miss,
-    pub(super) head: Arc<Head>,
-    pub(super) buffer: Buffer,
-}
-
-impl Fill {
-    /// Returns the response for the client that asked for it.
-    pub(super) fn start(self, source: Source) -> (Arc<Head>, Content) {
-        let Fill { miss, head, buffer } = self;
-        miss.fetch.progress.send_modify(|progress| {
-            (progress.phase, progress.head) = (Phase::Receiving, Some(head.clone()));
-            (progress.length, progress.buffer) = (source.length, Some(buffer));
-        });
-        let (progress, (sender, rest)) = (miss.fetch.progress.subscribe(), oneshot::channel());
-        let mut reading = Box::pin(read(miss, head.clone(), source, sender));
-        if reading.as_mut().now_or_never().is_none() {
-            tokio::task::spawn_local(reading);
-        }
-        (head, Reader::content(progress, Some(rest)))
+/// Begins to read a body into the cache. Returns it for the request that began the fetch.
+pub(super) fn fill(miss: Miss, head: Arc<Head>, buffer: Buffer, source: Source) -> Content {
+    miss.fetch.progress.send_modify(|progress| {
+        (progress.stage, progress.head) = (Stage::Receiving, Some(head.clone()));
+        (progress.length, progress.buffer) = (source.length, Some(buffer));
+    });
+    let (progress, (sender, rest)) = (miss.fetch.progress.subscribe(), oneshot::channel());
+    let mut reading = Box::pin(read(miss, head, source, sender));
+    if reading.as_mut().now_or_never().is_none() {
+        tokio::task::spawn_local(reading);
     }
+    Reader::content(progress, Some(rest))
 }
 
-/// If the body proves too large or too slow, the first client gets the connection through `rest`.
+/// If the body proves too large or too slow, the request that began the fetch gets the connection through `rest`.
 async fn read(miss: Miss, head: Arc<Head>, mut source: Source, rest: oneshot::Sender<Source>) {
     let (worker, deadline) = (source.worker.clone(), Instant::now() + UNKNOWN_LENGTH_TIME_MAX);
-    let cache = &worker.shared.cache;
-    loop {
+    let (cache, mut bytes) = (&worker.shared.cache, 0);
+    let reason = loop {
         let next = match source.length {
             Some(_) => Ok(source.next().await),
             None => timeout_at(deadline, source.next()).await,
@@ -142,9 +131,10 @@ async fn read(miss: Miss, head: Arc<Head>, mut source: Source, rest: oneshot::Se
                 let fits = miss.fetch.progress.send_if_modified(|progress| {
                     progress.buffer.as_mut().is_some_and(|buffer| buffer.push(cache, &piece))
                 });
+                bytes += piece.len();
                 if !fits {
                     source.returned = Some(piece);
-                    break;
+                    break if bytes > miss.settings.body_bytes_max { CacheStatus::TooLarge } else { CacheStatus::Full };
                 }
             }
             Ok(Ok(None)) => {
@@ -155,17 +145,18 @@ async fn read(miss: Miss, head: Arc<Head>, mut source: Source, rest: oneshot::Se
                 });
                 return miss.complete(cache, Stored { head, body });
             }
-            Ok(Err(_)) => return miss.fetch.end(Phase::Failed),
-            Err(_) => break,
+            Ok(Err(_)) => return miss.fetch.fail(),
+            Err(_) => break CacheStatus::Stream,
         }
-    }
+    };
     drop(rest.send(source));
-    miss.refuse(cache, head.status.as_u16());
+    miss.refuse(cache, head.status.as_u16(), reason);
 }
 
 /// One client's position in a body that is arriving.
 pub(super) struct Reader {
     progress: watch::Receiver<Progress>,
+    pub(super) length: Option<u64>,
     position: usize,
     rest: Option<oneshot::Receiver<Source>>,
     source: Option<Source>,
@@ -177,14 +168,30 @@ impl Reader {
             let progress = progress.borrow();
             (progress.body.clone(), progress.length)
         };
-        if let Some(body) = body {
-            return Content::Whole(body);
-        }
-        let pieces =
-            stream::try_unfold(Reader { progress, position: 0, rest, source: None }, |mut reader| async move {
-                Ok::<_, io::Error>(reader.next().await?.map(|piece| (piece, reader)))
-            });
-        Content::Arriving(Box::new(StreamedBody::arriving(length, pieces.boxed_local())))
+        let arriving = || Content::Arriving(Box::new(Reader { progress, length, position: 0, rest, source: None }));
+        body.map_or_else(arriving, Content::Whole)
+    }
+
+    /// For a body that is not stored.
+    pub(super) fn unshared(source: Source) -> Content {
+        let (progress, length) = (watch::channel(Progress::default()).1, source.length);
+        Content::Arriving(Box::new(Reader { progress, length, position: 0, rest: None, source: Some(source) }))
+    }
+
+    /// The whole body, or a part of one that has a length.
+    pub(super) fn into_body(self, part: Option<Range<u64>>) -> StreamedBody {
+        let length = part.as_ref().map(|part| part.end - part.start).or(self.length);
+        let start = part.as_ref().map_or(0, |part| part.start);
+        // The connection can be reused only if the end is read.
+        let end = part.map(|part| part.end).filter(|end| Some(*end) != self.length).unwrap_or(u64::MAX);
+        let pieces = stream::try_unfold((self, 0_u64), move |(mut reader, at)| async move {
+            let piece = if at < end { reader.next().await? } else { None };
+            Ok::<_, io::Error>(piece.map(|piece| {
+                let cut = |position: u64| position.saturating_sub(at).min(piece.len() as u64) as usize;
+                (piece.slice(cut(start)..cut(end)), (reader, at + piece.len() as u64))
+            }))
+        });
+        StreamedBody::arriving(length, pieces.boxed_local())
     }
 
     async fn next(&mut self) -> io::Result<Option<Bytes>> {

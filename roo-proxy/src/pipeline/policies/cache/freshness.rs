@@ -9,14 +9,16 @@ use http::header::{
 use http::{HeaderMap, HeaderName, HeaderValue};
 
 use super::Settings;
-use super::request::is_per_client;
+use super::request::{Audience, is_per_client};
 use crate::codec::items;
 use crate::message::cache_status::CacheStatus;
 use crate::worker::cache::Freshness;
 
-const CDN_CACHE_CONTROL: HeaderName = HeaderName::from_static("cdn-cache-control");
+pub(super) const CDN_CACHE_CONTROL: HeaderName = HeaderName::from_static("cdn-cache-control");
 const SECONDS_MAX: u64 = 1 << 31;
 const HEURISTIC_MAX: Duration = Duration::from_hours(24);
+/// Of a 404 by `cache.ttl`. The file may be one that a deployment is about to add.
+const NOT_FOUND_MAX: Duration = Duration::from_secs(10);
 pub(super) const VARY_MAX: usize = 32;
 
 #[derive(Clone, Copy, Default)]
@@ -112,7 +114,7 @@ pub(super) fn is_about_request(status: u16) -> bool {
     matches!(status, ..200 | 206 | 304 | 400..=403 | 406..=409 | 411..=413 | 415..=431)
 }
 
-/// `personal` is set for a request that shares only public responses. `delay` is how long the upstream took.
+/// `delay` is how long the upstream took.
 ///
 /// # Errors
 ///
@@ -120,22 +122,27 @@ pub(super) fn is_about_request(status: u16) -> bool {
 pub(super) fn assess(
     settings: &Settings,
     (status, headers): (u16, &HeaderMap),
-    personal: Option<CacheStatus>,
+    audience: Audience,
     delay: Duration,
 ) -> Result<Freshness, CacheStatus> {
     let (general, targeted) =
         (Directives::read(headers, &CACHE_CONTROL), Directives::read(headers, &CDN_CACHE_CONTROL));
-    // Either header can forbid storing, even if the other allows it.
-    if general.iter().chain(&targeted).any(|directives| directives.is_private) {
+    // The route's own headers can only make a response less shareable.
+    let own = |name: &HeaderName| Directives::read(settings.own_headers(headers, name), name);
+    let (own_general, own_targeted) = (own(&CACHE_CONTROL), own(&CDN_CACHE_CONTROL));
+    // Any header can forbid storing, even if another allows it.
+    let all = [general, targeted, own_general, own_targeted];
+    if all.iter().flatten().any(|directives| directives.is_private) {
         return Err(CacheStatus::Private);
     }
-    if general.iter().chain(&targeted).any(|directives| directives.no_store) {
+    if all.iter().flatten().any(|directives| directives.no_store) {
         return Err(CacheStatus::NoStore);
     }
+    let own = own_targeted.or(own_general).unwrap_or_default();
     let targeted = targeted.filter(|directives| !directives.is_malformed);
     let mut directives = targeted.or(general).unwrap_or_default();
     let is_public = directives.is_public || directives.s_maxage.is_some_and(|time| !time.is_zero());
-    if let Some(reason) = personal.filter(|_| !is_public) {
+    if let Some(reason) = audience.personal_reason().filter(|_| !is_public) {
         return Err(reason);
     }
     if headers.contains_key(SET_COOKIE) {
@@ -151,33 +158,39 @@ pub(super) fn assess(
     let stated = directives.s_maxage.or(directives.max_age).or(expires);
     let is_no_cache = |value: &HeaderValue| value.as_bytes().eq_ignore_ascii_case(b"no-cache");
     directives.no_cache |= stated.is_none() && headers.get_all(PRAGMA).iter().any(is_no_cache);
-    let ttl = settings.ttl.filter(|_| matches!(status, 200 | 301 | 308 | 404));
+    let has_ttl = settings.ttl.is_some() && matches!(status, 200 | 301 | 308 | 404);
+    let needs_ttl = has_ttl && audience == Audience::Anonymous && stated.is_none() && !directives.no_cache;
+    let ttl_max = needs_ttl.then_some(if status == 404 { NOT_FOUND_MAX } else { Duration::from_secs(SECONDS_MAX) });
     // Roo guesses a lifetime only for a response that asks to be shared.
     let modified = date_of(headers, &LAST_MODIFIED).filter(|_| directives.is_public);
     let heuristic = modified.map(|modified| HEURISTIC_MAX.min(between(modified, sent) / 10));
-    let lifetime = if directives.no_cache { Some(Duration::ZERO) } else { stated.or(ttl).or(heuristic) };
-    let lifetime = lifetime.ok_or(CacheStatus::NoLifetime)?;
+    let lifetime = if directives.no_cache { Some(Duration::ZERO) } else { stated.or(ttl_max).or(heuristic) };
+    let lifetime = lifetime.ok_or(audience.reason().filter(|_| has_ttl).unwrap_or(CacheStatus::NoLifetime))?;
+    let own_max = if own.no_cache { Some(Duration::ZERO) } else { own.s_maxage.or(own.max_age) };
+    let lifetime = own_max.map_or(lifetime, |max| max.min(lifetime));
 
     let age = headers.get(AGE).and_then(|value| seconds(items(value.as_bytes()).next()?));
     let apparent_age = if stated.is_some() { between(sent, now) } else { Duration::ZERO };
     let initial_age = apparent_age.max(age.map_or(Duration::ZERO, |age| age + delay));
-    let mut freshness = Freshness { lifetime, initial_age, is_public, ..Freshness::default() };
-    if !directives.no_cache && !directives.must_revalidate {
+    let mut freshness = Freshness { lifetime, needs_ttl, initial_age, is_public, ..Freshness::default() };
+    freshness.stale_if_error = Some(Duration::ZERO);
+    if ![directives, own].iter().any(|directives| directives.no_cache || directives.must_revalidate) {
         // `s-maxage` forbids stale responses, unless the response itself allows them. One without a lifetime may be personal.
         let allows_stale = directives.s_maxage.is_none() && !lifetime.is_zero() && status < 500;
-        let by_route = if allows_stale { settings.stale } else { Duration::ZERO };
-        freshness.stale_if_error = directives.stale_if_error.unwrap_or(by_route);
+        freshness.stale_if_error = directives.stale_if_error.or((!allows_stale).then_some(Duration::ZERO));
         freshness.stale_while_revalidate = directives.stale_while_revalidate.unwrap_or_default();
     }
     let has_validator = status == 200 && (headers.contains_key(ETAG) || headers.contains_key(LAST_MODIFIED));
-    let usable_for = lifetime + freshness.stale_if_error.max(freshness.stale_while_revalidate);
-    if has_validator || initial_age < usable_for { Ok(freshness) } else { Err(CacheStatus::NoLifetime) }
+    let usable_for = lifetime + freshness.stale_if_error.unwrap_or_default().max(freshness.stale_while_revalidate);
+    // One that arrives expired still serves the requests that wait for it.
+    if has_validator || !usable_for.is_zero() { Ok(freshness) } else { Err(CacheStatus::NoLifetime) }
 }
 
 /// The request headers that the response depends on, including two that upstreams often leave out of `Vary`. `None` if it
 /// cannot be shared.
-pub(super) fn vary(headers: &HeaderMap) -> Option<Vec<HeaderName>> {
-    let listed = headers.get_all(VARY).iter().flat_map(|value| items(value.as_bytes()));
+pub(super) fn vary(settings: &Settings, headers: &HeaderMap) -> Option<Vec<HeaderName>> {
+    let own = settings.own_headers(headers, &VARY).get_all(VARY);
+    let listed = headers.get_all(VARY).into_iter().chain(own).flat_map(|value| items(value.as_bytes()));
     let name = |item: &[u8]| HeaderName::from_bytes(item).ok().filter(|name| item != b"*" && !is_per_client(name));
     let mut names = listed.map(name).collect::<Option<Vec<_>>>()?;
     names.extend(headers.contains_key(CONTENT_ENCODING).then_some(ACCEPT_ENCODING));

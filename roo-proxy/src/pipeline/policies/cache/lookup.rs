@@ -1,160 +1,161 @@
-//! The request phase: finds a stored response, waits for another request's fetch, or prepares the request's own.
+//! The request phase: finds a stored response, waits for a fetch that is in flight, or prepares a new one.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 
 use super::body::Reader;
-use super::miss::Miss;
-use super::reply::{Conditions, Content};
-use super::request::{base_key, bypass, prepare, variant_key};
-use super::{Next, Settings, State};
+use super::miss::{Fallback, Miss};
+use super::reply::{self, Conditions};
+use super::request::{self, Audience, base_key, variant_key};
+use super::{Phase, Settings, State, enter, version};
 use crate::forward::wake;
 use crate::message::cache_status::CacheStatus;
 use crate::pipeline::context::{LocalReply, RequestContext};
-use crate::worker::cache::{Fetch, Head, Key, Phase, Progress, Stored};
+use crate::worker::cache::{Fetch, Head, Key, Progress, Stage, Stored};
 
 /// How long a request waits for the fetches of others before it makes its own.
 const WAIT_MAX: Duration = Duration::from_secs(5);
 
-/// How many fetches it waits for: one may lose its client, or be for another variant.
+/// How long a fetch may take before its requests get the expired response.
+const STALE_WAIT_MAX: Duration = Duration::from_secs(3);
+
+/// How many fetches a request waits for: one may be cancelled, or be for another variant.
 const WAITS_MAX: usize = 3;
-
-enum Found {
-    Reply(CacheStatus, Arc<Head>, Content),
-    Updating(Stored, Option<Box<Miss>>),
-    Miss(Box<Miss>),
-    Bypass(CacheStatus),
-}
-
-impl Found {
-    fn stored(status: CacheStatus, stored: Stored) -> Found {
-        Found::Reply(status, stored.head, Content::Whole(stored.body))
-    }
-}
 
 /// `Ok` if the request is for the upstream.
 pub(super) async fn run(settings: &Arc<Settings>, context: &mut RequestContext<'_>) -> Result<(), LocalReply> {
-    let conditions = Conditions::of(context);
-    let found = match bypass(context) {
-        Some(reason) => Found::Bypass(reason),
-        None => {
-            let personal = prepare(settings, context);
-            find(settings, context, personal, &conditions).await
-        }
-    };
-    let mut state = State::new(CacheStatus::Failed, conditions, Next::Nothing);
-    let reply = match found {
-        Found::Reply(status, head, content) => {
-            state.status = status;
-            Some(state.reply(context, head, content))
-        }
-        Found::Updating(stored, miss) => {
-            (state.status, state.next) = (CacheStatus::Updating, miss.map_or(Next::Nothing, Next::Refresh));
-            Some(state.reply_stored(context, stored))
-        }
-        Found::Miss(miss) => {
-            miss.set_conditions(&mut context.edits.headers);
-            context.edits.has_fallback = miss.stale_if_error(&context.client.worker.shared.cache).is_some();
-            state.next = Next::Receive(miss);
-            None
-        }
-        Found::Bypass(reason) => {
-            state.status = reason;
-            None
-        }
-    };
-    context.cache = Some(state);
-    reply.map_or(Ok(()), Err)
+    if let Some(status) = request::bypass(context) {
+        context.cache = Some(Box::new(State { phase: Phase::Pass, status, name: b"" }));
+        return Ok(());
+    }
+    let (audience, name) = request::prepare(settings, context);
+    context.cache = Some(Box::new(State { phase: Phase::Pass, status: CacheStatus::Failed, name }));
+    let (phase, status) = find(settings, context, audience).await?;
+    enter(context, phase, status);
+    Ok(())
 }
 
 async fn find(
     settings: &Arc<Settings>,
-    context: &RequestContext<'_>,
-    personal: Option<CacheStatus>,
-    conditions: &Conditions,
-) -> Found {
-    let (worker, request, edits) = (&context.client.worker, context.request, &context.edits.headers);
-    let cache = &worker.shared.cache;
-    let may_share = |head: &Head| personal.is_none() || head.freshness.is_public;
-    let is_fresh = |stored: &Stored| may_share(&stored.head) && stored.head.is_usable(Duration::ZERO);
-    let (mut deadline, mut waits) = (None, 0);
+    context: &mut RequestContext<'_>,
+    audience: Audience,
+) -> Result<(Phase, CacheStatus), LocalReply> {
+    let (client, request, entry) = (context.client, context.request, context.entry);
+    let cache = &client.worker.shared.cache;
+    let ignored = request::ignored_parameters(settings, &request.path);
+    let path = request::without_parameters(&request.path, &ignored);
+    let may_use = |head: &Head| audience.may_share(&head.freshness);
+    let is_within = |context: &RequestContext<'_>, head: &Head, grace: Duration| {
+        settings.is_usable(head, grace) && version::is_current(settings, context, head)
+    };
+    let (mut arrived, mut waits) = (None, 0);
     loop {
         let purges = cache.purges.count();
-        let Some(resource) = cache.resource(context.target.host.as_str(), &request.path) else {
-            return Found::Bypass(CacheStatus::Full);
+        let Some(resource) = cache.resource(context.target.host.as_str(), &path) else {
+            return Ok((Phase::Pass, CacheStatus::Full));
         };
-        let base = base_key(settings, context, &resource);
+        let base = base_key(settings, context, &resource, &ignored);
         let base_length = base.len();
-        let mut key = variant_key(base, &resource.vary.load(), request, edits);
-        let stale = match cache.response(&key).filter(|stored| may_share(&stored.head)) {
-            Some(stored) if is_fresh(&stored) => return Found::stored(CacheStatus::Hit, stored),
-            stale => stale,
+        let mut key = variant_key(base, &resource.vary.load(), request, &context.edits.headers);
+        let stale = match cache.response(&key).filter(|stored| may_use(&stored.head)) {
+            Some(stored) if is_within(context, &stored.head, Duration::ZERO) => {
+                return Err(reply::stored(context, CacheStatus::Hit, stored));
+            }
+            stale => stale.filter(|stale| version::is_same_application(entry, &stale.head)),
         };
-        let updating = stale.clone().filter(|it| it.head.is_usable(it.head.freshness.stale_while_revalidate));
-        let hit_for_miss = resource.hit_for_miss[usize::from(personal.is_some())].load(Relaxed);
-        // A personal page is seldom public, so its request keeps the conditions that save the download.
-        let is_whole = !request.is_head() && !conditions.has_range();
-        let fills =
-            is_whole && (stale.is_some() || !conditions.is_conditional() || personal.is_none() && !hit_for_miss);
+
+        let (began, conditions) = (Instant::now(), Conditions::of(context));
+        let arrived = *arrived.get_or_insert(began);
+        let fallback = stale.clone().and_then(|stored| {
+            let freshness = stored.head.freshness;
+            if is_within(context, &stored.head, freshness.stale_while_revalidate) {
+                return Some(Fallback { stored, status: CacheStatus::Updating, deadline: arrived });
+            }
+            let is_usable = settings.is_usable(&stored.head, freshness.stale_if_error.unwrap_or(settings.stale));
+            let deadline = arrived + STALE_WAIT_MAX;
+            is_usable.then_some(Fallback { stored, status: CacheStatus::StaleIfError, deadline })
+        });
+        let updating = fallback.as_ref().filter(|it| it.status == CacheStatus::Updating).map(|it| it.stored.clone());
+        let hit_for_miss = resource.hit_for_miss.lock()[audience as usize];
+        // The request stays as it is if the response is unlikely to be stored.
+        let refusal = hit_for_miss.filter(|it| began < it.until).map(|it| it.reason).or(audience.personal_reason());
+        let is_for_all = stale.is_some() || refusal.is_none();
+        let is_plain = !request.is_head() && !conditions.has_range() && ignored.is_empty();
+        if let Some(reason) = refusal.filter(|_| !is_for_all && (!is_plain || request::claims_address(context))) {
+            return Ok((Phase::Pass, reason));
+        }
         let mut miss = Box::new(Miss {
             settings: settings.clone(),
             base: key[..base_length].to_vec(),
             resource,
-            personal,
+            audience,
             purges,
-            began: Instant::now(),
+            began,
+            version: version::running(settings, context).combined,
+            is_current: stale.as_ref().is_some_and(|stale| version::is_current(settings, context, &stale.head)),
+            is_for_all,
+            is_beside: stale.is_none() && conditions.has_range() && !conditions.is_near_range(),
+            is_near_range: conditions.is_near_range(),
+            is_head: request.is_head(),
             stale,
-            replaces_conditions: fills || updating.is_some(),
+            fallback,
             fetch: Fetch::unlisted(),
         });
-        if updating.is_none() && (!fills || hit_for_miss || waits >= WAITS_MAX) {
-            return Found::Miss(miss);
+        let may_wait = hit_for_miss.is_none() && waits < WAITS_MAX && (is_for_all || !conditions.is_conditional());
+        if !may_wait && miss.fallback.is_none() {
+            return Ok((Phase::Miss(miss), CacheStatus::Failed));
         }
-        key.push(u8::from(personal.is_some()));
+
+        key.push(audience as u8);
         let fetch = cache.fetches.begin(Key::from(&key[..]));
         key.pop();
-        let mut progress = match (fetch, updating) {
-            (Ok(fetch), Some(stored)) => {
-                miss.fetch = fetch;
-                return Found::Updating(stored, wake::is_ready(worker, context.entry).then_some(miss));
-            }
-            (Err(_), Some(stored)) => return Found::Updating(stored, None),
-            (Ok(fetch), None) => {
+        if let Some(stored) = updating.filter(|_| fetch.is_err() || !wake::is_ready(&client.worker, entry)) {
+            return Err(reply::stored(context, CacheStatus::Updating, stored));
+        }
+        let mut progress = match fetch {
+            Ok(fetch) => {
                 miss.fetch = fetch;
                 // Another fetch may have ended since the lookup.
-                let stored = cache.response(&key).filter(is_fresh);
-                return stored.map_or(Found::Miss(miss), |stored| Found::stored(CacheStatus::Hit, stored));
+                let is_fresh = |it: &Stored| may_use(&it.head) && is_within(context, &it.head, Duration::ZERO);
+                return match cache.response(&key).filter(is_fresh) {
+                    Some(stored) => Err(reply::stored(context, CacheStatus::Hit, stored)),
+                    None => Ok((Phase::Miss(miss), CacheStatus::Failed)),
+                };
             }
-            (Err(progress), None) => progress,
+            Err(_) if miss.is_beside => return Ok((Phase::Pass, CacheStatus::Miss)),
+            Err(_) if !may_wait => return Ok((Phase::Miss(miss), CacheStatus::Failed)),
+            Err(progress) => progress,
         };
-        let deadline = *deadline.get_or_insert(miss.began + WAIT_MAX);
-        let is_late = timeout_at(deadline, wait(&mut progress)).await.is_err();
-        let (phase, head) = {
+
+        let fetch_deadline = progress.borrow().began + STALE_WAIT_MAX;
+        let deadline = miss.fallback.as_ref().map_or(arrived + WAIT_MAX, |it| it.deadline.min(fetch_deadline));
+        let is_late = began >= deadline || timeout_at(deadline, wait(&mut progress)).await.is_err();
+        let (stage, head) = {
             let progress = progress.borrow();
-            (progress.phase, progress.head.clone())
+            (progress.stage, progress.head.clone())
         };
-        if (is_late || phase == Phase::Failed)
-            && let Some(stale) = miss.stale_if_error(cache)
+        if let Some(fallback) = miss.fallback.as_ref().filter(|_| is_late || stage == Stage::Failed)
+            && let Some(reply) = fallback.reply(context, None)
         {
-            return Found::stored(CacheStatus::StaleIfError, stale);
+            return Err(reply);
         }
-        if is_late && phase == Phase::Receiving {
+        if is_late && stage == Stage::Receiving {
             // It may be a stream that does not say so.
-            miss.set_hit_for_miss(true);
+            miss.set_hit_for_miss(CacheStatus::Stream, Duration::ZERO);
         }
-        if is_late || matches!(phase, Phase::Failed | Phase::Unshared) {
+        if is_late || matches!(stage, Stage::Failed | Stage::Unshared) {
             waits = WAITS_MAX;
         } else if let Some(head) = head
-            && may_share(&head)
-            && head.freshness.initial_age < head.freshness.lifetime
-            && *head.key == variant_key(miss.base, &head.vary, request, edits)[..]
+            && may_use(&head)
+            && !head.freshness.lifetime.is_zero()
+            && version::is_current(settings, context, &head)
+            && *head.key == variant_key(miss.base, &head.vary, request, &context.edits.headers)[..]
             && !cache.purges.cover(&head.labels)
         {
-            return Found::Reply(CacheStatus::Collapsed, head, Reader::content(progress, None));
+            return Err(reply::build(context, CacheStatus::Collapsed, head, Reader::content(progress, None)));
         }
         waits += 1;
     }
@@ -162,10 +163,10 @@ async fn find(
 
 /// Until the fetch has ended, or its body can be read while it arrives. One without a length may still prove too large.
 async fn wait(progress: &mut watch::Receiver<Progress>) {
-    let is_decided = |progress: &Progress| match progress.phase {
-        Phase::Requested => false,
-        Phase::Receiving => progress.length.is_some(),
-        Phase::Complete | Phase::Unshared | Phase::Failed => true,
+    let is_decided = |progress: &Progress| match progress.stage {
+        Stage::Requested => false,
+        Stage::Receiving => progress.length.is_some(),
+        Stage::Complete | Stage::Unshared | Stage::Failed => true,
     };
     let _ = progress.wait_for(is_decided).await;
 }

@@ -1,134 +1,158 @@
 //! A request that the cache sends to the upstream, and what becomes of the response.
 
+use std::any::Any;
+use std::rc::Rc;
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
 
-use http::header::{
-    AGE, CONTENT_ENCODING, CONTENT_LENGTH, ETAG, IF_MODIFIED_SINCE, IF_NONE_MATCH, LAST_MODIFIED, TRAILER,
-};
+use http::header::{AGE, CONTENT_ENCODING, CONTENT_LENGTH, ETAG, TRAILER};
 use http::{HeaderMap, HeaderName, StatusCode};
 use tokio::time::Instant;
 
-use super::body::Fill;
+use super::body::{self, Reader, Source};
 use super::freshness::{self, VARY_MAX, is_about_request};
-use super::request::variant_key;
-use super::{Settings, TAG_HEADERS};
+use super::reply::{self, Content};
+use super::request::{Audience, variant_key};
+use super::{Settings, TAG_HEADERS, version};
 use crate::codec::{Framing, Request, Response};
-use crate::forward::{PendingResponse, header_map};
+use crate::forward::{FinalHead, PendingResponse, RequestEdits, header_map};
 use crate::message::cache_status::CacheStatus;
-use crate::message::header_edits::HeaderEdits;
+use crate::message::failure::Failure;
 use crate::message::streaming;
+use crate::pipeline::context::{LocalReply, RequestContext};
 use crate::router::Entry;
 use crate::router::target::Target;
 use crate::upstream::connection::UpstreamStream;
-use crate::worker::Worker;
-use crate::worker::cache::{Buffer, Cache, Fetch, Freshness, Head, Labels, Phase, Resource, Stored};
+use crate::worker::cache::{Buffer, Cache, Fetch, Freshness, Head, HitForMiss, Labels, Resource, Stage, Stored};
+use crate::worker::client::Client;
+
+/// How long requests go to the upstream as they are after a response that could not be stored.
+const PASS_TIME: Duration = Duration::from_secs(60);
 
 pub(super) struct Miss {
     pub(super) settings: Arc<Settings>,
     pub(super) resource: Arc<Resource>,
     pub(super) base: Vec<u8>,
-    /// Why the request shares only public responses.
-    pub(super) personal: Option<CacheStatus>,
+    pub(super) audience: Audience,
     /// The number of purges before the lookup.
     pub(super) purges: u64,
     pub(super) began: Instant,
-    /// An expired response that this request may share.
+    /// The response's version if that of its instance is not known.
+    pub(super) version: u64,
+    /// The stored response that the fetch replaces.
     pub(super) stale: Option<Stored>,
-    /// Whether the upstream gets the validators of `stale`, or none, instead of the client's.
-    pub(super) replaces_conditions: bool,
+    /// Whether `stale` is from a version that still runs. Two versions may give different pages the same validator.
+    pub(super) is_current: bool,
+    pub(super) fallback: Option<Fallback>,
+    /// Whether the fetch asks for the whole response, with the validators of `stale` in place of the client's.
+    pub(super) is_for_all: bool,
+    /// Whether the client wants a range far from the start. It sends its own request beside the fetch.
+    pub(super) is_beside: bool,
+    pub(super) is_near_range: bool,
+    pub(super) is_head: bool,
     pub(super) fetch: Fetch,
+}
+
+/// An expired response that the client gets if the fetch fails, or at `deadline`.
+#[derive(Clone)]
+pub(super) struct Fallback {
+    pub(super) stored: Stored,
+    pub(super) status: CacheStatus,
+    pub(super) deadline: Instant,
+}
+
+impl Fallback {
+    /// `None` if it was purged. `failure` is for the log and the metrics; a fetch that is only late has not failed.
+    pub(super) fn reply(&self, context: &mut RequestContext<'_>, failure: Option<&'static str>) -> Option<LocalReply> {
+        let is_purged = context.client.worker.shared.cache.purges.cover(&self.stored.head.labels);
+        let reason = failure.filter(|_| Instant::now() < self.deadline);
+        (!is_purged).then(|| LocalReply { reason, ..reply::stored(context, self.status, self.stored.clone()) })
+    }
 }
 
 /// The request that a response is for.
 pub(super) struct Sent<'a> {
-    pub(super) worker: &'a Worker,
-    pub(super) entry: &'a Entry,
+    pub(super) client: &'a Client,
+    pub(super) entry: &'a Arc<Entry>,
     pub(super) target: &'a Target,
     pub(super) request: &'a Request<'a>,
-    pub(super) edits: &'a HeaderEdits,
+    pub(super) edits: &'a RequestEdits,
+    pub(super) guards: &'a [Rc<dyn Any>],
 }
 
-pub(super) enum Received {
-    /// The cache has no use for it.
-    Pass,
-    /// This response replaces it.
-    Stored(Stored),
-    Body(Box<Fill>),
+/// What the request that began a fetch gets.
+pub(super) enum Outcome {
+    Reply(CacheStatus, Arc<Head>, Content),
+    /// The response as it came, with its status.
+    Unshared(CacheStatus, u16, Box<PendingResponse>),
 }
 
 impl Miss {
-    pub(super) fn set_conditions(&self, edits: &mut HeaderEdits) {
-        if !self.replaces_conditions {
-            return;
-        }
-        for (condition, validator) in [(IF_NONE_MATCH, ETAG), (IF_MODIFIED_SINCE, LAST_MODIFIED)] {
-            let stale = self.stale.as_ref().filter(|stale| stale.head.status == StatusCode::OK);
-            match stale.and_then(|stale| stale.head.headers.get(validator)) {
-                Some(value) => edits.set(condition, value.clone()),
-                None => edits.remove(condition),
-            }
-        }
+    /// The stored response whose validators the upstream gets.
+    pub(super) fn revalidated(&self) -> Option<&Stored> {
+        self.stale.as_ref().filter(|_| self.is_current)
     }
 
-    /// The expired response, if it may replace a failure now.
-    pub(super) fn stale_if_error(&self, cache: &Cache) -> Option<Stored> {
-        let is_usable =
-            |head: &Head| head.is_usable(head.freshness.stale_if_error) && !cache.purges.cover(&head.labels);
-        self.stale.clone().filter(|stale| is_usable(&stale.head))
+    /// Later requests do not wait for each other, and for `time` they are not changed to fill the cache.
+    pub(super) fn set_hit_for_miss(&self, reason: CacheStatus, time: Duration) {
+        self.resource.hit_for_miss.lock()[self.audience as usize] =
+            Some(HitForMiss { reason, until: Instant::now() + time });
     }
 
-    pub(super) fn set_hit_for_miss(&self, hit_for_miss: bool) {
-        self.resource.hit_for_miss[usize::from(self.personal.is_some())].store(hit_for_miss, Relaxed);
-    }
-
-    pub(super) fn receive(
-        self,
-        sent: &Sent<'_>,
-        response: &Response<'_>,
-        framing: Framing,
-        answered: &PendingResponse,
-    ) -> (CacheStatus, Received) {
-        let (cache, status) = (&sent.worker.shared.cache, response.status);
-        if status >= 500
-            && let Some(stale) = self.stale_if_error(cache)
-        {
-            self.fetch.end(Phase::Failed);
-            return (CacheStatus::StaleIfError, Received::Stored(stale));
-        }
-        let mut headers = header_map(response, Framing::Chunked, Some(sent.worker.date.borrow().as_str()));
+    pub(super) fn receive(self, sent: &Sent<'_>, answered: PendingResponse) -> Result<Outcome, Failure> {
+        let FinalHead { mut response, framing, reusable } = answered.read_again(false)?;
+        sent.client.drop_alt_svc(&mut response);
+        let (worker, status) = (&sent.client.worker, response.status);
+        let mut headers = header_map(&response, Framing::Chunked, Some(worker.date.borrow().as_str()));
         headers.remove(CONTENT_LENGTH);
-        if let Some(stale) = self.stale.clone().filter(|_| status == 304 && self.replaces_conditions) {
-            return self.revalidate(sent, stale, headers, answered);
-        }
-        if sent.request.is_head() || is_about_request(status) {
-            let is_partial = sent.request.is_head() || matches!(status, 206 | 304);
-            if !is_partial {
-                self.set_hit_for_miss(true);
-            }
-            let reason = if is_partial { self.personal.unwrap_or(CacheStatus::Partial) } else { CacheStatus::Status };
-            self.fetch.end(Phase::Unshared);
-            return (reason, Received::Pass);
-        }
         // These protocols mark the end of a body, as the last chunk does.
         let marks_end = matches!(answered.connection.stream, UpstreamStream::FastCgi(_) | UpstreamStream::Http2(_));
-        let framing = if marks_end && framing == Framing::UntilClose { Framing::Chunked } else { framing };
-        match self.admit(cache, response, &headers, framing) {
+        let delimited = if marks_end && framing == Framing::UntilClose { Framing::Chunked } else { framing };
+        let admitted = self.admit(&worker.shared.cache, &response, &headers, delimited);
+        drop(response);
+        if let Some(stale) = self.revalidated().filter(|_| status == 304).cloned() {
+            let outcome = self.revalidate(sent, stale, headers, &answered);
+            answered.discard(worker, framing, reusable);
+            return Ok(outcome);
+        }
+        if status >= 500 && self.fallback.is_some() {
+            self.fetch.fail();
+            return Ok(Outcome::Unshared(CacheStatus::Failed, status, Box::new(answered)));
+        }
+        let source = |answered| Source::new(sent, answered, framing, reusable);
+        match admitted {
             Ok((shared, buffer)) => {
-                let head = self.head(sent, (status, headers), Some(shared), None, answered);
-                let status = if self.stale.is_some() { CacheStatus::Expired } else { CacheStatus::Miss };
-                (status, Received::Body(Box::new(Fill { miss: self, head, buffer })))
+                let head = self.head(sent, (status, headers), Some(shared), None, &answered);
+                // Only the end of a body without a length shows whether it fits, so the last one speaks for it.
+                let last = self.resource.hit_for_miss.lock()[self.audience as usize].map(|it| it.reason);
+                let status = match last {
+                    Some(reason @ (CacheStatus::TooLarge | CacheStatus::Stream)) if delimited == Framing::Chunked => {
+                        reason
+                    }
+                    _ if self.stale.is_some() => CacheStatus::Expired,
+                    _ => CacheStatus::Miss,
+                };
+                Ok(Outcome::Reply(status, head.clone(), body::fill(self, head, buffer, source(answered))))
             }
             Err(reason) => {
-                self.refuse(cache, status);
-                (reason, Received::Pass)
+                // The client has asked for less than this response, and can get that from it.
+                let is_cut = self.is_near_range && status == 200 && matches!(framing, Framing::Length(_))
+                    || self.is_head && matches!(status, 200..400 | 500..);
+                let outcome = if is_cut {
+                    let head = self.head(sent, (status, headers), None, None, &answered);
+                    Outcome::Reply(reason, head, Reader::unshared(source(answered)))
+                } else {
+                    Outcome::Unshared(reason, status, Box::new(answered))
+                };
+                self.refuse(&worker.shared.cache, status, reason);
+                Ok(outcome)
             }
         }
     }
 
     fn assess(&self, status: u16, headers: &HeaderMap) -> Result<Shared, CacheStatus> {
-        let freshness = freshness::assess(&self.settings, (status, headers), self.personal, self.began.elapsed())?;
-        Ok(Shared { freshness, vary: freshness::vary(headers).ok_or(CacheStatus::Vary)? })
+        let freshness = freshness::assess(&self.settings, (status, headers), self.audience, self.began.elapsed())?;
+        Ok(Shared { freshness, vary: freshness::vary(&self.settings, headers).ok_or(CacheStatus::Vary)? })
     }
 
     fn admit(
@@ -138,6 +162,10 @@ impl Miss {
         headers: &HeaderMap,
         framing: Framing,
     ) -> Result<(Shared, Buffer), CacheStatus> {
+        if is_about_request(response.status) {
+            let personal = self.audience.personal_reason().filter(|_| response.status == 304);
+            return Err(personal.unwrap_or(CacheStatus::Status));
+        }
         let (shared, fields) = (self.assess(response.status, headers)?, &response.fields);
         if streaming::is_stream(fields)
             || streaming::forbids_buffering(fields)
@@ -157,50 +185,47 @@ impl Miss {
         Ok((shared, Buffer::new(cache, capacity, bytes_max).ok_or(CacheStatus::Full)?))
     }
 
-    /// The response is not stored. Later requests do not wait for each other, and the page that it replaces is dropped.
-    pub(super) fn refuse(self, cache: &Cache, status: u16) {
-        self.set_hit_for_miss(true);
-        if let Some(stale) = self.stale.as_ref().filter(|_| status < 500 && self.personal.is_none()) {
+    /// The response is not stored. The stored one is dropped if the upstream has withdrawn it.
+    pub(super) fn refuse(self, cache: &Cache, status: u16, reason: CacheStatus) {
+        let is_about_url = status < 500 && !is_about_request(status);
+        if status != 304 {
+            self.set_hit_for_miss(reason, if is_about_url { PASS_TIME } else { Duration::ZERO });
+        }
+        let is_withdrawn = matches!(status, 401 | 403) || is_about_url && self.audience == Audience::Anonymous;
+        if let Some(stale) = self.stale.as_ref().filter(|_| is_withdrawn) {
             cache.remove(&stale.head.key);
         }
-        self.fetch.end(Phase::Unshared);
+        self.fetch.progress.send_modify(|progress| progress.stage = Stage::Unshared);
     }
 
     /// Updates the expired response with the headers of a 304 (RFC 9111 §4.3.4).
-    fn revalidate(
-        self,
-        sent: &Sent<'_>,
-        stale: Stored,
-        mut update: HeaderMap,
-        answered: &PendingResponse,
-    ) -> (CacheStatus, Received) {
+    fn revalidate(self, sent: &Sent<'_>, stale: Stored, mut update: HeaderMap, answered: &PendingResponse) -> Outcome {
         let (cache, status, mut headers) =
-            (&sent.worker.shared.cache, stale.head.status.as_u16(), stale.head.headers.clone());
+            (&sent.client.worker.shared.cache, stale.head.status.as_u16(), stale.head.headers.clone());
         headers.remove(AGE);
         // These describe the stored bytes.
         update.remove(CONTENT_ENCODING);
         update.remove(ETAG);
         headers.extend(update);
-        let (shared, reason) = match self.assess(status, &headers) {
-            Ok(shared) => (Some(shared), None),
-            Err(reason) => (None, Some(reason)),
-        };
-        let stored =
-            Stored { head: self.head(sent, (status, headers), shared, Some(&stale.head), answered), body: stale.body };
+        let shared = self.assess(status, &headers);
+        let reason = shared.as_ref().err().copied();
+        let head = self.head(sent, (status, headers), shared.ok(), Some(&stale.head), answered);
         match reason {
-            Some(_) => self.refuse(cache, status),
-            None => self.complete(cache, stored.clone()),
+            Some(reason) => self.refuse(cache, status, reason),
+            None => self.complete(cache, Stored { head: head.clone(), body: stale.body.clone() }),
         }
-        (reason.unwrap_or(CacheStatus::Revalidated), Received::Stored(stored))
+        Outcome::Reply(reason.unwrap_or(CacheStatus::Revalidated), head, Content::Whole(stale.body))
     }
 
     /// Stores the response, and gives it to the requests that wait for it.
     pub(super) fn complete(self, cache: &Cache, stored: Stored) {
         // A response that needs a revalidation for each request is not worth waiting for.
-        self.set_hit_for_miss(stored.head.freshness.initial_age >= stored.head.freshness.lifetime);
-        cache.store(stored.clone());
+        let no_lifetime = HitForMiss { reason: CacheStatus::NoLifetime, until: self.began };
+        self.resource.hit_for_miss.lock()[self.audience as usize] =
+            stored.head.freshness.lifetime.is_zero().then_some(no_lifetime);
+        cache.store(&self.resource, stored.clone());
         self.fetch.progress.send_modify(|progress| {
-            (progress.phase, progress.head, progress.body) = (Phase::Complete, Some(stored.head), Some(stored.body));
+            (progress.stage, progress.head, progress.body) = (Stage::Complete, Some(stored.head), Some(stored.body));
         });
     }
 
@@ -220,15 +245,20 @@ impl Miss {
         }
         let Shared { freshness, vary } = shared.unwrap_or_default();
         let vary = self.add_to_vary(vary);
+        let (node, instance) = (&sent.client.worker.shared, answered.connection.in_flight.as_ref().map(|it| &it.0));
+        let of_instance = || version::of_instance(&node.services.load(), instance?);
         Arc::new(Head {
-            key: variant_key(self.base.clone(), &vary, sent.request, sent.edits).into(),
+            key: variant_key(self.base.clone(), &vary, sent.request, &sent.edits.headers).into(),
             vary,
             status: StatusCode::from_u16(status).unwrap_or(StatusCode::BAD_GATEWAY),
             headers,
-            instance: answered.connection.in_flight.as_ref().map(|in_flight| in_flight.0.clone()),
+            instance: instance.cloned(),
+            source: sent.entry.route.source.clone(),
+            version: previous.map(|head| head.version).or_else(of_instance).unwrap_or(self.version),
+            root: sent.edits.script.as_ref().and_then(|script| script.root.clone()),
             freshness,
             received: Instant::now(),
-            body_id: previous.map_or_else(|| sent.worker.shared.cache.next_id(), |head| head.body_id),
+            body_id: previous.map_or_else(|| node.cache.next_id(), |head| head.body_id),
             labels: Labels {
                 host: sent.target.host.clone(),
                 rule_host: sent.entry.key.as_ref().map(|key| key.origin.host.clone()),

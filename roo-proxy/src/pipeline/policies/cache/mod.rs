@@ -1,45 +1,51 @@
-//! A shared cache (RFC 9111). It is the last policy, so every guard runs before a hit, and a hit wakes no service.
+//! A shared cache (RFC 9111). Every guard runs before it. Only `max_in_flight` and the waking of a service come after it,
+//! so a hit needs neither.
 //!
-//! It stores the upstream's response as it was before the response phase, which then runs for each client.
+//! It stores the upstream's response as it was before the response phase, which then runs for each client. [`Phase`] is
+//! the state of one request.
 //!
 //! | module | job |
 //! |---|---|
+//! | [`settings`] | what the route says about caching |
 //! | [`request`] | which requests may use the cache, and their key |
-//! | [`lookup`] | finds a response, or waits for another request's fetch |
+//! | [`lookup`] | finds a response, or waits for a fetch that is in flight |
+//! | [`version`] | whether a response is from the version of the application that runs now |
+//! | [`fetch`] | sends a miss to the upstream, in a task that no client owns |
 //! | [`miss`] | what becomes of the upstream's response, by the rules in [`freshness`] |
 //! | [`body`] | reads a body into the cache at the upstream's pace, while clients read it at theirs |
 //! | [`reply`] | conditional and range requests |
-//! | [`refresh`] | `stale-while-revalidate` |
 //! | [`codings`] | keeps what `compress` has computed |
 
 mod body;
 mod codings;
+mod fetch;
 mod freshness;
 mod lookup;
 mod miss;
-mod refresh;
 mod reply;
 mod request;
+mod settings;
+mod version;
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures_util::FutureExt;
+use http::header::{CONTENT_LOCATION, LOCATION};
 use http::{HeaderName, HeaderValue};
+use tokio::time::Instant;
 
 pub(in crate::pipeline) use self::codings::reuse_coding;
-use self::miss::{Miss, Received, Sent};
-use self::reply::{Conditions, Content};
+pub(in crate::pipeline) use self::fetch::{Fetched, fetch};
+use self::miss::Miss;
+use self::settings::Settings;
 use super::{Decision, Policy};
-use crate::codec::{Framing, Response};
-use crate::fields::keys;
-use crate::forward::PendingResponse;
+use crate::codec::Response;
 use crate::message::cache_status::CacheStatus;
 use crate::pipeline::context::{LocalReply, RequestContext};
 use crate::pipeline::explain::Explainer;
 use crate::pipeline::response::ResponseHead;
 use crate::router::Entry;
-use crate::worker::cache::{Head, Phase, Stored};
+use crate::worker::cache::Head;
 use crate::worker::request_record::Record;
 
 const CACHE_STATUS: HeaderName = HeaderName::from_static("cache-status");
@@ -47,30 +53,58 @@ const CACHE_STATUS: HeaderName = HeaderName::from_static("cache-status");
 /// The headers that name a response's tags. Clients do not get them.
 const TAG_HEADERS: [HeaderName; 2] = [HeaderName::from_static("cache-tag"), HeaderName::from_static("surrogate-key")];
 
-struct Cache(Arc<Settings>);
+/// Of a header's or cookie's name in `Cache-Status`.
+const NAME_BYTES_MAX: usize = 64;
 
-struct Settings {
-    ttl: Option<Duration>,
-    stale: Duration,
-    body_bytes_max: usize,
-    ignored_cookies: Vec<String>,
-    /// Request headers by which the route itself makes requests differ.
-    keyed_headers: Vec<HeaderName>,
-    has_login: bool,
+/// The cache's part of one request that has passed the guards.
+pub(in crate::pipeline) struct State<'a> {
+    phase: Phase,
+    status: CacheStatus,
+    /// The header or cookie that restricts what the request may share.
+    name: &'a [u8],
 }
 
+/// The lookup leads to any phase, and `Miss` ends in one of the other two.
+enum Phase {
+    /// The client gets the upstream's response or Roo's error, and nothing is stored from it.
+    Pass,
+    /// The request begins a [`fetch`] once `max_in_flight` admits it and the service is awake.
+    Miss(Box<Miss>),
+    /// The reply is made from this response.
+    Reply(Arc<Head>),
+}
+
+impl State<'_> {
+    /// Whether the reply was fetched for another request.
+    pub(in crate::pipeline) fn is_hit(&self) -> bool {
+        self.status.is_hit()
+    }
+
+    pub(in crate::pipeline) fn is_miss(&self) -> bool {
+        matches!(self.phase, Phase::Miss(_))
+    }
+
+    /// When a miss stops waiting, and gets the expired response.
+    pub(in crate::pipeline) fn deadline(&self) -> Option<Instant> {
+        let Phase::Miss(miss) = &self.phase else { return None };
+        miss.fallback.as_ref().map(|fallback| fallback.deadline)
+    }
+
+    fn take_phase(&mut self) -> Phase {
+        std::mem::replace(&mut self.phase, Phase::Pass)
+    }
+}
+
+fn enter(context: &mut RequestContext<'_>, phase: Phase, status: CacheStatus) {
+    if let Some(state) = &mut context.cache {
+        (state.phase, state.status) = (phase, status);
+    }
+}
+
+struct Cache(Arc<Settings>);
+
 pub(super) fn compile(entry: &Entry) -> Option<Box<dyn Policy>> {
-    let route = &entry.route;
-    route.has_cache().then(|| {
-        Box::new(Cache(Arc::new(Settings {
-            ttl: route.get(keys::CACHE_TTL),
-            stale: route.get(keys::CACHE_STALE),
-            body_bytes_max: route.get(keys::CACHE_MAX_BODY).min(1 << 30) as usize,
-            ignored_cookies: route.get(keys::CACHE_IGNORE_COOKIES),
-            keyed_headers: request::keyed_headers(route),
-            has_login: route.settings().auth.is_some() || route.has(keys::OIDC) || !route.auth_services().is_empty(),
-        }))) as _
-    })
+    entry.route.has_cache().then(|| Box::new(Cache(Arc::new(Settings::of(entry)))) as _)
 }
 
 impl Policy for Cache {
@@ -89,136 +123,79 @@ impl Policy for Cache {
     }
 
     fn on_response(&self, context: &RequestContext<'_>, response: &mut ResponseHead<'_>) {
-        if let Some(state) = &context.cache {
-            response.headers.append(CACHE_STATUS, HeaderValue::from_static(state.status.header()));
-        }
-    }
-}
-
-/// The cache's part of one request that has passed the guards.
-pub(in crate::pipeline) struct State {
-    status: CacheStatus,
-    conditions: Conditions,
-    /// The response that the reply is made from.
-    pub(in crate::pipeline) served: Option<Arc<Head>>,
-    next: Next,
-}
-
-/// What is left to do.
-enum Next {
-    Nothing,
-    /// Examine the upstream's response.
-    Receive(Box<Miss>),
-    /// Read its body.
-    Fill(Box<body::Fill>),
-    /// Fetch in the background.
-    Refresh(Box<Miss>),
-}
-
-impl State {
-    fn new(status: CacheStatus, conditions: Conditions, next: Next) -> Box<State> {
-        Box::new(State { status, conditions, served: None, next })
-    }
-
-    /// Whether the reply was fetched for another request.
-    pub(in crate::pipeline) fn is_hit(&self) -> bool {
-        self.status.is_hit()
-    }
-
-    fn reply(&mut self, context: &mut RequestContext<'_>, head: Arc<Head>, content: Content) -> LocalReply {
-        let reply = reply::build(context, &head, content, &self.conditions, self.status.is_hit());
-        self.served = Some(head);
-        reply
-    }
-
-    fn reply_stored(&mut self, context: &mut RequestContext<'_>, stored: Stored) -> LocalReply {
-        self.reply(context, stored.head, Content::Whole(stored.body))
-    }
-}
-
-/// What the cache does with an upstream's response.
-pub(in crate::pipeline) enum Verdict {
-    /// It goes to the client as without a cache.
-    Pass,
-    /// It is discarded for this reply.
-    Reply(LocalReply),
-    /// The cache reads the body: continue with [`fill`].
-    Fill,
-}
-
-/// The hook for an upstream's response, before the response phase.
-pub(in crate::pipeline) fn on_upstream_response(
-    context: &mut RequestContext<'_>,
-    (response, framing): (&mut Response<'_>, Framing),
-    answered: &PendingResponse,
-    record: &mut Record,
-) -> Verdict {
-    let Some(mut state) = context.cache.take() else { return Verdict::Pass };
-    let (client, request, target, entry) = (context.client, context.request, context.target, context.entry);
-    let cache = &client.worker.shared.cache;
-    if response.status < 400 && !matches!(request.method, "GET" | "HEAD" | "OPTIONS" | "TRACE") {
-        cache.invalidate(target.host.as_str(), &request.path);
-    }
-    let mut verdict = Verdict::Pass;
-    if let Next::Receive(miss) = std::mem::replace(&mut state.next, Next::Nothing) {
-        let sent = Sent { worker: &client.worker, entry, target, request, edits: &context.edits.headers };
-        let (status, received) = miss.receive(&sent, response, framing, answered);
-        state.status = status;
-        match received {
-            Received::Pass => {}
-            Received::Stored(stored) => {
-                let mut reply = state.reply_stored(context, stored);
-                reply.reason = (status == CacheStatus::StaleIfError).then_some("upstream-status");
-                verdict = Verdict::Reply(reply);
+        let Some(state) = &context.cache else { return };
+        let mut value = HeaderValue::from_static(state.status.header());
+        match state.status {
+            CacheStatus::Header | CacheStatus::Cookie | CacheStatus::Credentials if !state.name.is_empty() => {
+                let is_plain = |byte: &&u8| byte.is_ascii_graphic() && !b"\"\\".contains(byte);
+                let name: Vec<u8> = state.name.iter().filter(is_plain).take(NAME_BYTES_MAX).copied().collect();
+                value = [value.as_bytes(), b"; name=\"", &name, b"\""].concat().try_into().unwrap_or(value);
             }
-            Received::Body(fill) => (state.next, verdict) = (Next::Fill(fill), Verdict::Fill),
+            CacheStatus::Method if response.status < 400 && response.instance.is_some() => {
+                self.invalidate(context, response)
+            }
+            _ => {}
+        }
+        response.headers.append(CACHE_STATUS, value);
+    }
+}
+
+impl Cache {
+    /// Drops the URLs that an unsafe method has changed (RFC 9111 §4.4). Earlier policies have made `Location` public.
+    fn invalidate(&self, context: &RequestContext<'_>, response: &ResponseHead<'_>) {
+        let (host, path) = (context.target.host.as_str(), &*context.request.path);
+        if matches!(context.request.method, "OPTIONS" | "TRACE") {
+            return;
+        }
+        let names = [LOCATION, CONTENT_LOCATION];
+        let named = names.iter().filter_map(|name| resolve(response.header(name).next()?, host, path));
+        for target in named.chain([path.to_owned()]) {
+            let target = request::without_parameters(&target, &request::ignored_parameters(&self.0, &target));
+            context.client.worker.shared.cache.invalidate(host, &target);
         }
     }
-    if matches!(verdict, Verdict::Pass) {
-        response.fields.retain(|field| !TAG_HEADERS.iter().any(|name| field.name.eq_ignore_ascii_case(name.as_ref())));
-    }
+}
+
+/// The path and query that `reference` names from the page at `base`. `None` if it is on another host.
+fn resolve(reference: &[u8], host: &str, base: &str) -> Option<String> {
+    let reference = std::str::from_utf8(reference).ok()?.split('#').next()?;
+    let path = base.split('?').next()?;
+    Some(match reference.split_once("//") {
+        Some(("http:" | "https:" | "", rest)) => {
+            let (authority, target) = rest.split_at(rest.find(['/', '?']).unwrap_or(rest.len()));
+            let name = authority.rsplit_once(':').filter(|_| !authority.ends_with(']')).map_or(authority, |it| it.0);
+            name.eq_ignore_ascii_case(host).then(|| format!("/{}", target.strip_prefix('/').unwrap_or(target)))?
+        }
+        _ if reference.starts_with('/') => reference.to_owned(),
+        _ if reference.starts_with('?') => [path, reference].concat(),
+        _ => [&path[..=path.rfind('/')?], reference.trim_start_matches("./")].concat(),
+    })
+}
+
+/// The hook for an upstream's response that goes to the client, before the response phase.
+pub(in crate::pipeline) fn on_upstream_response(state: &State<'_>, response: &mut Response<'_>, record: &mut Record) {
+    response.fields.retain(|field| !TAG_HEADERS.iter().any(|name| field.name.eq_ignore_ascii_case(name.as_ref())));
     record.cached(state.status);
-    context.cache = Some(state);
-    verdict
 }
 
-/// Takes over the upstream's connection after [`Verdict::Fill`], and returns the reply for the client.
-pub(in crate::pipeline) fn fill(
-    context: &mut RequestContext<'_>,
-    answered: PendingResponse,
-    (framing, reusable): (Framing, bool),
-    record: &Record,
-) -> Option<LocalReply> {
-    let (client, entry) = record.owners()?;
-    let mut state = context.cache.take()?;
-    let Next::Fill(fill) = std::mem::replace(&mut state.next, Next::Nothing) else { return None };
-    let source = body::Source::new(client.worker.clone(), entry, answered, framing, reusable);
-    let (head, content) = fill.start(source);
-    let reply = state.reply(context, head, content);
-    context.cache = Some(state);
-    Some(reply)
-}
-
-/// The hook for a reply of Roo's own. An expired response replaces one that reports a failed upstream.
+/// The hook for a reply of Roo's own. An expired response replaces the refusal of a miss. Returns the response that the
+/// reply is made from.
 pub(in crate::pipeline) fn on_local_reply(
     context: &mut RequestContext<'_>,
     reply: &mut LocalReply,
     record: &mut Record,
-) {
-    let Some(mut state) = context.cache.take() else { return };
-    match std::mem::replace(&mut state.next, Next::Nothing) {
-        Next::Receive(miss) => {
-            let stale = miss.stale_if_error(&context.client.worker.shared.cache);
-            if let Some(stale) = stale.filter(|_| reply.response.status().is_server_error()) {
-                state.status = CacheStatus::StaleIfError;
-                // The reason stays, for the log and the metrics.
-                reply.response = state.reply_stored(context, stale).response;
-            }
-            miss.fetch.end(Phase::Failed);
+) -> Option<Arc<Head>> {
+    if context.cache.as_ref()?.is_miss()
+        && let Phase::Miss(miss) = context.cache.as_mut()?.take_phase()
+    {
+        if let Some(fallback) = miss.fallback.as_ref().filter(|_| reply.response.status().is_server_error())
+            && let Some(stale) = fallback.reply(context, reply.reason)
+        {
+            *reply = stale;
         }
-        Next::Refresh(miss) => refresh::spawn(context, record, *miss),
-        Next::Nothing | Next::Fill(_) => {}
+        miss.fetch.fail();
     }
+    let state = context.cache.as_mut()?;
     record.cached(state.status);
-    context.cache = Some(state);
+    if let Phase::Reply(head) = state.take_phase() { Some(head) } else { None }
 }

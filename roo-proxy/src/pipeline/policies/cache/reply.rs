@@ -1,5 +1,6 @@
 //! The reply from a stored response, for conditional and range requests too (RFC 9111 §4.3.2).
 
+use std::sync::Arc;
 use std::time::SystemTime;
 
 use bytes::Bytes;
@@ -10,12 +11,15 @@ use http::header::{
 };
 use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode};
 
+use super::body::Reader;
 use super::freshness::{date, date_of};
+use super::{Phase, enter};
 use crate::codec::items;
+use crate::message::cache_status::CacheStatus;
 use crate::pipeline::StreamedBody;
 use crate::pipeline::context::{LocalReply, RequestContext};
 use crate::pipeline::policies::files::conditions::{Outcome, select};
-use crate::worker::cache::Head;
+use crate::worker::cache::{Head, Stored};
 
 /// A body up to this size is queued with its head.
 const SMALL_BYTES_MAX: usize = 16 * 1024;
@@ -24,10 +28,10 @@ pub(super) const PIECE_BYTES: usize = 64 * 1024;
 
 pub(super) enum Content {
     Whole(Bytes),
-    Arriving(Box<StreamedBody>),
+    Arriving(Box<Reader>),
 }
 
-/// The client's conditions. They are copied, because the upstream may get others.
+/// The client's conditions.
 pub(super) struct Conditions {
     none_match: Option<Vec<u8>>,
     modified_since: Option<SystemTime>,
@@ -53,6 +57,12 @@ impl Conditions {
         self.range.is_some()
     }
 
+    /// Whether it has one range, and a fetch of the whole body soon reaches that.
+    pub(super) fn is_near_range(&self) -> bool {
+        let part = self.range.as_ref().and_then(|range| select(range, u64::MAX));
+        matches!(part, Some(Outcome::Part(part)) if part.start < PIECE_BYTES as u64)
+    }
+
     pub(super) fn is_conditional(&self) -> bool {
         self.none_match.is_some() || self.modified_since.is_some()
     }
@@ -69,26 +79,33 @@ impl Conditions {
         self.modified_since.is_some_and(|since| modified().is_some_and(|modified| modified <= since))
     }
 
-    fn range(&self, headers: &HeaderMap, length: usize) -> Option<Outcome> {
+    fn range(&self, headers: &HeaderMap, length: u64) -> Option<Outcome> {
         let range = self.range.as_ref().filter(|_| length > 0)?;
         let is_current = |value: &Vec<u8>| {
             let is_validator = |name: HeaderName| headers.get(name).is_some_and(|own| own.as_bytes() == &value[..]);
             !value.starts_with(b"W/") && (is_validator(ETAG) || is_validator(LAST_MODIFIED))
         };
-        select(range, length as u64).filter(|_| self.if_range.as_ref().is_none_or(is_current))
+        select(range, length).filter(|_| self.if_range.as_ref().is_none_or(is_current))
     }
 }
 
-/// A large body goes to `context`.
+pub(super) fn stored(context: &mut RequestContext<'_>, status: CacheStatus, stored: Stored) -> LocalReply {
+    build(context, status, stored.head, Content::Whole(stored.body))
+}
+
+/// Enters [`Phase::Reply`]. A large body goes to `context`.
 pub(super) fn build(
     context: &mut RequestContext<'_>,
-    head: &Head,
+    cache_status: CacheStatus,
+    head: Arc<Head>,
     mut content: Content,
-    conditions: &Conditions,
-    is_hit: bool,
 ) -> LocalReply {
-    let (mut status, mut headers) = (head.status, head.headers.clone());
-    if is_hit {
+    let (mut status, mut headers, conditions) = (head.status, head.headers.clone(), Conditions::of(context));
+    let (length, mut part) = match &content {
+        Content::Whole(body) => (body.len() as u64, None),
+        Content::Arriving(reader) => (reader.length.unwrap_or_default(), None),
+    };
+    if cache_status.is_hit() {
         headers.insert(AGE, head.age().as_secs().into());
     }
     if status == StatusCode::OK && conditions.is_not_modified(&headers) {
@@ -97,16 +114,15 @@ pub(super) fn build(
             headers.remove(name);
         }
     } else if status == StatusCode::OK
-        && let Content::Whole(body) = &mut content
-        && let Some(outcome) = conditions.range(&headers, body.len())
+        && let Some(outcome) = conditions.range(&headers, length)
     {
-        let length = body.len();
         let range = if let Outcome::Part(range) = outcome {
-            (status, *body) = (StatusCode::PARTIAL_CONTENT, body.slice(range.start as usize..range.end as usize));
+            (status, part) = (StatusCode::PARTIAL_CONTENT, Some(range.clone()));
             format!("{}-{}", range.start, range.end - 1)
         } else {
             // Without the page's lifetime, which would let other caches store the error.
-            (status, *body, headers) = (StatusCode::RANGE_NOT_SATISFIABLE, Bytes::new(), HeaderMap::new());
+            (status, headers) = (StatusCode::RANGE_NOT_SATISFIABLE, HeaderMap::new());
+            content = Content::Whole(Bytes::new());
             "*".to_owned()
         };
         if let Ok(value) = HeaderValue::try_from(format!("bytes {range}/{length}")) {
@@ -115,10 +131,14 @@ pub(super) fn build(
     }
     let mut response = Box::new(Response::new(Bytes::new()));
     (*response.status_mut(), *response.headers_mut()) = (status, headers);
-    match content {
-        Content::Whole(body) => set_body(context, &mut response, body),
-        Content::Arriving(body) => context.streamed_body = Some(body),
+    match (content, part) {
+        (Content::Whole(body), None) => set_body(context, &mut response, body),
+        (Content::Whole(body), Some(part)) => {
+            set_body(context, &mut response, body.slice(part.start as usize..part.end as usize))
+        }
+        (Content::Arriving(reader), part) => context.streamed_body = Some(Box::new(reader.into_body(part))),
     }
+    enter(context, Phase::Reply(head), cache_status);
     LocalReply { response, reason: None }
 }
 

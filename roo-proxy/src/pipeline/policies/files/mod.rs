@@ -223,7 +223,7 @@ impl Files {
             }
             Ok(Found::Script(mut run)) => {
                 run.script.user = context.user.as_deref().map(String::from);
-                context.edits.script = Some(Box::new(run.script));
+                context.edits.script = Some(run.script.into());
                 run.target.map_or(Ok(()), |target| context.set_path_and_query(target))
             }
             Ok(Found::Nothing) => Ok(()),

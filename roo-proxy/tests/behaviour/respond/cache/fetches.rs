@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use roo_proxy::CachePurge;
-use tokio::io::AsyncWriteExt;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{sleep, timeout};
 
 use super::*;
-use crate::bench::{SOON, loopback};
+use crate::bench::{SOON, eventually, loopback};
 use crate::client::{Raw, field, get};
 use crate::respond::HOST;
 use crate::upstream::read_head;
@@ -23,24 +23,41 @@ struct Scripted {
 
 impl Scripted {
     async fn start(cache: Value) -> Scripted {
+        Scripted::with(json!({"cache": cache})).await
+    }
+
+    async fn with(mut route: Value) -> Scripted {
         let listener = TcpListener::bind(loopback()).await.unwrap();
-        Scripted {
-            bench: proxy(json!({"to": format!("http://{}", listener.local_addr().unwrap()), "cache": cache})),
-            listener,
-        }
+        route["to"] = format!("http://{}", listener.local_addr().unwrap()).into();
+        Scripted { bench: proxy(route), listener }
     }
 
     async fn client(&self) -> Raw {
+        self.request("GET /", "").await
+    }
+
+    async fn request(&self, line: &str, headers: &str) -> Raw {
         let mut client = Raw::connect(self.bench.http).await;
-        client.send(&format!("GET / HTTP/1.0\r\nHost: {HOST}\r\n\r\n")).await;
+        client.send(&format!("{line} HTTP/1.0\r\nHost: {HOST}\r\n{headers}\r\n")).await;
         client
     }
 
     /// The next request that reaches the upstream.
     async fn fetch(&self) -> TcpStream {
+        self.next_request().await.0
+    }
+
+    async fn next_request(&self) -> (TcpStream, String) {
         let (mut socket, _) = timeout(SOON, self.listener.accept()).await.unwrap().unwrap();
-        read_head(&mut socket).await;
-        socket
+        let head = read_head(&mut socket).await;
+        (socket, head)
+    }
+
+    /// Stores `old` under `/`, with these additional headers.
+    async fn store(&self, headers: &str) {
+        let mut client = self.client().await;
+        say(&mut self.fetch().await, &format!("{HEAD}{headers}Content-Length: 3\r\n\r\nold")).await;
+        assert!(client.rest().await.ends_with("old"));
     }
 
     /// Clients that arrive while a fetch is in flight.
@@ -108,11 +125,11 @@ async fn a_page_that_proves_uncacheable_puts_nobody_in_a_queue() {
 #[tokio::test]
 async fn a_body_that_outgrows_the_limit_streams_through() {
     let site = Scripted::start(json!({"max_body": 6})).await;
-    for _ in 0..2 {
+    for status in ["stored", "detail=too-large"] {
         let mut client = site.client().await;
         let mut fetch = site.fetch().await;
         say(&mut fetch, &format!("{HEAD}Transfer-Encoding: chunked\r\n\r\n4\r\nhalf\r\n")).await;
-        client.read_until("half").await;
+        assert!(client.read_until("half").await.contains(status), "{status}");
         say(&mut fetch, "4\r\nmore\r\n").await;
         assert_eq!(client.read_until("more").await, "more");
         say(&mut fetch, "3\r\nend\r\n0\r\n\r\n").await;
@@ -152,4 +169,102 @@ async fn a_fetch_that_began_before_a_purge_is_neither_stored_nor_shared() {
     assert!(later.rest().await.ends_with("new"));
     let hit = get(site.bench.http, HOST).await;
     assert!(hit.ends_with("new") && field(&hit, "age").is_some(), "{hit}");
+}
+
+#[tokio::test]
+async fn with_a_stale_page_nobody_waits_for_a_frozen_application() {
+    let site = Scripted::start(json!({"stale": "1h"})).await;
+    site.store("Age: 601\r\n").await;
+    let mut first = site.client().await;
+    let mut frozen = site.fetch().await;
+    assert!(first.rest().await.ends_with("old"));
+    assert!(site.client().await.rest().await.ends_with("old"));
+    // The fetch has outlived both clients.
+    say(&mut frozen, &format!("{HEAD}Content-Length: 3\r\n\r\nnew")).await;
+    eventually("the page is updated", async || get(site.bench.http, HOST).await.ends_with("new")).await;
+}
+
+#[tokio::test]
+async fn a_hit_needs_no_slot_and_a_stale_page_ends_the_wait_for_one() {
+    let site = Scripted::with(json!({"cache": {"stale": "1h"}, "max_in_flight": 1, "queue": "1m"})).await;
+    site.store("Age: 601\r\n").await;
+    let mut client = site.request("GET /fresh", "").await;
+    say(&mut site.fetch().await, &format!("{HEAD}Content-Length: 5\r\n\r\nfresh")).await;
+    client.rest().await;
+    let _slow = site.request("GET /slow", "").await;
+    let _hanging = site.fetch().await;
+    assert!(site.request("GET /fresh", "").await.rest().await.ends_with("fresh"));
+    assert!(site.client().await.rest().await.ends_with("old"));
+    assert!(timeout(Duration::ZERO, site.listener.accept()).await.is_err(), "a fetch without a slot");
+}
+
+#[tokio::test]
+async fn a_fetch_ends_with_its_last_client_and_not_with_its_first() {
+    let site = Scripted::start(json!(true)).await;
+    let first = site.client().await;
+    let mut fetch = site.fetch().await;
+    let mut others = site.followers().await;
+    drop(first);
+    others.extend(site.followers().await);
+    say(&mut fetch, &format!("{HEAD}Content-Length: 4\r\n\r\npage")).await;
+    for other in &mut others {
+        assert!(other.rest().await.ends_with("page"));
+    }
+
+    let only = site.request("GET /other", "").await;
+    let mut fetch = site.fetch().await;
+    only.0.set_zero_linger().unwrap();
+    drop(only);
+    assert!(matches!(timeout(SOON, fetch.read(&mut [0])).await, Ok(Ok(0) | Err(_))));
+}
+
+#[tokio::test]
+async fn a_range_of_a_miss_does_not_wait_for_the_whole_body() {
+    let site = Scripted::start(json!(true)).await;
+    let mut player = site.request("GET /", "Range: bytes=2-\r\n").await;
+    let (mut fetch, request) = site.next_request().await;
+    assert_eq!(field(&request, "range"), None);
+    say(&mut fetch, &format!("{HEAD}Content-Length: 900000\r\n\r\n..half")).await;
+    let start = player.read_until("\r\n\r\nhalf").await;
+    assert_eq!(field(&start, "content-range"), Some("bytes 2-899999/900000"));
+
+    // A range far from the start is sent as it is, beside the fetch.
+    let mut seeking = site.request("GET /film", "Range: bytes=899997-\r\n").await;
+    let mut requests = [site.next_request().await, site.next_request().await];
+    requests.sort_by_key(|(_, request)| field(request, "range").is_some());
+    let [(mut whole, _), (mut part, _)] = requests;
+    say(&mut whole, &format!("{HEAD}Content-Length: 900000\r\n\r\n{}", "x".repeat(900_000))).await;
+    say(&mut part, "HTTP/1.1 206 Partial Content\r\nConnection: close\r\nContent-Length: 3\r\n\r\nend").await;
+    assert!(seeking.rest().await.ends_with("end"));
+    assert!(site.request("GET /film", "").await.rest().await.ends_with("xxx"));
+}
+
+#[tokio::test]
+async fn a_response_that_arrives_expired_does_not_end_the_sharing() {
+    let site = Scripted::start(json!(true)).await;
+    for page in ["one", "two"] {
+        let first = site.client().await;
+        let mut fetch = site.fetch().await;
+        let others = site.followers().await;
+        say(&mut fetch, &format!("{HEAD}Age: 601\r\nContent-Length: 3\r\n\r\n{page}")).await;
+        for mut client in others.into_iter().chain([first]) {
+            assert!(client.rest().await.ends_with(page));
+        }
+    }
+}
+
+#[tokio::test]
+async fn the_first_client_alone_gets_interim_responses_and_an_unshared_one() {
+    let site = Scripted::with(json!({"cache": true, "interim_responses": true})).await;
+    let mut client = Raw::connect(site.bench.http).await;
+    client.send(&format!("GET / HTTP/1.1\r\nHost: {HOST}\r\n\r\n")).await;
+    let mut fetch = site.fetch().await;
+    let mut other = site.client().await;
+    say(&mut fetch, "HTTP/1.1 103 Early Hints\r\nLink: </a.css>\r\n\r\n").await;
+    assert!(client.read_until("\r\n\r\n").await.contains("</a.css>"));
+    say(&mut fetch, &format!("{HEAD}Set-Cookie: id=1\r\nContent-Length: 3\r\n\r\nown")).await;
+    assert!(client.read_until("own").await.contains("id=1"));
+    say(&mut site.fetch().await, &format!("{HEAD}Content-Length: 5\r\n\r\nother")).await;
+    let response = other.rest().await;
+    assert!(response.ends_with("other") && !response.contains("id=1") && !response.contains("a.css"), "{response}");
 }

@@ -1,8 +1,10 @@
 //! The response cache.
 
+mod deployments;
 mod fetches;
 mod privacy;
 mod reuse;
+mod visitors;
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
@@ -36,7 +38,7 @@ impl Site {
         let requests = Arc::new(AtomicUsize::new(0));
         let counter = requests.clone();
         let upstream = Upstream::serve(move |request: Request<Incoming>| {
-            let mut response = Response::builder();
+            let mut response = Response::builder().header("seen-target", request.uri().to_string());
             for (name, value) in request.headers() {
                 let name = name.as_str().strip_prefix("reply-").map_or_else(|| format!("seen-{name}"), str::to_owned);
                 response = response.header(name, value);
@@ -49,6 +51,10 @@ impl Site {
         })
         .await;
         Site { bench: proxy(route(&upstream, fields)), upstream, requests }
+    }
+
+    fn edit(&self, fields: Value) {
+        self.bench.only_routes(&[("shop.test:https", route(&self.upstream, fields).to_string())]);
     }
 
     async fn send(&self, line: &str, headers: Headers<'_>) -> Response<Bytes> {

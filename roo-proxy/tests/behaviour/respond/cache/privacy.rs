@@ -90,21 +90,16 @@ async fn the_response_phase_runs_for_each_client() {
     assert_ne!(header(&first, "x-request-id"), header(&second, "x-request-id"));
 }
 
-#[tokio::test]
-async fn a_changed_route_drops_its_entries() {
-    let site = Site::start(json!({})).await;
-    site.send("GET /", &[FRESH]).await;
-    assert!(site.is_hit("GET /", &[]).await);
-    site.bench.only_routes(&[("shop.test:https", route(&site.upstream, json!({"hsts": true})).to_string())]);
-    assert!(!site.is_hit("GET /", &[]).await);
-}
-
 /// Two proxies differ only in `cache`. The upstream's page shows all that it may depend on.
 #[tokio::test]
 async fn every_cached_response_is_one_that_the_client_could_get_without_the_cache() {
     const SHOWN: &str = "host x-forwarded-host x-forwarded-proto x-forwarded-port x-forwarded-prefix forwarded x-original-url \
-        x_original_url x-http-method-override accept-language accept_language authorization x-tenant content-length";
-    const HEADERS: [&str; 16] = [
+        x_original_url x-http-method-override accept-language accept_language authorization x-tenant content-length \
+        x-access-key remote-user";
+    const HEADERS: [&str; 19] = [
+        "X-Access-Key: ann",
+        "Remote-User: bob",
+        "Cookie: _ga=1; user=cat",
         "X-Forwarded-Host: evil.test",
         "X-Forwarded-Proto: https",
         "X-Forwarded-Port: 1",

@@ -85,6 +85,96 @@ async fn a_successful_unsafe_method_invalidates_all_variants() {
 }
 
 #[tokio::test]
+async fn a_successful_unsafe_method_invalidates_the_pages_that_its_response_names() {
+    let site = Site::start(json!({})).await;
+    site.send("GET /blog/post?p=1", &[FRESH]).await;
+    for (name, value, is_kept) in [
+        ("reply-location", "https://other.test/blog/post?p=1", true),
+        ("reply-location", "https://SHOP.test:443/blog/post?p=1#comment-2", false),
+        ("reply-location", "post?p=1", false),
+        ("reply-content-location", "/blog/post?p=1", false),
+    ] {
+        site.send("POST /blog/comment", &[("x-status", "302"), (name, value)]).await;
+        assert_eq!(site.is_hit("GET /blog/post?p=1", &[FRESH]).await, is_kept, "{value}");
+    }
+}
+
+#[tokio::test]
+async fn a_refusal_at_revalidation_drops_the_page() {
+    let site = Site::start(json!({"cache": {"stale": "1h"}})).await;
+    for status in ["401", "403"] {
+        site.send("GET /", &[("reply-cache-control", "max-age=600, stale-while-revalidate=600"), OLD]).await;
+        eventually("the page is dropped", async || site.send("GET /", &[("x-status", status)]).await.status() != 200)
+            .await;
+        assert_eq!(site.send("GET /", &[("x-status", "503")]).await.status(), 503);
+    }
+    site.send("GET /", &[FRESH, OLD]).await;
+    site.send("GET /", &[("x-status", "429")]).await;
+    assert_eq!(site.send("GET /", &[("x-status", "503")]).await.status(), 200);
+}
+
+#[tokio::test]
+async fn an_exact_purge_drops_one_page() {
+    let site = Site::start(json!({})).await;
+    for (prefix, kept) in [("/", [false, false, true]), ("/?p=1", [true, false, true])] {
+        let lines = ["GET /", "GET /?p=1", "GET /news"];
+        for line in lines {
+            site.send(line, &[FRESH]).await;
+        }
+        let mut purge = CachePurge::default();
+        (purge.prefix, purge.exact) = (prefix.to_owned(), true);
+        site.bench.control.purge_cache(purge);
+        for (line, is_kept) in lines.into_iter().zip(kept) {
+            assert_eq!(site.is_hit(line, &[]).await, is_kept, "{line} after {prefix}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn urls_that_are_never_stored_evict_no_page() {
+    let site = Site::start(json!({})).await;
+    site.bench.control.set_cache_bytes(200_000);
+    site.send("GET /", &[FRESH]).await;
+    for number in 0..150 {
+        let request = format!("GET /?{number:04000} HTTP/1.0\r\nHost: {HOST}\r\n\r\n");
+        assert!(crate::client::raw(site.bench.http, &request).await.contains("detail=no-lifetime"));
+    }
+    assert!(site.is_hit("GET /", &[]).await);
+}
+
+#[tokio::test]
+async fn head_and_ranges_fill_the_cache() {
+    let site = Site::start(json!({})).await;
+    for version in VERSIONS {
+        for (method, range, status, bytes) in
+            [("HEAD", "bytes=0-", 200, 0), ("GET", "bytes=0-", 206, 300_000), ("GET", "bytes=10-99999", 206, 99_990)]
+        {
+            let (path, headers) = (format!("/{version:?}/{bytes}"), [FRESH, ("x-length", "300000"), ("range", range)]);
+            let first = version.send(&site.bench, &format!("{method} {path}"), &headers).await;
+            assert_eq!((first.status().as_u16(), first.body().len()), (status, bytes), "{method} {range}");
+            let before = site.requests.load(SeqCst);
+            let whole = site.send(&format!("GET {path}"), &[]).await;
+            assert_eq!((whole.body().len(), header(&whole, "seen-range")), (300_000, String::new()));
+            assert_eq!(site.requests.load(SeqCst), before);
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_url_that_cannot_be_stored_passes_its_ranges_through() {
+    let site = Site::start(json!({"cache": {"max_body": 100}})).await;
+    let headers = [FRESH, ("x-length", "1000"), ("range", "bytes=0-9")];
+    let first = site.send("GET /", &headers).await;
+    assert_eq!((header(&first, "content-range").as_str(), first.body().len()), ("bytes 0-9/1000", 10));
+    let second = site.send("GET /", &headers).await;
+    assert_eq!([header(&second, "seen-range"), outcome(&second)], ["bytes=0-9", "fwd=miss; detail=too-large"]);
+    assert_eq!(header(&site.send("HEAD /head", &headers).await, "content-length"), "1000");
+    // A personal request stays as it is.
+    let own = site.send("GET /own", &[("authorization", "a"), ("range", "bytes=0-9")]).await;
+    assert_eq!((header(&own, "seen-range").as_str(), site.requests.load(SeqCst)), ("bytes=0-9", 4));
+}
+
+#[tokio::test]
 async fn an_expired_response_is_revalidated() {
     let site = Site::start(json!({})).await;
     site.send("GET /", &[FRESH, OLD, TAG]).await;

@@ -1,0 +1,224 @@
+//! Sends a miss to the upstream in a task of its own, so that the fetch outlives the request that began it.
+//!
+//! That request alone gets the interim responses, and a response that cannot be shared.
+
+use std::any::Any;
+use std::cell::Cell;
+use std::future::{pending, poll_fn};
+use std::rc::Rc;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+
+use bytes::BytesMut;
+use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
+use tokio::time::{Instant, sleep_until};
+
+use super::miss::{Miss, Outcome, Sent};
+use super::{Phase, enter, reply, request};
+use crate::codec::{Fields, Framing, Request, Response};
+use crate::forward::{Body, Downstream, More, Outgoing, PendingResponse, RequestEdits, Routed, SendError, send};
+use crate::message::cache_status::CacheStatus;
+use crate::message::failure::Failure;
+use crate::message::request_id::RequestId;
+use crate::message::trace::Trace;
+use crate::pipeline::context::{LocalReply, RequestContext};
+use crate::pipeline::has_route_changed;
+use crate::router::Entry;
+use crate::router::target::Target;
+use crate::telemetry::access_log::Note;
+use crate::telemetry::metrics;
+use crate::worker::client::Client;
+use crate::worker::request_record::Record;
+
+/// What a fetch leaves to do for the request that began it.
+pub(in crate::pipeline) enum Fetched {
+    Reply(LocalReply),
+    /// Continue as with the response to the client's own request.
+    Response(Box<PendingResponse>),
+    /// Send the client's own request.
+    Nothing,
+}
+
+type OwnedFields = Vec<(String, Vec<u8>)>;
+
+enum Event {
+    Interim(u16, Vec<u8>, OwnedFields),
+    /// With the place of the destination that has responded.
+    End(Result<(usize, Outcome), SendError>, Option<Box<Note>>),
+}
+
+/// Begins the fetch of a request in [`Phase::Miss`], and waits for it.
+pub(in crate::pipeline) async fn fetch<D: Downstream>(
+    context: &mut RequestContext<'_>,
+    routed: &Routed<'_>,
+    record: &mut Record,
+    downstream: &mut D,
+) -> Result<Fetched, SendError> {
+    let Some(Phase::Miss(miss)) = context.cache.as_mut().map(|state| state.take_phase()) else {
+        return Ok(Fetched::Nothing);
+    };
+    let (client, entry) = record.owners().ok_or(SendError::Gone)?;
+    let routes_version = Cell::new(client.worker.shared.routes.version());
+    if (routed.has_changed)() {
+        return Err(SendError::Rerouted);
+    }
+    let (sender, mut events) = unbounded_channel();
+    let (fallback, is_beside, waiting) = (miss.fallback.clone(), miss.is_beside, miss.fetch.progress.subscribe());
+    let (id, trace, guards) = (context.id.clone(), record.trace, context.state.clone());
+    let (path, edits) = request::for_fetch(context, &miss);
+    let (version, authority) = (context.request.version, context.request.authority.map(String::from));
+    let headers = owned(&context.request.fields);
+    let task = Task { client, entry, edits, id, trace, routes_version, guards };
+    tokio::task::spawn_local(async move {
+        let (authority, path, fields) = (authority.as_deref(), path.as_str().into(), borrowed(&headers));
+        let request = Request { method: "GET", version, scheme: None, authority, path, fields, framing: Framing::None };
+        let (has_fallback, mut note) = (miss.fallback.is_some(), Some(Box::default()));
+        let outcome = task.run(&request, *miss, &mut Interims(&sender), &mut note).await;
+        let has_failed = matches!(outcome, Err(SendError::Failed(_)) | Ok((_, Outcome::Unshared(_, 500.., _))));
+        if sender.send(Event::End(outcome, note)).is_err() && has_failed && has_fallback {
+            metrics::hidden_failure(&task.entry.origin);
+        }
+    });
+    if is_beside {
+        context.keep(waiting);
+        enter(context, Phase::Pass, CacheStatus::Miss);
+        return Ok(Fetched::Nothing);
+    }
+
+    let _suspended = context.client.activity.wait();
+    let mut deadline = fallback.as_ref().map(|fallback| fallback.deadline);
+    let replace = |context: &mut RequestContext<'_>, reason| {
+        fallback.as_ref().and_then(|fallback| fallback.reply(context, reason)).map(Fetched::Reply)
+    };
+    let (outcome, note) = loop {
+        let is_due = deadline.is_some_and(|deadline| deadline <= Instant::now());
+        if is_due && let Some(reply) = replace(context, None) {
+            return Ok(reply);
+        }
+        // A purge may have dropped the fallback.
+        deadline.take_if(|_| is_due);
+        // HTTP/1 skips its first check, and no upstream connection would wake this task for another.
+        let gone =
+            poll_fn(|cx| if downstream.poll_gone(cx).is_ready() { Poll::Ready(()) } else { downstream.poll_gone(cx) });
+        let event = tokio::select! {
+            biased;
+            event = events.recv() => event.ok_or(SendError::Gone)?,
+            () = gone => return Err(SendError::Gone),
+            () = sleep_until(deadline.unwrap_or_else(Instant::now)), if deadline.is_some() => continue,
+        };
+        match event {
+            Event::Interim(status, reason, headers) => {
+                downstream.interim(&Response { status, reason: &reason, is_http10: false, fields: borrowed(&headers) })
+            }
+            Event::End(outcome, note) => break (outcome, note),
+        }
+    };
+    record.note.get_or_insert_default().add_attempts(*note.unwrap_or_default());
+    let (place, outcome) = match outcome {
+        Err(SendError::Failed(failure)) => return replace(context, Some(failure.reason())).ok_or(failure.into()),
+        outcome => outcome?,
+    };
+    record.answered(place);
+    match outcome {
+        Outcome::Reply(status, head, content) => Ok(Fetched::Reply(reply::build(context, status, head, content))),
+        Outcome::Unshared(reason, status, answered) => {
+            if status >= 500
+                && let Some(reply) = replace(context, Some("upstream-status"))
+            {
+                if let Ok((framing, reusable)) = answered.read(false).map(|head| (head.framing, head.reusable)) {
+                    answered.discard(&context.client.worker, framing, reusable);
+                }
+                return Ok(reply);
+            }
+            enter(context, Phase::Pass, reason);
+            // A signature may cover the method or the range.
+            let is_other = context.request.is_head()
+                || matches!(status, 200 | 400..500) && reply::Conditions::of(context).has_range();
+            Ok(if is_other { Fetched::Nothing } else { Fetched::Response(answered) })
+        }
+    }
+}
+
+/// What a fetch keeps of the request that began it.
+struct Task {
+    client: Rc<Client>,
+    entry: Arc<Entry>,
+    edits: RequestEdits,
+    id: RequestId,
+    trace: Option<Trace>,
+    routes_version: Cell<u64>,
+    /// They count the fetch towards `max_in_flight`, and keep a scaled service awake.
+    guards: Vec<Rc<dyn Any>>,
+}
+
+impl Task {
+    async fn run(
+        &self,
+        request: &Request<'_>,
+        miss: Miss,
+        interims: &mut Interims<'_>,
+        note: &mut Option<Box<Note>>,
+    ) -> Result<(usize, Outcome), SendError> {
+        let Task { client, entry, edits, id, .. } = self;
+        let target = Target::of(request, &client.recent)?;
+        let mut outgoing = Outgoing::new(client, request, &target, id, None, self.trace.as_ref(), Instant::now());
+        outgoing.edits = Some(edits);
+        let has_changed = || has_route_changed(client, request, id, entry, &self.routes_version);
+        let (routed, mut body) = (Routed { entry, has_changed: &has_changed }, Body::untouched(false, true));
+        // Without a request that waits, only one fetch for each stored response goes on. That bounds their number.
+        let abandoned = async {
+            if miss.fallback.is_some() && miss.fetch.is_listed() {
+                pending::<()>().await;
+            }
+            miss.fetch.progress.closed().await
+        };
+        let sent = tokio::select! {
+            biased;
+            sent = send(&client.worker, &outgoing, &routed, interims, &mut body, note) => sent,
+            () = abandoned => Err(SendError::Gone),
+        };
+        let sent = sent.and_then(|mut answered| {
+            if answered.read(false).is_err() {
+                let repaired = answered.repair_or_report(entry, false).map_err(SendError::Failed);
+                repaired.inspect_err(|error| error.report(&client.worker, entry, answered.place))?;
+            }
+            Ok(answered)
+        });
+        match sent {
+            Ok(answered) => {
+                let sent = Sent { client, entry, target: &target, request, edits, guards: &self.guards };
+                Ok((answered.place, miss.receive(&sent, answered)?))
+            }
+            Err(error @ SendError::Failed(_)) => {
+                miss.fetch.fail();
+                Err(error)
+            }
+            Err(error) => Err(error),
+        }
+    }
+}
+
+fn owned(fields: &Fields<'_>) -> OwnedFields {
+    fields.iter().map(|field| (String::from_utf8_lossy(field.name).into_owned(), field.value.to_vec())).collect()
+}
+
+fn borrowed(headers: &OwnedFields) -> Fields<'_> {
+    Fields::of(headers.iter().map(|(name, value)| (name.as_str(), &value[..])))
+}
+
+/// Stands in for the client of a fetch.
+struct Interims<'a>(&'a UnboundedSender<Event>);
+
+impl Downstream for Interims<'_> {
+    fn poll_body(&mut self, _: &mut Context<'_>, _: &mut BytesMut) -> Poll<Result<More, Failure>> {
+        Poll::Ready(Ok(More::No))
+    }
+
+    fn poll_gone(&mut self, _: &mut Context<'_>) -> Poll<()> {
+        Poll::Pending
+    }
+
+    fn interim(&mut self, response: &Response<'_>) {
+        let _ = self.0.send(Event::Interim(response.status, response.reason.to_vec(), owned(&response.fields)));
+    }
+}

@@ -1,0 +1,150 @@
+//! The cache judges the request that the upstream gets.
+
+use roo_proxy::{Config, RouteDocument};
+
+use super::*;
+use crate::client::{field, raw};
+use crate::respond::VERSIONS;
+
+#[tokio::test]
+async fn the_ttl_is_not_for_a_request_with_an_unknown_header() {
+    let site = Site::start(json!({"cache": {"ttl": "1h"}, "headers": {"request": {"remove": ["x-gone"]}}})).await;
+    for name in ["x-access-key", "token", "remote-user", "x-middleware-prefetch", "cf-access-client-id", "user_agent"] {
+        let (line, key) = (format!("GET /{name}"), (name, "ann"));
+        let reason = format!("fwd=bypass; detail=header; name=\"{name}\"");
+        assert_eq!(outcome(&site.send(&line, &[key]).await), reason);
+        assert!(!site.is_hit(&line, &[]).await, "{name} has left a response");
+        assert_eq!(outcome(&site.send(&line, &[key]).await), reason);
+        assert!(site.is_hit(&line, &[("x-gone", "1")]).await);
+    }
+    // A lifetime that the application states counts for it.
+    site.send("GET /stated", &[FRESH]).await;
+    assert!(site.is_hit("GET /stated", &[("x-other", "1")]).await);
+}
+
+#[tokio::test]
+async fn browsers_clients_cdns_and_tracing_get_hits() {
+    const SENT: &str = "accept accept-encoding accept-language user-agent referer sec-ch-ua sec-ch-ua-mobile sec-fetch-dest \
+        sec-purpose upgrade-insecure-requests priority dnt sec-gpc alt-used cache-control pragma from icy-metadata \
+        x-playback-session-id via cdn-loop cf-ray cf-ipcountry cf-connecting-ip x-amz-cf-id x-forwarded-for x-request-id \
+        traceparent tracestate baggage sentry-trace x-b3-traceid x-amzn-trace-id";
+    let site = Site::start(json!({"cache": {"ttl": "1h"}})).await;
+    for version in VERSIONS {
+        let line = format!("GET /{version:?}");
+        for (value, expected) in [("1", "fwd=miss; stored"), ("2", "hit")] {
+            let headers = Vec::from_iter(SENT.split(' ').map(|name| (name, value)));
+            let response = version.send(&site.bench, &line, &headers).await;
+            assert_eq!([outcome(&response), header(&response, "seen-cf-connecting-ip")], [expected, "127.0.0.1"]);
+        }
+    }
+}
+
+#[tokio::test]
+async fn exceptions_name_the_cookies_that_matter() {
+    for patterns in [["*", "!login_*"], ["!login_*", "*"]] {
+        let site = Site::start(json!({"cache": {"ttl": "1h", "ignore_cookies": patterns}})).await;
+        let editor = [("cookie", "_gid=1; login_a=ann")];
+        let own = site.send("GET /", &editor).await;
+        assert_eq!(outcome(&own), "fwd=bypass; detail=cookie; name=\"login_a\"");
+        assert_eq!(header(&own, "seen-cookie"), editor[0].1);
+        let visitor = site.send("GET /", &[("cookie", "_gid=2; consent=yes")]).await;
+        assert_eq!([outcome(&visitor), header(&visitor, "seen-cookie")], ["fwd=miss; stored", ""]);
+        assert!(site.is_hit("GET /", &[("cookie", "_fbp=3")]).await && !site.is_hit("GET /", &editor).await);
+    }
+}
+
+#[tokio::test]
+async fn what_the_upstream_does_not_get_is_no_login() {
+    let edits = |edits: Value| json!({"cache": {"ignore_cookies": ["_ga"]}, "headers": {"request": edits}});
+    for (fields, sent, seen) in [
+        (json!({"sticky": true}), ("cookie", "roo_sticky_0a=1"), ""),
+        (json!({"sticky": {"cookie": "instance"}}), ("cookie", "instance=1"), ""),
+        (json!({}), ("cookie", "__Host-roo-oidc-a=1"), ""),
+        (json!({"auth": "none"}), ("accept", "*/*"), ""),
+        (edits(json!({"remove": ["cookie"]})), ("cookie", "id=1"), ""),
+        (edits(json!({"remove": ["authorization"]})), ("authorization", "Bearer a"), ""),
+        (edits(json!({"add": {"cookie": "own=1"}})), ("cookie", "_ga=1"), "own=1"),
+    ] {
+        let site = Site::start(fields.clone()).await;
+        assert_eq!(header(&site.send("GET /", &[FRESH, sent]).await, "seen-cookie"), seen, "{fields}");
+        assert!(site.is_hit("GET /", &[sent]).await && site.is_hit("GET /", &[]).await, "{fields}");
+    }
+}
+
+#[tokio::test]
+async fn a_shared_fetch_is_sent_without_the_ignored_parameters() {
+    let cache = json!({"ignore_query": ["utm_*", "fbclid", "!utm_page"]});
+    let site = Site::start(json!({"cache": cache})).await;
+    let target = async |line: &str, headers: Headers<'_>| header(&site.send(line, headers).await, "seen-target");
+    assert_eq!(target("GET /?utm_source=a&p=1&fbclid", &[FRESH]).await, "/?p=1");
+    for (query, is_hit) in [("p=1", true), ("p=1&utm%5Fid=2", true), ("p=2", false), ("p=1&utm_page=2", false)] {
+        assert_eq!(site.is_hit(&format!("GET /?{query}"), &[]).await, is_hit, "{query}");
+    }
+    assert_eq!(target("POST /?p=1&fbclid=1", &[]).await, "/?p=1&fbclid=1");
+    assert!(!site.is_hit("GET /?p=1", &[]).await);
+
+    // A request that keeps them leaves no response.
+    assert_eq!(target("GET /own?fbclid=1", &[PUBLIC, ("cookie", "id=1")]).await, "/own?fbclid=1");
+    assert!(!site.is_hit("GET /own", &[]).await);
+    assert_eq!(target("GET /own?fbclid=2", &[FRESH]).await, "/own?fbclid=2");
+    assert!(!site.is_hit("GET /own", &[]).await);
+
+    site.edit(json!({"cache": {"ignore_query": ["*"]}, "rewrite": {"from": "^/a$", "to": "/index?page=a"}}));
+    assert_eq!(target("GET /a?x=1", &[FRESH]).await, "/index?page=a");
+    assert!(site.is_hit("GET /a?y=2", &[]).await);
+    site.edit(json!({"cache": cache, "headers": {"request": {"set": {"x-url": "{path}"}}}}));
+    site.send("GET /b?fbclid=evil", &[FRESH]).await;
+    assert_eq!(header(&site.send("GET /b", &[]).await, "seen-x-url"), "/b");
+}
+
+#[test]
+fn ignored_parameters_and_exceptions_need_feature_level_7() {
+    let parse = |cache: Value| json!({"to": "http://shop", "cache": cache}).to_string().parse::<RouteDocument>();
+    for (cache, level) in [
+        (json!({"ignore_cookies": ["*"]}), 6),
+        (json!({"ignore_cookies": ["*", "!id"]}), 7),
+        (json!({"ignore_query": ["fbclid"]}), 7),
+    ] {
+        assert_eq!(parse(cache).unwrap().feature_level(), level);
+    }
+    let error = parse(json!({"ignore_query": ["a=1"]})).unwrap_err().to_string();
+    assert!(error.contains("a=1") && error.contains("name of a query parameter"), "{error}");
+}
+
+#[tokio::test]
+async fn the_clients_of_a_trusted_proxy_share_pages_unless_it_names_a_user() {
+    let site = Site::start(json!({})).await;
+    let bench = Bench::with(Config { trusted_proxies: vec!["127.0.0.0/8".parse().unwrap()], ..Config::default() });
+    bench.only_routes(&[("shop.test:http", route(&site.upstream, json!({"cache": {"ttl": "1h"}})).to_string())]);
+    for (line, expected) in [
+        ("Forwarded: for=192.0.2.1;proto=http", "stored"),
+        ("Forwarded: For=\"[2001:db8::1]:4711\";proto=http", "hit"),
+        ("Forwarded: for=192.0.2.1;proto=https", "stored"),
+        ("Forwarded: for=<script>;proto=http", "stored"),
+        ("Remote-User: ann", "name=\"Remote-User\""),
+        ("X-Forwarded-User: ann", "name=\"X-Forwarded-User\""),
+    ] {
+        let response = raw(bench.http, &format!("GET / HTTP/1.0\r\nHost: shop.test\r\n{line}\r\n\r\n")).await;
+        assert!(field(&response, "cache-status").unwrap().ends_with(expected), "{line}: {response}");
+    }
+}
+
+#[tokio::test]
+async fn the_routes_response_headers_can_only_restrict() {
+    let stated: Headers<'_> = &[FRESH, ("reply-age", "100")];
+    for (edits, headers, is_kept) in [
+        (json!({"set": {"cache-control": "private, no-store"}}), stated, false),
+        (json!({"add": {"cache-control": "no-cache"}}), stated, false),
+        (json!({"set": {"cdn-cache-control": "no-store"}}), stated, false),
+        (json!({"set": {"cache-control": "max-age=60"}}), stated, false),
+        (json!({"set": {"cache-control": "max-age=60, s-maxage=600"}}), stated, true),
+        (json!({"set": {"cache-control": "max-age=600"}}), &[("reply-cache-control", "private")], false),
+        (json!({"default": {"cache-control": "no-store"}}), stated, true),
+        (json!({"default": {"cache-control": "no-store"}}), &[], false),
+        (json!({"add": {"vary": "accept-language"}}), &[("accept-language", "de")], false),
+    ] {
+        let site = Site::start(json!({"cache": {"ttl": "1h"}, "headers": {"response": edits}})).await;
+        site.send("GET /", headers).await;
+        assert_eq!(site.is_hit("GET /", &[]).await, is_kept, "{edits} {headers:?}");
+    }
+}
