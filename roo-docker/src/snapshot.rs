@@ -1,5 +1,7 @@
 //! What was seen of the swarm at one moment.
 
+pub(crate) mod task_images;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::IpAddr,
@@ -84,6 +86,7 @@ pub struct Service {
     #[serde(skip)]
     pub closes_unnamed: bool,
     /// Metadata for its instances, from the `roo.metrics.*` labels. Its tasks are registered even without a route.
+    /// It also has the [image](Self::image_of) of each task; [`Self::label_metadata`] leaves those out.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub metadata: BTreeMap<String, String>,
     /// How Roo may scale it. Its tasks are registered even without a route.
@@ -139,7 +142,7 @@ impl Service {
         !self.routes.is_empty()
             || !self.faulty.is_empty()
             || self.unclear
-            || !self.metadata.is_empty()
+            || self.label_metadata().next().is_some()
             || self.scale.is_some()
     }
 }

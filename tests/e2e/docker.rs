@@ -2,6 +2,7 @@
 
 mod addresses;
 mod apply;
+mod cache;
 pub(crate) mod daemon;
 mod deployments;
 mod dispatch;

@@ -68,7 +68,8 @@ impl Target {
 #[must_use]
 pub fn led_to(services: &[Service]) -> BTreeSet<String> {
     let targets = services.iter().flat_map(|service| &service.routes).flat_map(|route| &route.to);
-    let registered = services.iter().filter(|service| !service.metadata.is_empty() || service.scale.is_some());
+    let registered =
+        services.iter().filter(|service| service.label_metadata().next().is_some() || service.scale.is_some());
     targets.filter_map(Target::service).chain(registered.map(|service| service.name.to_ascii_lowercase())).collect()
 }
 

@@ -119,9 +119,11 @@ pub(super) fn publish(
     exited: &mut ExitedServices,
 ) {
     let local_tasks = listed.iter().filter_map(Listed::local_task).collect();
+    let images: BTreeMap<String, String> = listed.iter().map(|it| (it.id.clone(), it.image_id.clone())).collect();
     let (mut services, problems) = services(listed, host_networks, ending);
     let before = publisher.borrow().clone();
     keep_exited(&mut services, &before.services, exited);
+    crate::snapshot::task_images::set(&mut services, |id| images.get(id));
     for problem in problems.iter().filter(|problem| !before.problems.contains(problem)) {
         tracing::warn!(service = %problem.service, label = %problem.label, "{}", problem.message);
     }

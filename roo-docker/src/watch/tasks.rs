@@ -23,6 +23,7 @@ pub(crate) struct Tasks {
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Known {
     service: String,
+    image: String,
     attachments: Vec<Attachment>,
     state: TaskState,
 }
@@ -95,7 +96,7 @@ impl Tasks {
     /// and can't be.
     pub(crate) fn place(&self, services: &mut [Service], nets: &[IpNet], led: &BTreeSet<String>) -> Vec<Problem> {
         let mut problems = Vec::new();
-        for service in services {
+        for service in &mut *services {
             let own: Vec<(&String, &Known)> =
                 self.known.iter().filter(|(_, known)| known.service == service.id).collect();
             let reached = |known: &Known| address(&known.attachments, service.network.as_deref(), nets);
@@ -109,6 +110,7 @@ impl Tasks {
             }
             service.tasks = tasks;
         }
+        crate::snapshot::task_images::set(services, |id| self.known.get(id).map(|known| &known.image));
         problems
     }
 }
@@ -171,7 +173,7 @@ impl Listed {
     }
 
     fn known(self, state: TaskState) -> Known {
-        Known { service: self.service.clone(), attachments: self.attachments(), state }
+        Known { service: self.service.clone(), image: self.image.0.clone(), attachments: self.attachments(), state }
     }
 
     fn attachments(self) -> Vec<Attachment> {

@@ -12,6 +12,8 @@ pub(crate) struct Listed {
     pub(crate) id: String,
     #[serde(default)]
     pub(crate) names: Vec<String>,
+    #[serde(rename = "ImageID", default)]
+    pub(crate) image_id: String,
     /// Unix seconds.
     #[serde(default)]
     pub(crate) created: i64,

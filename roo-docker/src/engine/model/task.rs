@@ -15,6 +15,8 @@ pub(crate) struct Listed {
     /// Zero in a global service.
     #[serde(default)]
     pub(crate) slot: u64,
+    #[serde(rename = "Spec", default)]
+    pub(crate) image: TaskImage,
     #[serde(default)]
     pub(crate) status: Status,
     #[serde(default)]
@@ -71,4 +73,21 @@ pub(crate) struct NetworkSpec {
     pub(crate) name: String,
     #[serde(default)]
     pub(crate) ingress: bool,
+}
+
+/// What tells the image of a task from others; empty if its spec names none.
+#[derive(Debug, Clone, Default, Deserialize)]
+#[serde(from = "serde_json::Value")]
+pub(crate) struct TaskImage(pub(crate) String);
+
+impl From<serde_json::Value> for TaskImage {
+    /// A tag without a digest may name another image after each `docker service update --force`.
+    fn from(spec: serde_json::Value) -> Self {
+        let name = spec["ContainerSpec"]["Image"].as_str().unwrap_or_default();
+        Self(match (name.split_once('@'), spec["ForceUpdate"].as_u64()) {
+            (Some((_, digest)), _) => digest.to_owned(),
+            (None, Some(updates @ 1..)) => format!("{name}#{updates}"),
+            (None, _) => name.to_owned(),
+        })
+    }
 }

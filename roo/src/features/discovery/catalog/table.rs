@@ -147,6 +147,7 @@ impl Usable {
         });
         ServiceTable::new(services)
             .with_stream_ports(stream_ports(reached()))
+            .with_versions(reached().filter_map(|instance| version(instance)))
             .with_tasks(by_service(reached().filter(|instance| docker::writes(instance.source.as_str()))))
             .with_own_tasks(unready.chain(own_tasks))
             .with_former_tasks(by_service(self.on_this_machine.iter()))
@@ -188,6 +189,10 @@ fn by_service<'a>(instances: impl Iterator<Item = &'a Arc<Instance>>) -> BTreeMa
         services.entry(instance.service.to_string()).or_default().push(endpoint(instance));
     }
     services
+}
+
+fn version(instance: &Instance) -> Option<(String, Endpoint, String)> {
+    Some((instance.service.to_string(), endpoint(instance), docker::version::image(instance)?.to_owned()))
 }
 
 fn endpoint(instance: &Instance) -> Endpoint {

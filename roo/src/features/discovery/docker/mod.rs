@@ -29,6 +29,7 @@ mod step_down;
 mod stopped;
 mod takeover;
 mod task_events;
+pub(crate) mod version;
 mod writer;
 
 use std::path::Path;

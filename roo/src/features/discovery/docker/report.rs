@@ -64,8 +64,10 @@ impl Report {
             route.label.starts_with("roo.routes.nginx-proxy.") && !route.settings.iter().any(|it| decides(&it.field))
         };
         let open = snapshot.services.iter().filter(|service| service.routes.iter().any(is_open_virtual_host));
-        let stopped =
-            snapshot.services.iter().filter(|it| it.is_stopped() && !it.routes.is_empty() && it.metadata.is_empty());
+        let stopped = snapshot
+            .services
+            .iter()
+            .filter(|it| it.is_stopped() && !it.routes.is_empty() && it.label_metadata().next().is_none());
         Self {
             stopped: stopped.map(|service| service.name.clone()).collect(),
             problems: snapshot.problems.iter().map(problem).collect(),

@@ -1,0 +1,25 @@
+//! The image of a task or container travels in its instance's metadata to each node's response cache.
+
+use std::collections::BTreeMap;
+
+use roo_discovery::{Instance, Metadata};
+use roo_docker::{Service, Task};
+
+const IMAGE: &str = "image";
+
+/// The metadata that labels give all instances of the service.
+pub(super) fn label_metadata(service: &Service) -> BTreeMap<String, String> {
+    service.label_metadata().map(|(name, value)| (name.clone(), value.clone())).collect()
+}
+
+/// Adds the task's image, if it fits.
+pub(super) fn with_image(metadata: Metadata, service: &Service, task: Option<&Task>) -> Metadata {
+    let Some(image) = task.and_then(|task| service.image_of(task)) else { return metadata };
+    let mut pairs = BTreeMap::from(metadata.clone());
+    pairs.insert(IMAGE.to_owned(), image.to_owned());
+    Metadata::try_new(pairs).unwrap_or(metadata)
+}
+
+pub(crate) fn image(instance: &Instance) -> Option<&str> {
+    instance.metadata.value(IMAGE).filter(|_| super::writes(instance.source.as_str()))
+}
