@@ -42,9 +42,9 @@ def run(*words, typed=""):
     return done.stdout
 
 
-def get(path, has_password=True):
+def get(path, has_password=True, cookie=None):
     context = ssl.create_default_context(cafile=CA)
-    headers = {"Accept-Encoding": "gzip"}
+    headers = {"Accept-Encoding": "gzip"} | ({"Cookie": cookie} if cookie else {})
     if has_password:
         headers["Authorization"] = "Basic " + base64.b64encode(f"{USER}:{PASSWORD}".encode()).decode()
     connection = http.client.HTTPSConnection("localhost", SETUP["https"], context=context, timeout=PATIENCE)

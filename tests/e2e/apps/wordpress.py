@@ -6,6 +6,7 @@ import gzip
 import json
 import re
 import subprocess
+import textwrap
 from pathlib import Path
 
 from crawl import compare
@@ -14,6 +15,12 @@ from php import curl, hidden_field, serve, write_image
 
 SOCKET = HERE / "db.sock"
 UPLOADS = Path("/var/lib/wordpress/wp-content/uploads")
+VISITORS = [
+    ("?utm_source=mail&utm_medium=email", "_ga=GA1.1.1.2; _gid=GA1.1.3.4; _gcl_au=1.1.5.6"),
+    ("?fbclid=IwAR0", "_fbp=fb.1.7.8; cf_clearance=a.b-9; _pk_id.1.1fff=c.10."),
+    ("?gclid=Cj0K&gad_source=1", "CookieConsent={stamp:%27-1%27%2Cmarketing:true}; cookieyes-consent=analytics:yes"),
+    ("", "OptanonConsent=isGpcEnabled=0&groups=C0001; wp-settings-time-1=11"),
+]
 CONFIG = f"""<?php
 define('DB_HOST', 'localhost:{SOCKET}');
 define('DB_NAME', 'blog');
@@ -38,19 +45,19 @@ def mariadb():
             server.kill()
 
 
-def visit(path):
+def visit(path, cookie=None):
     """The page that an anonymous visitor gets, and whether it was a hit."""
-    response = get(path, has_password=False)
+    response = get(path, has_password=False, cookie=cookie)
     assert response.status == 200, (path, response.status)
     return gzip.decompress(response.body).decode(), response.getheader("Cache-Status") == "Roo; hit"
 
 
 def check_cache(nonce):
-    """With the manual's cache settings, the editor neither gets nor leaves a cached page."""
+    """With the manual's cache settings, visitors share pages, and the editor's are not stored."""
     manual = (Path(__file__).parents[3] / "docs/how-to/cache.md").read_text()
-    settings = re.search(r"^cache: .*", manual, re.MULTILINE)[0]
+    settings = textwrap.indent(re.search(r"^cache:(\n  .*)+", manual, re.MULTILINE)[0], "    ")
     routes = HERE / "routes.yml"
-    routes.write_text(routes.read_text().replace("compress: true", f"compress: true\n    {settings}", 1))
+    routes.write_text(routes.read_text().replace("compress: true", f"compress: true\n{settings}", 1))
     roo = [SETUP["roo"], "--addr", SETUP["api"]]
     run(*roo, "apply", "routes.yml")
     until("the cache is on", lambda: get("/", has_password=False).getheader("Cache-Status"))
@@ -61,6 +68,12 @@ def check_cache(nonce):
         assert toolbar in curl("/first-post/").text
         page, is_hit = visit("/first-post/")
         assert (toolbar in page, is_hit) == (False, is_cached)
+
+    run(*roo, "cache", "purge", "localhost/first-post/", "--exact")
+    for number, (query, cookie) in enumerate(VISITORS):
+        page, is_hit = visit(f"/first-post/{query}", cookie)
+        assert (toolbar in page, "utm_source" in page, is_hit) == (False, False, number > 0), (query, cookie)
+        assert toolbar in curl(f"/first-post/{query}", "-b", cookie).text
 
     [post] = json.loads(curl("/wp-json/wp/v2/posts?slug=first-post", *nonce).text)
     curl(f"/wp-json/wp/v2/posts/{post['id']}", *nonce, form={"content": "Changed by the editor"})
