@@ -78,6 +78,10 @@ def covers(policy, probe):
 def predicted(told):
     """The statuses that an explanation allows for a request without credentials."""
     effects = {one["policy"]: one["effect"] for one in told.get("policies", ())}
+    order = list(effects)
+    # `status` holds whatever the credentials. A login that is listed before its policy is asked first.
+    if told.get("refused_by") and "auth.basic" in order[: order.index(told["refused_by"])] and "path" not in order:
+        return {401}
     if told.get("status"):
         return {told["status"]}
     if "auth.basic" in effects:
