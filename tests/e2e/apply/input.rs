@@ -31,7 +31,7 @@ async fn one_bad_entry_changes_nothing_and_is_named_with_its_line() -> Result<()
         ("  *.test: 127.0.0.1:9", 3, "in quotes"),
         ("  [a.test, b.test]: 127.0.0.1:9", 3, "not text"),
         ("polices: {}", 3, "did you mean `policies`?"),
-        ("policies:\n  a: {to: 127.0.0.1:9}", 4, "not a known field"),
+        ("policies:\n  a: {to: 127.0.0.1:9}", 4, "is a field of routes only"),
         ("policies:\n  a: {auth: {basic: 'ann:hunter2'}}", 4, "auth.basic"),
     ] {
         roo.write("sites.yml", format!("{GOOD}{rest}\n"))?;

@@ -174,7 +174,9 @@ def a_route_gets_single_sign_on_and_keeps_its_secret(page):
     for label, text in ("Issuer", UPSTREAM), ("Client ID", "roo"), ("Client secret", "s3cret"), ("Groups", "A b"):
         field(page, label).fill(text)
     screenshot(page, "sso")
-    finish(page, "Add route")
+    press(page, "Add route")
+    expect(page.get_by_role("dialog").locator(".review")).to_contain_text("single sign-on needs HTTPS")
+    finish(page, "Add anyway")
     expect_status("sso.test", 401)
     button(page, "Edit").click()
     field(page, "Groups").fill("A b\nstaff")
