@@ -84,7 +84,8 @@ impl<V: Vault> FailureRecorder<V> {
                 Choice::Wait(held) => attempts.next_at.min(held.until),
             };
         }
-        attempts.wish = self.store.read(wish_of(name), Wish::decode).await.unwrap_or_default().map(|wish| wish.at);
+        let wish = self.store.read(wish_of(name), Wish::decode).await.unwrap_or_default().map(|wish| wish.at);
+        attempts.note_request(wish, earlier.as_ref(), &failure, kinds.len());
         if is_unread {
             // Saving would reset the stored count of failures, and with it the backoff.
             tracing::warn!(name, "cannot read the earlier attempts, so the failed attempt is not stored");

@@ -58,6 +58,9 @@ pub struct Attempts {
     /// When the failed validations no longer count against [`FAILED_VALIDATIONS`].
     #[serde(with = "timestamp", default)]
     pub(crate) validations_until: Timestamp,
+    /// How many challenge types the pending request has yet to try.
+    #[serde(default)]
+    pub(crate) untried: u8,
 }
 
 /// For records without the field. If that is wrong, it costs one early attempt at the internal CA.
@@ -226,6 +229,30 @@ impl Attempts {
             dns: earlier.and_then(|attempts| attempts.dns.clone()),
             at_acme: false,
             validations_until,
+            untried: 0,
+        }
+    }
+
+    /// Notes the request that was pending at this `failure`. A person may have fixed any of the name's challenge `types`, so
+    /// each request tries all of them without the backoff, within the limit on failed validations.
+    pub(crate) fn note_request(
+        &mut self,
+        wish: Option<Timestamp>,
+        earlier: Option<&Self>,
+        failure: &Failure,
+        types: usize,
+    ) {
+        self.wish = wish;
+        if wish.is_none() {
+            return;
+        }
+        let all = u8::try_from(types).unwrap_or(u8::MAX);
+        let untried = earlier.filter(|earlier| earlier.wish == wish).map_or(all, |earlier| earlier.untried);
+        let is_of_challenge = failure.challenge.is_some();
+        self.untried = untried.saturating_sub(u8::from(is_of_challenge));
+        if is_of_challenge && self.untried > 0 && failure.retry_at.is_none() && failure.ca.is_none() {
+            let soon = later(self.last_at, Backoff::UNREACHABLE.delay(1, 0.0));
+            self.next_at = self.next_at.min(soon.max(next_validation(self.validations_until, self.last_at)));
         }
     }
 

@@ -47,6 +47,7 @@ fn attempts(next_at: i64) -> Attempts {
         dns: None,
         at_acme: false,
         validations_until: Timestamp::UNIX_EPOCH,
+        untried: 0,
     }
 }
 

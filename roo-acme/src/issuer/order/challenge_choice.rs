@@ -29,8 +29,10 @@ impl<V: Vault> ChallengeChoice<V> {
     ) -> Result<Vec<Challenge>, IssueError> {
         let (history, wish) = (self.store.history(name).await?, self.store.read(wish_of(name), Wish::decode).await?);
         // A success ends the rotation, and so does a request by a person, who may have fixed the type that worked.
+        // A request that follows an unfinished one goes on with it, or repeated requests would never reach the other types.
         let attempts = self.store.attempts(name).await?.filter(|attempts| {
-            history.worked.is_none() || history.errors().next().is_some() && attempts.count_for(wish.as_ref())
+            let continues = attempts.untried > 0 || attempts.count_for(wish.as_ref());
+            history.worked.is_none() || history.errors().next().is_some() && continues
         });
         let failed = attempts.and_then(|attempts| attempts.challenge);
         // `schedule` lets no name through for which there is no type.

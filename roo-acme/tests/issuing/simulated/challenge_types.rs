@@ -39,6 +39,24 @@ async fn a_request_starts_with_the_type_that_last_worked_although_it_has_failed_
 }
 
 #[tokio::test(start_paused = true)]
+async fn requests_reach_each_type_whatever_the_backoff() {
+    // One request long ago; or so many just now that the limit on failed validations delays the next type.
+    for (requests, pause) in [(1, 12 * HOUR), (3, HOUR / 60)] {
+        let world = world();
+        sleep(HOUR).await;
+        world.ca.block(&["http-01", "tls-alpn-01"]);
+        for _ in 0..requests {
+            world.cluster.wish(NAME, Wish { at: world.now(), revoke: None });
+            sleep(pause).await;
+        }
+        world.ca.block(&["http-01"]);
+        world.cluster.wish(NAME, Wish { at: world.now(), revoke: None });
+        sleep(HOUR / 30).await;
+        assert_eq!(world.cluster.issued(NAME), 2, "after {requests} requests: {:?}", world.ca.kinds(NAME));
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_error_of_each_type_is_kept_through_other_failures() {
     let world = world();
     world.ca.fail(NAME, usize::MAX);
