@@ -6,10 +6,12 @@ use bytes::Bytes;
 use clap::Args;
 use clap::builder::PossibleValue;
 use http::Method;
+use jiff::{SignedDuration, Timestamp};
 use serde_json::json;
 
 use super::{ClientArgs, Failure, Response, details, output, path, response};
-use crate::features::certs::model::{self as certs, Certificate, CertificateDetails, Issued};
+use crate::features::certs::model::{self as certs, Certificate, CertificateDetails, ChallengeResult, Issued};
+use crate::model::Time;
 
 /// As RFC 5280 calls them. Let's Encrypt refuses `affiliationChanged`, so it is accepted but not offered.
 fn reasons() -> Vec<PossibleValue> {
@@ -19,6 +21,9 @@ fn reasons() -> Vec<PossibleValue> {
 
 /// Between looks at how far it is.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
+
+/// A retry with another challenge type is waited for if it starts within this time.
+const NEXT_TYPE_WITHIN: SignedDuration = SignedDuration::from_secs(15);
 
 #[derive(Debug, Args)]
 pub(super) struct Renew {
@@ -45,13 +50,13 @@ pub(super) struct Revoke {
 }
 
 pub(super) async fn renew(client: &ClientArgs, args: &Renew) -> Result<(), Failure> {
-    let before = details(client, &args.name).await?.body.summary;
+    let CertificateDetails { summary: before, challenges, .. } = details(client, &args.name).await?.body;
     ask(client, &args.name, "renew", Bytes::new()).await?;
     if args.no_wait {
         client.report(format_args!("requested the renewal of {}", args.name));
         return Ok(());
     }
-    let done = wait(client, &args.name, &before, |now| replacement(&before, now).is_some()).await?;
+    let done = wait(client, &args.name, &before, &challenges, |now| replacement(&before, now).is_some()).await?;
     client.print(&done, |CertificateDetails { summary: now, .. }| {
         if let Some(Issued { serial, not_after, .. }) = &now.issued {
             print_line(&format!("renewed: {}, serial {serial}, until {not_after}", now.name));
@@ -61,7 +66,7 @@ pub(super) async fn renew(client: &ClientArgs, args: &Renew) -> Result<(), Failu
 }
 
 pub(super) async fn revoke(client: &ClientArgs, args: &Revoke) -> Result<(), Failure> {
-    let before = details(client, &args.name).await?.body.summary;
+    let CertificateDetails { summary: before, challenges, .. } = details(client, &args.name).await?.body;
     let reason = serde_json::from_value(json!(args.reason)).map_err(|error| Failure::Usage(error.to_string()))?;
     ask(client, &args.name, "revoke", response::body(&certs::Revoke { reason, renew: !args.no_renew })).await?;
     if args.no_wait {
@@ -72,7 +77,7 @@ pub(super) async fn revoke(client: &ClientArgs, args: &Revoke) -> Result<(), Fai
         let is_final = |issued: &Issued| issued.revoked.is_some_and(|revoked| !revoked.renew);
         serial(now) != serial(&before) || now.issued.as_ref().is_some_and(is_final)
     };
-    client.print(&wait(client, &args.name, &before, revoked).await?, |done| {
+    client.print(&wait(client, &args.name, &before, &challenges, revoked).await?, |done| {
         print_line(&format!("revoked: {}, serial {}", before.name, serial(&before).unwrap_or_default()));
         if let Some(Issued { serial, not_after, .. }) = replacement(&before, &done.summary) {
             print_line(&format!("replacement: serial {serial}, until {not_after}"));
@@ -93,14 +98,16 @@ async fn ask(client: &ClientArgs, name: &str, what: &str, body: Bytes) -> Result
     client.send(Method::POST, &format!("{}/{what}", path(name)), body).await.map(drop)
 }
 
-/// Looks until it is `done`, or has failed once more than `before`.
+/// Looks until it is `done`, or has failed since `before` and no other challenge type follows at once.
 async fn wait(
     client: &ClientArgs,
     name: &str,
     before: &Certificate,
+    challenges_before: &[ChallengeResult],
     done: impl Fn(&Certificate) -> bool,
 ) -> Result<Response<CertificateDetails>, Failure> {
     let mut note = String::new();
+    let (mut last_error_at, mut failed_types) = (before.last_error_at.clone(), 0);
     let looking = async {
         loop {
             let details = details(client, name).await?;
@@ -108,7 +115,9 @@ async fn wait(
             if done(now) && now.asked.is_none() {
                 return Ok(details);
             }
-            if now.last_error_at.is_some() && now.last_error_at != before.last_error_at {
+            let has_failed = now.last_error_at.is_some() && now.last_error_at != last_error_at;
+            last_error_at.clone_from(&now.last_error_at);
+            if has_failed && !next_type_follows(challenges_before, &details, &mut failed_types) {
                 let error = now.last_error.as_deref().unwrap_or_default();
                 let what = match now.state == "revoked" && before.state != "revoked" {
                     true => "the certificate is revoked, but the order of its replacement failed",
@@ -131,6 +140,49 @@ async fn wait(
     })
 }
 
+/// Whether the failure in `now` is that of a further challenge type, and Roo retries at once. Updates `failed_types`, the
+/// number of types that have failed since `before`.
+fn next_type_follows(before: &[ChallengeResult], now: &CertificateDetails, failed_types: &mut usize) -> bool {
+    let is_known = |result: &ChallengeResult| before.iter().any(|old| old.kind == result.kind && old.at == result.at);
+    let count = now.challenges.iter().filter(|result| result.error.is_some() && !is_known(result)).count();
+    let is_further = count > *failed_types;
+    *failed_types = count;
+    let parse = |time: Option<&Time>| time.and_then(|time| time.0.parse::<Timestamp>().ok());
+    let times = parse(now.summary.last_error_at.as_ref()).zip(parse(now.summary.next_try.as_ref()));
+    is_further && times.is_some_and(|(failed_at, next_try)| next_try.duration_since(failed_at) <= NEXT_TYPE_WITHIN)
+}
+
 fn print_line(line: &str) {
     println!("{}", output::printable(line));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn at(second: i64) -> Time {
+        Timestamp::from_second(second).expect("a time").into()
+    }
+
+    /// A failure at second 100, with the time of each type's last failure.
+    fn failed(next_try: i64, types: &[(&str, i64)]) -> CertificateDetails {
+        let mut details = CertificateDetails::default();
+        (details.summary.last_error_at, details.summary.next_try) = (Some(at(100)), Some(at(next_try)));
+        for &(kind, second) in types {
+            let error = Some("refused".to_owned());
+            details.challenges.push(ChallengeResult { kind: kind.to_owned(), at: at(second), error });
+        }
+        details
+    }
+
+    #[test]
+    fn a_request_waits_for_another_challenge_type_but_for_no_backoff() {
+        let before = failed(0, &[("http-01", 1)]).challenges;
+        let mut failed_types = 0;
+        let mut follows = |now: CertificateDetails| next_type_follows(&before, &now, &mut failed_types);
+        assert!(!follows(failed(105, &[("http-01", 1)])), "an outage");
+        assert!(follows(failed(105, &[("http-01", 99)])));
+        assert!(!follows(failed(110, &[("http-01", 100)])), "the same type again");
+        assert!(!follows(failed(250, &[("http-01", 99), ("tls-alpn-01", 100)])), "the backoff");
+    }
 }
