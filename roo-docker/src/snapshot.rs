@@ -86,8 +86,9 @@ pub struct Service {
     #[serde(skip)]
     pub closes_unnamed: bool,
     /// Metadata for its instances, from the `roo.metrics.*` labels. Its tasks are registered even without a route.
-    /// It also has the [image](Self::image_of) of each task; [`Self::label_metadata`] leaves those out.
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    /// It also has the [image](Self::image_of) of each task; [`Self::label_metadata`] leaves those out, and so
+    /// does the serialized form.
+    #[serde(skip_serializing_if = "task_images::lacks_labels", serialize_with = "task_images::serialize_labels")]
     pub metadata: BTreeMap<String, String>,
     /// How Roo may scale it. Its tasks are registered even without a route.
     #[serde(skip)]

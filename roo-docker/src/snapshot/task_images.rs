@@ -1,5 +1,9 @@
 //! The image that each task or container runs. [`Task`] cannot grow, so [`Service::metadata`] carries them.
 
+use std::collections::BTreeMap;
+
+use serde::Serializer;
+
 use super::{Service, Task};
 
 /// Begins the name of such an entry. The task's id follows.
@@ -14,8 +18,23 @@ impl Service {
 
     /// The metadata that its labels give all instances.
     pub fn label_metadata(&self) -> impl Iterator<Item = (&String, &String)> {
-        self.metadata.iter().filter(|(name, _)| !name.starts_with(PREFIX))
+        from_labels(&self.metadata)
     }
+}
+
+fn from_labels(metadata: &BTreeMap<String, String>) -> impl Iterator<Item = (&String, &String)> {
+    metadata.iter().filter(|(name, _)| !name.starts_with(PREFIX))
+}
+
+pub(super) fn lacks_labels(metadata: &BTreeMap<String, String>) -> bool {
+    from_labels(metadata).next().is_none()
+}
+
+pub(super) fn serialize_labels<S: Serializer>(
+    metadata: &BTreeMap<String, String>,
+    serializer: S,
+) -> Result<S::Ok, S::Error> {
+    serializer.collect_map(from_labels(metadata))
 }
 
 /// Replaces the images of all tasks. `image` looks one up by the task's id.
@@ -26,5 +45,21 @@ pub(crate) fn set<'a>(services: &mut [Service], image: impl Fn(&str) -> Option<&
             let image = image(&task.id).filter(|image| !image.is_empty());
             service.metadata.extend(image.map(|image| (format!("{PREFIX}{}", task.id), image.clone())));
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::Service;
+
+    #[test]
+    fn the_serialized_metadata_has_no_images() {
+        let mut service = Service::default();
+        service.metadata.insert("image:task1".to_owned(), "sha256:aa".to_owned());
+        assert_eq!(json!(service).get("metadata"), None);
+        service.metadata.insert("metrics.port".to_owned(), "9100".to_owned());
+        assert_eq!(json!(service)["metadata"], json!({ "metrics.port": "9100" }));
     }
 }

@@ -23,3 +23,12 @@ pub(super) fn with_image(metadata: Metadata, service: &Service, task: Option<&Ta
 pub(crate) fn image(instance: &Instance) -> Option<&str> {
     instance.metadata.value(IMAGE).filter(|_| super::writes(instance.source.as_str()))
 }
+
+/// The instance's metadata without what [`with_image`] has added.
+pub(crate) fn without_image(instance: &Instance) -> BTreeMap<String, String> {
+    let mut pairs = BTreeMap::from(instance.metadata.clone());
+    if image(instance).is_some() {
+        pairs.remove(IMAGE);
+    }
+    pairs
+}

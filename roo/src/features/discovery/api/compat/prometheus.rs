@@ -1,7 +1,5 @@
 //! Prometheus HTTP service discovery.
 
-use std::collections::BTreeMap;
-
 use axum::Json;
 use axum::extract::{Query, State};
 use axum::response::{IntoResponse, Response};
@@ -72,7 +70,8 @@ fn of_instance(instance: &Instance) -> Option<TargetGroup> {
         ("__meta_roo_state", Some(state)),
     ];
     let known = known.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?.to_owned())));
-    let own = BTreeMap::from(metadata.clone()).into_iter();
+    // With a `labelmap` rule, the image would change the labels of all series.
+    let own = docker::version::without_image(instance).into_iter();
     let own = own.map(|(name, value)| (targets::label_name(&format!("__meta_roo_metadata_{name}")), value));
     let target = Address { host: address.host.clone(), port: port.unwrap_or(address.port) };
     let mut group = TargetGroup::default();
@@ -86,4 +85,27 @@ fn of_host(host: &HostRecord, name: &str, default_port: u16) -> Option<TargetGro
     group.labels.insert("__meta_roo_group".to_owned(), name.to_owned());
     group.labels.insert("__meta_roo_node".to_owned(), host.name.to_string());
     Some(group)
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use serde_json::json;
+
+    use super::{Instance, of_instance};
+
+    #[test]
+    fn the_image_of_a_task_or_container_is_no_label() {
+        for (source, is_label) in [("docker", false), ("container", false), ("api", true)] {
+            let record = json!({
+                "version": 1, "service": "web", "id": "a", "address": "10.0.0.1:80", "source": source,
+                "metadata": { "image": "sha256:aa", "metrics.port": "9100" },
+            });
+            let instance = Instance::parse(record.to_string().as_bytes()).unwrap();
+            let group = of_instance(&instance).unwrap();
+            assert!(group.labels.contains_key("__meta_roo_metadata_metrics_port"), "{source}");
+            assert_eq!(group.labels.contains_key("__meta_roo_metadata_image"), is_label, "{source}");
+        }
+    }
 }
