@@ -98,13 +98,13 @@ async fn find(
             is_current: stale.as_ref().is_some_and(|stale| version::is_current(settings, context, &stale.head)),
             is_for_all,
             is_beside: stale.is_none() && conditions.has_range() && !conditions.is_near_range(),
-            is_near_range: conditions.is_near_range(),
+            conditions,
             is_head: request.is_head(),
             stale,
             fallback,
             fetch: Fetch::unlisted(),
         });
-        let may_wait = hit_for_miss.is_none() && waits < WAITS_MAX && (is_for_all || !conditions.is_conditional());
+        let may_wait = hit_for_miss.is_none() && waits < WAITS_MAX && (is_for_all || !miss.conditions.is_conditional());
         if !may_wait && miss.fallback.is_none() {
             return Ok((Phase::Miss(miss), CacheStatus::Failed));
         }

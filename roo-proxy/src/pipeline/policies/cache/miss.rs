@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 use super::body::{self, Reader, Source};
 use super::freshness::{self, VARY_MAX, is_about_request};
-use super::reply::{self, Content};
+use super::reply::{self, Conditions, Content};
 use super::request::{Audience, variant_key};
 use super::{Settings, TAG_HEADERS, version};
 use crate::codec::{Framing, Request, Response};
@@ -48,7 +48,7 @@ pub(super) struct Miss {
     pub(super) is_for_all: bool,
     /// Whether the client wants a range far from the start. It sends its own request beside the fetch.
     pub(super) is_beside: bool,
-    pub(super) is_near_range: bool,
+    pub(super) conditions: Conditions,
     pub(super) is_head: bool,
     pub(super) fetch: Fetch,
 }
@@ -136,7 +136,8 @@ impl Miss {
             }
             Err(reason) => {
                 // The client has asked for less than this response, and can get that from it.
-                let is_cut = self.is_near_range && status == 200 && matches!(framing, Framing::Length(_))
+                let is_part = self.conditions.is_near_range() && matches!(framing, Framing::Length(_));
+                let is_cut = status == 200 && (is_part || self.is_not_modified(reason, &headers))
                     || self.is_head && matches!(status, 200..400 | 500..);
                 let outcome = if is_cut {
                     let head = self.head(sent, (status, headers), None, None, &answered);
@@ -148,6 +149,13 @@ impl Miss {
                 Ok(outcome)
             }
         }
+    }
+
+    /// Whether the client has this response, although the fetch lacked its conditions. A date does not prove that for a
+    /// response that may be personal.
+    fn is_not_modified(&self, reason: CacheStatus, headers: &HeaderMap) -> bool {
+        let accepts_date = matches!(reason, CacheStatus::NoLifetime | CacheStatus::TooLarge | CacheStatus::Full);
+        self.is_for_all && (accepts_date || self.conditions.has_tags()) && self.conditions.is_not_modified(headers)
     }
 
     fn assess(&self, status: u16, headers: &HeaderMap) -> Result<Shared, CacheStatus> {

@@ -67,7 +67,11 @@ impl Conditions {
         self.none_match.is_some() || self.modified_since.is_some()
     }
 
-    fn is_not_modified(&self, headers: &HeaderMap) -> bool {
+    pub(super) fn has_tags(&self) -> bool {
+        self.none_match.is_some()
+    }
+
+    pub(super) fn is_not_modified(&self, headers: &HeaderMap) -> bool {
         fn opaque(tag: &[u8]) -> &[u8] {
             tag.strip_prefix(b"W/").unwrap_or(tag)
         }

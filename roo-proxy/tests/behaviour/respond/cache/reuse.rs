@@ -44,6 +44,28 @@ async fn hits_answer_conditions_head_and_ranges() {
 }
 
 #[tokio::test]
+async fn a_client_does_not_download_again_what_the_cache_cannot_store() {
+    const DATE: &str = "Mon, 01 Jan 2024 00:00:00 GMT";
+    let site = Site::start(json!({"cache": {"max_body": 100}})).await;
+    let (tag, date) = (("if-none-match", "\"v1\""), ("if-modified-since", DATE));
+    let (private, no_lifetime) = (("reply-cache-control", "private"), ("accept", "*/*"));
+    let cases = [
+        (FRESH, tag, 304),
+        (FRESH, date, 304),
+        (FRESH, ("if-none-match", "\"v0\""), 200),
+        (no_lifetime, date, 304),
+        (private, tag, 304),
+        (private, date, 200),
+    ];
+    for (number, (caching, condition, status)) in cases.into_iter().enumerate() {
+        let headers = [caching, condition, TAG, ("reply-last-modified", DATE), ("x-length", "1000")];
+        let response = site.send(&format!("GET /{number}"), &headers).await;
+        let bytes = if status == 200 { 1000 } else { 0 };
+        assert_eq!((response.status().as_u16(), response.body().len()), (status, bytes), "{headers:?}");
+    }
+}
+
+#[tokio::test]
 async fn http3_clients_fill_and_use_the_cache() {
     let (site, bench) = (Site::start(json!({})).await, http3::start(Config::default()));
     bench.routes(&[("shop.test:https", route(&site.upstream, json!({"cache": {"ttl": "1h"}})).to_string())]);
