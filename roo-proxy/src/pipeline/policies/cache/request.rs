@@ -22,6 +22,9 @@ use crate::route::policy::placeholders::{Piece, pieces};
 use crate::upstream::affinity::STICKY_PREFIX;
 use crate::worker::cache::{Freshness, Resource, response_key};
 
+/// Android's WebView names its app in it. Applications answer scripts that send it with a part of a page, so it is in the key.
+const REQUESTED_WITH: &str = "x-requested-with";
+
 /// What browsers, common clients, CDNs and tracing send without naming a user. The most frequent come first.
 #[rustfmt::skip]
 const HARMLESS: &[&str] = &[
@@ -29,7 +32,7 @@ const HARMLESS: &[&str] = &[
     "if-none-match", "if-modified-since", "cache-control", "pragma", "range", "if-range", "dnt", "sec-gpc", "alt-used",
     "sec-purpose", "sec-speculation-tags", "purpose", "x-purpose", "x-moz", "save-data", "service-worker", "early-data",
     "dpr", "width", "viewport-width", "device-memory", "downlink", "ect", "rtt", "available-dictionary", "dictionary-id",
-    "accept-charset", "content-type", "from", "icy-metadata", "x-playback-session-id",
+    "accept-charset", "content-type", "from", "icy-metadata", "x-playback-session-id", REQUESTED_WITH,
     // CDNs and load balancers
     "via", "cdn-loop", "forwarded", "x-forwarded-server", "x-forwarded-scheme", "x-forwarded-ssl", "x-forwarded-prefix",
     "x-scheme", "cf-ray", "cf-visitor", "cf-ipcountry", "cf-ew-via", "x-amz-cf-id", "fastly-ff", "fastly-ssl", "x-timer",
@@ -298,7 +301,7 @@ pub(super) fn base_key(
         let is_keyed = match field.kind {
             Kind::Claim(Claim::XRealIp | Claim::ClientCert) => false,
             Kind::Claim(_) => peer.trusted,
-            Kind::EndToEnd => is_any(field.name, URL_OVERRIDES),
+            Kind::EndToEnd => is_any(field.name, URL_OVERRIDES) || is_named(field.name, REQUESTED_WITH),
             _ => false,
         };
         if is_keyed && !context.edits.headers.removes(field.name) {

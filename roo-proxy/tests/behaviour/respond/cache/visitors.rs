@@ -40,6 +40,18 @@ async fn browsers_clients_cdns_and_tracing_get_hits() {
 }
 
 #[tokio::test]
+async fn web_views_get_hits_but_not_the_response_to_a_script() {
+    let site = Site::start(json!({"cache": {"ttl": "1h"}})).await;
+    for value in ["XMLHttpRequest", "com.example.app"] {
+        for expected in ["fwd=miss; stored", "hit"] {
+            let response = site.send("GET /", &[("x-requested-with", value)]).await;
+            assert_eq!([outcome(&response), header(&response, "seen-x-requested-with")], [expected, value]);
+        }
+    }
+    assert!(!site.is_hit("GET /", &[]).await);
+}
+
+#[tokio::test]
 async fn exceptions_name_the_cookies_that_matter() {
     for patterns in [["*", "!login_*"], ["!login_*", "*"]] {
         let site = Site::start(json!({"cache": {"ttl": "1h", "ignore_cookies": patterns}})).await;
