@@ -38,11 +38,9 @@ impl Control {
     /// Each rule with a cache that has had a request, with its hits and all requests that have reached the cache.
     pub fn cache_hits(&self) -> Vec<(Arc<str>, u64, u64)> {
         let routes = Arc::clone(&self.0.routes.load());
-        let counts = |entry: &Arc<Entry>| {
-            let (hits, requests) = entry.measures().cache_counts();
-            (entry.origin.clone(), hits, requests)
-        };
-        routes.entries().filter(|entry| entry.route.has_cache() && entry.policies.get().is_some()).map(counts).collect()
+        let counts =
+            |entry: &Arc<Entry>| entry.cache_counts().map(|(hits, requests)| (entry.origin.clone(), hits, requests));
+        routes.entries().filter(|entry| entry.route.has_cache()).filter_map(counts).collect()
     }
 
     /// A service that is stopped or scaled to zero keeps the versions that ran last, and so its cached responses.

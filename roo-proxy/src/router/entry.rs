@@ -156,6 +156,13 @@ impl Entry {
     pub(crate) fn measures(&self) -> &RouteMeasures {
         self.measures.get_or_init(|| RouteMeasures::new(&self.origin))
     }
+
+    /// The cache's hits and requests, with those of its derived rules. `None` before the first request.
+    pub(crate) fn cache_counts(&self) -> Option<(u64, u64)> {
+        let all = std::iter::once(self).chain(self.derived.iter().map(|entry| &**entry));
+        let used = all.filter(|entry| entry.policies.get().is_some());
+        used.map(|entry| entry.measures().cache_counts()).reduce(|a, b| (a.0 + b.0, a.1 + b.1))
+    }
 }
 
 impl super::RouteTable {

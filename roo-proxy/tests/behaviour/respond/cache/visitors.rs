@@ -3,7 +3,9 @@
 use roo_proxy::{Config, RouteDocument};
 
 use super::*;
+use crate::bench::eventually;
 use crate::client::{field, raw};
+use crate::host_policies::{ANN, table};
 use crate::respond::VERSIONS;
 
 #[tokio::test]
@@ -159,4 +161,21 @@ async fn the_routes_response_headers_can_only_restrict() {
         site.send("GET /", headers).await;
         assert_eq!(site.is_hit("GET /", &[]).await, is_kept, "{edits} {headers:?}");
     }
+}
+
+#[tokio::test]
+async fn an_excepted_path_is_cached_beside_a_login_and_its_hits_are_counted() {
+    let site = Site::start(json!({})).await;
+    let login = json!({"hosts": "*", "except": ["*/open"], "auth": {"basic": ANN}});
+    let cached = route(&site.upstream, json!({"cache": {"ttl": "1h"}}));
+    site.bench.control.set_routes(table(&[("login", login)], &[("shop.test:http", cached)]));
+    let get = async |path: &str| raw(site.bench.http, &format!("GET {path} HTTP/1.0\r\nHost: shop.test\r\n\r\n")).await;
+    for expected in ["Roo; fwd=miss; stored", "Roo; hit"] {
+        assert_eq!(field(&get("/open").await, "cache-status"), Some(expected));
+    }
+    assert!(field(&get("/").await, "www-authenticate").is_some());
+    eventually("both requests are counted", async || {
+        site.bench.control.cache_hits().iter().any(|(_, hits, requests)| (*hits, *requests) == (1, 2))
+    })
+    .await;
 }
