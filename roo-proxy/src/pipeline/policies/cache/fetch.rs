@@ -120,6 +120,13 @@ pub(in crate::pipeline) async fn fetch<D: Downstream>(
     };
     record.answered(place);
     match outcome {
+        // A range cannot be cut from a body of unknown length. The fetch goes on for later requests.
+        Outcome::Reply(status, head, reply::Content::Arriving(reader))
+            if reader.length.is_none() && head.status == 200 && reply::Conditions::of(context).needs_part() =>
+        {
+            enter(context, Phase::Pass, status);
+            Ok(Fetched::Nothing)
+        }
         Outcome::Reply(status, head, content) => Ok(Fetched::Reply(reply::build(context, status, head, content))),
         Outcome::Unshared(reason, status, answered) => {
             if status >= 500

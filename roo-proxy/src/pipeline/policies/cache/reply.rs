@@ -57,6 +57,11 @@ impl Conditions {
         self.range.is_some()
     }
 
+    /// Whether it has a range that is not simply the whole body.
+    pub(super) fn needs_part(&self) -> bool {
+        self.range.as_ref().is_some_and(|range| range != b"bytes=0-")
+    }
+
     /// Whether it has one range, and a fetch of the whole body soon reaches that.
     pub(super) fn is_near_range(&self) -> bool {
         let part = self.range.as_ref().and_then(|range| select(range, u64::MAX));

@@ -240,6 +240,20 @@ async fn a_range_of_a_miss_does_not_wait_for_the_whole_body() {
 }
 
 #[tokio::test]
+async fn a_range_of_a_body_without_a_length_is_sent_as_it_is() {
+    let site = Scripted::start(json!(true)).await;
+    let mut player = site.request("GET /", "Range: bytes=0-1\r\n").await;
+    let mut whole = site.fetch().await;
+    say(&mut whole, &format!("{HEAD}Transfer-Encoding: chunked\r\n\r\n4\r\nfilm\r\n")).await;
+    let (mut part, request) = site.next_request().await;
+    assert_eq!(field(&request, "range"), Some("bytes=0-1"));
+    say(&mut part, "HTTP/1.1 206 Partial Content\r\nConnection: close\r\nContent-Length: 2\r\n\r\nfi").await;
+    assert!(player.rest().await.ends_with("\r\n\r\nfi"));
+    say(&mut whole, "0\r\n\r\n").await;
+    assert!(site.client().await.rest().await.ends_with("film"));
+}
+
+#[tokio::test]
 async fn a_response_that_arrives_expired_does_not_end_the_sharing() {
     let site = Scripted::start(json!(true)).await;
     for page in ["one", "two"] {
