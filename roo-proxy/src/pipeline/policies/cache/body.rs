@@ -1,9 +1,10 @@
 //! Reads a body into the cache in a task of its own, so that no client can slow it down or end it.
 
 use std::any::Any;
-use std::future::poll_fn;
+use std::future::{pending, poll_fn};
 use std::io;
 use std::ops::Range;
+use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -12,7 +13,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::{FutureExt, StreamExt, stream};
 use tokio::sync::{oneshot, watch};
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{sleep, timeout};
 
 use super::miss::{Miss, Sent};
 use super::reply::{Content, PIECE_BYTES};
@@ -30,6 +31,9 @@ use crate::worker::cache::{Buffer, Head, Progress, Stage, Stored};
 
 /// A body without a length that takes longer is a stream.
 const UNKNOWN_LENGTH_TIME_MAX: Duration = Duration::from_secs(30);
+
+/// The same after its last client has left. A stream must not keep its connection and its slot of `max_in_flight`.
+const ABANDONED_TIME_MAX: Duration = Duration::from_secs(2);
 
 /// The body on an upstream's connection.
 pub(super) struct Source {
@@ -119,12 +123,25 @@ pub(super) fn fill(miss: Miss, head: Arc<Head>, buffer: Buffer, source: Source) 
 
 /// If the body proves too large or too slow, the request that began the fetch gets the connection through `rest`.
 async fn read(miss: Miss, head: Arc<Head>, mut source: Source, rest: oneshot::Sender<Source>) {
-    let (worker, deadline) = (source.worker.clone(), Instant::now() + UNKNOWN_LENGTH_TIME_MAX);
+    let (worker, readers, is_update) = (source.worker.clone(), miss.fetch.progress.clone(), miss.stale.is_some());
+    let abandoned = async move {
+        // The clients of an update may have got the expired response.
+        if is_update {
+            pending::<()>().await;
+        }
+        readers.closed().await;
+        sleep(ABANDONED_TIME_MAX).await;
+    };
+    let mut late = pin!(timeout(UNKNOWN_LENGTH_TIME_MAX, abandoned));
     let (cache, mut bytes) = (&worker.shared.cache, 0);
     let reason = loop {
         let next = match source.length {
             Some(_) => Ok(source.next().await),
-            None => timeout_at(deadline, source.next()).await,
+            None => tokio::select! {
+                biased;
+                next = source.next() => Ok(next),
+                _ = &mut late => Err(()),
+            },
         };
         match next {
             Ok(Ok(Some(piece))) => {

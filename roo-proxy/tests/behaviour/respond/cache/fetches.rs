@@ -219,6 +219,19 @@ async fn a_fetch_ends_with_its_last_client_and_not_with_its_first() {
 }
 
 #[tokio::test]
+async fn a_stream_ends_soon_after_its_last_client_has_left() {
+    let site = Scripted::start(json!(true)).await;
+    let mut only = site.client().await;
+    let mut fetch = site.fetch().await;
+    say(&mut fetch, &format!("{HEAD}Transfer-Encoding: chunked\r\n\r\n4\r\nhalf\r\n")).await;
+    only.read_until("half").await;
+    only.0.set_zero_linger().unwrap();
+    drop(only);
+    say(&mut fetch, "4\r\nmore\r\n").await;
+    assert!(matches!(timeout(Duration::from_secs(20), fetch.read(&mut [0])).await, Ok(Ok(0) | Err(_))));
+}
+
+#[tokio::test]
 async fn a_range_of_a_miss_does_not_wait_for_the_whole_body() {
     let site = Scripted::start(json!(true)).await;
     let mut player = site.request("GET /", "Range: bytes=2-\r\n").await;
