@@ -109,6 +109,16 @@ async fn the_file_is_applied_after_an_awaited_restore() -> Result<()> {
 }
 
 #[tokio::test]
+async fn a_configured_node_awaits_no_restore() -> Result<()> {
+    let context = Context::new();
+    let mut node = start(Start::new(&context, "node").secret()?).await?;
+    Cli::new(&context, &node.api).run("route add a.test:http --respond hello", 0).await?;
+    node.stop().await?;
+    let node = start(Start::new(&context, "node").secret()?.args(["--await-restore"])).await?;
+    expect(&node, "a.test/", None, 200).await.map(drop)
+}
+
+#[tokio::test]
 async fn a_new_node_serves_nothing_before_its_first_apply_and_an_empty_file_removes_nothing() -> Result<()> {
     let context = Context::new();
     let (files, login) =

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use roo_discovery::Instance;
-use roo_kv::{Existing, Key, RestorePolicy, Store};
+use roo_kv::{Existing, Key, ReadLevel, RestorePolicy, Scan, Store};
 
 use crate::context::problems::{Problem, Problems};
 use crate::features::certs::status::{CertificateBook, is_imported};
@@ -63,8 +63,7 @@ impl RestorePolicy for Policy {
                 Err(_) => Existing::Refuse,
             };
         }
-        let is_from_labels = key.as_str().starts_with(keys::ROUTE_PREFIX)
-            && (has_source(value, SWARM_SOURCE_PREFIX) || has_source(value, PLAIN_SOURCE_PREFIX));
+        let is_from_labels = key.as_str().starts_with(keys::ROUTE_PREFIX) && is_label_route(value);
         // A handshake may add it before the restore has run.
         let is_asked_domain = key.as_str().starts_with(keys::DOMAIN_PREFIX)
             && serde_json::from_slice::<Record>(value).is_ok_and(|record| record.source == Source::Ask);
@@ -76,6 +75,29 @@ fn has_source(route: &[u8], prefix: &str) -> bool {
     routes::value::source(route).is_some_and(|source| source.starts_with(prefix))
 }
 
+fn is_label_route(route: &[u8]) -> bool {
+    has_source(route, SWARM_SOURCE_PREFIX) || has_source(route, PLAIN_SOURCE_PREFIX)
+}
+
+/// Whether the store has a policy, or a route that is not from labels. A restore refuses such a cluster.
+async fn is_configured(store: &Store) -> bool {
+    let policies = store.scan(Scan::prefix(keys::POLICY_PREFIX), ReadLevel::Stale).await;
+    if policies.is_ok_and(|page| !page.entries.is_empty()) {
+        return true;
+    }
+    let mut scan = Scan::prefix(keys::ROUTE_PREFIX);
+    while let Ok(page) = store.scan(scan.clone(), ReadLevel::Stale).await {
+        if page.entries.iter().any(|(_, entry)| !is_label_route(&entry.value)) {
+            return true;
+        }
+        if !page.more {
+            break;
+        }
+        scan.after = page.entries.last().map(|(key, _)| key.clone());
+    }
+    false
+}
+
 /// Whether requests and certificate orders are on hold until `roo restore` has run.
 pub(crate) fn is_awaited() -> bool {
     IS_AWAITED.load(Ordering::Relaxed)
@@ -83,11 +105,15 @@ pub(crate) fn is_awaited() -> bool {
 
 /// Reports orders as on hold, and returns a future that ends once a backup was restored. It is to be polled after the
 /// certificates were loaded: a cluster that already has issued ones does not wait, since they need renewal.
+/// Nor does one that is already configured when this node starts, since it has sites to serve.
 pub(crate) fn hold_orders(store: Store, certificates: CertificateBook, problems: Problems) -> impl Future<Output = ()> {
     IS_AWAITED.store(true, Ordering::Relaxed);
     async move {
+        let was_configured = is_configured(&store).await;
         let inventory = certificates.inventory();
-        let is_in_use = || store.was_recovered() || inventory.borrow().iter().any(|(_, facts)| !is_imported(facts));
+        let is_in_use = || {
+            was_configured || store.was_recovered() || inventory.borrow().iter().any(|(_, facts)| !is_imported(facts))
+        };
         if !is_in_use() {
             tracing::warn!("--await-restore is set: no certificates are ordered until `roo restore` has run");
             let message =
