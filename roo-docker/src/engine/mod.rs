@@ -20,7 +20,6 @@ use bollard::query_parameters::{EventsOptionsBuilder, InspectNetworkOptionsBuild
 use bollard::{API_DEFAULT_VERSION, BollardRequest, Docker, models};
 use futures_util::future::BoxFuture;
 use futures_util::{Stream, StreamExt};
-use serde::Deserialize as _;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::time::timeout;
@@ -109,7 +108,7 @@ impl Engine {
         let listed: Vec<Value> =
             self.list("list services", "/services").await.map_err(|error| self.without_swarm(error))?;
         let status = |service: &Value| {
-            Some((service["ID"].as_str()?.to_owned(), UpdateStatus::deserialize(&service["UpdateStatus"]).ok()?))
+            Some((service["ID"].as_str()?.to_owned(), UpdateStatus::of(service)?))
         };
         Ok((listed.iter().filter_map(Description::of).collect(), listed.iter().filter_map(status).collect()))
     }

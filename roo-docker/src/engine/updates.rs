@@ -19,6 +19,22 @@ pub(crate) struct UpdateStatus {
     pub(crate) message: String,
 }
 
+impl UpdateStatus {
+    /// The status of a listed service. A rollback that a user has requested counts as an ordinary update: it keeps
+    /// `PreviousSpec`, which Swarm removes when it rolls back a failed update.
+    pub(super) fn of(service: &Value) -> Option<Self> {
+        let mut status = Self::deserialize(&service["UpdateStatus"]).ok()?;
+        let is_requested = service["PreviousSpec"].is_object();
+        let state = match status.state.as_str() {
+            "rollback_started" if is_requested => "updating",
+            "rollback_completed" if is_requested => "completed",
+            _ => return Some(status),
+        };
+        state.clone_into(&mut status.state);
+        Some(status)
+    }
+}
+
 /// A task, and the fingerprint of the template that it was created from.
 pub(crate) struct VersionedTask {
     pub(crate) task: Listed,

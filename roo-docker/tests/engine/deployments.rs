@@ -59,3 +59,24 @@ async fn a_failed_update_keeps_its_error_until_the_next_one() {
     service["UpdateStatus"] = json!({ "State": "updating" });
     assert_eq!(rescan(&service).await.0, Some(Update::InProgress));
 }
+
+#[tokio::test]
+async fn a_requested_rollback_is_an_ordinary_update() {
+    let mut service = site("a", "a.example");
+    let engine = FakeEngine::started(&json!([service]));
+    engine.script().tasks = vec![task("t1", "a", "running", "running", "10.0.1.1")];
+    let watched = Watched::new(&engine);
+    let rescan = async |service: &Value| {
+        engine.script().services = Answer::json(&json!([service]));
+        let snapshot = watched.watcher.handle.rescan().await.unwrap();
+        let deployments = watched.watcher.handle.deployments();
+        deployments.update(&snapshot.services[0]).cloned()
+    };
+    service["PreviousSpec"] = service["Spec"].clone();
+    service["UpdateStatus"] = json!({ "State": "rollback_started" });
+    assert_eq!(rescan(&service).await, Some(Update::InProgress));
+    service["UpdateStatus"] = json!({ "State": "rollback_completed" });
+    assert_eq!(rescan(&service).await, None);
+    service["UpdateStatus"] = json!({ "State": "rollback_paused" });
+    assert!(matches!(rescan(&service).await, Some(Update::Failed(_))));
+}
