@@ -107,9 +107,7 @@ impl Engine {
         // Each is read for itself: one that is odd must not hide the others.
         let listed: Vec<Value> =
             self.list("list services", "/services").await.map_err(|error| self.without_swarm(error))?;
-        let status = |service: &Value| {
-            Some((service["ID"].as_str()?.to_owned(), UpdateStatus::of(service)?))
-        };
+        let status = |service: &Value| Some((service["ID"].as_str()?.to_owned(), UpdateStatus::of(service)?));
         Ok((listed.iter().filter_map(Description::of).collect(), listed.iter().filter_map(status).collect()))
     }
 
