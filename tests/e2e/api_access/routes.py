@@ -47,6 +47,7 @@ SEGMENTS = {
     "nodes": "0000000000000001",
     "ui": "index.html",
     **dict.fromkeys(["routes", "validate", "history", "rollback", "pauses", "traffic", "instances"], RULE),
+    "readiness": RULE,
 }
 
 TABLE = {
