@@ -9,7 +9,7 @@ use roo_proxy::{HostName, RouteDocument, RouteTable, RuleKey};
 use rpds::RedBlackTreeMapSync;
 
 use super::pause::Pauses;
-use super::{Routes, Stored, literals};
+use super::{Finding, Routes, Stored, literals};
 use crate::features::routes::model::Route as Row;
 use crate::store::keys;
 
@@ -95,11 +95,21 @@ impl State {
     /// What the writer of `rule` should know: that it is closed or paused, which of its values may be mistakes, and the
     /// findings of its host. Only rules that are `shown` are named.
     pub(crate) fn warnings(&self, rule: &RuleKey, shown: impl Fn(&Key) -> bool) -> Vec<String> {
+        self.warnings_with(rule, &self.findings_of_host(rule), shown)
+    }
+
+    /// The same with the findings of the rule's host, which a write of many rules computes once.
+    pub(super) fn warnings_with(
+        &self,
+        rule: &RuleKey,
+        of_host: &[Finding],
+        shown: impl Fn(&Key) -> bool,
+    ) -> Vec<String> {
         let closed = self.closed_warning(rule);
         let pause = self.pauses.of(rule).filter(|_| self.table.rule(rule).is_some());
         let paused = pause.map(|(target, _)| format!("route {rule} is paused; `roo route resume {target}` ends that"));
         let own = keys::rule(rule);
-        let found = self.findings_of_host(rule).into_iter().filter(|it| it.is_shown(|key| *key == own || shown(key)));
+        let found = of_host.iter().filter(|it| it.is_shown(|key| *key == own || shown(key)));
         let literals = self.table.document(rule).map(|route| {
             [
                 Vec::from_iter(literals::in_rule(rule)),

@@ -1,6 +1,7 @@
 //! What every write of a route through the API goes through: validation, encryption and attribution.
 
 use std::borrow::Cow;
+use std::collections::HashMap;
 
 use axum::body::Bytes;
 use axum::http::StatusCode;
@@ -106,12 +107,13 @@ pub(crate) fn author(rights: &Rights, via: &str) -> Author {
 
 /// The warnings about the routes among `written`, which were written at `revision`.
 pub(crate) async fn warnings(api: &RoutesApi, rights: &Rights, written: &[&Key], revision: Revision) -> Vec<String> {
-    let mut warnings = Vec::new();
+    let (mut warnings, mut findings) = (Vec::new(), HashMap::new());
     for key in written {
         let Some(rule) = keys::rule_of(key.as_str()) else { continue };
         let state = api.routes.state_after(key, revision).await;
         warnings.extend(files_warning(&api.control, &rule, state.table.document(&rule)).await);
-        for warning in state.warnings(&rule, |key| rights.may_read(key.as_str())) {
+        let of_host = findings.entry(rule.origin.host.clone()).or_insert_with(|| state.findings_of_host(&rule));
+        for warning in state.warnings_with(&rule, of_host, |key| rights.may_read(key.as_str())) {
             if !warnings.contains(&warning) {
                 warnings.push(warning);
             }
