@@ -41,7 +41,7 @@ pub(crate) async fn serve(listener: TcpListener, dialects: Dialects, access: Acc
         .fallback(unknown_path)
         .method_not_allowed_fallback(error::wrong_method)
         .with_state(registry)
-        .merge(Dialect::merge(compat::apis(&compat), |routes| routes.layer(identified.clone())));
+        .merge(Dialect::merge(compat::apis(&compat, false), |routes| routes.layer(identified.clone())));
     server::serve(listener, Server::new(Responder::new(router, None), None), shutdown).await;
 }
 

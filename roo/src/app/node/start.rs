@@ -120,7 +120,7 @@ impl Node {
             .mount(cache::api::endpoints(), &cache::api::state(api, &context))
             .mount(access::api::endpoints(), &access::api::state(api, &context, &rotation))
             .mount(discovery::api::endpoints(), &discovery_api)
-            .scoped_dialects(discovery::api::compat::apis(&discovery_api.compat))
+            .scoped_dialects(discovery::api::compat::apis(&discovery_api.compat, true))
             .mount(monitor::api::endpoints(), &monitor_api)
             .mount(cluster::api::endpoints(), &cluster_api)
             .mount(dashboard::endpoints(), api);

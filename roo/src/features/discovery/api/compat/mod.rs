@@ -55,9 +55,11 @@ impl Compat {
     }
 }
 
-pub(crate) fn apis(compat: &Compat) -> [Dialect; 5] {
+/// A node has a dashboard at `/`, and an agent has none.
+pub(crate) fn apis(compat: &Compat, has_dashboard: bool) -> [Dialect; 5] {
+    let root_error = if has_dashboard { lobby::root_error } else { lobby::error };
     [
-        Dialect { routes: lobby::root_route().with_state(compat.clone()), format_error: lobby::root_error },
+        Dialect { routes: lobby::root_route().with_state(compat.clone()), format_error: root_error },
         Dialect { routes: lobby::routes().with_state(compat.clone()), format_error: lobby::error },
         Dialect { routes: prometheus::routes().with_state(compat.clone()), format_error: prometheus::error },
         Dialect { routes: hound_dog::routes().with_state(compat.clone()), format_error: hound_dog::error },
