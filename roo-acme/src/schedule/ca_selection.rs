@@ -106,7 +106,10 @@ fn held_at(
         return Some((Held { until, scope: Scope::Name, why }, false));
     }
     if ledger.paused_until > now {
-        let why = format!("{directory} has failed {} times in a row", ledger.failures);
+        let why = match ledger.failures {
+            1 => format!("{directory} has failed once"),
+            failures => format!("{directory} has failed {failures} times in a row"),
+        };
         return Some((Held { until: ledger.paused_until, scope: Scope::All, why }, ledger.failures < TRIES));
     }
     if seeker.begun == Some(directory) || seeker.is_manual || purpose != Purpose::New {

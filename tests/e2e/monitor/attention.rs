@@ -89,7 +89,10 @@ async fn failing_expiring_and_expired_certificates_are_listed() -> Result<()> {
         ["error certificate new.example", "error certificate old.example", "warning certificate soon.example"];
     let found = shows(&node.api, PATH, |found| findings(found) == expected).await?;
     let advice = advice(&found, "certificate");
-    ensure!(advice.contains("new.example failed") && advice.contains("roo cert renew"), "{advice}");
+    // If another name met the outage first, this one waits for the CA.
+    let causes = ["new.example failed".to_owned(), format!("{unreachable_ca} has failed")];
+    ensure!(causes.iter().any(|cause| advice.contains(cause)), "{advice}");
+    ensure!(advice.contains("roo cert renew 'new.example'"), "{advice}");
     Ok(())
 }
 
