@@ -146,16 +146,20 @@ async fn in_a_container_only_tasks_in_its_networks_count() -> Result<()> {
                 reaches(&node, &route(&node, name).await?, address).await?;
             }
         }
-        // Docker reports no tasks of these services, so Roo asks the DNS.
+        // Docker reports no addresses for the tasks of these services, so Roo asks the DNS.
         let services = ["app", "web"].map(|name| {
-            let mut service = service(name, name, 0);
+            let mut service = service(name, name, 1);
             service["Spec"]["Labels"] = json!({"roo.host": format!("http://{name}.test"), "roo.port": "80"});
             service
         });
-        let daemon = Daemon::start(&machine.0, "manager", State { services: services.to_vec(), ..State::default() })?;
+        let tasks = ["app", "web"].map(
+            |name| json!({"ID": name, "ServiceID": name, "DesiredState": "running", "Status": {"State": "running"}}),
+        );
+        let state = State { services: services.to_vec(), tasks: tasks.to_vec(), ..State::default() };
+        let daemon = Daemon::start(&machine.0, "manager", state)?;
         let node = machine.node(&daemon.args()).await?;
         reaches(&node, "web.test", TASK).await?;
-        reaches(&node, "app.test", "upstream-unresolved").await?;
+        reaches(&node, "app.test", "no-upstream").await?;
 
         let peer = machine.plan("peer").secret()?.args(["--service", "app"]).spawn().await?;
         logs(&peer, "no address is in this node's networks").await
