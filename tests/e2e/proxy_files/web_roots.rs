@@ -80,6 +80,7 @@ async fn a_prefix_that_is_removed_before_a_hidden_path_gets_a_warning() -> Resul
     contains(&printed, &["'a.test:http/en/metrics'", "'a.test:http/de/metrics'", "'a.test:http/fr/metrics'"])?;
     ensure!(!printed.contains("/api/metrics") && !printed.contains("/v2/metrics"), "{printed}");
     let printed = hide("/en/metrics").await?;
-    ensure!(!printed.contains("hide that too"), "{printed}");
+    ensure!(!printed.contains("at /en/") && !printed.contains("hides /en/"), "{printed}");
+    contains(&printed, &["'a.test:http/de/metrics'", "'a.test:http/fr/metrics'"])?;
     Ok(())
 }
