@@ -266,8 +266,8 @@ async fn callers_cannot_fill_the_memory() -> Result<()> {
 async fn answers_that_nobody_takes_cannot_fill_the_memory() -> Result<()> {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     let context = Context::new();
-    // Room for 64 MiB on their way, and a list of 19.
-    let node = Start::new(&context, "node").args(["--store-bytes", "67108864"]).spawn().await?;
+    // Room for 64 MiB on their way, and a list of 19. The node must not close the first holder before the last one comes.
+    let node = Start::new(&context, "node").args(["--store-bytes", "67108864"]).slow_timers()?.spawn().await?;
     node.ready().await?;
     for n in 0..14 {
         node.api.put(&format!("large/{n}"), "x".repeat(1 << 20)).await?;

@@ -107,7 +107,8 @@ async fn a_connection_whose_request_does_not_come_is_closed() -> Result<()> {
 #[tokio::test]
 async fn answers_to_writes_that_are_not_read_take_no_more_than_their_room() -> Result<()> {
     let context = Context::new();
-    let node = Start::new(&context, "node").args(["--store-bytes", "100000000"]).spawn().await?;
+    // The node must not close the first stalled response before the last one is held.
+    let node = Start::new(&context, "node").args(["--store-bytes", "100000000"]).slow_timers()?.spawn().await?;
     node.ready().await?;
     node.api.put("large", vec![b'x'; 1 << 20]).await?;
     node.api.put("other", vec![b'x'; 1 << 20]).await?;

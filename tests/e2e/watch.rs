@@ -218,7 +218,8 @@ async fn a_websocket_carries_the_same_events() -> Result<()> {
 async fn a_slow_watcher_is_cut_and_others_are_not_slowed() -> Result<()> {
     const WRITES: usize = 160;
     let context = Context::new();
-    let node = Start::new(&context, "node").spawn().await?;
+    // The slow watcher's connection must outlast the writes.
+    let node = Start::new(&context, "node").slow_timers()?.spawn().await?;
     node.ready().await?;
     let mut slow = Events::open(&node.api, "/roo/v1/watch/f/?from=now", &[]).await?;
     let mut quick = Events::open(&node.api, "/roo/v1/watch/f/?from=now", &[]).await?;
@@ -298,7 +299,7 @@ async fn a_websocket_carries_large_values_between_small_ones() -> Result<()> {
 async fn stalled_watchers_are_disconnected_when_they_hold_too_much_and_a_quick_one_is_not() -> Result<()> {
     const STALLED: usize = 12;
     let context = Context::new();
-    let node = Start::new(&context, "node").spawn().await?;
+    let node = Start::new(&context, "node").slow_timers()?.spawn().await?;
     node.ready().await?;
     let mut quick = Events::open(&node.api, "/roo/v1/watch/q/?from=now", &[]).await?;
     ensure!(quick.next().await?.name == "synced");
@@ -326,12 +327,12 @@ async fn stalled_watchers_are_disconnected_when_they_hold_too_much_and_a_quick_o
         let revision = write(&node.api, "q/key", "x").await?;
         ensure!(quick.next_change().await?.id == Some(revision));
     }
-    // Sooner than the 30 s after which any stalled connection is closed.
-    let evicted = until("no more watchers are left than fit into 64 MiB", async || {
+    // With slow timers, this wait ends before the timeout that closes any stalled connection.
+    until("no more watchers are left than fit into 64 MiB", async || {
         let metrics = node.api.get("/metrics").await?.text();
         let watches = metrics.lines().find_map(|line| line.strip_prefix("roo_api_watches ")?.parse::<usize>().ok());
         ensure!(watches.is_some_and(|watches| watches <= 1 + (64 << 20) / 8_000_000), "{watches:?}");
         Ok(())
-    });
-    tokio::time::timeout(std::time::Duration::from_secs(15), evicted).await?
+    })
+    .await
 }

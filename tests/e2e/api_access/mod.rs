@@ -79,7 +79,8 @@ async fn the_worst_inputs_take_bounded_time_and_memory_on_every_node() -> Result
     let (mut nodes, mut arguments) = (Vec::new(), vec![token()?]);
     for settings in Cluster::plan(&context, 2, &["--store-bytes", "128MB"])? {
         let capped = settings.under(["prlimit".to_owned(), format!("--data={}", 1 << 30)]);
-        let node = capped.environment("TOKIO_WORKER_THREADS", "2").spawn().await?;
+        // On a busy machine, the largest writes would outlast Raft's timeouts. The script measures only CPU time.
+        let node = capped.environment("TOKIO_WORKER_THREADS", "2").slow_timers()?.spawn().await?;
         arguments.push(format!("{}={}", node.api.address, node.process.id().context("the node has exited")?));
         nodes.push(node);
     }

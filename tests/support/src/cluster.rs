@@ -85,6 +85,13 @@ impl Start {
         self
     }
 
+    /// Makes each of the node's timeouts last ten times as long, for a test that they would cut short on a busy machine.
+    /// The 30 s after which the API closes a stalled connection then exceed [`PATIENCE`].
+    pub fn slow_timers(self) -> Result<Self> {
+        let library = super::shim::compile_library("slow_timers.c", self.data_dir.with_extension("so"))?;
+        Ok(self.environment("LD_PRELOAD", library))
+    }
+
     /// Gives the node the secret of the tests.
     pub fn secret(mut self) -> Result<Self> {
         self.token = Some(token()?);

@@ -22,8 +22,12 @@ enum Field {
 
 /// Compiles the library into `dir`.
 pub fn compile(dir: &Path) -> Result<PathBuf> {
-    let library = dir.join("shim.so");
-    let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/shim.c");
+    compile_library("shim.c", dir.join("shim.so"))
+}
+
+/// Compiles one of this crate's C files into the shared library `library`.
+pub(crate) fn compile_library(file: &str, library: PathBuf) -> Result<PathBuf> {
+    let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("src").join(file);
     let compiler = std::env::var_os("CC").unwrap_or_else(|| "cc".into());
     let output = Command::new(&compiler)
         .args(["-shared", "-fPIC", "-O2", "-Wall", "-Werror", "-o"])
@@ -31,7 +35,7 @@ pub fn compile(dir: &Path) -> Result<PathBuf> {
         .arg("-ldl")
         .output()
         .with_context(|| format!("can't run the C compiler {}; install gcc", compiler.display()))?;
-    ensure!(output.status.success(), "shim.c: {}", String::from_utf8_lossy(&output.stderr));
+    ensure!(output.status.success(), "{file}: {}", String::from_utf8_lossy(&output.stderr));
     Ok(library)
 }
 

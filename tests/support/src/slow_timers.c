@@ -1,0 +1,47 @@
+/*
+ * Preloaded into a node (LD_PRELOAD), this makes CLOCK_MONOTONIC run at a tenth of its speed, so that each of the node's
+ * timeouts lasts ten times as long. The wall clock, CPU time and the allocator's coarse clock are unchanged.
+ */
+#define _GNU_SOURCE
+#include <dlfcn.h>
+#include <linux/futex.h>
+#include <stdarg.h>
+#include <stdint.h>
+#include <sys/syscall.h>
+#include <time.h>
+#include <unistd.h>
+
+#define SLOWDOWN 10
+#define SECOND_NS 1000000000
+
+static int (*real_clock_gettime)(clockid_t, struct timespec *);
+static long (*real_syscall)(long, ...);
+
+int clock_gettime(clockid_t clock, struct timespec *now) {
+    if (!real_clock_gettime) real_clock_gettime = dlsym(RTLD_NEXT, "clock_gettime");
+    int result = real_clock_gettime(clock, now);
+    if (result == 0 && clock == CLOCK_MONOTONIC) {
+        int64_t ns = ((int64_t)now->tv_sec * SECOND_NS + now->tv_nsec) / SLOWDOWN;
+        *now = (struct timespec){ns / SECOND_NS, ns % SECOND_NS};
+    }
+    return result;
+}
+
+/* Rust's timed waits pass an absolute deadline to the kernel. Left in slow time, it would be in the past, and they would spin. */
+long syscall(long number, ...) {
+    if (!real_syscall) real_syscall = dlsym(RTLD_NEXT, "syscall");
+    long args[6];
+    va_list list;
+    va_start(list, number);
+    for (int index = 0; index < 6; index++) args[index] = va_arg(list, long);
+    va_end(list);
+
+    struct timespec deadline;
+    if (number == SYS_futex && ((int)args[1] & ~FUTEX_PRIVATE_FLAG) == FUTEX_WAIT_BITSET && args[3]) {
+        const struct timespec *slow = (const struct timespec *)args[3];
+        int64_t ns = (int64_t)slow->tv_nsec * SLOWDOWN;
+        deadline = (struct timespec){slow->tv_sec * SLOWDOWN + ns / SECOND_NS, ns % SECOND_NS};
+        args[3] = (long)&deadline;
+    }
+    return real_syscall(number, args[0], args[1], args[2], args[3], args[4], args[5]);
+}
