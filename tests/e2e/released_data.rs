@@ -150,7 +150,7 @@ impl Fixture {
         Ok(())
     }
 
-    /// From version 3 on: sites, fixed responses and pauses.
+    /// From version 3 on: sites, fixed responses and pauses. From version 7 on: networks in a policy's `except`.
     async fn check_served(&self, node: &Node) -> Result<()> {
         for (host, expected) in self.expected["served"].as_object().into_iter().flatten() {
             until(host, async || contains(&json!(serve(node, host).await?), expected, host)).await?;

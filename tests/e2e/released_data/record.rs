@@ -50,10 +50,14 @@ async fn write_fixture() -> Result<()> {
     let mut paths = write_entries(&node, "early").await?;
     let mut hosts = write_applied_set(&context, &node, "early").await?;
     hosts.extend(write_host_settings(&node, "early").await?);
+    hosts.extend(write_exceptions(&node, "early").await?);
+    write_revocation_lists(&node, "early").await?;
     force_snapshot(&context, &node).await?;
     paths.extend(write_entries(&node, "late").await?);
     hosts.extend(write_applied_set(&context, &node, "late").await?);
     hosts.extend(write_host_settings(&node, "late").await?);
+    hosts.extend(write_exceptions(&node, "late").await?);
+    write_revocation_lists(&node, "late").await?;
     ok(&node, &["api", "lock"]).await?;
     expected["is_locked"] = true.into();
     for host in hosts {
@@ -223,6 +227,45 @@ async fn write_host_settings(node: &Node, name: &str) -> Result<Vec<String>> {
     node.route(&format!("{cached}:https/app/admin/"), &mounted.to_string()).await?;
     ok(node, &["cache", "purge", &cached]).await?;
     Ok(vec![unknown, covered])
+}
+
+/// Writes policies with a network and a path in `except`, a cache that ignores parameters and all cookies but one, and an exact
+/// purge. Returns the hosts that respond without an upstream.
+async fn write_exceptions(node: &Node, name: &str) -> Result<Vec<String>> {
+    let [inside, outside, cached] = ["inside", "outside", "campaign"].map(|label| format!("{label}.{name}.test"));
+    // The tests' client is on loopback, so only the first policy excepts it.
+    for (host, network, label, status) in
+        [(&inside, "127.0.0.0/8", "inside", 200), (&outside, "192.0.2.0/24", "outside", 503)]
+    {
+        let (policy, except) = (format!("{name}-{label}"), format!("{network},{host}/healthz"));
+        let maintenance = format!("--maintenance=Closed by the policy {policy}.");
+        ok(node, &["policy", "add", &policy, "--hosts", host, "--except", &except, &maintenance]).await?;
+        node.route(&format!("{host}:http"), r#"{"respond": {"body": "Excepted"}}"#).await?;
+        until("the policy is served", async || {
+            let served = serve(node, host).await?;
+            ensure!(served.0 == status, "{host}: {served:?}");
+            Ok(())
+        })
+        .await?;
+    }
+    let cache = json!({ "ignore_query": ["utm_*", "!utm_id"], "ignore_cookies": ["*", "!session"] });
+    node.route(&format!("{cached}:http"), &json!({ "to": "http://127.0.0.1:9", "cache": cache }).to_string()).await?;
+    ok(node, &["cache", "purge", &format!("{cached}/"), "--exact"]).await?;
+    Ok(vec![inside, outside])
+}
+
+/// Writes a route of more than 64 KiB, with the revocation lists of a root and of its intermediate CA.
+async fn write_revocation_lists(node: &Node, name: &str) -> Result<()> {
+    let pki = Pki::new()?;
+    let lists = pki.revocation_lists(1_000, CENTURY_DAYS)?;
+    ensure!(lists.len() > 64 << 10, "the lists have only {} bytes", lists.len());
+    let route = json!({
+        "to": "http://127.0.0.1:9",
+        "certificate_issuer": "internal",
+        "client_tls": { "ca": pki.root(), "crl": lists },
+    });
+    node.route(&format!("revoked.{name}.test:https"), &route.to_string()).await?;
+    Ok(())
 }
 
 /// A snapshot is due after 16 MiB of log. Zeros keep the archive small.

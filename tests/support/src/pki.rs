@@ -3,7 +3,10 @@
 use std::time::{Duration, SystemTime};
 
 use anyhow::Result;
-use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
+use rcgen::{
+    BasicConstraints, CertificateParams, CertificateRevocationListParams, CertifiedIssuer, DnType, IsCa, KeyIdMethod,
+    KeyPair, RevokedCertParams,
+};
 
 /// A CA that is nobody's.
 pub struct Pki {
@@ -45,6 +48,25 @@ impl Pki {
         params.not_after = days_from_now(left).into();
         let leaf = params.signed_by(&key, &self.intermediate)?;
         Ok(Issued { leaf: leaf.pem(), intermediate: self.intermediate.pem(), key: key.serialize_pem() })
+    }
+
+    /// The revocation lists of the root and of the intermediate, PEM. Each has `entries` serial numbers, and is valid for `left` days.
+    pub fn revocation_lists(&self, entries: u64, left: i64) -> Result<String> {
+        let revoked = |number: u64| RevokedCertParams {
+            serial_number: (u64::MAX - number).into(),
+            revocation_time: days_from_now(-1).into(),
+            reason_code: None,
+            invalidity_date: None,
+        };
+        let list = CertificateRevocationListParams {
+            this_update: days_from_now(-1).into(),
+            next_update: days_from_now(left).into(),
+            crl_number: 1_u64.into(),
+            issuing_distribution_point: None,
+            revoked_certs: (0..entries).map(revoked).collect(),
+            key_identifier_method: KeyIdMethod::Sha256,
+        };
+        Ok(list.signed_by(&self.root)?.pem()? + &list.signed_by(&self.intermediate)?.pem()?)
     }
 }
 
