@@ -64,10 +64,23 @@ beside() {
   ROO_RELEASED_BIN=$PWD/target/released/$1.bin cargo_test --test e2e -- --ignored "$2"
 }
 
+# Each earlier release beside the current binary, or only the commits in ROO_RELEASES (separated by spaces or commas).
+released() {
+  local commits commit selected=${ROO_RELEASES:-8c5efe6 4b42354 407ebbe1 e8466bc0 874dbade d9457f92}
+  read -ra commits <<<"${selected//,/ }"
+  for commit in "${commits[@]}"; do
+    case $commit in
+      # The first release announces no feature level, and has its own test.
+      8c5efe6*) beside "$commit" feature_level::released:: ;;
+      *) beside "$commit" feature_level::rolling:: ;;
+    esac || return
+  done
+}
+
 # The package under systemd and the image on a current Docker, each upgraded from the last release.
 shipped() {
-  local old=$PWD/target/released/874dbade
-  build_release 874dbade && tests/shipped/run.sh "${ROO_BIN:-target/release/roo}" "$old.bin" "$old"
+  local old=$PWD/target/released/d9457f92
+  build_release d9457f92 && tests/shipped/run.sh "${ROO_BIN:-target/release/roo}" "$old.bin" "$old"
 }
 
 # The release build, from nothing and on two cores, fits in 3 GB, and its binary keeps the limits for instructions.
@@ -98,8 +111,7 @@ run() {
     membership) cargo_test --test e2e -- --ignored membership:: ;;
     safety) cargo_test --test e2e -- --nocapture safety:: guards:: ;;
     imports) cargo_test --test e2e -- --nocapture proxy_files::difference:: ;;
-    released) beside 8c5efe6 feature_level::released:: && beside 4b42354 feature_level::rolling:: && beside 407ebbe1 feature_level::rolling:: &&
-      beside e8466bc0 feature_level::rolling:: && beside 874dbade feature_level::rolling:: ;;
+    released) released ;;
     shipped) shipped ;;
     arm64) arm64 ;;
     siege) cargo_test --test siege -- --nocapture --test-threads=1 ;;

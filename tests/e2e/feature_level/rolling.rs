@@ -6,12 +6,14 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use anyhow::Context as _;
+use http::Method;
 use roo_kv::FEATURE_LEVEL;
+use serde_json::json;
 use tokio_util::sync::CancellationToken;
 
 use super::host::Host;
 use super::{has_level, protect};
-use crate::support::api::Api;
+use crate::support::api::{Answer, Api};
 use crate::support::cli::ok;
 use crate::support::cluster::free_addresses;
 use crate::support::context::{Context, roo_bin};
@@ -42,6 +44,12 @@ async fn writes_go_on(count: &AtomicUsize) -> Result<()> {
     .await
 }
 
+/// Tries to write a route with a field of feature level 7, which no earlier release understands.
+async fn write_new_field(host: &Host) -> Result<Answer> {
+    let route = json!({ "to": "http://127.0.0.1:9", "cache": { "ignore_query": ["fbclid"] } });
+    host.node.api.call(Method::PUT, "/roo/v1/kv/com.roo.host:cached.test:http", route.to_string()).await
+}
+
 /// Keeps one host down until the others have purged entries that it lacks, so that it can catch up only by a snapshot.
 async fn restart_from_a_snapshot(hosts: &mut [Host], index: usize, program: &Path) -> Result<()> {
     const MIB: usize = 1 << 20;
@@ -63,7 +71,7 @@ async fn restart_from_a_snapshot(hosts: &mut [Host], index: usize, program: &Pat
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs the binary of commit 4b42354, 407ebbe1 or e8466bc0 in ROO_RELEASED_BIN; `make soak PARTS=released` builds it"]
+#[ignore = "needs the binary of commit 4b42354 or a later release in ROO_RELEASED_BIN; `make soak PARTS=released` builds it"]
 async fn a_rolling_upgrade_loses_no_write_and_keeps_a_password() -> Result<()> {
     let old = std::fs::canonicalize(std::env::var_os("ROO_RELEASED_BIN").context("set ROO_RELEASED_BIN")?)?;
     let (context, upstream, new) = (Context::new(), Upstream::saying("content").await?, roo_bin());
@@ -111,10 +119,23 @@ async fn a_rolling_upgrade_loses_no_write_and_keeps_a_password() -> Result<()> {
         }
         has_level(&hosts[index].node, old_level).await?;
     }
-    // And one from the new release to the old one.
+    until("a new field is refused while an old node is a member", async || {
+        let answer = write_new_field(&hosts[0]).await?;
+        assert!(!answer.status.is_success(), "the field was accepted");
+        ensure!(answer.status == 409 && answer.text().contains("feature-level"), "{}", answer.text());
+        Ok(())
+    })
+    .await?;
+    // A snapshot from the new release to the old one.
     restart_from_a_snapshot(&mut hosts, 2, &old).await?;
     hosts[2].upgrade_in_place(&new).await?;
     has_level(&hosts[0].node, FEATURE_LEVEL).await?;
+    until("the new field is accepted", async || {
+        let answer = write_new_field(&hosts[0]).await?;
+        ensure!(answer.status.is_success(), "{}", answer.text());
+        Ok(())
+    })
+    .await?;
     writes_go_on(&count).await?;
     stop.cancel();
 
