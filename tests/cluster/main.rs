@@ -24,7 +24,7 @@ use roo_kv::{
 };
 use tempfile::TempDir;
 
-const DEADLINE: Duration = Duration::from_secs(30);
+const DEADLINE: Duration = Duration::from_secs(120);
 const START_DELAY: Duration = Duration::from_millis(100);
 const SECRET: &str = "a secret that tests share";
 

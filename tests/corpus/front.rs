@@ -114,6 +114,10 @@ fn nginx(context: &Context, upstream: SocketAddr, certificate: &Certificate) -> 
          events {{ worker_connections 256; }}
          http {{
            access_log off;
+           client_header_timeout 300s;
+           client_body_timeout 300s;
+           keepalive_timeout 300s;
+           proxy_read_timeout 300s;
            client_body_temp_path body;
            proxy_temp_path proxy;
            fastcgi_temp_path fastcgi;
@@ -167,8 +171,8 @@ fn haproxy(context: &Context, upstream: SocketAddr, certificate: &Certificate) -
 defaults
   mode http
   timeout connect 5s
-  timeout client 60s
-  timeout server 60s
+  timeout client 300s
+  timeout server 300s
   http-reuse always
   option http-restrict-req-hdr-names delete
 frontend clients

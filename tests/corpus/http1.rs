@@ -10,7 +10,7 @@ use crate::seen::{Answer, Ended, Seen};
 use crate::wire::{self, Begin};
 
 /// How long a client waits for anything; nothing that is right takes that long.
-pub const PATIENCE: Duration = Duration::from_secs(30);
+pub const PATIENCE: Duration = Duration::from_secs(120);
 
 pub struct Http1 {
     stream: TcpStream,

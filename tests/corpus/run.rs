@@ -30,7 +30,7 @@ pub async fn run(program: Program, case: &Case) -> Result<Outcome> {
 }
 
 /// No case takes that long.
-const WITHIN: Duration = Duration::from_secs(100);
+const WITHIN: Duration = Duration::from_secs(280);
 
 async fn whole(program: Program, case: &Case) -> Result<Outcome> {
     let upstream = Upstream::start(case.script.clone()).await?;

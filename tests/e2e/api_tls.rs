@@ -12,6 +12,7 @@ use tokio_tungstenite::tungstenite::Message;
 use tokio_tungstenite::tungstenite::client::IntoClientRequest;
 
 use crate::support::api::request;
+use crate::support::cli::with_timeout;
 use crate::support::cluster::{Node, SECRET, Start};
 use crate::support::context::{Context, roo_bin};
 use crate::support::events::Events;
@@ -25,7 +26,7 @@ const NEW_SECRET: &str = "the secret that takes its place";
 /// Runs Roo with nothing in its environment but this.
 async fn roo(args: &[&str], environment: &[(&str, &str)]) -> Result<Output> {
     let mut command = Command::new(roo_bin());
-    command.args(args).env_clear().envs(environment.iter().copied()).kill_on_drop(true);
+    command.args(with_timeout(args.iter().copied())).env_clear().envs(environment.iter().copied()).kill_on_drop(true);
     Ok(command.output().await?)
 }
 

@@ -9,6 +9,7 @@ use serde_json::Value;
 use tokio::process::Command;
 
 use crate::support::api::Api;
+use crate::support::cli::with_timeout;
 use crate::support::cluster::{Cluster, Start};
 use crate::support::context::{Context, roo_bin};
 use crate::support::wait::until;
@@ -16,7 +17,7 @@ use crate::support::{Result, ensure};
 
 async fn roo(api: &Api, args: &[&str]) -> Result<Output> {
     let mut command = Command::new(roo_bin());
-    command.args(args).env_clear().env("ROO_ADDR", api.address.to_string());
+    command.args(with_timeout(args.iter().copied())).env_clear().env("ROO_ADDR", api.address.to_string());
     if let Some(token) = &api.token {
         command.env("ROO_TOKEN", token);
     }

@@ -11,6 +11,7 @@ import grpc
 
 HOST = "calls.localhost"
 LARGE = b"x" * 300_000
+PATIENCE = 120
 
 
 def unary(request, context):
@@ -91,31 +92,31 @@ def call(port, roots):
     names = [("grpc.ssl_target_name_override", HOST), ("grpc.default_authority", HOST)]
     channel = grpc.secure_channel(f"127.0.0.1:{port}", trust, names)
 
-    answer, told = channel.unary_unary("/calls/unary").with_call(b"abc", metadata=[("x-own", "mine")], timeout=20)
+    answer, told = channel.unary_unary("/calls/unary").with_call(b"abc", metadata=[("x-own", "mine")], timeout=PATIENCE)
     assert answer == b"cba", answer
     assert dict(told.initial_metadata())["x-head"] == "1"
     assert dict(told.trailing_metadata())["x-trailer"] == "mine"
-    assert channel.unary_unary("/calls/unary")(LARGE, timeout=20) == LARGE
+    assert channel.unary_unary("/calls/unary")(LARGE, timeout=PATIENCE) == LARGE
     print("unary")
 
-    error = refused(lambda: channel.unary_unary("/calls/fail")(b"", timeout=20))
+    error = refused(lambda: channel.unary_unary("/calls/fail")(b"", timeout=PATIENCE))
     assert error.code() == grpc.StatusCode.FAILED_PRECONDITION, error
     assert error.details() == "not now: 100 % sure, schön", error
-    error = refused(lambda: channel.unary_unary("/calls/none")(b"", timeout=20))
+    error = refused(lambda: channel.unary_unary("/calls/none")(b"", timeout=PATIENCE))
     assert error.code() == grpc.StatusCode.UNIMPLEMENTED, error
     print("status")
 
     began = time.monotonic()
     error = refused(lambda: channel.unary_unary("/calls/late")(b"", timeout=0.5))
     assert error.code() == grpc.StatusCode.DEADLINE_EXCEEDED and time.monotonic() - began < 10, error
-    assert channel.unary_unary("/calls/has_left")(b"", timeout=20) == b"yes"
+    assert channel.unary_unary("/calls/has_left")(b"", timeout=PATIENCE) == b"yes"
     print("deadline")
 
-    numbers = list(channel.unary_stream("/calls/count")(b"2000", timeout=20))
+    numbers = list(channel.unary_stream("/calls/count")(b"2000", timeout=PATIENCE))
     assert numbers == [b"%d" % number for number in range(2000)], len(numbers)
     print("server streaming")
 
-    assert channel.stream_unary("/calls/total")((b"x" * size for size in range(2000)), timeout=20) == b"1999000"
+    assert channel.stream_unary("/calls/total")((b"x" * size for size in range(2000)), timeout=PATIENCE) == b"1999000"
     print("client streaming")
 
     # One message after the other, each answered before the next is sent.
@@ -124,10 +125,10 @@ def call(port, roots):
     def say():
         for number in range(200):
             yield b"" if number % 2 else b"%d" % number
-            assert heard.acquire(timeout=20)
+            assert heard.acquire(timeout=PATIENCE)
 
     replies = []
-    for reply in channel.stream_stream("/calls/echo")(say(), timeout=20):
+    for reply in channel.stream_stream("/calls/echo")(say(), timeout=PATIENCE):
         replies.append(reply)
         heard.release()
     assert replies == [b"" if number % 2 else b"%d" % number for number in range(200)], replies

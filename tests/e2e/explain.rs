@@ -5,6 +5,7 @@ use serde_json::{Value, json};
 use tokio::process::Command;
 
 use crate::support::api::{Answer, Api, request, send};
+use crate::support::cli::with_timeout;
 use crate::support::cluster::{Node, Start};
 use crate::support::context::{Context, roo_bin};
 use crate::support::upstream::Upstream;
@@ -143,7 +144,8 @@ async fn the_command_line_explains_why_others_are_out() -> Result<()> {
     }
     let roo = async |args: &[&str]| {
         let mut command = Command::new(roo_bin());
-        command.args(["route", "explain"]).args(args).env_clear().env("ROO_ADDR", node.api.address.to_string());
+        command.args(with_timeout(["route", "explain"])).args(args).env_clear();
+        command.env("ROO_ADDR", node.api.address.to_string());
         let output = command.output().await?;
         ensure!(output.status.success(), "{args:?}: {output:?}");
         Ok(String::from_utf8(output.stdout)?)

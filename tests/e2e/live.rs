@@ -6,6 +6,7 @@ use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 
 use crate::support::api::{request, send};
+use crate::support::cli::with_timeout;
 use crate::support::cluster::Start;
 use crate::support::context::{Context, roo_bin};
 use crate::support::upstream::Upstream;
@@ -44,7 +45,7 @@ async fn connections_and_upstreams_are_shown() -> Result<()> {
 
     for verb in ["connection", "upstream"] {
         let mut command = tokio::process::Command::new(roo_bin());
-        command.args([verb, "ls", "--limit", "5", "--addr", &node.api.address.to_string()]);
+        command.args(with_timeout([verb, "ls", "--limit", "5", "--addr", &node.api.address.to_string()]));
         let output = command.output().await?;
         let printed = String::from_utf8_lossy(&output.stdout);
         let expected = if verb == "connection" { &own } else { "shop.localhost:http" };

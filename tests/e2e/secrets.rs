@@ -16,6 +16,7 @@ use serde_json::json;
 use tokio::time::Instant;
 
 use crate::support::api::Api;
+use crate::support::cli::with_timeout;
 use crate::support::cluster::{Cluster, Node, SECRET, Start, formed, tail};
 use crate::support::context::{Context, roo_bin};
 use crate::support::files;
@@ -27,7 +28,7 @@ const NEW_SECRET: &str = "the secret that takes its place";
 /// Runs `roo secret …` against a node.
 async fn secret(node: &Node, present: &str, args: &[&str]) -> Result<Output> {
     let mut command = tokio::process::Command::new(roo_bin());
-    command.arg("secret").args(args).env_clear().kill_on_drop(true);
+    command.args(with_timeout(["secret"])).args(args).env_clear().kill_on_drop(true);
     command.env("ROO_ADDR", node.api.address.to_string()).env("ROO_SECRET", present);
     let output = tokio::time::timeout(crate::support::wait::PATIENCE, command.output()).await;
     output.context("`roo secret` does not end")?.context("roo secret")

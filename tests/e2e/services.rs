@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use http::Method;
 use serde_json::{Value, json};
 
+use crate::support::cli::with_timeout;
 use crate::support::cluster::{Cluster, Node, Start};
 use crate::support::context::Context;
 use crate::support::process::Process;
@@ -248,7 +249,7 @@ async fn the_command_line_keeps_an_instance_until_it_is_interrupted() -> Result<
     node.ready().await?;
     let roo = |args: &[&str]| {
         let mut command = tokio::process::Command::new(crate::support::context::roo_bin());
-        command.args(args).env_clear().env("ROO_ADDR", node.api.address.to_string());
+        command.args(with_timeout(args.iter().copied())).env_clear().env("ROO_ADDR", node.api.address.to_string());
         command
     };
     let ttl = ["service", "add", "web", "[::1]:8080", "--ttl", "2s", "--meta", "zone=a", "--weight", "5"];
@@ -295,7 +296,8 @@ async fn who_is_told_to_stop_gets_nothing_new_until_it_is_resumed() -> Result<()
     }
     let mark = async |node: &Node, verb: &str| {
         let mut command = tokio::process::Command::new(crate::support::context::roo_bin());
-        command.args(["service", verb, "shop", "one"]).env_clear().env("ROO_ADDR", node.api.address.to_string());
+        command.args(with_timeout(["service", verb, "shop", "one"])).env_clear();
+        command.env("ROO_ADDR", node.api.address.to_string());
         command.envs(node.api.token.iter().map(|token| ("ROO_TOKEN", token)));
         let output = command.output().await?;
         ensure!(output.status.success(), "{output:?}");

@@ -20,6 +20,7 @@ use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::Message;
 
 use crate::support::api::{Api, request, send};
+use crate::support::cli::with_timeout;
 use crate::support::cluster::{Node, Start, free_addresses};
 use crate::support::context::{Context, roo_bin};
 use crate::support::https::Https;
@@ -76,7 +77,7 @@ impl Upgradable {
 
     async fn roo(&self, verb: &str) -> Result<(Option<i32>, String)> {
         let mut command = Command::new(roo_bin());
-        command.arg(verb).env_clear().env("ROO_ADDR", self.node.api.address.to_string());
+        command.args(with_timeout([verb])).env_clear().env("ROO_ADDR", self.node.api.address.to_string());
         command.env("ROO_TOKEN", self.node.api.token.as_deref().unwrap_or_default());
         let output = command.output().await?;
         let text = format!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));

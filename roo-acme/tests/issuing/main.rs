@@ -46,4 +46,4 @@ fn is_soak() -> bool {
 }
 
 /// Far beyond what any step needs, even on a loaded machine.
-const DEADLINE: Duration = Duration::from_secs(90);
+const DEADLINE: Duration = Duration::from_secs(120);

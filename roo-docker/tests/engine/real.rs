@@ -1,10 +1,10 @@
 //! A real Docker daemon, read only, if `ROO_TEST_DOCKER_HOST` names one. `tests/swarm` starts daemons of its own.
 
-use std::time::Duration;
-
 use roo_docker::{Config, State};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
+
+use crate::watched::PATIENCE;
 
 /// Whether the engine manages a swarm is none of this test's business: that it is understood is.
 #[tokio::test]
@@ -15,8 +15,7 @@ async fn the_real_engine_is_understood() {
     };
     let shutdown = CancellationToken::new();
     let mut watcher = roo_docker::watch(Config { host: Some(host), ..Config::default() }, shutdown.clone());
-    let heard =
-        timeout(Duration::from_secs(30), watcher.snapshots.wait_for(|snapshot| snapshot.state != State::Connecting));
+    let heard = timeout(PATIENCE, watcher.snapshots.wait_for(|snapshot| snapshot.state != State::Connecting));
     let snapshot = heard.await.unwrap().unwrap().clone();
     match &snapshot.state {
         State::Watching => assert!(snapshot.synced_at.is_some()),
@@ -27,5 +26,5 @@ async fn the_real_engine_is_understood() {
         other => panic!("{other:?}"),
     }
     shutdown.cancel();
-    timeout(Duration::from_secs(30), watcher.task).await.unwrap().unwrap();
+    timeout(PATIENCE, watcher.task).await.unwrap().unwrap();
 }

@@ -1,12 +1,10 @@
 //! Where services run, as the watch tells it.
 
-use std::time::Duration;
-
 use roo_docker::{Snapshot, TaskState};
 use serde_json::json;
 
 use crate::fake::{Answer, FakeEngine, event, service, site, task};
-use crate::watched::{NEVER, Watched, eventually};
+use crate::watched::{NEVER, PATIENCE, Watched, eventually};
 
 /// Each task by id, address and state.
 fn tasks(snapshot: &Snapshot) -> Vec<(String, String, TaskState)> {
@@ -117,5 +115,5 @@ async fn a_service_in_no_network_of_ours_is_told_with_the_fix() {
     engine.emit(&event("update"));
     let said = "roo.network is 'backnet', which the service is not in (it is in forenet)";
     watched.until(said, |snapshot| snapshot.problems.iter().any(|problem| problem.message.contains(said))).await;
-    tokio::time::timeout(Duration::from_secs(30), watched.watcher.handle.rescan()).await.unwrap().unwrap();
+    tokio::time::timeout(PATIENCE, watched.watcher.handle.rescan()).await.unwrap().unwrap();
 }

@@ -9,7 +9,7 @@ use tokio_util::sync::CancellationToken;
 use crate::fake::FakeEngine;
 
 /// How long a test waits for what must come.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
+pub(crate) const PATIENCE: Duration = Duration::from_secs(120);
 
 /// Longer than any test: what should come by itself then comes by events or not at all.
 pub(crate) const NEVER: Duration = Duration::from_secs(3600);

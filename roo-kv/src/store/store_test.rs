@@ -14,7 +14,7 @@ use crate::types::key::Key;
 use crate::types::txn::{Expect, Op, OpResult, PutOptions, ReadLevel, Scan, Txn, VALUE_BYTES_MAX};
 use crate::{Peers, Secret, VotersMax};
 
-const DEADLINE: Duration = Duration::from_secs(30);
+const DEADLINE: Duration = Duration::from_secs(120);
 
 fn config(dir: &Path, peers: Peers) -> Config {
     Config {

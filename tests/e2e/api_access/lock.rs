@@ -9,7 +9,7 @@ use tokio::net::TcpStream;
 use tokio::process::Command;
 
 use super::{as_caller, gets, start};
-use crate::support::cli::{ok, roo, text};
+use crate::support::cli::{ok, roo, text, with_timeout};
 use crate::support::cluster::{Cluster, Node, Start};
 use crate::support::context::{Context, roo_bin};
 use crate::support::wait::until;
@@ -20,7 +20,8 @@ const KEYS: &str = "/roo/v1/kvs?level=stale";
 /// Runs the CLI with the environment of a task: the data directory, and neither a token nor a secret.
 async fn in_task(node: &Node, data_dir: &Path, args: &[&str]) -> Result<String> {
     let mut command = Command::new(roo_bin());
-    command.args(args).env_clear().env("ROO_DATA_DIR", data_dir).env("ROO_API", node.api.address.to_string());
+    command.args(with_timeout(args.iter().copied())).env_clear();
+    command.env("ROO_DATA_DIR", data_dir).env("ROO_API", node.api.address.to_string());
     let output = command.output().await?;
     ensure!(output.status.success(), "{args:?}: {}", text(&output));
     Ok(text(&output))

@@ -81,7 +81,7 @@ impl<'a> Cli<'a> {
 
     async fn finish(&self, mut command: Command, input: &str, line: &str, code: i32) -> Result<String> {
         command
-            .args(line.split_whitespace())
+            .args(cli::with_timeout(line.split_whitespace()))
             .current_dir(self.context.dir())
             .env_clear()
             .envs(self.environment.clone());
@@ -89,7 +89,7 @@ impl<'a> Cli<'a> {
         if let Some(mut stdin) = child.stdin.take() {
             stdin.write_all(input.as_bytes()).await?;
         }
-        let output = child.wait_with_output().await?;
+        let output = cli::without_timeout_warning(child.wait_with_output().await?);
         let text = cli::text(&output);
         ensure!(output.status.code() == Some(code), "`roo {line}` ends with {}: {text}", output.status);
         Ok(text)

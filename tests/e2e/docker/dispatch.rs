@@ -12,7 +12,7 @@ use crate::registry::{open, refusals, scoped};
 use crate::support::api::Api;
 use crate::support::cluster::Start;
 use crate::support::context::Context;
-use crate::support::wait::until;
+use crate::support::wait::{PATIENCE, until};
 use crate::support::{Result, ensure};
 
 /// Responds to each request after 200 ms.
@@ -133,7 +133,7 @@ async fn dispatch_takes_the_port_of_the_main_route_and_of_each_transport() -> Re
         .await?;
         let port: u16 = get(dispatch, "/tcp/web").await?.text().parse()?;
         let _client = tokio::net::TcpStream::connect((dispatch.ip(), port)).await?;
-        tokio::time::timeout(Duration::from_secs(30), raw.accept()).await??;
+        tokio::time::timeout(PATIENCE, raw.accept()).await??;
         Ok(())
     })
     .await

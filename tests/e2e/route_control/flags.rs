@@ -112,7 +112,7 @@ async fn passwords_come_from_htpasswd_files_and_standard_input() -> Result<()> {
 
     for (input, code) in [("\n", 2), ("password\r\n", 0)] {
         let mut command = tokio::process::Command::new(roo_bin());
-        command.args(["route", "add", "b.test:http", &upstream.url(), "--basic-auth-user", "ann"]);
+        command.args(cli::with_timeout(["route", "add", "b.test:http", &upstream.url(), "--basic-auth-user", "ann"]));
         command.env_clear().env("ROO_ADDR", node.api.address.to_string());
         let mut child = command.stdin(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
         child.stdin.take().expect("it is piped").write_all(input.as_bytes()).await?;

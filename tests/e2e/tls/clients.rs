@@ -13,9 +13,7 @@ use crate::support::{Result, cli, ensure};
 /// Runs a command in `directory`, with the file `input` as its standard input. Returns whether it succeeded, and its output.
 async fn roo(node: &Node, directory: &Path, arguments: &str, input: &str) -> Result<(bool, String)> {
     let mut command = Command::new(roo_bin());
-    command.args(arguments.split(' ')).env_clear().env("ROO_ADDR", node.api.address.to_string());
-    // A debug build takes seconds of CPU time for a list of 10,000 entries.
-    command.arg(format!("--timeout={}s", crate::support::wait::PATIENCE.as_secs()));
+    command.args(cli::with_timeout(arguments.split(' '))).env_clear().env("ROO_ADDR", node.api.address.to_string());
     let output = command.current_dir(directory).stdin(std::fs::File::open(directory.join(input))?).output().await?;
     Ok((output.status.success(), cli::text(&output)))
 }

@@ -1,7 +1,6 @@
 //! A plain HTTP client.
 
 use std::net::SocketAddr;
-use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
@@ -10,6 +9,8 @@ use http_body_util::{BodyExt, Full};
 use hyper_util::rt::TokioIo;
 use serde_json::Value;
 use tokio::net::TcpStream;
+
+use super::wait::PATIENCE;
 
 /// An answer, read to its end.
 #[derive(Debug, Clone)]
@@ -39,7 +40,7 @@ pub async fn send(address: SocketAddr, request: Request<Bytes>) -> Result<Answer
         let stream = TcpStream::connect(address).await.with_context(|| format!("connect to {address}"))?;
         exchange(stream, request).await
     };
-    tokio::time::timeout(Duration::from_secs(30), exchange).await.context("no answer within 30 s")?
+    tokio::time::timeout(PATIENCE, exchange).await.context("no response in time")?
 }
 
 /// Sends one HTTP/1.1 request over `stream`.

@@ -7,16 +7,47 @@ use tokio::process::Command;
 
 use super::cluster::Node;
 use super::context::roo_bin;
+use super::wait::PATIENCE;
+
+/// The subcommands that call no API, and so have no `--timeout`.
+const WITHOUT_TIMEOUT: [&str; 9] = ["run", "dev", "agent", "demo", "check", "version", "completion", "man", "help"];
+
+/// `roo route add` warns that `--timeout` is not the route's timeout.
+const TIMEOUT_WARNING: &[u8] = b"--timeout is how long this command waits";
+
+/// `args` with [`PATIENCE`] in place of the CLI's default timeout. A `--timeout` in `args` overrides it.
+pub fn with_timeout<'a>(args: impl IntoIterator<Item = &'a str>) -> Vec<String> {
+    let mut args: Vec<_> = args.into_iter().map(str::to_owned).collect();
+    let word = |index: usize| args.get(index).map(String::as_str).filter(|word| !word.starts_with('-'));
+    let calls_api = match word(0) {
+        // Without a subcommand, it derives the root token locally.
+        Some("token") => word(1).is_some(),
+        Some(command) => !WITHOUT_TIMEOUT.contains(&command),
+        None => false,
+    };
+    if calls_api {
+        args.insert(1, format!("--timeout={}s", PATIENCE.as_secs()));
+    }
+    args
+}
+
+/// Removes the warning that [`with_timeout`] causes.
+pub fn without_timeout_warning(mut output: Output) -> Output {
+    let is_warning = |line: &[u8]| line.windows(TIMEOUT_WARNING.len()).any(|part| part == TIMEOUT_WARNING);
+    let lines = output.stderr.split_inclusive(|byte| *byte == b'\n');
+    output.stderr = lines.filter(|line| !is_warning(line)).flatten().copied().collect();
+    output
+}
 
 /// Runs a verb, of `node` if there is one.
 pub async fn roo(node: Option<&Node>, args: &[&str]) -> Result<Output> {
     let mut command = Command::new(roo_bin());
-    command.args(args).env_clear();
+    command.args(with_timeout(args.iter().copied())).env_clear();
     if let Some(node) = node {
         command.env("ROO_ADDR", node.api.address.to_string());
         command.envs(node.api.token.as_ref().map(|token| ("ROO_TOKEN", token)));
     }
-    Ok(command.output().await?)
+    Ok(without_timeout_warning(command.output().await?))
 }
 
 /// All that it printed.

@@ -30,7 +30,7 @@ impl Fpm {
         command.args(["--nodaemonize", "--allow-to-run-as-root", "-d", "output_buffering=0", "--fpm-config"]);
         let process = command.arg(config).stdin(Stdio::null()).spawn()?;
         let mut fpm = Fpm { address, socket, process, directory };
-        let deadline = Instant::now() + Duration::from_mins(1);
+        let deadline = Instant::now() + super::wait::PATIENCE;
         while UnixStream::connect(&fpm.socket).is_err() || TcpStream::connect(address).is_err() {
             if fpm.process.try_wait()?.is_some() || Instant::now() > deadline {
                 let log = std::fs::read_to_string(fpm.directory.path().join("log")).unwrap_or_default();

@@ -2,7 +2,6 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Duration;
 
 use quinn::crypto::rustls::QuicClientConfig;
 use quinn::{ClientConfig, ConnectionError, Endpoint, ReadError, RecvStream, SendStream, TransportConfig};
@@ -10,6 +9,8 @@ use rustls::RootCertStore;
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject;
 use tokio::time::timeout;
+
+use super::wait::PATIENCE;
 
 pub const DATA: u64 = 0x0;
 pub const HEADERS: u64 = 0x1;
@@ -23,8 +24,6 @@ pub const EXCESSIVE_LOAD: u64 = 0x107;
 pub const REQUEST_REJECTED: u64 = 0x10b;
 pub const REQUEST_CANCELLED: u32 = 0x10c;
 pub const REQUEST_INCOMPLETE: u64 = 0x10d;
-
-const PATIENCE: Duration = Duration::from_secs(60);
 
 pub fn varint(value: u64) -> Vec<u8> {
     if value < 64 { vec![value as u8] } else { (value | 3 << 62).to_be_bytes().to_vec() }

@@ -2,7 +2,6 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Duration;
 
 use anyhow::{Context, Result};
 use bytes::Bytes;
@@ -20,6 +19,7 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
 use super::api::{Answer, exchange};
+use super::wait::PATIENCE;
 
 /// A client that trusts one root.
 #[derive(Clone)]
@@ -66,7 +66,7 @@ impl Https {
         let request = format!("GET / HTTP/1.1\r\nHost: {name}\r\nConnection: close\r\n\r\n");
         stream.write_all(request.as_bytes()).await?;
         // Tickets come with the answer.
-        tokio::time::timeout(Duration::from_secs(60), stream.read_to_end(&mut Vec::new())).await??;
+        tokio::time::timeout(PATIENCE, stream.read_to_end(&mut Vec::new())).await??;
         stream.get_ref().1.handshake_kind().context("no handshake")
     }
 
@@ -81,7 +81,7 @@ impl Https {
         config.alpn_protocols = alpn.iter().map(|protocol| protocol.as_bytes().to_vec()).collect();
         let name = ServerName::try_from(name.to_owned())?;
         let handshake = TlsConnector::from(Arc::new(config)).connect(name, stream);
-        let stream = tokio::time::timeout(Duration::from_secs(40), handshake).await.context("handshake timed out")?;
+        let stream = tokio::time::timeout(PATIENCE, handshake).await.context("handshake timed out")?;
         stream.context("handshake")
     }
 
@@ -89,7 +89,7 @@ impl Https {
     pub async fn send(&self, address: SocketAddr, name: &str, request: Request<Bytes>) -> Result<Answer> {
         let stream = self.connect(address, name, &["http/1.1"]).await?;
         let answer = exchange(stream, request);
-        tokio::time::timeout(Duration::from_secs(60), answer).await.context("no answer within 60 s")?
+        tokio::time::timeout(PATIENCE, answer).await.context("no response in time")?
     }
 
     /// `GET path` from `name` over HTTP/1.1.

@@ -25,7 +25,7 @@ impl Node {
     /// The exit code of `roo rescue`, and what it prints.
     pub async fn rescue(&self, args: &[&str]) -> Result<(Option<i32>, String)> {
         let mut command = tokio::process::Command::new(roo_bin());
-        command.arg("rescue").args(["--addr", &self.api.address.to_string()]).args(args);
+        command.args(super::cli::with_timeout(["rescue"])).args(["--addr", &self.api.address.to_string()]).args(args);
         if let Some(token) = &self.api.token {
             command.args(["--token", token]);
         }
