@@ -26,7 +26,11 @@ pub(super) const ROWS: [Row; 6] = [
     row(TIMEOUT, "`1m`", "how long a request waits for the service to start"),
     row(GROUP, "none", "a name; use of one service with this name wakes all of them and keeps them awake"),
     row(TARGET, "`20`", "requests in flight per replica, over all nodes"),
-    row(MONITORS, "none", "comma-separated parts of a `User-Agent`; these requests wake nothing and are no use"),
+    row(
+        MONITORS,
+        "none",
+        "comma-separated parts of a `User-Agent`; these requests do not wake the service, and do not count as use",
+    ),
 ];
 
 /// `None` without a valid range. Another label that is invalid is reported and has its default.

@@ -27,7 +27,7 @@ const BASIC: [Row; 6] = [
     row(TCP_PORT, "", "the port on which Roo accepts [TCP connections](../how-to/tcp-udp.md) for the service"),
     row(TCP_TARGET_PORT, "`roo.tcp.port`", "the TCP port the service listens on inside its container"),
     row(TCP_HOST, "every connection", "comma-separated SNI names; routes with names can share a port, also with HTTPS"),
-    row(TCP_TLS, "`passthrough`", "`terminate` ends TLS with Roo's certificate; both need `roo.tcp.host`"),
+    row(TCP_TLS, "`passthrough`", "`terminate` terminates TLS with Roo's certificate; both values need `roo.tcp.host`"),
     row(UDP_PORT, "", "the port on which Roo accepts UDP datagrams for the service"),
     row(UDP_TARGET_PORT, "`roo.udp.port`", "the UDP port the service listens on inside its container"),
 ];
