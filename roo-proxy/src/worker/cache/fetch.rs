@@ -25,6 +25,13 @@ pub(crate) struct Progress {
     pub(crate) body: Option<Bytes>,
 }
 
+impl Progress {
+    /// Whether any request can read the body. One without a length may prove too large until it has ended.
+    pub(crate) fn is_readable(&self) -> bool {
+        self.body.is_some() || self.stage == Stage::Receiving && self.length.is_some()
+    }
+}
+
 impl Default for Progress {
     fn default() -> Progress {
         Progress { stage: Stage::Requested, began: Instant::now(), head: None, length: None, buffer: None, body: None }

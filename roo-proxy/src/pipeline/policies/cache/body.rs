@@ -15,7 +15,8 @@ use futures_util::{FutureExt, StreamExt, stream};
 use tokio::sync::{oneshot, watch};
 use tokio::time::{sleep, timeout};
 
-use super::miss::{Miss, Sent};
+use super::fetch::Sent;
+use super::miss::Miss;
 use super::reply::{Content, PIECE_BYTES};
 use crate::codec::{Decoder, Framing, Step};
 use crate::forward::{PendingResponse, report};
@@ -51,7 +52,7 @@ pub(super) struct Source {
 
 impl Source {
     pub(super) fn new(sent: &Sent<'_>, answered: PendingResponse, framing: Framing, reusable: bool) -> Source {
-        let (worker, entry, _guards) = (sent.client.worker.clone(), sent.entry.clone(), sent.guards.to_vec());
+        let (worker, entry, _guards) = (sent.client.worker.clone(), sent.entry.clone(), sent.guards.clone());
         let PendingResponse { mut connection, upload, head, .. } = answered;
         consume(&mut connection.input, head);
         let length = match framing {

@@ -13,7 +13,7 @@ use bytes::BytesMut;
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 use tokio::time::{Instant, sleep_until};
 
-use super::miss::{Miss, Outcome, Sent};
+use super::miss::{Miss, Outcome};
 use super::{Phase, enter, reply, request};
 use crate::codec::{Fields, Framing, Request, Response};
 use crate::forward::{Body, Downstream, More, Outgoing, PendingResponse, RequestEdits, Routed, SendError, send};
@@ -68,15 +68,16 @@ pub(in crate::pipeline) async fn fetch<D: Downstream>(
     let (path, edits) = request::for_fetch(context, &miss);
     let (version, authority) = (context.request.version, context.request.authority.map(String::from));
     let headers = owned(&context.request.fields);
-    let task = Task { client, entry, edits, id, trace, routes_version, guards };
+    let target = Target::of(context.request, &client.recent)?;
     tokio::task::spawn_local(async move {
         let (authority, path, fields) = (authority.as_deref(), path.as_str().into(), borrowed(&headers));
         let request = Request { method: "GET", version, scheme: None, authority, path, fields, framing: Framing::None };
+        let sent = Sent { client, entry, target, request, edits, id, trace, routes_version, guards };
         let (has_fallback, mut note) = (miss.fallback.is_some(), Some(Box::default()));
-        let outcome = task.run(&request, *miss, &mut Interims(&sender), &mut note).await;
+        let outcome = sent.run(*miss, &mut Interims(&sender), &mut note).await;
         let has_failed = matches!(outcome, Err(SendError::Failed(_)) | Ok((_, Outcome::Unshared(_, 500.., _))));
         if sender.send(Event::End(outcome, note)).is_err() && has_failed && has_fallback {
-            metrics::hidden_failure(&task.entry.origin);
+            metrics::hidden_failure(&sent.entry.origin);
         }
     });
     if is_beside {
@@ -146,29 +147,29 @@ pub(in crate::pipeline) async fn fetch<D: Downstream>(
     }
 }
 
-/// What a fetch keeps of the request that began it.
-struct Task {
-    client: Rc<Client>,
-    entry: Arc<Entry>,
-    edits: RequestEdits,
+/// The request of a fetch, with what it keeps of the request that began it.
+pub(super) struct Sent<'a> {
+    pub(super) client: Rc<Client>,
+    pub(super) entry: Arc<Entry>,
+    pub(super) target: Rc<Target>,
+    pub(super) request: Request<'a>,
+    pub(super) edits: RequestEdits,
     id: RequestId,
     trace: Option<Trace>,
     routes_version: Cell<u64>,
     /// They count the fetch towards `max_in_flight`, and keep a scaled service awake.
-    guards: Vec<Rc<dyn Any>>,
+    pub(super) guards: Vec<Rc<dyn Any>>,
 }
 
-impl Task {
+impl Sent<'_> {
     async fn run(
         &self,
-        request: &Request<'_>,
         miss: Miss,
         interims: &mut Interims<'_>,
         note: &mut Option<Box<Note>>,
     ) -> Result<(usize, Outcome), SendError> {
-        let Task { client, entry, edits, id, .. } = self;
-        let target = Target::of(request, &client.recent)?;
-        let mut outgoing = Outgoing::new(client, request, &target, id, None, self.trace.as_ref(), Instant::now());
+        let Sent { client, entry, target, request, edits, id, .. } = self;
+        let mut outgoing = Outgoing::new(client, request, target, id, None, self.trace.as_ref(), Instant::now());
         outgoing.edits = Some(edits);
         let has_changed = || has_route_changed(client, request, id, entry, &self.routes_version);
         let (routed, mut body) = (Routed { entry, has_changed: &has_changed }, Body::untouched(false, true));
@@ -192,10 +193,7 @@ impl Task {
             Ok(answered)
         });
         match sent {
-            Ok(answered) => {
-                let sent = Sent { client, entry, target: &target, request, edits, guards: &self.guards };
-                Ok((answered.place, miss.receive(&sent, answered)?))
-            }
+            Ok(answered) => Ok((answered.place, miss.receive(self, answered)?)),
             Err(error @ SendError::Failed(_)) => {
                 miss.fetch.fail();
                 Err(error)

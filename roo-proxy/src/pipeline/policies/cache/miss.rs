@@ -1,7 +1,5 @@
 //! A request that the cache sends to the upstream, and what becomes of the response.
 
-use std::any::Any;
-use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,21 +8,19 @@ use http::{HeaderMap, HeaderName, StatusCode};
 use tokio::time::Instant;
 
 use super::body::{self, Reader, Source};
+use super::fetch::Sent;
 use super::freshness::{self, VARY_MAX, is_about_request};
 use super::reply::{self, Conditions, Content};
 use super::request::{Audience, variant_key};
 use super::{Settings, TAG_HEADERS, version};
-use crate::codec::{Framing, Request, Response};
-use crate::forward::{FinalHead, PendingResponse, RequestEdits, header_map};
+use crate::codec::{Framing, Response};
+use crate::forward::{FinalHead, PendingResponse, header_map};
 use crate::message::cache_status::CacheStatus;
 use crate::message::failure::Failure;
 use crate::message::streaming;
 use crate::pipeline::context::{LocalReply, RequestContext};
-use crate::router::Entry;
-use crate::router::target::Target;
 use crate::upstream::connection::UpstreamStream;
 use crate::worker::cache::{Buffer, Cache, Fetch, Freshness, Head, HitForMiss, Labels, Resource, Stage, Stored};
-use crate::worker::client::Client;
 
 /// How long requests go to the upstream as they are after a response that could not be stored.
 const PASS_TIME: Duration = Duration::from_secs(60);
@@ -70,16 +66,6 @@ impl Fallback {
     }
 }
 
-/// The request that a response is for.
-pub(super) struct Sent<'a> {
-    pub(super) client: &'a Client,
-    pub(super) entry: &'a Arc<Entry>,
-    pub(super) target: &'a Target,
-    pub(super) request: &'a Request<'a>,
-    pub(super) edits: &'a RequestEdits,
-    pub(super) guards: &'a [Rc<dyn Any>],
-}
-
 /// What the request that began a fetch gets.
 pub(super) enum Outcome {
     Reply(CacheStatus, Arc<Head>, Content),
@@ -91,12 +77,6 @@ impl Miss {
     /// The stored response whose validators the upstream gets.
     pub(super) fn revalidated(&self) -> Option<&Stored> {
         self.stale.as_ref().filter(|_| self.is_current)
-    }
-
-    /// Later requests do not wait for each other, and for `time` they are not changed to fill the cache.
-    pub(super) fn set_hit_for_miss(&self, reason: CacheStatus, time: Duration) {
-        self.resource.hit_for_miss.lock()[self.audience as usize] =
-            Some(HitForMiss { reason, until: Instant::now() + time });
     }
 
     pub(super) fn receive(self, sent: &Sent<'_>, answered: PendingResponse) -> Result<Outcome, Failure> {
@@ -197,7 +177,8 @@ impl Miss {
     pub(super) fn refuse(self, cache: &Cache, status: u16, reason: CacheStatus) {
         let is_about_url = status < 500 && !is_about_request(status);
         if status != 304 {
-            self.set_hit_for_miss(reason, if is_about_url { PASS_TIME } else { Duration::ZERO });
+            let until = Instant::now() + if is_about_url { PASS_TIME } else { Duration::ZERO };
+            self.resource.hit_for_miss.lock()[self.audience as usize] = Some(HitForMiss { reason, until });
         }
         let is_withdrawn = matches!(status, 401 | 403) || is_about_url && self.audience == Audience::Anonymous;
         if let Some(stale) = self.stale.as_ref().filter(|_| is_withdrawn) {
@@ -256,7 +237,7 @@ impl Miss {
         let (node, instance) = (&sent.client.worker.shared, answered.connection.in_flight.as_ref().map(|it| &it.0));
         let of_instance = || version::of_instance(&node.services.load(), instance?);
         Arc::new(Head {
-            key: variant_key(self.base.clone(), &vary, sent.request, &sent.edits.headers).into(),
+            key: variant_key(self.base.clone(), &vary, &sent.request, &sent.edits.headers).into(),
             vary,
             status: StatusCode::from_u16(status).unwrap_or(StatusCode::BAD_GATEWAY),
             headers,

@@ -2,7 +2,7 @@
 //! so a hit needs neither.
 //!
 //! It stores the upstream's response as it was before the response phase, which then runs for each client. [`Phase`] is
-//! the state of one request.
+//! the state of one request, and the lookup leads to any of its variants.
 //!
 //! | module | job |
 //! |---|---|
@@ -29,9 +29,9 @@ mod version;
 
 use std::sync::Arc;
 
-use futures_util::FutureExt;
 use http::header::{CONTENT_LOCATION, LOCATION};
 use http::{HeaderName, HeaderValue};
+use tokio::sync::watch;
 use tokio::time::Instant;
 
 pub(in crate::pipeline) use self::codings::reuse_coding;
@@ -45,7 +45,7 @@ use crate::pipeline::context::{LocalReply, RequestContext};
 use crate::pipeline::explain::Explainer;
 use crate::pipeline::response::ResponseHead;
 use crate::router::Entry;
-use crate::worker::cache::Head;
+use crate::worker::cache::{Head, Progress};
 use crate::worker::request_record::Record;
 
 const CACHE_STATUS: HeaderName = HeaderName::from_static("cache-status");
@@ -64,14 +64,15 @@ pub(in crate::pipeline) struct State<'a> {
     name: &'a [u8],
 }
 
-/// The lookup leads to any phase, and `Miss` ends in one of the other two.
 enum Phase {
-    /// The client gets the upstream's response or Roo's error, and nothing is stored from it.
-    Pass,
-    /// The request begins a [`fetch`] once `max_in_flight` admits it and the service is awake.
+    /// The request waits for another request's fetch. It ends in `Reply`, or else repeats the lookup.
+    Wait(Box<Miss>, watch::Receiver<Progress>),
+    /// The request begins a [`fetch`] once `max_in_flight` admits it and the service is awake. It ends in `Reply` or `Pass`.
     Miss(Box<Miss>),
     /// The reply is made from this response.
     Reply(Arc<Head>),
+    /// The client gets the upstream's response or Roo's error, and nothing is stored from it.
+    Pass,
 }
 
 impl State<'_> {
@@ -114,12 +115,7 @@ impl Policy for Cache {
     }
 
     fn on_request<'a>(&'a self, context: &'a mut RequestContext<'_>) -> Decision<'a> {
-        let mut future = Box::pin(lookup::run(&self.0, context));
-        match future.as_mut().now_or_never() {
-            Some(Ok(())) => Decision::Continue,
-            Some(Err(reply)) => Decision::Reply(reply),
-            None => Decision::Wait(future),
-        }
+        lookup::run(&self.0, context)
     }
 
     fn on_response(&self, context: &RequestContext<'_>, response: &mut ResponseHead<'_>) {

@@ -45,11 +45,12 @@ impl Conditions {
             let values: Vec<_> = context.header(&name).collect();
             (!values.is_empty()).then(|| values.join(&b','))
         };
+        let range = value(RANGE).filter(|_| !context.request.is_head());
         Conditions {
             none_match: value(IF_NONE_MATCH),
             modified_since: value(IF_MODIFIED_SINCE).and_then(|value| date(&value)),
-            range: value(RANGE).filter(|_| !context.request.is_head()),
-            if_range: value(IF_RANGE),
+            if_range: range.as_ref().and_then(|_| value(IF_RANGE)),
+            range,
         }
     }
 

@@ -123,6 +123,48 @@ async fn a_page_that_proves_uncacheable_puts_nobody_in_a_queue() {
 }
 
 #[tokio::test]
+async fn a_slow_body_without_a_length_holds_up_nobody() {
+    let start = format!("{HEAD}Transfer-Encoding: chunked\r\n\r\n4\r\nhalf\r\n");
+    for has_expired_page in [false, true] {
+        let site = Scripted::start(json!(true)).await;
+        if has_expired_page {
+            site.store("Age: 601\r\n").await;
+        }
+        let mut first = site.client().await;
+        let mut fetch = site.fetch().await;
+        let mut others = site.followers().await;
+        let began = std::time::Instant::now();
+        say(&mut fetch, &start).await;
+        first.read_until("half").await;
+        // This one arrives after the headers.
+        others.push(site.client().await);
+        let mut fetches = join_all(others.iter().map(|_| site.fetch())).await;
+        assert!(began.elapsed() < Duration::from_secs(3), "{:?}", began.elapsed());
+        for own in &mut fetches {
+            say(own, &start).await;
+        }
+        for other in &mut others {
+            other.read_until("half").await;
+        }
+        say(&mut fetch, "4\r\ndone\r\n0\r\n\r\n").await;
+        assert_eq!(first.rest().await, "done");
+        assert!(site.client().await.rest().await.ends_with("halfdone"));
+    }
+}
+
+#[tokio::test]
+async fn a_quick_body_without_a_length_is_shared() {
+    let site = Scripted::start(json!(true)).await;
+    let first = site.client().await;
+    let mut fetch = site.fetch().await;
+    let others = site.followers().await;
+    say(&mut fetch, &format!("{HEAD}Transfer-Encoding: chunked\r\n\r\n4\r\npage\r\n0\r\n\r\n")).await;
+    for mut client in others.into_iter().chain([first]) {
+        assert!(client.rest().await.ends_with("page"));
+    }
+}
+
+#[tokio::test]
 async fn a_body_that_outgrows_the_limit_streams_through() {
     let site = Scripted::start(json!({"max_body": 6})).await;
     for status in ["stored", "detail=too-large"] {
@@ -263,6 +305,9 @@ async fn a_range_of_a_body_without_a_length_is_sent_as_it_is() {
     say(&mut part, "HTTP/1.1 206 Partial Content\r\nConnection: close\r\nContent-Length: 2\r\n\r\nfi").await;
     assert!(player.rest().await.ends_with("\r\n\r\nfi"));
     say(&mut whole, "0\r\n\r\n").await;
+    // The proxy closes the connection when it has read the end.
+    let _ = timeout(SOON, whole.read(&mut [0])).await;
+    sleep(Duration::from_millis(50)).await;
     assert!(site.client().await.rest().await.ends_with("film"));
 }
 
