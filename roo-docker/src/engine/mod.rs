@@ -71,6 +71,14 @@ pub(crate) enum Which<'a> {
     History(&'a BTreeSet<String>),
 }
 
+/// The services of a swarm. The maps are by their ids.
+pub(crate) struct ListedServices {
+    pub(crate) descriptions: Vec<Description>,
+    pub(crate) statuses: BTreeMap<String, UpdateStatus>,
+    /// The image that a new task would run.
+    pub(crate) next_images: BTreeMap<String, String>,
+}
+
 impl Engine {
     /// Prepares to talk to `host` (see [`crate::Config::host`]), by TLS if it is given or asked for. Looks for the socket
     /// file and reads those of TLS, nothing more.
@@ -102,13 +110,21 @@ impl Engine {
         }
     }
 
-    /// All services of the swarm, and their update statuses by id. Bounded by [`CALL_TIMEOUT`]; may be dropped at any time.
-    pub(crate) async fn services(&self) -> Result<(Vec<Description>, BTreeMap<String, UpdateStatus>), EngineError> {
+    /// All services of the swarm. Bounded by [`CALL_TIMEOUT`]; may be dropped at any time.
+    pub(crate) async fn services(&self) -> Result<ListedServices, EngineError> {
         // Each is read for itself: one that is odd must not hide the others.
         let listed: Vec<Value> =
             self.list("list services", "/services").await.map_err(|error| self.without_swarm(error))?;
         let status = |service: &Value| Some((service["ID"].as_str()?.to_owned(), UpdateStatus::of(service)?));
-        Ok((listed.iter().filter_map(Description::of).collect(), listed.iter().filter_map(status).collect()))
+        let image = |service: &Value| {
+            let image = model::task::TaskImage::from(service["Spec"]["TaskTemplate"].clone());
+            Some((service["ID"].as_str()?.to_owned(), image.0))
+        };
+        Ok(ListedServices {
+            descriptions: listed.iter().filter_map(Description::of).collect(),
+            statuses: listed.iter().filter_map(status).collect(),
+            next_images: listed.iter().filter_map(image).collect(),
+        })
     }
 
     /// The entries of `EndpointSpec.Ports` of one service.

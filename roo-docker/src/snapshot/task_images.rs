@@ -1,6 +1,6 @@
 //! The image that each task or container runs. [`Task`] cannot grow, so [`Service::metadata`] carries them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serializer;
 
@@ -9,11 +9,19 @@ use super::{Service, Task};
 /// Begins the name of such an entry. The task's id follows.
 const PREFIX: &str = "image:";
 
+/// The entry with the images that a scaled service would start, separated by spaces.
+const NEXT: &str = "image:next";
+
 impl Service {
     /// The image of one of its tasks: an id or a digest, if Docker has one.
     #[must_use]
     pub fn image_of(&self, task: &Task) -> Option<&str> {
         self.metadata.get(&format!("{PREFIX}{}", task.id)).map(String::as_str)
+    }
+
+    /// If it is scaled, the images that a start would run: that of its spec, or those of its containers.
+    pub fn next_images(&self) -> impl Iterator<Item = &str> {
+        self.metadata.get(NEXT).into_iter().flat_map(|images| images.split_whitespace())
     }
 
     /// The metadata that its labels give all instances.
@@ -40,11 +48,21 @@ pub(super) fn serialize_labels<S: Serializer>(
 /// Replaces the images of all tasks. `image` looks one up by the task's id.
 pub(crate) fn set<'a>(services: &mut [Service], image: impl Fn(&str) -> Option<&'a String>) {
     for service in services {
-        service.metadata.retain(|name, _| !name.starts_with(PREFIX));
+        service.metadata.retain(|name, _| !name.starts_with(PREFIX) || name == NEXT);
         for task in &service.tasks {
             let image = image(&task.id).filter(|image| !image.is_empty());
             service.metadata.extend(image.map(|image| (format!("{PREFIX}{}", task.id), image.clone())));
         }
+    }
+}
+
+/// Replaces the [next images](Service::next_images). `images` is by the id of a container or of a Swarm service.
+pub(crate) fn set_next(services: &mut [Service], images: &BTreeMap<String, String>) {
+    for service in services {
+        let Some(scale) = &service.scale else { continue };
+        let ids = scale.containers.iter().map(|container| &container.id).chain([&service.id]);
+        let next: BTreeSet<&str> = ids.filter_map(|id| images.get(id)).map(String::as_str).collect();
+        service.metadata.insert(NEXT.to_owned(), Vec::from_iter(next).join(" "));
     }
 }
 

@@ -124,6 +124,7 @@ pub(super) fn publish(
     let before = publisher.borrow().clone();
     keep_exited(&mut services, &before.services, exited);
     crate::snapshot::task_images::set(&mut services, |id| images.get(id));
+    crate::snapshot::task_images::set_next(&mut services, &images);
     for problem in problems.iter().filter(|problem| !before.problems.contains(problem)) {
         tracing::warn!(service = %problem.service, label = %problem.label, "{}", problem.message);
     }

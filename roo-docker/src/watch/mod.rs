@@ -30,7 +30,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
 
 use crate::engine::updates::UpdateStatus;
-use crate::engine::{Engine, EngineError};
+use crate::engine::{Engine, EngineError, ListedServices};
 use crate::labels::led_to;
 use crate::snapshot::{Exposed, OutageCause, Problem, Service, Snapshot, State};
 use crate::translate;
@@ -272,13 +272,14 @@ impl Pilot {
 
     /// Reads all services with their tasks and publishes what they ask for.
     async fn sync(&mut self, engine: &Engine) -> Result<(), EngineError> {
-        let (mut descriptions, statuses) = engine.services().await?;
+        let ListedServices { mut descriptions, statuses, next_images } = engine.services().await?;
         let told = self.told_images.borrow_and_update().clone();
         let images = self.images.fill(engine, &mut descriptions, &told).await;
         let updating =
             descriptions.iter().filter(|service| service.updating).map(|service| service.id.clone()).collect();
         let off = descriptions.iter().filter(|service| service.is_off).map(|service| service.id.clone()).collect();
-        let (services, problems) = translate::read_labels(descriptions, &self.config.label_sources);
+        let (mut services, problems) = translate::read_labels(descriptions, &self.config.label_sources);
+        crate::snapshot::task_images::set_next(&mut services, &next_images);
         self.seen = Seen { services, problems, updating, statuses, off, images, at: Some(unix_ms()) };
         self.sync_tasks(engine).await
     }

@@ -16,6 +16,19 @@ async fn skip_the_restart_window() {
 }
 
 #[tokio::test]
+async fn a_scaled_container_has_its_next_image_while_it_is_stopped() {
+    let engine = FakeEngine::started(&json!([]));
+    let mut stopped = container("c1", "web", "a.example", "");
+    stopped["Labels"]["roo.scale"] = json!("0..1");
+    (stopped["State"], stopped["ImageID"]) = (json!("created"), json!("sha256:aa"));
+    engine.script().running = vec![stopped];
+    let mut followed = roo_docker::follow_containers(config(&engine), CancellationToken::new());
+    let listed = followed.snapshots.wait_for(|snapshot| !snapshot.services.is_empty());
+    let snapshot = timeout(PATIENCE, listed).await.unwrap().unwrap().clone();
+    assert_eq!(Vec::from_iter(snapshot.services[0].next_images()), ["sha256:aa"]);
+}
+
+#[tokio::test]
 async fn containers_come_and_go_with_the_events_of_any_engine() {
     let mut engine = FakeEngine::started(&json!([]));
     engine.script().services = Answer::error(503, "This node is not a swarm manager.");

@@ -85,6 +85,25 @@ async fn the_port_is_that_which_the_image_exposes_and_images_are_asked_about_onc
 }
 
 #[tokio::test]
+async fn a_scaled_service_has_its_next_image_without_a_task() {
+    let shop = |image: &str, forced_updates: u64| {
+        let labels = json!({ "roo.host": "a.example", "roo.port": "80", "roo.scale": "0..1" });
+        let mut shop = unpublished("shop", &labels, image);
+        shop["Spec"]["Mode"] = json!({ "Replicated": { "Replicas": 0 } });
+        shop["Spec"]["TaskTemplate"]["ForceUpdate"] = json!(forced_updates);
+        json!([shop])
+    };
+    let engine = FakeEngine::started(&shop("shop:0", 0));
+    let mut watched = Watched::new(&engine);
+    watched.until_hosts(&["a.example"]).await;
+    for (image, forced_updates, next) in [("shop:1@sha256:aa", 0, "sha256:aa"), ("shop:2", 3, "shop:2#3")] {
+        engine.script().services = Answer::json(&shop(image, forced_updates));
+        timeout(PATIENCE, watched.watcher.handle.rescan()).await.unwrap().unwrap();
+        watched.until(next, |snapshot| snapshot.services[0].next_images().eq([next])).await;
+    }
+}
+
+#[tokio::test]
 async fn what_another_node_tells_of_an_image_counts_where_the_engine_has_none() {
     let host = |host: &str| json!({ "roo.host": host });
     let engine = FakeEngine::started(&json!([

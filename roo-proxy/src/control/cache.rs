@@ -1,11 +1,14 @@
 //! The limit, the purges and the usage of the response cache.
 
+use std::collections::HashMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Release;
 
 use super::Control;
 use crate::route::host::HostPattern;
 use crate::route::host::WildcardDepth::OneLabel;
 use crate::route::service_table::ServiceTable;
+use crate::route::versions::version;
 use crate::router::Entry;
 use crate::worker::cache::CachePurge;
 
@@ -51,6 +54,22 @@ impl Control {
             services.versions.keep_last(service, &previous.versions);
         }
         services
+    }
+
+    /// Replaces the [versions](ServiceTable::with_versions) that scaled services would start, by their names in lower case.
+    /// While such a service has no instance, only the cached responses of these versions are fresh.
+    pub fn set_next_versions(&self, services: impl IntoIterator<Item = (String, Vec<String>)>) {
+        let known = services.into_iter().filter(|(_, texts)| !texts.is_empty());
+        let next: HashMap<String, Vec<u64>> =
+            known.map(|(service, texts)| (service, texts.iter().map(String::as_str).map(version).collect())).collect();
+        if **self.0.cache.next_versions.load() != next {
+            self.0.cache.next_versions.store(Arc::new(next));
+            self.versions_changed();
+        }
+    }
+
+    pub(super) fn versions_changed(&self) {
+        self.0.cache.versions_generation.fetch_add(1, Release);
     }
 
     /// No later request gets a response that `purge` covers, if its fetch has begun before this call.

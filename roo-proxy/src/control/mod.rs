@@ -78,6 +78,7 @@ impl Control {
     /// Swaps the services; the next request sees them. An endpoint that is gone gets nothing new from here on.
     pub fn set_services(&self, services: ServiceTable) {
         self.0.services.store(Arc::new(self.with_last_versions(services)));
+        self.versions_changed();
         self.0.dispatch.retain(|service| self.0.has_service(service));
         self.0.scaled.changed.send_replace(());
         self.0.probes.send(ProbeRequest::Services);

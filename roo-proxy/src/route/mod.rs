@@ -30,7 +30,7 @@ pub(crate) mod stream;
 mod tls;
 mod to;
 pub(crate) mod url;
-mod versions;
+pub(crate) mod versions;
 pub(crate) mod view;
 
 use std::str::FromStr;

@@ -15,6 +15,12 @@ struct OfService {
     by_host: HashMap<DestinationHost, u64>,
     /// Of the instances that are not stopping.
     running: BTreeSet<u64>,
+    /// Whether no instance runs now, so that these are the versions that ran last.
+    is_stopped: bool,
+}
+
+pub(crate) fn version(text: &str) -> u64 {
+    BuildHasherDefault::<DefaultHasher>::default().hash_one(text)
 }
 
 impl ServiceTable {
@@ -23,7 +29,7 @@ impl ServiceTable {
     #[must_use]
     pub fn with_versions(mut self, versions: impl IntoIterator<Item = (String, Endpoint, String)>) -> ServiceTable {
         for (service, endpoint, text) in versions {
-            let version = BuildHasherDefault::<DefaultHasher>::default().hash_one(text);
+            let version = version(&text);
             let service = self.versions.0.entry(service).or_default();
             // The address of an instance that stops may already be its successor's.
             if endpoint.stopping {
@@ -42,6 +48,11 @@ impl Versions {
         self.0.get(service)?.by_host.get(host).copied()
     }
 
+    /// Whether the service has an instance with a version that is not stopping.
+    pub(crate) fn runs(&self, service: &str) -> bool {
+        self.0.get(service).is_some_and(|own| !own.is_stopped && !own.running.is_empty())
+    }
+
     /// The versions of those `endpoints` that are not stopping. If there are none, those of the whole service.
     pub(crate) fn running(&self, service: &str, endpoints: &[Endpoint]) -> BTreeSet<u64> {
         let running = endpoints.iter().filter(|endpoint| !endpoint.stopping);
@@ -51,10 +62,10 @@ impl Versions {
 
     /// Takes the service's versions from `previous` if none runs now.
     pub(crate) fn keep_last(&mut self, service: &str, previous: &Versions) {
-        if self.0.get(service).is_none_or(|own| own.running.is_empty())
+        if !self.runs(service)
             && let Some(last) = previous.0.get(service)
         {
-            self.0.insert(service.to_owned(), last.clone());
+            self.0.insert(service.to_owned(), OfService { is_stopped: true, ..last.clone() });
         }
     }
 }

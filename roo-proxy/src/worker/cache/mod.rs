@@ -9,6 +9,7 @@ mod fetch;
 mod memory;
 mod purge;
 
+use std::collections::HashMap;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, OnceLock};
@@ -133,12 +134,17 @@ pub(crate) struct Cache {
     next_id: AtomicU64,
     pub(crate) purges: Purges,
     pub(crate) fetches: Arc<Fetches>,
+    /// By scaled service, the versions that it would start.
+    pub(crate) next_versions: ArcSwap<HashMap<String, Vec<u64>>>,
+    /// Rises after those or the service table have changed.
+    pub(crate) versions_generation: AtomicU64,
 }
 
 impl Default for Cache {
     fn default() -> Cache {
-        let (used, items, recent, next_id, purges, fetches) = Default::default();
-        Cache { bytes_max: BYTES_DEFAULT.into(), used, items, recent, next_id, purges, fetches }
+        let (used, items, recent, next_id, purges, fetches, next_versions, versions_generation) = Default::default();
+        let bytes_max = BYTES_DEFAULT.into();
+        Cache { bytes_max, used, items, recent, next_id, purges, fetches, next_versions, versions_generation }
     }
 }
 

@@ -1,6 +1,7 @@
 //! A response belongs to the version of the application that made it: the image of its instance, and PHP's resolved root.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Acquire;
 
 use arc_swap::Guard;
 
@@ -12,11 +13,12 @@ use crate::router::Entry;
 use crate::upstream::address::Address;
 use crate::upstream::instance::Instance;
 use crate::worker::cache::Head;
+use crate::worker::shared::Shared;
 
-/// The versions of a route's instances.
+/// The versions of a route's instances. For a scaled service without one, those that a request would start.
 #[derive(Default)]
 pub(super) struct Running {
-    /// Of the service table that they were read from.
+    /// The cache's `versions_generation` when they were read.
     generation: u64,
     versions: Vec<u64>,
     /// Stands for all of them. It is the version of an instance whose own is not known.
@@ -24,11 +26,16 @@ pub(super) struct Running {
 }
 
 impl Running {
-    fn of(entry: &Entry, services: &ServiceTable) -> Running {
+    fn of(entry: &Entry, node: &Shared, generation: u64) -> Running {
+        let (services, next) = (node.services.load(), node.cache.next_versions.load());
         let source = entry.route.source.as_deref().map(str::to_ascii_lowercase);
         let mut versions = Vec::new();
         for upstream in &entry.upstreams.list {
             let Some(service) = upstream.service() else { continue };
+            if let Some(next) = next.get(service).filter(|_| !services.versions.runs(service)) {
+                versions.extend(next);
+                continue;
+            }
             // Containers of one name may be different sites.
             let own = match &upstream.destination.host {
                 DestinationHost::Name(name) => services.tasks(name, source.as_deref(), &entry.origin),
@@ -39,16 +46,17 @@ impl Running {
         versions.sort_unstable();
         versions.dedup();
         let combined = versions.iter().fold(0, |all, version| all ^ version);
-        Running { generation: services.generation(), versions, combined }
+        Running { generation, versions, combined }
     }
 }
 
 pub(super) fn running(settings: &Settings, context: &RequestContext<'_>) -> Guard<Arc<Running>> {
-    let (services, known) = (context.client.worker.shared.services.load(), settings.running.load());
-    if known.generation == services.generation() {
+    let node = &context.client.worker.shared;
+    let (generation, known) = (node.cache.versions_generation.load(Acquire), settings.running.load());
+    if known.generation == generation {
         return known;
     }
-    let running = Arc::new(Running::of(context.entry, &services));
+    let running = Arc::new(Running::of(context.entry, node, generation));
     settings.running.store(running.clone());
     Guard::from_inner(running)
 }

@@ -1,8 +1,9 @@
 //! A response belongs to a version of the application, and not to a revision of its rule.
 
-use roo_proxy::{Endpoint, ServiceTable};
+use roo_proxy::{Endpoint, ScaledService, ServiceTable};
 
 use super::*;
+use crate::bench::{SOON, eventually};
 use crate::services::endpoint;
 
 const STALE: &str = "fwd=stale; detail=stale-if-error";
@@ -41,6 +42,42 @@ async fn a_page_is_fresh_until_no_instance_runs_its_image() {
     site.deploy(&[]);
     assert_eq!(outcome(&site.send("GET /", &[]).await), "hit");
     assert_eq!(outcome(&site.send("GET /unvisited", &[]).await), STALE);
+}
+
+#[tokio::test]
+async fn an_update_of_a_sleeping_service_ends_its_pages() {
+    let site = Site::start(json!({"to": "http://shop.service.roo"})).await;
+    let control = &site.bench.control;
+    let announce = |image: &str, is_held, has_failed| {
+        control.set_next_versions([("shop".to_owned(), vec![image.to_owned()])]);
+        let name = "shop".to_owned();
+        control.set_scaled(vec![ScaledService { name, is_held, has_failed, timeout: SOON, ..Default::default() }]);
+    };
+    site.deploy(&[("v1", false)]);
+    site.send("GET /", &[FRESH]).await;
+    // An instance that still runs counts, and not the next one.
+    announce("v2", false, false);
+    assert_eq!(outcome(&site.send("GET /", &[]).await), "hit");
+    site.deploy(&[]);
+    announce("v1", true, false);
+    assert_eq!(outcome(&site.send("GET /", &[]).await), "hit");
+
+    // The old page replaces a start that has failed, but not the waiting page of one that takes time.
+    announce("v2", true, true);
+    assert_eq!(outcome(&site.send("GET /", &[]).await), STALE);
+    announce("v2", true, false);
+    assert_eq!(site.send("GET /", &[("accept", "text/html")]).await.status(), 503);
+
+    let start = async {
+        eventually("the request is held", async || control.scaled_usage()[0].1.held > 0).await;
+        site.deploy(&[("v2", false)]);
+        announce("v2", false, false);
+    };
+    let (new, ()) = tokio::join!(site.send("GET /", &[FRESH]), start);
+    assert_eq!(outcome(&new), "fwd=stale; stored");
+    site.deploy(&[]);
+    announce("v2", true, false);
+    assert_eq!(outcome(&site.send("GET /", &[]).await), "hit");
 }
 
 #[tokio::test]

@@ -63,6 +63,8 @@ pub(crate) struct Status {
     pub(super) holds_group: bool,
     pub(super) timeout: Duration,
     pub(super) monitors: Vec<String>,
+    /// The images that a start would run, for the response cache.
+    pub(super) next_images: Vec<String>,
     /// Why it does not start.
     pub(super) reason: Option<String>,
     /// The ID of the node that scales it.
@@ -197,6 +199,7 @@ impl ScalerStatus {
         let mut all = self.announced.lock();
         change(&mut all);
         let services = merged(&all);
+        self.control.set_next_versions(services.iter().map(|(name, it)| (name.clone(), it.next_images.clone())));
         self.control.set_scaled(services.values().map(|status| status.for_proxy(&services)).collect());
     }
 }

@@ -229,6 +229,7 @@ impl Tracked {
             holds_group: is_held && state != Status::FAILED && !self.scale.is_updating,
             timeout,
             monitors: self.scale.monitors.clone(),
+            next_images: self.service.next_images().map(str::to_owned).collect(),
             reason,
             node: None,
         }
