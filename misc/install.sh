@@ -60,13 +60,38 @@ fi
 if [[ $task == test || $task == bench || $task == deny ]] && has micromamba; then
   packages=(oauth2-proxy traefik biome typescript docker-compose actionlint)
   [ "$task" != deny ] || packages=(cargo-deny)
-  [ "$task" != bench ] || packages=(traefik caddy nginx oauth2-proxy)
+  [ "$task" != bench ] || packages=(traefik caddy oauth2-proxy valgrind)
   for package in "${packages[@]}"; do
     # The benchmarks take the newer of the system's copy and this one. Debian 12's docker-compose is no plugin for `docker compose`.
     { [[ $task != bench && $package != docker-compose ]] && has "$package"; } || [ -x "$tools/$package/bin/${package/typescript/tsc}" ] ||
       micromamba create --yes --quiet --prefix "$tools/$package" --channel conda-forge "$package" >/dev/null ||
       echo "cannot install $package from conda-forge" >&2
   done
+fi
+
+# Debian and conda-forge build nginx `--with-debug`, which costs CPU time on every request. This builds the nginx of Debian's
+# source package without it. apt gets lists of its own, so it needs neither root nor a `deb-src` line in the system's sources.
+nginx=$tools/nginx-release/bin/nginx
+if [ "$task" = bench ] && [ "$code" = 0 ] && has apt-get && [ ! -x "$nginx" ]; then
+  echo "building nginx without --with-debug"
+  (
+    work=$(mktemp -d)
+    trap 'rm -rf "$work"' EXIT
+    cd "$work"
+    mkdir -p lists/partial
+    release=$(sed -n 's/^VERSION_CODENAME=//p' /etc/os-release)
+    # shellcheck disable=SC2016 # apt's own variables
+    apt-get indextargets --format 'deb-src $(REPO_URI) $(RELEASE) main' "Codename: $release" 'Component: main' | sort -u >sources.list
+    [ -s sources.list ] || { echo "apt has no package lists for $release. Run: sudo apt-get update" >&2; exit 1; }
+    options=(-qq -o "Dir::Etc::SourceList=$work/sources.list" -o Dir::Etc::SourceParts=- -o "Dir::State::Lists=$work/lists" -o "Dir::Cache=$work")
+    {
+      apt-get "${options[@]}" update && apt-get "${options[@]}" source --download-only nginx &&
+        tar -xf nginx_*.orig.tar.gz --strip-components=1 &&
+        ./configure --with-cc-opt='-O2 -g0 -Wno-error' --with-pcre-jit --with-threads --with-http_ssl_module --with-http_v2_module &&
+        make -f objs/Makefile -j"$(nproc)" binary
+    } >log 2>&1 || { tail -n 20 log >&2; exit 1; }
+    install -D objs/nginx "$nginx"
+  )
 fi
 
 # moto emulates Route 53. Its `server` extra would add the dependencies of every other AWS service.

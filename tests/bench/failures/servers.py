@@ -42,6 +42,12 @@ def program(name):
     return shutil.which(name, path=path) or sys.exit(f"{name} is missing: run misc/install.sh bench")
 
 
+def release_nginx():
+    """The build without `--with-debug`."""
+    path = f"{Path.home()}/.cache/roo/tools/nginx-release/bin"
+    return shutil.which("nginx", path=path) or sys.exit("nginx-release is missing: run misc/install.sh bench")
+
+
 def roo(route):
     binary = Path(os.environ.get("ROO_BIN", "target/release/roo")).resolve()
     flags = [f"--http=127.0.0.1:{route.port}", *(f"--{name}=127.0.0.1:0" for name in ("https", "api", "raft"))]
@@ -73,7 +79,7 @@ def nginx(route):
             {upstream}
             server {{ listen 127.0.0.1:{route.port}; location / {{ {handler}; }} }}
         }}"""
-    return [program("nginx"), "-e", "stderr", "-p", ".", "-c"], config
+    return [release_nginx(), "-e", "stderr", "-p", ".", "-c"], config
 
 
 def haproxy(route):
