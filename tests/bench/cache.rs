@@ -3,79 +3,103 @@
 use std::net::SocketAddr;
 
 use anyhow::{Context as _, Result, ensure};
-use serde_json::json;
+use http::Method;
+use serde_json::{Value, json};
 use tokio::process::Command;
 
 use crate::certificate::Certificate;
-use crate::load::{self, IN_FLIGHT, Target};
+use crate::contest::{self, Report};
+use crate::load::{self, IN_FLIGHT};
 use crate::nginx::{self, Service};
 use crate::options::Options;
 use crate::proxy::{Case, Front, HOST, PROXY_CORE};
-use crate::series::Series;
+use crate::support::api::{Answer, request, send};
 use crate::support::cluster::Start;
 use crate::support::context::Context;
+use crate::support::https::Https;
 use crate::support::process::Process;
 use crate::support::wait::until;
-use crate::table::Table;
 use crate::{cpu, ports, program, roo};
 
-const PAGE_BYTES: usize = 10_000;
+pub const PAGE_BYTES: usize = 10_000;
+/// A response header with a new value each time that the upstream responds.
+pub const STAMP: &str = "x-stamp";
+
+/// An upstream with a cacheable page at `/`.
+pub struct Page {
+    service: Service,
+    _context: Context,
+}
+
+impl Page {
+    pub fn start() -> Result<Self> {
+        let context = Context::new();
+        std::fs::write(context.path("page.html"), vec![b'x'; PAGE_BYTES])?;
+        let location = format!(
+            "location = / {{ root {}; try_files /page.html =404; expires 1d; add_header {STAMP} $request_id; }}",
+            context.dir().display()
+        );
+        Ok(Self { service: Service::with_locations(&context, &location)?, _context: context })
+    }
+
+    /// Roo's route to it.
+    pub fn route(&self) -> Value {
+        json!({"to": format!("http://{}", self.service.address), "cache": true})
+    }
+}
+
+/// Requests a page until it is a cache hit.
+pub async fn fill(proxy: &str, get: impl AsyncFn() -> Result<Answer>) -> Result<()> {
+    until(&format!("{proxy} serves the page from its cache"), async || {
+        let (first, second) = (get().await?, get().await?);
+        ensure!(second.body.len() == PAGE_BYTES, "{} {}", second.status, second.text());
+        ensure!(!first.header(STAMP).is_empty() && first.header(STAMP) == second.header(STAMP), "a cache miss");
+        Ok(())
+    })
+    .await
+}
 
 /// Measures, and returns a section in Markdown.
 pub async fn run(options: &Options) -> Result<String> {
-    let (context, path) = (Context::new(), "page.html");
-    std::fs::write(context.path(path), vec![b'x'; PAGE_BYTES])?;
-    let page = format!("location = / {{ root {}; try_files /{path} =404; expires 1d; }}", context.dir().display());
-    let mut service = Service::with_locations(&context, &page)?;
-    let fronts = [
-        start_roo(&context, service.address).await?,
-        start_nginx(&context, service.address)?,
-        start_varnish(&context, service.address)?,
-    ];
+    let (context, mut page) = (Context::new(), Page::start()?);
+    let upstream = page.service.address;
+    let fronts =
+        [start_roo(&context, &page).await?, start_nginx(&context, upstream)?, start_varnish(&context, upstream)?];
     let [roo, nginx, varnish] = &fronts;
     for front in &fronts {
-        let what = format!("{} serves the page", front.name);
-        let served = until(&what, async || {
-            let page = Target::new(HOST, "/").send(front.http).await?;
-            ensure!(page.text().len() == PAGE_BYTES, "{} {}", page.status, page.text());
-            Ok(())
-        });
-        served.await.with_context(|| front.server.output())?;
         cpu::pin(&[front.server.id()?], PROXY_CORE)?;
     }
-    let rows = [("10 KB over TLS", Case::Tls, nginx), ("10 KB over plain HTTP", Case::Plain, varnish)];
-    for (_, case, peer) in rows {
-        for front in [roo, peer] {
-            load::run(case, front, std::time::Duration::from_secs(1)).await?;
-        }
+    // The loads name the port in `Host`, which may be part of a cache key.
+    let get = |address: SocketAddr| request(Method::GET, &format!("{HOST}:{}", address.port()), "/", "");
+    for front in [roo, nginx] {
+        let https = Https::trusting(&front.roots)?;
+        let filled = fill(front.name, async || https.send(front.https, HOST, get(front.https)).await);
+        filled.await.with_context(|| front.server.output())?;
+    }
+    for front in [roo, varnish] {
+        let filled = fill(front.name, async || send(front.http, get(front.http)).await);
+        filled.await.with_context(|| front.server.output())?;
     }
     // From here on a miss fails the load.
-    service.server.stop().await?;
+    page.service.server.stop().await?;
 
-    let mut table = Table::new(["CPU µs per hit", "peer", "Roo", "the peer", "Roo / peer"]);
-    for (name, case, peer) in rows {
-        let mut figures = [Series::default(), Series::default()];
-        for _ in 0..options.rounds {
-            for (front, series) in [roo, peer].into_iter().zip(&mut figures) {
-                let roots = [front.server.id()?];
-                let before = cpu::spent(&roots)?;
-                let answers = load::run(case, front, options.round()).await?;
-                series.push((cpu::spent(&roots)? - before).as_secs_f64() * 1e6 / answers.count);
-            }
-        }
-        let cpu = |column: usize| format!("{:.1}", figures[column].median());
-        let peer = format!("{} {}", peer.name, peer.version);
-        table.row([name.to_owned(), peer, cpu(0), cpu(1), figures[0].over(&figures[1]).to_string()]);
+    let mut report = Report::default();
+    for (row, case, peer) in [("10 KB over TLS", Case::Tls, nginx), ("10 KB over plain HTTP", Case::Plain, varnish)] {
+        let load = async |front: &Front| load::run(case, front, options.round()).await;
+        report.add(row, contest::measure(options, row, [roo, peer], load).await?);
     }
     Ok(format!(
-        "\n### Cache\n\n{IN_FLIGHT} connections request one cached page. Each program runs on one core.\n\n{table}"
+        "\n### Cache\n\nBeside nginx {} and Varnish {}, each on one core. {IN_FLIGHT} connections request one cached page.\n\n{}",
+        nginx.version,
+        varnish.version,
+        report.cpu("hit"),
     ))
 }
 
-async fn start_roo(context: &Context, service: SocketAddr) -> Result<Front> {
+async fn start_roo(context: &Context, page: &Page) -> Result<Front> {
     let node = Start::new(context, "roo").spawn().await?;
     node.ready().await?;
-    let route = json!({"to": format!("http://{service}"), "cache": true}).to_string();
+    let route = page.route().to_string();
     for scheme in ["http", "https"] {
         until("the route is accepted", async || node.route(&format!("{HOST}:{scheme}"), &route).await).await?;
     }

@@ -36,5 +36,5 @@ async fn load(client: Https, address: SocketAddr, duration: Duration) -> Result<
     while let Some(ended) = clients.join_next().await {
         count += f64::from(ended??);
     }
-    Ok(Answers { count, per_second: count / began.elapsed().as_secs_f64() })
+    Ok(Answers::new(count, count / began.elapsed().as_secs_f64()))
 }

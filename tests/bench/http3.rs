@@ -58,7 +58,7 @@ async fn load(config: quinn::ClientConfig, address: SocketAddr, duration: Durati
         endpoint.close(quinn::VarInt::from_u32(H3_NO_ERROR), b"");
     }
     futures_util::future::join_all(endpoints.iter().map(quinn::Endpoint::wait_idle)).await;
-    Ok(Answers { count, per_second })
+    Ok(Answers::new(count, per_second))
 }
 
 const H3_NO_ERROR: u32 = 0x100;

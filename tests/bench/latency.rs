@@ -4,7 +4,6 @@
 //! process look at the same moment, and so measure how long the proxy takes for as many requests at once. Hence each
 //! client is a process of its own, which looks when it happens to.
 
-use std::fmt::Write as _;
 use std::path::Path;
 use std::time::Duration;
 
@@ -12,12 +11,13 @@ use anyhow::{Context as _, Result, ensure};
 use futures_util::future::try_join_all;
 use tokio::process::Command;
 
+use crate::contest::{self, Report};
+use crate::load::Answers;
 use crate::options::Options;
 use crate::program;
 use crate::proxy::{Front, HOST, LOAD_CORE};
-use crate::series::Series;
+use crate::series::{Series, figure};
 use crate::support::context::Context;
-use crate::table::Table;
 
 const CLIENTS: u32 = 32;
 /// The part of nginx's maximum that is asked for.
@@ -34,40 +34,20 @@ pub async fn run(options: &Options, context: &Context, fronts: &[Front]) -> Resu
     let mut most = Series::default();
     for _ in 0..3 {
         let log = context.path("latencies");
-        let times = load(&fronts[1], &[format!("-c{CLIENTS}")], options.round(), &log).await?;
-        most.push(times.len() as f64 / seconds(options.round()) as f64);
+        most.push(load(&fronts[1], &[format!("-c{CLIENTS}")], Duration::from_secs(1), &log).await?.len() as f64);
     }
     let rate = (most.median() * LOAD / f64::from(CLIENTS)).max(1.0).round();
-    let mut all: [[Series; 2]; 3] = Default::default();
-    for _ in 0..options.rounds {
-        for (front, [half, most]) in fronts.iter().zip(&mut all) {
-            let mut times = paced(front, rate, options.round(), context).await?;
-            times.sort_unstable();
-            half.push(percentile(&times, 50));
-            most.push(percentile(&times, 99));
-        }
-    }
-    let [roo, nginx, haproxy] = &all;
-    let mut table =
-        Table::new(["milliseconds, HTTP/1.1 over TLS", "Roo", "nginx", "HAProxy", "Roo / nginx", "Roo / HAProxy"]);
-    for (k, name) in ["p50", "p99"].into_iter().enumerate() {
-        table.row([
-            name.to_owned(),
-            format!("{:.2}", roo[k].median()),
-            format!("{:.2}", nginx[k].median()),
-            format!("{:.2}", haproxy[k].median()),
-            roo[k].over(&nginx[k]).to_string(),
-            roo[k].over(&haproxy[k]).to_string(),
-        ]);
-    }
-    let mut text = String::new();
-    writeln!(
-        text,
-        "\nAt {:.0} requests/s, 0.7 of the most that nginx bears, from {CLIENTS} times h2load with a connection each:\n",
-        rate * f64::from(CLIENTS)
-    )?;
-    write!(text, "{table}")?;
-    Ok(text)
+    let row = format!("HTTP/1.1 over TLS at {} requests/s", figure(rate * f64::from(CLIENTS)));
+    let figures = contest::measure(options, &row, fronts, async |front| {
+        let times = paced(front, rate, options.round(), context).await?;
+        Answers::timed(times.into_iter().map(|micros| micros as f64).collect(), options.round())
+    });
+    let mut report = Report::default();
+    report.add(&row, figures.await?);
+    Ok(format!(
+        "\nAt {LOAD} of nginx's maximum, from {CLIENTS} times h2load with a connection each:\n\n{}",
+        report.latencies()
+    ))
 }
 
 /// Asks `front` at a `rate` of requests a second from each client; how long each took, in microseconds.
@@ -107,10 +87,4 @@ pub fn answered(line: &str) -> Option<u64> {
     let fields: Vec<&str> = line.split('\t').collect();
     let [_, "200", time, ..] = fields.as_slice() else { return None };
     time.parse().ok()
-}
-
-/// In milliseconds, of sorted times.
-fn percentile(times: &[u64], of_hundred: usize) -> f64 {
-    let place = (times.len() * of_hundred).div_ceil(100).clamp(1, times.len().max(1));
-    times.get(place - 1).map_or(f64::NAN, |time| *time as f64 / 1e3)
 }

@@ -1,15 +1,16 @@
 //! Load on a proxy, made by wrk and h2load, and where neither can by a client of our own.
 
 use std::net::SocketAddr;
+use std::path::Path;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use http::Method;
 use tokio::process::Command;
 
 use crate::proxy::{Case, Front, HOST, LARGE_PATH, LOAD_CORE};
 use crate::support::api::{Answer, request, send};
-use crate::{cpu, handshakes, http3, program};
+use crate::{cpu, handshakes, http3, latency, program};
 
 /// Requests that are under way at any time.
 pub const IN_FLIGHT: usize = 32;
@@ -17,10 +18,24 @@ pub const IN_FLIGHT: usize = 32;
 pub const MULTIPLEXED_CONNECTIONS: usize = 8;
 
 /// What a load generator counted.
-#[derive(Debug, Clone, Copy, PartialEq)]
+#[derive(Debug, Clone, PartialEq)]
 pub struct Answers {
     pub count: f64,
     pub per_second: f64,
+    /// Of each request in microseconds, if the load generator records them.
+    pub latencies: Vec<f64>,
+}
+
+impl Answers {
+    pub fn new(count: f64, per_second: f64) -> Self {
+        Self { count, per_second, latencies: Vec::new() }
+    }
+
+    pub fn timed(latencies: Vec<f64>, elapsed: Duration) -> Result<Self> {
+        ensure!(!latencies.is_empty(), "no request was answered");
+        let count = latencies.len() as f64;
+        Ok(Self { count, per_second: count / elapsed.as_secs_f64(), latencies })
+    }
 }
 
 /// The request that a load repeats.
@@ -119,6 +134,27 @@ pub async fn with_cookie(address: SocketAddr, host: &str, cookie: &str, duration
     count(command, duration, h2load).await
 }
 
+/// Requests `path` over TLS by h2load with `arguments`, and reads the latencies from `log`.
+pub async fn logged(
+    front: &Front,
+    path: &str,
+    arguments: &[String],
+    duration: Duration,
+    log: &Path,
+) -> Result<Answers> {
+    let mut command = Command::new(program::path("taskset"));
+    command.arg("-c").arg(LOAD_CORE.to_string()).arg(program::path("h2load")).args(arguments);
+    command.arg(format!("--log-file={}", log.display())).arg(format!("--connect-to={}", front.https));
+    command.arg(format!("https://{HOST}:{}{path}", front.https.port()));
+    std::fs::write(log, "")?;
+    let answers = count(command, duration, h2load).await?;
+    let lines = std::fs::read_to_string(log)?;
+    Ok(Answers {
+        latencies: lines.lines().filter_map(latency::answered).map(|micros| micros as f64).collect(),
+        ..answers
+    })
+}
+
 /// Runs a load generator of our own, in a thread on the core of the load generators.
 pub async fn on_load_core<T: Send + 'static>(load: impl Future<Output = Result<T>> + Send + 'static) -> Result<T> {
     let (sender, outcome) = tokio::sync::oneshot::channel();
@@ -146,7 +182,7 @@ fn wrk(text: &str) -> Option<Answers> {
     if text.contains("Non-2xx") || text.contains("Socket errors") {
         return None;
     }
-    Some(Answers { count: before(text, " requests in ")?, per_second: after(text, "Requests/sec:")? })
+    Some(Answers::new(before(text, " requests in ")?, after(text, "Requests/sec:")?))
 }
 
 /// What h2load printed; `None` if it counted a failure or printed something unknown.
@@ -156,7 +192,7 @@ pub fn h2load(text: &str) -> Option<Answers> {
             return None;
         }
     }
-    Some(Answers { count: before(text, " succeeded,")?, per_second: before(text, " req/s")? })
+    Some(Answers::new(before(text, " succeeded,")?, before(text, " req/s")?))
 }
 
 /// The number that ends where `mark` starts.

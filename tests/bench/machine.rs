@@ -21,8 +21,8 @@ pub fn heading(options: &Options) -> Result<String> {
     let roo = crate::program::version(&crate::support::context::roo_bin(), "version");
     let smoke = if options.quick { "A smoke run: its figures mean nothing.\n\n" } else { "" };
     Ok(format!(
-        "## {date}\n\n{smoke}- Command: `{}`\n- Rounds: {rounds}; figures are medians, ratios are medians of the ratios \
-         within a round (lowest–highest)\n- Machine: {cores} cores, {}, {kernel}\n- Roo {roo}\n{}",
+        "## {date}\n\n{smoke}- Command: `{}`\n- Rounds: {rounds}; figures are medians, a ratio is that of two medians, with \
+         the range of the ratios within a round, and is level if that range includes 1\n- Machine: {cores} cores, {}, {kernel}\n- Roo {roo}\n{}",
         options.command(),
         processor()?,
         options.peers.report(),

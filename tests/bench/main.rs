@@ -3,7 +3,7 @@
 //!
 //! `proxy` compares CPU time per request with the newest installed nginx, HAProxy, Traefik and Caddy, `http3` with the last
 //! two, and `access-log` with the first two while all write a log. `memory` compares their memory at rest, and `instructions`
-//! counts those of a request. `names` has many routes and certificates beside HAProxy and Caddy, `certificates` asks the
+//! counts those of a request and its system calls. `names` has many routes and certificates beside HAProxy and Caddy, `certificates` asks the
 //! resolver itself, and `issuing` orders certificates beside Caddy. `store` writes and reads beside etcd, and `cluster` times
 //! a new route and the loss of a leader. `keys`, `overwrites`, `watchers` and `learners`, together `scale`, measure what many
 //! of these cost. `policies` compares routes with policies to nginx and Traefik, and `tcp` TCP forwarding to HAProxy.

@@ -1,7 +1,6 @@
 //! nginx: one of the peers, and the service behind all of them.
 
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
 
 use anyhow::Result;
 
@@ -37,7 +36,7 @@ impl Service {
              }}",
             large.display()
         );
-        Ok(Self { address, server: spawn(context, &system(), "service", &config)? })
+        Ok(Self { address, server: spawn(context, "service", &config)? })
     }
 }
 
@@ -68,8 +67,7 @@ pub fn start_with_upstreams(
     directives: &str,
 ) -> Result<Front> {
     let [http, https] = ports::free()?;
-    let newest = Peer::Nginx.path();
-    let version = version(&newest);
+    let version = version();
     // Since 1.25.1 it is a directive.
     let http2 = if peers::numbers(&version) < vec![1, 25, 1] { " http2" } else { "; http2 on" };
     let config = format!(
@@ -86,7 +84,7 @@ pub fn start_with_upstreams(
         certificate = certificate.certificate.display(),
         key = certificate.key.display(),
     );
-    let server = spawn(context, &newest, "nginx", &config)?;
+    let server = spawn(context, "nginx", &config)?;
     Ok(Front { name: "nginx", version, server, http, https, roots: certificate.pem.clone() })
 }
 
@@ -104,16 +102,11 @@ pub fn upstream(service: SocketAddr) -> String {
     format!("upstream service {{ server {service}; keepalive 64; keepalive_requests 1000000000; }}")
 }
 
-/// The copy on `PATH`, which need not be the newest.
-pub fn system() -> PathBuf {
-    program::path("nginx")
+pub fn version() -> String {
+    program::version(&Peer::Nginx.path(), "-v")
 }
 
-pub fn version(nginx: &Path) -> String {
-    program::version(nginx, "-v")
-}
-
-/// As [`support::nginx::spawn`], with 4,096 connections.
-pub fn spawn(context: &Context, nginx: &Path, name: &str, servers: &str) -> Result<Server> {
-    support::nginx::spawn(context, nginx, name, 4096, servers)
+/// As [`support::nginx::spawn`], with the selected copy and 4,096 connections.
+pub fn spawn(context: &Context, name: &str, servers: &str) -> Result<Server> {
+    support::nginx::spawn(context, &Peer::Nginx.path(), name, 4096, servers)
 }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use crate::instructions::callgrind;
 use crate::peers::{Peer, Places, Selection};
 use crate::program;
 
@@ -169,7 +170,7 @@ impl Options {
             parts = Part::ALL.to_vec();
         }
         let rounds = rounds.unwrap_or(if quick { 1 } else { 5 });
-        let seconds = seconds.unwrap_or(if quick { 1 } else { 4 }) as u64;
+        let seconds = seconds.unwrap_or(if quick { 1 } else { 2 }) as u64;
         let given = (without.iter().map(|peer| format!(" --without {}", peer.program())))
             .chain(names.map(|count| format!(" --names {count}")))
             .chain(learners.map(|count| format!(" --learners {count}")))
@@ -194,7 +195,7 @@ impl Options {
             programs.push("hey");
         }
         if self.wants(Part::Application) {
-            programs.extend(["h2load", "taskset"]);
+            programs.extend(["h2load", "taskset", "chrt"]);
         }
         if self.wants(Part::Http3) || self.wants(Part::Memory) {
             programs.extend(["nginx", "taskset"]);
@@ -203,7 +204,7 @@ impl Options {
             programs.push("valgrind");
         }
         if self.wants(Part::Instructions) {
-            programs.extend(["nginx", "h2load", "valgrind", "callgrind_control"]);
+            programs.extend(["nginx", "h2load", "valgrind", "callgrind_control", "taskset"]);
         }
         if self.wants(Part::Sso) && self.peers.has(Peer::Traefik) {
             programs.extend(["nginx", "h2load", "taskset", "oauth2-proxy"]);
@@ -223,7 +224,14 @@ impl Options {
         if [Part::Store, Part::Cluster, Part::Keys, Part::Watchers].into_iter().any(|part| self.wants(part)) {
             programs.extend(["etcd", "findmnt"]);
         }
+        if programs.contains(&"nginx") {
+            Places::of_this_machine().check_nginx()?;
+        }
+        programs.retain(|program| *program != "nginx");
         program::check(&programs)?;
+        if self.wants(Part::Instructions) {
+            callgrind::check()?;
+        }
         if programs.contains(&"taskset") && std::thread::available_parallelism().map_or(1, usize::from) < 2 {
             return Err("comparing proxies needs two cores: one for the proxy, one for the load".to_owned());
         }

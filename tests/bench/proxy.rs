@@ -2,25 +2,23 @@
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use http::Method;
 
 use crate::certificate::Certificate;
+use crate::contest::{self, Report};
 use crate::cpu;
 use crate::load;
 use crate::nginx::{self, Service};
 use crate::options::Options;
 use crate::peers::Peer;
-use crate::series::Series;
 use crate::server::Server;
 use crate::support::api::{request, send};
 use crate::support::cluster::Start;
 use crate::support::context::Context;
 use crate::support::https::Https;
 use crate::support::wait::until;
-use crate::table::Table;
 use crate::{caddy, haproxy, idle, latency, roo, traefik};
 
 /// The name that clients ask for. The load generators look it up, and every system has it.
@@ -73,19 +71,10 @@ impl Case {
             Self::Tls => "HTTP/1.1 over TLS",
             Self::H2 => "HTTP/2 over TLS",
             Self::H3 => "HTTP/3",
-            Self::Handshake => "full TLS 1.3 handshakes, a request each",
-            Self::Large => "1 MiB each, HTTP/1.1 over TLS",
+            Self::Handshake => "full handshake per request",
+            Self::Large => "1 MiB responses over TLS",
         }
     }
-}
-
-/// The figures of one proxy in one case.
-#[derive(Default)]
-struct Figures {
-    /// Milliseconds of processor time per 1,000 requests.
-    cpu: Series,
-    /// Requests a second.
-    rate: Series,
 }
 
 /// How the proxies are set up, which decides the peers and the cases.
@@ -146,19 +135,12 @@ pub async fn run(options: &Options, setup: Setup) -> Result<String> {
     let service = Service::start(&context)?;
     let fronts = start(options, &context, &service, setup).await?;
     let idle = if setup == Setup::Default { idle::run(options, &fronts).await? } else { String::new() };
-    let head = |first: &'static str| [first].into_iter().chain(fronts.iter().map(|front| front.name));
-    let mut cpu = Table::new(head("CPU ms per 1,000 requests").chain(["Roo / best peer"]));
-    let mut rates = Table::new(head("requests/s"));
-    for case in setup.cases() {
-        let all = measure(options, *case, &fronts).await?;
-        let best = all.iter().zip(&fronts).skip(1).min_by(|(a, _), (b, _)| a.cpu.median().total_cmp(&b.cpu.median()));
-        let ratio =
-            best.map_or("–".to_owned(), |(best, front)| format!("{}, {}", all[0].cpu.over(&best.cpu), front.name));
-        let name = || [case.name().to_owned()].into_iter();
-        cpu.row(name().chain(all.iter().map(|figures| format!("{:.1}", figures.cpu.median()))).chain([ratio]));
-        rates.row(name().chain(all.iter().map(|figures| format!("{:.0}", figures.rate.median()))));
+    let mut report = Report::default();
+    for &case in setup.cases() {
+        let load = async |front: &Front| load::run(case, front, options.round()).await;
+        report.add(case.name(), contest::measure(options, case.name(), &fronts, load).await?);
     }
-    let section = format!("{}\n{cpu}\n{rates}", introduction(&fronts, setup));
+    let section = format!("{}\n{}", introduction(&fronts, setup), report.cpu("request"));
     match setup {
         Setup::Default => Ok(section + &latency::run(options, &context, &fronts).await? + &idle),
         Setup::AccessLog => ensure_lines(&context, &fronts).map(|()| section),
@@ -211,29 +193,4 @@ async fn probe(front: &Front) -> Result<()> {
         ensure!(answer.status == 200 && answer.body == BODY, "{answer:?}");
     }
     Ok(())
-}
-
-/// Loads the proxies in turn, round by round, after one short round that does not count.
-async fn measure(options: &Options, case: Case, fronts: &[Front]) -> Result<Vec<Figures>> {
-    let mut all: Vec<Figures> = fronts.iter().map(|_| Figures::default()).collect();
-    for front in fronts {
-        load::run(case, front, Duration::from_secs(1)).await?;
-    }
-    for round in 1..=options.rounds {
-        for (front, figures) in fronts.iter().zip(&mut all) {
-            let roots = [front.server.id()?];
-            let start = cpu::spent(&roots)?;
-            let answers = load::run(case, front, options.round()).await?;
-            let spent = (cpu::spent(&roots)? - start).as_secs_f64() * 1e3 / (answers.count / 1e3);
-            eprintln!(
-                "{}, round {round}, {}: {spent:.1} ms per 1,000, {:.0}/s",
-                case.name(),
-                front.name,
-                answers.per_second
-            );
-            figures.cpu.push(spent);
-            figures.rate.push(answers.per_second);
-        }
-    }
-    Ok(all)
 }

@@ -1,4 +1,4 @@
-//! Measurements of one quantity, one a round.
+//! Measurements of one quantity, one a round. `tests/e2e/bench_peers.rs` tests the ratios.
 
 use std::fmt;
 
@@ -35,9 +35,10 @@ impl Series {
         self.0.iter().copied().fold(f64::NAN, f64::max)
     }
 
-    /// This over `other`, round by round.
+    /// This divided by `other`, which was measured in the same rounds.
     pub fn over(&self, other: &Self) -> Ratio {
-        Ratio(Self(self.0.iter().zip(&other.0).map(|(mine, theirs)| mine / theirs).collect()))
+        let rounds = self.0.iter().zip(&other.0).map(|(mine, theirs)| mine / theirs).collect();
+        Ratio { of_medians: self.median() / other.median(), rounds }
     }
 }
 
@@ -53,15 +54,42 @@ impl fmt::Display for Series {
     }
 }
 
-/// Paired ratios, shown as their median with lowest and highest.
+/// The ratio of two medians, with the range of the ratios within a round. It is `level` if that range includes 1.
 #[derive(Debug, Clone)]
-pub struct Ratio(Series);
+pub struct Ratio {
+    of_medians: f64,
+    rounds: Vec<f64>,
+}
 
 impl fmt::Display for Ratio {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let values = &self.0.0;
-        let lowest = values.iter().copied().fold(f64::NAN, f64::min);
-        let highest = values.iter().copied().fold(f64::NAN, f64::max);
-        write!(f, "**{:.2}** ({lowest:.2}–{highest:.2})", self.0.median())
+        // The rule applies to the range as it is printed.
+        let rounded = |ratio: f64| (ratio * 100.0).round() / 100.0;
+        let ratio = rounded(self.of_medians);
+        let lowest = rounded(self.rounds.iter().copied().fold(f64::NAN, f64::min));
+        let highest = rounded(self.rounds.iter().copied().fold(f64::NAN, f64::max));
+        if self.rounds.len() < 2 {
+            write!(f, "{ratio:.2}")
+        } else if (lowest..=highest).contains(&1.0) {
+            write!(f, "level ({lowest:.2}–{highest:.2})")
+        } else {
+            write!(f, "{ratio:.2} ({lowest:.2}–{highest:.2})")
+        }
+    }
+}
+
+/// A cell of a table, such as `3.78`, `46.2` or `22,605`. It is empty for NaN.
+pub fn figure(value: f64) -> String {
+    match value {
+        _ if value.is_nan() => String::new(),
+        ..10.0 => format!("{value:.2}"),
+        ..100.0 => format!("{value:.1}"),
+        _ => {
+            let mut digits = format!("{value:.0}");
+            for place in (1..digits.len()).rev().skip(2).step_by(3) {
+                digits.insert(place, ',');
+            }
+            digits
+        }
     }
 }

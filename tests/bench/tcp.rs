@@ -5,17 +5,16 @@ use std::net::SocketAddr;
 use anyhow::Result;
 use tokio::process::Command;
 
-use crate::contest::{self, Proxy};
+use crate::contest::{self, Proxy, Report};
 use crate::load::{IN_FLIGHT, Target};
 use crate::nginx::Service;
 use crate::options::Options;
 use crate::peers::Peer;
-use crate::proxy::{HOST, LARGE_BYTES, LARGE_PATH, LOAD_CORE};
+use crate::proxy::{HOST, LARGE_PATH, LOAD_CORE};
 use crate::support::cluster::Start;
 use crate::support::context::Context;
 use crate::support::process::Process;
 use crate::support::wait::until;
-use crate::table::Table;
 use crate::{cpu, ports, program};
 
 /// Measures, and returns a section in Markdown.
@@ -28,19 +27,14 @@ pub async fn run(options: &Options) -> Result<String> {
         haproxy(&context, service.address, "HAProxy with splice", "option splice-response")?,
     ];
     let (download, connection) = (Target::new(HOST, LARGE_PATH), Target { closes: true, ..Target::new(HOST, "/") });
-    let loads = [&download, &connection].map(|target| proxies.each_ref().map(|proxy| (proxy, target))).concat();
-    contest::wait_until_served(&loads).await?;
     cpu::pin(&[service.server.id()?], LOAD_CORE)?;
-    let figures = contest::cpu_per_request(options, &loads).await?;
-
-    let mut table =
-        Table::new(["CPU ms", "Roo", "HAProxy", "with `splice-response`", "Roo / HAProxy", "Roo / with splice"]);
-    let rows = [("per GB", 1e9 / LARGE_BYTES as f64), ("per 1,000 connections", 1e3)];
-    for ((name, requests), row) in rows.into_iter().zip(figures.chunks(proxies.len())) {
-        let cpu = |column: usize| format!("{:.1}", row[column].median() * requests / 1e3);
-        let over = |column: usize| row[0].over(&row[column]).to_string();
-        table.row([name.to_owned(), cpu(0), cpu(1), cpu(2), over(1), over(2)]);
+    let mut report = Report::default();
+    for (row, target) in [("download of 1 MiB", &download), ("connection with one small request", &connection)] {
+        let loads = proxies.each_ref().map(|proxy| (proxy, target));
+        contest::wait_until_served(&loads).await?;
+        report.add(row, contest::measure_plain(options, row, &loads).await?);
     }
+    let table = report.cpu("request");
     Ok(format!(
         "\n### TCP\n\nBeside HAProxy {} in TCP mode, each with one worker. {IN_FLIGHT} connections download 1 MiB responses, or carry one \
          small request each.\n\n{table}",

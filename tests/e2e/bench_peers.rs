@@ -1,7 +1,12 @@
-//! Which peers the benchmarks select, and how they report the others.
+//! Which peers the benchmarks select, how they report the others, and how they print a ratio.
+
+#[path = "../bench/series.rs"]
+#[expect(dead_code, reason = "only the benchmarks use the rest")]
+mod series;
 
 use std::process::Command;
 
+use self::series::{Series, figure};
 use crate::support::context::Context;
 use crate::support::peers::{Peer, Places, Selection};
 use crate::support::{Result, ensure};
@@ -49,9 +54,52 @@ fn missing_and_excluded_peers_are_reported_with_their_reason() -> Result<()> {
     assert_eq!(
         Selection::new(&places, &[Peer::Traefik, Peer::Caddy]).report(),
         "- Peers: nginx 1.22.1 (system)\n\
-         - Left out: nginx from conda-forge: not installed (run `misc/install.sh bench` with micromamba); \
-         HAProxy: not installed (run `misc/install.sh bench`); Traefik: by --without; Caddy: by --without\n"
+         - Left out: HAProxy: not installed (run `misc/install.sh bench`); Traefik: by --without; Caddy: by --without\n"
     );
     assert!(Selection::new(&places, &Peer::ALL).report().starts_with("- Peers: none\n"));
     Ok(())
+}
+
+#[test]
+fn a_debug_build_of_nginx_is_refused_even_if_it_is_newer() -> Result<()> {
+    let context = Context::new();
+    let debug = r#"echo nginx/1.31.1 >&2; [ "$1" != -V ] || echo configure arguments: --with-debug --with-threads >&2"#;
+    let only_debug = places(&context, &[("sbin/nginx", debug)])?;
+    assert!(!Selection::new(&only_debug, &[]).has(Peer::Nginx));
+    assert_eq!(
+        only_debug.check_nginx().unwrap_err(),
+        "missing: nginx without `--with-debug` (nginx 1.31.1 (system) is a debug build; run `misc/install.sh bench`)"
+    );
+
+    let both = places(&context, &[("tools/nginx-release/bin/nginx", "echo nginx/1.22.1 >&2")])?;
+    assert_eq!(both.check_nginx(), Ok(()));
+    let report = Selection::new(&both, &[]).report();
+    let expected = "- Peers: nginx 1.22.1 (built from source)\n- Left out: nginx 1.31.1 (system): a debug build;";
+    assert!(report.starts_with(expected), "{report}");
+    Ok(())
+}
+
+fn ratio(roo: &[f64], peer: &[f64]) -> String {
+    Series::from_iter(roo.iter().copied()).over(&peer.iter().copied().collect()).to_string()
+}
+
+#[test]
+fn a_ratio_is_level_if_the_range_of_its_rounds_includes_1() {
+    assert_eq!(ratio(&[91.0, 95.0, 108.0], &[100.0; 3]), "level (0.91–1.08)");
+    assert_eq!(ratio(&[91.0, 95.0, 99.9], &[100.0; 3]), "level (0.91–1.00)");
+    assert_eq!(ratio(&[91.0, 95.0, 99.0], &[100.0; 3]), "0.95 (0.91–0.99)");
+    assert_eq!(ratio(&[101.0, 105.0, 120.0], &[100.0; 3]), "1.05 (1.01–1.20)");
+    assert_eq!(ratio(&[100.0], &[100.0]), "1.00", "one round has no range");
+}
+
+#[test]
+fn a_ratio_is_that_of_the_medians_beside_it() {
+    // The median of the rounds' ratios is 1.10.
+    assert_eq!(ratio(&[5.5, 12.0, 22.0], &[5.0, 8.0, 20.0]), "1.50 (1.10–1.50)");
+}
+
+#[test]
+fn figures_are_formatted_as_in_the_published_tables() {
+    let figures = [3.784, 46.21, 649.4, 22_605.0, 1_234_567.0, f64::NAN].map(figure);
+    assert_eq!(figures, ["3.78", "46.2", "649", "22,605", "1,234,567", ""]);
 }

@@ -43,7 +43,7 @@ pub const GRPC_MESSAGE: &[u8] = b"\0\0\0\0\x0b\x0a\x09benchmark";
 /// Each event has the microseconds since this moment.
 pub static EPOCH: LazyLock<Instant> = LazyLock::new(Instant::now);
 
-const EVENT_INTERVAL: Duration = Duration::from_millis(20);
+pub const EVENT_INTERVAL: Duration = Duration::from_millis(20);
 
 static CONTENT: LazyLock<Bytes> = LazyLock::new(|| vec![b'x'; 20 << 20].into());
 

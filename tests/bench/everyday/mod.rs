@@ -4,23 +4,14 @@ mod bursts;
 mod servers;
 mod workloads;
 
-use std::fmt::Write as _;
-
 use anyhow::{Context as _, Result};
 
+use crate::contest::{self, Report};
 use crate::cpu;
 use crate::options::Options;
 use crate::proxy::{Front, LOAD_CORE, PROXY_CORE};
-use crate::series::Series;
 use crate::support::context::Context;
 use crate::support::wait::until;
-use crate::table::Table;
-use workloads::Workload;
-
-const QUANTITIES: [&str; 4] = ["CPU µs per request", "p50 latency, µs", "p99 latency, µs", "body bytes per response"];
-
-/// Those of one proxy in one workload; `None` if it cannot serve that.
-type Figures = Option<[Series; QUANTITIES.len()]>;
 
 /// Measures, and returns a section in Markdown.
 pub async fn run(options: &Options) -> Result<String> {
@@ -34,14 +25,18 @@ pub async fn run(options: &Options) -> Result<String> {
         cpu::pin(&[front.server.id()?], PROXY_CORE)?;
     }
     cpu::pin(&[service.server.id()?], LOAD_CORE)?;
-    let names = || fronts.iter().map(|front| front.name);
-    let mut tables = QUANTITIES.map(|first| Table::new([first].into_iter().chain(names()).chain(["Roo / best peer"])));
+    let (mut report, log) = (Report::default(), context.path("latencies"));
     for workload in &workloads::ALL {
-        let figures = measure(options, &context, workload, &fronts).await?;
-        for (quantity, table) in tables.iter_mut().enumerate() {
-            let series: Vec<_> = figures.iter().map(|own| Some(&own.as_ref()?[quantity])).collect();
-            table.row(row(workload, &fronts, &series));
+        let serving = || fronts.iter().filter(|front| workload.is_served_by(front));
+        let load = async |front: &Front| workload.run(front, options.round(), &log).await;
+        let mut row = contest::measure(options, workload.name, serving(), load).await?;
+        if workload.is_compressed() {
+            for (figures, front) in row.iter_mut().zip(serving()) {
+                figures.is_incomparable = front.name == "HAProxy";
+                figures.bytes.push(workload.probe(front).await? as f64);
+            }
         }
+        report.add(workload.name, row);
     }
     let proxies: Vec<_> = fronts.iter().map(|front| format!("{} {}", front.name, front.version)).collect();
     let mut section = format!(
@@ -56,35 +51,6 @@ pub async fn run(options: &Options) -> Result<String> {
             "\n**The client for bursts is not optimised, so their latency is too high. Use `make bench`.**\n",
         );
     }
-    tables.iter().try_for_each(|table| write!(section, "\n{table}"))?;
-    Ok(section)
-}
-
-async fn measure(options: &Options, context: &Context, workload: &Workload, fronts: &[Front]) -> Result<Vec<Figures>> {
-    let mut all: Vec<Figures> =
-        fronts.iter().map(|front| workload.is_served_by(front).then(Default::default)).collect();
-    let log = context.path("latencies");
-    for round in 1..=options.rounds {
-        for (front, figures) in fronts.iter().zip(&mut all) {
-            let Some(figures) = figures else { continue };
-            let (what, roots) = (format!("{}, round {round}, {}", workload.name, front.name), [front.server.id()?]);
-            let before = cpu::spent(&roots)?;
-            let latencies = workload.run(front, options.round(), &log).await.context(what.clone())?;
-            let micros = (cpu::spent(&roots)? - before).as_secs_f64() * 1e6 / latencies.len() as f64;
-            let latencies = Series::from_iter(latencies);
-            let values = [micros, latencies.median(), latencies.p99(), workload.probe(front).await? as f64];
-            eprintln!("{what}: {values:.0?}");
-            figures.iter_mut().zip(values).for_each(|(series, value)| series.push(value));
-        }
-    }
-    Ok(all)
-}
-
-fn row(workload: &Workload, fronts: &[Front], series: &[Option<&Series>]) -> Vec<String> {
-    let peers = fronts.iter().zip(series).skip(1).filter_map(|(front, series)| Some((front.name, (*series)?)));
-    let comparable = peers.filter(|(name, _)| !workload.is_compressed() || *name != "HAProxy");
-    let best = comparable.min_by(|(_, a), (_, b)| a.median().total_cmp(&b.median()));
-    let ratio = series[0].zip(best).map(|(roo, (name, best))| format!("{}, {name}", roo.over(best)));
-    let cells = series.iter().map(|series| series.map(|series| format!("{:.0}", series.median()))).chain([ratio]);
-    [workload.name.to_owned()].into_iter().chain(cells.map(|cell| cell.unwrap_or_else(|| "–".to_owned()))).collect()
+    let bytes = report.table("body bytes per response", |figures| &figures.bytes);
+    Ok(format!("{section}\n{}\n{}\n{bytes}", report.cpu("request"), report.latencies()))
 }

@@ -5,14 +5,13 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use http::Method;
-use tokio::process::Command;
 
 use super::bursts;
 use super::servers::{PAGE_BYTES, SMALL_FILE_BYTES};
-use crate::proxy::{BODY, Front, HOST, LARGE_BYTES, LOAD_CORE};
+use crate::load::{self, Answers};
+use crate::proxy::{BODY, Front, HOST, LARGE_BYTES};
 use crate::support::api::request;
 use crate::support::https::Https;
-use crate::{latency, load, program};
 
 pub struct Workload {
     pub name: &'static str,
@@ -114,31 +113,23 @@ impl Workload {
         Ok(bytes)
     }
 
-    /// The latency of each request in microseconds.
-    pub async fn run(&self, front: &Front, duration: Duration, log: &Path) -> Result<Vec<f64>> {
-        let mut command = Command::new(program::path("taskset"));
-        command.arg("-c").arg(LOAD_CORE.to_string()).arg(program::path("h2load"));
-        match self.clients {
-            Clients::Http1(connections) => command.arg("--h1").arg(format!("-c{connections}")),
-            Clients::Http2 => command.args(["-c8", "-m8"]),
-            Clients::Browsers => command
-                .args(["-c8", "-m8"])
-                .args(BROWSER_HEADERS.map(|header| format!("-H{header}")))
-                .arg(format!("-Hcookie: session={}", "c".repeat(COOKIE_BYTES))),
+    /// One round. h2load writes the latencies to `log`.
+    pub async fn run(&self, front: &Front, duration: Duration, log: &Path) -> Result<Answers> {
+        let mut arguments = match self.clients {
+            Clients::Http1(connections) => vec!["--h1".to_owned(), format!("-c{connections}")],
+            Clients::Http2 | Clients::Browsers => vec!["-c8".to_owned(), "-m8".to_owned()],
             Clients::Bursts => {
-                // The proxy is mostly idle, and CPU time is counted in ticks of 10 ms, so these rounds are longer.
-                let bursts = bursts::run(Https::trusting_by_x25519(&front.roots)?, front.https, 3 * duration);
-                return load::on_load_core(bursts).await;
+                let bursts = bursts::run(Https::trusting_by_x25519(&front.roots)?, front.https, duration);
+                return Answers::timed(load::on_load_core(bursts).await?, duration);
             }
-            Clients::BurstsByHey => return bursts::by_hey(front.https, 3 * duration).await,
+            Clients::BurstsByHey => return Answers::timed(bursts::by_hey(front.https, duration).await?, duration),
         };
-        command.args(self.accept_encoding.map(|codings| format!("-Haccept-encoding: {codings}")));
-        command.arg(format!("-D{}", duration.as_secs())).arg(format!("--log-file={}", log.display()));
-        command.arg(format!("--connect-to={}", front.https));
-        command.arg(format!("https://{HOST}:{}{}", front.https.port(), self.path));
-        std::fs::write(log, "")?;
-        load::count(command, duration, load::h2load).await?;
-        let lines = std::fs::read_to_string(log)?;
-        Ok(lines.lines().filter_map(latency::answered).map(|micros| micros as f64).collect())
+        if matches!(self.clients, Clients::Browsers) {
+            arguments.extend(BROWSER_HEADERS.map(|header| format!("-H{header}")));
+            arguments.push(format!("-Hcookie: session={}", "c".repeat(COOKIE_BYTES)));
+        }
+        arguments.extend(self.accept_encoding.map(|codings| format!("-Haccept-encoding: {codings}")));
+        arguments.push(format!("-D{}", duration.as_secs()));
+        load::logged(front, self.path, &arguments, duration, log).await
     }
 }

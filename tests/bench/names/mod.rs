@@ -25,7 +25,7 @@ use crate::support::cluster::{Node, Start};
 use crate::support::context::Context;
 use crate::support::https::Https;
 use crate::table::Table;
-use crate::{client, cpu, load, machine, roo};
+use crate::{client, contest, cpu, load, machine, roo};
 
 const COUNTS: [usize; 2] = [10_000, 100_000];
 const QUICK_COUNTS: [usize; 2] = [100, 300];
@@ -220,30 +220,16 @@ async fn compare(
         answers(&https, front.https, HOST, Instant::now()).await?;
     }
     for case in [Case::Plain, Case::Tls] {
-        let [one, many] = cost(options, case, &fronts).await?;
+        let load = async |front: &Front| load::run(case, front, options.round()).await;
+        let figures = contest::measure(options, case.name(), &fronts, load).await?;
+        let (one, many) = (&figures[0].cpu, &figures[1].cpu);
         table.row([
             format!("{}, {count} names", case.name()),
             format!("{:.1}", one.median()),
             format!("{:.1}", many.median()),
-            many.over(&one).to_string(),
+            many.over(one).to_string(),
         ]);
     }
     let [_, many] = fronts;
     Ok(many)
-}
-
-async fn cost(options: &Options, case: Case, fronts: &[Front; 2]) -> Result<[Series; 2]> {
-    let mut all: [Series; 2] = Default::default();
-    for front in fronts {
-        load::run(case, front, Duration::from_secs(1)).await?;
-    }
-    for _ in 0..options.rounds {
-        for (front, series) in fronts.iter().zip(&mut all) {
-            let roots = [front.server.id()?];
-            let start = cpu::spent(&roots)?;
-            let answers = load::run(case, front, options.round()).await?;
-            series.push((cpu::spent(&roots)? - start).as_secs_f64() * 1e3 / (answers.count / 1e3));
-        }
-    }
-    Ok(all)
 }

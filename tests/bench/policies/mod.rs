@@ -5,12 +5,11 @@ pub mod rules;
 
 use anyhow::{Result, ensure};
 
-use crate::contest::{self, Proxy};
+use crate::contest::{self, Proxy, Report};
 use crate::load::Target;
 use crate::nginx::{self, Service};
 use crate::options::Options;
 use crate::peers::Peer;
-use crate::series::Series;
 use crate::support::cluster::Start;
 use crate::support::context::Context;
 use crate::table::Table;
@@ -27,7 +26,7 @@ pub async fn run(options: &Options) -> Result<String> {
     let (mut all, mut versions) = (vec![roo], Vec::new());
     if options.peers.has(Peer::Nginx) {
         all.push(peers::nginx(&context, service.address)?);
-        versions.push(format!("nginx {}", nginx::version(&nginx::system())));
+        versions.push(format!("nginx {}", nginx::version()));
     }
     if options.peers.has(Peer::Traefik) {
         all.push(peers::traefik(&context, service.address)?);
@@ -41,23 +40,22 @@ pub async fn run(options: &Options) -> Result<String> {
         check_policies(proxy, &rules, &basic).await?;
     }
     cpu::pin(&[service.server.id()?], proxy::LOAD_CORE)?;
-    let figures = contest::cpu_per_request(options, &loads).await?;
+    // All rows alternate, so that each can be compared with the bare route too.
+    let figures = contest::measure_plain(options, "policies", &loads).await?;
 
-    let head =
-        ["CPU ms per 1,000 requests"].into_iter().chain(all.iter().map(|proxy| proxy.name)).chain(["Roo / bare"]);
-    let mut table =
-        Table::new(head.map(str::to_owned).chain(all[1..].iter().map(|peer| format!("Roo / {}", peer.name))));
-    let names = ["bare route", "50 path rules with policies", "basic auth, bcrypt", "JWT, RS256"];
+    let (mut report, mut to_bare) = (Report::default(), Table::new(["CPU time of Roo", "/ bare route"]));
+    let names = ["bare route", "50 path rules", "basic auth", "JWT"];
     for (name, row) in names.into_iter().zip(figures.chunks(all.len())) {
-        let or_dash = |cell: Option<String>| cell.unwrap_or_else(|| "–".to_owned());
-        let cpu = |column: usize| or_dash(row.get(column).map(|series| format!("{:.1}", series.median())));
-        let over = |other: Option<&Series>| or_dash(other.map(|other| row[0].over(other).to_string()));
-        let ratios = [figures.first()].into_iter().chain((1..all.len()).map(|column| row.get(column))).map(over);
-        table.row([name.to_owned()].into_iter().chain((0..all.len()).map(cpu)).chain(ratios));
+        report.add(name, row.to_vec());
+        if name != names[0] {
+            to_bare.row([name.to_owned(), row[0].cpu.over(&figures[0].cpu).to_string()]);
+        }
     }
+    let table = report.cpu("request");
     Ok(format!(
         "\n### Policies\n\nPlain HTTP/1.1 beside {}, each with one worker. Every path rule has two header edits, a \
-         client list and a rate limit. All requests of a row carry the same credentials.\n\n{table}",
+         client list and a rate limit. All requests of a row carry the same credentials: a password (bcrypt) or a token \
+         (RS256).\n\n{table}\n{to_bare}",
         versions.join(" and "),
     ))
 }

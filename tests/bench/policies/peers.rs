@@ -11,7 +11,6 @@ use crate::proxy::HOST;
 use crate::support::context::Context;
 use crate::{nginx, ports, traefik};
 
-/// The system's nginx: that of conda-forge responds with 500 to a password that is hashed with bcrypt.
 pub fn nginx(context: &Context, service: SocketAddr) -> Result<Proxy> {
     let ([address], users) = (ports::free()?, context.path("htpasswd"));
     std::fs::write(&users, format!("{USER}\n"))?;
@@ -42,7 +41,7 @@ pub fn nginx(context: &Context, service: SocketAddr) -> Result<Proxy> {
         upstream = nginx::upstream(service),
         rules = rules.join("\n"),
     );
-    Ok(Proxy { name: "nginx", server: nginx::spawn(context, &nginx::system(), "nginx", &config)?, address })
+    Ok(Proxy { name: "nginx", server: nginx::spawn(context, "nginx", &config)?, address })
 }
 
 pub fn traefik(context: &Context, service: SocketAddr) -> Result<Proxy> {

@@ -10,22 +10,22 @@ use serde_json::json;
 use tokio::process::Command;
 
 use self::provider::{CLIENT, DOMAIN, log_in};
+use crate::contest::{self, Contender, Report};
+use crate::load::Answers;
 use crate::nginx::Service;
 use crate::options::Options;
 use crate::proxy::{LOAD_CORE, PROXY_CORE};
-use crate::series::Series;
 use crate::server::Server;
 use crate::support::api::send;
 use crate::support::cluster::{Node, Start};
 use crate::support::context::Context;
 use crate::support::process::Process;
 use crate::support::wait::until;
-use crate::table::Table;
 use crate::{cpu, load, ports, program, traefik};
 
 const BARE_HOST: &str = "bare.localhost";
 const SSO_HOST: &str = "sso.localhost";
-const WARM_UP: Duration = Duration::from_secs(1);
+const PROBE: Duration = Duration::from_secs(1);
 
 struct Load {
     name: &'static str,
@@ -46,39 +46,40 @@ pub async fn run(options: &Options) -> Result<String> {
     cpu::pin(&[service.server.id()?], LOAD_CORE)?;
     for load in &loads {
         cpu::pin(&load.processes, PROXY_CORE)?;
-        until(load.name, async || load.micros_per_request(WARM_UP).await).await?;
+        until(load.name, async || load.run(PROBE).await).await?;
     }
     for load in &loads[1..] {
-        ensure!(
-            load::with_cookie(load.address, load.host, "", WARM_UP).await.is_err(),
-            "{} needs no session",
-            load.name
-        );
+        ensure!(load::with_cookie(load.address, load.host, "", PROBE).await.is_err(), "{} needs no session", load.name);
     }
-    let mut figures = vec![Series::default(); loads.len()];
-    for _ in 0..options.rounds {
-        for (load, series) in loads.iter().zip(&mut figures) {
-            series.push(load.micros_per_request(options.round()).await?);
-        }
-    }
-    let mut table =
-        Table::new(["", "CPU ms per 1,000 requests", "cookie bytes", "Roo with a session / this"].map(str::to_owned));
-    for (load, series) in loads.iter().zip(&figures) {
-        let (cpu, ratio) = (format!("{:.1}", series.median()), figures[1].over(series).to_string());
-        table.row([load.name.to_owned(), cpu, load.cookie.len().to_string(), ratio]);
-    }
+    let figures = contest::measure(options, "sso", &loads, async |load| load.run(options.round()).await).await?;
+    let mut report = Report::default();
+    report.add("bare route", figures[..1].to_vec());
+    report.add("with a session", figures[1..].to_vec());
     Ok(format!(
         "\n### Single sign-on\n\nHTTP/1.1 over TLS on one core, with one session that is renewed every 5 minutes. Traefik {} \
-         asks oauth2-proxy by `forwardAuth`, and their row is the sum of both processes.\n\n{table}",
+         asks oauth2-proxy by `forwardAuth`, and their column is the sum of both processes. Roo's cookie has {} bytes, and theirs \
+         {}. Roo with a session / bare route: {}.\n\n{}",
         traefik::version(),
+        loads[1].cookie.len(),
+        loads[2].cookie.len(),
+        figures[1].cpu.over(&figures[0].cpu),
+        report.cpu("request"),
     ))
 }
 
 impl Load {
-    async fn micros_per_request(&self, duration: Duration) -> Result<f64> {
-        let before = cpu::spent(&self.processes)?;
-        let answers = load::with_cookie(self.address, self.host, &self.cookie, duration).await.context(self.name)?;
-        Ok((cpu::spent(&self.processes)? - before).as_secs_f64() * 1e6 / answers.count)
+    async fn run(&self, duration: Duration) -> Result<Answers> {
+        load::with_cookie(self.address, self.host, &self.cookie, duration).await
+    }
+}
+
+impl Contender for Load {
+    fn name(&self) -> &'static str {
+        self.name
+    }
+
+    fn processes(&self) -> Result<Vec<u32>> {
+        Ok(self.processes.clone())
     }
 }
 
@@ -95,8 +96,8 @@ async fn roo(node: &Node, service: SocketAddr, issuer: &str) -> Result<[Load; 2]
         until("Roo logs in", async || log_in(SSO_HOST, ["/.roo/oidc/login", "/.roo/oidc/callback"], &send).await)
             .await?;
     Ok([
-        Load { name: "Roo, bare route", processes: vec![id], address, host: BARE_HOST, cookie: String::new() },
-        Load { name: "Roo with a session", processes: vec![id], address, host: SSO_HOST, cookie },
+        Load { name: "Roo", processes: vec![id], address, host: BARE_HOST, cookie: String::new() },
+        Load { name: "Roo", processes: vec![id], address, host: SSO_HOST, cookie },
     ])
 }
 

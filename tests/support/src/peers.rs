@@ -1,6 +1,8 @@
-//! Selects the proxies that Roo is compared with: the newest installed copy of each. `tests/e2e/bench_peers.rs` tests this.
+//! Selects the proxies that Roo is compared with: the newest installed copy of each that is no debug build.
+//! `tests/e2e/bench_peers.rs` tests this.
 
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use super::program;
 
@@ -34,9 +36,10 @@ impl Peer {
         self.name().to_lowercase()
     }
 
-    /// The newest copy on this machine.
+    /// The newest copy on this machine. Without one, this path does not exist: a bare name could find a debug build on `PATH`.
     pub fn path(self) -> PathBuf {
-        Places::of_this_machine().copies(self).pop().map_or_else(|| self.program().into(), |copy| copy.path)
+        let places = Places::of_this_machine();
+        places.copies(self).pop().map_or_else(|| places.tools.join("missing").join(self.program()), |copy| copy.path)
     }
 
     fn version_argument(self) -> &'static str {
@@ -48,7 +51,7 @@ impl Peer {
 
     /// Whether `misc/install.sh bench` gets it from conda-forge.
     fn is_on_conda_forge(self) -> bool {
-        self != Self::Haproxy
+        matches!(self, Self::Traefik | Self::Caddy)
     }
 }
 
@@ -56,7 +59,7 @@ impl Peer {
 pub struct Places {
     /// In the order of `PATH`.
     pub system: Vec<PathBuf>,
-    /// Holds a conda-forge environment for each program.
+    /// Holds a conda-forge environment for each program, and the nginx that `misc/install.sh bench` builds.
     pub tools: PathBuf,
 }
 
@@ -69,24 +72,44 @@ impl Places {
         }
     }
 
-    /// The working copies of `peer`, oldest first.
+    /// The working copies of `peer` that are no debug builds, oldest first.
     pub fn copies(&self, peer: Peer) -> Vec<Installed> {
+        self.installed(peer).into_iter().filter(|copy| !copy.is_debug).collect()
+    }
+
+    /// Checks that there is an nginx to measure; the error says how to get one.
+    pub fn check_nginx(&self) -> Result<(), String> {
+        if !self.copies(Peer::Nginx).is_empty() {
+            return Ok(());
+        }
+        let refused = self.installed(Peer::Nginx).into_iter().map(|copy| format!("{} is {DEBUG}; ", copy.describe()));
+        Err(format!("missing: nginx without `--with-debug` ({}{INSTALL})", refused.collect::<String>()))
+    }
+
+    fn installed(&self, peer: Peer) -> Vec<Installed> {
         let name = peer.program();
-        let installed = |directory: &Path, is_conda_forge| {
+        let installed = |directory: &Path, source| {
             let path = directory.join(&name);
-            Some(Installed {
-                peer,
-                version: program::try_version(&path, peer.version_argument())?,
-                path,
-                is_conda_forge,
-            })
+            let version = program::try_version(&path, peer.version_argument())?;
+            Some(Installed { peer, version, source, is_debug: peer == Peer::Nginx && is_debug_nginx(&path), path })
         };
-        let system = self.system.iter().find_map(|directory| installed(directory, false));
-        let conda_forge = installed(&self.tools.join(&name).join("bin"), true);
-        let mut copies: Vec<Installed> = conda_forge.into_iter().chain(system).collect();
+        let mut copies: Vec<Installed> = [
+            installed(&self.tools.join(&name).join("bin"), CONDA_FORGE),
+            self.system.iter().find_map(|directory| installed(directory, "system")),
+            installed(&self.tools.join(format!("{name}-release/bin")), "built from source"),
+        ]
+        .into_iter()
+        .flatten()
+        .collect();
         copies.sort_by_key(|copy| numbers(&copy.version));
         copies
     }
+}
+
+/// Such a build checks for debug logging at every step of a request, even if that logging is off.
+fn is_debug_nginx(path: &Path) -> bool {
+    let output = Command::new(path).arg("-V").output();
+    output.map_or(true, |output| String::from_utf8_lossy(&output.stderr).contains("--with-debug"))
 }
 
 /// One copy of a peer.
@@ -95,13 +118,13 @@ pub struct Installed {
     pub peer: Peer,
     pub path: PathBuf,
     pub version: String,
-    is_conda_forge: bool,
+    source: &'static str,
+    is_debug: bool,
 }
 
 impl Installed {
     fn describe(&self) -> String {
-        let source = if self.is_conda_forge { "conda-forge" } else { "system" };
-        format!("{} {} ({source})", self.peer.name(), self.version)
+        format!("{} {} ({})", self.peer.name(), self.version, self.source)
     }
 }
 
@@ -122,8 +145,10 @@ impl Selection {
                 left_out.push(format!("{}: by --without", peer.name()));
                 continue;
             }
-            let mut copies = places.copies(peer);
-            if peer.is_on_conda_forge() && !copies.iter().any(|copy| copy.is_conda_forge) {
+            let (debug, mut copies): (Vec<_>, Vec<_>) =
+                places.installed(peer).into_iter().partition(|copy| copy.is_debug);
+            left_out.extend(debug.iter().map(|copy| format!("{}: {DEBUG}", copy.describe())));
+            if peer.is_on_conda_forge() && !copies.iter().any(|copy| copy.source == CONDA_FORGE) {
                 left_out.push(format!("{} from conda-forge: not installed ({INSTALL} with micromamba)", peer.name()));
             } else if copies.is_empty() {
                 left_out.push(format!("{}: not installed ({INSTALL})", peer.name()));
@@ -147,6 +172,8 @@ impl Selection {
 }
 
 const INSTALL: &str = "run `misc/install.sh bench`";
+const CONDA_FORGE: &str = "conda-forge";
+const DEBUG: &str = "a debug build";
 
 /// The parts of a version, which compare in the order of releases.
 pub fn numbers(version: &str) -> Vec<u32> {
