@@ -154,12 +154,29 @@ pub(crate) enum Refusal {
     OtherCluster { cluster: Option<ClusterId> },
     #[error("the peer refused the request: {reason}")]
     Unable { reason: String },
+    /// For a node that asks to join. Only a peer that supports [`NO_LEADER_LEVEL`] can decode it.
+    #[error("the peer refused the request: the cluster has no leader now")]
+    NoLeader,
 }
 
+/// The first feature level whose releases have [`Refusal::NoLeader`].
+const NO_LEADER_LEVEL: u8 = 7;
+/// What releases up to 0.5.0 send and expect instead. It is part of their protocol, and must not be reworded.
+const NO_LEADER_IN_0_5: &str = "the cluster has no leader now";
+
 impl Refusal {
-    /// For a node that asks to join a cluster without a leader. Older releases send the same text.
-    pub(crate) fn no_leader() -> Self {
-        Self::Unable { reason: "the cluster has no leader now".to_owned() }
+    /// [`Self::NoLeader`], in the form that a peer understands whose release supports the feature level `supported`.
+    pub(crate) fn no_leader(supported: u8) -> Self {
+        if supported >= NO_LEADER_LEVEL { Self::NoLeader } else { Self::Unable { reason: NO_LEADER_IN_0_5.to_owned() } }
+    }
+
+    /// Whether it is either form of [`Self::no_leader`].
+    pub(crate) fn is_no_leader(&self) -> bool {
+        match self {
+            Self::NoLeader => true,
+            Self::Unable { reason } => reason == NO_LEADER_IN_0_5,
+            Self::OtherCluster { .. } => false,
+        }
     }
 
     /// For a node whose release does not understand the cluster's feature level.
@@ -312,5 +329,21 @@ pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> io::Result<T> {
         Some((&VERSION, body)) => postcard::from_bytes(body).map_err(|e| fault(e.to_string())),
         Some((version, _)) => Err(fault(format!("unknown format {version}"))),
         None => Err(fault("empty".to_owned())),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::types::level::FEATURE_LEVEL;
+
+    #[test]
+    fn a_peer_gets_the_no_leader_refusal_of_its_release() {
+        let of_0_5 = Refusal::Unable { reason: "the cluster has no leader now".to_owned() };
+        for (supported, expected) in [(6, of_0_5), (FEATURE_LEVEL, Refusal::NoLeader)] {
+            let received: Refusal = decode(&encode(&Refusal::no_leader(supported)).unwrap()).unwrap();
+            assert!(received == expected && received.is_no_leader(), "{received:?}");
+        }
+        assert!(!Refusal::below_level(NodeId(1), 2).is_no_leader());
     }
 }

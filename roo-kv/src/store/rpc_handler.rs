@@ -22,7 +22,7 @@ use crate::raft::{LogId, LogStore, Raft, Room, Types, Vote, announced};
 use crate::runtime::blocking;
 use crate::snapshot::Arrival;
 use crate::types::id::{ClusterId, NodeId};
-use crate::types::level::FEATURE_LEVEL;
+use crate::types::level::{FEATURE_LEVEL, FIRST_LEVEL};
 use crate::types::log::{LogIdForm, Peer, VoteForm};
 use crate::types::status::Phase;
 
@@ -157,25 +157,29 @@ impl RpcHandler {
         if self.node.raft.leading().is_some() {
             if !self.node.raft.members().contains_key(&joiner) {
                 let adding = self.node.raft.add_learner(joiner.0, Peer::at(address.clone()), false);
-                adding.await.map_err(|error| self.join_failure(error))?;
+                adding.await.map_err(|error| self.join_failure(peer, error))?;
                 tracing::info!(node = %joiner, %address, "a node is joining the cluster");
             }
             return Ok(Answer::Joined);
         }
         let Some((leader, hint)) = self.node.raft.leader().filter(|(leader, _)| *leader != self.node.id()) else {
-            return Err(Refusal::no_leader());
+            return Err(self.no_leader(peer));
         };
         let ask = Ask::Join { node: joiner, address };
         self.node
             .links
             .ask(leader, hint.as_deref(), ask, FORWARD_PATIENCE)
             .await
-            .map_err(|error| self.join_failure(error))
+            .map_err(|error| self.join_failure(peer, error))
     }
 
     /// Raft remembers its last leader during a quorum loss, so only the status shows that cause.
-    fn join_failure(&self, error: impl ToString) -> Refusal {
-        if self.node.lifecycle.status.borrow().phase == Phase::NoLeader { Refusal::no_leader() } else { unable(error) }
+    fn join_failure(&self, peer: NodeId, error: impl ToString) -> Refusal {
+        if self.node.lifecycle.status.borrow().phase == Phase::NoLeader { self.no_leader(peer) } else { unable(error) }
+    }
+
+    fn no_leader(&self, peer: NodeId) -> Refusal {
+        Refusal::no_leader(self.node.levels.of(peer).map_or(FIRST_LEVEL, |announcement| announcement.supported))
     }
 
     /// Refuses an older release from the moment that this node's directory is marked, which is before the level rises.

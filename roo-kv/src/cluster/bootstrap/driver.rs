@@ -19,7 +19,7 @@ use crate::node::hello::ForeignCluster;
 use crate::node::join_policy::Clearance;
 use crate::node::{Ending, Node};
 use crate::peer::identity::Standing;
-use crate::peer::{Answer, Ask, HelloAnswer, LinkError, Refusal, StandingForm};
+use crate::peer::{Answer, Ask, HelloAnswer, LinkError, StandingForm};
 use crate::runtime::blocking;
 use crate::types::id::NodeId;
 use crate::types::membership::Peers;
@@ -181,9 +181,7 @@ impl Former {
             return;
         }
         let wait = match error {
-            LinkError::Refused(refusal) if refusal == Refusal::no_leader() => {
-                self.diagnostics.peer_lost_quorum(via).await
-            }
+            LinkError::Refused(refusal) if refusal.is_no_leader() => self.diagnostics.peer_lost_quorum(via).await,
             error => Wait::with_command(
                 format!("the cluster of the node at {via} to add this node: {error}"),
                 "run",
