@@ -10,6 +10,7 @@ use crate::engine::model::task::Listed;
 use crate::engine::{Engine, Which};
 use crate::snapshot::{Outage, OutageCause, Problem, Service};
 
+/// [`Outage::is_final_exit`] recognises this text, so it must stay as it was in 0.5.0.
 const FINAL_EXIT: &str = "its task exited with status 0, and its restart policy starts no other";
 /// After this time without a task, another service may take over the hosts, and a task that is still coming is reported.
 const DOWN_AFTER: Duration = Duration::from_secs(60);
@@ -21,6 +22,9 @@ const CRASH_LOOP_WINDOW: SignedDuration = SignedDuration::from_secs(120);
 
 impl Outage {
     /// Whether the last task exited with status 0 and Swarm does not replace it.
+    ///
+    /// It remains for programs that were written for Roo 0.5.0, and reads the message, since an `Outage` has no field for this.
+    /// Roo itself uses [`Deployments::has_exited`](crate::Deployments::has_exited).
     #[must_use]
     pub fn is_final_exit(&self) -> bool {
         self.message.starts_with(FINAL_EXIT)
