@@ -65,7 +65,7 @@ pub(super) async fn run(client: &ClientArgs, tool: Tool, path: &Path, dry_run: b
         Tool::Certbot => certbot::find(path),
     }
     .map_err(Failure::Failed)?;
-    let (mut outcomes, mut failed) = (Vec::new(), false);
+    let (mut outcomes, mut imported, mut failed) = (Vec::new(), 0_usize, false);
     let mut fit = Vec::new();
     for looked in looked {
         match looked.and_then(check) {
@@ -79,11 +79,17 @@ pub(super) async fn run(client: &ClientArgs, tool: Tool, path: &Path, dry_run: b
     fit.sort_by_key(|(_, certificate)| certificate.not_before);
     let bar = progress::items("importing", fit.len());
     for (found, certificate) in bar.wrap_iter(fit.into_iter()) {
-        let result = match dry_run {
-            true => "would be imported".to_owned(),
-            false => taken(client, &found, &certificate).await,
+        let result = if dry_run {
+            "would be imported".to_owned()
+        } else if !is_newer(client, &certificate).await {
+            "skipped: the stored certificate is at least as new".to_owned()
+        } else if let Err(error) = put(client, &pair(&found)).await {
+            failed = true;
+            format!("failed: {error}")
+        } else {
+            imported += 1;
+            "imported".to_owned()
         };
-        failed |= result.starts_with(FAILED);
         outcomes.push(json!({
             "place": found.place,
             "names": certificate.names,
@@ -95,7 +101,6 @@ pub(super) async fn run(client: &ClientArgs, tool: Tool, path: &Path, dry_run: b
     drop(bar);
     tell(client, &outcomes);
     if !dry_run && !outcomes.is_empty() {
-        let imported = outcomes.iter().filter(|outcome| outcome["result"] == IMPORTED).count();
         client.report(format_args!("imported {imported} of {} certificates", outcomes.len()));
     }
     if failed {
@@ -110,25 +115,16 @@ pub(super) async fn run(client: &ClientArgs, tool: Tool, path: &Path, dry_run: b
     }
 }
 
-/// Gives it to the node, unless that has a newer one for each name already. What became of it.
-async fn taken(client: &ClientArgs, found: &Found, certificate: &Certificate) -> String {
+/// Whether the node has no certificate, or an older one, for any of its names.
+async fn is_newer(client: &ClientArgs, certificate: &Certificate) -> bool {
     let mut is_newer = false;
     for name in &certificate.names {
         let there = details(client, name).await.ok().and_then(|details| details.body.summary.issued);
         let there = there.and_then(|issued| issued.not_before.0.parse::<Timestamp>().ok());
         is_newer |= there.is_none_or(|there| there < certificate.not_before);
     }
-    if !is_newer {
-        return "skipped: the stored certificate is at least as new".to_owned();
-    }
-    match put(client, &pair(found)).await {
-        Ok(_) => IMPORTED.to_owned(),
-        Err(error) => format!("{FAILED}: {error}"),
-    }
+    is_newer
 }
-
-const IMPORTED: &str = "imported";
-const FAILED: &str = "failed";
 
 fn pair(found: &Found) -> Import {
     let (certificate, key, source) = (found.chain.clone(), found.key.clone(), found.source.clone());
