@@ -26,6 +26,9 @@ const DIRECTORIES_TOPIC: &str = "route-directories/1";
 const INSTANCES_TOPIC: &str = "instance-errors/1";
 const INSTANCE_FIX: &str =
     "start the service or correct the route's destination; `roo route explain URL` shows its instances";
+/// Precedes the cause in the finding of a route that is down. Traffic archives store findings as text, and a query hides what
+/// follows this from a scoped token. Rewording it would expose the causes in existing archives.
+pub(super) const BEFORE_CAUSE: &str = " is down: ";
 /// Keeps a report below the size limit of calls. Routes beyond it are `idle` unless they have recent requests.
 const CONTACTED_MAX: usize = 5000;
 /// The further routes that the finding of an outage names.
@@ -353,7 +356,7 @@ impl Statuses {
             let cause = status.cause?;
             let message = match cause.strip_prefix("it ") {
                 Some(rest) => format!("route {rule} {rest}"),
-                None => format!("route {rule} is down: {cause}"),
+                None => format!("route {rule}{BEFORE_CAUSE}{cause}"),
             };
             let finding = Finding::new(check?, Severity::error_if(status.level == "error"), message, status.fix?);
             Some((finding.about(rule), service.filter(|_| check == Some("instances"))))

@@ -10,6 +10,7 @@ use super::{PROBLEMS_MAX, Unsaved, problems};
 use crate::features::monitor::Selection;
 use crate::features::monitor::model::history::PastProblem;
 use crate::features::monitor::requests::filter::covers;
+use crate::features::monitor::status::BEFORE_CAUSE;
 use crate::features::monitor::traffic::totals::Totals;
 use crate::features::monitor::traffic::window::Intervals;
 
@@ -81,7 +82,7 @@ impl Query {
             _ => self.is_of_all(),
         };
         // The cause may describe a Docker service, which is outside a scope of routes.
-        if self.scope != Selection::All && problem.check == "instances" && problem.message.contains(" is down: ") {
+        if self.scope != Selection::All && problem.check == "instances" && problem.message.contains(BEFORE_CAUSE) {
             problem.message = format!("route {subject} is down");
         }
         is_selected.then_some(problem)
