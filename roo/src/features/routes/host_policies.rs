@@ -14,6 +14,7 @@ use crate::store::keys;
 const EFFECTS_MAX: usize = 50;
 
 /// What a write does to a route. As text, it continues a sentence that starts with the route.
+#[derive(Debug, PartialEq)]
 pub(crate) enum Effect {
     Closed(String),
     /// A closed route is served again, without any restriction.

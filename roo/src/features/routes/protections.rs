@@ -64,11 +64,11 @@ impl fmt::Display for Loss {
 /// Compares the JSON of two versions of a route or a named policy. Their secrets may be redacted.
 pub(crate) fn weakened(before: &Value, after: &Value) -> Vec<Loss> {
     let dropped = Protections(before).dropped_in(&Protections(after));
-    let is_named = |field: &Field| dropped.iter().any(|text| text.ends_with(&format!("({})", field.path())));
+    let is_named = |field: &Field| dropped.iter().any(|(path, _)| *path == field.path());
     let restricting = fields::all().iter().filter(|field| field.restricts_access() || field.path() == CLIENT_CA);
     let kept = restricting.filter(|field| !is_named(field) && !field.parent().is_some_and(is_named));
     let changed: Vec<Loss> = kept.filter_map(|field| changed(field, before, after)).collect();
-    dropped.into_iter().map(Loss::Dropped).chain(changed).chain(older_list(before, after)).collect()
+    dropped.into_iter().map(|(_, what)| Loss::Dropped(what)).chain(changed).chain(older_list(before, after)).collect()
 }
 
 fn older_list(before: &Value, after: &Value) -> Option<Loss> {
@@ -163,20 +163,27 @@ impl Protections<'_> {
         names
     }
 
-    /// The protections that this route has and `next` lacks, each with the setting that decides it.
-    fn dropped_in(&self, next: &Self) -> Vec<String> {
+    /// The protections that this route has and `next` lacks, each as the path of its field and a description.
+    fn dropped_in(&self, next: &Self) -> Vec<(&'static str, String)> {
         let loses = |name: &str| self.has(name) && !next.has(name);
         let verifies_upstreams = self.0["to"].to_string().contains("https://") && !self.has(INSECURE);
-        let mut lost = selected([
-            (loses(CLIENT_CA), "client authentication (mTLS, client_tls.ca)"),
+        let of_tls = [
+            (loses(CLIENT_CA), CLIENT_CA, "client authentication (mTLS, client_tls.ca)"),
             (
                 self.requires_client_certificate() && next.has(CLIENT_CA) && next.has(OPTIONAL),
+                OPTIONAL,
                 "the requirement for a client certificate (client_tls.optional)",
             ),
-            (loses(MIN_VERSION), "the TLS 1.3 minimum (client_tls.min_version)"),
-            (loses(CLIENT_CERTIFICATE), "upstream mTLS (tls.client_certificate)"),
-            (verifies_upstreams && next.has(INSECURE), "verification of upstream certificates (tls.insecure)"),
-        ]);
+            (loses(MIN_VERSION), MIN_VERSION, "the TLS 1.3 minimum (client_tls.min_version)"),
+            (loses(CLIENT_CERTIFICATE), CLIENT_CERTIFICATE, "upstream mTLS (tls.client_certificate)"),
+            (
+                verifies_upstreams && next.has(INSECURE),
+                INSECURE,
+                "verification of upstream certificates (tls.insecure)",
+            ),
+        ];
+        let of_tls = of_tls.into_iter().filter(|(is_lost, ..)| *is_lost);
+        let mut lost: Vec<_> = of_tls.map(|(_, field, what)| (field, what.to_owned())).collect();
         // An optional check of a method that stays, such as a token's issuer.
         let is_optional_check = |field: &&Field| {
             let method = field.parent().filter(|parent| parent.protection().is_some() && next.has(parent.path()));
@@ -186,11 +193,13 @@ impl Protections<'_> {
             .iter()
             .filter(|field| field.restricts_access() && loses(field.path()))
             .filter(is_optional_check);
-        lost.extend(checks.map(|field| format!("the check of the {} ({})", field.name(), field.path())));
+        lost.extend(
+            checks.map(|field| (field.path(), format!("the check of the {} ({})", field.name(), field.path()))),
+        );
         let dropped = protecting().filter(|(field, ..)| loses(field));
-        lost.extend(dropped.map(|(field, _, what)| format!("{what} ({field})")));
+        lost.extend(dropped.map(|(field, _, what)| (field, format!("{what} ({field})"))));
         let dropped = self.policies().filter(|name| next.policies().all(|kept| kept != *name));
-        lost.extend(dropped.map(|name| format!("the policy `{name}` (policies)")));
+        lost.extend(dropped.map(|name| ("policies", format!("the policy `{name}` (policies)"))));
         lost
     }
 
@@ -214,6 +223,14 @@ fn selected<const N: usize>(candidates: [(bool, &str); N]) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_dropped_field_is_reported_once() {
+        for before in [json!({ "client_tls": { "ca": "PEM" } }), json!({ "allow_clients": ["10.0.0.0/8"] })] {
+            let losses = weakened(&before, &json!({}));
+            assert!(matches!(losses[..], [Loss::Dropped(_)]), "{losses:?}");
+        }
+    }
 
     #[test]
     fn losing_one_of_two_allow_rules_needs_consent() {

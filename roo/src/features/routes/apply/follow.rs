@@ -19,6 +19,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::current::Current;
 use super::desired::DesiredState;
+use super::loss::EntryLoss;
 use super::plan::put;
 use super::write::unchanged;
 use super::{Applier, Caller, Error};
@@ -192,20 +193,10 @@ impl Follower {
         }
     }
 
-    fn log(&self, Applied { changes, unchanged, losses, warnings, revision, .. }: &Applied) {
+    fn log(&self, Applied { changes, unchanged, lost, warnings, revision, .. }: &Applied) {
         let path = self.path.display();
         tracing::info!(%path, changes = changes.len(), unchanged, revision, "--apply: applied the file");
-        for warning in losses
-            .iter()
-            .map(|loss| {
-                loss.replacen(" would lose ", " lost ", 1).replacen(" would be ", " was ", 1).replacen(
-                    " refuses now",
-                    " refused",
-                    1,
-                )
-            })
-            .chain(warnings.iter().cloned())
-        {
+        for warning in lost.iter().map(EntryLoss::describe_applied).chain(warnings.iter().cloned()) {
             tracing::warn!(%path, "--apply: {warning}");
         }
     }

@@ -9,6 +9,7 @@ pub(crate) mod desired;
 pub(crate) mod diff;
 mod export;
 pub(crate) mod follow;
+mod loss;
 pub(crate) mod model;
 mod numbered;
 mod plan;
@@ -160,7 +161,8 @@ impl Applier {
             let (name, request, caller, state) = planning;
             plan::plan(&name, &request, &current, state, &*caller)
         });
-        let Plan { steps, unchanged, losses, warnings, level } = planned.await.map_err(|_| Error::Stopping)??;
+        let Plan { steps, unchanged, losses: lost, warnings, level } = planned.await.map_err(|_| Error::Stopping)??;
+        let losses: Vec<String> = lost.iter().map(ToString::to_string).collect();
         if level > 1 {
             self.store.require_feature_level(level)?;
         }
@@ -177,6 +179,6 @@ impl Applier {
             revision = Some(last.0);
         }
         let changes = steps.into_iter().map(|step| step.change).collect();
-        Ok(Some(Applied { ok: OK, name, revision, changes, unchanged, losses, warnings }))
+        Ok(Some(Applied { ok: OK, name, revision, changes, unchanged, losses, lost, warnings }))
     }
 }

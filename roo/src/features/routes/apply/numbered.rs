@@ -6,6 +6,8 @@ use std::collections::BTreeMap;
 use roo_proxy::RuleKey;
 use serde_json::Value;
 
+use super::loss::EntryLoss;
+use crate::features::routes::host_policies::Effect;
 use crate::features::routes::protections::{Loss, Protections, weakened};
 
 /// The documents of one origin and prefix, with their policies merged in.
@@ -21,21 +23,20 @@ pub(super) fn group(rule: &RuleKey) -> RuleKey {
 }
 
 /// `None` if the names alone do not give the order of the rules, or if there is too much to compare.
-pub(super) fn losses(before: &Rules, after: &Rules) -> Option<Vec<String>> {
+pub(super) fn losses(before: &Rules, after: &Rules) -> Option<Vec<EntryLoss>> {
     let (old, new) = (in_order(before)?, in_order(after)?);
     let [old_matches, new_matches] = [&old, &new].map(|rules| Vec::from_iter(rules.iter().map(|(_, it)| &it["match"])));
     let mut losses = Vec::new();
     for ((rule, document), places) in old.iter().zip(roo_docker::successors(&old_matches, &new_matches)?) {
         for place in places {
             match new.get(place) {
-                Some((taker, next)) => {
-                    let whose = if taker == rule {
-                        String::new()
+                Some((successor, next)) => losses.extend(lost(document, next).map(|loss| {
+                    if successor == rule {
+                        EntryLoss::Route((*rule).clone(), Effect::Lost(loss))
                     } else {
-                        format!(" for the requests that the new {taker} takes")
-                    };
-                    losses.extend(lost(document, next).map(|loss| format!("route {rule} {loss}{whose}")));
-                }
+                        EntryLoss::Taken { rule: (*rule).clone(), successor: (*successor).clone(), loss }
+                    }
+                })),
                 None => losses.extend(removed(rule, document)),
             }
         }
@@ -44,9 +45,9 @@ pub(super) fn losses(before: &Rules, after: &Rules) -> Option<Vec<String>> {
 }
 
 /// The loss if no rule takes the place of this one.
-pub(super) fn removed(rule: &RuleKey, document: &Value) -> Option<String> {
+pub(super) fn removed(rule: &RuleKey, document: &Value) -> Option<EntryLoss> {
     let protections = Protections(document).names().join(", ");
-    (!protections.is_empty()).then(|| format!("route {rule} would be removed with its protection: {protections}"))
+    (!protections.is_empty()).then(|| EntryLoss::Removed(rule.clone(), protections))
 }
 
 fn in_order(rules: &Rules) -> Option<Vec<(&RuleKey, &Value)>> {

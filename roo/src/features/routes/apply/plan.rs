@@ -9,10 +9,12 @@ use serde_json::Value;
 
 use super::current::{Current, Owner};
 use super::desired::{self, DesiredState};
+use super::loss::EntryLoss;
 use super::{Caller, Error, SOURCE_PREFIX, diff, numbered};
 use crate::features::routes::apply::model::EntryKind::{Policy, Route};
 use crate::features::routes::apply::model::{ApplyRequest, EntryChange, EntryKind, EntryProblem};
 use crate::features::routes::file::ERRORS_MAX;
+use crate::features::routes::host_policies::Effect;
 use crate::features::routes::prepare::Refusal;
 use crate::features::routes::protections::{Loss, weakened};
 use crate::features::routes::{self, Prepared, State, Stored, StoredPolicy, Writer, host_policies, literals, value};
@@ -24,7 +26,7 @@ const WARNINGS_MAX: usize = 100;
 pub(super) struct Plan {
     pub(super) steps: Vec<Step>,
     pub(super) unchanged: usize,
-    pub(super) losses: Vec<String>,
+    pub(super) losses: Vec<EntryLoss>,
     pub(super) warnings: Vec<String>,
     /// The feature level that the steps need.
     pub(super) level: u8,
@@ -55,7 +57,7 @@ struct Planner<'a> {
     /// The rules that are written or removed.
     rules: Vec<(RuleKey, Option<RouteDocument>)>,
     /// What each rule would lose, compared with the rule that gets its key.
-    lost: Vec<(RuleKey, String)>,
+    lost: Vec<(RuleKey, EntryLoss)>,
     conflicts: Vec<EntryProblem>,
     /// Entries of the set that are no longer listed, and stay.
     unlisted: usize,
@@ -123,7 +125,7 @@ impl Planner<'_> {
     }
 
     /// By [`numbered::group`], for the groups in which the set has numbered rules, and whose rules the caller can all read.
-    fn numbered_losses(&self, desired: &DesiredState<'_>, remaining: &[Key]) -> BTreeMap<RuleKey, Vec<String>> {
+    fn numbered_losses(&self, desired: &DesiredState<'_>, remaining: &[Key]) -> BTreeMap<RuleKey, Vec<EntryLoss>> {
         let own = desired.routes.values().map(|(_, rule, _)| rule).chain(self.rules.iter().map(|(rule, _)| rule));
         let groups = own.filter(|rule| numbered::is_numbered(rule)).map(numbered::group);
         let mut groups: BTreeMap<_, [numbered::Rules; 2]> = groups.map(|group| (group, Default::default())).collect();
@@ -176,7 +178,7 @@ impl Planner<'_> {
             // Listed routes are compared with their policies merged in.
             if users(&others, name) > 0 {
                 let lost = weakened(&old, &new).into_iter().filter(Loss::needs_consent);
-                self.plan.losses.extend(lost.map(|loss| format!("policy {name} {loss}")));
+                self.plan.losses.extend(lost.map(|loss| EntryLoss::Policy(name.clone(), loss)));
             }
             self.plan
                 .warnings
@@ -274,7 +276,7 @@ impl Planner<'_> {
             None => weakened(&old, &new),
         };
         let lost = lost.into_iter().filter(Loss::needs_consent);
-        self.lost.extend(lost.map(|loss| (rule.clone(), format!("route {rule} {loss}"))));
+        self.lost.extend(lost.map(|loss| (rule.clone(), EntryLoss::Route(rule.clone(), Effect::Lost(loss)))));
         let Some(action) = action else { return Ok(()) };
         self.caller.writer().check_login(&self.state.table, &rule).map_err(Error::Refused)?;
         let ops = vec![put(key.clone(), prepared.seal(&self.current.vault, &key, None)?)];
@@ -340,7 +342,7 @@ impl Planner<'_> {
         if table_before.policies_with_hosts().chain(state.table.policies_with_hosts()).next().is_some() {
             let shown = |rule: &RuleKey| caller.may_read(&keys::rule(rule)) && !closed_on_purpose.contains(rule);
             let effects = host_policies::effects(&table_before, &state.table, state.rules().filter(shown));
-            let losses = effects.into_iter().map(|(rule, effect)| format!("route {rule} {effect}"));
+            let losses = effects.into_iter().map(|(rule, effect)| EntryLoss::Route(rule, effect));
             let losses: Vec<_> = losses.filter(|loss| !plan.losses.contains(loss)).collect();
             plan.losses.extend(losses);
         }
