@@ -4,8 +4,8 @@
 //! `roo-kv` (the store), `roo-proxy` (the data plane), `roo-acme` (certificates), `roo-docker` (labels and imports) and
 //! `roo-discovery` (the service registry). `roo-docker` uses the route documents of `roo-proxy`; the others are independent.
 //!
-//! Layers, lowest first: `error`, `task`, `input`, `http_client`, `model`, `metrics`, `config`, `process`, `otlp`, `store`, `context`,
-//! `api`, `cli`, `features`, `app`.
+//! Layers, lowest first: `error`, `opaque`, `task`, `input`, `http_client`, `model`, `metrics`, `config`, `process`, `otlp`,
+//! `store`, `context`, `api`, `cli`, `features`, `app`.
 
 mod api;
 mod app;
@@ -18,6 +18,7 @@ mod http_client;
 mod input;
 mod metrics;
 mod model;
+mod opaque;
 mod otlp;
 mod process;
 mod store;

@@ -1,7 +1,5 @@
 //! The paths of the API. Every way to add one names its access rule.
 
-use std::sync::Arc;
-
 use axum::extract::Request;
 use axum::http::Uri;
 use axum::middleware::{from_fn_with_state, map_response};
@@ -15,6 +13,7 @@ use super::auth::{self, Caller};
 use super::methods::Methods;
 use super::server::Client;
 use super::{Api, ApiError, Rights, error};
+use crate::opaque::Opaque;
 
 /// Who may call a path. The methods of [`Endpoints`] describe the rules.
 #[derive(Debug, Clone, Copy)]
@@ -28,7 +27,7 @@ pub(crate) enum Access {
 }
 
 /// The paths of one feature, whose handlers have the state `S`.
-pub(crate) struct Endpoints<S>(Vec<(&'static str, Access, Methods<Arc<S>>)>);
+pub(crate) struct Endpoints<S>(Vec<(&'static str, Access, Methods<Opaque<S>>)>);
 
 impl<S> Endpoints<S> {
     pub(crate) fn new() -> Self {
@@ -36,36 +35,36 @@ impl<S> Endpoints<S> {
     }
 
     /// Needs no token, even on a locked API.
-    pub(crate) fn public(self, path: &'static str, methods: Methods<Arc<S>>) -> Self {
+    pub(crate) fn public(self, path: &'static str, methods: Methods<Opaque<S>>) -> Self {
         self.with(path, Access::Public, methods)
     }
 
     /// Needs no token, unless the API is locked.
-    pub(crate) fn open(self, path: &'static str, methods: Methods<Arc<S>>) -> Self {
+    pub(crate) fn open(self, path: &'static str, methods: Methods<Opaque<S>>) -> Self {
         self.with(path, Access::Open, methods)
     }
 
     /// For any identified caller. The handler checks the caller's [`Rights`] for each key.
-    pub(crate) fn scoped(self, path: &'static str, methods: Methods<Arc<S>>) -> Self {
+    pub(crate) fn scoped(self, path: &'static str, methods: Methods<Opaque<S>>) -> Self {
         self.with(path, Access::Scoped, methods)
     }
 
     /// As [`scoped`](Self::scoped), for a WebSocket: it finds the [`Api`] in the request, to check its caller again.
-    pub(crate) fn socket(self, path: &'static str, methods: Methods<Arc<S>>) -> Self {
+    pub(crate) fn socket(self, path: &'static str, methods: Methods<Opaque<S>>) -> Self {
         self.with(path, Access::Socket, methods)
     }
 
     /// For administrators.
-    pub(crate) fn admin(self, path: &'static str, methods: Methods<Arc<S>>) -> Self {
+    pub(crate) fn admin(self, path: &'static str, methods: Methods<Opaque<S>>) -> Self {
         self.with(path, Access::Admin, methods)
     }
 
     /// Returns private keys.
-    pub(crate) fn export(self, path: &'static str, methods: Methods<Arc<S>>) -> Self {
+    pub(crate) fn export(self, path: &'static str, methods: Methods<Opaque<S>>) -> Self {
         self.with(path, Access::Export, methods)
     }
 
-    fn with(mut self, path: &'static str, access: Access, methods: Methods<Arc<S>>) -> Self {
+    fn with(mut self, path: &'static str, access: Access, methods: Methods<Opaque<S>>) -> Self {
         self.0.push((path, access, methods));
         self
     }
@@ -87,18 +86,18 @@ pub(super) struct Direct {
 
 /// The endpoints of all features, each behind its access rule.
 pub(crate) struct ApiRouter {
-    pub(super) api: Arc<Api>,
+    pub(super) api: Opaque<Api>,
     pub(super) page: Page,
     pub(super) direct: Option<Direct>,
     router: Router,
 }
 
 impl ApiRouter {
-    pub(crate) fn new(api: &Arc<Api>, page: Page) -> Self {
+    pub(crate) fn new(api: &Opaque<Api>, page: Page) -> Self {
         Self { api: api.clone(), page, direct: None, router: Router::new() }
     }
 
-    pub(crate) fn mount<S: Send + Sync + 'static>(self, endpoints: Endpoints<S>, state: &Arc<S>) -> Self {
+    pub(crate) fn mount<S: Send + Sync + 'static>(self, endpoints: Endpoints<S>, state: &Opaque<S>) -> Self {
         let paths = endpoints.0.into_iter();
         paths.fold(self, |all, (path, access, methods)| all.route(path, access, methods.with_state(state)))
     }
@@ -118,8 +117,8 @@ impl ApiRouter {
     pub(crate) fn scoped_direct<S: Send + Sync + 'static, F: Future<Output = Response> + Send + 'static>(
         self,
         matches: fn(&Uri) -> bool,
-        handler: fn(Arc<S>, Rights, Request) -> F,
-        state: &Arc<S>,
+        handler: fn(Opaque<S>, Rights, Request) -> F,
+        state: &Opaque<S>,
     ) -> Self {
         let (api, state) = (self.api.clone(), state.clone());
         let answer = move |caller: Caller, request| -> BoxFuture<'static, Response> {
@@ -138,7 +137,7 @@ impl ApiRouter {
     }
 }
 
-fn guard(api: &Arc<Api>, access: Access, routes: Router) -> Router {
+fn guard(api: &Opaque<Api>, access: Access, routes: Router) -> Router {
     match access {
         Access::Public => routes,
         Access::Open => routes.layer(from_fn_with_state(api.clone(), auth::unless_locked)),

@@ -14,6 +14,7 @@ use super::auth::token_cache::TokenBook;
 use super::gate::Exemptions;
 use super::server::body_budget::Transit;
 use crate::context::Context;
+use crate::opaque::Opaque;
 use crate::store::vault::Vault;
 
 /// The store, the limits and authentication.
@@ -38,12 +39,12 @@ pub(crate) struct Api {
 /// How many watches of the store a node serves at a time. Each is a connection with its buffers; what it is sent is shared.
 pub(crate) const WATCHERS_MAX: usize = 16_384;
 
-pub(crate) type Shared = axum::extract::State<Arc<Api>>;
+pub(crate) type Shared = axum::extract::State<Opaque<Api>>;
 
 impl Api {
-    pub(crate) fn start(context: &Context<'_>, exemptions: Vec<Exemptions>) -> Arc<Self> {
+    pub(crate) fn start(context: &Context<'_>, exemptions: Vec<Exemptions>) -> Opaque<Self> {
         let Context { config, store, vault, control, stopping, .. } = context;
-        Arc::new(Self {
+        Opaque::new(Self {
             store: store.clone(),
             exemptions,
             store_bytes: config.store_bytes,
@@ -71,7 +72,7 @@ impl Api {
 macro_rules! api_state {
     ($name:ident { $($field:ident: $type:ty),* $(,)? }) => {
         pub(crate) struct $name {
-            api: std::sync::Arc<$crate::api::Api>,
+            api: $crate::opaque::Opaque<$crate::api::Api>,
             $(pub(crate) $field: $type,)*
         }
 
@@ -83,7 +84,7 @@ macro_rules! api_state {
             }
         }
 
-        pub(crate) type Shared = axum::extract::State<std::sync::Arc<$name>>;
+        pub(crate) type Shared = axum::extract::State<$crate::opaque::Opaque<$name>>;
     };
 }
 pub(crate) use api_state;

@@ -33,6 +33,7 @@ use self::token_cache::TokenBook;
 use super::server::{Client, read_timeout};
 use super::{Api, ApiError};
 use crate::input::address::is_private;
+use crate::opaque::Opaque;
 
 /// Who may use the API.
 pub(crate) struct Policy {
@@ -187,7 +188,7 @@ impl Caller {
     /// What [`identified`] does, for a handler that is not behind the router.
     pub(crate) fn ask<F: Future<Output = Response>>(
         self,
-        api: &Arc<Api>,
+        api: &Opaque<Api>,
         request: Request,
         handler: impl FnOnce(Rights, Request) -> F,
     ) -> impl Future<Output = Response> {
@@ -197,7 +198,7 @@ impl Caller {
 
     async fn admit<F: Future<Output = Response>>(
         mut self,
-        api: &Arc<Api>,
+        api: &Opaque<Api>,
         mut request: Request,
         audited: bool,
         demand: impl FnOnce(&Rights) -> Result<(), ApiError>,
@@ -228,7 +229,7 @@ impl Caller {
 
 /// Runs the handler for as long as the caller keeps its rights.
 async fn handle<F: Future<Output = Response>>(
-    api: &Arc<Api>,
+    api: &Opaque<Api>,
     rights: Rights,
     mut request: Request,
     handler: impl FnOnce(Rights, Request) -> F,
@@ -260,24 +261,24 @@ fn needs_leader(api: &Api, path: &str) -> bool {
 }
 
 /// For what is open to all, unless the API is locked.
-pub(crate) async fn unless_locked(state: State<Arc<Api>>, request: Request, next: Next) -> Response {
+pub(crate) async fn unless_locked(state: State<Opaque<Api>>, request: Request, next: Next) -> Response {
     if state.lock.is_locked() { identified(state, request, next).await } else { next.run(request).await }
 }
 
 /// For facts that everybody who is let in may see, and for handlers that ask the [`Rights`] for each key.
-pub(crate) async fn identified(State(api): State<Arc<Api>>, request: Request, next: Next) -> Response {
+pub(crate) async fn identified(State(api): State<Opaque<Api>>, request: Request, next: Next) -> Response {
     let write = !is_read(request.method());
     admit(&api, request, next, write, |_| Ok(())).await
 }
 
 /// For what concerns the whole node or cluster.
-pub(crate) async fn administers(State(api): State<Arc<Api>>, request: Request, next: Next) -> Response {
+pub(crate) async fn administers(State(api): State<Opaque<Api>>, request: Request, next: Next) -> Response {
     let write = !is_read(request.method());
     admit(&api, request, next, write, Rights::check_admin).await
 }
 
 /// For private keys: a right of its own, over TLS or within this machine, and told in the audit log.
-pub(crate) async fn exports(State(api): State<Arc<Api>>, request: Request, next: Next) -> Response {
+pub(crate) async fn exports(State(api): State<Opaque<Api>>, request: Request, next: Next) -> Response {
     let unseen = request.extensions().get::<Caller>().is_some_and(|Caller { client, .. }| {
         let is_local = client.peer.ip().to_canonical().is_loopback() && !is_forwarded(request.headers());
         !client.at_dashboard_host && (client.over_tls || is_local)
@@ -298,7 +299,7 @@ pub(crate) async fn exports(State(api): State<Arc<Api>>, request: Request, next:
 }
 
 async fn admit(
-    api: &Arc<Api>,
+    api: &Opaque<Api>,
     mut request: Request,
     next: Next,
     audited: bool,

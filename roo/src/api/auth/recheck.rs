@@ -2,7 +2,6 @@
 
 use std::io;
 use std::pin::Pin;
-use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -10,6 +9,7 @@ use axum::body::{Body, Bytes};
 use hyper::body::{Frame, SizeHint};
 
 use crate::api::{Api, ApiError, Rights};
+use crate::opaque::Opaque;
 
 /// How often an idle connection checks its caller.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -40,13 +40,13 @@ impl Api {
 /// A request or response body that fails once its caller has lost its rights.
 pub(super) struct Rechecked {
     body: Body,
-    api: Arc<Api>,
+    api: Opaque<Api>,
     rights: Rights,
 }
 
 impl Rechecked {
-    pub(super) fn wrap(body: Body, api: &Arc<Api>, rights: &Rights) -> Body {
-        Body::new(Self { body, api: Arc::clone(api), rights: rights.clone() })
+    pub(super) fn wrap(body: Body, api: &Opaque<Api>, rights: &Rights) -> Body {
+        Body::new(Self { body, api: api.clone(), rights: rights.clone() })
     }
 }
 

@@ -2,7 +2,6 @@
 
 use std::cmp::Reverse;
 use std::net::IpAddr;
-use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
@@ -22,6 +21,7 @@ use crate::features::bans::model::{BanAdded, BanList, NewBan};
 use crate::input::address::{client_network, network_text};
 use crate::input::json::{self, JsonDuration};
 use crate::model::Written;
+use crate::opaque::Opaque;
 use crate::store::{clock, keys};
 
 const BODY_BYTES_MAX: usize = 8 << 10;
@@ -49,8 +49,8 @@ enum Cause {
 
 api_state!(BansApi { bans: BanCache, control: Control });
 
-pub(crate) fn state(api: &Arc<Api>, context: &Context<'_>, bans: &BanCache) -> Arc<BansApi> {
-    Arc::new(BansApi { api: api.clone(), bans: bans.clone(), control: context.control.clone() })
+pub(crate) fn state(api: &Opaque<Api>, context: &Context<'_>, bans: &BanCache) -> Opaque<BansApi> {
+    Opaque::new(BansApi { api: api.clone(), bans: bans.clone(), control: context.control.clone() })
 }
 
 pub(crate) fn endpoints() -> Endpoints<BansApi> {

@@ -1,7 +1,6 @@
 //! `/roo/v1/cache`: the usage of the response cache, and purges.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
@@ -20,6 +19,7 @@ use crate::api::{Api, ApiError, Endpoints, Json, Rights, api_state};
 use crate::context::Context;
 use crate::input::json;
 use crate::model::Written;
+use crate::opaque::Opaque;
 use crate::store::keys;
 
 const BODY_BYTES_MAX: usize = 8 << 10;
@@ -27,8 +27,8 @@ const USAGE_TIMEOUT: Duration = Duration::from_secs(1);
 
 api_state!(CacheApi { control: Control });
 
-pub(crate) fn state(api: &Arc<Api>, context: &Context<'_>) -> Arc<CacheApi> {
-    Arc::new(CacheApi { api: api.clone(), control: context.control.clone() })
+pub(crate) fn state(api: &Opaque<Api>, context: &Context<'_>) -> Opaque<CacheApi> {
+    Opaque::new(CacheApi { api: api.clone(), control: context.control.clone() })
 }
 
 pub(crate) fn endpoints() -> Endpoints<CacheApi> {

@@ -21,6 +21,7 @@ use crate::features::routes::{self, RouteCache};
 use crate::input::{json, quote};
 use crate::model::Written;
 use crate::model::domains::{self as model, DomainList, DomainStatus, NewDomain};
+use crate::opaque::Opaque;
 use crate::store::keys;
 
 const BODY_BYTES_MAX: usize = 4 << 10;
@@ -38,12 +39,12 @@ struct ListQuery {
 api_state!(DomainsApi { domains: Arc<CustomerDomains>, routes: RouteCache, certificates: CertificateBook });
 
 pub(crate) fn state(
-    api: &Arc<Api>,
+    api: &Opaque<Api>,
     domains: &Arc<CustomerDomains>,
     routes: &RouteCache,
     certs: &Certs,
-) -> Arc<DomainsApi> {
-    Arc::new(DomainsApi {
+) -> Opaque<DomainsApi> {
+    Opaque::new(DomainsApi {
         api: api.clone(),
         domains: domains.clone(),
         routes: routes.clone(),

@@ -58,6 +58,7 @@ use crate::api::gate::Exempt;
 use crate::api::openapi::bodies;
 use crate::context::Context;
 use crate::error::Failure;
+use crate::opaque::Opaque;
 use crate::process::essential;
 use crate::store::loading::Tracked;
 use crate::store::vault::Vault;
@@ -69,7 +70,9 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// This node's copy of the stored routes, by key.
 #[derive(Clone)]
-pub(crate) struct RouteCache {
+pub(crate) struct RouteCache(Opaque<Channels>);
+
+struct Channels {
     pages: watch::Receiver<Option<Routes>>,
     state: watch::Receiver<State>,
     /// Held during an apply. Of applies that are planned at once, all but one would have to be planned again.
@@ -93,30 +96,30 @@ pub(crate) struct Stored {
 impl RouteCache {
     /// How many routes there are.
     pub(crate) fn len(&self) -> usize {
-        self.pages.borrow().as_ref().map_or(0, |routes| routes.size())
+        self.0.pages.borrow().as_ref().map_or(0, |routes| routes.size())
     }
 
     /// The routes now, and a way to wait for other ones.
     pub(crate) fn follow(&self) -> watch::Receiver<Option<Routes>> {
-        self.pages.clone()
+        self.0.pages.clone()
     }
 
     /// Overrides the stored rules in this node's proxy. Returns once the overrides are applied.
     pub(crate) async fn serve_overrides(&self, rules: LocalOverrides) {
         let (done, is_done) = oneshot::channel();
         // Both fail only after the store has stopped.
-        let _ = self.overrides.send((rules, done)).await;
+        let _ = self.0.overrides.send((rules, done)).await;
         let _ = is_done.await;
     }
 
     /// What this node serves now.
     pub(crate) fn state(&self) -> State {
-        self.state.borrow().clone()
+        self.0.state.borrow().clone()
     }
 
     /// What this node serves once it has applied the write to `key` at `revision`, or after [`APPLY_TIMEOUT`].
     pub(crate) async fn state_after(&self, key: &Key, revision: Revision) -> State {
-        let mut state = self.state.clone();
+        let mut state = self.0.state.clone();
         let applied = async { state.wait_for(|state| state.revisions.of(key) >= revision).await.is_ok() };
         let _ = tokio::time::timeout(APPLY_TIMEOUT, applied).await;
         self.state()
@@ -133,7 +136,7 @@ impl RouteCache {
         };
         let above = |host: &HostPattern| matches!(name, HostPattern::Exact(name) if host.matches(name));
         if let HostPattern::Exact(name) = name
-            && let Some(host) = self.state.borrow().table.alias(name)
+            && let Some(host) = self.0.state.borrow().table.alias(name)
         {
             return vec![format!("{host}:https")];
         }
@@ -148,7 +151,7 @@ impl RouteCache {
     /// The HTTP origins that have a rule that is served and `shown`.
     pub(crate) fn origins(&self, shown: impl Fn(&Key) -> bool) -> Vec<Origin> {
         let is_stream = |key: &Key| key.as_str().ends_with(":tcp") || key.as_str().ends_with(":udp");
-        let page = self.pages.borrow().clone();
+        let page = self.0.pages.borrow().clone();
         let routes = page.iter().flat_map(Routes::iter).filter(|(key, _)| shown(key) && !is_stream(key));
         let mut origins: Vec<Origin> = routes.filter_map(|(_, stored)| stored.served.clone()).collect();
         origins.dedup();
@@ -193,7 +196,7 @@ pub(crate) fn publish(
     let (overrides, override_updates) = mpsc::channel(1);
     essential::spawn(follow(watches, builder, visited, override_updates, send));
     history::start(context);
-    let cache = RouteCache { pages, state, applying: Arc::default(), overrides };
+    let cache = RouteCache(Opaque::new(Channels { pages, state, applying: Arc::default(), overrides }));
     Ok(cache)
 }
 
@@ -241,12 +244,12 @@ impl RouteCache {
     /// One that follows no store.
     fn detached() -> Self {
         let applying = Default::default();
-        Self {
+        Self(Opaque::new(Channels {
             pages: watch::channel(None).1,
             state: watch::channel(State::default()).1,
             applying,
             overrides: mpsc::channel(1).0,
-        }
+        }))
     }
 }
 

@@ -1,7 +1,5 @@
 //! `/roo/v1/sites`: published sites. Token scopes apply to their keys, `com.roo.site:<name>:…`.
 
-use std::sync::Arc;
-
 use axum::body::Body;
 use axum::extract::{Path, Query, State};
 use axum::http::StatusCode;
@@ -18,6 +16,7 @@ use crate::features::sites::model::{Manifest, Site, SiteList, SitePublished, Sit
 use crate::features::sites::{SiteError, SiteStore};
 use crate::input::json;
 use crate::model::{DONE, Done, ErrorDetails};
+use crate::opaque::Opaque;
 use crate::store::keys;
 
 /// The most routes that an error message names.
@@ -39,8 +38,13 @@ struct RemoveQuery {
 
 api_state!(SitesApi { sites: SiteStore, routes: RouteCache, control: Control });
 
-pub(crate) fn state(api: &Arc<Api>, context: &Context<'_>, sites: &SiteStore, routes: &RouteCache) -> Arc<SitesApi> {
-    Arc::new(SitesApi {
+pub(crate) fn state(
+    api: &Opaque<Api>,
+    context: &Context<'_>,
+    sites: &SiteStore,
+    routes: &RouteCache,
+) -> Opaque<SitesApi> {
+    Opaque::new(SitesApi {
         api: api.clone(),
         sites: sites.clone(),
         routes: routes.clone(),

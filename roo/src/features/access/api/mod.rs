@@ -6,17 +6,16 @@ pub(crate) mod revocations;
 pub(crate) mod secret;
 pub(crate) mod tokens;
 
-use std::sync::Arc;
-
 use crate::api::methods::{delete, get, post, put};
 use crate::api::{Api, Endpoints, api_state};
 use crate::context::Context;
+use crate::opaque::Opaque;
 use crate::store::rotation::Rotation;
 
 api_state!(AccessApi { rotation: Rotation, authorize_subpaths: bool });
 
-pub(crate) fn state(api: &Arc<Api>, context: &Context<'_>, rotation: &Rotation) -> Arc<AccessApi> {
-    Arc::new(AccessApi {
+pub(crate) fn state(api: &Opaque<Api>, context: &Context<'_>, rotation: &Rotation) -> Opaque<AccessApi> {
+    Opaque::new(AccessApi {
         api: api.clone(),
         rotation: rotation.clone(),
         authorize_subpaths: context.config.legacy.authorize_subpaths,

@@ -5,14 +5,13 @@ pub(crate) mod ca;
 pub(crate) mod certs;
 pub(crate) mod client_certificates;
 
-use std::sync::Arc;
-
 use crate::api::methods::{delete, get, post, put};
 use crate::api::{Api, Endpoints, api_state};
 use crate::features::certs::Certs;
 use crate::features::certs::client_certificates::ClientCertificateBook;
 use crate::features::certs::status::CertificateBook;
 use crate::features::routes::RouteCache;
+use crate::opaque::Opaque;
 
 api_state!(CertsApi {
     certificates: CertificateBook,
@@ -22,8 +21,8 @@ api_state!(CertsApi {
     routes: RouteCache,
 });
 
-pub(crate) fn state(api: &Arc<Api>, certs: &Certs, routes: &RouteCache) -> Arc<CertsApi> {
-    Arc::new(CertsApi {
+pub(crate) fn state(api: &Opaque<Api>, certs: &Certs, routes: &RouteCache) -> Opaque<CertsApi> {
+    Opaque::new(CertsApi {
         api: api.clone(),
         certificates: certs.certificates.clone(),
         client_certificates: certs.client_certificates.clone(),

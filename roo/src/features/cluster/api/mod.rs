@@ -25,6 +25,7 @@ use crate::features::discovery::Discovery;
 use crate::features::discovery::docker::SwarmState;
 use crate::features::monitor::Monitor;
 use crate::features::routes::RouteCache;
+use crate::opaque::Opaque;
 use crate::process::upgrade::Request;
 
 api_state!(ClusterApi {
@@ -42,14 +43,14 @@ api_state!(ClusterApi {
 });
 
 pub(crate) fn state(
-    api: &Arc<Api>,
+    api: &Opaque<Api>,
     context: &mut Context<'_>,
     monitor: &Arc<Monitor>,
     discovery: &Discovery,
     listeners: &[(&'static str, SocketAddr)],
     upgrades: &mpsc::Sender<Request>,
-) -> Arc<ClusterApi> {
-    Arc::new(ClusterApi {
+) -> Opaque<ClusterApi> {
+    Opaque::new(ClusterApi {
         api: api.clone(),
         monitor: monitor.clone(),
         routes: monitor.routes.clone(),

@@ -7,8 +7,6 @@ pub(crate) mod services;
 pub(crate) mod socket;
 pub(crate) mod swarm;
 
-use std::sync::Arc;
-
 use roo_proxy::Control;
 
 use self::compat::Compat;
@@ -20,6 +18,7 @@ use crate::features::discovery::catalog::CatalogCache;
 use crate::features::discovery::docker::SwarmState;
 use crate::features::discovery::docker::scale::ScalerStatus;
 use crate::features::discovery::registrar::Registrar;
+use crate::opaque::Opaque;
 
 api_state!(DiscoveryApi {
     catalog: CatalogCache,
@@ -30,8 +29,8 @@ api_state!(DiscoveryApi {
     control: Control,
 });
 
-pub(crate) fn state(api: &Arc<Api>, context: &Context<'_>, discovery: &Discovery) -> Arc<DiscoveryApi> {
-    Arc::new(DiscoveryApi {
+pub(crate) fn state(api: &Opaque<Api>, context: &Context<'_>, discovery: &Discovery) -> Opaque<DiscoveryApi> {
+    Opaque::new(DiscoveryApi {
         api: api.clone(),
         catalog: discovery.catalog.clone(),
         registrar: discovery.registrar.clone(),

@@ -1,6 +1,5 @@
 //! What the WebSockets of Hound Dog clients and of agents have in common.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use axum::extract::FromRequestParts;
@@ -12,6 +11,7 @@ use tokio::sync::OwnedSemaphorePermit;
 
 use crate::api::server::Client;
 use crate::api::{Api, ApiError, Rights, WATCHERS_MAX, audit};
+use crate::opaque::Opaque;
 
 /// Thousands of sockets are idle most of the time, so their buffers start small.
 const BUFFER_BYTES: usize = 2048;
@@ -28,7 +28,7 @@ pub(crate) struct Handshake {
 /// The caller's permission to keep the socket open.
 pub(crate) struct Admission {
     /// `None` on an agent, whose node writes the audit log.
-    caller: Option<(Arc<Api>, Rights, audit::Connection)>,
+    caller: Option<(Opaque<Api>, Rights, audit::Connection)>,
     _permit: Option<OwnedSemaphorePermit>,
 }
 
@@ -53,7 +53,7 @@ impl<S: Send + Sync> FromRequestParts<S> for Handshake {
         let upgrade = WebSocketUpgrade::from_request_parts(parts, state).await.map_err(|_| {
             ApiError::bad_request("websocket-needed", format!("{} needs a WebSocket handshake", parts.uri.path()))
         })?;
-        let api = parts.extensions.get::<Arc<Api>>();
+        let api = parts.extensions.get::<Opaque<Api>>();
         let permit = api.map(|api| api.watchers.clone().try_acquire_owned()).transpose().map_err(|_| {
             let text = format!("this node already serves {WATCHERS_MAX} watchers");
             ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "busy", text).hint("use another node")

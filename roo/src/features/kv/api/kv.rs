@@ -1,7 +1,5 @@
 //! `/roo/v1/kv/{key}` and `/roo/v1/kvs/{prefix}`: entries of the store.
 
-use std::sync::Arc;
-
 use axum::body::{Body, Bytes};
 use axum::extract::{Path, Query, Request, State};
 use axum::http::header::{ALLOW, CONTENT_LENGTH, CONTENT_TYPE};
@@ -22,6 +20,7 @@ use crate::features::kv::api::visible::{self, facts};
 use crate::features::routes::api::{RoutesApi, Shared, route_write};
 use crate::model::OK;
 use crate::model::store::{KeyChanged, KeyPage, Listed};
+use crate::opaque::Opaque;
 
 /// Entries on a page, where the caller sets no limit.
 const LIMIT_DEFAULT: usize = roo_kv::PAGE_ENTRIES_MAX;
@@ -62,7 +61,7 @@ pub(crate) fn key_in(uri: &Uri) -> Option<&str> {
 }
 
 /// `/roo/v1/kv/{key}`, by any method.
-pub(crate) async fn answer(api: Arc<RoutesApi>, rights: Rights, request: Request) -> Response {
+pub(crate) async fn answer(api: Opaque<RoutesApi>, rights: Rights, request: Request) -> Response {
     let api = &*api;
     let (head, body) = request.into_parts();
     let answered = match head.method {

@@ -28,6 +28,7 @@ use crate::features::domains::api::DomainsApi;
 use crate::features::monitor::Monitor;
 use crate::features::routes::RouteCache;
 use crate::metrics::Metrics;
+use crate::opaque::Opaque;
 
 api_state!(MonitorApi {
     monitor: Arc<Monitor>,
@@ -39,18 +40,18 @@ api_state!(MonitorApi {
     swarm: Option<SwarmState>,
     scaled: ScalerStatus,
     bans: BanCache,
-    domains: Arc<DomainsApi>,
+    domains: Opaque<DomainsApi>,
 });
 
 pub(crate) fn state(
-    api: &Arc<Api>,
+    api: &Opaque<Api>,
     context: &Context<'_>,
     monitor: &Arc<Monitor>,
     metrics: &Metrics,
     bans: &BanCache,
-    domains: &Arc<DomainsApi>,
-) -> Arc<MonitorApi> {
-    Arc::new(MonitorApi {
+    domains: &Opaque<DomainsApi>,
+) -> Opaque<MonitorApi> {
+    Opaque::new(MonitorApi {
         api: api.clone(),
         monitor: monitor.clone(),
         metrics: metrics.clone(),

@@ -9,19 +9,18 @@ pub(crate) mod policies;
 pub(crate) mod route_write;
 pub(crate) mod routes;
 
-use std::sync::Arc;
-
 use roo_proxy::Control;
 
 use crate::api::methods::{get, post, put};
 use crate::api::{Api, Endpoints, api_state};
 use crate::context::Context;
 use crate::features::routes::RouteCache;
+use crate::opaque::Opaque;
 
 api_state!(RoutesApi { routes: RouteCache, control: Control });
 
-pub(crate) fn state(api: &Arc<Api>, context: &Context<'_>, routes: &RouteCache) -> Arc<RoutesApi> {
-    Arc::new(RoutesApi { api: api.clone(), routes: routes.clone(), control: context.control.clone() })
+pub(crate) fn state(api: &Opaque<Api>, context: &Context<'_>, routes: &RouteCache) -> Opaque<RoutesApi> {
+    Opaque::new(RoutesApi { api: api.clone(), routes: routes.clone(), control: context.control.clone() })
 }
 
 pub(crate) fn endpoints() -> Endpoints<RoutesApi> {

@@ -116,7 +116,7 @@ impl Applier {
     /// Plans and writes the changes. Once begun, it runs to its end even if the future is dropped.
     pub(crate) async fn apply(&self, request: ApplyRequest, caller: Arc<dyn Caller>) -> Result<Applied, Error> {
         let (applier, request) = (self.clone(), Arc::new(request));
-        let turn = self.routes.applying.clone().lock_owned().await;
+        let turn = self.routes.0.applying.clone().lock_owned().await;
         let task = task::spawn(async move {
             let _turn = turn;
             let (mut waited, mut plans) = (Duration::ZERO, 0);

@@ -14,6 +14,7 @@ use super::budget::{Budget, Hold};
 use super::form::Form;
 use crate::api::Rights;
 use crate::features::routes::api::RoutesApi;
+use crate::opaque::Opaque;
 
 /// Events that are written at once: a large batch goes out in parts, so that a slow watcher holds no more than one.
 const PART_EVENTS: usize = 500;
@@ -42,7 +43,7 @@ pub(super) enum Message {
 
 /// A watcher.
 pub(super) struct Reader {
-    api: Arc<RoutesApi>,
+    api: Opaque<RoutesApi>,
     follow: Follow,
     form: Form,
     rights: Arc<Rights>,
@@ -61,7 +62,7 @@ pub(super) struct Reader {
 
 impl Reader {
     pub(super) fn new(
-        api: Arc<RoutesApi>,
+        api: Opaque<RoutesApi>,
         follow: Follow,
         form: Form,
         rights: Rights,
@@ -81,7 +82,7 @@ impl Reader {
     /// What is to be sent next; `None`: no more. Nothing is lost if the future is dropped.
     pub(super) async fn next(&mut self) -> Option<Bytes> {
         if self.due.is_empty() && !self.ended {
-            let (api, rights) = (Arc::clone(&self.api), Arc::clone(&self.rights));
+            let (api, rights) = (self.api.clone(), Arc::clone(&self.rights));
             tokio::select! {
                 () = api.stopping.cancelled() => self.ended = true,
                 refusal = api.revoked(&rights) => self.due.push_back(Message::Denied { code: refusal.code }),
