@@ -1,11 +1,12 @@
-//! Keeps long transfers from delaying the other connections of a worker.
+//! Keeps long transfers and TLS handshakes from delaying the other connections of a worker.
 
 use std::pin::pin;
 use std::rc::Rc;
-use std::task::{Context, Poll, ready};
+use std::sync::Arc;
+use std::task::{Context, Poll, Wake, Waker, ready};
 
 use futures_util::future::LocalBoxFuture;
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, OwnedSemaphorePermit, Semaphore};
 use tokio::task::yield_now;
 
 /// What a response compresses or reads ahead before it first waits. Most pages never do.
@@ -13,7 +14,11 @@ const FIRST_TURN_BYTES: usize = 64 * 1024;
 /// The same for each further turn: about 0.3 ms of gzip.
 const TURN_BYTES: usize = 32 * 1024;
 
+/// The handshakes of a worker for each poll of its sockets. One takes as long as some dozen requests.
+pub(crate) const HANDSHAKES_PER_POLL: usize = 1;
+
 thread_local! {
+    static HANDSHAKES: Arc<Semaphore> = Arc::new(Semaphore::new(HANDSHAKES_PER_POLL));
     /// A FIFO queue of this worker's responses that wait for a turn.
     static QUEUE: Rc<Mutex<()>> = Rc::default();
 }
@@ -23,6 +28,24 @@ thread_local! {
 pub(crate) fn yield_to_sockets<T>(context: &mut Context<'_>) -> Poll<T> {
     let _ = pin!(yield_now()).poll(context);
     Poll::Pending
+}
+
+/// Waits until this task may do the key exchange and the signature of a handshake, so that established connections are served
+/// between the handshakes of a burst. The first one does not wait.
+pub(crate) async fn handshake_turn() {
+    /// A waker that wakes nothing. The event loop drops it, and so releases the permit, after it has polled its sockets.
+    struct Release {
+        _permit: OwnedSemaphorePermit,
+    }
+
+    impl Wake for Release {
+        fn wake(self: Arc<Self>) {}
+    }
+
+    if let Ok(permit) = HANDSHAKES.with(Arc::clone).acquire_owned().await {
+        let release = Waker::from(Arc::new(Release { _permit: permit }));
+        let _ = yield_to_sockets::<()>(&mut Context::from_waker(&release));
+    }
 }
 
 /// Paces the compression or the read-ahead of one response. All large responses of a worker together get one turn per poll

@@ -17,6 +17,7 @@ use tokio_util::sync::CancellationToken;
 use super::{connection, http3, starting, stream};
 use crate::forward::health;
 use crate::net::descriptors::outside_reserve;
+use crate::net::fairness::HANDSHAKES_PER_POLL;
 use crate::net::{budget, deadline, keepalive};
 use crate::route::origin::Scheme;
 use crate::telemetry::metrics;
@@ -120,7 +121,9 @@ async fn accept_all(worker: &Rc<Worker>, first: Vec<Door<TcpListener>>, mut more
 /// reset it.
 async fn accept(worker: &Rc<Worker>, door: Door<TcpListener>) {
     let Door { scheme, listener, closed } = door;
-    for place in (1..=ACCEPTED_AT_ONCE).cycle() {
+    // Accepting faster than handshakes get their turns would only move the queue out of the kernel.
+    let at_once = if scheme == Scheme::Https { HANDSHAKES_PER_POLL } else { ACCEPTED_AT_ONCE };
+    for place in (1..=at_once).cycle() {
         let accepted = tokio::select! {
             biased;
             () = worker.stop.drain.cancelled() => break,
@@ -135,7 +138,7 @@ async fn accept(worker: &Rc<Worker>, door: Door<TcpListener>) {
                 tokio::time::sleep(ACCEPT_AGAIN_AFTER).await;
             }
         }
-        if place == ACCEPTED_AT_ONCE {
+        if place == at_once {
             tokio::task::yield_now().await;
         }
     }

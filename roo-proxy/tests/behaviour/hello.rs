@@ -7,6 +7,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use http::Request;
+use roo_proxy::Config;
 use rustls::client::{ClientSessionMemoryCache, ClientSessionStore, Tls12ClientSessionValue, Tls13ClientSessionValue};
 use rustls::{ClientConfig, HandshakeKind, NamedGroup};
 use rustls_pki_types::ServerName;
@@ -14,7 +15,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
-use crate::bench::{Bench, SOON};
+use crate::bench::{Bench, SOON, eventually};
 use crate::client::{Raw, full, get, request2, status};
 use crate::upstream::Upstream;
 
@@ -227,6 +228,38 @@ async fn a_request_that_comes_with_the_handshake_has_its_ticket_with_the_answer(
     socket.write_all(&flight).await.unwrap();
     let count = tokio::time::timeout(SOON, socket.read(&mut bytes)).await.unwrap().unwrap();
     assert_eq!(records(&bytes[..count]), 2, "a ticket and an answer");
+}
+
+#[tokio::test]
+async fn an_established_connection_does_not_wait_for_a_burst_of_handshakes() {
+    const BURST: usize = 100;
+    let bench = Bench::with_workers(Config::default(), 1);
+    let route = r#"{"respond": "ok"}"#;
+    bench.routes(&[("shop.test:http", route), ("shop.test:https", route)]);
+    let (name, mut hello) = (ServerName::try_from("shop.test").unwrap(), Vec::new());
+    rustls::ClientConnection::new(Arc::new(config(&bench)), name).unwrap().write_tls(&mut hello).unwrap();
+    let mut established = Raw::connect(bench.http).await;
+    // In the order of arrival no attempt would succeed. One fails only if this thread is held up for many handshakes.
+    eventually("the request overtakes most handshakes", async || {
+        let mut sockets: Vec<_> = (0..BURST).map(|_| std::net::TcpStream::connect(bench.https).unwrap()).collect();
+        // Connections are accepted in order.
+        bench.tls("shop.test", &[]).await.unwrap();
+        sockets.iter_mut().for_each(|socket| socket.write_all(&hello).unwrap());
+        established.send("GET / HTTP/1.1\r\nHost: shop.test\r\n\r\n").await;
+        established.read_until("\r\n\r\nok").await;
+        let is_waiting = |socket: &&std::net::TcpStream| {
+            socket.set_nonblocking(true).unwrap();
+            socket.peek(&mut [0]).is_err()
+        };
+        let waiting = sockets.iter().rev().filter(is_waiting).count();
+        for socket in sockets {
+            socket.set_nonblocking(false).unwrap();
+            socket.set_read_timeout(Some(SOON)).unwrap();
+            assert_eq!(socket.peek(&mut [0]).unwrap(), 1, "every handshake gets its turn");
+        }
+        waiting > BURST / 2
+    })
+    .await;
 }
 
 #[tokio::test]
