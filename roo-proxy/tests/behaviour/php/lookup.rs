@@ -152,6 +152,20 @@ async fn switching_a_link_switches_scripts_and_assets_together() {
 }
 
 #[tokio::test]
+async fn the_first_request_notices_that_the_root_has_become_a_link() {
+    for script in ["a.php", "a..b.php"] {
+        let php = Php::start(&[&format!("current/{script}")]);
+        let (root, release) = (php.root.path().join("current"), php.root.path().join("1"));
+        php.route(json!({"files": {"root": root}}));
+        let request = format!("POST /{script}");
+        assert_eq!(php.params(&request, "").await["DOCUMENT_ROOT"], json!(root));
+        std::fs::rename(&root, &release).unwrap();
+        symlink("1", &root).unwrap();
+        assert_eq!(php.params(&request, "").await["DOCUMENT_ROOT"], json!(release));
+    }
+}
+
+#[tokio::test]
 async fn a_script_runs_on_after_its_response() {
     let php = Php::start(&[]);
     let rest = "flush(); while (!@unlink(__DIR__ . '/go')) usleep(5000);

@@ -52,6 +52,7 @@ impl Lookup {
         is_private: Option<FileTest>,
     ) -> Result<Lookup, DiskError> {
         let opened = open_directory(&roots, Path::new(&directory.path), ResolveFlags::empty())?;
+        directory.check_for_link(ResolveFlags::NO_SYMLINKS);
         Ok(Lookup { opened, directory, roots, is_private })
     }
 

@@ -44,14 +44,14 @@ pub(super) enum Kind {
 /// A route's directory. All paths are decoded and relative to it.
 pub(super) struct Disk {
     directory: Arc<Directory>,
-    /// Whether `directory` was seen to have a link, so that one system call cannot open a file below it.
-    has_link: AtomicBool,
 }
 
 /// What the worker and the threads share.
 struct Directory {
     /// With a final slash.
     path: String,
+    /// Whether `path` was seen to have a link, so that one system call cannot open a file below it. Every lookup notices one.
+    has_link: AtomicBool,
     follows_links: bool,
     route: Arc<str>,
     created: Instant,
@@ -72,6 +72,12 @@ impl Directory {
         match self.follows_links {
             true => open_following(roots, opened, (Path::new(path), is_script), flags, resolve),
             false => open(opened, Path::new(path), flags, resolve | BENEATH),
+        }
+    }
+
+    fn check_for_link(&self, resolve: ResolveFlags) {
+        if matches!(open(CWD, Path::new(&self.path), OFlags::PATH, resolve), Err(Errno::LOOP)) {
+            self.has_link.store(true, Ordering::Relaxed);
         }
     }
 
@@ -96,18 +102,18 @@ impl Disk {
     pub(super) fn new(directory: &Path, entry: &Entry) -> Disk {
         let directory = Directory {
             path: directory.join("").display().to_string(),
+            has_link: AtomicBool::new(false),
             follows_links: entry.route.get(keys::FILES_FOLLOW_LINKS),
             route: entry.origin.clone(),
             created: Instant::now(),
             next_report: AtomicU64::new(0),
         };
-        Disk { directory: Arc::new(directory), has_link: AtomicBool::new(false) }
+        Disk { directory: Arc::new(directory) }
     }
 
-    /// The directory's path without links, if that may be another one.
+    /// The directory's path without links, if that may be another one. The request must have looked a path up before.
     pub(super) async fn real_path(&self, shared: &Shared) -> Option<PathBuf> {
-        let path = Path::new(&self.directory.path);
-        open(CWD, path, OFlags::PATH, WITHOUT_LINKS).err()?;
+        let path = self.directory.has_link.load(Ordering::Relaxed).then(|| Path::new(&self.directory.path))?;
         let opened = open_directory(&shared.file_roots.load(), path, ResolveFlags::CACHED);
         match opened.ok().and_then(|opened| real_path(opened).ok()) {
             None => Box::pin(self.on_thread(shared, "", Lookup::real_path)).await.ok(),
@@ -183,18 +189,15 @@ impl Disk {
         flags: OFlags,
     ) -> Result<OwnedFd, Errno> {
         let (directory, path) = (Path::new(&self.directory.path), &location[self.directory.path.len()..]);
-        // A path without links and without `..` cannot leave the directory.
-        if !self.has_link.load(Ordering::Relaxed)
-            && !path.contains("..")
-            && roots.iter().any(|root| directory.starts_with(root))
-        {
-            match open(CWD, Path::new(location), flags, WITHOUT_LINKS) {
-                Err(Errno::LOOP) => {}
-                opened => return opened,
+        if !self.directory.has_link.load(Ordering::Relaxed) {
+            // A path without links and without `..` cannot leave the directory.
+            if !path.contains("..") && roots.iter().any(|root| directory.starts_with(root)) {
+                match open(CWD, Path::new(location), flags, WITHOUT_LINKS) {
+                    Err(Errno::LOOP) => {}
+                    opened => return opened,
+                }
             }
-            if matches!(open(CWD, directory, OFlags::PATH, WITHOUT_LINKS), Err(Errno::LOOP)) {
-                self.has_link.store(true, Ordering::Relaxed);
-            }
+            self.directory.check_for_link(WITHOUT_LINKS);
         }
         let directory = open_directory(roots, directory, ResolveFlags::CACHED).map_err(|_| Errno::AGAIN)?;
         self.directory.open(roots, &directory, (path, is_script), flags, ResolveFlags::CACHED)
