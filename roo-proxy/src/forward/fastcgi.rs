@@ -1,6 +1,6 @@
 //! The CGI parameters of a request (RFC 3875 §4.1).
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use bytes::BytesMut;
@@ -150,9 +150,9 @@ impl Params<'_> {
             self.add("HTTPS", "on");
         }
         self.add("SERVER_NAME", request.host);
-        self.add("SERVER_ADDR", &request.server.ip().to_string());
+        self.add_address("SERVER_ADDR", request.server.ip());
         self.add("SERVER_PORT", number.format(request.server.port()));
-        self.add("REMOTE_ADDR", &request.client.ip().to_string());
+        self.add_address("REMOTE_ADDR", request.client.ip());
         self.add("REMOTE_PORT", number.format(request.client.port()));
     }
 
@@ -178,7 +178,7 @@ impl Params<'_> {
             if !is(b"content-length") && !is(b"content-type") {
                 param.extend_from_slice(b"HTTP_");
             }
-            param.extend(name.iter().map(|byte| if *byte == b'-' { b'_' } else { byte.to_ascii_uppercase() }));
+            param.extend(name.iter().map(|byte| PARAM_BYTES[usize::from(*byte)]));
             self.add_parts(&param, &parts[1..]);
         }
     }
@@ -187,6 +187,15 @@ impl Params<'_> {
         self.add_parts(name.as_bytes(), &[value.as_bytes()]);
     }
 
+    fn add_address(&mut self, name: &str, address: IpAddr) {
+        let IpAddr::V4(address) = address else { return self.add(name, &address.to_string()) };
+        let mut buffers = [itoa::Buffer::new(); 4];
+        let mut octets = address.octets().into_iter();
+        let [a, b, c, d] = buffers.each_mut().map(|buffer| buffer.format(octets.next().unwrap_or(0)).as_bytes());
+        self.add_parts(name.as_bytes(), &[a, b".", b, b".", c, b".", d]);
+    }
+
+    #[inline(always)]
     fn add_parts(&mut self, name: &[u8], parts: &[&[u8]]) {
         if self.configured.iter().all(|(own, _)| own.as_bytes() != name) {
             self.writer.add(name, parts);
@@ -199,10 +208,23 @@ impl Params<'_> {
     }
 }
 
+/// What each byte of a header's name becomes in the parameter's name. Zero if the header is dropped.
+static PARAM_BYTES: [u8; 256] = {
+    let (mut table, mut byte) = ([0; 256], 0_u8);
+    while byte.is_ascii() {
+        if byte.is_ascii_alphanumeric() {
+            table[byte as usize] = byte.to_ascii_uppercase();
+        }
+        byte += 1;
+    }
+    table[b'-' as usize] = b'_';
+    table
+};
+
 /// The name and value in a header line, unless the header is dropped: PHP reads `X_User` and `X.User` as `X-User`, and
 /// HTTP clients take `HTTP_PROXY` for their proxy setting (CVE-2016-5385).
 fn passed_header(line: &[u8]) -> Option<(&[u8], &[u8])> {
-    let (name, rest) = line.split_at(line.iter().position(|byte| !byte.is_ascii_alphanumeric() && *byte != b'-')?);
+    let (name, rest) = line.split_at(line.iter().position(|byte| PARAM_BYTES[usize::from(*byte)] == 0)?);
     let value = rest.strip_prefix(b":")?.trim_ascii();
     (!name.eq_ignore_ascii_case(b"proxy")).then_some((name, value))
 }

@@ -22,6 +22,7 @@ impl<'a> ParamWriter<'a> {
     }
 
     /// Adds a parameter whose value is the concatenation of `parts`.
+    #[inline(always)]
     pub(crate) fn add(&mut self, name: &[u8], parts: &[&[u8]]) {
         let lengths = [name.len(), parts.iter().map(|part| part.len()).sum()];
         let bytes: usize = lengths.iter().map(|length| length + if *length < 128 { 1 } else { 4 }).sum();
