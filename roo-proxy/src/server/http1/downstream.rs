@@ -5,8 +5,9 @@ use std::rc::Rc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use bytes::{Buf, BytesMut};
+use bytes::{Buf, BufMut, BytesMut};
 use tokio::time::{Instant, Sleep, sleep};
+use tokio_util::io::poll_read_buf;
 
 use super::{AfterResponse, Connection};
 use crate::codec::{Decoder, Encoder, Framing, Request, Response, Step};
@@ -62,6 +63,17 @@ impl<'a, S: Wire> Http1Downstream<'a, S> {
             skips_disconnect_check: false,
             closed: None,
         }
+    }
+
+    /// Counts bytes of the request body. After an error they must not be forwarded.
+    #[inline(always)]
+    fn took(&mut self, bytes: usize) -> Result<More, Failure> {
+        if let Some(rules) = &self.body_rules {
+            rules.check_size(self.body.content() + bytes as u64)?;
+        }
+        self.body.took(bytes);
+        // A length is complete with its last byte, without anything behind it.
+        Ok(if self.body.is_end() { More::No } else { More::Yes })
     }
 
     /// Discards the request body if all of it has arrived. Returns whether it has.
@@ -125,14 +137,9 @@ where
             match self.body.step(input)? {
                 Step::Content(bytes) => {
                     let bytes = bytes.min(BUFFER_BYTES);
-                    if let Some(rules) = &self.body_rules {
-                        rules.check_size(self.body.content() + bytes as u64)?;
-                    }
                     encoder.content(out, &input[..bytes]);
                     input.advance(bytes);
-                    self.body.took(bytes);
-                    // A length is complete with its last byte, without anything behind it.
-                    return Poll::Ready(Ok(if self.body.is_end() { More::No } else { More::Yes }));
+                    return Poll::Ready(self.took(bytes));
                 }
                 Step::End => {
                     let mut trailers = self.body.take_trailers();
@@ -141,6 +148,19 @@ where
                     }
                     encoder.end(out, trailers.as_ref());
                     return Poll::Ready(Ok(More::No));
+                }
+                // Reading into `out` saves a copy. The read is too short to reach the next request.
+                Step::More
+                    if encoder == Encoder::Plain
+                        && self.body.expects().min((out.capacity() - out.len()) as u64) >= BUFFER_BYTES as u64 =>
+                {
+                    self.connection.client.worker.buffers.give(std::mem::take(&mut self.connection.input));
+                    let stream = Pin::new(&mut self.connection.stream);
+                    let Ok(bytes @ 1..) = ready!(poll_read_buf(stream, context, &mut out.limit(BUFFER_BYTES))) else {
+                        self.is_truncated = true;
+                        return Poll::Pending;
+                    };
+                    return Poll::Ready(self.took(bytes));
                 }
                 Step::More => match ready!(self.connection.poll_read(context)) {
                     Ok(0) | Err(_) => {
