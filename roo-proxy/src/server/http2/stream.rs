@@ -143,7 +143,7 @@ impl HeaderList for Forwarded<'_> {
 fn response(head: Head<'_>, cache: &HeaderCache) -> Response<()> {
     let headers = match (head.headers, head.id.and_then(RequestId::value)) {
         (Headers::Upstream { response, framing, date }, Some(id)) => {
-            cache.map(&Forwarded { response, framing, date }, NAME, id)
+            cache.map(&Forwarded { response, framing, date }, Some((NAME, id)))
         }
         (Headers::Upstream { response, framing, date }, None) => header_map(response, framing, date),
         (Headers::Local(mut headers), id) => {

@@ -15,6 +15,7 @@ use super::abandoned::Abandoned;
 use super::keepalive::Silence;
 use super::pool::Turn;
 use super::waits::Waits;
+use crate::message::header_cache::HeaderCache;
 use crate::upstream::connection::UpstreamStream;
 
 /// Exchanges at a time on one connection. A connection's window has room for the windows of all of them, so that clients
@@ -44,6 +45,8 @@ pub(crate) struct Link {
     state: Rc<State>,
     /// How long it may be idle, if its route says so.
     idle_timeout: Option<Duration>,
+    /// For its requests.
+    pub(super) header_cache: HeaderCache,
 }
 
 #[derive(Default)]
@@ -104,7 +107,7 @@ impl Link {
         let state = Rc::<State>::default();
         state.idle_since.replace(Some(Instant::now()));
         tokio::task::spawn_local(drive(connection, state.clone(), patience));
-        let link = Link { sender, state, idle_timeout };
+        let link = Link { sender, state, idle_timeout, header_cache: HeaderCache::default() };
         link.settled().await?;
         // Whoever takes nothing would be asked for connections without end.
         if !link.is_open() || link.exchanges_max() == 0 {
@@ -126,11 +129,11 @@ impl Link {
         Ok(())
     }
 
-    /// Takes a turn for one exchange, if there is one.
+    /// Takes a turn for one exchange, if there is one. The connection must be [open](Link::is_open).
     pub(super) fn turn(self: &Rc<Link>) -> Option<Turn> {
         let streams = self.state.exchanges.get() + self.state.abandoned.len();
         let is_free = !self.state.is_doubted.get() && streams < self.exchanges_max();
-        (is_free && !self.state.waits.are_clogged() && self.is_open()).then(|| Turn::new(self.clone()))
+        (is_free && !self.state.waits.are_clogged()).then(|| Turn::new(self.clone()))
     }
 
     /// Whether anything new may go here at all, now or later.

@@ -83,6 +83,9 @@ enum ResponseSide {
 /// Bytes of a body that are kept until the response begins.
 const KEPT_BYTES_MAX: usize = 64 * 1024;
 
+/// Room for a usual head and a small message, so that the buffer need not grow.
+const INPUT_BYTES_MIN: usize = 512;
+
 /// How many frames are taken to be on their way when an exchange ends in the middle of its request.
 const FRAMES_UNDER_WAY: usize = 8;
 
@@ -102,7 +105,8 @@ impl Exchange {
     ) -> Result<Option<Exchange>, Malformed> {
         let head = Request::parse_own(head).map_err(|_| Malformed("the request line or headers are not valid"))?;
         let key = head::websocket_key(&head).filter(|_| websockets);
-        let request = head::request(&head, scheme, key.map(|_| Protocol::from_static(WEBSOCKET)))?;
+        let protocol = key.map(|_| Protocol::from_static(WEBSOCKET));
+        let request = head::request(&head, scheme, protocol, &turn.link().header_cache)?;
         let is_end = head.framing.is_empty() && key.is_none();
         let Ok((response, stream)) = turn.link().send(request, is_end) else { return Ok(None) };
         let request = RequestSide {
@@ -191,6 +195,7 @@ impl Exchange {
                 }
                 let (head, body) = ready!(Pin::new(response).poll(context))?.into_parts();
                 let is_end = body.is_end_stream();
+                self.input.reserve(INPUT_BYTES_MIN);
                 let coding = match key {
                     Some(key) if head.status.is_success() => {
                         head::write_websocket(&mut self.input, &head, key);

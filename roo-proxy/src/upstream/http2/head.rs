@@ -3,11 +3,12 @@
 use bytes::{BufMut, BytesMut};
 use h2::ext::Protocol;
 use http::uri::{Authority, PathAndQuery};
-use http::{HeaderMap, HeaderName, HeaderValue, Method, Uri, response};
+use http::{HeaderMap, HeaderName, Method, Uri, response};
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 
 use crate::codec::{Encoder, Framing, Kind, Malformed, Request, write_field};
-use crate::message::{grpc, websocket};
+use crate::message::header_cache::{HeaderCache, HeaderList};
+use crate::message::{grpc, request_id, websocket};
 use crate::route::origin::Scheme;
 
 /// The head of a stream, of one that HTTP/1 would send. A `websocket` is asked for by an extended `CONNECT`; any other
@@ -16,6 +17,7 @@ pub(super) fn request(
     head: &Request<'_>,
     scheme: Scheme,
     websocket: Option<Protocol>,
+    cache: &HeaderCache,
 ) -> Result<http::Request<()>, Malformed> {
     let mut request = http::Request::new(());
     *request.method_mut() = match &websocket {
@@ -23,7 +25,7 @@ pub(super) fn request(
         None => Method::from_bytes(head.method.as_bytes()).map_err(|_| Malformed("the method is not valid"))?,
     };
     *request.uri_mut() = uri(head, scheme)?;
-    *request.headers_mut() = fields(head, websocket.is_some())?;
+    *request.headers_mut() = cache.map(&Forwarded { head, is_websocket: websocket.is_some() }, None);
     if let Some(protocol) = websocket {
         request.extensions_mut().insert(protocol);
     }
@@ -54,29 +56,34 @@ fn escaped(target: &str) -> String {
     utf8_percent_encode(target, REFUSED).to_string()
 }
 
-/// What belongs to the connection stays behind; what frames the body goes with the frames.
-fn fields(head: &Request<'_>, is_websocket: bool) -> Result<HeaderMap, Malformed> {
-    let mut fields = HeaderMap::with_capacity(24);
-    for field in head.fields.iter() {
-        let passes = match field.kind {
+/// The headers of a request that go to the upstream: not those of the connection, nor those that frame the body.
+struct Forwarded<'a> {
+    head: &'a Request<'a>,
+    is_websocket: bool,
+}
+
+impl HeaderList for Forwarded<'_> {
+    fn key(&self) -> usize {
+        self.head.fields.iter().fold(0, |key, field| key.wrapping_mul(33).wrapping_add(field.name.len()))
+    }
+
+    #[inline(always)]
+    fn for_each(&self, mut header: impl FnMut(&[u8], &[u8])) {
+        let passed = self.head.fields.iter().filter(|field| match field.kind {
             Kind::Host | Kind::Connection | Kind::TransferEncoding | Kind::Upgrade | Kind::Hop | Kind::KeepAlive => {
                 false
             }
             Kind::Te => field.value.eq_ignore_ascii_case(b"trailers"),
             // The handshake is the stream's own (RFC 8441 §5.1).
-            _ => !is_websocket || !field.name.eq_ignore_ascii_case(websocket::KEY.as_bytes()),
-        };
-        if passes {
-            let name = HeaderName::from_bytes(field.name);
-            let name = name.map_err(|_| Malformed("a header name is not valid"))?;
-            let value = HeaderValue::from_bytes(field.value);
-            let mut value = value.map_err(|_| Malformed("a header value is not valid"))?;
-            // What never comes again must not push out of the table what does.
-            value.set_sensitive(matches!(field.kind, Kind::XRequestId | Kind::TraceParent));
-            fields.append(name, value);
-        }
+            _ => !self.is_websocket || !field.name.eq_ignore_ascii_case(websocket::KEY.as_bytes()),
+        });
+        passed.for_each(|field| header(field.name, field.value));
     }
-    Ok(fields)
+
+    /// A value that never repeats must not evict those that do.
+    fn is_sensitive(name: &HeaderName) -> bool {
+        name == request_id::NAME || name == "traceparent"
+    }
 }
 
 /// How a response's body comes, and with it how it is coded.
@@ -142,13 +149,15 @@ fn write_fields(out: &mut BytesMut, fields: &HeaderMap, coding: Framing) {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
+    use http::HeaderValue;
+
     use super::*;
     use crate::codec::{HeadEnd, Response};
 
     fn translated(head: &str, websocket: bool) -> Result<Vec<String>, Malformed> {
         let head = Request::parse(head.as_bytes()).unwrap();
         let protocol = websocket.then(|| Protocol::from_static("websocket"));
-        let request = request(&head, Scheme::Https, protocol)?;
+        let request = request(&head, Scheme::Https, protocol, &HeaderCache::default())?;
         let mut lines = vec![format!("{} {}", request.method(), request.uri())];
         let fields = request.headers().iter();
         lines.extend(fields.map(|(name, value)| format!("{name}: {}", value.to_str().unwrap())));
@@ -164,9 +173,23 @@ mod tests {
     }
 
     #[test]
+    fn a_request_gets_no_value_of_an_earlier_one() {
+        let cache = HeaderCache::default();
+        let [first, second] =
+            ["Authorization: a\r\nX-Request-Id: 1", "Authorization: b\r\nX-Request-Id: 2"].map(|lines| {
+                let head = format!("GET / HTTP/1.1\r\nHost: a.example\r\n{lines}\r\n\r\n");
+                request(&Request::parse(head.as_bytes()).unwrap(), Scheme::Http, None, &cache).unwrap()
+            });
+        for (request, expected) in [(first, ["a", "1"]), (second, ["b", "2"])] {
+            assert_eq!(request.headers().values().collect::<Vec<_>>(), expected);
+            assert_eq!(request.headers().values().map(HeaderValue::is_sensitive).collect::<Vec<_>>(), [false, true]);
+        }
+    }
+
+    #[test]
     fn options_may_ask_for_all() {
         let head = Request::parse(b"OPTIONS * HTTP/1.1\r\nHost: a.example\r\n\r\n").unwrap();
-        let request = request(&head, Scheme::Http, None).unwrap();
+        let request = request(&head, Scheme::Http, None, &HeaderCache::default()).unwrap();
         assert_eq!(request.uri().path_and_query().unwrap(), "*");
     }
 
