@@ -4,10 +4,11 @@ use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::Path;
 use std::rc::Rc;
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use rustix::io::Errno;
-use socket2::{Domain, SockAddr, SockRef, Socket, Type};
+use socket2::{Domain, SockAddr, Socket, Type};
 use tokio::io::{AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpStream, UnixStream};
 use tokio::time::Instant;
@@ -25,9 +26,12 @@ use crate::upstream::connection::{ConnectError, Connection, UpstreamStream};
 use crate::upstream::http2::Link;
 use crate::upstream::pool::Key;
 use crate::upstream::tls::{self, Profile};
-use crate::upstream::{Upstream, address_filter, keepalive};
+use crate::upstream::{Upstream, address_filter};
 use crate::worker::Worker;
 use crate::worker::load::Crowd;
+
+/// Reading a default parses the field table's text.
+static DEFAULT_IDLE_TIMEOUT: LazyLock<Duration> = LazyLock::new(|| Timeouts::default().idle_upstream);
 
 /// What is pooled together for this upstream at this address.
 #[inline(always)]
@@ -47,14 +51,12 @@ pub(crate) async fn connect(
 ) -> Result<Box<Connection>, ConnectError> {
     let unread_max = Crowd::of(worker).unread_bytes_max();
     let (stream, activity) = open_within(worker, upstream, &key.address, ends, unread_max, deadline).await?;
-    // A FastCGI connection is never idle, and a slow response starts its own probes.
-    if !upstream.is_fastcgi {
-        enable_keepalive(&stream)?;
-    }
     let mut connection = Box::new(Connection::new(stream, activity, key));
+    // A FastCGI connection is never idle, and a slow response starts its own probes.
+    connection.lacks_socket_options = !upstream.is_fastcgi;
     connection.is_narrow = unread_max.is_some();
     let global = worker.shared.config.timeouts.idle_upstream;
-    connection.idle_timeout = upstream.idle_timeout.or((global != Timeouts::default().idle_upstream).then_some(global));
+    connection.idle_timeout = upstream.idle_timeout.or((global != *DEFAULT_IDLE_TIMEOUT).then_some(global));
     Ok(connection)
 }
 
@@ -68,7 +70,8 @@ pub(crate) async fn connect_http2(
 ) -> Result<Link, ConnectError> {
     // It carries many streams, and outlives the crowd: what it may hold unread is not bounded.
     let (stream, _) = open_within(worker, upstream, address, ends, None, deadline).await?;
-    enable_keepalive(&stream)?;
+    stream.set_write_options();
+    stream.enable_keepalive();
     if let UpstreamStream::Tls(stream) = &stream
         && stream.get_ref().1.alpn_protocol() != Some(tls::H2)
     {
@@ -79,7 +82,7 @@ pub(crate) async fn connect_http2(
     starting.await.map_err(|_| ConnectError::Timeout)?.map_err(|fault| ConnectError::Http2(fault.to_string()))
 }
 
-/// The caller enables TCP keepalive if it keeps the connection.
+/// The caller sets the socket options that it needs.
 pub(super) async fn open_within(
     worker: &Rc<Worker>,
     upstream: &Upstream,
@@ -117,9 +120,9 @@ async fn open(
                 connected => connected,
             };
             let mut socket = socket.map_err(ConnectError::Refused)?;
-            // FastCGI connects for each request, and only one with a body needs these system calls.
-            if !upstream.is_fastcgi {
-                set_socket_options(&socket).map_err(ConnectError::Refused)?;
+            // The request is not the first write then, and must not wait for an acknowledgement.
+            if upstream.tls.is_some() || upstream.tunnel.is_some() || upstream.send_proxy.is_some() {
+                socket.set_nodelay(true).map_err(ConnectError::Refused)?;
             }
             if let Some(tunnel) = &upstream.tunnel {
                 tunnel.address().map_or(Ok(()), |server| check_address(worker, upstream, server))?;
@@ -196,16 +199,6 @@ async fn send_proxy_header<S: AsyncWrite + Unpin>(
         Some(version) => stream.write_all(&version.header(ends)).await.map_err(ConnectError::Refused),
         None => Ok(()),
     }
-}
-
-pub(super) fn set_socket_options(socket: &TcpStream) -> io::Result<()> {
-    socket.set_nodelay(true)?;
-    // A full buffer has room again only once much of it is gone: who reads slowly would seem to have stopped.
-    SockRef::from(socket).set_tcp_notsent_lowat(keepalive::UNSENT_BYTES_MAX)
-}
-
-fn enable_keepalive(stream: &UpstreamStream) -> Result<(), ConnectError> {
-    stream.socket().map_or(Ok(()), keepalive::enable).map_err(ConnectError::Refused)
 }
 
 async fn handshake(

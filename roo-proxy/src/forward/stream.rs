@@ -89,6 +89,7 @@ async fn try_instances(
         let failure = match opening.await {
             _ if !pick::is_member(worker, entry, &instance) || is_replaced(worker, entry) => return Ok(None),
             Ok((stream, _)) => {
+                stream.set_write_options();
                 report(worker, entry, &picked, None);
                 return Ok(Some((stream, picked)));
             }

@@ -63,6 +63,7 @@ where
     S: AsyncRead + AsyncWrite + HasSocket + Unpin,
 {
     let _open = OpenTunnel::new(client);
+    upstream.set_socket_options();
     let [mut up, mut down] = [input, std::mem::take(&mut upstream.input)].map(|read| Direction::starting_with(&read));
     let (mut sent, mut received) = (Frames::default(), Frames::default());
     let (activity, upstream) = (&upstream.activity, &mut upstream.stream);

@@ -12,6 +12,9 @@ const IDLE: Duration = Duration::from_secs(30);
 const INTERVAL: Duration = Duration::from_secs(15);
 const PROBES: u32 = 4;
 
+/// How long it takes to notice that a peer has disappeared.
+pub(crate) const TIMEOUT: Duration = IDLE.saturating_add(INTERVAL.saturating_mul(PROBES));
+
 pub(crate) fn enable(socket: &impl AsFd) -> io::Result<()> {
     SockRef::from(socket)
         .set_tcp_keepalive(&TcpKeepalive::new().with_time(IDLE).with_interval(INTERVAL).with_retries(PROBES))

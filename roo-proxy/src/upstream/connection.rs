@@ -8,6 +8,7 @@ use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
 
 use bytes::BytesMut;
+use socket2::SockRef;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpStream, UnixStream};
 use tokio::time::Instant;
@@ -47,6 +48,8 @@ pub(crate) struct Connection {
     /// How long the upstream's machine may acknowledge nothing while it is probed.
     pub(crate) unreachable_after: Duration,
     is_probing: bool,
+    /// Until [`Connection::set_socket_options`].
+    pub(crate) lacks_socket_options: bool,
 }
 
 /// Plain or TLS over TCP, a socket of this machine, or one exchange on a connection that carries several.
@@ -95,6 +98,21 @@ impl UpstreamStream {
             UpstreamStream::Unix(_) | UpstreamStream::Http2(_) | UpstreamStream::Released { .. } => None,
         }
     }
+
+    /// For a stream that gets more than one write. Setting an option fails only on a socket that is broken anyway.
+    #[cold]
+    pub(crate) fn set_write_options(&self) {
+        if let Some(socket) = self.socket() {
+            let _ = socket.set_nodelay(true);
+            // A full buffer is writable again only when much of it is gone, so a slow reader would seem to have stopped.
+            let _ = SockRef::from(socket).set_tcp_notsent_lowat(keepalive::UNSENT_BYTES_MAX);
+        }
+    }
+
+    #[cold]
+    pub(crate) fn enable_keepalive(&self) {
+        let _ = self.socket().map(keepalive::enable);
+    }
 }
 
 /// A request that is sent later than this before the end finds a closed door.
@@ -117,6 +135,18 @@ impl Connection {
             expires: None,
             unreachable_after: Duration::MAX,
             is_probing: false,
+            lacks_socket_options: false,
+        }
+    }
+
+    /// For a request body, the pool, or a response that may be silent for long. An upstream without keep-alive gets a
+    /// connection for each request, and most of them do not need these six system calls.
+    #[inline(always)]
+    pub(crate) fn set_socket_options(&mut self) {
+        if self.lacks_socket_options {
+            self.lacks_socket_options = false;
+            self.stream.set_write_options();
+            self.stream.enable_keepalive();
         }
     }
 

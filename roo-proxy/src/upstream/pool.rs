@@ -112,6 +112,7 @@ impl Pool {
         if let Some(timeout) = connection.idle_timeout {
             connection.expires = Instant::now().checked_add(timeout);
         }
+        connection.set_socket_options();
         connection.in_flight = None;
         connection.activity.enter(Phase::Untimed);
         if connection.key.client > 0 {

@@ -83,7 +83,10 @@ impl<'a> Sending<'a> {
         picked: &mut Picked,
         client: &mut D,
     ) -> Result<PendingResponse, Missed> {
-        let connection = self.new_connection(key, picked, client).await?;
+        let mut connection = self.new_connection(key, picked, client).await?;
+        if !self.outgoing.request.framing.is_empty() {
+            connection.set_socket_options();
+        }
         let head = self.head(picked);
         self.send_and_read_head(connection, head, picked, client, false).await
     }

@@ -2,10 +2,10 @@
 
 use super::{Missed, PendingResponse, Sending};
 use crate::codec::Framing;
+use crate::forward::Downstream;
 use crate::forward::buffer::BUFFER_FULL;
 use crate::forward::fastcgi::{CgiRequest, Script};
 use crate::forward::pick::Picked;
-use crate::forward::{Downstream, connect};
 use crate::message::failure::Failure;
 use crate::upstream::fastcgi::Exchange;
 use crate::upstream::pool::Key;
@@ -33,8 +33,8 @@ impl Sending<'_> {
             }
         };
         let mut connection = self.new_connection(key, picked, client).await?;
-        if let Some(socket) = connection.stream.socket().filter(|_| body_bytes > 0) {
-            connect::set_socket_options(socket).map_err(|_| Missed::Unsent(Failure::Reset))?;
+        if body_bytes > 0 {
+            connection.stream.set_write_options();
         }
         let (http_head, mut records) = (self.head(picked), self.worker.buffers.take());
         let shape = CgiRequest::new(outgoing, &http_head, body_bytes).write(script, &mut records);

@@ -16,6 +16,7 @@ use crate::net::buffer::BUFFER_BYTES;
 use crate::net::deadline::Phase;
 use crate::net::fairness::yield_to_sockets;
 use crate::net::idle_timeouts::Patience;
+use crate::net::keepalive;
 use crate::pipeline::TransformedBody;
 use crate::router::Entry;
 use crate::telemetry::access_log::End;
@@ -109,11 +110,14 @@ impl Relay {
         client: &mut D,
     ) {
         let worker = &*connection.worker;
+        let patience = Patience::of(&entry.route, &worker.shared.config.timeouts);
+        // Otherwise the body timeout notices a dead upstream before TCP keepalive would.
+        if self.kind.is_stream || patience.body > keepalive::TIMEOUT {
+            self.upstream.set_socket_options();
+        }
         // A stream may be silent for as long as a WebSocket, but its client must still read.
-        let stream_timeouts = (self.kind.is_stream && entry.route.body_timeout.is_none()).then(|| {
-            let blocked = Patience::of(&entry.route, &worker.shared.config.timeouts);
-            (blocked, Patience { body: blocked.body.max(blocked.tunnel), ..blocked })
-        });
+        let stream_timeouts = (self.kind.is_stream && entry.route.body_timeout.is_none())
+            .then(|| (patience, Patience { body: patience.body.max(patience.tunnel), ..patience }));
         let _waiting = (D::HAS_END_STREAM && stream_timeouts.is_some()).then(|| connection.activity.wait());
         if let Some((_, silent)) = stream_timeouts.filter(|_| !D::HAS_END_STREAM) {
             connection.activity.allow(silent);

@@ -1,5 +1,6 @@
 //! Idle WebSockets in a drain, TCP keepalive, and TLS that a load balancer reports.
 
+use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use futures_util::StreamExt;
@@ -104,15 +105,45 @@ async fn both_sides_are_probed_within_30_s() {
     let mut client = Raw::connect(bench.http).await;
     client.send("GET / HTTP/1.1\r\nHost: shop.test\r\n\r\n").await;
     client.read_until("}").await;
-    for peer in [client.0.local_addr().unwrap(), upstream.address] {
-        // The timer 02 is keepalive, and counts hundredths of a second.
-        let is_probed = |line: &str| {
-            let columns: Vec<_> = line.split_whitespace().collect();
-            let due = columns[5].strip_prefix("02:").map(|due| u64::from_str_radix(due, 16).unwrap());
-            columns[2].ends_with(&format!(":{:04X}", peer.port())) && due.is_some_and(|due| due <= 3_000)
-        };
-        until("keepalive is on", || std::fs::read_to_string("/proc/net/tcp").unwrap().lines().any(is_probed)).await;
+    until_probed(client.0.local_addr().unwrap()).await;
+    until_probed(upstream.address).await;
+}
+
+#[tokio::test]
+async fn a_new_upstream_connection_is_probed_if_it_may_be_silent_for_long() {
+    const UPGRADE: &str = "Connection: Upgrade\r\nUpgrade: other\r\n";
+    for (asked, head, body_timeout) in [
+        ("", "200 OK\r\nContent-Type: text/event-stream\r\n".to_owned(), "30s"),
+        ("", "200 OK\r\nContent-Length: 100\r\n".to_owned(), "10m"),
+        (UPGRADE, format!("101 Switching Protocols\r\n{UPGRADE}"), "30s"),
+    ] {
+        let upstream = Upstream::listen(move |mut socket| {
+            let response = format!("HTTP/1.1 {head}\r\nfirst");
+            async move {
+                read_head(&mut socket).await;
+                socket.write_all(response.as_bytes()).await.unwrap();
+                let _ = socket.read_u8().await;
+            }
+        })
+        .await;
+        let (bench, _directory) =
+            start(Config::default(), &json!({"to": upstream.url(), "body_timeout": body_timeout}));
+        let mut client = Raw::connect(bench.http).await;
+        client.send(&format!("GET / HTTP/1.1\r\nHost: shop.test\r\n{asked}\r\n")).await;
+        client.read_until("first").await;
+        until_probed(upstream.address).await;
     }
+}
+
+/// Waits until the connection to `peer` has a keepalive timer of at most 30 s.
+async fn until_probed(peer: SocketAddr) {
+    // The timer 02 is keepalive, and counts hundredths of a second.
+    let is_probed = |line: &str| {
+        let columns: Vec<_> = line.split_whitespace().collect();
+        let due = columns[5].strip_prefix("02:").map(|due| u64::from_str_radix(due, 16).unwrap());
+        columns[2].ends_with(&format!(":{:04X}", peer.port())) && due.is_some_and(|due| due <= 3_000)
+    };
+    until("keepalive is on", || std::fs::read_to_string("/proc/net/tcp").unwrap().lines().any(is_probed)).await;
 }
 
 #[tokio::test]
