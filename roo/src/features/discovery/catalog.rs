@@ -14,6 +14,7 @@ use roo_discovery::{Address, Catalog, Instance, Node, State};
 use roo_kv::{Batch, Entry, Event, Key, LeaseId, Member, NodeId, Revision, Store};
 use roo_proxy::{Control, LatencyLimits};
 use tokio::sync::watch;
+use tokio::time::{Instant, sleep_until};
 
 use self::fallback::Fallback;
 pub(crate) use self::table::agent_table;
@@ -26,6 +27,9 @@ use crate::store::loading::Loading;
 
 /// How long the first catalog waits for the Docker daemon's list of containers.
 const DAEMON_WAIT: Duration = Duration::from_secs(1);
+
+/// How long a lease may take to be confirmed, before its first tasks are left to the DNS.
+const FIRST_CONFIRMATION_WAIT: Duration = Duration::from_secs(3);
 
 /// This node's copy of the service catalog.
 #[derive(Clone)]
@@ -55,6 +59,9 @@ struct CatalogState {
     former: Records,
     /// Instances that only this node's registry has.
     unstored: Records,
+    /// Set while the first tasks after a time without any wait for the confirmation of their lease, which nobody was tracking.
+    /// The DNS may not have them yet, and a request that is held for a start would fail.
+    first_tasks_wait_until: Option<Instant>,
 }
 
 /// Keeps the catalog and the proxy's services as the store has them. Ends when the store does. Containers in networks of one
@@ -115,6 +122,7 @@ pub(super) fn publish(
                 Some(()) = changed(&mut services) => false,
                 Some(()) = changed(&mut containers) => false,
                 Ok(()) = confirmed.changed() => false,
+                () = catalog_state.end_wait() => false,
                 Ok(()) = guards.changed() => false,
                 Ok(()) = stored_routes.changed(), if fallback.depends_on_routes() => false,
                 () = fallback.due(), if is_loaded => false,
@@ -186,7 +194,19 @@ fn log_fallback(before: Option<&Usable>, now: &Usable) {
 }
 
 impl CatalogState {
+    fn has_tasks(&self) -> bool {
+        !self.former.is_empty() || self.records.values().any(|instance| instance.source.as_str() == docker::SOURCE)
+    }
+
+    /// Waits until `first_tasks_wait_until`, and clears it. Cancel safe.
+    async fn end_wait(&mut self) {
+        let Some(deadline) = self.first_tasks_wait_until else { return std::future::pending().await };
+        sleep_until(deadline).await;
+        self.first_tasks_wait_until = None;
+    }
+
     fn apply(&mut self, batch: Batch) {
+        let had_no_tasks = !batch.reset && !self.has_tasks();
         if batch.reset {
             self.records.clear();
             self.leases.clear();
@@ -217,6 +237,9 @@ impl CatalogState {
                     }
                 }
             }
+        }
+        if had_no_tasks && self.has_tasks() {
+            self.first_tasks_wait_until = Some(Instant::now() + FIRST_CONFIRMATION_WAIT);
         }
     }
 }
@@ -314,6 +337,26 @@ mod tests {
         assert_eq!(catalog_state.former.keys().map(ToString::to_string).collect::<Vec<_>>(), [b]);
         catalog_state.apply(batch(vec![put(a, &task("a"))]));
         assert!(catalog_state.former.is_empty(), "somebody knows again");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_first_task_waits_for_its_confirmation_before_it_is_left_to_the_dns() {
+        let needs_dns = |catalog_state: &CatalogState| {
+            let local = Local { node: NodeId(1), services: None, containers: None };
+            let local_state = LocalState { follows_store: true, confirmed: &BTreeSet::new(), local: &local };
+            Usable::of(catalog_state, &local_state).needs_dns()
+        };
+        let task = record("a", 80).replace("\"api\"", "\"docker\"");
+        let batch = |reset| Batch { reset, events: vec![put("com.roo.service:shop:a", &task)], revision: Revision(1) };
+        let (mut running, mut starting) = (CatalogState::default(), CatalogState::default());
+        running.apply(batch(false));
+        assert!(!needs_dns(&running));
+        running.end_wait().await;
+        assert!(needs_dns(&running));
+        running.apply(batch(false));
+        assert!(needs_dns(&running), "a later write does not interrupt the fallback");
+        starting.apply(batch(true));
+        assert!(needs_dns(&starting), "a node that starts serves the stored tasks at once");
     }
 
     #[test]

@@ -63,7 +63,7 @@ impl Usable {
             let usable = match instance.source.as_str() {
                 SOURCE if tasks.is_some() => None,
                 SOURCE if is_stale(key) => {
-                    stale_tasks.push(instance);
+                    stale_tasks.extend(catalog_state.first_tasks_wait_until.is_none().then_some(instance));
                     None
                 }
                 // Replaced below if the container still runs.
