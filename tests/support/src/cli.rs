@@ -47,7 +47,8 @@ pub async fn roo(node: Option<&Node>, args: &[&str]) -> Result<Output> {
         command.env("ROO_ADDR", node.api.address.to_string());
         command.envs(node.api.token.as_ref().map(|token| ("ROO_TOKEN", token)));
     }
-    Ok(without_timeout_warning(command.output().await?))
+    let output = command.output().await?;
+    Ok(if args.contains(&"--timeout") { output } else { without_timeout_warning(output) })
 }
 
 /// All that it printed.
