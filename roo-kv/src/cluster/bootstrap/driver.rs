@@ -359,6 +359,10 @@ impl Former {
         let id = node.id();
         let question = || Ask::IsMember { node: id, passed_on: false };
         let Some(Answer::IsMember(member)) = self.ask_cluster(targets, question).await else { return };
+        if node.raft.members().is_empty() {
+            // Any message of a cluster gives a joining node its ID. Until it has a log, it may not have been added at all.
+            self.words = Words::default();
+        }
         let belonging = self.words.hear(member, node.member_state.dead_after, Instant::now());
         node.member_state.excluded.store(belonging != Belonging::Member, Ordering::Relaxed);
         match belonging {
