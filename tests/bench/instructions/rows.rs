@@ -63,28 +63,28 @@ pub async fn prepare(context: &Context, node: &Node, upstreams: &Upstreams, logs
     let plain = |target: &Target| arguments(HTTP1, "http", node.http, target);
     let targets = rules::write(node, upstreams.small.address).await?;
     if logs == Logs::On {
-        return Ok(vec![row("plain HTTP/1.1 with an access log", plain(&targets.bare), 2_000, 14_260.0, 10.0)]);
+        return Ok(vec![row("plain HTTP/1.1 with an access log", plain(&targets.bare), 2_000, 14_260.0, 4.5)]);
     }
     write_routes(node, upstreams).await?;
     let tls = |clients, host, path| arguments(clients, "https", node.https, &Target::new(host, path));
     let post = |path, body: Body| anyhow::Ok([tls(HTTP2, APPLICATION_HOST, path), body.arguments(context)?].concat());
     let php = |host| plain(&Target::new(host, php::PERMALINK));
     Ok(vec![
-        row("plain HTTP/1.1", plain(&targets.bare), 2_000, 10_240.0, 10.0),
-        row("HTTP/1.1 over TLS", tls(HTTP1, HOST, "/"), 2_000, 16_080.0, 10.0),
-        row("HTTP/2 over TLS", tls(HTTP2, HOST, "/"), 2_000, 31_400.0, 10.0),
-        row("50 path rules with policies", plain(&targets.rules), 2_000, 13_920.0, 10.0),
-        row("basic auth, cached", plain(&targets.basic), 2_000, 17_740.0, 10.0),
-        row("JWT, cached", plain(&targets.jwt), 2_000, 12_620.0, 10.0),
-        row("PHP by TCP", php(php::TCP_HOST), 1_000, 200_000.0, 30.0),
-        row("PHP by a Unix socket", php(php::UNIX_HOST), 1_000, 200_000.0, 30.0),
-        row("cache hit of 10 KB on a PHP route", php(php::CACHED_HOST), 1_000, 200_000.0, 30.0),
-        row("cache hit of 10 KB over TLS", tls(HTTP1, CACHE_HOST, "/"), 1_000, 200_000.0, 10.0),
-        row("gRPC call", post(GRPC_PREFIX, Body::Grpc)?, 1_000, 300_000.0, 30.0),
-        row("POST of 1 KB by HTTP/2", post("/", JSON)?, 1_000, 300_000.0, 30.0),
-        row("chunked page", tls(HTTP1, APPLICATION_HOST, CHUNKED_PATH), 400, 1_000_000.0, 60.0),
-        row("upstream without keep-alive", tls(HTTP1, APPLICATION_HOST, CLOSING_PATH), 1_000, 200_000.0, 30.0),
-        row("store write", store_write(context, node)?, 300, 153_250.0, 100.0),
+        row("plain HTTP/1.1", plain(&targets.bare), 2_000, 10_240.0, 4.5),
+        row("HTTP/1.1 over TLS", tls(HTTP1, HOST, "/"), 2_000, 16_080.0, 4.5),
+        row("HTTP/2 over TLS", tls(HTTP2, HOST, "/"), 2_000, 31_400.0, 2.9),
+        row("50 path rules with policies", plain(&targets.rules), 2_000, 13_920.0, 4.5),
+        row("basic auth, cached", plain(&targets.basic), 2_000, 17_740.0, 4.5),
+        row("JWT, cached", plain(&targets.jwt), 2_000, 12_620.0, 4.5),
+        row("PHP by TCP", php(php::TCP_HOST), 1_000, 49_600.0, 16.2),
+        row("PHP by a Unix socket", php(php::UNIX_HOST), 1_000, 50_100.0, 15.2),
+        row("cache hit of 10 KB on a PHP route", php(php::CACHED_HOST), 1_000, 45_200.0, 7.5),
+        row("cache hit of 10 KB over TLS", tls(HTTP1, CACHE_HOST, "/"), 1_000, 71_000.0, 2.3),
+        row("gRPC call", post(GRPC_PREFIX, Body::Grpc)?, 1_000, 96_000.0, 0.9),
+        row("POST of 1 KB by HTTP/2", post("/", JSON)?, 1_000, 50_000.0, 3.2),
+        row("chunked page", tls(HTTP1, APPLICATION_HOST, CHUNKED_PATH), 400, 247_000.0, 9.5),
+        row("upstream without keep-alive", tls(HTTP1, APPLICATION_HOST, CLOSING_PATH), 1_000, 25_800.0, 11.0),
+        row("store write", store_write(context, node)?, 300, 153_250.0, 22.0),
     ])
 }
 
