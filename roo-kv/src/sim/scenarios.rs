@@ -197,6 +197,27 @@ fn a_learner_takes_the_vote_of_a_dead_voter_long_before_that_is_removed() {
     });
 }
 
+#[test]
+fn a_new_node_that_gets_the_cluster_id_before_it_is_added_asks_to_join_again() {
+    play(|scene, leader, _| {
+        let (new, cluster) =
+            (scene.host_with(Role::Learner), scene.ask(leader, |node| node.identity.cluster()).unwrap());
+        scene.world.pause_clients(true);
+        scene.world.crash(new, Crash::LostDisk);
+        scene.world.hosts.iter_mut().for_each(|host| host.frozen = host.is_up());
+        scene.world.start(new);
+        scene.pass(500);
+        // What any message of the cluster does to a node whose request to join is still open.
+        scene.ask(new, |node| {
+            node.identity.expect_to_join(cluster);
+            assert!(node.identity.admit(cluster).unwrap());
+        });
+        scene.pass(3000);
+        scene.world.hosts.iter_mut().for_each(|host| host.frozen = false);
+        scene.until("the new node is a member", |scene| scene.ask(new, |node| !node.raft.members().is_empty()));
+    });
+}
+
 fn loses_its_vote_and_stays(fault: fn(&mut Host)) {
     play(move |scene, leader, follower| {
         let (id, learner) = (scene.status(follower).node_id, scene.host_with(Role::Learner));
