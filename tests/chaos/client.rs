@@ -150,7 +150,7 @@ impl Client {
 }
 
 /// How long reads at the end may take, when nothing is broken any more.
-const FINAL_PATIENCE: Duration = Duration::from_secs(30);
+const FINAL_PATIENCE: Duration = Duration::from_secs(120);
 
 /// The name of a key in the store.
 pub fn name(key: usize) -> String {

@@ -8,6 +8,7 @@ use tokio_tungstenite::tungstenite::Message;
 use tokio_tungstenite::tungstenite::client::IntoClientRequest;
 
 use crate::support::api::{Answer, Api};
+use crate::support::cli::with_timeout;
 use crate::support::cluster::{Cluster, Node, Start};
 use crate::support::context::Context;
 use crate::support::events::Events;
@@ -160,7 +161,10 @@ async fn a_watch_tells_only_what_may_be_read() -> Result<()> {
     node.api.put("hidden/a", "1").await?;
     node.api.put("seen/a", "1").await?;
     let mut command = tokio::process::Command::new(crate::support::context::roo_bin());
-    command.args(["kv", "watch", ""]).env("ROO_ADDR", node.api.address.to_string()).env("ROO_TOKEN", &token);
+    command
+        .args(with_timeout(["kv", "watch", ""]))
+        .env("ROO_ADDR", node.api.address.to_string())
+        .env("ROO_TOKEN", &token);
     let watch = crate::support::process::Process::spawn(command, &context.path("watch.log"))?;
     node.api.put("hidden/b", "1").await?;
     node.api.put("seen/b", "1").await?;

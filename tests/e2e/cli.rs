@@ -2,7 +2,7 @@
 
 use tokio::process::Command;
 
-use crate::support::cli::{ok, roo, text};
+use crate::support::cli::{ok, roo, text, with_timeout};
 use crate::support::cluster::{SECRET, Start};
 use crate::support::context::{Context, roo_bin};
 use crate::support::{Result, ensure};
@@ -60,7 +60,7 @@ async fn a_watch_prints_changes_as_they_come() -> Result<()> {
     node.api.put("w/before", "1").await?;
     let log = context.path("watch.log");
     let mut command = Command::new(roo_bin());
-    command.args(["kv", "watch", "w/"]).env("ROO_ADDR", node.api.address.to_string());
+    command.args(with_timeout(["kv", "watch", "w/"])).env("ROO_ADDR", node.api.address.to_string());
     let watch = crate::support::process::Process::spawn(command, &log)?;
     let sees = async |line: &str| {
         crate::support::wait::until(line, async || {
@@ -78,7 +78,11 @@ async fn a_watch_prints_changes_as_they_come() -> Result<()> {
     let (reader, writer) = std::io::pipe()?;
     drop(reader);
     let mut unread = Command::new(roo_bin());
-    unread.args(["kv", "watch", "w/"]).env("ROO_ADDR", node.api.address.to_string()).stdout(writer).kill_on_drop(true);
+    unread
+        .args(with_timeout(["kv", "watch", "w/"]))
+        .env("ROO_ADDR", node.api.address.to_string())
+        .stdout(writer)
+        .kill_on_drop(true);
     let ended = tokio::time::timeout(crate::support::wait::PATIENCE, unread.status()).await??;
     ensure!(ended.success(), "{ended}");
     Ok(())
@@ -119,7 +123,10 @@ async fn the_token_is_derived_from_the_secret() -> Result<()> {
     let file = context.path("secret");
     std::fs::write(&file, format!("{SECRET}\n"))?;
     let mut command = Command::new(roo_bin());
-    command.args(["kv", "put", "a", "b"]).env("ROO_ADDR", node.api.address.to_string()).env("ROO_SECRET_FILE", &file);
+    command
+        .args(with_timeout(["kv", "put", "a", "b"]))
+        .env("ROO_ADDR", node.api.address.to_string())
+        .env("ROO_SECRET_FILE", &file);
     let output = command.output().await?;
     ensure!(output.status.success(), "{}", text(&output));
     Ok(())

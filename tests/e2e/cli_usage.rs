@@ -10,6 +10,7 @@ use std::process::Stdio;
 use tokio::io::AsyncWriteExt;
 use tokio::process::Command;
 
+use crate::support::cli::{with_timeout, without_timeout_warning};
 use crate::support::cluster::{Node, SECRET, Start};
 use crate::support::context::{Context, roo_bin};
 use crate::support::process::Process;
@@ -66,13 +67,14 @@ impl Shell {
 
     async fn pipe(&self, input: &[u8], line: &str) -> Result<Run> {
         let mut command = self.command(roo_bin());
-        command.args(line.split(' ')).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+        command.args(with_timeout(line.split(' '))).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = command.spawn()?;
         if let Some(mut stdin) = child.stdin.take() {
             // The command may refuse the input before it has read all of it.
             let _ = stdin.write_all(input).await;
         }
         let output = child.wait_with_output().await?;
+        let output = if line.contains("--timeout") { output } else { without_timeout_warning(output) };
         Ok(Run { code: output.status.code(), stdout: output.stdout, stderr: String::from_utf8(output.stderr)? })
     }
 

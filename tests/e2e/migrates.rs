@@ -4,7 +4,7 @@ use anyhow::Context as _;
 use serde_json::{Value, json};
 use tokio::process::Command;
 
-use crate::support::cli::{ok, roo, text};
+use crate::support::cli::{ok, roo, text, with_timeout};
 use crate::support::cluster::Start;
 use crate::support::context::{Context, roo_bin};
 use crate::support::https::Https;
@@ -101,7 +101,7 @@ async fn what_is_skipped_is_told_with_the_reason() -> Result<()> {
     let shown: Value = node.api.get("/roo/v1/certs/good.example").await?.json()?;
     ensure!(shown["source"] == "https://acme-v02.api.letsencrypt.org/directory", "{shown}");
     let mut piped = Command::new(roo_bin());
-    piped.args(["cert", "import", "--from", "traefik", "-", "--dry-run"]).env_clear();
+    piped.args(with_timeout(["cert", "import", "--from", "traefik", "-", "--dry-run"])).env_clear();
     let piped = piped.env("ROO_ADDR", node.api.address.to_string()).stdin(std::fs::File::open(&file)?).output().await?;
     ensure!(text(&piped).contains("would be imported"), "{}", text(&piped));
     for (args, code) in [

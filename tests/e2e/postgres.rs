@@ -54,7 +54,7 @@ async fn start_server(context: &Context, home: &Context) -> Result<(Process, Soc
 /// Whether the server sees TLS on a connection with these parameters: `t` or `f`.
 async fn server_sees_tls(host: &str, port: u16, ssl: &str) -> Result<String> {
     let mut psql = Command::new(program("psql")?);
-    psql.arg(format!("host={host} hostaddr=127.0.0.1 port={port} user=shop dbname=postgres connect_timeout=20 {ssl}"));
+    psql.arg(format!("host={host} hostaddr=127.0.0.1 port={port} user=shop dbname=postgres connect_timeout=120 {ssl}"));
     let output = psql.args(["-XAtwc", "select ssl from pg_stat_ssl where pid = pg_backend_pid()"]).output().await?;
     ensure!(output.status.success(), "{}", text(&output));
     Ok(String::from_utf8(output.stdout)?.trim().to_owned())

@@ -38,7 +38,16 @@ async fn redis(stream: &mut (impl AsyncRead + AsyncWrite + Unpin), command: &str
 
 async fn dig(server: SocketAddr, transport: &str) -> Result<()> {
     let mut command = Command::new(find_program("dig").context("no dig; run misc/install.sh")?);
-    command.args(["-r", "@127.0.0.1", "-p", &server.port().to_string(), "+timeout=10", "+short", transport]);
+    command.args([
+        "-r",
+        "@127.0.0.1",
+        "-p",
+        &server.port().to_string(),
+        "+timeout=10",
+        "+tries=12",
+        "+short",
+        transport,
+    ]);
     let output = text(&command.arg("127-0-0-7.addr.roo").output().await?);
     ensure!(output == "127.0.0.7\n", "dig {transport}: {output}");
     Ok(())

@@ -42,6 +42,10 @@ def run(*words, typed=""):
     return done.stdout
 
 
+def roo(subcommand, *arguments):
+    return run(SETUP["roo"], subcommand, "--addr", SETUP["api"], *arguments)
+
+
 def get(path, has_password=True, cookie=None):
     context = ssl.create_default_context(cafile=CA)
     headers = {"Accept-Encoding": "gzip"} | ({"Cookie": cookie} if cookie else {})
@@ -81,7 +85,7 @@ def application(words, prefix, ready_path, headers=None, response_headers=None, 
     edits = {"request": {"set": headers or {}, "remove": ["Accept-Encoding", "Authorization"]}}
     edits["response"] = {"set": response_headers or {}}
     route = {"to": f"http://127.0.0.1:{PORT}", "auth": auth, "compress": True, "headers": edits, **fields}
-    run(SETUP["roo"], "--addr", SETUP["api"], "kv", "put", f"com.roo.host:localhost:https{prefix}/", json.dumps(route))
+    roo("kv", "put", f"com.roo.host:localhost:https{prefix}/", json.dumps(route))
     with subprocess.Popen(command(*words), env=ENVIRONMENT, stdin=subprocess.DEVNULL) as process:
         try:
             until("the application answers", lambda: process.poll() is not None or get(ready_path).status == 200)

@@ -8,7 +8,7 @@ use serde_json::json;
 use tokio::process::Command;
 
 use crate::support::cluster::Start;
-use crate::support::context::{Context, roo_bin};
+use crate::support::context::Context;
 use crate::support::fpm::Fpm;
 use crate::support::ports::free_address;
 use crate::support::process::python;
@@ -45,7 +45,7 @@ async fn drive_at(program: &str, port: u16) -> Result<()> {
     node.ready().await?;
     std::fs::write(context.path("ca.pem"), node.api.get("/roo/v1/ca").await?.text())?;
     let setup = json!({
-        "roo": roo_bin(), "api": node.api.address, "https": node.https.port(), "port": port,
+        "roo": cli::wrapper(context.dir()).await?, "api": node.api.address, "https": node.https.port(), "port": port,
     });
     let mut command = Command::new(python());
     command.arg("-B").arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("e2e/apps").join(program));

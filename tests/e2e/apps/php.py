@@ -7,7 +7,7 @@ import zlib
 from pathlib import Path
 from types import SimpleNamespace
 
-from harness import CA, HERE, ORIGIN, PORT, SETUP, get, run, until
+from harness import CA, HERE, ORIGIN, PORT, get, roo, run, until
 
 RECIPES = (Path(__file__).parents[3] / "docs/how-to/php-on-debian.md").read_text()
 
@@ -17,7 +17,7 @@ def serve(title, ready_path):
     (HERE / "routes.yml").write_text(
         re.sub(r"fastcgi\+unix:.*", f"fastcgi://127.0.0.1:{PORT}\n    compress: true", routes)
     )
-    run(SETUP["roo"], "--addr", SETUP["api"], "apply", "routes.yml")
+    roo("apply", "routes.yml")
     until("the route is served", lambda: get(ready_path).status == 200)
 
 

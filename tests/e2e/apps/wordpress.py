@@ -10,7 +10,7 @@ import textwrap
 from pathlib import Path
 
 from crawl import compare
-from harness import HERE, ORIGIN, PASSWORD, SETUP, USER, command, get, run, until
+from harness import HERE, ORIGIN, PASSWORD, USER, command, get, roo, run, until
 from php import curl, hidden_field, serve, write_image
 
 SOCKET = HERE / "db.sock"
@@ -58,8 +58,7 @@ def check_cache(nonce):
     settings = textwrap.indent(re.search(r"^cache:(\n  .*)+", manual, re.MULTILINE)[0], "    ")
     routes = HERE / "routes.yml"
     routes.write_text(routes.read_text().replace("compress: true", f"compress: true\n{settings}", 1))
-    roo = [SETUP["roo"], "--addr", SETUP["api"]]
-    run(*roo, "apply", "routes.yml")
+    roo("apply", "routes.yml")
     until("the cache is on", lambda: get("/", has_password=False).getheader("Cache-Status"))
     assert visit("/")[1], get("/", has_password=False).getheaders()
 
@@ -69,7 +68,7 @@ def check_cache(nonce):
         page, is_hit = visit("/first-post/")
         assert (toolbar in page, is_hit) == (False, is_cached)
 
-    run(*roo, "cache", "purge", "localhost/first-post/", "--exact")
+    roo("cache", "purge", "localhost/first-post/", "--exact")
     for number, (query, cookie) in enumerate(VISITORS):
         page, is_hit = visit(f"/first-post/{query}", cookie)
         assert (toolbar in page, "utm_source" in page, is_hit) == (False, False, number > 0), (query, cookie)
@@ -79,7 +78,7 @@ def check_cache(nonce):
     curl(f"/wp-json/wp/v2/posts/{post['id']}", *nonce, form={"content": "Changed by the editor"})
     assert "Changed by the editor" in curl("/first-post/").text
     assert "Served by FastCGI" in visit("/first-post/")[0]
-    run(*roo, "cache", "purge", "localhost/first-post/")
+    roo("cache", "purge", "localhost/first-post/")
     assert "Changed by the editor" in visit("/first-post/")[0]
 
     assert "Dashboard" in curl("/wp-admin/").text

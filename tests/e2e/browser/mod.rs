@@ -10,11 +10,11 @@ use tokio::process::Command;
 use crate::docker::daemon::{Daemon, State, service};
 use crate::pebble::LOCAL_ONLY;
 use crate::support::cluster::{Cluster, Node, Start};
-use crate::support::context::{Context, roo_bin};
+use crate::support::context::Context;
 use crate::support::dns::Dns;
 use crate::support::process::python;
 use crate::support::upstream::Upstream;
-use crate::support::{Result, ensure};
+use crate::support::{Result, cli, ensure};
 
 /// Markup that would run if a page parsed it.
 const HOSTILE: &str = "<img/src=x/onerror=alert(1)>\"'&amp;</td><script>alert(2)</script>";
@@ -54,7 +54,7 @@ async fn forms_manage_routes_policies_sites_tokens_certificates_and_domains() ->
     let (context, upstream) = (Context::new(), Upstream::saying("hello").await?);
     let node = Start::new(&context, "node").secret()?.spawn().await?;
     node.ready().await?;
-    let setup = json!({ "roo": roo_bin(), "directory": context.dir() });
+    let setup = json!({ "roo": cli::wrapper(context.dir()).await?, "directory": context.dir() });
     drive_with("forms.py", &[node], &upstream, setup).await
 }
 

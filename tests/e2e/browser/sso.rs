@@ -6,12 +6,12 @@ use serde_json::json;
 use super::drive_with;
 use crate::docker::daemon::{Daemon, State, service};
 use crate::support::cluster::{Cluster, Start};
-use crate::support::context::{Context, roo_bin};
+use crate::support::context::Context;
 use crate::support::ports::free_address;
 use crate::support::process::find_program;
 use crate::support::upstream::Upstream;
 use crate::support::wait::until;
-use crate::support::{Result, api, ensure};
+use crate::support::{Result, api, cli, ensure};
 
 #[tokio::test]
 async fn users_log_in_and_out_on_three_nodes() -> Result<()> {
@@ -20,7 +20,7 @@ async fn users_log_in_and_out_on_three_nodes() -> Result<()> {
                     --dashboard-read-groups auditors,staff";
     let cluster = Cluster::start(&context, 3, &settings.split_whitespace().collect::<Vec<_>>()).await?;
     let setup = json!({
-        "roo": roo_bin(), "directory": context.dir(), "log": cluster.starts[2].log,
+        "roo": cli::wrapper(context.dir()).await?, "directory": context.dir(), "log": cluster.starts[2].log,
         "providers": [free_address()?, free_address()?],
         "mock": find_program("oidc-provider-mock").context("run misc/install.sh test")?,
     });

@@ -9,7 +9,7 @@ use tokio::process::Child;
 use tokio::time::timeout;
 
 use super::Shell;
-use crate::support::context::roo_bin;
+use crate::support::cli;
 use crate::support::pki::Pki;
 use crate::support::wait::PATIENCE;
 use crate::support::{Result, ensure};
@@ -23,11 +23,11 @@ struct Terminal {
 
 impl Terminal {
     /// Runs a shell command line in which `roo` is the binary under test.
-    fn run(shell: &Shell, line: &str) -> Result<Self> {
+    async fn run(shell: &Shell, line: &str) -> Result<Self> {
         let line = format!("stty cols 120 rows 40; roo() {{ \"$ROO_BINARY\" \"$@\"; }}; {line}");
         let mut script = shell.command("script");
         script.args(["--quiet", "--return", "--command", &line, "/dev/null"]);
-        script.env("ROO_BINARY", roo_bin()).env("TERM", "xterm").env("SHELL", "/bin/sh");
+        script.env("ROO_BINARY", cli::wrapper(shell.context.dir()).await?).env("TERM", "xterm").env("SHELL", "/bin/sh");
         script.envs(std::env::var_os("PATH").map(|path| ("PATH", path)));
         let script = script.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().context("`script` is needed")?;
         Ok(Self { script, screen: Vec::new() })
@@ -59,7 +59,7 @@ impl Terminal {
 
     /// Runs a command that must not ask.
     async fn output(shell: &Shell, line: &str, code: i32) -> Result<String> {
-        let mut terminal = Self::run(shell, line)?;
+        let mut terminal = Self::run(shell, line).await?;
         ensure!(!terminal.is_asked().await?, "`{line}` asks");
         terminal.finish(code).await
     }
@@ -84,12 +84,12 @@ async fn dropping_a_protection_needs_a_yes() -> Result<()> {
         ("roo txn txn".to_owned(), "no\n"),
     ] {
         shell.ok(protect).await?;
-        let mut terminal = Terminal::run(&shell, &line)?;
+        let mut terminal = Terminal::run(&shell, &line).await?;
         terminal.answer(refusal).await?;
         let screen = terminal.finish(1).await?;
         ensure!(screen.contains("mTLS") && screen.contains("nothing was changed") && is_protected().await?, "{screen}");
 
-        let mut terminal = Terminal::run(&shell, &line)?;
+        let mut terminal = Terminal::run(&shell, &line).await?;
         terminal.answer("y\n").await?;
         terminal.finish(0).await?;
         ensure!(!is_protected().await?, "{line}");
@@ -106,7 +106,7 @@ async fn dropping_a_protection_needs_a_yes() -> Result<()> {
 async fn a_yes_does_not_overwrite_a_route_that_changed_during_the_prompt() -> Result<()> {
     let shell = Shell::start().await?;
     shell.ok("route add m.test 127.0.0.1:9 --min-tls 1.3").await?;
-    let mut terminal = Terminal::run(&shell, "roo route add m.test 127.0.0.1:8")?;
+    let mut terminal = Terminal::run(&shell, "roo route add m.test 127.0.0.1:8").await?;
     ensure!(terminal.is_asked().await?);
     shell.ok("route add m.test 127.0.0.1:7 --min-tls 1.3").await?;
     terminal.answer("y\n").await?;

@@ -7,8 +7,9 @@ use anyhow::Context as _;
 use tokio::process::Command;
 
 use crate::support::api::Api;
+use crate::support::cli;
 use crate::support::cluster::tail;
-use crate::support::context::{Context, roo_bin};
+use crate::support::context::Context;
 use crate::support::dns::Dns;
 use crate::support::page::{Block, same_lines};
 use crate::support::pebble::Pebble;
@@ -46,7 +47,7 @@ impl<'a> Stage<'a> {
         }
         let bin = context.path("bin");
         std::fs::create_dir(&bin)?;
-        std::os::unix::fs::symlink(std::fs::canonicalize(roo_bin())?, bin.join("roo"))?;
+        cli::wrapper(&bin).await?;
         let mut acme = None;
         if ports.contains_key(&OTHER_ACME.0) {
             let pebble = Pebble::start(context, ports[&OTHER_ACME.1], Ipv4Addr::LOCALHOST).await?;

@@ -5,8 +5,8 @@ use std::path::Path;
 use tokio::process::Command;
 
 use crate::docker::daemon::isolated;
-use crate::support::cli::text;
-use crate::support::context::roo_bin;
+use crate::support::cli::{text, wrapper};
+use crate::support::context::Context;
 use crate::support::process::python;
 use crate::support::{Result, ensure};
 
@@ -14,7 +14,9 @@ use crate::support::{Result, ensure};
 async fn no_sequence_of_steps_opens_a_site_and_explain_names_each_status() -> Result<()> {
     isolated(async {
         let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("e2e/guards/sequences.py");
-        let output = Command::new(python()).arg("-B").arg(script).arg(roo_bin()).kill_on_drop(true).output().await?;
+        let context = Context::new();
+        let roo = wrapper(context.dir()).await?;
+        let output = Command::new(python()).arg("-B").arg(script).arg(roo).kill_on_drop(true).output().await?;
         ensure!(output.status.success(), "{}", text(&output));
         Ok(())
     })

@@ -93,7 +93,7 @@ async fn tail_and_top_cover_all_nodes_within_a_tokens_scope() -> Result<()> {
 
     // A filtered tail starts with the failure, and then follows.
     let mut tail = Command::new(roo_bin())
-        .args(["tail", "shop.test", "--client", "192.0.2.0/24", "--status", "2xx", "--status", "500", "--json"])
+        .args(cli::with_timeout("tail shop.test --client 192.0.2.0/24 --status 2xx --status 500 --json".split(' ')))
         .env_clear()
         .env("ROO_ADDR", api.address.to_string())
         .envs(api.token.as_ref().map(|token| ("ROO_TOKEN", token)))

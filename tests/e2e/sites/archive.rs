@@ -8,7 +8,8 @@ use crate::support::context::roo_bin;
 /// Publishes the output of a shell command that runs in `directory`.
 async fn publish(node: &Node, directory: &str, script: &str, code: i32, part: &str) -> Result<()> {
     let mut shell = Command::new("sh");
-    shell.args(["-c", &format!("({script}) | \"$0\" site publish docs -")]).arg(roo_bin()).current_dir(directory);
+    shell.args(["-c", &format!("({script}) | \"$0\" \"$@\"")]).arg(roo_bin()).current_dir(directory);
+    shell.args(cli::with_timeout(["site", "publish", "docs", "-"]));
     shell.env("ROO_ADDR", node.api.address.to_string()).envs(node.api.token.as_ref().map(|token| ("ROO_TOKEN", token)));
     let output = shell.output().await?;
     ensure!(

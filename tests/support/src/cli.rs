@@ -1,5 +1,6 @@
 //! The command line, called as people call it.
 
+use std::path::{Path, PathBuf};
 use std::process::Output;
 
 use anyhow::{Result, ensure};
@@ -29,6 +30,30 @@ pub fn with_timeout<'a>(args: impl IntoIterator<Item = &'a str>) -> Vec<String> 
         args.insert(1, format!("--timeout={}s", PATIENCE.as_secs()));
     }
     args
+}
+
+/// Writes the script `roo` in `directory`: the binary under test with [`with_timeout`], for shell scripts and other programs.
+pub async fn wrapper(directory: &Path) -> Result<PathBuf> {
+    let script = format!(
+        r#"#!/bin/bash
+# A link such as `lobbyctl` selects another CLI.
+[ "${{0##*/}}" = roo ] || exec -a "$0" '{binary}' "$@"
+case "$1 $2" in
+  ' '* | -* | 'token ' | 'token -'* | {local}) ;;
+  *) subcommand=$1 && shift && set -- "$subcommand" --timeout={seconds}s "$@" ;;
+esac
+exec '{binary}' "$@"
+"#,
+        local = WITHOUT_TIMEOUT.map(|name| format!("'{name} '*")).join(" | "),
+        seconds = PATIENCE.as_secs(),
+        binary = std::fs::canonicalize(roo_bin())?.display(),
+    );
+    let path = directory.join("roo");
+    // Written by another process: a child that another test forks would hold the file open, and exec would fail with ETXTBSY.
+    let mut write = Command::new("sh");
+    write.args(["-c", r#"printf %s "$0" >"$1" && chmod +x "$1""#, &script]).arg(&path);
+    ensure!(write.status().await?.success(), "cannot write {}", path.display());
+    Ok(path)
 }
 
 /// Removes the warning that [`with_timeout`] causes.

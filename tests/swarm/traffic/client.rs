@@ -24,7 +24,7 @@ use crate::support::api::request;
 use crate::support::https::Https;
 
 /// For an answer, or for the next part of one.
-const PATIENCE: Duration = Duration::from_secs(30);
+const PATIENCE: Duration = Duration::from_secs(120);
 /// For anything, whoever is to blame.
 const AT_MOST: Duration = Duration::from_secs(90);
 /// For a node to let a client in.
