@@ -30,7 +30,7 @@ podman_tutorial() {
   if [ "$(id -u)" = 0 ] && command -v apt-get >/dev/null && ! hash podman busybox 2>/dev/null; then
     misc/apt.sh podman netavark aardvark-dns busybox-static || return
   fi
-  tests/podman/run.sh "${ROO_BIN:-target/release/roo}"
+  tests/podman/run.sh "${ROO_BIN:-target/release/roo}" && echo "1 passed, 0 failed"
 }
 
 # Real CAs, name servers and an identity provider.
