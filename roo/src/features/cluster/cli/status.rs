@@ -10,14 +10,27 @@ use crate::error::Failure;
 use crate::features::cluster::model::Node;
 use crate::features::cluster::model::status::{BackupStatus, Disk, Status};
 use crate::features::discovery::model::Swarm;
+use crate::features::monitor::finding::{Finding, Findings, Severity};
 
 pub(crate) async fn run(client: &ClientArgs) -> Result<(), Failure> {
-    client.print(&client.get("/roo/v1/status").await?, |status| print!("{}", render(status)));
+    let status = client.get("/roo/v1/status").await?;
+    let down = if client.json { Vec::new() } else { down_routes(client).await };
+    client.print(&status, |status| print!("{}", render(status, &down)));
     Ok(())
 }
 
+/// Why routes are down on any node. The status of this node is worth printing even if this call fails.
+async fn down_routes(client: &ClientArgs) -> Vec<String> {
+    let Ok(attention) = client.get::<Findings>("/roo/v1/attention").await else {
+        output::warn("cannot list the routes that are down; `roo doctor` checks them");
+        return Vec::new();
+    };
+    let is_down = |it: &Finding| it.severity == Severity::Error && matches!(it.check.as_str(), "instances" | "route");
+    attention.body.findings.into_iter().filter(is_down).map(|it| format!("{}; {}", it.message, it.fix)).collect()
+}
+
 /// The status as text. Nothing is shortened: some values are messages with a fix.
-fn render(status: &Status) -> String {
+fn render(status: &Status, down_routes: &[String]) -> String {
     let Status { node, version, state, waiting_for, cluster, role, leader, term, revision, swarm, .. } = status;
     // Nodes from before feature levels send none.
     let level = Some(status.feature_level).filter(|level| *level > 0);
@@ -41,12 +54,18 @@ fn render(status: &Status) -> String {
         let error = port.error.as_deref().unwrap_or_default();
         lines.push(("no port", format!("{} for {}: {error}", port.address, port.listener)));
     }
-    if let Some(view) = swarm.as_ref().and_then(|swarm| swarm.view.as_ref()) {
+    let view = swarm.as_ref().and_then(|swarm| swarm.view.as_ref());
+    if let Some(view) = view {
         let labels = view.problems.iter().chain(&view.conflicts).map(|it| ("label", &it.service, &it.message));
         let all = labels.chain(view.outages.iter().map(|it| ("down", &it.service, &it.message)));
         let all = all.chain(view.failed_updates.iter().map(|it| ("deployment", &it.service, &it.message)));
         lines.extend(all.map(|(name, service, message)| (name, format!("service {service}: {message}"))));
     }
+    // The outage of a service has its line above.
+    let outages: Vec<_> =
+        view.iter().flat_map(|view| &view.outages).map(|it| format!("service {}:", it.service)).collect();
+    let others = down_routes.iter().filter(|text| !outages.iter().any(|outage| text.contains(outage)));
+    lines.extend(others.map(|text| ("down", text.clone())));
     if status.certificate_problems > 0 {
         let names = output::counted(status.certificate_problems, "name");
         lines.push(("warning", format!("{names} with a certificate problem; `roo cert ls` shows why")));
@@ -144,11 +163,12 @@ mod tests {
         let advice = "quorum is lost; ".repeat(100);
         let status = json!({ "state": "no-leader", "waiting_for": advice, "leader": null, "awaiting_restore": true,
             "swarm": { "outages": [{ "service": "shop", "message": "No such image: \u{1b}x" }] } });
-        let text = render(&serde_json::from_value(status).expect("a status"));
+        let down = ["route shop.test:http is down: service shop: No such image".to_owned()];
+        let text = render(&serde_json::from_value(status).expect("a status"), &down);
         for part in [&advice, "restore:      awaited", "down:         service shop: No such image: \\u{1b}x\n"] {
             assert!(text.contains(part), "{text}");
         }
-        assert!(!text.contains("leader:"), "{text}");
+        assert!(!text.contains("leader:") && !text.contains("shop.test"), "{text}");
     }
 
     #[test]
@@ -158,7 +178,7 @@ mod tests {
             (json!({ "state": "not-manager" }), "reading the labels of this machine's containers\n"),
             (json!({ "state": "unreachable", "error": "permission denied" }), "unreachable; permission denied\n"),
         ] {
-            let text = render(&serde_json::from_value(json!({ "swarm": swarm })).expect("a status"));
+            let text = render(&serde_json::from_value(json!({ "swarm": swarm })).expect("a status"), &[]);
             assert!(text.contains(&format!("swarm:        {line}")), "{text}");
         }
     }
