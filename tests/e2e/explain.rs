@@ -31,6 +31,31 @@ async fn told(node: &Node, url: &str, outcome: &str) -> Result<Value> {
 }
 
 #[tokio::test]
+async fn a_policy_that_refuses_comes_before_a_path_that_is_ambiguous_once_stripped() -> Result<()> {
+    let (context, upstream) = (Context::new(), Upstream::saying("one").await?);
+    let node = Start::new(&context, "node").args(NO_DNS).spawn().await?;
+    node.ready().await?;
+    for (name, mut route, status) in [
+        ("open", json!({}), 400),
+        ("list", json!({ "allow_clients": ["192.0.2.0/24"] }), 403),
+        ("maintenance", json!({ "maintenance": true }), 503),
+    ] {
+        let (host, path) = (format!("{name}.localhost"), "/api/%2e%2e/x");
+        (route["to"], route["strip_prefix"]) = (upstream.url().into(), true.into());
+        node.route(&format!("{host}:http/api/"), &route.to_string()).await?;
+        let query = format!("/roo/v1/explain?client=127.0.0.1&url=http://{host}{}", path.replace('%', "%25"));
+        until("explain names the status of the response", async || {
+            let response = send(node.http, request(Method::GET, &host, path, "")).await?;
+            let told = node.api.get(&query).await?.json()?;
+            ensure!(response.status == status && told["status"] == status, "{response:?} {told}");
+            Ok(())
+        })
+        .await?;
+    }
+    Ok(())
+}
+
+#[tokio::test]
 async fn a_route_is_explained_from_its_key_to_its_instances() -> Result<()> {
     let context = Context::new();
     let node = Start::new(&context, "node").args(NO_DNS).secret()?.spawn().await?;

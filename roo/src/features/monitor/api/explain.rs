@@ -154,7 +154,10 @@ async fn rules_and_policies(
     told.policies = Some(explained.policies.iter().map(shown).collect());
     // Asked for many clients, it would reveal a hidden list.
     let refusal = reply.filter(|reply| reply.status >= 400 && reply.policy != "respond" && hidden.is_empty());
-    if let (Some(PolicyReply { policy, status, .. }), None) = (&refusal, &explained.refusal) {
+    // A policy may refuse the request before a rewrite finds its path ambiguous.
+    if let Some(PolicyReply { policy, status, .. }) = &refusal
+        && explained.refusal.as_ref().is_none_or(|later| later.status != *status)
+    {
         told.outcome = "refuse".to_owned();
         told.status = Some(Some(*status));
         told.why = Some(Some(format!("{status} by {policy}")));
