@@ -6,7 +6,7 @@ use bytes::Bytes;
 use roo_kv::{Key, SealError};
 use roo_proxy::fields::{self, Field};
 use roo_proxy::policy::{NamedPolicy, PolicyName};
-use roo_proxy::{RouteDocument, RouteTable, RuleKey};
+use roo_proxy::{RouteDocument, RouteError, RouteTable, RuleKey};
 use serde_json::Value;
 
 use super::validate::check;
@@ -83,7 +83,13 @@ pub(crate) fn parse(text: &[u8], replaced: Replaced<'_>, regex_bytes: &mut usize
 
 /// [`parse`] and [`prepare`] for a named policy.
 pub(crate) fn prepare_policy(writer: Writer, text: &[u8], replaced: Replaced<'_>) -> Result<NamedPolicy, Refusal> {
-    let policy = NamedPolicy::parse_new(&with_secrets(text, replaced)?).map_err(Invalid::located)?;
+    let policy = NamedPolicy::parse_new(&with_secrets(text, replaced)?).map_err(|error| match error {
+        RouteError::TooLong { bytes } => {
+            let message = format!("the policy is {bytes} bytes long, more than 65536");
+            Invalid { field: None, message, hint: Some("split it into several policies".to_owned()) }
+        }
+        error => Invalid::located(error),
+    })?;
     if let Some(replaced) = replaced {
         placeholders::check(&value::policy_document(&policy), replaced)?;
     }
@@ -141,6 +147,13 @@ mod tests {
     fn refusal(writer: Writer, rule: &str, fields: &str) -> Option<Refusal> {
         let route = format!(r#"{{"to": "http://a", {fields}}}"#).parse().expect("a route");
         prepare(writer, &rule.parse().expect("a rule"), route).err()
+    }
+
+    #[test]
+    fn a_policy_that_is_too_long_is_called_a_policy() {
+        let text = format!(r#"{{"allow_clients": [{}"10.0.0.2"]}}"#, r#""10.0.0.1", "#.repeat(6000));
+        let error = prepare_policy(Writer::Admin, text.as_bytes(), None).expect_err("it is too long").to_string();
+        assert!(error.starts_with(&format!("the policy is {} bytes long", text.len())), "{error}");
     }
 
     #[test]
