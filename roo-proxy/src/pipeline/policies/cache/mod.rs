@@ -10,7 +10,7 @@
 //! | [`request`] | which requests may use the cache, and their key |
 //! | [`lookup`] | finds a response, or waits for a fetch that is in flight |
 //! | [`version`] | whether a response is from the version of the application that runs now |
-//! | [`fetch`] | sends a miss to the upstream, in a task that no client owns |
+//! | [`mod@fetch`] | sends a miss to the upstream, in a task that no client owns |
 //! | [`miss`] | what becomes of the upstream's response, by the rules in [`freshness`] |
 //! | [`body`] | reads a body into the cache at the upstream's pace, while clients read it at theirs |
 //! | [`reply`] | conditional and range requests |
@@ -67,7 +67,7 @@ pub(in crate::pipeline) struct State<'a> {
 enum Phase {
     /// The request waits for another request's fetch. It ends in `Reply`, or else repeats the lookup.
     Wait(Box<Miss>, watch::Receiver<Progress>),
-    /// The request begins a [`fetch`] once `max_in_flight` admits it and the service is awake. It ends in `Reply` or `Pass`.
+    /// The request begins a [`mod@fetch`] once `max_in_flight` admits it and the service is awake. It ends in `Reply` or `Pass`.
     Miss(Box<Miss>),
     /// The reply is made from this response.
     Reply(Arc<Head>),
