@@ -86,7 +86,7 @@ pub(crate) fn prepare_policy(writer: Writer, text: &[u8], replaced: Replaced<'_>
     let policy = NamedPolicy::parse_new(&with_secrets(text, replaced)?).map_err(|error| match error {
         RouteError::TooLong { bytes } => {
             let message = format!("the policy is {bytes} bytes long, more than 65536");
-            Invalid { field: None, message, hint: Some("split it into several policies".to_owned()) }
+            Invalid { field: None, message, hint: Some("shorten the policy".to_owned()) }
         }
         error => Invalid::located(error),
     })?;
