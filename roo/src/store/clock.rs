@@ -54,6 +54,11 @@ pub(crate) fn deletable_from() -> i64 {
     if has_jumped { i64::MAX } else { STEADY_SINCE.load(Relaxed) }
 }
 
+/// Whether `second` passed during a jump or before the start, so that nothing may be deleted yet for having expired then.
+pub(crate) fn has_skipped(second: i64) -> bool {
+    POLLED_BASE.load(Relaxed) != UNKNOWN && second < deletable_from()
+}
+
 /// Whether all expired records may be deleted.
 pub(crate) fn is_settled() -> bool {
     deletable_from() == 0

@@ -101,9 +101,9 @@ impl Node {
         let (certificates, scaled) = (certs.certificates.clone(), discovery.scaled.clone());
         let issuer = issuer.with_customers(domains.clone());
         let (upgrades, upgrade_requests) = upgrade::channel();
-        let monitor = Monitor::start(&mut context, &routes, &certs, &discovery, &metrics, &listeners);
 
         let api = &Api::start(&context, crate::features::ALL.iter().map(|feature| feature.exemptions).collect());
+        let monitor = Monitor::start(&mut context, api, &routes, &certs, &discovery, &metrics, &listeners);
         let routes_api = routes::api::state(api, &context, &routes);
         let domains_api = domains::api::state(api, &domains, &routes, &certs);
         let discovery_api = discovery::api::state(api, &context, &discovery);

@@ -70,6 +70,7 @@ impl Monitor {
         findings.extend(certificates);
         if *selection == Selection::All {
             findings.extend(self.services(&named_services).await);
+            findings.extend(self.expiry_findings().await);
             self.record_problems(&findings);
         }
         (findings, statuses.reporting_nodes)
@@ -97,6 +98,7 @@ impl Monitor {
             let fix = "check the Docker daemon and the mount of its socket; routes stay as they are meanwhile";
             findings.push(Finding::new("docker", Warning, format!("{node} cannot read from Docker: {error}"), fix));
         }
+        findings.extend(self.duplicate_findings(&status));
         findings.extend(self.problems_of(&node.to_string(), selection));
         let http = self.control.ports();
         let http = http.failed.iter().map(|fault| (fault.address, fault.reason.to_string()));

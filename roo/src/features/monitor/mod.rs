@@ -9,6 +9,8 @@ pub(crate) mod calls;
 pub(crate) mod cli;
 mod connections;
 pub(crate) mod doctor;
+mod duplicates;
+mod expiry;
 pub(crate) mod finding;
 pub(crate) mod health;
 mod identity;
@@ -34,6 +36,7 @@ use roo_proxy::Control;
 use serde::{Deserialize, Serialize};
 
 use super::Feature;
+use crate::api::Api;
 use crate::api::gate::Exempt;
 use crate::api::openapi::bodies;
 use crate::context::Context;
@@ -55,6 +58,7 @@ pub(crate) struct Monitor {
     pub(crate) routes: RouteCache,
     problems: Problems,
     pub(crate) certificates: CertificateBook,
+    expiry: expiry::Sources,
     swarm: Option<SwarmState>,
     scaled: scale::ScalerStatus,
     traffic: Mutex<traffic::Recorder>,
@@ -71,6 +75,7 @@ pub(crate) struct Monitor {
 impl Monitor {
     pub(crate) fn start(
         context: &mut Context<'_>,
+        api: &Api,
         routes: &RouteCache,
         certs: &Certs,
         discovery: &Discovery,
@@ -90,6 +95,7 @@ impl Monitor {
             routes: routes.clone(),
             problems: context.problems.clone(),
             certificates: certs.certificates.clone(),
+            expiry: expiry::Sources::new(api, certs),
             scaled: discovery.scaled.clone(),
             swarm: discovery.swarm.clone(),
             traffic: Mutex::new(traffic::Recorder::new(

@@ -52,10 +52,12 @@ pub(crate) async fn render(State(api): Shared, rights: Rights) -> impl IntoRespo
     failed.retain(|name, _| rights.may_list_certificate(name));
     rejected.retain(|(service, _)| rights.may_list_service(service));
     let (metrics, scaled) = (api.metrics.clone(), of_scaled_services(&api, &rights));
+    let expiring = api.monitor.expiry_gauge(&rights).await;
     let permit = RENDERING.acquire().await;
     let text = spawn_blocking(move || {
         let _permit = permit;
-        metrics.render_where(|key| is_listed(&rights, key)) + &of_names(certificates, &failed, &rejected) + &scaled
+        let recorded = metrics.render_where(|key| is_listed(&rights, key));
+        recorded + &of_names(certificates, &failed, &rejected) + &scaled + &expiring
     });
     let text = text.await.map_err(|_| StatusCode::INTERNAL_SERVER_ERROR);
     ([(CONTENT_TYPE, "text/plain; version=0.0.4")], text)

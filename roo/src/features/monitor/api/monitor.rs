@@ -52,7 +52,7 @@ pub(super) fn may_see(rights: &Rights, check: &str, subject: Option<&str>) -> bo
     match check {
         "certificate" => rights.may_list_certificate(subject),
         "deployment" | "label" | "service" => rights.may_list_service(subject),
-        "port" => rights.may_list(keys::ROUTE_PREFIX),
+        "expiry" | "port" => rights.may_list(keys::ROUTE_PREFIX),
         _ => true,
     }
 }

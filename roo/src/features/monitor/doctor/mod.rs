@@ -37,7 +37,7 @@ const TOPIC: &str = "doctor/1";
 const TIMEOUT: Duration = Duration::from_secs(12);
 
 /// All checks in the order of the output, each with its summary if it passes.
-const CHECKS: [(&str, &str); 27] = [
+const CHECKS: [(&str, &str); 28] = [
     ("quorum", "the cluster has a leader"),
     ("node", "all nodes answer"),
     ("peers", "every node reaches every other node"),
@@ -65,6 +65,7 @@ const CHECKS: [(&str, &str); 27] = [
     ("domain", "no domains.ask endpoint is known to fail"),
     ("update", "no update of an external source fails"),
     ("certificate", "no certificate fails or expires soon"),
+    ("expiry", "no client certificate, client CA, revocation list, internal root or token expires soon"),
 ];
 
 /// What the checks need of this node's configuration.

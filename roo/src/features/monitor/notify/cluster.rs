@@ -132,7 +132,7 @@ fn route<'a>(state: &'a State, rule: &str) -> Option<&'a Stored> {
 
 fn is_reported(finding: &Finding) -> bool {
     match finding.check.as_str() {
-        "backup" | "buffers" | "certificate" | "deployment" | "disk" | "errors" | "update" => true,
+        "backup" | "buffers" | "certificate" | "deployment" | "disk" | "errors" | "expiry" | "update" => true,
         "docker" | "failover" | "instances" | "node" | "route" => finding.severity == Severity::Error,
         _ => false,
     }

@@ -10,7 +10,7 @@ use tokio::time::Instant;
 use super::debounce::Debounce;
 use super::message::{Message, Status, shortened};
 use super::{DROPPED, Notifier, SENT};
-use crate::features::monitor::finding::Finding;
+use crate::features::monitor::finding::{Finding, Severity};
 use crate::features::monitor::reporting_nodes::ReportingNodes;
 use crate::store::clock;
 
@@ -35,6 +35,12 @@ fn key(problem: &Finding) -> String {
     format!("{} {}", problem.check, problem.subject.as_deref().unwrap_or_default())
 }
 
+/// Whether something that was reported as expiring soon has now expired.
+fn has_expired(reported: &Finding, current: &Finding) -> bool {
+    matches!(current.check.as_str(), "certificate" | "expiry")
+        && (reported.severity, current.severity) == (Severity::Warning, Severity::Error)
+}
+
 /// When the next delivery may be tried.
 #[derive(Default)]
 pub(super) struct Backoff {
@@ -46,11 +52,11 @@ impl Outbox {
     /// Takes the result of one check, and queues what is to be reported. `on_end` may amend a problem that has ended.
     pub(super) fn update(&mut self, problems: &[Finding], debounce: &mut Debounce, on_end: impl Fn(&mut Finding)) {
         let current: BTreeMap<String, &Finding> = problems.iter().map(|problem| (key(problem), problem)).collect();
-        let new = current.keys().filter(|key| !self.reported.contains_key(*key));
+        let new = current.keys().filter(|key| self.reported.get(*key).is_none_or(|it| has_expired(it, current[*key])));
         let gone = self.reported.keys().filter(|key| !current.contains_key(*key));
         let (mut firing, mut resolved) = (Vec::new(), Vec::new());
         for key in debounce.check(new.chain(gone).cloned().collect()) {
-            if let Some(mut problem) = self.reported.remove(&key) {
+            if let Some(mut problem) = self.reported.remove(&key).filter(|_| !current.contains_key(&key)) {
                 on_end(&mut problem);
                 resolved.push(problem);
             } else if let Some(problem) = current.get(&key)
@@ -69,7 +75,8 @@ impl Outbox {
         while self.queue.len() > QUEUE_MAX {
             self.drop_first("queue-full");
         }
-        while self.queue.front().is_some_and(|message| message.time < oldest) {
+        // A jump of the clock does not age a message.
+        while self.queue.front().is_some_and(|it| it.time < oldest && !clock::has_skipped(it.time + AGE_MAX_SECONDS)) {
             self.drop_first("expired");
         }
     }
