@@ -11,7 +11,7 @@ use crate::codec::{Claim, Field, Framing, Kind, Request, items, write_capitalize
 use crate::message::cookie;
 use crate::message::peer::Peer;
 use crate::message::request_id::RequestId;
-use crate::message::trace::Trace;
+use crate::message::trace::{Trace, TraceContext};
 use crate::router::target::Target;
 use crate::upstream::Upstream;
 use crate::worker::client::Client;
@@ -68,7 +68,7 @@ impl<'a> Outgoing<'a> {
             peer: &client.peer,
             behind: client.forwarded_ip(request),
             upgrade,
-            trace,
+            trace: trace.filter(|_| client.worker.shared.config.trace_context != TraceContext::AsIs),
             began,
             edits: None,
             buffered: None,

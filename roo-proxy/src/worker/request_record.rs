@@ -45,7 +45,7 @@ pub(crate) struct Record {
     pub(crate) began: Instant,
     /// When it ended, if that is known when it does: a look at the clock costs.
     pub(crate) ended: Option<Instant>,
-    /// Its part of a trace, if the proxy takes part in that.
+    /// Its part of a trace, if the proxy takes part in that or writes an access log.
     pub(crate) trace: Option<Trace>,
     /// What the access log wants to know of it, if there is one.
     pub(crate) note: Option<Box<Note>>,
@@ -255,7 +255,7 @@ impl Drop for Observed<'_> {
 #[inline(always)]
 fn trace(client: &Client, request: &Request<'_>, id: &RequestId) -> Option<Trace> {
     match client.worker.shared.config.trace_context {
-        TraceContext::AsIs => None,
+        TraceContext::AsIs => client.worker.journal.is_some().then(|| Trace::of(&request.fields, id, 0)),
         TraceContext::TakePart { sampled } => Some(Trace::of(&request.fields, id, sampled)),
     }
 }
@@ -264,9 +264,8 @@ fn trace(client: &Client, request: &Request<'_>, id: &RequestId) -> Option<Trace
 #[cold]
 fn begin_span(client: &Client, request: &Request<'_>, id: &RequestId, trace: &mut Option<Trace>) -> Option<Box<Span>> {
     let (queue, trace) = (client.worker.spans.queue()?, trace.as_mut()?);
-    if let (Sampler::TraceIdRatio, TraceContext::TakePart { sampled }) =
-        (queue.sampler, client.worker.shared.config.trace_context)
-    {
+    let TraceContext::TakePart { sampled } = client.worker.shared.config.trace_context else { return None };
+    if matches!(queue.sampler, Sampler::TraceIdRatio) {
         trace.sample_by_id(sampled);
     }
     let span = || Box::new(Span::begin(request, id, trace, &client.peer, client.forwarded_ip(request)));

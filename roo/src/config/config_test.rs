@@ -411,7 +411,8 @@ fn times_have_units() {
 fn traces_are_sampled_or_left_alone() {
     use roo_proxy::TraceContext;
     let read = |flags: &[(&str, &str)]| resolve(flags, &[], &[]).expect("valid").trace;
-    assert_eq!(read(&[]), TraceContext::TakePart { sampled: 1_000_000 });
+    assert_eq!(read(&[]), TraceContext::AsIs);
+    assert_eq!(read(&[("otlp-endpoint", "http://collector:4318")]), TraceContext::TakePart { sampled: 1_000_000 });
     assert_eq!(read(&[("trace", "10%")]), TraceContext::TakePart { sampled: 100_000 });
     assert_eq!(read(&[("trace", "off")]), TraceContext::AsIs);
 }
@@ -455,5 +456,4 @@ fn the_defaults_of_limits_and_timeouts_are_those_of_the_proxy_library() {
     let config = resolve(&[], &[], &[]).expect("valid");
     assert_eq!(format!("{:?}", config.limits), format!("{:?}", Limits::default()));
     assert_eq!(format!("{:?}", config.timeouts), format!("{:?}", Timeouts::default()));
-    assert_eq!(config.trace, TraceContext::default());
 }

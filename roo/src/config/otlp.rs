@@ -44,7 +44,7 @@ pub(super) fn read(reader: &mut Reader<'_>, warnings: &mut Vec<String>) -> (Trac
     let trace = reader.read("trace", access_log::trace);
     let headers = reader.read("otlp-headers", parse_headers);
     let Some(url) = endpoint(reader).filter(|_| !is_disabled(reader, warnings)) else {
-        return (reader.value("trace", access_log::trace), None);
+        return (trace.unwrap_or(TraceContext::AsIs), None);
     };
     if trace == Some(TraceContext::AsIs) {
         reader.mistakes.push("--otlp-endpoint needs trace context, but --trace is off; remove one of them".to_owned());

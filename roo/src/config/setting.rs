@@ -441,7 +441,7 @@ pub(crate) const SETTINGS: &[Setting] = &[
     LOGGING.setting("audit", "WHERE", "Audit log of API writes: `log`, `off`, or a file path")
         .output().also(&["audit-log"]).default("log").see("../how-to/secure-the-api.md#audit-log"),
     LOGGING.setting("trace", "SHARE", "Sampling rate of the W3C traces that start here; `off` passes trace headers through unchanged")
-        .output().default("100%").see("headers.md#tracing"),
+        .output().if_unset("off; 100% with --otlp-endpoint").see("headers.md#tracing"),
     LOGGING.setting("otlp-endpoint", "URL", "Export spans to this OpenTelemetry collector over OTLP/HTTP, for example http://collector:4318; `env` takes OTEL_EXPORTER_OTLP_ENDPOINT")
         .output().if_unset("off").see("../how-to/monitoring.md#export-traces"),
     LOGGING.setting("otlp-headers", "HEADERS", "Headers for the collector, as NAME=VALUE (comma-separated)")

@@ -260,6 +260,26 @@ async fn the_standard_variables_set_tls_headers_resource_and_sampler() -> Result
 }
 
 #[tokio::test]
+async fn by_default_trace_headers_are_unchanged_and_the_access_log_has_the_ids() -> Result<()> {
+    let context = Context::new();
+    let (node, _upstream) = serving(Start::new(&context, "node").args(["--access-log", "stdout"])).await?;
+    let logged = async |path: &str| -> Result<Value> {
+        let find =
+            async || node.process.output().lines().find(|it| it.contains(path)).map(str::to_owned).context("no line");
+        Ok(serde_json::from_str(&until("the request is logged", find).await?)?)
+    };
+    assert_eq!(traceparent(&get(&node, "/untraced", None).await?), "");
+    let line = logged("/untraced").await?;
+    assert!(line["trace_id"] == line["request_id"] && line["span_id"].is_string(), "{line}");
+    assert_eq!(traceparent(&get(&node, "/traced", Some((TRACE, "01"))).await?), format!("00-{TRACE}-{PARENT}-01"));
+    assert_has(&logged("/traced").await?, json!({"trace_id": TRACE, "parent_id": PARENT}));
+
+    let (node, _upstream) = serving(Start::new(&context, "tracing").args(["--trace", "100%"])).await?;
+    assert!(traceparent(&get(&node, "/", None).await?).ends_with("-01"));
+    Ok(())
+}
+
+#[tokio::test]
 async fn variables_alone_change_nothing() -> Result<()> {
     let context = Context::new();
     let collector = Collector::start(&context, &[]).await?;
@@ -268,7 +288,7 @@ async fn variables_alone_change_nothing() -> Result<()> {
         .environment("OTEL_TRACES_SAMPLER", "always_off")
         .environment("OTEL_EXPORTER_OTLP_TIMEOUT", "never");
     let (mut node, _upstream) = serving(start).await?;
-    assert!(traceparent(&get(&node, "/", None).await?).ends_with("-01"));
+    assert_eq!(traceparent(&get(&node, "/", None).await?), "");
     assert!(!node.api.get("/metrics").await?.text().contains("roo_otlp"));
     node.stop().await?;
     assert!(collector.exports().is_empty());
