@@ -7,12 +7,14 @@
 //! | attempt | [`connection`], [`http2`], [`fastcgi`], [`attempt`] | gets a connection and exchanges the heads |
 //! | retry | [`retry`] | decides what follows a failed attempt |
 //!
-//! [`outcome`] reports each attempt to the passive health checks. The caller buffers the body first.
+//! [`outcome`] reports each attempt to the passive health checks, and [`blocked`] watches new connections. The caller buffers
+//! the body first.
 //!
 //! No pick outlives a wait, because the address may belong to another container by then, and the route may have new guards.
 //! Only the first pick and an attempt on a pooled connection are inline. All else is boxed to keep the future small.
 
 mod attempt;
+mod blocked;
 mod connection;
 mod fastcgi;
 mod http2;
@@ -78,6 +80,7 @@ pub(crate) async fn send<D: Downstream>(
         connect_by: None,
         held_since: None,
         is_hold_refused: false,
+        awaited_start: false,
         is_repeat: false,
         all_out: true,
         error_status: None,
@@ -144,6 +147,8 @@ struct Sending<'a> {
     held_since: Option<Instant>,
     /// Whether too many other requests were waiting.
     is_hold_refused: bool,
+    /// Whether it had a reason to be held when its last connection attempt began.
+    awaited_start: bool,
     /// Whether it was sent before, so that it cannot be repeated again.
     is_repeat: bool,
     /// Whether every instance that was tried was already ejected.

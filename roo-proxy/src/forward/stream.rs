@@ -41,14 +41,15 @@ pub(crate) async fn connect(
     loop {
         successor = follow_route(worker, successor.as_deref().unwrap_or(entry), ends.source.ip())?.or(successor);
         let entry: &Entry = successor.as_deref().unwrap_or(entry);
+        let may_hold = || entry.upstreams.is_changing() && began.elapsed() < pick::hold_timeout(worker, entry);
+        // A refusal may be handled only after the task has started.
+        let awaited_start = may_hold();
         let failure = match try_instances(worker, entry, ends).await {
             Ok(Some(connected)) => return Ok(connected),
             Ok(None) => continue,
             Err(failure) => failure,
         };
-        let may_wait = failure != Failure::Forbidden
-            && entry.upstreams.is_changing()
-            && began.elapsed() < pick::hold_timeout(worker, entry);
+        let may_wait = failure != Failure::Forbidden && (awaited_start || may_hold());
         let Some(_waiting) = may_wait.then(|| entry.upstreams.wait()).flatten() else { return Err(failure) };
         tokio::time::sleep(RETRY_INTERVAL).await;
     }

@@ -9,6 +9,7 @@ use tokio::time::Instant;
 use super::Upstream;
 use super::address::Address;
 use super::affinity::Identity;
+use super::backlog::Backlog;
 use super::health::Health;
 use super::in_flight::InFlight;
 use super::latency::Latency;
@@ -29,6 +30,7 @@ pub(crate) struct Instance {
     /// Set if the route has active health checks or slow start.
     pub(crate) health: Option<Arc<Health>>,
     pub(crate) readiness: InstanceReadiness,
+    pub(crate) backlog: Backlog,
     /// Its own clock begins here.
     born: Instant,
     /// Requests whose response is not complete.
@@ -123,6 +125,7 @@ impl Instance {
             upstream,
             address,
             readiness: InstanceReadiness::default(),
+            backlog: Backlog::default(),
             born: now,
             in_flight: AtomicUsize::new(0),
             in_flight_max: options.instance_limit,

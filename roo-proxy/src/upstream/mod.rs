@@ -3,6 +3,7 @@
 pub(crate) mod address;
 pub(crate) mod address_filter;
 pub(crate) mod affinity;
+pub(crate) mod backlog;
 pub(crate) mod balance;
 pub(crate) mod client_cert;
 pub(crate) mod connection;

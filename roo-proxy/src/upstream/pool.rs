@@ -1,7 +1,7 @@
 //! Idle upstream connections of one worker, newest first.
 
 use std::cell::RefCell;
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::hash::{Hash, Hasher};
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -45,6 +45,8 @@ pub(crate) struct Pool {
     idle: RefCell<Map<Key, Vec<Box<Connection>>>>,
     /// Those that are one client's alone, by its id.
     of_clients: RefCell<Map<u64, Vec<Box<Connection>>>>,
+    /// The addresses whose next idle connection is closed. They have no list in `idle`.
+    closing: RefCell<HashSet<Address>>,
     per_key_max: usize,
 }
 
@@ -54,7 +56,8 @@ const BURST_FACTOR: usize = 16;
 
 impl Pool {
     pub(crate) fn new(per_key_max: usize) -> Pool {
-        Pool { idle: RefCell::default(), of_clients: RefCell::default(), per_key_max: per_key_max.max(1) }
+        let (idle, of_clients, closing) = Default::default();
+        Pool { idle, of_clients, closing, per_key_max: per_key_max.max(1) }
     }
 
     /// The connection used last, if one is still good.
@@ -96,6 +99,17 @@ impl Pool {
         self.idle.borrow_mut().retain(|key, _| key.address != *address);
     }
 
+    /// Closes the oldest shared connection to an address, or else the next one that becomes idle before the next sweep.
+    pub(crate) fn close_one(&self, address: Address) {
+        let mut idle = self.idle.borrow_mut();
+        idle.retain(|key, list| key.address != address || !list.is_empty());
+        if let Some((_, list)) = idle.iter_mut().find(|(key, _)| key.address == address) {
+            list.remove(0);
+        } else {
+            self.closing.borrow_mut().insert(address);
+        }
+    }
+
     /// Closes what was kept for a client that is gone.
     pub(crate) fn forget(&self, client: u64) {
         let mut of_clients = self.of_clients.borrow_mut();
@@ -127,6 +141,7 @@ impl Pool {
         match idle.get_mut(&connection.key) {
             Some(list) if list.len() < self.per_key_max.saturating_mul(BURST_FACTOR) => list.push(connection),
             Some(_) => {}
+            None if self.closing.borrow_mut().remove(&connection.key.address) => {}
             None => {
                 idle.insert(connection.key.clone(), vec![connection]);
             }
@@ -153,6 +168,7 @@ impl Pool {
             list.drain(..list.len().saturating_sub(self.per_key_max));
             !list.is_empty()
         };
+        self.closing.borrow_mut().clear();
         self.idle.borrow_mut().retain(|_, list| keep(list));
         self.of_clients.borrow_mut().retain(|_, list| keep(list));
     }

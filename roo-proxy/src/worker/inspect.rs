@@ -43,10 +43,11 @@ pub struct ConnectionView {
     pub worker: usize,
 }
 
-/// A query from the control side for a worker's state.
+/// A query from the control side for a worker's state, or a request from a worker.
 pub(crate) enum WorkerQuery {
     Connections { limit: usize, reply: oneshot::Sender<Vec<ConnectionView>> },
     Idle { reply: oneshot::Sender<HashMap<Address, usize>> },
+    CloseIdle { address: Address },
     Ping { reply: oneshot::Sender<()> },
     Tail { tail: Option<u64>, filter: RequestFilter, reply: oneshot::Sender<TailBatch> },
     Samples { reply: oneshot::Sender<Vec<Arc<RequestSample>>> },
@@ -62,6 +63,7 @@ pub(crate) async fn answer(worker: Rc<Worker>, mut queries: mpsc::Receiver<Worke
         match query {
             WorkerQuery::Connections { limit, reply } => drop(reply.send(connections(&worker, limit))),
             WorkerQuery::Idle { reply } => drop(reply.send(worker.pool.idle())),
+            WorkerQuery::CloseIdle { address } => worker.pool.close_one(address),
             WorkerQuery::Ping { reply } => drop(reply),
             WorkerQuery::Tail { tail, filter, reply } => drop(reply.send(worker.live.read(tail, &filter))),
             WorkerQuery::Samples { reply } => drop(reply.send(worker.live.reservoir.samples())),

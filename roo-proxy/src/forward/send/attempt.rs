@@ -28,6 +28,7 @@ pub(super) struct Attempt<'a> {
     pub(super) began: Instant,
     /// When the client last made the upstream wait for its body.
     pub(super) resumed: Option<Instant>,
+    pub(super) is_reused: bool,
 }
 
 /// Why an attempt ended without a response head.

@@ -1,6 +1,7 @@
 //! The attempt step for one instance: a pooled connection first, then a new one.
 
 use std::future::poll_fn;
+use std::pin::pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -8,6 +9,7 @@ use bytes::BytesMut;
 use tokio::time::Instant;
 
 use super::attempt::{Attempt, AttemptError};
+use super::blocked::unblock;
 use super::{Missed, PendingResponse, Sending, attended};
 use crate::codec::HeadEnd;
 use crate::fields::keys;
@@ -53,10 +55,10 @@ impl<'a> Sending<'a> {
         }
         while let Some(connection) = self.worker.pool.take(&key).filter(|connection| self.may_reuse(connection)) {
             // As `send_and_read_head`, but inlined: nearly all requests take this path.
-            let mut attempt = self.begin(connection, self.head(picked));
+            let mut attempt = self.begin(connection, self.head(picked), true);
             let missed = match poll_fn(|context| poll_attempt(&mut attempt, picked, context, client)).await {
                 Ok(head) => return Ok(self.on_response_head(attempt, head, picked)),
-                Err(lost) => self.on_attempt_error(lost, attempt, picked, true),
+                Err(lost) => self.on_attempt_error(lost, attempt, picked),
             };
             self.retry_same_instance(missed, picked)?;
         }
@@ -83,12 +85,16 @@ impl<'a> Sending<'a> {
         picked: &mut Picked,
         client: &mut D,
     ) -> Result<PendingResponse, Missed> {
-        let mut connection = self.new_connection(key, picked, client).await?;
+        // The first bytes that need the server's attention are those of the TLS handshake, or else the request.
+        let (worker, instance) = (self.worker, picked.instance().clone());
+        let is_tls = instance.upstream.tls.is_some();
+        let mut connection = unblock(worker, &instance, is_tls, pin!(self.new_connection(key, picked, client))).await?;
         if !self.outgoing.request.framing.is_empty() {
             connection.set_socket_options();
         }
         let head = self.head(picked);
-        self.send_and_read_head(connection, head, picked, client, false).await
+        let response = pin!(self.send_and_read_head(connection, head, picked, client, false));
+        unblock(worker, &instance, !is_tls, response).await
     }
 
     pub(super) async fn new_connection<D: Downstream>(
@@ -140,7 +146,9 @@ impl<'a> Sending<'a> {
         !may_repeat && may_be_published && self.entry.upstreams.is_restarting(Instant::now())
     }
 
+    /// Begins a connection attempt, and returns its deadline.
     pub(super) fn connect_deadline(&mut self, picked: &Picked, now: Instant) -> Instant {
+        self.awaited_start = self.hold_reason().is_some();
         let deadline = share(now, self.connect_by(), picked.left);
         if self.entry.upstreams.is_changing() { deadline.min(now + CHANGING_CONNECT_WITHIN) } else { deadline }
     }
@@ -185,7 +193,7 @@ impl<'a> Sending<'a> {
 
     /// Begins to send a head and the body that follows it.
     #[inline(always)]
-    fn begin(&mut self, connection: Box<Connection>, head: BytesMut) -> Attempt<'a> {
+    fn begin(&mut self, connection: Box<Connection>, head: BytesMut, is_reused: bool) -> Attempt<'a> {
         connection.activity.allow(Patience::of(&self.entry.route, &self.worker.shared.config.timeouts));
         connection.activity.await_response(self.response_timeout());
         let needs_leave = self.outgoing.expects();
@@ -200,6 +208,7 @@ impl<'a> Sending<'a> {
             // Without a wait in between it is still the moment at which the request came.
             began: self.connect_by.map_or(self.outgoing.began, |_| Instant::now()),
             resumed: None,
+            is_reused,
         }
     }
 
@@ -212,10 +221,10 @@ impl<'a> Sending<'a> {
         client: &mut D,
         reused: bool,
     ) -> Result<PendingResponse, Missed> {
-        let mut attempt = self.begin(connection, head);
+        let mut attempt = self.begin(connection, head, reused);
         match poll_fn(|context| poll_attempt(&mut attempt, picked, context, client)).await {
             Ok(head) => Ok(self.on_response_head(attempt, head, picked)),
-            Err(lost) => Err(self.on_attempt_error(lost, attempt, picked, reused)),
+            Err(lost) => Err(self.on_attempt_error(lost, attempt, picked)),
         }
     }
 }

@@ -47,6 +47,9 @@ impl Sending<'_> {
         let mut status = status(&attempt.connection.input).unwrap_or_default();
         let mut chosen = picked.chosen;
         upstreams.end_outage();
+        if attempt.is_reused {
+            instance.backlog.record_reused(took);
+        }
         if upstreams.has_latency_limits() {
             if slow::record(self.worker, self.entry, picked, latency(), now) {
                 // This response must not end the ejection that it has caused.
@@ -105,8 +108,8 @@ impl Sending<'_> {
         lost: AttemptError,
         mut attempt: Attempt<'_>,
         picked: &mut Picked,
-        reused: bool,
     ) -> Missed {
+        let reused = attempt.is_reused;
         // There was a connection: the next one gets its whole time.
         self.restart_connect_timeout();
         if !reused && matches!(lost, AttemptError::Closed) && attempt.connection.input.is_empty() {

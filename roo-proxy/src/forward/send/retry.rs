@@ -73,6 +73,11 @@ impl Sending<'_> {
             self.count_retry(&instance);
             return Ok(next);
         }
+        // The wait has ended during the attempt, so its failure may be from before the instance started.
+        if std::mem::take(&mut self.awaited_start) && self.hold_reason().is_none() {
+            self.restart_connect_timeout();
+            return self.wait_for_instance(client).await;
+        }
         let may_begin_outage =
             upstreams.may_restart() && self.hold_reason().is_none() && !self.has_healthy_peer(&instance);
         let is_down = matches!(missed, Missed::Down(_))

@@ -1,14 +1,19 @@
 //! Full backlogs and idle connections.
 
+use std::sync::Arc;
 use std::time::Duration;
 
+use http::Response;
 use roo_proxy::Config;
 use serde_json::json;
 use socket2::{Domain, SockAddr, Socket, Type};
-use tokio::net::UnixListener;
+use tokio::net::{TcpStream, UnixListener};
+use tokio::sync::Semaphore;
+use tokio::time::sleep;
 
 use super::{eventually, outcome, set_route, start};
 use crate::bench::Bench;
+use crate::client::{Raw, full};
 use crate::upstream::Upstream;
 
 #[tokio::test]
@@ -41,4 +46,63 @@ async fn a_post_avoids_a_connection_that_the_upstream_may_be_closing() {
     let counts =
         tokio::join!(connections("POST /", None), connections("GET /", None), connections("POST /", Some("1m")));
     assert_eq!(counts, (2, 1, 1));
+}
+
+/// Stands in front of `app`, and serves only `threads` connections at a time, in the order of their arrival.
+async fn with_threads(app: &Upstream, threads: usize) -> Upstream {
+    let (threads, address) = (Arc::new(Semaphore::new(threads)), app.address);
+    Upstream::listen(move |mut socket| {
+        let threads = threads.clone();
+        async move {
+            let _thread = threads.acquire().await;
+            let _ = tokio::io::copy_bidirectional(&mut socket, &mut TcpStream::connect(address).await.unwrap()).await;
+        }
+    })
+    .await
+}
+
+#[tokio::test]
+async fn idle_connections_do_not_block_a_server_with_few_threads() {
+    let check = async |scheme: &str, threads: usize, line: &str| {
+        let bench = Bench::with_workers(Config::default(), 4);
+        let mut route = json!({"connect_timeout": "1m"});
+        let app = if scheme == "https" {
+            route["tls"] = json!({"ca": bench.authority.pem()});
+            Upstream::echo_tls(&bench.authority, &["127.0.0.1"]).await
+        } else {
+            Upstream::echo("app").await
+        };
+        let server = with_threads(&app, threads).await;
+        route["to"] = format!("{scheme}://{}", server.address).into();
+        set_route(&bench, &route);
+        for _ in 0..16 {
+            assert_eq!(outcome(start(&bench, line)).await, "200");
+        }
+        for request in [(); 6].map(|()| start(&bench, line)) {
+            assert_eq!(outcome(request).await, "200");
+        }
+    };
+    tokio::join!(check("http", 1, "GET /"), check("http", 2, "POST /"), check("https", 1, "GET /"));
+}
+
+#[tokio::test]
+async fn a_slow_application_keeps_its_connections() {
+    let app = Upstream::serve(async |request| {
+        sleep(Duration::from_millis(request.uri().path()[1..].parse().unwrap())).await;
+        Response::new(full("done"))
+    })
+    .await;
+    let bench = Bench::with_workers(Config::default(), 4);
+    set_route(&bench, &json!({"to": app.url()}));
+    // The second request reuses a connection, which shows how long the application can take.
+    let mut client = Raw::connect(bench.http).await;
+    for millis in [0, 1000] {
+        client.send(&format!("GET /{millis} HTTP/1.1\r\nHost: app.test\r\n\r\n")).await;
+        client.read_until("done").await;
+    }
+    let before = app.connections();
+    for _ in 0..12 {
+        assert_eq!(outcome(start(&bench, "GET /250")).await, "200");
+    }
+    assert!(app.connections() - before <= 3, "{} connections for 4 workers", app.connections());
 }

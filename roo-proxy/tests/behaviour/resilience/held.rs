@@ -1,11 +1,16 @@
 //! A request that has waited reaches only a current instance of its current route.
 
 use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::SeqCst;
+use std::time::Duration;
 
 use roo_proxy::{Config, Endpoint, ScaledService};
 use serde_json::{Value, json};
 use socket2::{Domain, Socket, Type};
 use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::Notify;
 
 use super::{eventually, guarded, outcome, proxy, set_instance, set_route, start, until_waiting};
 use crate::bench::{Bench, SOON, loopback, until};
@@ -126,4 +131,54 @@ async fn a_held_tcp_connection_follows_the_new_route_if_that_admits_it() {
         client.rest().await;
         assert_eq!(next.connections(), usize::from(is_admitted));
     }
+}
+
+/// The request is held for longer than the default `replacement_timeout`. Its TLS handshake then stays open until the prober
+/// has connected to the task, and is closed only afterwards.
+#[tokio::test]
+async fn a_refusal_that_arrives_after_the_start_does_not_fail_a_held_request() {
+    let check = async |line: &str| {
+        let (bench, port) = (Bench::start(), free());
+        let (old, new) = (SocketAddr::from(([127, 0, 0, 2], port)), SocketAddr::from(([127, 0, 0, 3], port)));
+        let app = Upstream::echo_tls(&bench.authority, &["app.test"]).await;
+        let (is_started, refusal) = (Arc::new(AtomicBool::new(true)), Arc::new(Notify::new()));
+        let task = |address| {
+            let (is_started, refusal, app) = (is_started.clone(), refusal.clone(), app.address);
+            Upstream::listen_at(address, move |mut socket| {
+                let (is_started, refusal) = (is_started.load(SeqCst), refusal.clone());
+                async move {
+                    if !is_started {
+                        return refusal.notified().await;
+                    }
+                    let mut app = TcpStream::connect(app).await.unwrap();
+                    let _ = tokio::io::copy_bidirectional(&mut socket, &mut app).await;
+                }
+            })
+        };
+        let route = json!({
+            "to": format!("https://app_web:{port}"), "tls": {"ca": bench.authority.pem(), "server_name": "app.test"},
+            "ejection": {"backoff": "100ms", "backoff_max": "100ms"},
+        });
+        set_route(&bench, &route);
+        let _old = task(old).await;
+        bench.tasks("app_web", vec![endpoint(old, 1)]);
+        assert_eq!(outcome(start(&bench, line)).await, "200");
+        bench.tasks("app_web", vec![endpoint(new, 1)]);
+        let mut client = Raw::connect(bench.http).await;
+        client.send(&format!("{line} HTTP/1.0\r\nHost: app.test\r\nContent-Length: 0\r\n\r\n")).await;
+        until_waiting(&bench, 1).await;
+        tokio::time::sleep(Duration::from_secs(16)).await;
+
+        is_started.store(false, SeqCst);
+        let starting = task(new).await;
+        let is_connecting = async || bench.control.upstreams(9).await.iter().any(|view| view.active == 1);
+        eventually("the request connects", async || starting.connections() > 0 && is_connecting().await).await;
+        tokio::time::sleep(Duration::from_millis(100)).await;
+        is_started.store(true, SeqCst);
+        bench.control.connect_to_failing_instances().await;
+        refusal.notify_waiters();
+        let response = client.rest().await;
+        assert_eq!(field(&response, "x-upstream"), Some("tls"), "{response}");
+    };
+    tokio::join!(check("GET /"), check("POST /"));
 }

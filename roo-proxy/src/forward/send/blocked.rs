@@ -1,0 +1,45 @@
+//! Frees a server whose threads each stay with one connection. Idle connections in the pools can occupy all of them, and a new
+//! connection then waits in the server's backlog.
+
+use std::future::pending;
+use std::pin::Pin;
+
+use tokio::time::{Instant, sleep};
+
+use super::Missed;
+use crate::upstream::backlog::INTERVAL;
+use crate::upstream::instance::Instance;
+use crate::worker::Worker;
+use crate::worker::inspect::WorkerQuery;
+
+/// Awaits a step on a new connection. If it `needs_server` and is late, the workers close idle connections to the instance.
+pub(super) async fn unblock<T>(
+    worker: &Worker,
+    instance: &Instance,
+    needs_server: bool,
+    step: Pin<&mut impl Future<Output = Result<T, Missed>>>,
+) -> Result<T, Missed> {
+    if !needs_server {
+        return step.await;
+    }
+    let (backlog, began) = (&instance.backlog, instance.age(Instant::now()));
+    let close_idle = async {
+        sleep(backlog.delay()).await;
+        backlog.record_late();
+        while !backlog.has_served_after(began) {
+            if backlog.claim_close(instance.age(Instant::now())) {
+                for queries in &worker.shared.queries {
+                    // A worker whose queue is full gets the next one.
+                    let _ = queries.try_send(WorkerQuery::CloseIdle { address: instance.address.clone() });
+                }
+            }
+            sleep(INTERVAL).await;
+        }
+        pending().await
+    };
+    tokio::select! {
+        biased;
+        result = step => result.inspect(|_| backlog.record_served(began)),
+        never = close_idle => never,
+    }
+}
