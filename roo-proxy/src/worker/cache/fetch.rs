@@ -26,9 +26,11 @@ pub(crate) struct Progress {
 }
 
 impl Progress {
-    /// Whether any request can read the body. One without a length may prove too large until it has ended.
-    pub(crate) fn is_readable(&self) -> bool {
-        self.body.is_some() || self.stage == Stage::Receiving && self.length.is_some()
+    /// Whether a request can stop waiting. A body without a length may prove too large until it has ended. A request with a
+    /// fallback awaits the end of any body, which may still freeze or break.
+    pub(crate) fn is_decided(&self, has_fallback: bool) -> bool {
+        let may_stream = !has_fallback && self.length.is_some();
+        self.stage != Stage::Requested && (self.stage != Stage::Receiving || may_stream)
     }
 }
 

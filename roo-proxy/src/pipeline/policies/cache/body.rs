@@ -1,7 +1,7 @@
 //! Reads a body into the cache in a task of its own, so that no client can slow it down or end it.
 
 use std::any::Any;
-use std::future::{pending, poll_fn};
+use std::future::poll_fn;
 use std::io;
 use std::ops::Range;
 use std::pin::pin;
@@ -30,11 +30,11 @@ use crate::upstream::instance::Cause;
 use crate::worker::Worker;
 use crate::worker::cache::{Buffer, Head, Progress, Stage, Stored};
 
-/// A body without a length that takes longer is a stream.
-const UNKNOWN_LENGTH_TIME_MAX: Duration = Duration::from_secs(30);
+/// A body without a length that takes longer is a stream. It is also how long an update goes on without readers.
+const STREAM_AFTER: Duration = Duration::from_secs(30);
 
-/// The same after its last client has left. A stream must not keep its connection and its slot of `max_in_flight`.
-const ABANDONED_TIME_MAX: Duration = Duration::from_secs(2);
+/// How long any other body is read without readers. It keeps a connection and a slot of `max_in_flight`.
+const UNREAD_MAX: Duration = Duration::from_secs(2);
 
 /// The body on an upstream's connection.
 pub(super) struct Source {
@@ -123,29 +123,19 @@ pub(super) fn fill(miss: Miss, head: Arc<Head>, buffer: Buffer, source: Source) 
 }
 
 /// If the body proves too large or too slow, the request that began the fetch gets the connection through `rest`.
-async fn read(miss: Miss, head: Arc<Head>, mut source: Source, rest: oneshot::Sender<Source>) {
-    let (worker, readers, is_update) = (source.worker.clone(), miss.fetch.progress.clone(), miss.stale.is_some());
-    let abandoned = async move {
-        // The clients of an update may have got the expired response.
-        if is_update {
-            pending::<()>().await;
-        }
-        readers.closed().await;
-        sleep(ABANDONED_TIME_MAX).await;
-    };
-    let mut late = pin!(timeout(UNKNOWN_LENGTH_TIME_MAX, abandoned));
+async fn read(mut miss: Miss, head: Arc<Head>, mut source: Source, rest: oneshot::Sender<Source>) {
+    let unread = abandoned(miss.fetch.progress.clone(), if miss.is_update() { STREAM_AFTER } else { UNREAD_MAX });
+    let mut late = pin!(timeout(source.length.map_or(STREAM_AFTER, |_| Duration::MAX), unread));
+    let worker = source.worker.clone();
     let (cache, mut bytes) = (&worker.shared.cache, 0);
     let reason = loop {
-        let next = match source.length {
-            Some(_) => Ok(source.next().await),
-            None => tokio::select! {
-                biased;
-                next = source.next() => Ok(next),
-                _ = &mut late => Err(()),
-            },
+        let next = tokio::select! {
+            biased;
+            next = source.next() => next,
+            _ = &mut late => break CacheStatus::Stream,
         };
         match next {
-            Ok(Ok(Some(piece))) => {
+            Ok(Some(piece)) => {
                 let fits = miss.fetch.progress.send_if_modified(|progress| {
                     progress.buffer.as_mut().is_some_and(|buffer| buffer.push(cache, &piece))
                 });
@@ -155,7 +145,7 @@ async fn read(miss: Miss, head: Arc<Head>, mut source: Source, rest: oneshot::Se
                     break if bytes > miss.settings.body_bytes_max { CacheStatus::TooLarge } else { CacheStatus::Full };
                 }
             }
-            Ok(Ok(None)) => {
+            Ok(None) => {
                 let mut body = Bytes::new();
                 miss.fetch.progress.send_modify(|progress| {
                     body = progress.buffer.take().map(Buffer::freeze).unwrap_or_default();
@@ -163,12 +153,28 @@ async fn read(miss: Miss, head: Arc<Head>, mut source: Source, rest: oneshot::Se
                 });
                 return miss.complete(cache, Stored { head, body });
             }
-            Ok(Err(_)) => return miss.fetch.fail(),
-            Err(_) => break CacheStatus::Stream,
+            Err(_) => return miss.fetch.fail(),
         }
     };
+    // Roo's own time limits withdraw no page, and say nothing about a URL whose body has a length.
+    miss.stale.take_if(|_| reason == CacheStatus::Stream);
+    let is_cancelled = reason == CacheStatus::Stream && source.length.is_some();
     drop(rest.send(source));
-    miss.refuse(cache, head.status.as_u16(), reason);
+    if !is_cancelled {
+        miss.refuse(cache, head.status.as_u16(), reason);
+    }
+}
+
+/// Ends once a fetch has had no reader for `limit`. A request that joins it after that does not read it.
+async fn abandoned(readers: watch::Sender<Progress>, limit: Duration) {
+    let cancel = |progress: &mut Progress| readers.is_closed().then(|| progress.stage = Stage::Unshared).is_some();
+    loop {
+        readers.closed().await;
+        sleep(limit).await;
+        if readers.send_if_modified(cancel) {
+            return;
+        }
+    }
 }
 
 /// One client's position in a body that is arriving.
@@ -182,10 +188,8 @@ pub(super) struct Reader {
 
 impl Reader {
     pub(super) fn content(progress: watch::Receiver<Progress>, rest: Option<oneshot::Receiver<Source>>) -> Content {
-        let (body, length) = {
-            let progress = progress.borrow();
-            (progress.body.clone(), progress.length)
-        };
+        let length = progress.borrow().length;
+        let body = progress.borrow().body.clone();
         let arriving = || Content::Arriving(Box::new(Reader { progress, length, position: 0, rest, source: None }));
         body.map_or_else(arriving, Content::Whole)
     }

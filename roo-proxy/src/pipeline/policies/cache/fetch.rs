@@ -4,7 +4,7 @@
 
 use std::any::Any;
 use std::cell::Cell;
-use std::future::{pending, poll_fn};
+use std::future::poll_fn;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -27,6 +27,7 @@ use crate::router::Entry;
 use crate::router::target::Target;
 use crate::telemetry::access_log::Note;
 use crate::telemetry::metrics;
+use crate::worker::cache::Stage;
 use crate::worker::client::Client;
 use crate::worker::request_record::Record;
 
@@ -63,7 +64,7 @@ pub(in crate::pipeline) async fn fetch<D: Downstream>(
         return Err(SendError::Rerouted);
     }
     let (sender, mut events) = unbounded_channel();
-    let (fallback, is_beside, waiting) = (miss.fallback.clone(), miss.is_beside, miss.fetch.progress.subscribe());
+    let (fallback, is_beside, mut waiting) = (miss.fallback.clone(), miss.is_beside, miss.fetch.progress.subscribe());
     let (id, trace, guards) = (context.id.clone(), record.trace, context.state.clone());
     let (path, edits) = request::for_fetch(context, &miss);
     let (version, authority) = (context.request.version, context.request.authority.map(String::from));
@@ -91,6 +92,7 @@ pub(in crate::pipeline) async fn fetch<D: Downstream>(
     let replace = |context: &mut RequestContext<'_>, reason| {
         fallback.as_ref().and_then(|fallback| fallback.reply(context, reason)).map(Fetched::Reply)
     };
+    let mut ended = None;
     let (outcome, note) = loop {
         let is_due = deadline.is_some_and(|deadline| deadline <= Instant::now());
         if is_due && let Some(reply) = replace(context, None) {
@@ -101,17 +103,18 @@ pub(in crate::pipeline) async fn fetch<D: Downstream>(
         // HTTP/1 skips its first check, and no upstream connection would wake this task for another.
         let gone =
             poll_fn(|cx| if downstream.poll_gone(cx).is_ready() { Poll::Ready(()) } else { downstream.poll_gone(cx) });
-        let event = tokio::select! {
+        let body = waiting.wait_for(|progress| deadline.is_none() || progress.is_decided(true));
+        tokio::select! {
             biased;
-            event = events.recv() => event.ok_or(SendError::Gone)?,
+            event = events.recv(), if ended.is_none() => match event.ok_or(SendError::Gone)? {
+                Event::Interim(status, reason, headers) => {
+                    downstream.interim(&Response { status, reason: &reason, is_http10: false, fields: borrowed(&headers) })
+                }
+                Event::End(outcome, note) => ended = Some((outcome, note)),
+            },
+            _ = body, if ended.is_some() => break ended.ok_or(SendError::Gone)?,
             () = gone => return Err(SendError::Gone),
-            () = sleep_until(deadline.unwrap_or_else(Instant::now)), if deadline.is_some() => continue,
-        };
-        match event {
-            Event::Interim(status, reason, headers) => {
-                downstream.interim(&Response { status, reason: &reason, is_http10: false, fields: borrowed(&headers) })
-            }
-            Event::End(outcome, note) => break (outcome, note),
+            () = sleep_until(deadline.unwrap_or_else(Instant::now)), if deadline.is_some() => {}
         }
     };
     record.note.get_or_insert_default().add_attempts(*note.unwrap_or_default());
@@ -120,6 +123,10 @@ pub(in crate::pipeline) async fn fetch<D: Downstream>(
         outcome => outcome?,
     };
     record.answered(place);
+    let is_broken = matches!(outcome, Outcome::Reply(..)) && waiting.borrow().stage == Stage::Failed;
+    if is_broken && let Some(reply) = replace(context, Some(Failure::Reset.reason())) {
+        return Ok(reply);
+    }
     match outcome {
         // A range cannot be cut from a body of unknown length. The fetch goes on for later requests.
         Outcome::Reply(status, head, reply::Content::Arriving(reader))
@@ -173,17 +180,10 @@ impl Sent<'_> {
         outgoing.edits = Some(edits);
         let has_changed = || has_route_changed(client, request, id, entry, &self.routes_version);
         let (routed, mut body) = (Routed { entry, has_changed: &has_changed }, Body::untouched(false, true));
-        // Without a request that waits, only one fetch for each stored response goes on. That bounds their number.
-        let abandoned = async {
-            if miss.fallback.is_some() && miss.fetch.is_listed() {
-                pending::<()>().await;
-            }
-            miss.fetch.progress.closed().await
-        };
         let sent = tokio::select! {
             biased;
             sent = send(&client.worker, &outgoing, &routed, interims, &mut body, note) => sent,
-            () = abandoned => Err(SendError::Gone),
+            () = miss.fetch.progress.closed(), if !miss.is_update() => Err(SendError::Gone),
         };
         let sent = sent.and_then(|mut answered| {
             if answered.read(false).is_err() {

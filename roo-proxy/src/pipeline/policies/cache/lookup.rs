@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 
 use super::body::Reader;
@@ -16,13 +15,10 @@ use crate::message::cache_status::CacheStatus;
 use crate::pipeline::context::{LocalReply, RequestContext};
 use crate::worker::cache::{Fetch, Key, Progress, Stage, Stored};
 
-/// How long a request waits for the headers of other requests' fetches before it makes its own.
+/// How long a request waits until it can read another request's fetch. Then it makes its own.
 const WAIT_MAX: Duration = Duration::from_secs(5);
 
-/// How long after its headers a body without a length is waited for. Only its end shows whether it can be shared.
-const BODY_WAIT_MAX: Duration = Duration::from_millis(250);
-
-/// How long a fetch may take before its requests get the expired response.
+/// How long a fetch may take to the end of its body before its requests get the expired response.
 const STALE_WAIT_MAX: Duration = Duration::from_secs(3);
 
 /// How many fetches a request waits for: one may be cancelled, or be for another variant.
@@ -64,26 +60,22 @@ fn find(
     let base = base_key(settings, context, &resource, &ignored);
     let base_length = base.len();
     let key = variant_key(base, &resource.vary.load(), request, &context.edits.headers);
-    let stale = match cache.response(&key).filter(|stored| audience.may_share(&stored.head.freshness)) {
-        Some(stored) if is_fresh(settings, context, &stored) => {
+    let may_share = |stored: &Stored| audience.may_share(&stored.head.freshness);
+    let stored = match cache.response(&key) {
+        Some(stored) if may_share(&stored) && is_fresh(settings, context, &stored) => {
             return Err(reply::stored(context, CacheStatus::Hit, stored));
         }
-        stale => stale.filter(|stale| version::is_same_application(context.entry, &stale.head)),
+        stored => stored.filter(|stored| version::is_same_application(context.entry, &stored.head)),
     };
-
     let (began, conditions) = (Instant::now(), Conditions::of(context));
+    let stale = stored.clone().filter(may_share);
     let hit_for_miss = resource.hit_for_miss.lock()[audience as usize];
     // The request stays as it is if the response is unlikely to be stored.
     let refusal = hit_for_miss.filter(|it| began < it.until).map(|it| it.reason).or(audience.personal_reason());
     let refusal = refusal.filter(|_| stale.is_none());
     let is_plain = !request.is_head() && !conditions.has_range() && ignored.is_empty();
-    if let Some(reason) = refusal.filter(|_| !is_plain || request::claims_address(context)) {
-        return Ok((Phase::Pass, reason));
-    }
     let may_wait = may_wait && hit_for_miss.is_none() && (refusal.is_none() || !conditions.is_conditional());
-    let is_current = stale.as_ref().is_some_and(|stale| version::is_current(settings, context, &stale.head));
-    let arrived = arrived.unwrap_or(began);
-    let miss = Box::new(Miss {
+    let mut miss = Box::new(Miss {
         settings: settings.clone(),
         base: key[..base_length].to_vec(),
         resource,
@@ -91,15 +83,20 @@ fn find(
         purges,
         began,
         version: version::running(settings, context).combined,
-        is_current,
+        is_current: stored.as_ref().is_some_and(|stored| version::is_current(settings, context, &stored.head)),
         is_for_all: refusal.is_none(),
         is_beside: stale.is_none() && conditions.has_range() && !conditions.is_near_range(),
         conditions,
         is_head: request.is_head(),
-        fallback: stale.clone().and_then(|stale| fallback(settings, context, stale, is_current, arrived)),
+        fallback: None,
         stale,
         fetch: Fetch::unlisted(),
     });
+    miss.fallback = stored.and_then(|stored| fallback(&miss, context, stored, arrived.unwrap_or(began)));
+    let may_pass = miss.fallback.is_none() || miss.conditions.has_range();
+    if let Some(reason) = refusal.filter(|_| may_pass && (!is_plain || request::claims_address(context))) {
+        return Ok((Phase::Pass, reason));
+    }
     if !may_wait && miss.fallback.is_none() {
         return Ok((Phase::Miss(miss), CacheStatus::Failed));
     }
@@ -110,16 +107,12 @@ fn is_fresh(settings: &Settings, context: &RequestContext<'_>, stored: &Stored) 
     settings.is_usable(&stored.head, Duration::ZERO) && version::is_current(settings, context, &stored.head)
 }
 
-/// Whether an expired response may replace the fetch, and from when.
-fn fallback(
-    settings: &Settings,
-    context: &RequestContext<'_>,
-    stored: Stored,
-    is_current: bool,
-    arrived: Instant,
-) -> Option<Fallback> {
+/// Whether a stored response may replace the fetch, and from when. An unknown header costs only the hit.
+fn fallback(miss: &Miss, context: &RequestContext<'_>, stored: Stored, arrived: Instant) -> Option<Fallback> {
+    let (settings, audience, is_current) = (&miss.settings, miss.audience, miss.is_current);
     let (worker, entry, freshness) = (&context.client.worker, context.entry, stored.head.freshness);
-    if is_current && settings.is_usable(&stored.head, freshness.stale_while_revalidate) {
+    let (may_share, grace) = (audience.may_share(&freshness), freshness.stale_if_error.unwrap_or(settings.stale));
+    if may_share && is_current && settings.is_usable(&stored.head, freshness.stale_while_revalidate) {
         return Some(Fallback { stored, status: CacheStatus::Updating, deadline: arrived });
     }
     // The page of an earlier version may only replace a failure, and the start of a scaled service is none.
@@ -127,7 +120,8 @@ fn fallback(
     if !is_current && !wake::is_ready(worker, entry) && !has_failed() {
         return None;
     }
-    let is_usable = settings.is_usable(&stored.head, freshness.stale_if_error.unwrap_or(settings.stale));
+    let is_allowed = may_share || audience == Audience::UnknownHeader && !grace.is_zero();
+    let is_usable = is_allowed && settings.is_usable(&stored.head, grace);
     is_usable.then_some(Fallback { stored, status: CacheStatus::StaleIfError, deadline: arrived + STALE_WAIT_MAX })
 }
 
@@ -166,18 +160,17 @@ async fn wait(context: &mut RequestContext<'_>, mut found: (Phase, CacheStatus))
     while let (Phase::Wait(miss, mut progress), _) = found {
         let stale_deadline = progress.borrow().began + STALE_WAIT_MAX;
         let deadline = miss.fallback.as_ref().map_or(arrived + WAIT_MAX, |it| it.deadline.min(stale_deadline));
-        let is_late = Instant::now() >= deadline || timeout_at(deadline, decided(&mut progress)).await.is_err();
-        let (stage, head, is_readable) = {
-            let progress = progress.borrow();
-            (progress.stage, progress.head.clone(), progress.is_readable())
-        };
+        let is_decided = |progress: &Progress| progress.is_decided(miss.fallback.is_some());
+        let is_late = Instant::now() >= deadline || timeout_at(deadline, progress.wait_for(is_decided)).await.is_err();
+        let stage = progress.borrow().stage;
+        let head = progress.borrow().head.clone();
         if let Some(fallback) = miss.fallback.as_ref().filter(|_| is_late || stage == Stage::Failed)
             && let Some(reply) = fallback.reply(context, None)
         {
             return Err(reply);
         }
         // A fetch that is still in `Requested` was cancelled. Another request may take its place.
-        let gives_up = is_late || stage != Stage::Requested && !is_readable;
+        let gives_up = is_late || matches!(stage, Stage::Unshared | Stage::Failed);
         if let Some(head) = head.filter(|_| !gives_up)
             && miss.audience.may_share(&head.freshness)
             && !head.freshness.lifetime.is_zero()
@@ -192,12 +185,4 @@ async fn wait(context: &mut RequestContext<'_>, mut found: (Phase, CacheStatus))
     }
     enter(context, found.0, found.1);
     Ok(())
-}
-
-/// Until the fetch has ended, its body can be read, or that body has proved slow.
-async fn decided(progress: &mut watch::Receiver<Progress>) {
-    let _ = progress.wait_for(|it| it.stage != Stage::Requested).await;
-    let Some(received) = progress.borrow().head.as_ref().map(|head| head.received) else { return };
-    let body = progress.wait_for(|it| it.stage != Stage::Receiving || it.is_readable());
-    let _ = timeout_at(received + BODY_WAIT_MAX, body).await;
 }

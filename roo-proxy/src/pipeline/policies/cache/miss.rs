@@ -79,6 +79,11 @@ impl Miss {
         self.stale.as_ref().filter(|_| self.is_current)
     }
 
+    /// Whether it goes on while its clients get the fallback. Only one fetch for each stored response does.
+    pub(super) fn is_update(&self) -> bool {
+        self.fallback.is_some() && self.fetch.is_listed()
+    }
+
     pub(super) fn receive(self, sent: &Sent<'_>, answered: PendingResponse) -> Result<Outcome, Failure> {
         let FinalHead { mut response, framing, reusable } = answered.read_again(false)?;
         sent.client.drop_alt_svc(&mut response);
@@ -173,7 +178,7 @@ impl Miss {
         Ok((shared, Buffer::new(cache, capacity, bytes_max).ok_or(CacheStatus::Full)?))
     }
 
-    /// The response is not stored. The stored one is dropped if the upstream has withdrawn it.
+    /// The response is not stored. The stored one is dropped if the upstream has withdrawn it, but not for lack of memory.
     pub(super) fn refuse(self, cache: &Cache, status: u16, reason: CacheStatus) {
         let is_about_url = status < 500 && !is_about_request(status);
         if status != 304 {
@@ -181,7 +186,7 @@ impl Miss {
             self.resource.hit_for_miss.lock()[self.audience as usize] = Some(HitForMiss { reason, until });
         }
         let is_withdrawn = matches!(status, 401 | 403) || is_about_url && self.audience == Audience::Anonymous;
-        if let Some(stale) = self.stale.as_ref().filter(|_| is_withdrawn) {
+        if let Some(stale) = self.stale.as_ref().filter(|_| is_withdrawn && reason != CacheStatus::Full) {
             cache.remove(&stale.head.key);
         }
         self.fetch.progress.send_modify(|progress| progress.stage = Stage::Unshared);

@@ -32,14 +32,19 @@ const HARMLESS: &[&str] = &[
     "if-none-match", "if-modified-since", "cache-control", "pragma", "range", "if-range", "dnt", "sec-gpc", "alt-used",
     "sec-purpose", "sec-speculation-tags", "purpose", "x-purpose", "x-moz", "save-data", "service-worker", "early-data",
     "dpr", "width", "viewport-width", "device-memory", "downlink", "ect", "rtt", "available-dictionary", "dictionary-id",
-    "accept-charset", "content-type", "from", "icy-metadata", "x-playback-session-id", REQUESTED_WITH,
-    // CDNs and load balancers
-    "via", "cdn-loop", "forwarded", "x-forwarded-server", "x-forwarded-scheme", "x-forwarded-ssl", "x-forwarded-prefix",
+    "accept-charset", "content-type", "from", "icy-metadata", "x-playback-session-id", "amp-cache-transform", REQUESTED_WITH,
+    // CDNs and load balancers. No vendor has a prefix here: they pass logins and client certificates in headers too.
+    "via", "cdn-loop", "forwarded", "x-forwarded-scheme", "x-forwarded-ssl", "x-forwarded-prefix",
     "x-scheme", "cf-ray", "cf-visitor", "cf-ipcountry", "cf-ew-via", "x-amz-cf-id", "fastly-ff", "fastly-ssl", "x-timer",
     "fastly-orig-accept-encoding", "x-varnish", "akamai-origin-hop", "x-azure-ref", "x-azure-fdid", "x-azure-requestchain",
     "x-azure-clientip", "x-azure-socketip", "x-envoy-external-address", "x-envoy-attempt-count",
     "x-envoy-expected-rq-timeout-ms", "x-request-start", "cloudfront-forwarded-proto", "cloudfront-viewer-address",
-    "cloudfront-viewer-asn", "cloudfront-viewer-http-version", "cloudfront-viewer-tls",
+    "cloudfront-viewer-asn", "cloudfront-viewer-http-version", "cloudfront-viewer-tls", "cloudfront-viewer-city",
+    "cloudfront-viewer-latitude", "cloudfront-viewer-longitude", "cloudfront-viewer-metro-code", "cloudfront-viewer-postal-code",
+    "cloudfront-viewer-time-zone", "cloudfront-viewer-header-count", "cloudfront-viewer-header-order", "fastly-client",
+    "cloudfront-viewer-ja3-fingerprint", "cloudfront-viewer-ja4-fingerprint", "cf-warp-tag-id", "cf-worker", "cf-connecting-o2o",
+    "cf-ipcity", "cf-ipcontinent", "cf-iplatitude", "cf-iplongitude", "cf-region", "cf-region-code", "cf-metro-code",
+    "cf-postal-code", "cf-timezone", "cf-bot-score", "cf-verified-bot", "cf-ja3-hash", "cf-ja4",
     // Tracing
     "baggage", "b3", "sentry-trace", "uber-trace-id", "newrelic", "x-amzn-trace-id", "x-cloud-trace-context",
     "request-id", "request-context", "x-correlation-id", "elastic-apm-traceparent",
@@ -53,25 +58,18 @@ const BYPASSING: &[&str] =
     &["x-http-method-override", "x-http-method", "x-method-override", "if-match", "if-unmodified-since", "if"];
 
 /// Frameworks take the URL from these, although they are not among the forwarding headers that Roo controls.
+#[rustfmt::skip]
 const URL_OVERRIDES: &[&str] = &[
-    "x-original-url",
-    "x-original-uri",
-    "x-rewrite-url",
-    "x-host",
-    "x-original-host",
-    "x-http-host-override",
-    "x-scheme",
-    "x-url-scheme",
-    "x-script-name",
-    "script-name",
-    "front-end-https",
-    "cf-visitor",
-    "cloudfront-forwarded-proto",
+    "x-original-url", "x-original-uri", "x-rewrite-url", "x-host", "x-original-host", "x-http-host-override", "x-scheme",
+    "x-url-scheme", "x-script-name", "script-name", "front-end-https", "cf-visitor", "cloudfront-forwarded-proto",
 ];
 
 /// The same for the client's address. They count as `X-Real-IP` does: a fetch has no value that a client has chosen.
-const ADDRESS_OVERRIDES: &[&str] =
-    &["true-client-ip", "cf-connecting-ip", "x-client-ip", "client-ip", "x-cluster-client-ip", "fastly-client-ip"];
+#[rustfmt::skip]
+const ADDRESS_OVERRIDES: &[&str] = &[
+    "true-client-ip", "cf-connecting-ip", "cf-connecting-ipv6", "cf-pseudo-ipv4", "x-client-ip", "client-ip",
+    "x-cluster-client-ip", "fastly-client-ip",
+];
 
 /// The endings of headers that carry credentials.
 const CREDENTIALS: &[&str] =
@@ -156,6 +154,10 @@ pub(super) fn prepare<'a>(settings: &Settings, context: &mut RequestContext<'a>)
     let (client, request) = (context.client, context.request);
     let peer = &client.peer;
     if peer.trusted {
+        // It names one of a CDN's many servers, and some frameworks read it as the host.
+        if !context.edits.headers.removes(b"x-forwarded-server") {
+            context.edits.headers.remove(HeaderName::from_static("x-forwarded-server"));
+        }
         // The client has written the start of the list.
         let address = HeaderValue::try_from(context.client_ip().to_canonical().to_string()).ok();
         for name in ADDRESS_HEADERS {

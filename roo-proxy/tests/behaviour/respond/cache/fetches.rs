@@ -15,6 +15,9 @@ use crate::respond::HOST;
 use crate::upstream::read_head;
 
 const HEAD: &str = "HTTP/1.1 200 OK\r\nConnection: close\r\nCache-Control: max-age=600\r\n";
+/// The end of a head and the start of a body, in each framing.
+const CHUNKED_HALF: &str = "Transfer-Encoding: chunked\r\n\r\n4\r\nhalf\r\n";
+const SIZED_HALF: &str = "Content-Length: 900\r\n\r\nhalf";
 
 struct Scripted {
     bench: Bench,
@@ -123,8 +126,7 @@ async fn a_page_that_proves_uncacheable_puts_nobody_in_a_queue() {
 }
 
 #[tokio::test]
-async fn a_slow_body_without_a_length_holds_up_nobody() {
-    let start = format!("{HEAD}Transfer-Encoding: chunked\r\n\r\n4\r\nhalf\r\n");
+async fn a_streamed_page_is_fetched_once() {
     for has_expired_page in [false, true] {
         let site = Scripted::start(json!(true)).await;
         if has_expired_page {
@@ -133,34 +135,68 @@ async fn a_slow_body_without_a_length_holds_up_nobody() {
         let mut first = site.client().await;
         let mut fetch = site.fetch().await;
         let mut others = site.followers().await;
-        let began = std::time::Instant::now();
-        say(&mut fetch, &start).await;
+        say(&mut fetch, &format!("{HEAD}{CHUNKED_HALF}")).await;
         first.read_until("half").await;
-        // This one arrives after the headers.
-        others.push(site.client().await);
-        let mut fetches = join_all(others.iter().map(|_| site.fetch())).await;
-        assert!(began.elapsed() < Duration::from_secs(3), "{:?}", began.elapsed());
-        for own in &mut fetches {
-            say(own, &start).await;
-        }
-        for other in &mut others {
-            other.read_until("half").await;
-        }
+        others.extend(site.followers().await);
+        sleep(Duration::from_millis(500)).await;
         say(&mut fetch, "4\r\ndone\r\n0\r\n\r\n").await;
         assert_eq!(first.rest().await, "done");
-        assert!(site.client().await.rest().await.ends_with("halfdone"));
+        for other in &mut others {
+            assert!(other.rest().await.ends_with("halfdone"));
+        }
     }
 }
 
 #[tokio::test]
-async fn a_quick_body_without_a_length_is_shared() {
+async fn a_request_sends_its_own_fetch_after_waiting_5_seconds_for_a_body() {
     let site = Scripted::start(json!(true)).await;
-    let first = site.client().await;
-    let mut fetch = site.fetch().await;
-    let others = site.followers().await;
-    say(&mut fetch, &format!("{HEAD}Transfer-Encoding: chunked\r\n\r\n4\r\npage\r\n0\r\n\r\n")).await;
-    for mut client in others.into_iter().chain([first]) {
-        assert!(client.rest().await.ends_with("page"));
+    let mut first = site.client().await;
+    let mut frozen = site.fetch().await;
+    say(&mut frozen, &format!("{HEAD}{CHUNKED_HALF}")).await;
+    first.read_until("half").await;
+    let began = std::time::Instant::now();
+    let mut other = site.client().await;
+    say(&mut site.fetch().await, &format!("{HEAD}Content-Length: 3\r\n\r\nown")).await;
+    assert!(began.elapsed() >= Duration::from_secs(5), "{:?}", began.elapsed());
+    assert!(other.rest().await.ends_with("own"));
+}
+
+#[tokio::test]
+async fn a_stale_page_replaces_a_frozen_or_broken_body_for_every_client() {
+    let check = async |half: &str, is_broken: bool| {
+        let site = Scripted::start(json!({"stale": "1h"})).await;
+        site.store("Age: 601\r\n").await;
+        let first = site.client().await;
+        let mut fetch = site.fetch().await;
+        say(&mut fetch, &format!("{HEAD}{half}")).await;
+        let others = site.followers().await;
+        if is_broken {
+            fetch.shutdown().await.unwrap();
+        }
+        for mut client in others.into_iter().chain([first]) {
+            assert!(client.rest().await.ends_with("old"), "{half}");
+        }
+    };
+    join_all([CHUNKED_HALF, SIZED_HALF].into_iter().flat_map(|half| [check(half, false), check(half, true)])).await;
+}
+
+#[tokio::test]
+async fn a_full_cache_keeps_the_stale_page() {
+    const BYTES: usize = 300_000;
+    let page = "x".repeat(BYTES);
+    for body in [
+        format!("Content-Length: {BYTES}\r\n\r\n{page}"),
+        format!("Transfer-Encoding: chunked\r\n\r\n{BYTES:x}\r\n{page}\r\n0\r\n\r\n"),
+    ] {
+        let site = Scripted::start(json!({"stale": "1h"})).await;
+        site.bench.control.set_cache_bytes(200_000);
+        site.store("Age: 601\r\n").await;
+        let (mut client, response) = (site.client().await, format!("{HEAD}{body}"));
+        let mut fetch = site.fetch().await;
+        assert!(tokio::join!(say(&mut fetch, &response), client.rest()).1.ends_with(&page));
+        let mut client = site.client().await;
+        say(&mut site.fetch().await, "HTTP/1.1 500 Error\r\nContent-Length: 0\r\n\r\n").await;
+        assert!(client.rest().await.ends_with("old"));
     }
 }
 
@@ -261,16 +297,34 @@ async fn a_fetch_ends_with_its_last_client_and_not_with_its_first() {
 }
 
 #[tokio::test]
-async fn a_stream_ends_soon_after_its_last_client_has_left() {
+async fn a_body_without_readers_ends_and_frees_its_slot() {
+    let check = async |method: &str, half: &str| {
+        let site = Scripted::with(json!({"cache": true, "max_in_flight": 1, "queue": "1m"})).await;
+        let mut only = site.request(&format!("{method} /"), "").await;
+        let mut fetch = site.fetch().await;
+        say(&mut fetch, &format!("{HEAD}{half}")).await;
+        only.read_until(if method == "GET" { "half" } else { "\r\n\r\n" }).await;
+        only.0.set_zero_linger().unwrap();
+        drop(only);
+        say(&mut fetch, "4\r\nmore\r\n").await;
+        assert!(matches!(timeout(SOON, fetch.read(&mut [0])).await, Ok(Ok(0) | Err(_))), "{method} {half}");
+        site.store("").await;
+    };
+    join_all([CHUNKED_HALF, SIZED_HALF].into_iter().flat_map(|half| [check("GET", half), check("HEAD", half)])).await;
+}
+
+#[tokio::test]
+async fn a_new_reader_keeps_an_abandoned_body_going() {
     let site = Scripted::start(json!(true)).await;
-    let mut only = site.client().await;
+    let mut first = site.request("HEAD /", "").await;
     let mut fetch = site.fetch().await;
-    say(&mut fetch, &format!("{HEAD}Transfer-Encoding: chunked\r\n\r\n4\r\nhalf\r\n")).await;
-    only.read_until("half").await;
-    only.0.set_zero_linger().unwrap();
-    drop(only);
-    say(&mut fetch, "4\r\nmore\r\n").await;
-    assert!(matches!(timeout(Duration::from_secs(20), fetch.read(&mut [0])).await, Ok(Ok(0) | Err(_))));
+    say(&mut fetch, &format!("{HEAD}Content-Length: 8\r\n\r\nhalf")).await;
+    first.rest().await;
+    let mut second = site.client().await;
+    second.read_until("half").await;
+    sleep(Duration::from_secs(3)).await;
+    say(&mut fetch, "done").await;
+    assert_eq!(second.rest().await, "done");
 }
 
 #[tokio::test]

@@ -4,6 +4,7 @@ mod deployments;
 mod fetches;
 mod privacy;
 mod reuse;
+mod vendors;
 mod visitors;
 
 use std::sync::Arc;

@@ -25,6 +25,29 @@ async fn the_ttl_is_not_for_a_request_with_an_unknown_header() {
 }
 
 #[tokio::test]
+async fn an_unknown_header_gets_the_stale_page_only_in_an_outage() {
+    let (key, down) = (("x-access-key", "ann"), ("x-status", "500"));
+    let site = Site::start(json!({})).await;
+    for (path, ttl, age) in [("/fresh", "1h", 0), ("/expired", "1s", 1)] {
+        site.edit(json!({"cache": {"ttl": ttl, "stale": "1d", "ignore_query": ["gclid"]}}));
+        let page = site.send(&format!("GET {path}"), &[]).await.into_body();
+        tokio::time::sleep(std::time::Duration::from_secs(age)).await;
+        assert_ne!(site.send(&format!("GET {path}"), &[key]).await.body(), &page);
+        assert_eq!(site.send(&format!("GET {path}"), &[key, ("x-status", "403")]).await.status(), 403);
+        for line in [format!("GET {path}"), format!("GET {path}?gclid=1"), format!("HEAD {path}")] {
+            let response = site.send(&line, &[key, down]).await;
+            assert_eq!(outcome(&response), "fwd=stale; detail=stale-if-error", "{line}");
+            assert!(line.starts_with("HEAD") || response.body() == &page);
+        }
+        for personal in [("cookie", "id=1"), ("cf-access-jwt-assertion", "a")] {
+            assert_eq!(site.send(&format!("GET {path}"), &[personal, down]).await.status(), 500);
+        }
+    }
+    site.edit(json!({"cache": {"ttl": "1h"}}));
+    assert_eq!(site.send("GET /fresh", &[key, down]).await.status(), 500);
+}
+
+#[tokio::test]
 async fn browsers_clients_cdns_and_tracing_get_hits() {
     const SENT: &str = "accept accept-encoding accept-language user-agent referer sec-ch-ua sec-ch-ua-mobile sec-fetch-dest \
         sec-purpose upgrade-insecure-requests priority dnt sec-gpc alt-used cache-control pragma from icy-metadata \
