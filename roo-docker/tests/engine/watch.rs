@@ -10,7 +10,7 @@ use serde_json::json;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
-use crate::fake::{Answer, FakeEngine, event, image, service, site, unpublished};
+use crate::fake::{Answer, FakeEngine, event, image, service, site, task, unpublished};
 use crate::watched::{NEVER, PATIENCE, Watched, config, eventually, hosts, routes};
 
 #[tokio::test]
@@ -96,11 +96,42 @@ async fn a_scaled_service_has_its_next_image_without_a_task() {
     let engine = FakeEngine::started(&shop("shop:0", 0));
     let mut watched = Watched::new(&engine);
     watched.until_hosts(&["a.example"]).await;
-    for (image, forced_updates, next) in [("shop:1@sha256:aa", 0, "sha256:aa"), ("shop:2", 3, "shop:2#3")] {
-        engine.script().services = Answer::json(&shop(image, forced_updates));
+    engine.script().services = Answer::json(&shop("shop:1@sha256:aa", 3));
+    timeout(PATIENCE, watched.watcher.handle.rescan()).await.unwrap().unwrap();
+    watched.until("the digest", |snapshot| snapshot.services[0].next_images().eq(["sha256:aa"])).await;
+
+    // Without a digest, each change that replaces the tasks may start another image.
+    let mut with_variable = shop("shop:2", 0);
+    with_variable[0]["Spec"]["TaskTemplate"]["ContainerSpec"]["Env"] = json!(["DEPLOYED=2"]);
+    let mut versions = vec!["sha256:aa".to_owned()];
+    for services in [shop("shop:2", 0), shop("shop:2", 1), with_variable] {
+        engine.script().services = Answer::json(&services);
         timeout(PATIENCE, watched.watcher.handle.rescan()).await.unwrap().unwrap();
-        watched.until(next, |snapshot| snapshot.services[0].next_images().eq([next])).await;
+        let is_new = |next: &str| !versions.iter().any(|version| version == next);
+        let snapshot = watched.until("a new version", |snapshot| snapshot.services[0].next_images().any(is_new)).await;
+        versions.extend(snapshot.services[0].next_images().map(str::to_owned));
     }
+}
+
+#[tokio::test]
+async fn without_a_digest_a_task_has_the_version_of_its_template() {
+    let labels = json!({ "roo.host": "a.example", "roo.port": "80", "roo.scale": "0..2" });
+    let shop = unpublished("shop", &labels, "shop:1");
+    let mut tasks = [("t1", "10.0.1.1"), ("t2", "10.0.1.2")].map(|(id, ip)| task(id, "shop", "running", "running", ip));
+    for task in &mut tasks {
+        task["Spec"] = shop["Spec"]["TaskTemplate"].clone();
+        // The daemon reports the runtime only for the service.
+        task["Spec"].as_object_mut().unwrap().remove("Runtime");
+    }
+    tasks[1]["Spec"]["ContainerSpec"]["Env"] = json!(["DEPLOYED=1"]);
+    let engine = FakeEngine::started(&json!([shop]));
+    engine.script().tasks = tasks.into();
+    let mut watched = Watched::new(&engine);
+    let snapshot = watched.until("two tasks", |snapshot| snapshot.services.iter().any(|it| it.tasks.len() == 2)).await;
+    let service = &snapshot.services[0];
+    let is_next: Vec<_> =
+        service.tasks.iter().map(|task| service.image_of(task) == service.next_images().next()).collect();
+    assert_eq!(is_next, [true, false]);
 }
 
 #[tokio::test]

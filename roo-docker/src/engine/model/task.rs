@@ -2,6 +2,8 @@
 
 use serde::Deserialize;
 
+use crate::labels::description::fingerprint;
+
 /// A task as the engine lists it.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(rename_all = "PascalCase")]
@@ -81,13 +83,13 @@ pub(crate) struct NetworkSpec {
 pub(crate) struct TaskImage(pub(crate) String);
 
 impl From<serde_json::Value> for TaskImage {
-    /// A tag without a digest may name another image after each `docker service update --force`.
+    /// A tag without a digest may name another image after each change of the template.
     fn from(spec: serde_json::Value) -> Self {
         let name = spec["ContainerSpec"]["Image"].as_str().unwrap_or_default();
-        Self(match (name.split_once('@'), spec["ForceUpdate"].as_u64()) {
-            (Some((_, digest)), _) => digest.to_owned(),
-            (None, Some(updates @ 1..)) => format!("{name}#{updates}"),
-            (None, _) => name.to_owned(),
+        Self(match name.split_once('@') {
+            Some((_, digest)) => digest.to_owned(),
+            None if name.is_empty() => String::new(),
+            None => format!("{name}#{:x}", fingerprint(&spec)),
         })
     }
 }
