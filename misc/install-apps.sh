@@ -7,13 +7,15 @@ tools=$HOME/.cache/roo/tools
 
 "$(dirname "$0")/install.sh" apps || exit 77
 
-if ! command -v gitea >/dev/null && [ ! -x "$tools/gitea/bin/gitea" ]; then
+for package in gitea minio-server; do
+  program=${package%-server}
+  if command -v "$program" >/dev/null || [ -x "$tools/$package/bin/$program" ]; then continue; fi
   if ! command -v micromamba >/dev/null; then
-    echo "put gitea on the PATH, or install micromamba to get it from conda-forge"
+    echo "put $program on the PATH, or install micromamba to get it from conda-forge"
     exit 77
   fi
-  micromamba create --yes --quiet --prefix "$tools/gitea" --channel conda-forge gitea >/dev/null
-fi
+  micromamba create --yes --quiet --prefix "$tools/$package" --channel conda-forge "$package" >/dev/null
+done
 
 if ! cmp -s "$requirements" "$tools/apps/requirements.txt"; then
   /usr/bin/python3 -m venv "$tools/apps"

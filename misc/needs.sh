@@ -16,7 +16,10 @@ debian_packages() {
       'gcc cc' 'make make' 'libssl-dev /usr/include/openssl/ssl.h' 'libpcre2-dev /usr/include/pcre2.h' 'zlib1g-dev /usr/include/zlib.h' ;;
     apps) printf '%s\n' 'php-fpm php-fpm' 'mariadb-server-core mariadbd' 'wordpress /usr/share/wordpress' 'dokuwiki /usr/share/dokuwiki' \
       'mediawiki /usr/share/mediawiki' 'php-sqlite3 /usr/share/doc/php-sqlite3' 'nginx-light nginx' \
-      'wordpress-theme-twentytwentythree /usr/share/wordpress/wp-content/themes/twentytwentythree' ;;
+      'wordpress-theme-twentytwentythree /usr/share/wordpress/wp-content/themes/twentytwentythree' \
+      'docker-registry docker-registry' 'skopeo skopeo' 'libapache2-mod-svn /usr/lib/apache2/modules/mod_dav_svn.so' 'subversion svn' \
+      'mosquitto mosquitto' 'etcd-server etcd' 'etcd-client etcdctl' 'tomcat10-user /usr/share/tomcat10/skel' \
+      'tomcat10-examples /usr/share/tomcat10-examples' ;;
     arm64) printf '%s\n' 'gcc-aarch64-linux-gnu aarch64-linux-gnu-gcc' 'libc6-dev-arm64-cross /usr/aarch64-linux-gnu/lib/libc.so' \
       'qemu-user qemu-aarch64' ;;
     fuzz) echo 'g++ g++' ;;

@@ -7,6 +7,7 @@ import http.client
 import json
 import os
 import shutil
+import socket
 import ssl
 import subprocess
 import sys
@@ -23,7 +24,8 @@ ORIGIN_WITH_PASSWORD = ORIGIN.replace("//", f"//{USER}:{PASSWORD}@")
 PATIENCE = 180
 
 TOOLS = Path.home() / ".cache/roo/tools"
-PATH = os.pathsep.join([str(TOOLS / "apps/bin"), os.environ["PATH"], str(TOOLS / "gitea/bin"), "/usr/sbin"])
+CONDA = [str(TOOLS / package / "bin") for package in ("gitea", "minio-server")]
+PATH = os.pathsep.join([str(TOOLS / "apps/bin"), os.environ["PATH"], *CONDA, "/usr/sbin"])
 ENVIRONMENT = {"PATH": PATH, "HOME": str(HERE), "SSL_CERT_FILE": str(CA), "GIT_SSL_CAINFO": str(CA), "LANG": "C.UTF-8"}
 
 
@@ -86,9 +88,15 @@ def application(words, prefix, ready_path, headers=None, response_headers=None, 
     edits["response"] = {"set": response_headers or {}}
     route = {"to": f"http://127.0.0.1:{PORT}", "auth": auth, "compress": True, "headers": edits, **fields}
     roo("kv", "put", f"com.roo.host:localhost:https{prefix}/", json.dumps(route))
-    with subprocess.Popen(command(*words), env=ENVIRONMENT, stdin=subprocess.DEVNULL) as process:
+    with running(words, lambda: get(ready_path).status == 200):
+        yield
+
+
+@contextlib.contextmanager
+def running(words, is_ready, **variables):
+    with subprocess.Popen(command(*words), env=ENVIRONMENT | variables, stdin=subprocess.DEVNULL) as process:
         try:
-            until("the application answers", lambda: process.poll() is not None or get(ready_path).status == 200)
+            until("the application answers", lambda: process.poll() is not None or is_ready())
             assert process.poll() is None, "the application has exited"
             yield
         finally:
@@ -96,3 +104,22 @@ def application(words, prefix, ready_path, headers=None, response_headers=None, 
             with contextlib.suppress(subprocess.TimeoutExpired):
                 process.wait(20)
             process.kill()
+
+
+@contextlib.contextmanager
+def routed(words, scheme="http", **variables):
+    """Starts the application on PORT, behind a route that has only a destination."""
+
+    def is_listening():
+        with socket.create_connection(("127.0.0.1", PORT)):
+            return True
+
+    with running(words, is_listening, **variables):
+        roo("route", "add", "localhost:https", f"{scheme}://127.0.0.1:{PORT}")
+        roo("route", "wait", "localhost", "--timeout", f"{PATIENCE}s")
+        yield
+
+
+def free_port():
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        return listener.getsockname()[1]

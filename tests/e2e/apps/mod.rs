@@ -1,8 +1,8 @@
-//! Real applications behind Roo, each driven by a real client. HTTP servers are under a sub-path with a password and compression.
+//! Real applications behind Roo, each driven by a real client.
 //!
 //! These tests start the node; the Python programs beside them run the application and its client.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use serde_json::json;
 use tokio::process::Command;
@@ -15,7 +15,13 @@ use crate::support::process::python;
 use crate::support::{Result, cli, ensure};
 
 async fn drive(program: &str) -> Result<()> {
-    drive_at(program, free_address()?.port()).await
+    drive_at(python(), program, free_address()?.port()).await
+}
+
+/// For a program that imports the clients in `requirements.txt`.
+async fn drive_with_clients(program: &str) -> Result<()> {
+    let python = std::env::home_dir().unwrap_or_default().join(".cache/roo/tools/apps/bin/python");
+    drive_at(python, program, free_address()?.port()).await
 }
 
 /// Runs the test again in a mount namespace, where the package's settings and data are copies. Its code stays in place.
@@ -23,7 +29,7 @@ async fn drive_php(package: &str) -> Result<()> {
     const COPIES: &str = "ROO_TEST_PACKAGE_COPIES";
     if std::env::var_os(COPIES).is_some() {
         let fpm = Fpm::start(free_address()?)?;
-        return drive_at(&format!("{package}.py"), fpm.address.port()).await;
+        return drive_at(python(), &format!("{package}.py"), fpm.address.port()).await;
     }
     let script = format!(
         r#"cd /; for path in /etc/{package} /var/lib/{package}; do cp -a --parents $path "${COPIES}"; mount --bind "${COPIES}$path" $path; done
@@ -37,7 +43,7 @@ async fn drive_php(package: &str) -> Result<()> {
     Ok(())
 }
 
-async fn drive_at(program: &str, port: u16) -> Result<()> {
+async fn drive_at(python: PathBuf, program: &str, port: u16) -> Result<()> {
     let context = Context::new();
     let mut recipes = include_str!("../../../docs/how-to/php-on-debian.md").lines();
     let roots = recipes.find_map(|line| line.strip_prefix("ROO_FILE_ROOTS=")).unwrap_or_default();
@@ -47,7 +53,7 @@ async fn drive_at(program: &str, port: u16) -> Result<()> {
     let setup = json!({
         "roo": cli::wrapper(context.dir()).await?, "api": node.api.address, "https": node.https.port(), "port": port,
     });
-    let mut command = Command::new(python());
+    let mut command = Command::new(python);
     command.arg("-B").arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("e2e/apps").join(program));
     let output = command.arg(setup.to_string()).current_dir(context.dir()).kill_on_drop(true).output().await?;
     ensure!(output.status.success(), "{}\n{}", cli::text(&output), node.process.output());
@@ -95,4 +101,58 @@ async fn debians_dokuwiki_works_as_behind_nginx() -> Result<()> {
 #[ignore = "runs in `make soak`, which installs the application"]
 async fn debians_mediawiki_works_as_behind_nginx() -> Result<()> {
     drive_php("mediawiki").await
+}
+
+#[tokio::test]
+#[ignore = "runs in `make soak`, which installs the application"]
+async fn skopeo_pushes_to_and_pulls_from_the_registry() -> Result<()> {
+    drive("registry.py").await
+}
+
+#[tokio::test]
+#[ignore = "runs in `make soak`, which installs the application"]
+async fn boto3_signs_requests_for_minio() -> Result<()> {
+    drive_with_clients("s3.py").await
+}
+
+#[tokio::test]
+#[ignore = "runs in `make soak`, which installs the application"]
+async fn svn_commits_to_and_copies_in_apache() -> Result<()> {
+    drive("subversion.py").await
+}
+
+#[tokio::test]
+#[ignore = "runs in `make soak`, which installs the application"]
+async fn paho_exchanges_messages_through_mosquitto() -> Result<()> {
+    drive_with_clients("mosquitto.py").await
+}
+
+#[tokio::test]
+#[ignore = "runs in `make soak`, which installs the application"]
+async fn etcdctl_watches_etcd_by_grpc() -> Result<()> {
+    drive("etcd.py").await
+}
+
+#[tokio::test]
+#[ignore = "runs in `make soak`, which installs the application"]
+async fn socket_io_polls_and_upgrades() -> Result<()> {
+    drive_with_clients("socket_io.py").await
+}
+
+#[tokio::test]
+#[ignore = "runs in `make soak`, which installs the application"]
+async fn tomcat_keeps_a_session_and_echoes_a_websocket() -> Result<()> {
+    drive_with_clients("tomcat.py").await
+}
+
+#[tokio::test]
+#[ignore = "runs in `make soak`, which installs the application"]
+async fn open_telemetry_keeps_its_sampling_rate() -> Result<()> {
+    drive_with_clients("open_telemetry.py").await
+}
+
+#[tokio::test]
+#[ignore = "runs in `make soak`, which installs the application"]
+async fn django_accepts_its_forms_behind_the_cache() -> Result<()> {
+    drive_with_clients("django_forms.py").await
 }
