@@ -45,11 +45,15 @@ pub(crate) struct List {
     version: (i64, Option<BigUint>),
 }
 
-/// The signed part of a list, and its signature.
+/// The signed part of a list or a certificate, and its signature.
 #[derive(Debug)]
 pub(super) struct Signed(Vec<u8>, Vec<u8>);
 
 impl Signed {
+    pub(super) fn of(certificate: &X509Certificate<'_>) -> Signed {
+        Signed(certificate.tbs_certificate.as_ref().to_vec(), certificate.signature_value.data.to_vec())
+    }
+
     pub(super) fn is_by(&self, key: &[u8]) -> bool {
         let Signed(content, signature) = self;
         let algorithms = rustls::crypto::aws_lc_rs::default_provider().signature_verification_algorithms.all;

@@ -4,7 +4,7 @@
 //! writes by default, reads one list per CA, and skips certificates that are trusted directly.
 
 use std::collections::{BTreeMap, HashSet};
-use std::sync::{Once, OnceLock};
+use std::sync::{Arc, Once, OnceLock};
 
 use jiff::Timestamp;
 use rustls_pki_types::CertificateDer;
@@ -35,14 +35,24 @@ struct Link {
     serial: Serial,
     subject: Name,
     key: Vec<u8>,
+    signed: Signed,
+}
+
+impl Link {
+    fn of(own: &X509Certificate<'_>) -> Link {
+        let subject = own.subject().as_raw().to_vec();
+        Link { serial: Serial::of(own), subject, key: public_key(own), signed: Signed::of(own) }
+    }
+
+    /// The keys of those `cas` that have issued it.
+    fn issuers<'a>(&self, cas: impl Iterator<Item = &'a Link>) -> Vec<&'a [u8]> {
+        cas.filter(|ca| ca.subject == self.serial.issuer && self.signed.is_by(&ca.key)).map(|ca| &ca.key[..]).collect()
+    }
 }
 
 impl Chain {
     pub(crate) fn new<'a>(certificates: impl IntoIterator<Item = &'a CertificateDer<'a>>) -> Chain {
-        let link = |der: &CertificateDer<'_>| {
-            let (_, own) = X509Certificate::from_der(der).ok()?;
-            Some(Link { serial: Serial::of(&own), subject: own.subject().as_raw().to_vec(), key: public_key(&own) })
-        };
+        let link = |der: &CertificateDer<'_>| Some(Link::of(&X509Certificate::from_der(der).ok()?.1));
         Chain(certificates.into_iter().map(link).collect())
     }
 }
@@ -52,7 +62,7 @@ impl Chain {
 struct Intermediate {
     name: String,
     /// Each with the key that has signed it, once that is known.
-    lists: Vec<(Signed, OnceLock<Vec<u8>>)>,
+    lists: Vec<(Arc<Signed>, OnceLock<Vec<u8>>)>,
     logged: Once,
 }
 
@@ -76,12 +86,25 @@ impl Intermediate {
     }
 }
 
+/// The CA of a list. Two CAs may have the same name, and count their serial numbers from the same start.
+#[derive(Debug)]
+enum Owner {
+    /// A key of the bundle.
+    Key(Vec<u8>),
+    /// The intermediate CA that has signed this list.
+    SignerOf(Arc<Signed>),
+    /// Its key cannot be known, so the list counts for every CA of that name.
+    Name,
+}
+
 /// The contents of the revocation lists of one CA bundle.
 #[derive(Debug, Default)]
 pub(crate) struct Revocations {
-    serials: HashSet<Serial>,
-    /// CAs of the bundle that are revoked themselves. Clients need not send their certificates.
-    revoked_cas: HashSet<Name>,
+    /// By the name of their CA, the revoked serial numbers of each list.
+    lists: BTreeMap<Name, Vec<(Owner, HashSet<Vec<u8>>)>>,
+    cas: Vec<Link>,
+    /// The names and keys of the CAs of the bundle that are revoked themselves. Clients need not send their certificates.
+    revoked_cas: Vec<(Name, Vec<u8>)>,
     /// By issuer, when its newest list expires.
     ends: BTreeMap<String, Timestamp>,
     /// The issuers of lists with a wrong signature. Earlier releases stored those, and they can only refuse clients.
@@ -97,11 +120,16 @@ impl Revocations {
     /// If either does not parse. The text continues a sentence about the lists.
     pub(crate) fn new(lists: &str, ca: &str) -> Result<Revocations, String> {
         let bundle = PemBundle::parse(ca).map_err(|error| format!("cannot be read: {error}"))?;
-        let cas: Vec<_> =
-            bundle.certificates.iter().filter_map(|der| Some(X509Certificate::from_der(der).ok()?.1)).collect();
-        let mut all = Revocations::default();
+        let cas = Chain::new(&bundle.certificates).0.into_iter().flatten().collect();
+        let mut all = Revocations { cas, ..Revocations::default() };
         for List { issuer, name, signer, signed, serials, expires, .. } in List::all(lists, ca)? {
-            all.serials.extend(serials.into_iter().map(|number| Serial { issuer: issuer.clone(), number }));
+            let signed = Arc::new(signed);
+            let owner = match &signer {
+                Signer::Verified(key) => Owner::Key(key.clone()),
+                Signer::Unknown => Owner::SignerOf(signed.clone()),
+                Signer::Wrong | Signer::Above => Owner::Name,
+            };
+            all.lists.entry(issuer.clone()).or_default().push((owner, serials));
             let newest = all.ends.entry(name.clone()).or_insert(Timestamp::MIN);
             *newest = expires.max(*newest);
             match signer {
@@ -113,22 +141,44 @@ impl Revocations {
                 Signer::Verified(_) | Signer::Above => {}
             }
         }
-        // A CA may have got another certificate with the same name.
-        let (revoked, valid): (Vec<_>, Vec<_>) = cas.iter().partition(|ca| all.serials.contains(&Serial::of(ca)));
-        let subjects = revoked.into_iter().map(|ca| ca.subject().as_raw());
-        let subjects = subjects.filter(|subject| valid.iter().all(|ca| ca.subject().as_raw() != *subject));
-        all.revoked_cas = subjects.map(<[u8]>::to_vec).collect();
+        // A CA may have got another certificate for the same name and key.
+        let (revoked, valid): (Vec<_>, Vec<_>) = all.cas.iter().partition(|ca| all.is_listed(ca, &[]));
+        let revoked =
+            revoked.into_iter().filter(|ca| valid.iter().all(|it| (&it.subject, &it.key) != (&ca.subject, &ca.key)));
+        all.revoked_cas = revoked.map(|ca| (ca.subject.clone(), ca.key.clone())).collect();
         Ok(all)
+    }
+
+    /// Whether a list has the certificate's serial number, and no other CA is known to have issued the certificate.
+    fn is_listed(&self, link: &Link, chain: &[Option<Link>]) -> bool {
+        let lists = self.lists.get(&link.serial.issuer).into_iter().flatten();
+        lists.filter(|(_, serials)| serials.contains(&link.serial.number)).any(|(owner, _)| match owner {
+            Owner::Key(key) => self.may_be_by(link, key),
+            Owner::SignerOf(list) => {
+                let issuers = link.issuers(chain.iter().flatten());
+                issuers.is_empty() || issuers.into_iter().any(|key| list.is_by(key))
+            }
+            Owner::Name => true,
+        })
+    }
+
+    fn may_be_by(&self, link: &Link, key: &[u8]) -> bool {
+        let issuers = link.issuers(self.cas.iter());
+        issuers.is_empty() || issuers.contains(&key)
     }
 
     /// Whether a certificate of the chain, or the CA that has signed one, is revoked or may be.
     pub(crate) fn revokes(&self, chain: &Chain) -> bool {
-        let is_revoked = |Link { serial, subject, key }: &Link| {
-            self.serials.contains(serial)
-                || self.revoked_cas.contains(&serial.issuer)
-                || self.intermediates.get(subject).is_some_and(|intermediate| !intermediate.has_list_of(key))
+        let is_revoked = |link: &Link| {
+            self.is_listed(link, &chain.0)
+                || self.revoked_cas.iter().any(|(name, key)| *name == link.serial.issuer && self.may_be_by(link, key))
+                || self
+                    .intermediates
+                    .get(&link.subject)
+                    .is_some_and(|intermediate| !intermediate.has_list_of(&link.key))
         };
-        let has_effect = !self.serials.is_empty() || !self.intermediates.is_empty();
+        let has_serials = self.lists.values().flatten().any(|(_, serials)| !serials.is_empty());
+        let has_effect = has_serials || !self.intermediates.is_empty();
         has_effect && chain.0.iter().any(|own| own.as_ref().is_none_or(is_revoked))
     }
 

@@ -155,6 +155,30 @@ async fn a_revoked_certificate_is_refused_however_it_is_trusted() {
 }
 
 #[tokio::test]
+async fn a_list_revokes_only_the_clients_of_its_own_key() {
+    let (bench, upstream, root) = (start(), Upstream::echo("a").await, Ca::new("root", 1, None));
+    let roots = [Ca::new("ca", 1, None), Ca::new("ca", 1, None)];
+    let teams = [Ca::new("team", 2, Some(&root)), Ca::new("team", 3, Some(&root))];
+    let lists = |[old, new]: &[Ca; 2]| old.list(&[10], 3000) + &new.list(&[11], 3000);
+    let both = |[old, new]: &[Ca; 2]| format!("{}{}", old.pem, new.pem);
+    let by_list = [false, true, true, false];
+    for (cas, sends_ca, client_tls, expected) in [
+        (&roots, false, json!({"ca": both(&roots), "crl": lists(&roots)}), by_list),
+        (&roots, true, json!({"ca": both(&roots) + &lists(&roots)}), by_list),
+        (&teams, true, json!({"ca": root.pem, "crl": root.list(&[], 3000) + &lists(&teams)}), by_list),
+        (&teams, false, json!({"ca": both(&teams), "crl": root.list(&[2], 3000)}), [false, false, true, true]),
+    ] {
+        bench.only_routes(&[("a.shop.test:https", route(&upstream, client_tls.clone()))]);
+        let mut admitted = Vec::new();
+        for (ca, serial) in cas.iter().flat_map(|ca| [(ca, 10), (ca, 11)]) {
+            let (key, _) = ca.client(serial, if sends_ca { &ca.pem } else { "" });
+            admitted.push(is_admitted(&config(&bench, TLS13, &key), bench.https.port()).await);
+        }
+        assert_eq!(admitted, expected, "{client_tls}");
+    }
+}
+
+#[tokio::test]
 async fn a_new_list_ends_the_connections_and_sessions_of_revoked_clients_only() {
     let (bench, upstream, ca, port) = (start(), Upstream::echo("a").await, Ca::new("root", 1, None), free());
     let serve = |client_tls: Value| {
