@@ -14,6 +14,7 @@ use crate::pipeline::explain::{Explainer, Lookup, PolicyEffect, PolicyReply, exp
 use crate::pipeline::{check_path, is_unknown_challenge};
 use crate::route::host::HostName;
 use crate::route::origin::Scheme;
+use crate::route::policy::PolicyName;
 use crate::router::choice::{Choice, Member};
 use crate::router::conditions::MatchInput;
 use crate::router::index::{AMBIGUOUS_PATH, Index, UNKNOWN_PATH};
@@ -90,7 +91,16 @@ impl Control {
     /// As [`Control::explain_request`], and the first policy that answers in place of the upstream. An earlier policy may
     /// still refuse the request for its credentials or for a limit.
     pub async fn explain_with_reply(&self, asked: &ExplainRequest) -> (RequestExplanation, Option<PolicyReply>) {
-        let (mut explained, matched) = self.explain_routing(asked);
+        self.explain_after(asked, None).await
+    }
+
+    /// `refused` is a version of the request's rule that may not serve the file that it has found.
+    async fn explain_after(
+        &self,
+        asked: &ExplainRequest,
+        refused: Option<&Entry>,
+    ) -> (RequestExplanation, Option<PolicyReply>) {
+        let (mut explained, matched) = self.explain_routing(asked, refused);
         let Some((entry, mut reply)) = matched else { return (explained, None) };
         explained.explanation = Explanation::Forward(Box::new(forwarding(&self.0, &entry).await));
         if let (Some(target), None) = (explained.upstream_path.clone(), &reply)
@@ -102,6 +112,9 @@ impl Control {
                 Lookup::Reply(status) => {
                     reply = Some(PolicyReply { policy: effect.policy.clone(), status: status.as_u16() })
                 }
+                Lookup::Guarded if !entry.lifted.is_empty() => {
+                    return Box::pin(self.explain_after(asked, Some(&entry))).await;
+                }
                 Lookup::Guarded => explained.refusal = Some(Failure::Policy(&AMBIGUOUS_PATH).into()),
             }
             explained.upstream_path = matches!(lookup, Lookup::Served).then_some(target);
@@ -110,7 +123,11 @@ impl Control {
         (explained, reply)
     }
 
-    fn explain_routing(&self, asked: &ExplainRequest) -> (RequestExplanation, Option<Matched>) {
+    fn explain_routing(
+        &self,
+        asked: &ExplainRequest,
+        refused: Option<&Entry>,
+    ) -> (RequestExplanation, Option<Matched>) {
         let table = self.0.routes.load();
         let has_https = table.serves(&asked.host, Scheme::Https) || table.catches(Some(&asked.host), Scheme::Https);
         let is_redirected = asked.scheme == Scheme::Http && has_https;
@@ -146,10 +163,11 @@ impl Control {
             Some(own) => index.choices.iter().position(|choice| choice.members.iter().any(|it| it.entry.id == own.id)),
             None => index.find(&facts),
         };
-        let choice = place.map(|place| &index.choices[place]);
+        let admitted = place.filter(|_| own.is_none()).map(|place| index.admit(place, &facts, refused));
+        let choice = admitted.and_then(Result::ok).or(place.map(|place| &index.choices[place]));
         let entry = choice.map(|choice| (own.as_ref().or_else(|| choice.peek(&facts)), &choice.members[0].entry));
         explained.rules =
-            rule_views(index, &facts, place, entry.and_then(|(picked, _)| picked).map(|picked| picked.id));
+            rule_views(index, &facts, place.zip(choice), entry.and_then(|(picked, _)| picked).map(|picked| picked.id));
         let (Some(place), Some((picked, first))) = (place, entry) else {
             explained.refusal = (!is_redirected).then(|| Failure::Policy(&UNKNOWN_PATH).into());
             return (explained, None);
@@ -160,7 +178,7 @@ impl Control {
         let Explainer { effects, reply, forwarded, .. } =
             Explainer::run((&**entry, &*self.0), &request, &url, asked.client);
         explained.policies = effects;
-        let routed = match index.bypassed(place, &facts).filter(|_| own.is_none()) {
+        let routed = match admitted.and_then(Result::err) {
             Some(other) => {
                 let (refusal, other) = (index.refusal(place, &facts), &other.members[0].entry.origin);
                 let how =
@@ -172,7 +190,7 @@ impl Control {
             None if picked.is_none() => Err(Failure::NoUpstream),
             None => check_path(entry, url.target),
         };
-        explained.policies.splice(..0, host_policy_effects(&table, entry));
+        explained.policies.splice(..0, host_policy_effects(&table, entry, &facts));
         let forwarded = routed.and(forwarded);
         explained.refusal = forwarded.as_ref().err().map(|failure| (*failure).into());
         explained.upstream_path = forwarded.unwrap_or_default();
@@ -207,25 +225,36 @@ impl From<Failure> for RefusalView {
 }
 
 /// Which policies with `hosts` cover the rule, and whether they apply to this request.
-fn host_policy_effects(table: &RouteTable, entry: &Entry) -> Vec<PolicyEffect> {
-    let effect = |name| match entry.excepted_policies().contains(name) {
+fn host_policy_effects(table: &RouteTable, entry: &Entry, facts: &MatchInput<'_>) -> Vec<PolicyEffect> {
+    let exceptions = entry.key.iter().filter_map(|key| table.entry(key)).flat_map(|written| written.exceptions());
+    let excepting = Vec::from_iter(exceptions.filter(|own| facts.is_excepted_by(own)).map(|own| &own.policy));
+    let effect = |name: &PolicyName| match entry.lifted.iter().any(|own| own.policy == *name) {
         true => format!("the policy {name} does not apply, because its except has this path or client"),
+        false if excepting.contains(&name) => {
+            format!("the policy {name} applies despite its except, because the request leads to another path")
+        }
         false => format!("the policy {name} applies, because its hosts cover this route"),
     };
-    let names = entry.key.iter().flat_map(|key| table.host_policies(key));
-    names.map(|name| PolicyEffect { policy: "policies".to_owned(), effect: effect(name) }).collect()
+    let mut names = Vec::from_iter(entry.key.iter().flat_map(|key| table.host_policies(key)));
+    names.extend(Vec::from_iter(excepting.iter().filter(|name| !names.contains(name))));
+    names.into_iter().map(|name| PolicyEffect { policy: "policies".to_owned(), effect: effect(name) }).collect()
 }
 
-fn rule_views(index: &Index, facts: &MatchInput<'_>, found: Option<usize>, picked: Option<u64>) -> Vec<RuleView> {
+/// `found` is the place of the choice that matches, and its version for the request.
+fn rule_views(
+    index: &Index,
+    facts: &MatchInput<'_>,
+    found: Option<(usize, &Choice)>,
+    picked: Option<u64>,
+) -> Vec<RuleView> {
     let mut views = Vec::new();
-    for (place, choice) in index.choices.iter().enumerate() {
-        // A rule has one line: for the derived rule that takes the request, or else for itself.
-        let is_replaced = |member: &Member| found.is_some_and(|found| index.choices[found].has_rule(&member.entry));
-        let is_shown = |member: &&Member| Some(place) == found || !choice.is_derived() && !is_replaced(member);
-        for member in choice.members.iter().filter(is_shown) {
+    for (place, written) in index.choices.iter().enumerate() {
+        let found = found.filter(|(own, _)| *own == place);
+        let choice = found.map_or(written, |(_, version)| version);
+        for member in &choice.members {
             let why = match choice.miss(facts) {
                 Some(miss) => miss.to_string(),
-                None if Some(place) == found => why_matched(choice, member),
+                None if found.is_some() => why_matched(choice, member),
                 None => "it matches too, but an earlier rule takes the request".to_owned(),
             };
             views.push(RuleView {

@@ -23,8 +23,15 @@ pub(crate) fn has_route_changed(
     version: &Cell<u64>,
 ) -> bool {
     let current = client.worker.shared.routes.version();
+    // A derived rule may have passed the request on to another version of its rule.
+    let is_version = |found: &Entry| {
+        found.id == entry.id
+            || !found.lifted.is_empty()
+                && found.key == entry.key
+                && client.worker.shared.routes.load().is_current(entry)
+    };
     let is_same = current == version.get()
-        || matches!(reroute_request(client, request, id, entry), Ok(RouteAction::Forward { entry: found, .. }) if found.id == entry.id);
+        || matches!(reroute_request(client, request, id, entry), Ok(RouteAction::Forward { entry, .. }) if is_version(&entry));
     if is_same {
         version.set(current);
     }

@@ -55,6 +55,11 @@ impl Access {
         !self.restrictions.is_empty()
     }
 
+    /// Whether it refuses every client that it does not know. A rule that has only deny lists does not.
+    pub fn refuses_strangers(&self) -> bool {
+        self.fields().any(|field| !field.name().starts_with("deny_"))
+    }
+
     /// Whether the rule answers every request with 503.
     pub fn is_closed(&self) -> bool {
         self.fields().any(|field| field.path() == "closed")
@@ -180,6 +185,11 @@ impl RouteDocument {
     /// Whether it [restricts access](RouteDocument::restricts_access) or asks for client certificates.
     pub fn is_protected(&self) -> bool {
         self.restricts_access() || self.client_tls.ca.is_some()
+    }
+
+    /// Whether it [refuses strangers](Access::refuses_strangers) or asks for client certificates.
+    pub fn refuses_strangers(&self) -> bool {
+        self.client_tls.ca.is_some() || self.restricts_access() && self.access().refuses_strangers()
     }
 
     /// Whether it has single sign-on that admits no bearer token, and so no request over plain HTTP.

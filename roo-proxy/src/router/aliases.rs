@@ -59,9 +59,11 @@ impl RouteTable {
     pub fn asks_for_same_application(&self, a: &HostPattern, b: &HostPattern) -> bool {
         let application = |host| {
             let route = &self.asking_entry(host)?.route;
-            (!route.is_scoped()).then(|| (&route.to, route.files(), route.is_protected()))
+            (!route.is_scoped()).then(|| (&route.to, route.files(), &route.client_tls.ca, route.access()))
         };
-        self.asks_same_endpoint(a, b) && application(a).is_some_and(|own| Some(own) == application(b))
+        let (Some(own), Some(other)) = (application(a), application(b)) else { return false };
+        let is_same = (own.0, own.1, own.2) == (other.0, other.1, other.2);
+        self.asks_same_endpoint(a, b) && is_same && own.3.compare(&other.3) == crate::route::Strictness::Equal
     }
 
     /// The `domains.max` of a host, if one of its rules sets it.

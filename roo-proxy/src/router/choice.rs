@@ -4,16 +4,15 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use ipnet::IpNet;
-
 use super::Entry;
 use super::conditions::{self, MatchInput, Mismatch, PathComparison};
+use super::exceptions::Lifted;
 use super::rules::Rule;
 use super::spelling::{below, decoded_and_cleaned, folded};
 use crate::fields::keys;
 use crate::message::cookie::cookie;
 use crate::route::key::{PathPrefix, RuleKey};
-use crate::route::policy::{Match, Settings};
+use crate::route::policy::{Exceptions, Match, Settings};
 use crate::route::{Access, Route};
 use crate::upstream::balance::{Ring, Share};
 
@@ -35,10 +34,11 @@ pub(crate) struct Choice {
     has_cors: bool,
     /// Whether its origin has `clean_paths`.
     cleans_paths: bool,
-    /// For [derived](super::exceptions) rules: the conditions of their rules, and that of the exception.
-    derived_conditions: Option<Box<Match>>,
-    /// The clients whose requests a derived rule takes in its place.
-    excepted_clients: Vec<IpNet>,
+    /// The policies that its members lack.
+    pub(super) lifted: Lifted,
+    /// The choices of the [derived](super::exceptions) rules that lack more policies, and of the other ones.
+    weaker: Vec<Choice>,
+    stricter: Vec<Choice>,
     ring: Ring,
     turn: AtomicUsize,
 }
@@ -91,23 +91,19 @@ impl Choice {
             let closes_all = closed.is_some() && matching.is_none() && weight.is_none();
             (has_plain, !closes_all, std::cmp::Reverse(priority), weight.is_some() && matching.is_none())
         });
-        groups.iter().flat_map(|group| Choice::with_derived(group)).collect()
+        groups.iter().map(|group| Choice::with_derived(group)).collect()
     }
 
-    /// The choices of the rules that are derived from a group, and then its own.
-    fn with_derived(rules: &[&Rule]) -> Vec<Choice> {
-        let (mut own, mut choices) = (Choice::new(rules), Vec::new());
+    fn with_derived(rules: &[&Rule]) -> Choice {
+        let own = Choice { lifted: rules[0].entry.lifted.clone(), ..Choice::new(rules) };
         // The rules of a group have the same host and prefix, and so the same exceptions, unless they are closed.
         let derived = rules.iter().map(|rule| &rule.entry.derived).find(|derived| !derived.is_empty());
-        for (place, excepted) in derived.into_iter().flatten().filter_map(|it| it.excepted.as_deref()).enumerate() {
+        let choices = derived.into_iter().flatten().enumerate().map(|(place, entry)| {
             let members: Vec<Rule> = rules.iter().map(|rule| rule.derived(place)).collect();
-            let all = own.conditions().into_iter().chain([&excepted.condition]).cloned().collect();
-            let derived_conditions = Some(Box::new(Match { all, ..Match::default() }));
-            choices.push(Choice { derived_conditions, ..Choice::new(&Vec::from_iter(&members)) });
-            own.excepted_clients.extend(&excepted.networks);
-        }
-        choices.push(own);
-        choices
+            Choice { lifted: entry.lifted.clone(), ..Choice::new(&Vec::from_iter(&members)) }
+        });
+        let (weaker, stricter) = choices.partition(|choice| choice.lifted.len() > own.lifted.len());
+        Choice { weaker, stricter, ..own }
     }
 
     fn new(rules: &[&Rule]) -> Choice {
@@ -139,8 +135,9 @@ impl Choice {
             replies: responding().next().is_some() || rules.iter().any(|rule| !rule.settings().redirects.is_empty()),
             has_cors: rules.iter().all(|rule| rule.settings().cors.is_some()),
             cleans_paths: rules[0].entry.cleans_paths,
-            derived_conditions: None,
-            excepted_clients: Vec::new(),
+            lifted: Lifted::new(),
+            weaker: Vec::new(),
+            stricter: Vec::new(),
             ring: Ring::of(shares(&members)),
             members,
             turn: AtomicUsize::new(0),
@@ -151,8 +148,16 @@ impl Choice {
         self.restricts_access || self.has_limits || self.denies
     }
 
-    pub(crate) fn is_derived(&self) -> bool {
-        self.derived_conditions.is_some()
+    /// This choice and those of its derived rules, in the order in which a request tries them.
+    #[inline]
+    pub(super) fn versions(&self) -> impl Iterator<Item = &Choice> {
+        self.weaker.iter().chain([self]).chain(&self.stricter)
+    }
+
+    /// The version that lacks the most policies among those that `is_lifted`. It is no stricter than this one.
+    pub(super) fn version(&self, is_lifted: impl Fn(&Exceptions) -> bool) -> &Choice {
+        let holds = |choice: &&Choice| choice.lifted.iter().all(|own| is_lifted(own) || self.lifted.contains(own));
+        self.weaker.iter().find(holds).unwrap_or(self)
     }
 
     /// Whether the rule of `entry` is a member, in this or another version, derived or not.
@@ -160,23 +165,9 @@ impl Choice {
         self.members.iter().any(|member| member.entry.origin == entry.origin)
     }
 
-    /// As [`Choice::has_rule`], unless the member has a policy that `entry` lacks.
-    pub(super) fn has(&self, entry: &Entry) -> bool {
-        let lacks_all =
-            |member: &Entry| entry.excepted_policies().iter().all(|it| member.excepted_policies().contains(it));
-        self.members.iter().any(|member| member.entry.origin == entry.origin && lacks_all(&member.entry))
-    }
-
-    /// Whether it gets no request of this client, because derived rules take them all.
-    pub(super) fn excepts_client(&self, facts: &MatchInput<'_>) -> bool {
-        let is_listed = |client: IpAddr| self.excepted_clients.iter().any(|it| it.contains(&client.to_canonical()));
-        !self.excepted_clients.is_empty() && (facts.client)().is_some_and(is_listed)
-    }
-
     #[inline]
     pub(super) fn conditions(&self) -> Option<&Match> {
-        let own = || self.members[0].entry.route.settings.as_ref()?.matching.as_ref();
-        self.derived_conditions.as_deref().or_else(own)
+        self.members[0].entry.route.settings.as_ref()?.matching.as_ref()
     }
 
     /// Tests the conditions, but not the prefix.
@@ -282,7 +273,7 @@ fn yields((rule, own): (&Rule, &Access), (other, theirs): (&Rule, &Access)) -> b
         false
     } else if theirs.is_closed() {
         // A closed canary closes only its share. A closed plain rule may have been the protected one.
-        is_plain(other) && !own.is_restricted()
+        is_plain(other) && !own.refuses_strangers()
     } else if is_plain(rule) {
         // A canary with a shorter list must not get all requests for that.
         theirs.is_as_strict_as(own) && own.lacks_field_of(theirs)

@@ -9,7 +9,7 @@ use percent_encoding::percent_decode;
 use super::spelling::{TargetScan, below, folded};
 use crate::codec::{Request, items};
 use crate::message::cors::preflight_method;
-use crate::route::policy::{Match, ValueMatch};
+use crate::route::policy::{Exceptions, Match, ValueMatch};
 
 /// The parts of a request that the conditions of a rule can test.
 #[derive(Clone, Copy)]
@@ -35,6 +35,10 @@ impl<'a> MatchInput<'a> {
     /// The same request for another path.
     pub(crate) fn with_path(self, path: &'a str) -> MatchInput<'a> {
         MatchInput { target: self.target.with_path(path), ..self }
+    }
+
+    pub(crate) fn is_excepted_by(&self, exceptions: &Exceptions) -> bool {
+        exceptions.has_path(&self.target.canonical()) || exceptions.has_client(self.client)
     }
 
     /// For a CORS preflight, the request that it asks about.

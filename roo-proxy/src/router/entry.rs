@@ -1,15 +1,16 @@
 //! One rule, made ready for requests.
 
 use std::any::Any;
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, LazyLock, OnceLock};
+use std::sync::{Arc, LazyLock, Mutex, OnceLock};
 
-use super::exceptions::{Derived, Excepted};
+use super::exceptions::{Derived, Lifted};
 use super::identity::identity_headers;
 use super::metrics::RouteMeasures;
 use crate::fields::keys;
 use crate::route::key::{PathPrefix, RuleKey};
-use crate::route::policy::PolicyName;
+use crate::route::policy::Exceptions;
 use crate::route::{Route, RouteDocument};
 use crate::tls::Asked;
 use crate::upstream::Upstreams;
@@ -40,10 +41,11 @@ pub(crate) struct Entry {
     stripped: Option<PathPrefix>,
     /// `None` for an entry that is in no table.
     pub(crate) key: Option<RuleKey>,
-    /// See [`exceptions`](super::exceptions). In the order in which they are tried.
+    /// See [`exceptions`](super::exceptions).
     pub(super) derived: Box<[Arc<Entry>]>,
-    /// Set if it is a derived rule.
-    pub(super) excepted: Option<Box<Excepted>>,
+    pub(crate) lifted: Lifted,
+    /// The state of its limits, shared with the rules that are derived from it. The types belong to `pipeline`.
+    pub(crate) counters: Arc<Mutex<Vec<Box<dyn Any + Send>>>>,
     measures: OnceLock<RouteMeasures>,
 }
 
@@ -58,30 +60,37 @@ impl Entry {
     }
 
     /// Call it last: the derived rules copy from this one.
-    pub(super) fn with_derived(self, derived: Derived) -> Entry {
-        let derive = |(excepted, route): (Excepted, RouteDocument)| {
+    pub(super) fn with_derived(self, (lifted, derived): (Lifted, Derived)) -> Entry {
+        let derive = |(lifted, route): (Lifted, RouteDocument)| {
             // The application trusts the identity headers of the login, so a client without it must not set them.
             let own = identity_headers(&route);
             let all = identity_headers(&self.route).into_iter().chain(self.foreign_identity.iter().cloned());
             Arc::new(Entry {
                 foreign_identity: all.filter(|name| !own.contains(name)).collect(),
                 key: self.key.clone(),
-                excepted: Some(Box::new(excepted)),
+                lifted,
+                counters: self.counters.clone(),
                 ..Entry::with_shared(self.origin.clone(), route, self.upstreams.clone(), self.asked.clone())
             })
         };
         let derived = derived.into_iter().map(derive).collect();
-        Entry { derived, ..self }
+        Entry { derived, lifted, ..self }
     }
 
     /// What [`Entry::with_derived`] was given.
-    pub(super) fn derived_routes(&self) -> Derived {
-        self.derived.iter().filter_map(|own| Some((*own.excepted.clone()?, own.route.clone()))).collect()
+    pub(super) fn derived_routes(&self) -> (Lifted, Derived) {
+        (self.lifted.clone(), self.derived.iter().map(|own| (own.lifted.clone(), own.route.clone())).collect())
     }
 
-    /// The policies that cover its rule, and that it lacks because it is a derived one.
-    pub(crate) fn excepted_policies(&self) -> &[PolicyName] {
-        self.excepted.as_ref().map_or(&[], |excepted| &excepted.policies)
+    /// This entry, and those that are derived from it.
+    pub(super) fn versions(&self) -> impl Iterator<Item = &Entry> {
+        std::iter::once(self).chain(self.derived.iter().map(|entry| &**entry))
+    }
+
+    /// The exceptions of all its policies.
+    pub(crate) fn exceptions(&self) -> impl Iterator<Item = &Exceptions> {
+        let all = self.versions().flat_map(|version| &version.lifted).map(|own| (&own.policy, &**own));
+        all.collect::<BTreeMap<_, _>>().into_values()
     }
 
     /// Only for an entry that is still being built.
@@ -128,7 +137,8 @@ impl Entry {
             foreign_identity: Box::default(),
             key: None,
             derived: Box::default(),
-            excepted: None,
+            lifted: Lifted::new(),
+            counters: Arc::default(),
             measures: OnceLock::new(),
         }
     }
@@ -159,8 +169,7 @@ impl Entry {
 
     /// The cache's hits and requests, with those of its derived rules. `None` before the first request.
     pub(crate) fn cache_counts(&self) -> Option<(u64, u64)> {
-        let all = std::iter::once(self).chain(self.derived.iter().map(|entry| &**entry));
-        let used = all.filter(|entry| entry.policies.get().is_some());
+        let used = self.versions().filter(|entry| entry.policies.get().is_some());
         used.map(|entry| entry.measures().cache_counts()).reduce(|a, b| (a.0 + b.0, a.1 + b.1))
     }
 }
@@ -168,7 +177,7 @@ impl Entry {
 impl super::RouteTable {
     /// Whether the entry's rule was neither changed nor removed.
     pub(crate) fn is_current(&self, entry: &Entry) -> bool {
-        let has = |rule: &Arc<Entry>| rule.id == entry.id || rule.derived.iter().any(|derived| derived.id == entry.id);
+        let has = |rule: &Arc<Entry>| rule.versions().any(|version| version.id == entry.id);
         entry.key.as_ref().is_none_or(|key| self.entry(key).is_some_and(has))
     }
 }

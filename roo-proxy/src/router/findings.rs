@@ -23,6 +23,8 @@ pub struct RuleFinding {
     pub policy: Option<PolicyName>,
     /// Another rule whose settings it reveals.
     pub reveals: Option<RuleKey>,
+    /// Whether it is about a rule that takes requests from a stricter one.
+    pub is_overlap: bool,
 }
 
 /// A [`RuleFinding`] as one text.
@@ -43,6 +45,7 @@ impl RuleFinding {
             fix: fix.into(),
             policy: None,
             reveals: None,
+            is_overlap: false,
         }
     }
 
@@ -65,10 +68,12 @@ impl RouteTable {
         let mut all = [self.access_findings(host), self.origin_findings(host)].concat();
         for rules in self.origins_of(host) {
             all.extend(self.host_policy_findings(rules));
+            all.extend(rules.iter().flat_map(|rule| self.lockout_findings(rule)));
             all.extend(self.hidden_path_findings(rules, None));
             all.extend(super::warnings::unshared_weights(rules));
         }
         all.sort();
+        all.dedup();
         all
     }
 

@@ -9,9 +9,11 @@ use super::conditions::{MatchInput, PathComparison, tests_path};
 use super::index::Index;
 use super::rewrite::{public_path, rewritten};
 use super::spelling::{TargetScan, any_reading, below, cleaned, folded};
-use super::upstream_guard::is_same_upstream;
+use super::upstream_guard::{is_same_upstream, rewritten_prefix};
 use crate::fields::keys;
 use crate::route::Access;
+use crate::route::fastcgi::SCRIPT_SUFFIX;
+use crate::route::policy::Exceptions;
 
 /// How another path leads to the resource of a request.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -24,8 +26,10 @@ pub(crate) enum AliasKind {
     Upstream,
     /// The result of a rewrite.
     Rewrite,
-    /// The path of a tried file, of a script, or of a script's page.
+    /// The path of a tried file or of a script.
     OwnPath,
+    /// The page that follows the name of an index script.
+    Page,
     /// A file that the rule names for all paths.
     FixedFile,
     /// A script that the rule names for all paths.
@@ -62,7 +66,7 @@ impl AliasKind {
             AliasKind::Spelling => [Always, Yes, SameUpstream, No],
             AliasKind::Upstream => [Yes, No, No, No],
             AliasKind::Rewrite => [No, Yes, ForPhp, No],
-            AliasKind::OwnPath => [Yes, Yes, Yes, No],
+            AliasKind::OwnPath | AliasKind::Page => [Yes, Yes, Yes, No],
             AliasKind::FixedFile => [UnlessPublic, UnlessPublic, UnlessPublic, No],
             AliasKind::FrontScript => [Yes, No, Yes, No],
             AliasKind::IndexFile => [UnlessPublic, UnlessException, No, No],
@@ -96,7 +100,7 @@ impl GuardCheck<'_> {
     pub(crate) fn bypassed_rule(&self, alias: Option<&Alias<'_>>) -> Option<usize> {
         let (facts, sent) = (&self.facts, self.facts.target);
         let Some(Alias { via, path, through }) = alias else {
-            if let Some(place) = self.by_cleaning() {
+            if let Some(place) = self.leaves_exception_by_path().or_else(|| self.by_cleaning()) {
                 return Some(place);
             }
             // Roo answers such a preflight itself.
@@ -106,6 +110,9 @@ impl GuardCheck<'_> {
             let spelled = self.covering(AliasKind::Spelling, facts, &|_| true);
             return spelled.or_else(|| self.at_upstream(facts, self.changed.map(TargetScan::new), &|_| true));
         };
+        if let Some(place) = self.leaves_exception(*via, path) {
+            return Some(place);
+        }
         let changed = self.changed.map(TargetScan::new);
         let public = changed.and_then(|changed| public_path(self.entry, sent.path, changed.path, path));
         let facts = &facts.with_path(public.as_deref().unwrap_or(path));
@@ -113,15 +120,74 @@ impl GuardCheck<'_> {
         // Where the rule itself has no path for the resource, another rule may have its own path.
         let is_public = changed.is_none()
             || public.is_some()
-            || matches!(via, AliasKind::OwnPath | AliasKind::FixedFile | AliasKind::FrontScript);
+            || matches!(via, AliasKind::OwnPath | AliasKind::Page | AliasKind::FixedFile | AliasKind::FrontScript);
         is_public.then(|| self.covering(*via, facts, &leads_there)).flatten().or_else(|| {
             let changed = changed.map(|changed| changed.with_path(path));
-            self.at_upstream(facts, changed, &|other| self.avoids(*via, other) && leads_there(other))
+            self.at_upstream(facts, changed, &|other| self.avoids(*via, other, None) && leads_there(other))
         })
     }
 
-    /// Whether `other` has a guard that counts for such a path.
-    fn avoids(&self, via: AliasKind, other: &Choice) -> bool {
+    /// Whether a policy's `except` allows the request to reach `path`. An item that names its host also allows the file or the
+    /// script that is the requested page.
+    fn is_excepted(&self, exceptions: &Exceptions, via: AliasKind, path: Option<&str>) -> bool {
+        use AliasKind::{FrontScript, IndexFile, OwnPath, Page};
+        exceptions.has_client(self.facts.client)
+            || path.is_some_and(|path| exceptions.has_path(path))
+            || matches!(via, OwnPath | Page | FrontScript | IndexFile)
+                && !any_reading(self.facts.target.path, |sent| !exceptions.names(sent, via == Page))
+    }
+
+    /// Whether the request's rule lacks a guard that has no exception for some reading of `path`.
+    fn lacks_guard_of(&self, via: AliasKind, path: &str) -> bool {
+        let mut lifted = self.entry.lifted.iter().filter(|own| own.is_guard && !self.is_excepted(own, via, None));
+        lifted.any(|own| any_reading(path, |path| !own.has_path(path)))
+    }
+
+    /// Whether the rule also has paths that are not excepted.
+    fn is_split(&self) -> bool {
+        self.entry.lifted.iter().any(|own| !own.has_path(self.entry.prefix().as_str()))
+    }
+
+    fn leaves_exception_by_path(&self) -> Option<usize> {
+        let (route, sent) = (&self.entry.route, self.facts.target.path);
+        if self.lacks_guard_of(AliasKind::Spelling, sent) && self.is_split() {
+            return Some(self.index.find(&self.facts).unwrap_or_default());
+        }
+        let path = TargetScan::new(self.changed.filter(|_| !self.entry.lifted.is_empty())?).path;
+        let is_front_script = route.is_fastcgi()
+            && path[1..] == route.get(keys::FASTCGI_INDEX)
+            && !self.facts.target.canonical().contains(SCRIPT_SUFFIX);
+        self.leaves_exception(if is_front_script { AliasKind::FrontScript } else { AliasKind::Rewrite }, path)
+    }
+
+    /// The place of a choice, if only an excepted path frees the request from a guard, and `path` is not excepted. `path` is
+    /// one of the upstream or of the rule's files.
+    pub(crate) fn leaves_exception(&self, via: AliasKind, path: &str) -> Option<usize> {
+        if self.entry.lifted.is_empty() || via == AliasKind::ShortUrl {
+            return None;
+        }
+        let direct = [self.entry.stripped_prefix().map_or("", |prefix| prefix.without_final_slash()), path].concat();
+        let serves_it = |member: &Member| {
+            let changed = rewritten(&member.entry, &direct).ok().flatten();
+            is_same_content(self.entry, &member.entry)
+                && TargetScan::new(changed.as_ref().unwrap_or(&direct)).path == path
+        };
+        let place = self.index.find(&self.facts.with_path(&direct));
+        let place = place.filter(|place| self.index.choices[*place].members.iter().any(serves_it));
+        // A rewrite may move all paths of the rule to another prefix.
+        let moved = || {
+            let rest = below(path, TargetScan::new(&rewritten_prefix(self.entry)).path.trim_end_matches('/'))?;
+            Some([self.entry.prefix().without_final_slash(), rest].concat())
+        };
+        let public = place.is_none().then(moved).flatten();
+        let is_shared = place.is_some() || via == AliasKind::FrontScript || self.is_split();
+        (is_shared && self.lacks_guard_of(via, public.as_ref().unwrap_or(&direct)))
+            .then(|| place.or_else(|| self.index.find(&self.facts)).unwrap_or_default())
+    }
+
+    /// Whether `written` has a guard that counts for such a path, and has no exception for it.
+    fn avoids(&self, via: AliasKind, written: &Choice, path: Option<&str>) -> bool {
+        let other = written.version(|own| self.is_excepted(own, via, path));
         let [restriction, error, limit, reply] = via.guards();
         let counts = |cell, lacks: &dyn Fn(&Access) -> bool| {
             let applies = |member: &Member| match cell {
@@ -142,8 +208,7 @@ impl GuardCheck<'_> {
             None => !self.access.has_limits_of(theirs),
         };
         (other.is_guarded() || other.replies)
-            && !other.has(self.entry)
-            && !other.excepts_client(&self.facts)
+            && !other.has_rule(self.entry)
             && (other.restricts_access && counts(restriction, &|theirs| !self.access.is_as_strict_as(theirs))
                 || other.denies && counts(error, &|_| true)
                 || other.has_limits && counts(limit, &lacks_limit)
@@ -153,7 +218,6 @@ impl GuardCheck<'_> {
     fn is_exception_to(&self, other: &Choice) -> bool {
         let (path, conditions) = (self.facts.target.canonical(), self.entry.route.settings().matching.as_ref());
         path == self.entry.prefix().without_final_slash()
-            || other.has_rule(self.entry)
             || conditions.is_some_and(|own| own.exact.as_deref() == Some(&*path))
             || (other.denies || other.conditions().is_none()) && other.miss(&self.facts).is_none()
     }
@@ -172,7 +236,7 @@ impl GuardCheck<'_> {
         let may_hide = !facts.target.is_regular() && index.choices.iter().any(|choice| choice.replies);
         let own = may_hide.then(|| index.find(facts))??;
         let mut places = cleaned(facts.target.path).into_iter().filter_map(|path| index.find(&facts.with_path(&path)));
-        places.find(|place| *place < own && self.avoids(AliasKind::Cleaned, &index.choices[*place]))
+        places.find(|place| *place < own && self.avoids(AliasKind::Cleaned, &index.choices[*place], None))
     }
 
     /// Checks the path that the upstream gets: `changed`, or else that of `facts`.
@@ -184,7 +248,7 @@ impl GuardCheck<'_> {
     ) -> Option<usize> {
         let entered = self.index.areas_of(self.entry).iter().find(|area| {
             let other = &self.index.choices[area.restricted];
-            area.is_entered(other, facts, changed) && self.avoids(AliasKind::Upstream, other) && counts(other)
+            area.is_entered(other, facts, changed) && self.avoids(AliasKind::Upstream, other, None) && counts(other)
         });
         entered.map(|area| area.restricted).or_else(|| self.by_rewrite(changed?, counts))
     }
@@ -199,10 +263,6 @@ impl GuardCheck<'_> {
         if route.settings().rewrites.is_empty() || is_stripped {
             return None;
         }
-        let is_same = |other: &Entry| match files.zip(other.route.file_source()) {
-            Some((own, theirs)) => own == theirs,
-            None => other.route.upstreams().any(|theirs| route.upstreams().any(|own| own == theirs)),
-        };
         let is_front_script =
             || route.is_fastcgi() && below(&target.path[1..], &route.get(keys::FASTCGI_INDEX)).is_some();
         prefix.rmatch_indices('/').take(if strips { 1 } else { usize::MAX }).find_map(|(end, _)| {
@@ -214,7 +274,7 @@ impl GuardCheck<'_> {
                 (strips || end == 0 || is_removed())
                     && !is_front_script()
                     && !self.points_into(other, &prefix[..end])
-                    && self.is_served_by(other, &facts, &is_same)
+                    && self.is_served_by(other, &facts, &|other| is_same_content(self.entry, other))
                     && counts(other)
             })
         })
@@ -234,16 +294,27 @@ impl GuardCheck<'_> {
     fn covering(&self, via: AliasKind, facts: &MatchInput<'_>, counts: &dyn Fn(&Choice) -> bool) -> Option<usize> {
         let choices = &self.index.choices;
         if self.index.has_one_reading(&facts.target) {
-            return self.index.find(facts).filter(|at| self.avoids(via, &choices[*at]) && counts(&choices[*at]));
+            let avoids = |other| self.avoids(via, other, Some(facts.target.path)) && counts(other);
+            return self.index.find(facts).filter(|at| avoids(&choices[*at]));
         }
-        let (first, mut found) = (choices.iter().position(|other| self.avoids(via, other))?, None);
+        let (first, mut found) = (choices.iter().position(|other| self.avoids(via, other, None))?, None);
         let is_ambiguous = any_reading(facts.target.path, |path| {
             found = self.index.first_possible(path, facts, |other| {
-                self.avoids(via, other) && other.test(facts, path, PathComparison::Possibly).is_ok() && counts(other)
+                self.avoids(via, other, Some(path))
+                    && other.test(facts, path, PathComparison::Possibly).is_ok()
+                    && counts(other)
             });
             found.is_some()
         });
         is_ambiguous.then(|| found.unwrap_or(first))
+    }
+}
+
+/// Whether two rules have the same files, or else share a destination.
+fn is_same_content(own: &Entry, other: &Entry) -> bool {
+    match own.route.file_source().zip(other.route.file_source()) {
+        Some((own, theirs)) => own == theirs,
+        None => other.route.upstreams().any(|theirs| own.route.upstreams().any(|own| own == theirs)),
     }
 }
 

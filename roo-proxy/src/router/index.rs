@@ -104,13 +104,38 @@ impl Index {
     #[inline]
     pub(crate) fn select(&self, facts: &MatchInput<'_>) -> Result<Option<&Choice>, Failure> {
         let Some(place) = self.find(facts) else { return Ok(None) };
-        match self.bypassed(place, facts) {
-            Some(_) => Err(Failure::Policy(self.refusal(place, facts))),
-            None => Ok(Some(&self.choices[place])),
-        }
+        self.admit(place, facts, None).map(Some).map_err(|_| Failure::Policy(self.refusal(place, facts)))
     }
 
-    /// The response to a request that is [`Index::bypassed`]: a redirect if it only lacks the final slash of a guarded path.
+    /// The first version of the choice at `own` that may serve the request, after that of the entry `refused`.
+    ///
+    /// # Errors
+    ///
+    /// The choice whose guards the request could avoid.
+    #[inline]
+    pub(crate) fn admit(
+        &self,
+        own: usize,
+        facts: &MatchInput<'_>,
+        refused: Option<&Entry>,
+    ) -> Result<&Choice, &Choice> {
+        let (mut versions, mut guard) = (self.choices[own].versions(), &self.choices[own]);
+        refused.and_then(|entry| versions.find(|version| version.lifted == entry.lifted));
+        for version in versions.filter(|version| version.lifted.iter().all(|own| facts.is_excepted_by(own))) {
+            let Some(bypassed) = self.bypassed(version, facts) else { return Ok(version) };
+            guard = bypassed;
+        }
+        Err(guard)
+    }
+
+    /// The version of the rule that takes a request which `refused` may not serve, because of the file that it has found.
+    pub(crate) fn fall_back(&self, refused: &Entry, facts: &MatchInput<'_>) -> Option<&Arc<Entry>> {
+        let choice = self.admit(self.find(facts)?, facts, Some(refused)).ok()?;
+        let same = choice.members.iter().find(|member| member.share > 0 && member.entry.origin == refused.origin);
+        same.map(|member| &member.entry).or_else(|| choice.peek(facts))
+    }
+
+    /// The response to a request that is not [admitted](Index::admit): a redirect if it only lacks the final slash of a guarded path.
     #[cold]
     pub(crate) fn refusal(&self, own: usize, facts: &MatchInput<'_>) -> &'static Refusal {
         let (path, directory) = (facts.target.path, format!("{}/", facts.target.path));
@@ -138,14 +163,14 @@ impl Index {
         ends.find_map(|end| first(self.prefixes.get(&path[..end])?)).or_else(|| first(&self.root))
     }
 
-    /// The choice whose guards the request could avoid by way of the choice at `own`.
+    /// The choice whose guards the request could avoid by way of `own`.
     #[inline]
-    pub(crate) fn bypassed(&self, own: usize, facts: &MatchInput<'_>) -> Option<&Choice> {
+    fn bypassed(&self, own: &Choice, facts: &MatchInput<'_>) -> Option<&Choice> {
         let is_plain = facts.target.is_regular() && self.has_one_reading(&facts.target);
         if is_plain && !self.has_guards() {
             return None;
         }
-        self.choices[own].members.iter().find_map(|member| {
+        own.members.iter().find_map(|member| {
             let (entry, access) = (&*member.entry, &member.access);
             let maps_paths = !entry.route.settings().rewrites.is_empty() || !self.areas_of(entry).is_empty();
             if is_plain && !maps_paths {

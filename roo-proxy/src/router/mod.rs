@@ -3,6 +3,7 @@
 mod aliases;
 mod catch_all;
 pub(crate) mod choice;
+mod client_findings;
 pub(crate) mod conditions;
 pub(crate) mod dispatch;
 mod entry;
@@ -35,7 +36,7 @@ use crate::map::{Shared, shared};
 use crate::route::host::{HostName, HostPattern};
 use crate::route::key::RuleKey;
 use crate::route::origin::{Origin, Scheme};
-use crate::route::{Route, RouteDocument};
+use crate::route::{Access, Route, RouteDocument};
 pub use catch_all::CATCH_ALL_CERTIFICATE;
 pub(crate) use catch_all::catch_all_certificate;
 pub(crate) use entry::Entry;
@@ -252,7 +253,7 @@ impl RouteTable {
     /// `port` is the one in the client's `Host`, or none.
     ///
     /// A wildcard does not lead around a protected name: not over http if the name is protected over https, and not
-    /// with an open rule if the name is protected on another port.
+    /// with a rule that is less strict than one of the name's other ports.
     fn find_rules(&self, host: &HostName, port: Option<u16>, scheme: Scheme) -> Option<&Arc<Rules>> {
         let port = port.filter(|port| *port != scheme.default_port());
         self.find_by(host, scheme, |routes| routes.find(port))
@@ -264,16 +265,29 @@ impl RouteTable {
         scheme: Scheme,
         of_port: impl Fn(&PortRoutes) -> Option<&Arc<Rules>>,
     ) -> Option<&Arc<Rules>> {
-        let mut is_protected = false;
+        let mut other_ports = None::<&PortRoutes>;
         for routes in self.for_host(host) {
             let found = of_port(routes.scheme(scheme));
             if found.is_some() || scheme == Scheme::Http && routes.https.is_protected() {
-                let found = found.filter(|rules| !is_protected || rules.iter().all(Rule::is_protected));
+                let found = found.filter(|rules| other_ports.is_none_or(|own| self.is_as_strict_as(rules, own)));
                 return found.filter(|rules| !self.bypasses_policy(host, rules));
             }
-            is_protected = routes.scheme(scheme).is_protected();
+            other_ports = Some(routes.scheme(scheme)).filter(|own| own.is_protected());
         }
         None
+    }
+
+    /// A policy of both hosts does not count, since its exceptions would lift it from the wildcard too.
+    #[cold]
+    fn is_as_strict_as(&self, wildcard: &Rules, own: &PortRoutes) -> bool {
+        own.rules().all(|rules| {
+            let ([mine, theirs], all) =
+                ([wildcard, rules].map(|it| &it.first().route.client_tls), rules.accesses(&self.policies));
+            let covers =
+                |mine: &[Access; 2]| all.iter().all(|it| mine.iter().zip(it).all(|(a, b)| a.is_as_strict_as(b)));
+            (theirs.ca.is_none() || mine.ca == theirs.ca && mine.optional <= theirs.optional)
+                && wildcard.accesses(&self.policies).iter().all(covers)
+        })
     }
 
     /// The entry that stands for the origin that [`RouteTable::find_rules`] finds. Not for routing a request.

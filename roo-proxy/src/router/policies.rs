@@ -4,18 +4,19 @@ use std::cmp::Reverse;
 use std::sync::Arc;
 
 use super::RouteTable;
-use super::rules::Rules;
+use super::exceptions::Lifted;
+use super::rules::{Rule, Rules};
 use crate::map::{Shared, shared};
-use crate::route::RouteDocument;
 use crate::route::host::{HostName, HostPattern};
 use crate::route::key::RuleKey;
 use crate::route::origin::Scheme;
 use crate::route::policy::{NamedPolicy, PolicyHosts, PolicyName};
 use crate::route::stream::Transport;
+use crate::route::{Access, RouteDocument};
 
 #[derive(Clone)]
 pub(super) struct NamedPolicies {
-    all: Shared<PolicyName, NamedPolicy>,
+    pub(super) all: Shared<PolicyName, NamedPolicy>,
     /// Those that have `hosts`.
     pub(super) with_hosts: Arc<[HostPolicy]>,
     /// A host that they do not apply to.
@@ -45,22 +46,33 @@ impl NamedPolicies {
         }
     }
 
-    /// The route with the policies that it names and then those that cover it, or closed if they cannot be merged.
-    /// `None` if there are none.
-    pub(super) fn merged(&self, key: &RuleKey, route: &RouteDocument) -> Option<RouteDocument> {
-        let covering = self.covering(key);
-        (!route.settings().policies.is_empty() || !covering.is_empty()).then(|| self.merged_or_closed(route, &covering))
-    }
-
-    pub(super) fn merged_or_closed(&self, route: &RouteDocument, covering: &[Covering<'_>]) -> RouteDocument {
-        self.merge(route.clone(), covering).unwrap_or_else(|reason| route.to_closed_document(reason))
-    }
-
-    fn merge(&self, mut own: RouteDocument, covering: &[Covering<'_>]) -> Result<RouteDocument, String> {
+    /// The route with the policies that it names and then those of its host, apart from the `lifted` ones, or closed if they
+    /// cannot be merged. `None` if there are none.
+    pub(super) fn merged(&self, key: &RuleKey, route: &RouteDocument, lifted: &Lifted) -> Option<RouteDocument> {
+        let is_lifted = |name: &PolicyName| lifted.iter().any(|own| own.policy == *name);
+        let mut covering = self.of_host(key);
+        if route.settings().policies.is_empty() && covering.is_empty() {
+            return None;
+        }
+        covering.retain(|(name, _)| !is_lifted(name));
+        let mut own = route.clone();
         // A policy that the route also names counts once, as one that it cannot override. Only a part of it covers a TCP rule.
         if !own.settings().policies.is_empty() && own.settings().stream.is_none() {
-            own.settings_mut().policies.retain(|name| covering.iter().all(|(other, _)| *other != name));
+            own.settings_mut().policies.retain(|name| !is_lifted(name) && covering.iter().all(|(it, _)| *it != name));
         }
+        Some(self.merge(&own, &covering).unwrap_or_else(|reason| route.to_closed_document(reason)))
+    }
+
+    /// What a rule restricts without the policies of its host.
+    pub(super) fn own_access(&self, rule: &Rule) -> Access {
+        let (mut own, covering) = (rule.written().clone(), self.of_host(rule.key()));
+        if !own.settings().policies.is_empty() {
+            own.settings_mut().policies.retain(|name| covering.iter().all(|(it, _)| *it != name));
+        }
+        self.merge(&own, &[]).unwrap_or(own).access()
+    }
+
+    fn merge(&self, own: &RouteDocument, covering: &[Covering<'_>]) -> Result<RouteDocument, String> {
         let named = own.with_policies(|name| self.all.get(name)).map_err(|error| error.to_string())?;
         match &named.settings().closed {
             Some(reason) => Err(format!("a policy that it names cannot be read: {reason}")),
@@ -68,24 +80,29 @@ impl NamedPolicies {
         }
     }
 
-    /// The most specific first. For a TCP rule they have only their client lists.
-    pub(super) fn covering<'a>(&'a self, key: &RuleKey) -> Vec<Covering<'a>> {
+    /// The policies that [select](NamedPolicies::selects) a rule, the most specific first. For a TCP rule they have only their
+    /// client lists.
+    fn of_host<'a>(&'a self, key: &RuleKey) -> Vec<Covering<'a>> {
+        let mut all = Vec::from_iter(self.with_hosts.iter().filter(|own| self.selects(own, key)));
+        all.sort_by_key(|own| (Reverse(own.hosts.rank(&key.origin.host)), &own.name));
         let applying = |own: &'a HostPolicy| match key.transport {
             Some(_) => Some((&own.name, own.for_tcp.as_ref()?)),
             None => Some((&own.name, &own.policy)),
         };
-        self.matching(key).into_iter().filter_map(applying).collect()
+        all.into_iter().filter_map(applying).collect()
     }
 
-    /// The policies whose `hosts` and `except` select a rule, the most specific first.
-    pub(super) fn matching(&self, key: &RuleKey) -> Vec<&HostPolicy> {
-        if self.exempt.as_ref() == Some(&key.origin.host) || !self.is_for_websites(key) {
-            return Vec::new();
-        }
-        let mut ranked: Vec<_> =
-            self.with_hosts.iter().filter_map(|own| Some((Reverse(own.hosts.rank(key)?), own))).collect();
-        ranked.sort_by_key(|(rank, own)| (*rank, &own.name));
-        ranked.into_iter().map(|(_, own)| own).collect()
+    /// Those of them whose `except` does not have the rule's whole path.
+    pub(super) fn covering<'a>(&'a self, key: &RuleKey) -> Vec<Covering<'a>> {
+        let mut all = self.of_host(key);
+        all.retain(|(_, policy)| policy.hosts().is_none_or(|hosts| !hosts.leaves_out(key)));
+        all
+    }
+
+    /// Whether a policy has the rule's host in `hosts`, and not in `except`.
+    pub(super) fn selects(&self, own: &HostPolicy, key: &RuleKey) -> bool {
+        let host = &key.origin.host;
+        self.exempt.as_ref() != Some(host) && self.is_for_websites(key) && own.hosts.rank(host).is_some()
     }
 
     /// Whether browsers reach the rule by its name: it is for HTTP, or for TCP on the HTTPS port.
@@ -135,7 +152,7 @@ impl RouteTable {
         self.policies.set(name, policy.clone());
         let hosts: Vec<_> = before.iter().chain(&policy).filter_map(NamedPolicy::hosts).collect();
         self.merge_streams_again(|rules| rules.uses(name) || !hosts.is_empty());
-        let is_covered = |rules: &Rules| hosts.iter().any(|hosts| rules.iter().any(|rule| hosts.covers(rule.key())));
+        let is_covered = |rules: &Rules| hosts.iter().any(|hosts| hosts.has(&rules.origin().host));
         let users: Vec<_> = self.all_rules().filter(|rules| rules.uses(name) || is_covered(rules)).cloned().collect();
         for rules in users {
             self.replace(rules.origin(), Some(rules.merged_again(&self.policies)));
@@ -159,8 +176,8 @@ impl RouteTable {
 
     /// A policy whose login is for the host of this TCP rule on the HTTPS port, and cannot apply to it.
     pub fn bypassed_login(&self, key: &RuleKey) -> Option<&PolicyName> {
-        key.transport?;
-        self.policies.matching(key).into_iter().find(|own| own.policy.has_login()).map(|own| &own.name)
+        let mut all = self.policies.with_hosts.iter().filter(|_| key.transport.is_some());
+        all.find(|own| own.policy.has_login() && self.policies.selects(own, key)).map(|own| &own.name)
     }
 
     /// The names of all policies that have `hosts`.

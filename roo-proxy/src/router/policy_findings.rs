@@ -1,10 +1,15 @@
 //! Reports where a policy with `hosts` does not do what it says.
 
+use super::guard::AliasKind::{FrontScript, OwnPath};
 use super::policies::HostPolicy;
+use super::rewrite::rewritten;
 use super::rules::{Rule, Rules};
 use super::{RouteTable, RuleFinding};
+use crate::fields::keys;
+use crate::route::RouteDocument;
+use crate::route::fastcgi::SCRIPT_SUFFIX;
 use crate::route::host::{HostName, HostPattern, WildcardDepth};
-use crate::route::policy::{Exception, PolicyName};
+use crate::route::policy::{Exception, Match, PolicyName};
 
 /// For one policy.
 const DOMAINS_NAMED_MAX: usize = 10;
@@ -66,8 +71,8 @@ impl RouteTable {
         let Exception::Requests(host, path) = item else { return None };
         let is_changed = |rule: &Rule| {
             let key = rule.key();
-            own.hosts.has(&key.origin.host)
-                && (item.includes(&key.origin.host, &key.path) || key.transport.is_none() && item.splits(key))
+            (own.hosts.has(&key.origin.host) || rule.written().settings().policies.contains(&own.name))
+                && (item.includes(&key.origin.host, &key.path) || key.transport.is_none() && item.is_for(key))
         };
         if self.has_rule_within(host, is_changed) {
             return None;
@@ -126,32 +131,87 @@ impl RouteTable {
         hosts.find(|host| self.host(host).is_some())
     }
 
-    /// The TCP rules that avoid a login, and the rules that ask in vain to be open.
+    /// The TCP rules that avoid a login, the rules that ask in vain to be open, and the exceptions that do less or more than
+    /// they suggest.
     pub(super) fn host_policy_findings(&self, rules: &Rules) -> Vec<RuleFinding> {
-        let of_rule = |rule: &Rule| {
-            let key = rule.key();
-            let item = format!("{}{}", key.origin.host, key.path.without_final_slash());
-            if let Some(policy) = self.bypassed_login(key).filter(|_| !self.has_https(&key.origin.host)) {
-                let problem = format!("is served without the login of the policy {policy}, which cannot apply to TCP");
-                let fix = format!("make it an HTTPS route, or add {item} to the policy's `except`");
-                return Some(RuleFinding::new(key, problem, fix).caused_by(policy));
+        let mut all = Vec::new();
+        for rule in rules.iter().filter(|rule| rule.settings().closed.is_none()) {
+            for own in self.policies.with_hosts.iter() {
+                let problems = [self.unused_setting(own, rule), held_back(own, rules, rule)].into_iter().flatten();
+                all.extend(
+                    problems.map(|(problem, fix)| RuleFinding::new(rule.key(), problem, fix).caused_by(&own.name)),
+                );
             }
-            let is_public = rule.written().settings().auth.is_some() && rule.written().access().is_public();
-            let is_excepted = |name| rule.entry.derived.iter().any(|it| it.excepted_policies().contains(name));
-            let matching = is_public.then(|| self.policies.matching(key))?;
-            let own = matching.into_iter().find(|own| own.policy.has_login() && !is_excepted(&own.name))?;
-            let problem = format!("has `auth: none`, but the login of the policy {} applies to it", own.name);
-            let item = match &rule.settings().matching {
-                Some(conditions) if !conditions.clients.is_empty() => "its clients".to_owned(),
-                _ => item,
-            };
-            let fix = format!("remove `auth: none`, or add {item} to the policy's `except`");
-            Some(RuleFinding::new(key, problem, fix).caused_by(&own.name))
-        };
-        let served =
-            rules.iter().filter(|rule| !self.policies.with_hosts.is_empty() && rule.settings().closed.is_none());
-        served.filter_map(of_rule).collect()
+        }
+        all
     }
+
+    fn unused_setting(&self, own: &HostPolicy, rule: &Rule) -> Option<Problem> {
+        let (key, name, written) = (rule.key(), &own.name, rule.written());
+        let item = || format!("{}{}", key.origin.host, key.path.without_final_slash());
+        if written.settings().policies.contains(name) && own.hosts.leaves_out(key) {
+            return Some(match rule.entry.lifted.iter().any(|it| it.policy == *name) {
+                true => (
+                    format!("names the policy {name}, which does not apply, because its `except` has this path"),
+                    "remove the path from `except`, or the policy from the route".to_owned(),
+                ),
+                false => (
+                    format!("has the policy {name} although its `except` has this host, because the route names it"),
+                    "remove the policy from the route, or name a policy without `hosts`".to_owned(),
+                ),
+            });
+        }
+        let has_login = own.policy.has_login() && self.policies.selects(own, key);
+        if key.transport.is_some() {
+            let problem = format!("is served without the login of the policy {name}, which cannot apply to TCP");
+            let fix = format!("make it an HTTPS route, or add {} to the policy's `except`", item());
+            return (has_login && !self.has_https(&key.origin.host)).then_some((problem, fix));
+        }
+        (has_login && written.settings().auth.is_some() && written.access().is_public()).then_some(())?;
+        let Match { clients, exact, prefix, .. } = rule.settings().matching.clone().unwrap_or_default();
+        let mut paths = exact.as_deref().into_iter().chain(prefix.iter().chain([&key.path]).map(|it| it.as_str()));
+        let is_excepted = rule.entry.exceptions().find(|it| it.policy == *name).is_some_and(|it| {
+            paths.any(|path| it.has_path(path))
+                || !clients.is_empty() && clients.iter().all(|network| it.contains(&Exception::Clients(*network)))
+        });
+        let item = if clients.is_empty() { item() } else { "its clients".to_owned() };
+        let problem = format!("has `auth: none`, but the login of the policy {name} applies to it");
+        (!is_excepted).then(|| (problem, format!("remove `auth: none`, or add {item} to the policy's `except`")))
+    }
+}
+
+/// An excepted path whose pages are a script or a file with another path, where no item names the host.
+fn held_back(own: &HostPolicy, rules: &Rules, rule: &Rule) -> Option<Problem> {
+    let (route, host) = (&rule.entry.route, &rule.key().origin.host);
+    let exceptions = rule.entry.exceptions().find(|it| it.policy == own.name && it.is_guard)?;
+    let is_site = route.files().is_some_and(|files| files.site().is_some());
+    exceptions.items.iter().find_map(|item| {
+        let Exception::Requests(_, path) = item else { return None };
+        let bare = path.without_final_slash();
+        let (via, file) = match route.is_fastcgi() {
+            true if !bare.ends_with(SCRIPT_SUFFIX) => (FrontScript, front_script(route)),
+            false if is_site || route.has(keys::FILES_TRY) || route.has(keys::FILES_LOOKUP) => {
+                (OwnPath, format!("{}.html", rewritten(&rule.entry, bare).ok()?.as_deref().unwrap_or(bare)))
+            }
+            _ => return None,
+        };
+        // The rule may lie below the item.
+        let sent = path.max(&rule.key().path).as_str();
+        let fix = match exact(host) {
+            Some(_) => format!("add {host}{bare} to `except`, unless the application chooses its page by the query"),
+            None => format!("add a route for each host that needs it, and HOST{bare} to `except`"),
+        };
+        let cause = format!("where a script or a file outside {bare} serves it, because {item} names no single host");
+        let problem = format!("keeps the policy {} for {bare} {cause}", own.name);
+        rules.leaves_exception(&rule.entry, sent, via, &file).then_some((problem, fix))
+    })
+}
+
+fn front_script(route: &RouteDocument) -> String {
+    let listed = route.get(keys::FILES_LOOKUP).unwrap_or_default();
+    let scripts = listed.iter().filter_map(|item| item.split_inclusive(SCRIPT_SUFFIX).next());
+    let script = scripts.into_iter().find(|item| item.starts_with('/') && item.ends_with(SCRIPT_SUFFIX));
+    script.map_or_else(|| format!("/{}", route.get(keys::FASTCGI_INDEX)), str::to_owned)
 }
 
 /// `None` for a wildcard and for `*`.

@@ -3,6 +3,7 @@
 use http::Version;
 
 use super::conditions::{MatchInput, test_path};
+use super::guard::{AliasKind, GuardCheck};
 use super::rewrite::rewritten;
 use super::rules::{Rule, Rules};
 use super::upstream_guard::is_same_upstream;
@@ -24,16 +25,7 @@ impl RouteTable {
     }
 
     fn entry_for_path(&self, origin: &Origin, path: &str) -> Option<&Entry> {
-        let request = Request {
-            method: "GET",
-            version: Version::HTTP_11,
-            scheme: None,
-            authority: None,
-            path: if path.starts_with('/') { path.into() } else { format!("/{path}").into() },
-            fields: Fields::of(std::iter::empty::<(&str, &[u8])>()),
-            framing: Framing::None,
-        };
-        let client = || None;
+        let (request, client) = (get(path), || None);
         let choice = self.rules_of(origin)?.index().select(&MatchInput::new(&request, &client)).ok()??;
         Some(&choice.members[0].entry)
     }
@@ -84,6 +76,31 @@ impl RouteTable {
             })
         };
         pairs.take(PAIRS_MAX).filter_map(warning).collect()
+    }
+}
+
+impl Rules {
+    /// Whether `rule` takes a `GET` of `sent`, and may serve `file` for it only with a policy that excepts `sent`.
+    pub(super) fn leaves_exception(&self, rule: &Entry, sent: &str, via: AliasKind, file: &str) -> bool {
+        let (request, index) = (get(sent), self.index());
+        let facts = MatchInput::new(&request, &|| None);
+        let choice = index.find(&facts).map(|place| index.choices[place].version(|own| own.has_path(sent)));
+        choice.into_iter().flat_map(|choice| &choice.members).filter(|it| it.entry.origin == rule.origin).any(|it| {
+            let check = GuardCheck { index, entry: &it.entry, access: &it.access, facts, changed: None };
+            check.leaves_exception(via, file).is_some()
+        })
+    }
+}
+
+fn get(path: &str) -> Request<'_> {
+    Request {
+        method: "GET",
+        version: Version::HTTP_11,
+        scheme: None,
+        authority: None,
+        path: if path.starts_with('/') { path.into() } else { format!("/{path}").into() },
+        fields: Fields::of(std::iter::empty::<(&str, &[u8])>()),
+        framing: Framing::None,
     }
 }
 

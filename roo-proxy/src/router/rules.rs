@@ -7,13 +7,14 @@ use std::sync::{Arc, OnceLock};
 use http::HeaderName;
 
 use super::Entry;
+use super::exceptions::Lifted;
 use super::index::Index;
 use super::policies::NamedPolicies;
-use crate::route::RouteDocument;
 use crate::route::key::RuleKey;
 use crate::route::origin::Origin;
 use crate::route::origin_settings::OriginSettings;
 use crate::route::policy::{PolicyName, Settings};
+use crate::route::{Access, RouteDocument};
 
 /// New routes for rules of one origin. `None` removes the rule.
 pub(super) type Changes = BTreeMap<RuleKey, Option<RouteDocument>>;
@@ -25,6 +26,7 @@ pub(crate) struct Rules {
     pub(super) restricts_access: bool,
     /// Built by the first request that needs it.
     index: OnceLock<Box<Index>>,
+    accesses: OnceLock<Vec<[Access; 2]>>,
 }
 
 #[derive(Clone)]
@@ -42,11 +44,6 @@ impl Rule {
     /// As served.
     pub(super) fn settings(&self) -> &Settings {
         self.entry.route.settings()
-    }
-
-    /// By its own policies, or by client certificates.
-    pub(super) fn is_protected(&self) -> bool {
-        self.entry.route.is_protected()
     }
 
     /// Its derived rule at `place`. A closed rule has none, and stays as it is.
@@ -126,7 +123,14 @@ impl Rules {
         let origin = OriginSettings::of_rules(drafts.iter().map(|draft| draft.key).zip(&own));
         let root = drafts.first().filter(|draft| draft.key.is_root());
         let closed = root.and_then(|root| root.route.origin_closed_reason()).map(str::to_owned);
-        let finish = |(draft, own): (Draft<'_>, _)| draft.finish(own, &origin, closed.clone(), policies);
+        let mut named = BTreeMap::<_, Vec<PolicyName>>::new();
+        for draft in &drafts {
+            named.entry(&draft.key.path).or_default().extend_from_slice(&draft.route.settings().policies);
+        }
+        let finish = |(draft, own): (Draft<'_>, _)| {
+            let named = &named[&draft.key.path];
+            draft.finish(own, &origin, closed.clone(), (policies, named))
+        };
         Rules::of(drafts.into_iter().zip(&own).map(finish).collect())
     }
 
@@ -134,7 +138,13 @@ impl Rules {
         // `collect` reuses the allocation of the drafts, which is 1.5 KiB for one rule.
         list.shrink_to_fit();
         let restricts_access = list.iter().any(|rule| rule.entry.route.restricts_access());
-        Rules { list, restricts_access, index: OnceLock::new() }
+        Rules { list, restricts_access, index: OnceLock::new(), accesses: OnceLock::new() }
+    }
+
+    /// For each rule: what it restricts [by itself](NamedPolicies::own_access), and as it is served.
+    pub(super) fn accesses(&self, policies: &NamedPolicies) -> &[[Access; 2]] {
+        let both = |rule: &Rule| [policies.own_access(rule), rule.entry.route.access()];
+        self.accesses.get_or_init(|| self.list.iter().map(both).collect())
     }
 
     /// The entry for all requests, if the origin has only a root rule without conditions.
@@ -181,25 +191,29 @@ impl Draft<'_> {
         own: &OriginSettings,
         origin: &OriginSettings,
         closed: Option<String>,
-        policies: &NamedPolicies,
+        (policies, named): (&NamedPolicies, &[PolicyName]),
     ) -> Rule {
         let conflict = own.conflict_with(origin).map(|field| {
             format!("its {} differs from that of another rule of the origin: use the same for all", field.path())
         });
-        let mut changed = match self.route.settings().closed.clone().or(closed).or(conflict) {
-            Some(reason) => Some(self.route.to_closed_document(reason)),
-            None => policies.merged(self.key, &self.route),
+        let closed = self.route.settings().closed.clone().or(closed).or(conflict);
+        let version = |lifted: &Lifted| {
+            let changed = match closed.clone() {
+                Some(reason) => Some(self.route.to_closed_document(reason)),
+                None => policies.merged(self.key, &self.route, lifted),
+            };
+            let mismatch = changed.as_ref().unwrap_or(&self.route).check(self.key).err();
+            mismatch.map(|mismatch| self.route.to_closed_document(mismatch.to_string())).or(changed)
         };
-        if let Err(mismatch) = changed.as_ref().unwrap_or(&self.route).check(self.key) {
-            changed = Some(self.route.to_closed_document(mismatch.to_string()));
-        }
-        let is_merged = changed.as_ref().is_some_and(|served| served.settings().closed.is_none());
-        let mut derived = if is_merged { policies.derived(self.key, &self.route) } else { Vec::new() };
-        for (_, route) in &mut derived {
-            if let Err(mismatch) = route.check(self.key) {
-                *route = self.route.to_closed_document(mismatch.to_string());
-            }
-        }
+        let (lifted, mut others) = policies.lifted(self.key, named);
+        let mut changed = version(&lifted);
+        others.retain(|_| changed.as_ref().is_none_or(|served| served.settings().closed.is_none()));
+        let derive = |other: Lifted| {
+            // Lifting a policy must not close the rule.
+            let route = version(&other).filter(|it| it.settings().closed.is_none() || other.len() <= lifted.len());
+            (other, route.or_else(|| changed.clone()).unwrap_or_else(|| RouteDocument::clone(&self.route)))
+        };
+        let mut derived = Vec::from_iter(others.into_iter().map(derive));
         if own != origin {
             derived.iter_mut().for_each(|(_, route)| route.set_origin_settings(origin));
             changed.get_or_insert_with(|| RouteDocument::clone(&self.route)).set_origin_settings(origin);
@@ -208,6 +222,7 @@ impl Draft<'_> {
             Some(served) => (Cow::Owned(served), Some(Arc::new(self.route.into_owned()))),
             None => (self.route, None),
         };
+        let derived = (lifted, derived);
         let is_same = |entry: &Entry| std::ptr::eq(&entry.route, &*served) || entry.route == *served;
         let entry = match self.previous.map(|rule| &rule.entry) {
             Some(entry) if is_same(entry) && entry.derived_routes() == derived => entry.clone(),

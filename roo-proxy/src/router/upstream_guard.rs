@@ -14,6 +14,7 @@ use crate::map::Map;
 use crate::route::destination::Destination;
 
 /// One rule, and one area of its upstream that belongs to another rule.
+#[derive(PartialEq)]
 pub(super) struct UpstreamGuard {
     /// The place of the other rule's choice.
     pub(super) restricted: usize,
@@ -33,22 +34,26 @@ pub(super) struct UpstreamGuard {
 pub(super) fn guards(choices: &[Choice]) -> Map<Arc<str>, Vec<UpstreamGuard>> {
     let restricted: Vec<_> = choices.iter().enumerate().filter(|(_, choice)| choice.restricts_access).collect();
     // Without this, an origin with many protected rules would compare every pair.
-    let mapping: Vec<_> =
-        restricted.iter().copied().filter(|(_, choice)| choice.members.iter().any(maps_paths)).collect();
+    let mapping: Vec<_> = restricted.iter().copied().filter(|(_, choice)| members(choice).any(maps_paths)).collect();
     let of = |own: &Member| {
         let others = if maps_paths(own) { &restricted } else { &mapping };
         let mut guards = Vec::new();
         for (at, other) in others.iter().filter(|(_, other)| !other.has_rule(&own.entry)) {
-            guards.extend(other.members.iter().flat_map(|other| between(own, other, *at)));
+            guards.extend(members(other).flat_map(|other| between(own, other, *at)));
         }
         (!guards.is_empty()).then(|| (own.entry.origin.clone(), guards))
     };
     // A rule and those that are derived from it have the same key.
     let mut all = Map::<Arc<str>, Vec<UpstreamGuard>>::default();
-    for (key, guards) in choices.iter().flat_map(|choice| &choice.members).filter_map(of) {
-        all.entry(key).or_default().extend(guards);
+    for (key, guards) in choices.iter().flat_map(members).filter_map(of) {
+        let known = all.entry(key).or_default();
+        guards.into_iter().for_each(|guard| known.extend((!known.contains(&guard)).then_some(guard)));
     }
     all
+}
+
+fn members(choice: &Choice) -> impl Iterator<Item = &Member> {
+    choice.versions().flat_map(|version| &version.members)
 }
 
 fn maps_paths(member: &Member) -> bool {
@@ -88,7 +93,7 @@ fn area(entry: &Entry, destination: &Destination) -> String {
     joined(&destination.path, TargetScan::new(&rewritten_prefix(entry)).path)
 }
 
-fn rewritten_prefix(entry: &Entry) -> String {
+pub(super) fn rewritten_prefix(entry: &Entry) -> String {
     let prefix = entry.prefix();
     let samples = [prefix.as_str(), prefix.without_final_slash()];
     let changed = samples.iter().find_map(|sample| rewritten(entry, sample).ok().flatten());

@@ -5,10 +5,12 @@ use std::collections::BTreeSet;
 use super::choice::shares_requests;
 use super::rules::{Rule, Rules};
 use super::{HostRoutes, RouteTable, RuleFinding, RuleWarning};
+use crate::fields::Field;
+use crate::route::Access;
 use crate::route::host::HostPattern;
 
 impl RouteTable {
-    /// The open rules of a host that lie below or beside a protected one, or that serve its paths over HTTP. A rule with
+    /// The rules of a host that lie below or beside a stricter one, or that serve its paths over HTTP. A rule with
     /// `"auth": "none"` is not reported. Also the rules that require both basic auth and a JWT.
     pub fn warnings(&self, host: &HostPattern) -> Vec<RuleWarning> {
         self.access_findings(Some(host)).into_iter().map(RuleWarning::from).collect()
@@ -21,8 +23,9 @@ impl RouteTable {
         all
     }
 
-    pub(super) fn access_findings(&self, host: Option<&HostPattern>) -> Vec<RuleFinding> {
-        let mut all: Vec<_> = self.hosts_matching(host).into_iter().flat_map(of_host).collect();
+    /// [`RouteTable::warnings`] as findings, for one host or for all.
+    pub fn access_findings(&self, host: Option<&HostPattern>) -> Vec<RuleFinding> {
+        let mut all: Vec<_> = self.hosts_matching(host).into_iter().flat_map(|routes| self.of_host(routes)).collect();
         let keys = self.origins_of(host).filter_map(|rules| rules.first().key.as_ref());
         for key in
             keys.filter(|key| matches!(key.origin.host, HostPattern::Wildcard(_)) && self.policies.is_for_websites(key))
@@ -55,56 +58,72 @@ pub(super) fn unshared_weights(rules: &Rules) -> impl Iterator<Item = RuleFindin
 }
 
 const FIX: &str = "give it the same protection, or set \"auth\": \"none\" (roo.auth=none) if it is open on purpose";
+const FIX_WITH_LOGIN: &str = "give it the same protection, or set that field to the clients that it should admit";
 
-fn of_host(routes: &HostRoutes) -> Vec<RuleFinding> {
-    let mut warnings = Vec::new();
-    let protected_https: Vec<_> =
-        routes.https.rules().filter(|rules| rules.restricts_access).flat_map(|rules| protected(rules)).collect();
-    let http = routes.http.rules().map(|rules| (rules, true));
-    for (rules, is_http) in http.chain(routes.https.rules().map(|rules| (rules, false))) {
-        if !rules.restricts_access && protected_https.is_empty() {
-            continue;
-        }
-        let (protected, excluded) = (Vec::from_iter(protected(rules)), excluded(rules));
-        for rule in rules.iter() {
-            let (problem, fix) = if excluded.contains(&rule.entry.id) {
-                let cause = "another rule of its weighted share restricts access more, or differently";
-                (format!("gets no requests, because {cause}"), FIX)
-            } else if rule.settings().auth.as_ref().is_some_and(|auth| auth.basic.is_some() && auth.jwt.is_some()) {
-                let problem = "admits nobody, because basic auth and JWT both need the Authorization header";
-                (problem.to_owned(), "remove auth.basic or auth.jwt, or give each a rule of its own")
-            } else if !is_open(rule) {
+impl RouteTable {
+    fn of_host(&self, routes: &HostRoutes) -> Vec<RuleFinding> {
+        let mut warnings = Vec::new();
+        let protected_https = Vec::from_iter(routes.https.rules().flat_map(|rules| self.protected(rules)));
+        let http = routes.http.rules().map(|rules| (rules, true));
+        for (rules, is_http) in http.chain(routes.https.rules().map(|rules| (rules, false))) {
+            if !rules.restricts_access && protected_https.is_empty() {
                 continue;
-            } else if let Some(other) = protected.iter().find(|other| precedes(rule, other)) {
-                (
-                    format!(
-                        "is open, but takes requests from the protected {}; policies are not inherited",
+            }
+            let (protected, excluded) = (self.protected(rules), excluded(rules));
+            for (rule, [own, _]) in rules.iter().zip(rules.accesses(&self.policies)) {
+                let takes = |(other, theirs): &(&Rule, &Access)| {
+                    let lack = precedes(rule, other).then(|| lack(rule, own, theirs))??;
+                    Some(format!(
+                        "{lack}, but takes requests from the protected {}; policies are not inherited",
                         other.key()
-                    ),
-                    FIX,
-                )
-            } else if let Some(other) = protected_https.iter().find(|other| is_http && is_twin(rules, rule, other)) {
-                (format!("is open over HTTP, but {} is protected", other.key()), FIX)
-            } else {
-                continue;
-            };
-            warnings.push(RuleFinding::new(rule.key(), problem, fix));
+                    ))
+                };
+                let over_http = |(other, theirs): &(&Rule, &Access)| {
+                    let lack = (is_http && is_twin(rules, rule, other)).then(|| lack(rule, own, theirs))??;
+                    Some(format!("{lack} over HTTP, but {} is protected", other.key()))
+                };
+                let mut is_overlap = false;
+                let (problem, fix) = if excluded.contains(&rule.entry.id) {
+                    let cause = "another rule of its weighted share restricts access more, or differently";
+                    (Some(format!("gets no requests, because {cause}")), FIX)
+                } else if rule.settings().auth.as_ref().is_some_and(|auth| auth.basic.is_some() && auth.jwt.is_some()) {
+                    let problem = "admits nobody, because basic auth and JWT both need the Authorization header";
+                    (Some(problem.to_owned()), "remove auth.basic or auth.jwt, or give each a rule of its own")
+                } else {
+                    let fix = if own.fields().any(is_login) { FIX_WITH_LOGIN } else { FIX };
+                    let overlap = protected.iter().find_map(takes);
+                    is_overlap = overlap.is_some();
+                    (overlap.or_else(|| protected_https.iter().find_map(over_http)), fix)
+                };
+                warnings.extend(
+                    problem.map(|problem| RuleFinding { is_overlap, ..RuleFinding::new(rule.key(), problem, fix) }),
+                );
+            }
         }
+        warnings
     }
-    warnings
+
+    /// A policy with `hosts` does not count: another rule of the host lacks it only if its `except` says so.
+    fn protected<'a>(&self, rules: &'a Rules) -> Vec<(&'a Rule, &'a Access)> {
+        let accesses = if rules.restricts_access { rules.accesses(&self.policies) } else { &[] };
+        let all = rules.iter().zip(accesses).map(|(rule, [own, _])| (rule, own));
+        all.filter(|(rule, own)| own.is_restricted() && rule.settings().closed.is_none()).collect()
+    }
 }
 
-/// A policy with `hosts` does not count: another rule of the host lacks it only if its `except` says so.
-fn protected(rules: &Rules) -> impl Iterator<Item = &Rule> {
-    let restricts = |rule: &Rule| rule.entry.route.restricts_access() && rule.written().restricts_access();
-    rules.iter().filter(move |rule| restricts(rule) && rule.settings().closed.is_none())
+fn is_login(field: &Field) -> bool {
+    field.path().starts_with("auth.")
 }
 
-fn is_open(rule: &Rule) -> bool {
-    let settings = rule.settings();
+/// How some version of `rule` is less strict than `theirs`. A login or a list of its `own` differs on purpose.
+fn lack(rule: &Rule, own: &Access, theirs: &Access) -> Option<String> {
     let forwards = rule.entry.route.upstreams().next().is_some()
-        && settings.redirects.iter().all(|redirect| redirect.from.is_some());
-    forwards && !rule.entry.route.restricts_access() && !rule.entry.route.access().is_public()
+        && rule.settings().redirects.iter().all(|redirect| redirect.from.is_some());
+    let is_meant = |field: &Field| own.is_public() || own.has(field) || is_login(field) && own.fields().any(is_login);
+    rule.entry.versions().filter(|_| forwards).map(|version| version.route.access()).find_map(|access| {
+        let field = access.weaker_fields(theirs).into_iter().find(|field| !is_meant(field))?;
+        Some(if access.refuses_strangers() { format!("lacks {}", field.path()) } else { "is open".to_owned() })
+    })
 }
 
 /// The ids of the entries that their weighted share gives no requests.

@@ -318,7 +318,7 @@ impl Client<'_> {
             "A login for all sites except on the LAN" => {
                 expect(&self.get("/", &[]).await?, 401, "")?;
                 expect(&self.get("/healthz", &[]).await?, 200, "GET /healthz ")?;
-                expect(&self.get("/healthz/../a", &[]).await?, 400, "")?;
+                expect(&self.get("/healthz/../a", &[]).await?, 401, "")?;
                 expect(&self.get_from(LAN, "/", &[]).await?, 200, "GET / ")
             }
             _ => bail!("this recipe has no check"),

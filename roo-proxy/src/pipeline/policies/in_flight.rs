@@ -5,7 +5,7 @@ use std::sync::atomic::AtomicU32;
 use std::sync::atomic::Ordering::SeqCst;
 use std::time::Duration;
 
-use super::{Decision, Policy};
+use super::{Decision, Policy, counters};
 use crate::forward::wake;
 use crate::pipeline::context::RequestContext;
 use crate::pipeline::explain::Explainer;
@@ -29,14 +29,19 @@ fn follows_cache(entry: &Entry) -> bool {
 
 fn limit(entry: &Entry) -> Option<Box<dyn Policy>> {
     let (max, queue) = (entry.route.settings().max_in_flight?, entry.upstreams.options.queue.clone());
-    Some(Box::new(InFlight(Arc::new(Limit { max, count: AtomicU32::new(0), queue, line: WaitList::default() }))))
+    Some(Box::new(InFlight(Arc::new(Limit {
+        max,
+        count: counters::shared(entry, "max_in_flight"),
+        queue,
+        line: WaitList::default(),
+    }))))
 }
 
 struct InFlight(Arc<Limit>);
 
 struct Limit {
     max: u32,
-    count: AtomicU32,
+    count: Arc<AtomicU32>,
     queue: Option<Arc<Queue>>,
     line: WaitList,
 }

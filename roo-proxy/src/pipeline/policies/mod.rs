@@ -10,6 +10,7 @@ mod clients;
 mod closed;
 mod compress;
 mod cors;
+mod counters;
 mod error_pages;
 mod files;
 mod header_values;
@@ -50,6 +51,7 @@ const POLICIES: &[Compile] = &[
     ban::compile,
     // A script sees a later refusal only if its preflight has passed.
     cors::compile,
+    files::compile_trial,
     rate_limit::compile_by_address,
     maintenance::compile,
     redirect::compile,

@@ -8,7 +8,7 @@ use aws_lc_rs::digest::{SHA256, digest};
 use http::StatusCode;
 use http::header::RETRY_AFTER;
 
-use super::{Decision, Policy};
+use super::{Decision, Policy, counters};
 use crate::message::failure::Refusal;
 use crate::pipeline::context::{LocalReply, RequestContext};
 use crate::pipeline::explain::Explainer;
@@ -43,7 +43,8 @@ fn compile(entry: &Entry, is_selected: fn(&LimitBy) -> bool) -> Option<Box<dyn P
             (*own, &known.by, known.scope) == (rate, &settings.by, settings.scope)
         };
         if !limits.iter().any(is_same) {
-            limits.push(Limit { rate, settings: settings.clone(), limiter: OnceLock::new() });
+            let limiter = counters::shared(entry, (rate, settings.by.clone(), settings.scope));
+            limits.push(Limit { rate, settings: settings.clone(), limiter });
         }
     }
     // A limit counts a request even if a later one refuses it, so shared and long-term limits come last.
@@ -57,7 +58,7 @@ struct Limit {
     rate: Rate,
     settings: RateLimit,
     /// Set by the first request.
-    limiter: OnceLock<Arc<Limiter>>,
+    limiter: Arc<OnceLock<Arc<Limiter>>>,
 }
 
 impl Policy for RateLimits {

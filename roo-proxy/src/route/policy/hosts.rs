@@ -5,7 +5,6 @@ use std::fmt;
 use ipnet::IpNet;
 use serde_json::Value;
 
-use super::Match;
 use crate::fields;
 use crate::route::document::Source;
 use crate::route::host::{HostName, HostPattern, WildcardDepth};
@@ -34,7 +33,12 @@ pub enum Exception {
 impl PolicyHosts {
     /// Whether this is an HTTP rule that the policy applies to, at least for some requests.
     pub fn covers(&self, rule: &RuleKey) -> bool {
-        rule.transport.is_none() && self.rank(rule).is_some()
+        rule.transport.is_none() && self.rank(&rule.origin.host).is_some() && !self.leaves_out(rule)
+    }
+
+    /// Whether `except` has all requests of a rule.
+    pub(crate) fn leaves_out(&self, rule: &RuleKey) -> bool {
+        self.except.iter().any(|except| except.includes(&rule.origin.host, &rule.path))
     }
 
     /// A JSON object with only `hosts` and `except`.
@@ -44,10 +48,10 @@ impl PolicyHosts {
         document.to_json(fields::root())
     }
 
-    /// How specific the item of `hosts` is that covers the rule. The higher rank wins where policies differ.
-    pub(crate) fn rank(&self, rule: &RuleKey) -> Option<usize> {
-        let host = &rule.origin.host;
-        if self.except.iter().any(|except| except.includes(host, &rule.path)) {
+    /// How specific the item of `hosts` is that has the host, unless `except` has all of it. The higher rank wins where
+    /// policies differ.
+    pub(crate) fn rank(&self, host: &HostPattern) -> Option<usize> {
+        if self.except.iter().any(|except| except.includes(host, &PathPrefix::root())) {
             return None;
         }
         let rank = |own: &HostPattern| match own {
@@ -67,7 +71,7 @@ impl PolicyHosts {
     }
 
     /// The items of `hosts`.
-    pub(crate) fn items(&self) -> &[HostPattern] {
+    pub fn items(&self) -> &[HostPattern] {
         &self.hosts
     }
 
@@ -164,28 +168,21 @@ impl Exception {
         own_host.contains(host, WildcardDepth::Any) && path.as_str().starts_with(own_path.as_str())
     }
 
-    /// Whether it has some requests of a rule, but not all.
-    pub(crate) fn splits(&self, rule: &RuleKey) -> bool {
+    /// Whether it is a network, or a path that has some or all requests of a rule.
+    pub(crate) fn is_for(&self, rule: &RuleKey) -> bool {
         let Exception::Requests(host, path) = self else { return true };
+        let (own, theirs) = (path.as_str(), rule.path.as_str());
         host.contains(&rule.origin.host, WildcardDepth::Any)
-            && *path != rule.path
-            && path.as_str().starts_with(rule.path.as_str())
+            && !path.is_root()
+            && (own.starts_with(theirs) || theirs.starts_with(own))
     }
 
-    /// Whether it has all requests of `other`, where both split the same rule.
+    /// Whether it has all requests of `other`, where both are for the same rule.
     pub(crate) fn contains(&self, other: &Exception) -> bool {
         match (self, other) {
             (Exception::Clients(own), Exception::Clients(other)) => own.contains(other),
             (Exception::Requests(_, own), Exception::Requests(_, other)) => other.as_str().starts_with(own.as_str()),
             _ => false,
-        }
-    }
-
-    /// Selects its requests among those of a rule that it splits.
-    pub(crate) fn condition(&self) -> Match {
-        match self {
-            Exception::Requests(_, path) => Match { prefix: Some(path.clone()), ..Match::default() },
-            Exception::Clients(network) => Match { clients: vec![*network], ..Match::default() },
         }
     }
 }

@@ -117,6 +117,18 @@ impl NamedPolicy {
         self.settings().restricts_access() || later.iter().any(|field| field.restricts_access())
     }
 
+    /// Whether it has a restriction, a limit or a fixed response.
+    pub(crate) fn is_guard(&self) -> bool {
+        let is_set = |field: &fields::Field| self.tree()[field.name()].is_on();
+        self.restricts_access()
+            || fields::root().children().any(|it| (it.is_limit() || it.path() == "respond") && is_set(it))
+    }
+
+    /// Whether it has any field besides `hosts` and `except`.
+    pub fn has_settings(&self) -> bool {
+        self.tree().members().next().is_some()
+    }
+
     /// Whether it has an authentication method.
     pub(crate) fn has_login(&self) -> bool {
         matches!(self.tree()["auth"], Parsed::Object(_))

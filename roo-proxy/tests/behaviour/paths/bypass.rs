@@ -144,8 +144,11 @@ async fn a_protected_port_does_not_fall_to_an_open_wildcard() {
     ] {
         assert_eq!(outcome(&get(bench.http, host).await), expected, "{host}");
     }
-    bench.control.set_routes(table(&[("*.shop.test:http", to(&web, json!({"allow_clients": "127.0.0.0/8"}))), admin]));
-    assert_eq!(outcome(&get(bench.http, "admin.shop.test").await), "web /");
+    let wildcard = ("*.shop.test:http", to(&web, json!({"allow_clients": "127.0.0.0/8"})));
+    for (allowed, expected) in [("126.0.0.0/7", "web /"), ("127.0.0.0/9", "404 unknown-host")] {
+        bench.control.set_routes(table(&[wildcard.clone(), (admin.0, to(&web, json!({"allow_clients": allowed})))]));
+        assert_eq!(outcome(&get(bench.http, "admin.shop.test").await), expected, "{allowed}");
+    }
 }
 
 #[tokio::test]

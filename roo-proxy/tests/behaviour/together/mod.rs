@@ -2,6 +2,7 @@
 //!
 //! The client has no credentials, and the authentication service refuses it. `ROO_SEED` replays a run.
 
+mod exceptions;
 mod requests;
 mod tables;
 

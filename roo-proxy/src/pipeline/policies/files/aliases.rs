@@ -46,13 +46,19 @@ impl Aliases<'_> {
         self.1.bypassed_rule(Some(&Alias { via, path: &encoded(path), through: None }))
     }
 
+    /// Only the policies that the request's rule lacks count.
+    pub(super) fn excepted(&self, via: AliasKind, path: &str) -> Option<usize> {
+        self.1.leaves_exception(via, &encoded(path))
+    }
+
     pub(super) fn of_file(&self, role: Role, file: &str) -> Option<usize> {
         let via = match role {
             Role::Requested => None,
             Role::Index => Some(AliasKind::IndexFile),
             Role::Tried => Some(AliasKind::OwnPath),
             Role::Fixed => Some(AliasKind::FixedFile),
-            Role::Listing | Role::Fallback | Role::NotFound => return None,
+            Role::Fallback | Role::NotFound => return self.excepted(AliasKind::FixedFile, file),
+            Role::Listing => return None,
         };
         // A rule whose prefix names a variant serves it on purpose.
         let original = original_of(file).filter(|_| original_of(self.0.entry.prefix().without_final_slash()).is_none());

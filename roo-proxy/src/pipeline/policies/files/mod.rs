@@ -5,6 +5,7 @@ mod aliases;
 mod body;
 pub(super) mod conditions;
 mod disk;
+mod exceptions;
 mod listing;
 mod order;
 mod response;
@@ -20,6 +21,7 @@ use http::header::{ALLOW, CACHE_CONTROL};
 use http::{HeaderValue, StatusCode};
 
 use self::disk::Disk;
+pub(super) use self::exceptions::compile_trial;
 use self::order::{Role, Step};
 use self::response::Presentation;
 use self::script::Scripts;
@@ -137,12 +139,7 @@ impl Policy for Files {
     }
 
     fn on_request<'a>(&'a self, context: &'a mut RequestContext<'_>) -> Decision<'a> {
-        let mut future = Box::pin(self.serve(context));
-        match future.as_mut().now_or_never() {
-            Some(Ok(())) => Decision::Continue,
-            Some(Err(reply)) => Decision::Reply(reply),
-            None => Decision::Wait(future),
-        }
+        decide(self.serve(context))
     }
 
     fn on_response(&self, context: &RequestContext<'_>, response: &mut ResponseHead<'_>) {
@@ -198,15 +195,7 @@ impl Files {
 
     /// `Ok` if the request is for the upstream.
     async fn serve(&self, context: &mut RequestContext<'_>) -> Result<(), LocalReply> {
-        let search = Search {
-            files: self,
-            shared: &context.client.worker.shared,
-            entry: context.entry,
-            request: context.request,
-            headers: &context.edits.headers,
-            changed: context.edits.path.as_deref(),
-            client: Some(context.client_ip()),
-        };
+        let search = Search::of(self, context, context.edits.path.as_deref());
         let name = search.name(search.path());
         let found = search.run(name.as_deref()).await;
         match found {
@@ -233,7 +222,9 @@ impl Files {
                 reply.response.headers_mut().insert(CACHE_CONTROL, response::NO_CACHE);
                 Err(reply)
             }
-            Ok(Found::Guarded(_)) => Err(context.refuse(&AMBIGUOUS_PATH)),
+            Ok(Found::Guarded(_)) => {
+                exceptions::fall_back(context).then_some(()).ok_or_else(|| context.refuse(&AMBIGUOUS_PATH))
+            }
             Err(refusal) => {
                 let mut reply = context.refuse(refusal);
                 if refusal.status == WRONG_METHOD.status {
@@ -282,6 +273,16 @@ impl Files {
             tracing::warn!(route = %entry.origin, destination = %source, cause, "cannot serve files");
         }
         &UNAVAILABLE
+    }
+}
+
+/// Waits only if the search does.
+fn decide<'a>(search: impl Future<Output = Result<(), LocalReply>> + 'a) -> Decision<'a> {
+    let mut future = Box::pin(search);
+    match future.as_mut().now_or_never() {
+        Some(Ok(())) => Decision::Continue,
+        Some(Err(reply)) => Decision::Reply(reply),
+        None => Decision::Wait(future),
     }
 }
 

@@ -162,7 +162,8 @@ impl Scripts {
         // The rule, and not the client, has chosen the script.
         let is_chosen = is_front && !is_named && (self.is_partial || path_info == Some(""));
         if is_chosen || self.script_in_prefix.as_deref() == Some(file) {
-            return None;
+            let is_lifted = is_front && !search.entry.lifted.is_empty();
+            return is_lifted.then(|| search.check(|aliases| aliases.excepted(AliasKind::FrontScript, file)))?;
         }
         let parent = &file[..file.rfind('/').map_or(0, |slash| slash + 1)];
         let directory = (is_front || &file[parent.len()..] == index).then_some(parent);
@@ -188,7 +189,8 @@ impl Scripts {
             }
             _ => return bypassed_rule,
         };
-        let bypassed_rule = search.check(|aliases| aliases.path(AliasKind::OwnPath, &alias))?;
+        let via = if page.is_some() { AliasKind::Page } else { AliasKind::OwnPath };
+        let bypassed_rule = search.check(|aliases| aliases.path(via, &alias))?;
         // A fixed error is not meant for a page of the application if it is for files on disk, for all paths below the
         // script, or for this page below any name, as one for dot files is.
         let is_for_files = match page.and_then(|page| page.split('/').find(|name| !name.is_empty())) {
@@ -203,7 +205,8 @@ impl Scripts {
             }
         };
         if is_for_files {
-            search.check(|aliases| aliases.path(AliasKind::FrontScript, &alias))
+            search
+                .check(|aliases| aliases.excepted(via, &alias).or_else(|| aliases.path(AliasKind::FrontScript, &alias)))
         } else {
             Some(bypassed_rule)
         }

@@ -17,6 +17,7 @@ use crate::codec::{self, Request};
 use crate::message::failure::Refusal;
 use crate::message::header_edits::HeaderEdits;
 use crate::message::local_reply::Form;
+use crate::pipeline::context::RequestContext;
 use crate::route::files::directory::DiskError;
 use crate::route::files::path::{is_script_source, requested};
 use crate::router::Entry;
@@ -48,6 +49,12 @@ pub(super) enum Found<'a> {
 }
 
 impl<'a> Search<'a> {
+    pub(super) fn of(files: &'a Files, context: &'a RequestContext<'_>, changed: Option<&'a str>) -> Search<'a> {
+        let (shared, headers) = (&context.client.worker.shared, &context.edits.headers);
+        let (entry, request, client) = (context.entry, context.request, Some(context.client_ip()));
+        Search { files, shared, entry, request, headers, changed, client }
+    }
+
     pub(super) fn target(&self) -> &'a str {
         self.changed.unwrap_or(&self.request.path)
     }

@@ -1,0 +1,58 @@
+//! The paths and networks for which one rule does not have a policy.
+
+use std::net::IpAddr;
+
+use super::{Exception, NamedPolicy, PolicyName};
+use crate::route::fastcgi::SCRIPT_SUFFIX;
+use crate::route::host::HostPattern;
+use crate::route::key::{PathPrefix, RuleKey};
+
+/// The items of one policy's `except` that have some or all requests of one rule.
+#[derive(PartialEq)]
+pub(crate) struct Exceptions {
+    pub(crate) policy: PolicyName,
+    pub(crate) items: Vec<Exception>,
+    /// Whether the policy refuses any request. Otherwise it has nothing that an excepted path could expose.
+    pub(crate) is_guard: bool,
+}
+
+impl NamedPolicy {
+    /// `None` if its `except` has no path or network for the rule.
+    pub(crate) fn exceptions(&self, name: &PolicyName, rule: &RuleKey) -> Option<Exceptions> {
+        let items = self.hosts().filter(|_| rule.transport.is_none())?.exceptions().iter();
+        let items: Vec<_> = items.filter(|item| item.is_for(rule)).cloned().collect();
+        (!items.is_empty()).then(|| Exceptions { policy: name.clone(), items, is_guard: self.is_guard() })
+    }
+}
+
+impl Exceptions {
+    /// Whether it has all requests of an item for the same rule.
+    pub(crate) fn contains(&self, item: &Exception) -> bool {
+        self.items.iter().any(|own| own.contains(item))
+    }
+
+    pub(crate) fn has_client(&self, client: &dyn Fn() -> Option<IpAddr>) -> bool {
+        let mut networks = self.items.iter().filter_map(Exception::network).peekable();
+        networks.peek().and_then(|_| client()).is_some_and(|it| networks.any(|own| own.contains(&it.to_canonical())))
+    }
+
+    /// `path` is canonical.
+    pub(crate) fn has_path(&self, path: &str) -> bool {
+        self.matching(path).next().is_some()
+    }
+
+    /// Whether an item has the path and names exactly one host. With `in_script`, the item must name a page of a script.
+    pub(crate) fn names(&self, path: &str, in_script: bool) -> bool {
+        self.matching(path).any(|(host, own)| {
+            let has_script = || own.without_final_slash().contains(&format!("{SCRIPT_SUFFIX}/"));
+            matches!(host, HostPattern::Exact(_)) && !host.is_any() && (!in_script || has_script())
+        })
+    }
+
+    fn matching(&self, path: &str) -> impl Iterator<Item = (&HostPattern, &PathPrefix)> {
+        self.items.iter().filter_map(move |item| {
+            let Exception::Requests(host, own) = item else { return None };
+            (path.starts_with(own.as_str()) || path == own.without_final_slash()).then_some((host, own))
+        })
+    }
+}
