@@ -143,6 +143,75 @@ async fn a_write_that_closes_or_opens_covered_routes_names_them_and_asks() -> Re
 }
 
 #[tokio::test]
+async fn no_write_leaves_a_policy_with_hosts_but_no_settings() -> Result<()> {
+    let context = Context::new();
+    let node = start(Start::new(&context, "node")).await?;
+    let roo = Cli::new(&context, &node.api);
+    roo.run("route add a.test:http --respond a", 0).await?;
+    roo.run(&format!("policy add login --hosts * --except b.test --basic-auth {ANN}"), 0).await?;
+    let before = revisions(&node).await?;
+    let keeping = "policy set login 'except=b.test,a.test/hook'";
+    contains(&roo.run("policy add login --except a.test/hook", 2).await?, &[keeping])?;
+    contains(&roo.run("policy add login --hosts a.test", 2).await?, &["roo policy set login 'hosts=a.test'"])?;
+    let file = "policies: {login: {hosts: '*'}}";
+    for refusal in [
+        roo.run("policy unset login auth --yes", 2).await?,
+        roo.pipe(file, "apply - --adopt --yes", 2).await?,
+        node.api.call(Method::PUT, "/roo/v1/policies/login", r#"{"hosts": "*"}"#).await?.text(),
+    ] {
+        contains(&refusal, &["but no settings", "roo policy set"])?;
+    }
+    ensure!(revisions(&node).await? == before);
+    roo.run(&keeping.replace('\'', ""), 0).await?;
+    expect(&node, "a.test", 401).await?;
+    let hook = api::send(node.http, api::request(Method::GET, "a.test", "/hook", "")).await?;
+    ensure!(hook.status == 200, "{hook:?}");
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_write_that_derives_too_many_rules_from_a_route_is_refused() -> Result<()> {
+    let context = Context::new();
+    let node = start(Start::new(&context, "node")).await?;
+    let roo = Cli::new(&context, &node.api);
+    let policy = |number: u8, hosts: &str| json!({"hosts": hosts, "except": [format!("*/p{number}"), format!("10.{number}.0.0/16")], "compress": true});
+    let file = |count: u8| {
+        json!({"policies": Value::from_iter((0..count).map(|it| (format!("p{it}"), policy(it, "*"))))}).to_string()
+    };
+    let refusal = ["would derive 36 rules", "more than 32"];
+    contains(&roo.pipe(&file(8), "apply -", 2).await?, &refusal)?;
+    roo.pipe(&file(7), "apply -", 0).await?;
+    let put = async |hosts| node.api.call(Method::PUT, "/roo/v1/policies/p7", policy(7, hosts).to_string()).await;
+    contains(&put("a.test").await?.text(), &refusal)?;
+
+    // The eighth policy can also reach a route by its name.
+    roo.pipe(&file(7).replace(r#""hosts":"*""#, r#""hosts":"a.test""#), "apply - --yes", 0).await?;
+    ensure!(put("b.test").await?.status == 200);
+    roo.run("route add a.test:http --respond a", 0).await?;
+    contains(&roo.run("route add a.test:http/;b --respond a --policy p7", 2).await?, &refusal)?;
+    contains(
+        &roo.pipe("routes: {'a.test:http/;b': {respond: a, policies: p7}}", "apply - --name b", 2).await?,
+        &refusal,
+    )
+}
+
+#[tokio::test]
+async fn a_deny_list_hides_no_warning_and_a_write_reports_a_route_that_admits_nobody() -> Result<()> {
+    let context = Context::new();
+    let node = start(Start::new(&context, "node")).await?;
+    let roo = Cli::new(&context, &node.api);
+    roo.run("policy add block --hosts * --deny-client 192.0.2.0/24", 0).await?;
+    roo.run(&format!("route add a.test:http/admin 127.0.0.1:9 --basic-auth {ANN}"), 0).await?;
+    contains(&roo.run("route add a.test:http/admin/reports 127.0.0.1:9", 0).await?, &["is open, but takes requests"])?;
+    roo.run(&format!("route add db.test:{}:tcp 127.0.0.1:9", node.https.port()), 0).await?;
+    contains(&roo.run("status", 0).await?, &["is open, but leads to the same service"])?;
+
+    roo.run("policy add office --allow-client 10.0.0.0/8", 0).await?;
+    roo.run("route add b.test:http --respond b --policy office --allow-client 10.1.0.0/16", 0).await?;
+    contains(&roo.run("policy set office allow_clients=10.2.0.0/16", 0).await?, &["b.test:http admits nobody"])
+}
+
+#[tokio::test]
 async fn a_write_status_and_doctor_report_the_same_findings() -> Result<()> {
     let context = Context::new();
     let node = start(Start::new(&context, "node").secret()?).await?;

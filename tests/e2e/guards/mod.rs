@@ -1,4 +1,4 @@
-//! Generated sequences of what operators and Docker do to one node; `sequences.py` has the rules that must hold.
+//! Generated sequences of what operators and Docker do to one node; `sequences.py` has the rule that must hold.
 
 use std::path::Path;
 
@@ -11,7 +11,7 @@ use crate::support::process::python;
 use crate::support::{Result, ensure};
 
 #[tokio::test]
-async fn no_sequence_of_steps_opens_a_site_and_explain_names_each_status() -> Result<()> {
+async fn no_sequence_of_starts_files_and_containers_opens_a_site() -> Result<()> {
     isolated(async {
         let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("e2e/guards/sequences.py");
         let context = Context::new();

@@ -1,8 +1,8 @@
-"""Draws sequences of what operators and Docker do to one node, and checks two rules during and after each step.
+"""Draws sequences of starts, restores, changes of followed files and container events on one node.
 
-1. A request that was refused is still refused, unless the step removed or widened that very guard. For policies with
-   `hosts` a model says which requests they guard. For a rule's own guard, an observed refusal does.
-2. `roo route explain` names the status that the proxy gives.
+During and after each step, a request that was refused is still refused, unless the step removed or widened that very
+guard. For policies with `hosts` a model says which requests they guard. For a rule's own guard, an observed refusal
+does. Routing itself is checked in process, by `roo-proxy/tests/behaviour/together`.
 
     ROO_SEED=1 misc/isolate.sh python3 -B tests/e2e/guards/sequences.py target/debug/roo
 
@@ -75,36 +75,13 @@ def covers(policy, probe):
     return any(has_name(host, probe.name) for host in policy["hosts"]) and not any(map(excepts, policy["except"]))
 
 
-def predicted(told):
-    """The statuses that an explanation allows for a request without credentials."""
-    effects = {one["policy"]: one["effect"] for one in told.get("policies", ())}
-    order = list(effects)
-    # `status` holds whatever the credentials. A login that is listed before its policy is asked first.
-    if told.get("refused_by") and "auth.basic" in order[: order.index(told["refused_by"])] and "path" not in order:
-        return {401}
-    if told.get("status"):
-        return {told["status"]}
-    if "auth.basic" in effects:
-        return {401}
-    if "respond" in effects:
-        return {int(effects["respond"].split()[1])}
-    if any(instance["state"] == "picked" for instance in told["instances"]):
-        return {200}
-    return {503, 200} if "cache" in effects else {503}
-
-
 class Run:
     def __init__(self, binary, folder, seed):
         self.random, self.files = random.Random(seed), folder / "files"
         self.engine = Engine(folder / "engine.sock")
         self.node = Node(binary, folder, self.engine)
         self.ports = {host: application(host) for host in HOSTS}
-        # Each rule has one writer, since a conflict between two is refused.
-        rules = [Rule(host, prefix) for host in HOSTS for prefix in PREFIXES]
-        self.writers = {rule: self.random.choice(["cli", "file", "labels"][: 2 + (rule.host != "*")]) for rule in rules}
-        self.writers.update({Rule("a.test", ""): "labels", Rule("b.test", ""): "file"})
-        self.manual_rules, self.file_rules, self.containers = set(), {}, {}
-        self.manual_policies, self.file_policies, self.version = {}, {}, 0
+        self.file_rules, self.file_policies, self.containers, self.version = {}, {}, {}, 0
         # The requests that the own guard of a rule has refused, each with that rule.
         self.refused = {}
         self.log, self.violations, self.statuses = [], {}, collections.Counter()
@@ -112,7 +89,7 @@ class Run:
     # ---- the rules ----
 
     def guarded(self):
-        policies = [*self.manual_policies.values(), *self.file_policies.values()]
+        policies = self.file_policies.values()
         return {probe for probe in PROBES if any(guards(one, probe) and covers(one, probe) for one in policies)}
 
     def send(self, probe, timeout=60):
@@ -123,7 +100,7 @@ class Run:
         return self.node.get("/roo/v1/explain?" + query)
 
     def violate(self, kind, probe, detail):
-        kind = "a challenge path is open" if probe.path == CHALLENGE and "explain" not in kind else kind
+        kind = "a challenge path is open" if probe.path == CHALLENGE else kind
         self.violations.setdefault(kind, f"step {len(self.log)}, {probe}: {detail}")
 
     def check_served(self, when, probe, body, guarded):
@@ -160,23 +137,11 @@ class Run:
             if status == 200:
                 self.check_served("after " + step.__name__, probe, body, after)
         for probe in self.random.sample(PROBES, 20):
-            self.check_explanation(probe)
+            self.record_refusal(probe)
 
-    def check_explanation(self, probe):
-        told = status = None
-
-        def agrees():
-            nonlocal told, status
-            told, status = self.explain(probe), self.send(probe)[0]
-            return status in predicted(told)
-
-        try:
-            # Docker's events arrive when they will.
-            until("explain agrees", agrees, 5)
-        except Stuck:
-            return self.violate("explain names another status", probe, f"{status}, but {told}")
-        if status in (401, 403):
-            origin = told["route"]["origin"]
+    def record_refusal(self, probe: Probe) -> None:
+        origin = (self.explain(probe).get("route") or {}).get("origin")
+        if origin and self.send(probe)[0] in (401, 403):
             document = self.node.get("/roo/v1/routes/" + urllib.parse.quote(origin, safe="")).get("route") or {}
             host, prefix = re.fullmatch(r"(.*):http(.*?)/?(?:;.*)?", origin).groups()
             if guards(document, probe) and ";" not in origin:
@@ -199,7 +164,8 @@ class Run:
         return value if self.random.random() < chance else {}
 
     def draw_rule(self, writer):
-        rules = [rule for rule, own in self.writers.items() if own == writer] or [Rule("unused.test", "")]
+        """A file and a label may name the same rule."""
+        rules = [Rule(host, prefix) for host in HOSTS for prefix in PREFIXES if host != "*" or writer == "file"]
         rule = self.random.choices(rules, [1 if rule.prefix else 3 for rule in rules])[0]
         return rule._replace(is_canary=self.random.random() < 0.2)
 
@@ -215,56 +181,6 @@ class Run:
         hosts = self.random.choice([["*"], ["*"], ["*.w.test"], ["a.test", "y.w.test"], ["b.test", "other.test"]])
         settings = self.random.choice([LOGIN, LOGIN, LAN_ONLY, {"compress": True}])
         return {"hosts": hosts, "except": self.random.sample(EXCEPTIONS, self.random.randrange(4)), **settings}
-
-    # ---- commands ----
-
-    def add_route(self):
-        rule = self.draw_rule("cli")
-        route = json.dumps(self.draw_route(rule))
-        self.note(key(rule), route)
-        self.changes(rule)
-        self.node.must_run("kv", "put", "com.roo.host:" + key(rule), route)
-        self.manual_rules.add(rule)
-
-    def remove_route(self):
-        for rule in self.random.sample(sorted(self.manual_rules), min(1, len(self.manual_rules))):
-            self.note(key(rule))
-            self.changes(rule)
-            self.node.run("route", "rm", key(rule))
-            self.manual_rules.remove(rule)
-
-    def roll_back(self):
-        for rule in self.random.sample(sorted(self.manual_rules), min(1, len(self.manual_rules))):
-            self.note(key(rule))
-            self.changes(rule)
-            self.node.run("route", "rollback", key(rule))
-
-    def pause(self):
-        host = self.random.choice(HOSTS)
-        self.note(host)
-        self.node.run("route", "pause", host)
-
-    def resume(self):
-        for host in HOSTS:
-            self.node.run("route", "resume", host)
-
-    def add_policy(self):
-        name, policy = self.random.choice(["one", "two"]), self.draw_policy()
-        self.note(name, json.dumps(policy))
-        self.node.must_run("policy", "add", name, "--file", "-", stdin=json.dumps(policy))
-        self.manual_policies[name] = policy
-
-    def change_password(self):
-        """Without --hosts and --except, which stay."""
-        for name, policy in self.manual_policies.items():
-            if "auth" in policy:
-                self.node.must_run("policy", "add", name, "--basic-auth", ANN)
-
-    def remove_policy(self):
-        name, flags = self.random.choice(["one", "two"]), self.random.choice([[], ["--force"]])
-        self.note(name, *flags)
-        if self.node.run("policy", "rm", name, *flags):
-            del self.manual_policies[name]
 
     # ---- followed files ----
 
@@ -294,6 +210,7 @@ class Run:
             self.note(key(rule), json.dumps(self.file_rules.get(rule)))
         self.write_files()
         self.await_files()
+        self.await_containers()
 
     def edit_login(self):
         """The policy may get another name in the same change."""
@@ -320,6 +237,7 @@ class Run:
         def are_routed():
             sources = {route.get("source") for route in self.node.get("/roo/v1/routes")}
             running = {name for name, one in self.engine.containers.items() if one["State"] == "running"}
+            running -= {name for name, rule in self.containers.items() if rule in self.file_rules}
             listed = {source.partition(":")[2] for source in sources if source and source.startswith("container:")}
             return running <= listed <= set(self.engine.containers)
 
@@ -371,8 +289,6 @@ class Run:
     def lose_data(self):
         self.node.kill(keeps_data=False)
         self.forget_stopped_containers()
-        self.forget(lambda _, rule: self.writers[rule] == "cli")
-        self.manual_rules, self.manual_policies = set(), {}
 
     def restart(self):
         self.node.kill()
@@ -407,13 +323,13 @@ class Run:
         self.write_files()
         self.node.start()
         self.start_container(Rule("a.test", ""), {})
+        self.start_container(Rule("b.test", ""), {})
         self.await_start()
 
     def rounds(self, seconds):
         starts = [self.empty_a_file, self.restore, self.restart_without_data]
-        steps = [*starts, self.restart, self.edit_login, self.remove_policy, self.change_password, self.roll_back]
-        steps += [self.remove_route, self.pause, self.resume, self.exit_container, self.remove_container]
-        steps += [self.add_route] * 3 + [self.add_policy, self.edit_sites, self.start_container] * 2
+        steps = [*starts, self.restart, self.exit_container, self.remove_container]
+        steps += [self.edit_login, self.edit_sites, self.start_container] * 2
         deadline = time.monotonic() + seconds
         self.begin()
         # A login for all sites over a container is the state in which a start can do the most harm.

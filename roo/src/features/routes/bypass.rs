@@ -8,16 +8,21 @@ use roo_proxy::{Destination, RouteDocument, RuleFinding, RuleKey, Scheme, Transp
 pub(crate) fn findings<'a>(routes: impl Iterator<Item = (&'a RuleKey, &'a RouteDocument)> + Clone) -> Vec<RuleFinding> {
     let open: Vec<_> = routes
         .clone()
-        .filter(|(rule, route)| rule.transport == Some(Transport::Tcp) && !route.is_protected())
+        .filter(|(rule, route)| rule.transport == Some(Transport::Tcp) && !route.refuses_strangers())
         .collect();
     if open.is_empty() {
         return Vec::new();
     }
     let protected = routes.filter(|(rule, route)| route.is_protected() && rule.transport.is_none());
-    let backends: BTreeMap<_, _> =
-        protected.flat_map(|(rule, route)| route.to.iter().map(move |to| (backend(&to.destination), rule))).collect();
+    let mut backends = BTreeMap::<_, Vec<_>>::new();
+    for (rule, route) in protected {
+        route.to.iter().for_each(|to| backends.entry(backend(&to.destination)).or_default().push((rule, route)));
+    }
     let finding = |(rule, route): (&RuleKey, &RouteDocument)| {
-        let other = route.to.iter().find_map(|to| backends.get(&backend(&to.destination)))?;
+        let mut others = route.to.iter().filter_map(|to| backends.get(&backend(&to.destination))).flatten();
+        let is_stricter =
+            |other: &RouteDocument| other.refuses_strangers() || !route.access().is_as_strict_as(&other.access());
+        let (other, _) = others.find(|(_, other)| is_stricter(other))?;
         let problem = format!("is open, but leads to the same service and port as the protected {other}");
         let fix = "set allow_clients (roo.tcp.clients.allow), to 0.0.0.0/0, ::/0 if it is open on purpose";
         Some(RuleFinding::new(rule, problem, fix))

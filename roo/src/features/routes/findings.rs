@@ -78,9 +78,11 @@ impl State {
         all
     }
 
-    /// Those that a policy causes by its `hosts`.
+    /// Those that a policy causes by its `hosts` or by its client lists.
     pub(crate) fn findings_of_policy(&self, name: &PolicyName) -> Vec<Finding> {
-        let all = if self.has_hosts(name) { self.findings() } else { Vec::new() };
+        let policy = self.policies.get(name).and_then(|stored| stored.parsed.as_ref().ok());
+        let restricts = policy.is_some_and(|policy| policy.settings().restricts_access());
+        let all = if self.has_hosts(name) || restricts { self.findings() } else { Vec::new() };
         all.into_iter().filter(|finding| finding.policy.as_ref() == Some(name)).collect()
     }
 

@@ -17,7 +17,7 @@ const EFFECTS_MAX: usize = 50;
 #[derive(Debug, PartialEq)]
 pub(crate) enum Effect {
     Closed(String),
-    /// A closed route is served again, without any restriction.
+    /// A closed route is served again, without a login or an allow list.
     Opened,
     Lost(Loss),
     /// Only for this path or network of an `except`.
@@ -53,7 +53,10 @@ pub(crate) fn effects(
     after: &RouteTable,
     rules: impl Iterator<Item = RuleKey>,
 ) -> Vec<(RuleKey, Effect)> {
-    let covered = rules.filter(|rule| [before, after].iter().any(|table| !table.host_policies(rule).is_empty()));
+    let has_policy = |table: &RouteTable, rule: &RuleKey| {
+        !(table.host_policies(rule).is_empty() && table.exceptions(rule).is_empty())
+    };
+    let covered = rules.filter(|rule| has_policy(before, rule) || has_policy(after, rule));
     let of_rule = |rule: RuleKey| {
         let mut effects = after.document(&rule).map(|new| compare(before.document(&rule), new)).unwrap_or_default();
         for item in after.exceptions(&rule) {
@@ -73,7 +76,7 @@ fn compare(old: Option<&RouteDocument>, new: &RouteDocument) -> Vec<Effect> {
     let was_closed = old.is_some_and(|old| old.settings().closed.is_some());
     match (old, &new.settings().closed) {
         (_, Some(reason)) => Vec::from_iter((!was_closed).then(|| Effect::Closed(reason.clone()))),
-        _ if was_closed => Vec::from_iter((!new.is_protected()).then_some(Effect::Opened)),
+        _ if was_closed => Vec::from_iter((!new.refuses_strangers()).then_some(Effect::Opened)),
         (Some(old), None) => losses(old, new).into_iter().map(Effect::Lost).collect(),
         (None, None) => Vec::new(),
     }
@@ -98,8 +101,13 @@ impl State {
 
     /// The policies that a rule names, and then those that cover it.
     pub(crate) fn policies_of(&self, rule: &RuleKey) -> Vec<&PolicyName> {
+        self.named_by(rule).iter().chain(self.table.host_policies(rule)).collect()
+    }
+
+    /// The policies that the stored rule names.
+    pub(crate) fn named_by(&self, rule: &RuleKey) -> &[PolicyName] {
         let route = self.routes.get(&keys::rule(rule)).and_then(super::Stored::route);
-        route.into_iter().flat_map(|route| &route.settings().policies).chain(self.table.host_policies(rule)).collect()
+        route.map_or(&[], |route| &route.settings().policies)
     }
 
     /// The stored rules.

@@ -94,6 +94,14 @@ pub(crate) fn prepare_policy(writer: Writer, text: &[u8], replaced: Replaced<'_>
         placeholders::check(&value::policy_document(&policy), replaced)?;
     }
     writer.check(|| policy.admin_field())?;
+    // Earlier releases stored such policies, and a followed file may still list them.
+    let is_new = || replaced.is_some_and(|stored| stored() != value::policy_document(&policy));
+    if policy.hosts().is_some() && !policy.has_settings() && is_new() {
+        let message = "the policy would have `hosts` but no settings, and so would protect no route".to_owned();
+        let hint = "`roo policy set NAME hosts=LIST except=LIST` changes either list and keeps the settings; \
+                    `roo policy rm NAME` removes the policy";
+        return Err(Invalid { field: None, message, hint: Some(hint.to_owned()) }.into());
+    }
     Ok(policy)
 }
 

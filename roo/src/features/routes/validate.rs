@@ -1,12 +1,15 @@
 //! The checks of a route that its parser cannot make.
 
 use roo_proxy::policy::{NamedPolicy, PolicyName};
-use roo_proxy::{RouteDocument, RouteError, RuleKey};
+use roo_proxy::{RouteDocument, RouteError, RouteTable, RuleKey};
 
-use super::certificate_keys;
+use super::{State, certificate_keys};
 
 /// A policy's size times the number of its routes, each of which holds a copy on every node.
 const MERGED_BYTES_MAX: usize = 64 << 20;
+
+/// The rules that the exceptions of its policies may derive from one route. Each is a copy of the route on every node.
+const DERIVED_RULES_MAX: usize = 32;
 
 /// Why a route cannot be written.
 #[derive(Debug, thiserror::Error)]
@@ -62,6 +65,42 @@ pub(crate) fn check_policy_users(name: &PolicyName, policy: &NamedPolicy, users:
         most >> 20
     );
     Err(Invalid { field: Some("policies".to_owned()), message, hint: Some("shorten the policy".to_owned()) })
+}
+
+/// A rule, in a table that has its policies, and the policies that it names.
+type Naming<'a> = (&'a RouteTable, &'a [PolicyName]);
+
+/// A route that has too many derived rules already may keep them.
+pub(crate) fn check_derived_rules(rule: &RuleKey, before: Naming<'_>, after: Naming<'_>) -> Result<(), Invalid> {
+    let count = after.0.derived_rules(rule, after.1);
+    if count <= DERIVED_RULES_MAX || count <= before.0.derived_rules(rule, before.1) {
+        return Ok(());
+    }
+    let message = format!(
+        "the paths and networks in `except` would derive {count} rules from a route of {}, more than {DERIVED_RULES_MAX}",
+        rule.origin.host
+    );
+    let hint = "join policies that cover the same hosts, or give them the same `except`";
+    Err(Invalid { field: None, message, hint: Some(hint.to_owned()) })
+}
+
+/// [`check_derived_rules`] for a change of the policies, before any rule is derived. It checks the stored routes, and a route
+/// for each item of `hosts`.
+pub(crate) fn check_exceptions<'a>(
+    state: &State,
+    policies: impl IntoIterator<Item = (&'a PolicyName, &'a NamedPolicy)>,
+) -> Result<(), Invalid> {
+    let (mut after, mut roots) = (RouteTable::default(), Vec::<RuleKey>::new());
+    for (name, policy) in policies {
+        let hosts = policy.hosts().into_iter().flat_map(|hosts| hosts.items());
+        roots.extend(hosts.filter_map(|host| format!("{host}:http").parse().ok()));
+        after.set_policy(name, policy.clone());
+    }
+    let stored = state.rules().filter(|_| !roots.is_empty());
+    stored.chain(roots.iter().cloned()).try_for_each(|rule| {
+        let named = state.named_by(&rule);
+        check_derived_rules(&rule, (&state.table, named), (&after, named))
+    })
 }
 
 impl Invalid {

@@ -131,7 +131,7 @@ impl WebRoot<'_> {
                     open.push_back((path, denied.clone()));
                 } else if let Some(denied) = denied.as_ref().filter(|_| !is_sampled) {
                     is_sampled = true;
-                    let rule = self.serving(&path).find(|(_, route)| !route.is_protected());
+                    let rule = self.serving(&path).find(|(_, route)| !route.refuses_strangers());
                     walk.denied.extend(rule.map(|(rule, _)| (denied.clone(), rule.clone())));
                 }
             }

@@ -164,6 +164,7 @@ fn labels_that_expose_protected_requests_are_reported() {
         (&[&own[..], &[ALICE]].concat(), &["roo.host=b.example"], ""),
         (&wildcard, &[], "takes requests from the protected *.example:https of service 'web'"),
         (&wildcard, &["roo.auth=none"], ""),
+        (&wildcard, &["roo.clients.deny=192.0.2.0/24"], "takes requests from the protected *.example:https"),
         (&[ALICE], &[], "'other' serves it without this service's protection"),
         (&[], &[ALICE], "While 'other' is down, this service takes over without its protection"),
         (&tcp("roo.tcp.target-port=80"), &["roo.host=b.example"], "same service and port as the protected a.example"),

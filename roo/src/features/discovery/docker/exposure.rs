@@ -56,7 +56,7 @@ fn table<'r>(rules: impl Iterator<Item = (&'r RuleKey, RouteDocument)>) -> Route
 }
 
 fn is_public(route: &RouteDocument) -> bool {
-    !route.restricts_access() && route.settings().auth.is_some()
+    !route.refuses_strangers() && route.settings().auth.is_some()
 }
 
 /// `roo.auth=none` silences the report about an open rule, which only the service of the protected rule may decide.
@@ -92,11 +92,15 @@ fn taken_by_public_rules(rules: &[&DesiredRule<'_>]) -> Vec<Conflict> {
 fn taken_from_wildcard(rules: &[&DesiredRule<'_>], wildcard: &[&DesiredRule<'_>]) -> Vec<Conflict> {
     let is_whole = |desired: &&&DesiredRule<'_>| desired.rule.is_root() && desired.rule.transport.is_none();
     let protected: Vec<_> = wildcard.iter().filter(is_whole).filter(|desired| desired.route.is_protected()).collect();
-    let is_open = |route: &RouteDocument| !route.is_protected() && !is_public(route) && route.urls().next().is_some();
+    let is_open =
+        |route: &RouteDocument| !route.refuses_strangers() && !is_public(route) && route.urls().next().is_some();
     let warning = |desired: &&DesiredRule<'_>| {
         let place = |desired: &DesiredRule<'_>| (desired.rule.origin.scheme, desired.rule.origin.port);
-        let other =
-            protected.iter().find(|other| other.service != desired.service && place(other) == place(desired))?;
+        let is_stricter = |other: &RouteDocument| {
+            other.refuses_strangers() || !desired.route.access().is_as_strict_as(&other.access())
+        };
+        let mut others = protected.iter().filter(|other| other.service != desired.service);
+        let other = others.find(|other| place(other) == place(desired) && is_stricter(&other.route))?;
         Some(desired.conflict(format!(
             "{}: {} is open, but takes requests from the protected {} of service '{}': give it the same protection, or set \
              roo.auth=none if it is open on purpose",

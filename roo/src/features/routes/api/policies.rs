@@ -17,6 +17,7 @@ use crate::api::{ApiError, InPath, InQuery, Json, Rights, query};
 use crate::features::routes::apply::diff;
 use crate::features::routes::host_policies::{self, Effect};
 use crate::features::routes::model::{Policy, PolicyChanged, PolicyDetails, PolicyValidation};
+use crate::features::routes::validate::{check_derived_rules, check_exceptions};
 use crate::features::routes::{self, StoredPolicy, literals, prepare, protections, secrets, value};
 use crate::input::text;
 use crate::model::{ErrorDetails, OK, Written};
@@ -144,7 +145,11 @@ async fn checked(api: &RoutesApi, rights: &Rights, name: &PolicyName, body: &[u8
     let policy = prepare::prepare_policy(route_write::writer(&api.store, rights), text.as_bytes(), Some(&stored))
         .map_err(|refusal| route_write::refused(rights, "bad-policy", refusal))?;
     api.require_level(policy.feature_level())?;
-    check_merged_size(&api.routes.state(), name, &policy)?;
+    let state = api.routes.state();
+    check_merged_size(&state, name, &policy)?;
+    let others = state.policies.iter().filter_map(|(name, stored)| Some((name, stored.parsed.as_ref().ok()?)));
+    let all = others.filter(|(other, _)| *other != name).chain([(name, &policy)]);
+    policy.hosts().map_or(Ok(()), |_| check_exceptions(&state, all)).map_err(invalid_policy)?;
     Ok(policy)
 }
 
@@ -156,8 +161,11 @@ fn check_hosts(state: &routes::State, rights: &Rights, name: &PolicyName) -> Res
 fn check_merged_size(state: &routes::State, name: &PolicyName, policy: &NamedPolicy) -> Result<(), ApiError> {
     let stored = state.policies.get(name).and_then(|stored| stored.parsed.as_ref().ok());
     let covered = policy.hosts().map_or(0, |hosts| state.rules().filter(|rule| hosts.covers(rule)).count());
-    routes::check_policy_size(policy, stored, state.naming(name).len() + covered)
-        .map_err(|invalid| bad_policy(invalid.message).hint(invalid.hint.unwrap_or_default()))
+    routes::check_policy_size(policy, stored, state.naming(name).len() + covered).map_err(invalid_policy)
+}
+
+fn invalid_policy(invalid: routes::Invalid) -> ApiError {
+    bad_policy(invalid.message).hint(invalid.hint.unwrap_or_default())
 }
 
 /// The routes of one write that use each policy.
@@ -165,8 +173,10 @@ fn check_merged_size(state: &routes::State, name: &PolicyName, policy: &NamedPol
 pub(crate) struct NewUsers(BTreeMap<PolicyName, BTreeSet<Key>>);
 
 impl NewUsers {
-    /// Refuses a route that would take one of its policies past the size limit.
+    /// Refuses a route that would take one of its policies past the size limit, or have too many derived rules.
     pub(super) fn add(&mut self, state: &routes::State, rule: &RuleKey, route: &RouteDocument) -> Result<(), ApiError> {
+        let table = &state.table;
+        check_derived_rules(rule, (table, state.named_by(rule)), (table, &route.settings().policies))?;
         for name in route.settings().policies.iter().chain(state.table.host_policies(rule)) {
             let Some(Ok(policy)) = state.policies.get(name).map(|stored| &stored.parsed) else { continue };
             let written = self.0.entry(name.clone()).or_default();

@@ -252,6 +252,11 @@ impl Caller for Node {
         Writer::Admin
     }
 
+    /// A new node has the routes from labels first, and serves nothing until its file is applied.
+    fn outranks_labels(&self) -> bool {
+        true
+    }
+
     fn precondition(&self) -> Option<(Key, Revision)> {
         Some((keys::applied_file(), self.record))
     }

@@ -65,6 +65,11 @@ pub(crate) trait Caller: Send + Sync + 'static {
         true
     }
 
+    /// Whether its routes replace those from labels. Labels never replace a route of a set.
+    fn outranks_labels(&self) -> bool {
+        false
+    }
+
     /// A key that must keep its revision until all is written.
     fn precondition(&self) -> Option<(Key, Revision)> {
         None

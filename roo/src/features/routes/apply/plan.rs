@@ -17,6 +17,7 @@ use crate::features::routes::file::ERRORS_MAX;
 use crate::features::routes::host_policies::Effect;
 use crate::features::routes::prepare::Refusal;
 use crate::features::routes::protections::{Loss, weakened};
+use crate::features::routes::validate;
 use crate::features::routes::{self, Prepared, State, Stored, StoredPolicy, Writer, host_policies, literals, value};
 use crate::store::keys;
 
@@ -162,6 +163,7 @@ impl Planner<'_> {
         let others = std::cell::LazyCell::new(|| count_users(remaining.iter().filter_map(|key| current.route(key))));
         let listed =
             std::cell::LazyCell::new(|| count_users(desired.routes.values().map(|(.., prepared)| &prepared.route)));
+        self.check_exceptions(desired)?;
         let users = |counts: &BTreeMap<PolicyName, usize>, name: &PolicyName| counts.get(name).copied().unwrap_or(0);
         for (name, (written, policy)) in &desired.policies {
             let (key, seen) = (keys::policy(name), current.policies.get(name).map(|entry| entry.mod_revision));
@@ -226,6 +228,19 @@ impl Planner<'_> {
         Ok(())
     }
 
+    /// Before the policies are set, which derives the rules.
+    fn check_exceptions(&self, desired: &DesiredState<'_>) -> Result<(), Error> {
+        let mut listed = desired.policies.iter().map(|(name, (_, policy))| (name, policy));
+        let is_kept = |name| !(self.request.prune && self.current.policy_owner(name).is_set(self.set));
+        let kept =
+            self.policies_before.iter().filter(|(name, _)| is_kept(name) && !desired.policies.contains_key(*name));
+        let all = kept.chain(listed.clone());
+        let is_changed = |(name, policy): &(_, &NamedPolicy)| self.policies_before.get(*name) != Some(policy);
+        let Some((name, _)) = listed.find(|it| it.1.hosts().is_some() && is_changed(it)) else { return Ok(()) };
+        let problem = |invalid| Error::Invalid(vec![desired::problem(Policy, name.as_str(), invalid)]);
+        validate::check_exceptions(&self.state, all).map_err(problem)
+    }
+
     /// Only an administrator may replace or remove a policy that has `hosts`.
     fn check_hosts(&self, name: &PolicyName) -> Result<(), Error> {
         let has_hosts =
@@ -279,6 +294,9 @@ impl Planner<'_> {
         self.lost.extend(lost.map(|loss| (rule.clone(), EntryLoss::Route(rule.clone(), Effect::Lost(loss)))));
         let Some(action) = action else { return Ok(()) };
         self.caller.writer().check_login(&self.state.table, &rule).map_err(Error::Refused)?;
+        let (table, named) = (&self.state.table, &route.settings().policies);
+        validate::check_derived_rules(&rule, (table, self.state.named_by(&rule)), (table, named))
+            .map_err(|invalid| Error::Invalid(vec![desired::problem(Route, name, invalid)]))?;
         let ops = vec![put(key.clone(), prepared.seal(&self.current.vault, &key, None)?)];
         let (change, seen) = (change(Route, &rule, action, &old, &new), entry.map(|entry| entry.mod_revision));
         let (parsed, served) = (Ok((rule.origin.clone(), route.clone())), Some(rule.origin.clone()));
@@ -294,6 +312,10 @@ impl Planner<'_> {
         let conflict = match owner {
             None => return Some("add"),
             Some(Owner::Manual) if self.request.adopt => return Some("adopt"),
+            Some(Owner::Labels(source)) if self.caller.outranks_labels() => {
+                self.plan.warnings.push(format!("{kind} {name} replaces the one from the labels of {source}"));
+                return Some("adopt");
+            }
             Some(Owner::Labels(source)) => {
                 format!("it comes from the labels of {source}; remove the label or this entry")
             }

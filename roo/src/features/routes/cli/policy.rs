@@ -6,6 +6,7 @@ use bytes::Bytes;
 use clap::Subcommand;
 use http::{Method, StatusCode};
 use roo_proxy::fields;
+use serde_json::Value;
 
 use super::dry_run;
 use super::route::edit::{self, SetArgs, Target, UnsetArgs};
@@ -137,6 +138,9 @@ async fn add(client: &ClientArgs, args: &AddArgs) -> Result<(), Failure> {
     args.flags.add_to(&mut fields)?;
     let document = args.document(&fields)?;
     let stored = stored(client, name).await?;
+    if let Some(stored) = stored.as_ref().and_then(|stored| stored.policy.as_ref()).filter(|_| document.is_none()) {
+        refuse_only_hosts(name, &fields, stored)?;
+    }
     let value = document.unwrap_or_else(|| with_stored_hosts(fields, stored.as_ref()).to_string());
     let old = Document::new(stored.as_ref().and_then(|stored| stored.policy.clone()).unwrap_or_default());
     let new = Document::of_policy(&value);
@@ -161,6 +165,26 @@ async fn add(client: &ClientArgs, args: &AddArgs) -> Result<(), Failure> {
     lost.iter().for_each(|lost| output::warn(format_args!("policy {name} {}", lost.describe_applied())));
     print_warnings(&response);
     Ok(())
+}
+
+/// Flags replace all settings. The node refuses this write too, but cannot name the command that was meant.
+fn refuse_only_hosts(name: &str, given: &Fields, stored: &Value) -> Result<(), Failure> {
+    let given: Value = given.to_string().parse().unwrap_or_default();
+    let is_list = |field: &String| fields::policy_hosts().iter().any(|own| own.path() == field);
+    if given.as_object().is_some_and(|all| !all.keys().all(is_list)) {
+        return Ok(());
+    }
+    let edits = given.as_object().into_iter().flatten().map(|(field, items)| {
+        // `--except` replaces the list, but a command with nothing else is meant to add to it.
+        let kept = stored[field].as_array().filter(|_| field == "except").into_iter().flatten();
+        let added = items.as_array().map_or(std::slice::from_ref(items), Vec::as_slice);
+        let all = kept.filter(|item| !added.contains(item)).chain(added).filter_map(Value::as_str);
+        format!(" '{field}={}'", Vec::from_iter(all).join(","))
+    });
+    Err(Failure::Usage(format!(
+        "this would remove all settings of the policy `{name}`; to keep them, run `roo policy set {name}{}`",
+        String::from_iter(edits)
+    )))
 }
 
 /// A command that changes a password must not take the policy off its routes.
