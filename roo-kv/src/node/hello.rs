@@ -10,7 +10,7 @@ use crate::node::advertise::OwnAddress;
 use crate::node::{Ending, Lifecycle, MemberState, RaftHandle};
 use crate::peer::address_book::AddressBook;
 use crate::peer::identity::Identity;
-use crate::peer::{Hello, StandingForm};
+use crate::peer::{Hello, Processes, StandingForm};
 use crate::runtime::blocking;
 use crate::types::error::superseded;
 use crate::types::id::ClusterId;
@@ -73,6 +73,7 @@ pub(crate) struct Handshake {
     pub(crate) own_address: Arc<OwnAddress>,
     pub(crate) book: Arc<AddressBook>,
     pub(crate) foreign: ForeignClusters,
+    pub(crate) processes: Processes,
 }
 
 impl Handshake {

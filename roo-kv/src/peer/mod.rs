@@ -3,6 +3,7 @@
 mod abortable_body;
 pub(crate) mod address_book;
 mod dial;
+mod duplicates;
 pub(crate) mod identity;
 mod levels;
 mod message;
@@ -17,6 +18,7 @@ mod tls;
 #[cfg(test)]
 pub(crate) use dial::Connection;
 pub(crate) use dial::{Dial, Spawner, TlsDialer};
+pub(crate) use duplicates::Processes;
 pub(crate) use levels::Levels;
 #[cfg(test)]
 pub(crate) use message::encode;

@@ -14,6 +14,7 @@ use tokio::sync::Notify;
 
 use super::abortable_body::Tether;
 use super::dial::{Connection, Dial};
+use super::duplicates::{HEADER, OWN_PROCESS};
 use super::levels::Levels;
 use super::message::{Answer, Ask, Envelope, MESSAGE_BYTES_MAX, Refusal, decode, encode};
 use super::server::Body;
@@ -164,7 +165,7 @@ impl Links {
         path: &'static str,
         body: Body,
     ) -> Result<Response<Body>, LinkError> {
-        let mut request = Request::post(format!("https://any.node.roo{path}"));
+        let mut request = Request::post(format!("https://any.node.roo{path}")).header(HEADER, *OWN_PROCESS);
         if let Some(cluster) = self.identity.cluster() {
             request = request.header("roo-cluster", cluster.to_string());
         }

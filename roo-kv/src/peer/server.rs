@@ -26,9 +26,10 @@ use tokio_util::codec::{FramedRead, LengthDelimitedCodec};
 use tokio_util::io::StreamReader;
 
 use super::dial::Spawner;
+use super::duplicates;
 use super::levels::Levels;
 use super::message::{
-    Answer, AppendForm, Envelope, MESSAGE_BYTES_MAX, Refusal, StreamAnswer, decode, encode, encode_behind,
+    Answer, AppendForm, Ask, Envelope, Hello, MESSAGE_BYTES_MAX, Refusal, StreamAnswer, decode, encode, encode_behind,
 };
 use super::rejections::Strangers;
 use super::tls::{Credentials, node_of};
@@ -58,6 +59,9 @@ pub(crate) trait Handler: Send + Sync + 'static {
 
     /// Answers a single question.
     fn call(&self, peer: NodeId, remote: IpAddr, envelope: Envelope) -> impl Future<Output = Answer> + Send;
+
+    /// The peer's `process` has sent a handshake, which [`call`](Self::call) answers next.
+    fn greeted(&self, peer: NodeId, process: u64, remote: IpAddr, hello: &Hello);
 
     /// Stores a stream of log entries.
     fn append(
@@ -249,7 +253,7 @@ pub(crate) async fn respond<H: Handler>(
 async fn dispatch<H: Handler>(handler: &H, peer: NodeId, remote: IpAddr, request: Request<Body>) -> Response<Body> {
     let cluster = request.headers().get("roo-cluster").and_then(|value| value.to_str().ok()?.parse().ok());
     match request.uri().path() {
-        "/call" => call(handler, peer, remote, request.into_body()).await,
+        "/call" => call(handler, peer, remote, request).await,
         "/append" => {
             let appends = messages(request.into_body()).map(|bytes| decode(&bytes?)).boxed();
             match handler.append(peer, cluster, appends).await {
@@ -268,12 +272,18 @@ async fn dispatch<H: Handler>(handler: &H, peer: NodeId, remote: IpAddr, request
     }
 }
 
-async fn call<H: Handler>(handler: &H, peer: NodeId, remote: IpAddr, body: Body) -> Response<Body> {
-    let Ok(body) = Limited::new(body, MESSAGE_BYTES_MAX).collect().await else {
+async fn call<H: Handler>(handler: &H, peer: NodeId, remote: IpAddr, request: Request<Body>) -> Response<Body> {
+    let process = request.headers().get(duplicates::HEADER).and_then(|value| value.to_str().ok()?.parse().ok());
+    let Ok(body) = Limited::new(request.into_body(), MESSAGE_BYTES_MAX).collect().await else {
         return status(StatusCode::PAYLOAD_TOO_LARGE);
     };
     match decode::<Envelope>(&body.to_bytes()) {
-        Ok(envelope) => answer(&handler.call(peer, remote, envelope).await),
+        Ok(envelope) => {
+            if let (Ask::Hello(hello), Some(process)) = (&envelope.ask, process) {
+                handler.greeted(peer, process, remote, hello);
+            }
+            answer(&handler.call(peer, remote, envelope).await)
+        }
         Err(error) => answer(&Answer::Refused(Refusal::Unable { reason: error.to_string() })),
     }
 }

@@ -4,14 +4,13 @@
 //! as the DNS name `<id>.node.roo`. A dialer that knows whom it wants verifies that name; one that only has an address
 //! verifies [`ANY_NODE`], which every certificate carries, and then reads the id.
 //!
-//! A certificate lives from a week before it was made to a week after, and a new one is made every day, and whenever
-//! the clock was set back or far ahead. So clocks may differ by six days, and one that was wrong at the start does no
-//! harm once it is right. While one secret takes the place of another, certificates of both are accepted.
+//! A certificate is valid at any date, so that a node with a wrong clock stays connected. An expiry would protect nothing: the
+//! key exists only in the memory of a process that also has the secret. While one secret takes the place of another,
+//! certificates of both are accepted.
 
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
 
-use futures_util::stream;
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose,
 };
@@ -32,15 +31,11 @@ use crate::types::id::NodeId;
 const ANY_NODE: &str = "any.node.roo";
 const NODE_SUFFIX: &str = ".node.roo";
 
-/// How long a certificate is valid before and after the moment at which it is made.
-const VALID: Duration = Duration::from_secs(7 * 24 * 3600);
-
 /// What a node shows to peers and demands of them, now.
 #[derive(Clone)]
 struct Shown {
     client: Arc<ClientConfig>,
     server: Arc<ServerConfig>,
-    made: SystemTime,
     narrowed: u64,
 }
 
@@ -55,7 +50,7 @@ pub(crate) struct Credentials {
 impl Credentials {
     /// Derives the authority and signs a first certificate.
     pub(crate) fn new(keyring: Arc<Keyring>, node: NodeId) -> Result<Self, StartError> {
-        let shown = shown(&keyring.secrets(), node, SystemTime::now())?;
+        let shown = shown(&keyring.secrets(), node)?;
         Ok(Self { node, keyring, shown: Arc::new(watch::Sender::new(shown)) })
     }
 
@@ -81,29 +76,32 @@ impl Credentials {
         }
     }
 
-    /// Keeps the certificate fresh and follows the secrets until told to stop.
+    /// Signs a new certificate after each change of the secrets, until `stop`.
     pub(crate) async fn keep(self, stop: CancellationToken) {
-        let signed_at = || Some(self.shown.borrow().made);
-        stop.run_until_cancelled(self.keyring.keep_renewed(stream::empty(), signed_at, || self.renew())).await;
+        let mut secrets = self.keyring.follow();
+        // The secret may have changed since the first certificate was signed.
+        secrets.mark_changed();
+        while let Some(Ok(())) = stop.run_until_cancelled(secrets.changed()).await {
+            self.renew();
+        }
     }
 
     fn renew(&self) {
-        match shown(&self.keyring.secrets(), self.node, SystemTime::now()) {
+        match shown(&self.keyring.secrets(), self.node) {
             Ok(shown) => {
                 self.shown.send_replace(shown);
                 tracing::debug!("renewed the peer certificate");
             }
-            // The former one is good for days, and it is tried again within one.
             Err(error) => tracing::error!(%error, "cannot renew the peer certificate"),
         }
     }
 }
 
-fn shown(secrets: &Secrets, node: NodeId, now: SystemTime) -> Result<Shown, StartError> {
-    build(secrets, node, now).map_err(|e| StartError::Tls { reason: e.to_string() })
+fn shown(secrets: &Secrets, node: NodeId) -> Result<Shown, StartError> {
+    build(secrets, node).map_err(|e| StartError::Tls { reason: e.to_string() })
 }
 
-fn build(secrets: &Secrets, node: NodeId, now: SystemTime) -> Result<Shown, Box<dyn std::error::Error>> {
+fn build(secrets: &Secrets, node: NodeId) -> Result<Shown, Box<dyn std::error::Error>> {
     let mut roots = RootCertStore::empty();
     for secret in secrets.all().flat_map(Secret::spellings) {
         roots.add(authority_params().self_signed(&authority_key(&secret)?)?.der().clone())?;
@@ -111,7 +109,7 @@ fn build(secrets: &Secrets, node: NodeId, now: SystemTime) -> Result<Shown, Box<
     let roots = Arc::new(roots);
     let issuer = Issuer::new(authority_params(), authority_key(secrets.current())?);
     let key = KeyPair::generate()?;
-    let certificate = node_params(node, now)?.signed_by(&key, &issuer)?;
+    let certificate = node_params(node)?.signed_by(&key, &issuer)?;
     let chain = vec![certificate.der().clone()];
     let key = PrivateKeyDer::Pkcs8(PrivatePkcs8KeyDer::from(key.serialize_der()));
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
@@ -131,7 +129,7 @@ fn build(secrets: &Secrets, node: NodeId, now: SystemTime) -> Result<Shown, Box<
         .with_single_cert(chain, key)?;
     server.alpn_protocols = vec![b"h2".to_vec()];
     server.send_tls13_tickets = 0;
-    Ok(Shown { client: Arc::new(client), server: Arc::new(server), made: now, narrowed: secrets.narrowed() })
+    Ok(Shown { client: Arc::new(client), server: Arc::new(server), narrowed: secrets.narrowed() })
 }
 
 /// The name to verify when dialing.
@@ -167,20 +165,21 @@ fn authority_params() -> CertificateParams {
     params
 }
 
-fn node_params(node: NodeId, now: SystemTime) -> Result<CertificateParams, rcgen::Error> {
+fn node_params(node: NodeId) -> Result<CertificateParams, rcgen::Error> {
     let mut params = CertificateParams::new(vec![node_name(node), ANY_NODE.to_owned()])?;
     params.distinguished_name.push(DnType::CommonName, node.to_string());
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
     params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
-    // A clock that begins in 1970 has no week before it.
-    params.not_before = now.checked_sub(VALID).unwrap_or(now).max(SystemTime::UNIX_EPOCH).into();
-    params.not_after = (now + VALID).into();
+    params.not_before = SystemTime::UNIX_EPOCH.into();
+    params.not_after = rcgen::date_time_ymd(9999, 12, 31);
     Ok(params)
 }
 
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
+    use std::time::Duration;
+
     use rustls::pki_types::UnixTime;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio_rustls::{TlsAcceptor, TlsConnector};
@@ -188,7 +187,6 @@ mod tests {
     use crate::disk::RealDisk;
 
     use super::*;
-    use crate::secret::renewal::{CHECK_INTERVAL, RENEW_AFTER};
 
     const NODE: NodeId = NodeId(0xabc);
 
@@ -221,27 +219,23 @@ mod tests {
 
     #[test]
     fn a_certificate_names_its_node() {
-        let now = SystemTime::now();
         let key = KeyPair::generate().unwrap();
         let issuer = Issuer::new(authority_params(), authority_key(&secret(1)).unwrap());
-        let certificate = node_params(NODE, now).unwrap().signed_by(&key, &issuer).unwrap();
+        let certificate = node_params(NODE).unwrap().signed_by(&key, &issuer).unwrap();
         assert_eq!(node_of(Some(&[certificate.der().clone()])), Some(NODE));
         assert_eq!(node_of(None), None);
         assert_eq!(node_of(Some(&[CertificateDer::from(vec![1, 2, 3])])), None);
     }
 
     #[test]
-    fn a_certificate_is_valid_for_a_week_to_either_side() {
+    fn a_certificate_is_valid_at_any_date() {
         let now = SystemTime::now();
-        let dir = tempfile::tempdir().unwrap();
-        let secrets = Keyring::open(Arc::new(RealDisk), dir.path(), secret(1)).unwrap().secrets();
-        let shown = build(&secrets, NODE, now).unwrap();
         let mut roots = RootCertStore::empty();
         let root = authority_params().self_signed(&authority_key(&secret(1)).unwrap()).unwrap();
         roots.add(root.der().clone()).unwrap();
         let key = KeyPair::generate().unwrap();
         let issuer = Issuer::new(authority_params(), authority_key(&secret(1)).unwrap());
-        let certificate = node_params(NODE, now).unwrap().signed_by(&key, &issuer).unwrap();
+        let certificate = node_params(NODE).unwrap().signed_by(&key, &issuer).unwrap();
         let verifier = rustls::client::WebPkiServerVerifier::builder_with_provider(
             Arc::new(roots),
             Arc::new(rustls::crypto::aws_lc_rs::default_provider()),
@@ -253,15 +247,7 @@ mod tests {
             let at = UnixTime::since_unix_epoch(at.duration_since(SystemTime::UNIX_EPOCH).unwrap());
             verifier.verify_server_cert(certificate.der(), &[], &server_name(Some(NODE)), &[], at).is_ok()
         };
-        let day = Duration::from_secs(24 * 3600);
-        assert!(valid_at(now) && valid_at(now - 6 * day) && valid_at(now + 6 * day));
-        assert!(!valid_at(now - 8 * day) && !valid_at(now + 8 * day));
-        assert_eq!(shown.made, now);
-    }
-
-    #[test]
-    fn a_certificate_can_be_signed_where_the_clock_starts_in_1970() {
-        assert!(node_params(NODE, SystemTime::UNIX_EPOCH).is_ok());
+        assert!([SystemTime::UNIX_EPOCH, now, now + Duration::from_hours(200 * 365 * 24)].into_iter().all(valid_at));
     }
 
     #[tokio::test]
@@ -276,27 +262,13 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_certificate_is_renewed_unasked_once_it_is_a_day_old() {
-        let dir = tempfile::tempdir().unwrap();
-        let (_, credentials) = credentials(dir.path(), 1);
-        tokio::spawn(credentials.clone().keep(CancellationToken::new()));
-        tokio::time::sleep(CHECK_INTERVAL / 2).await;
-        let before = credentials.server();
-        tokio::time::sleep(CHECK_INTERVAL).await;
-        assert!(Arc::ptr_eq(&before, &credentials.server()));
-        credentials.shown.send_modify(|shown| shown.made -= RENEW_AFTER);
-        tokio::time::sleep(CHECK_INTERVAL).await;
-        assert!(!Arc::ptr_eq(&before, &credentials.server()));
-    }
-
-    #[tokio::test(start_paused = true)]
     async fn a_secret_adopted_before_the_renewal_task_starts_is_used() {
         let dir = tempfile::tempdir().unwrap();
         let (keyring, node) = credentials(dir.path(), 1);
         let (_, peer) = credentials(&dir.path().join("peer"), 2);
         keyring.adopt(&secret(2)).unwrap();
         tokio::spawn(node.clone().keep(CancellationToken::new()));
-        tokio::time::sleep(CHECK_INTERVAL / 2).await;
+        tokio::time::sleep(Duration::from_secs(1)).await;
         assert!(meet(&node, &peer).await && meet(&peer, &node).await);
     }
 

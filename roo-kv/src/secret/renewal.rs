@@ -1,4 +1,4 @@
-//! When a node renews the certificates that it signs with its secret: the peer certificate and that of the API.
+//! When a node renews the certificate of its API, which it signs with its secret.
 
 use std::pin::pin;
 use std::time::{Duration, SystemTime};
@@ -8,9 +8,9 @@ use futures_util::{Stream, StreamExt as _};
 use crate::secret::keyring::Keyring;
 
 /// The age at which a certificate is renewed.
-pub(crate) const RENEW_AFTER: Duration = Duration::from_secs(24 * 3600);
+const RENEW_AFTER: Duration = Duration::from_secs(24 * 3600);
 /// How often the clock is read, since it may be set at any time.
-pub(crate) const CHECK_INTERVAL: Duration = Duration::from_secs(5);
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 impl Keyring {
     /// Calls `renew` at once, after each change of the secrets, and whenever the certificate is due: when it is a day old,

@@ -262,6 +262,12 @@ impl Store {
         self.node.handshake.foreign_clusters()
     }
 
+    /// The peers that run on two machines at once, each with both addresses. No I/O.
+    #[must_use]
+    pub fn duplicate_nodes(&self) -> Vec<(crate::NodeId, [String; 2])> {
+        self.node.handshake.processes.duplicates()
+    }
+
     /// How to end the conflict with the node at `address`, which is in one of the
     /// [`foreign_clusters`](Self::foreign_clusters). No I/O.
     #[must_use]

@@ -117,7 +117,7 @@ impl RpcHandler {
     }
 
     fn hello(&self, peer: NodeId, remote: IpAddr, hello: &Hello) -> Answer {
-        let address = hello.advertise.clone().unwrap_or_else(|| SocketAddr::new(remote, hello.port).to_string());
+        let address = address_of(hello, remote);
         // Who it is was proved; what it says of itself need not be so.
         if hello.node == peer {
             self.node.handshake.meet(hello, &address);
@@ -251,7 +251,16 @@ impl RpcHandler {
     }
 }
 
+/// Where the sender of a handshake can be reached.
+fn address_of(hello: &Hello, remote: IpAddr) -> String {
+    hello.advertise.clone().unwrap_or_else(|| SocketAddr::new(remote, hello.port).to_string())
+}
+
 impl Handler for RpcHandler {
+    fn greeted(&self, peer: NodeId, process: u64, remote: IpAddr, hello: &Hello) {
+        self.node.handshake.processes.record(peer, process, address_of(hello, remote), remote);
+    }
+
     fn levels(&self) -> &Levels {
         &self.node.levels
     }

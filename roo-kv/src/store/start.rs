@@ -199,6 +199,7 @@ pub(crate) async fn assemble(
             own_address: Arc::clone(&own_address),
             book: Arc::clone(&opened.book),
             foreign: ForeignClusters::default(),
+            processes: crate::peer::Processes::default(),
         },
         backups: Backups {
             lifecycle: Arc::clone(&lifecycle),
