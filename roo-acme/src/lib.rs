@@ -66,7 +66,9 @@ mod schedule;
 mod storage;
 
 pub use cert::import::{IMPORTED, ImportError, text_of};
-pub use cert::internal_ca::{CaCertificate, CaFacts, InternalError, internal_ca_facts, internal_root_pem};
+pub use cert::internal_ca::{
+    CaCertificate, CaFacts, InternalError, internal_ca_facts, internal_root_ends, internal_root_pem,
+};
 pub use cert::inventory::{ByName, Inventory, IssuerKind, Names};
 pub use cert::keys::{KeyKind, Keys, UnknownKey};
 pub use cert::links::{CertificateLinks, public_key_of};

@@ -40,6 +40,9 @@ pub(crate) struct StoredAccount {
     /// The contact that the CA was told last, empty = none; `None` if that is not known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) contact: Option<String>,
+    /// The URL of the account that the CA no longer accepted when this one was registered.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) replaces: Option<String>,
 }
 
 impl Session {
@@ -53,7 +56,7 @@ impl Session {
     ) -> Result<StoredAccount, Fault> {
         let caller = Caller::new(Https::new(config, settings)?, &config.directory, "", Key::new(&key_of(&key_pem)?)?);
         if is_retry && let Some(url) = caller.find_its_own().await? {
-            return Ok(StoredAccount { url, key_pem, next_key_pem: None, contact: None });
+            return Ok(StoredAccount { url, key_pem, next_key_pem: None, contact: None, replaces: None });
         }
         let (mut contact, eab) = (contact_of(config), config.external_account.as_ref());
         if eab.is_some() && contact.is_none() {
@@ -82,7 +85,13 @@ impl Session {
             },
             fault => fault,
         })?;
-        Ok(StoredAccount { url, key_pem, next_key_pem: None, contact: Some(contact.unwrap_or_default()) })
+        Ok(StoredAccount {
+            url,
+            key_pem,
+            next_key_pem: None,
+            contact: Some(contact.unwrap_or_default()),
+            replaces: None,
+        })
     }
 
     /// The account's URL.

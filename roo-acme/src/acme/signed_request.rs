@@ -70,11 +70,14 @@ impl Caller {
         self.find(&self.key).await?.map(|response| location_in(response.headers())).transpose()
     }
 
-    /// Whether the CA confirms that the account is deactivated, revoked or unknown (RFC 8555 section 7.3.6).
+    /// Whether the CA confirms that the account is deactivated, revoked or unknown (RFC 8555 section 7.3.6), or that it has
+    /// no account with this key, as after a restore from before a key rollover.
     pub(super) async fn is_deactivated(&self) -> bool {
         match self.look::<Value>(&self.account).await {
             Ok(account) => account["status"] == "deactivated" || account["status"] == "revoked",
-            Err(fault) => matches!(fault, Fault::AccountGone { .. }) || fault.is_of_type("unauthorized"),
+            Err(fault) if matches!(fault, Fault::AccountGone { .. }) || fault.is_of_type("unauthorized") => true,
+            Err(Fault::Refused { .. }) => matches!(self.existing(&self.key).await, Err(Fault::AccountGone { .. })),
+            Err(_) => false,
         }
     }
 
@@ -116,10 +119,14 @@ impl Caller {
         Ok(self.find(key).await?.is_some())
     }
 
-    async fn find(&self, key: &Key) -> Result<Option<Response<Bytes>>, Fault> {
+    async fn existing(&self, key: &Key) -> Result<Response<Bytes>, Fault> {
         let Directory { new_account, .. } = self.directory().await?;
         let existing = json!({ "onlyReturnExisting": true });
-        match self.post_by(key, &json!({ "jwk": key.jwk() }), new_account, Some(&existing)).await {
+        self.post_by(key, &json!({ "jwk": key.jwk() }), new_account, Some(&existing)).await
+    }
+
+    async fn find(&self, key: &Key) -> Result<Option<Response<Bytes>>, Fault> {
+        match self.existing(key).await {
             Ok(response) => Ok(Some(response)),
             Err(Fault::AccountGone { .. } | Fault::Refused { .. } | Fault::Unwilling { .. }) => Ok(None),
             Err(fault) => Err(fault),

@@ -2,7 +2,7 @@
 //!
 //! Roots from before there were intermediates allow none (their path length is 0): they go on signing leaves.
 
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use jiff::{SignedDuration, Timestamp};
 use rcgen::{
@@ -23,10 +23,30 @@ use crate::storage::{Item, Vault, VaultError, timestamp};
 
 /// The root certificate of the internal CA as PEM, for `curl --cacert`.
 ///
-/// Created once for the cluster: the first node to ask makes it, all others get the same one. Asks the vault;
-/// dropping the future is harmless.
+/// Created once for the cluster: the first node to ask makes it, all others get the same one. A root in its last year is
+/// signed again first. Asks the vault; dropping the future is harmless.
 pub async fn internal_root_pem<V: Vault>(vault: &V) -> Result<String, InternalError> {
-    Ok(InternalCa::open(vault, Timestamp::now()).await?.root_pem)
+    let now = Timestamp::now();
+    let mut ca = InternalCa::open(vault, now).await?;
+    // The issuer does this only when it next signs a certificate.
+    if ca.renew_root(now)?
+        && let Some(claim) = vault.claim("internal-root", Duration::from_secs(10)).await?
+    {
+        let (stored, version) = vault.look(&Item::InternalCa).await?;
+        ca = record::decode(&stored.unwrap_or_default())?;
+        if ca.renew_root(now)? {
+            vault.swap(&Item::InternalCa, Some(record::encode(&ca)), version, &claim).await?;
+        }
+        vault.release(claim).await?;
+    }
+    Ok(ca.root_pem)
+}
+
+/// When each root certificate of a stored [`Item::InternalCa`] expires, the current one last. Clients may have any of them.
+pub fn internal_root_ends(stored: &[u8]) -> Option<Vec<Timestamp>> {
+    let ca: InternalCa = record::decode(stored).ok()?;
+    let earlier = ca.earlier_root_ends.iter().filter_map(|second| Timestamp::from_second(*second).ok());
+    Some(earlier.chain([ca_certificate(&ca.root_pem).ok()?.not_after]).collect())
 }
 
 /// What may be shown of the internal CA, if there is one. Makes none.
@@ -68,6 +88,9 @@ pub(crate) struct InternalCa {
     key_pem: String,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     intermediate: Option<Intermediate>,
+    /// When the earlier certificates of the root key expire, in Unix seconds.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    earlier_root_ends: Vec<i64>,
 }
 
 /// What signs leaves in the root's name. No `Debug`: it holds the key.
@@ -102,14 +125,37 @@ impl InternalCa {
         let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
         // The name differs by cluster, so that two roots in one trust store are told apart.
         let common_name = format!("Roo internal CA {:08x}", fastrand::u32(..));
-        let root =
-            Self { root_pem: sign_root(&common_name, &key, now)?, key_pem: key.serialize_pem(), intermediate: None };
+        let mut params = root_params(&common_name, 1);
+        set_life(&mut params, now, ROOT_LIFE);
+        let (root_pem, key_pem) = (params.self_signed(&key)?.pem(), key.serialize_pem());
+        let root = Self { root_pem, key_pem, intermediate: None, earlier_root_ends: Vec::new() };
         Ok(root.with_fresh_intermediate(now)?.unwrap_or(root))
     }
 
-    /// The CA with another intermediate, if it is time for that and its root allows one. A root that a wrong clock has
-    /// dated is signed again with the same name and key, so that clients go on trusting it.
-    pub(crate) fn with_fresh_intermediate(&self, now: Timestamp) -> Result<Option<Self>, InternalError> {
+    /// The CA with a new root certificate, a new intermediate or both, if it is time for either.
+    pub(crate) fn renewed(&self, now: Timestamp) -> Result<Option<Self>, InternalError> {
+        let mut ca = self.clone();
+        let has_new_root = ca.renew_root(now)?;
+        Ok(ca.with_fresh_intermediate(now)?.or(has_new_root.then_some(ca)))
+    }
+
+    /// Signs the root again if it is in its last year or not valid yet; returns whether it did. The name and the key stay, so
+    /// clients go on trusting it. Its validity period only grows, so a wrong clock cannot make it invalid.
+    fn renew_root(&mut self, now: Timestamp) -> Result<bool, InternalError> {
+        let CaCertificate { subject, not_before, not_after, .. } = ca_certificate(&self.root_pem)?;
+        let is_due = begins_later(not_before, now) || not_after.duration_since(now) <= ROOT_LEFT;
+        let Some(common_name) = subject.strip_prefix("CN=").filter(|_| is_due) else { return Ok(false) };
+        let end = not_after.max(now.saturating_add(ROOT_LIFE).unwrap_or(Timestamp::MAX));
+        let mut params = root_params(common_name, self.allows_intermediates()?.into());
+        params.not_before = SystemTime::from(not_before.min(now.saturating_sub(BACKDATED).unwrap_or(now))).into();
+        params.not_after = SystemTime::from(end).into();
+        self.root_pem = params.self_signed(&KeyPair::from_pem(&self.key_pem)?)?.pem();
+        self.earlier_root_ends.extend((end > not_after).then(|| not_after.as_second()));
+        Ok(true)
+    }
+
+    /// The CA with another intermediate, if it is time for that and its root allows one.
+    fn with_fresh_intermediate(&self, now: Timestamp) -> Result<Option<Self>, InternalError> {
         let left = |intermediate: &Intermediate| intermediate.not_after.duration_since(now);
         let facts = self.facts()?;
         let is_premature = facts.intermediate.is_some_and(|it| begins_later(it.not_before, now));
@@ -129,13 +175,7 @@ impl InternalCa {
         let certificate_pem = params.signed_by(&key, &root)?.pem();
         let not_after = now.saturating_add(INTERMEDIATE_LIFE).unwrap_or(Timestamp::MAX);
         let intermediate = Some(Intermediate { certificate_pem, key_pem: key.serialize_pem(), not_after });
-        let mut changed = Self { intermediate, ..self.clone() };
-        if (begins_later(facts.root.not_before, now) || facts.root.not_after <= now)
-            && let Some(common_name) = facts.root.subject.strip_prefix("CN=")
-        {
-            changed.root_pem = sign_root(common_name, &KeyPair::from_pem(&self.key_pem)?, now)?;
-        }
-        Ok(Some(changed))
+        Ok(Some(Self { intermediate, ..self.clone() }))
     }
 
     fn allows_intermediates(&self) -> Result<bool, InternalError> {
@@ -200,13 +240,14 @@ pub enum InternalError {
     Certificate(#[from] CertificateError),
 }
 
-fn sign_root(common_name: &str, key: &KeyPair, now: Timestamp) -> Result<String, InternalError> {
+fn root_params(common_name: &str, path_length: u8) -> CertificateParams {
     let mut params = CertificateParams::default();
     params.distinguished_name = named(common_name);
-    params.is_ca = IsCa::Ca(BasicConstraints::Constrained(1));
+    params.is_ca = IsCa::Ca(BasicConstraints::Constrained(path_length));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-    set_life(&mut params, now, ROOT_LIFE);
-    Ok(params.self_signed(key)?.pem())
+    // The default is derived from the key, and an issuer must not use a serial number twice (RFC 5280, section 4.1.2.2).
+    params.serial_number = Some(fastrand::u64(1..).into());
+    params
 }
 
 /// Whether a certificate of the internal CA was signed while the clock was ahead.
@@ -253,6 +294,8 @@ fn set_life(params: &mut CertificateParams, now: Timestamp, life: Duration) {
 /// The start of 2025. An earlier time comes from a clock that was reset, and says nothing about a certificate.
 const CLOCK_MIN: Timestamp = Timestamp::constant(1_735_689_600, 0);
 const ROOT_LIFE: Duration = Duration::from_hours(10 * 365 * 24);
+/// The root is signed again this long before it expires.
+const ROOT_LEFT: SignedDuration = SignedDuration::from_hours(365 * 24);
 const LEAF_LIFE: Duration = Duration::from_hours(90 * 24);
 const INTERMEDIATE_LIFE: Duration = Duration::from_hours(365 * 24);
 /// An intermediate is changed so long before its end that no leaf outlives it.
@@ -311,12 +354,12 @@ mod tests {
         for wrong in [now + SignedDuration::from_hours(400 * 24), Timestamp::UNIX_EPOCH + SignedDuration::from_hours(2)]
         {
             let before = InternalCa::generate(wrong).unwrap();
-            let after = before.with_fresh_intermediate(now).unwrap().unwrap();
+            let after = before.renewed(now).unwrap().unwrap();
             let root = after.facts().unwrap().root;
             assert!((root.not_before..root.not_after).contains(&now));
             let certificate = after.issue_one("a.test", now, KeyKind::P256).unwrap();
             assert!(accepts(&before, &certificate, "a.test") && accepts(&after, &certificate, "a.test"));
-            assert!(after.with_fresh_intermediate(Timestamp::UNIX_EPOCH).unwrap().is_none());
+            assert!(after.renewed(Timestamp::UNIX_EPOCH).unwrap().is_none());
         }
     }
 
@@ -329,7 +372,28 @@ mod tests {
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         set_life(&mut params, now, ROOT_LIFE);
         let root_pem = params.self_signed(&key).unwrap().pem();
-        InternalCa { root_pem, key_pem: key.serialize_pem(), intermediate: None }
+        InternalCa { root_pem, key_pem: key.serialize_pem(), intermediate: None, earlier_root_ends: Vec::new() }
+    }
+
+    #[test]
+    fn the_root_is_signed_again_a_year_before_its_end() {
+        let now = Timestamp::now();
+        let day = |days: i64| now + SignedDuration::from_hours(24 * days);
+        for before in [InternalCa::generate(day(-3000)).unwrap(), first_released(day(-3000))] {
+            let old = before.facts().unwrap().root;
+            assert!(!before.clone().renew_root(day(284)).unwrap());
+            let after = before.renewed(day(286)).unwrap().unwrap();
+            let new = after.facts().unwrap().root;
+            assert_eq!((&new.subject, new.not_before, &after.key_pem), (&old.subject, old.not_before, &before.key_pem));
+            assert!(new.not_after > day(3900) && new.serial != old.serial);
+            assert_eq!(after.allows_intermediates().unwrap(), before.allows_intermediates().unwrap());
+            assert_eq!(internal_root_ends(&record::encode(&after)), Some(vec![old.not_after, new.not_after]));
+            // The clock was wrong: both roots are trusted now.
+            let after = after.renewed(now).unwrap().unwrap_or(after);
+            let certificate = after.issue_one("a.test", now, KeyKind::P256).unwrap();
+            assert!(accepts(&before, &certificate, "a.test") && accepts(&after, &certificate, "a.test"));
+            assert_eq!(after.facts().unwrap().root, new);
+        }
     }
 
     #[test]

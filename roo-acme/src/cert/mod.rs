@@ -71,7 +71,7 @@ pub enum Managed {
     /// The issuer: it is renewed in time.
     #[default]
     Automatic,
-    /// Whoever brought it in: it is replaced only when it is about to end, and its own authority is not asked.
+    /// Whoever brought it in: only an ACME CA replaces it, when it is about to end, and its own authority is not asked.
     Import,
 }
 

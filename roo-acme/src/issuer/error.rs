@@ -55,6 +55,10 @@ pub(crate) enum IssueError {
     #[error("the new certificate is already due for renewal: check this machine's clock")]
     BornOld,
     #[error(
+        "this machine's clock is ahead of the CA's, which is at about {signed_at}: correct it; the imported certificate is kept"
+    )]
+    ClockAhead { signed_at: Timestamp },
+    #[error(
         "the CA requested renewal of the previous certificate within a day of issuing it; if this repeats, \
          contact the CA"
     )]
@@ -105,6 +109,7 @@ impl IssueError {
                 | Fault::Setup(_) => false,
             },
             Self::Unproven { .. } | Self::Invalid(_) | Self::Key(_) | Self::Certificate(_) => true,
+            Self::ClockAhead { .. } => true,
             _ => false,
         }
     }

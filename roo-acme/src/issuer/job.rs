@@ -190,9 +190,9 @@ impl<V: Vault> Reconciler<V> {
     /// The internal CA, with an intermediate that outlives what it signs.
     async fn internal_ca(&self, now: Timestamp) -> Result<InternalCa, IssueError> {
         let ca = InternalCa::open(self.store.vault.as_ref(), now).await?;
-        let Some(changed) = ca.with_fresh_intermediate(now)? else { return Ok(ca) };
+        let Some(changed) = ca.renewed(now)? else { return Ok(ca) };
         self.store.save(&Item::InternalCa, record::encode(&changed)).await?;
-        tracing::info!("rotated the intermediate of the internal CA");
+        tracing::info!("renewed the certificates of the internal CA");
         Ok(changed)
     }
 

@@ -45,12 +45,15 @@ impl<V: Vault> Retirer<V> {
     async fn marked_or_removed(&self, name: &str, grace: Duration) -> Result<Outcome, IssueError> {
         let now = self.store.now();
         let [mark, kept @ ..] = items(name);
-        let Some(Unused { since }) = self.store.read(mark.clone(), record::decode).await? else {
+        let marked: Option<Unused> = self.store.read(mark.clone(), record::decode).await?;
+        // A mark from a clock that was ahead is written again.
+        let Some(Unused { since }) = marked.filter(|marked| marked.since <= later(now, LOOK_AGAIN)) else {
             let mut is_kept = false;
             for item in &kept {
                 is_kept = is_kept || self.store.vault.load(item).await?.is_some();
             }
             if !is_kept {
+                self.unmark(name).await?;
                 return Ok(Outcome::Retired);
             }
             self.take_records_back(name).await?;
@@ -59,6 +62,9 @@ impl<V: Vault> Retirer<V> {
         };
         if later(since, grace) > now {
             return Ok(Outcome::Unused { look_at: later(since, grace) });
+        }
+        if self.store.clock.has_skipped(later(since, grace)) {
+            return Ok(Outcome::Unused { look_at: later(now, LOOK_AGAIN) });
         }
         // What somebody has brought in meanwhile is theirs to remove.
         let present = self.store.certificate(name).await?;

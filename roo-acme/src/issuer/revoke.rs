@@ -93,10 +93,14 @@ impl<V: Vault> Revoker<V> {
                 result => return result.map_err(IssueError::NotRevoked),
             }
         }
-        let mut result = self.accounts.session(config).await?.revoke(leaf, reason).await;
-        let is_of_account =
-            |fault: &Fault| matches!(fault, Fault::AccountGone { .. }) || fault.is_of_type("unauthorized");
-        if let Some(key_pem) = key_pem.filter(|_| !is_leaked && result.as_ref().is_err_and(is_of_account)) {
+        let session = self.accounts.session(config).await?;
+        let mut result = session.revoke(leaf, reason).await;
+        let is_of_account = match &result {
+            Err(fault) if fault.is_of_type("malformed") => session.is_deactivated().await,
+            Err(fault) => matches!(fault, Fault::AccountGone { .. }) || fault.is_of_type("unauthorized"),
+            Ok(()) => false,
+        };
+        if let Some(key_pem) = key_pem.filter(|_| !is_leaked && is_of_account) {
             result = with_key(key_pem).await;
         }
         result.map_err(IssueError::NotRevoked)

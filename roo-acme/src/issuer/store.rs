@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
-use jiff::Timestamp;
+use jiff::{SignedDuration, Timestamp};
 
 use crate::acme::StoredAccount;
+use crate::cert::renewal::renew_at;
 use crate::cert::{Certificate, Managed};
 use crate::config::authority::AcmeConfig;
 use crate::config::challenge::Challenge;
@@ -16,6 +17,9 @@ use crate::schedule::challenge_history::ChallengeHistory;
 use crate::schedule::request::Wish;
 use crate::storage::record::{self, RecordError};
 use crate::storage::{Claim, Item, Vault, VaultError};
+
+/// CAs start a certificate's validity up to a day before they sign it.
+const BACKDATED_MAX: SignedDuration = SignedDuration::from_hours(48);
 
 /// Typed access to the vault. Its writes fail once the issuer lock is lost.
 pub(crate) struct FencedStore<V> {
@@ -80,6 +84,15 @@ impl<V: Vault> FencedStore<V> {
         former: Option<&Certificate>,
         certificate: Certificate,
     ) -> Result<Certificate, IssueError> {
+        // An import cannot be ordered again, so the CA's clock must confirm that it is about to expire.
+        let import = former.filter(|former| former.managed == Managed::Import);
+        if let Some(due) = import.map(|import| renew_at(name, &import.facts(), None))
+            && due <= self.now()
+            && due.duration_since(certificate.not_before) > BACKDATED_MAX
+            && self.vault.load(&wish_of(name)).await?.is_none()
+        {
+            return Err(IssueError::ClockAhead { signed_at: certificate.not_before });
+        }
         let item = certificate_of(name);
         loop {
             let (bytes, version) = self.vault.look(&item).await?;

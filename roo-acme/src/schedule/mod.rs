@@ -71,7 +71,7 @@ pub(crate) enum Need {
     At(Timestamp),
     /// What cannot be had.
     Impossible(Unprovable),
-    /// Nothing until somebody asks: the authority is off, or the certificate was revoked for good.
+    /// Nothing until somebody asks: the authority is off, or the certificate was revoked for good or is an import that stays.
     Nothing,
 }
 
@@ -230,6 +230,9 @@ fn by_itself(
         Some(_) => return Need::Nothing,
         None => {}
     }
+    if is_irreplaceable(authority, name, facts) {
+        return Need::Nothing;
+    }
     // Any other CA dates its certificates by its own clock.
     if facts.not_after <= now || facts.authority == INTERNAL && begins_later(facts.not_before, now) {
         return Need::Now(Urgency::Missing);
@@ -248,19 +251,28 @@ fn by_itself(
     Need::At(replace_at)
 }
 
+/// The internal CA never replaces an import: clients may not trust it, and the clock that says the import has expired may be
+/// wrong.
+fn is_irreplaceable(authority: &Authority, name: &str, facts: &Facts) -> bool {
+    facts.managed == Managed::Import && matches!(authority.for_name(name), Authority::Internal)
+}
+
 /// Whether the internal CA was chosen for a name whose certificate is from another issuer.
 fn gives_way_to_internal(authority: &Authority, name: &str, facts: &Facts) -> bool {
-    facts.authority != INTERNAL && facts.managed != Managed::Import && authority.is_internal_chosen(name)
+    facts.authority != INTERNAL && authority.is_internal_chosen(name)
 }
 
 /// When `authority` is asked for another certificate in place of a good one: when it is time to renew that, but not
-/// before its last hour if it is from a better authority.
+/// before its last hour if it is from a better authority. [`Timestamp::MAX`] if it is never replaced.
 pub fn replace_at(authority: &Authority, name: &str, facts: &Facts, renewal: Option<&Renewal>) -> Timestamp {
+    if is_irreplaceable(authority, name, facts) {
+        return Timestamp::MAX;
+    }
     let renew_at = renewal::renew_at(name, facts, renewal);
     // Only upwards: nodes configured differently for a while must not replace each other's certificates, nor may one
     // that browsers trust give way to another kind before its end.
     let is_lesser = authority.for_name(name).standing() < Authority::standing_of(&facts.authority);
-    if !is_lesser || facts.managed == Managed::Import {
+    if !is_lesser {
         return renew_at;
     }
     renew_at.max(facts.not_after.saturating_sub(LAST_HOUR).unwrap_or(Timestamp::MIN))

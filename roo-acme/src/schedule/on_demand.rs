@@ -58,6 +58,11 @@ impl Visited {
     /// Takes note of a visit at `now`, if the name is known or fewer than `new_max` have come in the last seven days.
     pub fn note(&mut self, name: &str, new_max: usize, now: Timestamp) -> Noted {
         self.tidy(now);
+        self.admit(name, new_max, now)
+    }
+
+    /// As [`note`](Self::note), but forgets no name, for a `now` that may be wrong.
+    pub fn admit(&mut self, name: &str, new_max: usize, now: Timestamp) -> Noted {
         if self.names.contains_key(name) {
             return if self.keep(name, now) { Noted::Again } else { Noted::Nothing };
         }

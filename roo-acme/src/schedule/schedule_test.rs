@@ -281,13 +281,15 @@ fn a_wildcard_that_was_brought_in_serves_its_names_with_every_authority() {
 
 #[test]
 fn what_was_brought_in_is_left_alone_until_its_last_days() {
-    for (left, life, due) in [(30, 90, false), (8, 90, false), (7, 90, true), (2, 6, false), (1, 6, true)] {
+    for (left, life, due) in
+        [(30, 90, false), (8, 90, false), (7, 90, true), (2, 6, false), (1, 6, true), (-400, 90, true)]
+    {
         let theirs = facts("imported", NOW - (life - left) * DAY, NOW + left * DAY);
         // That of a wildcard serves the names below it for as long.
         for name in ["a.shop.example", "*.shop.example"] {
             let mut world = World::wanting(&["a.shop.example"]);
             world.have.insert_mut(name.to_owned(), Facts { managed: Managed::Import, ..theirs.clone() });
-            for authority in [Authority::Internal, production()] {
+            for (authority, due) in [(Authority::Internal, false), (production(), due)] {
                 let is_due = !world.plan(&authority, 4).due.is_empty();
                 assert_eq!(is_due, due, "{name}, {left} of {life} days left, {authority:?}");
             }

@@ -2,9 +2,9 @@
 
 use jiff::Timestamp;
 
-use crate::cert::{Facts, Managed, renewal};
+use crate::cert::{Facts, Managed};
 use crate::config::authority::Authority;
-use crate::schedule::View;
+use crate::schedule::{View, replace_at};
 
 /// The wildcard whose certificate is valid for `name` as well; one label deep, so there is one at most.
 ///
@@ -45,7 +45,8 @@ pub(crate) fn cover(view: &View<'_>, name: &str) -> Option<Cover> {
     let trusted = |facts: &&Facts| {
         facts.revoked.is_none() && Authority::standing_of(&facts.authority) >= view.authority.for_name(name).standing()
     };
-    if let Some(until) = stays.filter(trusted).map(good_until).max().filter(|until| *until > view.now) {
+    let until = |facts: &Facts| good_until(view.authority, name, facts);
+    if let Some(until) = stays.filter(trusted).map(until).max().filter(|until| *until > view.now) {
         return Some(Cover::Until(until));
     }
     let provable = challenges.is_some_and(|challenges| challenges.for_name(&wildcard, None).is_ok());
@@ -55,11 +56,11 @@ pub(crate) fn cover(view: &View<'_>, name: &str) -> Option<Cover> {
 }
 
 /// When the names below a wildcard get certificates of their own after all, since its own was not replaced in time: an
-/// eighth of its life before its end, so that nobody is without. One that a person has brought in is given until its last days, as
-/// that person may bring in the next.
-fn good_until(facts: &Facts) -> Timestamp {
+/// eighth of its life before its end, so that nobody is without. An imported one serves `name` until it would be replaced
+/// as that name's own.
+fn good_until(authority: &Authority, name: &str, facts: &Facts) -> Timestamp {
     if facts.managed == Managed::Import {
-        return renewal::renew_at("", facts, None);
+        return replace_at(authority, name, facts, None);
     }
     let (start, end) = (facts.not_before.as_second(), facts.not_after.as_second());
     Timestamp::from_second(end - end.saturating_sub(start).max(0) / 8).unwrap_or(facts.not_before)

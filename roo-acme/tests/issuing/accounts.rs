@@ -111,6 +111,30 @@ async fn an_account_that_its_owner_has_deactivated_is_replaced() {
 }
 
 #[tokio::test]
+async fn an_account_that_was_restored_from_before_a_rollover_is_replaced() {
+    for rolls_over_first in [false, true] {
+        let (cluster, site) = (Cluster::new(), Site::new());
+        let answers = Answers::start(&cluster).await;
+        let _pebble = site.start(answers.port, 0).await;
+        let (authority, node) = (site.authority(), Node::start(&cluster, site.authority()));
+        cluster.want(&["first.example"]);
+        eventually("a certificate", async || cluster.certificate("first.example")).await;
+        node.stop().await;
+        let backup = account(&cluster, &authority);
+        roll_over(&NodeVault::new(&cluster), &authority, &quick(), WAIT).await.unwrap();
+        put_account(&cluster, &authority, &backup);
+        if rolls_over_first {
+            roll_over(&NodeVault::new(&cluster), &authority, &quick(), WAIT).await.unwrap();
+        }
+        let node = Node::start(&cluster, site.authority());
+        cluster.want(&["second.example"]);
+        eventually("a certificate", async || cluster.certificate("second.example")).await;
+        node.stop().await;
+        assert_ne!(account(&cluster, &authority)["url"], backup["url"]);
+    }
+}
+
+#[tokio::test]
 async fn a_contact_that_changes_is_told_to_the_ca() {
     let (cluster, site) = (Cluster::new(), Site::new());
     let answers = Answers::start(&cluster).await;

@@ -108,7 +108,13 @@ impl<V: Vault> Accounts<V> {
         }
         match self.end_key_change(config, &mut stored).await? {
             None => Ok(Some(stored.url)),
-            Some(fault) => Err(IssueError::Account(fault)),
+            Some(fault) => {
+                // A key that the CA does not know cannot be rolled over, but a new account has a new key too.
+                let session = self.session(config).await?;
+                let error = self.replace_lost_account(config, &session, fault.into()).await;
+                let url = self.store.stored_account(config).await?.map(|stored| stored.url);
+                url.filter(|url| *url != stored.url).map(Some).ok_or(error)
+            }
         }
     }
 
@@ -141,8 +147,15 @@ impl<V: Vault> Accounts<V> {
         &self,
         config: &AcmeConfig,
         session: &Session,
-        error: IssueError,
+        mut error: IssueError,
     ) -> IssueError {
+        if let IssueError::Acme(fault) | IssueError::Unproven { fault, .. } | IssueError::Invalid(fault) = &mut error
+            && fault.is_of_type("caa")
+            && let Fault::Unwilling { reason } = fault
+            && let Ok(Some(StoredAccount { url, replaces: Some(old), .. })) = self.store.stored_account(config).await
+        {
+            reason.push_str(&format!(" (if a CAA record pins the former account {old}, set accounturi={url})"));
+        }
         let reason = match &error {
             IssueError::Acme(fault) | IssueError::Unproven { fault, .. } => match fault {
                 Fault::AccountGone { reason } => reason.clone(),
@@ -159,7 +172,7 @@ impl<V: Vault> Accounts<V> {
                 directory,
                 account,
                 reason,
-                "the CA no longer accepts the ACME account; registering a new one"
+                "the CA no longer accepts the ACME account; registering a new one. A CAA record with its accounturi must be changed"
             );
             // Whatever the outcome, the next session is that of the stored account.
             *slot = None;

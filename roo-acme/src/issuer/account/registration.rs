@@ -1,5 +1,5 @@
 //! Registering accounts: the first one at a CA, at the start where EAB credentials are given, and in place of one that the CA
-//! has deactivated.
+//! no longer accepts.
 //!
 //! The key is stored before the CA is asked. EAB credentials may work only once, so an account whose key was lost with a
 //! response or a node could not be registered again.
@@ -10,7 +10,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-use crate::acme::Session;
+use crate::acme::{Session, StoredAccount};
 use crate::cert::keys::{self, KeyKind};
 use crate::config::authority::{AcmeConfig, Authority};
 use crate::config::settings::Settings;
@@ -48,9 +48,9 @@ impl<V: Vault> Registrar<V> {
             }
         };
         let account = Session::register(config, &self.settings, pending.key_pem, is_retry).await;
-        let account = account.map_err(IssueError::Account)?;
+        let account = StoredAccount { replaces: pending.replaces, ..account.map_err(IssueError::Account)? };
         self.store.save_account(config, &account).await?;
-        tracing::info!(directory = config.directory, "registered an ACME account");
+        tracing::info!(directory = config.directory, account = account.url, "registered an ACME account");
         self.store.discard(item).await;
         Session::restore(config, &self.settings, &account).await.map_err(IssueError::Account)
     }

@@ -74,6 +74,21 @@ async fn a_deactivated_account_is_replaced_once_for_all_names() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_caa_refusal_names_the_replaced_account_and_the_new_one() {
+    let world = World::new(1, |clock| Ca::new(RULES, clock));
+    world.cluster.want(&["a.example"]);
+    sleep(HOUR).await;
+    world.ca.deactivate_accounts(403);
+    world.cluster.want(&["b.example"]);
+    sleep(HOUR).await;
+    world.ca.inject(|step, _| (step == "new-order").then_some(Problem(403, "caa", "CAA record prevents issuance", 0)));
+    world.cluster.want(&["pinned.example"]);
+    sleep(HOUR).await;
+    let error = world.cluster.attempts("pinned.example").unwrap().last_error;
+    assert!(error.contains("/account/0, set accounturi=") && error.ends_with("/account/1)"), "{error}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_account_is_kept_when_the_ca_refuses_one_name_or_everybody() {
     for refuses_everybody in [false, true] {
         let world = World::new(1, |clock| Ca::new(RULES, clock));
