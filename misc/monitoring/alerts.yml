@@ -103,14 +103,14 @@ groups:
           summary: "The certificate of {{ $labels.name }} expires within 36 hours, or has expired"
           description: "`roo cert show` says why it was not renewed."
 
-      - alert: RooImportedCertificateExpiring
-        expr: max by (job) (roo_tls_certs_ending) > 0
-        for: 1h
+      - alert: RooExpiring
+        expr: min by (job, kind, name, state) (roo_expiry_seconds{state!="ok"})
+        for: 15m
         labels:
-          severity: warning
+          severity: '{{ if eq $labels.state "error" }}critical{{ else }}warning{{ end }}'
         annotations:
-          summary: "An imported certificate in {{ $labels.job }} expires within two weeks"
-          description: "Find it with `roo cert ls`, and import a newer one."
+          summary: "The {{ $labels.kind }} {{ $labels.name }} expires soon, or has expired"
+          description: "`roo doctor` says how to replace it."
 
   - name: roo-configuration
     rules:

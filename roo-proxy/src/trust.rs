@@ -6,6 +6,7 @@
 
 pub(crate) mod list;
 pub(crate) mod revocation;
+mod validity;
 
 use std::sync::{Arc, OnceLock};
 
@@ -20,6 +21,7 @@ use x509_parser::prelude::{ExtendedKeyUsage, FromDer, X509Certificate};
 
 pub use list::has_older_list;
 use revocation::{Chain, Revocations};
+pub use validity::Validity;
 
 /// Whether the system's root certificates are trusted besides the listed ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

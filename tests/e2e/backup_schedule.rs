@@ -2,8 +2,10 @@
 
 use std::path::{Path, PathBuf};
 
+use anyhow::Context as _;
+
 use crate::disk::Small;
-use crate::support::cluster::{Node, Start};
+use crate::support::cluster::{Node, SECRET, Start};
 use crate::support::context::Context;
 use crate::support::wait::until;
 use crate::support::{Result, cli, ensure};
@@ -70,6 +72,32 @@ async fn backups_rotate_outlive_their_cluster_and_are_restored() -> Result<()> {
     ensure!(old.iter().all(|file| file.exists()) && node.api.value("greeting").await?.is_none());
     cli::ok(&node, &["restore", &old[old.len() - 1].to_string_lossy()]).await?;
     assert_eq!(node.api.value("greeting").await?.as_deref(), Some("hello"));
+    Ok(())
+}
+
+#[tokio::test]
+async fn finishing_a_secret_rotation_writes_a_backup_for_the_new_secret() -> Result<()> {
+    let (context, secret) = (Context::new(), "the secret after the rotation");
+    let (directory, file) = (context.path("backups"), context.path("new-secret"));
+    let mut node = start(&context, &directory, "24h").await?;
+    shows(&node, "/metrics", "\nroo_backup_age_seconds ").await?;
+    node.route("app.test:https", r#"{"respond": "here"}"#).await?;
+    shows(&node, "/roo/v1/certs", "ready").await?;
+    std::fs::write(&file, secret)?;
+    cli::ok(&node, &["secret", "rotate", "--to", &file.to_string_lossy(), "--secret", SECRET]).await?;
+    let before = backups(&directory)?;
+    node.api.token = None;
+    let printed = cli::ok(&node, &["secret", "finish", "--secret", secret]).await?;
+    ensure!(printed.contains("Earlier backups need the old secret"), "{printed}");
+    let newest = until("there is a new backup", async || {
+        backups(&directory)?.pop().filter(|newest| !before.contains(newest)).context("none")
+    })
+    .await?;
+
+    let new = Start::new(&context, "new").args(["--secret", secret, "--await-restore"]).spawn().await?;
+    new.ready().await?;
+    cli::ok(&new, &["restore", &newest.to_string_lossy(), "--secret", secret]).await?;
+    ensure!(cli::ok(&new, &["cert", "ls", "--secret", secret]).await?.contains("app.test"));
     Ok(())
 }
 

@@ -4,6 +4,8 @@ use super::rules::{Rule, Rules};
 use super::{HostRoutes, RouteTable, RuleFinding, RuleWarning};
 use crate::fields::{self, Field, PerOrigin};
 use crate::route::host::HostPattern;
+use crate::route::key::RuleKey;
+use crate::trust::Validity;
 
 impl RouteTable {
     /// The settings of an origin that are on the wrong rule, the settings of a host that another rule overrides, and the
@@ -12,6 +14,12 @@ impl RouteTable {
         let mut all: Vec<_> = self.origin_findings(host).into_iter().map(RuleWarning::from).collect();
         all.sort();
         all
+    }
+
+    /// For each origin with `client_tls`, one of its rules, and when its client CAs and revocation lists expire.
+    pub fn client_tls_validities(&self) -> Vec<(&RuleKey, &[Validity])> {
+        let firsts = self.origins_of(None).map(|rules| rules.first());
+        firsts.filter_map(|rule| Some((rule.key.as_ref()?, rule.asked.as_ref()?.validities()))).collect()
     }
 
     pub(super) fn origin_findings(&self, host: Option<&HostPattern>) -> Vec<RuleFinding> {

@@ -36,6 +36,7 @@ pub(crate) struct Asked {
     /// `None` if the lists cannot be read.
     revocations: OnceLock<Option<Arc<Revocations>>>,
     configs: OnceLock<Option<Configs>>,
+    validities: OnceLock<Vec<trust::Validity>>,
 }
 
 impl Asked {
@@ -43,7 +44,8 @@ impl Asked {
     pub(crate) fn new(route: &RouteDocument) -> Option<Arc<Asked>> {
         (route.client_tls != TlsPolicy::default()).then(|| {
             let (policy, crl) = (route.client_tls.clone(), route.get(keys::CLIENT_CRL));
-            Arc::new(Asked { policy, crl, revocations: OnceLock::new(), configs: OnceLock::new() })
+            let (revocations, configs, validities) = Default::default();
+            Arc::new(Asked { policy, crl, revocations, configs, validities })
         })
     }
 
@@ -72,6 +74,11 @@ impl Asked {
             _ => Some(Arc::default()),
         };
         self.revocations.get_or_init(read).as_ref()
+    }
+
+    pub(crate) fn validities(&self) -> &[trust::Validity] {
+        let (ca, lists) = (self.policy.ca.as_deref().unwrap_or_default(), self.crl.as_deref().unwrap_or_default());
+        self.validities.get_or_init(|| trust::Validity::all(ca, lists))
     }
 
     /// `None`: there can be no handshake under this policy, because its certificates can't be used.

@@ -13,7 +13,7 @@ use jiff::Timestamp;
 use roo_kv::{NodeId, Store};
 use tokio::sync::watch;
 
-/// The request is empty, and the response is the machine's time in milliseconds.
+/// The request is empty, and the response is a [`response`].
 pub(crate) const TOPIC: &str = "clock/1";
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 const CALL_TIMEOUT: Duration = Duration::from_secs(1);
@@ -121,15 +121,27 @@ pub(crate) async fn poll(store: &Store) {
     if reads.is_empty() {
         return CLUSTER_BASE.store(UNKNOWN, Relaxed);
     }
-    let others: Vec<i64> = join_all(reads).await.into_iter().flatten().collect();
+    let (others, seniors): (Vec<i64>, Vec<_>) = join_all(reads).await.into_iter().flatten().unzip();
     if !others.is_empty() {
-        CLUSTER_BASE.store(median(others, base_of(Timestamp::now()), base_of(now())), Relaxed);
+        // A node that has just started knows no earlier time of the cluster.
+        let previous = seniors.into_iter().flatten().max().map_or_else(|| base_of(now()), |(_, base)| base);
+        CLUSTER_BASE.store(median(others, base_of(Timestamp::now()), previous), Relaxed);
     }
 }
 
-async fn read(store: &Store, node: NodeId) -> Option<i64> {
+/// The machine's time, the cluster's time and the uptime, in milliseconds. Releases up to 0.6.0 send and read only the first.
+pub(crate) fn response() -> (i64, i64, u64) {
+    (Timestamp::now().as_millisecond(), now().as_millisecond(), START.elapsed().as_millis() as u64)
+}
+
+/// The base of a node's clock. If it has run for longer than this one, also its uptime and the base of its cluster's time.
+async fn read(store: &Store, node: NodeId) -> Option<(i64, Option<(u64, i64)>)> {
     let response = store.call(node, TOPIC, Bytes::new(), CALL_TIMEOUT).await.ok()?;
-    Some(base_of(Timestamp::from_millisecond(postcard::from_bytes(&response).ok()?).ok()?))
+    let base = |milliseconds| Timestamp::from_millisecond(milliseconds).ok().map(base_of);
+    let (own, rest) = postcard::take_from_bytes(&response).ok()?;
+    let senior = postcard::from_bytes::<(i64, u64)>(rest).ok();
+    let senior = senior.filter(|(_, uptime)| Duration::from_millis(*uptime) > START.elapsed());
+    Some((base(own)?, senior.and_then(|(cluster, uptime)| Some((uptime, base(cluster)?)))))
 }
 
 /// The previous time breaks a tie, so that of two clocks the one that did not jump wins.

@@ -122,6 +122,15 @@ fn record(entry: &Entry) -> Option<(Record, Revision)> {
     }
 }
 
+/// The revision at which the last rotation was told to finish or did, as far as this node knows; 0 if there is none.
+pub(crate) async fn finished_at(store: &Store) -> Result<Revision, roo_kv::Error> {
+    let stored = store.get(&keys::secret(), ReadLevel::Stale).await?;
+    let is_finished = |entry: &Entry| {
+        serde_json::from_slice(&entry.value).is_ok_and(|it: Record| matches!(it.phase, Phase::Finishing | Phase::Done))
+    };
+    Ok(stored.filter(is_finished).map_or(Revision(0), |entry| entry.mod_revision))
+}
+
 /// What a node writes once it has done what the phase asks for.
 fn confirmation(record: &Record) -> Option<String> {
     match record.phase {

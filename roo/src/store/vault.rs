@@ -97,6 +97,11 @@ impl Vault {
         roo_acme::internal_ca_facts(self).await.map_err(ReadError::of_internal_ca)
     }
 
+    /// When each root certificate of the internal CA expires, as far as this node knows.
+    pub(crate) async fn internal_root_ends(&self) -> Option<Vec<jiff::Timestamp>> {
+        roo_acme::internal_root_ends(&self.opened(&keys::internal_ca()).await?)
+    }
+
     /// The node that issues, as far as this node knows.
     pub(crate) async fn issuer(&self) -> Option<String> {
         self.locks.holder(roo_acme::CLAIM).await

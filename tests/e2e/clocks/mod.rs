@@ -1,4 +1,13 @@
-//! Nodes whose clock is wrong for a while.
+//! Nodes whose clock is wrong for a while, and nodes that run for years.
+
+mod ca;
+mod expiry;
+mod jumps;
+mod machine;
+mod peers;
+mod years;
+
+use std::time::SystemTime;
 
 use http::Method;
 use serde_json::Value;
@@ -14,6 +23,11 @@ const DAY: i64 = 86_400;
 const TRUSTING: [&str; 2] = ["--trusted-proxies", "127.0.0.0/8"];
 const BANNED: &str = "192.0.2.7";
 const NOWHERE: &str = "http://nobody.service.roo";
+
+/// The time so many days from now.
+fn day(days: i64) -> SystemTime {
+    (jiff::Timestamp::now() + jiff::SignedDuration::from_secs(days * DAY)).into()
+}
 
 fn with_clock(context: &Context, start: Start) -> Result<(Start, shim::Control)> {
     let (library, clock) = (shim::compile(context.dir())?, shim::Control::create(context.path("clock"))?);
@@ -51,7 +65,6 @@ async fn a_node_whose_clock_jumps_keeps_the_time_of_the_cluster() -> Result<()> 
     wrong.route("app.test:https", NOWHERE).await?;
     is_trusted(wrong, "app.test").await?;
 
-    // Within the validity of peer certificates, so that connections can still be opened.
     clock.shift_clock(5 * DAY)?;
     other.route("new.test:https", NOWHERE).await?;
     is_trusted(wrong, "new.test").await?;

@@ -134,16 +134,21 @@ tests:
 
   - interval: 1m
     input_series:
-      - {series: 'roo_tls_certs_ending{job="roo",instance="a"}', values: '1x70'}
-      - {series: 'roo_tls_certs_ending{job="other",instance="c"}', values: '0x70'}
+      - {series: 'roo_expiry_seconds{job="roo",instance="a",kind="token",name="ci",state="warning"}', values: '9000x20'}
+      - {series: 'roo_expiry_seconds{job="roo",instance="a",kind="client-ca",name="a",state="error"}', values: '0x20'}
+      - {series: 'roo_expiry_seconds{job="roo",instance="a",kind="certificate",name="b",state="ok"}', values: '9000x20'}
     alert_rule_test:
-      - alertname: RooImportedCertificateExpiring
-        eval_time: 65m
+      - alertname: RooExpiring
+        eval_time: 20m
         exp_alerts:
-          - exp_labels: {severity: warning, job: roo}
+          - exp_labels: {severity: warning, job: roo, kind: token, name: ci, state: warning}
             exp_annotations:
-              summary: "An imported certificate in roo expires within two weeks"
-              description: "Find it with `roo cert ls`, and import a newer one."
+              summary: "The token ci expires soon, or has expired"
+              description: "`roo doctor` says how to replace it."
+          - exp_labels: {severity: critical, job: roo, kind: client-ca, name: a, state: error}
+            exp_annotations:
+              summary: "The client-ca a expires soon, or has expired"
+              description: "`roo doctor` says how to replace it."
 
   - interval: 1m
     input_series:

@@ -173,6 +173,14 @@ impl TokenBook {
         let _ = tokio::time::timeout(APPLY_TIMEOUT, self.tokens.clone().wait_for(condition)).await;
     }
 
+    /// The tokens that expire, each with the time of its creation and of its end.
+    pub(crate) fn lifetimes(&self) -> Vec<(String, Timestamp, Timestamp)> {
+        let time = |second| Timestamp::from_second(second).ok();
+        let lifetime =
+            |Known { name, record, .. }: &Known| Some((name.clone(), time(record.created)?, time(record.expires?)?));
+        self.tokens.borrow().values().filter_map(lifetime).collect()
+    }
+
     /// One object per token, without anything that opens.
     pub(crate) fn rows(&self) -> Vec<Token> {
         let now = clock::now().as_second();

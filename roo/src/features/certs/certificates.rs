@@ -22,8 +22,10 @@ use crate::task::spawn_blocking;
 
 /// How often to look for certificates that have ended.
 const LOOK_FOR_ENDS_EVERY: Duration = Duration::from_secs(60 * 60);
-/// After a start, when it is known which names are wanted.
+/// After a start, at the latest.
 const LOOK_FOR_ENDS_AFTER: Duration = Duration::from_secs(60);
+/// After the first wanted names have arrived. The cluster's time is known by then.
+const LOOK_AFTER_ROUTES: Duration = Duration::from_secs(3);
 
 /// Keeps the proxy's certificates as the store has them. Ends when the store does.
 pub(super) fn publish(
@@ -36,12 +38,12 @@ pub(super) fn publish(
     orders_visited: bool,
 ) -> CertificateBook {
     let (sender, have) = watch::channel(Inventory::default());
-    let (needed, store) = (wanted.clone(), loading.store().clone());
+    let (mut needed, store) = (wanted.clone(), loading.store().clone());
     let mut changes = loading.watch("certificates", keys::CERTIFICATE_PREFIX);
     let ledgers = super::ledgers::follow(&store, vault.clone());
     essential::spawn(async move {
         let mut known = Known::default();
-        let mut set_back = clock::set_back();
+        let (mut set_back, mut has_routes) = (clock::set_back(), false);
         let mut look = interval_at(Instant::now() + LOOK_FOR_ENDS_AFTER, LOOK_FOR_ENDS_EVERY);
         loop {
             tokio::select! {
@@ -55,6 +57,11 @@ pub(super) fn publish(
                 }
                 // Certificates that seemed to have ended are served again.
                 Ok(()) = set_back.changed(), if known.has_looked => changes.restart(store.watch(keys::CERTIFICATE_PREFIX)),
+                // An on-demand name is ordered only once a handshake finds no certificate for it.
+                Ok(()) = needed.changed(), if !has_routes => {
+                    has_routes = true;
+                    look.reset_after(LOOK_AFTER_ROUTES);
+                }
                 _ = look.tick() => {
                     known.drop_ended(&needed.borrow(), clock::now());
                     control.set_certificates(known.served.clone());

@@ -39,6 +39,11 @@ pub(crate) enum ClientCertificateError {
 pub(crate) struct ClientCertificateBook(watch::Receiver<Arc<BTreeMap<String, Facts>>>);
 
 impl ClientCertificateBook {
+    /// By name.
+    pub(crate) fn facts(&self) -> Arc<BTreeMap<String, Facts>> {
+        self.0.borrow().clone()
+    }
+
     /// One object per certificate, without its key.
     pub(crate) fn rows(&self) -> Vec<ClientCertificate> {
         let row = |(name, facts): (&String, &Facts)| ClientCertificate {

@@ -6,6 +6,7 @@ mod challenges;
 pub(crate) mod cli;
 pub(crate) mod client_certificates;
 mod directory;
+pub(crate) mod expiry;
 pub(crate) mod import;
 mod ledgers;
 pub(crate) mod model;
@@ -97,7 +98,7 @@ pub(crate) fn start(context: &mut Context<'_>, wanted: watch::Receiver<Names>) -
     let issuing = Settings {
         retire_after: config.retire_after,
         keys: config.keys,
-        clock: Clock::new(clock::now),
+        clock: Clock::new(clock::now).with_jumps(|time| clock::has_skipped(time.as_second())),
         ..Settings::default()
     };
     let issuer = Issuer::new(vault.clone(), config.authority.clone(), wanted, certificates.inventory(), nudges)

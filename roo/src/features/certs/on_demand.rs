@@ -100,7 +100,7 @@ impl Visits {
         let key = keys::visited(domain);
         // Made-up names cost next to nothing: what is known here is asked first, then the DNS, and the other nodes last.
         let Ok((mut known, _)) = load(&self.store, &key, ReadLevel::Stale).await else { return };
-        if known.note(&name, self.new_max, clock::now()) == Noted::Full {
+        if self.note(&mut known, &name) == Noted::Full {
             return self.warn_of_many(&name);
         }
         if !leads_somewhere(self.resolver, &name).await {
@@ -108,7 +108,7 @@ impl Visits {
         }
         let mut noted = Noted::Nothing;
         let written = self.write(&key, |visited| {
-            noted = visited.note(&name, self.new_max, clock::now());
+            noted = self.note(visited, &name);
             matches!(noted, Noted::New | Noted::Again)
         });
         if let Err(error) = written.await {
@@ -125,6 +125,18 @@ impl Visits {
         let known = timeout(KNOWN_WITHIN, wanted.wait_for(|wanted| wanted.contains_key(&name))).await;
         if known.is_ok_and(|known| known.is_ok()) {
             self.urge(name);
+        }
+    }
+
+    /// Records a visit. A name with a stored certificate is not a new one, however long ago its last visit was.
+    fn note(&self, visited: &mut Visited, name: &str) -> Noted {
+        let now = clock::now();
+        if self.have.borrow().contains_key(name) {
+            if visited.keep(name, now) { Noted::Again } else { Noted::Nothing }
+        } else if clock::is_settled() {
+            visited.note(name, self.new_max, now)
+        } else {
+            visited.admit(name, self.new_max, now)
         }
     }
 
@@ -196,12 +208,14 @@ pub(super) fn follow(
     }
     let mut domains = Mirror::new(store, keys::VISITED_PREFIX, |_, key, entry| Some(read(key, &entry.value)));
     essential::spawn(async move {
+        let mut set_back = clock::set_back();
         loop {
             tokio::select! {
                 is_running = domains.update() => if !is_running {
                     return;
                 },
                 Ok(()) = have.changed(), if !domains.is_empty() => {}
+                Ok(()) = set_back.changed() => {}
                 // Time alone lets names go.
                 () = tokio::time::sleep(LOOK_AGAIN) => {}
             }
@@ -226,6 +240,12 @@ pub(super) fn follow(
 pub(crate) async fn let_go(store: &Store, name: &str) -> Result<(), Error> {
     let Some(above) = wildcard_above(name) else { return Ok(()) };
     write(store, &keys::visited(registered_domain(&above)), |visited| visited.let_go(name, clock::now())).await
+}
+
+/// Records a visit to a name that has a certificate, so that it is renewed again.
+pub(crate) async fn resume(store: &Store, name: &str) -> Result<(), Error> {
+    let Some(above) = wildcard_above(name) else { return Ok(()) };
+    write(store, &keys::visited(registered_domain(&above)), |visited| visited.keep(name, clock::now())).await
 }
 
 async fn write(store: &Store, key: &Key, mut change: impl FnMut(&mut Visited) -> bool) -> Result<(), Error> {

@@ -1,6 +1,7 @@
 //! What this node knows about certificates, as it is told to people.
 
 mod selection;
+mod usage;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,6 +16,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 pub(crate) use self::selection::Problem;
+use crate::features::certs::expiry::Expiry;
 use crate::features::certs::ledgers::Ledgers;
 use crate::features::certs::model::{
     Certificate, CertificateDetails, ChallengeResult, Issued, STATES, SecondCertificate, ServedCertificate, Wait,
@@ -23,8 +25,6 @@ use crate::model::Time;
 use crate::store::clock;
 use crate::store::vault::Vault;
 
-/// Before its end a certificate that was brought in is told of.
-const ENDING: SignedDuration = SignedDuration::from_hours(14 * 24);
 const WARN_EVERY: SignedDuration = SignedDuration::from_hours(24);
 const LOOK_FOR_ENDS_EVERY: Duration = Duration::from_secs(60);
 
@@ -99,6 +99,7 @@ impl CertificateBook {
     pub(crate) async fn failed(&self, vault: &Vault) -> BTreeMap<String, Attempts> {
         let mut failed = vault.all_attempts().await;
         failed.retain(|name, attempts| attempts.failures > 0 && (self.is_wanted(name) || self.facts(name).is_some()));
+        failed.retain(|name, _| !self.keeps_import(name));
         failed
     }
 
@@ -246,6 +247,8 @@ impl CertificateBook {
             authority: &self.authority,
             facts: self.facts(name),
             wanted: self.is_wanted(name),
+            is_in_use: self.is_in_use(name),
+            expired_wildcard: self.expired_wildcard(name),
             attempts,
             renewal,
             wish: self.wishes.borrow().get(name).cloned(),
@@ -281,6 +284,9 @@ struct Standing<'a> {
     authority: &'a Authority,
     facts: Option<Facts>,
     wanted: bool,
+    is_in_use: bool,
+    /// The imported wildcard that served this name until it expired, and when that was.
+    expired_wildcard: Option<(String, Timestamp)>,
     /// Failures since the last success.
     attempts: Option<Attempts>,
     /// The CA's advice.
@@ -303,7 +309,7 @@ impl Standing<'_> {
             None => "waiting",
             Some(facts) if facts.revoked.is_some() => "revoked",
             Some(facts) if facts.not_after <= clock::now() => "expired",
-            Some(_) if self.wanted => "ready",
+            Some(_) if self.is_in_use => "ready",
             Some(_) => "unused",
         }
     }
@@ -326,7 +332,12 @@ impl Standing<'_> {
         match &self.wish {
             Some(Wish { revoke: Some(_), .. }) => "to be revoked".to_owned(),
             Some(_) => "to be renewed".to_owned(),
-            None if self.facts.as_ref().is_some_and(is_ending) => "expires soon: import a new one".to_owned(),
+            None if self.facts.as_ref().is_some_and(is_ending) => {
+                format!("{}: import a new one", if self.state() == "expired" { "expired" } else { "expires soon" })
+            }
+            None if let Some((wildcard, end)) = &self.expired_wildcard => {
+                format!("the certificate of {wildcard} expired at {end}: import a new one")
+            }
             None => self.served_by.as_ref().map(|name| format!("served by {name}")).unwrap_or_default(),
         }
     }
@@ -376,7 +387,8 @@ impl Standing<'_> {
     /// When another one is ordered, if nothing happens before.
     fn renew_at(&self, name: &str, facts: &Facts) -> Option<Timestamp> {
         let is_renewed = self.wanted && facts.revoked.is_none_or(|revoked| revoked.renew);
-        is_renewed.then(|| roo_acme::replace_at(self.authority, name, facts, self.renewal.as_ref()))
+        Some(roo_acme::replace_at(self.authority, name, facts, self.renewal.as_ref()))
+            .filter(|at| is_renewed && *at != Timestamp::MAX)
     }
 }
 
@@ -397,8 +409,7 @@ fn fingerprint(leaf: &[u8]) -> String {
 
 /// Whether a certificate that was brought in is in its last two weeks, or the last third of a short life.
 fn is_ending(facts: &Facts) -> bool {
-    let life = facts.not_after.duration_since(facts.not_before);
-    is_imported(facts) && facts.not_after.duration_since(clock::now()) < ENDING.min(life / 3)
+    is_imported(facts) && Expiry::of_server_certificate(facts).is_due(clock::now())
 }
 
 /// Whether a certificate was brought in by a person, who sees to its end.

@@ -1,25 +1,176 @@
-//! The list of everything in use that expires.
+//! The one list of everything in use that expires, with its findings and its metric.
+
+use std::collections::BTreeSet;
+
+use jiff::{SignedDuration, Timestamp};
+use roo_proxy::RuleKey;
 
 use super::Monitor;
-use super::finding::Finding;
+use super::finding::{Finding, Severity};
+use crate::api::auth::token_cache::TokenBook;
 use crate::api::{Api, Rights};
 use crate::features::certs::Certs;
+use crate::features::certs::client_certificates::ClientCertificateBook;
+use crate::features::certs::expiry::Expiry;
+use crate::store::{clock, keys};
 
-pub(super) struct Sources;
+/// How many days ahead each kind is reported.
+const CLIENT_TLS_DAYS: i64 = 30;
+const TOKEN_DAYS: i64 = 14;
+const ROOT_DAYS: i64 = 90;
+/// A token with a shorter lifetime is meant to expire.
+const TOKEN_LIFETIME_MIN: SignedDuration = SignedDuration::from_hours(30 * 24);
+/// Roo cannot know whether clients still have an earlier root, so it warns for this long after that root's end.
+const EARLIER_ROOT_REPORTED_FOR: SignedDuration = SignedDuration::from_hours(30 * 24);
+
+/// What the list needs beyond the monitor's other state.
+pub(super) struct Sources {
+    client_certificates: ClientCertificateBook,
+    tokens: TokenBook,
+}
 
 impl Sources {
-    pub(super) fn new(_: &Api, _: &Certs) -> Self {
-        Self
+    pub(super) fn new(api: &Api, certs: &Certs) -> Self {
+        Self { client_certificates: certs.client_certificates.clone(), tokens: api.policy.tokens.clone() }
+    }
+}
+
+enum Kind {
+    Certificate,
+    ClientCertificate,
+    /// Each with the CA's name.
+    ClientCa(String),
+    RevocationList(String),
+    InternalRoot,
+    Token,
+}
+
+struct Item {
+    kind: Kind,
+    /// Unique within its kind. For a client CA or a revocation list, it is the origin.
+    name: String,
+    expiry: Expiry,
+}
+
+impl Item {
+    fn label(&self) -> &'static str {
+        match self.kind {
+            Kind::Certificate => "certificate",
+            Kind::ClientCertificate => "client-certificate",
+            Kind::ClientCa(_) => "client-ca",
+            Kind::RevocationList(_) => "revocation-list",
+            Kind::InternalRoot => "internal-root",
+            Kind::Token => "token",
+        }
+    }
+
+    fn severity(&self, now: Timestamp) -> Option<Severity> {
+        let is_error = self.expiry.at <= now && !matches!(self.kind, Kind::InternalRoot);
+        self.expiry.is_due(now).then(|| Severity::error_if(is_error))
+    }
+
+    /// `None` for a server certificate, which the check `certificate` reports together with its failed orders.
+    fn finding(&self, now: Timestamp) -> Option<Finding> {
+        let (name, severity) = (&self.name, self.severity(now)?);
+        let (what, fix) = match &self.kind {
+            Kind::Certificate => return None,
+            Kind::ClientCertificate => (
+                format!("the upstream client certificate {name}"),
+                format!("replace it with `roo cert client add {name} --cert FILE --key FILE`"),
+            ),
+            Kind::ClientCa(ca) => (
+                format!("the client CA {ca:?} of route {name}"),
+                "set client_tls.ca to the CA's new certificate, or remove the CA from it".to_owned(),
+            ),
+            Kind::RevocationList(ca) => (
+                format!("the revocation list of {ca:?} in route {name}"),
+                "set client_tls.crl to the CA's current list; the old one stays in force until then".to_owned(),
+            ),
+            Kind::InternalRoot => (
+                "the internal CA's earlier root certificate, which clients may have installed,".to_owned(),
+                "install the one that `roo ca root` prints on every client".to_owned(),
+            ),
+            Kind::Token => (
+                format!("the token {name}"),
+                format!("give its users a new one from `roo token add`, then run `roo token rm {name}`"),
+            ),
+        };
+        let verb = if self.expiry.at <= now { "expired" } else { "expires" };
+        let finding = Finding::new("expiry", severity, format!("{what} {verb} at {}", self.expiry.at), fix);
+        Some(finding.about(format!("{} {name}", self.label())))
     }
 }
 
 impl Monitor {
     pub(super) async fn expiry_findings(&self) -> Vec<Finding> {
-        let Sources = &self.expiry;
-        Vec::new()
+        let (items, now) = (self.expiring().await, clock::now());
+        items.iter().filter_map(|item| item.finding(now)).collect()
     }
 
-    pub(super) async fn expiry_gauge(&self, _: &Rights) -> String {
-        String::new()
+    /// `roo_expiry_seconds` in the Prometheus text format.
+    pub(super) async fn expiry_gauge(&self, rights: &Rights) -> String {
+        let (mut items, now) = (self.expiring().await, clock::now());
+        items.retain(|item| match item.kind {
+            Kind::Certificate => rights.may_list_certificate(&item.name),
+            _ => rights.may_list(keys::ROUTE_PREFIX),
+        });
+        let line = |item: &Item| {
+            let state = match item.severity(now) {
+                None => "ok",
+                Some(Severity::Warning) => "warning",
+                Some(Severity::Error) => "error",
+            };
+            let (kind, name, end) = (item.label(), &item.name, item.expiry.at.as_second());
+            format!("roo_expiry_seconds{{kind=\"{kind}\",name={name:?},state=\"{state}\"}} {end}\n")
+        };
+        let header = items.first().map(|_| "# TYPE roo_expiry_seconds gauge\n".to_owned());
+        header.into_iter().chain(items.iter().map(line)).collect()
+    }
+
+    async fn expiring(&self) -> Vec<Item> {
+        let certificates = self.certificates.in_use().into_iter();
+        let mut items: Vec<_> =
+            certificates.map(|(name, expiry)| Item { kind: Kind::Certificate, name, expiry }).collect();
+        if items.iter().any(|item| self.certificates.is_internal(&item.name)) {
+            items.extend(self.internal_root().await);
+        }
+        items.extend(self.of_routes());
+        let mut tokens = self.expiry.tokens.lifetimes();
+        tokens.retain(|(_, start, end)| end.duration_since(*start) >= TOKEN_LIFETIME_MIN);
+        tokens.sort();
+        let token = |(name, start, end)| Item { kind: Kind::Token, name, expiry: Expiry::new(start, end, TOKEN_DAYS) };
+        items.extend(tokens.into_iter().map(token));
+        items
+    }
+
+    /// The root certificate that expires next. The current one is always at least nine months from its end.
+    async fn internal_root(&self) -> Option<Item> {
+        let (ends, now) = (self.vault.internal_root_ends().await?, clock::now());
+        let end = ends.into_iter().find(|end| now.duration_since(*end) < EARLIER_ROOT_REPORTED_FOR)?;
+        let expiry = Expiry::new(Timestamp::UNIX_EPOCH, end, ROOT_DAYS);
+        Some(Item { kind: Kind::InternalRoot, name: "root".to_owned(), expiry })
+    }
+
+    /// The upstream client certificates that routes name, and for each origin the client CA and the list that expire first.
+    fn of_routes(&self) -> Vec<Item> {
+        let (state, stored, mut items) = (self.routes.state(), self.expiry.client_certificates.facts(), Vec::new());
+        if !stored.is_empty() {
+            let named = |rule: RuleKey| state.table.rule(&rule)?.tls.client_certificate.as_ref();
+            let used: BTreeSet<&String> = state.rules().filter_map(named).collect();
+            for (name, facts) in stored.iter().filter(|(name, _)| used.contains(name)) {
+                let expiry = Expiry::new(facts.not_before, facts.not_after, CLIENT_TLS_DAYS);
+                items.push(Item { kind: Kind::ClientCertificate, name: name.clone(), expiry });
+            }
+        }
+        for (rule, all) in state.table.client_tls_validities() {
+            for (is_list, kind) in [(false, Kind::ClientCa as fn(String) -> Kind), (true, Kind::RevocationList)] {
+                let first = all.iter().filter(|it| it.is_revocation_list == is_list).min_by_key(|it| it.not_after);
+                items.extend(first.map(|it| {
+                    let expiry = Expiry::new(it.not_before, it.not_after, CLIENT_TLS_DAYS);
+                    Item { kind: kind(it.ca.clone()), name: rule.origin_text(), expiry }
+                }));
+            }
+        }
+        items
     }
 }

@@ -58,6 +58,8 @@ pub(crate) async fn run(client: &ClientArgs, command: &Command) -> Result<(), Fa
         Command::Finish => {
             client.send(Method::POST, "/roo/v1/secret/finish", Bytes::new()).await?;
             println!("The rotation is finished. The old secret is accepted for a few more seconds.");
+            println!("Earlier backups need the old secret: keep it for as long as you keep them.");
+            println!("Nodes with --backup-dir write a new backup now; otherwise run: roo backup FILE");
         }
         Command::Rotate { to, force } => rotate(&client, &present()?, to, *force).await?,
     }

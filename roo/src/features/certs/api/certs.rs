@@ -95,7 +95,9 @@ pub(crate) async fn renew(
     Path(name): Path<String>,
 ) -> Result<(StatusCode, Json<Requested>), ApiError> {
     let name = pattern(&name)?.to_string();
-    if !api.certificates.is_wanted(&name) {
+    if api.certificates.is_on_demand(&name) && !api.certificates.is_wanted(&name) {
+        on_demand::resume(&api.store, &name).await?;
+    } else if !api.certificates.is_wanted(&name) {
         return Err(match api.certificates.facts(&name) {
             Some(_) => {
                 ApiError::new(StatusCode::CONFLICT, "not-routed", format!("no https route has the host `{name}`"))

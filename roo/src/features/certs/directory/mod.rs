@@ -69,7 +69,12 @@ enum NotImported {
 impl Importer {
     async fn run(mut self, mut files: Files) {
         let (mut logged, mut quick_retries) = (BTreeSet::new(), QUICK_RETRIES);
+        let mut set_back = clock::set_back();
         loop {
+            // Files that seemed to have expired may be valid.
+            if set_back.borrow_and_update().has_changed() {
+                self.done.clear();
+            }
             let scanned = spawn_blocking(move || {
                 let skipped = files.refresh();
                 let (pairs, unused) = pairs::find(&files.by_path);

@@ -1,12 +1,11 @@
 //! Selects certificate names: by search and state, and those with a problem.
 
-use roo_acme::Facts;
-
-use super::{CertificateBook, ENDING, Standing, is_ending, is_imported};
+use super::{CertificateBook, Standing, is_imported};
+use crate::features::certs::expiry::Expiry;
 use crate::store::clock;
 use crate::store::vault::Vault;
 
-/// What is wrong with the certificate of a routed name.
+/// What is wrong with a certificate in use, or that of a routed name.
 pub(crate) struct Problem {
     pub(crate) name: String,
     /// Whether clients still get a valid certificate.
@@ -28,12 +27,13 @@ impl CertificateBook {
         names
     }
 
-    /// The routed names whose certificate fails, waits for a rate limit, expires soon, has expired, is revoked or cannot be ordered.
+    /// The names in use whose certificate fails, waits for a rate limit, expires soon, has expired, is revoked or cannot be ordered.
     pub(crate) async fn problems(&self, vault: &Vault) -> Vec<Problem> {
         let mut failed = self.failed(vault).await;
         let wanted = self.wanted.borrow().clone();
-        let mut problems = Vec::new();
-        for name in wanted.keys() {
+        let (mut problems, mut unrouted, now) = (Vec::new(), self.in_use(), clock::now());
+        unrouted.retain(|(name, expiry)| expiry.is_due(now) && !wanted.contains_key(name));
+        for name in unrouted.iter().map(|(name, _)| name).chain(wanted.keys()) {
             // Most names are healthy, which takes no read of the store to see.
             let known = self.standing_after(name, failed.remove(name), None);
             if self.describe(&known).is_none() && self.held(name, &known).is_none() {
@@ -44,7 +44,7 @@ impl CertificateBook {
                 description,
                 name: name.clone(),
                 is_served: standing.state() == "ready" || standing.served_by.is_some(),
-                is_imported: standing.facts.as_ref().is_some_and(is_imported),
+                is_imported: standing.facts.as_ref().map_or(standing.expired_wildcard.is_some(), is_imported),
             }));
         }
         problems
@@ -63,6 +63,9 @@ impl CertificateBook {
         if standing.served_by.is_some() {
             return None;
         }
+        if let Some((wildcard, end)) = &standing.expired_wildcard {
+            return Some(format!("is that of {wildcard}, which expired at {end}"));
+        }
         let Some(facts) = &standing.facts else {
             let why = standing.unprovable.as_ref().filter(|_| !self.orders_visited)?;
             return Some(format!("cannot be ordered: {why}"));
@@ -70,13 +73,9 @@ impl CertificateBook {
         match standing.state() {
             "revoked" => Some("is revoked".to_owned()),
             "expired" => Some(format!("expired at {}", facts.not_after)),
-            _ => (is_ending(facts) || is_overdue(facts)).then(|| format!("expires at {}", facts.not_after)),
+            _ => Expiry::of_server_certificate(facts)
+                .is_due(clock::now())
+                .then(|| format!("expires at {}", facts.not_after)),
         }
     }
-}
-
-/// Whether it is in its last two weeks and the last sixth of its life, long after a renewal was due.
-fn is_overdue(facts: &Facts) -> bool {
-    let life = facts.not_after.duration_since(facts.not_before);
-    facts.not_after.duration_since(clock::now()) < ENDING.min(life / 6)
 }

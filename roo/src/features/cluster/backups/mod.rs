@@ -13,8 +13,8 @@ use bytes::Bytes;
 use futures_util::StreamExt;
 use jiff::Timestamp;
 use parking_lot::Mutex;
-use roo_kv::{NodeId, Store};
-use tokio::time::{Instant, sleep};
+use roo_kv::{NodeId, Revision, Store};
+use tokio::time::{Instant, sleep, timeout};
 
 use self::files::Files;
 use super::model::status::BackupStatus;
@@ -23,7 +23,7 @@ use crate::config::BackupConfig;
 use crate::context::Context;
 use crate::context::problems::{Problem, Problems};
 use crate::features::monitor::calls;
-use crate::store::clock;
+use crate::store::{clock, rotation};
 use crate::task::spawn_blocking;
 
 /// The answer is a [`BackupStatus`]. Nodes without `--backup-dir` do not know the topic.
@@ -37,6 +37,8 @@ const TICK: Duration = Duration::from_secs(1);
 const RETRY_INTERVAL: Duration = Duration::from_secs(60);
 /// A backup that is due and has not failed is late after this time.
 const LATE_AFTER: Duration = Duration::from_secs(600);
+/// A backup that is off the schedule, as after a jump of the clock, deletes no other until there are this many too many.
+const EXTRA_FILES: usize = 3;
 
 pub(crate) struct Backups {
     config: BackupConfig,
@@ -52,6 +54,8 @@ struct Progress {
     /// Why the last attempt failed.
     error: Option<String>,
     is_in_container_layer: bool,
+    /// [`rotation::finished_at`] as of the last backup, or of the start.
+    rotation: Option<Revision>,
 }
 
 impl Progress {
@@ -85,9 +89,12 @@ impl Backups {
             std::future::ready(status.map(Bytes::from).ok_or_else(|| "the node is stopping".to_owned()))
         });
         let (own, problems, stopping) = (backups.clone(), context.problems.clone(), context.stopping.clone());
+        let awaits_restore = context.config.await_restore;
         context.tasks.spawn(async move {
             // Separate loops, so that a write that hangs is reported too.
-            stopping.run_until_cancelled(futures_util::future::join(own.run(), own.report(&problems))).await;
+            stopping
+                .run_until_cancelled(futures_util::future::join(own.run(awaits_restore), own.report(&problems)))
+                .await;
         });
         Some(backups)
     }
@@ -106,9 +113,11 @@ impl Backups {
         }
     }
 
-    async fn run(&self) {
+    async fn run(&self, awaits_restore: bool) {
+        // The first backup is written as soon as the store is ready. `restore::is_awaited` is not set that early.
+        let mut status = self.store.status_changes();
+        let _ = timeout(TICK, async { status.wait_for(|it| it.is_ready() && !awaits_restore).await.is_ok() }).await;
         loop {
-            sleep(TICK).await;
             if let Err(error) = self.back_up_if_due().await {
                 let error = error.to_string();
                 if self.progress.lock().error.replace(error.clone()).is_none() {
@@ -116,12 +125,16 @@ impl Backups {
                 }
                 sleep(RETRY_INTERVAL.min(self.config.every)).await;
             }
+            sleep(TICK).await;
         }
     }
 
     async fn back_up_if_due(&self) -> io::Result<()> {
         let now = clock::now();
-        let is_due = || self.progress.lock().is_due(now, self.config.every);
+        // The earlier backups need a secret that the user is about to discard.
+        let rotation = rotation::finished_at(&self.store).await.ok();
+        let is_rotated = rotation.is_some_and(|at| at > *self.progress.lock().rotation.get_or_insert(at));
+        let is_due = || is_rotated || self.progress.lock().is_due(now, self.config.every);
         if !is_due() {
             return Ok(());
         }
@@ -129,18 +142,22 @@ impl Backups {
         let status = self.store.status();
         let Some(cluster) = status.cluster_id else { return Ok(()) };
         let files = Files::new(&self.config.directory, cluster, status.node_id);
-        if self.progress.lock().newest.is_none() {
-            // A restart continues the schedule. If the directory cannot be read, the write reports that.
-            let files = files.clone();
-            let newest = spawn_blocking(move || files.times(now).ok()?.pop()).await?;
-            self.progress.lock().newest = newest;
-        }
+        // A restart or a corrected clock continues the schedule. If the directory cannot be read, the write reports that.
+        let listed = files.clone();
+        let newest = spawn_blocking(move || listed.times(now).ok()?.pop()).await?;
+        let newest = newest.or(self.progress.lock().newest);
+        self.progress.lock().newest = newest;
         if is_due() {
-            if status.leader.is_none() || restore::is_awaited() {
+            // A second backup within one second would overwrite the first.
+            let is_taken = newest.is_some_and(|newest| newest.as_second() == now.as_second());
+            if status.leader.is_none() || restore::is_awaited() || is_taken {
                 return Ok(());
             }
-            self.back_up(files, now).await?;
-            self.progress.lock().newest = Some(now);
+            let due_at = newest.filter(|newest| *newest <= now).and_then(|it| it.checked_add(self.config.every).ok());
+            let is_on_schedule = due_at.is_some_and(|at| at <= now && !clock::has_skipped(at.as_second()));
+            self.back_up(files, now, self.config.keep + if is_on_schedule { 0 } else { EXTRA_FILES }).await?;
+            let mut progress = self.progress.lock();
+            (progress.newest, progress.rotation) = (Some(now), rotation.or(progress.rotation));
         }
         let (directory, data_dir) = (self.config.directory.clone(), self.data_dir.clone());
         let is_in_layer = spawn_blocking(move || container::is_in_own_layer(&directory, &data_dir)).await?;
@@ -150,9 +167,9 @@ impl Backups {
         Ok(())
     }
 
-    async fn back_up(&self, files: Files, now: Timestamp) -> io::Result<()> {
+    async fn back_up(&self, files: Files, now: Timestamp, keep: usize) -> io::Result<()> {
         let (header, chunks) = self.store.backup().await.map_err(io::Error::other)?;
-        let (data_dir, state_bytes, keep) = (self.data_dir.clone(), self.store.state_bytes(), self.config.keep);
+        let (data_dir, state_bytes) = (self.data_dir.clone(), self.store.state_bytes());
         let (runtime, mut chunks) = (tokio::runtime::Handle::current(), Box::pin(chunks));
         spawn_blocking(move || {
             files.prepare(&data_dir, state_bytes)?;

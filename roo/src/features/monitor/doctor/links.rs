@@ -24,6 +24,10 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(3);
 const CLOCK_READS: usize = 3;
 const SKEW_WARNING_MS: u64 = 1000;
 const SKEW_ERROR_MS: u64 = 60_000;
+/// The start of 2026, before this release. A machine without a battery-backed clock starts in 1970.
+const CLOCK_MIN: Timestamp = Timestamp::constant(1_767_225_600, 0);
+const CLOCK_FIX: &str = "synchronize the machines' clocks with NTP, such as `timedatectl set-ntp true`; tokens, JWTs and \
+                         certificates expire by them";
 const CONCURRENT_PROBES: usize = 64;
 
 /// How one node reaches another.
@@ -85,7 +89,7 @@ impl Link {
 }
 
 pub(super) fn serve(monitor: &Arc<Monitor>) {
-    calls::serve(monitor, clock::TOPIC, |_, (): ()| async { Timestamp::now().as_millisecond() });
+    calls::serve(monitor, clock::TOPIC, |_, (): ()| async { clock::response() });
 }
 
 /// Probes the other members, or the configured peers while there are none.
@@ -137,6 +141,7 @@ async fn read_clock(store: &Store, node: NodeId) -> Result<Offset, CallError> {
 
 pub(super) fn check(status: &Status, reports: &[(Node, Report)], results: &mut Results) {
     let links = || reports.iter().flat_map(|(from, report)| report.links.iter().map(move |link| (from, link)));
+    results.findings.extend(reset_clock(&Node::own(status)));
     if links().next().is_none() {
         return CHECKS.into_iter().for_each(|check| results.skip(check, "there is no other node"));
     }
@@ -208,23 +213,36 @@ fn different_mtus<'a>(links: impl Iterator<Item = (&'a Node, &'a Link)>) -> Vec<
     findings.into_values().collect()
 }
 
+/// A clock that was reset is wrong without another one to compare it with.
+fn reset_clock(own: &Node) -> Option<Finding> {
+    let now = Timestamp::now();
+    (now < CLOCK_MIN).then(|| {
+        let message = format!("the clock of {own} shows {now:.0}, which is before this release of Roo");
+        Finding::new("clock", Severity::Error, message, CLOCK_FIX).about(own.id)
+    })
+}
+
 /// Compares all clocks with the median one. `None` if no other clock could be read.
 fn skews(own: &Node, links: &[Link]) -> Option<Vec<Finding>> {
     let read = |link: &Link| Some((*link.clock.as_ref()?.as_ref().ok()?, link.target(), link.to?));
     let mut clocks: Vec<_> = links.iter().filter_map(read).collect();
     clocks.push((Offset::default(), own.to_string(), own.id));
     clocks.sort_by_key(|(offset, ..)| offset.ahead);
-    let (median, reference, _) = clocks.get(clocks.len() / 2).filter(|_| clocks.len() > 1)?;
+    // Of two in the middle, it is the one that the cluster uses.
+    let cluster = clock::now().as_millisecond() - Timestamp::now().as_millisecond();
+    let middle = clocks[(clocks.len() - 1) / 2..=clocks.len() / 2].iter().filter(|_| clocks.len() > 1);
+    let (median, reference, _) = middle.min_by_key(|(offset, ..)| offset.ahead.abs_diff(cluster))?;
     let finding = |(offset, node, id): &(Offset, String, NodeId)| {
         let difference = offset.ahead.abs_diff(median.ahead);
         let certain = difference.saturating_sub(offset.uncertainty.saturating_add(median.uncertainty));
         (certain > SKEW_WARNING_MS).then(|| {
             let direction = if offset.ahead > median.ahead { "ahead of" } else { "behind" };
-            let message =
-                format!("the clock of {node} is {:.1} s {direction} that of {reference}", difference as f64 / 1000.0);
-            let fix = "synchronize the machines' clocks with NTP, such as `timedatectl set-ntp true`; tokens, JWTs and \
-                       certificates expire by them";
-            Finding::new("clock", Severity::error_if(certain >= SKEW_ERROR_MS), message, fix).about(id)
+            let amount = match difference as f64 / 1000.0 {
+                seconds if seconds < 2.0 * 86_400.0 => format!("{seconds:.1} s"),
+                seconds => format!("{:.0} days", seconds / 86_400.0),
+            };
+            let message = format!("the clock of {node} is {amount} {direction} that of {reference}");
+            Finding::new("clock", Severity::error_if(certain >= SKEW_ERROR_MS), message, CLOCK_FIX).about(id)
         })
     };
     Some(clocks.iter().filter_map(finding).collect())

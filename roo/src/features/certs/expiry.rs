@@ -1,0 +1,32 @@
+//! When to warn of something that expires.
+
+use jiff::{SignedDuration, Timestamp};
+use roo_acme::{Facts, Managed};
+
+/// When something expires, and from when that needs a person's attention.
+#[derive(Clone, Copy)]
+pub(crate) struct Expiry {
+    pub(crate) at: Timestamp,
+    notice: SignedDuration,
+}
+
+impl Expiry {
+    /// Warns `days` ahead, or in the last third of a shorter lifetime.
+    pub(crate) fn new(start: Timestamp, at: Timestamp, days: i64) -> Self {
+        Self { at, notice: SignedDuration::from_hours(24 * days).min(at.duration_since(start) / 3) }
+    }
+
+    /// One that Roo renews counts only in the last sixth of its lifetime, long after the renewal was due.
+    pub(crate) fn of_server_certificate(facts: &Facts) -> Self {
+        let Self { at, notice } = Self::new(facts.not_before, facts.not_after, 14);
+        match facts.managed {
+            Managed::Import => Self { at, notice },
+            Managed::Automatic => Self { at, notice: notice.min(at.duration_since(facts.not_before) / 6) },
+        }
+    }
+
+    /// Whether it expires soon or has expired.
+    pub(crate) fn is_due(self, now: Timestamp) -> bool {
+        self.at.duration_since(now) <= self.notice
+    }
+}
