@@ -14,7 +14,7 @@ export ROO_SEED=${ROO_SEED:-$SRANDOM}
 export PROPTEST_RNG_SEED=$ROO_SEED
 echo "repeat with ROO_SEED=$ROO_SEED"
 
-all="build units apps issuers membership safety imports released shipped arm64 siege chaos swarm stack podman counterparts"
+all="build units apps issuers years membership safety imports released shipped arm64 siege chaos swarm stack podman counterparts"
 
 # The stack file on this machine's own Docker daemon.
 stack() {
@@ -108,6 +108,7 @@ run() {
     units) cargo_test --lib --bins --test behaviour --test issuing --test cluster ;;
     apps) misc/install-apps.sh && cargo_test --test e2e -- --ignored --test-threads=1 apps:: ;;
     issuers) cargo_test --test e2e -- issuers --nocapture ;;
+    years) cargo_test --test e2e -- --ignored --nocapture clocks::years:: ;;
     membership) cargo_test --test e2e -- --ignored membership:: ;;
     safety) cargo_test --test e2e -- --nocapture safety:: guards:: ;;
     imports) cargo_test --test e2e -- --nocapture proxy_files::difference:: ;;
