@@ -176,7 +176,10 @@ impl Run {
                 let items = policy.paths();
                 let is_excepted = items.iter().any(|(path, _)| is_in(target, path));
                 match &got.resource {
-                    Some(resource) if !is_within(site, rule, &items, target, resource) => {
+                    Some(resource)
+                        if !is_within(site, rule, &items, target, resource)
+                            && !self.is_only_mounted(site, rule, &items, resource) =>
+                    {
                         let kind = match rule.rewrite {
                             Rewrite::None | Rewrite::Strip if resource.contains(".php ") => "a script is opened",
                             Rewrite::None | Rewrite::Strip => "a page for other paths is opened",
@@ -196,6 +199,21 @@ impl Run {
             }
         }
         Ok(())
+    }
+
+    /// Whether a rewrite has only removed the rule's prefix from an excepted path, and no rule serves the rest as it is.
+    fn is_only_mounted(&mut self, site: &Site, rule: &Rule, items: &[(&str, bool)], resource: &str) -> bool {
+        let path = resource.split(' ').next().unwrap();
+        let is_excepted =
+            readings(path).all(|(_, path)| items.iter().any(|it| is_in(&format!("{}{path}", rule.prefix), it.0)));
+        if rule.rewrite != Rewrite::DropLanguage || rule.prefix.is_empty() || !is_excepted {
+            return false;
+        }
+        let office = self.client(OFFICE);
+        let direct = self.send(Policies::WithoutExcept, &office, path);
+        let is_http = |rule: &Rule| rule.backend == Backend::Http;
+        direct.resource.as_deref() != Some(resource)
+            || direct.rule.is_some_and(|it| is_http(&site.rules[it]) != is_http(rule))
     }
 
     /// One client uses up the rate limits of the rules, on excepted and other paths.
