@@ -17,8 +17,8 @@ impl RouteTable {
         let policies = names.filter_map(|name| Some((Some(name), self.policies.all.get(name)?.settings())));
         let has_list = |own: &Settings| own.allow_clients.is_some() || !own.deny_clients.is_empty();
         let mut lists = Vec::from_iter(policies.filter(|(_, own)| has_list(own)));
-        let all = lists.iter().map(|(_, own)| *own).chain([rule.written().settings()]);
-        let is_meant = all.into_iter().any(|own| own.allow_clients.as_ref().is_some_and(Vec::is_empty));
+        let mut all = lists.iter().map(|(_, own)| *own).chain([rule.written().settings()]);
+        let is_meant = all.any(|own| own.allow_clients.as_ref().is_some_and(Vec::is_empty));
         lists.extend(lists.is_empty().then_some((None, rule.written().settings())));
         let findings = lists.into_iter().filter(|_| !is_meant).map(|(name, _)| {
             let source = name.map(|name| format!(", with those of the policy {name}")).unwrap_or_default();

@@ -209,8 +209,8 @@ fn held_back(own: &HostPolicy, rules: &Rules, rule: &Rule) -> Option<Problem> {
 
 fn front_script(route: &RouteDocument) -> String {
     let listed = route.get(keys::FILES_LOOKUP).unwrap_or_default();
-    let scripts = listed.iter().filter_map(|item| item.split_inclusive(SCRIPT_SUFFIX).next());
-    let script = scripts.into_iter().find(|item| item.starts_with('/') && item.ends_with(SCRIPT_SUFFIX));
+    let mut scripts = listed.iter().filter_map(|item| item.split_inclusive(SCRIPT_SUFFIX).next());
+    let script = scripts.find(|item| item.starts_with('/') && item.ends_with(SCRIPT_SUFFIX));
     script.map_or_else(|| format!("/{}", route.get(keys::FASTCGI_INDEX)), str::to_owned)
 }
 

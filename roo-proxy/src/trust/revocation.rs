@@ -86,6 +86,8 @@ impl Intermediate {
     }
 }
 
+type Serials = HashSet<Vec<u8>>;
+
 /// The CA of a list. Two CAs may have the same name, and count their serial numbers from the same start.
 #[derive(Debug)]
 enum Owner {
@@ -101,7 +103,7 @@ enum Owner {
 #[derive(Debug, Default)]
 pub(crate) struct Revocations {
     /// By the name of their CA, the revoked serial numbers of each list.
-    lists: BTreeMap<Name, Vec<(Owner, HashSet<Vec<u8>>)>>,
+    lists: BTreeMap<Name, Vec<(Owner, Serials)>>,
     cas: Vec<Link>,
     /// The names and keys of the CAs of the bundle that are revoked themselves. Clients need not send their certificates.
     revoked_cas: Vec<(Name, Vec<u8>)>,
