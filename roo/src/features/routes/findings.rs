@@ -16,6 +16,8 @@ pub(crate) struct Finding {
     pub(crate) policy: Option<PolicyName>,
     /// Another rule whose settings it reveals.
     reveals: Option<RuleKey>,
+    /// It is about an open rule that takes requests from a protected one.
+    pub(super) is_overlap: bool,
     pub(crate) problem: String,
     pub(crate) fix: String,
     /// What joins the two in a warning.
@@ -25,7 +27,15 @@ pub(crate) struct Finding {
 impl Finding {
     /// For a `problem` that names its subject itself.
     pub(super) fn of_host(rule: &RuleKey, problem: String, fix: &str) -> Self {
-        Self { rule: Some(rule.clone()), policy: None, reveals: None, problem, fix: fix.to_owned(), separator: "; " }
+        Self {
+            rule: Some(rule.clone()),
+            policy: None,
+            reveals: None,
+            is_overlap: false,
+            problem,
+            fix: fix.to_owned(),
+            separator: "; ",
+        }
     }
 
     pub(super) fn revealing(self, other: RuleKey) -> Self {
@@ -48,8 +58,8 @@ impl fmt::Display for Finding {
 }
 
 impl From<RuleFinding> for Finding {
-    fn from(RuleFinding { key, problem, fix, policy, reveals, .. }: RuleFinding) -> Self {
-        Self { rule: Some(key), policy, reveals, problem: format!("route {problem}"), fix, separator: ": " }
+    fn from(RuleFinding { key, problem, fix, policy, reveals, is_overlap, .. }: RuleFinding) -> Self {
+        Self { rule: Some(key), policy, reveals, is_overlap, problem: format!("route {problem}"), fix, separator: ": " }
     }
 }
 
@@ -59,6 +69,7 @@ impl From<PolicyFinding> for Finding {
             rule: None,
             policy: Some(policy),
             reveals: None,
+            is_overlap: false,
             problem: format!("policy {problem}"),
             fix,
             separator: ": ",

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use super::{Args, files, route_file};
 use crate::error::Failure;
-use crate::features::routes::cli::apply::import::{Proxy, is_relevant};
+use crate::features::routes::cli::apply::import::Proxy;
 use crate::features::routes::cli::apply::report::Report;
 use crate::features::routes::file::{Source, variables};
 
@@ -28,8 +28,7 @@ fn check(args: &Args, proxy: Proxy, sources: &[Source]) -> Result<(), Failure> {
     variables::escape(&mut import.document);
     let converted =
         Source { path: PathBuf::new(), name: "the converted routes".into(), text: import.document.to_string() };
-    let mut report = route_file::Report::of(&[converted]);
-    report.warnings.retain(|warning| is_relevant(warning));
+    let mut report = route_file::Report::of(&[converted], true);
     let mut by_site = Report::of(&import);
     if args.json {
         report.notes.extend(std::mem::take(&mut by_site.general));

@@ -105,7 +105,7 @@ pub(crate) fn run(args: &Args) -> Result<(), Failure> {
     }
     args.import.refuse()?;
     if sources.iter().any(route_file::is_route_file) {
-        return route_file::print(args, route_file::Report::of(&sources));
+        return route_file::print(args, route_file::Report::of(&sources, false));
     }
     let report = Report::of(args, sources)?;
     if args.json {

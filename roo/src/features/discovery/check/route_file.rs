@@ -51,8 +51,9 @@ pub(super) struct Report {
 }
 
 impl Report {
-    pub(super) fn of(sources: &[Source]) -> Self {
-        check(sources)
+    /// An imported rule has all guards that the original has for its requests, so it may be open below a protected one.
+    pub(super) fn of(sources: &[Source], is_imported: bool) -> Self {
+        check(sources, is_imported)
             .unwrap_or_else(|errors| Self { errors: errors.lines().map(str::to_owned).collect(), ..Self::default() })
     }
 }
@@ -87,7 +88,7 @@ pub(super) fn print(args: &Args, report: Report) -> Result<(), Failure> {
 }
 
 /// The error has a line for each fault.
-fn check(sources: &[Source]) -> Result<Report, String> {
+fn check(sources: &[Source], is_imported: bool) -> Result<Report, String> {
     let file = RouteFile::parse(sources)?;
     let request = file.request();
     let DesiredState { routes, policies, .. } =
@@ -116,7 +117,10 @@ fn check(sources: &[Source]) -> Result<Report, String> {
         rules.push((rule, Some(route)));
     }
     table.change_rules(rules);
-    report.warnings.extend(table.all_warnings().iter().map(|warning| format!("route {}", warning.message)));
+    let mut findings = table.access_findings(None);
+    findings.retain(|finding| !(is_imported && finding.is_overlap));
+    findings.sort();
+    report.warnings.extend(findings.iter().map(|finding| format!("route {}: {}", finding.problem, finding.fix)));
     if sources.iter().any(|source| source.text.contains("<redacted>")) {
         report.notes.insert("fields with <redacted> are not checked; the cluster must have their secrets".to_owned());
     }

@@ -14,7 +14,7 @@ use serde::Deserialize;
 use super::{RoutesApi, Shared, route_write};
 use crate::api::audit::Steps;
 use crate::api::entry::revision_header;
-use crate::api::{ApiError, InQuery, Json, Rights};
+use crate::api::{ApiError, InQuery, Json, Rights, query};
 use crate::features::routes::apply::model::{Applied, ApplyRequest, EntryKind};
 use crate::features::routes::apply::{self, Applier, Caller, Error, desired};
 use crate::features::routes::history::Author;
@@ -36,11 +36,19 @@ pub(crate) struct ExportQuery {
     name: Option<String>,
 }
 
+/// `?imported=`.
+#[derive(Debug, Deserialize)]
+pub(crate) struct ApplyQuery {
+    #[serde(default, deserialize_with = "query::flag")]
+    imported: bool,
+}
+
 /// `POST /roo/v1/apply`.
 pub(crate) async fn apply(
     State(api): Shared,
     rights: Rights,
     steps: Option<Extension<Steps>>,
+    query: InQuery<ApplyQuery>,
     body: Body,
 ) -> Result<Response, ApiError> {
     let body = api.transit.receive(body, "a set of routes as JSON", BODY_BYTES_MAX).await?;
@@ -49,6 +57,7 @@ pub(crate) async fn apply(
     let caller = Arc::new(ApiCaller { writer, rights, steps: steps.map(|Extension(steps)| steps) });
     let parser = caller.clone();
     let request = spawn_blocking(move || parser.parse(&body)).await.map_err(|_| Error::Stopping)??;
+    let request = ApplyRequest { is_imported: query?.imported, ..request };
     let mut applied = applier(&api).apply(request, caller.clone()).await.map_err(|error| match error {
         Error::Refused(refusal) => route_write::refused(&caller.rights, "bad-apply", refusal),
         error => error.into(),

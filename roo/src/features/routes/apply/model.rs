@@ -29,6 +29,10 @@ pub(crate) struct ApplyRequest {
     pub(crate) yes: bool,
     /// The `losses` of an earlier response that are accepted.
     pub(crate) confirmed: Vec<String>,
+    /// The rules are converted from nginx or Caddy, and each has all guards that the original has for its requests. It is sent
+    /// in the query, which earlier releases ignore.
+    #[serde(skip)]
+    pub(crate) is_imported: bool,
 }
 
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]

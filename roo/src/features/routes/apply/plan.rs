@@ -346,6 +346,7 @@ impl Planner<'_> {
     }
 
     fn finish(self) -> Result<Plan, Error> {
+        let is_imported = self.request.is_imported;
         let Self { mut plan, mut conflicts, mut state, mut rules, table_before, caller, unlisted, manual, .. } = self;
         if !conflicts.is_empty() {
             conflicts.truncate(ERRORS_MAX);
@@ -375,7 +376,9 @@ impl Planner<'_> {
             let count = checked.entry(&rule.origin.host).or_default();
             *count += 1;
             if *count <= RULES_CHECKED_PER_HOST && warnings.len() < WARNINGS_MAX {
-                warnings.extend(state.warnings(rule, |key| caller.may_read(key)));
+                let mut of_host = state.findings_of_host(rule);
+                of_host.retain(|finding| !(is_imported && finding.is_overlap));
+                warnings.extend(state.warnings_with(rule, &of_host, |key| caller.may_read(key)));
             }
         }
         if plan.steps.iter().any(|step| step.change.kind == Policy)

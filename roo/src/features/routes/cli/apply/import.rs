@@ -303,11 +303,6 @@ fn adapt(source: &Source, ignored: &[String]) -> Result<Vec<u8>, String> {
     Err(format!("{}: `caddy adapt` failed: {cause}; use the Caddy build and the variables of the server", source.name))
 }
 
-/// Whether a node's warning applies to imported rules. Each of them has all guards that the original has for its requests.
-pub(crate) fn is_relevant(warning: &str) -> bool {
-    !warning.contains(" is open, but takes requests from the protected ")
-}
-
 /// A rule that is left from an earlier import of a host would take requests from the new ones, without their guards.
 pub(super) async fn refuse_stale_rules(client: &ClientArgs, request: &ApplyRequest) -> Result<(), Failure> {
     let set = request.name.as_deref().unwrap_or_default();

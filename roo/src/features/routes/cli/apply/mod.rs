@@ -144,16 +144,16 @@ async fn apply(
         prune: args.prune,
         adopt: args.adopt,
         yes: args.consent.yes,
+        is_imported: matches!(args.from.as_deref(), Some("nginx" | "caddy")),
         ..entries
     };
-    let is_numbered = matches!(args.from.as_deref(), Some("nginx" | "caddy"));
-    if is_numbered && !args.prune {
+    if request.is_imported && !args.prune {
         import::refuse_stale_rules(&args.client, &request).await?;
     }
     let stdin_is_used = paths.iter().any(|path| path.as_os_str() == "-");
     let applied = send(args, file, request, stdin_is_used).await?;
     args.client.print(&applied, |applied| diff::print(applied, args.dry_run));
-    applied.warnings.iter().filter(|warning| !is_numbered || import::is_relevant(warning)).for_each(output::warn);
+    applied.warnings.iter().for_each(output::warn);
     match args.dry_run {
         true => applied.losses.iter().for_each(output::warn),
         false => applied.losses.iter().for_each(|loss| output::warn(format_args!("confirmed: {loss}"))),
@@ -170,6 +170,7 @@ async fn send(
     stdin_is_used: bool,
 ) -> Result<Response<Applied>, Failure> {
     let refusal = |problems: &[EntryProblem]| format!("{}\nnothing was changed", file.describe(problems));
+    let path = if request.is_imported { "/roo/v1/apply?imported=1" } else { "/roo/v1/apply" };
     let mut prompt = args.consent.prompt(stdin_is_used);
     loop {
         let body = response::body(&request);
@@ -177,7 +178,7 @@ async fn send(
         if str::from_utf8(&body).is_ok_and(|text| text.contains("PRIVATE KEY")) {
             DesiredState::parse(&request).map_err(|problems| Failure::Usage(refusal(&problems)))?;
         }
-        let (head, body) = args.client.request(Method::POST, "/roo/v1/apply", body).await?;
+        let (head, body) = args.client.request(Method::POST, path, body).await?;
         if head.status.is_success() {
             return Response::parse(&body);
         }
