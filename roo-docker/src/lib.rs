@@ -77,11 +77,14 @@ pub use translate::{
     convert_traefik_files, translate,
 };
 pub use watch::config::Config;
-pub use watch::containers::{Containers, Started, follow_containers, follow_containers_with_file};
+pub use watch::containers::{
+    Containers, Started, follow_containers, follow_containers_with_diagnoses, follow_containers_with_file,
+};
 pub use watch::deployments::{Deployments, Update, UpdateFailure};
 pub use watch::events::Stopping;
 pub use watch::images::{ToldImages, exposed_ports, look_at_images};
 pub use watch::network_mode::has_own_loopback;
+pub use watch::outage::{Diagnoses, Diagnosis};
 pub use watch::probe::{DaemonProbe, DaemonStatus};
 pub use watch::tasks::unshared;
 pub use watch::{Handle, RescanError, Watcher, watch};

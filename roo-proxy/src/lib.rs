@@ -109,6 +109,7 @@ pub use worker::admission::countries::{Countries, CountriesError};
 pub use worker::cache::CachePurge;
 pub use worker::domains::{DomainRequest, DomainVerdict};
 pub use worker::inspect::ConnectionView;
+pub use worker::probes::Verified;
 pub use worker::rate::cluster::RateUsage;
 pub use worker::renewals::{RenewalStore, RenewalStoreError};
 pub use worker::sessions::{Revocation, RevocationRecord, RevocationRequest, Revocations, set_session_clock};

@@ -14,6 +14,7 @@ use crate::labels::description::Description;
 use crate::labels::led_to;
 use crate::snapshot::{Exposed, LocalTask, Outage, OutageCause, Ports, Service, Snapshot, State, Task, TaskState};
 use crate::translate::{self, DefaultRule, LabelSources};
+use crate::watch::outage::{Diagnoses, Diagnosis};
 use crate::watch::tasks::{Attachment, address, problem};
 use crate::watch::{log_new_outages, network_mode, replicas, stopped, unix_ms};
 
@@ -117,10 +118,12 @@ pub(super) fn publish(
     host_networks: &HostNetworks,
     ending: &BTreeSet<String>,
     exited: &mut ExitedServices,
+    diagnoses: &watch::Sender<Diagnoses>,
 ) {
     let local_tasks = listed.iter().filter_map(Listed::local_task).collect();
     let images: BTreeMap<String, String> = listed.iter().map(|it| (it.id.clone(), it.image_id.clone())).collect();
-    let (mut services, problems) = services(listed, host_networks, ending);
+    let (mut services, problems, found) = services(listed, host_networks, ending);
+    diagnoses.send_replace(found);
     let before = publisher.borrow().clone();
     keep_exited(&mut services, &before.services, exited);
     crate::snapshot::task_images::set(&mut services, |id| images.get(id));
@@ -189,19 +192,21 @@ impl Listed {
     }
 
     /// Why the container takes no requests although it is listed.
-    fn outage(&self, service: &str) -> Option<Outage> {
-        let (cause, message) = match () {
-            () if self.is_paused() => (OutageCause::Paused, "its container is paused; resume it with `docker unpause`"),
-            () if self.is_restarting() => (OutageCause::TaskFailed, "its container is restarting; see `docker logs`"),
-            () if self.has_health("starting") => {
-                (OutageCause::Starting, "its container has not passed a health check yet")
+    fn diagnosis(&self, program: &str) -> Option<Diagnosis> {
+        let name = self.name().unwrap_or(&self.id);
+        let logs = || format!("see `{program} logs {name}`");
+        let (kind, cause, fix) = match () {
+            () if self.is_paused() => {
+                (OutageCause::Paused, "is paused", format!("resume it with `{program} unpause {name}`"))
             }
+            () if self.is_restarting() => (OutageCause::TaskFailed, "is restarting", logs()),
+            () if self.has_health("starting") => (OutageCause::Starting, "has not passed a health check yet", logs()),
             () if self.has_health("unhealthy") => {
-                (OutageCause::Unhealthy, "its container fails its health check; see `docker inspect`")
+                (OutageCause::Unhealthy, "fails its health check", format!("{} and `{program} inspect {name}`", logs()))
             }
             () => return None,
         };
-        Some(Outage::new(service, cause, message))
+        Some(Diagnosis::new(kind, format!("its container {cause}"), Some(fix)))
     }
 
     /// It has ended, and is in no network until the engine starts it again.
@@ -230,7 +235,7 @@ fn services(
     listed: Vec<Listed>,
     host_networks: &HostNetworks,
     ending: &BTreeSet<String>,
-) -> (Vec<Service>, Vec<crate::Problem>) {
+) -> (Vec<Service>, Vec<crate::Problem>, Diagnoses) {
     let serves = |container: &Listed| {
         host_networks.address_of(container, None).is_some() && container.is_ready() && !ending.contains(&container.id)
     };
@@ -265,11 +270,14 @@ fn services(
     problems.extend(outdated);
     services.retain(Service::asks);
     let led = led_to(&services);
+    let (mut diagnoses, program) = (Diagnoses::new(), if host_networks.is_podman { "podman" } else { "docker" });
     for service in &mut services {
-        let mut outage = None;
+        let (mut diagnosis, mut unreachable) = (None, None);
         let containers = of_services.get(&service.name).map_or(&[][..], Vec::as_slice);
         if is_stopped(service) {
-            stopped::mark(service, containers, if host_networks.is_podman { "podman" } else { "docker" });
+            let Some(diagnosis) = stopped::diagnosis(containers, program) else { continue };
+            stopped::mark(service, &diagnosis);
+            diagnoses.insert(service.name.clone(), diagnosis);
             continue;
         }
         if let Some(scale) = &mut service.scale {
@@ -279,7 +287,7 @@ fn services(
         let is_needed =
             led.contains(&service.name.to_ascii_lowercase()) || !service.faulty.is_empty() || service.unclear;
         for container in containers.iter().filter(|container| !container.is_stopped()) {
-            outage = outage.or_else(|| container.outage(&service.name));
+            diagnosis = diagnosis.or_else(|| container.diagnosis(program));
             match host_networks.address_of(container, service.network.as_deref()) {
                 _ if container.is_restarting() || !is_needed && network_mode::is_host(container) => {}
                 Some((address, bridge)) if container.is_ready() => {
@@ -288,13 +296,15 @@ fn services(
                 }
                 None if is_needed => {
                     let problem = network_mode::explain(container, problem(service, &container.attachments()));
-                    outage = Some(Outage::unreachable(&problem));
+                    unreachable = Some(Outage::unreachable(&problem));
                     problems.push(problem);
                 }
                 _ => {}
             }
         }
+        let outage = unreachable.or_else(|| Some(diagnosis.as_ref()?.outage(&service.name)));
         service.outage = outage.filter(|_| is_needed && !service.is_running());
+        diagnoses.extend(diagnosis.map(|it| (service.name.clone(), it)));
         let is_changing = |container: &Listed| {
             let is_up = !container.is_stopped() && !container.is_restarting() && !container.is_paused();
             is_up && (container.has_health("starting") || host_networks.signalled.contains(&container.id))
@@ -303,7 +313,7 @@ fn services(
     }
     problems.sort();
     problems.dedup();
-    (services, problems)
+    (services, problems, diagnoses)
 }
 
 /// Tells a task of a swarm from other containers.

@@ -19,6 +19,7 @@ use crate::watch::container_services::{ExitedServices, HostNetworks, publish};
 use crate::watch::details::Details;
 use crate::watch::environments::Environments;
 use crate::watch::events::{Stopping, stopping};
+use crate::watch::outage::Diagnoses;
 use crate::watch::served::ServedContainers;
 use crate::watch::{backoff, keep_alive, network_mode, podman, replicas};
 
@@ -43,23 +44,37 @@ pub type Started = BTreeMap<String, u64>;
 /// Never fails: an engine that is away is tried again with growing pauses, without a word, since the watch of services
 /// tells of it.
 pub fn follow_containers(config: Config, shutdown: CancellationToken) -> Containers {
-    start(config, None, shutdown)
+    start(config, None, shutdown).0
 }
 
 /// As [`follow_containers`], and keeps the ids of the containers with routes in `file`. Those that are stopped then have their
 /// routes after a restart of this process too.
 pub fn follow_containers_with_file(config: Config, file: PathBuf, shutdown: CancellationToken) -> Containers {
+    start(config, Some(file), shutdown).0
+}
+
+/// As [`follow_containers_with_file`], with the diagnoses of the outages in its snapshots.
+pub fn follow_containers_with_diagnoses(
+    config: Config,
+    file: PathBuf,
+    shutdown: CancellationToken,
+) -> (Containers, watch::Receiver<Diagnoses>) {
     start(config, Some(file), shutdown)
 }
 
-fn start(config: Config, file: Option<PathBuf>, shutdown: CancellationToken) -> Containers {
+fn start(
+    config: Config,
+    file: Option<PathBuf>,
+    shutdown: CancellationToken,
+) -> (Containers, watch::Receiver<Diagnoses>) {
+    let (diagnoses, diagnosed) = watch::channel(Diagnoses::new());
     let (publisher, snapshots) = watch::channel(Arc::<Snapshot>::default());
     let (sender, stopping) = mpsc::channel(NOTICES_MAX);
     let (events, started) = watch::channel(Started::new());
     tokio::spawn(async move {
-        shutdown.run_until_cancelled(run(config, file, publisher, sender, events)).await;
+        shutdown.run_until_cancelled(run(config, file, publisher, sender, events, diagnoses)).await;
     });
-    Containers { snapshots, stopping, started }
+    (Containers { snapshots, stopping, started }, diagnosed)
 }
 
 async fn run(
@@ -68,12 +83,14 @@ async fn run(
     publisher: watch::Sender<Arc<Snapshot>>,
     sender: mpsc::Sender<Stopping>,
     events: watch::Sender<Started>,
+    diagnoses: watch::Sender<Diagnoses>,
 ) {
     let mut backoff = backoff(&config);
     let mut watch_state = WatchState {
         exited: ExitedServices::default(),
         served: ServedContainers::load(file).await,
         details: Details::default(),
+        diagnoses,
     };
     loop {
         let changed = events.subscribe();
@@ -100,6 +117,7 @@ struct WatchState {
     exited: ExitedServices,
     served: ServedContainers,
     details: Details,
+    diagnoses: watch::Sender<Diagnoses>,
 }
 
 /// Tells at once what ends, and marks every change.
@@ -154,7 +172,7 @@ async fn follow(
     mut changed: watch::Receiver<Started>,
     backoff: &mut Backoff,
     ending: &StoppingContainers,
-    WatchState { exited, served, details }: &mut WatchState,
+    WatchState { exited, served, details, diagnoses }: &mut WatchState,
 ) -> EngineError {
     let mut pause = config.resync;
     let mut networks = BTreeMap::new();
@@ -188,7 +206,7 @@ async fn follow(
                 };
                 let ids = listed.iter().map(|container| container.id.clone()).collect();
                 let groups = replicas::group(listed.clone());
-                publish(publisher, listed, &host_networks, &ending, exited);
+                publish(publisher, listed, &host_networks, &ending, exited, diagnoses);
                 let snapshot = publisher.borrow().clone();
                 let routed = snapshot.services.iter().filter(|service| !service.routes.is_empty());
                 let routed = routed.filter_map(|service| groups.get(&service.name)).flatten();

@@ -303,9 +303,9 @@ impl Pilot {
             Err(error) => return Err(error),
         };
         self.tracker.observe(engine, &followed, &self.seen.statuses).await;
-        if tasks_error.is_none() && !self.waiting.is_empty() {
+        if tasks_error.is_none() && (!self.waiting.is_empty() || self.tracker.is_due()) {
             // It is refused if a service was removed meanwhile, which leads to another look.
-            match self.tracker.compare(engine, &followed).await {
+            match self.tracker.compare(engine, &followed, &self.seen.statuses).await {
                 Ok(()) | Err(EngineError::Refused { .. }) => {}
                 Err(error) => return Err(error),
             }
@@ -319,6 +319,7 @@ impl Pilot {
             let (Seen { off, updating, .. }, refresh) = (&self.seen, self.config.tasks_quiet);
             let context = outage::Context { followed: &wanted, off, updating, unreachable: &unreachable, refresh };
             self.tracker.deployments.exited = self.outages.diagnose(engine, &mut services, context).await;
+            self.tracker.deployments.diagnoses.clone_from(&self.outages.diagnoses);
         }
         self.succession.settle(&mut services);
         self.tell(Snapshot {

@@ -20,6 +20,32 @@ const UNDECIDED_MAX: Duration = Duration::from_secs(3);
 const CRASH_LOOP_FAILURES: usize = 3;
 const CRASH_LOOP_WINDOW: SignedDuration = SignedDuration::from_secs(120);
 
+/// An [`Outage`] with its cause and its fix as separate values.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Diagnosis {
+    /// The kind of cause.
+    pub kind: OutageCause,
+    /// Why the service has no task, with Docker's own error if there is one.
+    pub cause: String,
+    /// What to do, unless waiting helps.
+    pub fix: Option<String>,
+}
+
+/// By the full name of the service. A service that runs outside Roo's networks has none; its [`Problem`] has the cause.
+pub type Diagnoses = BTreeMap<String, Diagnosis>;
+
+impl Diagnosis {
+    pub(super) fn new(kind: OutageCause, cause: impl Into<String>, fix: Option<String>) -> Self {
+        Self { kind, cause: cause.into(), fix }
+    }
+
+    pub(super) fn outage(&self, service: &str) -> Outage {
+        let message = self.fix.as_ref().map_or_else(|| self.cause.clone(), |fix| format!("{}; {fix}", self.cause));
+        Outage::new(service, self.kind, message)
+    }
+}
+
 impl Outage {
     /// Whether the last task exited with status 0 and Swarm does not replace it.
     ///
@@ -30,7 +56,7 @@ impl Outage {
         self.message.starts_with(FINAL_EXIT)
     }
 
-    pub(crate) fn new(service: &str, cause: OutageCause, message: impl Into<String>) -> Self {
+    fn new(service: &str, cause: OutageCause, message: impl Into<String>) -> Self {
         Self { service: service.to_owned(), cause, message: message.into() }
     }
 
@@ -54,6 +80,8 @@ pub(crate) struct Outages {
     history: Vec<Listed>,
     queried: BTreeSet<String>,
     next_query: Option<Instant>,
+    /// Of the outages that were set last.
+    pub(super) diagnoses: Diagnoses,
 }
 
 /// What the watcher already knows about the services.
@@ -88,15 +116,16 @@ impl Outages {
         self.since.retain(|id, _| idle.contains(id));
         self.read_history(engine, idle.difference(context.off).cloned().collect(), context.refresh).await;
         let (mut exited, undecided_since) = (BTreeSet::new(), std::mem::take(&mut self.undecided_since));
+        self.diagnoses.clear();
         for service in services.iter_mut().filter(|service| idle.contains(&service.id)) {
             let since = *self.since.entry(service.id.clone()).or_insert_with(Instant::now);
             let is_off = context.off.contains(&service.id);
             // After a reboot all services lack tasks for a while; the first to start must not take over a host.
             service.is_down = is_off || since.elapsed() >= DOWN_AFTER;
             let unreachable = context.unreachable.iter().find(|problem| problem.service == service.name);
-            service.outage = match unreachable {
+            let diagnosis = match unreachable {
                 _ if is_off => Some(no_replicas(&service.name)),
-                Some(problem) => Some(Outage::unreachable(problem)),
+                Some(_) => None,
                 None => {
                     let tasks: Vec<&Listed> = self.history.iter().filter(|task| task.service == service.id).collect();
                     let is_updating = context.updating.contains(&service.id);
@@ -110,6 +139,9 @@ impl Outages {
                     failure(&service.name, &tasks).or_else(|| waiting(service, &tasks))
                 }
             };
+            service.outage =
+                diagnosis.as_ref().map(|it| it.outage(&service.name)).or(unreachable.map(Outage::unreachable));
+            self.diagnoses.extend(diagnosis.map(|it| (service.name.clone(), it)));
         }
         exited
     }
@@ -169,13 +201,13 @@ pub(super) fn task_error(text: &str) -> String {
     text.trim().chars().take(ERROR_CHARS_MAX).collect()
 }
 
-fn no_replicas(service: &str) -> Outage {
-    let message = format!("it is scaled to 0 replicas; start it with `docker service scale {service}=1`");
-    Outage::new(service, OutageCause::NoReplicas, message)
+fn no_replicas(service: &str) -> Diagnosis {
+    let fix = format!("start it with `docker service scale {service}=1`");
+    Diagnosis::new(OutageCause::NoReplicas, "it is scaled to 0 replicas", Some(fix))
 }
 
 /// The error of a pending task, or else that of the task that ended last, unless another has run since.
-fn failure(service: &str, tasks: &[&Listed]) -> Option<Outage> {
+fn failure(service: &str, tasks: &[&Listed]) -> Option<Diagnosis> {
     let is_blocked = |task: &&&Listed| task.is_wanted() && !task.has_ended() && !task.status.err.is_empty();
     let status = &tasks.iter().find(is_blocked).copied().or_else(|| last_run(tasks))?.status;
     let error = task_error(&status.err);
@@ -183,8 +215,7 @@ fn failure(service: &str, tasks: &[&Listed]) -> Option<Outage> {
     let (cause, what, fix) = if error.is_empty() {
         return (status.state == "complete").then(|| {
             let what = if has_exited(tasks) { FINAL_EXIT } else { "its task exited with status 0" };
-            let message = format!("{what}; see `docker service logs {service}`");
-            Outage::new(service, OutageCause::TaskFailed, message)
+            Diagnosis::new(OutageCause::TaskFailed, what, Some(format!("see `docker service logs {service}`")))
         });
     } else if IMAGE_ERRORS.iter().any(|text| lower.contains(text)) {
         let fix = "check the image name, push the image, or deploy with --with-registry-auth".to_owned();
@@ -198,26 +229,25 @@ fn failure(service: &str, tasks: &[&Listed]) -> Option<Outage> {
     } else {
         (OutageCause::TaskFailed, "its tasks fail", format!("see `docker service ps --no-trunc {service}`"))
     };
-    Some(Outage::new(service, cause, format!("{what} (Swarm reports: {error}); {fix}")))
+    Some(Diagnosis::new(cause, format!("{what} (Swarm reports: {error})"), Some(fix)))
 }
 
 /// Why there is no task although none has failed. `None` while the last one is being replaced, unless that takes long.
-fn waiting(service: &Service, tasks: &[&Listed]) -> Option<Outage> {
+fn waiting(service: &Service, tasks: &[&Listed]) -> Option<Diagnosis> {
     if service.awaited && !service.is_down {
         return None;
     }
-    let name = &service.name;
     let next = tasks.iter().find(|task| task.is_wanted() && !task.has_ended());
     Some(match next.map(|task| task.status.state.as_str()) {
         Some("starting") => {
-            Outage::new(name, OutageCause::Starting, "its task is starting and has not passed a health check yet")
+            Diagnosis::new(OutageCause::Starting, "its task is starting and has not passed a health check yet", None)
         }
         Some(state) => {
-            Outage::new(name, OutageCause::Starting, format!("its task is not running yet (state: {state})"))
+            Diagnosis::new(OutageCause::Starting, format!("its task is not running yet (state: {state})"), None)
         }
         None => {
-            let message = "Swarm has no task for it; check its placement constraints and restart policy";
-            Outage::new(name, OutageCause::NotScheduled, message)
+            let fix = "check its placement constraints and restart policy".to_owned();
+            Diagnosis::new(OutageCause::NotScheduled, "Swarm has no task for it", Some(fix))
         }
     })
 }
@@ -253,7 +283,7 @@ mod tests {
         let tasks = listed(tasks);
         let tasks: Vec<&Listed> = tasks.iter().collect();
         let service = Service { name: "web".to_owned(), awaited, ..Service::default() };
-        failure("web", &tasks).or_else(|| waiting(&service, &tasks))
+        failure("web", &tasks).or_else(|| waiting(&service, &tasks)).map(|it| it.outage("web"))
     }
 
     #[test]

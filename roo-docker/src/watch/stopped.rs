@@ -2,7 +2,8 @@
 
 use crate::engine::model::container::Listed;
 use crate::labels::scale::RANGE;
-use crate::snapshot::{Outage, OutageCause, Scale, ScaledContainer, Service};
+use crate::snapshot::{OutageCause, Scale, ScaledContainer, Service};
+use crate::watch::outage::Diagnosis;
 
 impl Listed {
     /// `configured`, `initialized`, `stopping` and `stopped` are Podman's.
@@ -21,10 +22,9 @@ pub(super) fn are_all_stopped(containers: &[Listed]) -> bool {
     containers.iter().all(|container| container.is_stopped() && container.label(RANGE).is_none())
 }
 
-/// Marks a service whose `containers` are all stopped. `program` is `docker` or `podman`.
-pub(super) fn mark(service: &mut Service, containers: &[Listed], program: &str) {
-    let last = containers.iter().max_by_key(|container| container.exit.as_ref().map(|exit| &exit.finished_at));
-    let Some(last) = last else { return };
+/// Why a service whose `containers` are all stopped is down. `program` is `docker` or `podman`.
+pub(super) fn diagnosis(containers: &[Listed], program: &str) -> Option<Diagnosis> {
+    let last = containers.iter().max_by_key(|container| container.exit.as_ref().map(|exit| &exit.finished_at))?;
     let name = last.name().unwrap_or(&last.id);
     let (cause, first_step) = match last.exit_code() {
         Some(code) if last.exit.as_ref().is_some_and(|exit| exit.is_out_of_memory) => {
@@ -33,11 +33,13 @@ pub(super) fn mark(service: &mut Service, containers: &[Listed], program: &str) 
         Some(code) => (format!("exited with code {code}"), format!("read `{program} logs {name}`")),
         None => ("is stopped".to_owned(), format!("read `{program} logs {name}`")),
     };
-    let message = format!(
-        "its container {name} {cause}; {first_step} and run `{program} start {name}`, or remove the site with \
-         `{program} rm {name}`"
-    );
-    service.outage = Some(Outage::new(&service.name, OutageCause::Exited, message));
+    let fix = format!("{first_step} and run `{program} start {name}`, or remove the site with `{program} rm {name}`");
+    Some(Diagnosis::new(OutageCause::Exited, format!("its container {name} {cause}"), Some(fix)))
+}
+
+/// Marks a service whose containers are all stopped.
+pub(super) fn mark(service: &mut Service, diagnosis: &Diagnosis) {
+    service.outage = Some(diagnosis.outage(&service.name));
     // Another program may listen at the address in `roo.to` by now.
     for target in service.routes.iter_mut().flat_map(|route| &mut route.to) {
         target.point_at_tasks(&service.name);

@@ -7,24 +7,49 @@ use tokio::time::Instant;
 
 use super::Control;
 use crate::message::failure::Failure;
+use crate::route::destination::DestinationHost;
+use crate::route::service_table::ServiceTable;
 use crate::router::Entry;
 use crate::upstream::address::Address;
-use crate::upstream::group::Member;
+use crate::upstream::group::{Group, Member};
 use crate::upstream::instance::Cause;
 
 impl Control {
     /// The rules with an ejected or unhealthy instance, each with the address and the error of the first one, and the fix.
+    /// For a rule without any instance, it has the name that leads to none.
     /// `is_in_container`: the loopback of this process is not that of its machine.
     pub fn instance_errors(&self, is_in_container: bool) -> Vec<(Arc<str>, String, String)> {
         let (routes, now) = (Arc::clone(&self.0.routes.load()), Instant::now());
+        let services = self.0.services.load();
         let first = |entry: &Arc<Entry>| {
-            let group = entry.upstreams.group().clone()?;
+            let group = entry.upstreams.group().clone();
+            if group.as_ref().is_none_or(|group| group.members.is_empty()) {
+                let (error, fix) = without_instance(entry, group.as_deref(), &services)?;
+                return Some((entry.origin.clone(), error, fix.to_owned()));
+            }
+            let group = group?;
             let (address, (kind, text)) =
                 group.members.iter().find_map(|member| Some((&member.instance.address, error(member, now)?)))?;
             Some((entry.origin.clone(), format!("{address}: {text}"), fix(address, kind, is_in_container)))
         };
         routes.entries().filter_map(first).collect()
     }
+}
+
+/// The first destination that is known to lead to no instance, and the fix.
+fn without_instance(entry: &Entry, group: Option<&Group>, services: &ServiceTable) -> Option<(String, &'static str)> {
+    let is_resolved = group.is_some_and(|group| !group.awaits && group.unanswered().is_empty());
+    entry.upstreams.list.iter().find_map(|upstream| match &upstream.destination.host {
+        DestinationHost::Name(name) if is_resolved => Some((
+            format!("the name {name} has no address"),
+            "start the service, or correct the name in the route's destination or in DNS",
+        )),
+        DestinationHost::Service(name) if services.endpoints(name).is_empty() => Some((
+            format!("the service {name} has no instance"),
+            "start and register the service, or correct the route's destination; `roo service ls` lists the services",
+        )),
+        _ => None,
+    })
 }
 
 /// `None` for a healthy instance. The kind is that of the system's error, if no connection could be made.

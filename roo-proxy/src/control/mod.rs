@@ -19,6 +19,7 @@ mod readiness;
 pub(crate) mod remote_usage;
 mod requests;
 mod scaling;
+mod serving;
 mod sessions;
 mod spans;
 pub(crate) mod streams;

@@ -13,7 +13,7 @@ use crate::route::key::RuleKey;
 use crate::router::Entry;
 use crate::upstream::Upstream;
 use crate::upstream::instance::Instance;
-use crate::worker::probes::ProbeRequest;
+use crate::worker::probes::{ProbeRequest, Verified};
 
 impl Control {
     /// Connects to each instance of an HTTP or FastCGI route whose last connection has failed. Dropping the future does not end
@@ -50,9 +50,19 @@ impl Control {
     ///
     /// Why it has none.
     pub async fn verify_route(&self, rule: &RuleKey) -> Result<(), String> {
+        self.check_route(rule, true).await.map(drop)
+    }
+
+    /// As [`Control::verify_route`], and returns what it has checked. If it `confirms`, the connection to an instance that may
+    /// be a published port must stay open for 1.5 s, and otherwise for 100 ms.
+    ///
+    /// # Errors
+    ///
+    /// Why the rule has no such instance.
+    pub async fn check_route(&self, rule: &RuleKey, confirms: bool) -> Result<Verified, String> {
         let entry = self.0.routes.load().entry(rule).cloned().ok_or("the route is not loaded")?;
         let (reply, result) = oneshot::channel();
-        self.0.probes.send(ProbeRequest::Verify(entry, reply));
+        self.0.probes.send(ProbeRequest::Verify(entry, confirms, reply));
         result.await.map_err(|_| "the proxy is stopping")?
     }
 

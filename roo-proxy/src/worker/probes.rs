@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
 use tokio::sync::{Notify, oneshot};
 
 use crate::route::key::RuleKey;
@@ -15,8 +16,26 @@ pub(crate) enum ProbeRequest {
     Services,
     /// Connect once to each instance of these routes that is not ready, and then watch them. The sender is dropped afterwards.
     Connect(Vec<Arc<Entry>>, oneshot::Sender<()>),
-    /// Reply whether the route has an instance that can take a request now, or why not.
-    Verify(Arc<Entry>, oneshot::Sender<Result<(), String>>),
+    /// Reply whether the route has an instance that can take a request now, or why not. With `true`, the connection is
+    /// confirmed as during a restart.
+    Verify(Arc<Entry>, bool, oneshot::Sender<Result<Verified, String>>),
+}
+
+/// What is known about a route that counts as ready, from the least to the most.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum Verified {
+    /// Its services are scaled on demand, and have no instance to check.
+    Sleeping,
+    /// An instance of a TCP or UDP route has an address. No connection was made.
+    Address,
+    /// An instance has accepted a connection.
+    Connection,
+    /// An instance has passed the route's health check.
+    HealthCheck,
+    /// It has no upstream.
+    NoUpstream,
 }
 
 /// The requests that the prober has yet to take.

@@ -1,9 +1,11 @@
 //! Whether a host serves its latest deployment.
 
+use std::fmt;
+
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub(crate) struct Readiness {
     /// The host or the rule.
     pub(crate) target: String,
@@ -11,6 +13,40 @@ pub(crate) struct Readiness {
     pub(crate) state: String,
     /// Why it is not ready.
     pub(crate) reason: Option<String>,
+    /// If it is ready: the least that was checked of one of its rules.
+    #[schemars(extend("examples" = ["sleeping", "address", "connection", "health-check", "no-upstream"]))]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) checked: Option<String>,
+    /// That rule.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) rule: Option<String>,
+    /// If it is ready: the problems that its rules still have.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) warnings: Vec<String>,
+}
+
+/// A cause, and its fix. The fix is empty if there is nothing to do.
+// Nodes send it to each other, so a change needs new topics.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct Problem {
+    pub(crate) cause: String,
+    pub(crate) fix: String,
+}
+
+impl Problem {
+    /// The same problem if it cannot end while the `quorum` is missing.
+    pub(crate) fn without(self, quorum: Option<&Self>) -> Self {
+        match quorum {
+            Some(quorum) => Self { cause: format!("{}; {}", self.cause, quorum.cause), fix: quorum.fix.clone() },
+            None => self,
+        }
+    }
+}
+
+impl fmt::Display for Problem {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}{}{}", self.cause, if self.fix.is_empty() { "" } else { "; " }, self.fix)
+    }
 }
 
 impl Readiness {

@@ -183,7 +183,10 @@ impl Shared {
             "/tasks" => {
                 let only_wanted = request.uri().query().is_some_and(|query| query.contains("desired-state"));
                 let tasks = state.tasks.iter().filter(|task| !only_wanted || task["DesiredState"] == "running");
-                (200, tasks.cloned().collect())
+                // The filter `{"id":["ID"]}`, percent-encoded.
+                let ids = request.uri().query().filter(|query| query.contains("%22id%22"));
+                let is_named = |id: &str| ids.is_none_or(|ids| ids.contains(&format!("%22{id}%22")));
+                (200, tasks.filter(|task| is_named(task["ID"].as_str().unwrap_or_default())).cloned().collect())
             }
             "/containers/json" => {
                 let is_all = request.uri().query().is_some_and(|query| query.contains("all=true"));

@@ -7,6 +7,7 @@ use tokio::io::{AsyncBufReadExt, BufReader, Lines};
 use tokio::process::{Child, ChildStderr, Command};
 
 use super::daemon::{Daemon, PORT, State, address, backends, container, isolated, service, task};
+use super::scale::{is_in_state, scaled};
 use super::stopped::{has_no_problem, labelled, prints};
 use super::{ask, ended, served_by};
 use crate::monitor::notify::webhook;
@@ -136,6 +137,58 @@ async fn ci_and_all_nodes_learn_how_an_update_ends() -> Result<()> {
 }
 
 #[tokio::test]
+async fn a_repeated_update_and_a_lost_quorum_are_named_as_reasons() -> Result<()> {
+    isolated(async {
+        let (context, dns) = (Context::new(), Dns::start(Vec::new()).await?);
+        backends([1]).await?;
+        let tasks = vec![of_image(task("shop", 1), "shop:1"), of_image(ended("shop", "failed", CRASH), "shop:2")];
+        let mut state = State { services: vec![service("shop", "shop.test", 1)], tasks, ..State::default() };
+        deploy(&mut state, "shop:2");
+        state.services[0]["UpdateStatus"] = json!({ "State": "paused" });
+        let daemon = Daemon::start(&context, "manager", state)?;
+        let plan = Cluster::plan(&context, 2, &["--resolver", &dns.address.to_string()])?;
+        let mut nodes = [plan[0].clone().args(daemon.args()).spawn().await?, plan[1].spawn().await?];
+        formed(&nodes).await?;
+        has_one_finding(&nodes[1], "warning deployment", "is paused").await?;
+        // Deploying the same version again removes the status, and its tasks keep crashing.
+        daemon.change(|state| deploy(state, "shop:2"));
+        let stuck = format!("the update of service shop is stuck (Swarm reports: {CRASH})");
+        has_one_finding(&nodes[1], "warning deployment", &stuck).await?;
+        Wait::start(&nodes[1], &["shop.test"])?.prints(&stuck).await?;
+
+        daemon.change(|state| deploy(state, "shop:1"));
+        Wait::start(&nodes[0], &["shop.test"])?.ends(0, "is ready").await?;
+        nodes[1].process.kill().await?;
+        daemon.change(|state| state.services[0]["Spec"]["Labels"]["roo.compress"] = json!("true"));
+        for target in ["shop.test", "absent.test"] {
+            Wait::start(&nodes[0], &[target])?.prints("a quorum needs 2 of 2 voters").await?;
+        }
+        Ok(())
+    })
+    .await
+}
+
+#[tokio::test]
+async fn a_sleeping_or_starting_version_is_not_called_ready() -> Result<()> {
+    isolated(async {
+        let context = Context::new();
+        let range = [("roo.scale", "0..1"), ("roo.scale.timeout", "5m")];
+        let mut starting = task("new", 1);
+        starting["Status"]["State"] = json!("starting");
+        let typo = service("typo", "typo.test, www.typo.test/", 0);
+        let services = vec![scaled("shop", 0, &range), scaled("new", 1, &range), typo];
+        let daemon = Daemon::start(&context, "manager", State { services, tasks: vec![starting], ..State::default() })?;
+        let node = Start::new(&context, "node").args(daemon.args()).spawn().await?;
+        is_in_state(&node, "shop", "sleeping").await?;
+        is_in_state(&node, "new", "waking").await?;
+        Wait::start(&node, &["shop.test"])?.ends(0, "shop.test sleeps: ").await?;
+        Wait::start(&node, &["new.test"])?.prints("the service of route new.test:http is starting").await?;
+        Wait::start(&node, &["typo.test"])?.prints("service typo: roo.host").await
+    })
+    .await
+}
+
+#[tokio::test]
 async fn a_service_that_gets_no_task_fails_at_once_and_is_one_finding() -> Result<()> {
     isolated(async {
         let (context, dns) = (Context::new(), Dns::start(Vec::new()).await?);
@@ -204,7 +257,7 @@ async fn a_route_is_not_ready_without_its_certificate() -> Result<()> {
     node.ready().await?;
     let app = crate::support::upstream::Upstream::saying("here").await?;
     node.route("shop.test:https", &app.url()).await?;
-    Wait::start(&node, &["shop.test"])?.prints("shop.test has no certificate yet").await?;
+    Wait::start(&node, &["shop.test"])?.prints("the certificate of shop.test cannot be ordered").await?;
     let help = ok(&node, &["route", "wait", "--help"]).await?;
     ensure!(help.contains("[default: 5m]") && !help.contains("[default: 30s]"), "{help}");
     Ok(())

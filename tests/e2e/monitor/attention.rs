@@ -41,11 +41,13 @@ async fn problems_of_routes_come_and_go_and_follow_a_tokens_scope() -> Result<()
     }
     ok(node, &["route", "pause", "paused.test"]).await?;
     let port = format!("error port {taken}");
+    let on_port = format!("error route port.test:{}:http", taken.port());
     let expected = [
         "error instances dead.test:http",
         "error instances empty.test:http",
         &port,
         "error route closed.test:http",
+        &on_port,
         "warning pause paused.test",
         "warning route fine.test:http/admin/open/",
     ];
@@ -68,7 +70,7 @@ async fn problems_of_routes_come_and_go_and_follow_a_tokens_scope() -> Result<()
     for number in 0..25 {
         node.route(&format!("r{number}.test:http"), "http://none.service.roo").await?;
     }
-    shows(&node.api, PATH, |found| found["omitted"] == 5 && findings(found).len() == 24).await.map(drop)
+    shows(&node.api, PATH, |found| found["omitted"] == 5 && findings(found).len() == 25).await.map(drop)
 }
 
 #[tokio::test]

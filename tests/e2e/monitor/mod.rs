@@ -6,6 +6,7 @@ mod doctor;
 mod network;
 pub mod notify;
 mod requests;
+mod states;
 mod status;
 mod swarm;
 mod traffic;

@@ -63,6 +63,18 @@ impl Inbox {
         about.map(|it| it["status"].as_str().unwrap_or_default().to_owned()).collect()
     }
 
+    /// The problems that were reported, and not resolved since.
+    pub fn open_problems(&self) -> Vec<Value> {
+        let mut open: Vec<Value> = Vec::new();
+        for message in self.messages().iter().filter_map(|(_, body)| body.parse::<Value>().ok()) {
+            for problem in message["problems"].as_array().into_iter().flatten() {
+                open.retain(|it| (&it["check"], &it["subject"]) != (&problem["check"], &problem["subject"]));
+                open.extend((message["status"] == "firing").then(|| problem.clone()));
+            }
+        }
+        open
+    }
+
     pub async fn ends_with(&self, about: &str, status: &str) -> Result<()> {
         until(&format!("{about} is {status}"), async || {
             ensure!(self.statuses(about).last().is_some_and(|last| last == status), "{:?}", self.messages());

@@ -1,6 +1,6 @@
 //! `roo status` on a cluster without Docker.
 
-use super::{route, start, visit};
+use super::{route, shows, start, visit};
 use crate::support::cluster::Start;
 use crate::support::context::Context;
 use crate::support::ports::free_address;
@@ -21,6 +21,67 @@ async fn it_names_the_routes_that_are_down_and_no_others() -> Result<()> {
         let down: Vec<_> = status.lines().filter(|line| line.starts_with("down:")).collect();
         let parts = ["route gone.test:http", &closed.to_string(), "correct the port"];
         ensure!(down.len() == 1 && parts.iter().all(|part| down[0].contains(part)), "{status}");
+        Ok(())
+    })
+    .await
+}
+
+#[tokio::test]
+async fn it_counts_the_routes_that_it_leaves_out_and_its_json_names_them() -> Result<()> {
+    let context = Context::new();
+    let node = start(Start::new(&context, "node")).await?;
+    for number in 0..33 {
+        node.route(&format!("r{number}.test:http"), "http://nobody.service.roo").await?;
+    }
+    until("all routes are named or counted", async || {
+        let status = cli::ok(&node, &["status"]).await?;
+        ensure!(status.matches("\ndown:").count() == 20 && status.contains(" 13 more routes "), "{status}");
+        let json: serde_json::Value = cli::ok(&node, &["status", "--json"]).await?.parse()?;
+        ensure!(json["route_problems"].as_array().map(Vec::len) == Some(33) && json["route_problems_omitted"] == 0);
+        Ok(())
+    })
+    .await
+}
+
+#[tokio::test]
+async fn a_resumed_route_is_not_failing_because_of_its_pause() -> Result<()> {
+    let (context, upstream) = (Context::new(), Upstream::saying("hello").await?);
+    let node = start(Start::new(&context, "node")).await?;
+    node.route("shop.test:http", &upstream.url()).await?;
+    for (command, expected, state) in [("pause", 503, "paused"), ("resume", 200, "up")] {
+        until(command, async || cli::ok(&node, &["route", command, "shop.test"]).await).await?;
+        for _ in 0..6 {
+            until("the change is served", async || {
+                ensure!(visit(&node, "shop.test", "/").await? == expected);
+                Ok(())
+            })
+            .await?;
+        }
+        let is_shown = |routes: &serde_json::Value| {
+            routes[0]["traffic"]["errors"].as_u64() >= Some(6) && routes[0]["status"]["state"] == state
+        };
+        shows(&node.api, "/roo/v1/routes?traffic=1", is_shown).await?;
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn only_an_import_has_no_warning_about_an_open_rule_below_a_protected_one() -> Result<()> {
+    let context = Context::new();
+    let (node, file) = (start(Start::new(&context, "node")).await?, context.path("nginx.conf"));
+    let site = "server { listen 80; server_name a.test; root /srv/www;
+        location / { allow 10.0.0.0/8; deny all; proxy_pass http://127.0.0.1:9; }
+        location ~ \\.php$ {
+            fastcgi_param SCRIPT_FILENAME $document_root$fastcgi_script_name; fastcgi_pass 127.0.0.1:9; } }";
+    std::fs::write(&file, site)?;
+    let (file, warning) = (file.to_string_lossy(), "takes requests from the protected");
+    for args in [&["check", &file][..], &["apply", "--from", "nginx", &file]] {
+        let output = cli::roo(Some(&node), args).await?;
+        ensure!(output.status.success() && !cli::text(&output).contains(warning), "{}", cli::text(&output));
+    }
+    until("the status has the warning", async || {
+        let status = cli::ok(&node, &["status"]).await?;
+        ensure!(status.contains(warning), "{status}");
         Ok(())
     })
     .await

@@ -78,7 +78,7 @@ async fn advice_about_a_container_has_no_swarm_command() -> Result<()> {
         let daemon = Daemon::start(&context, "docker", state)?;
         let node = start(Start::new(&context, "node").args(daemon.args())).await?;
         for path in ["/roo/v1/attention", "/roo/v1/routes?traffic=1"] {
-            let found = shows(&node.api, path, |found| found.to_string().contains("docker logs CONTAINER")).await?;
+            let found = shows(&node.api, path, |found| found.to_string().contains("docker logs shop")).await?;
             ensure!(!found.to_string().contains("docker service"), "{found}");
         }
         let refused = node.api.call(http::Method::POST, "/roo/v1/rollback/shop.test:http", "").await?;

@@ -64,9 +64,9 @@ pub(crate) async fn run(worker: Rc<Worker>) {
                 ProbeRequest::Connect(entries, done) => {
                     drop(spawn_local(on_demand::connect(worker.clone(), entries, done)))
                 }
-                ProbeRequest::Verify(entry, reply) => {
+                ProbeRequest::Verify(entry, confirms, reply) => {
                     let worker = worker.clone();
-                    spawn_local(async move { reply.send(on_demand::verify(&worker, &entry).await) });
+                    spawn_local(async move { reply.send(on_demand::verify(&worker, &entry, confirms).await) });
                 }
             }
         }

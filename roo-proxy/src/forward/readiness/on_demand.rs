@@ -11,7 +11,7 @@ use futures_util::{StreamExt, stream};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use super::probe::{self, Probes, Target};
+use super::probe::{self, Confirmation, Probes, Target};
 use crate::forward::health::check;
 use crate::forward::{pick, wake};
 use crate::route::destination::DestinationHost;
@@ -20,6 +20,7 @@ use crate::upstream::address::Address;
 use crate::upstream::group::Member;
 use crate::upstream::scaled::RouteServices;
 use crate::worker::Worker;
+use crate::worker::probes::Verified;
 
 const ATTEMPTS_MAX: usize = 64;
 /// Bounds the instances and DNS names that one call adds. Requests find out about further routes.
@@ -65,7 +66,7 @@ async fn unverified(worker: &Rc<Worker>, entries: Vec<Arc<Entry>>) -> Vec<Arc<En
     }
     let failed = stream::iter(by_target.into_values()).map(|(address, entries)| async move {
         let first = &entries[0];
-        if probe::connect(worker, first, &first.upstreams.list[0], &address, false).await.is_err() {
+        if probe::connect(worker, first, &first.upstreams.list[0], &address, Confirmation::Brief).await.is_err() {
             return entries;
         }
         entries.iter().for_each(|entry| entry.upstreams.readiness.is_verified.store(true, Relaxed));
@@ -86,37 +87,55 @@ fn only_address(entry: &Entry) -> Option<Address> {
 
 /// Whether an instance with a share accepts a connection and passes the route's health check now. A sleeping service counts as
 /// ready, and so does a running instance of a TCP or UDP route.
-pub(super) async fn verify(worker: &Rc<Worker>, entry: &Arc<Entry>) -> Result<(), String> {
+pub(super) async fn verify(worker: &Rc<Worker>, entry: &Arc<Entry>, confirms: bool) -> Result<Verified, String> {
     let is_asleep = |found: Arc<RouteServices>| wake::failure(&found).is_none() && !wake::is_ready(worker, entry);
-    if entry.upstreams.list.is_empty() || wake::services(worker, entry).is_some_and(is_asleep) {
-        return Ok(());
+    if entry.upstreams.list.is_empty() {
+        return Ok(Verified::NoUpstream);
+    } else if wake::services(worker, entry).is_some_and(is_asleep) {
+        return Ok(Verified::Sleeping);
     }
     pick::resolve(worker, entry, Instant::now() + RESOLVE_TIMEOUT).await;
     pick::renew(worker, entry);
     let group = entry.upstreams.group().clone().unwrap_or_default();
     let mut members: Vec<&Member> = group.members.iter().filter(|member| member.is_wanted()).collect();
     members.sort_by_key(|member| (!member.takes(), member.instance.is_out()));
-    let mut results: FuturesUnordered<_> =
-        members.into_iter().take(crate::upstream::TRIES).map(|member| verify_member(worker, entry, member)).collect();
+    let mut results: FuturesUnordered<_> = members
+        .into_iter()
+        .take(crate::upstream::TRIES)
+        .map(|member| verify_member(worker, entry, member, confirms))
+        .collect();
     let mut error = pick::no_instance(entry).to_string();
     while let Some(result) = results.next().await {
-        let Err(cause) = result else { return Ok(()) };
+        let Err(cause) = result else { return result };
         error = cause;
     }
     Err(error)
 }
 
-async fn verify_member(worker: &Rc<Worker>, entry: &Entry, member: &Member) -> Result<(), String> {
+async fn verify_member(
+    worker: &Rc<Worker>,
+    entry: &Entry,
+    member: &Member,
+    confirms: bool,
+) -> Result<Verified, String> {
     let (instance, address) = (&member.instance, &member.instance.address);
+    let (health, mut verified) = (&entry.route.settings().health, Verified::Address);
     if entry.may_probe() {
-        let result = probe::connect(worker, entry, &instance.upstream, address, member.is_task).await;
+        let confirmation = match member.is_task {
+            true => Confirmation::None,
+            false if confirms => Confirmation::Full(None),
+            false => Confirmation::Brief,
+        };
+        let result = probe::connect(worker, entry, &instance.upstream, address, confirmation).await;
         probe::record(entry, instance, &result);
         worker.shared.probes.watch(entry);
         result.map_err(|error| format!("{address}: {error}"))?;
+        verified = Verified::Connection;
     }
-    if let Some(settings) = &entry.route.settings().health {
+    if let Some(settings) = health {
         let result = Box::pin(check::run(worker, entry, settings, instance)).await;
         result.map_err(|error| format!("{address}: the health check fails: {error}"))?;
+        verified = Verified::HealthCheck;
     }
-    if member.takes() { Ok(()) } else { Err(format!("{address}: it gets no requests yet")) }
+    if member.takes() { Ok(verified) } else { Err(format!("{address}: it gets no requests yet")) }
 }

@@ -5,6 +5,7 @@ use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Duration;
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::{Instant, timeout, timeout_at};
@@ -21,6 +22,31 @@ use crate::upstream::connection::ConnectError;
 use crate::upstream::group::Member;
 use crate::upstream::instance::Instance;
 use crate::worker::Worker;
+
+/// While its container joins the network, a published port keeps a connection open for a second and then closes it.
+const CONFIRM_MAX: Duration = Duration::from_millis(1500);
+
+/// How long a connection must stay open, since Docker accepts it on a published port even without a server behind it.
+#[derive(Clone, Copy)]
+pub(super) enum Confirmation<'a> {
+    /// A task is reached directly.
+    None,
+    /// [`CONFIRM_AFTER`]. An idle connection occupies a worker of many servers, so this suits instances that are presumed up.
+    Brief,
+    /// [`CONFIRM_MAX`], as for requests during a restart, or until another connection finds this instance ready.
+    Full(Option<&'a Instance>),
+}
+
+impl Confirmation<'_> {
+    fn is_over(self, opened: Instant) -> bool {
+        let now = Instant::now();
+        match self {
+            Self::None => true,
+            Self::Brief => now - opened >= CONFIRM_AFTER,
+            Self::Full(instance) => now - opened >= CONFIRM_MAX || instance.is_some_and(|it| it.is_ready(now)),
+        }
+    }
+}
 
 /// Routes that connect to an address in the same way share one attempt.
 #[derive(PartialEq, Eq, Hash)]
@@ -64,7 +90,12 @@ impl Probes {
 impl Probe {
     pub(super) async fn run(self, worker: &Rc<Worker>) {
         let Some((entry, instance)) = self.instances.first() else { return };
-        let result = connect(worker, entry, &instance.upstream, &instance.address, self.is_task).await;
+        let confirmation = match self.is_task {
+            true => Confirmation::None,
+            false if instance.is_unreachable(Instant::now()) => Confirmation::Full(Some(instance)),
+            false => Confirmation::Brief,
+        };
+        let result = connect(worker, entry, &instance.upstream, &instance.address, confirmation).await;
         self.instances.iter().for_each(|(entry, instance)| record(entry, instance, &result));
     }
 }
@@ -97,7 +128,7 @@ pub(super) async fn connect(
     entry: &Entry,
     upstream: &Upstream,
     address: &Address,
-    is_task: bool,
+    confirmation: Confirmation<'_>,
 ) -> Result<(), ConnectError> {
     let deadline = Instant::now() + entry.route.connect_timeout.unwrap_or(worker.shared.config.timeouts.connect);
     // A PROXY header, if the route sends one, names no client.
@@ -107,9 +138,16 @@ pub(super) async fn connect(
         return Box::pin(connect_http2(worker, upstream, address, &ends, deadline)).await.map(drop);
     }
     let (mut stream, _) = Box::pin(open_within(worker, upstream, address, &ends, None, deadline)).await?;
-    let may_be_published = !is_task && matches!(address, Address::Ip(_)) && upstream.tls.is_none();
-    if may_be_published && matches!(timeout(CONFIRM_AFTER, stream.read_u8()).await, Ok(Err(_))) {
-        return Err(ConnectError::Refused(io::Error::other("the port accepts connections and closes them at once")));
+    let (may_be_published, opened) = (matches!(address, Address::Ip(_)) && upstream.tls.is_none(), Instant::now());
+    while may_be_published && !confirmation.is_over(opened) {
+        match timeout(CONFIRM_AFTER, stream.read_u8()).await {
+            Ok(Ok(_)) => break,
+            Ok(Err(_)) => {
+                let error = io::Error::other("the port accepts connections and closes them at once");
+                return Err(ConnectError::Refused(error));
+            }
+            Err(_) => {}
+        }
     }
     if upstream.tls.is_some() {
         // Closing with unread session tickets would reset the connection.

@@ -156,6 +156,12 @@ pub(crate) struct LabelProblem {
     /// Of a conflict.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) origin: Option<String>,
+    /// `message` without its fix, if it has one in `fix`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) cause: Option<String>,
+    /// Absent if the fix is to correct the label.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) fix: Option<String>,
 }
 
 /// Why a service has no running task.

@@ -110,9 +110,21 @@ pub(crate) async fn ask_all<A: DeserializeOwned>(
     question: &impl Serialize,
     timeout: Duration,
 ) -> NodeResponses<A> {
+    ask_each(store, timeout, |node, timeout| ask(store, node, topic, question, timeout)).await
+}
+
+/// As [`ask_all`], with a function that calls one node within a timeout.
+pub(super) async fn ask_each<A, F>(
+    store: &Store,
+    timeout: Duration,
+    ask: impl Fn(NodeId, Duration) -> F,
+) -> NodeResponses<A>
+where
+    F: Future<Output = Result<A, CallError>>,
+{
     let nodes = Node::all(&store.status());
     let timeout = |node: &Node| if node.is_reachable { timeout } else { timeout / UNREACHABLE_DIVISOR };
-    let calls: Vec<_> = nodes.iter().map(|node| ask(store, node.id, topic, question, timeout(node))).collect();
+    let calls: Vec<_> = nodes.iter().map(|node| ask(node.id, timeout(node))).collect();
     let results = join_all(calls).await;
     let mut answers = NodeResponses { answered: Vec::new(), missing: Vec::new() };
     for (node, result) in nodes.into_iter().zip(results) {

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::{Monitor, calls};
+use crate::store::keys;
 
 /// The question and the answer are empty.
 const TOPIC: &str = "connect-instances/1";
@@ -12,9 +13,29 @@ const TIMEOUT: Duration = Duration::from_secs(8);
 /// A route's visitors have this long to make the first connection, which spares busy routes an additional one.
 const IDLE_AFTER: Duration = Duration::from_secs(10);
 const IDLE_INTERVAL: Duration = Duration::from_secs(5);
+const RESOLVE_POLLS: usize = 60;
+const RESOLVE_INTERVAL: Duration = Duration::from_millis(50);
 
 pub(super) fn serve(monitor: &Arc<Monitor>) {
-    calls::serve(monitor, TOPIC, |monitor, (): ()| async move { monitor.control.connect_to_unready_instances().await });
+    calls::serve(monitor, TOPIC, |monitor, (): ()| async move {
+        tokio::join!(monitor.control.connect_to_unready_instances(), resolve_streams(&monitor));
+    });
+}
+
+/// Resolves the names of TCP and UDP routes, to whose instances Roo makes no connection of its own.
+async fn resolve_streams(monitor: &Monitor) {
+    let mut rules: Vec<_> =
+        monitor.routes.state().routes.keys().filter_map(|key| keys::rule_of(key.as_str())).collect();
+    rules.retain(|rule| rule.transport.is_some());
+    let is_pending =
+        |rule: &_| monitor.control.route_health(rule).is_some_and(|it| it.instances.is_empty() && !it.is_known);
+    for _ in 0..RESOLVE_POLLS {
+        rules.retain(is_pending);
+        if rules.is_empty() {
+            return;
+        }
+        tokio::time::sleep(RESOLVE_INTERVAL).await;
+    }
 }
 
 pub(super) async fn connect_to_idle(monitor: Arc<Monitor>) {

@@ -5,6 +5,8 @@ use std::collections::HashMap;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::model::readiness::Problem;
+
 /// The most findings of one check in a response.
 pub(super) const PER_CHECK_MAX: usize = 20;
 
@@ -36,6 +38,14 @@ pub(crate) struct Finding {
 impl Finding {
     pub(crate) fn new(check: &str, severity: Severity, message: impl Into<String>, fix: impl Into<String>) -> Self {
         Self { check: check.to_owned(), severity, subject: None, message: message.into(), fix: fix.into() }
+    }
+
+    pub(super) fn of(check: &str, severity: Severity, Problem { cause, fix }: Problem) -> Self {
+        Self::new(check, severity, cause, fix)
+    }
+
+    pub(super) fn problem(&self) -> Problem {
+        Problem { cause: self.message.clone(), fix: self.fix.clone() }
     }
 
     pub(super) fn about(self, subject: impl ToString) -> Self {

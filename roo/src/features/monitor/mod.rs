@@ -109,7 +109,6 @@ impl Monitor {
         traffic::serve(&monitor);
         traffic::archive::start(context, &monitor);
         health::serve(&monitor);
-        attention::serve(&monitor);
         status::serve(&monitor);
         doctor::serve(&monitor);
         connections::serve(&monitor);

@@ -1,136 +1,216 @@
 //! Whether all nodes serve a host's latest deployment, for `roo route wait`.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use roo_proxy::{HostPattern, RuleKey, Scheme};
+use futures_util::future::join_all;
+use roo_kv::CallError;
+use roo_proxy::{HostPattern, RuleKey, Scheme, Verified};
 use serde::{Deserialize, Serialize};
 
-use super::calls::{self, Node};
-use super::{Monitor, Selection};
-use crate::features::discovery::docker::deployment::Progress;
-use crate::features::discovery::docker::{SOURCE_PREFIX, SwarmState};
+use super::status::Unready;
+use super::{Monitor, Selection, calls};
+use crate::features::discovery::docker::SOURCE_PREFIX;
+use crate::features::discovery::docker::deployment::{Deployment, Deployments, Stage};
+use crate::features::routes::State;
 use crate::features::routes::pause::Target;
-use crate::features::routes::{State, Stored};
+use crate::model::readiness::Problem;
 use crate::store::{clock, keys};
 
-/// The question is a [`Question`] and the answer a [`Report`].
-const TOPIC: &str = "route-readiness/1";
+/// The question is a target and the rules that the caller may read. The answer is a [`Report`].
+const TOPIC: &str = "route-readiness/2";
+/// The same for nodes of 0.6.0, with a [`LegacyReport`].
+const LEGACY_TOPIC: &str = "route-readiness/1";
 /// For a look at Docker, a connection and a health check.
 const TIMEOUT: Duration = Duration::from_secs(20);
-
-#[derive(Serialize, Deserialize)]
-struct Question {
-    target: String,
-    /// The rules that the caller may read.
-    readable: Selection,
-}
 
 /// One node's view.
 #[derive(Default, Serialize, Deserialize)]
 struct Report {
-    docker: Progress,
-    /// The rules that it serves for the target, with their revisions.
-    rules: Vec<(String, u64)>,
-    closed: Option<String>,
-    /// Why it does not serve one of them yet.
-    unready: Option<String>,
+    docker: Deployments,
+    /// The rules that it serves for the target, with their revisions. A node of 0.6.0 finds fewer, so it has `None`.
+    rules: Option<Vec<(String, u64)>>,
+    /// Empty during a deployment.
+    checks: BTreeMap<String, Result<Verified, String>>,
 }
 
-/// Why a target is not ready.
-#[derive(Debug, PartialEq)]
-pub(crate) enum Unready {
-    Waiting(String),
-    /// Only another deployment or an edit helps.
-    Failed(String),
+/// `is_manager`, a failed and a pending deployment, the rules, why one is closed, and why one is not ready.
+type LegacyReport = (bool, Option<String>, Option<String>, Vec<(String, u64)>, Option<String>, Option<String>);
+
+/// A target that is ready.
+pub(crate) struct Ready {
+    /// The least that is known about one of its rules, and that rule.
+    pub(crate) verified: Option<(Verified, String)>,
+    /// The problems of its rules.
+    pub(crate) warnings: Vec<String>,
 }
 
 pub(super) fn serve(monitor: &Arc<Monitor>) {
-    calls::serve(monitor, TOPIC, |monitor, Question { target, readable }| async move {
-        match target.parse() {
-            Ok(target) => monitor.own_readiness(&target, &readable).await,
-            Err(_) => Report::default(),
-        }
+    calls::serve(monitor, TOPIC, |monitor, (target, readable): (String, Selection)| async move {
+        monitor.own_readiness(&target, &readable).await
+    });
+    calls::serve(monitor, LEGACY_TOPIC, |monitor, (target, readable): (String, Selection)| async move {
+        let Report { docker, rules, checks } = monitor.own_readiness(&target, &readable).await;
+        let worst = docker.by_rule.into_values().max().map(|it| (it.stage >= Stage::Failed, it.problem.to_string()));
+        let [failure, pending] = [true, false].map(|failed| worst.clone().filter(|it| it.0 == failed).map(|it| it.1));
+        // That node compares the lists, and adds other hosts' rules only if the target has none.
+        let (rules, target) = (rules.unwrap_or_default(), target.parse::<Target>().ok());
+        let is_own =
+            |(rule, _): &&(String, u64)| target.iter().zip(rule.parse().ok()).any(|(it, rule)| it.covers(&rule));
+        let rules =
+            Some(Vec::from_iter(rules.iter().filter(is_own).cloned())).filter(|it| !it.is_empty()).unwrap_or(rules);
+        let report: LegacyReport =
+            (docker.is_manager, failure, pending, rules, None, checks.into_values().find_map(Result::err));
+        report
     });
 }
 
-/// The stored rules of a target, or else of the wildcard that serves its host.
-pub(super) fn rules_of<'a>(state: &'a State, target: &Target) -> Vec<(RuleKey, &'a Stored)> {
-    let of = |target: &Target| -> Vec<_> {
-        let rules =
-            state.under(&target.prefix()).filter_map(|(key, stored)| Some((keys::rule_of(key.as_str())?, stored)));
-        rules.filter(|(rule, _)| target.covers(rule)).collect()
-    };
-    let own = of(target);
-    let Target::Host(HostPattern::Exact(name)) = target else { return own };
-    let wildcard = roo_acme::wildcard_above(name.as_str()).and_then(|wildcard| wildcard.parse().ok());
-    wildcard.filter(|_| own.is_empty()).map_or(own, |wildcard| of(&wildcard))
+impl Report {
+    fn of_legacy(target: &str, (is_manager, failure, pending, _, _, unready): LegacyReport) -> Self {
+        let worst = failure.map(|it| (Stage::Failed, it)).or(pending.map(|it| (Stage::Updating, it)));
+        let by_rule = worst.map(|(stage, cause)| {
+            (
+                target.to_owned(),
+                Deployment { stage, service: String::new(), problem: Problem { cause, fix: String::new() } },
+            )
+        });
+        let docker = Deployments { is_manager, by_rule: by_rule.into_iter().collect(), unrouted: None };
+        Self { docker, rules: None, checks: unready.map(|it| (target.to_owned(), Err(it))).into_iter().collect() }
+    }
 }
 
 impl Monitor {
-    /// Asks all nodes, each of which looks at Docker and connects to an instance now.
-    pub(crate) async fn readiness(&self, target: &Target, readable: Selection) -> Result<(), Unready> {
-        let question = Question { target: target.to_string(), readable };
-        let answers = calls::ask_all::<Report>(&self.store, TOPIC, &question, TIMEOUT).await;
-        let state = self.routes.state();
-        let mut rules = rules_of(&state, target);
-        rules.retain(|(rule, _)| question.readable.includes(&rule.to_string()));
-        let needs_manager =
-            rules.iter().any(|(_, stored)| stored.source().is_some_and(|it| it.starts_with(SOURCE_PREFIX)));
-        let silent = answers.missing.iter().find(|(node, _)| node.is_reachable).map(|(node, error)| match error {
-            _ if calls::is_unsupported(error) => format!("{node} is starting or runs an older release"),
-            _ => format!("{node} does not answer: {error}"),
-        });
-        decide(&answers.answered, silent, needs_manager)?;
-        let statuses =
-            self.statuses(&Selection::Prefixes(rules.iter().map(|(rule, _)| rule.to_string()).collect())).await;
-        let blocker = rules.iter().find_map(|(rule, stored)| statuses.blocker(&state, &rule.to_string(), stored));
-        blocker.map_or(Ok(()), |cause| Err(Unready::Waiting(cause)))
+    /// The stored rules that a target names, and those that the router finds for it.
+    pub(super) fn rules_of(&self, state: &State, target: &Target) -> BTreeSet<RuleKey> {
+        let mut routed = match target {
+            Target::Host(host @ HostPattern::Exact(name)) if !host.is_any() => self.control.rules_for_name(name),
+            Target::Rule(rule) if rule.name.is_none() => self.control.rules_for_url(rule),
+            _ => Vec::new(),
+        };
+        routed.retain(|rule| state.routes.contains_key(&keys::rule(rule)));
+        let named = state.under(&target.prefix()).filter_map(|(key, _)| keys::rule_of(key.as_str()));
+        named.filter(|rule| target.covers(rule)).chain(routed).collect()
     }
 
-    async fn own_readiness(&self, target: &Target, readable: &Selection) -> Report {
-        let is_readable = |rule: &RuleKey| readable.includes(&rule.to_string());
-        let served: Vec<RuleKey> = rules_of(&self.routes.state(), target).into_iter().map(|(rule, _)| rule).collect();
-        let covers = |rule: &RuleKey| (target.covers(rule) || served.contains(rule)) && is_readable(rule);
-        let docker = match &self.swarm {
-            Some(swarm) => swarm.progress(covers).await,
-            None => Progress::default(),
+    /// Asks all nodes, each of which looks at Docker and connects to an instance now.
+    pub(crate) async fn readiness(&self, target: &Target, readable: Selection) -> Result<Ready, Unready> {
+        let (store, question) = (&self.store, &(target.to_string(), readable));
+        let ask = |node, timeout| async move {
+            match calls::ask::<Report>(store, node, TOPIC, question, timeout).await {
+                Err(CallError::UnknownTopic { .. }) => {
+                    Ok(Report::of_legacy(&question.0, calls::ask(store, node, LEGACY_TOPIC, question, timeout).await?))
+                }
+                answer => answer,
+            }
+        };
+        let answers = calls::ask_each(store, TIMEOUT, ask).await;
+        let reports = || answers.answered.iter().map(|(_, report)| report);
+        let lists: BTreeSet<_> = reports().filter_map(|report| report.rules.as_ref()).collect();
+        let mut rules: BTreeSet<&String> = lists.iter().copied().flatten().map(|(rule, _)| rule).collect();
+        rules.extend(reports().flat_map(|report| report.docker.by_rule.keys().chain(report.checks.keys())));
+        let mut statuses = self.statuses(&Selection::Prefixes(rules.iter().copied().cloned().collect())).await;
+        statuses.shows_services = true;
+        let wait = |cause: String| {
+            Unready::Waiting(
+                Problem { cause, fix: String::new() }.without(statuses.missing_quorum().as_ref()).to_string(),
+            )
+        };
+
+        let (mut ready, mut unready) = (Ready { verified: None, warnings: Vec::new() }, Vec::new());
+        for rule in &rules {
+            let deployment = reports().filter_map(|report| report.docker.by_rule.get(*rule)).max().cloned();
+            let checks =
+                || answers.answered.iter().filter_map(|(node, report)| Some((node, report.checks.get(*rule)?)));
+            let least = checks().filter_map(|(_, check)| check.clone().ok()).min();
+            let error = checks().find_map(|(node, check)| {
+                let error = check.clone().err()?;
+                Some(if least.is_some() { format!("on {node}, {error}") } else { error })
+            });
+            let status = statuses.of_checked(rule, deployment, error.map(Err).or(least.map(Ok)));
+            ready.verified = ready.verified.take().into_iter().chain(least.map(|it| (it, (*rule).clone()))).min();
+            ready.warnings.extend(status.summary.fix.map(|fix| format!("{}; {fix}", status.message)));
+            unready.extend(status.unready);
+        }
+        let is_of_swarm = |rule: &&String| {
+            let stored = rule.parse().ok().and_then(|rule| statuses.state.routes.get(&keys::rule(&rule)));
+            stored.and_then(|it| it.source()).is_some_and(|source| source.starts_with(SOURCE_PREFIX))
+        };
+        if lists.len() > 1 {
+            Err(wait("not all nodes have loaded the latest routes".to_owned()))
+        } else if rules.iter().any(is_of_swarm) && !reports().any(|report| report.docker.is_manager) {
+            Err(wait("no node can read the Swarm's services; see `roo doctor`".to_owned()))
+        } else if let Some(unready) = unready.into_iter().min() {
+            Err(unready)
+        } else if let Some((node, error)) = answers.missing.iter().find(|(node, _)| node.is_reachable) {
+            Err(wait(match calls::is_unsupported(error) {
+                true => format!("{node} is starting or runs an older release"),
+                false => format!("{node} does not answer: {error}"),
+            }))
+        } else if rules.is_empty() {
+            let unrouted =
+                reports().find_map(|it| it.docker.unrouted.as_ref()).filter(|_| question.1 == Selection::All);
+            let hint = unrouted.map(|problem| format!(", perhaps because of {problem}")).unwrap_or_default();
+            Err(wait(format!("it has no route yet{hint}")))
+        } else {
+            Ok(ready)
+        }
+    }
+
+    async fn own_readiness(&self, target: &str, readable: &Selection) -> Report {
+        let Ok(target) = target.parse::<Target>() else { return Report::default() };
+        let mut docker = match &self.swarm {
+            Some(swarm) => swarm.deployments(true).await,
+            None => Deployments::default(),
         };
         let state = self.routes.state();
-        let mut rules = rules_of(&state, target);
-        rules.retain(|(rule, _)| is_readable(rule));
-        let closed = rules.iter().find_map(|(rule, stored)| {
-            let invalid = || Some(format!("route {rule} is not served: {}", stored.parsed.as_ref().err()?));
-            state.closed_warning(rule).or_else(|| invalid().filter(|_| stored.served.is_none()))
+        let mut rules = self.rules_of(&state, &target);
+        rules.retain(|rule| readable.includes(&rule.to_string()));
+        docker.by_rule.retain(|name, _| {
+            name.parse().is_ok_and(|rule| rules.contains(&rule) || target.covers(&rule) && readable.includes(name))
         });
-        let mut unready = None;
-        for (rule, _) in &rules {
-            if unready.is_none() && closed.is_none() && docker.pending.is_none() && docker.failure.is_none() {
-                unready = self.verify(&state, target, rule).await.err();
+        // One long connection is enough for the rules with the same destinations.
+        let mut groups = BTreeMap::<Vec<String>, Vec<&RuleKey>>::new();
+        for rule in rules.iter().filter(|_| docker.by_rule.is_empty()) {
+            groups.entry(state.table.document(rule).iter().flat_map(|it| it.urls()).collect()).or_default().push(rule);
+        }
+        let checks: Vec<_> = groups.values().map(|group| self.verify_all(&state, target.host(), group)).collect();
+        let checks = join_all(checks).await.into_iter().flatten().collect();
+        let revision = |rule: &RuleKey| Some((rule.to_string(), state.routes.get(&keys::rule(rule))?.revision.0));
+        Report { docker, rules: Some(rules.iter().filter_map(revision).collect()), checks }
+    }
+
+    /// Checks rules up to the first one that is not ready.
+    async fn verify_all(
+        &self,
+        state: &State,
+        host: &HostPattern,
+        rules: &[&RuleKey],
+    ) -> Vec<(String, Result<Verified, String>)> {
+        let mut checks = Vec::new();
+        for rule in rules {
+            let route = state.table.document(rule);
+            let is_checked = route.and_then(|it| it.settings().health.as_ref()).is_some_and(|it| it.port.is_none());
+            let check = self.control.check_route(rule, checks.is_empty() && !is_checked).await;
+            let mut check = check.map_err(|cause| format!("route {rule} has no ready instance: {cause}"));
+            let is_tls = match rule.transport {
+                Some(_) => route.is_some_and(|route| route.terminates_tls()),
+                None => rule.origin.scheme == Scheme::Https,
+            };
+            if check.is_ok() && is_tls && !rule.origin.host.is_any() {
+                check = self.verify_certificate(host).await.and(check);
+            }
+            let is_ready = check.is_ok();
+            checks.push((rule.to_string(), check));
+            if !is_ready {
+                break;
             }
         }
-        let rules = rules.iter().map(|(rule, stored)| (rule.to_string(), stored.revision.0)).collect();
-        Report { docker, rules, closed, unready }
-    }
-
-    async fn verify(&self, state: &State, target: &Target, rule: &RuleKey) -> Result<(), String> {
-        let route = state.table.document(rule);
-        if let Err(cause) = self.control.verify_route(rule).await {
-            let docker = SwarmState::report(self.swarm.as_ref(), &self.store, state).await;
-            let outage = route.and_then(|route| route.urls().find_map(|url| docker.outage_of(&url)));
-            let cause = outage.map_or(cause, |outage| format!("service {}: {}", outage.service, outage.message));
-            return Err(format!("route {rule} has no ready instance: {cause}"));
-        }
-        let is_tls = match rule.transport {
-            Some(_) => route.is_some_and(|route| route.terminates_tls()),
-            None => rule.origin.scheme == Scheme::Https,
-        };
-        if is_tls { self.verify_certificate(target.host()).await } else { Ok(()) }
+        checks
     }
 
     async fn verify_certificate(&self, host: &HostPattern) -> Result<(), String> {
         let (name, note) = match host {
-            _ if host.is_any() => return Ok(()),
             HostPattern::Exact(name) => {
                 let served = self.certificates.explain(name, &self.vault).await;
                 (served.name, served.note.filter(|note| !note.is_empty()))
@@ -143,24 +223,4 @@ impl Monitor {
             None => Err(format!("{host} has no certificate yet: {}", note.as_deref().unwrap_or("it is being ordered"))),
         }
     }
-}
-
-/// `silent` names a reachable node without a report. A closed route counts only once nothing is left that could open it.
-fn decide(reports: &[(Node, Report)], silent: Option<String>, needs_manager: bool) -> Result<(), Unready> {
-    let find = |text: fn(&Report) -> Option<&String>| reports.iter().find_map(|(_, report)| text(report)).cloned();
-    let wait = |cause: Option<String>| cause.map_or(Ok(()), |cause| Err(Unready::Waiting(cause)));
-    let fail = |cause: Option<String>| cause.map_or(Ok(()), |cause| Err(Unready::Failed(cause)));
-    fail(find(|report| report.docker.failure.as_ref()))?;
-    wait(find(|report| report.docker.pending.as_ref()))?;
-    let lacks_manager = needs_manager && !reports.iter().any(|(_, report)| report.docker.is_manager);
-    wait(lacks_manager.then(|| "no node can read the Swarm's services; see `roo doctor`".to_owned()))?;
-    let differ = reports.windows(2).any(|pair| pair[0].1.rules != pair[1].1.rules);
-    wait(differ.then(|| "not all nodes have loaded the latest routes".to_owned()))?;
-    fail(find(|report| report.closed.as_ref()))?;
-    wait(silent)?;
-    wait(reports.iter().all(|(_, report)| report.rules.is_empty()).then(|| "it has no route yet".to_owned()))?;
-    let is_on_all = reports.iter().all(|(_, report)| report.unready.is_some());
-    wait(reports.iter().find_map(|(node, report)| {
-        report.unready.as_ref().map(|cause| if is_on_all { cause.clone() } else { format!("on {node}, {cause}") })
-    }))
 }

@@ -101,6 +101,9 @@ pub(crate) struct RouteStatus {
     pub(crate) level: String,
     pub(crate) cause: Option<String>,
     pub(crate) fix: Option<String>,
+    /// The Docker service or container that it has this state from.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) service: Option<String>,
 }
 
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]

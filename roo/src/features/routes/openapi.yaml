@@ -16,8 +16,8 @@ paths:
         - {$ref: Cursor}
         - {name: traffic, in: query, description: "Add `traffic`, `health`, `status` and `url`; `limit` is then at most 200.", schema: {type: boolean}}
         - {name: sort, in: query, description: "Sort by the last 5 minutes, descending. There is then one page.", schema: {enum: [requests, errors]}}
-        - {name: status, in: query, description: "Only routes in these states, separated by commas.", schema: {type: string}}
-        - {name: order, in: query, description: "Sort by a column; the worst status and the highest count come first.", schema: {enum: [rule, status, destination, source, requests, errors]}}
+        - {name: status, in: query, description: "Only routes in these states, separated by commas. It adds `status`.", schema: {type: string}}
+        - {name: order, in: query, description: "Sort by a column; the worst status and the highest count come first. It adds `status`.", schema: {enum: [rule, status, destination, source, requests, errors]}}
         - {name: reverse, in: query, description: "Reverse the order.", schema: {type: boolean}}
         - {name: offset, in: query, description: "Skip this many routes.", schema: {type: integer}}
       responses:
@@ -84,10 +84,11 @@ paths:
       description: it needs the rights to read and to write each of them, and returns the `changes`
       x-links: {set: "../how-to/sites-in-a-file.md"}
       x-access: key
+      parameters: [{name: imported, in: query, description: "The rules are converted from nginx or Caddy, so an open rule below a protected one gets no warning.", schema: {type: boolean}}]
       requestBody: {required: true, json: {$ref: ApplyRequest}}
       responses: {"200": {description: "Done, or planned with `dry_run`.", json: {$ref: Applied}}}
       x-errors:
-        "400": [bad-apply]
+        "400": [bad-apply, bad-query]
         "409": [apply-conflict, feature-level, protection-lost]
         "503": [busy, partly-applied]
   /roo/v1/export:

@@ -84,12 +84,16 @@ impl State {
         self.table.rule(rule)?.settings().closed.as_deref()
     }
 
+    /// What the clients of a closed or reserved rule get, and why.
+    pub(crate) fn closed_with_effect(&self, rule: &RuleKey) -> Option<(&'static str, String)> {
+        let effect =
+            if rule.transport.is_some() { "is closed and refuses all clients" } else { "is closed and answers 503" };
+        let reserved = self.reserved(rule).map(|reason| ("is not served", reason));
+        reserved.or_else(|| Some((effect, self.closed(rule)?.to_owned())))
+    }
+
     pub(crate) fn closed_warning(&self, rule: &RuleKey) -> Option<String> {
-        if let Some(reason) = self.reserved(rule) {
-            return Some(format!("route {rule} is not served: {reason}"));
-        }
-        let effect = if rule.transport.is_some() { "refuses all clients" } else { "answers 503" };
-        self.closed(rule).map(|reason| format!("route {rule} is closed and {effect}: {reason}"))
+        self.closed_with_effect(rule).map(|(effect, reason)| format!("route {rule} {effect}: {reason}"))
     }
 
     /// What the writer of `rule` should know: that it is closed or paused, which of its values may be mistakes, and the
@@ -124,13 +128,19 @@ impl State {
         closed.into_iter().chain(paused).chain(literals).chain(found).take(WARNINGS_MAX).collect()
     }
 
-    /// The same for all routes that are `shown`.
-    pub(crate) fn all_warnings(&self, shown: impl Fn(&Key) -> bool) -> Vec<String> {
+    /// The same for all routes that are `shown`; and of those only the findings, which no route has in its status.
+    pub(crate) fn all_warnings(&self, shown: impl Fn(&Key) -> bool) -> [Vec<String>; 2] {
         let closed = self.all_closed().filter(|(key, _)| shown(key)).map(|(_, warning)| warning);
         let paused = self.pauses.iter().filter(|(target, _)| self.under(&target.prefix()).any(|(key, _)| shown(key)));
         let paused = paused.map(|(target, pause)| format!("{target} is paused since {}", pause.since));
         let found = self.findings().into_iter().filter(|finding| finding.is_shown(&shown));
-        closed.chain(paused).chain(found.map(|finding| finding.to_string())).take(WARNINGS_MAX).collect()
+        let found: Vec<String> = found.map(|finding| finding.to_string()).collect();
+        [closed.chain(paused).chain(found.iter().cloned()).collect(), found].map(|mut all: Vec<String>| {
+            let more = all.len().saturating_sub(WARNINGS_MAX);
+            all.truncate(WARNINGS_MAX);
+            all.extend((more > 0).then(|| format!("and {more} more about routes")));
+            all
+        })
     }
 
     /// The routes that are closed or reserved, each with its warning.

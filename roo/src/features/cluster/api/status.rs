@@ -47,9 +47,11 @@ pub(crate) async fn show(State(api): Shared, rights: Rights) -> Json<Status> {
         None => SwarmState::summary_of_others(&api.store, &api.routes.state()).await,
     };
     let swarm = swarm.map(|swarm| within_scope(swarm, &rights));
-    let mut route_warnings = api.routes.state().all_warnings(|key| rights.may_read(key.as_str()));
+    let [mut route_warnings, mut other_warnings] = api.routes.state().all_warnings(|key| rights.may_read(key.as_str()));
     let may_list = |service: &str| rights.may_list(keys::ROUTE_PREFIX) && rights.may_list_service(service);
-    route_warnings.extend(api.monitor.service_warnings(may_list).await);
+    let of_services = api.monitor.service_warnings(may_list).await;
+    route_warnings.extend_from_slice(&of_services);
+    other_warnings.extend(of_services);
     let mut problems = api.certificates.problems(&api.vault).await;
     problems.retain(|problem| rights.may_list_certificate(&problem.name));
     let connections = api.control.stats().connections;
@@ -91,6 +93,7 @@ pub(crate) async fn show(State(api): Shared, rights: Rights) -> Json<Status> {
         nodes: nodes::rows(&status, &levels),
         routes: route_count(&api, &rights),
         route_warnings,
+        other_warnings: Some(other_warnings),
         certificates: certificate_count(&api, &rights),
         certificate_problems: problems.len(),
         connections,

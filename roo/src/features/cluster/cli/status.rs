@@ -3,34 +3,57 @@
 use std::fmt::Write;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use crate::cli::client::ClientArgs;
+use bytes::Bytes;
+use http::Method;
+use serde_json::json;
+
+use crate::cli::client::{self, ClientArgs};
 use crate::cli::output;
-use crate::cli::response::cells;
+use crate::cli::response::{Response, cells};
 use crate::error::Failure;
 use crate::features::cluster::model::Node;
 use crate::features::cluster::model::status::{BackupStatus, Disk, Status};
 use crate::features::discovery::model::Swarm;
-use crate::features::monitor::finding::{Finding, Findings, Severity};
+use crate::features::routes::api::routes::TOTAL;
+use crate::features::routes::model::{Route, RouteStatus};
+
+/// The routes whose status has the level `error` or `warning`, the worst first.
+const PROBLEMS: &str =
+    "/roo/v1/routes?traffic=1&order=status&status=closed,down,no-certificate,failing,degraded,paused";
+const ROUTES_PRINTED: usize = 20;
+const ROUTES_IN_JSON: usize = 200;
+
+/// Rules with their status, and how many more there are.
+type Problems = (Vec<(String, RouteStatus)>, usize);
 
 pub(crate) async fn run(client: &ClientArgs) -> Result<(), Failure> {
-    let status = client.get("/roo/v1/status").await?;
-    let down = if client.json { Vec::new() } else { down_routes(client).await };
-    client.print(&status, |status| print!("{}", render(status, &down)));
+    let mut status: Response<Status> = client.get("/roo/v1/status").await?;
+    // The status of this node is worth printing even if this call fails.
+    let problems = if status.routes == 0 { Some(Problems::default()) } else { route_problems(client).await.ok() };
+    match &problems {
+        Some((routes, omitted)) => {
+            let item = |(rule, status): &(String, RouteStatus)| json!({ "rule": rule, "status": status });
+            status.json["route_problems"] = routes.iter().map(item).collect();
+            status.json["route_problems_omitted"] = json!(omitted);
+        }
+        None => output::warn("cannot list the routes that are down; `roo doctor` checks them"),
+    }
+    client.print(&status, |status| print!("{}", render(status, &problems.unwrap_or_default())));
     Ok(())
 }
 
-/// Why routes are down on any node. The status of this node is worth printing even if this call fails.
-async fn down_routes(client: &ClientArgs) -> Vec<String> {
-    let Ok(attention) = client.get::<Findings>("/roo/v1/attention").await else {
-        output::warn("cannot list the routes that are down; `roo doctor` checks them");
-        return Vec::new();
-    };
-    let is_down = |it: &Finding| it.severity == Severity::Error && matches!(it.check.as_str(), "instances" | "route");
-    attention.body.findings.into_iter().filter(is_down).map(|it| format!("{}; {}", it.message, it.fix)).collect()
+async fn route_problems(client: &ClientArgs) -> Result<Problems, Failure> {
+    let limit = if client.json { ROUTES_IN_JSON } else { ROUTES_PRINTED };
+    let (head, body) = client.exchange(Method::GET, &format!("{PROBLEMS}&limit={limit}"), Bytes::new()).await?;
+    let routes: Vec<_> =
+        client::parse::<Vec<Route>>(&body)?.into_iter().filter_map(|it| Some((it.rule, it.status?))).collect();
+    let total = head.headers.get(TOTAL).and_then(|total| total.to_str().ok()?.parse::<usize>().ok());
+    let omitted = total.filter(|_| routes.len() == limit).map_or(0, |total| total.saturating_sub(limit));
+    Ok((routes, omitted))
 }
 
-/// The status as text. Nothing is shortened: some values are messages with a fix.
-fn render(status: &Status, down_routes: &[String]) -> String {
+/// The status as text. No value is shortened: some are messages with a fix.
+fn render(status: &Status, (routes, omitted): &Problems) -> String {
     let Status { node, version, state, waiting_for, cluster, role, leader, term, revision, swarm, .. } = status;
     // Nodes from before feature levels send none.
     let level = Some(status.feature_level).filter(|level| *level > 0);
@@ -57,27 +80,34 @@ fn render(status: &Status, down_routes: &[String]) -> String {
     let view = swarm.as_ref().and_then(|swarm| swarm.view.as_ref());
     if let Some(view) = view {
         let labels = view.problems.iter().chain(&view.conflicts).map(|it| ("label", &it.service, &it.message));
-        let all = labels.chain(view.outages.iter().map(|it| ("down", &it.service, &it.message)));
+        let is_named =
+            |service: &String| routes.iter().any(|(_, it)| it.state == "down" && it.service.as_ref() == Some(service));
+        let all = labels.chain(
+            view.outages.iter().filter(|it| !is_named(&it.service)).map(|it| ("down", &it.service, &it.message)),
+        );
         let all = all.chain(view.failed_updates.iter().map(|it| ("deployment", &it.service, &it.message)));
         lines.extend(all.map(|(name, service, message)| (name, format!("service {service}: {message}"))));
     }
-    // The outage of a service has its line above.
-    let outages: Vec<_> =
-        view.iter().flat_map(|view| &view.outages).map(|it| format!("service {}:", it.service)).collect();
-    let others = down_routes.iter().filter(|text| !outages.iter().any(|outage| text.contains(outage)));
-    lines.extend(others.map(|text| ("down", text.clone())));
+    for (rule, RouteStatus { state, cause, fix, .. }) in routes {
+        let problem: Vec<&str> = [cause, fix].into_iter().flatten().map(String::as_str).collect();
+        lines.push((state.as_str(), format!("route {rule}: {}", problem.join("; "))));
+    }
+    let more = || format!("{} with a problem; `roo route ls` shows all", output::counted(*omitted, "more route"));
+    lines.extend((*omitted > 0).then(|| ("omitted", more())));
     if status.certificate_problems > 0 {
         let names = output::counted(status.certificate_problems, "name");
         lines.push(("warning", format!("{names} with a certificate problem; `roo cert ls` shows why")));
     }
-    lines.extend(status.route_warnings.iter().map(|text| ("warning", text.clone())));
+    lines.extend(
+        status.other_warnings.as_ref().unwrap_or(&status.route_warnings).iter().map(|text| ("warning", text.clone())),
+    );
     let voters = output::counted(status.voters.len(), "voter");
     let learners = output::counted(status.learners.len(), "learner");
     lines.push(("nodes", format!("{}: {voters}, {learners}", status.nodes.len())));
 
     let mut text = String::new();
     for (name, value) in lines {
-        let _ = writeln!(text, "{:<14}{}", format!("{name}:"), output::printable(&value));
+        let _ = writeln!(text, "{:<13} {}", format!("{name}:"), output::printable(&value));
     }
     let is_upgrading = status.nodes.iter().filter_map(|node| node.feature_level).any(|own| Some(own) != level);
     for node in &status.nodes {
@@ -144,7 +174,6 @@ fn swarm_state(Swarm { state, error, .. }: &Swarm) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
 
     #[test]
     fn a_member_is_told_with_what_is_the_matter() {
@@ -163,12 +192,11 @@ mod tests {
         let advice = "quorum is lost; ".repeat(100);
         let status = json!({ "state": "no-leader", "waiting_for": advice, "leader": null, "awaiting_restore": true,
             "swarm": { "outages": [{ "service": "shop", "message": "No such image: \u{1b}x" }] } });
-        let down = ["route shop.test:http is down: service shop: No such image".to_owned()];
-        let text = render(&serde_json::from_value(status).expect("a status"), &down);
+        let text = render(&serde_json::from_value(status).expect("a status"), &(Vec::new(), 13));
         for part in [&advice, "restore:      awaited", "down:         service shop: No such image: \\u{1b}x\n"] {
             assert!(text.contains(part), "{text}");
         }
-        assert!(!text.contains("leader:") && !text.contains("shop.test"), "{text}");
+        assert!(!text.contains("leader:") && text.contains("13 more routes"), "{text}");
     }
 
     #[test]
@@ -178,7 +206,8 @@ mod tests {
             (json!({ "state": "not-manager" }), "reading the labels of this machine's containers\n"),
             (json!({ "state": "unreachable", "error": "permission denied" }), "unreachable; permission denied\n"),
         ] {
-            let text = render(&serde_json::from_value(json!({ "swarm": swarm })).expect("a status"), &[]);
+            let text =
+                render(&serde_json::from_value(json!({ "swarm": swarm })).expect("a status"), &Problems::default());
             assert!(text.contains(&format!("swarm:        {line}")), "{text}");
         }
     }

@@ -16,7 +16,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::change::Change;
 use super::daemon::Addresses;
-use super::desired_rules::{Conflict, DesiredRule, DesiredRules, StoredRules, service_of};
+use super::desired_rules::{Conflict, DesiredRule, DesiredRules, Effect, StoredRules, service_of};
 use super::instances::{self, Door, PLAIN_SOURCE, Record, Records};
 use super::plan::tell;
 use super::writer::put_or_delete;
@@ -415,7 +415,7 @@ fn plan(
                 match is_own || takes_over() || stored.would_expose(&desired) {
                     true if !(is_own && is_same) => Some(stored.revision),
                     false if !is_same => {
-                        conflicts.push(desired.conflict("another route already has this origin"));
+                        conflicts.push(desired.conflict("another route already has this origin").lost());
                         continue;
                     }
                     _ => continue,
@@ -436,14 +436,21 @@ fn unreachable_containers(snapshot: &Snapshot, containers: &Containers<'_>) -> V
         let name = service.name.to_ascii_lowercase();
         let needs_it = |route: &&LabelRoute| route.to.iter().any(|target| target.service().as_ref() == Some(&name));
         let route = service.routes.iter().filter(needs_it).find(is_alone)?;
-        let message = if service.tasks.iter().any(|task| task.bridge.as_ref() == Some(&task.id)) {
-            "its container is in the host's network, and the other nodes of the cluster do not know that address, so they \
-             respond with 503; set roo.to to a URL with an address of the machine"
+        let (cause, fix) = if service.tasks.iter().any(|task| task.bridge.as_ref() == Some(&task.id)) {
+            (
+                "its container is in the host's network, and the other nodes of the cluster do not know that address, so they \
+             respond with 503",
+                "set roo.to to a URL with an address of the machine",
+            )
         } else {
-            "its container is in a bridge network, which the other nodes of the cluster cannot reach, so they \
-             respond with 503; connect it to an attachable overlay network that all nodes are in"
+            (
+                "its container is in a bridge network, which the other nodes of the cluster cannot reach, so they \
+             respond with 503",
+                "connect it to an attachable overlay network that all nodes are in",
+            )
         };
-        Some(Conflict::new(&service.name, route, &route.label, message.to_owned()))
+        let conflict = Conflict::new(&service.name, route, &route.label, cause.to_owned()).with_fix(fix);
+        Some(Conflict { effect: Effect::Warning, ..conflict })
     };
     snapshot.services.iter().filter(is_bridged).filter_map(told).collect()
 }

@@ -1,29 +1,54 @@
-//! Whether the last deployment of a host's Docker services is in progress, has failed or is done.
+//! The deployments of Docker services that are in progress, have failed or were refused.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use roo_docker::{Deployments, Exposed, LabelRoute, Service, Severity, Snapshot, State, Update};
-use roo_proxy::RuleKey;
+use roo_docker::{Exposed, Service, Severity, Snapshot, State, Update};
 use serde::{Deserialize, Serialize};
 
-use super::{Local, SOURCE_PREFIX, SwarmState, document, service_of};
-use crate::features::discovery::model::FailedUpdate;
-use crate::features::routes::{self, Stored};
+use super::change::Change;
+use super::desired_rules::{Conflict, Effect};
+use super::{PLAIN_SOURCE_PREFIX, SOURCE_PREFIX, SwarmState, document, level, plan, service_of};
+use crate::features::discovery::model::{FailedUpdate, LabelProblem};
+use crate::features::routes::Routes;
+use crate::features::routes::stopped::Stopped;
+use crate::model::readiness::Problem;
 use crate::store::keys;
 
-/// What one node's Docker daemon reports about some rules. Nodes send it to each other, so a change needs a new topic.
+/// What one node's Docker daemon reports. Nodes send these three types to each other, so a change needs new topics.
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Progress {
-    /// Whether the node has just read the Swarm's services.
+pub(crate) struct Deployments {
+    /// Whether the node reads the Swarm's services.
     pub(crate) is_manager: bool,
-    /// Why the deployment will not succeed.
-    pub(crate) failure: Option<String>,
-    /// What is still in progress.
-    pub(crate) pending: Option<String>,
+    /// The worst deployment of each rule, stored or not.
+    pub(crate) by_rule: BTreeMap<String, Deployment>,
+    /// An invalid label of a service whose hosts are unknown for that reason.
+    pub(crate) unrouted: Option<Problem>,
 }
 
-pub(super) fn failed_update(service: &Service, deployments: &Deployments) -> Option<FailedUpdate> {
+/// A deployment that is not in effect.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct Deployment {
+    pub(crate) stage: Stage,
+    pub(crate) service: String,
+    pub(crate) problem: Problem,
+}
+
+/// From the best to the worst.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) enum Stage {
+    /// Its labels are not in the store yet.
+    Unstored,
+    Updating,
+    /// Its newest task has an error, but Swarm goes on.
+    Stuck,
+    /// Swarm has rolled it back or paused it.
+    Failed,
+    /// Its labels are invalid, or another source has its rule.
+    Refused,
+}
+
+pub(super) fn failed_update(service: &Service, deployments: &roo_docker::Deployments) -> Option<FailedUpdate> {
     let Update::Failed(failure) = deployments.update(service)? else { return None };
     let what = match failure.state.as_str() {
         "paused" => "its update has failed and is paused",
@@ -40,84 +65,116 @@ pub(super) fn failed_update(service: &Service, deployments: &Deployments) -> Opt
 }
 
 impl FailedUpdate {
-    pub(crate) fn fix(&self) -> String {
+    pub(crate) fn problem(&self) -> Problem {
         let service = &self.service;
-        let back = if self.state == "paused" {
-            format!(", or run `docker service rollback {service}`")
-        } else {
-            String::new()
-        };
-        format!(
-            "read `docker service ps --no-trunc {service}` and `docker service logs {service}`, then deploy again{back}"
-        )
+        let back = (self.state == "paused").then(|| format!(", or run `docker service rollback {service}`"));
+        Problem {
+            cause: format!("service {service}: {}", self.message),
+            fix: redeploy(service) + &back.unwrap_or_default(),
+        }
+    }
+}
+
+fn redeploy(service: &str) -> String {
+    format!("read `docker service ps --no-trunc {service}` and `docker service logs {service}`, then deploy again")
+}
+
+fn update_of(service: &Service, updates: &roo_docker::Deployments) -> Option<(Stage, Problem)> {
+    let name = &service.name;
+    if let Some(failed) = failed_update(service, updates) {
+        Some((Stage::Failed, failed.problem()))
+    } else if let Some(error) = updates.task_error(service) {
+        let cause = format!("the update of service {name} is stuck (Swarm reports: {error})");
+        Some((Stage::Stuck, Problem { cause, fix: redeploy(name) }))
+    } else {
+        let cause = || format!("the update of service {name} is in progress");
+        let is_updating = updates.update(service).is_some() || updates.is_outdated(service);
+        is_updating.then(|| (Stage::Updating, Problem { cause: cause(), fix: String::new() }))
     }
 }
 
 impl SwarmState {
-    /// Reads the Swarm's services now, and reports on those behind the rules that `covers` accepts.
-    pub(crate) async fn progress(&self, covers: impl Fn(&RuleKey) -> bool) -> Progress {
+    /// With `rescan`, it reads the Swarm's services now.
+    pub(crate) async fn deployments(&self, rescan: bool) -> Deployments {
         let is_watching = |snapshot: &Arc<Snapshot>| snapshot.state == State::Watching;
-        let was_manager = is_watching(&self.snapshots.borrow());
-        let services = if was_manager { self.handle.rescan().await.ok().filter(is_watching) } else { None };
-        let (containers, routes) = (self.containers.borrow().clone(), self.routes.state());
-        let mut progress = Progress { is_manager: services.is_some(), ..Progress::default() };
-        services.iter().chain([&containers]).for_each(|snapshot| progress.add_invalid_labels(snapshot, &covers));
-        let Some(snapshot) = services else { return progress };
+        let mut services = Some(self.snapshots.borrow().clone()).filter(is_watching);
+        if rescan && services.is_some() {
+            services = self.handle.rescan().await.ok().filter(is_watching);
+        }
+        let stopped = Stopped::read(&self.store).await;
+        let (containers, routes) = (self.containers.borrow().clone(), self.routes.state().routes);
+        let mut found = Deployments { is_manager: services.is_some(), ..Deployments::default() };
+        found.add_labels(&containers, &self.plain_conflicts.borrow(), PLAIN_SOURCE_PREFIX, &routes);
+        let Some(snapshot) = services else { return found };
 
-        let (names, deployments) = (services_behind(&routes, &covers), self.handle.deployments());
-        let is_behind = |service: &&Service| {
-            names.contains(&service.name.to_ascii_lowercase())
-                || service.routes.iter().any(|it| is_covered(it, &covers))
+        // Otherwise the writer has planned the same, and its changes are stored at once.
+        let plan = match rescan || !self.store.status().is_ready() {
+            true => plan::plan(&snapshot, &routes, &stopped, level::lag(&self.store).as_ref()),
+            false => plan::Plan { changes: Vec::new(), conflicts: self.conflicts.borrow().clone() },
         };
-        for service in snapshot.services.iter().filter(is_behind) {
-            if let Some(failed) = failed_update(service, &deployments) {
-                progress.failure.get_or_insert(format!(
-                    "service {}: {}; {}",
-                    service.name,
-                    failed.message,
-                    failed.fix()
-                ));
-            } else if deployments.update(service).is_some() || deployments.is_outdated(service) {
-                progress.pending = Some(format!("the update of service {} is in progress", service.name));
+        found.add_labels(&snapshot, &plan.conflicts, SOURCE_PREFIX, &routes);
+        for Change::Put { key, .. } | Change::Delete { key, .. } in &plan.changes {
+            let Some(rule) = keys::rule_of(key.as_str()) else { continue };
+            let cause = format!("the new labels of route {rule} are not stored yet");
+            found.add([rule.to_string()], Stage::Unstored, "", &Problem { cause, fix: String::new() });
+        }
+        let updates = self.handle.deployments();
+        for service in &snapshot.services {
+            let Some((stage, problem)) = update_of(service, &updates) else { continue };
+            let rules = rules_of(service, SOURCE_PREFIX, &routes, true);
+            found.add(rules, stage, &service.name, &problem);
+        }
+        found
+    }
+}
+
+impl Deployments {
+    fn add(&mut self, rules: impl IntoIterator<Item = String>, stage: Stage, service: &str, problem: &Problem) {
+        for rule in rules {
+            if self.by_rule.get(&rule).is_none_or(|known| known.stage < stage) {
+                self.by_rule.insert(rule, Deployment { stage, service: service.to_owned(), problem: problem.clone() });
             }
         }
-        let local = Local { node: self.store.status().node_id, services: Some(snapshot), containers: None };
-        let changes = local.service_rules(&self.store, &routes.routes).unwrap_or_default();
-        if let Some(rule) = changes.keys().filter_map(|key| keys::rule_of(key.as_str())).find(&covers) {
-            progress.pending.get_or_insert(format!("the new labels of route {rule} are not in effect yet"));
-        }
-        progress
     }
-}
 
-fn is_covered(route: &LabelRoute, covers: impl Fn(&RuleKey) -> bool) -> bool {
-    document::rule(route).parse().is_ok_and(|rule| covers(&rule))
-}
-
-impl Progress {
-    /// A rule with an invalid label keeps its former route, so the deployment has had no effect on it.
-    fn add_invalid_labels(&mut self, snapshot: &Snapshot, covers: impl Fn(&RuleKey) -> bool) {
-        let is_faulty =
-            |service: &&Service| !service.is_gone && service.faulty.iter().any(|it| is_covered(it, &covers));
-        let faulty: Vec<&String> = snapshot.services.iter().filter(is_faulty).map(|service| &service.name).collect();
+    /// A rule whose labels are invalid keeps its former route or is closed, so the deployment has had no effect on it.
+    fn add_labels(&mut self, snapshot: &Snapshot, conflicts: &[Conflict], source: &str, routes: &Routes) {
+        let service = |name: &str| snapshot.services.iter().find(|service| service.name == name && !service.is_gone);
         // The port of an image is known only once a node has pulled it.
         let lacks_image = snapshot.images.values().any(|exposed| matches!(exposed, Exposed::Unknown(_)));
-        for problem in
-            snapshot.problems.iter().filter(|it| it.severity == Severity::Error && faulty.contains(&&it.service))
+        for problem in snapshot.problems.iter().filter(|it| it.severity == Severity::Error && it.label != NETWORK_LABEL)
         {
-            let text = if lacks_image && problem.label == "roo.port" { &mut self.pending } else { &mut self.failure };
-            text.get_or_insert(format!("service {}: {}", problem.service, problem.message));
+            let Some(service) = service(&problem.service) else { continue };
+            let stage = if lacks_image && problem.label == "roo.port" { Stage::Unstored } else { Stage::Refused };
+            let mut rules = if service.unclear { rules_of(service, source, routes, false) } else { BTreeSet::new() };
+            rules.extend(service.faulty.iter().map(document::rule));
+            let problem = LabelProblem::from(problem).problem();
+            if rules.is_empty() && service.unclear {
+                self.unrouted.get_or_insert_with(|| problem.clone());
+            }
+            self.add(rules, stage, &service.name, &problem);
+        }
+        for conflict in conflicts.iter().filter(|conflict| conflict.effect != Effect::Warning) {
+            // A service that is down loses its rules to its successor.
+            if service(&conflict.service).is_some_and(|it| conflict.effect == Effect::Refused || !it.is_down) {
+                let problem = LabelProblem::from(conflict).problem();
+                self.add([conflict.origin.clone()], Stage::Refused, &conflict.service, &problem);
+            }
         }
     }
 }
 
-/// The services that the covered rules lead to or come from, in lower case.
-fn services_behind(state: &routes::State, covers: impl Fn(&RuleKey) -> bool) -> BTreeSet<String> {
-    let covered = state.routes.iter().filter(|(key, _)| keys::rule_of(key.as_str()).is_some_and(|rule| covers(&rule)));
-    let services = |(_, stored): (_, &Stored)| -> Vec<String> {
-        let source = stored.source().and_then(|source| source.strip_prefix(SOURCE_PREFIX));
-        let destinations = stored.route().into_iter().flat_map(|route| &route.to);
-        destinations.filter_map(|to| service_of(&to.destination)).chain(source.map(str::to_ascii_lowercase)).collect()
-    };
-    covered.flat_map(services).collect()
+/// The label of the problems that are also outages.
+pub(crate) const NETWORK_LABEL: &str = "roo.network";
+
+/// The rules that a service asks for or has written, and perhaps those that lead to it.
+fn rules_of(service: &Service, source: &str, routes: &Routes, with_leading: bool) -> BTreeSet<String> {
+    let name = Some(service.name.to_ascii_lowercase());
+    let stored = routes.iter().filter(|(_, stored)| {
+        let mut destinations = stored.route().into_iter().flat_map(|route| &route.to);
+        stored.source().and_then(|it| it.strip_prefix(source)) == Some(service.name.as_str())
+            || with_leading && destinations.any(|to| service_of(&to.destination) == name)
+    });
+    let stored = stored.filter_map(|(key, _)| key.as_str().strip_prefix(keys::ROUTE_PREFIX).map(str::to_owned));
+    stored.chain(service.routes.iter().map(document::rule)).collect()
 }

@@ -10,24 +10,56 @@ use roo_proxy::{RouteDocument, RuleKey};
 use super::document::{self, LabelError, RuleBuilder};
 use super::{exposure, origin_tls, scale, shares, stopped, takeover};
 use crate::features::routes::literals;
+use crate::model::readiness::Problem;
 use crate::store::keys;
 
 /// The stored rules of one writer.
 pub(crate) type StoredRules<'a> = BTreeMap<&'a Key, &'a RouteDocument>;
 
 /// A label that wants a rule which somebody else has, or that is no valid route.
-#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Conflict {
     pub(crate) service: String,
     pub(crate) label: String,
     /// The rule's key, which for a whole host is its origin.
     pub(super) origin: String,
     pub(crate) message: String,
+    pub(super) effect: Effect,
+    /// The cause and the fix, unless the fix is to correct the label.
+    pub(super) problem: Option<Problem>,
+}
+
+/// What a conflict does to the rule that the label asks for.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum Effect {
+    /// It is not served as labelled.
+    #[default]
+    Refused,
+    /// Another source has it.
+    Lost,
+    /// It is served.
+    Warning,
 }
 
 impl Conflict {
     pub(super) fn new(service: &str, asked: &LabelRoute, label: &str, message: String) -> Self {
-        Self { service: service.to_owned(), label: label.to_owned(), origin: document::rule(asked), message }
+        Self {
+            service: service.to_owned(),
+            label: label.to_owned(),
+            origin: document::rule(asked),
+            message,
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn lost(self) -> Self {
+        let fix = "change one of the routes that conflict; `roo route ls` shows their sources".to_owned();
+        Self { effect: Effect::Lost, problem: Some(Problem { cause: self.message.clone(), fix }), ..self }
+    }
+
+    pub(super) fn with_fix(self, fix: impl Into<String>) -> Self {
+        let problem = Problem { cause: self.message, fix: fix.into() };
+        Self { message: problem.to_string(), problem: Some(problem), ..self }
     }
 }
 
@@ -44,7 +76,7 @@ pub(crate) struct DesiredRule<'a> {
 impl DesiredRule<'_> {
     pub(super) fn conflict(&self, message: impl Into<String>) -> Conflict {
         let (service, label) = (self.service.to_owned(), self.label.to_owned());
-        Conflict { service, label, origin: self.rule.to_string(), message: message.into() }
+        Conflict { service, label, origin: self.rule.to_string(), message: message.into(), ..Conflict::default() }
     }
 }
 
@@ -97,7 +129,7 @@ impl<'a> DesiredRules<'a> {
         {
             let winner = document::key(asked).and_then(|key| desired_rules.granted.get(&key));
             let risk = winner.and_then(|winner| exposure::of_conflict(asked, winner)).unwrap_or_default();
-            desired_rules.conflicts.push(Conflict::new(&told.service, asked, &told.label, told.message + &risk));
+            desired_rules.conflicts.push(Conflict::new(&told.service, asked, &told.label, told.message + &risk).lost());
         }
         let standing = |key: &Key| stored_rules.get(key).copied().filter(|_| desired_rules.standing.contains(key));
         desired_rules.warnings =
@@ -123,6 +155,7 @@ impl<'a> DesiredRules<'a> {
             );
         }
         desired_rules.warnings.extend(snapshot.services.iter().flat_map(scale::warnings));
+        desired_rules.warnings.iter_mut().for_each(|warning| warning.effect = Effect::Warning);
         desired_rules
     }
 

@@ -35,7 +35,7 @@ mod writer;
 use std::path::Path;
 use std::sync::Arc;
 
-use roo_docker::{LabelSources, Service, Snapshot, State};
+use roo_docker::{Diagnoses, LabelSources, Outage, Service, Snapshot, State};
 use roo_kv::{Revision, Store};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -46,6 +46,7 @@ use crate::config::DockerAt;
 use crate::features::discovery::model::{self as services, DockerView};
 use crate::features::routes::stopped::Stopped;
 use crate::features::routes::{self, RouteCache};
+use crate::model::readiness::Problem;
 use crate::process::essential;
 use crate::store::keys;
 use crate::store::lock::Locks;
@@ -59,8 +60,7 @@ pub(crate) use instances::{CONFIRMED_FOR, PLAIN_SOURCE, SOURCE, awaited_after, c
 pub(crate) use local::Local;
 pub(crate) use origins::{Near, own_tasks};
 pub(crate) use pem::install_pem_reader;
-pub(crate) use report::NGINX_PROXY_PASSWORDS;
-use report::Report;
+pub(crate) use report::{NGINX_PROXY_PASSWORDS, Report, outage_problem};
 use writer::Writer;
 
 /// Begins the `source` of routes that come from labels; the service's name follows.
@@ -85,6 +85,7 @@ pub(crate) struct SwarmState {
     locks: Locks,
     containers: watch::Receiver<Arc<Snapshot>>,
     plain_conflicts: watch::Receiver<Vec<Conflict>>,
+    plain_diagnoses: watch::Receiver<Diagnoses>,
     /// The catalog reports here which revision of the instances the proxy has loaded.
     pub(super) loaded_instances: watch::Sender<Revision>,
 }
@@ -100,20 +101,40 @@ impl SwarmState {
         self.snapshots.clone()
     }
 
-    /// Whether `name` is a group of this machine's containers, as opposed to a Swarm service.
-    pub(crate) fn is_container(&self, name: &str) -> bool {
-        self.containers.borrow().services.iter().any(|service| service.name == name)
+    /// The outages that this machine's daemon reports, with their causes and fixes.
+    pub(crate) fn own_outages(&self) -> Vec<(Outage, Problem)> {
+        let of = |snapshot: &Snapshot, diagnoses: &Diagnoses, is_container| -> Vec<_> {
+            let current = snapshot.services.iter().filter(|_| snapshot.state == State::Watching);
+            let explained = |it: &Outage| (it.clone(), outage_problem(it, diagnoses.get(&it.service), is_container));
+            current.filter_map(Service::reported_outage).map(explained).collect()
+        };
+        let (services, containers) = (self.snapshots.borrow().clone(), self.containers.borrow().clone());
+        [
+            of(&services, self.handle.deployments().diagnoses(), false),
+            of(&containers, &self.plain_diagnoses.borrow(), true),
+        ]
+        .concat()
     }
 
     /// Label problems and outages: of services as this manager or else the lock holder sees them, of local containers, and of
     /// the stopped containers of other nodes. `swarm` is `None` on a node without `--swarm`.
     pub(crate) async fn report(swarm: Option<&Self>, store: &Store, routes: &routes::State) -> Report {
+        Self::report_with(swarm, store, routes, Vec::new()).await
+    }
+
+    /// The same with the outages that `others` have reported just now.
+    pub(crate) async fn report_with(
+        swarm: Option<&Self>,
+        store: &Store,
+        routes: &routes::State,
+        others: Vec<Outage>,
+    ) -> Report {
         let mut report = match swarm {
             Some(swarm) => swarm.own_report().await,
             None => Report::read(store).await.unwrap_or_default(),
         };
         let own = keys::stopped(&store.status().node_id.to_string());
-        for outage in Stopped::read(store).await.outages_except(&own) {
+        for outage in Stopped::read(store).await.outages_except(&own).chain(&others) {
             if report.outages.iter().all(|known| known.service != outage.service) {
                 report.outages.push(outage.clone());
             }
@@ -159,11 +180,13 @@ impl SwarmState {
         services::Swarm { state: state.to_owned(), message, error, view: Some(view) }
     }
 
-    /// What other nodes report, for a node without `--swarm`. `None` if no service is down and no update has failed.
+    /// What other nodes report, for a node without `--swarm`. `None` if they report no problem.
     pub(crate) async fn summary_of_others(store: &Store, routes: &routes::State) -> Option<services::Swarm> {
-        let Report { outages, failed_updates, .. } = Self::report(None, store, routes).await;
-        (!outages.is_empty() || !failed_updates.is_empty()).then(|| {
+        let Report { problems, conflicts, outages, failed_updates, .. } = Self::report(None, store, routes).await;
+        (problems.len() + conflicts.len() + outages.len() + failed_updates.len() > 0).then(|| {
             let view = DockerView {
+                problems,
+                conflicts,
                 outages: outages.iter().map(Into::into).collect(),
                 failed_updates,
                 ..DockerView::default()
@@ -223,8 +246,8 @@ pub(super) fn publish(
     shutdown: CancellationToken,
 ) -> SwarmState {
     let config = roo_docker::Config { host, tls, label_sources, ..roo_docker::Config::default() };
-    let containers =
-        roo_docker::follow_containers_with_file(config.clone(), data_dir.join(SERVED_FILE), shutdown.clone());
+    let (containers, plain_diagnoses) =
+        roo_docker::follow_containers_with_diagnoses(config.clone(), data_dir.join(SERVED_FILE), shutdown.clone());
     let started = containers.started.clone();
     essential::spawn(task_events::mark(containers.stopping, Registrar::new(store.clone()), shutdown.clone()));
     essential::spawn(paused::follow(containers.snapshots.clone(), Registrar::new(store.clone())));
@@ -258,6 +281,7 @@ pub(super) fn publish(
         locks,
         containers: containers.snapshots,
         plain_conflicts,
+        plain_diagnoses,
         loaded_instances,
     };
     let images = Images {

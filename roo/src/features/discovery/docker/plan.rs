@@ -21,7 +21,7 @@ pub(super) struct Plan {
 pub(super) fn tell(sender: &watch::Sender<Vec<Conflict>>, conflicts: Vec<Conflict>) {
     sender.send_if_modified(|known| {
         for conflict in conflicts.iter().filter(|conflict| !known.contains(conflict)) {
-            let Conflict { service, label, origin, message } = conflict;
+            let Conflict { service, label, origin, message, .. } = conflict;
             tracing::warn!(service, label, origin, "{message}");
         }
         let changed = *known != conflicts;
@@ -55,17 +55,18 @@ pub(super) fn plan(snapshot: &Snapshot, current: &Routes, stopped: &Stopped, lag
             Some(Ok((_, present)))
                 if service_of(present).is_none() && desired_rules.stopped.contains(desired.service) => {}
             Some(Ok((_, present))) if is_of_container(present) && !is_vacant => {
-                conflicts.push(
-                    desired.conflict("a standalone container has this origin; remove the label from one of the two"),
-                );
+                let conflict = desired.conflict("a standalone container has this origin").lost();
+                conflicts.push(conflict.with_fix("remove the label from one of the two"));
             }
-            Some(Ok((_, present))) if service_of(present).is_none() && !is_vacant => conflicts
-                .push(desired.conflict(
-                    "a manual route already has this origin; remove it with `roo route rm` to use the label",
-                )),
+            Some(Ok((_, present))) if service_of(present).is_none() && !is_vacant => {
+                let fix = format!("remove it with `roo route rm '{}'` to use the label", desired.rule);
+                conflicts.push(desired.conflict("a manual route already has this origin").lost().with_fix(fix));
+            }
             // Perhaps a newer node understands it.
             Some(Err(_)) => conflicts.push(
-                desired.conflict("this node cannot parse the stored route with this origin, and leaves it unchanged"),
+                desired
+                    .conflict("this node cannot parse the stored route with this origin, and leaves it unchanged")
+                    .lost(),
             ),
             Some(Ok((_, present))) if *present == desired.route => {}
             _ => changes.push(Change::Put {

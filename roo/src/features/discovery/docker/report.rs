@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use roo_discovery::Instance;
-use roo_docker::{LabelRoute, Outage, OutageCause, Problem, Snapshot, State};
+use roo_docker::{Diagnosis, LabelRoute, Outage, OutageCause, Snapshot, State};
 use roo_kv::{ReadLevel, Scan, Store};
 use roo_proxy::Origin;
 use serde::{Deserialize, Serialize};
@@ -15,6 +15,7 @@ use super::{PLAIN_SOURCE, PLAIN_SOURCE_PREFIX, deployment, document, instances, 
 use crate::features::discovery::model::{FailedUpdate, LabelProblem};
 use crate::features::routes;
 use crate::model::name_of;
+use crate::model::readiness::Problem;
 use crate::store::keys;
 
 /// Each list is cut off at this size when stored, which keeps the whole below the limit for a value.
@@ -51,14 +52,6 @@ impl Report {
             .services
             .iter()
             .flat_map(|service| service.faulty.iter().map(|route| (document::rule(route), service.name.clone())));
-        let problem = |problem: &Problem| {
-            let Problem { service, label, message, severity } = problem.clone();
-            LabelProblem { service, label, message, severity: Some(name_of(severity)), origin: None }
-        };
-        let conflict = |conflict: &Conflict| {
-            let Conflict { service, label, message, origin } = conflict.clone();
-            LabelProblem { service, label, message, severity: None, origin: Some(origin) }
-        };
         let is_open_virtual_host = |route: &LabelRoute| {
             let decides = |field: &str| field.starts_with("auth") || field == "policies";
             route.label.starts_with("roo.routes.nginx-proxy.") && !route.settings.iter().any(|it| decides(&it.field))
@@ -70,8 +63,8 @@ impl Report {
             .filter(|it| it.is_stopped() && !it.routes.is_empty() && it.label_metadata().next().is_none());
         Self {
             stopped: stopped.map(|service| service.name.clone()).collect(),
-            problems: snapshot.problems.iter().map(problem).collect(),
-            conflicts: conflicts.iter().map(conflict).collect(),
+            problems: snapshot.problems.iter().map(Into::into).collect(),
+            conflicts: conflicts.iter().map(Into::into).collect(),
             outages: current.filter_map(|service| service.reported_outage().cloned()).collect(),
             failed_updates: Vec::new(),
             on_hold: on_hold.collect(),
@@ -165,6 +158,50 @@ impl Report {
     }
 }
 
+impl From<&roo_docker::Problem> for LabelProblem {
+    fn from(problem: &roo_docker::Problem) -> Self {
+        let roo_docker::Problem { service, label, message, severity } = problem.clone();
+        Self { service, label, message, severity: Some(name_of(severity)), ..Self::default() }
+    }
+}
+
+impl From<&Conflict> for LabelProblem {
+    fn from(conflict: &Conflict) -> Self {
+        let Conflict { service, label, message, origin, problem, .. } = conflict.clone();
+        let (cause, fix) = problem.map(|it| (it.cause, it.fix)).unzip();
+        Self { service, label, message, severity: None, origin: Some(origin), cause, fix }
+    }
+}
+
+impl LabelProblem {
+    pub(crate) fn problem(&self) -> Problem {
+        let Self { service, label, message, cause, fix, .. } = self.clone();
+        let fix = fix.unwrap_or_else(|| {
+            format!("correct the label {label} and deploy the service again; `roo check FILE` tests a Compose file")
+        });
+        Problem { cause: format!("service {service}: {}", cause.unwrap_or(message)), fix }
+    }
+}
+
+/// The cause and the fix of an outage. Only the node that sees it has its `diagnosis`.
+pub(crate) fn outage_problem(outage: &Outage, diagnosis: Option<&Diagnosis>, is_container: bool) -> Problem {
+    let (service, diagnosis) = (&outage.service, diagnosis.filter(|it| it.kind == outage.cause));
+    let fix = diagnosis.and_then(|it| it.fix.clone()).unwrap_or_else(|| match (outage.cause, is_container) {
+        (OutageCause::NoSharedNetwork, true) => {
+            "add Roo's network to its `networks` in the Compose file, or run `docker network connect NETWORK CONTAINER`"
+                .to_owned()
+        }
+        (OutageCause::NoSharedNetwork, false) => {
+            format!("attach {service} and Roo to one network: `docker service update --network-add NETWORK {service}`")
+        }
+        (_, true) => {
+            "`docker ps --all` shows the state of its containers, and `docker logs CONTAINER` their errors".to_owned()
+        }
+        (_, false) => format!("`docker service ps --no-trunc {service}` shows its tasks and their errors"),
+    });
+    Problem { cause: format!("service {service}: {}", diagnosis.map_or(&outage.message, |it| &it.cause)), fix }
+}
+
 /// The containers of this name that take requests, on any node.
 async fn running_containers(store: &Store, service: &str) -> Vec<Instance> {
     let Ok(service) = service.parse() else { return Vec::new() };
@@ -182,6 +219,26 @@ fn limit<T: Serialize>(list: &mut Vec<T>) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_swarm_service_gets_swarm_commands() {
+        use OutageCause::{NoReplicas, NoSharedNetwork, Starting, TaskFailed, Unhealthy};
+        for cause in [NoReplicas, NoSharedNetwork, Starting, TaskFailed, Unhealthy] {
+            let down = Outage { service: "shop_web".to_owned(), cause, message: String::new() };
+            for is_container in [false, true] {
+                let fix = outage_problem(&down, None, is_container).fix;
+                assert_eq!(fix.contains("docker service"), !is_container, "{cause:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_network_problem_does_not_blame_the_label() {
+        let conflict = Conflict { service: "web".to_owned(), message: "a; b".to_owned(), ..Conflict::default() };
+        let reported = LabelProblem::from(&conflict.with_fix("connect it"));
+        assert_eq!(reported.message, "a; b; connect it");
+        assert_eq!(reported.problem(), Problem { cause: "service web: a; b".to_owned(), fix: "connect it".to_owned() });
+    }
 
     #[test]
     fn a_stored_report_is_bounded_and_an_oversized_entry_hides_no_other() {

@@ -6,8 +6,10 @@ use axum::extract::{Path, State};
 use super::Shared;
 use crate::api::{ApiError, InPath, Rights};
 use crate::features::monitor::Selection;
-use crate::features::monitor::readiness::{Unready, rules_of};
+use crate::features::monitor::readiness::Ready;
+use crate::features::monitor::status::Unready;
 use crate::features::routes::pause::Target;
+use crate::model::name_of;
 use crate::model::readiness::Readiness;
 use crate::store::keys;
 
@@ -18,14 +20,26 @@ pub(crate) async fn show(State(api): Shared, rights: Rights, path: InPath) -> Re
     // The route may not exist yet.
     let scope = format!("{}{}", keys::ROUTE_PREFIX, target.prefix());
     let may_read_part = rights.read.prefixes().into_iter().flatten().any(|prefix| prefix.starts_with(&scope))
-        || rules_of(&api.routes.state(), &target).iter().any(|(rule, _)| rights.may_read(keys::rule(rule).as_str()));
+        || api
+            .monitor
+            .rules_of(&api.routes.state(), &target)
+            .iter()
+            .any(|rule| rights.may_read(keys::rule(rule).as_str()));
     if !may_read_part {
         rights.check_read(&scope)?;
     }
-    let (state, reason) = match api.monitor.readiness(&target, Selection::readable(rights.read.prefixes())).await {
-        Ok(()) => (Readiness::READY, None),
-        Err(Unready::Waiting(reason)) => (Readiness::WAITING, Some(reason)),
-        Err(Unready::Failed(reason)) => (Readiness::FAILED, Some(reason)),
+    let base = |state: &str, reason| Readiness {
+        target: target.to_string(),
+        state: state.to_owned(),
+        reason,
+        ..Readiness::default()
     };
-    Ok(Json(Readiness { target: target.to_string(), state: state.to_owned(), reason }))
+    Ok(Json(match api.monitor.readiness(&target, Selection::readable(rights.read.prefixes())).await {
+        Ok(Ready { verified, warnings }) => {
+            let (checked, rule) = verified.map(|(verified, rule)| (name_of(verified), rule)).unzip();
+            Readiness { checked, rule, warnings, ..base(Readiness::READY, None) }
+        }
+        Err(Unready::Waiting(reason)) => base(Readiness::WAITING, Some(reason)),
+        Err(Unready::Failed(reason)) => base(Readiness::FAILED, Some(reason)),
+    }))
 }

@@ -6,18 +6,18 @@ use std::collections::HashMap;
 use axum::extract::{Query, State};
 use axum::http::HeaderMap;
 use roo_kv::Key;
+use roo_proxy::{HostPattern, RuleKey};
 use serde::Deserialize;
 
 use super::Shared;
 use crate::api::{ApiError, InQuery, Json, Rights, query};
 use crate::features::monitor::Selection;
 use crate::features::monitor::api::monitor;
-use crate::features::monitor::status::{STATES, Statuses};
+use crate::features::monitor::status::{STATES, Statuses, rule_in as name};
 use crate::features::monitor::traffic::Ranking;
+use crate::features::routes::Stored;
 use crate::features::routes::api::routes::{CURSOR, TOTAL};
 use crate::features::routes::model::Route;
-use crate::features::routes::{self, Stored};
-use crate::store::keys;
 
 /// `?search=&limit=&cursor=&traffic=&sort=&status=&order=&reverse=&offset=`.
 #[derive(Debug, Deserialize)]
@@ -52,17 +52,21 @@ enum Column {
     Errors,
 }
 
-fn sort_by_column(found: &mut [(&Key, &Stored)], column: Column, state: &routes::State, statuses: &Statuses) {
+fn sort_by_column(found: &mut [(&Key, &Stored)], column: Column, statuses: &Statuses) {
     match column {
         Column::Rule => {}
-        Column::Status => found.sort_by_cached_key(|(key, stored)| {
-            let own = statuses.of(state, name(key), stored).state;
+        Column::Status => found.sort_by_cached_key(|(key, _)| {
+            let own = statuses.of(name(key)).summary.state;
             STATES.iter().position(|(state, _)| *state == own)
         }),
         Column::Destination => found.sort_by_cached_key(|(_, stored)| stored.route().and_then(|it| it.urls().next())),
         Column::Source => found.sort_by_cached_key(|(_, stored)| stored.source().map(str::to_owned)),
-        Column::Requests => found.sort_by_cached_key(|(key, _)| Reverse(statuses.requests.get(name(key)))),
-        Column::Errors => found.sort_by_cached_key(|(key, _)| Reverse(statuses.errors.get(name(key)))),
+        Column::Requests => {
+            found.sort_by_cached_key(|(key, _)| Reverse(statuses.seen(name(key)).map_or(0, |it| it.requests)))
+        }
+        Column::Errors => {
+            found.sort_by_cached_key(|(key, _)| Reverse(statuses.seen(name(key)).map_or(0, |it| it.errors)))
+        }
     }
 }
 
@@ -94,19 +98,18 @@ pub(crate) async fn list(
         return Err(ApiError::bad_request("bad-query", "a sorted list has one page; leave out `cursor` or `sort`"));
     }
     let limit = if traffic { Some(monitor::page_limit(limit)?) } else { limit };
-    let (state, search) = (api.routes.state(), search.to_lowercase());
+    let statuses = match traffic || order.is_some() || !states.is_empty() {
+        true => Some(api.monitor.statuses(&Selection::readable(rights.read.prefixes())).await),
+        false => None,
+    };
+    let (state, search) =
+        (statuses.as_ref().map_or_else(|| api.routes.state(), |it| it.state.clone()), search.to_lowercase());
     let mut found: Vec<(&Key, &Stored)> = (state.routes.iter())
         .filter(|(key, stored)| rights.may_read(key.as_str()) && matches(&search, key, stored))
         .collect();
-    let statuses = match traffic || order.is_some() || !states.is_empty() {
-        true => api.monitor.statuses(&Selection::readable(rights.read.prefixes())).await,
-        false => Statuses::default(),
-    };
-    if !states.is_empty() {
-        found.retain(|(key, stored)| states.contains(&statuses.of(&state, name(key), stored).state.as_str()));
-    }
-    if let Some(column) = order {
-        sort_by_column(&mut found, column, &state, &statuses);
+    if let Some(statuses) = &statuses {
+        found.retain(|(key, _)| states.is_empty() || states.contains(&statuses.of(name(key)).summary.state.as_str()));
+        sort_by_column(&mut found, order.unwrap_or(Column::Rule), statuses);
     }
     if reverse {
         found.reverse();
@@ -125,9 +128,13 @@ pub(crate) async fn list(
         headers.insert(CURSOR, next);
     }
     let mut rows: Vec<Route> = page.iter().map(|(key, stored)| state.row(key, stored)).collect();
+    for row in &mut rows {
+        row.status = statuses.as_ref().map(|statuses| statuses.of(&row.rule).summary);
+    }
     if traffic {
-        for (row, (key, stored)) in rows.iter_mut().zip(page) {
-            (row.status, row.url) = (Some(statuses.of(&state, name(key), stored)), api.monitor.url(name(key)));
+        for row in &mut rows {
+            let rule = row.rule.parse::<RuleKey>().ok();
+            row.url = rule.and_then(|rule| url(&rule, api.monitor.settings.public_port(rule.origin.scheme)));
         }
         monitor::add_traffic(&api, &mut rows, &mut headers).await;
     } else {
@@ -152,6 +159,31 @@ fn matches(search: &str, key: &Key, stored: &Stored) -> bool {
         })
 }
 
-fn name(key: &Key) -> &str {
-    key.as_str().strip_prefix(keys::ROUTE_PREFIX).unwrap_or_default()
+/// The address at which a browser reaches a rule. Wildcards, TCP and UDP have none.
+fn url(rule: &RuleKey, listener: Option<u16>) -> Option<String> {
+    let host = &rule.origin.host;
+    if host.is_any() || matches!(host, HostPattern::Wildcard(_)) || rule.transport.is_some() {
+        return None;
+    }
+    let scheme = rule.origin.scheme;
+    let port = rule.origin.port.or(listener).filter(|port| *port != scheme.default_port());
+    Some(format!("{scheme}://{host}{}{}", port.map(|port| format!(":{port}")).unwrap_or_default(), rule.path.as_str()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_site_has_the_port_of_its_rule_or_listener() {
+        for (rule, listener, expected) in [
+            ("a.test:https", 443, Some("https://a.test/")),
+            ("a.test:http/api/;beta", 8080, Some("http://a.test:8080/api/")),
+            ("a.test:8443:https", 443, Some("https://a.test:8443/")),
+            ("*.a.test:https", 443, None),
+            ("db.test:5432:tcp", 443, None),
+        ] {
+            assert_eq!(url(&rule.parse().expect(rule), Some(listener)).as_deref(), expected);
+        }
+    }
 }

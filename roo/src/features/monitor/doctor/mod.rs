@@ -1,6 +1,5 @@
 //! The checks of `roo doctor`: everything that needs attention, and those that need probes or a node's settings.
 
-mod destinations;
 mod exposure;
 mod links;
 mod names;
@@ -23,9 +22,9 @@ use self::links::Link;
 pub(crate) use self::published::UnpublishedPort;
 use super::calls::{self, Node};
 use super::finding::{Finding, Findings, Severity};
-use super::{Monitor, Selection};
+use super::{Monitor, Selection, attention};
 use crate::config::{Config, DockerAt};
-use crate::features::discovery::docker::SwarmState;
+use crate::features::routes::web_root;
 use crate::input::quote;
 use crate::process::fd_limit;
 use crate::store::keys;
@@ -56,7 +55,7 @@ const CHECKS: [(&str, &str); 28] = [
     ("docker", "no node reports a Docker error, and on Swarm one reads the services"),
     ("label", "no label is invalid"),
     ("service", "no Docker service is down, apart from those of routes under `instances`"),
-    ("deployment", "no update of a routed Swarm service was rolled back or paused"),
+    ("deployment", "no update of a routed Swarm service is stuck, was rolled back or is paused"),
     ("port", "no port is known to be closed or unpublished"),
     ("route", "no route is closed or unintentionally open"),
     ("instances", "no instance refuses connections or is known to be unhealthy"),
@@ -83,7 +82,7 @@ pub(super) struct Settings {
     needs_token: bool,
     api_tls: bool,
     /// Whether a proxy in front of Roo is trusted to pass on client addresses.
-    trusts_proxies: bool,
+    pub(super) trusts_proxies: bool,
     published_https: Option<u16>,
     /// Set once Docker has answered, in a Swarm task.
     publication: OnceLock<roo_docker::Publication>,
@@ -172,7 +171,7 @@ struct Report {
     descriptors: Option<Finding>,
     #[serde(default)]
     unpublished_ports: Vec<Finding>,
-    #[serde(default)]
+    /// Empty, except from nodes of 0.6.0. The status of the route has the same.
     unresolved: Vec<Finding>,
     #[serde(default)]
     web_roots: Vec<Finding>,
@@ -191,14 +190,9 @@ pub(super) fn serve(monitor: &Arc<Monitor>) {
     calls::serve(monitor, TOPIC, |monitor, probes_links: bool| async move {
         let descriptors = descriptors(&Node::own(&monitor.store.status()), monitor.settings.connections as u64);
         let links = async { if probes_links { links::probe_all(&monitor).await } else { Vec::new() } };
-        let (links, exposure, unresolved, web_roots) = tokio::join!(
-            links,
-            Exposure::read(&monitor.settings),
-            destinations::unresolved(&monitor),
-            destinations::web_roots(&monitor)
-        );
+        let (links, exposure, web_roots) = tokio::join!(links, Exposure::read(&monitor.settings), web_roots(&monitor));
         let unpublished_ports = monitor.unpublished_ports().into_iter().map(UnpublishedPort::finding).collect();
-        Report { links, exposure, descriptors, unpublished_ports, unresolved, web_roots }
+        Report { links, exposure, descriptors, unpublished_ports, unresolved: Vec::new(), web_roots }
     });
 }
 
@@ -212,9 +206,9 @@ impl Monitor {
             if !skip.contains(&"instances") {
                 self.connect_on_all_nodes().await;
             }
-            self.attention(&Selection::All).await
+            self.attention_with_statuses(&Selection::All).await
         };
-        let (mut results, reports, attention) = tokio::join!(names, reports, attention);
+        let (mut results, reports, (attention, statuses)) = tokio::join!(names, reports, attention);
         results.findings.extend(attention);
         for (node, error) in &reports.missing {
             let subject = Some(node.id.to_string());
@@ -233,21 +227,12 @@ impl Monitor {
                 results.findings.push(finding.clone());
             }
         }
-        let docker = SwarmState::report(self.swarm.as_ref(), &self.store, &self.routes.state()).await;
         // Without the findings of their routes, the outages are reported by service.
         if skip.contains(&"instances") {
-            for finding in docker.outages.iter().map(|outage| self.outage_finding(outage)) {
+            for finding in statuses.docker.outages.iter().map(|outage| attention::outage(&statuses, outage)) {
                 if !results.findings.iter().any(|it| it.check == finding.check && it.subject == finding.subject) {
                     results.findings.push(finding);
                 }
-            }
-        }
-        // The outage of a Docker service is the cause, and is reported above.
-        let explained = docker.affected_rules;
-        let unresolved = reports.iter().flat_map(|(_, report)| &report.unresolved);
-        for finding in unresolved.filter(|it| it.subject.as_ref().is_none_or(|rule| !explained.contains(rule))) {
-            if !results.findings.iter().any(|other| other.check == finding.check && other.subject == finding.subject) {
-                results.findings.push(finding.clone());
             }
         }
         results.findings.extend(voters(&status));
@@ -264,6 +249,14 @@ impl Monitor {
         };
         Diagnosis { checks: CHECKS.into_iter().map(check).collect(), found: findings.into() }
     }
+}
+
+/// A finding for each link and `.htaccess` file that needs attention on this node.
+async fn web_roots(monitor: &Monitor) -> Vec<Finding> {
+    let state = monitor.routes.state();
+    let rules = state.routes.keys().filter_map(|key| keys::rule_of(key.as_str())).collect();
+    let finding = |it: web_root::Problem| Finding::new("route", Severity::Warning, it.message, it.fix).about(it.rule);
+    web_root::check_on_node(&monitor.control, &state.table, rules).await.into_iter().map(finding).collect()
 }
 
 fn voters(status: &Status) -> Option<Finding> {

@@ -10,7 +10,6 @@ use super::outbox::{Backoff, Outbox};
 use super::{Notifier, QUEUED};
 use crate::features::monitor::finding::{Finding, Severity};
 use crate::features::monitor::reporting_nodes::ReportingNodes;
-use crate::features::monitor::status::Statuses;
 use crate::features::monitor::{Monitor, Selection};
 use crate::features::routes::{State, Stored};
 use crate::store::lock::{Fenced, Lock, Locks};
@@ -60,7 +59,8 @@ async fn report(notifier: &Notifier, locks: &Locks, lock: &Lock, stopping: &Canc
     let (mut outbox, mut debounce, mut backoff) = (stored.clone(), Debounce::new(notifier.checks), Backoff::default());
     loop {
         let check = async {
-            let (mut found, reporting_nodes) = monitor.attention_with_nodes(&Selection::All).await;
+            let (mut found, statuses) = monitor.attention_with_statuses(&Selection::All).await;
+            let reporting_nodes = statuses.reporting_nodes;
             found.retain(is_reported);
             let kept = unresolved(monitor, &outbox, &found, &reporting_nodes).await;
             (found, kept, reporting_nodes)
@@ -111,13 +111,13 @@ async fn unresolved(
     let is_gone = |old: &&Finding| !found.iter().any(|new| new.check == old.check && new.subject == old.subject);
     let gone: Vec<&Finding> = outbox.reported.values().filter(is_gone).collect();
     let rules: Vec<String> = gone.iter().filter_map(|old| rule_of(old)).map(str::to_owned).collect();
-    let statuses =
-        if rules.is_empty() { Statuses::default() } else { monitor.statuses(&Selection::Prefixes(rules)).await };
+    // Among many routes, the nodes leave out the healthy ones unless they are asked for them.
+    let statuses = if rules.is_empty() { None } else { Some(monitor.statuses(&Selection::Prefixes(rules)).await) };
     let state = monitor.routes.state();
     let is_open = |old: &&Finding| {
         let is_unchecked = reporting_nodes.are_unreachable(outbox.reporting_nodes_of(old));
         let Some(rule) = rule_of(old) else { return is_unchecked };
-        route(&state, rule).is_some_and(|it| is_unchecked || !statuses.has_recovered(&old.check, &state, rule, it))
+        route(&state, rule).is_some() && (is_unchecked || !statuses.iter().any(|it| it.has_recovered(&old.check, rule)))
     };
     gone.into_iter().filter(is_open).cloned().collect()
 }

@@ -28,7 +28,7 @@ use crate::model::traffic::{NodeTraffic, RecentTraffic, Traffic};
 
 const TOPIC: &str = "traffic/2";
 /// The question is a [`Ranking`], and the answer a count by route.
-const SCORES_TOPIC: &str = "traffic-scores/1";
+pub(super) const SCORES_TOPIC: &str = "traffic-scores/1";
 
 /// The seconds that `recent` totals cover at most.
 const RECENT: u64 = 300;
@@ -113,9 +113,7 @@ impl Recorder {
 
 pub(super) fn serve(monitor: &Arc<Monitor>) {
     calls::serve(monitor, TOPIC, |monitor, query: TrafficQuery| async move { monitor.traffic.lock().answer(&query) });
-    calls::serve(monitor, SCORES_TOPIC, |monitor, ranking: Ranking| async move {
-        monitor.traffic.lock().current().scores(ranking, now().as_secs().saturating_sub(RECENT - 1))
-    });
+    calls::serve(monitor, SCORES_TOPIC, |monitor, ranking: Ranking| async move { monitor.own_scores(ranking) });
 }
 
 /// Samples at the start of every interval. Never returns.
@@ -130,15 +128,6 @@ pub(super) async fn record(monitor: Arc<Monitor>) {
 
 fn now() -> Duration {
     crate::store::clock::since_epoch()
-}
-
-pub(super) fn summed_scores(answers: NodeResponses<HashMap<String, u64>>) -> HashMap<String, u64> {
-    let mut scores = HashMap::<String, u64>::new();
-    for (route, score) in answers.answered.into_iter().flat_map(|(_, scores)| scores) {
-        let sum = scores.entry(route).or_default();
-        *sum = sum.saturating_add(score);
-    }
-    scores
 }
 
 impl Monitor {
@@ -186,11 +175,17 @@ impl Monitor {
 
     /// The recent requests or errors of the routes that have any, summed over all nodes.
     pub(crate) async fn scores(&self, ranking: Ranking) -> HashMap<String, u64> {
-        summed_scores(self.scores_by_node(ranking).await)
+        let answers = calls::ask_all::<HashMap<String, u64>>(&self.store, SCORES_TOPIC, &ranking, calls::TIMEOUT).await;
+        let mut scores = HashMap::<String, u64>::new();
+        for (route, score) in answers.answered.into_iter().flat_map(|(_, scores)| scores) {
+            let sum = scores.entry(route).or_default();
+            *sum = sum.saturating_add(score);
+        }
+        scores
     }
 
-    pub(super) async fn scores_by_node(&self, ranking: Ranking) -> NodeResponses<HashMap<String, u64>> {
-        calls::ask_all(&self.store, SCORES_TOPIC, &ranking, calls::TIMEOUT).await
+    pub(super) fn own_scores(&self, ranking: Ranking) -> HashMap<Arc<str>, u64> {
+        self.traffic.lock().current().scores(ranking, now().as_secs().saturating_sub(RECENT - 1))
     }
 
     async fn ask_traffic(&self, query: TrafficQuery) -> (Window, NodeResponses<Intervals>) {

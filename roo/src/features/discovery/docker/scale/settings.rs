@@ -25,7 +25,7 @@ pub(in crate::features::discovery::docker) fn warnings(service: &Service) -> Vec
     let Some(scale) = &service.scale else { return Vec::new() };
     let warning = |(label, text, longest): (&str, &Option<String>, Duration)| {
         let message = format!("{label} is ignored: {}", parse(text.as_deref()?, longest).err()?);
-        Some(Conflict { service: service.name.clone(), label: label.to_owned(), origin: String::new(), message })
+        Some(Conflict { service: service.name.clone(), label: label.to_owned(), message, ..Conflict::default() })
     };
     let labels = [("roo.scale.idle", &scale.idle, IDLE_MAX), ("roo.scale.timeout", &scale.timeout, TIMEOUT_MAX)];
     labels.into_iter().filter_map(warning).collect()

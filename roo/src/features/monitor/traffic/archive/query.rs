@@ -8,9 +8,9 @@ use super::files::{Files, Resolution};
 use super::interval::{Interval, Row, keep_busiest};
 use super::{PROBLEMS_MAX, Unsaved, problems};
 use crate::features::monitor::Selection;
+use crate::features::monitor::finding::Severity;
 use crate::features::monitor::model::history::PastProblem;
 use crate::features::monitor::requests::filter::covers;
-use crate::features::monitor::status::BEFORE_CAUSE;
 use crate::features::monitor::traffic::totals::Totals;
 use crate::features::monitor::traffic::window::Intervals;
 
@@ -82,7 +82,7 @@ impl Query {
             _ => self.is_of_all(),
         };
         // The cause may describe a Docker service, which is outside a scope of routes.
-        if self.scope != Selection::All && problem.check == "instances" && problem.message.contains(BEFORE_CAUSE) {
+        if self.scope != Selection::All && problem.check == "instances" && problem.severity == Severity::Error {
             problem.message = format!("route {subject} is down");
         }
         is_selected.then_some(problem)

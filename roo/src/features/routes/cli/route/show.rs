@@ -1,4 +1,5 @@
-//! `roo route ls` and `roo route show`. Both read the node's own copy, so they work without a quorum.
+//! `roo route ls` and `roo route show`. Both read the node's own copy and ask the other nodes for the status, so they work
+//! without a quorum.
 
 use bytes::Bytes;
 use http::{Method, StatusCode};
@@ -8,15 +9,20 @@ use serde_json::json;
 use super::document::Document;
 use super::not_found;
 use crate::cli::client::{self, ClientArgs, escape};
-use crate::cli::response::cells;
+use crate::cli::response::{Response, cells};
 use crate::cli::{cause, output};
 use crate::error::Failure;
 use crate::features::routes::cli::entry;
 use crate::features::routes::model::{self as routes, RouteDetails};
 use crate::store::keys::{self, ROUTE_PREFIX};
 
+/// With `order`, the rows have their status, except from nodes of 0.6.0 and earlier.
+async fn find(client: &ClientArgs, search: &str) -> Result<Response<Vec<routes::Route>>, Failure> {
+    client.get(&format!("/roo/v1/routes?order=rule&search={}", escape(search))).await
+}
+
 pub(super) async fn list(client: &ClientArgs, search: &str) -> Result<(), Failure> {
-    let mut routes = client.get::<Vec<routes::Route>>(&format!("/roo/v1/routes?search={}", escape(search))).await?;
+    let mut routes = find(client, search).await?;
     let stored =
         if routes.is_empty() { Default::default() } else { entry::scan(client, ROUTE_PREFIX, "stale").await? };
     let is_any_paused = routes.iter().any(|route| matches!(route.paused, Some(Some(_))));
@@ -32,7 +38,10 @@ pub(super) async fn list(client: &ClientArgs, search: &str) -> Result<(), Failur
         if !protections.is_empty() {
             json["protection"] = json!(protections);
         }
-        let mut row = cells![rule, route.to, route.source, protections.join(","), route.error];
+        let problem = route.status.as_ref().filter(|status| status.fix.is_some());
+        let problem = problem.and_then(|it| Some(format!("{}: {}", it.state, it.cause.as_ref()?)));
+        let mut row =
+            cells![rule, route.to, route.source, protections.join(","), problem.as_ref().or(route.error.as_ref())];
         if let Some(url) = document.redirect_url().filter(|_| route.to.iter().all(Vec::is_empty)) {
             row[1] = format!("redirect to {}", output::cell(url));
         }
@@ -70,6 +79,8 @@ pub(super) async fn one(client: &ClientArgs, rule: &RuleKey) -> Result<(), Failu
         _ => (None, RouteDocument::parse(&value).err().map(|error| error.to_string()), Vec::new()),
     };
     let protections = protections(&document, &host_policies);
+    let name = rule.to_string();
+    let status = find(client, &name).await?.body.into_iter().find(|row| row.rule == name).and_then(|row| row.status);
     let (origin, name) = (rule.origin_text(), rule.name.as_ref().map(ToString::to_string));
     let path = Some(rule.path.as_str()).filter(|path| *path != "/");
     let source = document.json["source"].as_str().unwrap_or("manual");
@@ -79,14 +90,17 @@ pub(super) async fn one(client: &ClientArgs, rule: &RuleKey) -> Result<(), Failu
         output::json(&json!({
             "origin": origin, "path": path, "name": name, "paused": paused, "key": key, "source": source,
             "revision": revision, "lease": lease, "error": error, "protection": protections,
-            "route": document.json,
+            "status": status, "route": document.json,
         }));
     } else {
         let named =
             |names: &[&str], cells: Vec<String>| names.iter().map(|name| (*name).to_owned()).zip(cells).collect();
         let head = named(&["origin", "path", "name"], cells![origin, path, name]);
+        // The status has it as its cause.
+        let error = error.filter(|_| status.is_none());
         let tail = named(&["source", "key", "revision", "lease", "error"], cells![source, key, revision, lease, error]);
-        let mut lines = [head, settings(&document, &protections), tail].concat();
+        let status = status.map(|it| named(&["status", "cause", "fix"], cells![it.state, it.cause, it.fix]));
+        let mut lines = [head, settings(&document, &protections), tail, status.unwrap_or_default()].concat();
         lines.retain(|(_, text)| !text.is_empty());
         output::details(&lines);
     }

@@ -19,7 +19,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    /// A host with all its routes, such as shop.example; or an origin, a path with everything below it, or a named rule
+    /// A host with all the routes that serve it, such as shop.example; or a URL with everything below it, or a named rule
     #[arg(required = true, value_name = "HOST")]
     targets: Vec<String>,
     /// How long to wait for the deployment
@@ -44,10 +44,11 @@ pub(super) async fn run(client: &ClientArgs, args: &Args) -> Result<(), Failure>
     match has_state(Readiness::FAILED).or_else(|| has_state(Readiness::WAITING)).or(states.first().filter(|_| is_late))
     {
         None => {
-            states.iter().for_each(|it| client.report(format_args!("{} is ready", it.target)));
+            states.iter().flat_map(|it| &it.warnings).filter(|_| !client.json).for_each(output::warn);
+            states.iter().for_each(|it| client.report(ready(it)));
             Ok(())
         }
-        Some(Readiness { target, state, reason }) => {
+        Some(Readiness { target, state, reason, .. }) => {
             let late = if state == Readiness::FAILED {
                 String::new()
             } else {
@@ -56,6 +57,21 @@ pub(super) async fn run(client: &ClientArgs, args: &Args) -> Result<(), Failure>
             let reason = reason.as_deref().unwrap_or("the time was too short to check it twice; raise --timeout");
             Err(Failure::Failed(format!("{target}{late}: {}", printable(reason))))
         }
+    }
+}
+
+/// What was checked of a target that is ready.
+fn ready(Readiness { target, checked, rule, .. }: &Readiness) -> String {
+    let rule = rule.as_deref().unwrap_or_default();
+    match checked.as_deref() {
+        Some("sleeping") => format!("{target} sleeps: route {rule} has zero replicas, so no instance was checked"),
+        Some("address") => format!("{target} is ready: route {rule} has an instance; Roo made no connection to it"),
+        Some("connection") => {
+            format!("{target} is ready: an instance of route {rule} accepted a connection; it has no health check")
+        }
+        Some("health-check") => format!("{target} is ready: an instance of route {rule} passed its health check"),
+        Some("no-upstream") => format!("{target} is ready: route {rule} has no upstream to check"),
+        _ => format!("{target} is ready"),
     }
 }
 
@@ -106,5 +122,10 @@ async fn poll(client: &ClientArgs, target: &str) -> Result<Readiness, Failure> {
 }
 
 fn waiting(target: &str, reason: Option<&str>) -> Readiness {
-    Readiness { target: target.to_owned(), state: Readiness::WAITING.to_owned(), reason: reason.map(str::to_owned) }
+    Readiness {
+        target: target.to_owned(),
+        state: Readiness::WAITING.to_owned(),
+        reason: reason.map(str::to_owned),
+        ..Readiness::default()
+    }
 }
