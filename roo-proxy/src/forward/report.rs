@@ -34,11 +34,15 @@ pub(super) fn failed(entry: &Entry, request: &mut InFlight, chosen: Chosen, caus
     }
 }
 
-/// Records a failure after the response headers.
+/// Records a failure after the response headers. A lost HTTP/2 connection counts against its instance once.
 #[cold]
 pub(crate) fn body_failed(entry: &Entry, connection: &mut Connection, cause: Cause) {
-    if let Some(request) = &mut connection.in_flight {
-        failed(entry, request, Chosen::Turn, cause);
+    let is_blamed = connection.http2().is_none_or(|exchange| exchange.blames_instance());
+    if let Some(request) = &mut connection.in_flight
+        && request.fail(cause)
+        && is_blamed
+    {
+        instance_failed(entry, &request.0, Chosen::Turn, cause);
     }
 }
 

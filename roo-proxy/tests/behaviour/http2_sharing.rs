@@ -199,31 +199,62 @@ async fn a_connection_is_left_before_its_upstream_has_had_too_much_of_late_bodie
 
 #[tokio::test]
 async fn one_lost_connection_is_one_failure_of_its_instance() {
+    lose_a_connection(false).await;
+}
+
+#[tokio::test]
+async fn one_lost_connection_is_one_failure_after_the_response_headers_too() {
+    lose_a_connection(true).await;
+}
+
+/// The requests are overdue when the connection is lost, so each of them could also count towards a stall.
+async fn lose_a_connection(sends_headers: bool) {
     const TOGETHER: usize = 10;
     let turn = Arc::new(AtomicUsize::new(0));
+    let (all_held, are_all_held) = watch::channel(false);
     let upstream = Upstream::listen(move |socket| {
-        let turn = turn.fetch_add(1, Ordering::SeqCst);
+        let (turn, all_held) = (turn.fetch_add(1, Ordering::SeqCst), all_held.clone());
         async move {
             let mut connection = h2::server::handshake(socket).await.unwrap();
             let mut held = Vec::new();
-            while let Some(Ok((_, respond))) = connection.accept().await {
+            while let Some(Ok((_, mut respond))) = connection.accept().await {
                 if turn > 0 {
                     say(respond, "alive");
-                } else if held.len() + 1 < TOGETHER {
-                    held.push(respond);
-                } else {
+                    continue;
+                }
+                let body = sends_headers.then(|| respond.send_response(http::Response::new(()), false).unwrap());
+                held.push((respond, body));
+                if held.len() == TOGETHER {
+                    all_held.send_replace(true);
+                    // Polling the connection sends the headers.
+                    let _ = tokio::time::timeout(Duration::from_secs(1), connection.accept()).await;
                     return;
                 }
             }
         }
     })
     .await;
-    let other = Upstream::streams(100, |_, respond| async { say(respond, "other") }).await;
+    // An earlier response would rightly make the first instance stalled, and it would not get all of its requests.
+    let other = Upstream::streams(100, move |_, respond| {
+        let mut are_all_held = are_all_held.clone();
+        async move {
+            are_all_held.wait_for(|all| *all).await.unwrap();
+            say(respond, "other");
+        }
+    })
+    .await;
     let ejection = json!({ "failures": 2, "backoff": "1h", "backoff_max": "1h" });
     let bench = bench(json!({ "to": [upstream.h2c(), other.h2c()], "ejection": ejection }).to_string());
     let post = || raw(bench.http, "POST / HTTP/1.1\r\nHost: shop.test\r\nConnection: close\r\n\r\n");
-    let answers = futures_util::future::join_all((0..2 * TOGETHER).map(|_| post())).await;
-    assert_eq!(answers.iter().filter(|answer| status(answer) == 502).count(), TOGETHER);
+    // Stall detection samples one request in about 10 ms.
+    let spaced = async |number: usize| {
+        tokio::time::sleep(Duration::from_millis(10) * number as u32).await;
+        post().await
+    };
+    let answers = futures_util::future::join_all((0..2 * TOGETHER).map(spaced)).await;
+    let is_lost =
+        |answer: &&String| status(answer) == if sends_headers { 200 } else { 502 } && !answer.contains("other");
+    assert_eq!(answers.iter().filter(is_lost).count(), TOGETHER);
     let next = [post().await, post().await];
     assert!(next.iter().any(|answer| answer.contains("alive")), "it is passed over: {next:?}");
 }

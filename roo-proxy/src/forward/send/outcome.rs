@@ -145,6 +145,9 @@ impl Sending<'_> {
             Missed::Unsent(failure) | Missed::Unheard(failure) | Missed::Over(failure) => {
                 if attempt.connection.http2().is_none_or(|exchange| exchange.blames_instance()) {
                     self.failed(picked, Cause::Unanswered(failure));
+                } else {
+                    // Without an outcome, it would stay a late request for stall detection.
+                    picked.in_flight.fail(Cause::Unanswered(failure));
                 }
             }
             Missed::Down(_) | Missed::Outdated | Missed::Gone => {}
