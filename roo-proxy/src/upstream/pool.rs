@@ -1,7 +1,7 @@
 //! Idle upstream connections of one worker, newest first.
 
 use std::cell::RefCell;
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 use std::hash::{Hash, Hasher};
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -9,6 +9,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::address::Address;
+use super::backlog::CloseRequest;
 use super::connection::{Connection, UpstreamStream};
 use crate::map::Map;
 use crate::net::deadline::Phase;
@@ -46,7 +47,7 @@ pub(crate) struct Pool {
     /// Those that are one client's alone, by its id.
     of_clients: RefCell<Map<u64, Vec<Box<Connection>>>>,
     /// The addresses whose next idle connection is closed. They have no list in `idle`.
-    closing: RefCell<HashSet<Address>>,
+    closing: RefCell<HashMap<Address, CloseRequest>>,
     per_key_max: usize,
 }
 
@@ -99,14 +100,17 @@ impl Pool {
         self.idle.borrow_mut().retain(|key, _| key.address != *address);
     }
 
-    /// Closes the oldest shared connection to an address, or else the next one that becomes idle before the next sweep.
-    pub(crate) fn close_one(&self, address: Address) {
+    /// Closes the oldest shared connection to an address, or else the next one that becomes idle while that is needed.
+    pub(crate) fn close_one(&self, address: Address, request: CloseRequest) {
+        if !request.is_needed() {
+            return;
+        }
         let mut idle = self.idle.borrow_mut();
         idle.retain(|key, list| key.address != address || !list.is_empty());
         if let Some((_, list)) = idle.iter_mut().find(|(key, _)| key.address == address) {
             list.remove(0);
         } else {
-            self.closing.borrow_mut().insert(address);
+            self.closing.borrow_mut().insert(address, request);
         }
     }
 
@@ -141,7 +145,7 @@ impl Pool {
         match idle.get_mut(&connection.key) {
             Some(list) if list.len() < self.per_key_max.saturating_mul(BURST_FACTOR) => list.push(connection),
             Some(_) => {}
-            None if self.closing.borrow_mut().remove(&connection.key.address) => {}
+            None if self.closing.borrow_mut().remove(&connection.key.address).is_some_and(|it| it.is_needed()) => {}
             None => {
                 idle.insert(connection.key.clone(), vec![connection]);
             }

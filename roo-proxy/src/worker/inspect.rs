@@ -13,6 +13,7 @@ use crate::net::connection_info::ConnectionInfo;
 use crate::net::deadline::{Activity, Phase};
 use crate::telemetry::live::{RequestFilter, RequestSample, TailBatch};
 use crate::upstream::address::Address;
+use crate::upstream::backlog::CloseRequest;
 
 /// A client's connection.
 #[derive(Clone, Debug, Serialize)]
@@ -47,7 +48,7 @@ pub struct ConnectionView {
 pub(crate) enum WorkerQuery {
     Connections { limit: usize, reply: oneshot::Sender<Vec<ConnectionView>> },
     Idle { reply: oneshot::Sender<HashMap<Address, usize>> },
-    CloseIdle { address: Address },
+    CloseIdle { address: Address, request: CloseRequest },
     Ping { reply: oneshot::Sender<()> },
     Tail { tail: Option<u64>, filter: RequestFilter, reply: oneshot::Sender<TailBatch> },
     Samples { reply: oneshot::Sender<Vec<Arc<RequestSample>>> },
@@ -63,7 +64,7 @@ pub(crate) async fn answer(worker: Rc<Worker>, mut queries: mpsc::Receiver<Worke
         match query {
             WorkerQuery::Connections { limit, reply } => drop(reply.send(connections(&worker, limit))),
             WorkerQuery::Idle { reply } => drop(reply.send(worker.pool.idle())),
-            WorkerQuery::CloseIdle { address } => worker.pool.close_one(address),
+            WorkerQuery::CloseIdle { address, request } => worker.pool.close_one(address, request),
             WorkerQuery::Ping { reply } => drop(reply),
             WorkerQuery::Tail { tail, filter, reply } => drop(reply.send(worker.live.read(tail, &filter))),
             WorkerQuery::Samples { reply } => drop(reply.send(worker.live.reservoir.samples())),

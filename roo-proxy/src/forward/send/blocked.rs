@@ -22,24 +22,27 @@ pub(super) async fn unblock<T>(
     if !needs_server {
         return step.await;
     }
-    let (backlog, began) = (&instance.backlog, instance.age(Instant::now()));
+    let (backlog, now) = (&instance.backlog, || instance.age(Instant::now()));
+    let opened = backlog.open(now());
     let close_idle = async {
-        sleep(backlog.delay()).await;
-        backlog.record_late();
-        while !backlog.has_served_after(began) {
-            if backlog.claim_close(instance.age(Instant::now())) {
+        sleep(opened.delay()).await;
+        let blocked = backlog.record_late(&opened);
+        while !backlog.has_served_after(&opened) {
+            if let Some(request) = backlog.claim_close(now()) {
                 for queries in &worker.shared.queries {
+                    let (address, request) = (instance.address.clone(), request.clone());
                     // A worker whose queue is full gets the next one.
-                    let _ = queries.try_send(WorkerQuery::CloseIdle { address: instance.address.clone() });
+                    let _ = queries.try_send(WorkerQuery::CloseIdle { address, request });
                 }
             }
             sleep(INTERVAL).await;
         }
+        drop(blocked);
         pending().await
     };
     tokio::select! {
         biased;
-        result = step => result.inspect(|_| backlog.record_served(began)),
+        result = step => result.inspect(|_| backlog.record_served(&opened, now())),
         never = close_idle => never,
     }
 }

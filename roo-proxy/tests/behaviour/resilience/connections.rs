@@ -85,8 +85,8 @@ async fn idle_connections_do_not_block_a_server_with_few_threads() {
     tokio::join!(check("http", 1, "GET /"), check("http", 2, "POST /"), check("https", 1, "GET /"));
 }
 
-#[tokio::test]
-async fn a_slow_application_keeps_its_connections() {
+/// An application that takes as many milliseconds as its path says, behind four workers.
+async fn slow_application() -> (Upstream, Bench) {
     let app = Upstream::serve(async |request| {
         sleep(Duration::from_millis(request.uri().path()[1..].parse().unwrap())).await;
         Response::new(full("done"))
@@ -94,6 +94,21 @@ async fn a_slow_application_keeps_its_connections() {
     .await;
     let bench = Bench::with_workers(Config::default(), 4);
     set_route(&bench, &json!({"to": app.url()}));
+    (app, bench)
+}
+
+#[tokio::test]
+async fn an_application_that_is_never_fast_keeps_its_connections() {
+    let (app, bench) = slow_application().await;
+    for _ in 0..8 {
+        assert_eq!(outcome(start(&bench, "GET /900")).await, "200");
+    }
+    assert!(app.connections() <= 4, "{} connections for 4 workers", app.connections());
+}
+
+#[tokio::test]
+async fn a_slow_application_keeps_its_connections() {
+    let (app, bench) = slow_application().await;
     // The second request reuses a connection, which shows how long the application can take.
     let mut client = Raw::connect(bench.http).await;
     for millis in [0, 1000] {
