@@ -88,7 +88,7 @@ pub(in crate::pipeline) async fn fetch<D: Downstream>(
     }
 
     let _suspended = context.client.activity.wait();
-    let mut deadline = fallback.as_ref().map(|fallback| fallback.deadline);
+    let mut deadline = fallback.as_ref().and_then(|fallback| fallback.deadline);
     let replace = |context: &mut RequestContext<'_>, reason| {
         fallback.as_ref().and_then(|fallback| fallback.reply(context, reason)).map(Fetched::Reply)
     };

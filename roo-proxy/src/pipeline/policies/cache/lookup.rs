@@ -1,6 +1,7 @@
 //! The request phase: finds a stored response, waits for a fetch that is in flight, or prepares a new one.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use tokio::time::{Instant, timeout_at};
@@ -113,7 +114,7 @@ fn fallback(miss: &Miss, context: &RequestContext<'_>, stored: Stored, arrived: 
     let (worker, entry, freshness) = (&context.client.worker, context.entry, stored.head.freshness);
     let (may_share, grace) = (audience.may_share(&freshness), freshness.stale_if_error.unwrap_or(settings.stale));
     if may_share && is_current && settings.is_usable(&stored.head, freshness.stale_while_revalidate) {
-        return Some(Fallback { stored, status: CacheStatus::Updating, deadline: arrived });
+        return Some(Fallback { stored, status: CacheStatus::Updating, deadline: Some(arrived) });
     }
     // The page of an earlier version may only replace a failure, and the start of a scaled service is none.
     let has_failed = || wake::services(worker, entry).is_some_and(|services| wake::failure(&services).is_some());
@@ -122,7 +123,9 @@ fn fallback(miss: &Miss, context: &RequestContext<'_>, stored: Stored, arrived: 
     }
     let is_allowed = may_share || audience == Audience::UnknownHeader && !grace.is_zero();
     let is_usable = is_allowed && settings.is_usable(&stored.head, grace);
-    is_usable.then_some(Fallback { stored, status: CacheStatus::StaleIfError, deadline: arrived + STALE_WAIT_MAX })
+    // A late response updates no page for this client, so with a deadline it would never get its own.
+    let deadline = (may_share || !miss.resource.has_slow_own_pages.load(Relaxed)).then_some(arrived + STALE_WAIT_MAX);
+    is_usable.then_some(Fallback { stored, status: CacheStatus::StaleIfError, deadline })
 }
 
 /// Lists the fetch of `miss` for other requests, or joins the one that is in flight for `key`.
@@ -159,12 +162,13 @@ async fn wait(context: &mut RequestContext<'_>, mut found: (Phase, CacheStatus))
     let (arrived, mut waits) = (Instant::now(), 0);
     while let (Phase::Wait(miss, mut progress), _) = found {
         let stale_deadline = progress.borrow().began + STALE_WAIT_MAX;
-        let deadline = miss.fallback.as_ref().map_or(arrived + WAIT_MAX, |it| it.deadline.min(stale_deadline));
-        let is_decided = |progress: &Progress| progress.is_decided(miss.fallback.is_some());
+        let deadline = miss.deadline().map_or(arrived + WAIT_MAX, |own| own.min(stale_deadline));
+        let fallback = miss.fallback.as_ref().filter(|fallback| fallback.deadline.is_some());
+        let is_decided = |progress: &Progress| progress.is_decided(fallback.is_some());
         let is_late = Instant::now() >= deadline || timeout_at(deadline, progress.wait_for(is_decided)).await.is_err();
         let stage = progress.borrow().stage;
         let head = progress.borrow().head.clone();
-        if let Some(fallback) = miss.fallback.as_ref().filter(|_| is_late || stage == Stage::Failed)
+        if let Some(fallback) = fallback.filter(|_| is_late || stage == Stage::Failed)
             && let Some(reply) = fallback.reply(context, None)
         {
             return Err(reply);

@@ -1,6 +1,7 @@
 //! A request that the cache sends to the upstream, and what becomes of the response.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use http::header::{AGE, CONTENT_ENCODING, CONTENT_LENGTH, ETAG, TRAILER};
@@ -54,14 +55,18 @@ pub(super) struct Miss {
 pub(super) struct Fallback {
     pub(super) stored: Stored,
     pub(super) status: CacheStatus,
-    pub(super) deadline: Instant,
+    pub(super) deadline: Option<Instant>,
 }
 
 impl Fallback {
+    fn is_due(&self) -> bool {
+        self.deadline.is_some_and(|deadline| deadline <= Instant::now())
+    }
+
     /// `None` if it was purged. `failure` is for the log and the metrics; a fetch that is only late has not failed.
     pub(super) fn reply(&self, context: &mut RequestContext<'_>, failure: Option<&'static str>) -> Option<LocalReply> {
         let is_purged = context.client.worker.shared.cache.purges.cover(&self.stored.head.labels);
-        let reason = failure.filter(|_| Instant::now() < self.deadline);
+        let reason = failure.filter(|_| !self.is_due());
         (!is_purged).then(|| LocalReply { reason, ..reply::stored(context, self.status, self.stored.clone()) })
     }
 }
@@ -81,7 +86,12 @@ impl Miss {
 
     /// Whether it goes on while its clients get the fallback. Only one fetch for each stored response does.
     pub(super) fn is_update(&self) -> bool {
-        self.fallback.is_some() && self.fetch.is_listed()
+        self.deadline().is_some() && self.fetch.is_listed()
+    }
+
+    /// When its client stops waiting, and gets the fallback.
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        self.fallback.as_ref()?.deadline
     }
 
     pub(super) fn receive(self, sent: &Sent<'_>, answered: PendingResponse) -> Result<Outcome, Failure> {
@@ -103,6 +113,9 @@ impl Miss {
         if status >= 500 && self.fallback.is_some() {
             self.fetch.fail();
             return Ok(Outcome::Unshared(CacheStatus::Failed, status, Box::new(answered)));
+        }
+        if self.stale.is_none() && self.fallback.as_ref().is_some_and(Fallback::is_due) {
+            self.resource.has_slow_own_pages.store(true, Relaxed);
         }
         let source = |answered| Source::new(sent, answered, framing, reusable);
         match admitted {

@@ -88,7 +88,7 @@ impl State<'_> {
     /// When a miss stops waiting, and gets the expired response.
     pub(in crate::pipeline) fn deadline(&self) -> Option<Instant> {
         let Phase::Miss(miss) = &self.phase else { return None };
-        miss.fallback.as_ref().map(|fallback| fallback.deadline)
+        miss.deadline()
     }
 
     fn take_phase(&mut self) -> Phase {

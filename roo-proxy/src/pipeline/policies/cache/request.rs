@@ -22,8 +22,9 @@ use crate::route::policy::placeholders::{Piece, pieces};
 use crate::upstream::affinity::STICKY_PREFIX;
 use crate::worker::cache::{Freshness, Resource, response_key};
 
-/// Android's WebView names its app in it. Applications answer scripts that send it with a part of a page, so it is in the key.
-const REQUESTED_WITH: &str = "x-requested-with";
+/// Ordinary headers that are in the key. Applications answer a script with a part of a page, and lift a paywall or send a
+/// challenge by Cloudflare's rating of the client.
+const CLIENT_CLASSES: &[&str] = &["x-requested-with", "cf-worker", "cf-verified-bot", "cf-bot-score"];
 
 /// What browsers, common clients, CDNs and tracing send without naming a user. The most frequent come first.
 #[rustfmt::skip]
@@ -32,7 +33,7 @@ const HARMLESS: &[&str] = &[
     "if-none-match", "if-modified-since", "cache-control", "pragma", "range", "if-range", "dnt", "sec-gpc", "alt-used",
     "sec-purpose", "sec-speculation-tags", "purpose", "x-purpose", "x-moz", "save-data", "service-worker", "early-data",
     "dpr", "width", "viewport-width", "device-memory", "downlink", "ect", "rtt", "available-dictionary", "dictionary-id",
-    "accept-charset", "content-type", "from", "icy-metadata", "x-playback-session-id", "amp-cache-transform", REQUESTED_WITH,
+    "accept-charset", "content-type", "from", "icy-metadata", "x-playback-session-id", "amp-cache-transform",
     // CDNs and load balancers. No vendor has a prefix here: they pass logins and client certificates in headers too.
     "via", "cdn-loop", "forwarded", "x-forwarded-scheme", "x-forwarded-ssl", "x-forwarded-prefix",
     "x-scheme", "cf-ray", "cf-visitor", "cf-ipcountry", "cf-ew-via", "x-amz-cf-id", "fastly-ff", "fastly-ssl", "x-timer",
@@ -42,9 +43,9 @@ const HARMLESS: &[&str] = &[
     "cloudfront-viewer-asn", "cloudfront-viewer-http-version", "cloudfront-viewer-tls", "cloudfront-viewer-city",
     "cloudfront-viewer-latitude", "cloudfront-viewer-longitude", "cloudfront-viewer-metro-code", "cloudfront-viewer-postal-code",
     "cloudfront-viewer-time-zone", "cloudfront-viewer-header-count", "cloudfront-viewer-header-order", "fastly-client",
-    "cloudfront-viewer-ja3-fingerprint", "cloudfront-viewer-ja4-fingerprint", "cf-warp-tag-id", "cf-worker", "cf-connecting-o2o",
+    "cloudfront-viewer-ja3-fingerprint", "cloudfront-viewer-ja4-fingerprint", "cf-warp-tag-id", "cf-connecting-o2o",
     "cf-ipcity", "cf-ipcontinent", "cf-iplatitude", "cf-iplongitude", "cf-region", "cf-region-code", "cf-metro-code",
-    "cf-postal-code", "cf-timezone", "cf-bot-score", "cf-verified-bot", "cf-ja3-hash", "cf-ja4",
+    "cf-postal-code", "cf-timezone", "cf-ja3-hash", "cf-ja4",
     // Tracing
     "baggage", "b3", "sentry-trace", "uber-trace-id", "newrelic", "x-amzn-trace-id", "x-cloud-trace-context",
     "request-id", "request-context", "x-correlation-id", "elastic-apm-traceparent",
@@ -212,7 +213,8 @@ pub(super) fn prepare<'a>(settings: &Settings, context: &mut RequestContext<'a>)
 fn is_harmless(name: &[u8]) -> bool {
     let is_start = |start: &&str| name.get(..start.len()).is_some_and(|own| own.eq_ignore_ascii_case(start.as_bytes()));
     let is_whole = |other: &&str| name.eq_ignore_ascii_case(other.as_bytes());
-    HARMLESS_PREFIXES.iter().any(is_start) || HARMLESS.iter().chain(ADDRESS_OVERRIDES).any(is_whole)
+    HARMLESS_PREFIXES.iter().any(is_start)
+        || HARMLESS.iter().chain(CLIENT_CLASSES).chain(ADDRESS_OVERRIDES).any(is_whole)
 }
 
 /// Whether a client that is no trusted proxy names its own address to the upstream.
@@ -303,7 +305,7 @@ pub(super) fn base_key(
         let is_keyed = match field.kind {
             Kind::Claim(Claim::XRealIp | Claim::ClientCert) => false,
             Kind::Claim(_) => peer.trusted,
-            Kind::EndToEnd => is_any(field.name, URL_OVERRIDES) || is_named(field.name, REQUESTED_WITH),
+            Kind::EndToEnd => is_any(field.name, URL_OVERRIDES) || is_any(field.name, CLIENT_CLASSES),
             _ => false,
         };
         if is_keyed && !context.edits.headers.removes(field.name) {

@@ -263,6 +263,33 @@ async fn with_a_stale_page_nobody_waits_for_a_frozen_application() {
 }
 
 #[tokio::test]
+async fn an_unknown_header_waits_for_its_own_page_once_that_has_proved_slow() {
+    let site = Scripted::start(json!({"ttl": "1h", "stale": "1h"})).await;
+    let response =
+        |status, body| format!("HTTP/1.1 {status} X\r\nConnection: close\r\nContent-Length: 5\r\n\r\n{body}");
+    let mut guest = site.client().await;
+    say(&mut site.fetch().await, &response(200, "guest")).await;
+    guest.rest().await;
+    let with_key = || site.request("GET /", "X-Access-Key: ann\r\n");
+
+    // So far, the application may be frozen.
+    let mut client = with_key().await;
+    let mut fetch = site.fetch().await;
+    assert!(client.rest().await.ends_with("guest"));
+    say(&mut fetch, &response(200, "ann's")).await;
+    // The proxy closes the connection when it has read the response.
+    let _ = timeout(SOON, fetch.read(&mut [0])).await;
+
+    for (status, expected) in [(200, "ann's"), (500, "guest")] {
+        let mut client = with_key().await;
+        let mut fetch = site.fetch().await;
+        sleep(Duration::from_millis(if status == 200 { 3500 } else { 0 })).await;
+        say(&mut fetch, &response(status, "ann's")).await;
+        assert!(client.rest().await.ends_with(expected), "{status}");
+    }
+}
+
+#[tokio::test]
 async fn a_hit_needs_no_slot_and_a_stale_page_ends_the_wait_for_one() {
     let site = Scripted::with(json!({"cache": {"stale": "1h"}, "max_in_flight": 1, "queue": "1m"})).await;
     site.store("Age: 601\r\n").await;

@@ -63,7 +63,7 @@ const REQUESTS: [(&str, &str); 7] = [
         cf-metro-code: 50#
         cf-postal-code: 100#
         cf-timezone: Europe/Brussels
-        cf-bot-score: 9#
+        cf-bot-score: 99
         cf-verified-bot: false
         cf-ja3-hash: #
         cf-ja4: #
@@ -167,5 +167,23 @@ async fn the_logins_and_client_certificates_of_vendors_share_no_page() {
     ] {
         let response = get(&bench, "/", &format!("{name}: ann")).await;
         assert!(field(&response, "cache-status").unwrap().ends_with(&format!("name=\"{name}\"")), "{response}");
+    }
+}
+
+/// Applications lift a paywall for a verified crawler or their own Worker, and challenge a low score.
+#[tokio::test]
+async fn a_page_for_a_crawler_or_a_worker_reaches_no_other_client() {
+    for is_trusted in [false, true] {
+        let (_site, bench) = start(is_trusted).await;
+        for (name, own, other) in [
+            ("cf-verified-bot", "true", "false"),
+            ("cf-worker", "shop.test", "other.test"),
+            ("cf-bot-score", "1", "99"),
+        ] {
+            for headers in [format!("{name}: {own}"), format!("{name}: {other}"), "Accept: */*".to_owned()] {
+                let response = get(&bench, &format!("/{name}"), &headers).await;
+                assert_eq!(field(&response, "cache-status"), Some("Roo; fwd=miss; stored"), "{headers}");
+            }
+        }
     }
 }
