@@ -8,11 +8,14 @@ use super::files::{Files, Resolution};
 use super::interval::{Interval, Row, keep_busiest};
 use super::{PROBLEMS_MAX, Unsaved, problems};
 use crate::features::monitor::Selection;
-use crate::features::monitor::finding::Severity;
 use crate::features::monitor::model::history::PastProblem;
 use crate::features::monitor::requests::filter::covers;
 use crate::features::monitor::traffic::totals::Totals;
 use crate::features::monitor::traffic::window::Intervals;
+
+/// Precedes the cause in the finding of a route whose service is down. It is part of the archive's format, which stores findings
+/// only as text.
+const BEFORE_CAUSE: &str = " is down: ";
 
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Query {
@@ -82,7 +85,7 @@ impl Query {
             _ => self.is_of_all(),
         };
         // The cause may describe a Docker service, which is outside a scope of routes.
-        if self.scope != Selection::All && problem.check == "instances" && problem.severity == Severity::Error {
+        if self.scope != Selection::All && problem.check == "instances" && problem.message.contains(BEFORE_CAUSE) {
             problem.message = format!("route {subject} is down");
         }
         is_selected.then_some(problem)
