@@ -25,6 +25,8 @@ use crate::worker::Worker;
 
 /// While its container joins the network, a published port keeps a connection open for a second and then closes it.
 const CONFIRM_MAX: Duration = Duration::from_millis(1500);
+/// An empty `FCGI_GET_VALUES` record.
+const FASTCGI_GET_VALUES: [u8; 8] = [1, 9, 0, 0, 0, 0, 0, 0];
 
 /// How long a connection must stay open, since Docker accepts it on a published port even without a server behind it.
 #[derive(Clone, Copy)]
@@ -122,7 +124,8 @@ pub(super) fn record(entry: &Entry, instance: &Instance, result: &Result<(), Con
     }
 }
 
-/// Connects as a request would and closes cleanly, so that the server logs no failed handshake. It sends no request.
+/// Connects as a request would and closes cleanly, so that the server logs no failed handshake. It sends no request, unless
+/// the connection is closed late in its confirmation.
 pub(super) async fn connect(
     worker: &Rc<Worker>,
     entry: &Entry,
@@ -130,7 +133,8 @@ pub(super) async fn connect(
     address: &Address,
     confirmation: Confirmation<'_>,
 ) -> Result<(), ConnectError> {
-    let deadline = Instant::now() + entry.route.connect_timeout.unwrap_or(worker.shared.config.timeouts.connect);
+    let connect_timeout = entry.route.connect_timeout.unwrap_or(worker.shared.config.timeouts.connect);
+    let deadline = Instant::now() + connect_timeout;
     // A PROXY header, if the route sends one, names no client.
     let local = SocketAddr::from((Ipv4Addr::LOCALHOST, 1));
     let ends = Ends::new(local, local);
@@ -143,6 +147,10 @@ pub(super) async fn connect(
         match timeout(CONFIRM_AFTER, stream.read_u8()).await {
             Ok(Ok(_)) => break,
             Ok(Err(_)) => {
+                let is_late = matches!(confirmation, Confirmation::Full(_)) && opened.elapsed() >= CONFIRM_AFTER;
+                if is_late && Box::pin(has_server(worker, upstream, address, &ends, connect_timeout)).await {
+                    break;
+                }
                 let error = io::Error::other("the port accepts connections and closes them at once");
                 return Err(ConnectError::Refused(error));
             }
@@ -155,4 +163,29 @@ pub(super) async fn connect(
         let _ = timeout(CONFIRM_AFTER, stream.read_u8()).await;
     }
     Ok(())
+}
+
+/// A server with a short idle timeout closes a connection as a published port without a server does. Only the server responds
+/// to a request, or keeps its connection open. The request names no resource.
+async fn has_server(
+    worker: &Rc<Worker>,
+    upstream: &Upstream,
+    address: &Address,
+    ends: &Ends,
+    connect_timeout: Duration,
+) -> bool {
+    let deadline = Instant::now() + connect_timeout;
+    let Ok((mut stream, _)) = open_within(worker, upstream, address, ends, None, deadline).await else { return false };
+    let request = if upstream.is_fastcgi {
+        FASTCGI_GET_VALUES.to_vec()
+    } else {
+        let host = upstream.destination.authority();
+        format!("OPTIONS * HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n").into_bytes()
+    };
+    if stream.write_all(&request).await.is_err() || stream.flush().await.is_err() {
+        return false;
+    }
+    let mut response = [0; 1024];
+    let read = timeout(CONFIRM_MAX, stream.read(&mut response)).await;
+    !matches!(read, Ok(Ok(0) | Err(_)))
 }

@@ -36,6 +36,15 @@ pub async fn start() -> Result<Vec<(&'static str, String)>> {
         drop(stream);
     };
     addresses.push(("{closes_late}", serve(closes_late).await?));
+    // As nginx does with a short `client_header_timeout`.
+    let closes_idle = move |mut stream: TcpStream| async move {
+        let mut request = [0; 4096];
+        let read = tokio::time::timeout(Duration::from_secs(1), stream.read(&mut request)).await;
+        if read.is_ok() {
+            drop(stream.write_all(response(200).as_bytes()).await);
+        }
+    };
+    addresses.push(("{closes_idle}", serve(closes_idle).await?));
     Ok(addresses)
 }
 
