@@ -90,7 +90,9 @@ fn fix(address: &Address, kind: Option<ErrorKind>, is_in_container: bool) -> Str
             "add Roo's user to the socket's group, under systemd with SupplementaryGroups=".to_owned()
         }
         (Some(ErrorKind::TimedOut | ErrorKind::HostUnreachable | ErrorKind::NetworkUnreachable), _) => {
-            format!("check that the address is correct, and that no firewall blocks Roo from {address}")
+            format!(
+                "check that the address is correct, that the service is not frozen, and that no firewall blocks Roo from {address}"
+            )
         }
         _ => "check the service and the route's destination; `roo route explain URL` shows all instances".to_owned(),
     }
