@@ -115,6 +115,23 @@ fn problems_are_joined_across_files_and_limited_to_the_scope() {
 }
 
 #[test]
+fn only_a_reader_of_all_routes_gets_the_cause_of_an_outage() {
+    let (_directory, files) = files();
+    let findings = ["instances", "route"].map(|check| Finding::new(check, Severity::Error, "private", "").about("a"));
+    let problems = findings.iter().filter_map(|finding| problems::seen(finding, NOW)).collect();
+    files.add(NOW, &Interval { problems, ..Interval::default() }).unwrap();
+    for (scope, target, message) in [
+        (Selection::All, None, "private"),
+        (Selection::Rule("a".to_owned()), None, "private"),
+        (Selection::Rule("a".to_owned()), Some("a".to_owned()), "route a is down"),
+        (Selection::Prefixes(vec!["a".to_owned()]), None, "route a is down"),
+    ] {
+        let found = Query { scope, target, seconds: DAY }.run(&files, Unsaved::default(), NOW).problems;
+        assert_eq!(found.iter().map(|it| it.message.as_str()).collect::<Vec<_>>(), [message; 2]);
+    }
+}
+
+#[test]
 fn only_the_latest_period_of_a_current_problem_is_ongoing() {
     let down = |number: usize| Finding::new("instances", Severity::Error, "down", "").about(number);
     let is_ongoing = |number, last_seen, current: std::ops::Range<usize>| {

@@ -8,19 +8,17 @@ use super::files::{Files, Resolution};
 use super::interval::{Interval, Row, keep_busiest};
 use super::{PROBLEMS_MAX, Unsaved, problems};
 use crate::features::monitor::Selection;
+use crate::features::monitor::finding::Severity;
 use crate::features::monitor::model::history::PastProblem;
 use crate::features::monitor::requests::filter::covers;
 use crate::features::monitor::traffic::totals::Totals;
 use crate::features::monitor::traffic::window::Intervals;
 
-/// Precedes the cause in the finding of a route whose service is down. It is part of the archive's format, which stores findings
-/// only as text.
-const BEFORE_CAUSE: &str = " is down: ";
-
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Query {
     pub(crate) scope: Selection,
-    /// A [`Target::prefix`](crate::features::routes::pause::Target::prefix).
+    /// A [`Target::prefix`](crate::features::routes::pause::Target::prefix). A [`Selection::Rule`] needs none, and has one
+    /// only if the caller may not read all routes.
     pub(crate) target: Option<String>,
     pub(crate) seconds: u64,
 }
@@ -70,6 +68,14 @@ impl Query {
         self.scope == Selection::All && self.target.is_none()
     }
 
+    fn reads_all_routes(&self) -> bool {
+        match self.scope {
+            Selection::All => true,
+            Selection::Rule(_) => self.target.is_none(),
+            Selection::Prefixes(_) => false,
+        }
+    }
+
     fn includes(&self, rule: &str) -> bool {
         self.scope.includes(rule) && self.target.as_ref().is_none_or(|target| covers(target, rule))
     }
@@ -84,8 +90,9 @@ impl Query {
             "pause" => ["", ":https", ":http"].iter().any(|scheme| self.includes(&format!("{subject}{scheme}"))),
             _ => self.is_of_all(),
         };
-        // The cause may describe a Docker service, which is outside a scope of routes.
-        if self.scope != Selection::All && problem.check == "instances" && problem.message.contains(BEFORE_CAUSE) {
+        // The cause may describe a Docker service or its labels, which are outside a scope of routes.
+        let is_outage = matches!(problem.check.as_str(), "instances" | "route") && problem.severity == Severity::Error;
+        if is_outage && !self.reads_all_routes() {
             problem.message = format!("route {subject} is down");
         }
         is_selected.then_some(problem)
