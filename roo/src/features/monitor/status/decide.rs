@@ -136,6 +136,12 @@ pub(super) fn decide(rule: &str, facts: Facts) -> Status {
     let level = STATES.iter().find(|(name, _)| *name == state).map_or("info", |(_, level)| level);
     let (problem, message) = found.unzip();
     let (cause, fix) = problem.map(|it| (it.cause, it.fix)).unzip();
+    // The route's own warning must not hide a deployment that is not in effect.
+    let hides_deployment = level == "warning" && check != Some("deployment");
+    let cause = match deployment.as_ref().filter(|it| hides_deployment && it.stage >= Stage::Stuck) {
+        Some(it) => cause.map(|cause| format!("{cause}; {}", it.problem.cause)),
+        None => cause,
+    };
     let (message, fix) = (message.unwrap_or_default(), fix.filter(|fix| !fix.is_empty()));
     let own = Problem { cause: message.clone(), fix: fix.clone().unwrap_or_default() }.to_string();
     let unready = match (deployment, verified) {

@@ -52,6 +52,19 @@ fn each_route_has_one_state_and_level() {
 }
 
 #[test]
+fn a_warning_keeps_the_cause_of_a_deployment() {
+    for stage in [Stage::Stuck, Stage::Failed, Stage::Refused] {
+        let failing = Seen { errors: 9, requests: 9, ..deployed(stage) };
+        for (own, state) in [(failing, "failing"), (Seen { down_on: Some(0), ..deployed(stage) }, "degraded")] {
+            let Status { summary, message, .. } = decide("a", seen(own));
+            assert_eq!(summary.state, state);
+            assert!(summary.cause.is_some_and(|cause| cause.ends_with("; labels")), "{stage:?}");
+            assert!(!message.contains("labels"), "a scoped token reads it in the traffic history: {message}");
+        }
+    }
+}
+
+#[test]
 fn a_deployment_fails_waits_or_is_ready() {
     let (failed, waiting) = (|text: &str| Unready::Failed(text.into()), |text: &str| Unready::Waiting(text.into()));
     let closed = || Some(("is closed", problem("cause")));

@@ -144,8 +144,9 @@ impl Statuses {
         let mut rules: BTreeSet<&str> = keys.map(rule_in).chain(seen).collect();
         rules.extend(self.docker.affected_rules.iter().map(String::as_str));
         let (mut found, mut places) = (Vec::<(Finding, Vec<&str>)>::new(), HashMap::new());
-        for rule in rules.into_iter().filter(|rule| selection.includes(rule)) {
-            let Status { summary, message, check: Some(check), .. } = self.of(rule) else { continue };
+        let rules = rules.into_iter().filter(|rule| selection.includes(rule));
+        for (rule, status) in rules.flat_map(|rule| self.reported(rule).into_iter().map(move |it| (rule, it))) {
+            let Status { summary, message, check: Some(check), .. } = status else { continue };
             let subject = summary.service.clone().filter(|_| check == "deployment").unwrap_or(rule.to_owned());
             let place = summary.service.map_or(found.len(), |it| *places.entry((check, it)).or_insert(found.len()));
             let severity = Severity::error_if(summary.level == "error");
@@ -166,6 +167,17 @@ impl Statuses {
         };
         let services = places.into_keys().filter(|(check, _)| *check == "instances").map(|(_, it)| it.to_lowercase());
         (found.into_iter().map(finding).collect(), services.collect())
+    }
+
+    /// The status of a rule and, if that is another warning, the status by its deployment alone. So the finding of a stuck update
+    /// lasts while the route is failing.
+    fn reported(&self, rule: &str) -> Vec<Status> {
+        let status = self.of(rule);
+        if status.summary.level != "warning" || status.check == Some("deployment") {
+            return vec![status];
+        }
+        let seen = Seen { deployment: self.facts(rule).seen.deployment, ..Seen::default() };
+        vec![status, decide(rule, Facts { seen, ..Facts::default() })]
     }
 
     /// A problem of each service whose labels are refused.
