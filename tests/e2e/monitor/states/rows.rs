@@ -29,6 +29,8 @@ pub enum Step {
     SecondService,
     /// Sets the state and the status of the container.
     Container(&'static str, &'static str),
+    /// Sets a label of the container.
+    ContainerLabel(&'static str, &'static str),
     /// Waits until the site works.
     Served,
 }
@@ -106,6 +108,7 @@ pub const ROWS: &[Row] = &[
     fails("garbage", &[Route(HTTP, "http://{garbage}")], "upstream-invalid-response"),
     fails("no-tls", &[Route(HTTP, "https://{garbage}")], "TLS"),
     fails("published", &[Route(HTTP, "http://{closes_late}")], "closes them"),
+    works("short-idle", &[Route(HTTP, "http://{closes_idle}")], CONNECTED),
     fails("sick", &[File(r#"{"to": "http://{broken}", "health": {"path": "/up", "interval": "1s"}}"#)], "500"),
     fails("no-auth", &[Route(HTTP, r#"{"to": "http://{ok}", "auth": {"forward": "http://{closed}/"}}"#)], "auth-unavailable"),
     works("one-of-two", &[Route(HTTP, r#"{"to": ["http://{closed}", "http://{ok}"]}"#)], CONNECTED),
@@ -166,6 +169,7 @@ pub const ROWS: &[Row] = &[
     fails("exited", &[UP, Served, Container("exited", "Exited (3) 1 second ago")], "exited with code 3"),
     fails("on-pause", &[UP, Served, Container("paused", "Up 1 minute (Paused)")], "is paused"),
     fails("unhealthy", &[UP, Served, Container("running", "Up 1 minute (unhealthy)")], "fails its health check"),
+    outdated("bad-label", &[UP, Served, ContainerLabel("roo.cache.ttl", "5 minuets")], "roo.cache.ttl"),
     fails("wild-down", &[Route("*.{host}:http", "http://{closed}")], REFUSED).at("http://a.{host}/", "*.{host}:http"),
     works("wild", &[Route("*.{host}:http", OK)], CONNECTED).at("http://a.{host}/up", "*.{host}:http"),
     works("below", &[Route(HTTP, OK), Route("{host}:http/api/", "http://{closed}")], CONNECTED).at("http://{host}/up", HTTP),

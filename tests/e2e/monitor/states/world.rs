@@ -246,6 +246,10 @@ fn change_docker(state: &mut State, name: &str, step: &Step, fill: impl Fn(&str)
             state.containers.retain(|other| other["Id"] != name);
             state.containers.push(container);
         }
+        Step::ContainerLabel(label, value) => {
+            let container = state.containers.iter_mut().find(|it| it["Id"] == name).expect("a container");
+            container["Labels"][label] = json!(value);
+        }
         _ => unreachable!("the step is not about Docker"),
     }
 }

@@ -14,6 +14,7 @@ use crate::error::Failure;
 use crate::features::cluster::model::Node;
 use crate::features::cluster::model::status::{BackupStatus, Disk, Status};
 use crate::features::discovery::model::Swarm;
+use crate::features::monitor::finding::{Finding, Findings};
 use crate::features::routes::api::routes::TOTAL;
 use crate::features::routes::model::{Route, RouteStatus};
 
@@ -29,7 +30,10 @@ type Problems = (Vec<(String, RouteStatus)>, usize);
 pub(crate) async fn run(client: &ClientArgs) -> Result<(), Failure> {
     let mut status: Response<Status> = client.get("/roo/v1/status").await?;
     // The status of this node is worth printing even if this call fails.
-    let problems = if status.routes == 0 { Some(Problems::default()) } else { route_problems(client).await.ok() };
+    let problems =
+        async { if status.routes == 0 { Some(Problems::default()) } else { route_problems(client).await.ok() } };
+    let (problems, labels) = tokio::join!(problems, remote_label_problems(client, &status));
+    status.json["remote_label_problems"] = json!(labels);
     match &problems {
         Some((routes, omitted)) => {
             let item = |(rule, status): &(String, RouteStatus)| json!({ "rule": rule, "status": status });
@@ -38,7 +42,7 @@ pub(crate) async fn run(client: &ClientArgs) -> Result<(), Failure> {
         }
         None => output::warn("cannot list the routes that are down; `roo doctor` checks them"),
     }
-    client.print(&status, |status| print!("{}", render(status, &problems.unwrap_or_default())));
+    client.print(&status, |status| print!("{}", render(status, &problems.unwrap_or_default(), &labels)));
     Ok(())
 }
 
@@ -52,8 +56,21 @@ async fn route_problems(client: &ClientArgs) -> Result<Problems, Failure> {
     Ok((routes, omitted))
 }
 
+/// The invalid labels of other nodes' containers, which this node's own status lacks.
+async fn remote_label_problems(client: &ClientArgs, status: &Status) -> Vec<Finding> {
+    if status.nodes.len() < 2 {
+        return Vec::new();
+    }
+    let Ok(all) = client.get::<Findings>("/roo/v1/attention").await else { return Vec::new() };
+    let view = status.swarm.as_ref().and_then(|swarm| swarm.view.as_ref());
+    let own = view.into_iter().flat_map(|view| view.problems.iter().chain(&view.conflicts));
+    let own: Vec<&str> = own.map(|it| it.service.as_str()).collect();
+    let is_remote = |it: &Finding| it.check == "label" && it.subject.as_deref().is_some_and(|it| !own.contains(&it));
+    all.body.findings.into_iter().filter(is_remote).collect()
+}
+
 /// The status as text. No value is shortened: some are messages with a fix.
-fn render(status: &Status, (routes, omitted): &Problems) -> String {
+fn render(status: &Status, (routes, omitted): &Problems, remote_labels: &[Finding]) -> String {
     let Status { node, version, state, waiting_for, cluster, role, leader, term, revision, swarm, .. } = status;
     // Nodes from before feature levels send none.
     let level = Some(status.feature_level).filter(|level| *level > 0);
@@ -88,6 +105,7 @@ fn render(status: &Status, (routes, omitted): &Problems) -> String {
         let all = all.chain(view.failed_updates.iter().map(|it| ("deployment", &it.service, &it.message)));
         lines.extend(all.map(|(name, service, message)| (name, format!("service {service}: {message}"))));
     }
+    lines.extend(remote_labels.iter().map(|it| ("label", it.message.clone())));
     for (rule, RouteStatus { state, cause, fix, .. }) in routes {
         let problem: Vec<&str> = [cause, fix].into_iter().flatten().map(String::as_str).collect();
         lines.push((state.as_str(), format!("route {rule}: {}", problem.join("; "))));
@@ -192,7 +210,7 @@ mod tests {
         let advice = "quorum is lost; ".repeat(100);
         let status = json!({ "state": "no-leader", "waiting_for": advice, "leader": null, "awaiting_restore": true,
             "swarm": { "outages": [{ "service": "shop", "message": "No such image: \u{1b}x" }] } });
-        let text = render(&serde_json::from_value(status).expect("a status"), &(Vec::new(), 13));
+        let text = render(&serde_json::from_value(status).expect("a status"), &(Vec::new(), 13), &[]);
         for part in [&advice, "restore:      awaited", "down:         service shop: No such image: \\u{1b}x\n"] {
             assert!(text.contains(part), "{text}");
         }
@@ -206,8 +224,11 @@ mod tests {
             (json!({ "state": "not-manager" }), "reading the labels of this machine's containers\n"),
             (json!({ "state": "unreachable", "error": "permission denied" }), "unreachable; permission denied\n"),
         ] {
-            let text =
-                render(&serde_json::from_value(json!({ "swarm": swarm })).expect("a status"), &Problems::default());
+            let text = render(
+                &serde_json::from_value(json!({ "swarm": swarm })).expect("a status"),
+                &Problems::default(),
+                &[],
+            );
             assert!(text.contains(&format!("swarm:        {line}")), "{text}");
         }
     }
