@@ -29,12 +29,9 @@ fn follows_cache(entry: &Entry) -> bool {
 
 fn limit(entry: &Entry) -> Option<Box<dyn Policy>> {
     let (max, queue) = (entry.route.settings().max_in_flight?, entry.upstreams.options.queue.clone());
-    Some(Box::new(InFlight(Arc::new(Limit {
-        max,
-        count: counters::shared(entry, "max_in_flight"),
-        queue,
-        line: WaitList::default(),
-    }))))
+    // A request does not wait behind those that a policy gives a lower limit.
+    let (count, line) = (counters::shared(entry, "max_in_flight"), counters::shared(entry, ("max_in_flight", max)));
+    Some(Box::new(InFlight(Arc::new(Limit { max, count, queue, line }))))
 }
 
 struct InFlight(Arc<Limit>);
@@ -43,7 +40,7 @@ struct Limit {
     max: u32,
     count: Arc<AtomicU32>,
     queue: Option<Arc<Queue>>,
-    line: WaitList,
+    line: Arc<WaitList>,
 }
 
 /// Counts a request until its response or tunnel has ended.

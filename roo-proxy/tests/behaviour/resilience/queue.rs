@@ -5,6 +5,7 @@ use serde_json::json;
 use super::{App, Site, counter, guarded, outcome, proxy, set_instance, set_route, start, tail, until_waiting};
 use crate::bench::until;
 use crate::client::field;
+use crate::host_policies::table;
 
 const LIMITS: [&str; 2] = ["max_in_flight", "max_in_flight_per_instance"];
 
@@ -27,6 +28,26 @@ async fn requests_leave_the_queue_in_order_and_within_the_limit() {
         assert_eq!(tail(&site.bench).await.iter().filter(|it| matches!(it.wait, Some(("queue", _)))).count(), 7);
     }
     assert!(counter("roo_upstream_waits_total", "queue") >= 14);
+}
+
+#[tokio::test]
+async fn an_excepted_request_keeps_its_place_in_the_queue() {
+    let app = App::start().await;
+    let route = json!({"to": app.upstream.url(), "max_in_flight": 1, "queue": {"timeout": "1m"}});
+    let site = Site { bench: proxy(&route), apps: vec![app] };
+    let policy = json!({"hosts": "*", "except": "app.test/poll/open", "deny_clients": "192.0.2.0/24"});
+    site.bench.control.set_routes(table(&[("all", policy)], &[("app.test:http", route)]));
+    let (app, targets) = (&site.apps[0], ["/poll?0", "/poll?1", "/poll?2", "/poll?3", "/poll/open"]);
+    let mut requests = Vec::new();
+    for target in targets {
+        requests.push(site.send(&format!("POST {target}")).await);
+    }
+    for (done, request) in requests.into_iter().enumerate() {
+        until("the next one is sent", || app.blocked() > done).await;
+        assert_eq!(*app.state.seen.lock().unwrap(), targets[..=done]);
+        app.resume(1);
+        assert_eq!(outcome(request).await, "200");
+    }
 }
 
 #[tokio::test]
