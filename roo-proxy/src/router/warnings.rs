@@ -58,7 +58,7 @@ pub(super) fn unshared_weights(rules: &Rules) -> impl Iterator<Item = RuleFindin
 }
 
 const FIX: &str = "give it the same protection, or set \"auth\": \"none\" (roo.auth=none) if it is open on purpose";
-const FIX_WITH_LOGIN: &str = "give it the same protection, or set that field to the clients that it should admit";
+const FIX_WITH_LOGIN: &str = "give it the same protection, or a list of its own in that field";
 
 impl RouteTable {
     fn of_host(&self, routes: &HostRoutes) -> Vec<RuleFinding> {
