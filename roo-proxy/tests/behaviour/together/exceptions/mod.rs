@@ -201,12 +201,16 @@ impl Run {
         Ok(())
     }
 
-    /// Whether a rewrite has only removed the rule's prefix from an excepted path, and no rule serves the rest as it is.
+    /// Whether a rewrite has only changed the prefix of an excepted path, and no rule serves the result as it is.
     fn is_only_mounted(&mut self, site: &Site, rule: &Rule, items: &[(&str, bool)], resource: &str) -> bool {
         let path = resource.split(' ').next().unwrap();
-        let is_excepted =
-            readings(path).all(|(_, path)| items.iter().any(|it| is_in(&format!("{}{path}", rule.prefix), it.0)));
-        if rule.rewrite != Rewrite::DropLanguage || rule.prefix.is_empty() || !is_excepted {
+        let public = |path: &str| match rule.rewrite {
+            Rewrite::DropLanguage if !rule.prefix.is_empty() => Some(format!("{}{path}", rule.prefix)),
+            Rewrite::ToScript if rule.backend == Backend::Http => path.strip_prefix("/index.php").map(str::to_owned),
+            _ => None,
+        };
+        let is_excepted = |path: String| items.iter().any(|it| is_in(&path, it.0));
+        if !readings(path).all(|(_, path)| public(&path).is_some_and(is_excepted)) {
             return false;
         }
         let office = self.client(OFFICE);
