@@ -25,6 +25,8 @@ pub struct RuleFinding {
     pub reveals: Option<RuleKey>,
     /// Whether it is about a rule that takes requests from a stricter one.
     pub is_overlap: bool,
+    /// Whether it is about something that has expired.
+    pub is_expiry: bool,
 }
 
 /// A [`RuleFinding`] as one text.
@@ -46,6 +48,7 @@ impl RuleFinding {
             policy: None,
             reveals: None,
             is_overlap: false,
+            is_expiry: false,
         }
     }
 

@@ -45,10 +45,8 @@ fn revocation_lists(rules: &Rules) -> Vec<RuleFinding> {
         .map(|(issuer, end)| format!("has a revocation list of {issuer:?} that expired at {end}; it stays in force"));
     let foreign =
         lists.wrongly_signed().map(|issuer| format!("has a revocation list of {issuer:?} that this CA has not signed"));
-    expired
-        .chain(foreign)
-        .map(|problem| RuleFinding::new(key, problem, "set client_tls.crl to the CA's current list"))
-        .collect()
+    let finding = |problem: String| RuleFinding::new(key, problem, "set client_tls.crl to the CA's current list");
+    expired.map(|problem| RuleFinding { is_expiry: true, ..finding(problem) }).chain(foreign.map(finding)).collect()
 }
 
 fn overridden(routes: &HostRoutes) -> Vec<RuleFinding> {

@@ -119,6 +119,23 @@ async fn everything_in_use_warns_and_then_becomes_an_error_in_every_view() -> Re
 }
 
 #[tokio::test]
+async fn short_lifetimes_warn_only_after_the_usual_renewal_and_are_reported_once() -> Result<()> {
+    let (context, pki) = (Context::new(), Pki::new()?);
+    let mut machine = Machine::start(&context, Start::new(&context, "node")).await?;
+    // Both are valid for 24 days.
+    machine.upload("certs", &pki.issue(&["own.test"], 1, 23)?).await?;
+    let client_tls = json!({ "ca": pki.root(), "crl": pki.revocation_lists(1, 23)? });
+    machine.node.route("own.test:https", &json!({ "respond": "here", "client_tls": client_tls }).to_string()).await?;
+    machine.set_day(19)?;
+    machine.reports(&["warning own.test"]).await?;
+    machine.set_day(16)?;
+    machine.reports(&[]).await?;
+    machine.set_day(24)?;
+    machine.reports(&["error own.test", "error revocation-list own.test:https"]).await?;
+    machine.shows("/roo/v1/attention", |text| text.matches("set client_tls.crl").count() == 1).await
+}
+
+#[tokio::test]
 async fn the_internal_root_is_signed_again_a_year_before_its_end() -> Result<()> {
     let context = Context::new();
     let mut machine = Machine::start(&context, Start::new(&context, "node")).await?;
@@ -136,7 +153,9 @@ async fn the_internal_root_is_signed_again_a_year_before_its_end() -> Result<()>
     machine.go_to(3650 - 70).await?;
     machine.reports(&["warning internal-root root"]).await?;
     machine.serves("app.test", &old).await?;
-    machine.go_to(3650 + 40).await?;
+    machine.go_to(3650 + 2).await?;
+    machine.reports(&["error internal-root root"]).await?;
+    machine.go_to(3650 + 8).await?;
     machine.serves("app.test", &new).await?;
     machine.reports(&[]).await
 }

@@ -55,6 +55,7 @@ async fn an_acme_ca_replaces_an_import_only_if_its_own_clock_agrees() -> Result<
     machine.go_to(0).await?;
     machine.serves("shop.example", &pki.root()).await?;
     machine.reports(&[]).await?;
+    machine.shows("/roo/v1/certs", |text| text.contains("shop.example") && !text.contains("clock is ahead")).await?;
 
     ca.set_day(195);
     machine.set_day(195)?;

@@ -131,7 +131,7 @@ async fn every_site_has_a_valid_certificate_or_was_named_beforehand() -> Result<
         .await?;
         for finding in machine.findings().await? {
             match finding.split_once(' ').context("a subject")? {
-                ("warning", "internal-root root") => root = install_root(&machine).await?,
+                (_, "internal-root root") => root = install_root(&machine).await?,
                 ("warning", subject) if renewed.contains(&subject) => renew(&machine, &pki, subject).await?,
                 ("warning", subject) => drop(named.insert(subject.to_owned())),
                 (_, subject) => ensure!(subject.contains("lost.") && today >= 400, "day {today}: {finding}"),

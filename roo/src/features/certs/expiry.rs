@@ -11,9 +11,14 @@ pub(crate) struct Expiry {
 }
 
 impl Expiry {
-    /// Warns `days` ahead, or in the last third of a shorter lifetime.
+    /// Warns `days` ahead, or in the last quarter of a shorter lifetime. Most tools renew when a third is left.
     pub(crate) fn new(start: Timestamp, at: Timestamp, days: i64) -> Self {
-        Self { at, notice: SignedDuration::from_hours(24 * days).min(at.duration_since(start) / 3) }
+        Self { at, notice: SignedDuration::from_hours(24 * days).min(at.duration_since(start) / 4) }
+    }
+
+    /// CAs publish the next list shortly before the end, and an expired one stays in force. So only the last eighth counts.
+    pub(crate) fn of_revocation_list(start: Timestamp, at: Timestamp, days: i64) -> Self {
+        Self { at, notice: Self::new(start, at, days).notice.min(at.duration_since(start) / 8) }
     }
 
     /// One that Roo renews counts only in the last sixth of its lifetime, long after the renewal was due.

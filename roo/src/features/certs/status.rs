@@ -107,7 +107,9 @@ impl CertificateBook {
     pub(crate) async fn rows(&self, names: &[String], vault: &Vault) -> Vec<Certificate> {
         let mut rows = Vec::new();
         for name in names {
-            rows.push(self.standing(name, vault).await.row(name));
+            let mut standing = self.standing(name, vault).await;
+            standing.attempts = standing.attempts.filter(|_| !self.keeps_import(name));
+            rows.push(standing.row(name));
         }
         rows
     }
@@ -407,7 +409,7 @@ fn fingerprint(leaf: &[u8]) -> String {
     bytes.as_ref().iter().map(|byte| format!("{byte:02X}")).collect::<Vec<_>>().join(":")
 }
 
-/// Whether a certificate that was brought in is in its last two weeks, or the last third of a short life.
+/// Whether a certificate that was brought in is in its last two weeks, or the last quarter of a short life.
 fn is_ending(facts: &Facts) -> bool {
     is_imported(facts) && Expiry::of_server_certificate(facts).is_due(clock::now())
 }

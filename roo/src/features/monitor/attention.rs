@@ -193,7 +193,8 @@ fn routes(state: &State, selection: &Selection) -> Vec<Finding> {
     for found in state.findings() {
         let is_selected =
             |key: &Key| *selection == Selection::All || found.rule.is_some() && selection.includes(rule_in(key));
-        if found.is_shown(is_selected) {
+        let is_repeated = found.is_expiry && *selection == Selection::All;
+        if found.is_shown(is_selected) && !is_repeated {
             let subject = found.rule.map(|rule| rule.to_string()).or(found.policy.map(|name| name.to_string()));
             findings.push(Finding { subject, ..Finding::new("route", Warning, found.problem, found.fix) });
         }

@@ -20,8 +20,8 @@ const TOKEN_DAYS: i64 = 14;
 const ROOT_DAYS: i64 = 90;
 /// A token with a shorter lifetime is meant to expire.
 const TOKEN_LIFETIME_MIN: SignedDuration = SignedDuration::from_hours(30 * 24);
-/// Roo cannot know whether clients still have an earlier root, so it warns for this long after that root's end.
-const EARLIER_ROOT_REPORTED_FOR: SignedDuration = SignedDuration::from_hours(30 * 24);
+/// Roo cannot know whether clients still have an earlier root, so the error ends this long after that root's end.
+const EARLIER_ROOT_REPORTED_FOR: SignedDuration = SignedDuration::from_hours(7 * 24);
 
 /// What the list needs beyond the monitor's other state.
 pub(super) struct Sources {
@@ -65,8 +65,7 @@ impl Item {
     }
 
     fn severity(&self, now: Timestamp) -> Option<Severity> {
-        let is_error = self.expiry.at <= now && !matches!(self.kind, Kind::InternalRoot);
-        self.expiry.is_due(now).then(|| Severity::error_if(is_error))
+        self.expiry.is_due(now).then(|| Severity::error_if(self.expiry.at <= now))
     }
 
     /// `None` for a server certificate, which the check `certificate` reports together with its failed orders.
@@ -88,7 +87,9 @@ impl Item {
             ),
             Kind::InternalRoot => (
                 "the internal CA's earlier root certificate, which clients may have installed,".to_owned(),
-                "install the one that `roo ca root` prints on every client".to_owned(),
+                "install the one that `roo ca root` prints on every client; Roo cannot check that, and reports this until a week \
+                 after that date"
+                    .to_owned(),
             ),
             Kind::Token => (
                 format!("the token {name}"),
@@ -166,7 +167,10 @@ impl Monitor {
             for (is_list, kind) in [(false, Kind::ClientCa as fn(String) -> Kind), (true, Kind::RevocationList)] {
                 let first = all.iter().filter(|it| it.is_revocation_list == is_list).min_by_key(|it| it.not_after);
                 items.extend(first.map(|it| {
-                    let expiry = Expiry::new(it.not_before, it.not_after, CLIENT_TLS_DAYS);
+                    let expiry = match is_list {
+                        true => Expiry::of_revocation_list(it.not_before, it.not_after, CLIENT_TLS_DAYS),
+                        false => Expiry::new(it.not_before, it.not_after, CLIENT_TLS_DAYS),
+                    };
                     Item { kind: kind(it.ca.clone()), name: rule.origin_text(), expiry }
                 }));
             }

@@ -18,6 +18,8 @@ pub(crate) struct Finding {
     reveals: Option<RuleKey>,
     /// It is about an open rule that takes requests from a protected one.
     pub(super) is_overlap: bool,
+    /// The check `expiry` reports it too.
+    pub(crate) is_expiry: bool,
     pub(crate) problem: String,
     pub(crate) fix: String,
     /// What joins the two in a warning.
@@ -32,6 +34,7 @@ impl Finding {
             policy: None,
             reveals: None,
             is_overlap: false,
+            is_expiry: false,
             problem,
             fix: fix.to_owned(),
             separator: "; ",
@@ -58,8 +61,9 @@ impl fmt::Display for Finding {
 }
 
 impl From<RuleFinding> for Finding {
-    fn from(RuleFinding { key, problem, fix, policy, reveals, is_overlap, .. }: RuleFinding) -> Self {
-        Self { rule: Some(key), policy, reveals, is_overlap, problem: format!("route {problem}"), fix, separator: ": " }
+    fn from(RuleFinding { key, problem, fix, policy, reveals, is_overlap, is_expiry, .. }: RuleFinding) -> Self {
+        let problem = format!("route {problem}");
+        Self { rule: Some(key), policy, reveals, is_overlap, is_expiry, problem, fix, separator: ": " }
     }
 }
 
@@ -70,6 +74,7 @@ impl From<PolicyFinding> for Finding {
             policy: Some(policy),
             reveals: None,
             is_overlap: false,
+            is_expiry: false,
             problem: format!("policy {problem}"),
             fix,
             separator: ": ",
