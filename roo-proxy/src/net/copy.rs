@@ -1,4 +1,4 @@
-//! One direction of a tunnel or a TCP route. It holds a buffer only while the receiver is slower than the sender.
+//! One direction of a tunnel or a TCP route. It holds a buffer or a pipe only while the receiver is slower than the sender.
 
 use std::cell::Cell;
 use std::io;
@@ -6,14 +6,19 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
 use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::TcpStream;
 use tokio_util::io::poll_read_buf;
 
 use super::budget::{ReceiveBuffer, STREAM_WINDOW_BYTES, Stall};
 use super::fairness::yield_to_sockets;
+use super::pipe::Pipe;
 use super::stream::{BLOCKED_BYTES, HasSocket};
 
 /// Reads of one direction before the other direction and other connections get their turn.
 const READS_PER_TURN: usize = 16;
+
+/// After a read of this size, the next one uses `splice` if both streams allow it.
+const LARGE_READ_BYTES: usize = 32 * 1024;
 
 thread_local! {
     /// The worker's read buffer, while no connection holds it.
@@ -24,6 +29,10 @@ thread_local! {
 pub(crate) struct Direction {
     buffer: Vec<u8>,
     written: usize,
+    /// In place of `buffer`.
+    pipe: Option<Pipe>,
+    /// The size of the last read, into either.
+    last_read: usize,
     needs_flush: bool,
     is_at_end: bool,
     is_done: bool,
@@ -46,9 +55,14 @@ impl Direction {
         self.is_done && self.is_at_end
     }
 
+    /// The bytes that were passed on.
+    pub(crate) fn total(&self) -> u64 {
+        self.total
+    }
+
     /// Whether it waits for the receiver.
     pub(crate) fn is_blocked(&self) -> bool {
-        !self.is_done && self.written < self.buffer.len()
+        !self.is_done && (self.written < self.buffer.len() || self.pipe.is_some())
     }
 
     /// Charges a blocked direction to the memory budget. Ready if it is evicted; both sockets are then reset when closed.
@@ -66,14 +80,16 @@ impl Direction {
         }
         let (stall, source) = &mut **self.stall.get_or_insert_default();
         let unread = from.tcp().map_or(STREAM_WINDOW_BYTES, |socket| source.measure(socket, self.total));
-        ready!(stall.poll_evicted(context, self.total, unread + self.buffer.capacity() + 2 * BLOCKED_BYTES));
+        let held = self.buffer.capacity() + self.pipe.as_ref().map_or(0, Pipe::len);
+        ready!(stall.poll_evicted(context, self.total, unread + held + 2 * BLOCKED_BYTES));
         from.reset_on_close();
         to.reset_on_close();
         Poll::Ready(())
     }
 
     /// Fails only if reading does. A failed write ends this direction alone: the peer's last bytes may still be unread.
-    pub(crate) fn poll<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
+    /// `on_write` does not see the bytes that move between two raw sockets by `splice`.
+    pub(crate) fn poll<R: AsyncRead + HasSocket + Unpin, W: AsyncWrite + HasSocket + Unpin>(
         &mut self,
         context: &mut Context<'_>,
         from: &mut R,
@@ -93,6 +109,12 @@ impl Direction {
                 }
             }
             self.release();
+            if let (Some(from), Some(to)) = (from.raw(), to.raw())
+                && (self.last_read >= LARGE_READ_BYTES || self.pipe.is_some())
+                && ready!(self.poll_splice(context, from, to, size))?
+            {
+                continue;
+            }
             if self.is_at_end && !self.is_done {
                 if !self.skips_shutdown {
                     let _ = ready!(Pin::new(&mut *to).poll_shutdown(context));
@@ -105,7 +127,7 @@ impl Direction {
             self.buffer =
                 Some(SPARE.take()).filter(|spare| spare.capacity() == size).unwrap_or_else(|| Vec::with_capacity(size));
             match poll_read_buf(Pin::new(&mut *from), context, &mut self.buffer) {
-                Poll::Ready(Ok(bytes)) => self.is_at_end = bytes == 0,
+                Poll::Ready(Ok(bytes)) => (self.is_at_end, self.last_read) = (bytes == 0, bytes),
                 // Many TLS clients close without a close_notify.
                 Poll::Ready(Err(error)) if error.kind() == io::ErrorKind::UnexpectedEof => {
                     (self.is_at_end, self.is_broken) = (true, true)
@@ -123,6 +145,32 @@ impl Direction {
             }
         }
         yield_to_sockets(context)
+    }
+
+    /// Fills a pipe unless it has one, and empties it. `false` if nothing has moved, and the caller must read instead.
+    fn poll_splice(
+        &mut self,
+        context: &mut Context<'_>,
+        from: &TcpStream,
+        to: &TcpStream,
+        size: usize,
+    ) -> Poll<io::Result<bool>> {
+        if self.pipe.is_none() && !self.is_done {
+            ready!(from.poll_read_ready(context))?;
+            self.pipe = Pipe::fill(from, size)?;
+            self.last_read = self.pipe.as_ref().map_or(self.last_read, Pipe::len);
+        }
+        let has_bytes = self.pipe.is_some();
+        while let Some(pipe) = &mut self.pipe {
+            match ready!(pipe.poll_send(context, to)) {
+                Ok(0) | Err(_) => (self.is_done, self.is_broken, self.pipe) = (true, true, None),
+                Ok(bytes) => {
+                    self.total += bytes as u64;
+                    self.pipe = self.pipe.take().and_then(Pipe::or_release);
+                }
+            }
+        }
+        Poll::Ready(Ok(has_bytes))
     }
 
     #[inline(always)]

@@ -1,24 +1,27 @@
-//! Keeps long transfers and TLS handshakes from delaying the other connections of a worker.
+//! Keeps long transfers and new connections from delaying the other connections of a worker.
 
 use std::pin::pin;
 use std::rc::Rc;
-use std::sync::Arc;
-use std::task::{Context, Poll, Wake, Waker, ready};
+use std::task::{Context, Poll, ready};
+use std::time::{Duration, Instant};
 
 use futures_util::future::LocalBoxFuture;
-use tokio::sync::{Mutex, OwnedSemaphorePermit, Semaphore};
+use tokio::sync::Mutex;
 use tokio::task::yield_now;
+
+use super::handshake_share;
 
 /// What a response compresses or reads ahead before it first waits. Most pages never do.
 const FIRST_TURN_BYTES: usize = 64 * 1024;
 /// The same for each further turn: about 0.3 ms of gzip.
 const TURN_BYTES: usize = 32 * 1024;
 
-/// The handshakes of a worker for each poll of its sockets. One takes as long as some dozen requests.
-pub(crate) const HANDSHAKES_PER_POLL: usize = 1;
+/// A listener accepts one connection for so much other work between two polls of the sockets.
+const WORK_PER_ACCEPT: Duration = Duration::from_millis(1);
+/// A listener without TLS accepts at least so many for each poll.
+const PLAIN_BATCH_MIN: usize = 4;
 
 thread_local! {
-    static HANDSHAKES: Arc<Semaphore> = Arc::new(Semaphore::new(HANDSHAKES_PER_POLL));
     /// A FIFO queue of this worker's responses that wait for a turn.
     static QUEUE: Rc<Mutex<()>> = Rc::default();
 }
@@ -30,21 +33,32 @@ pub(crate) fn yield_to_sockets<T>(context: &mut Context<'_>) -> Poll<T> {
     Poll::Pending
 }
 
-/// Waits until this task may do the key exchange and the signature of a handshake, so that established connections are served
-/// between the handshakes of a burst. The first one does not wait.
-pub(crate) async fn handshake_turn() {
-    /// A waker that wakes nothing. The event loop drops it, and so releases the permit, after it has polled its sockets.
-    struct Release {
-        _permit: OwnedSemaphorePermit,
+/// Paces the accepts of one listener. Connections that arrive faster than they are served then wait in the kernel, and not in one
+/// queue with the established ones.
+pub(crate) struct AcceptPacer {
+    has_handshakes: bool,
+    left: usize,
+}
+
+impl AcceptPacer {
+    pub(crate) fn new(has_handshakes: bool) -> AcceptPacer {
+        AcceptPacer { has_handshakes, left: 0 }
     }
 
-    impl Wake for Release {
-        fn wake(self: Arc<Self>) {}
-    }
-
-    if let Ok(permit) = HANDSHAKES.with(Arc::clone).acquire_owned().await {
-        let release = Waker::from(Arc::new(Release { _permit: permit }));
-        let _ = yield_to_sockets::<()>(&mut Context::from_waker(&release));
+    /// To be called after each accept. When a batch is complete, it lets the event loop run. The longer that takes, the larger
+    /// is the next batch.
+    pub(crate) async fn accepted(&mut self) {
+        if self.left > 0 {
+            self.left -= 1;
+            return;
+        }
+        let began = Instant::now();
+        yield_now().await;
+        if self.has_handshakes {
+            handshake_share::wait_for_queue().await;
+        }
+        let batch = began.elapsed().div_duration_f32(WORK_PER_ACCEPT) as usize;
+        self.left = batch.max(if self.has_handshakes { 1 } else { PLAIN_BATCH_MIN }) - 1;
     }
 }
 

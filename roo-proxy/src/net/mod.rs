@@ -9,9 +9,13 @@ pub(crate) mod descriptors;
 pub(crate) mod fairness;
 pub(crate) mod h2_recv;
 pub(crate) mod h2_send;
+pub(crate) mod handshake_share;
 pub(crate) mod idle_timeouts;
 pub(crate) mod keepalive;
 pub(crate) mod listener;
+mod pipe;
+#[cfg(test)]
+mod pipe_test;
 pub(crate) mod spool;
 pub(crate) mod stream;
 mod udp_listener;

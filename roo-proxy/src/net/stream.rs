@@ -49,6 +49,11 @@ pub(crate) trait HasSocket {
         None
     }
 
+    /// The socket, if its bytes are exactly those of this stream, so that `splice` may bypass the stream.
+    fn raw(&self) -> Option<&TcpStream> {
+        None
+    }
+
     /// Makes the kernel discard unsent bytes when the socket is closed.
     fn reset_on_close(&self) {
         if let Some(socket) = self.tcp() {
@@ -60,6 +65,10 @@ pub(crate) trait HasSocket {
 
 impl HasSocket for TcpStream {
     fn tcp(&self) -> Option<&TcpStream> {
+        Some(self)
+    }
+
+    fn raw(&self) -> Option<&TcpStream> {
         Some(self)
     }
 }

@@ -17,7 +17,7 @@ use tokio_util::sync::CancellationToken;
 use super::{connection, http3, starting, stream};
 use crate::forward::health;
 use crate::net::descriptors::outside_reserve;
-use crate::net::fairness::HANDSHAKES_PER_POLL;
+use crate::net::fairness::AcceptPacer;
 use crate::net::{budget, deadline, keepalive};
 use crate::route::origin::Scheme;
 use crate::telemetry::metrics;
@@ -121,9 +121,8 @@ async fn accept_all(worker: &Rc<Worker>, first: Vec<Door<TcpListener>>, mut more
 /// reset it.
 async fn accept(worker: &Rc<Worker>, door: Door<TcpListener>) {
     let Door { scheme, listener, closed } = door;
-    // Accepting faster than handshakes get their turns would only move the queue out of the kernel.
-    let at_once = if scheme == Scheme::Https { HANDSHAKES_PER_POLL } else { ACCEPTED_AT_ONCE };
-    for place in (1..=at_once).cycle() {
+    let mut pacer = AcceptPacer::new(scheme == Scheme::Https);
+    loop {
         let accepted = tokio::select! {
             biased;
             () = worker.stop.drain.cancelled() => break,
@@ -138,9 +137,7 @@ async fn accept(worker: &Rc<Worker>, door: Door<TcpListener>) {
                 tokio::time::sleep(ACCEPT_AGAIN_AFTER).await;
             }
         }
-        if place == at_once {
-            tokio::task::yield_now().await;
-        }
+        pacer.accepted().await;
     }
     // The task's budget would end it long before the queue does.
     for _ in 0..QUEUED_MAX {
@@ -148,10 +145,6 @@ async fn accept(worker: &Rc<Worker>, door: Door<TcpListener>) {
         start(worker, scheme, socket, peer);
     }
 }
-
-/// So many are accepted, then the event loop serves some dozen tasks and looks at its sockets. A crowd that comes faster than it is
-/// served thus waits in the kernel, and not in one line with the clients that are in.
-const ACCEPTED_AT_ONCE: usize = 4;
 
 /// Connections that are taken at the end: as many as wait for a socket. A copy of it elsewhere may take more.
 const QUEUED_MAX: usize = 4_096;

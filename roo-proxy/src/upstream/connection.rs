@@ -69,6 +69,10 @@ impl HasSocket for UpstreamStream {
     fn tcp(&self) -> Option<&TcpStream> {
         self.socket()
     }
+
+    fn raw(&self) -> Option<&TcpStream> {
+        self.socket().filter(|_| matches!(self, UpstreamStream::Plain(_)))
+    }
 }
 
 impl Wire for UpstreamStream {

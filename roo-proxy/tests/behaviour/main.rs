@@ -9,6 +9,7 @@ mod answers;
 mod auth;
 mod bans;
 mod bench;
+mod busy_worker;
 mod catch_all;
 mod client;
 mod client_certificates;

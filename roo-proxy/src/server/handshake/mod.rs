@@ -21,7 +21,7 @@ use tokio_rustls::server::StartHandshake;
 use crate::codec::limits::WAITERS_PER_ROUTE;
 use crate::codec::proxy_protocol::Ends;
 use crate::net::buffer::BUFFER_BYTES;
-use crate::net::fairness::handshake_turn;
+use crate::net::handshake_share;
 use crate::net::stream::Stream;
 use crate::route::host::HostName;
 use crate::route::origin::Scheme;
@@ -107,8 +107,10 @@ pub(crate) async fn accept(worker: &Rc<Worker>, stream: Stream, port: u16, ends:
         config = address::with_certificate(config, &served, &start.client_hello());
     }
     start.io.hold();
-    handshake_turn().await;
-    let shaken = tokio::time::timeout(within, start.into_stream(config).into_fallible()).await;
+    let turn = handshake_share::turn().await;
+    let accepting = start.into_stream(config);
+    drop(turn);
+    let shaken = tokio::time::timeout(within, accepting.into_fallible()).await;
     let mut stream = match shaken.map_err(|_| Handshake::Timeout)? {
         Ok(stream) => stream,
         Err((error, io)) => {

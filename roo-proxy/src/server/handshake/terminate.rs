@@ -8,7 +8,7 @@ use tokio::time::timeout;
 use tokio_rustls::LazyConfigAcceptor;
 
 use super::{certificate, client_auth, refuse};
-use crate::net::fairness::handshake_turn;
+use crate::net::handshake_share;
 use crate::net::stream::Stream;
 use crate::route::host::HostName;
 use crate::router::Entry;
@@ -45,8 +45,10 @@ pub(crate) async fn accept(
     let mut config = Arc::unwrap_or_clone(configs.of(&hello));
     let offered = hello.alpn().into_iter().flatten();
     config.alpn_protocols = offered.filter(|protocol| *protocol == POSTGRESQL).take(1).map(<[u8]>::to_vec).collect();
-    handshake_turn().await;
-    let stream = timeout(within, start.into_stream(Arc::new(config))).await;
+    let turn = handshake_share::turn().await;
+    let accepting = start.into_stream(Arc::new(config));
+    drop(turn);
+    let stream = timeout(within, accepting).await;
     let stream = stream.map_err(|_| Handshake::Timeout)?;
     let stream =
         stream.inspect_err(|error| client_auth::log_refusal(entry, client, error)).map_err(|_| Handshake::Failed)?;

@@ -18,6 +18,7 @@ use super::handshake::Acceptor;
 use super::socket::Socket;
 use crate::codec::proxy_protocol::Ends;
 use crate::net::deadline::Phase;
+use crate::net::handshake_share;
 use crate::route::origin::Scheme;
 use crate::server::connection::{contains, peer, record_protocol, track_connection};
 use crate::telemetry::http3::Http3Counters;
@@ -85,9 +86,8 @@ impl Endpoint {
         };
         let accepting = async {
             while let Some(incoming) = self.quic.accept().await {
+                let _turn = handshake_share::turn().await;
                 self.admit(incoming);
-                // A handshake takes long enough to delay the worker's other clients.
-                tokio::task::yield_now().await;
             }
             tracing::error!(address = %self.address, "a worker has stopped serving HTTP/3 after a socket error");
         };

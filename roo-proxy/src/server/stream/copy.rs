@@ -31,16 +31,17 @@ pub(super) async fn bidirectional(
     let mut is_corked = false;
     poll_fn(|context| {
         is_corked = is_corked || cork_before_fin(upstream, client);
-        let (size, mut has_written, mut has_read) = (record.worker.buffers.room(u64::MAX), false, false);
+        let (size, before) = (record.worker.buffers.room(u64::MAX), (up.total(), down.total()));
         up.skips_shutdown = down.is_complete() && matches!(upstream, UpstreamStream::Plain(_));
-        let sending = up.poll(context, client, upstream, size, |bytes| {
-            record.received(bytes.len());
-            has_written = true;
-        });
-        let receiving = down.poll(context, upstream, client, size, |bytes| {
-            record.sent(bytes.len());
-            has_read = true;
-        });
+        let sending = up.poll(context, client, upstream, size, |_| {});
+        let receiving = down.poll(context, upstream, client, size, |_| {});
+        let (has_written, has_read) = (up.total() > before.0, down.total() > before.1);
+        if has_written {
+            record.received((up.total() - before.0) as usize);
+        }
+        if has_read {
+            record.sent((down.total() - before.1) as usize);
+        }
         match (sending, receiving) {
             (Poll::Ready(Err(_)), _) => return Poll::Ready(End::Left),
             (_, Poll::Ready(Err(_))) => return Poll::Ready(End::Broken),

@@ -1,0 +1,152 @@
+//! Divides a worker's CPU time between TLS handshakes and established connections.
+//!
+//! A handshake needs a permit. After each poll of the sockets, the worker issues as many permits as a quarter of the CPU time since
+//! the last poll pays for. If it has nothing else to do, it issues one anyway.
+
+use std::cell::Cell;
+use std::rc::Rc;
+use std::time::Duration;
+
+use rustix::time::{ClockId, clock_gettime};
+use tokio::sync::Semaphore;
+use tokio::task::{spawn_local, yield_now};
+
+/// Handshakes get one part in so many of a busy worker's time.
+const SHARE_DIVISOR: u32 = 4;
+
+/// What a new connection costs beyond its key exchange and signature: the accept, the other TLS messages and the close.
+const CONNECTION_COST: Duration = Duration::from_micros(200);
+
+/// A pass of the event loop that takes less has served next to nothing.
+const IDLE_PASS: Duration = Duration::from_micros(20);
+
+thread_local! {
+    static SHARE: Rc<Share> = Rc::new(Share {
+        permits: Semaphore::new(1),
+        is_refilling: Cell::new(false),
+        spent: Cell::default(),
+        count: Cell::new(0),
+    });
+}
+
+struct Share {
+    permits: Semaphore,
+    is_refilling: Cell<bool>,
+    /// The CPU time and the number of the turns since the last refill.
+    spent: Cell<Duration>,
+    count: Cell<u32>,
+}
+
+/// Charges the CPU time until it is dropped to the handshakes. It must not be held across an `await`.
+pub(crate) struct Turn {
+    share: Rc<Share>,
+    began: Duration,
+}
+
+impl Drop for Turn {
+    fn drop(&mut self) {
+        self.share.spent.update(|spent| spent + cpu_time().saturating_sub(self.began));
+        self.share.count.update(|count| count + 1);
+    }
+}
+
+/// Waits until this task may do the key exchange and the signature of a handshake. The first one does not wait.
+pub(crate) async fn turn() -> Turn {
+    let share = SHARE.with(Rc::clone);
+    if let Ok(permit) = share.permits.acquire().await {
+        permit.forget();
+    }
+    let began = cpu_time();
+    if !share.is_refilling.replace(true) {
+        spawn_local(refill(share.clone(), began));
+    }
+    Turn { share, began }
+}
+
+/// Waits until the handshakes that are queued now have had their turns.
+pub(crate) async fn wait_for_queue() {
+    let share = SHARE.with(Rc::clone);
+    drop(share.permits.acquire().await);
+}
+
+/// Issues permits after each poll of the sockets, until one is left over.
+async fn refill(share: Rc<Share>, mut since: Duration) {
+    // Seconds. Negative after handshakes took more than their share.
+    let (mut credit, mut cost) = (0.0_f64, CONNECTION_COST);
+    while share.is_refilling.get() {
+        yield_now().await;
+        let (now, spent, count) = (cpu_time(), share.spent.take(), share.count.take());
+        let elapsed = now.saturating_sub(std::mem::replace(&mut since, now));
+        let charged = spent + CONNECTION_COST * count;
+        cost = charged.checked_div(count).unwrap_or(cost);
+        // Unused credit expires, so that it cannot add up to a burst.
+        credit = (credit - charged.as_secs_f64()).min(0.0) + (elapsed / SHARE_DIVISOR).as_secs_f64();
+        let mut permits = (credit / cost.as_secs_f64()).ceil() as usize;
+        if permits == 0 && elapsed.saturating_sub(spent) < IDLE_PASS {
+            (credit, permits) = (0.0, 1);
+        }
+        share.permits.forget_permits(usize::MAX);
+        share.permits.add_permits(permits);
+        share.is_refilling.set(share.permits.available_permits() == 0);
+    }
+}
+
+/// Of this thread, so that the time in which it is preempted or throttled counts for neither side.
+fn cpu_time() -> Duration {
+    clock_gettime(ClockId::ThreadCPUTime).try_into().unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use futures_util::future::join_all;
+    use tokio::runtime::LocalRuntime;
+
+    use super::*;
+
+    const HANDSHAKE: Duration = Duration::from_micros(500);
+
+    fn compute(duration: Duration) {
+        let began = cpu_time();
+        while cpu_time() - began < duration {}
+    }
+
+    /// The part of the worker's time that 100 queued handshakes get beside connections that each need `step` for each poll.
+    fn share_beside(connections: usize, step: Duration) -> f64 {
+        LocalRuntime::new().unwrap().block_on(async {
+            for _ in 0..connections {
+                spawn_local(async move {
+                    loop {
+                        compute(step);
+                        yield_now().await;
+                    }
+                });
+            }
+            let began = cpu_time();
+            let handshake = async || {
+                let _turn = turn().await;
+                compute(HANDSHAKE);
+            };
+            join_all((0..100).map(|_| spawn_local(handshake()))).await;
+            (100 * HANDSHAKE).div_duration_f64(cpu_time() - began)
+        })
+    }
+
+    #[test]
+    fn handshakes_get_their_share_beside_long_passes() {
+        let share = share_beside(100, Duration::from_micros(200));
+        assert!((0.1..0.33).contains(&share), "{share}");
+    }
+
+    #[test]
+    fn established_connections_keep_two_thirds_with_short_passes() {
+        let share = share_beside(2, Duration::from_micros(50));
+        assert!((0.1..0.33).contains(&share), "{share}");
+    }
+
+    #[test]
+    fn handshakes_get_all_of_an_idle_worker() {
+        let share = share_beside(0, Duration::ZERO);
+        assert!(share > 0.5, "{share}");
+    }
+}

@@ -1,0 +1,94 @@
+//! Moves bytes from one TCP socket to another with `splice`, without a copy in user space.
+
+use std::cell::RefCell;
+use std::io;
+use std::os::fd::OwnedFd;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::task::{Context, Poll, ready};
+
+use rustix::io::Errno;
+use rustix::pipe::{PipeFlags, SpliceFlags, fcntl_setpipe_size, pipe_with, splice};
+use tokio::io::Interest;
+use tokio::net::TcpStream;
+
+use super::descriptors::outside_reserve;
+
+const PIPE_BYTES: usize = 256 * 1024;
+
+/// Of the process. Beyond 64 MiB of pipes (`fs.pipe-user-pages-soft`), Linux shrinks the new pipes of all programs of a user.
+const PIPES_MAX: usize = 64;
+
+/// The empty pipes that a worker keeps for the next transfers.
+const SPARE_MAX: usize = 2;
+
+static OPEN: AtomicUsize = AtomicUsize::new(0);
+
+thread_local! {
+    static SPARE: RefCell<Vec<Pipe>> = const { RefCell::new(Vec::new()) };
+}
+
+/// Outside this module, a pipe always has bytes.
+pub(super) struct Pipe {
+    output: OwnedFd,
+    input: OwnedFd,
+    bytes: usize,
+}
+
+impl Pipe {
+    /// Takes up to `size` bytes from a socket. `None` if there is no pipe or nothing was taken, and the caller must read
+    /// instead: `splice` also stops at urgent data, so only a read can tell that the socket is empty or at its end.
+    pub(super) fn fill(from: &TcpStream, size: usize) -> io::Result<Option<Pipe>> {
+        let Some(mut pipe) = SPARE.with_borrow_mut(Vec::pop).or_else(Pipe::open) else { return Ok(None) };
+        let taken = splice(from, None, &pipe.input, None, size, SpliceFlags::NONBLOCK);
+        pipe.bytes = taken.unwrap_or(0);
+        match taken {
+            // The last three come from a sandbox or a socket without `splice`.
+            Ok(_) | Err(Errno::AGAIN | Errno::INTR | Errno::INVAL | Errno::NOSYS | Errno::PERM) => {
+                Ok(pipe.or_release())
+            }
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.bytes
+    }
+
+    /// Sends some of the bytes, and returns how many.
+    pub(super) fn poll_send(&mut self, context: &mut Context<'_>, to: &TcpStream) -> Poll<io::Result<usize>> {
+        loop {
+            ready!(to.poll_write_ready(context))?;
+            let send = || Ok(splice(&self.output, None, to, None, self.bytes, SpliceFlags::NONBLOCK)?);
+            match to.try_io(Interest::WRITABLE, send) {
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
+                sent => return Poll::Ready(sent.inspect(|bytes| self.bytes -= bytes)),
+            }
+        }
+    }
+
+    /// Gives an empty pipe back to the worker.
+    pub(super) fn or_release(self) -> Option<Pipe> {
+        if self.bytes > 0 {
+            return Some(self);
+        }
+        SPARE.with_borrow_mut(|spare| spare.extend((spare.len() < SPARE_MAX).then_some(self)));
+        None
+    }
+
+    fn open() -> Option<Pipe> {
+        if OPEN.load(Relaxed) >= PIPES_MAX {
+            return None;
+        }
+        let (output, input) = pipe_with(PipeFlags::CLOEXEC | PipeFlags::NONBLOCK).ok()?;
+        let (output, input) = (outside_reserve(output).ok()?, outside_reserve(input).ok()?);
+        fcntl_setpipe_size(&input, PIPE_BYTES).ok()?;
+        OPEN.fetch_add(1, Relaxed);
+        Some(Pipe { output, input, bytes: 0 })
+    }
+}
+
+impl Drop for Pipe {
+    fn drop(&mut self) {
+        OPEN.fetch_sub(1, Relaxed);
+    }
+}

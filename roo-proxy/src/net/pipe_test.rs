@@ -1,0 +1,103 @@
+#![allow(clippy::unwrap_used)]
+
+use std::future::poll_fn;
+use std::process::Command;
+use std::sync::Arc;
+use std::task::Poll;
+
+use socket2::SockRef;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream};
+
+use super::budget::Budget;
+use super::copy::Direction;
+use super::descriptors::reserve_descriptors_from;
+
+const READ_BYTES: usize = 256 * 1024;
+const LARGE_BYTES: usize = 32 << 20;
+
+async fn connection() -> (TcpStream, TcpStream) {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    (TcpStream::connect(listener.local_addr().unwrap()).await.unwrap(), listener.accept().await.unwrap().0)
+}
+
+/// Relays what `send` writes, expects `expected` and the FIN, and returns the bytes that passed through user space.
+async fn copied_bytes(expected: &[u8], send: impl AsyncFnOnce(&mut TcpStream)) -> usize {
+    let ((mut sender, mut from), (mut to, mut receiver)) = (connection().await, connection().await);
+    let (mut direction, mut copied, mut received) = (Direction::default(), 0, Vec::new());
+    let sending = async {
+        send(&mut sender).await;
+        sender.shutdown().await.unwrap();
+    };
+    let relaying =
+        poll_fn(|context| direction.poll(context, &mut from, &mut to, READ_BYTES, |bytes| copied += bytes.len()));
+    let ((), relayed, read) = tokio::join!(sending, relaying, receiver.read_to_end(&mut received));
+    assert!(relayed.is_ok() && read.is_ok() && received == expected, "{} bytes arrived", received.len());
+    assert_eq!(direction.total(), expected.len() as u64);
+    copied
+}
+
+fn pattern(bytes: usize) -> Vec<u8> {
+    (0..=250).collect::<Vec<u8>>().repeat(bytes / 251)
+}
+
+#[tokio::test]
+async fn a_large_transfer_is_spliced_and_a_small_one_is_copied() {
+    let (large, small) = (pattern(LARGE_BYTES), pattern(10_000));
+    let copied = copied_bytes(&large, async |sender| sender.write_all(&large).await.unwrap()).await;
+    assert!(copied < large.len() / 2, "{copied}");
+    assert_eq!(copied_bytes(&small, async |sender| sender.write_all(&small).await.unwrap()).await, small.len());
+}
+
+#[tokio::test]
+async fn urgent_data_neither_stops_nor_truncates_a_transfer() {
+    let half = pattern(LARGE_BYTES / 8);
+    copied_bytes(&half.repeat(2), async |sender| {
+        sender.write_all(&half).await.unwrap();
+        let urgent = || SockRef::from(&*sender).send_out_of_band(b"!");
+        sender.async_io(tokio::io::Interest::WRITABLE, urgent).await.unwrap();
+        sender.write_all(&half).await.unwrap();
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_pipe_is_held_and_charged_only_while_the_receiver_blocks() {
+    let budget = Arc::new(Budget::unlimited(1));
+    budget.install();
+    let ((mut sender, mut from), (mut to, mut receiver)) = (connection().await, connection().await);
+    let (mut direction, sent, mut received) = (Direction::default(), pattern(LARGE_BYTES), pattern(LARGE_BYTES));
+    let (blocked, is_blocked) = tokio::sync::oneshot::channel();
+    let mut blocked = Some(blocked);
+    let relaying = poll_fn(|context| {
+        assert!(direction.poll(context, &mut from, &mut to, READ_BYTES, |_| {}).is_pending());
+        assert!(direction.poll_evicted(context, &from, &to).is_pending());
+        if direction.is_blocked() {
+            assert!(budget.used() > 0);
+            blocked.take().map(|blocked| blocked.send(()));
+        }
+        if direction.total() == sent.len() as u64 { Poll::Ready(()) } else { Poll::Pending }
+    });
+    let receiving = async {
+        is_blocked.await.unwrap();
+        receiver.read_exact(&mut received).await.unwrap();
+    };
+    let (written, (), ()) = tokio::join!(sender.write_all(&sent), relaying, receiving);
+    assert!(written.is_ok() && received == sent);
+    assert_eq!((direction.is_blocked(), budget.used()), (false, 0));
+}
+
+/// The descriptor reserve applies to the whole process, so this test starts one of its own.
+#[tokio::test]
+async fn a_transfer_is_copied_when_only_reserved_descriptors_are_free() {
+    if std::env::var_os("ROO_TEST_CHILD").is_none() {
+        let mut child = Command::new(std::env::current_exe().unwrap());
+        let output = child.arg("only_reserved_descriptors_are_free").env("ROO_TEST_CHILD", "1").output().unwrap();
+        let text = String::from_utf8_lossy(&output.stdout);
+        assert!(output.status.success() && text.contains(" 1 passed"), "{text}");
+        return;
+    }
+    reserve_descriptors_from(0);
+    let large = pattern(LARGE_BYTES);
+    assert_eq!(copied_bytes(&large, async |sender| sender.write_all(&large).await.unwrap()).await, large.len());
+}
