@@ -95,7 +95,7 @@ bench-machines: build
 # The proxy alone, beside nginx, HAProxy, Traefik and Caddy.
 bench-proxy: build
 	misc/install.sh bench
-	$(CARGO) bench --locked -p roo-tests --bench peers -- proxy everyday application http3 memory access-log instructions names
+	$(CARGO) bench --locked -p roo-tests --bench peers -- proxy everyday visitors application http3 memory access-log instructions names
 
 # The store alone, beside etcd.
 bench-kv: build

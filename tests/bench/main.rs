@@ -9,6 +9,7 @@
 //! of these cost. `policies` compares routes with policies to nginx and Traefik, and `tcp` TCP forwarding to HAProxy.
 //! `everyday` compares CPU time, latency and bytes of pages, compression and files with nginx, HAProxy and Caddy.
 //! `application` does so for forms, uploads, gRPC, WebSockets and events, and also runs `php`.
+//! `visitors` times new visitors while other clients keep the core full.
 //! `sso` compares a request with a session to a bare route, and to Traefik with oauth2-proxy.
 //! `sampling` counts the instructions of the traffic history. `domains` times a customer's first response beside Caddy.
 //! `php` compares requests to PHP-FPM with nginx, and `cache` hits with nginx and Varnish.
@@ -110,6 +111,7 @@ async fn run(options: &Options) -> Result<()> {
         let section = match part {
             Part::Proxy => proxy::run(options, Setup::Default).await,
             Part::Everyday => everyday::run(options).await,
+            Part::Visitors => everyday::visitors::run(options).await,
             Part::Application => application::run(options).await,
             Part::Http3 => proxy::run(options, Setup::Http3).await,
             Part::Memory => footprint::run(options).await,

@@ -11,6 +11,7 @@ use crate::program;
 pub enum Part {
     Proxy,
     Everyday,
+    Visitors,
     Application,
     Http3,
     Memory,
@@ -37,9 +38,10 @@ pub enum Part {
 }
 
 impl Part {
-    pub const ALL: [Self; 25] = [
+    pub const ALL: [Self; 26] = [
         Self::Proxy,
         Self::Everyday,
+        Self::Visitors,
         Self::Application,
         Self::Http3,
         Self::Memory,
@@ -72,6 +74,7 @@ impl Part {
         match self {
             Self::Proxy => "proxy",
             Self::Everyday => "everyday",
+            Self::Visitors => "visitors",
             Self::Application => "application",
             Self::Http3 => "http3",
             Self::Memory => "memory",
@@ -138,7 +141,7 @@ pub struct Options {
 
 const USAGE: &str = "usage: cargo bench -p roo-tests --bench peers -- [PART]... [--rounds N] [--seconds N] [--quick]\n\
                      \x20      [--without nginx|haproxy|traefik|caddy]... [--names N] [--learners N]\n\
-                     parts: proxy, everyday, application, http3, memory, access-log, instructions, sampling, policies, sso, tcp, php, cache, wake, discovery, names, \
+                     parts: proxy, everyday, visitors, application, http3, memory, access-log, instructions, sampling, policies, sso, tcp, php, cache, wake, discovery, names, \
                      certificates, issuing, domains, store, cluster, keys, overwrites, watchers, learners; scale is the last four";
 
 impl Options {
@@ -188,7 +191,7 @@ impl Options {
     pub fn check(&self) -> Result<(), String> {
         let mut programs = Vec::new();
         // nginx is also the upstream, so it is needed even if it is left out as a peer.
-        if self.wants(Part::Proxy) || self.wants(Part::Everyday) || self.wants(Part::AccessLog) {
+        if [Part::Proxy, Part::Everyday, Part::Visitors, Part::AccessLog].into_iter().any(|part| self.wants(part)) {
             programs.extend(["nginx", "wrk", "h2load", "taskset"]);
         }
         if self.wants(Part::Everyday) {

@@ -2,6 +2,7 @@
 
 mod bursts;
 mod servers;
+pub mod visitors;
 mod workloads;
 
 use anyhow::{Context as _, Result};

@@ -16,7 +16,7 @@ use anyhow::{Result, bail, ensure};
 use tokio::process::Command;
 
 use self::callgrind::{Cost, Counter, Dump};
-use self::rows::{Row, Upstreams};
+use self::rows::{Row, Setup, Upstreams};
 use crate::proxy::Logs;
 use crate::series::figure;
 use crate::support::cluster::Start;
@@ -40,8 +40,8 @@ pub async fn run() -> Result<String> {
     let mut table =
         Table::new(["per request, by callgrind", "user-space instructions", "limit", "system calls", "limit"]);
     let mut exceeded = Vec::new();
-    for logs in [Logs::Off, Logs::On] {
-        for (Row { name, limit, .. }, cost) in count_all(logs).await? {
+    for setup in [Setup::Proxy, Setup::AccessLog, Setup::Store] {
+        for (Row { name, limit, .. }, cost) in count_all(setup).await? {
             let [instructions, calls] = [cost.instructions, cost.system_calls].map(figure);
             table.row([name.to_owned(), instructions, figure(limit.instructions), calls, figure(limit.system_calls)]);
             if cost.instructions > limit.instructions || cost.system_calls > limit.system_calls {
@@ -60,13 +60,15 @@ pub async fn run() -> Result<String> {
     Ok(section)
 }
 
-async fn count_all(logs: Logs) -> Result<Vec<(Row, Cost)>> {
+async fn count_all(setup: Setup) -> Result<Vec<(Row, Cost)>> {
     let context = Context::new();
     let (upstreams, file) = (Upstreams::start(&context)?, context.path("counts"));
     let start = upstreams.php.allow(Start::new(&context, "roo"))?.under(callgrind::command(&file));
+    let start = if setup == Setup::Store { start.slow_timers()? } else { start };
+    let logs = if setup == Setup::AccessLog { Logs::On } else { Logs::Off };
     let node = roo::logging(start, &context, logs)?.spawn().await?;
     node.ready().await?;
-    let rows = rows::prepare(&context, &node, &upstreams, logs).await?;
+    let rows = rows::prepare(&context, &node, &upstreams, setup).await?;
     for row in &rows {
         until(&format!("Roo serves `{}`", row.name), async || send(row, 32).await).await?;
     }

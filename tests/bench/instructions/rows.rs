@@ -12,7 +12,7 @@ use crate::certificate::Certificate;
 use crate::load::Target;
 use crate::php::{self, Site};
 use crate::policies::rules;
-use crate::proxy::{HOST, Logs};
+use crate::proxy::HOST;
 use crate::support::cluster::Node;
 use crate::support::context::Context;
 use crate::support::wait::until;
@@ -23,6 +23,15 @@ const CACHE_HOST: &str = "cache.localhost";
 
 const HTTP1: &[&str] = &["--h1", "-c8"];
 const HTTP2: &[&str] = &["-c8", "-m4"];
+
+/// Each has a node of its own.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Setup {
+    Proxy,
+    AccessLog,
+    /// With slow timers. Writes cause periodic work that a node at rest does not have, and its amount depends on how long they take.
+    Store,
+}
 
 pub struct Row {
     pub name: &'static str,
@@ -52,17 +61,20 @@ impl Upstreams {
     }
 }
 
-/// Writes the routes, fills the caches, and returns the rows of a node with or without an access log.
-pub async fn prepare(context: &Context, node: &Node, upstreams: &Upstreams, logs: Logs) -> Result<Vec<Row>> {
+/// Writes the routes, fills the caches, and returns the rows of a setup.
+pub async fn prepare(context: &Context, node: &Node, upstreams: &Upstreams, setup: Setup) -> Result<Vec<Row>> {
     let row = |name, arguments, requests, instructions, system_calls| Row {
         name,
         arguments,
         requests,
         limit: Cost { instructions, system_calls },
     };
+    if setup == Setup::Store {
+        return Ok(vec![row("store write", store_write(context, node)?, 300, 153_250.0, 22.0)]);
+    }
     let plain = |target: &Target| arguments(HTTP1, "http", node.http, target);
     let targets = rules::write(node, upstreams.small.address).await?;
-    if logs == Logs::On {
+    if setup == Setup::AccessLog {
         return Ok(vec![row("plain HTTP/1.1 with an access log", plain(&targets.bare), 2_000, 14_260.0, 4.5)]);
     }
     write_routes(node, upstreams).await?;
@@ -84,7 +96,6 @@ pub async fn prepare(context: &Context, node: &Node, upstreams: &Upstreams, logs
         row("POST of 1 KB by HTTP/2", post("/", JSON)?, 1_000, 50_000.0, 3.2),
         row("chunked page", tls(HTTP1, APPLICATION_HOST, CHUNKED_PATH), 400, 247_000.0, 9.5),
         row("upstream without keep-alive", tls(HTTP1, APPLICATION_HOST, CLOSING_PATH), 1_000, 25_800.0, 11.0),
-        row("store write", store_write(context, node)?, 300, 153_250.0, 22.0),
     ])
 }
 
