@@ -5,8 +5,6 @@ use std::str::Chars;
 
 use regex::bytes::{Regex, RegexBuilder};
 
-use super::hostname::normalize_host;
-
 #[derive(Debug, Clone)]
 pub struct HostPattern {
     regex: Regex,
@@ -71,7 +69,8 @@ fn host_of(regex: &str) -> Option<String> {
         Some(rest) => format!("*{}", rest.strip_prefix(['+', '*'])?),
         None => regex,
     };
-    normalize_host(&host.replace("\\.", ".").replace("\\-", "-")).ok().filter(|host| host.contains('.'))
+    let host = roo_proxy::HostPattern::parse(&host.replace("\\.", ".").replace("\\-", "-")).ok()?;
+    Some(host.to_string()).filter(|host| host.contains('.'))
 }
 
 const ALTERNATIVES_MAX: usize = 16;

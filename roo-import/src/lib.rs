@@ -11,13 +11,12 @@
 //!
 //! # Layout
 //!
-//! Layers, lowest first: `hostname` (validation of host names), `host` (regular expressions for hosts), `pattern` (for paths and
+//! Layers, lowest first: `host` (regular expressions for hosts), `pattern` (for paths and
 //! headers), `condition` (request matchers), `template` (text with variables), `rule`, `general` (differences that all sites of a
 //! kind have), `request` (what is known about a request), `output` (the route file), `successors` (compares two imports),
 //! `nginx`, `caddy`, `fuzz`.
 //!
-//! The first four are public only for `roo-docker`, which reads Traefik's rules and the hosts in labels with them. They are
-//! not a stable API.
+//! The first three are public only for `roo-docker`, which reads Traefik's rules with them. They are not a stable API.
 
 mod caddy;
 #[doc(hidden)]
@@ -25,8 +24,6 @@ pub mod condition;
 mod general;
 #[doc(hidden)]
 pub mod host;
-#[doc(hidden)]
-pub mod hostname;
 mod nginx;
 mod output;
 #[doc(hidden)]

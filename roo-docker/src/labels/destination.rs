@@ -1,10 +1,9 @@
 //! The destination side of a route: where requests go.
 
 use std::collections::BTreeSet;
-use std::net::Ipv6Addr;
 
-use roo_import::hostname::check_name;
-use url::{Host, Url};
+use roo_proxy::{Destination, DestinationError};
+use url::Url;
 
 use super::Fault;
 use crate::snapshot::{Service, Target};
@@ -85,19 +84,11 @@ pub(super) fn from_parts(scheme: &str, host: &str, port: u16) -> String {
 
 /// Checks a host given by itself: a service's name, `tasks.<service>`, any other name, or an address.
 pub(super) fn parse_host(value: &str) -> Result<String, Fault> {
-    let fault = || Fault::DestinationHost { value: value.to_owned() };
-    if value.contains('/') {
-        return Err(fault());
-    }
-    if let Some(inner) = value.strip_prefix('[') {
-        let address = inner.strip_suffix(']').and_then(|text| text.parse::<Ipv6Addr>().ok());
-        return address.map(|_| value.to_owned()).ok_or_else(fault);
-    }
-    if value.contains(':') {
+    if value.contains(':') && !value.contains('/') && !value.starts_with('[') {
         return Err(Fault::DestinationHostHasPort { value: value.to_owned() });
     }
-    check_name(value.strip_suffix('.').unwrap_or(value)).map_err(|_| fault())?;
-    Ok(value.to_owned())
+    let is_host = !value.contains('/') && from_parts("http", value, 80).parse::<Destination>().is_ok();
+    if is_host { Ok(value.to_owned()) } else { Err(Fault::DestinationHost { value: value.to_owned() }) }
 }
 
 /// Completes `host:port` to a URL, as in route documents: https for port 443, else http. Other text is returned unchanged.
@@ -110,38 +101,10 @@ pub(super) fn with_scheme(value: &str) -> String {
     }
 }
 
-/// Checks a destination given as a URL: `http` or `https`, a host, no user, query or fragment. A path is
-/// fine. Returned as it was given.
+/// Checks a destination given as a URL, and returns it as it was given. The receiver checks a list of them.
 pub(super) fn parse_url(value: &str) -> Result<String, Fault> {
-    let fault = |reason: &str| Fault::Destination { value: value.to_owned(), reason: reason.to_owned() };
-    let url = Url::parse(value).map_err(|error| match error {
-        url::ParseError::RelativeUrlWithoutBase => fault("it has neither a scheme nor a port"),
-        error => fault(&error.to_string()),
-    })?;
-    if !matches!(url.scheme(), "http" | "https") {
-        return Err(fault("the scheme must be http or https"));
+    match value.parse::<Destination>() {
+        Ok(_) | Err(DestinationError::Several) => Ok(value.to_owned()),
+        Err(error) => Err(Fault::Destination { value: value.to_owned(), reason: error.to_string() }),
     }
-    // The parser mends `http:/host` and `http:host`; what is handed on must be right as written.
-    let written = value.split_once("://").map(|(_, rest)| rest);
-    if written.is_none_or(|rest| rest.starts_with(['/', '\\'])) {
-        return Err(fault("'//' and a host must follow the scheme"));
-    }
-    if value.contains(|c: char| c.is_whitespace() || c.is_control() || c == '\\') {
-        return Err(fault("it contains whitespace or a backslash"));
-    }
-    if let Some(Host::Domain(name)) = url.host()
-        && let Err(reason) = check_name(name.strip_suffix('.').unwrap_or(name))
-    {
-        return Err(fault(reason));
-    }
-    if url.port() == Some(0) {
-        return Err(fault("port 0 is not a valid destination"));
-    }
-    if !url.username().is_empty() || url.password().is_some() {
-        return Err(fault("a user name or password is not allowed"));
-    }
-    if url.query().is_some() || url.fragment().is_some() {
-        return Err(fault("a query or fragment is not allowed"));
-    }
-    Ok(value.to_owned())
 }

@@ -41,7 +41,7 @@ pub(crate) enum Fault {
     #[error("names '{value}': write the host alone, such as shop.example, and put the path into roo.path")]
     HostIsUrl { value: String },
     #[error("names '{value}', which is not a valid host: {reason}; write one such as shop.example or *.shop.example")]
-    Host { value: String, reason: &'static str },
+    Host { value: String, reason: String },
     #[error(
         "names '{value}', which is not a host: it may contain letters, digits, '-', '_' and '.' only; separate \
          hosts by commas"
@@ -123,7 +123,7 @@ pub(crate) enum Fault {
          com.roo.host:shop.example:https"
     )]
     KeyForm { reason: String },
-    #[error("routes to '{value}', which is not a valid destination ({reason}): write a URL such as http://shop_web:80")]
+    #[error("routes to '{value}', which is not a valid destination: {reason}")]
     Destination { value: String, reason: String },
     #[error(
         "asks for {origin} to go to {dropped}, but '{label}' sends it to {kept}, which is used: \

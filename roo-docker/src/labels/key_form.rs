@@ -1,8 +1,10 @@
 //! The key form: a label named as the key in the store, `com.roo.host:<host>[:<port>]:<scheme>`, with the
 //! destination's URL as its value.
 
+use roo_proxy::Scheme;
+
 use super::label_set::Sheet;
-use super::origin::{HostPort, Scheme};
+use super::origin::{HostPort, parse_scheme};
 use super::table::{Row, row};
 use super::{Fault, destination, path, stream};
 use crate::snapshot::LabelRoute;
@@ -40,7 +42,7 @@ fn parse_origin(text: &str) -> Result<(HostPort, Scheme), Fault> {
     let fault = |fault: Fault| Fault::KeyForm { reason: fault.to_string() };
     let missing = || Fault::KeyForm { reason: "the scheme is missing".to_owned() };
     let (host, scheme) = text.rsplit_once(':').ok_or_else(missing)?;
-    let scheme = Scheme::parse(scheme).map_err(fault)?;
+    let scheme = parse_scheme(scheme).map_err(fault)?;
     let host = HostPort::parse_or_any(host).map_err(fault)?;
     Ok((host, scheme))
 }

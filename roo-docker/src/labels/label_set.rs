@@ -2,9 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use roo_proxy::Scheme;
+
 use super::limits::{FAULTS_MAX, RULE_BYTES_MAX, RULES_MAX};
 use super::native::Group;
-use super::origin::{HostPort, Scheme};
+use super::origin::{HostPort, parse_scheme};
 use super::{Closed, Fault, guards, is_known, is_secret_label, legacy, names_origins, native, private_key, spelling};
 use crate::parse_bool;
 use crate::snapshot::{LabelRoute, Problem, Secret, Severity};
@@ -115,7 +117,7 @@ impl Sheet {
     pub(super) fn scheme(&mut self, label: &str, default: Scheme) -> Option<Scheme> {
         match self.value(label) {
             None => Some(default),
-            Some(value) => self.parsed(label, &value, Scheme::parse),
+            Some(value) => self.parsed(label, &value, parse_scheme),
         }
     }
 

@@ -1,8 +1,10 @@
 //! The family of the original Roo: `OriginHosts` and its companions.
 
+use roo_proxy::Scheme;
+
 use super::destination;
 use super::label_set::Sheet;
-use super::origin::{HostPort, Scheme, parse_port};
+use super::origin::{HostPort, parse_port};
 use super::table::{Row, row};
 use crate::snapshot::LabelRoute;
 

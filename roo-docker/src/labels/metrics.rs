@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::Fault;
 use super::label_set::Sheet;
-use super::origin::{Scheme, parse_port};
+use super::origin::{parse_port, parse_scheme};
 use super::table::{Row, row};
 
 const PORT: &str = "roo.metrics.port";
@@ -41,7 +41,7 @@ fn parse(label: &str, value: &str) -> Result<String, String> {
         value.starts_with('/') && value.len() <= PATH_BYTES_MAX && value.bytes().all(|b| b.is_ascii_graphic());
     match label {
         PORT => parse_port(value).map(|port| port.to_string()).map_err(|fault| format!("it {fault}")),
-        SCHEME => Scheme::parse(value).map(|scheme| scheme.as_str().to_owned()).map_err(|fault| format!("it {fault}")),
+        SCHEME => parse_scheme(value).map(|scheme| scheme.as_str().to_owned()).map_err(|fault| format!("it {fault}")),
         _ if is_path => Ok(value.to_owned()),
         _ => Err(format!("it is '{value}': write a path such as /metrics")),
     }

@@ -1,39 +1,12 @@
 //! The origin side of a route: what clients ask for.
 
-use roo_import::hostname::normalize_host;
+use roo_proxy::{HostPattern, Scheme};
 
 use super::{Fault, key_form};
 use crate::snapshot::{LabelRoute, Setting, Target};
 
-/// How clients speak to Roo, and how Roo speaks to a service.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Scheme {
-    Http,
-    Https,
-}
-
-impl Scheme {
-    pub(super) fn parse(value: &str) -> Result<Self, Fault> {
-        match value.to_ascii_lowercase().as_str() {
-            "http" => Ok(Self::Http),
-            "https" => Ok(Self::Https),
-            _ => Err(Fault::Scheme { value: value.to_owned() }),
-        }
-    }
-
-    pub(super) fn as_str(self) -> &'static str {
-        match self {
-            Self::Http => "http",
-            Self::Https => "https",
-        }
-    }
-
-    fn default_port(self) -> u16 {
-        match self {
-            Self::Http => 80,
-            Self::Https => 443,
-        }
-    }
+pub(super) fn parse_scheme(value: &str) -> Result<Scheme, Fault> {
+    value.parse().map_err(|_| Fault::Scheme { value: value.to_owned() })
 }
 
 /// A host as clients ask for it, with a port if it was given one.
@@ -53,8 +26,8 @@ impl HostPort {
         }
         let text = value.strip_prefix(key_form::PREFIX).unwrap_or(value);
         let (host, scheme) = match (text.split_once("://"), text.rsplit_once(':')) {
-            (Some((scheme, rest)), _) => (rest.strip_suffix('/').unwrap_or(rest), Some(Scheme::parse(scheme)?)),
-            (None, Some((rest, scheme))) if Scheme::parse(scheme).is_ok() => (rest, Scheme::parse(scheme).ok()),
+            (Some((scheme, rest)), _) => (rest.strip_suffix('/').unwrap_or(rest), Some(parse_scheme(scheme)?)),
+            (None, Some((rest, scheme))) if parse_scheme(scheme).is_ok() => (rest, parse_scheme(scheme).ok()),
             _ => (text, None),
         };
         if host.contains('/') {
@@ -73,8 +46,7 @@ impl HostPort {
         Ok(Self { host: "*".to_owned(), port, scheme: None })
     }
 
-    /// Reads `host` or `host:port`: lower-cases, turns names outside ASCII into their A-label form
-    /// (RFC 5890 §2.3.2.1), drops the trailing dot, checks each part of the name.
+    /// Reads `host` or `host:port`, and brings the host into its normal form.
     pub(crate) fn parse(value: &str) -> Result<Self, Fault> {
         if value.contains('/') {
             return Err(Fault::HostIsUrl { value: value.to_owned() });
@@ -83,7 +55,11 @@ impl HostPort {
             Some((host, port)) if !value.starts_with('[') => (host, Some(parse_port(port)?)),
             _ => (value, None),
         };
-        let host = normalize_host(host).map_err(|reason| Fault::Host { value: value.to_owned(), reason })?;
+        let fault = |reason| Fault::Host { value: value.to_owned(), reason };
+        if host.contains(':') {
+            return Err(fault("an IPv6 address cannot be used as a host".to_owned()));
+        }
+        let host = HostPattern::parse(host).map_err(|error| fault(error.to_string()))?.to_string();
         Ok(Self { host, port, scheme: None })
     }
 

@@ -2,10 +2,12 @@
 
 use std::collections::BTreeSet;
 
+use roo_proxy::Scheme;
+
 use super::label_set::Sheet;
 use super::limits::SETTINGS_MAX;
 use super::native::{Group, HOST, ORIGIN_SCHEME, PATH, PORT, ROUTES, SCHEME, TO, is_known, of_a_route, split};
-use super::origin::{Scheme, parse_port};
+use super::origin::{parse_port, parse_scheme};
 use super::{Fault, Ports, destination, path, settings};
 use crate::snapshot::{LabelRoute, Setting, Target};
 
@@ -106,7 +108,7 @@ impl Reader<'_> {
         };
         self.parsed(ORIGIN_SCHEME, &value, |value| {
             let fault = |_| Fault::OriginScheme { value: value.to_owned() };
-            let all: Result<Vec<_>, _> = value.split(',').map(|one| Scheme::parse(one.trim())).collect();
+            let all: Result<Vec<_>, _> = value.split(',').map(|one| parse_scheme(one.trim())).collect();
             let all = all.map_err(fault)?;
             Ok([Scheme::Https, Scheme::Http].into_iter().filter(|scheme| all.contains(scheme)).collect())
         })

@@ -37,9 +37,13 @@ fn paths_conditions_and_weights_decide_the_rule() {
 
 #[test]
 fn an_invalid_path_is_named_with_the_fix() {
-    for (path, words) in
-        [("/api/*", "needs no '*'"), ("/a//b", "empty"), ("/a/%2e%2e", "'..'"), ("/a%2Fb", "escape"), ("/a b", "space")]
-    {
+    for (path, words) in [
+        ("/api/*", "remove the *"),
+        ("/a//b", "empty"),
+        ("/a/%2e%2e", ".. segments"),
+        ("/a%2Fb", "read in different ways"),
+        ("/a b", "space"),
+    ] {
         let label = format!("roo.path={path}");
         assert!(expect_problem(&["roo.host=a.example", "roo.port=80", &label], "roo.path", &[path, words]).is_empty());
     }
