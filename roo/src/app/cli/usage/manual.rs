@@ -99,14 +99,18 @@ fn entry(path: &str, command: &Command) -> String {
     let is_own = |arg: &&Arg| arg.get_help_heading() != Some(CONNECTION) && arg.get_id() != "help";
     let is_field =
         |arg: &Arg| arg.get_long().is_some_and(|long| fields::all().iter().any(|it| it.flag() == Some(long)));
-    let repeats_route_add = path == "policy add";
+    let fields = match path {
+        "route add" => Some("[route fields](route-document.md)"),
+        "policy add" => Some("[policy fields](route-document.md#policy-fields)"),
+        _ => None,
+    };
     for arg in command.get_arguments().filter(is_own).filter(|arg| arg.get_help().is_some() && !arg.is_hide_set()) {
-        if !(repeats_route_add && is_field(arg)) {
+        if !(fields.is_some() && is_field(arg)) {
             let _ = writeln!(text, "  - {}", argument(arg));
         }
     }
-    if repeats_route_add {
-        text += "  - The flags of `roo route add` that set [policy fields](route-document.md#policy-fields).\n";
+    if let Some(fields) = fields {
+        let _ = writeln!(text, "  - The flags in the table of {fields}.");
     }
     text
 }

@@ -110,7 +110,16 @@ fn a_config_file_alone_means_run() {
 }
 
 #[test]
-fn an_unknown_flag_gets_the_flag_whose_help_names_it() {
+fn a_mistyped_flag_gets_the_tip_with_the_nearest_spelling() {
+    let error =
+        parse(words("roo route add a.example b:80 --allow 10.0.0.0/8")).expect_err("an unknown flag").to_string();
+    assert!(error.contains("'--allow-") && !error.contains("--cors"), "{error}");
+    let error = parse(words("roo status --gzip")).expect_err("an unknown flag").to_string();
+    assert!(!error.contains("--compress"), "{error}");
+}
+
+#[test]
+fn a_content_coding_as_a_flag_gets_the_tip_for_compress() {
     for line in ["roo route add a.example b:80 --gzip", "roo routes add --brotli", "roo route add a.example --zstd=3"] {
         let error = parse(words(line)).expect_err("an unknown flag").to_string();
         assert!(error.contains("'--compress'") && !error.contains("'-- --"), "{error}");
