@@ -24,8 +24,7 @@ const PASSWORD: &str = "password";
 const PASSWORD_HASH: &str = "{SHA}W6ph5Mm5Pz8GgiULbPgzG37mj9g=";
 const CENTURY_DAYS: i64 = 36_500;
 /// Response fields that depend on the clock, the configuration or the running process.
-const VOLATILE: &[&str] =
-    &["left", "revision", "state", "renew_at", "node", "status", "detail", "bytes_max", "accounts"];
+const VOLATILE: &[&str] = &["left", "revision", "state", "renew_at", "node", "status", "detail", "bytes_max"];
 
 #[tokio::test]
 #[ignore = "writes a new fixture into ROO_FIXTURE_DIR; see tests/fixtures/README.md"]
