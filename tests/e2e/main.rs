@@ -61,6 +61,7 @@ mod monitor;
 mod names;
 mod neighbours;
 mod openapi;
+mod outdated_binary;
 mod outgoing;
 mod package;
 mod pebble;

@@ -4,6 +4,8 @@ use std::path::{Path, PathBuf};
 
 use tempfile::TempDir;
 
+pub use crate::binary::roo_bin;
+
 /// A directory for data and logs. Kept, and named, when the test panics.
 pub struct Context {
     dir: Option<TempDir>,
@@ -38,15 +40,4 @@ impl Drop for Context {
             eprintln!("data and logs are kept in {}", dir.keep().display());
         }
     }
-}
-
-/// The binary under test: `ROO_BIN`, or the one that was built with this very program, which lies in `deps` beside it.
-pub fn roo_bin() -> PathBuf {
-    if let Some(path) = std::env::var_os("ROO_BIN") {
-        return path.into();
-    }
-    let own = std::env::current_exe().expect("a program has a path");
-    let path = own.ancestors().nth(2).expect("a program of cargo's lies in a folder of its target").join("roo");
-    assert!(path.exists(), "there is no {}; build it with `cargo build`, or name another by ROO_BIN", path.display());
-    path
 }
