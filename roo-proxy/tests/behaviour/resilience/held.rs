@@ -9,6 +9,7 @@ use std::time::Duration;
 use roo_proxy::{Config, Endpoint, ScaledService};
 use serde_json::{Value, json};
 use socket2::{Domain, Socket, Type};
+use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Notify;
 
@@ -91,13 +92,18 @@ async fn a_request_that_wakes_a_service_meets_new_guards() {
     assert_eq!((outcome(request).await.as_str(), app.connections()), ("403 client-denied", 0));
 }
 
-#[tokio::test]
-async fn nothing_is_sent_to_an_instance_that_was_removed_while_connecting() {
-    // With a full backlog the kernel drops SYNs, like an address without a container.
+/// A listener, and the connection that fills its backlog. The kernel drops SYNs, like an address without a container.
+async fn with_full_backlog() -> (TcpListener, TcpStream) {
     let socket = Socket::new(Domain::IPV4, Type::STREAM.nonblocking(), None).unwrap();
     socket.bind(&loopback().into()).and_then(|()| socket.listen(0)).unwrap();
-    let stranger = TcpListener::from_std(socket.into()).unwrap();
-    let _filler = TcpStream::connect(stranger.local_addr().unwrap()).await.unwrap();
+    let listener = TcpListener::from_std(socket.into()).unwrap();
+    let filler = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+    (listener, filler)
+}
+
+#[tokio::test]
+async fn nothing_is_sent_to_an_instance_that_was_removed_while_connecting() {
+    let (stranger, _filler) = with_full_backlog().await;
     let bench = proxy(&json!({"to": "http://app.service.roo", "connect_timeout": "1m"}));
     set_instance(&bench, stranger.local_addr().unwrap());
     let request = start(&bench, "POST /");
@@ -181,4 +187,27 @@ async fn a_refusal_that_arrives_after_the_start_does_not_fail_a_held_request() {
         assert_eq!(field(&response, "x-upstream"), Some("tls"), "{response}");
     };
     tokio::join!(check("GET /"), check("POST /"));
+}
+
+/// The attempt begins while the connection may be held, and fails after that time.
+#[tokio::test]
+async fn a_tcp_connection_picks_again_if_its_hold_ends_during_an_attempt() {
+    let mut config = Config { opens_ports: true, ..Config::default() };
+    let connect_timeout = Duration::from_millis(4500);
+    (config.timeouts.replacement, config.timeouts.connect) = (Duration::from_secs(3), connect_timeout);
+    let (bench, port, (task, _filler)) = (Bench::with(config), free(), with_full_backlog().await);
+    let address = task.local_addr().unwrap();
+    let route = json!({"to": format!("tcp://app_db:{}", address.port())});
+    bench.only_routes(&[(format!("*:{port}:tcp").as_str(), route.to_string())]);
+    bench.tasks("app_db", vec![endpoint(address, 1)]);
+    until("the port is open", || !bench.control.stream_ports().is_empty()).await;
+    let mut client = Raw::connect(at(port)).await;
+    eventually("it connects", async || bench.control.upstreams(1).await.iter().any(|view| view.active == 1)).await;
+    tokio::time::sleep(connect_timeout).await;
+    tokio::spawn(async move {
+        while let Ok((mut socket, _)) = task.accept().await {
+            let _ = socket.write_all(b"started").await;
+        }
+    });
+    assert_eq!(client.rest().await, "started");
 }
