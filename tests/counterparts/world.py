@@ -1,15 +1,21 @@
 """The directory and the processes of one scenario."""
 
 import contextlib
+import functools
 import os
 import signal
 import subprocess
+import sys
 import tempfile
-import time
 from pathlib import Path
+
+sys.path.append(str(Path(__file__).resolve().parents[1] / "support"))
+import roo_tests
 
 PRIMARY, SECONDARY = "127.0.0.51", "127.0.0.52"
 TIMEOUT = 90
+# A failed command is retried too.
+until = functools.partial(roo_tests.until, retried=(AssertionError, OSError))
 
 
 def run(*command, cwd=None):
@@ -18,18 +24,6 @@ def run(*command, cwd=None):
     )
     assert done.returncode == 0, f"{command}: {done.stdout}{done.stderr}"
     return done.stdout
-
-
-def until(what, condition, seconds=TIMEOUT):
-    deadline, error = time.monotonic() + seconds, None
-    while time.monotonic() < deadline:
-        try:
-            if result := condition():
-                return result
-        except (AssertionError, OSError) as failure:
-            error = failure
-        time.sleep(0.3)
-    raise AssertionError(f"timed out waiting for {what}: {error}")
 
 
 class World(contextlib.ExitStack):

@@ -6,7 +6,11 @@ import itertools
 import json
 import socket
 import struct
-import time
+import sys
+from pathlib import Path
+
+sys.path.append(str(Path(__file__).resolve().parents[2] / "support"))
+from roo_tests import PATIENCE, until
 
 HANDSHAKE = {
     "Connection": "upgrade",
@@ -14,20 +18,12 @@ HANDSHAKE = {
     "Sec-WebSocket-Version": "13",
     "Sec-WebSocket-Key": "dGhlIHNhbXBsZSBub25jZQ==",
 }
-PATIENCE = 120
 TEXT, CLOSE, PING, PONG = 1, 8, 9, 10
 SOURCES = (f"127.1.{high}.{low}" for high, low in itertools.product(range(256), range(1, 255)))
 
 
 def bearer(token):
     return {"Authorization": f"Bearer {token}"}
-
-
-def until(condition, what):
-    deadline = time.monotonic() + PATIENCE
-    while not condition():
-        assert time.monotonic() < deadline, f"timed out: {what}"
-        time.sleep(0.02)
 
 
 class Exchange:
@@ -105,12 +101,12 @@ class Api:
 
     def add_token(self, name, **grant):
         token = json.loads(self.call("POST", "/roo/v1/tokens", {"name": name, **grant}))["token"]
-        until(lambda: self.accepts(bearer(token)), f"the token {name} is known")
+        until(f"the token {name} is known", lambda: self.accepts(bearer(token)))
         return token
 
     def revoke(self, name, token):
         self.call("DELETE", f"/roo/v1/tokens/{name}")
-        until(lambda: not self.accepts(bearer(token)), f"the token {name} is revoked")
+        until(f"the token {name} is revoked", lambda: not self.accepts(bearer(token)))
 
     def log_in(self, token):
         """The headers of a new dashboard session."""

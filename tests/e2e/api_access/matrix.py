@@ -171,7 +171,7 @@ class Matrix:
 
     def check_audit_log(self):
         self.api.call("PUT", "/roo/v1/kv/last-line", "value")
-        until(lambda: re.search(r"last-line.*\n", self.audit_log.read_text()), "the audit log is complete")
+        until("the audit log is complete", lambda: re.search(r"last-line.*\n", self.audit_log.read_text()))
         lines = map(json.loads, self.audit_log.read_text().split("\n")[:-1])
         names = {line["remote"].partition(":")[0]: line["who"] for line in lines}
         for source, (place, who) in self.audited.items():

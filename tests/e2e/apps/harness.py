@@ -2,6 +2,7 @@
 
 import base64
 import contextlib
+import functools
 import gzip
 import http.client
 import json
@@ -11,8 +12,10 @@ import socket
 import ssl
 import subprocess
 import sys
-import time
 from pathlib import Path
+
+sys.path.append(str(Path(__file__).resolve().parents[2] / "support"))
+import roo_tests
 
 SETUP = json.loads(sys.argv[1])
 HERE = Path.cwd()
@@ -22,6 +25,7 @@ ORIGIN = f"https://localhost:{SETUP['https']}"
 USER, PASSWORD = "ann", "password"
 ORIGIN_WITH_PASSWORD = ORIGIN.replace("//", f"//{USER}:{PASSWORD}@")
 PATIENCE = 180
+until = functools.partial(roo_tests.until, seconds=PATIENCE)
 
 TOOLS = Path.home() / ".cache/roo/tools"
 CONDA = [str(TOOLS / package / "bin") for package in ("gitea", "minio-server")]
@@ -59,16 +63,6 @@ def get(path, has_password=True, cookie=None):
         response = connection.getresponse()
         response.body = response.read()
     return response
-
-
-def until(what, condition):
-    deadline = time.monotonic() + PATIENCE
-    while True:
-        with contextlib.suppress(OSError):
-            if condition():
-                return
-        assert time.monotonic() < deadline, f"waited in vain until {what}"
-        time.sleep(0.2)
 
 
 def compressed_page(path):

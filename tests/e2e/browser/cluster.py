@@ -2,7 +2,7 @@
 
 import re
 
-from harness import HOSTILE, NODES, UPSTREAM, button, card, expect_text_only, go, row, run, send, until
+from harness import HOSTILE, NODES, UPSTREAM, button, card, expect_text_only, go, kill, row, run, send, until
 from playwright.sync_api import expect
 
 FIRST, SECOND, THIRD = NODES
@@ -266,12 +266,12 @@ def a_scoped_token_sees_its_routes_until_it_is_revoked(page):
 def killed_nodes_are_seen(page):
     go(page, "/nodes")
     expect(row(page, "Leader")).to_have_count(1)
-    THIRD.kill()
+    kill(THIRD)
     expect(row(page, THIRD.raft)).to_contain_text("Unreachable")
     go(page, "/overview")
     expect(card(page, "Needs attention")).to_contain_text(THIRD.raft)
     expect(page.get_by_text("Without the traffic of 1 node")).to_be_visible()
-    SECOND.kill()
+    kill(SECOND)
     expect(page.get_by_role("heading", level=1)).to_have_text("The cluster has no quorum")
     go(page, f"/routes/{SHOP}")
     button(page, "Pause").click()
@@ -281,7 +281,7 @@ def killed_nodes_are_seen(page):
     for fragment, text in [("/certificates", "secure.test"), ("/keys", "binary"), ("/routes", "shop.test")]:
         go(page, fragment)
         expect(row(page, text)).to_be_visible()
-    FIRST.kill()
+    kill(FIRST)
     expect(page.get_by_role("alert")).to_contain_text("This node does not respond")
     expect(row(page, "shop.test")).to_be_visible()
     # Chromium loads the tab's icon again for each page, which must not need the node.

@@ -1,69 +1,29 @@
 """What the browser tests share: the nodes that the Rust test has started, and a page that tolerates no errors."""
 
-import http.client
 import json
 import os
 import re
 import shutil
 import signal
 import sys
-import time
 from pathlib import Path
-from urllib.parse import quote, urlsplit
+from urllib.parse import urlsplit
 
 from playwright.sync_api import expect, sync_playwright
 
-PATIENCE_MS = 120_000
+sys.path.append(str(Path(__file__).resolve().parents[2] / "support"))
+import roo_tests
+
+send, until = roo_tests.send, roo_tests.until
+PATIENCE_MS = 1000 * roo_tests.PATIENCE
 SETUP = json.loads(sys.argv[1])
 UPSTREAM = SETUP["upstream"]
 HOSTILE = SETUP["hostile"]
+NODES = [roo_tests.Node(**description) for description in SETUP["nodes"]]
 
 
-class Node:
-    def __init__(self, description):
-        self.api, self.http, self.https, self.raft = (description[name] for name in ("api", "http", "https", "raft"))
-        self.token, self.pid = description["token"], description["pid"]
-        self.url = f"http://{self.api}/"
-
-    def call(self, method, path, body=None):
-        """The API's response to a call that must succeed."""
-        headers = {"Authorization": f"Bearer {self.token}"} if self.token else {}
-        status, text = send(self.api, method, path, json.dumps(body) if isinstance(body, dict) else body, headers)
-        assert status < 300, f"{method} {path}: {status} {text}"
-        return json.loads(text) if text.startswith(("{", "[")) else text
-
-    def put(self, key, value):
-        return self.call("PUT", f"/roo/v1/kv/{quote(key, safe='')}", value)
-
-    def route(self, rule, document):
-        return self.put(f"com.roo.host:{rule}", document)
-
-    def visit(self, host):
-        """The status of a request through the proxy."""
-        return send(self.http, "GET", "/", None, {"Host": host})[0]
-
-    def kill(self):
-        os.kill(self.pid, signal.SIGKILL)
-
-
-NODES = [Node(description) for description in SETUP["nodes"]]
-
-
-def send(address, method, path, body, headers):
-    connection = http.client.HTTPConnection(address, timeout=PATIENCE_MS / 1000)
-    try:
-        connection.request(method, path, body.encode() if isinstance(body, str) else body, headers)
-        response = connection.getresponse()
-        return response.status, response.read().decode()
-    finally:
-        connection.close()
-
-
-def until(what, condition):
-    deadline = time.monotonic() + PATIENCE_MS / 1000
-    while not condition():
-        assert time.monotonic() < deadline, f"timed out waiting until {what}"
-        time.sleep(0.1)
+def kill(node):
+    os.kill(node.pid, signal.SIGKILL)
 
 
 def go(page, fragment):

@@ -12,7 +12,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import glewlwyd
-from harness import NODES, SETUP, UPSTREAM, button, go, run, send, until
+from harness import NODES, SETUP, UPSTREAM, button, go, kill, run, send, until
 from playwright.sync_api import expect
 
 FIRST, SECOND, THIRD = NODES
@@ -253,8 +253,8 @@ def a_logout_ends_a_renewed_session_and_leads_to_the_provider(page):
 def a_session_that_is_due_outlasts_the_quorum(page):
     BALANCER.switch_to(THIRD)
     log_in_to_mail(page, "ann")
-    FIRST.kill()
-    SECOND.kill()
+    kill(FIRST)
+    kill(SECOND)
     page.wait_for_timeout(1100)
     assert page.reload().request.redirected_from is None
     expect_user(page, "ann")

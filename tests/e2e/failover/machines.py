@@ -19,6 +19,9 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+sys.path.append(str(Path(__file__).resolve().parents[2] / "support"))
+from roo_tests import until
+
 MISC = Path(__file__).resolve().parents[3] / "misc"
 MACHINES = (1, 2, 3)
 # The addresses of the shipped files. This process is host 254 of both networks.
@@ -52,14 +55,6 @@ def serves(address):
 
 def health(machine):
     return fetch(f"{PUBLIC}{machine}", "/.roo/health", "")[0]
-
-
-def until(condition):
-    deadline = time.monotonic() + 120
-    while not (result := condition()):
-        assert time.monotonic() < deadline, "timed out"
-        time.sleep(0.1)
-    return result
 
 
 def holder():
@@ -121,7 +116,9 @@ class Site(contextlib.ExitStack):
         flags += " --start-delay 200ms --peers " + ",".join(f"{PRIVATE}{machine}" for machine in MACHINES)
         command = [os.path.abspath(os.environ["ROO_BIN"]), "run", *flags.split()]
         self.nodes = {m: self.spawn(m, [*command, f"--data-dir={m}", f"--raft={PRIVATE}{m}:6300"]) for m in MACHINES}
-        until(lambda: all(len(self.status(machine).get("voters", [])) == 3 for machine in MACHINES))
+        until(
+            "three voters exist", lambda: all(len(self.status(machine).get("voters", [])) == 3 for machine in MACHINES)
+        )
         self.route(9000)
 
     def status(self, machine):
@@ -129,7 +126,10 @@ class Site(contextlib.ExitStack):
 
     def route(self, port):
         key, url = "/roo/v1/kv/com.roo.host:shop.test:http", f"http://{PRIVATE}254:{port}"
-        until(lambda: api(1, key, url)[0] == 200 and all(api(machine, key)[0] == 200 for machine in MACHINES))
+        until(
+            "all machines have the route",
+            lambda: api(1, key, url)[0] == 200 and all(api(machine, key)[0] == 200 for machine in MACHINES),
+        )
 
     def records(self):
         self.cluster()
@@ -141,8 +141,8 @@ class Site(contextlib.ExitStack):
             file = self.directory / f"keepalived{machine}.conf"
             file.write_text((MISC / "keepalived.conf").read_text().replace("priority 200", f"priority {priority}"))
             self.spawn(machine, f"keepalived -nlPf {file} -p {file}.pid -r {file}.vrrp.pid".split())
-            until(holder)
-        until(lambda: all(self.standbys(machine) for machine in MACHINES))
+            until("one machine has the address", holder)
+        until("each machine was a standby", lambda: all(self.standbys(machine) for machine in MACHINES))
         return [SHARED]
 
     def log(self, machine):
@@ -172,22 +172,28 @@ class Site(contextlib.ExitStack):
 def stays(machine, status):
     """Spans several of the node's probes, and of keepalived's elections."""
     for _ in range(20):
-        assert until(lambda: health(machine)) == status
+        assert until("the health check responds", lambda: health(machine)) == status
         time.sleep(0.15)
 
 
 def test():
     with Site() as site:
         site.keepalived()
-        until(lambda: api(1, "/roo/v1/kv/com.roo.host:stopped.test:http", "http://127.0.0.1:9")[0] == 200)
-        first = until(holder)
+        until(
+            "the route is accepted",
+            lambda: api(1, "/roo/v1/kv/com.roo.host:stopped.test:http", "http://127.0.0.1:9")[0] == 200,
+        )
+        first = until("one machine has the address", holder)
         connect([first], False, ["private"])
-        until(lambda: health(first) == 503 and holder() not in (first, None) and serves(SHARED))
+        until(
+            "another machine serves the address",
+            lambda: health(first) == 503 and holder() not in (first, None) and serves(SHARED),
+        )
         stays(first, 503)
 
         standbys = site.standbys(first)
         connect([first], True)
-        until(lambda: site.standbys(first) > standbys)
+        until("the machine is a standby again", lambda: site.standbys(first) > standbys)
         stays(first, 200)
         # On a busy machine a check may time out, which moves the address too.
         assert holder() != first or any(
@@ -197,7 +203,10 @@ def test():
         # The last node keeps its visitors, even while its application refuses connections.
         site.route(9)
         connect([machine for machine in MACHINES if machine != first], False)
-        until(lambda: api(first, "/readyz")[0] == 503 and fetch(SHARED, "/.roo/health", "")[0] == 200)
+        until(
+            "the node is healthy without being ready",
+            lambda: api(first, "/readyz")[0] == 503 and fetch(SHARED, "/.roo/health", "")[0] == 200,
+        )
         stays(first, 200)
 
 
@@ -217,18 +226,18 @@ def floating_ip():
             text = (MISC / "keepalived.conf").read_text().replace("priority 200", f"priority {priority}\n{own}")
             file.write_text(re.sub(r"(?<=script )\".*\"", '"/bin/true"', text))
             site.spawn(machine, f"keepalived -nlPf {file} -p {file}.pid -r {file}.vrrp.pid".split())
-            until(lambda machine=machine: site.standbys(machine) and holder() == 1)
+            until("the first machine has the address", lambda machine=machine: site.standbys(machine) and holder() == 1)
         connect([1], False)
-        until(lambda: cloud.read_text() == "2\n")
+        until("the cloud has moved the address", lambda: cloud.read_text() == "2\n")
         connect([1], True)
-        until(lambda: cloud.read_text() == f"{holder()}\n")
+        until("the cloud follows the address", lambda: cloud.read_text() == f"{holder()}\n")
 
 
 def dead_machine():
     with Site() as site:
         site.spawn(1, single_node("--proxy-protocol-from", f"{PUBLIC}254"))
         haproxy = site.spawn(None, ["haproxy", "-f", str(MISC / "haproxy.cfg")])
-        until(lambda: fetch("127.0.0.1", "/.roo/health", "")[0] == 200)
+        until("the load balancer passes its check", lambda: fetch("127.0.0.1", "/.roo/health", "")[0] == 200)
         assert Path(f"/proc/{haproxy.pid}/status").read_text().split("Uid:")[1].split()[0] != "0"
         client = http.client.HTTPConnection("127.0.0.1", timeout=60)
 
@@ -238,7 +247,7 @@ def dead_machine():
                 return client.getresponse().read() == b""
             client.close()
 
-        until(check)
+        until("the check passes", check)
         connect([1], False)
         assert not check()
 
@@ -255,8 +264,8 @@ def ipv6_only():
         site.spawn(1, [sys.executable, "-m", "http.server", "-b", "2001:db8::5", "9000"])
         site.spawn(1, single_node())
         route = json.dumps({"to": "http://app.test:9000", "allow_addresses": ["2001:db8::/64"]})
-        until(lambda: api(1, "/roo/v1/kv/com.roo.host:shop.test:http", route)[0] == 200)
-        until(lambda: serves(f"{PUBLIC}1"))
+        until("the route is accepted", lambda: api(1, "/roo/v1/kv/com.roo.host:shop.test:http", route)[0] == 200)
+        until("the site is served", lambda: serves(f"{PUBLIC}1"))
 
 
 def single_node(*flags):
@@ -276,7 +285,7 @@ FAULTS = {
 def failed_connections(way, fault):
     with Site() as site, ThreadPoolExecutor(50) as pool:
         addresses = getattr(site, way)()
-        until(lambda: all(map(serves, addresses * 3)))
+        until("all addresses serve the site", lambda: all(map(serves, addresses * 3)))
         fault(site.nodes[1])
         visits = []
         for number in range(150):
@@ -292,11 +301,11 @@ def seconds_until_withdrawn(is_leader):
 
     with Site() as site:
         site.dns()
-        until(lambda: len(published()) == 3)
+        until("all addresses are published", lambda: len(published()) == 3)
         machine = next(machine for machine in MACHINES if (site.status(machine)["role"] == "leader") == is_leader)
         connect([machine], False)
         began = time.monotonic()
-        until(lambda: f"{PUBLIC}{machine}" not in published())
+        until("the address is withdrawn", lambda: f"{PUBLIC}{machine}" not in published())
         return time.monotonic() - began
 
 

@@ -26,7 +26,7 @@ import threading
 import time
 import urllib.parse
 
-from world import CONTAINER_ADDRESS, Engine, Node, Stuck, application, request, until
+from world import CONTAINER_ADDRESS, Engine, NodeProcess, Stuck, application, request, until
 
 ROUNDS = 2
 ANN, BOB = (name + ":{SHA}W6ph5Mm5Pz8GgiULbPgzG37mj9g=" for name in ("ann", "bob"))
@@ -79,7 +79,7 @@ class Run:
     def __init__(self, binary, folder, seed):
         self.random, self.files = random.Random(seed), folder / "files"
         self.engine = Engine(folder / "engine.sock")
-        self.node = Node(binary, folder, self.engine)
+        self.node = NodeProcess(binary, folder, self.engine)
         self.ports = {host: application(host) for host in HOSTS}
         self.file_rules, self.file_policies, self.containers, self.version = {}, {}, {}, 0
         # The requests that the own guard of a rule has refused, each with that rule.

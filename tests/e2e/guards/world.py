@@ -11,35 +11,22 @@ import shutil
 import socket
 import socketserver
 import subprocess
+import sys
 import threading
-import time
 import urllib.parse
+from pathlib import Path
+
+sys.path.append(str(Path(__file__).resolve().parents[2] / "support"))
+from roo_tests import Node, Stuck, send, until
 
 SECRET = "the secret of this test"
 NETWORK, CONTAINER_ADDRESS = "n" * 64, "127.0.1.20"
 TIMEOUT = 60
 
 
-class Stuck(Exception):
-    """The node did not get to a state that the test waits for."""
-
-
-def until(what, test, seconds=TIMEOUT):
-    deadline = time.monotonic() + seconds
-    while time.monotonic() < deadline:
-        with contextlib.suppress(OSError, http.client.HTTPException):
-            if test():
-                return
-        time.sleep(0.03)
-    raise Stuck(f"timed out waiting until {what}")
-
-
-def request(port, target, headers, source="127.0.0.1", timeout=TIMEOUT):
+def request(address, target, headers, source, timeout):
     """The status and the body."""
-    with contextlib.closing(http.client.HTTPConnection("127.0.0.1", port, timeout, (source, 0))) as connection:
-        connection.request("GET", target, headers=headers)
-        response = connection.getresponse()
-        return response.status, response.read().decode()
+    return send(address, "GET", target, None, headers, source, timeout)
 
 
 class Handler(http.server.BaseHTTPRequestHandler):
@@ -142,20 +129,21 @@ class Engine:
             stream.put(json.dumps(event).encode() + b"\n")
 
 
-class Node:
+class NodeProcess(Node):
     """Follows the engine and the directory `files`. It keeps its ports over restarts."""
 
     def __init__(self, binary, folder, engine):
         self.binary, self.folder, self.engine, self.process = binary, folder, engine, None
         with contextlib.ExitStack() as stack:
             sockets = [stack.enter_context(socket.create_server(("127.0.0.1", 0))) for _ in range(5)]
-            self.http, self.https, self.api, self.raft, self.dns = (one.getsockname()[1] for one in sockets)
+            api, plain, https, raft, dns = (f"127.0.0.1:{one.getsockname()[1]}" for one in sockets)
         self.environment = {"ROO_SECRET": SECRET}
-        self.token = subprocess.check_output([binary, "token"], env=self.environment, text=True).strip()
+        token = subprocess.check_output([binary, "token"], env=self.environment, text=True).strip()
+        super().__init__(api, plain, token, https=https, raft=raft, dns=dns)
 
     def start(self, *flags):
-        ports = {"http": self.http, "https": self.https, "api": self.api, "raft": self.raft, "resolver": self.dns}
-        words = [f"--{name}=127.0.0.1:{port}" for name, port in ports.items()]
+        addresses = {"http": self.http, "https": self.https, "api": self.api, "raft": self.raft, "resolver": self.dns}
+        words = [f"--{name}={address}" for name, address in addresses.items()]
         words += ["--data-dir=data", "--apply=files", "--acme-directory=off", "--workers=1", "--start-delay=100ms"]
         words += ["--swarm", f"--docker-host=unix://{self.engine.path}", *flags]
         with open(self.folder / "log", "w") as log:
@@ -170,16 +158,9 @@ class Node:
         if not keeps_data:
             shutil.rmtree(self.folder / "data")
 
-    def get(self, target):
-        """The JSON of an API call."""
-        return json.loads(request(self.api, target, {"Authorization": "Bearer " + self.token})[1])
-
-    def is_ready(self):
-        return request(self.api, "/readyz", {})[0] == 200
-
     def run(self, *words, stdin=""):
         """Whether a command succeeds. It has no terminal."""
-        environment = {"ROO_ADDR": f"127.0.0.1:{self.api}", "ROO_TOKEN": self.token, **self.environment}
+        environment = {"ROO_ADDR": self.api, "ROO_TOKEN": self.token, **self.environment}
         options = {"cwd": self.folder, "env": environment, "input": stdin, "timeout": TIMEOUT}
         done = subprocess.run([self.binary, *words], **options, text=True, capture_output=True, check=False)
         return done.returncode == 0

@@ -5,7 +5,7 @@ import sys
 from pathlib import Path
 
 import scenario
-from node import Node
+from node import CheckedNode, until
 from openapi_spec_validator import OpenAPIV31SpecValidator
 
 ROOT = Path(__file__).resolve().parents[3]
@@ -26,7 +26,7 @@ def check_routes(node):
 def check_access(node):
     """Strangers get only what is open, and a token without a useful scope only what is not for administrators."""
     token = node.call("addToken", body={"name": "narrow", "read": ["none/"]})["token"]
-    scenario.until(lambda: node.call("listTokens"))
+    until("the token is listed", lambda: node.call("listTokens"))
     for name, (method, path, operation) in node.operations.items():
         access = operation["x-access"]
         response, body = node.send(method, sample(path), headers={"X-Forwarded-For": "192.0.2.1", **scenario.CSRF})
@@ -67,7 +67,7 @@ def check_manual(node):
 
 
 def main(address, proxy, token):
-    node = Node(address, proxy, token)
+    node = CheckedNode(address, proxy, token)
     node.faults += [f"invalid: {error.message[:300]}" for error in OpenAPIV31SpecValidator(node.document).iter_errors()]
     try:
         for check in [check_routes, check_access, check_manual, scenario.run]:

@@ -1,11 +1,17 @@
 """A client that checks every exchange with a node against the node's OpenAPI document."""
 
-import http.client
 import json
+import sys
+from pathlib import Path
 from urllib.parse import quote, urlencode
 
 from jsonschema import Draft202012Validator
 from jsonschema.exceptions import best_match
+
+sys.path.append(str(Path(__file__).resolve().parents[2] / "support"))
+from roo_tests import Node, exchange, until
+
+__all__ = ["HANDSHAKE", "CheckedNode", "until"]
 
 HANDSHAKE = {
     "Connection": "upgrade",
@@ -15,9 +21,9 @@ HANDSHAKE = {
 }
 
 
-class Node:
+class CheckedNode(Node):
     def __init__(self, address, proxy, token):
-        self.address, self.proxy, self.token = address, proxy, token
+        super().__init__(address, proxy, token)
         response, body = self.send("GET", "/roo/v1/openapi.json")
         assert response.status == 200, body
         self.document = json.loads(body)
@@ -32,13 +38,7 @@ class Node:
         self.faults = []
 
     def send(self, method, target, body=None, headers=None):
-        connection = http.client.HTTPConnection(self.address, timeout=120)
-        connection.request(method, target, body, headers or {})
-        response = connection.getresponse()
-        is_endless = response.status == 101 or response.getheader("content-type") == "text/event-stream"
-        body = b"" if is_endless else response.read()
-        connection.close()
-        return response, body
+        return exchange(self.api, method, target, body, headers)
 
     def call(self, name, /, *segments, body=None, status=None, headers=None, token=None, **query):
         """Calls an operation by its ID. It must succeed or give `status`. Returns the body, parsed if it is JSON."""

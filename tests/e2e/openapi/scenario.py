@@ -2,9 +2,8 @@
 
 import hashlib
 import http.client
-import time
 
-from node import HANDSHAKE
+from node import HANDSHAKE, until
 
 RULE = "shop.localhost:https"
 ROUTE_KEY = f"com.roo.host:{RULE}"
@@ -34,13 +33,6 @@ ROUTE = {
 }
 
 
-def until(condition):
-    deadline = time.monotonic() + 120
-    while not condition():
-        assert time.monotonic() < deadline, "timed out"
-        time.sleep(0.05)
-
-
 def services(call):
     instance = {"address": "127.0.0.1:9", "ttl": "1h", "weight": 2, "metadata": {"metrics.port": "9"}, "node": "a"}
     call("registerInstance", "shop", "one", body=instance)
@@ -48,7 +40,9 @@ def services(call):
     call("registerAddress", body={"address": "127.0.0.3:9", "app_name": "db"})
     call("registerAddress2", body={"address": "127.0.0.3:9", "app_name": "db"})
     call("addLabels", body="prometheus:app:host:127.0.0.1\nzone:a")
-    until(lambda: len(call("listServices")) == 2 and len(call("listInstances", "shop")) == 2)
+    until(
+        "the instances are listed", lambda: len(call("listServices")) == 2 and len(call("listInstances", "shop")) == 2
+    )
     call("listServices", node="a")
     call("listInstances", "shop", key="user-1")
     call("getInstance", "shop", "one")
@@ -85,7 +79,7 @@ def routes(call):
     beta = {"to": "http://127.0.0.1:9", "match": {"methods": ["GET"], "not": {"headers": {"x-a": True}}}, "priority": 1}
     call("putValue", f"{ROUTE_KEY}/api/;beta", body=beta)
     call("putValue", "com.roo.host:db.localhost:443:tcp", body="tcp://127.0.0.1:9")
-    until(lambda: len(call("listVersions", RULE)) == 2)
+    until("both versions are listed", lambda: len(call("listVersions", RULE)) == 2)
     call("getPolicy", "office")
     call("deletePolicy", "office", status=409)
     call("pause", RULE, body={"message": "back soon", "retry_after": "5m"})
@@ -156,9 +150,9 @@ def store(call):
 
 
 def certificates(call):
-    until(lambda: call("getCertificate", HOST)["state"] == "ready")
+    until("the certificate is ready", lambda: call("getCertificate", HOST)["state"] == "ready")
     exporter = call("addToken", body={"name": "exporter", "export": True})["token"]
-    until(lambda: any(token["name"] == "exporter" for token in call("listTokens")))
+    until("the token is listed", lambda: any(token["name"] == "exporter" for token in call("listTokens")))
     exported = call("exportCertificate", HOST, token=exporter)
     pair = {"certificate": exported["certificate"], "key": exported["key"]}
     call("exportCertificate", HOST, status=403)
@@ -167,7 +161,7 @@ def certificates(call):
     call("importCertificate", body={**pair, "force": False})
     call("listCertificates", search="shop", state="ready", limit=1)
     call("putClientCertificate", "backend", body=pair)
-    until(lambda: call("listClientCertificates"))
+    until("the client certificate is listed", lambda: call("listClientCertificates"))
     call("deleteClientCertificate", "backend")
     call("deleteCertificate", HOST)
     call("rollOverAccounts", wait=0, status=404)
@@ -229,7 +223,10 @@ def traffic(call, proxy):
     client = http.client.HTTPConnection(proxy, timeout=120)
     client.request("GET", "/", headers={"Host": "down.localhost"})
     client.getresponse().read()
-    until(lambda: call("listUpstreams") and call("getRouteTraffic", "down.localhost:http")["hour"]["requests"])
+    until(
+        "the request is counted",
+        lambda: call("listUpstreams") and call("getRouteTraffic", "down.localhost:http")["hour"]["requests"],
+    )
     call("getTrafficHistory", since="7d", rule="down.localhost:http", exact="true")
     call("getRouteHealth", "down.localhost:http")
     call("getReadiness", "down.localhost")
@@ -244,7 +241,7 @@ def run(node):
     for part in [services, routes, sites, store, certificates, cluster]:
         part(node.call)
     access(node.call, node.token)
-    traffic(node.call, node.proxy)
+    traffic(node.call, node.http)
     # What needs no input needs no line above.
     for name, (method, path, _) in node.operations.items():
         if method == "GET" and "{" not in path and name not in node.called:
