@@ -21,26 +21,22 @@ async fn a_proxy_that_lets_the_documented_calls_through_is_enough() {
     let documented = documented();
     assert!(documented.len() > 4, "{documented:?}");
     let engine = FakeEngine::started(&json!([unpublished("a", &json!({ "roo.host": "a.example" }), "x")]));
-    {
-        let mut script = engine.script();
-        script.let_through = documented.clone();
-        script.images.insert("x".to_owned(), image(&["80/tcp"]));
-        script.tasks = vec![task("t1", "a", "running", "running", "10.0.1.1")];
-        let stops_with = Answer::json(&json!({ "Id": "c", "Config": { "StopSignal": "SIGQUIT" } }));
-        script.containers.insert("c".to_owned(), stops_with);
-    }
+    engine.state().let_through = documented.clone();
+    engine.answer("/images/x/json", image(&["80/tcp"]));
+    engine.state().tasks = vec![task("t1", "a", "running", "running", "10.0.1.1")];
+    engine.answer("/containers/c/json", Answer::json(&json!({ "Id": "c", "Config": { "StopSignal": "SIGQUIT" } })));
     let mut watched = Watched::with(&engine, |config| config.ping = Duration::from_millis(20));
     watched.until("the task", |snapshot| snapshot.services.iter().any(|service| service.tasks.len() == 1)).await;
     let shutdown = CancellationToken::new();
     let mut stopping = roo_docker::follow_containers(config(&engine), shutdown.clone()).stopping;
-    eventually("both event streams open", || engine.emit("") > 1).await;
-    engine.emit(&container_event("kill", "c", "t1", Some("3")));
+    eventually("both event streams open", || engine.send("") > 1).await;
+    engine.send(&container_event("kill", "c", "t1", Some("3")));
     let told = tokio::time::timeout(PATIENCE, stopping.recv()).await.unwrap();
     assert_eq!(told, Some(Stopping { service: "a".to_owned(), task: "t1".to_owned() }));
     eventually("a ping", || engine.asked("/_ping") > 0).await;
     shutdown.cancel();
 
-    let asked = engine.script().requests.clone();
+    let asked = engine.state().requests.clone();
     let paths: Vec<&str> = asked.iter().map(|request| request.split('?').next().unwrap()).collect();
     for path in &paths {
         assert!(documented.iter().any(|pattern| fits(pattern, path)), "{path} is not in docs/reference/docker.md");
@@ -58,14 +54,14 @@ async fn a_proxy_that_lets_the_documented_calls_through_is_enough() {
 #[tokio::test]
 async fn calls_carry_the_api_version_from_the_ping() {
     let engine = FakeEngine::started(&json!([unpublished("a", &json!({ "roo.host": "a.example" }), "x")]));
-    engine.script().api_version = Some("1.55");
-    engine.script().images.insert("x".to_owned(), image(&["80/tcp"]));
+    engine.state().api_version = Some("1.55");
+    engine.answer("/images/x/json", image(&["80/tcp"]));
     Watched::new(&engine).until_hosts(&["a.example"]).await;
     for path in ["/events", "/services", "/tasks", "/images/"] {
         assert!(engine.asked(&format!("/v1.55{path}")) > 0, "{path}");
         assert_eq!(engine.asked(path), 0, "{path}");
     }
     // A socket proxy that knows only paths without a version still works.
-    engine.script().let_through = documented();
+    engine.state().let_through = documented();
     Watched::new(&engine).until_hosts(&["a.example"]).await;
 }

@@ -21,7 +21,7 @@ async fn a_scaled_container_has_its_next_image_while_it_is_stopped() {
     let mut stopped = container("c1", "web", "a.example", "");
     stopped["Labels"]["roo.scale"] = json!("0..1");
     (stopped["State"], stopped["ImageID"]) = (json!("created"), json!("sha256:aa"));
-    engine.script().running = vec![stopped];
+    engine.state().containers = vec![stopped];
     let mut followed = roo_docker::follow_containers(config(&engine), CancellationToken::new());
     let listed = followed.snapshots.wait_for(|snapshot| !snapshot.services.is_empty());
     let snapshot = timeout(PATIENCE, listed).await.unwrap().unwrap().clone();
@@ -30,9 +30,9 @@ async fn a_scaled_container_has_its_next_image_while_it_is_stopped() {
 
 #[tokio::test]
 async fn containers_come_and_go_with_the_events_of_any_engine() {
-    let mut engine = FakeEngine::started(&json!([]));
-    engine.script().services = Answer::error(503, "This node is not a swarm manager.");
-    engine.script().running = vec![container("c1", "web", "a.example", "10.0.1.1")];
+    let engine = FakeEngine::started(&json!([]));
+    engine.answer("/services", Answer::error(503, "This node is not a swarm manager."));
+    engine.state().containers = vec![container("c1", "web", "a.example", "10.0.1.1")];
     let shutdown = CancellationToken::new();
     let mut followed = roo_docker::follow_containers(config(&engine), shutdown.clone());
     let mut until = async |what: &str, like: &dyn Fn(&Snapshot) -> bool| {
@@ -43,9 +43,9 @@ async fn containers_come_and_go_with_the_events_of_any_engine() {
     assert_eq!(snapshot.services[0].name, "web");
     assert_eq!(snapshot.services[0].tasks[0].address.to_string(), "10.0.1.1");
 
-    eventually("the event stream opens", || engine.emit("") > 0).await;
-    engine.script().running.push(container("c2", "api.v1", "b.example", "10.0.1.2"));
-    engine.emit(&plain_event("start", "c2", "api.v1"));
+    eventually("the event stream opens", || engine.send("") > 0).await;
+    engine.state().containers.push(container("c2", "api.v1", "b.example", "10.0.1.2"));
+    engine.send(&plain_event("start", "c2", "api.v1"));
     let snapshot = until("the second", &|snapshot| hosts(snapshot).len() == 2).await;
     assert_eq!(snapshot.services[0].routes[0].to[0].url, "http://tasks.api-v1:80");
 
@@ -56,27 +56,27 @@ async fn containers_come_and_go_with_the_events_of_any_engine() {
         ("die", TaskState::Stopping),
         ("start", TaskState::Running),
     ] {
-        engine.emit(&plain_event(action, "c2", "api.v1"));
+        engine.send(&plain_event(action, "c2", "api.v1"));
         until(action, &|snapshot| state(snapshot) == expected).await;
     }
 
     // Away: what was seen stays.
-    engine.stop().await;
+    engine.stop().await.unwrap();
     let away = |snapshot: &Snapshot| matches!(snapshot.state, State::Unreachable { .. });
     let snapshot = until("that it is away", &away).await;
     assert_eq!(hosts(&snapshot).len(), 2);
-    engine.script().running.remove(0);
-    engine.start();
+    engine.state().containers.remove(0);
+    engine.listen().unwrap();
     until("that one is gone", &|snapshot| snapshot.services.iter().any(|service| service.is_gone)).await;
     skip_the_restart_window().await;
     until("the one that is left", &|snapshot| hosts(snapshot) == ["b.example"]).await;
 
-    eventually("the event stream opens", || engine.emit("") > 0).await;
+    eventually("the event stream opens", || engine.send("") > 0).await;
     let asked = engine.asked("/containers/json");
-    engine.emit(&plain_event("die", "c2", "api.v1"));
+    engine.send(&plain_event("die", "c2", "api.v1"));
     eventually("it is asked", || engine.asked("/containers/json") > asked).await;
     // The list was behind the event.
-    engine.script().running.clear();
+    engine.state().containers.clear();
     until("that it is gone", &|snapshot| snapshot.services.iter().all(|service| service.is_gone)).await;
     skip_the_restart_window().await;
     until("none", &|snapshot| snapshot.services.is_empty()).await;
@@ -105,7 +105,7 @@ async fn a_container_has_the_address_of_the_one_whose_network_it_uses() {
         let engine = FakeEngine::started(&json!([]));
         let mut side = container("c2", "side", "b.example", "");
         side["HostConfig"] = json!({ "NetworkMode": mode });
-        engine.script().running = vec![container("c1", "vpn", "a.example", "10.0.1.1"), side];
+        engine.state().containers = vec![container("c1", "vpn", "a.example", "10.0.1.1"), side];
         let snapshot = first_snapshot(&engine).await;
         let found = format!("{:?} {:?}", snapshot.services[0].tasks, snapshot.problems);
         assert!(found.contains(expected), "{mode}: {found}");
@@ -115,28 +115,28 @@ async fn a_container_has_the_address_of_the_one_whose_network_it_uses() {
 #[tokio::test]
 async fn podman_has_no_swarm_and_its_containers_are_inspected_for_health_and_ports() {
     let engine = FakeEngine::started(&json!([]));
-    engine.script().is_podman = true;
+    engine.state().is_podman = true;
     for (id, health) in [("a", ""), ("b", "healthy"), ("c", "starting"), ("d", "unhealthy")] {
         let mut listed = container(id, id, &format!("{id}.example"), "10.0.1.1");
         listed["Ports"] = json!([]);
         let inspected = json!({"State": {"Health": {"Status": health}}, "Config": {"ExposedPorts": {"81/tcp": {}}}});
-        engine.script().running.push(listed);
-        engine.script().containers.insert(id.to_owned(), Answer::json(&inspected));
+        engine.state().containers.push(listed);
+        engine.answer(&format!("/containers/{id}/json"), Answer::json(&inspected));
     }
     let services = first_snapshot(&engine).await.services;
     assert_eq!(services.iter().map(|service| service.tasks.len()).collect::<Vec<_>>(), [1, 1, 0, 0]);
     assert_eq!(services[0].routes[0].to[0].url, "http://tasks.a:81");
 
-    engine.script().services = Answer::error(404, "Not Found");
+    engine.answer("/services", Answer::error(404, "Not Found"));
     Watched::new(&engine).until("no swarm", |snapshot| matches!(snapshot.state, State::NotManager { .. })).await;
 }
 
 #[tokio::test]
 async fn podman_is_not_unreachable_when_it_closes_the_swarm_event_stream() {
     let engine = FakeEngine::started(&json!([]));
-    engine.script().is_podman = true;
-    engine.script().events = Some(Answer::raw(""));
-    engine.script().services = Answer::Silence;
+    engine.state().is_podman = true;
+    engine.answer("/events", Answer::raw(""));
+    engine.answer("/services", Answer::Silence);
     Watched::new(&engine).until("no swarm", |snapshot| matches!(snapshot.state, State::NotManager { .. })).await;
 }
 
@@ -147,7 +147,7 @@ async fn the_event_filter_has_the_names_of_docker_and_podman() {
     let _followed = roo_docker::follow_containers(config(&engine), shutdown.clone());
     for action in ["die", "died", "destroy", "remove"] {
         let has_action = |request: &String| request.contains("/events") && request.contains(&format!("%22{action}%22"));
-        eventually(action, || engine.script().requests.iter().any(has_action)).await;
+        eventually(action, || engine.state().requests.iter().any(has_action)).await;
     }
     shutdown.cancel();
 }

@@ -15,15 +15,15 @@ fn failed(id: &str, error: &str) -> Value {
 #[tokio::test]
 async fn a_task_is_awaited_only_while_swarm_lists_one() {
     let engine = FakeEngine::started(&json!([site("a", "a.example")]));
-    engine.script().tasks = vec![task("t1", "a", "running", "running", "10.0.1.1")];
+    engine.state().tasks = vec![task("t1", "a", "running", "running", "10.0.1.1")];
     let mut watched = Watched::new(&engine);
     watched.until("it runs", |snapshot| snapshot.services.iter().any(|service| service.is_running())).await;
     let is_down = |is_awaited: bool| {
         move |snapshot: &Snapshot| snapshot.services[0].outage.is_some() && snapshot.services[0].awaited == is_awaited
     };
-    engine.script().tasks = vec![failed("t1", "exit (3)"), task("t2", "a", "ready", "ready", "10.0.1.2")];
+    engine.state().tasks = vec![failed("t1", "exit (3)"), task("t2", "a", "ready", "ready", "10.0.1.2")];
     watched.until("the restart is awaited", is_down(true)).await;
-    engine.script().tasks = vec![task("t2", "a", "complete", "shutdown", "10.0.1.2")];
+    engine.state().tasks = vec![task("t2", "a", "complete", "shutdown", "10.0.1.2")];
     let snapshot = watched.until("no task is awaited", is_down(false)).await;
     assert!(watched.watcher.handle.deployments().has_exited(&snapshot.services[0]));
 }
@@ -37,10 +37,10 @@ async fn a_failed_update_keeps_its_error_until_the_next_one() {
     service["Spec"]["TaskTemplate"]["Runtime"] = json!("container");
     let mut earlier = failed("t0", "a crash of the old version");
     (earlier["Spec"], earlier["Status"]["Timestamp"]) = (current["Spec"].clone(), json!("2030-01-01T00:00:00Z"));
-    engine.script().tasks = vec![current.clone(), earlier, failed("t2", "exit (3)")];
+    engine.state().tasks = vec![current.clone(), earlier, failed("t2", "exit (3)")];
     let watched = Watched::new(&engine);
     let rescan = async |service: &Value| {
-        engine.script().services = Answer::json(&json!([service]));
+        engine.answer("/services", Answer::json(&json!([service])));
         let snapshot = watched.watcher.handle.rescan().await.unwrap();
         let deployments = watched.watcher.handle.deployments();
         (deployments.update(&snapshot.services[0]).cloned(), deployments.is_outdated(&snapshot.services[0]))
@@ -51,7 +51,7 @@ async fn a_failed_update_keeps_its_error_until_the_next_one() {
     for _ in ["with the failed task", "after Swarm has pruned it"] {
         let (update, _) = rescan(&service).await;
         assert!(matches!(&update, Some(Update::Failed(failure)) if failure.error == "exit (3)"), "{update:?}");
-        engine.script().tasks = vec![current.clone()];
+        engine.state().tasks = vec![current.clone()];
     }
     service["UpdateStatus"].take();
     service["Spec"]["TaskTemplate"]["ContainerSpec"]["Image"] = json!("x:2");
@@ -64,10 +64,10 @@ async fn a_failed_update_keeps_its_error_until_the_next_one() {
 async fn a_requested_rollback_is_an_ordinary_update() {
     let mut service = site("a", "a.example");
     let engine = FakeEngine::started(&json!([service]));
-    engine.script().tasks = vec![task("t1", "a", "running", "running", "10.0.1.1")];
+    engine.state().tasks = vec![task("t1", "a", "running", "running", "10.0.1.1")];
     let watched = Watched::new(&engine);
     let rescan = async |service: &Value| {
-        engine.script().services = Answer::json(&json!([service]));
+        engine.answer("/services", Answer::json(&json!([service])));
         let snapshot = watched.watcher.handle.rescan().await.unwrap();
         let deployments = watched.watcher.handle.deployments();
         deployments.update(&snapshot.services[0]).cloned()

@@ -1,267 +1,38 @@
-//! A Docker engine on a Unix socket that answers what a test tells it to.
+//! The mock Docker daemon with a directory of its own, and objects as a real daemon lists them.
 
-use std::collections::HashMap;
-use std::convert::Infallible;
-use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::ops::Deref;
 
-use bytes::Bytes;
-use http_body_util::combinators::BoxBody;
-use http_body_util::{BodyExt, Full, StreamBody};
-use hyper::body::{Frame, Incoming};
-use hyper::service::service_fn;
-use hyper::{Method, Request, Response, StatusCode};
-use hyper_util::rt::TokioIo;
+use roo_test_support::context::Context;
+pub(crate) use roo_test_support::docker::{Answer, fits};
+use roo_test_support::docker::{Daemon, State};
 use serde_json::{Value, json};
-use tokio::net::UnixListener;
-use tokio::sync::mpsc;
-use tokio_util::sync::CancellationToken;
-use tokio_util::task::TaskTracker;
-
-/// What the engine says to one kind of request.
-#[derive(Clone)]
-pub(crate) enum Answer {
-    /// This status and body.
-    Body(StatusCode, String),
-    /// Nothing, ever.
-    Silence,
-}
-
-impl Answer {
-    pub(crate) fn json(value: &Value) -> Self {
-        Self::Body(StatusCode::OK, value.to_string())
-    }
-
-    pub(crate) fn raw(text: &str) -> Self {
-        Self::Body(StatusCode::OK, text.to_owned())
-    }
-
-    pub(crate) fn error(status: u16, message: &str) -> Self {
-        Self::Body(StatusCode::from_u16(status).unwrap(), json!({ "message": message }).to_string())
-    }
-}
-
-/// The engine's script and memory.
-pub(crate) struct Script {
-    pub(crate) services: Answer,
-    pub(crate) ping: Answer,
-    /// Sent as `Api-Version`, and accepted in front of paths.
-    pub(crate) api_version: Option<&'static str>,
-    pub(crate) is_podman: bool,
-    /// All tasks, of which those are told that are asked for.
-    pub(crate) tasks: Vec<Value>,
-    /// Said instead of them.
-    pub(crate) tasks_refused: Option<Answer>,
-    /// The containers that run, as they are listed.
-    pub(crate) running: Vec<Value>,
-    /// By id; others are not there.
-    pub(crate) containers: HashMap<String, Answer>,
-    /// By name; others are not there.
-    pub(crate) images: HashMap<String, Answer>,
-    /// `None` while the event stream is open to all; otherwise what it says instead.
-    pub(crate) events: Option<Answer>,
-    /// Paths that a proxy before the engine lets through, `<name>` and the like for any part; all if there are none.
-    pub(crate) let_through: Vec<String>,
-    /// Path and query of every request, in order.
-    pub(crate) requests: Vec<String>,
-    streams: Vec<mpsc::UnboundedSender<Bytes>>,
-}
 
 pub(crate) struct FakeEngine {
-    script: Arc<Mutex<Script>>,
-    socket: PathBuf,
-    running: Option<(CancellationToken, TaskTracker)>,
-    _dir: tempfile::TempDir,
+    daemon: Daemon,
+    _context: Context,
 }
 
 impl FakeEngine {
-    /// An engine with these services that does not run yet.
+    /// A daemon with these services that does not listen yet. It announces no API version, and refuses writes.
     pub(crate) fn new(services: &Value) -> Self {
-        let dir = tempfile::tempdir().unwrap();
-        let script = Script {
-            services: Answer::json(services),
-            ping: Answer::raw("OK"),
-            api_version: None,
-            is_podman: false,
-            tasks: Vec::new(),
-            tasks_refused: None,
-            running: Vec::new(),
-            containers: HashMap::new(),
-            images: HashMap::new(),
-            events: None,
-            let_through: Vec::new(),
-            requests: Vec::new(),
-            streams: Vec::new(),
-        };
-        Self { script: Arc::new(Mutex::new(script)), socket: dir.path().join("docker.sock"), running: None, _dir: dir }
+        let (context, services) = (Context::new(), services.as_array().unwrap().clone());
+        let state = State { services, api_version: Some(""), is_read_only: true, ..State::default() };
+        Self { daemon: Daemon::stopped(&context, "docker", state), _context: context }
     }
 
     pub(crate) fn started(services: &Value) -> Self {
-        let mut engine = Self::new(services);
-        engine.start();
+        let engine = Self::new(services);
+        engine.listen().unwrap();
         engine
     }
-
-    pub(crate) fn socket(&self) -> &Path {
-        &self.socket
-    }
-
-    pub(crate) fn script(&self) -> MutexGuard<'_, Script> {
-        self.script.lock().unwrap()
-    }
-
-    pub(crate) fn start(&mut self) {
-        let listener = UnixListener::bind(&self.socket).unwrap();
-        let (stop, tasks) = (CancellationToken::new(), TaskTracker::new());
-        tasks.spawn(stop.clone().run_until_cancelled_owned(accept(
-            listener,
-            self.script.clone(),
-            stop.clone(),
-            tasks.clone(),
-        )));
-        self.running = Some((stop, tasks));
-    }
-
-    /// Ends the engine with all its connections, as a crash does.
-    pub(crate) async fn stop(&mut self) {
-        let (stop, tasks) = self.running.take().unwrap();
-        stop.cancel();
-        tasks.close();
-        tasks.wait().await;
-        self.script().streams.clear();
-        std::fs::remove_file(&self.socket).unwrap();
-    }
-
-    /// Sends these bytes to all who listen to events; tells how many those are.
-    pub(crate) fn emit(&self, bytes: &str) -> usize {
-        let mut script = self.script();
-        script.streams.retain(|stream| stream.send(Bytes::copy_from_slice(bytes.as_bytes())).is_ok());
-        script.streams.len()
-    }
-
-    /// Ends all event streams, and nothing else.
-    pub(crate) fn hang_up_events(&self) {
-        self.script().streams.clear();
-    }
-
-    /// How often this path was asked for.
-    pub(crate) fn asked(&self, path: &str) -> usize {
-        self.script().requests.iter().filter(|request| request.starts_with(path)).count()
-    }
 }
 
-impl Drop for FakeEngine {
-    fn drop(&mut self) {
-        if let Some((stop, _)) = &self.running {
-            stop.cancel();
-        }
+impl Deref for FakeEngine {
+    type Target = Daemon;
+
+    fn deref(&self) -> &Daemon {
+        &self.daemon
     }
-}
-
-async fn accept(listener: UnixListener, script: Arc<Mutex<Script>>, stop: CancellationToken, tasks: TaskTracker) {
-    loop {
-        let (stream, _) = listener.accept().await.unwrap();
-        let script = script.clone();
-        let service = service_fn(move |request| answer(request, script.clone()));
-        let connection = hyper::server::conn::http1::Builder::new().serve_connection(TokioIo::new(stream), service);
-        // A watch may hang up at any time.
-        tasks.spawn(stop.clone().run_until_cancelled_owned(async move { connection.await.ok() }));
-    }
-}
-
-type Body = BoxBody<Bytes, Infallible>;
-
-async fn answer(request: Request<Incoming>, script: Arc<Mutex<Script>>) -> Result<Response<Body>, Infallible> {
-    let path = request.uri().path().to_owned();
-    let api_version = script.lock().unwrap().api_version;
-    let answer = {
-        let mut script = script.lock().unwrap();
-        script.requests.push(request.uri().to_string());
-        if request.method() != Method::GET {
-            return Ok(refused("only GET is let through"));
-        }
-        let is_let_through = |pattern: &String| fits(pattern, &path);
-        if !script.let_through.is_empty() && !script.let_through.iter().any(is_let_through) {
-            return Ok(refused("the proxy forbids it"));
-        }
-        match api_version.and_then(|version| path.strip_prefix(&format!("/v{version}"))).unwrap_or(&path) {
-            "/services" => script.services.clone(),
-            "/_ping" => script.ping.clone(),
-            "/version" => Answer::json(&json!({ "Version": "20.10.24", "ApiVersion": "1.41" })),
-            "/info" => Answer::json(&json!({ "Swarm": { "ControlAvailable": true } })),
-            "/events" => match &script.events {
-                Some(answer) => answer.clone(),
-                None => return Ok(Response::new(open_stream(&mut script))),
-            },
-            "/tasks" => script.tasks_refused.clone().unwrap_or_else(|| tasks(&script.tasks, request.uri().query())),
-            "/containers/json" => Answer::json(&json!(script.running)),
-            container if container.starts_with("/containers/") => {
-                let id = container.trim_start_matches("/containers/").trim_end_matches("/json");
-                script.containers.get(id).cloned().unwrap_or_else(|| Answer::error(404, "No such container"))
-            }
-            image if image.starts_with("/images/") => {
-                let name = image.trim_start_matches("/images/").trim_end_matches("/json");
-                let missing = || Answer::error(404, &format!("No such image: {name}"));
-                script.images.get(name).cloned().unwrap_or_else(missing)
-            }
-            _ => Answer::error(404, "page not found"),
-        }
-    };
-    match answer {
-        Answer::Silence => std::future::pending().await,
-        Answer::Body(status, text) => {
-            let mut response = Response::new(Full::new(Bytes::from(text)).boxed());
-            *response.status_mut() = status;
-            response.headers_mut().insert("content-type", "application/json".parse().unwrap());
-            if let Some(version) = api_version {
-                response.headers_mut().insert("api-version", version.parse().unwrap());
-            }
-            if script.lock().unwrap().is_podman {
-                response.headers_mut().insert("libpod-api-version", "4.3.1".parse().unwrap());
-            }
-            Ok(response)
-        }
-    }
-}
-
-/// Whether a path is of this pattern.
-pub(crate) fn fits(pattern: &str, path: &str) -> bool {
-    let (mut patterns, mut parts) = (pattern.split('/'), path.split('/'));
-    patterns.clone().count() == parts.clone().count()
-        && patterns.all(|pattern| parts.next().is_some_and(|part| pattern.starts_with('<') || pattern == part))
-}
-
-fn refused(why: &str) -> Response<Body> {
-    let body = json!({ "message": why }).to_string();
-    let mut response = Response::new(Full::new(Bytes::from(body)).boxed());
-    *response.status_mut() = StatusCode::FORBIDDEN;
-    response
-}
-
-/// Those that fit all filters, as an engine tells them.
-fn tasks(all: &[Value], query: Option<&str>) -> Answer {
-    let query = url::form_urlencoded::parse(query.unwrap_or_default().as_bytes());
-    let filters: Value = query
-        .filter(|(name, _)| name == "filters")
-        .map(|(_, value)| serde_json::from_str(&value).unwrap())
-        .last()
-        .unwrap();
-    let fits = |task: &&Value| {
-        [("id", "ID"), ("service", "ServiceID"), ("desired-state", "DesiredState")]
-            .iter()
-            .all(|(filter, field)| filters[*filter].as_array().is_none_or(|values| values.contains(&task[*field])))
-    };
-    Answer::json(&all.iter().filter(fits).cloned().collect())
-}
-
-fn open_stream(script: &mut Script) -> Body {
-    let (sender, receiver) = mpsc::unbounded_channel();
-    script.streams.push(sender);
-    let frames = futures_util::stream::unfold(receiver, |mut receiver| async move {
-        let bytes = receiver.recv().await?;
-        Some((Ok(Frame::data(bytes)), receiver))
-    });
-    BodyExt::boxed(StreamBody::new(frames))
 }
 
 /// A service as the engine lists it, with labels on the service and on its containers.

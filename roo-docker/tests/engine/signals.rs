@@ -36,12 +36,12 @@ impl Drop for Followed {
 async fn a_task_that_is_killed_dies_or_falls_ill_is_told_at_once() {
     // No manager, as most nodes of a swarm.
     let engine = FakeEngine::started(&json!([]));
-    engine.script().services = Answer::error(503, "This node is not a swarm manager.");
+    engine.answer("/services", Answer::error(503, "This node is not a swarm manager."));
     let stops_with = |signal: &str| Answer::json(&json!({ "Id": "c", "Config": { "StopSignal": signal } }));
-    engine.script().containers.insert("quits".to_owned(), stops_with("SIGQUIT"));
-    engine.script().containers.insert("terms".to_owned(), Answer::json(&json!({ "Id": "c", "Config": {} })));
+    engine.answer("/containers/quits/json", stops_with("SIGQUIT"));
+    engine.answer("/containers/terms/json", Answer::json(&json!({ "Id": "c", "Config": {} })));
     let mut followed = Followed::new(&engine);
-    eventually("the event stream opens", || engine.emit("") > 0).await;
+    eventually("the event stream opens", || engine.send("") > 0).await;
     for (action, container, task, signal) in [
         ("health_status: healthy", "c", "t0", None),
         ("kill", "c", "t1", Some("15")),
@@ -54,7 +54,7 @@ async fn a_task_that_is_killed_dies_or_falls_ill_is_told_at_once() {
         ("kill", "gone", "t7", Some("1")),
         ("stop", "c", "t8", None),
     ] {
-        engine.emit(&container_event(action, container, task, signal));
+        engine.send(&container_event(action, container, task, signal));
     }
     let mut told = Vec::new();
     while told.last().is_none_or(|task| task != "t8") {
@@ -65,14 +65,14 @@ async fn a_task_that_is_killed_dies_or_falls_ill_is_told_at_once() {
 
 #[tokio::test]
 async fn an_engine_that_was_gone_is_followed_again() {
-    let mut engine = FakeEngine::new(&json!([]));
+    let engine = FakeEngine::new(&json!([]));
     let mut followed = Followed::new(&engine);
-    engine.start();
-    eventually("the event stream opens", || engine.emit("") > 0).await;
-    engine.emit("nonsense\n");
-    engine.stop().await;
-    engine.start();
-    eventually("the event stream opens", || engine.emit("") > 0).await;
-    engine.emit(&container_event("die", "c", "t1", None));
+    engine.listen().unwrap();
+    eventually("the event stream opens", || engine.send("") > 0).await;
+    engine.send("nonsense\n");
+    engine.stop().await.unwrap();
+    engine.listen().unwrap();
+    eventually("the event stream opens", || engine.send("") > 0).await;
+    engine.send(&container_event("die", "c", "t1", None));
     assert_eq!(followed.next().await, "t1");
 }

@@ -72,7 +72,7 @@ impl Pki {
             .with_client_cert_verifier(verifier)
             .with_single_cert(vec![certificate.der().clone()], key)
             .unwrap();
-        let (acceptor, socket) = (TlsAcceptor::from(Arc::new(config)), engine.socket().to_owned());
+        let (acceptor, socket) = (TlsAcceptor::from(Arc::new(config)), engine.socket.clone());
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         tokio::spawn(async move {
@@ -81,7 +81,7 @@ impl Pki {
                 let (acceptor, socket) = (acceptor.clone(), socket.clone());
                 tokio::spawn(async move {
                     let mut client = acceptor.accept(stream).await.ok()?;
-                    let mut engine = UnixStream::connect(socket).await.ok()?;
+                    let engine = UnixStream::connect(socket).await.ok()?;
                     tokio::io::copy_bidirectional(&mut client, &mut engine).await.ok()
                 });
             }
@@ -93,7 +93,7 @@ impl Pki {
 #[tokio::test]
 async fn an_engine_is_followed_by_tls_with_a_certificate() {
     let engine = FakeEngine::started(&json!([site("a", "a.example")]));
-    engine.script().tasks = vec![task("t1", "a", "running", "running", "10.0.1.1")];
+    engine.state().tasks = vec![task("t1", "a", "running", "running", "10.0.1.1")];
     let pki = Pki::new();
     let address = pki.front(&engine).await;
     let host = format!("tcp://localhost:{}", address.port());
@@ -106,8 +106,8 @@ async fn an_engine_is_followed_by_tls_with_a_certificate() {
     let shutdown = CancellationToken::new();
     let config = Config { host: Some(host), tls: Some(pki.client()), ..config(&engine) };
     let mut stopping = roo_docker::follow_containers(config, shutdown.clone()).stopping;
-    eventually("both event streams open", || engine.emit("") > 1).await;
-    engine.emit(&container_event("die", "c", "t1", None));
+    eventually("both event streams open", || engine.send("") > 1).await;
+    engine.send(&container_event("die", "c", "t1", None));
     let told = tokio::time::timeout(PATIENCE, stopping.recv()).await.unwrap();
     assert_eq!(told, Some(Stopping { service: "a".to_owned(), task: "t1".to_owned() }));
     shutdown.cancel();
@@ -134,7 +134,7 @@ async fn without_the_right_certificates_it_says_which_setting_is_at_fault() {
         });
         watched.until_unreachable(told).await;
     }
-    assert!(engine.script().requests.is_empty(), "nobody was let in");
+    assert!(engine.state().requests.is_empty(), "nobody was let in");
     // What it speaks is told from what it does not.
     let mut watched = Watched::with(&engine, |config| config.host = Some(format!("tcp://{address}")));
     watched.until_unreachable("did not").await;

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use http::StatusCode;
 use roo_docker::{
     Config, Description, Exposed, RescanError, Severity, Snapshot, State, exposed_ports, look_at_images, read_labels,
 };
@@ -38,7 +37,7 @@ async fn services_are_seen_at_the_start() {
 #[tokio::test]
 async fn services_of_a_file_get_the_ports_of_their_images() {
     let engine = FakeEngine::started(&json!([]));
-    engine.script().images.insert("shop:1".to_owned(), image(&["9000/tcp"]));
+    engine.answer("/images/shop:1/json", image(&["9000/tcp"]));
     let service = |name: &str, image: &str, port: Option<&str>| {
         let host = [("roo.host".to_owned(), format!("{name}.example"))];
         let port = port.map(|port| ("roo.port".to_owned(), port.to_owned()));
@@ -47,7 +46,7 @@ async fn services_of_a_file_get_the_ports_of_their_images() {
     };
     let mut services =
         [service("a", "shop:1", None), service("b", "shop:1", Some("80")), service("c", "absent:1", None)];
-    timeout(PATIENCE, look_at_images(&engine.socket().to_string_lossy(), &mut services)).await.unwrap().unwrap();
+    timeout(PATIENCE, look_at_images(&engine.socket.to_string_lossy(), &mut services)).await.unwrap().unwrap();
     let (services, problems) = read_labels(services.into());
     assert_eq!(services[0].routes[0].to[0].url, "http://tasks.a:9000");
     let told: Vec<(&str, Severity)> = problems.iter().map(|p| (p.service.as_str(), p.severity)).collect();
@@ -67,8 +66,8 @@ async fn the_port_is_that_which_the_image_exposes_and_images_are_asked_about_onc
         unpublished("d", &host("d.example"), "refused:1"),
         unpublished("e", &json!({ "other": "label" }), "other:1"),
     ]));
-    engine.script().images.insert(pinned.to_owned(), image(&["9000/tcp", "53/udp"]));
-    engine.script().images.insert("refused:1".to_owned(), Answer::error(403, "the proxy forbids it"));
+    engine.answer(&format!("/images/{pinned}/json"), image(&["9000/tcp", "53/udp"]));
+    engine.answer("/images/refused:1/json", Answer::error(403, "the proxy forbids it"));
     let mut watched = Watched::new(&engine);
     let snapshot = watched.until_hosts(&["a.example", "b.example"]).await;
     assert_eq!(snapshot.services[0].routes[0].to[0].url, "http://tasks.a:9000");
@@ -77,7 +76,7 @@ async fn the_port_is_that_which_the_image_exposes_and_images_are_asked_about_onc
     assert!(snapshot.problems[0].message.contains("absent:1 is not on this manager"), "{:?}", snapshot.problems);
     assert!(snapshot.problems[1].message.contains("the proxy forbids it"), "{:?}", snapshot.problems);
 
-    engine.script().images.insert("absent:1".to_owned(), image(&["80/tcp"]));
+    engine.answer("/images/absent:1/json", image(&["80/tcp"]));
     timeout(PATIENCE, watched.watcher.handle.rescan()).await.unwrap().unwrap();
     watched.until_hosts(&["a.example", "b.example", "c.example"]).await;
     assert_eq!(engine.asked(&format!("/images/{pinned}/")), 1, "what can't change is asked once");
@@ -96,7 +95,7 @@ async fn a_scaled_service_has_its_next_image_without_a_task() {
     let engine = FakeEngine::started(&shop("shop:0", 0));
     let mut watched = Watched::new(&engine);
     watched.until_hosts(&["a.example"]).await;
-    engine.script().services = Answer::json(&shop("shop:1@sha256:aa", 3));
+    engine.answer("/services", Answer::json(&shop("shop:1@sha256:aa", 3)));
     timeout(PATIENCE, watched.watcher.handle.rescan()).await.unwrap().unwrap();
     watched.until("the digest", |snapshot| snapshot.services[0].next_images().eq(["sha256:aa"])).await;
 
@@ -105,7 +104,7 @@ async fn a_scaled_service_has_its_next_image_without_a_task() {
     with_variable[0]["Spec"]["TaskTemplate"]["ContainerSpec"]["Env"] = json!(["DEPLOYED=2"]);
     let mut versions = vec!["sha256:aa".to_owned()];
     for services in [shop("shop:2", 0), shop("shop:2", 1), with_variable] {
-        engine.script().services = Answer::json(&services);
+        engine.answer("/services", Answer::json(&services));
         timeout(PATIENCE, watched.watcher.handle.rescan()).await.unwrap().unwrap();
         let is_new = |next: &str| !versions.iter().any(|version| version == next);
         let snapshot = watched.until("a new version", |snapshot| snapshot.services[0].next_images().any(is_new)).await;
@@ -125,7 +124,7 @@ async fn without_a_digest_a_task_has_the_version_of_its_template() {
     }
     tasks[1]["Spec"]["ContainerSpec"]["Env"] = json!(["DEPLOYED=1"]);
     let engine = FakeEngine::started(&json!([shop]));
-    engine.script().tasks = tasks.into();
+    engine.state().tasks = tasks.into();
     let mut watched = Watched::new(&engine);
     let snapshot = watched.until("two tasks", |snapshot| snapshot.services.iter().any(|it| it.tasks.len() == 2)).await;
     let service = &snapshot.services[0];
@@ -141,7 +140,7 @@ async fn what_another_node_tells_of_an_image_counts_where_the_engine_has_none() 
         unpublished("a", &host("a.example"), "here:1"),
         unpublished("b", &host("b.example"), "there:1"),
     ]));
-    engine.script().images.insert("here:1".to_owned(), image(&["80/tcp"]));
+    engine.answer("/images/here:1/json", image(&["80/tcp"]));
     let mut watched = Watched::new(&engine);
     let snapshot = watched.until_hosts(&["a.example"]).await;
     assert_eq!(snapshot.services[1].faulty[0].host, "b.example");
@@ -161,7 +160,7 @@ async fn only_events_of_services_and_nodes_are_asked_for_and_before_the_list() {
     let engine = FakeEngine::started(&json!([]));
     let mut watched = Watched::new(&engine);
     watched.until_hosts(&[]).await;
-    let requests = engine.script().requests.clone();
+    let requests = engine.state().requests.clone();
     let events = requests.iter().position(|request| request.starts_with("/events?"));
     let list = requests.iter().position(|request| request.starts_with("/services"));
     assert!(events < list, "{requests:?}");
@@ -176,14 +175,14 @@ async fn an_event_brings_a_new_service_and_takes_an_old_one() {
     let engine = FakeEngine::started(&json!([site("a", "a.example")]));
     let mut watched = Watched::new(&engine);
     watched.until_hosts(&["a.example"]).await;
-    eventually("the event stream opens", || engine.emit("") > 0).await;
+    eventually("the event stream opens", || engine.send("") > 0).await;
 
-    engine.script().services = Answer::json(&json!([site("a", "a.example"), site("b", "b.example")]));
-    engine.emit(&event("create"));
+    engine.answer("/services", Answer::json(&json!([site("a", "a.example"), site("b", "b.example")])));
+    engine.send(&event("create"));
     watched.until_hosts(&["a.example", "b.example"]).await;
 
-    engine.script().services = Answer::json(&json!([site("b", "b.example")]));
-    engine.emit(&event("remove"));
+    engine.answer("/services", Answer::json(&json!([site("b", "b.example")])));
+    engine.send(&event("remove"));
     watched.until_hosts(&["b.example"]).await;
 }
 
@@ -192,10 +191,10 @@ async fn a_burst_of_events_is_answered_by_few_reads() {
     let engine = FakeEngine::started(&json!([]));
     let mut watched = Watched::with(&engine, |config| config.debounce = Duration::from_millis(100));
     watched.until_hosts(&[]).await;
-    eventually("the event stream opens", || engine.emit("") > 0).await;
+    eventually("the event stream opens", || engine.send("") > 0).await;
     let before = engine.asked("/services");
-    engine.script().services = Answer::json(&json!([site("a", "a.example")]));
-    engine.emit(&event("update").repeat(500));
+    engine.answer("/services", Answer::json(&json!([site("a", "a.example")])));
+    engine.send(&event("update").repeat(500));
     watched.until_hosts(&["a.example"]).await;
     // One as a rule; a machine under load may deliver the burst in pieces.
     assert!(engine.asked("/services") - before < 50);
@@ -206,7 +205,7 @@ async fn services_are_read_again_without_any_event() {
     let engine = FakeEngine::started(&json!([]));
     let mut watched = Watched::with(&engine, |config| config.resync = Duration::from_millis(50));
     watched.until_hosts(&[]).await;
-    engine.script().services = Answer::json(&json!([site("a", "a.example")]));
+    engine.answer("/services", Answer::json(&json!([site("a", "a.example")])));
     watched.until_hosts(&["a.example"]).await;
 }
 
@@ -215,7 +214,7 @@ async fn a_rescan_reads_now_and_answers_with_what_it_found() {
     let engine = FakeEngine::started(&json!([]));
     let mut watched = Watched::new(&engine);
     watched.until_hosts(&[]).await;
-    engine.script().services = Answer::json(&json!([site("a", "a.example")]));
+    engine.answer("/services", Answer::json(&json!([site("a", "a.example")])));
     let handle = watched.watcher.handle.clone();
     let many = (0..40).map(|_| handle.rescan());
     for outcome in timeout(PATIENCE, futures_util::future::join_all(many)).await.unwrap() {
@@ -225,38 +224,38 @@ async fn a_rescan_reads_now_and_answers_with_what_it_found() {
 
 #[tokio::test]
 async fn an_engine_that_is_gone_leaves_its_services_and_is_found_again() {
-    let mut engine = FakeEngine::started(&json!([site("a", "a.example")]));
+    let engine = FakeEngine::started(&json!([site("a", "a.example")]));
     let mut watched = Watched::new(&engine);
     watched.until_hosts(&["a.example"]).await;
 
-    engine.stop().await;
+    engine.stop().await.unwrap();
     let snapshot = watched.until_unreachable("no Docker socket at").await;
     assert_eq!(hosts(&snapshot), ["a.example"]);
     assert!(snapshot.synced_at.is_some());
     let rescanned = timeout(PATIENCE, watched.watcher.handle.rescan()).await.unwrap().unwrap();
     assert!(matches!(rescanned.state, State::Unreachable { .. }));
 
-    engine.script().services = Answer::json(&json!([site("b", "b.example")]));
-    engine.start();
+    engine.answer("/services", Answer::json(&json!([site("b", "b.example")])));
+    engine.listen().unwrap();
     watched.until_hosts(&["b.example"]).await;
 }
 
 #[tokio::test]
 async fn an_engine_that_starts_later_is_found() {
-    let mut engine = FakeEngine::new(&json!([site("a", "a.example")]));
+    let engine = FakeEngine::new(&json!([site("a", "a.example")]));
     let mut watched = Watched::new(&engine);
     let snapshot = watched.until_unreachable("--docker-host").await;
     assert_eq!(snapshot.synced_at, None);
-    engine.start();
+    engine.listen().unwrap();
     watched.until_hosts(&["a.example"]).await;
 }
 
 #[tokio::test]
 async fn a_rescan_cuts_a_long_pause_short() {
-    let mut engine = FakeEngine::new(&json!([site("a", "a.example")]));
+    let engine = FakeEngine::new(&json!([site("a", "a.example")]));
     let mut watched = Watched::with(&engine, |config| config.retry = NEVER);
     watched.until_unreachable("no Docker socket").await;
-    engine.start();
+    engine.listen().unwrap();
     let snapshot = timeout(PATIENCE, watched.watcher.handle.rescan()).await.unwrap().unwrap();
     assert_eq!((&snapshot.state, hosts(&snapshot)), (&State::Watching, vec!["a.example"]));
 }
@@ -265,12 +264,12 @@ async fn a_rescan_cuts_a_long_pause_short() {
 async fn an_engine_that_is_no_manager_is_asked_again_until_it_is_promoted() {
     let engine = FakeEngine::started(&json!([]));
     let refusal = "This node is not a swarm manager. Worker nodes can't be used to view or modify cluster state.";
-    engine.script().services = Answer::error(503, refusal);
+    engine.answer("/services", Answer::error(503, refusal));
     let mut watched = Watched::new(&engine);
     let no_manager = |snapshot: &Snapshot| matches!(&snapshot.state, State::NotManager { message } if message.contains("Worker nodes"));
     let snapshot = watched.until("no manager", no_manager).await;
     assert!(snapshot.services.is_empty());
-    engine.script().services = Answer::json(&json!([site("a", "a.example")]));
+    engine.answer("/services", Answer::json(&json!([site("a", "a.example")])));
     watched.until_hosts(&["a.example"]).await;
 }
 
@@ -279,7 +278,7 @@ async fn a_manager_that_lost_its_swarm_keeps_what_was_seen() {
     let engine = FakeEngine::started(&json!([site("a", "a.example")]));
     let mut watched = Watched::new(&engine);
     watched.until_hosts(&["a.example"]).await;
-    engine.script().services = Answer::error(503, "The swarm does not have a leader.");
+    engine.answer("/services", Answer::error(503, "The swarm does not have a leader."));
     let rescanned = timeout(PATIENCE, watched.watcher.handle.rescan()).await.unwrap().unwrap();
     assert!(
         matches!(&rescanned.state, State::Unreachable { error } if error.contains("503") && error.contains("leader"))
@@ -299,17 +298,17 @@ async fn lists_that_make_no_sense_leave_the_last_good_one() {
         Answer::raw("\u{0}\u{1}\u{fffd}"),
         Answer::error(500, "boom"),
         Answer::error(403, "the proxy forbids it"),
-        Answer::Body(StatusCode::BAD_GATEWAY, "not even JSON".to_owned()),
+        Answer::Body(502, "not even JSON".to_owned()),
     ];
     let engine = FakeEngine::started(&json!([site("a", "a.example")]));
     let mut watched = Watched::new(&engine);
     watched.until_hosts(&["a.example"]).await;
     for (number, answer) in nonsense.into_iter().enumerate() {
-        engine.script().services = answer;
+        engine.answer("/services", answer);
         let bad = timeout(PATIENCE, watched.watcher.handle.rescan()).await.unwrap().unwrap();
         assert!(matches!(bad.state, State::Unreachable { .. }), "number {number}: {bad:?}");
         assert_eq!(hosts(&bad), ["a.example"], "number {number}");
-        engine.script().services = Answer::json(&json!([site("a", "a.example")]));
+        engine.answer("/services", Answer::json(&json!([site("a", "a.example")])));
         watched.until_hosts(&["a.example"]).await;
     }
 }
@@ -350,10 +349,10 @@ async fn events_that_make_no_sense_lead_to_a_fresh_look() {
     let mut watched = Watched::new(&engine);
     watched.until_hosts(&[]).await;
     for (number, bytes) in nonsense.iter().enumerate() {
-        eventually("the event stream opens", || engine.emit("") > 0).await;
+        eventually("the event stream opens", || engine.send("") > 0).await;
         let host = format!("h{number}.example");
-        engine.script().services = Answer::json(&json!([site("a", &host)]));
-        engine.emit(bytes);
+        engine.answer("/services", Answer::json(&json!([site("a", &host)])));
+        engine.send(bytes);
         watched.until_hosts(&[&host]).await;
     }
 }
@@ -363,19 +362,19 @@ async fn an_event_stream_that_ends_leads_to_a_fresh_look() {
     let engine = FakeEngine::started(&json!([]));
     let mut watched = Watched::new(&engine);
     watched.until_hosts(&[]).await;
-    eventually("the event stream opens", || engine.emit("") > 0).await;
-    engine.script().services = Answer::json(&json!([site("a", "a.example")]));
-    engine.hang_up_events();
+    eventually("the event stream opens", || engine.send("") > 0).await;
+    engine.answer("/services", Answer::json(&json!([site("a", "a.example")])));
+    engine.state().event_streams.clear();
     watched.until_hosts(&["a.example"]).await;
 }
 
 #[tokio::test]
 async fn an_event_stream_that_is_refused_is_told() {
     let engine = FakeEngine::started(&json!([site("a", "a.example")]));
-    engine.script().events = Some(Answer::error(403, "no events for you"));
+    engine.answer("/events", Answer::error(403, "no events for you"));
     let mut watched = Watched::new(&engine);
     watched.until_unreachable("no events for you").await;
-    engine.script().events = None;
+    engine.state().answers.remove("/events");
     watched.until_hosts(&["a.example"]).await;
 }
 
@@ -384,11 +383,11 @@ async fn an_engine_that_stops_answering_pings_is_dialled_anew() {
     let engine = FakeEngine::started(&json!([]));
     let mut watched = Watched::with(&engine, |config| config.ping = Duration::from_millis(50));
     watched.until_hosts(&[]).await;
-    engine.script().ping = Answer::Silence;
-    engine.script().services = Answer::Silence;
+    engine.answer("/_ping", Answer::Silence);
+    engine.answer("/services", Answer::Silence);
     watched.until_unreachable("answer a ping").await;
-    engine.script().ping = Answer::error(403, "the proxy forbids it, but it answers");
-    engine.script().services = Answer::json(&json!([site("a", "a.example")]));
+    engine.answer("/_ping", Answer::error(403, "the proxy forbids it, but it answers"));
+    engine.answer("/services", Answer::json(&json!([site("a", "a.example")])));
     watched.until_hosts(&["a.example"]).await;
 }
 
@@ -411,11 +410,11 @@ async fn a_host_that_can_not_be_dialled_is_told_with_the_fix() {
 async fn the_watch_ends_with_the_shutdown_wherever_it_is() {
     let running = FakeEngine::started(&json!([]));
     let silent = FakeEngine::started(&json!([]));
-    silent.script().services = Answer::Silence;
+    silent.answer("/services", Answer::Silence);
     let absent = FakeEngine::new(&json!([]));
     for engine in [&running, &silent, &absent] {
         let shutdown = CancellationToken::new();
-        let config = Config { host: Some(engine.socket().display().to_string()), ..Config::default() };
+        let config = Config { host: Some(engine.socket.display().to_string()), ..Config::default() };
         let watcher = roo_docker::watch(config, shutdown.clone());
         tokio::task::yield_now().await;
         shutdown.cancel();

@@ -60,7 +60,7 @@ impl Watched {
 /// With pauses short where a test waits for them, and without resync.
 pub(crate) fn config(engine: &FakeEngine) -> Config {
     Config {
-        host: Some(format!("unix://{}", engine.socket().display())),
+        host: Some(format!("unix://{}", engine.socket.display())),
         tls: None,
         label_sources: Default::default(),
         debounce: Duration::from_millis(20),

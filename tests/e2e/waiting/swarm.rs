@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use serde_json::{Value, json};
 
 use super::{are_quiet, waits_for};
-use crate::docker::daemon::{Daemon, State, address, isolated, service};
+use crate::docker::daemon::{Answer, Daemon, State, address, isolated, service};
 use crate::monitor::notify::webhook;
 use crate::support::cluster::{Node, Start};
 use crate::support::context::Context;
@@ -38,9 +38,14 @@ async fn two_of_three(context: &Context, third: &[Value]) -> Result<(Daemon, Vec
         state.tasks.push(task(machine, "running", "running", ""));
         endpoints.push(json!({ "EndpointID": id, "EndpointIP": ip }));
     }
-    state.objects.insert("/networks/net".to_owned(), json!({ "Services": { "roo": { "Tasks": endpoints } } }));
+    state
+        .answers
+        .insert("/networks/net".to_owned(), Answer::json(&json!({ "Services": { "roo": { "Tasks": endpoints } } })));
     for node in ["node1", "node2", "node3"] {
-        state.objects.insert(format!("/nodes/{node}"), json!({ "Status": { "State": "ready", "Addr": "192.0.2.1" } }));
+        state.answers.insert(
+            format!("/nodes/{node}"),
+            Answer::json(&json!({ "Status": { "State": "ready", "Addr": "192.0.2.1" } })),
+        );
     }
     let (daemon, mut nodes) = (Daemon::start(context, "manager", state)?, Vec::new());
     for machine in [1_u8, 2] {
@@ -94,9 +99,9 @@ async fn a_machine_that_may_have_run_roo_is_awaited_until_its_swarm_node_is_remo
         });
         waits_for(&nodes[0], &["node3 had a task", "`docker service rm roo`"]).await?;
         let down = json!({ "Spec": { "Role": "manager" }, "Status": { "State": "down" } });
-        daemon.change(|state| drop(state.objects.insert("/nodes/node3".to_owned(), down)));
+        daemon.change(|state| drop(state.answers.insert("/nodes/node3".to_owned(), Answer::json(&down))));
         waits_for(&nodes[0], &["node3 is down", "`docker node demote node3 && docker node rm node3`"]).await?;
-        daemon.change(|state| drop(state.objects.remove("/nodes/node3")));
+        daemon.change(|state| drop(state.answers.remove("/nodes/node3")));
         nodes[0].ready().await
     })
     .await

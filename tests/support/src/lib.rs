@@ -9,6 +9,7 @@ pub mod context;
 pub mod counter;
 pub mod cpu;
 pub mod dns;
+pub mod docker;
 pub mod events;
 pub mod files;
 pub mod fpm;
