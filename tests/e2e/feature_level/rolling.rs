@@ -44,7 +44,7 @@ async fn writes_go_on(count: &AtomicUsize) -> Result<()> {
     .await
 }
 
-/// Tries to write a route with a field of feature level 7, which no earlier release understands.
+/// Tries to write a route with a field of feature level 7, which no release before 0.6.0 understands.
 async fn write_new_field(host: &Host) -> Result<Answer> {
     let route = json!({ "to": "http://127.0.0.1:9", "cache": { "ignore_query": ["fbclid"] } });
     host.node.api.call(Method::PUT, "/roo/v1/kv/com.roo.host:cached.test:http", route.to_string()).await
@@ -94,7 +94,8 @@ async fn a_rolling_upgrade_loses_no_write_and_keeps_a_password() -> Result<()> {
     ensure!(protect(&hosts[0].node, &upstream.url()).await?.status.is_success());
 
     let old_level: u8 = serde_json::from_value(hosts[0].node.api.status().await?["feature_level"].take())?;
-    ensure!(old_level < FEATURE_LEVEL, "ROO_RELEASED_BIN is no older release");
+    // A release may have the current level. It then knows all fields, and can still open the data afterwards.
+    let raises_level = old_level < FEATURE_LEVEL;
 
     let (count, stop) = (Arc::new(AtomicUsize::new(0)), CancellationToken::new());
     let apis = hosts.iter().map(|host| host.node.api.clone()).collect();
@@ -119,13 +120,15 @@ async fn a_rolling_upgrade_loses_no_write_and_keeps_a_password() -> Result<()> {
         }
         has_level(&hosts[index].node, old_level).await?;
     }
-    until("a new field is refused while an old node is a member", async || {
-        let answer = write_new_field(&hosts[0]).await?;
-        assert!(!answer.status.is_success(), "the field was accepted");
-        ensure!(answer.status == 409 && answer.text().contains("feature-level"), "{}", answer.text());
-        Ok(())
-    })
-    .await?;
+    if raises_level {
+        until("a new field is refused while an old node is a member", async || {
+            let answer = write_new_field(&hosts[0]).await?;
+            assert!(!answer.status.is_success(), "the field was accepted");
+            ensure!(answer.status == 409 && answer.text().contains("feature-level"), "{}", answer.text());
+            Ok(())
+        })
+        .await?;
+    }
     // A snapshot from the new release to the old one.
     restart_from_a_snapshot(&mut hosts, 2, &old).await?;
     hosts[2].upgrade_in_place(&new).await?;
@@ -147,6 +150,10 @@ async fn a_rolling_upgrade_loses_no_write_and_keeps_a_password() -> Result<()> {
             let value = host.node.api.value(&format!("rolling-{number}")).await?;
             ensure!(value == Some(number.to_string()), "write {number} is {value:?} on {}", host.node.raft);
         }
+    }
+    if !raises_level {
+        hosts[0].restart(&old).await?;
+        return hosts[0].answers("/admin/users", 401).await;
     }
     let refusal = hosts[0].refusal(&old).await?;
     ensure!(refusal.contains(&format!("feature level {FEATURE_LEVEL}")), "{refusal}");
