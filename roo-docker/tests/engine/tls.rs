@@ -81,7 +81,7 @@ impl Pki {
                 let (acceptor, socket) = (acceptor.clone(), socket.clone());
                 tokio::spawn(async move {
                     let mut client = acceptor.accept(stream).await.ok()?;
-                    let engine = UnixStream::connect(socket).await.ok()?;
+                    let mut engine = UnixStream::connect(socket).await.ok()?;
                     tokio::io::copy_bidirectional(&mut client, &mut engine).await.ok()
                 });
             }
