@@ -72,7 +72,7 @@ pub(crate) async fn wait_for_queue() {
 /// Issues permits after each poll of the sockets, until one is left over.
 async fn refill(share: Rc<Share>, mut since: Duration) {
     // Seconds. Negative after handshakes took more than their share.
-    let (mut credit, mut cost) = (0.0_f64, CONNECTION_COST);
+    let (mut credit, mut cost, mut was_idle) = (0.0_f64, CONNECTION_COST, false);
     while share.is_refilling.get() {
         yield_now().await;
         let (now, spent, count) = (cpu_time(), share.spent.take(), share.count.take());
@@ -82,7 +82,9 @@ async fn refill(share: Rc<Share>, mut since: Duration) {
         // Unused credit expires, so that it cannot add up to a burst.
         credit = (credit - charged.as_secs_f64()).min(0.0) + (elapsed / SHARE_DIVISOR).as_secs_f64();
         let mut permits = (credit / cost.as_secs_f64()).ceil() as usize;
-        if permits == 0 && elapsed.saturating_sub(spent) < IDLE_PASS {
+        // One idle pass proves nothing: tasks that yield resume in reverse order, so this one may run twice in a row.
+        let is_idle = elapsed.saturating_sub(spent) < IDLE_PASS;
+        if std::mem::replace(&mut was_idle, is_idle) && is_idle && permits == 0 {
             (credit, permits) = (0.0, 1);
         }
         share.permits.forget_permits(usize::MAX);
