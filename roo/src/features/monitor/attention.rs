@@ -58,8 +58,9 @@ impl Monitor {
         if matches!(self.certificates.authority(), Authority::Off) && !self.settings.trusts_proxies {
             let description = || "cannot be ordered: --acme-directory is off".to_owned();
             let missing = |name| Problem { name, is_served: false, is_imported: true, description: description() };
-            problems
-                .extend(self.certificates.matching("", Some("waiting"), &self.vault).await.into_iter().map(missing));
+            let mut waiting = self.certificates.matching("", Some("waiting"), &self.vault).await;
+            waiting.retain(|name| !self.certificates.has_certificate_below(name));
+            problems.extend(waiting.into_iter().map(missing));
         }
         problems.extend(self.certificates.problems(&self.vault).await);
         problems.into_iter().map(|it| (it.name.clone(), certificate(it))).collect()

@@ -21,6 +21,13 @@ impl CertificateBook {
         self.have.borrow().get(name).is_some_and(|facts| Some(facts.authority.as_str()) == Authority::Internal.id())
     }
 
+    /// Whether `name` stands for the hosts of a wildcard route or of `*`, and one of them has its own certificate.
+    pub(crate) fn has_certificate_below(&self, name: &str) -> bool {
+        let is_below = |own: &String| name == CATCH_ALL_CERTIFICATE || wildcard_above(own).is_some_and(|it| it == name);
+        (name == CATCH_ALL_CERTIFICATE || name.starts_with("*."))
+            && self.have.borrow().iter().any(|(own, _)| is_below(own))
+    }
+
     /// Whether a route has the host `name`, a host below the wildcard `name`, or a wildcard above the import `name`.
     pub(super) fn is_in_use(&self, name: &str) -> bool {
         if self.is_wanted(name) {
