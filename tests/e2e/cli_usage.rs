@@ -207,11 +207,14 @@ async fn man_pages_and_the_reference_cover_the_commands() -> Result<()> {
     let dir = context.path("share/man1");
     ensure!(Command::new(roo_bin()).arg("man").arg(&dir).output().await?.status.success());
     let reference = String::from_utf8(Command::new(roo_bin()).args(["man", "--markdown"]).output().await?.stdout)?;
-    for (command, flag) in [("route add", "--client-ca"), ("cert client add", "--key"), ("check", "--strict")] {
+    for (command, flag) in [("route add", "--cors-max-age"), ("cert client add", "--key"), ("check", "--strict")] {
         let page = std::fs::read_to_string(dir.join(format!("roo-{}.1", command.replace(' ', "-"))))?;
         ensure!(page.contains(&flag.replace('-', "\\-")) && page.contains(".SH EXAMPLES"), "{page}");
-        ensure!(reference.contains(&format!("- `roo {command} ")) && reference.contains(flag), "{reference}");
+        ensure!(reference.contains(&format!("- `roo {command} ")), "{reference}");
+        // The flags of route fields are in the table that the reference links to.
+        ensure!(reference.contains(&format!("`{flag}")) != (command == "route add"), "{reference}");
     }
+    ensure!(reference.contains("[route fields](route-document.md)"));
     ensure!(dir.join("roo.1").exists() && reference.matches("- `--addr").count() == 1);
     Ok(())
 }

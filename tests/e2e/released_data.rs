@@ -98,6 +98,10 @@ impl Fixture {
     /// Starts a node on the fixture's ACME directory, where nothing listens, so no certificate is replaced.
     async fn start(&self, context: &Context) -> Result<Node> {
         let start = Start::new(context, "data").secret()?.without_authority();
+        // As when the fixture was written. Without a CA file, names under `.test` belong to the internal CA and show no account.
+        let ca_file = context.path("ca.pem");
+        std::fs::write(&ca_file, self.text("imported_root")?)?;
+        let start = start.args(["--acme-ca-file", &ca_file.to_string_lossy()]);
         let node = start.args(["--acme-directory", self.text("acme_directory")?]).spawn().await?;
         node.ready().await?;
         Ok(node)

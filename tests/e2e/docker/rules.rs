@@ -108,7 +108,10 @@ async fn services_and_containers_share_a_host_and_fail_closed() -> Result<()> {
             daemon.change(|now| *now = state(auth));
             until("both problems are reported", async || {
                 let status = cli::ok(&node, &["status"]).await?;
-                ensure!(status.matches(words).count() == 2, "{status}");
+                for heading in ["label:", "closed:"] {
+                    let lines = status.lines().filter(|line| line.starts_with(heading) && line.contains(words));
+                    ensure!(lines.count() == 2, "{status}");
+                }
                 Ok(())
             })
             .await?;
