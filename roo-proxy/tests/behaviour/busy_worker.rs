@@ -57,12 +57,12 @@ async fn assert_admitted(pages_max: usize, visit: impl AsyncFn(&Bench)) {
 
 #[tokio::test]
 async fn a_full_core_admits_visitors_over_plain_http() {
-    assert_admitted(8, async |bench| assert_eq!(status(&get(bench.http, "shop.test").await), 200)).await;
+    assert_admitted(6, async |bench| assert_eq!(status(&get(bench.http, "shop.test").await), 200)).await;
 }
 
 #[tokio::test]
 async fn a_full_core_admits_visitors_over_tls() {
-    assert_admitted(20, async |bench| {
+    assert_admitted(14, async |bench| {
         let response = bench.https1("shop.test").await.send_request(request1("GET", "shop.test", "/")).await;
         assert_eq!(response.unwrap().status(), 200);
     })
@@ -71,7 +71,7 @@ async fn a_full_core_admits_visitors_over_tls() {
 
 #[tokio::test]
 async fn a_full_core_admits_visitors_over_quic() {
-    assert_admitted(20, async |bench| {
+    assert_admitted(28, async |bench| {
         assert_eq!(http3::connect(bench, "shop.test").await.unwrap().get("shop.test", "/").await.status, 200);
     })
     .await;
