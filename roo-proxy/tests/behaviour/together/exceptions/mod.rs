@@ -166,8 +166,10 @@ impl Run {
             let is_all_lifted = network == LAN && site.policies.iter().all(|it| it.excepts_lan());
             if got.resource.is_some() || is_all_lifted {
                 let open = self.send(Policies::None, &client, target);
-                if got != open && (got.resource.is_some() || !open.is_ambiguous()) {
-                    return Err(("the response is not that without the policy", format!("{got:?}, not {open:?}")));
+                // A policy can make a rule as strict as the one whose guard refuses an ambiguous path without it.
+                if got != open && !(open.is_ambiguous() && (got.resource.is_none() || got == *plain)) {
+                    let detail = format!("{client}: {got:?}, not {open:?}; without exceptions {plain:?}");
+                    return Err(("the response is not that without the policy", detail));
                 }
                 self.count(if network == LAN { "same on the LAN" } else { "served" });
             }
