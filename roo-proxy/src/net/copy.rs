@@ -38,6 +38,7 @@ pub(crate) struct Direction {
     is_done: bool,
     /// Whether a write has failed, or the sender has closed TLS without a close_notify.
     pub(crate) is_broken: bool,
+    pub(crate) has_write_failed: bool,
     /// Set if the receiver's socket is closed as soon as this direction ends, which sends the FIN too.
     pub(crate) skips_shutdown: bool,
     total: u64,
@@ -100,7 +101,7 @@ impl Direction {
         for _ in 0..READS_PER_TURN {
             while !self.is_done && self.written < self.buffer.len() {
                 match ready!(Pin::new(&mut *to).poll_write(context, &self.buffer[self.written..])) {
-                    Ok(0) | Err(_) => (self.is_done, self.is_broken) = (true, true),
+                    Ok(0) | Err(_) => self.fail_write(),
                     Ok(bytes) => {
                         on_write(&self.buffer[self.written..][..bytes]);
                         self.total += bytes as u64;
@@ -163,7 +164,7 @@ impl Direction {
         let has_bytes = self.pipe.is_some();
         while let Some(pipe) = &mut self.pipe {
             match ready!(pipe.poll_send(context, to)) {
-                Ok(0) | Err(_) => (self.is_done, self.is_broken, self.pipe) = (true, true, None),
+                Ok(0) | Err(_) => self.fail_write(),
                 Ok(bytes) => {
                     self.total += bytes as u64;
                     self.pipe = self.pipe.take().and_then(Pipe::or_release);
@@ -171,6 +172,11 @@ impl Direction {
             }
         }
         Poll::Ready(Ok(has_bytes))
+    }
+
+    #[cold]
+    fn fail_write(&mut self) {
+        (self.is_done, self.is_broken, self.has_write_failed, self.pipe) = (true, true, true, None);
     }
 
     #[inline(always)]

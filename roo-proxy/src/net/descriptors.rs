@@ -14,6 +14,11 @@ pub fn reserve_descriptors_from(first: u64) {
     FIRST_RESERVED.store(first.try_into().unwrap_or(i32::MAX), Ordering::Relaxed);
 }
 
+/// The number of descriptors that client traffic may use.
+pub(super) fn unreserved() -> usize {
+    FIRST_RESERVED.load(Ordering::Relaxed) as usize
+}
+
 /// Closes a new socket or file and returns `EMFILE` if its descriptor is reserved.
 pub(crate) fn outside_reserve<T: AsRawFd>(opened: T) -> io::Result<T> {
     if opened.as_raw_fd() < FIRST_RESERVED.load(Ordering::Relaxed) {

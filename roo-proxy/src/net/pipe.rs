@@ -11,12 +11,15 @@ use rustix::pipe::{PipeFlags, SpliceFlags, fcntl_setpipe_size, pipe_with, splice
 use tokio::io::Interest;
 use tokio::net::TcpStream;
 
-use super::descriptors::outside_reserve;
+use super::descriptors::{outside_reserve, unreserved};
 
 const PIPE_BYTES: usize = 256 * 1024;
 
 /// Of the process. Beyond 64 MiB of pipes (`fs.pipe-user-pages-soft`), Linux shrinks the new pipes of all programs of a user.
 const PIPES_MAX: usize = 64;
+
+/// At most one pipe is open for so many descriptors, which leaves nearly all of them to connections.
+const DESCRIPTORS_PER_PIPE: usize = 256;
 
 /// The empty pipes that a worker keeps for the next transfers.
 const SPARE_MAX: usize = 2;
@@ -76,7 +79,7 @@ impl Pipe {
     }
 
     fn open() -> Option<Pipe> {
-        if OPEN.load(Relaxed) >= PIPES_MAX {
+        if OPEN.load(Relaxed) >= PIPES_MAX.min(unreserved() / DESCRIPTORS_PER_PIPE) {
             return None;
         }
         let (output, input) = pipe_with(PipeFlags::CLOEXEC | PipeFlags::NONBLOCK).ok()?;

@@ -89,15 +89,15 @@ async fn a_pipe_is_held_and_charged_only_while_the_receiver_blocks() {
 
 /// The descriptor reserve applies to the whole process, so this test starts one of its own.
 #[tokio::test]
-async fn a_transfer_is_copied_when_only_reserved_descriptors_are_free() {
+async fn a_transfer_is_copied_when_descriptors_are_scarce() {
     if std::env::var_os("ROO_TEST_CHILD").is_none() {
         let mut child = Command::new(std::env::current_exe().unwrap());
-        let output = child.arg("only_reserved_descriptors_are_free").env("ROO_TEST_CHILD", "1").output().unwrap();
+        let output = child.arg("descriptors_are_scarce").env("ROO_TEST_CHILD", "1").output().unwrap();
         let text = String::from_utf8_lossy(&output.stdout);
         assert!(output.status.success() && text.contains(" 1 passed"), "{text}");
         return;
     }
-    reserve_descriptors_from(0);
+    reserve_descriptors_from(192);
     let large = pattern(LARGE_BYTES);
     assert_eq!(copied_bytes(&large, async |sender| sender.write_all(&large).await.unwrap()).await, large.len());
 }

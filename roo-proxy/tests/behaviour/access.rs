@@ -317,3 +317,19 @@ async fn behind_a_trusted_proxy_the_client_is_named_and_not_the_proxy() {
         assert!(line.contains(expected), "{line}");
     }
 }
+
+#[tokio::test]
+async fn a_tcp_upload_that_the_upstream_aborts_is_logged_as_broken() {
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+    let (file, port) = (LogFile::new(), crate::ports::free());
+    let bench = Bench::with(Config { opens_ports: true, ..config(&file, AccessFormat::Json, AccessOnly::All) });
+    // Closing with unread bytes resets the connection.
+    let upstream = Upstream::listen(async |mut socket| drop(socket.read_exact(&mut vec![0; 1 << 20]).await)).await;
+    bench.only_routes(&[(format!("*:{port}:tcp").as_str(), format!("tcp://{}", upstream.address))]);
+    until("the port is open", || !bench.control.stream_ports().is_empty()).await;
+    let mut client = Raw::connect(crate::ports::at(port)).await;
+    assert!(client.0.write_all(&vec![0; 64 << 20]).await.is_err());
+    let line = &file.json(1).await[0];
+    assert_eq!(line["end"], "broken", "{line:#}");
+}

@@ -45,6 +45,9 @@ pub(super) async fn bidirectional(
         match (sending, receiving) {
             (Poll::Ready(Err(_)), _) => return Poll::Ready(End::Left),
             (_, Poll::Ready(Err(_))) => return Poll::Ready(End::Broken),
+            // A failed write consumes the socket's error, so the read from that peer has ended without one.
+            (Poll::Ready(_), Poll::Ready(_)) if up.has_write_failed => return Poll::Ready(End::Broken),
+            (Poll::Ready(_), Poll::Ready(_)) if down.has_write_failed => return Poll::Ready(End::Left),
             (Poll::Ready(Ok(())), Poll::Ready(Ok(()))) => return Poll::Ready(End::Whole),
             _ if has_written || has_read => moved_at = Instant::now(),
             _ => {}
