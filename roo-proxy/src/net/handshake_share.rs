@@ -7,7 +7,7 @@ use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 
-use rustix::time::{ClockId, clock_gettime};
+use nix::time::{ClockId, clock_gettime};
 use tokio::sync::Semaphore;
 use tokio::task::{spawn_local, yield_now};
 
@@ -95,7 +95,8 @@ async fn refill(share: Rc<Share>, mut since: Duration) {
 
 /// Of this thread, so that the time in which it is preempted or throttled counts for neither side.
 fn cpu_time() -> Duration {
-    clock_gettime(ClockId::ThreadCPUTime).try_into().unwrap_or_default()
+    // Through libc: the vDSO lookup of rustix crashes under valgrind.
+    clock_gettime(ClockId::CLOCK_THREAD_CPUTIME_ID).map(Duration::from).unwrap_or_default()
 }
 
 #[cfg(test)]
