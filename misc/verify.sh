@@ -30,32 +30,6 @@ rustdoc_json() {
     mkdir -p "$1" && mv "$CARGO_TARGET_DIR"/doc/roo_*.json "$1"
 }
 
-# split_release RELEASED CURRENT: copies the release's JSON to CURRENT/released. cargo-semver-checks does not follow a
-# re-export into another crate, so the items that roo_docker re-exports from roo_import are compared with roo_import.
-split_release() {
-  mkdir -p "$2/released" && cp "$1"/*.json "$2/released" || return
-  [ ! -e "$1/roo_import.json" ] || return 0
-  python3 - "$1" "$2" <<'END'
-import json, sys
-
-def load(directory):
-    with open(f"{directory}/roo_docker.json") as file:
-        crate = json.load(file)
-    root = crate["index"][str(crate["root"])]
-    uses = {item: crate["index"].get(str(item), {}).get("inner", {}).get("use") for item in root["inner"]["module"]["items"]}
-    return crate, root, uses
-
-released, current = sys.argv[1:]
-moved = {use["name"] for use in load(current)[2].values() if use and use["source"].startswith("roo_import::")}
-crate, root, uses = load(released)
-for name, is_moved in ("roo_docker", False), ("roo_import", True):
-    root["name"] = name
-    root["inner"]["module"]["items"] = [item for item, use in uses.items() if bool(use and use["name"] in moved) == is_moved]
-    with open(f"{current}/released/{name}.json", "w") as file:
-        json.dump(crate, file)
-END
-}
-
 public_items() {
   local source=$CARGO_TARGET_DIR/released/$released library code=0
   if ! git cat-file -e "$released^{commit}" 2>/dev/null; then
@@ -67,9 +41,9 @@ public_items() {
     # With a wrapper, cargo keeps the release's crates apart from the current ones in the same target directory.
     (cd "$source" && RUSTC_WORKSPACE_WRAPPER=$(command -v env) rustdoc_json json) || return
   fi
-  rustdoc_json "$results" && split_release "$source/json" "$results" || return
+  rustdoc_json "$results" || return
   for library in "${libraries[@]}"; do
-    cargo semver-checks --baseline-rustdoc "$results/released/$library.json" --current-rustdoc "$results/$library.json" --release-type minor || code=1
+    cargo semver-checks --baseline-rustdoc "$source/json/$library.json" --current-rustdoc "$results/$library.json" --release-type minor || code=1
   done
   return "$code"
 }
