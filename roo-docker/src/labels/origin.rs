@@ -1,6 +1,7 @@
 //! The origin side of a route: what clients ask for.
 
 use roo_proxy::{HostPattern, Scheme};
+use url::Host;
 
 use super::{Fault, key_form};
 use crate::snapshot::{LabelRoute, Setting, Target};
@@ -59,7 +60,8 @@ impl HostPort {
         if host.contains(':') {
             return Err(fault("an IPv6 address cannot be used as a host".to_owned()));
         }
-        let host = HostPattern::parse(host).map_err(|error| fault(error.to_string()))?.to_string();
+        let host = percent_decoded(host).unwrap_or_else(|| host.to_owned());
+        let host = HostPattern::parse(&host).map_err(|error| fault(error.to_string()))?.to_string();
         Ok(Self { host, port, scheme: None })
     }
 
@@ -68,6 +70,18 @@ impl HostPort {
         let scheme = self.scheme.unwrap_or(scheme);
         let port = self.port.or(port).filter(|port| *port != scheme.default_port());
         Origin { host: self.host, port, scheme }
+    }
+}
+
+/// The ASCII form of an international host with percent escapes. Labels accept them there, and the proxy's parser does not.
+fn percent_decoded(host: &str) -> Option<String> {
+    let (star, name) = host.strip_prefix("*.").map_or(("", host), |name| ("*.", name));
+    if name.is_ascii() || !name.contains('%') {
+        return None;
+    }
+    match Host::parse(name) {
+        Ok(Host::Domain(name)) if !name.contains('*') => Some(format!("{star}{name}")),
+        _ => None,
     }
 }
 
@@ -133,9 +147,5 @@ impl LabelRoute {
 
 /// A port number, never 0.
 pub(crate) fn parse_port(value: &str) -> Result<u16, Fault> {
-    let digits = !value.is_empty() && value.bytes().all(|byte| byte.is_ascii_digit());
-    match value.parse() {
-        Ok(port) if digits && port != 0 => Ok(port),
-        _ => Err(Fault::Port { value: value.to_owned() }),
-    }
+    roo_proxy::Origin::parse_port(value).map_err(|_| Fault::Port { value: value.to_owned() })
 }

@@ -25,6 +25,15 @@ impl Origin {
         let port = port.filter(|port| *port != scheme.default_port());
         Origin { host, port, scheme }
     }
+
+    /// Parses a port as origins and destinations write it.
+    ///
+    /// # Errors
+    ///
+    /// If it is not a number from 1 to 65535 in plain digits.
+    pub fn parse_port(text: &str) -> Result<u16, OriginError> {
+        parse_port(text)
+    }
 }
 
 impl FromStr for Origin {

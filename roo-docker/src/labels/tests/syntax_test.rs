@@ -75,6 +75,21 @@ fn native_labels_lead_to_the_tasks_of_the_service_itself() {
 }
 
 #[test]
+fn percent_escapes_are_decoded_only_in_an_international_host() {
+    let host = |text: &str| origin::HostPort::parse(text).ok().map(|parsed| parsed.host);
+    for (text, wanted) in [
+        ("bücher.ex%41mple", Some("xn--bcher-kva.example")),
+        ("*.bücher%2Eexample.:8443", Some("*.xn--bcher-kva.example")),
+        ("shop.ex%41mple", None),
+        ("bücher.ex%zzmple", None),
+        ("bücher.example%2Fa", None),
+        ("%2A.bücher.example", None),
+    ] {
+        assert_eq!(host(text).as_deref(), wanted, "{text}");
+    }
+}
+
+#[test]
 fn labels_of_the_service_win_over_those_of_the_container_and_a_difference_is_told() {
     let service = labels(&["OriginHosts=new.example", "DestinationPort=80", "com.docker.stack=x"]);
     let container =
