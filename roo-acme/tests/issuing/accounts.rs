@@ -1,5 +1,6 @@
 //! The cluster's account at the CA: its key and its contact.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use aws_lc_rs::rand::SystemRandom;
@@ -12,7 +13,7 @@ use serde_json::{Value, json};
 use crate::answers::Answers;
 use crate::eventually;
 use crate::node::{Node, quick};
-use crate::pebble::Site;
+use crate::pebble::{Pebble, Site};
 use crate::vault::{Cluster, NodeVault};
 
 /// Far beyond what the node at hand has to do.
@@ -28,6 +29,23 @@ fn account(cluster: &Cluster, authority: &Authority) -> Value {
 
 fn put_account(cluster: &Cluster, authority: &Authority, account: &Value) {
     cluster.put_item(place(authority), [b"\x01", account.to_string().as_bytes()].concat());
+}
+
+/// Runs a node until `name` has a certificate.
+async fn issue(cluster: &Arc<Cluster>, authority: &Authority, name: &str) {
+    let node = Node::start(cluster, authority.clone());
+    cluster.want(&[name]);
+    eventually(name, async || cluster.certificate(name)).await;
+    node.stop().await;
+}
+
+/// Starts the CA, and registers an account by ordering a first certificate. The servers stop when they are dropped.
+async fn register(cluster: &Arc<Cluster>, site: &Site) -> (Authority, Answers, Pebble) {
+    let answers = Answers::start(cluster).await;
+    let pebble = site.start(answers.port, 0).await;
+    let authority = site.authority();
+    issue(cluster, &authority, "first.example").await;
+    (authority, answers, pebble)
 }
 
 #[tokio::test]
@@ -57,12 +75,7 @@ async fn the_key_of_an_account_is_changed_and_certificates_go_on_coming() {
 async fn after_a_crash_it_is_found_out_which_key_the_ca_knows() {
     for was_taken in [false, true] {
         let (cluster, site) = (Cluster::new(), Site::new());
-        let answers = Answers::start(&cluster).await;
-        let _pebble = site.start(answers.port, 0).await;
-        let (authority, node) = (site.authority(), Node::start(&cluster, site.authority()));
-        cluster.want(&["first.example"]);
-        eventually("a certificate", async || cluster.certificate("first.example")).await;
-        node.stop().await;
+        let (authority, _answers, _pebble) = register(&cluster, &site).await;
         let next = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap().serialize_pem();
         let mut begun = account(&cluster, &authority);
         begun["next_key_pem"] = next.clone().into();
@@ -72,10 +85,7 @@ async fn after_a_crash_it_is_found_out_which_key_the_ca_knows() {
             // As if the CA's answer had not been stored.
             put_account(&cluster, &authority, &begun);
         }
-        let node = Node::start(&cluster, site.authority());
-        cluster.want(&["second.example"]);
-        eventually("a certificate", async || cluster.certificate("second.example")).await;
-        node.stop().await;
+        issue(&cluster, &authority, "second.example").await;
         let now = account(&cluster, &authority);
         assert_eq!((&now["url"], now["key_pem"].as_str()), (&begun["url"], Some(next.as_str())));
         assert_eq!(now["next_key_pem"], Value::Null);
@@ -114,22 +124,14 @@ async fn an_account_that_its_owner_has_deactivated_is_replaced() {
 async fn an_account_that_was_restored_from_before_a_rollover_is_replaced() {
     for rolls_over_first in [false, true] {
         let (cluster, site) = (Cluster::new(), Site::new());
-        let answers = Answers::start(&cluster).await;
-        let _pebble = site.start(answers.port, 0).await;
-        let (authority, node) = (site.authority(), Node::start(&cluster, site.authority()));
-        cluster.want(&["first.example"]);
-        eventually("a certificate", async || cluster.certificate("first.example")).await;
-        node.stop().await;
+        let (authority, _answers, _pebble) = register(&cluster, &site).await;
         let backup = account(&cluster, &authority);
         roll_over(&NodeVault::new(&cluster), &authority, &quick(), WAIT).await.unwrap();
         put_account(&cluster, &authority, &backup);
         if rolls_over_first {
             roll_over(&NodeVault::new(&cluster), &authority, &quick(), WAIT).await.unwrap();
         }
-        let node = Node::start(&cluster, site.authority());
-        cluster.want(&["second.example"]);
-        eventually("a certificate", async || cluster.certificate("second.example")).await;
-        node.stop().await;
+        issue(&cluster, &authority, "second.example").await;
         assert_ne!(account(&cluster, &authority)["url"], backup["url"]);
     }
 }
@@ -147,11 +149,7 @@ async fn a_contact_that_changes_is_told_to_the_ca() {
     ] {
         let email = email.map(str::to_owned);
         let authority = Authority::from(AcmeConfig { email, ..site.ca() });
-        let node = Node::start(&cluster, authority.clone());
-        let name = names.next().unwrap();
-        cluster.want(&[name]);
-        eventually(name, async || cluster.certificate(name)).await;
-        node.stop().await;
+        issue(&cluster, &authority, names.next().unwrap()).await;
         assert_eq!(account(&cluster, &authority)["contact"], told);
     }
 }
