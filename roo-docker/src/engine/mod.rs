@@ -114,7 +114,7 @@ impl Engine {
     pub(crate) async fn services(&self) -> Result<ListedServices, EngineError> {
         // Each is read for itself: one that is odd must not hide the others.
         let listed: Vec<Value> =
-            self.list("list services", "/services").await.map_err(|error| self.without_swarm(error))?;
+            self.get("list services", "/services").await.map_err(|error| self.without_swarm(error))?;
         let status = |service: &Value| Some((service["ID"].as_str()?.to_owned(), UpdateStatus::of(service)?));
         let image = |service: &Value| {
             let image = model::task::TaskImage::from(service["Spec"]["TaskTemplate"].clone());
@@ -135,16 +135,14 @@ impl Engine {
 
     /// Tasks of the swarm. Bounded by [`CALL_TIMEOUT`]; may be dropped at any time.
     pub(crate) async fn tasks(&self, which: &Which<'_>) -> Result<Vec<Listed>, EngineError> {
-        const CALL: &str = "list tasks";
-        let path = format!("/tasks?filters={}", which.filters());
-        self.list(CALL, &path).await
+        self.get("list tasks", &format!("/tasks?filters={}", which.filters())).await
     }
 
     /// The containers of this engine, stopped ones too. As [`tasks`](Self::tasks).
     pub(crate) async fn containers(&self) -> Result<Vec<container::Listed>, EngineError> {
-        match self.list("list containers", "/containers/json?all=true").await {
+        match self.get("list containers", "/containers/json?all=true").await {
             // A socket proxy may allow only the plain list.
-            Err(EngineError::Refused { status: 403, .. }) => self.list("list containers", "/containers/json").await,
+            Err(EngineError::Refused { status: 403, .. }) => self.get("list containers", "/containers/json").await,
             listed => listed,
         }
     }
@@ -166,10 +164,6 @@ impl Engine {
             }
             error => error,
         }
-    }
-
-    async fn list<T: DeserializeOwned>(&self, call: &'static str, path: &str) -> Result<Vec<T>, EngineError> {
-        self.get(call, path).await
     }
 
     async fn get<T: DeserializeOwned>(&self, call: &'static str, path: &str) -> Result<T, EngineError> {

@@ -35,7 +35,7 @@ impl Publication {
 impl Engine {
     /// See [`crate::proxied_ipv6_ports`].
     pub(crate) async fn proxied_ipv6_ports(&self, container: &str) -> Result<Vec<u16>, EngineError> {
-        let container: Value = self.get("inspect a container", &format!("/containers/{container}/json")).await?;
+        let container = self.container_json(container).await?;
         let entries = |name: &str| container["NetworkSettings"][name].as_object().into_iter().flatten();
         let is_ipv6 = |address: &Value| address.as_str().is_some_and(|text| text.contains(':'));
         let is_task = container["Config"]["Labels"][SERVICE_NAME].is_string();
@@ -50,7 +50,7 @@ impl Engine {
 
     /// See [`crate::publication`]. Uses only the calls that the manual lists for a socket proxy.
     pub(crate) async fn publication(&self, container: &str) -> Result<Option<Publication>, EngineError> {
-        let container: Value = self.get("inspect a container", &format!("/containers/{container}/json")).await?;
+        let container = self.container_json(container).await?;
         let Some(service) = container["Config"]["Labels"][SERVICE_NAME].as_str() else { return Ok(None) };
         let networks = || container["NetworkSettings"]["Networks"].as_object().into_iter().flatten();
         if networks().any(|(name, _)| name == "host") {
@@ -63,7 +63,7 @@ impl Engine {
             if self.get::<Value>("inspect a network", &format!("/networks/{id}")).await?["Ingress"] != true {
                 continue;
             }
-            let services: Vec<Value> = match self.list("list services", "/services").await {
+            let services: Vec<Value> = match self.get("list services", "/services").await {
                 Err(EngineError::NotManager { .. }) => return Ok(None),
                 listed => listed?,
             };

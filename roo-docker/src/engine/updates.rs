@@ -1,7 +1,5 @@
 //! What the daemon reports about the updates of services.
 
-use std::collections::BTreeSet;
-
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -42,21 +40,9 @@ pub(crate) struct VersionedTask {
 }
 
 impl Engine {
-    /// All current and past tasks of these services.
-    pub(crate) async fn versioned_history(
-        &self,
-        services: &BTreeSet<String>,
-    ) -> Result<Vec<VersionedTask>, EngineError> {
-        self.versioned(&Which::History(services)).await
-    }
-
-    /// The tasks that are meant to run, of these services at least.
-    pub(crate) async fn versioned_tasks(&self, services: &BTreeSet<String>) -> Result<Vec<VersionedTask>, EngineError> {
-        self.versioned(&Which::Wanted(Some(services))).await
-    }
-
-    async fn versioned(&self, which: &Which<'_>) -> Result<Vec<VersionedTask>, EngineError> {
-        let listed: Vec<Value> = self.list("list tasks", &format!("/tasks?filters={}", which.filters())).await?;
+    /// As [`Engine::tasks`], with the template of each.
+    pub(crate) async fn versioned_tasks(&self, which: &Which<'_>) -> Result<Vec<VersionedTask>, EngineError> {
+        let listed: Vec<Value> = self.get("list tasks", &format!("/tasks?filters={}", which.filters())).await?;
         let versioned = |task: &Value| {
             Some(VersionedTask { task: Listed::deserialize(task).ok()?, template: task.get("Spec").map(fingerprint) })
         };

@@ -21,9 +21,7 @@ impl Target {
         let is_own = service_of(url.host_str()?).eq_ignore_ascii_case(service);
         if is_own { url.port_or_known_default() } else { None }
     }
-}
 
-impl Target {
     /// Has it lead to the service that its host is short for within `stack`, if that is one of the `services`: names in lower
     /// case.
     pub(crate) fn expand(&mut self, stack: &str, services: &BTreeSet<String>) {

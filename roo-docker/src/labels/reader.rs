@@ -36,7 +36,7 @@ impl Reader<'_> {
         let hosts = hosts.map_or(Vec::new(), |hosts| self.sheet.hosts(&host_label, &hosts));
         let schemes = self.origin_schemes();
         let paths = self.paths();
-        let (settings, are_valid) = self.settings();
+        let (settings, are_valid) = settings::read(self.sheet, &self.group, "http");
         let to = self.targets(&settings);
         let Some(mut schemes) = schemes else { return Vec::new() };
         if settings.len() > SETTINGS_MAX {
@@ -170,23 +170,6 @@ impl Reader<'_> {
                 }
             },
         }
-    }
-
-    /// The valid settings, and whether all are valid.
-    fn settings(&mut self) -> (Vec<Setting>, bool) {
-        let mut read = Vec::new();
-        let mut fine = true;
-        for kind in settings::of("http") {
-            let row = self.group.label(kind.row.label);
-            for label in self.sheet.matching(&row) {
-                let member = row.find('<').map_or("", |start| &label[start..]);
-                let parse = |text: &str| settings::parse(kind, member, text);
-                let parsed = self.sheet.value(&label).and_then(|value| self.sheet.parsed(&label, &value, parse));
-                fine &= parsed.is_some();
-                read.extend(parsed.map(|(field, value)| Setting { label, field: field.to_owned(), value }));
-            }
-        }
-        (read, fine)
     }
 }
 

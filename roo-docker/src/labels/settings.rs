@@ -5,10 +5,12 @@ use std::sync::LazyLock;
 use roo_proxy::fields::{self, Field, Kind};
 use serde_json::{Value, json};
 
+use super::label_set::Sheet;
+use super::native::Group;
 use super::table::{Row, row};
 use super::{Fault, guards};
 use crate::parse_bool;
-use crate::snapshot::{Secret, SettingValue};
+use crate::snapshot::{Secret, Setting, SettingValue};
 
 /// A label and the field that it sets.
 #[derive(Debug)]
@@ -53,6 +55,22 @@ pub(super) fn of(transport: &str) -> impl Iterator<Item = &'static FieldLabel> {
 /// The field that a label of the first route sets.
 pub(super) fn field_of(label: &str) -> Option<&'static Field> {
     LABELS.iter().find(|known| known.row.stands_for(label)).map(|known| known.field)
+}
+
+/// The valid settings of a route, and whether all are valid.
+pub(super) fn read(sheet: &mut Sheet, group: &Group, transport: &str) -> (Vec<Setting>, bool) {
+    let (mut settings, mut are_valid) = (Vec::new(), true);
+    for kind in of(transport) {
+        let row = group.label(kind.row.label);
+        for label in sheet.matching(&row) {
+            let member = row.find('<').map_or("", |start| &label[start..]);
+            let parse = |text: &str| parse(kind, member, text);
+            let parsed = sheet.value(&label).and_then(|value| sheet.parsed(&label, &value, parse));
+            are_valid &= parsed.is_some();
+            settings.extend(parsed.map(|(field, value)| Setting { label, field: field.to_owned(), value }));
+        }
+    }
+    (settings, are_valid)
 }
 
 /// The help of a field, as it applies to its label.

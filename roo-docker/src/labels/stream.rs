@@ -67,17 +67,7 @@ fn read_one(sheet: &mut Sheet, group: &Group, transport: &str, service: &str) ->
         true => sheet.value(&target_label).and_then(|value| sheet.parsed(&target_label, &value, parse_port)),
         false => port,
     };
-    let (mut settings, mut is_valid) = (Vec::new(), true);
-    for kind in settings::of(transport) {
-        let row = group.label(kind.row.label);
-        for label in sheet.matching(&row) {
-            let member = row.find('<').map_or("", |start| &label[start..]);
-            let parse = |text: &str| settings::parse(kind, member, text);
-            let parsed = sheet.value(&label).and_then(|value| sheet.parsed(&label, &value, parse));
-            is_valid &= parsed.is_some();
-            settings.extend(parsed.map(|(field, value)| Setting { label, field: field.to_owned(), value }));
-        }
-    }
+    let (mut settings, mut is_valid) = settings::read(sheet, group, transport);
     let (host_label, tls_label) = (group.label(TCP_HOST), group.label(TCP_TLS));
     if is_tcp && is_set(sheet, &tls_label) {
         let terminates = sheet.value(&tls_label).and_then(|value| sheet.parsed(&tls_label, &value, parse_tls));

@@ -7,7 +7,7 @@ use tokio::time::Instant;
 
 use crate::engine::model::task::Listed;
 use crate::engine::updates::{UpdateStatus, VersionedTask};
-use crate::engine::{Engine, EngineError};
+use crate::engine::{Engine, EngineError, Which};
 use crate::snapshot::Service;
 use crate::watch::outage::{Diagnoses, task_error};
 
@@ -108,7 +108,7 @@ impl Tracker {
                     let update = match known {
                         Some(update) => Ok(update),
                         None => engine
-                            .versioned_history(&[service.id.clone()].into())
+                            .versioned_tasks(&Which::History(&[service.id.clone()].into()))
                             .await
                             .map(|tasks| failed(service, status, &tasks)),
                     };
@@ -141,7 +141,8 @@ impl Tracker {
         let templates: BTreeMap<&String, u64> =
             followed.iter().filter(is_open).map(|service| (&service.id, service.template)).collect();
         let ids: BTreeSet<String> = templates.keys().copied().cloned().collect();
-        let tasks = if ids.is_empty() { Vec::new() } else { engine.versioned_tasks(&ids).await? };
+        let tasks =
+            if ids.is_empty() { Vec::new() } else { engine.versioned_tasks(&Which::Wanted(Some(&ids))).await? };
         let is_outdated = |VersionedTask { task, template }: &VersionedTask| {
             !task.has_ended()
                 && template.zip(templates.get(&task.service)).is_some_and(|(own, current)| own != *current)
@@ -150,7 +151,11 @@ impl Tracker {
         *outdated = tasks.into_iter().filter(is_outdated).map(|it| it.task.service).collect();
         let is_unfinished = |id: &String| updates.get(id).map_or(outdated.contains(id), |it| *it == Update::InProgress);
         let unfinished: BTreeSet<String> = ids.into_iter().filter(is_unfinished).collect();
-        let history = if unfinished.is_empty() { Vec::new() } else { engine.versioned_history(&unfinished).await? };
+        let history = if unfinished.is_empty() {
+            Vec::new()
+        } else {
+            engine.versioned_tasks(&Which::History(&unfinished)).await?
+        };
         let services = followed.iter().filter(|service| unfinished.contains(&service.id));
         *errors = services.filter_map(|service| Some((service.id.clone(), newest_error(service, &history)?))).collect();
         self.next_comparison = (!unfinished.is_empty()).then(|| Instant::now() + COMPARE_INTERVAL);
