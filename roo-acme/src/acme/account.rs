@@ -28,7 +28,7 @@ pub(crate) struct Session {
 }
 
 /// What is stored of an account. No `Debug`: it holds the key.
-#[derive(Serialize, Deserialize)]
+#[derive(Default, Serialize, Deserialize)]
 pub(crate) struct StoredAccount {
     /// The account's URL, its name at the CA (RFC 8555 section 7.3).
     pub(crate) url: String,
@@ -56,7 +56,7 @@ impl Session {
     ) -> Result<StoredAccount, Fault> {
         let caller = Caller::new(Https::new(config, settings)?, &config.directory, "", Key::new(&key_of(&key_pem)?)?);
         if is_retry && let Some(url) = caller.find_its_own().await? {
-            return Ok(StoredAccount { url, key_pem, next_key_pem: None, contact: None, replaces: None });
+            return Ok(StoredAccount { url, key_pem, ..StoredAccount::default() });
         }
         let (mut contact, eab) = (contact_of(config), config.external_account.as_ref());
         if eab.is_some() && contact.is_none() {
@@ -85,13 +85,7 @@ impl Session {
             },
             fault => fault,
         })?;
-        Ok(StoredAccount {
-            url,
-            key_pem,
-            next_key_pem: None,
-            contact: Some(contact.unwrap_or_default()),
-            replaces: None,
-        })
+        Ok(StoredAccount { url, key_pem, contact: Some(contact.unwrap_or_default()), ..StoredAccount::default() })
     }
 
     /// The account's URL.

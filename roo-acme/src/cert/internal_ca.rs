@@ -16,7 +16,7 @@ use x509_parser::certificate::X509Certificate;
 use x509_parser::prelude::FromDer;
 
 use crate::cert::keys::{self, KeyKind, Keys};
-use crate::cert::{Certificate, CertificateError};
+use crate::cert::{Certificate, CertificateError, hex, time_of};
 use crate::directories::INTERNAL;
 use crate::storage::record::{self, RecordError};
 use crate::storage::{Item, Vault, VaultError, timestamp};
@@ -266,13 +266,11 @@ fn unusable(error: &dyn std::fmt::Display) -> InternalError {
 fn ca_certificate(pem: &str) -> Result<CaCertificate, InternalError> {
     let der = parsed(pem)?;
     let (_, certificate) = X509Certificate::from_der(&der).map_err(|error| unusable(&error))?;
-    let time =
-        |at: x509_parser::time::ASN1Time| Timestamp::from_second(at.timestamp()).map_err(|error| unusable(&error));
     Ok(CaCertificate {
         subject: certificate.subject().to_string(),
-        not_before: time(certificate.validity().not_before)?,
-        not_after: time(certificate.validity().not_after)?,
-        serial: certificate.raw_serial().iter().map(|byte| format!("{byte:02x}")).collect(),
+        not_before: time_of(certificate.validity().not_before)?,
+        not_after: time_of(certificate.validity().not_after)?,
+        serial: hex(certificate.raw_serial()),
     })
 }
 

@@ -317,7 +317,7 @@ fn time_of(time: x509_parser::time::ASN1Time) -> Result<Timestamp, CertificateEr
     Timestamp::from_second(time.timestamp()).map_err(|error| CertificateError::Leaf { reason: error.to_string() })
 }
 
-fn hex(bytes: &[u8]) -> String {
+pub(crate) fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 

@@ -50,7 +50,8 @@ pub(super) fn redact(text: &str, credentials: &[String]) -> String {
     for (start, scheme) in text.match_indices("Basic ").chain(text.match_indices("Bearer ")) {
         is_hidden[word_from(start + scheme.len())].fill(true);
     }
-    let spellings = credentials.iter().flat_map(|credential| [credential.clone(), percent_encoded(credential)]);
+    let form_encoded = |text: &str| form_urlencoded::byte_serialize(text.as_bytes()).collect::<String>();
+    let spellings = credentials.iter().flat_map(|credential| [credential.clone(), form_encoded(credential)]);
     for credential in spellings.filter(|credential| !credential.is_empty()) {
         let length = credential.len().min(PART_BYTES);
         for (start, part) in bytes.windows(length).enumerate() {
@@ -68,16 +69,6 @@ pub(super) fn redact(text: &str, credentials: &[String]) -> String {
         }
     }
     redacted
-}
-
-/// As in a form.
-fn percent_encoded(text: &str) -> String {
-    let encode = |byte: u8| match byte {
-        b' ' => "+".to_owned(),
-        _ if byte.is_ascii_alphanumeric() || b"*-._".contains(&byte) => char::from(byte).to_string(),
-        _ => format!("%{byte:02X}"),
-    };
-    text.bytes().map(encode).collect()
 }
 
 #[cfg(test)]

@@ -15,8 +15,8 @@ use serde::de::DeserializeOwned;
 use serde_json::json;
 use tokio::sync::Mutex;
 
-use super::sigv4::hex;
 use super::{Change, relative_name};
+use crate::cert::hex;
 use crate::dns::DnsRecord;
 use crate::dns::addresses::Listing;
 

@@ -3,6 +3,8 @@
 use aws_lc_rs::{digest, hmac};
 use jiff::Timestamp;
 
+use crate::cert::hex;
+
 /// Route 53 is a global service. It accepts signatures for this region only, whatever `AWS_REGION` says.
 const REGION: &str = "us-east-1";
 
@@ -52,10 +54,6 @@ fn sha256(text: &str) -> String {
 
 fn hmac_sha256(key: &[u8], text: &str) -> Vec<u8> {
     hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, key), text.as_bytes()).as_ref().to_vec()
-}
-
-pub(super) fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect::<Vec<_>>().concat()
 }
 
 #[cfg(test)]

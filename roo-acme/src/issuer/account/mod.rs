@@ -17,7 +17,7 @@ use crate::cert::keys::{self, KeyKind};
 use crate::config::authority::{AcmeConfig, Authority};
 use crate::config::settings::Settings;
 use crate::error::with_sources;
-use crate::issuer::account::registration::{Registrar, cas_with_eab};
+use crate::issuer::account::registration::cas_with_eab;
 use crate::issuer::error::IssueError;
 use crate::issuer::store::FencedStore;
 use crate::storage::{Vault, record};
@@ -33,7 +33,6 @@ type Slot = Arc<tokio::sync::Mutex<Option<Arc<Session>>>>;
 /// Opens, updates and replaces the ACME account at each CA.
 pub(crate) struct Accounts<V> {
     store: Arc<FencedStore<V>>,
-    registrar: Registrar<V>,
     settings: Settings,
     /// By directory.
     sessions: Mutex<BTreeMap<String, Slot>>,
@@ -41,8 +40,7 @@ pub(crate) struct Accounts<V> {
 
 impl<V: Vault> Accounts<V> {
     pub(crate) fn new(store: Arc<FencedStore<V>>, settings: Settings) -> Self {
-        let registrar = Registrar { store: store.clone(), settings: settings.clone() };
-        Self { store, registrar, settings, sessions: Mutex::default() }
+        Self { store, settings, sessions: Mutex::default() }
     }
 
     fn slot(&self, config: &AcmeConfig) -> Slot {
@@ -62,7 +60,7 @@ impl<V: Vault> Accounts<V> {
         }
         let session = match self.restored(config).await? {
             Some(session) => session,
-            None => self.registrar.register(config, None).await?,
+            None => self.register(config, None).await?,
         };
         Ok(slot.insert(Arc::new(session)).clone())
     }
@@ -176,7 +174,7 @@ impl<V: Vault> Accounts<V> {
             );
             // Whatever the outcome, the next session is that of the stored account.
             *slot = None;
-            match self.registrar.register(config, Some(account)).await {
+            match self.register(config, Some(account)).await {
                 Ok(new) => *slot = Some(Arc::new(new)),
                 Err(error) => return error,
             }

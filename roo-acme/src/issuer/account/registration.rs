@@ -4,7 +4,6 @@
 //! The key is stored before the CA is asked. EAB credentials may work only once, so an account whose key was lost with a
 //! response or a node could not be registered again.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -13,9 +12,8 @@ use tokio::time::Instant;
 use crate::acme::{Session, StoredAccount};
 use crate::cert::keys::{self, KeyKind};
 use crate::config::authority::{AcmeConfig, Authority};
-use crate::config::settings::Settings;
+use crate::issuer::account::Accounts;
 use crate::issuer::error::IssueError;
-use crate::issuer::store::FencedStore;
 use crate::schedule::backoff::Backoff;
 use crate::storage::{Item, Vault, record};
 
@@ -27,15 +25,9 @@ struct PendingKey {
     replaces: Option<String>,
 }
 
-/// Registers ACME accounts.
-pub(crate) struct Registrar<V> {
-    pub(crate) store: Arc<FencedStore<V>>,
-    pub(crate) settings: Settings,
-}
-
-impl<V: Vault> Registrar<V> {
+impl<V: Vault> Accounts<V> {
     /// Registers an account and stores it. The account that it `replaces` stays stored until that has succeeded.
-    pub(crate) async fn register(&self, config: &AcmeConfig, replaces: Option<&str>) -> Result<Session, IssueError> {
+    pub(super) async fn register(&self, config: &AcmeConfig, replaces: Option<&str>) -> Result<Session, IssueError> {
         // A record of its own: older nodes would take a key without a URL for an account.
         let item = Item::Account { directory: format!("{}#pending", config.directory) };
         let stored = self.store.read(item.clone(), record::decode::<PendingKey>).await?;
@@ -56,7 +48,7 @@ impl<V: Vault> Registrar<V> {
     }
 }
 
-/// When this node next runs [`super::Accounts::register_with_eab`].
+/// When this node next runs [`Accounts::register_with_eab`].
 #[derive(Default)]
 pub(crate) struct EabSchedule {
     /// `None`: never.
