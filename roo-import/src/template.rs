@@ -25,7 +25,11 @@ pub(super) const WHOLE_PATH: &str = "^(.*)$";
 
 impl Piece {
     pub(super) fn path(stage: usize) -> Self {
-        Self::Group { pattern: WHOLE_PATH.into(), name: "1".into(), stage }
+        Self::group(WHOLE_PATH, 1, stage)
+    }
+
+    pub(super) fn group(pattern: &str, number: usize, stage: usize) -> Self {
+        Self::Group { pattern: pattern.to_owned(), name: number.to_string(), stage }
     }
 
     pub(super) fn placeholder(name: &str) -> Self {

@@ -151,11 +151,7 @@ impl State<'_> {
             return;
         };
         for (number, name) in pattern.0.capture_names().enumerate().skip(1) {
-            let group = Piece::Group {
-                pattern: pattern.as_str().to_owned(),
-                name: number.to_string(),
-                stage: self.request.stage(),
-            };
+            let group = Piece::group(pattern.as_str(), number, self.request.stage());
             for name in name.into_iter().chain([number.to_string().as_str()]) {
                 self.captures.insert(format!("http.regexp.{}.{name}", text(&own["name"])), group.clone());
                 self.captures.insert(format!("http.regexp.{name}"), group.clone());

@@ -99,11 +99,7 @@ impl State<'_> {
         self.forget_groups();
         let Some(pattern) = self.context.patterns.for_path(text, Unit::Byte) else { return };
         for (number, name) in pattern.0.capture_names().enumerate().skip(1) {
-            let group = Piece::Group {
-                pattern: pattern.as_str().to_owned(),
-                name: number.to_string(),
-                stage: self.request.stage(),
-            };
+            let group = Piece::group(pattern.as_str(), number, self.request.stage());
             for name in name.map(str::to_ascii_lowercase).into_iter().chain([number.to_string()]) {
                 self.variables.insert(name, Template(vec![group.clone()]));
             }
