@@ -9,6 +9,7 @@ use serde::Serialize;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
+use super::Control;
 use crate::router::Entry;
 use crate::upstream::address::Address;
 use crate::upstream::group::Member;
@@ -52,7 +53,46 @@ pub struct UpstreamDetails {
     pub waiting: usize,
 }
 
-impl super::Control {
+impl Control {
+    /// The open connections of clients, at most `limit`. Asks every worker; one that does not answer within two seconds
+    /// is left out. Dropping the future loses nothing.
+    pub async fn connections(&self, limit: usize) -> Vec<ConnectionView> {
+        let answers = ask(&self.0, |reply| WorkerQuery::Connections { limit, reply }).await;
+        let mut views: Vec<_> = answers.into_iter().flatten().collect();
+        views.truncate(limit);
+        views
+    }
+
+    /// The instances that routes lead to, as far as they were asked, at most `limit`. As [`Control::connections`].
+    pub async fn upstreams(&self, limit: usize) -> Vec<UpstreamView> {
+        self.upstream_details(limit).await.into_iter().map(|details| details.view).collect()
+    }
+
+    /// As [`Control::upstreams`], with retries and waiting requests.
+    pub async fn upstream_details(&self, limit: usize) -> Vec<UpstreamDetails> {
+        let mut kept: HashMap<Address, usize> = HashMap::new();
+        for (address, idle) in ask(&self.0, |reply| WorkerQuery::Idle { reply }).await.into_iter().flatten() {
+            *kept.entry(address).or_default() += idle;
+        }
+        let (mut views, now) = (Vec::new(), Instant::now());
+        let dispatched = self.0.dispatch.entries();
+        for entry in self.0.routes.load().entries().chain(&dispatched) {
+            for member in entry.upstreams.group().iter().flat_map(|group| &group.members) {
+                if views.len() < limit {
+                    views.push(UpstreamDetails {
+                        view: upstream(entry, member, &kept, now),
+                        retried: member.instance.retried.load(Relaxed),
+                        waiting: entry.upstreams.waiting(),
+                    });
+                }
+            }
+        }
+        views.sort_by(|UpstreamDetails { view: a, .. }, UpstreamDetails { view: b, .. }| {
+            (&a.route, &a.upstream, &a.address).cmp(&(&b.route, &b.upstream, &b.address))
+        });
+        views
+    }
+
     /// Resolves once the event loop of each worker has responded or ended. It stays pending while a worker hangs.
     pub async fn ping_workers(&self) {
         for worker in &self.0.queries {
@@ -65,39 +105,6 @@ impl super::Control {
 
 /// A worker that is busier than that is left out.
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);
-
-/// Asks all workers for their connections, at most `limit` in all.
-pub(crate) async fn all_connections(shared: &Shared, limit: usize) -> Vec<ConnectionView> {
-    let answers = ask(shared, |reply| WorkerQuery::Connections { limit, reply }).await;
-    let mut views: Vec<_> = answers.into_iter().flatten().collect();
-    views.truncate(limit);
-    views
-}
-
-/// The instances of all routes that were asked, at most `limit` of them, with what all workers keep for each.
-pub(crate) async fn all_upstreams(shared: &Shared, limit: usize) -> Vec<UpstreamDetails> {
-    let mut kept: HashMap<Address, usize> = HashMap::new();
-    for (address, idle) in ask(shared, |reply| WorkerQuery::Idle { reply }).await.into_iter().flatten() {
-        *kept.entry(address).or_default() += idle;
-    }
-    let (mut views, now) = (Vec::new(), Instant::now());
-    let dispatched = shared.dispatch.entries();
-    for entry in shared.routes.load().entries().chain(&dispatched) {
-        for member in entry.upstreams.group().iter().flat_map(|group| &group.members) {
-            if views.len() < limit {
-                views.push(UpstreamDetails {
-                    view: upstream(entry, member, &kept, now),
-                    retried: member.instance.retried.load(Relaxed),
-                    waiting: entry.upstreams.waiting(),
-                });
-            }
-        }
-    }
-    views.sort_by(|UpstreamDetails { view: a, .. }, UpstreamDetails { view: b, .. }| {
-        (&a.route, &a.upstream, &a.address).cmp(&(&b.route, &b.upstream, &b.address))
-    });
-    views
-}
 
 pub(super) fn upstream(entry: &Entry, member: &Member, kept: &HashMap<Address, usize>, now: Instant) -> UpstreamView {
     let instance = &member.instance;

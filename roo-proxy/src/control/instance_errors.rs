@@ -23,11 +23,10 @@ impl Control {
         let services = self.0.services.load();
         let first = |entry: &Arc<Entry>| {
             let group = entry.upstreams.group().clone();
-            if group.as_ref().is_none_or(|group| group.members.is_empty()) {
+            let Some(group) = group.as_ref().filter(|group| !group.members.is_empty()) else {
                 let (error, fix) = without_instance(entry, group.as_deref(), &services)?;
                 return Some((entry.origin.clone(), error, fix.to_owned()));
-            }
-            let group = group?;
+            };
             let (address, (kind, text)) =
                 group.members.iter().find_map(|member| Some((&member.instance.address, error(member, now)?)))?;
             Some((entry.origin.clone(), format!("{address}: {text}"), fix(address, kind, is_in_container)))

@@ -37,10 +37,8 @@ use crate::tls::certificate::Certificates;
 use crate::tls::{TemporaryCertificate, TicketKeys, TlsAnswers};
 use crate::upstream::affinity::StickyKey;
 use crate::upstream::client_cert::ClientCertificates;
-use crate::worker::inspect::ConnectionView;
 use crate::worker::probes::ProbeRequest;
 use crate::worker::shared::{Ports, Shared};
-use inspect::{UpstreamDetails, UpstreamView};
 
 /// Publishes snapshots to a running proxy. Cheap to clone; calls never wait and never touch live
 /// connections: a request under way ends on the route it started with.
@@ -126,22 +124,6 @@ impl Control {
     /// Has the file of the access log opened anew, so that it can be moved away before. Whether there is a log.
     pub fn reopen_access_log(&self) -> bool {
         self.0.access.as_ref().map(Writer::reopen).is_some()
-    }
-
-    /// The open connections of clients, at most `limit`. Asks every worker; one that does not answer within two seconds
-    /// is left out. Dropping the future loses nothing.
-    pub async fn connections(&self, limit: usize) -> Vec<ConnectionView> {
-        inspect::all_connections(&self.0, limit).await
-    }
-
-    /// The instances that routes lead to, as far as they were asked, at most `limit`. As [`Control::connections`].
-    pub async fn upstreams(&self, limit: usize) -> Vec<UpstreamView> {
-        self.upstream_details(limit).await.into_iter().map(|details| details.view).collect()
-    }
-
-    /// As [`Control::upstreams`], with retries and waiting requests.
-    pub async fn upstream_details(&self, limit: usize) -> Vec<UpstreamDetails> {
-        inspect::all_upstreams(&self.0, limit).await
     }
 
     /// The ports that routes have opened, and those that could not be.

@@ -382,14 +382,7 @@ choice_view!(TlsVersion { "1.2" => Tls12, "1.3" => Tls13 } or Tls12);
 
 impl From<Route> for RouteDocument {
     fn from(route: Route) -> RouteDocument {
-        RouteDocument {
-            route,
-            extension: Extension::default(),
-            files: None,
-            files_root: None,
-            is_fastcgi: false,
-            closes_origin: false,
-        }
+        RouteDocument { route, ..RouteDocument::default() }
     }
 }
 
