@@ -9,7 +9,7 @@ use crate::route::input::{Input, Result};
 use crate::route::key::{PathPrefix, canonical_path};
 use crate::route::parsed::Parsed;
 use crate::route::parser;
-use crate::route::view::{View, view};
+use crate::route::view::{View, text_view, view};
 
 /// Conditions that must all hold. Paths are whole request paths, without the query.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -53,15 +53,7 @@ const DEPTH_MAX: usize = 8;
 
 view!(Match { exact, prefix, regex, methods, headers, query, clients, not, any, all });
 
-impl View for PathPrefix {
-    fn read(parsed: &Parsed) -> Option<PathPrefix> {
-        parsed.as_str()?.parse().ok()
-    }
-
-    fn write(&self) -> Parsed {
-        self.as_str().into()
-    }
-}
+text_view!(PathPrefix);
 
 impl View for ValueMatch {
     fn read(parsed: &Parsed) -> Option<ValueMatch> {
