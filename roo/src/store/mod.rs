@@ -20,7 +20,8 @@ use std::net::TcpListener;
 use std::path::Path;
 use std::sync::Arc;
 
-use roo_kv::{Orchestrator, Secret, Store};
+use bytes::Bytes;
+use roo_kv::{Compare, Entry, Expect, Key, LeaseId, Op, Orchestrator, ReadLevel, Revision, Scan, Secret, Store, Test};
 
 use crate::config::Config;
 use crate::error::Failure;
@@ -61,4 +62,33 @@ pub(crate) async fn start(
         is_negligible: keys::is_made_anew,
     };
     thread::start(config, level).await
+}
+
+/// The entries of all pages under `prefix`.
+pub(crate) async fn scan_all(
+    store: &Store,
+    prefix: &str,
+    level: ReadLevel,
+) -> Result<Vec<(Key, Entry)>, roo_kv::Error> {
+    let (mut entries, mut scan) = (Vec::new(), Scan::prefix(prefix));
+    loop {
+        let page = store.scan(scan.clone(), level).await?;
+        scan.after = page.entries.last().map(|(key, _)| key.clone());
+        entries.extend(page.entries);
+        if !page.more {
+            return Ok(entries);
+        }
+    }
+}
+
+/// Holds if the key is as it was seen, or absent if it was not there.
+pub(crate) fn as_seen(key: &Key, seen: Option<Revision>) -> Compare {
+    Compare { key: key.clone(), test: Test::Expect(seen.map_or(Expect::Absent, Expect::Revision)) }
+}
+
+pub(crate) fn put_or_delete(key: Key, value: Option<Bytes>, lease: Option<LeaseId>) -> Op {
+    match value {
+        Some(value) => Op::Put { key, value, lease },
+        None => Op::Delete { key },
+    }
 }

@@ -290,10 +290,10 @@ impl Rotation {
             Some((_, revision)) => Expect::Revision(revision),
             None => Expect::Absent,
         };
-        let away = self.store.status().members.iter().filter(|m| !m.reachable).map(|m| m.id.to_string()).collect();
-        match away {
-            away if Vec::is_empty(&away) || force => {}
-            away => return Err(RotationError::Unreachable(away)),
+        let away: Vec<_> =
+            self.store.status().members.iter().filter(|m| !m.reachable).map(|m| m.id.to_string()).collect();
+        if !away.is_empty() && !force {
+            return Err(RotationError::Unreachable(away));
         }
         // After this nobody knows a secret from before the present one any more, which may have sealed something.
         self.vault.seal_anew().await?;

@@ -5,14 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use roo_acme::{Answer, Attempts, CaFacts, Certificate, Claim, Facts, InternalError, Item, VaultError, Version};
+use roo_acme::{Answer, Attempts, CaFacts, Certificate, Claim, InternalError, Item, VaultError, Version};
 use roo_kv::{
-    Compare, Entry, Expect, Key, Keyring, LeaseId, Op, PutOptions, ReadLevel, Revision, Scan, SealError, Sealer, Store,
-    Test, Txn,
+    Entry, Expect, Key, Keyring, LeaseId, Op, PutOptions, ReadLevel, Revision, Scan, SealError, Sealer, Store, Txn,
 };
 
 use super::lock::{Fenced, Lock, Locks};
-use super::{envelope, keys};
+use super::{as_seen, envelope, keys, scan_all};
 use crate::store::clock;
 
 /// How long to wait for the nodes that are up to be able to answer a challenge.
@@ -79,7 +78,7 @@ impl Vault {
     /// What may be shown of the certificate sealed in `record`, as JSON.
     pub(crate) fn facts_json(&self, name: &str, record: &[u8]) -> String {
         match self.open_certificate(name, record) {
-            Ok(certificate) => facts_json(&certificate.facts()),
+            Ok(certificate) => serde_json::to_string(&certificate.facts()).unwrap_or_default(),
             Err(error) => serde_json::json!({ "error": error }).to_string(),
         }
     }
@@ -270,19 +269,9 @@ impl Vault {
 
     /// What is stored under a prefix, with the name behind it, as far as this node knows.
     async fn entries_under(&self, prefix: &str) -> Result<Vec<(String, Key, Entry)>, VaultError> {
-        let (mut found, mut scan) = (Vec::new(), Scan::prefix(prefix));
-        loop {
-            let page = self.store.scan(scan.clone(), ReadLevel::Stale).await.map_err(VaultError::unavailable)?;
-            scan.after = page.entries.last().map(|(key, _)| key.clone());
-            let named = |(key, entry): (Key, Entry)| {
-                let name = key.as_str().strip_prefix(prefix)?.to_owned();
-                Some((name, key, entry))
-            };
-            found.extend(page.entries.into_iter().filter_map(named));
-            if !page.more {
-                return Ok(found);
-            }
-        }
+        let entries = scan_all(&self.store, prefix, ReadLevel::Stale).await.map_err(VaultError::unavailable)?;
+        let named = |(key, entry): (Key, Entry)| Some((key.as_str().strip_prefix(prefix)?.to_owned(), key, entry));
+        Ok(entries.into_iter().filter_map(named).collect())
     }
 
     fn sealed(&self, item: &Item, plain: &[u8]) -> Result<(Key, Bytes), VaultError> {
@@ -290,10 +279,6 @@ impl Vault {
         let record = self.seal(&key, plain).map_err(|error| VaultError::unreadable(item, error))?;
         Ok((key, record))
     }
-}
-
-fn facts_json(facts: &Facts) -> String {
-    serde_json::to_string(facts).unwrap_or_default()
 }
 
 /// A claim of the issuer is a lock of the cluster.
@@ -353,11 +338,7 @@ impl roo_acme::Vault for Vault {
             }
             None => Op::Delete { key: key_of(item) },
         };
-        let expected = match version {
-            Version(0) => Expect::Absent,
-            Version(revision) => Expect::Revision(Revision(revision)),
-        };
-        let condition = Compare { key: key_of(item), test: Test::Expect(expected) };
+        let condition = as_seen(&key_of(item), (version.0 != 0).then_some(Revision(version.0)));
         match self.locks.write(&lock_of(claim), Some(condition), vec![op]).await.map_err(VaultError::unavailable)? {
             Fenced::Written(_) => Ok(true),
             Fenced::Otherwise => Ok(false),
@@ -367,7 +348,7 @@ impl roo_acme::Vault for Vault {
 
     async fn create(&self, item: &Item, bytes: Vec<u8>) -> Result<bool, VaultError> {
         let (key, value) = self.sealed(item, &bytes)?;
-        let absent = Compare { key: key.clone(), test: Test::Expect(Expect::Absent) };
+        let absent = as_seen(&key, None);
         let put = Op::Put { key, value, lease: None };
         let txn = Txn { compare: vec![absent], success: vec![put], failure: Vec::new() };
         Ok(self.store.txn(txn).await.map_err(VaultError::unavailable)?.succeeded)

@@ -6,14 +6,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use roo_kv::{Compare, Expect, Op, ReadLevel, Revision, Scan, Store, TXN_OPS_MAX, Test, Txn};
+use roo_kv::{Compare, Expect, Op, ReadLevel, Revision, Store, TXN_OPS_MAX, Test, Txn};
 use roo_proxy::files::SiteName;
 
 use super::SiteError;
 use super::contents::{CHUNK_OVERHEAD, Contents, Entries, Record, Version};
 use super::manifest::{self, CHUNK_BYTES};
 use crate::features::sites::model::{Blob, Manifest, SitePublished, SiteVersion};
-use crate::store::{clock, keys};
+use crate::store::{clock, keys, scan_all};
 
 /// Digits of a manifest's hash that name its version.
 const ID_DIGITS: usize = 12;
@@ -57,17 +57,11 @@ async fn last_change(store: &Store) -> Result<Expect, roo_kv::Error> {
 }
 
 async fn scan(store: &Store) -> Result<Contents, roo_kv::Error> {
-    let (mut contents, mut after) = (Contents::default(), None);
-    loop {
-        let page = store.scan(Scan { after, ..Scan::prefix(keys::SITE_PREFIX) }, ReadLevel::Linearizable).await?;
-        after = page.entries.last().map(|(key, _)| key.clone());
-        for (key, entry) in page.entries {
-            contents.apply(&key, Some(entry));
-        }
-        if !page.more {
-            return Ok(contents);
-        }
+    let mut contents = Contents::default();
+    for (key, entry) in scan_all(store, keys::SITE_PREFIX, ReadLevel::Linearizable).await? {
+        contents.apply(&key, Some(entry));
     }
+    Ok(contents)
 }
 
 fn put_record(name: &SiteName, record: &Record) -> Op {

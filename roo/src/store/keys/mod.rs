@@ -331,11 +331,6 @@ pub(crate) fn secret() -> Key {
 
 /// The key of what a node has confirmed of it.
 pub(crate) fn secret_of_node(node: roo_kv::NodeId) -> Key {
-    secret_of(&node.to_string())
-}
-
-/// The same, for an id that was read from such a key.
-pub(crate) fn secret_of(node: &str) -> Key {
     known(format!("{SECRET_NODE_PREFIX}{node}"))
 }
 

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use roo_acme::{Certificate, Inventory, Managed};
-use roo_kv::{Compare, Expect, ReadLevel, Store, Test};
+use roo_kv::{ReadLevel, Store};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
@@ -21,7 +21,7 @@ use super::import::{self, Checked, Import, read_pem};
 use super::status::CertificateBook;
 use crate::store::loading::Token;
 use crate::store::vault::Vault;
-use crate::store::{clock, keys};
+use crate::store::{as_seen, clock, keys};
 use crate::task::{self, spawn_blocking};
 use files::Files;
 use notice::Notice;
@@ -143,8 +143,7 @@ impl Importer {
                 ))
             })?;
             if stored.is_none_or(|stored| is_better(&name, &certificate, &stored)) {
-                let expected = entry.map_or(Expect::Absent, |entry| Expect::Revision(entry.mod_revision));
-                compare.push(Compare { key, test: Test::Expect(expected) });
+                compare.push(as_seen(&key, entry.map(|entry| entry.mod_revision)));
                 better.push(name);
             }
         }

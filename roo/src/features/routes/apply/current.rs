@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use roo_kv::{Entry, Key, ReadLevel, Scan, Store};
+use roo_kv::{Entry, Key, ReadLevel, Store};
 use roo_proxy::RouteDocument;
 use roo_proxy::policy::{NamedPolicy, PolicyName};
 use serde_json::Value;
@@ -11,8 +11,8 @@ use serde_json::Value;
 use super::SOURCE_PREFIX;
 use crate::features::routes::stopped::Stopped;
 use crate::features::routes::value;
-use crate::store::keys;
 use crate::store::vault::Vault;
+use crate::store::{keys, scan_all};
 
 pub(super) struct Current {
     pub(super) vault: Arc<Vault>,
@@ -48,12 +48,12 @@ impl Owner {
 
 impl Current {
     pub(super) async fn read(store: &Store, vault: Arc<Vault>) -> Result<Self, roo_kv::Error> {
-        let routes = scan(store, keys::ROUTE_PREFIX, ReadLevel::Linearizable).await?;
+        let routes = scan_all(store, keys::ROUTE_PREFIX, ReadLevel::Linearizable).await?.into_iter().collect();
         let named =
             |(key, entry): (Key, Entry)| Some((key.as_str().strip_prefix(keys::POLICY_PREFIX)?.parse().ok()?, entry));
         let policies =
-            scan(store, keys::POLICY_PREFIX, ReadLevel::Stale).await?.into_iter().filter_map(named).collect();
-        let policy_sets = scan(store, keys::POLICY_SET_PREFIX, ReadLevel::Stale).await?;
+            scan_all(store, keys::POLICY_PREFIX, ReadLevel::Stale).await?.into_iter().filter_map(named).collect();
+        let policy_sets = scan_all(store, keys::POLICY_SET_PREFIX, ReadLevel::Stale).await?.into_iter().collect();
         Ok(Self { vault, routes, policies, policy_sets, stopped: Stopped::read(store).await })
     }
 
@@ -82,17 +82,5 @@ impl Current {
             None => self.routes.get(key).map(|entry| value::stored_document(&self.vault, key, &entry.value)),
         };
         document.unwrap_or_default()
-    }
-}
-
-async fn scan(store: &Store, prefix: &str, level: ReadLevel) -> Result<BTreeMap<Key, Entry>, roo_kv::Error> {
-    let (mut entries, mut scan) = (BTreeMap::new(), Scan::prefix(prefix));
-    loop {
-        let page = store.scan(scan.clone(), level).await?;
-        scan.after = page.entries.last().map(|(key, _)| key.clone());
-        entries.extend(page.entries);
-        if !page.more {
-            return Ok(entries);
-        }
     }
 }

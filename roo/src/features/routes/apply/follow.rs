@@ -21,7 +21,6 @@ use super::current::Current;
 use super::desired::DesiredState;
 use super::loss::EntryLoss;
 use super::plan::put;
-use super::write::unchanged;
 use super::{Applier, Caller, Error};
 use crate::context::Context;
 use crate::context::problems::{Problem, Problems};
@@ -30,7 +29,7 @@ use crate::features::routes::file::{self, RouteFile};
 use crate::features::routes::history::{self, Author};
 use crate::features::routes::{RouteCache, Writer};
 use crate::process::essential;
-use crate::store::keys;
+use crate::store::{as_seen, keys};
 use crate::task::spawn_blocking;
 
 /// The set that owns the entries of the file.
@@ -182,7 +181,7 @@ impl Follower {
             let mut revision = entry.map(|entry| entry.mod_revision);
             if record != before {
                 let success = vec![put(key.clone(), vault.seal(&key, json!(record).to_string().as_bytes())?)];
-                let txn = Txn { compare: vec![unchanged(key.clone(), revision)], success, failure: Vec::new() };
+                let txn = Txn { compare: vec![as_seen(&key, revision)], success, failure: Vec::new() };
                 let outcome = store.txn(txn).await?;
                 if !outcome.succeeded {
                     continue;

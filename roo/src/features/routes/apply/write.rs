@@ -1,13 +1,13 @@
 //! Writes a plan in one transaction. It compares and rewrites [`keys::last_apply`], so applies are serialised.
 
 use bytes::Bytes;
-use roo_kv::{Compare, Expect, Key, Op, Revision, Test, Txn};
+use roo_kv::{Op, Revision, Txn};
 
 use super::model::EntryKind;
 use super::plan::{Step, put};
 use super::{Applier, Caller, Error};
 use crate::features::routes::level;
-use crate::store::{keys, write_check};
+use crate::store::{as_seen, keys, write_check};
 
 impl Applier {
     /// Returns the revision, once this node serves it; `None` if a condition failed. `seen` is the revision of
@@ -23,9 +23,9 @@ impl Applier {
             write_check::quota_for(&self.store, self.store_bytes, added).map_err(Error::Full)?;
         }
         caller.before_write(steps.iter().map(|step| step.ops[0].clone()).collect());
-        let mut compare = vec![unchanged(keys::last_apply(), seen)];
-        compare.extend(caller.precondition().map(|(key, revision)| unchanged(key, Some(revision))));
-        compare.extend(steps.iter().map(|step| unchanged(step.key.clone(), step.seen)));
+        let mut compare = vec![as_seen(&keys::last_apply(), seen)];
+        compare.extend(caller.precondition().map(|(key, revision)| as_seen(&key, Some(revision))));
+        compare.extend(steps.iter().map(|step| as_seen(&step.key, step.seen)));
         let mut success: Vec<Op> = steps.iter().flat_map(|step| step.ops.iter().cloned()).collect();
         let has = |kind| steps.iter().any(|step| step.change.kind == kind);
         if has(EntryKind::Route) && level::check(&self.store).is_ok() {
@@ -48,8 +48,4 @@ impl Applier {
 fn size(step: &Step) -> usize {
     let value = |op: &Op| if let Op::Put { value, .. } = op { value.len() } else { 0 };
     step.key.as_str().len() * (1 + step.ops.len()) + step.ops.iter().map(value).sum::<usize>()
-}
-
-pub(super) fn unchanged(key: Key, seen: Option<Revision>) -> Compare {
-    Compare { key, test: Test::Expect(seen.map_or(Expect::Absent, Expect::Revision)) }
 }

@@ -8,15 +8,15 @@ mod recorder;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use roo_kv::{Entry, Key, Op, ReadLevel, Revision, Scan, Store};
+use roo_kv::{Entry, Key, Op, ReadLevel, Revision, Store};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 pub(super) use self::recorder::start;
 use super::secrets;
 use crate::model::Time;
-use crate::store::keys;
 use crate::store::vault::{ReadError, Vault};
+use crate::store::{keys, scan_all};
 
 /// The most versions kept of one route.
 const VERSIONS_MAX: usize = 20;
@@ -133,15 +133,7 @@ fn differing_fields(before: &Value, after: &Value) -> Vec<String> {
 
 /// This node's copy of all records, encrypted.
 pub(crate) async fn records(store: &Store) -> Result<Vec<(Key, Entry)>, roo_kv::Error> {
-    let (mut records, mut scan) = (Vec::new(), Scan::prefix(keys::HISTORY_PREFIX));
-    loop {
-        let page = store.scan(scan.clone(), ReadLevel::Stale).await?;
-        scan.after = page.entries.last().map(|(key, _)| key.clone());
-        records.extend(page.entries);
-        if !page.more {
-            return Ok(records);
-        }
-    }
+    scan_all(store, keys::HISTORY_PREFIX, ReadLevel::Stale).await
 }
 
 /// Waits a bounded time until this node has the history of the last write through the API, and of the last write to `route`.

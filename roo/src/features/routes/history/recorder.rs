@@ -8,9 +8,7 @@ use std::collections::btree_map::Entry as Slot;
 use std::sync::Arc;
 use std::time::Duration;
 
-use roo_kv::{
-    Compare, Entry, Event, Expect, Follow, Key, Op, ReadLevel, Revision, SealError, Since, Store, Test, Txn, WatchError,
-};
+use roo_kv::{Entry, Event, Follow, Key, Op, ReadLevel, Revision, SealError, Since, Store, Txn, WatchError};
 use serde_json::json;
 
 use super::{Author, History, now};
@@ -18,7 +16,7 @@ use crate::context::Context;
 use crate::features::routes::{apply, level, value};
 use crate::process::essential;
 use crate::store::vault::{ReadError, Vault};
-use crate::store::{keys, singleton};
+use crate::store::{as_seen, keys, put_or_delete, singleton};
 
 /// The history takes at most this many bytes, and at most [`STORE_SHARE`] of `--store-bytes`.
 const BYTES_MAX: usize = 16 << 20;
@@ -199,10 +197,7 @@ impl Recorder {
         let (mut ops, mut bytes) = (Vec::new(), 0);
         for (key, value) in records {
             bytes += key.as_str().len() + value.as_ref().map_or(0, |value| value.len());
-            ops.push(match value {
-                Some(value) => Op::Put { key, value, lease: None },
-                None => Op::Delete { key },
-            });
+            ops.push(put_or_delete(key, value, None));
             if ops.len() >= roo_kv::TXN_OPS_MAX / 2 || bytes >= roo_kv::TXN_BYTES_MAX / 4 {
                 let unchanged = self.cursor.map(|cursor| cursor.recorded).unwrap_or_default();
                 self.commit(std::mem::take(&mut ops), unchanged).await?;
@@ -214,8 +209,7 @@ impl Recorder {
 
     async fn commit(&mut self, mut ops: Vec<Op>, recorded: Revision) -> Result<(), Interrupted> {
         let key = keys::history_cursor();
-        let expected = self.cursor.map_or(Expect::Absent, |cursor| Expect::Revision(cursor.mod_revision));
-        let compare = vec![Compare { key: key.clone(), test: Test::Expect(expected) }];
+        let compare = vec![as_seen(&key, self.cursor.map(|cursor| cursor.mod_revision))];
         ops.push(Op::Put { key, value: json!(recorded).to_string().into(), lease: None });
         let outcome = self.store.txn(Txn { compare, success: ops, failure: Vec::new() }).await?;
         if !outcome.succeeded {
