@@ -5,6 +5,7 @@ pub(crate) mod problems;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use roo_kv::Store;
 use roo_proxy::Control;
 use tokio::task::JoinHandle;
@@ -33,6 +34,14 @@ pub(crate) struct Context<'a> {
     pub(crate) handover: CancellationToken,
     pub(crate) problems: problems::Problems,
     pub(crate) tasks: Tasks,
+}
+
+impl Context<'_> {
+    /// Runs a task until the node shuts down.
+    #[track_caller]
+    pub(crate) fn spawn(&mut self, task: impl Future<Output: Send> + Send + 'static) {
+        self.tasks.spawn(self.shutdown.clone().run_until_cancelled_owned(task).map(drop));
+    }
 }
 
 /// The background tasks that a node waits for before it stops its store.

@@ -74,10 +74,8 @@ pub(super) fn start(context: &mut Context<'_>, own: Vec<SocketAddr>, api_port: u
     context.store.serve_calls(TOPIC, move |from, message| {
         std::future::ready(served.receive(from, &message).map(|()| served.message()))
     });
-    let (store, shutdown) = (context.store.clone(), context.shutdown.clone());
-    context.tasks.spawn(async move {
-        shutdown.run_until_cancelled(filter.follow(&store)).await;
-    });
+    let store = context.store.clone();
+    context.spawn(async move { filter.follow(&store).await });
 }
 
 impl Filter {

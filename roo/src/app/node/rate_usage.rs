@@ -19,10 +19,7 @@ pub(super) fn start(context: &mut Context<'_>) {
     let control = context.control.clone();
     context.store.serve_calls(TOPIC, move |_, message| std::future::ready(receive(&control, &message)));
     let reporting = report(context.control.clone(), context.store.clone());
-    let shutdown = context.shutdown.clone();
-    context.tasks.spawn(async move {
-        shutdown.run_until_cancelled(reporting).await;
-    });
+    context.spawn(reporting);
 }
 
 async fn report(control: Control, store: Store) {

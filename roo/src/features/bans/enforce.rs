@@ -46,7 +46,7 @@ impl BanCache {
             has_changed: Notify::new(),
         }));
         let watch = context.loading.watch("bans", keys::BAN_PREFIX);
-        super::spawn(context, cache.clone().enforce(watch));
+        context.spawn(cache.clone().enforce(watch));
         cache
     }
 

@@ -29,7 +29,7 @@ pub(super) fn start(context: &mut Context<'_>) {
         control.set_ban_exemptions(&always, &local.chain(fixed.iter().copied()).collect::<Vec<_>>());
     };
     refresh();
-    super::spawn(context, async move {
+    context.spawn(async move {
         loop {
             tokio::time::sleep(REFRESH_INTERVAL).await;
             refresh();

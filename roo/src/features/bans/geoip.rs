@@ -18,7 +18,7 @@ const FILE_BYTES_MAX: usize = 512 << 20;
 pub(super) fn start(context: &mut Context<'_>) {
     if let Some(path) = context.config.admission.geoip.clone() {
         let following = follow(path, context.control.clone(), context.problems.clone(), context.loading.token("bans"));
-        super::spawn(context, following);
+        context.spawn(following);
     }
 }
 

@@ -36,14 +36,6 @@ pub(crate) fn start(context: &mut Context<'_>) -> BanCache {
     bans
 }
 
-/// Runs a task until the node shuts down.
-fn spawn(context: &mut Context<'_>, task: impl Future<Output = ()> + Send + 'static) {
-    let shutdown = context.shutdown.clone();
-    context.tasks.spawn(async move {
-        shutdown.run_until_cancelled(task).await;
-    });
-}
-
 /// Runs a job on the node that holds the lock `name`, until the node shuts down.
 fn spawn_with_lock<F>(context: &mut Context<'_>, name: String, job: impl Fn(Locks, Lock) -> F + Send + Sync + 'static)
 where

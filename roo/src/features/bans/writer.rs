@@ -16,9 +16,9 @@ const DELETE_INTERVAL: Duration = Duration::from_secs(10);
 
 pub(super) fn start(context: &mut Context<'_>, bans: &BanCache) {
     let store = context.store.clone();
-    super::spawn(context, write(store.clone(), bans.clone()));
+    context.spawn(write(store.clone(), bans.clone()));
     let bans = bans.clone();
-    super::spawn(context, singleton::on_leader(store.clone(), move || delete_ended(store.clone(), bans.clone())));
+    context.spawn(singleton::on_leader(store.clone(), move || delete_ended(store.clone(), bans.clone())));
 }
 
 async fn write(store: Store, bans: BanCache) {

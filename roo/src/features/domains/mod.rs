@@ -55,10 +55,7 @@ impl CustomerDomains {
         let checked = domains.clone();
         let checks = singleton::on_leader(context.store.clone(), move || checked.clone().check_waiting());
         let tasks = futures_util::future::join(gate::run(domains.clone()), checks);
-        let shutdown = context.shutdown.clone();
-        context.tasks.spawn(async move {
-            shutdown.run_until_cancelled(tasks).await;
-        });
+        context.spawn(tasks);
         domains
     }
 

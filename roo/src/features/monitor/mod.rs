@@ -121,10 +121,7 @@ impl Monitor {
             identity::refresh(monitor.clone()),
             connections::connect_to_idle(monitor.clone()),
         );
-        let shutdown = context.shutdown.clone();
-        context.tasks.spawn(async move {
-            shutdown.run_until_cancelled(periodic).await;
-        });
+        context.spawn(periodic);
         monitor
     }
 }

@@ -44,10 +44,8 @@ impl Failover {
         let (config, store) = (context.config.failover.clone()?, context.store.clone());
         let failover = Arc::new(Self { config, store, problems: context.problems.clone(), report: Mutex::default() });
         checks::serve(&failover);
-        let (running, shutdown) = (failover.clone(), context.shutdown.clone());
-        context.tasks.spawn(async move {
-            shutdown.run_until_cancelled(singleton::on_leader(running.store.clone(), || running.lead())).await;
-        });
+        let running = failover.clone();
+        context.spawn(async move { singleton::on_leader(running.store.clone(), || running.lead()).await });
         Some(failover)
     }
 
