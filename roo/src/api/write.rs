@@ -2,8 +2,9 @@
 
 use axum::body::Bytes;
 use axum::http::StatusCode;
-use roo_kv::{Key, Op, Revision, Txn, TxnOutcome};
+use roo_kv::{Key, Op, OpResult, Revision, Txn, TxnOutcome};
 
+use super::condition::{self, Condition};
 use super::{Api, ApiError};
 use crate::store::write_check::{self, Refusal};
 
@@ -16,6 +17,21 @@ impl Api {
             }
         }
         Ok(self.store.txn(txn).await?)
+    }
+
+    /// Runs `success`, which must not end with a read, if `condition` holds of `key`.
+    pub(crate) async fn write_if(
+        &self,
+        key: &Key,
+        condition: &Condition,
+        success: Vec<Op>,
+    ) -> Result<TxnOutcome, ApiError> {
+        let txn = Txn { compare: condition.compare(key), success, failure: vec![Op::Get { key: key.clone() }] };
+        let outcome = self.write(txn).await?;
+        match outcome.results.last() {
+            Some(OpResult::Get(current)) => Err(condition::failed(key, outcome.revision, current.as_ref())),
+            _ => Ok(outcome),
+        }
     }
 
     pub(crate) async fn put(&self, key: Key, value: Bytes) -> Result<Revision, ApiError> {

@@ -57,7 +57,7 @@ impl TableBuilder {
     /// none of its other settings can change the user's headers. Without a provider the login is by token.
     pub(super) fn update_dashboard_login(&mut self, changed: &PolicyName) {
         let Some(sso) = self.dashboard_sso.as_ref().filter(|sso| sso.login.policy == *changed) else { return };
-        let policy = self.state.policies.get(changed).and_then(|stored| stored.parsed.as_ref().ok());
+        let policy = self.state.policy(changed);
         let mut policy: Value = policy.and_then(|policy| policy.to_json().parse().ok()).unwrap_or_default();
         let mut document = sso.document.clone();
         if let Value::Object(mut oidc) = policy["auth"].get_mut("oidc").map(Value::take).unwrap_or_default() {

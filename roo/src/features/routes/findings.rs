@@ -9,6 +9,7 @@ use roo_proxy::{HostPattern, PolicyFinding, RuleFinding, RuleKey};
 use super::{State, bypass};
 use crate::store::keys;
 
+#[derive(Default)]
 pub(crate) struct Finding {
     /// `None` if it is about `policy` itself.
     pub(crate) rule: Option<RuleKey>,
@@ -29,16 +30,7 @@ pub(crate) struct Finding {
 impl Finding {
     /// For a `problem` that names its subject itself.
     pub(super) fn of_host(rule: &RuleKey, problem: String, fix: &str) -> Self {
-        Self {
-            rule: Some(rule.clone()),
-            policy: None,
-            reveals: None,
-            is_overlap: false,
-            is_expiry: false,
-            problem,
-            fix: fix.to_owned(),
-            separator: "; ",
-        }
+        Self { rule: Some(rule.clone()), problem, fix: fix.to_owned(), separator: "; ", ..Self::default() }
     }
 
     pub(super) fn revealing(self, other: RuleKey) -> Self {
@@ -69,16 +61,7 @@ impl From<RuleFinding> for Finding {
 
 impl From<PolicyFinding> for Finding {
     fn from(PolicyFinding { policy, problem, fix, .. }: PolicyFinding) -> Self {
-        Self {
-            rule: None,
-            policy: Some(policy),
-            reveals: None,
-            is_overlap: false,
-            is_expiry: false,
-            problem: format!("policy {problem}"),
-            fix,
-            separator: ": ",
-        }
+        Self { policy: Some(policy), problem: format!("policy {problem}"), fix, separator: ": ", ..Self::default() }
     }
 }
 
@@ -96,8 +79,7 @@ impl State {
 
     /// Those that a policy causes by its `hosts` or by its client lists.
     pub(crate) fn findings_of_policy(&self, name: &PolicyName) -> Vec<Finding> {
-        let policy = self.policies.get(name).and_then(|stored| stored.parsed.as_ref().ok());
-        let restricts = policy.is_some_and(|policy| policy.settings().restricts_access());
+        let restricts = self.policy(name).is_some_and(|policy| policy.settings().restricts_access());
         let all = if self.has_hosts(name) || restricts { self.findings() } else { Vec::new() };
         all.into_iter().filter(|finding| finding.policy.as_ref() == Some(name)).collect()
     }

@@ -8,9 +8,8 @@ use super::{State, bypass, value};
 impl State {
     /// For those of `rules` that serve the login service of a policy that covers them, or need HTTPS and lack it.
     pub(super) fn login_findings(&self, rules: &[RuleKey]) -> Vec<RuleFinding> {
-        let policy = |name: &PolicyName| self.policies.get(name)?.parsed.as_ref().ok();
         let services: Vec<(&PolicyName, ServiceUrl)> = (self.table.policies_with_hosts())
-            .flat_map(|name| policy(name).into_iter().flat_map(login_services).map(move |service| (name, service)))
+            .flat_map(|name| self.policy(name).into_iter().flat_map(login_services).map(move |service| (name, service)))
             .collect();
         let of_rule = |rule: &RuleKey| {
             let route = self.table.document(rule).filter(|_| rule.transport.is_none())?;
@@ -49,8 +48,7 @@ impl State {
         }
         let problem = "refuses all browsers, because single sign-on needs HTTPS";
         let has_sign_on = |name: &&PolicyName| {
-            let policy = self.policies.get(*name).and_then(|stored| stored.parsed.as_ref().ok());
-            policy.is_some_and(|policy| !value::policy_document(policy)["auth"]["oidc"].is_null())
+            self.policy(name).is_some_and(|policy| !value::policy_document(policy)["auth"]["oidc"].is_null())
         };
         Some(match self.table.host_policies(rule).into_iter().find(has_sign_on) {
             Some(name) => {

@@ -16,8 +16,7 @@ impl TableBuilder {
     pub(super) fn set_overrides(&mut self, rules: LocalOverrides) -> bool {
         let before = std::mem::replace(&mut self.overrides, rules);
         let is_changed = |key: &&Key| {
-            let stored =
-                self.state.routes.get(*key).and_then(|stored| stored.parsed.as_ref().ok()).map(|(_, route)| route);
+            let stored = self.state.routes.get(*key).and_then(|stored| stored.route());
             before.get(*key).map_or(stored, Option::as_ref) != self.overrides.get(*key).map_or(stored, Option::as_ref)
         };
         let changed: BTreeSet<Key> = before.keys().chain(self.overrides.keys()).filter(is_changed).cloned().collect();

@@ -51,9 +51,9 @@ pub(crate) fn warnings(document: &Value) -> impl Iterator<Item = String> + use<>
 fn find(document: &Value) -> Vec<ForeignPlaceholder> {
     let mut found = Vec::new();
     for field in fields::all().iter().filter(|field| field.placeholders().is_some()) {
-        for parent in items(field.parent().map_or(document, |parent| value::at(document, parent.path()))) {
+        for parent in value::items(field.parent().map_or(document, |parent| value::at(document, parent.path()))) {
             let value = &parent[field.name()];
-            let entries = value.as_object().into_iter().flat_map(|map| map.values()).flat_map(items);
+            let entries = value.as_object().into_iter().flat_map(|map| map.values()).flat_map(value::items);
             // The parser has checked each `$name` against the groups of `from`.
             let has_groups = parent.get("from").is_some();
             let texts = entries.chain([value]).filter_map(Value::as_str);
@@ -61,10 +61,6 @@ fn find(document: &Value) -> Vec<ForeignPlaceholder> {
         }
     }
     found
-}
-
-fn items(value: &Value) -> &[Value] {
-    value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice)
 }
 
 fn first_in(field: &'static Field, text: &str, has_groups: bool) -> Option<ForeignPlaceholder> {

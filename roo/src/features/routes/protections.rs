@@ -139,11 +139,8 @@ fn widened_in_oidc(before: &Value, after: &Value) -> Option<&'static str> {
 
 /// Whether a claim is no longer required, or has a further accepted value.
 fn loosens_claims(old: &Value, new: &Value) -> bool {
-    fn values(value: &Value) -> &[Value] {
-        value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice)
-    }
     let mut claims = old.as_object().into_iter().flatten();
-    claims.any(|(name, old)| values(&new[name]).iter().any(|value| !values(old).contains(value)))
+    claims.any(|(name, old)| value::items(&new[name]).iter().any(|item| !value::items(old).contains(item)))
 }
 
 /// A route or a named policy in canonical form.

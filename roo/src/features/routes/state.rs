@@ -65,6 +65,11 @@ impl State {
         routes.into_iter().flatten().take_while(move |(key, _)| key.as_str().starts_with(&prefix))
     }
 
+    /// A policy that is stored and valid.
+    pub(crate) fn policy(&self, name: &PolicyName) -> Option<&NamedPolicy> {
+        self.policies.get(name)?.parsed.as_ref().ok()
+    }
+
     /// The keys of the routes that name a policy, or that it covers by its `hosts`.
     pub(crate) fn users(&self, name: &PolicyName) -> Vec<&Key> {
         let mut users = [self.naming(name), self.covered_by(name)].concat();

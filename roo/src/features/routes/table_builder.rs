@@ -91,9 +91,7 @@ impl TableBuilder {
             let name = key.as_str().strip_prefix(keys::PAUSE_PREFIX).unwrap_or_default();
             let Ok(target) = name.parse::<Target>() else { continue };
             let covered: Vec<(RuleKey, RouteDocument)> = (self.state.under(&target.prefix()))
-                .filter_map(|(key, stored)| {
-                    Some((keys::rule_of(key.as_str())?, stored.parsed.as_ref().ok()?.1.clone()))
-                })
+                .filter_map(|(key, stored)| Some((keys::rule_of(key.as_str())?, stored.route()?.clone())))
                 .collect();
             let pause = entry.map(|entry| serde_json::from_slice(&entry.value).unwrap_or_default());
             Arc::make_mut(&mut self.state.pauses).set(target, pause);

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::secrets;
 use crate::store::vault::Vault;
-use crate::store::{envelope, keys};
+use crate::store::{envelope, keys, put_or_delete};
 
 /// The `source` of a route from the labels of a Swarm service starts with this.
 pub(crate) const SWARM_SOURCE_PREFIX: &str = "docker:";
@@ -68,10 +68,7 @@ pub(crate) fn stored_document(vault: &Vault, key: &Key, value: &Bytes) -> Value 
 pub(crate) fn policy_ops(vault: &Vault, name: &PolicyName, policy: Option<&NamedPolicy>) -> Result<Vec<Op>, SealError> {
     let (key, hosts) = (keys::policy(name), policy.and_then(NamedPolicy::hosts).map(|hosts| hosts.to_json().into()));
     let sealed = policy.map(|policy| vault.seal(&key, policy.to_json().as_bytes())).transpose()?;
-    let op = |(key, value): (Key, Option<Bytes>)| match value {
-        Some(value) => Op::Put { key, value, lease: None },
-        None => Op::Delete { key },
-    };
+    let op = |(key, value)| put_or_delete(key, value, None);
     let owner = policy.is_none().then(|| (keys::policy_set(name), None));
     Ok([(key, sealed), (keys::policy_hosts(name), hosts)].into_iter().chain(owner).map(op).collect())
 }
@@ -90,4 +87,9 @@ pub(crate) fn policy_document(policy: &NamedPolicy) -> Value {
 /// The value at a dotted path; null if there is none.
 pub(crate) fn at<'a>(document: &'a Value, path: &str) -> &'a Value {
     path.split('.').fold(document, |value, name| &value[name])
+}
+
+/// The items of a list, or else the value itself.
+pub(crate) fn items(value: &Value) -> &[Value] {
+    value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice)
 }

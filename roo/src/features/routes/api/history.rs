@@ -4,14 +4,14 @@ use std::cmp::Reverse;
 
 use axum::extract::{Query, State};
 use axum::http::{HeaderMap, StatusCode};
-use roo_kv::{Op, OpResult, ReadLevel, Revision, Txn};
+use roo_kv::{Op, ReadLevel, Revision};
 use roo_proxy::RuleKey;
 use serde::Deserialize;
 use serde_json::Value;
 
 use super::routes::rule_in;
 use super::{Shared, route_write};
-use crate::api::condition::{self, Condition};
+use crate::api::condition::Condition;
 use crate::api::entry::revision_header;
 use crate::api::{ApiError, InPath, InQuery, Json, Rights};
 use crate::features::routes::history::{self, History, Version};
@@ -110,11 +110,8 @@ pub(crate) async fn rollback(
     }];
     route_write::attribute(&api, &rights, "rollback", &mut success);
     let seen = current.map_or(Revision(0), |entry| entry.mod_revision);
-    let compare = Condition::default().and_previous(query.prev_revision.or(Some(seen.0))).compare(&key);
-    let outcome = api.write(Txn { compare, success, failure: vec![Op::Get { key: key.clone() }] }).await?;
-    if let Some(OpResult::Get(found)) = outcome.results.first() {
-        return Err(condition::failed(&key, outcome.revision, found.as_ref()));
-    }
+    let condition = Condition::default().and_previous(query.prev_revision.or(Some(seen.0)));
+    let outcome = api.write_if(&key, &condition, success).await?;
     let warnings = route_write::warnings(&api, &rights, &[&key], outcome.revision).await;
     let (written, restored) = (Written::new(outcome.revision, warnings), version.redacted(&rule.to_string()));
     Ok((revision_header(outcome.revision), Json(RolledBack { written, restored })))

@@ -87,7 +87,7 @@ pub(crate) async fn resume(
 }
 
 /// The key prefix that a token needs: that of all covered routes.
-fn scope(target: &Target) -> String {
+pub(crate) fn scope(target: &Target) -> String {
     format!("{}{}", keys::ROUTE_PREFIX, target.prefix())
 }
 
@@ -96,7 +96,7 @@ fn covered(state: &routes::State, target: &Target) -> usize {
     rules.filter(|rule| target.covers(rule)).count()
 }
 
-fn target_in(path: InPath) -> Result<Target, ApiError> {
+pub(crate) fn target_in(path: InPath) -> Result<Target, ApiError> {
     let Path(text) = path?;
     text.parse::<Target>().map_err(|error| ApiError::bad_request("bad-origin", error.to_string()))
 }

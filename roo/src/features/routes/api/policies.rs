@@ -5,13 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use axum::body::Body;
 use axum::extract::{Path, Query, State};
 use axum::http::{HeaderMap, StatusCode};
-use roo_kv::{Key, Op, OpResult, Revision, Txn};
+use roo_kv::{Key, OpResult, Revision, TxnOutcome};
 use roo_proxy::policy::{NamedPolicy, PolicyName};
 use roo_proxy::{RouteDocument, RouteTable, RuleKey};
 use serde::Deserialize;
 
 use super::{RoutesApi, Shared, route_write};
-use crate::api::condition::{self, Condition};
+use crate::api::condition::Condition;
 use crate::api::entry::{revision_header, written_headers};
 use crate::api::{ApiError, InPath, InQuery, Json, Rights, query};
 use crate::features::routes::apply::diff;
@@ -72,7 +72,7 @@ pub(crate) async fn put(
     let policy = checked(&api, &rights, &name, &body).await?;
     let (ops, before) = (value::policy_ops(&api.vault, &name, Some(&policy))?, api.routes.state());
     let condition = Condition::of(&headers)?.and_previous(query.prev_revision);
-    let (revision, _) = write(&api, &key, &condition, ops).await?;
+    let revision = api.write_if(&key, &condition, ops).await?.revision;
     let state = api.routes.state_after(&key, revision).await;
     Ok((written_headers(revision, revision), Json(written(&before, &state, &rights, &name, revision))))
 }
@@ -90,8 +90,7 @@ pub(crate) async fn validate(
     rights.check_write(key.as_str())?;
     let policy = checked(&api, &rights, &name, &body).await?;
     let mut state = api.routes.state();
-    let stored = state.policies.get(&name).filter(|_| rights.may_read(key.as_str()));
-    let stored = stored.and_then(|stored| stored.parsed.as_ref().ok());
+    let stored = state.policy(&name).filter(|_| rights.may_read(key.as_str()));
     let (before, after) = (stored.map(value::policy_document).unwrap_or_default(), value::policy_document(&policy));
     let mut weakens: Vec<_> = protections::weakened(&before, &after).iter().map(ToString::to_string).collect();
     let (changes, mut warnings) = (diff::fields(&before, &after), value_warnings(&state, &name, &policy));
@@ -127,7 +126,8 @@ pub(crate) async fn remove(
         return Err(in_use(&name, users.len(), readable_rules(&rights, &users)));
     }
     let condition = Condition::of(&headers)?.and_previous(query.prev_revision);
-    let (revision, results) = write(&api, &key, &condition, value::policy_ops(&api.vault, &name, None)?).await?;
+    let ops = value::policy_ops(&api.vault, &name, None)?;
+    let TxnOutcome { revision, results, .. } = api.write_if(&key, &condition, ops).await?;
     if !results.contains(&OpResult::Delete { existed: true }) {
         return Err(absent(&name));
     }
@@ -159,7 +159,7 @@ fn check_hosts(state: &routes::State, rights: &Rights, name: &PolicyName) -> Res
 }
 
 fn check_merged_size(state: &routes::State, name: &PolicyName, policy: &NamedPolicy) -> Result<(), ApiError> {
-    let stored = state.policies.get(name).and_then(|stored| stored.parsed.as_ref().ok());
+    let stored = state.policy(name);
     let covered = policy.hosts().map_or(0, |hosts| state.rules().filter(|rule| hosts.covers(rule)).count());
     routes::check_policy_size(policy, stored, state.naming(name).len() + covered).map_err(invalid_policy)
 }
@@ -178,7 +178,7 @@ impl NewUsers {
         let table = &state.table;
         check_derived_rules(rule, (table, state.named_by(rule)), (table, &route.settings().policies))?;
         for name in route.settings().policies.iter().chain(state.table.host_policies(rule)) {
-            let Some(Ok(policy)) = state.policies.get(name).map(|stored| &stored.parsed) else { continue };
+            let Some(policy) = state.policy(name) else { continue };
             let written = self.0.entry(name.clone()).or_default();
             written.insert(keys::rule(rule));
             // Counting a policy's routes is needed only if there are that many in all.
@@ -191,20 +191,6 @@ impl NewUsers {
             }
         }
         Ok(())
-    }
-}
-
-async fn write(
-    api: &RoutesApi,
-    key: &Key,
-    condition: &Condition,
-    success: Vec<Op>,
-) -> Result<(Revision, Vec<OpResult>), ApiError> {
-    let txn = Txn { compare: condition.compare(key), success, failure: vec![Op::Get { key: key.clone() }] };
-    let outcome = api.write(txn).await?;
-    match outcome.results.last() {
-        Some(OpResult::Get(current)) => Err(condition::failed(key, outcome.revision, current.as_ref())),
-        _ => Ok((outcome.revision, outcome.results)),
     }
 }
 

@@ -64,9 +64,7 @@ pub(crate) async fn validate(
     let dropped = |loss| if let Loss::Dropped(what) = loss { Some(what) } else { None };
     let loses = protections::weakened(&before, &document).into_iter().filter_map(dropped).collect();
     let changes = diff::fields(&before, &value::document(&route));
-    let policy = |name: &PolicyName| {
-        state.policies.get(name).filter(|_| rights.may_read(keys::policy(name).as_str()))?.parsed.as_ref().ok()
-    };
+    let policy = |name: &PolicyName| state.policy(name).filter(|_| rights.may_read(keys::policy(name).as_str()));
     let weakens = stored.map(|stored| protections::weakened_route(stored, &route, policy));
     let mut weakens: Vec<_> = weakens.iter().flatten().map(ToString::to_string).collect();
     let files = route_write::files_warning(&api.control, &rule, Some(&route)).await;
