@@ -92,7 +92,7 @@ impl Fallback {
 }
 
 fn are_stored(rules: &LocalOverrides, routes: &Routes) -> bool {
-    rules.iter().all(|(key, rule)| rule.as_ref() == routes.get(key).and_then(|it| Some(&it.parsed.as_ref().ok()?.1)))
+    rules.iter().all(|(key, rule)| rule.as_ref() == routes.get(key).and_then(|it| it.route()))
 }
 
 fn has_new_containers(local: &Local, records: &Records) -> bool {

@@ -53,7 +53,7 @@ pub(super) fn serve(
             let (overrides, routes) = known.ok_or("this node does not know the labels of services")?;
             let since = Revision(postcard::from_bytes(&request).map_err(|error| error.to_string())?);
             let newer = routes.iter().filter(|(key, stored)| stored.revision > since && !overrides.contains_key(*key));
-            let newer = newer.filter_map(|(key, stored)| Some((key, &stored.parsed.as_ref().ok()?.1)));
+            let newer = newer.filter_map(|(key, stored)| Some((key, stored.route()?)));
             let rules = newer.chain(overrides.iter().filter_map(|(key, rule)| Some((key, rule.as_ref()?))));
             let guards = rules.filter(|(_, rule)| is_of_service(rule) && rule.is_protected());
             let guards: Vec<_> = guards.map(|(key, rule)| (key.as_str(), rule.to_json())).collect();

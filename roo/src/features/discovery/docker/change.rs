@@ -3,8 +3,8 @@
 use roo_kv::{Compare, Key, LeaseId, Op, Revision, SealError};
 use roo_proxy::RouteDocument;
 
-use super::writer::as_seen;
 use crate::features::routes::value;
+use crate::store::as_seen;
 use crate::store::vault::Vault;
 
 #[derive(Debug, PartialEq)]

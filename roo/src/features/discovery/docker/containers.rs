@@ -12,19 +12,17 @@ use roo_docker::{LabelRoute, Service, Snapshot, State};
 use roo_kv::{Entry, Error, Key, LeaseId, Revision, Store, Txn, Watch};
 use roo_proxy::RouteDocument;
 use tokio::sync::watch;
-use tokio_util::sync::CancellationToken;
 
 use super::change::Change;
 use super::daemon::Addresses;
 use super::desired_rules::{Conflict, DesiredRule, DesiredRules, Effect, StoredRules, service_of};
 use super::instances::{self, Door, PLAIN_SOURCE, Record, Records};
 use super::plan::tell;
-use super::writer::put_or_delete;
-use super::{document, level, origins, rollout, stopped};
+use super::{SwarmState, document, level, origins, rollout, stopped};
 use crate::features::routes::stopped::Stopped;
 use crate::features::routes::{Routes, value};
 use crate::store::vault::Vault;
-use crate::store::{keys, mirror};
+use crate::store::{keys, mirror, put_or_delete};
 
 /// Begins the `source` of routes that come from containers; the service's name follows.
 pub(crate) const SOURCE_PREFIX: &str = crate::features::routes::value::CONTAINER_SOURCE_PREFIX;
@@ -123,14 +121,13 @@ impl UnhealthyContainers {
 
 impl ContainerWriter {
     pub(super) fn new(
-        store: Store,
+        swarm: &SwarmState,
         vault: Arc<Vault>,
-        snapshots: watch::Receiver<Arc<Snapshot>>,
         conflicts: watch::Sender<Vec<Conflict>>,
-        served: watch::Receiver<Option<Routes>>,
         addresses: watch::Receiver<Addresses>,
         loaded: watch::Receiver<Revision>,
     ) -> Self {
+        let store = swarm.store.clone();
         Self {
             instances: store.watch(keys::INSTANCE_PREFIX),
             routes: store.watch(keys::ROUTE_PREFIX),
@@ -138,7 +135,7 @@ impl ContainerWriter {
             stopped: None,
             store,
             vault,
-            snapshots,
+            snapshots: swarm.containers(),
             conflicts,
             records: None,
             stored_routes: None,
@@ -147,19 +144,15 @@ impl ContainerWriter {
             stored: None,
             expiring_leases: BTreeSet::new(),
             unhealthy: UnhealthyContainers::default(),
-            served,
+            served: swarm.routes.follow(),
             addresses,
             writes: rollout::Writes::new(loaded),
         }
     }
 
-    /// Ends at `shutdown`, or when the store does. What was written stays for the time of the lease, so that a node that
-    /// is started anew finds it.
-    pub(super) async fn run(mut self, shutdown: CancellationToken) {
-        shutdown.run_until_cancelled(self.follow()).await;
-    }
-
-    async fn follow(&mut self) {
+    /// Ends when the store does. After a shutdown, what was written stays for the time of the lease, so that a node
+    /// that is started anew finds it.
+    pub(super) async fn run(mut self) {
         let mut tick = tokio::time::interval(TICK);
         tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
@@ -287,7 +280,7 @@ impl ContainerWriter {
         let own_routes = own_routes.filter_map(|(key, stored)| Some((key, stored.revision, stored.route.as_ref()?)));
         let list = stopped::list(SOURCE_PREFIX, &snapshot, own_routes);
         if stopped.is_outdated(&self.store, &stopped_key, &list, lease) {
-            let success = vec![put_or_delete(stopped_key, list.value(), lease)];
+            let success = vec![put_or_delete(stopped_key, list.value(), Some(lease))];
             self.store.txn(Txn { compare: Vec::new(), success, failure: Vec::new() }).await?;
         }
         if due {
@@ -304,7 +297,7 @@ fn services_with_pending_routes<'a>(
     served: &'a Routes,
 ) -> BTreeSet<&'a str> {
     let in_store = |key: &Key| stored_routes.get(key)?.service();
-    let in_proxy = |key: &Key| service_of(SOURCE_PREFIX, &served.get(key)?.parsed.as_ref().ok()?.1);
+    let in_proxy = |key: &Key| service_of(SOURCE_PREFIX, served.get(key)?.route()?);
     let is_loaded =
         |key: &&Key| stored_routes.get(*key).map(|one| one.revision) == served.get(*key).map(|one| one.revision);
     let unloaded = stored_routes.keys().chain(served.keys()).filter(|key| !is_loaded(key));

@@ -13,10 +13,8 @@ use roo_docker::{Config, Exposed, Handle, Snapshot, Started, State, exposed_port
 use roo_kv::{Entry, Error, Key, Op, Revision, Store, Txn, Watch};
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
-use tokio_util::sync::CancellationToken;
 
-use super::writer::as_seen;
-use crate::store::{keys, mirror};
+use crate::store::{as_seen, keys, mirror};
 
 /// How often an open question is looked at when no container starts, and those that nobody asks are forgotten.
 const TICK: Duration = Duration::from_secs(10);
@@ -50,12 +48,8 @@ struct Answer {
 }
 
 impl Images {
-    /// Ends at `shutdown`, or when the store or the watch of the engine does.
-    pub(super) async fn run(mut self, shutdown: CancellationToken) {
-        shutdown.run_until_cancelled(self.follow()).await;
-    }
-
-    async fn follow(&mut self) {
+    /// Ends when the store or the watch of the engine does.
+    pub(super) async fn run(mut self) {
         let mut watch: Watch = self.store.watch(keys::IMAGE_PREFIX);
         let mut tick = tokio::time::interval(TICK);
         tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);

@@ -57,7 +57,7 @@ impl Local {
         routes: &Routes,
         stored: &[&Instance],
     ) -> Option<LocalOverrides> {
-        let understood = routes.iter().filter_map(|(key, stored)| Some((key, &stored.parsed.as_ref().ok()?.1)));
+        let understood = routes.iter().filter_map(|(key, stored)| Some((key, stored.route()?)));
         let stored_rules: StoredRules<'_> =
             understood.filter(|(_, route)| service_of(PLAIN_SOURCE_PREFIX, route).is_some()).collect();
         let mut desired_rules =

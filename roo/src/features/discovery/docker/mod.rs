@@ -256,18 +256,6 @@ pub(super) fn publish(
     essential::spawn(daemon::follow(config.clone(), containers.snapshots.clone(), address_sender));
     let (loaded_instances, loaded) = watch::channel(Revision(0));
     let (plain_sender, plain_conflicts) = watch::channel(Vec::new());
-    essential::spawn(
-        ContainerWriter::new(
-            store.clone(),
-            vault.clone(),
-            containers.snapshots.clone(),
-            plain_sender,
-            routes.follow(),
-            addresses,
-            loaded,
-        )
-        .run(shutdown.clone()),
-    );
     let watcher = roo_docker::watch(config.clone(), shutdown.clone());
     essential::spawn(watcher.task);
     let (conflict_sender, conflicts) = watch::channel(Vec::new());
@@ -284,16 +272,17 @@ pub(super) fn publish(
         plain_diagnoses,
         loaded_instances,
     };
+    let container_writer = ContainerWriter::new(&swarm, vault.clone(), plain_sender, addresses, loaded);
+    essential::spawn(shutdown.clone().run_until_cancelled_owned(container_writer.run()));
     let images = Images {
-        store: store.clone(),
+        store,
         config,
-        snapshots: watcher.snapshots.clone(),
+        snapshots: watcher.snapshots,
         started,
         compared: roo_docker::Started::new(),
         handle: swarm.handle.clone(),
     };
-    essential::spawn(images.run(shutdown.clone()));
-    let writer = Writer::new(store, vault, routes.follow(), watcher.snapshots, swarm.handle.clone(), conflict_sender);
-    essential::spawn(writer.run(shutdown));
+    essential::spawn(shutdown.clone().run_until_cancelled_owned(images.run()));
+    essential::spawn(Writer::new(&swarm, vault, conflict_sender).run(shutdown));
     swarm
 }

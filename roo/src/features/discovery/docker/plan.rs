@@ -32,7 +32,7 @@ pub(super) fn tell(sender: &watch::Sender<Vec<Conflict>>, conflicts: Vec<Conflic
 
 /// Compares labels and store. Rules above the feature level of `lag` are held back.
 pub(super) fn plan(snapshot: &Snapshot, current: &Routes, stopped: &Stopped, lag: Option<&level::Lag>) -> Plan {
-    let understood = current.iter().filter_map(|(key, stored)| Some((key, &stored.parsed.as_ref().ok()?.1)));
+    let understood = current.iter().filter_map(|(key, stored)| Some((key, stored.route()?)));
     let stored_rules: StoredRules<'_> = understood.filter(|(_, route)| service_of(route).is_some()).collect();
     let mut desired_rules = DesiredRules::of(SOURCE_PREFIX, snapshot, &stored_rules);
     if let Some(lag) = lag {

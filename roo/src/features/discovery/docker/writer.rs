@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use roo_docker::{Handle, Snapshot, State};
-use roo_kv::{Compare, Error, Expect, Key, LeaseId, Op, ReadLevel, Revision, Store, Test, Watch};
+use roo_kv::{Compare, Error, Key, LeaseId, Op, ReadLevel, Store, Watch};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
@@ -15,12 +15,12 @@ use super::desired_rules::Conflict;
 use super::instances::{self, Door, Records};
 use super::plan::{Plan, plan, service_of, tell};
 use super::report::Report;
-use super::{SOURCE_PREFIX, document, level, stopped};
+use super::{SOURCE_PREFIX, SwarmState, document, level, stopped};
 use crate::features::routes::Routes;
 use crate::features::routes::stopped::{Stopped, StoppedList};
-use crate::store::keys;
 use crate::store::lock::{Fenced, Lock, Locks};
 use crate::store::vault::Vault;
+use crate::store::{as_seen, keys, put_or_delete};
 
 /// Who holds this lock writes the routes and tasks of the Swarm.
 pub(super) const LOCK: &str = "swarm";
@@ -79,14 +79,8 @@ pub(super) struct Writer {
 struct Lost;
 
 impl Writer {
-    pub(super) fn new(
-        store: Store,
-        vault: Arc<Vault>,
-        routes: watch::Receiver<Option<Routes>>,
-        snapshots: watch::Receiver<Arc<Snapshot>>,
-        handle: Handle,
-        conflicts: watch::Sender<Vec<Conflict>>,
-    ) -> Self {
+    pub(super) fn new(swarm: &SwarmState, vault: Arc<Vault>, conflicts: watch::Sender<Vec<Conflict>>) -> Self {
+        let store = swarm.store.clone();
         Self {
             locks: Locks::new(store.clone()),
             instances: store.watch(keys::INSTANCE_PREFIX),
@@ -96,9 +90,9 @@ impl Writer {
             store,
             vault,
             lag: None,
-            routes,
-            snapshots,
-            handle,
+            routes: swarm.routes.follow(),
+            snapshots: swarm.services(),
+            handle: swarm.handle.clone(),
             conflicts,
             seen: Arc::default(),
             changes: Vec::new(),
@@ -226,7 +220,7 @@ impl Writer {
         self.publish_report(lock).await?;
         let key = keys::stopped(LOCK);
         if self.stopped.is_outdated(&self.store, &key, &self.own_stopped, lock.lease) {
-            self.write(lock, Vec::new(), vec![put_or_delete(key, self.own_stopped.value(), lock.lease)]).await?;
+            self.write(lock, Vec::new(), vec![put_or_delete(key, self.own_stopped.value(), Some(lock.lease))]).await?;
         }
         if !self.is_scrubbed {
             self.is_scrubbed = self.remove_private_keys(lock).await?;
@@ -264,7 +258,7 @@ impl Writer {
         if self.report == self.reported {
             return Ok(());
         }
-        let op = put_or_delete(keys::swarm_report(), self.report.clone(), lock.lease);
+        let op = put_or_delete(keys::swarm_report(), self.report.clone(), Some(lock.lease));
         if self.write(lock, Vec::new(), vec![op]).await? {
             self.reported = self.report.clone();
         }
@@ -346,17 +340,12 @@ impl Writer {
                 return Ok(lease);
             }
             match self.store.lease_keep_alive(lease).await {
-                Ok(_) => {
-                    self.lease = Some(lease);
-                    return Ok(lease);
-                }
-                Err(Error::LeaseNotFound { .. }) => self.lease = None,
+                Ok(_) => return Ok(lease),
+                Err(Error::LeaseNotFound { .. }) => {}
                 Err(error) => return Err(error),
             }
         }
-        let lease = self.store.lease_grant(instances::TTL).await?;
-        self.lease = Some(lease);
-        Ok(lease)
+        self.store.lease_grant(instances::TTL).await
     }
 
     /// Writes all of it if nobody has changed any of it meanwhile: whatever changes wakes us again. `false`: the store
@@ -387,16 +376,4 @@ impl instances::Change {
             Self::Delete { key, seen } => (as_seen(key, Some(*seen)), Op::Delete { key: key.clone() }),
         }
     }
-}
-
-pub(super) fn put_or_delete(key: Key, value: Option<Bytes>, lease: LeaseId) -> Op {
-    match value {
-        Some(value) => Op::Put { key, value, lease: Some(lease) },
-        None => Op::Delete { key },
-    }
-}
-
-/// Holds if the key is as it was seen, or absent if it was not there.
-pub(super) fn as_seen(key: &Key, seen: Option<Revision>) -> Compare {
-    Compare { key: key.clone(), test: Test::Expect(seen.map_or(Expect::Absent, Expect::Revision)) }
 }

@@ -10,6 +10,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use axum::http::StatusCode;
+use axum::response::IntoResponse;
 use roo_discovery::registry::{Event, RegistryError, Snapshot};
 use roo_discovery::{Record, RecordId, ServiceName};
 use tokio_util::sync::CancellationToken;
@@ -61,7 +62,7 @@ pub(crate) fn apis(compat: &Compat, has_dashboard: bool) -> [Dialect; 5] {
     [
         Dialect { routes: lobby::root_route().with_state(compat.clone()), format_error: root_error },
         Dialect { routes: lobby::routes().with_state(compat.clone()), format_error: lobby::error },
-        Dialect { routes: prometheus::routes().with_state(compat.clone()), format_error: prometheus::error },
+        Dialect { routes: prometheus::routes().with_state(compat.clone()), format_error: ApiError::into_response },
         Dialect { routes: hound_dog::routes().with_state(compat.clone()), format_error: hound_dog::error },
         Dialect { routes: gossip::routes().with_state(compat.clone()), format_error: gossip::error },
     ]

@@ -2,7 +2,6 @@
 
 use axum::Json;
 use axum::extract::{Query, State};
-use axum::response::{IntoResponse, Response};
 use roo_discovery::lobby::targets::{self, TargetGroup};
 use roo_discovery::{Address, HostRecord, Instance, ServiceName};
 use serde::Deserialize;
@@ -19,10 +18,6 @@ const SCHEME: &str = "metrics.scheme";
 
 pub(super) fn routes() -> Routes {
     Paths::new().route("/roo/v1/sd/prometheus", get(list))
-}
-
-pub(super) fn error(error: ApiError) -> Response {
-    error.into_response()
 }
 
 /// With neither field, everything is listed.

@@ -41,15 +41,8 @@ pub(crate) fn start(
     let scaler_status = ScalerStatus::start(store, control.clone(), swarm.map(SwarmState::services), shutdown.clone());
     if let Some(swarm) = swarm {
         let scaling = Scaling::new(docker.host.clone(), docker.tls.clone());
-        for (kind, snapshots) in [(Kind::Swarm, swarm.services()), (Kind::Containers, swarm.containers())] {
-            let scaler = Scaler::new(
-                kind,
-                store.clone(),
-                scaler_status.clone(),
-                scaling.clone(),
-                snapshots,
-                swarm.handle.clone(),
-            );
+        for kind in [Kind::Swarm, Kind::Containers] {
+            let scaler = Scaler::new(kind, swarm, scaler_status.clone(), scaling.clone());
             essential::spawn(shutdown.clone().run_until_cancelled_owned(scaler.run()));
         }
     }

@@ -11,7 +11,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, sleep};
 
-use super::super::writer;
+use super::super::{SwarmState, writer};
 use super::actions::scale_containers;
 use super::decision::Decision;
 use super::scaler_status::{ANNOUNCE, Announcement, CALL_TIMEOUT, ScalerStatus, Status};
@@ -49,25 +49,17 @@ pub(super) struct Scaler {
 }
 
 impl Scaler {
-    pub(super) fn new(
-        kind: Kind,
-        store: Store,
-        scaler_status: ScalerStatus,
-        scaling: Scaling,
-        snapshots: watch::Receiver<Arc<Snapshot>>,
-        handle: roo_docker::Handle,
-    ) -> Self {
-        let (services, meter, calls) = (BTreeMap::new(), Meter::default(), JoinSet::new());
+    pub(super) fn new(kind: Kind, swarm: &SwarmState, scaler_status: ScalerStatus, scaling: Scaling) -> Self {
         Self {
             kind,
-            store,
+            store: swarm.store.clone(),
             scaler_status,
             scaling,
-            snapshots,
-            handle,
-            services,
-            meter,
-            calls,
+            snapshots: if kind == Kind::Swarm { swarm.services() } else { swarm.containers() },
+            handle: swarm.handle.clone(),
+            services: BTreeMap::new(),
+            meter: Meter::default(),
+            calls: JoinSet::new(),
             has_reported_read_only: false,
         }
     }
