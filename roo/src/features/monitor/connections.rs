@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::{Monitor, calls};
-use crate::store::keys;
 
 /// The question and the answer are empty.
 const TOPIC: &str = "connect-instances/1";
@@ -24,9 +23,7 @@ pub(super) fn serve(monitor: &Arc<Monitor>) {
 
 /// Resolves the names of TCP and UDP routes, to whose instances Roo makes no connection of its own.
 async fn resolve_streams(monitor: &Monitor) {
-    let mut rules: Vec<_> =
-        monitor.routes.state().routes.keys().filter_map(|key| keys::rule_of(key.as_str())).collect();
-    rules.retain(|rule| rule.transport.is_some());
+    let mut rules: Vec<_> = monitor.routes.state().rules().filter(|rule| rule.transport.is_some()).collect();
     let is_pending =
         |rule: &_| monitor.control.route_health(rule).is_some_and(|it| it.instances.is_empty() && !it.is_known);
     for _ in 0..RESOLVE_POLLS {

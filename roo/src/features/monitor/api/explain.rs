@@ -174,7 +174,7 @@ fn hidden_fields(state: &routes::State, rights: &Rights, rule: &RuleKey) -> BTre
     let names = state.policies_of(rule).into_iter();
     let mut hidden = BTreeMap::new();
     for name in names.filter(|name| !rights.may_read(keys::policy(name).as_str())) {
-        let Some(Ok(policy)) = state.policies.get(name).map(|stored| &stored.parsed) else { continue };
+        let Some(policy) = state.policy(name) else { continue };
         let fields: BTreeMap<String, Value> = serde_json::from_str(&policy.to_json()).unwrap_or_default();
         hidden.extend(fields.into_keys().map(|field| (field, name.clone())));
     }

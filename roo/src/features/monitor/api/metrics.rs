@@ -80,18 +80,13 @@ fn of_scaled_services(api: &MonitorApi, rights: &Rights) -> String {
     all.retain(|name, _| rights.may_list_service(name));
     usage.retain(|(name, _)| rights.may_list_service(name));
     let with_state = |status: &Status| format!("{},state=\"{}\"", service(&status.service), escaped(&status.state));
-    let gauges: [(&str, Vec<(String, u64)>); 4] = [
-        ("roo_scale_state", all.values().map(|status| (with_state(status), 1)).collect()),
-        ("roo_scale_replicas", all.iter().map(|(name, status)| (service(name), status.replicas.into())).collect()),
-        ("roo_scale_in_flight", all.iter().map(|(name, status)| (service(name), status.in_flight)).collect()),
-        ("roo_scale_held_requests", usage.iter().map(|(name, usage)| (service(name), usage.held)).collect()),
-    ];
-    let mut text = String::new();
-    for (name, lines) in gauges.iter().filter(|(_, lines)| !lines.is_empty()) {
-        text.push_str(&format!("# TYPE {name} gauge\n"));
-        text.extend(lines.iter().map(|(labels, value)| format!("{name}{{{labels}}} {value}\n")));
-    }
-    text
+    [
+        gauge_text("roo_scale_state", all.values().map(|status| (with_state(status), 1))),
+        gauge_text("roo_scale_replicas", all.iter().map(|(name, status)| (service(name), status.replicas))),
+        gauge_text("roo_scale_in_flight", all.iter().map(|(name, status)| (service(name), status.in_flight))),
+        gauge_text("roo_scale_held_requests", usage.iter().map(|(name, usage)| (service(name), usage.held))),
+    ]
+    .concat()
 }
 
 /// When certificates end, what keeps names from getting one, and which labels of which services are `rejected`. Not from the
@@ -101,32 +96,31 @@ fn of_names(
     failed: &BTreeMap<String, Attempts>,
     rejected: &[(String, String)],
 ) -> String {
-    let mut text = String::new();
-    let mut gauge = |name: &str, lines: &mut dyn Iterator<Item = (String, i64)>| {
-        for (at, (labels, value)) in lines.enumerate() {
-            if at == 0 {
-                text.push_str(&format!("# TYPE {name} gauge\n"));
-            }
-            text.push_str(&format!("{name}{{{labels}}} {value}\n"));
-        }
-    };
     let rejected: BTreeSet<&(String, String)> = rejected.iter().collect();
     let of_service = |(service, label): &(String, String)| {
         (format!("service=\"{}\",label=\"{}\"", escaped(service), escaped(label)), 1)
     };
-    gauge("roo_config_rejected_label", &mut rejected.into_iter().map(of_service));
     let name = |name: &str| format!("name=\"{name}\"");
     let with_error =
         |of: &str, attempts: &Attempts| format!("{},error=\"{}\"", name(of), escaped(&attempts.last_error));
-    gauge("roo_tls_cert_not_after_seconds", &mut certificates.iter().map(|(of, not_after)| (name(of), *not_after)));
-    gauge("roo_tls_cert_failures", &mut failed.iter().map(|(of, attempts)| (name(of), i64::from(attempts.failures))));
     let retried = failed.iter().filter(|(_, attempts)| !attempts.revocation);
-    gauge("roo_tls_cert_next_try_seconds", &mut retried.map(|(of, a)| (name(of), a.next_at.as_second())));
-    gauge(
-        "roo_tls_cert_last_error_seconds",
-        &mut failed.iter().map(|(of, a)| (with_error(of, a), a.last_at.as_second())),
-    );
-    text
+    [
+        gauge_text("roo_config_rejected_label", rejected.into_iter().map(of_service)),
+        gauge_text("roo_tls_cert_not_after_seconds", certificates.iter().map(|(of, not_after)| (name(of), *not_after))),
+        gauge_text("roo_tls_cert_failures", failed.iter().map(|(of, attempts)| (name(of), attempts.failures))),
+        gauge_text("roo_tls_cert_next_try_seconds", retried.map(|(of, a)| (name(of), a.next_at.as_second()))),
+        gauge_text(
+            "roo_tls_cert_last_error_seconds",
+            failed.iter().map(|(of, a)| (with_error(of, a), a.last_at.as_second())),
+        ),
+    ]
+    .concat()
+}
+
+/// A gauge with a line for each pair of labels and value. Empty without any.
+fn gauge_text(name: &str, values: impl Iterator<Item = (String, impl std::fmt::Display)>) -> String {
+    let lines: String = values.map(|(labels, value)| format!("{name}{{{labels}}} {value}\n")).collect();
+    if lines.is_empty() { lines } else { format!("# TYPE {name} gauge\n{lines}") }
 }
 
 /// The beginning of a text as the value of a label.

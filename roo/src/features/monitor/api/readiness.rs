@@ -1,24 +1,23 @@
 //! `/roo/v1/readiness`: whether a host serves its latest deployment.
 
 use axum::Json;
-use axum::extract::{Path, State};
+use axum::extract::State;
 
 use super::Shared;
 use crate::api::{ApiError, InPath, Rights};
 use crate::features::monitor::Selection;
 use crate::features::monitor::readiness::Ready;
 use crate::features::monitor::status::Unready;
-use crate::features::routes::pause::Target;
+use crate::features::routes::api::pauses;
 use crate::model::name_of;
 use crate::model::readiness::Readiness;
 use crate::store::keys;
 
 /// `GET /roo/v1/readiness/{target}`: of the target's rules that the caller may read.
 pub(crate) async fn show(State(api): Shared, rights: Rights, path: InPath) -> Result<Json<Readiness>, ApiError> {
-    let Path(text) = path?;
-    let target = text.parse::<Target>().map_err(|error| ApiError::bad_request("bad-origin", error.to_string()))?;
+    let target = pauses::target_in(path)?;
     // The route may not exist yet.
-    let scope = format!("{}{}", keys::ROUTE_PREFIX, target.prefix());
+    let scope = pauses::scope(&target);
     let may_read_part = rights.read.prefixes().into_iter().flatten().any(|prefix| prefix.starts_with(&scope))
         || api
             .monitor

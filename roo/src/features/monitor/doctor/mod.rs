@@ -23,6 +23,7 @@ pub(crate) use self::published::UnpublishedPort;
 use super::calls::{self, Node};
 use super::finding::{Finding, Findings, Severity};
 use super::{Monitor, Selection, attention};
+use crate::cli::output::counted;
 use crate::config::{Config, DockerAt};
 use crate::features::routes::web_root;
 use crate::input::quote;
@@ -141,10 +142,7 @@ impl Check {
     pub(crate) fn failed(check: &str, findings: &[Finding]) -> Option<Self> {
         let own = || findings.iter().filter(|finding| finding.check == check);
         let status = if own().map(|finding| finding.severity).min()? == Severity::Error { "error" } else { "warning" };
-        let summary = match own().count() {
-            1 => "1 finding".to_owned(),
-            count => format!("{count} findings"),
-        };
+        let summary = counted(own().count(), "finding");
         Some(Self { check: check.to_owned(), status: status.to_owned(), summary })
     }
 }
@@ -254,7 +252,7 @@ impl Monitor {
 /// A finding for each link and `.htaccess` file that needs attention on this node.
 async fn web_roots(monitor: &Monitor) -> Vec<Finding> {
     let state = monitor.routes.state();
-    let rules = state.routes.keys().filter_map(|key| keys::rule_of(key.as_str())).collect();
+    let rules = state.rules().collect();
     let finding = |it: web_root::Problem| Finding::new("route", Severity::Warning, it.message, it.fix).about(it.rule);
     web_root::check_on_node(&monitor.control, &state.table, rules).await.into_iter().map(finding).collect()
 }

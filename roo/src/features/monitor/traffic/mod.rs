@@ -25,6 +25,7 @@ use crate::metrics::Metrics;
 use crate::metrics::sampler::Sampler;
 use crate::model::Id;
 use crate::model::traffic::{NodeTraffic, RecentTraffic, Traffic};
+use crate::store::clock::since_epoch;
 
 const TOPIC: &str = "traffic/2";
 /// The question is a [`Ranking`], and the answer a count by route.
@@ -67,7 +68,7 @@ struct TrafficQuery {
 
 impl Recorder {
     pub(super) fn new(metrics: Metrics, store: Store, dashboard_host: Option<&HostName>) -> Self {
-        let sampled = (Instant::now(), now().as_secs());
+        let sampled = (Instant::now(), since_epoch().as_secs());
         let ignored = dashboard_host.map(|host| format!("{host}:https"));
         Self {
             sampler: Sampler::new(metrics),
@@ -89,7 +90,7 @@ impl Recorder {
             }
         });
         // Every interval starts with a sample, so these requests belong to the interval of the previous one.
-        let (_, previous) = std::mem::replace(&mut self.sampled, (Instant::now(), now().as_secs()));
+        let (_, previous) = std::mem::replace(&mut self.sampled, (Instant::now(), since_epoch().as_secs()));
         batch.coverage = Coverage::between(previous, self.sampled.1, self.store.status().members.len());
         self.unsaved.record(previous, &batch);
         self.history.record(previous, batch);
@@ -103,7 +104,7 @@ impl Recorder {
     }
 
     fn answer(&mut self, TrafficQuery { selections, step, seconds }: &TrafficQuery) -> Intervals {
-        let (history, now) = (self.current(), now().as_secs());
+        let (history, now) = (self.current(), since_epoch().as_secs());
         let points = |selection| history.points(selection, *step, now.saturating_sub(*seconds));
         let is_complete = *step == TOTAL_STEP || history.is_complete();
         let coverage = history.coverage(now.saturating_sub(*seconds));
@@ -119,15 +120,11 @@ pub(super) fn serve(monitor: &Arc<Monitor>) {
 /// Samples at the start of every interval. Never returns.
 pub(super) async fn record(monitor: Arc<Monitor>) {
     loop {
-        let now = now();
+        let now = since_epoch();
         let next = Duration::from_secs((now.as_secs() / TOTAL_STEP + 1) * TOTAL_STEP);
         tokio::time::sleep(next - now).await;
         monitor.traffic.lock().sample();
     }
-}
-
-fn now() -> Duration {
-    crate::store::clock::since_epoch()
 }
 
 impl Monitor {
@@ -185,12 +182,12 @@ impl Monitor {
     }
 
     pub(super) fn own_scores(&self, ranking: Ranking) -> HashMap<Arc<str>, u64> {
-        self.traffic.lock().current().scores(ranking, now().as_secs().saturating_sub(RECENT - 1))
+        self.traffic.lock().current().scores(ranking, since_epoch().as_secs().saturating_sub(RECENT - 1))
     }
 
     async fn ask_traffic(&self, query: TrafficQuery) -> (Window, NodeResponses<Intervals>) {
         let answers = calls::ask_all(&self.store, TOPIC, &query, calls::TIMEOUT).await;
         let TrafficQuery { step, seconds, .. } = query;
-        (Window { now: now().as_secs(), step, len: (seconds / step) as usize }, answers)
+        (Window { now: since_epoch().as_secs(), step, len: (seconds / step) as usize }, answers)
     }
 }
