@@ -16,11 +16,11 @@ use crate::input;
 
 pub(crate) type Verifier = Arc<dyn ServerCertVerifier>;
 
-/// Reads a file with at least one certificate. `unreadable` decides the exit code if the file cannot be read.
-pub(crate) fn read_ca_file(path: &Path, unreadable: fn(String) -> Failure) -> Result<PemBundle, Failure> {
+/// Reads a file with at least one certificate.
+fn read_ca_file(path: &Path) -> Result<PemBundle, Failure> {
     let bytes = input::text::read_bytes(path, PemBundle::BYTES_MAX);
-    let bytes =
-        bytes.map_err(|error| unreadable(format!("cannot read the CA file {}: {}", path.display(), error.cause)))?;
+    let bytes = bytes
+        .map_err(|error| Failure::Usage(format!("cannot read the CA file {}: {}", path.display(), error.cause)))?;
     parse_ca_file(path, &bytes)
 }
 
@@ -42,7 +42,7 @@ fn invalid_ca_file(path: &Path, cause: impl std::fmt::Display) -> Failure {
 
 /// Trusts the certificates in a file.
 pub(crate) fn trust_file(path: &Path) -> Result<Verifier, Failure> {
-    let bundle = read_ca_file(path, Failure::Usage)?;
+    let bundle = read_ca_file(path)?;
     trust::server_verifier(&bundle.certificates, Roots::Listed).map_err(|error| invalid_ca_file(path, error))
 }
 

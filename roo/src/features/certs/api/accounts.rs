@@ -27,7 +27,6 @@ fn a_while() -> u64 {
 
 /// `POST /roo/v1/accounts/rollover`: gives them other keys.
 pub(crate) async fn roll_over(State(api): Shared, patience: InQuery<Patience>) -> Result<Json<RolledOver>, ApiError> {
-    let patience = patience.map_err(ApiError::from);
     let Query(Patience { wait }) = patience?;
     let wait = Duration::from_secs(wait.min(WAIT_MAX));
     let accounts = Box::pin(roo_acme::roll_over(&api.vault, &api.authority, &api.issuing, wait)).await?;

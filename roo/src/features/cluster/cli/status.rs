@@ -1,7 +1,7 @@
 //! `roo status`.
 
 use std::fmt::Write;
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::SystemTime;
 
 use bytes::Bytes;
 use http::Method;
@@ -11,6 +11,7 @@ use crate::cli::client::{self, ClientArgs};
 use crate::cli::output;
 use crate::cli::response::{Response, cells};
 use crate::error::Failure;
+use crate::features::cluster::api::nodes::milliseconds;
 use crate::features::cluster::model::Node;
 use crate::features::cluster::model::status::{BackupStatus, Disk, Status};
 use crate::features::discovery::model::Swarm;
@@ -159,16 +160,11 @@ fn member(node: &Node) -> String {
     if node.state == "unreachable" {
         line.push_str(", unreachable");
         if let Some(at) = node.last_heard {
-            let _ = write!(line, " for {} s", now().saturating_sub(at) / 1000);
+            let now = milliseconds(SystemTime::now()).unwrap_or_default();
+            let _ = write!(line, " for {} s", now.saturating_sub(at) / 1000);
         }
     }
     line
-}
-
-/// Milliseconds since 1970.
-fn now() -> u64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
 }
 
 fn bytes(count: u64) -> String {

@@ -144,11 +144,6 @@ async fn write(
     client.done(&entry::write(client, key, value, options).await?, report)
 }
 
-/// Prints the node's response to a write, if JSON is asked for.
-pub(crate) fn confirm(client: &ClientArgs, response: &[u8]) -> Result<(), Failure> {
-    client.done(response, "")
-}
-
 async fn ls(client: &ClientArgs, prefix: &str) -> Result<(), Failure> {
     let entries = entry::scan(client, prefix, "linearizable").await?;
     if client.json {

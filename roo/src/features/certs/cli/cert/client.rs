@@ -7,7 +7,7 @@ use clap::Subcommand;
 use http::Method;
 
 use super::pem::PemPair;
-use super::{ClientArgs, Failure, cells, escape, kv, response};
+use super::{ClientArgs, Failure, cells, escape, response};
 use crate::features::certs::model::{ClientCertificate, KeyPair};
 
 #[derive(Debug, Subcommand)]
@@ -51,5 +51,5 @@ pub(super) async fn run(client: &ClientArgs, verb: &Verb) -> Result<(), Failure>
         Verb::Rm { name } => ("removed", name, client.send(Method::DELETE, &path(name), Bytes::new()).await?),
     };
     client.report(format_args!("{done} client certificate {name}"));
-    kv::confirm(client, &answer)
+    client.done(&answer, "")
 }

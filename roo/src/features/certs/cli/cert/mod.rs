@@ -18,7 +18,6 @@ use crate::cli::response::{self, Response, cells};
 use crate::cli::{output, progress};
 use crate::error::Failure;
 use crate::features::certs::model::{Certificate, CertificateDetails};
-use crate::features::kv::cli::kv;
 
 #[derive(Debug, Args)]
 pub(crate) struct Noun {
@@ -76,7 +75,7 @@ pub(crate) async fn run(noun: &Noun) -> Result<(), Failure> {
         Verb::Rm { name } => {
             let answer = client.send(Method::DELETE, &path(name), Bytes::new()).await?;
             client.report(format_args!("removed certificate {}", host(name)));
-            kv::confirm(client, &answer)
+            client.done(&answer, "")
         }
         Verb::Account(verb) => account::run(client, verb).await,
         Verb::Client(verb) => client::run(client, verb).await,
