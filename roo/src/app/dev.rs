@@ -37,34 +37,34 @@ async fn prepare(node: &Node, demo: SocketAddr) -> Result<Option<PathBuf>, Failu
     node.ready().await;
     let origin = format!("{HOST}:https").parse().map_err(|error| failed("the demo route", &error))?;
     let route = serde_json::json!({ "to": [format!("http://{demo}")], "source": "demo" }).to_string();
-    node.store()
+    node.store
         .put(keys::route(&origin), Bytes::from(route), PutOptions::default())
         .await
         .map_err(|error| failed("cannot write the demo route", &error))?;
-    if !node.issues_itself() {
+    if !node.issues_itself {
         return Ok(None);
     }
-    node.certificates().wait_for(HOST).await;
-    let pem = node.vault().internal_root().await.map_err(|error| failed("cannot read the internal CA", &error))?;
+    node.certificates.wait_for(HOST).await;
+    let pem = node.vault.internal_root().await.map_err(|error| failed("cannot read the internal CA", &error))?;
     let Some(pem) = pem else { return Ok(None) };
-    let path = node.data_dir().join("ca.pem");
+    let path = node.data_dir.join("ca.pem");
     std::fs::write(&path, pem).map_err(|error| failed(&format!("cannot write {}", path.display()), &error))?;
     Ok(Some(path))
 }
 
 fn greet(node: &Node, root: Option<&Path>, demo: SocketAddr, api_scheme: &str) {
     println!("Roo is up.");
-    for (name, address) in node.listeners() {
+    for (name, address) in &node.listeners {
         println!("  {name:<6} {address}");
     }
     println!("  {:<6} {demo} (behind https://{HOST})", "demo");
-    println!("  {:<6} {}", "data", node.data_dir().display());
-    if let Some((_, api)) = node.listeners().iter().find(|(name, _)| *name == "api") {
+    println!("  {:<6} {}", "data", node.data_dir.display());
+    if let Some((_, api)) = node.listeners.iter().find(|(name, _)| *name == "api") {
         let ip = if api.ip().is_unspecified() { Ipv4Addr::LOCALHOST.into() } else { api.ip() };
         println!("\nDashboard: {api_scheme}://{}/", SocketAddr::new(ip, api.port()));
     }
     if let Some(root) = root {
-        let https = node.https();
+        let https = node.https;
         println!("\nTry it:\n");
         println!(
             "  curl --cacert {} --resolve {HOST}:{}:{} https://{HOST}:{}/\n",

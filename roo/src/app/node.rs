@@ -13,7 +13,7 @@ mod trust;
 mod upgrade;
 
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -59,14 +59,15 @@ pub(super) struct Node {
     drain_timeout: Duration,
     /// The same when another process takes over.
     upgrade_drain_timeout: Duration,
-    data_dir: PathBuf,
-    listeners: Vec<(&'static str, SocketAddr)>,
-    store: Store,
-    vault: Arc<Vault>,
+    pub(super) data_dir: PathBuf,
+    pub(super) listeners: Vec<(&'static str, SocketAddr)>,
+    pub(super) store: Store,
+    pub(super) vault: Arc<Vault>,
     proxy: Proxy,
-    https: SocketAddr,
-    certificates: CertificateBook,
-    internal: bool,
+    pub(super) https: SocketAddr,
+    pub(super) certificates: CertificateBook,
+    /// Whether certificates come from the cluster's own CA.
+    pub(super) issues_itself: bool,
     stopping: CancellationToken,
     shutdown: CancellationToken,
     handover: CancellationToken,
@@ -83,35 +84,6 @@ impl Node {
             tracing::info!(listener = name, %address, "listening");
         }
         sd_notify::tell(NotifyState::Ready);
-    }
-
-    pub(super) fn listeners(&self) -> &[(&'static str, SocketAddr)] {
-        &self.listeners
-    }
-
-    pub(super) fn https(&self) -> SocketAddr {
-        self.https
-    }
-
-    pub(super) fn store(&self) -> &Store {
-        &self.store
-    }
-
-    pub(super) fn vault(&self) -> &Vault {
-        &self.vault
-    }
-
-    pub(super) fn certificates(&self) -> &CertificateBook {
-        &self.certificates
-    }
-
-    pub(super) fn data_dir(&self) -> &Path {
-        &self.data_dir
-    }
-
-    /// Whether certificates come from the cluster's own CA.
-    pub(super) fn issues_itself(&self) -> bool {
-        self.internal
     }
 
     /// Waits until the store can be read and written.

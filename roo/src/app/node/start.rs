@@ -149,7 +149,7 @@ impl Node {
             proxy,
             https,
             certificates,
-            internal: config.authority == Authority::Internal,
+            issues_itself: config.authority == Authority::Internal,
             stopping,
             shutdown,
             handover,
