@@ -22,7 +22,6 @@ pub(crate) use self::problems::is_ongoing;
 pub(crate) use self::query::Query;
 use self::query::QueryResult;
 use super::history::Batch;
-use super::now;
 use super::totals::Totals;
 use super::window::Window;
 use crate::context::Context;
@@ -30,6 +29,7 @@ use crate::features::monitor::finding::Finding;
 use crate::features::monitor::model::history::{RouteTotals, TrafficHistory};
 use crate::features::monitor::{Monitor, Selection, calls};
 use crate::input::{duration, quote};
+use crate::store::clock::since_epoch;
 use crate::store::{disk_reserve, free_bytes};
 use crate::task::spawn_blocking;
 
@@ -93,7 +93,7 @@ pub(crate) fn start(context: &mut Context<'_>, monitor: &Arc<Monitor>) {
             recorder.current();
             recorder.unsaved.clone()
         };
-        spawn_blocking(move || query.run(&files, unsaved, now().as_secs())).await.unwrap_or_default()
+        spawn_blocking(move || query.run(&files, unsaved, since_epoch().as_secs())).await.unwrap_or_default()
     });
     let (monitor, shutdown) = (monitor.clone(), context.shutdown.clone());
     context.tasks.spawn(async move {
@@ -135,7 +135,7 @@ async fn save(monitor: &Arc<Monitor>) -> io::Result<()> {
 
 impl Monitor {
     pub(crate) fn record_problems(&self, findings: &[Finding]) {
-        let now = now().as_secs();
+        let now = since_epoch().as_secs();
         let problems = findings.iter().filter_map(|finding| problems::seen(finding, now)).collect();
         self.traffic.lock().unsaved.add(now, Interval { problems, ..Interval::default() });
     }
@@ -144,7 +144,7 @@ impl Monitor {
     pub(crate) async fn traffic_history(&self, query: &Query) -> TrafficHistory {
         let answers = calls::ask_all::<QueryResult>(&self.store, TOPIC, query, TIMEOUT).await;
         let all = || answers.answered.iter().map(|(_, answer)| answer);
-        let (now, step) = (now().as_secs(), Resolution::covering(query.seconds).step);
+        let (now, step) = (since_epoch().as_secs(), Resolution::covering(query.seconds).step);
         let window = Window { now, step, len: (now / step - now.saturating_sub(query.seconds) / step) as usize + 1 };
         let nodes: Vec<_> = all().map(|answer| &answer.intervals).collect();
         let merged = window.merge(&nodes, 0);
