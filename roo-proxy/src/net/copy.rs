@@ -31,8 +31,9 @@ pub(crate) struct Direction {
     written: usize,
     /// In place of `buffer`.
     pipe: Option<Pipe>,
-    /// The size of the last read, into either.
-    last_read: usize,
+    /// The size of the last read into either, or half of the previous value if that is more. So the short end of a response
+    /// does not make the next one start with a copy.
+    recent_read: usize,
     needs_flush: bool,
     is_at_end: bool,
     is_done: bool,
@@ -111,7 +112,7 @@ impl Direction {
             }
             self.release();
             if let (Some(from), Some(to)) = (from.raw(), to.raw())
-                && (self.last_read >= LARGE_READ_BYTES || self.pipe.is_some())
+                && (self.recent_read >= LARGE_READ_BYTES || self.pipe.is_some())
                 && ready!(self.poll_splice(context, from, to, size))?
             {
                 continue;
@@ -128,7 +129,10 @@ impl Direction {
             self.buffer =
                 Some(SPARE.take()).filter(|spare| spare.capacity() == size).unwrap_or_else(|| Vec::with_capacity(size));
             match poll_read_buf(Pin::new(&mut *from), context, &mut self.buffer) {
-                Poll::Ready(Ok(bytes)) => (self.is_at_end, self.last_read) = (bytes == 0, bytes),
+                Poll::Ready(Ok(bytes)) => {
+                    self.is_at_end = bytes == 0;
+                    self.record_read(bytes);
+                }
                 // Many TLS clients close without a close_notify.
                 Poll::Ready(Err(error)) if error.kind() == io::ErrorKind::UnexpectedEof => {
                     (self.is_at_end, self.is_broken) = (true, true)
@@ -159,7 +163,9 @@ impl Direction {
         if self.pipe.is_none() && !self.is_done {
             ready!(from.poll_read_ready(context))?;
             self.pipe = Pipe::fill(from, size)?;
-            self.last_read = self.pipe.as_ref().map_or(self.last_read, Pipe::len);
+            if let Some(bytes) = self.pipe.as_ref().map(Pipe::len) {
+                self.record_read(bytes);
+            }
         }
         let has_bytes = self.pipe.is_some();
         while let Some(pipe) = &mut self.pipe {
@@ -172,6 +178,10 @@ impl Direction {
             }
         }
         Poll::Ready(Ok(has_bytes))
+    }
+
+    fn record_read(&mut self, bytes: usize) {
+        self.recent_read = bytes.max(self.recent_read / 2);
     }
 
     #[cold]

@@ -50,6 +50,25 @@ async fn a_large_transfer_is_spliced_and_a_small_one_is_copied() {
 }
 
 #[tokio::test]
+async fn a_short_read_does_not_end_the_splicing() {
+    let ((mut sender, mut from), (mut to, mut receiver)) = (connection().await, connection().await);
+    let (mut direction, mut copied) = (Direction::default(), Vec::new());
+    for part in [pattern(40_000), pattern(40_000), pattern(10_000), pattern(40_000)] {
+        let (mut received, mut bytes) = (vec![0; part.len()], 0);
+        sender.write_all(&part).await.unwrap();
+        while from.peek(&mut vec![0; part.len()]).await.unwrap() < part.len() {}
+        let relaying =
+            poll_fn(|context| direction.poll(context, &mut from, &mut to, READ_BYTES, |it| bytes += it.len()));
+        tokio::select! {
+            ended = relaying => panic!("{ended:?}"),
+            read = receiver.read_exact(&mut received) => assert!(read.is_ok() && received == part),
+        }
+        copied.push(bytes);
+    }
+    assert_eq!(copied[1..], [0, 0, 0]);
+}
+
+#[tokio::test]
 async fn urgent_data_neither_stops_nor_truncates_a_transfer() {
     let half = pattern(LARGE_BYTES / 8);
     copied_bytes(&half.repeat(2), async |sender| {
