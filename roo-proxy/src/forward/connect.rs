@@ -3,6 +3,7 @@
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::Path;
+use std::pin::pin;
 use std::rc::Rc;
 use std::sync::LazyLock;
 use std::time::Duration;
@@ -28,6 +29,7 @@ use crate::upstream::pool::Key;
 use crate::upstream::tls::{self, Profile};
 use crate::upstream::{Upstream, address_filter};
 use crate::worker::Worker;
+use crate::worker::client::boxed;
 use crate::worker::load::Crowd;
 
 /// Reading a default parses the field table's text.
@@ -91,10 +93,9 @@ pub(super) async fn open_within(
     unread_max: Option<u32>,
     deadline: Instant,
 ) -> Result<Opened, ConnectError> {
-    match tokio::time::timeout_at(deadline, open(worker, upstream, address, ends, unread_max)).await {
-        Ok(result) => result,
-        Err(_) => Err(ConnectError::Timeout),
-    }
+    // Pinned here, so that it is not copied into the timeout.
+    let opening = pin!(open(worker, upstream, address, ends, unread_max));
+    tokio::time::timeout_at(deadline, opening).await.map_err(|_| ConnectError::Timeout)?
 }
 
 /// A stream and what watches over it.
@@ -133,7 +134,7 @@ async fn open(
             send_proxy_header(&mut stream, upstream, ends).await?;
             match &upstream.tls {
                 None => UpstreamStream::Plain(stream),
-                Some(profile) => UpstreamStream::Tls(Box::new(handshake(worker, profile, stream).await?)),
+                Some(profile) => UpstreamStream::Tls(boxed(|| handshake(worker, profile, stream)).await?),
             }
         }
         Address::Unix(path) => {
@@ -205,9 +206,10 @@ async fn handshake(
     worker: &Worker,
     profile: &Profile,
     stream: Stream,
-) -> Result<tokio_rustls::client::TlsStream<Stream>, ConnectError> {
+) -> Result<Box<tokio_rustls::client::TlsStream<Stream>>, ConnectError> {
     let client = profile.client(&worker.shared.client_certificates).map_err(ConnectError::Tls)?;
-    TlsConnector::from(client.config).connect(client.name, stream).await.map_err(|error| match error.kind() {
+    let connected = TlsConnector::from(client.config).connect(client.name, stream).await;
+    connected.map(Box::new).map_err(|error| match error.kind() {
         io::ErrorKind::InvalidData => ConnectError::Tls(crate::upstream::tls::describe_failure(&error)),
         _ => ConnectError::TlsClosed(error),
     })

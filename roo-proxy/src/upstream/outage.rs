@@ -74,7 +74,9 @@ impl Upstreams {
 
     /// Whether requests wait for the end of an outage.
     pub(crate) fn is_restarting(&self, now: Instant) -> bool {
-        self.clock(now) < self.outage.deadline.load(Relaxed)
+        let deadline = self.outage.deadline.load(Relaxed);
+        deadline > RESPONDING
+            && self.clock(now) < deadline
             && self.group().as_deref().is_some_and(|group| !group.members.is_empty())
     }
 

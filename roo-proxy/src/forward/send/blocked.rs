@@ -4,7 +4,7 @@
 use std::future::pending;
 use std::pin::Pin;
 
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, sleep_until};
 
 use super::Missed;
 use crate::upstream::backlog::INTERVAL;
@@ -23,9 +23,10 @@ pub(super) async fn unblock<T>(
         return step.await;
     }
     let (backlog, now) = (&instance.backlog, || instance.age(Instant::now()));
-    let opened = backlog.open(now());
+    let began = Instant::now();
+    let opened = backlog.open(instance.age(began));
     let close_idle = async {
-        sleep(opened.delay()).await;
+        sleep_until(began + opened.delay()).await;
         let blocked = backlog.record_late(&opened);
         while !backlog.has_served_after(&opened) {
             if let Some(request) = backlog.claim_close(now()) {

@@ -110,7 +110,8 @@ impl<'a> Sending<'a> {
         let connecting = boxed(|| connect::connect(self.worker, upstream, ends, key, deadline));
         let connected = attended(client, connecting).await.map_err(|_| Missed::Gone)?;
         let mut connection = connected.map_err(|error| self.not_connected(picked, &error))?;
-        let (mut confirmation, opened) = (self.confirmation(picked), Instant::now());
+        let opened = Instant::now();
+        let mut confirmation = self.confirmation(picked, opened);
         while let Some(wait) = confirmation {
             let closed = boxed(|| tokio::time::timeout(wait, poll_fn(|context| connection.poll_refusal(context))));
             if attended(client, closed).await.map_err(|_| Missed::Gone)?.is_ok() {
@@ -126,10 +127,10 @@ impl<'a> Sending<'a> {
     }
 
     /// How long a new connection must stay open before the request is written, if the instance may be down.
-    fn confirmation(&self, picked: &Picked) -> Option<Duration> {
+    fn confirmation(&self, picked: &Picked, now: Instant) -> Option<Duration> {
         let (upstreams, is_last) = (&self.entry.upstreams, picked.left == 1);
         let may_be_down = picked.instance().may_be_down() && (is_last || upstreams.ejection.failures > 0);
-        if may_be_down || upstreams.is_restarting(Instant::now()) {
+        if may_be_down || upstreams.is_restarting(now) {
             // A task is reached directly, not through a published port.
             (upstreams.may_restart() && !upstreams.is_changing()).then_some(CONFIRM_AFTER)
         } else {
@@ -148,9 +149,10 @@ impl<'a> Sending<'a> {
 
     /// Begins a connection attempt, and returns its deadline.
     pub(super) fn connect_deadline(&mut self, picked: &Picked, now: Instant) -> Instant {
-        self.awaited_start = self.hold_reason().is_some();
+        let is_changing = self.entry.upstreams.is_changing();
+        self.awaited_start = (is_changing || self.entry.upstreams.is_restarting(now)) && self.hold_reason().is_some();
         let deadline = share(now, self.connect_by(), picked.left);
-        if self.entry.upstreams.is_changing() { deadline.min(now + CHANGING_CONNECT_WITHIN) } else { deadline }
+        if is_changing { deadline.min(now + CHANGING_CONNECT_WITHIN) } else { deadline }
     }
 
     /// Connecting is a wait too: a retransmitted SYN can reach the next owner of the address.
@@ -246,8 +248,10 @@ fn poll_attempt<D: Downstream>(
 /// When a try to connect ends: an even part of the time that is left, so that an address that says
 /// nothing leaves enough to those after it. The last of them has all the rest.
 fn share(now: Instant, connect_by: Instant, left: usize) -> Instant {
-    let left = u32::try_from(left).unwrap_or(u32::MAX).max(1);
-    now + connect_by.saturating_duration_since(now) / left
+    match u32::try_from(left).unwrap_or(u32::MAX) {
+        0 | 1 => connect_by.max(now),
+        left => now + connect_by.saturating_duration_since(now) / left,
+    }
 }
 
 #[cfg(test)]
