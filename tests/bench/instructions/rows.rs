@@ -70,7 +70,7 @@ pub async fn prepare(context: &Context, node: &Node, upstreams: &Upstreams, setu
         limit: Cost { instructions, system_calls },
     };
     if setup == Setup::Store {
-        return Ok(vec![row("store write", store_write(context, node)?, 300, 153_250.0, 22.0)]);
+        return Ok(vec![row("store write", store_write(context, node)?, 300, 147_000.0, 21.0)]);
     }
     let plain = |target: &Target| arguments(HTTP1, "http", node.http, target);
     let targets = rules::write(node, upstreams.small.address).await?;
