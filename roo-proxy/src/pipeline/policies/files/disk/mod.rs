@@ -191,7 +191,7 @@ impl Disk {
         let (directory, path) = (Path::new(&self.directory.path), &location[self.directory.path.len()..]);
         if !self.directory.has_link.load(Ordering::Relaxed) {
             // A path without links and without `..` cannot leave the directory.
-            if !path.contains("..") && roots.iter().any(|root| directory.starts_with(root)) {
+            if !path.contains("..") && is_below_a_root(directory, roots) {
                 match open(CWD, Path::new(location), flags, WITHOUT_LINKS) {
                     Err(Errno::LOOP) => {}
                     opened => return opened,
@@ -213,5 +213,32 @@ impl Disk {
         let (directory, path) = (self.directory.clone(), path.to_owned());
         let run = blocking(move || task(&Lookup::new(roots, directory, is_private)?, &path));
         tokio::time::timeout(LOOKUP_TIMEOUT, run).await.map_err(|_| DiskError::Timeout)??
+    }
+}
+
+/// As [`Path::starts_with`] for each root, which takes thousands of instructions. So the usual spelling is tried first.
+fn is_below_a_root(directory: &Path, roots: &[PathBuf]) -> bool {
+    let bytes = directory.as_os_str().as_encoded_bytes();
+    let rest = |root: &PathBuf| bytes.strip_prefix(root.as_os_str().as_encoded_bytes());
+    roots.iter().any(|root| matches!(rest(root), Some([] | [b'/', ..])))
+        || roots.iter().any(|root| directory.starts_with(root))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_root_is_compared_by_whole_names() {
+        for root in ["/", "/srv/www", "/srv/www/", "/srv//www", "/srv/./www", "/srv/ww"] {
+            for directory in ["/", "/srv", "/srv/www", "/srv/www/", "/srv/www/shop", "/srv/www2", "/srv//www/shop"] {
+                let directory = Path::new(directory);
+                assert_eq!(
+                    is_below_a_root(directory, &[root.into()]),
+                    directory.starts_with(root),
+                    "{directory:?} {root}"
+                );
+            }
+        }
     }
 }
