@@ -311,6 +311,29 @@ async fn status_tells_what_is_the_matter_with_each_node() -> Result<()> {
     .await
 }
 
+#[tokio::test]
+async fn a_follower_does_not_show_the_leader_as_behind() -> Result<()> {
+    let context = Context::new();
+    let cluster = Cluster::start(&context, 3, &[]).await?;
+    let follower = &cluster.nodes[(cluster.leader().await? + 1) % 3];
+    for k in 0..5 {
+        let row = until("the follower writes, and names a leader", async || {
+            follower.api.put(&format!("k/{k}"), "v").await?;
+            let status = follower.api.status().await?;
+            status["nodes"]
+                .as_array()
+                .into_iter()
+                .flatten()
+                .find(|row| row["role"] == "leader")
+                .cloned()
+                .context("no leader")
+        })
+        .await?;
+        ensure!(row["behind"] == 0, "{row}");
+    }
+    Ok(())
+}
+
 /// Starts another node with the address of the first.
 async fn late(context: &Context, cluster: &Cluster, name: &str, more: &[&str]) -> Result<Node> {
     let peers = cluster.nodes[0].raft.to_string();

@@ -125,7 +125,8 @@ pub(crate) fn rows(status: &Status, levels: &FeatureLevels) -> Vec<Node> {
                 role: role.to_owned(),
                 state: if member.reachable { "reachable" } else { "unreachable" }.to_owned(),
                 held: member.held,
-                behind: member.behind,
+                // A follower learns the length of the leader's log some seconds late.
+                behind: if member.leader { Some(0) } else { member.behind },
                 last_heard: member.last_heard.and_then(milliseconds),
                 feature_level: level,
                 this: member.id == status.node_id,
