@@ -41,7 +41,7 @@ impl HostPort {
     pub(super) fn parse_or_any(value: &str) -> Result<Self, Fault> {
         let port = match value.split_once(':') {
             None if value == "*" => None,
-            Some(("*", port)) => Some(parse_port(port)?),
+            Some(("*", port)) => Some(parse_host_port(value, port)?),
             _ => return Self::parse(value),
         };
         Ok(Self { host: "*".to_owned(), port, scheme: None })
@@ -53,7 +53,7 @@ impl HostPort {
             return Err(Fault::HostIsUrl { value: value.to_owned() });
         }
         let (host, port) = match value.rsplit_once(':') {
-            Some((host, port)) if !value.starts_with('[') => (host, Some(parse_port(port)?)),
+            Some((host, port)) if !value.starts_with('[') => (host, Some(parse_host_port(value, port)?)),
             _ => (value, None),
         };
         let fault = |reason| Fault::Host { value: value.to_owned(), reason };
@@ -143,6 +143,12 @@ impl LabelRoute {
         let urls: Vec<&str> = self.to.iter().map(|target| target.url.as_str()).collect();
         urls.join(", ")
     }
+}
+
+/// The port of `host`. The error quotes the whole host.
+fn parse_host_port(host: &str, port: &str) -> Result<u16, Fault> {
+    roo_proxy::Origin::parse_port(port)
+        .map_err(|error| Fault::Host { value: host.to_owned(), reason: error.to_string() })
 }
 
 /// A port number, never 0.

@@ -53,6 +53,9 @@ impl FromStr for Origin {
         };
         let scheme = scheme.parse().map_err(|_| match scheme.parse::<u16>() {
             Ok(_) => OriginError::SchemeMissing,
+            Err(_) if !scheme.is_empty() && scheme.bytes().all(|byte| byte.is_ascii_digit()) => {
+                OriginError::Port { port: scheme.into() }
+            }
             Err(_) => OriginError::Scheme { scheme: scheme.into() },
         })?;
         let (host, port) = match rest.rsplit_once(':') {
@@ -210,6 +213,7 @@ mod tests {
         let fault = |text: &str| text.parse::<Origin>().unwrap_err();
         assert_eq!(fault("shop.example"), OriginError::SchemeMissing);
         assert_eq!(fault("shop.example:443"), OriginError::SchemeMissing);
+        assert_eq!(fault("shop.example:65536"), OriginError::Port { port: "65536".into() });
         assert!(matches!(fault("shop.example:ftp"), OriginError::Scheme { .. }));
         assert!(matches!(fault("shop.example:0:https"), OriginError::Port { .. }));
         assert!(matches!(fault("shop.example:+1:https"), OriginError::Port { .. }));
