@@ -1,4 +1,4 @@
-//! The status of each rule, with its cause and fix. This module collects the facts, [`decide`] judges them, and all views only
+//! The status of each rule, with its cause and fix. This module collects the facts, [`mod@decide`] judges them, and all views only
 //! render the result.
 
 mod decide;
