@@ -214,7 +214,7 @@ async fn man_pages_and_the_reference_cover_the_commands() -> Result<()> {
         // The flags of route fields are in the table that the reference links to.
         ensure!(reference.contains(&format!("`{flag}")) != (command == "route add"), "{reference}");
     }
-    ensure!(reference.contains("[route fields](route-document.md)"));
+    ensure!(reference.contains("[route fields](route-document.md#fields)"));
     ensure!(dir.join("roo.1").exists() && reference.matches("- `--addr").count() == 1);
     Ok(())
 }

@@ -11,8 +11,7 @@ const HOSTS_MAX: usize = 256;
 static FIELDS: LazyLock<[Field; 2]> = LazyLock::new(|| {
     let all =
         "apply the policy to all HTTP routes of these hosts, such as `*` or `*.home.example`; administrators only";
-    let except =
-        "hosts, paths or client networks to leave out, such as `auth.home.example`, `*/oauth2` or `192.168.1.0/24`";
+    let except = "hosts, paths or client networks to leave out, such as `auth.home.example`, `app.example/api` or `192.168.1.0/24`";
     let rows = [
         row("hosts", Kind::Words, all).example(r#"["*.home.example"]"#).read_by(hosts::host),
         row("except", Kind::Words, except).example(r#"["auth.home.example"]"#).read_by(hosts::exception),

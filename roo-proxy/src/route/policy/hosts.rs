@@ -215,7 +215,7 @@ pub(in crate::route) fn exception(input: &Input<'_>) -> Result<Parsed> {
     }
     Exception::parse(text).map(|exception| exception.to_string().into()).ok_or_else(|| {
         input.error(
-            "write a host without scheme or port, such as auth.example or */oauth2, or a network such as 192.168.1.0/24",
+            "write a host without scheme or port, such as auth.example or app.example/api, or a network such as 192.168.1.0/24",
         )
     })
 }
