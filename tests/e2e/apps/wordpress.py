@@ -54,7 +54,7 @@ def visit(path, cookie=None):
 
 def check_cache(nonce):
     """With the manual's cache settings, visitors share pages, and the editor's are not stored."""
-    manual = (Path(__file__).parents[3] / "docs/how-to/cache.md").read_text()
+    manual = (Path(__file__).parents[3] / "docs/how-to/cache.md").read_text().split("## WordPress")[1]
     settings = textwrap.indent(re.search(r"^cache:(\n  .*)+", manual, re.MULTILINE)[0], "    ")
     routes = HERE / "routes.yml"
     routes.write_text(routes.read_text().replace("compress: true", f"compress: true\n{settings}", 1))
