@@ -18,6 +18,7 @@ const LARGE_BYTES: usize = 32 << 20;
 
 async fn connection() -> (TcpStream, TcpStream) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    SockRef::from(&listener).set_recv_buffer_size(READ_BYTES).unwrap();
     (TcpStream::connect(listener.local_addr().unwrap()).await.unwrap(), listener.accept().await.unwrap().0)
 }
 
@@ -53,7 +54,7 @@ async fn a_large_transfer_is_spliced_and_a_small_one_is_copied() {
 async fn a_short_read_does_not_end_the_splicing() {
     let ((mut sender, mut from), (mut to, mut receiver)) = (connection().await, connection().await);
     let (mut direction, mut copied) = (Direction::default(), Vec::new());
-    for part in [pattern(40_000), pattern(40_000), pattern(10_000), pattern(40_000)] {
+    for part in [pattern(80_000), pattern(80_000), pattern(10_000), pattern(80_000)] {
         let (mut received, mut bytes) = (vec![0; part.len()], 0);
         sender.write_all(&part).await.unwrap();
         while from.peek(&mut vec![0; part.len()]).await.unwrap() < part.len() {}
