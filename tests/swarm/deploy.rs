@@ -208,11 +208,10 @@ pub async fn remove(fleet: &Fleet, service: &str) -> Result<()> {
         until("the service is forgotten", async || {
             let routes = verb(node, &["route", "ls"]).await?;
             let services = verb(node, &["service", "ls"]).await?;
-            ensure!(
-                !routes.contains(service) && !services.contains(service),
-                "node {}: {routes}{services}",
-                node.number
-            );
+            // The error of another route may have the service's name as a word, such as "refused".
+            let width = routes.find("ERROR").unwrap_or(usize::MAX);
+            let has_route = routes.lines().any(|line| line.get(..width).unwrap_or(line).contains(service));
+            ensure!(!has_route && !services.contains(service), "node {}: {routes}{services}", node.number);
             Ok(())
         })
         .await?;
