@@ -49,15 +49,13 @@ impl FromStr for Origin {
                 (authority, "" | "/") => (authority, scheme),
                 (_, path) => return Err(OriginError::Path { path: shortened(path) }),
             },
-            None => text.rsplit_once(':').ok_or(OriginError::SchemeMissing)?,
+            // A scheme starts with a letter (RFC 3986, section 3.1), so anything else was meant as a port.
+            None => match text.rsplit_once(':').ok_or(OriginError::SchemeMissing)? {
+                (rest, scheme) if scheme.starts_with(char::is_alphabetic) => (rest, scheme),
+                (_, port) => return Err(parse_port(port).err().unwrap_or(OriginError::SchemeMissing)),
+            },
         };
-        let scheme = scheme.parse().map_err(|_| match scheme.parse::<u16>() {
-            Ok(_) => OriginError::SchemeMissing,
-            Err(_) if !scheme.is_empty() && scheme.bytes().all(|byte| byte.is_ascii_digit()) => {
-                OriginError::Port { port: scheme.into() }
-            }
-            Err(_) => OriginError::Scheme { scheme: scheme.into() },
-        })?;
+        let scheme = scheme.parse()?;
         let (host, port) = match rest.rsplit_once(':') {
             Some((host, port)) => (host, Some(parse_port(port)?)),
             None => (rest, None),
@@ -213,7 +211,9 @@ mod tests {
         let fault = |text: &str| text.parse::<Origin>().unwrap_err();
         assert_eq!(fault("shop.example"), OriginError::SchemeMissing);
         assert_eq!(fault("shop.example:443"), OriginError::SchemeMissing);
-        assert_eq!(fault("shop.example:65536"), OriginError::Port { port: "65536".into() });
+        for port in ["65536", "0", "80a", "-1", "+80", ""] {
+            assert_eq!(fault(&format!("shop.example:{port}")), OriginError::Port { port: port.into() });
+        }
         assert!(matches!(fault("shop.example:ftp"), OriginError::Scheme { .. }));
         assert!(matches!(fault("shop.example:0:https"), OriginError::Port { .. }));
         assert!(matches!(fault("shop.example:+1:https"), OriginError::Port { .. }));
