@@ -334,6 +334,27 @@ async fn a_follower_does_not_show_the_leader_as_behind() -> Result<()> {
     Ok(())
 }
 
+#[tokio::test]
+async fn a_follower_does_not_count_new_writes_as_the_lag_of_another_follower() -> Result<()> {
+    let context = Context::new();
+    let cluster = Cluster::start(&context, 3, &[]).await?;
+    let leader = cluster.leader().await?;
+    let [follower, other] = [1, 2].map(|step| &cluster.nodes[(leader + step) % 3]);
+    let id = other.id().await?;
+    // Followers hear from each other every 1.5 s. On a busy machine the other one may really lag, so the round is repeated.
+    until("the other follower is not shown as behind during 40 writes", async || {
+        for k in 0..40 {
+            follower.api.put(&format!("k/{k}"), "v").await?;
+            let status = follower.api.status().await?;
+            let row = status["nodes"].as_array().into_iter().flatten().find(|row| row["id"] == id.as_str());
+            let row = row.context("no row")?;
+            ensure!(row["behind"].as_u64().is_some_and(|behind| behind < 10), "{row}");
+        }
+        Ok(())
+    })
+    .await
+}
+
 /// Starts another node with the address of the first.
 async fn late(context: &Context, cluster: &Cluster, name: &str, more: &[&str]) -> Result<Node> {
     let peers = cluster.nodes[0].raft.to_string();

@@ -108,7 +108,7 @@ impl Handshake {
             return;
         }
         self.book.learn(hello.node, address);
-        self.book.has_stored(hello.node, hello.stored);
+        self.book.has_stored(hello.node, hello.stored, self.raft.last_stored());
         let (Some(own), StandingForm::Member { cluster }) = (self.identity.cluster(), hello.standing) else { return };
         if own == cluster {
             self.foreign.lock().clusters.retain(|_, (_, entry)| entry.address != address);

@@ -144,9 +144,15 @@ impl StatusReporter {
         let address = self.own_address.current();
         // What the leader knows from replication is newer than what nodes tell each other.
         let replicated = |id: NodeId| Some(metrics.replication.as_ref()?.get(&id.0)?.as_ref()?.index);
+        // A report is up to some seconds old. While the leader replicates, a reachable node has kept the lag that it reported.
+        let reported = |id: NodeId| {
+            let stored = self.book.stored(id)?;
+            let own = metrics.last_log_index.filter(|_| leader.is_some() && self.book.is_reachable(id));
+            Some(stored.index.max(own.unwrap_or(0).saturating_sub(stored.lag)))
+        };
         let stored = |id: NodeId| match id == self.raft.id() {
             true => metrics.last_log_index,
-            false => replicated(id).or_else(|| self.book.stored(id)),
+            false => replicated(id).or_else(|| reported(id)),
         };
         let newest = metrics.membership_config.nodes().filter_map(|(id, _)| stored(NodeId(*id))).max();
         let members: Vec<Member> = metrics

@@ -33,8 +33,15 @@ pub(crate) struct AddressBook {
 struct Pages {
     addresses: BTreeMap<u64, String>,
     heard: HashMap<u64, Heard>,
-    /// The last entry in the log of each node, as it said.
-    stored: HashMap<u64, u64>,
+    stored: HashMap<u64, Stored>,
+}
+
+/// The end of a node's log, as it last reported it.
+#[derive(Clone, Copy)]
+pub(crate) struct Stored {
+    pub(crate) index: u64,
+    /// How many entries more this node's log had at that time.
+    pub(crate) lag: u64,
 }
 
 /// When something was heard.
@@ -116,18 +123,18 @@ impl AddressBook {
         self.lock().heard.get(&node.0).map(|heard| heard.wall)
     }
 
-    /// The node said that its log ends there.
-    pub(crate) fn has_stored(&self, node: NodeId, index: Option<u64>) {
+    /// The node said that its log ends at `index`, while this node's ends at `own`.
+    pub(crate) fn has_stored(&self, node: NodeId, index: Option<u64>, own: Option<u64>) {
         let mut pages = self.lock();
         if let Some(index) = index
             && (pages.stored.len() < NODES_MAX || pages.stored.contains_key(&node.0))
         {
-            pages.stored.insert(node.0, index);
+            pages.stored.insert(node.0, Stored { index, lag: own.unwrap_or(0).saturating_sub(index) });
         }
     }
 
     /// Where the log of the node ended when it last said so.
-    pub(crate) fn stored(&self, node: NodeId) -> Option<u64> {
+    pub(crate) fn stored(&self, node: NodeId) -> Option<Stored> {
         self.lock().stored.get(&node.0).copied()
     }
 
