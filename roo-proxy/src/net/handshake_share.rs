@@ -7,7 +7,8 @@ use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 
-use nix::time::{ClockId, clock_gettime};
+#[cfg(test)]
+use tests::cpu_time;
 use tokio::sync::Semaphore;
 use tokio::task::{spawn_local, yield_now};
 
@@ -94,7 +95,10 @@ async fn refill(share: Rc<Share>, mut since: Duration) {
 }
 
 /// Of this thread, so that the time in which it is preempted or throttled counts for neither side.
+#[cfg(not(test))]
 fn cpu_time() -> Duration {
+    use nix::time::{ClockId, clock_gettime};
+
     // Through libc: the vDSO lookup of rustix crashes under valgrind.
     clock_gettime(ClockId::CLOCK_THREAD_CPUTIME_ID).map(Duration::from).unwrap_or_default()
 }
@@ -109,9 +113,19 @@ mod tests {
 
     const HANDSHAKE: Duration = Duration::from_micros(500);
 
+    thread_local! {
+        /// Simulated, because the real CPU clock jumps when a hypervisor pauses the machine.
+        static CPU_TIME: Cell<Duration> = Cell::default();
+    }
+
+    /// Each reading takes time, so that a worker that only waits for credit uses some.
+    pub(super) fn cpu_time() -> Duration {
+        compute(Duration::from_micros(1));
+        CPU_TIME.get()
+    }
+
     fn compute(duration: Duration) {
-        let began = cpu_time();
-        while cpu_time() - began < duration {}
+        CPU_TIME.set(CPU_TIME.get() + duration);
     }
 
     /// The part of the worker's time that 100 queued handshakes get beside connections that each need `step` for each poll.
