@@ -48,8 +48,6 @@ pub(crate) struct Resource {
     pub(crate) vary: ArcSwap<Vec<HeaderName>>,
     /// For each audience, set if its last response could not be shared. Only misses read it.
     pub(crate) hit_for_miss: Mutex<[Option<HitForMiss>; 4]>,
-    /// Whether a request that may not share its page has had a response too late. Such requests then wait for their own.
-    pub(crate) has_slow_own_pages: AtomicBool,
     is_invalidated: AtomicBool,
 }
 
@@ -182,9 +180,8 @@ impl Cache {
         let item = match self.items().get(&key[..]).or_else(|| self.recent().get(&key[..])) {
             Some(item) => item,
             None => {
-                let (id, (vary, hit_for_miss, has_slow_own_pages, is_invalidated)) =
-                    (self.next_id(), Default::default());
-                let resource = Resource { id, vary, hit_for_miss, has_slow_own_pages, is_invalidated };
+                let (id, (vary, hit_for_miss, is_invalidated)) = (self.next_id(), Default::default());
+                let resource = Resource { id, vary, hit_for_miss, is_invalidated };
                 let value = Value::Resource(Arc::new(resource));
                 let item = self.item(value, key.len() + ITEM_BYTES / 2, 0)?;
                 self.recent().get_with(key.into(), || item)

@@ -1,7 +1,6 @@
 //! The request phase: finds a stored response, waits for a fetch that is in flight, or prepares a new one.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use tokio::time::{Instant, timeout_at};
@@ -123,8 +122,8 @@ fn fallback(miss: &Miss, context: &RequestContext<'_>, stored: Stored, arrived: 
     }
     let is_allowed = may_share || audience == Audience::UnknownHeader && !grace.is_zero();
     let is_usable = is_allowed && settings.is_usable(&stored.head, grace);
-    // A late response updates no page for this client, so with a deadline it would never get its own.
-    let deadline = (may_share || !miss.resource.has_slow_own_pages.load(Relaxed)).then_some(arrived + STALE_WAIT_MAX);
+    // A client with an unknown header may have a page of its own, which only a failure replaces.
+    let deadline = may_share.then_some(arrived + STALE_WAIT_MAX);
     is_usable.then_some(Fallback { stored, status: CacheStatus::StaleIfError, deadline })
 }
 

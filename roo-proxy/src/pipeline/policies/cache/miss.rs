@@ -1,7 +1,6 @@
 //! A request that the cache sends to the upstream, and what becomes of the response.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use http::header::{AGE, CONTENT_ENCODING, CONTENT_LENGTH, ETAG, TRAILER};
@@ -113,9 +112,6 @@ impl Miss {
         if status >= 500 && self.fallback.is_some() {
             self.fetch.fail();
             return Ok(Outcome::Unshared(CacheStatus::Failed, status, Box::new(answered)));
-        }
-        if self.stale.is_none() && self.fallback.as_ref().is_some_and(Fallback::is_due) {
-            self.resource.has_slow_own_pages.store(true, Relaxed);
         }
         let source = |answered| Source::new(sent, answered, framing, reusable);
         match admitted {

@@ -40,19 +40,17 @@ const HARMLESS: &[&str] = &[
     "fastly-orig-accept-encoding", "x-varnish", "akamai-origin-hop", "x-azure-ref", "x-azure-fdid", "x-azure-requestchain",
     "x-azure-clientip", "x-azure-socketip", "x-envoy-external-address", "x-envoy-attempt-count",
     "x-envoy-expected-rq-timeout-ms", "x-request-start", "cloudfront-forwarded-proto", "cloudfront-viewer-address",
-    "cloudfront-viewer-asn", "cloudfront-viewer-http-version", "cloudfront-viewer-tls", "cloudfront-viewer-city",
-    "cloudfront-viewer-latitude", "cloudfront-viewer-longitude", "cloudfront-viewer-metro-code", "cloudfront-viewer-postal-code",
-    "cloudfront-viewer-time-zone", "cloudfront-viewer-header-count", "cloudfront-viewer-header-order", "fastly-client",
+    "cloudfront-viewer-asn", "cloudfront-viewer-http-version", "cloudfront-viewer-tls",
+    "cloudfront-viewer-header-count", "cloudfront-viewer-header-order", "fastly-client", "cf-ja3-hash", "cf-ja4",
     "cloudfront-viewer-ja3-fingerprint", "cloudfront-viewer-ja4-fingerprint", "cf-warp-tag-id", "cf-connecting-o2o",
-    "cf-ipcity", "cf-ipcontinent", "cf-iplatitude", "cf-iplongitude", "cf-region", "cf-region-code", "cf-metro-code",
-    "cf-postal-code", "cf-timezone", "cf-ja3-hash", "cf-ja4",
+    // A location finer than the country is personal.
+    "cf-ipcontinent", "cloudfront-viewer-country", "cloudfront-viewer-country-name",
     // Tracing
     "baggage", "b3", "sentry-trace", "uber-trace-id", "newrelic", "x-amzn-trace-id", "x-cloud-trace-context",
     "request-id", "request-context", "x-correlation-id", "elastic-apm-traceparent",
 ];
 
-const HARMLESS_PREFIXES: &[&str] =
-    &["sec-fetch-", "sec-ch-", "cloudfront-is-", "cloudfront-viewer-country", "x-b3-", "x-datadog-"];
+const HARMLESS_PREFIXES: &[&str] = &["sec-fetch-", "sec-ch-", "cloudfront-is-", "x-b3-", "x-datadog-"];
 
 /// Method overrides, and conditions that only the upstream can evaluate.
 const BYPASSING: &[&str] =

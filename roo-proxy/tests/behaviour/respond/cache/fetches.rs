@@ -263,7 +263,7 @@ async fn with_a_stale_page_nobody_waits_for_a_frozen_application() {
 }
 
 #[tokio::test]
-async fn an_unknown_header_waits_for_its_own_page_once_that_has_proved_slow() {
+async fn an_unknown_header_waits_for_its_own_page_unless_that_fails() {
     let site = Scripted::start(json!({"ttl": "1h", "stale": "1h"})).await;
     let response =
         |status, body| format!("HTTP/1.1 {status} X\r\nConnection: close\r\nContent-Length: 5\r\n\r\n{body}");
@@ -271,14 +271,6 @@ async fn an_unknown_header_waits_for_its_own_page_once_that_has_proved_slow() {
     say(&mut site.fetch().await, &response(200, "guest")).await;
     guest.rest().await;
     let with_key = || site.request("GET /", "X-Access-Key: ann\r\n");
-
-    // So far, the application may be frozen.
-    let mut client = with_key().await;
-    let mut fetch = site.fetch().await;
-    assert!(client.rest().await.ends_with("guest"));
-    say(&mut fetch, &response(200, "ann's")).await;
-    // The proxy closes the connection when it has read the response.
-    let _ = timeout(SOON, fetch.read(&mut [0])).await;
 
     for (status, expected) in [(200, "ann's"), (500, "guest")] {
         let mut client = with_key().await;

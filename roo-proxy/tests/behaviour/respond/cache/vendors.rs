@@ -53,16 +53,8 @@ const REQUESTS: [(&str, &str); 7] = [
         X-Forwarded-Proto: https"#,
     ),
     (
-        "Cloudflare's optional location, bot and address headers, assembled",
-        "cf-ipcity: City #
-        cf-ipcontinent: EU
-        cf-iplatitude: 50.#
-        cf-iplongitude: 4.#
-        cf-region: Region #
-        cf-region-code: R#
-        cf-metro-code: 50#
-        cf-postal-code: 100#
-        cf-timezone: Europe/Brussels
+        "Cloudflare's optional continent, bot and address headers, assembled",
+        "cf-ipcontinent: EU
         cf-bot-score: 99
         cf-verified-bot: false
         cf-ja3-hash: #
@@ -91,7 +83,7 @@ const REQUESTS: [(&str, &str); 7] = [
         X-Forwarded-Server: cache-nrt612#-NRT",
     ),
     (
-        "CloudFront, recorded (only the headers that CloudFront adds, without an origin signature)",
+        "CloudFront, recorded (only the headers that CloudFront adds, without an origin signature and the exact location)",
         "Cloudfront-Forwarded-Proto: https
         Cloudfront-Is-Android-Viewer: false
         Cloudfront-Is-Desktop-Viewer: true
@@ -101,24 +93,16 @@ const REQUESTS: [(&str, &str); 7] = [
         Cloudfront-Is-Tablet-Viewer: false
         Cloudfront-Viewer-Address: 192.0.2.#:50000
         Cloudfront-Viewer-Asn: 6450#
-        Cloudfront-Viewer-City: City #
         Cloudfront-Viewer-Country: JP
         Cloudfront-Viewer-Country-Name: Japan
-        Cloudfront-Viewer-Country-Region: 13
-        Cloudfront-Viewer-Country-Region-Name: Tokyo
         Cloudfront-Viewer-Http-Version: 2.0
-        Cloudfront-Viewer-Latitude: 35.#
-        Cloudfront-Viewer-Longitude: 139.#
-        Cloudfront-Viewer-Postal-Code: 100-000#
-        Cloudfront-Viewer-Time-Zone: Asia/Tokyo
         Cloudfront-Viewer-Tls: TLSv1.3:TLS_AES_128_GCM_SHA256:fullHandshake
         Via: 2.0 #.cloudfront.net (CloudFront)
         X-Amz-Cf-Id: #",
     ),
     (
         "CloudFront's other viewer headers, assembled",
-        "CloudFront-Viewer-Metro-Code: 50#
-        CloudFront-Viewer-Header-Count: #
+        "CloudFront-Viewer-Header-Count: #
         CloudFront-Viewer-Header-Order: Host:User-Agent:Accept
         CloudFront-Viewer-JA3-Fingerprint: #
         CloudFront-Viewer-JA4-Fingerprint: #",
@@ -185,5 +169,31 @@ async fn a_page_for_a_crawler_or_a_worker_reaches_no_other_client() {
                 assert_eq!(field(&response, "cache-status"), Some("Roo; fwd=miss; stored"), "{headers}");
             }
         }
+    }
+}
+
+#[tokio::test]
+async fn a_location_finer_than_the_country_shares_only_a_page_with_its_own_lifetime() {
+    let cloudflare =
+        ["ipcity", "iplatitude", "iplongitude", "region", "region-code", "metro-code", "postal-code", "timezone"];
+    let cloudfront = [
+        "city",
+        "latitude",
+        "longitude",
+        "country-region",
+        "country-region-name",
+        "metro-code",
+        "postal-code",
+        "time-zone",
+    ];
+    let names =
+        [cloudflare.map(|name| format!("cf-{name}")), cloudfront.map(|name| format!("cloudfront-viewer-{name}"))];
+    let site = Site::start(json!({"cache": {"ttl": "1h"}})).await;
+    site.send("GET /stated", &[super::FRESH]).await;
+
+    for name in names.into_iter().flatten().map(|name| &*name.leak()) {
+        site.send("GET /", &[(name, "1")]).await;
+        assert!(!site.is_hit("GET /", &[(name, "2")]).await, "{name}");
+        assert!(site.is_hit("GET /stated", &[(name, "2")]).await, "{name}");
     }
 }
