@@ -41,6 +41,8 @@ pub(crate) struct Connection {
     pub(crate) is_narrow: bool,
     /// Whether a response on it broke the syntax rules. It is not reused then.
     pub(crate) is_irregular: bool,
+    /// See [`Backlog::record_accepted`](super::backlog::Backlog::record_accepted).
+    pub(crate) accepted: Option<std::sync::Arc<()>>,
     /// How long it may be idle, if that is configured. It is then measured by the clock instead of by ticks.
     pub(crate) idle_timeout: Option<Duration>,
     /// The end of that time, once it is in the pool.
@@ -135,6 +137,7 @@ impl Connection {
             in_flight: None,
             is_narrow: false,
             is_irregular: false,
+            accepted: None,
             idle_timeout: None,
             expires: None,
             unreachable_after: Duration::MAX,

@@ -94,7 +94,10 @@ impl<'a> Sending<'a> {
         }
         let head = self.head(picked);
         let response = pin!(self.send_and_read_head(connection, head, picked, client, false));
-        unblock(worker, &instance, !is_tls, response).await
+        let mut response = unblock(worker, &instance, !is_tls, response).await?;
+
+        response.connection.accepted = Some(instance.backlog.record_accepted(instance.age(response.answered)));
+        Ok(response)
     }
 
     pub(super) async fn new_connection<D: Downstream>(

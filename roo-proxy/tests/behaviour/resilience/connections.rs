@@ -121,3 +121,21 @@ async fn a_slow_application_keeps_its_connections() {
     }
     assert!(app.connections() - before <= 3, "{} connections for 4 workers", app.connections());
 }
+
+/// Its responses take longer than Roo ever waits for a single-threaded server.
+#[tokio::test]
+async fn an_application_that_serves_several_connections_at_once_keeps_them() {
+    let (app, bench) = slow_application().await;
+
+    let mut requests = Vec::new();
+    for _ in 0..60 {
+        requests.push(start(&bench, "GET /2600"));
+        sleep(Duration::from_millis(150)).await;
+    }
+    for request in requests {
+        assert_eq!(outcome(request).await, "200");
+    }
+
+    // 18 requests are in flight, and each worker has its own pool.
+    assert!(app.connections() <= 45, "{} connections for 60 requests", app.connections());
+}
