@@ -14,7 +14,7 @@
 //! Layers, lowest first: `host` (regular expressions for hosts), `pattern` (for paths and
 //! headers), `condition` (request matchers), `template` (text with variables), `rule`, `general` (differences that all sites of a
 //! kind have), `request` (what is known about a request), `output` (the route file), `successors` (compares two imports),
-//! `nginx`, `caddy`, `fuzz`.
+//! `nginx`, `caddy`, `hostname` (deprecated), `fuzz`.
 //!
 //! The first three are public only for `roo-docker`, which reads Traefik's rules with them. They are not a stable API.
 
@@ -24,6 +24,8 @@ pub mod condition;
 mod general;
 #[doc(hidden)]
 pub mod host;
+#[doc(hidden)]
+pub mod hostname;
 mod nginx;
 mod output;
 #[doc(hidden)]
