@@ -1,5 +1,6 @@
 //! Reports valid values that will not do what was meant, such as those that are spelled for another proxy.
 
+use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 
 use roo_proxy::{DestinationHost, RouteDocument, RuleKey};
@@ -46,12 +47,28 @@ pub(crate) fn in_document(document: &Value) -> Vec<String> {
     warnings
 }
 
-/// As [`warnings`], for an HTTP rule that looks like a TCP or UDP port.
-pub(super) fn in_rule(rule: &RuleKey) -> Option<String> {
-    let is_number = rule.origin.host.to_string().parse::<u16>().is_ok();
+/// As [`warnings`], for a rule whose host looks like a port or a mistyped address, or whose path looks like a transport.
+pub(crate) fn in_rule(rule: &RuleKey) -> Option<String> {
+    const STREAM_SYNTAX: &str = "write a TCP or UDP route as *:5432:tcp or db.example:5432:tcp";
+
+    let host = rule.origin.host.to_string();
+    if host.parse::<u16>().is_ok() {
+        return Some(format!(
+            "has a port number as its host: write a name such as shop.example, and put {host} into the destination or the \
+             label roo.port; or {STREAM_SYNTAX}"
+        ));
+    }
+
+    let ends_in_number = host.rsplit('.').next()?.bytes().all(|byte| byte.is_ascii_digit());
+    if ends_in_number && host.parse::<Ipv4Addr>().is_err() {
+        return Some(format!(
+            "has the host {host}, which ends in a number but is no IP address: write four numbers from 0 to 255, or a name \
+             such as shop.example, with a colon before any port"
+        ));
+    }
+
     let has_transport = rule.origin.port.is_some() && matches!(rule.path.as_str(), "/tcp/" | "/udp/");
-    (is_number || has_transport)
-        .then(|| "is an HTTP route: write a TCP or UDP route as *:5432:tcp or db.example:5432:tcp".to_owned())
+    has_transport.then(|| format!("is an HTTP route: {STREAM_SYNTAX}"))
 }
 
 /// As [`in_document`], for the address lists that are not `known`.
@@ -86,6 +103,20 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn a_host_that_ends_in_a_number_gets_the_likely_fix() {
+        let warning = |rule| in_rule(&RuleKey::parse_typed(rule, Scheme::Https).expect("a rule"));
+
+        for (host, fix) in
+            [("8080", "roo.port"), ("10.0.0.256", "0 to 255"), ("shop.example.8080", "colon"), ("*.0.0.1", "a name")]
+        {
+            assert!(warning(host).is_some_and(|warning| warning.contains(fix)), "{host}");
+        }
+        for host in ["10.0.0.255", "host1", "1.example", "*"] {
+            assert_eq!(warning(host), None);
+        }
+    }
 
     #[test]
     fn values_that_mean_something_else_are_reported() {

@@ -112,7 +112,8 @@ fn check(sources: &[Source], is_imported: bool) -> Result<Report, String> {
             }
             Err(error) => conflicts.push(EntryProblem::new(EntryKind::Route, name, error)),
         }
-        report.warnings.extend(literals::warnings(&route).iter().map(|warning| format!("route {rule} {warning}")));
+        let warnings = literals::in_rule(&rule).into_iter().chain(literals::warnings(&route));
+        report.warnings.extend(warnings.map(|warning| format!("route {rule} {warning}")));
         report.routes.push((rule.to_string(), route.urls().collect()));
         rules.push((rule, Some(route)));
     }

@@ -149,7 +149,7 @@ impl<'a> DesiredRules<'a> {
         stopped::yield_requests(&mut desired_rules.granted, &exited);
         desired_rules.warnings.extend(exposure::warnings(&desired_rules.granted));
         for desired in desired_rules.granted.values() {
-            let literals = literals::warnings(&desired.route).into_iter();
+            let literals = literals::in_rule(&desired.rule).into_iter().chain(literals::warnings(&desired.route));
             desired_rules.warnings.extend(
                 literals.map(|warning| desired.conflict(format!("{}: {} {warning}", desired.label, desired.rule))),
             );
