@@ -20,10 +20,6 @@ impl Drop for Image {
 
 #[tokio::test]
 async fn each_file_of_a_release_has_the_binary_and_a_checksum() -> Result<()> {
-    if !Command::new("docker").arg("version").output().await.is_ok_and(|output| output.status.success()) {
-        eprintln!("skipped: no Docker daemon answers");
-        return Ok(());
-    }
     let (context, image) = (Context::new(), Image(format!("roo-dist-test:{}", std::process::id())));
     let out = context.path("release files");
     std::fs::create_dir(&out)?;

@@ -33,10 +33,6 @@ pub async fn isolated(test: impl Future<Output = Result<()>>) -> Result<()> {
         command.args(["--map-root-user", "--net", "--mount", "sh", "-c", setup, "sh"]).kill_on_drop(true);
         command
     };
-    if !in_namespace().arg("true").output().await.is_ok_and(|output| output.status.success()) {
-        eprintln!("skipped: this user cannot create a network namespace with unshare and ip");
-        return Ok(());
-    }
     let name = std::thread::current().name().unwrap_or_default().to_owned();
     let output =
         in_namespace().arg(std::env::current_exe()?).args(["--exact", &name]).env(INSIDE, "1").output().await?;

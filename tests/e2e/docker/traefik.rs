@@ -150,10 +150,7 @@ async fn outcome(proxy: SocketAddr, line: &str) -> Result<String> {
 
 #[tokio::test]
 async fn roo_answers_as_traefik_does() -> Result<()> {
-    let Some(program) = find_program("traefik") else {
-        eprintln!("skipped: traefik is not installed; misc/install.sh installs it");
-        return Ok(());
-    };
+    let program = find_program("traefik").expect("traefik is not installed: run misc/install.sh test");
     isolated(async {
         let context = Context::new();
         echoes().await?;
