@@ -102,6 +102,6 @@ pub use schedule::on_demand::{Noted, Visited};
 pub use schedule::replace_at;
 pub use schedule::request::{Meant, Revocation, Wish, Wishes};
 pub use schedule::waiting::{NameRecords, Waiting, unprovable, waiting};
-pub use schedule::wildcard::wildcard_above;
+pub use schedule::wildcard::{ChosenCertificate, choose_certificate, wildcard_above};
 pub use storage::record::RecordError;
 pub use storage::{Answer, Claim, Item, Vault, VaultError, Version};

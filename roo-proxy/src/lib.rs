@@ -99,7 +99,7 @@ pub use server::thread::StartError;
 pub use telemetry::event::{Event, Events};
 pub use telemetry::live::{RequestFilter, RequestSample, RequestView, SampledRequest, TailBatch};
 pub use telemetry::spans::{Sampler, Span, Spans};
-pub use tls::certificate::{CertificateError, Certificates, certified_key};
+pub use tls::certificate::{CertificateChoice, CertificateError, Certificates, Validity, certified_key};
 pub use tls::{TICKET_LIFE_SECONDS, TemporaryCertificate, TicketKeys, TlsAnswer, TlsAnswers};
 pub use upstream::client_cert::ClientCertificates;
 pub use upstream::limits::LatencyLimit;

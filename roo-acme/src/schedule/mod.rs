@@ -165,9 +165,11 @@ fn of_unwanted(view: &View<'_>, name: &str) -> Place {
 /// Whether a wildcard is good for names that are wanted and have no certificate of their own that is served.
 fn is_relied_on(view: &View<'_>, name: &str) -> bool {
     let is_good = view.have.get(name).is_some_and(|facts| facts.revoked.is_none() && facts.not_after > view.now);
-    let lacks_its_own = |below: &String| view.have.get(below).is_none_or(|facts| !facts.is_served(view.now));
-    let is_below = |below: &String| wildcard::wildcard_above(below).as_deref() == Some(name);
-    name.starts_with("*.") && is_good && view.wanted.keys().any(|below| is_below(below) && lacks_its_own(below))
+    let serves = |below: &String| {
+        below != name
+            && wildcard::choose_certificate(view.have, below, view.now).is_some_and(|chosen| chosen.name == name)
+    };
+    name.starts_with("*.") && is_good && view.wanted.keys().any(serves)
 }
 
 /// Until a wildcard that nobody wants for itself is looked at again.

@@ -2,6 +2,7 @@
 
 use jiff::Timestamp;
 
+use crate::cert::inventory::Inventory;
 use crate::cert::{Facts, Managed};
 use crate::config::authority::Authority;
 use crate::schedule::{View, replace_at};
@@ -13,6 +14,38 @@ use crate::schedule::{View, replace_at};
 pub fn wildcard_above(name: &str) -> Option<String> {
     let (label, parent) = name.split_once('.')?;
     (label != "*" && !parent.is_empty()).then(|| format!("*.{parent}"))
+}
+
+/// The certificate that a name gets.
+#[derive(Debug, Clone, Copy)]
+#[non_exhaustive]
+pub struct ChosenCertificate<'a> {
+    /// The name that it is stored under: the name itself, or the wildcard above it.
+    pub name: &'a String,
+    /// What is known about it.
+    pub facts: &'a Facts,
+    /// Whether it has expired.
+    pub is_expired: bool,
+}
+
+/// Chooses the certificate of `name`, for handshakes, the issuer and all reports.
+///
+/// A valid certificate beats an expired one. Then the name's own beats the wildcard's. One that was revoked without a
+/// replacement is never chosen.
+pub fn choose_certificate<'a>(stored: &'a Inventory, name: &str, now: Timestamp) -> Option<ChosenCertificate<'a>> {
+    let candidate = |name: &str| {
+        let (name, facts) = stored.get_key_value(name)?;
+        let is_usable = facts.revoked.is_none_or(|revoked| revoked.renew);
+        is_usable.then_some(ChosenCertificate { name, facts, is_expired: facts.not_after <= now })
+    };
+
+    let own = candidate(name);
+    if own.is_some_and(|own| !own.is_expired) {
+        return own;
+    }
+
+    let wildcard = wildcard_above(name).and_then(|wildcard| candidate(&wildcard));
+    wildcard.filter(|wildcard| !wildcard.is_expired).or(own).or(wildcard)
 }
 
 /// What a wildcard means for a name below it.

@@ -24,6 +24,38 @@ pub struct Certificates {
     wildcard: Shared<HostName, Arc<Served>>,
     /// The names in `exact` that are IP addresses.
     addresses: Shared<Ipv4Addr, HostName>,
+    selector: Option<Arc<Selector>>,
+}
+
+type Selector = dyn Fn(&str) -> Option<CertificateChoice> + Send + Sync;
+
+/// Which certificate a name gets. See [`Certificates::select_with`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum CertificateChoice {
+    /// The one for exactly this name.
+    Exact(Validity),
+    /// That of the wildcard above it.
+    Wildcard(Validity),
+}
+
+/// Whether a certificate has expired.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Validity {
+    /// It has not.
+    Valid,
+    /// It has, and it was ordered, so a handshake may wait for the next one.
+    ExpiredOrder,
+    /// It has, and it was imported. No handshake waits.
+    ExpiredImport,
+}
+
+impl CertificateChoice {
+    pub(crate) fn validity(self) -> Validity {
+        let (CertificateChoice::Exact(validity) | CertificateChoice::Wildcard(validity)) = self;
+        validity
+    }
 }
 
 /// One certificate with the names that it was installed for.
@@ -63,6 +95,11 @@ impl Certificates {
         for (address, name) in served.names.iter().filter_map(address_of) {
             self.addresses.insert_mut(address, name.clone());
         }
+    }
+
+    /// Lets `selector` choose for each handshake, by the normal form of its name. It must not block.
+    pub fn select_with(&mut self, selector: impl Fn(&str) -> Option<CertificateChoice> + Send + Sync + 'static) {
+        self.selector = Some(Arc::new(selector));
     }
 
     /// Has nothing answer for `name` any more.
@@ -107,10 +144,22 @@ impl Certificates {
 
     /// As `find`, for a name known to be in normal form.
     pub(crate) fn find_normal(&self, name: &str) -> Option<&Arc<Served>> {
-        self.exact.get(name).or_else(|| {
-            let (_, parent) = name.split_once('.')?;
-            self.wildcard.get(parent)
-        })
+        self.select(name).map(|(served, _)| served)
+    }
+
+    /// As `find_normal`, with the choice that has led to the certificate.
+    pub(crate) fn select(&self, name: &str) -> Option<(&Arc<Served>, CertificateChoice)> {
+        let choice = match &self.selector {
+            Some(selector) => selector(name)?,
+            None if self.exact.contains_key(name) => CertificateChoice::Exact(Validity::Valid),
+            None => CertificateChoice::Wildcard(Validity::Valid),
+        };
+
+        let served = match choice {
+            CertificateChoice::Exact(_) => self.exact.get(name)?,
+            CertificateChoice::Wildcard(_) => self.wildcard.get(name.split_once('.')?.1)?,
+        };
+        Some((served, choice))
     }
 }
 
@@ -152,7 +201,7 @@ impl Served {
 
 impl Default for Certificates {
     fn default() -> Certificates {
-        Certificates { exact: shared(), wildcard: shared(), addresses: shared() }
+        Certificates { exact: shared(), wildcard: shared(), addresses: shared(), selector: None }
     }
 }
 

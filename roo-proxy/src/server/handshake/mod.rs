@@ -23,12 +23,12 @@ use crate::codec::proxy_protocol::Ends;
 use crate::net::buffer::BUFFER_BYTES;
 use crate::net::handshake_share;
 use crate::net::stream::Stream;
-use crate::route::host::HostName;
+use crate::route::host::{HostName, HostPattern};
 use crate::route::origin::Scheme;
 use crate::router::Entry;
 use crate::telemetry::event::Event;
 use crate::telemetry::metrics::Handshake;
-use crate::tls::certificate::Served;
+use crate::tls::certificate::{CertificateChoice, Served, Validity};
 use crate::tls::{Asked, ClientCertificate, Secured};
 use crate::worker::Worker;
 use crate::worker::client::boxed;
@@ -85,11 +85,13 @@ pub(crate) async fn accept(worker: &Rc<Worker>, stream: Stream, port: u16, ends:
         refuse(start.io).await;
         return Err(Handshake::UnknownName);
     };
-    let mut served = worker.shared.tls.certificates.load().find(&name).cloned();
+    let mut served = ready_certificate(&worker.shared, &name, entry.as_deref());
     if served.is_none() {
         // Browsers always send ALPN; nginx and many load balancers do not.
         let is_proxy = start.client_hello().alpn().is_none() || worker.shared.is_trusted_proxy(source);
         served = boxed(|| first_certificate(worker, &name, entry.as_deref(), is_proxy)).await;
+        // An expired certificate tells the client more than a failed handshake.
+        served = served.or_else(|| worker.shared.tls.certificates.load().find(&name).cloned());
     }
     let Some(served) = served else {
         refuse(start.io).await;
@@ -210,10 +212,28 @@ async fn first_certificate(
     }
 }
 
+/// The certificate for a name, unless the handshake has to wait for one.
+pub(super) fn ready_certificate(shared: &Shared, name: &HostName, entry: Option<&Entry>) -> Option<Arc<Served>> {
+    let certificates = shared.tls.certificates.load();
+    let (served, choice) = certificates.select(name.as_str())?;
+    let Some(entry) = entry.filter(|_| choice.validity() != Validity::Valid) else { return Some(served.clone()) };
+
+    // Below a wildcard route, only a handshake causes an order.
+    let is_on_demand = entry.key.as_ref().is_some_and(|key| matches!(key.origin.host, HostPattern::Wildcard(_)));
+    if is_on_demand {
+        shared.events.tell(Event::CertificateWanted { name: name.clone() });
+    }
+
+    // A name that has used a wildcard's certificate is about to get its own.
+    let is_wildcard = matches!(choice, CertificateChoice::Wildcard(_));
+    let waits = (is_on_demand || is_wildcard) && choice.validity() == Validity::ExpiredOrder;
+    (!waits).then(|| served.clone())
+}
+
 /// The certificate for a name, waited for if it is still to be ordered.
 async fn certificate(worker: &Worker, name: &HostName, entry: Option<&Entry>) -> Option<Arc<Served>> {
     let shared = &worker.shared;
-    let current = || shared.tls.certificates.load().find(name).cloned();
+    let current = || ready_certificate(shared, name, entry);
     if let Some(served) = current() {
         return Some(served);
     }

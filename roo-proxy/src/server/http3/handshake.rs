@@ -13,7 +13,7 @@ use tokio::time::timeout;
 
 use super::connection::{RECEIVE_WINDOW_BYTES, SEND_WINDOW_BYTES, STREAM_WINDOW_BYTES};
 use crate::route::host::HostName;
-use crate::server::handshake::{default_route, route_of};
+use crate::server::handshake::{default_route, ready_certificate, route_of};
 use crate::telemetry::event::Event;
 use crate::telemetry::metrics::Handshake;
 use crate::tls::ClientTls;
@@ -122,7 +122,7 @@ impl Resolver {
         if entry.as_ref().is_some_and(|entry| entry.route.client_tls.ca.is_some()) {
             return Err(Handshake::Failed);
         }
-        let Some(served) = shared.tls.certificates.load().find(&name).cloned() else {
+        let Some(served) = ready_certificate(shared, &name, entry.as_deref()) else {
             // This handshake cannot wait for the certificate. The client falls back to TCP, where it can.
             if entry.is_some() {
                 shared.events.tell(Event::CertificateWanted { name });

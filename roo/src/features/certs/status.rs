@@ -9,7 +9,8 @@ use std::time::Duration;
 use aws_lc_rs::digest::{SHA256, digest};
 use jiff::{SignedDuration, Timestamp};
 use roo_acme::{
-    Attempts, Authority, Facts, Inventory, Managed, NameRecords, Names, Renewal, Waiting, Wish, Wishes, wildcard_above,
+    Attempts, Authority, Facts, Inventory, Managed, NameRecords, Names, Renewal, Waiting, Wish, Wishes,
+    choose_certificate, wildcard_above,
 };
 use roo_proxy::HostName;
 use tokio::sync::watch;
@@ -334,7 +335,7 @@ impl Standing<'_> {
         match &self.wish {
             Some(Wish { revoke: Some(_), .. }) => "to be revoked".to_owned(),
             Some(_) => "to be renewed".to_owned(),
-            None if self.facts.as_ref().is_some_and(is_ending) => {
+            None if self.served_by.is_none() && self.facts.as_ref().is_some_and(is_ending) => {
                 format!("{}: import a new one", if self.state() == "expired" { "expired" } else { "expires soon" })
             }
             None if let Some((wildcard, end)) = &self.expired_wildcard => {
@@ -394,13 +395,10 @@ impl Standing<'_> {
     }
 }
 
-/// The certificate that is served for `name`, behind the name it is stored under: its own, else that of the wildcard
-/// above it.
+/// The certificate of `name` and the name that it is stored under, unless it has expired.
 fn served_for<'a>(have: &'a Inventory, name: &str) -> Option<(&'a String, &'a Facts)> {
-    let now = clock::now();
-    let is_served = |(_, facts): &(&String, &Facts)| facts.is_served(now);
-    let own = have.get_key_value(name).filter(is_served);
-    own.or_else(|| have.get_key_value(&wildcard_above(name)?).filter(is_served))
+    let chosen = choose_certificate(have, name, clock::now())?;
+    (!chosen.is_expired).then_some((chosen.name, chosen.facts))
 }
 
 /// The SHA-256 digest, as programs show it: upper-case hexadecimal, colons between.
@@ -426,6 +424,14 @@ mod tests {
     use super::*;
 
     const DAY: SignedDuration = SignedDuration::from_hours(24);
+
+    impl CertificateBook {
+        /// The valid certificate of `name` according to `roo cert ls`.
+        pub(crate) fn reported_as_served(&self, name: &str) -> Option<String> {
+            let row = self.standing_after(name, None, None).row(name);
+            row.served_by.or((row.state == "ready").then_some(row.name))
+        }
+    }
 
     /// From a CA that browsers trust, for 90 days.
     fn ending(not_after: Timestamp) -> Facts {
@@ -469,6 +475,15 @@ mod tests {
             assert_eq!(served.as_deref(), Some(by), "{own:?}");
             assert_eq!(book.served_by(name).as_deref(), Some(by).filter(|by| *by != name), "{own:?}");
         }
+    }
+
+    #[test]
+    fn an_expired_import_names_the_wildcard_that_has_taken_over() {
+        let now = Timestamp::now();
+        let import = Facts { managed: Managed::Import, ..ending(now) };
+        let book = book([("a.shop.example", import), ("*.shop.example", ending(now + DAY))]);
+
+        assert_eq!(book.standing_after("a.shop.example", None, None).note(), "served by *.shop.example");
     }
 
     #[test]

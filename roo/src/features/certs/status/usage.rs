@@ -1,7 +1,7 @@
 //! Which certificates clients depend on. A certificate can serve a route without being stored under the route's host.
 
 use jiff::Timestamp;
-use roo_acme::{Authority, IMPORTED, wildcard_above};
+use roo_acme::{Authority, IMPORTED, choose_certificate, wildcard_above};
 use roo_proxy::CATCH_ALL_CERTIFICATE;
 
 use super::{CertificateBook, is_imported, served_for};
@@ -39,7 +39,7 @@ impl CertificateBook {
         };
         let depends = |below: &String, parent: &str| {
             below.split_once('.').is_some_and(|(_, own)| own == parent)
-                && have.get(below).is_none_or(|own| !own.is_served(now))
+                && choose_certificate(&have, below, now).is_some_and(|chosen| chosen.name == name)
         };
         let is_below_route = || {
             wanted.contains_key(CATCH_ALL_CERTIFICATE)
@@ -52,9 +52,10 @@ impl CertificateBook {
     /// The imported wildcard above a name without a certificate, and its end, if it has expired.
     pub(super) fn expired_wildcard(&self, name: &str) -> Option<(String, Timestamp)> {
         let have = self.have.borrow();
-        let wildcard = if have.contains_key(name) { None } else { wildcard_above(name) }?;
-        let end = have.get(&wildcard).filter(|facts| is_imported(facts))?.not_after;
-        (end <= clock::now()).then_some((wildcard, end))
+        let chosen = choose_certificate(&have, name, clock::now())?;
+
+        let is_expired_import = chosen.is_expired && is_imported(chosen.facts);
+        (is_expired_import && !have.contains_key(name)).then(|| (chosen.name.clone(), chosen.facts.not_after))
     }
 
     /// Whether `name` has an imported certificate that is not due to be replaced. Orders that failed while the clock was ahead
