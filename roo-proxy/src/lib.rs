@@ -64,6 +64,7 @@ mod worker;
 
 pub use codec::proxy_protocol::ProxyProtocol;
 pub use config::{AccessFormat, AccessLog, AccessOnly, AccessTo, Config, Limits, Timeouts};
+pub use control::exception_findings::ExceptionFindings;
 pub use control::explain::{Explanation, Forwarding, InstanceState, InstanceView, Rule};
 pub use control::explain_request::{ExplainRequest, RefusalView, RequestExplanation, RuleView};
 pub use control::health::RouteHealth;

@@ -19,6 +19,7 @@ use crate::router::choice::{Choice, Member};
 use crate::router::conditions::MatchInput;
 use crate::router::index::{AMBIGUOUS_PATH, Index, UNKNOWN_PATH};
 use crate::router::rewrite::Url;
+use crate::router::rules::Rules;
 use crate::router::{Entry, RouteTable};
 
 /// A request to explain.
@@ -82,6 +83,44 @@ pub struct RefusalView {
 /// The rule that takes a request, and the policy that answers it.
 type Matched = (Arc<Entry>, Option<PolicyReply>);
 
+/// The way of a request through routing, the policies and the search for a file.
+pub(super) struct Trace {
+    pub(super) explained: RequestExplanation,
+    /// The version of the rule that takes it.
+    pub(super) entry: Option<Arc<Entry>>,
+    reply: Option<PolicyReply>,
+    pub(super) lookup: Option<Lookup>,
+    pub(super) fallback: Fallback,
+}
+
+/// Whether the search for a file has passed the request on to a version of its rule with more policies.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Fallback {
+    None,
+    AtFile,
+    /// The request names a directory that exists.
+    AtDirectory,
+}
+
+impl Trace {
+    fn add_lookup(&mut self, effect: PolicyEffect, lookup: Lookup) {
+        match lookup {
+            Lookup::File { .. } | Lookup::Script(_) => {}
+            Lookup::Reply(status) => {
+                self.reply = Some(PolicyReply { policy: effect.policy.clone(), status: status.as_u16() });
+                self.explained.upstream_path = None;
+            }
+            Lookup::Guarded { .. } => {
+                self.explained.refusal = Some(Failure::Policy(&AMBIGUOUS_PATH).into());
+                self.explained.upstream_path = None;
+            }
+        }
+
+        self.explained.policies.push(effect);
+        self.lookup = Some(lookup);
+    }
+}
+
 impl Control {
     /// As [`Control::explain`], for a whole request. It checks no credentials and counts against no limit.
     pub async fn explain_request(&self, asked: &ExplainRequest) -> RequestExplanation {
@@ -91,44 +130,64 @@ impl Control {
     /// As [`Control::explain_request`], and the first policy that answers in place of the upstream. An earlier policy may
     /// still refuse the request for its credentials or for a limit.
     pub async fn explain_with_reply(&self, asked: &ExplainRequest) -> (RequestExplanation, Option<PolicyReply>) {
-        self.explain_after(asked, None).await
+        let table = Arc::clone(&self.0.routes.load());
+        let Trace { mut explained, entry, reply, .. } = self.trace(&table, asked).await;
+
+        if let Some(rules) = self.rules_for(&table, asked).filter(|_| !explained.rules.is_empty()) {
+            let warnings = table.warnings(&rules.origin().host);
+            explained.warnings = warnings.into_iter().map(|warning| warning.message).collect();
+        }
+        if let Some(entry) = entry {
+            explained.explanation = Explanation::Forward(Box::new(forwarding(&self.0, &entry).await));
+        }
+
+        (explained, reply)
+    }
+
+    /// Follows a request through `table` and to its file. If a version of its rule may not serve that file, the next one is tried.
+    pub(super) async fn trace(&self, table: &RouteTable, asked: &ExplainRequest) -> Trace {
+        let mut trace = self.trace_version(table, asked, None).await;
+
+        while let Some(Lookup::Guarded { is_directory }) = trace.lookup
+            && let Some(refused) = trace.entry.clone().filter(|entry| !entry.lifted.is_empty())
+        {
+            trace = self.trace_version(table, asked, Some(&refused)).await;
+            trace.fallback = if is_directory { Fallback::AtDirectory } else { Fallback::AtFile };
+        }
+
+        trace
     }
 
     /// `refused` is a version of the request's rule that may not serve the file that it has found.
-    async fn explain_after(
-        &self,
-        asked: &ExplainRequest,
-        refused: Option<&Entry>,
-    ) -> (RequestExplanation, Option<PolicyReply>) {
-        let (mut explained, matched) = self.explain_routing(asked, refused);
-        let Some((entry, mut reply)) = matched else { return (explained, None) };
-        explained.explanation = Explanation::Forward(Box::new(forwarding(&self.0, &entry).await));
-        if let (Some(target), None) = (explained.upstream_path.clone(), &reply)
+    async fn trace_version(&self, table: &RouteTable, asked: &ExplainRequest, refused: Option<&Entry>) -> Trace {
+        let (explained, matched) = self.explain_routing(table, asked, refused);
+        let (entry, reply) = matched.unzip();
+        let mut trace = Trace { explained, entry, reply: reply.flatten(), lookup: None, fallback: Fallback::None };
+
+        if trace.reply.is_none()
+            && let Some(entry) = &trace.entry
+            && let Some(target) = &trace.explained.upstream_path
             && let Some((effect, lookup)) =
-                explain_lookup((&entry, &self.0), &asked.head(), &target, asked.client).await
+                explain_lookup((entry, &self.0), table, &asked.head(), target, asked.client).await
         {
-            match lookup {
-                Lookup::Served => {}
-                Lookup::Reply(status) => {
-                    reply = Some(PolicyReply { policy: effect.policy.clone(), status: status.as_u16() })
-                }
-                Lookup::Guarded if !entry.lifted.is_empty() => {
-                    return Box::pin(self.explain_after(asked, Some(&entry))).await;
-                }
-                Lookup::Guarded => explained.refusal = Some(Failure::Policy(&AMBIGUOUS_PATH).into()),
-            }
-            explained.upstream_path = matches!(lookup, Lookup::Served).then_some(target);
-            explained.policies.push(effect);
+            trace.add_lookup(effect, lookup);
         }
-        (explained, reply)
+
+        trace
+    }
+
+    fn rules_for<'a>(&self, table: &'a RouteTable, asked: &ExplainRequest) -> Option<&'a Arc<Rules>> {
+        let listener = self.0.listener_for(asked.scheme, asked.port.unwrap_or(asked.scheme.default_port()));
+        let own = table.find_on(listener, &asked.host, asked.port, asked.scheme);
+        own.or_else(|| table.find_catch_all(listener, &asked.host, asked.port, asked.scheme))
     }
 
     fn explain_routing(
         &self,
+        table: &RouteTable,
         asked: &ExplainRequest,
         refused: Option<&Entry>,
     ) -> (RequestExplanation, Option<Matched>) {
-        let table = self.0.routes.load();
         let has_https = table.serves(&asked.host, Scheme::Https) || table.catches(Some(&asked.host), Scheme::Https);
         let is_redirected = asked.scheme == Scheme::Http && has_https;
         let mut explained = RequestExplanation {
@@ -152,11 +211,7 @@ impl Control {
             explained.refusal = Some(Failure::UnknownChallenge.into());
             return (explained, None);
         }
-        let own = table.find_on(listener, &asked.host, asked.port, asked.scheme);
-        let Some(rules) = own.or_else(|| table.find_catch_all(listener, &asked.host, asked.port, asked.scheme)) else {
-            return (explained, None);
-        };
-        explained.warnings = table.warnings(&rules.origin().host).into_iter().map(|warning| warning.message).collect();
+        let Some(rules) = self.rules_for(table, asked) else { return (explained, None) };
         let (facts, index) = (MatchInput::new(&request, &client), rules.index());
         let own = crate::pipeline::endpoint_rule(rules, &request);
         let place = match &own {
@@ -190,7 +245,7 @@ impl Control {
             None if picked.is_none() => Err(Failure::NoUpstream),
             None => check_path(entry, url.target),
         };
-        explained.policies.splice(..0, host_policy_effects(&table, entry, &facts));
+        explained.policies.splice(..0, host_policy_effects(table, entry, &facts));
         let forwarded = routed.and(forwarded);
         explained.refusal = forwarded.as_ref().err().map(|failure| (*failure).into());
         explained.upstream_path = forwarded.unwrap_or_default();

@@ -37,10 +37,20 @@ pub struct PolicyReply {
 
 /// How the search for a file or a script ends.
 pub(crate) enum Lookup {
-    Served,
+    File {
+        /// From the root of the rule's files.
+        path: String,
+        /// Whether it is the index file or a tried file of the requested path, and not one for all paths.
+        is_own_page: bool,
+    },
+    /// With its public path.
+    Script(String),
     Reply(StatusCode),
     /// A stricter rule covers what it finds.
-    Guarded,
+    Guarded {
+        /// Whether the request names a directory that exists.
+        is_directory: bool,
+    },
 }
 
 /// A request on its way through [`Policy::explain`](policies::Policy::explain).

@@ -19,8 +19,9 @@ impl HostRoutes {
     pub(super) fn share_identity_headers(&mut self) {
         let rules = self.http.rules().chain(self.https.rules()).flat_map(|rules| rules.iter());
         // A closed rule has them only as it was written.
-        let mut all: Vec<_> =
-            rules.flat_map(|rule| [&rule.entry.route, rule.written()]).flat_map(identity_headers).collect();
+        // A rule whose whole path is excepted has them only in its other versions.
+        let routes = rules.flat_map(|rule| rule.entry.versions().map(|version| &version.route).chain([rule.written()]));
+        let mut all: Vec<_> = routes.flat_map(identity_headers).collect();
         all.sort_by(|a, b| a.as_str().cmp(b.as_str()));
         all.dedup();
         let foreign = |route: &RouteDocument| {

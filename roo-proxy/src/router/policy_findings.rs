@@ -1,13 +1,8 @@
 //! Reports where a policy with `hosts` does not do what it says.
 
-use super::guard::AliasKind::{FrontScript, OwnPath};
 use super::policies::HostPolicy;
-use super::rewrite::rewritten;
 use super::rules::{Rule, Rules};
 use super::{RouteTable, RuleFinding};
-use crate::fields::keys;
-use crate::route::RouteDocument;
-use crate::route::fastcgi::SCRIPT_SUFFIX;
 use crate::route::host::{HostName, HostPattern, WildcardDepth};
 use crate::route::policy::{Exception, Match, PolicyName};
 
@@ -131,15 +126,14 @@ impl RouteTable {
         hosts.find(|host| self.host(host).is_some())
     }
 
-    /// The TCP rules that avoid a login, the rules that ask in vain to be open, and the exceptions that do less or more than
-    /// they suggest.
+    /// The TCP rules that avoid a login, and the rules that ask in vain to be open.
     pub(super) fn host_policy_findings(&self, rules: &Rules) -> Vec<RuleFinding> {
         let mut all = Vec::new();
         for rule in rules.iter().filter(|rule| rule.settings().closed.is_none()) {
             for own in self.policies.with_hosts.iter() {
-                let problems = [self.unused_setting(own, rule), held_back(own, rules, rule)].into_iter().flatten();
+                let problem = self.unused_setting(own, rule);
                 all.extend(
-                    problems.map(|(problem, fix)| RuleFinding::new(rule.key(), problem, fix).caused_by(&own.name)),
+                    problem.map(|(problem, fix)| RuleFinding::new(rule.key(), problem, fix).caused_by(&own.name)),
                 );
             }
         }
@@ -178,40 +172,6 @@ impl RouteTable {
         let problem = format!("has `auth: none`, but the login of the policy {name} applies to it");
         (!is_excepted).then(|| (problem, format!("remove `auth: none`, or add {item} to the policy's `except`")))
     }
-}
-
-/// An excepted path whose pages are a script or a file with another path, where no item names the host.
-fn held_back(own: &HostPolicy, rules: &Rules, rule: &Rule) -> Option<Problem> {
-    let (route, host) = (&rule.entry.route, &rule.key().origin.host);
-    let exceptions = rule.entry.exceptions().find(|it| it.policy == own.name && it.is_guard)?;
-    let is_site = route.files().is_some_and(|files| files.site().is_some());
-    exceptions.items.iter().find_map(|item| {
-        let Exception::Requests(_, path) = item else { return None };
-        let bare = path.without_final_slash();
-        let (via, file) = match route.is_fastcgi() {
-            true if !bare.ends_with(SCRIPT_SUFFIX) => (FrontScript, front_script(route)),
-            false if is_site || route.has(keys::FILES_TRY) || route.has(keys::FILES_LOOKUP) => {
-                (OwnPath, format!("{}.html", rewritten(&rule.entry, bare).ok()?.as_deref().unwrap_or(bare)))
-            }
-            _ => return None,
-        };
-        // The rule may lie below the item.
-        let sent = path.max(&rule.key().path).as_str();
-        let fix = match exact(host) {
-            Some(_) => format!("add {host}{bare} to `except`, unless the application chooses its page by the query"),
-            None => format!("add a route for each host that needs it, and HOST{bare} to `except`"),
-        };
-        let cause = format!("where a script or a file outside {bare} serves it, because {item} names no single host");
-        let problem = format!("keeps the policy {} for {bare} {cause}", own.name);
-        rules.leaves_exception(&rule.entry, sent, via, &file).then_some((problem, fix))
-    })
-}
-
-fn front_script(route: &RouteDocument) -> String {
-    let listed = route.get(keys::FILES_LOOKUP).unwrap_or_default();
-    let mut scripts = listed.iter().filter_map(|item| item.split_inclusive(SCRIPT_SUFFIX).next());
-    let script = scripts.find(|item| item.starts_with('/') && item.ends_with(SCRIPT_SUFFIX));
-    script.map_or_else(|| format!("/{}", route.get(keys::FASTCGI_INDEX)), str::to_owned)
 }
 
 /// `None` for a wildcard and for `*`.

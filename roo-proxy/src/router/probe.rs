@@ -3,7 +3,6 @@
 use http::Version;
 
 use super::conditions::{MatchInput, test_path};
-use super::guard::{AliasKind, GuardCheck};
 use super::rewrite::rewritten;
 use super::rules::{Rule, Rules};
 use super::upstream_guard::is_same_upstream;
@@ -76,19 +75,6 @@ impl RouteTable {
             })
         };
         pairs.take(PAIRS_MAX).filter_map(warning).collect()
-    }
-}
-
-impl Rules {
-    /// Whether `rule` takes a `GET` of `sent`, and may serve `file` for it only with a policy that excepts `sent`.
-    pub(super) fn leaves_exception(&self, rule: &Entry, sent: &str, via: AliasKind, file: &str) -> bool {
-        let (request, index) = (get(sent), self.index());
-        let facts = MatchInput::new(&request, &|| None);
-        let choice = index.find(&facts).map(|place| index.choices[place].version(|own| own.has_path(sent)));
-        choice.into_iter().flat_map(|choice| &choice.members).filter(|it| it.entry.origin == rule.origin).any(|it| {
-            let check = GuardCheck { index, entry: &it.entry, access: &it.access, facts, changed: None };
-            check.leaves_exception(via, file).is_some()
-        })
     }
 }
 

@@ -124,7 +124,7 @@ const READINGS_BYTES_MAX: usize = 256 * 1024;
 /// lenient reading alone is not enough: `//admin/../x` is below `/admin` for an upstream that only merges slashes.
 ///
 /// Also true for a path with too many readings to test.
-pub(super) fn any_reading(path: &str, mut test: impl FnMut(&str) -> bool) -> bool {
+pub(crate) fn any_reading(path: &str, mut test: impl FnMut(&str) -> bool) -> bool {
     if TargetScan::new(path).is_regular() {
         return test(path);
     }

@@ -150,8 +150,11 @@ async fn only_an_item_with_the_host_opens_a_page_that_another_file_serves() {
         for (host, expected) in [("*", 401), ("*.test", 401), ("a.test", exact)] {
             let policy = login(&[&format!("{host}{path}")]);
             let warning = format!("add a.test{path} to `except`");
-            assert_reported(&policy, &routes, (expected != exact).then_some(&warning));
-            bench.control.set_routes(table(&[("all", policy)], &routes));
+            let table = table(&[("all", policy)], &routes);
+            let found = bench.control.exception_findings(&table, None).await.ineffective;
+            assert_eq!(found.len(), usize::from(expected == 401), "{host}{path} {route}: {found:?}");
+            assert_eq!(found.iter().any(|finding| finding.fix.contains(&warning)), expected != exact, "{found:?}");
+            bench.control.set_routes(table);
             let response = ask(&bench, OUTSIDE, &format!("a.test{path}")).await;
             assert_eq!(status(&response), expected, "{host}{path} {route}");
             let request = ExplainRequest::new(Scheme::Http, "a.test".parse().unwrap(), None);
@@ -166,7 +169,8 @@ async fn only_an_item_with_the_host_opens_a_page_that_another_file_serves() {
     assert_eq!(status(&ask(&bench, OUTSIDE, "a.test/old").await), 301, "a redirect reaches no script");
 
     let routes = [("a.test:http", php)];
-    assert_reported(&login(&["*/remote.php"]), &routes, None);
+    let found = bench.control.exception_findings(&table(&[("all", login(&["*/remote.php"]))], &routes), None).await;
+    assert!(found.ineffective.is_empty() && found.open_scripts.is_empty(), "{found:?}");
     bench.control.set_routes(table(&[("all", login(&["a.test/index.php"]))], &routes));
     assert_eq!(status(&ask(&bench, OUTSIDE, "a.test/index.php/admin").await), 401);
 }

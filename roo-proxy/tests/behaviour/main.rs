@@ -20,6 +20,7 @@ mod default_sni;
 mod dispatch;
 mod drain;
 mod endings;
+mod excepted_files;
 mod exceptions;
 mod explain;
 mod failures;

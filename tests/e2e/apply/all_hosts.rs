@@ -247,3 +247,27 @@ async fn a_write_status_and_doctor_report_the_same_findings() -> Result<()> {
     )?;
     team.run(&format!("route add {} 127.0.0.1:8", tcp.replace(".home", "")), 0).await.map(drop)
 }
+
+#[tokio::test]
+async fn every_write_and_the_status_warn_of_an_exception_that_a_rewrite_leaves() -> Result<()> {
+    let context = Context::new();
+    let node = start(Start::new(&context, "node").secret()?).await?;
+    let roo = Cli::new(&context, &node.api);
+    let warning = ["keeps the policy login for /healthz, which leads to /actuator"];
+
+    let route = json!({ "to": "http://127.0.0.1:9", "rewrite": { "from": "^/healthz$", "to": "/actuator" } });
+    let policy = json!({ "hosts": "*", "except": "a.test/healthz", "auth": { "basic": ANN } });
+    let file = json!({ "routes": { "a.test:http": route }, "policies": { "login": policy } });
+    contains(&roo.pipe(&file.to_string(), "apply - --yes", 0).await?, &warning)?;
+    expect(&node, "a.test", 401).await?;
+
+    for (method, path, body) in [
+        (Method::PUT, "/roo/v1/policies/login", &policy),
+        (Method::POST, "/roo/v1/validate-policy/login", &policy),
+        (Method::POST, "/roo/v1/validate/a.test:http", &route),
+        (Method::PUT, "/roo/v1/kv/com.roo.host:a.test:http", &route),
+    ] {
+        contains(&node.api.call(method, path, body.to_string()).await?.text(), &warning)?;
+    }
+    contains(&node.api.get("/roo/v1/status").await?.text(), &warning)
+}

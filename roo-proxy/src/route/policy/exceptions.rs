@@ -49,7 +49,8 @@ impl Exceptions {
         })
     }
 
-    fn matching(&self, path: &str) -> impl Iterator<Item = (&HostPattern, &PathPrefix)> {
+    /// The items that have this canonical path.
+    pub(crate) fn matching(&self, path: &str) -> impl Iterator<Item = (&HostPattern, &PathPrefix)> {
         self.items.iter().filter_map(move |item| {
             let Exception::Requests(host, own) = item else { return None };
             (path.starts_with(own.as_str()) || path == own.without_final_slash()).then_some((host, own))

@@ -40,7 +40,7 @@ impl Monitor {
         findings.extend(self.store_quota());
         let (of_routes, named_services) = statuses.findings(selection);
         findings.extend(of_routes);
-        findings.extend(routes(&statuses.state, selection));
+        findings.extend(routes(&statuses.state, selection).await);
         findings.extend(statuses.certificates.values().cloned());
         if *selection == Selection::All {
             findings.extend(services(&statuses, &named_services));
@@ -189,9 +189,9 @@ fn nodes(answers: &NodeResponses<Vec<Finding>>, has_quorum: bool) -> Vec<Finding
     missing.collect()
 }
 
-fn routes(state: &State, selection: &Selection) -> Vec<Finding> {
+async fn routes(state: &State, selection: &Selection) -> Vec<Finding> {
     let mut findings = Vec::new();
-    for found in state.findings() {
+    for found in state.findings().await {
         let is_selected =
             |key: &Key| *selection == Selection::All || found.rule.is_some() && selection.includes(rule_in(key));
         let is_repeated = found.is_expiry && *selection == Selection::All;

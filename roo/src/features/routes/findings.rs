@@ -4,7 +4,7 @@ use std::fmt;
 
 use roo_kv::Key;
 use roo_proxy::policy::PolicyName;
-use roo_proxy::{HostPattern, PolicyFinding, RuleFinding, RuleKey};
+use roo_proxy::{ExceptionFindings, HostPattern, PolicyFinding, RuleFinding, RuleKey};
 
 use super::{State, bypass};
 use crate::store::keys;
@@ -67,7 +67,26 @@ impl From<PolicyFinding> for Finding {
 
 impl State {
     /// The findings of all policies and routes.
-    pub(crate) fn findings(&self) -> Vec<Finding> {
+    pub(crate) async fn findings(&self) -> Vec<Finding> {
+        let ineffective = self.exception_findings(None).await.ineffective;
+        self.table_findings().into_iter().chain(ineffective.into_iter().map(Finding::from)).collect()
+    }
+
+    /// What a writer should know about the excepted paths of one host or of all. It includes what may be intended.
+    pub(super) async fn exception_warnings(&self, host: Option<&HostPattern>) -> Vec<Finding> {
+        let found = self.exception_findings(host).await;
+        found.open_scripts.into_iter().chain(found.ineffective).map(Finding::from).collect()
+    }
+
+    async fn exception_findings(&self, host: Option<&HostPattern>) -> ExceptionFindings {
+        match &self.control {
+            Some(control) => control.exception_findings(&self.table, host).await,
+            None => ExceptionFindings::default(),
+        }
+    }
+
+    /// The findings that do not depend on files.
+    pub(super) fn table_findings(&self) -> Vec<Finding> {
         let mut all: Vec<Finding> = self.table.policy_findings().into_iter().map(Finding::from).collect();
         let rules: Vec<RuleKey> = self.rules().collect();
         all.extend(self.rule_findings(None, &rules));
@@ -78,9 +97,14 @@ impl State {
     }
 
     /// Those that a policy causes by its `hosts` or by its client lists.
-    pub(crate) fn findings_of_policy(&self, name: &PolicyName) -> Vec<Finding> {
+    pub(crate) async fn findings_of_policy(&self, name: &PolicyName) -> Vec<Finding> {
         let restricts = self.policy(name).is_some_and(|policy| policy.settings().restricts_access());
-        let all = if self.has_hosts(name) || restricts { self.findings() } else { Vec::new() };
+        if !self.has_hosts(name) && !restricts {
+            return Vec::new();
+        }
+
+        let mut all = self.exception_warnings(None).await;
+        all.extend(self.table_findings());
         all.into_iter().filter(|finding| finding.policy.as_ref() == Some(name)).collect()
     }
 

@@ -187,6 +187,7 @@ pub(crate) fn publish(
     builder.state.unix_upstreams = context.config.unix_upstreams.as_slice().into();
     builder.state.trusts_proxies =
         !context.config.trusted_proxies.is_empty() || !context.config.admission.proxy_lists.is_empty();
+    builder.state.control = Some(context.control.clone());
     builder.state.table.set_https_ports(context.control.https_ports());
     if let Some((host, listener)) = context.config.dashboard_host.as_ref().zip(dashboard) {
         let served = builder.serve_dashboard(host, listener, context.config.dashboard_login.clone());

@@ -27,6 +27,8 @@ pub(crate) struct State {
     pub(super) unix_upstreams: Arc<[PathBuf]>,
     /// Whether a proxy in front of Roo may report that a request came over HTTPS.
     pub(super) trusts_proxies: bool,
+    /// Explains requests for excepted paths. `None` without a node.
+    pub(super) control: Option<roo_proxy::Control>,
     pub(super) revisions: Revisions,
 }
 
@@ -103,7 +105,14 @@ impl State {
 
     /// What the writer of `rule` should know: that it is closed or paused, which of its values may be mistakes, and the
     /// findings of its host. Only rules that are `shown` are named.
-    pub(crate) fn warnings(&self, rule: &RuleKey, shown: impl Fn(&Key) -> bool) -> Vec<String> {
+    pub(crate) async fn warnings(&self, rule: &RuleKey, shown: impl Fn(&Key) -> bool) -> Vec<String> {
+        let mut findings = self.findings_of_host(rule);
+        findings.extend(self.exception_warnings(Some(&rule.origin.host)).await);
+        self.warnings_with(rule, &findings, shown)
+    }
+
+    /// The same for a TCP or UDP rule, which has no excepted paths.
+    pub(crate) fn stream_warnings(&self, rule: &RuleKey, shown: impl Fn(&Key) -> bool) -> Vec<String> {
         self.warnings_with(rule, &self.findings_of_host(rule), shown)
     }
 
@@ -134,11 +143,12 @@ impl State {
     }
 
     /// The same for all routes that are `shown`; and of those only the findings, which no route has in its status.
-    pub(crate) fn all_warnings(&self, shown: impl Fn(&Key) -> bool) -> [Vec<String>; 2] {
+    pub(crate) async fn all_warnings(&self, shown: impl Fn(&Key) -> bool) -> [Vec<String>; 2] {
+        let findings = self.findings().await;
         let closed = self.all_closed().filter(|(key, _)| shown(key)).map(|(_, warning)| warning);
         let paused = self.pauses.iter().filter(|(target, _)| self.under(&target.prefix()).any(|(key, _)| shown(key)));
         let paused = paused.map(|(target, pause)| format!("{target} is paused since {}", pause.since));
-        let found = self.findings().into_iter().filter(|finding| finding.is_shown(&shown));
+        let found = findings.into_iter().filter(|finding| finding.is_shown(&shown));
         let found: Vec<String> = found.map(|finding| finding.to_string()).collect();
         [closed.chain(paused).chain(found.iter().cloned()).collect(), found].map(|mut all: Vec<String>| {
             let more = all.len().saturating_sub(WARNINGS_MAX);

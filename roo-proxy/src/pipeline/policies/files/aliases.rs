@@ -22,7 +22,8 @@ pub(super) type BypassedRule = Option<Arc<str>>;
 impl Search<'_> {
     /// `None` if the origin has no other rule.
     pub(super) fn with_rules<T>(&self, task: impl FnOnce(&Rules, MatchInput<'_>) -> Option<T>) -> Option<T> {
-        let routes = self.shared.routes.load();
+        let served = self.shared.routes.load();
+        let routes = self.table.unwrap_or(&served);
         let rules = routes.rules_of(&self.entry.key.as_ref()?.origin).filter(|rules| rules.only().is_none())?;
         task(rules, MatchInput::new(self.request, &|| self.client))
     }

@@ -5,6 +5,7 @@ mod aliases;
 mod body;
 pub(super) mod conditions;
 mod disk;
+mod excepted_files;
 mod exceptions;
 mod listing;
 mod order;
@@ -40,9 +41,9 @@ use crate::route::files::FileSource;
 use crate::route::files::directory::DiskError;
 use crate::route::files::media_type::{MediaType, MediaTypes};
 use crate::route::policy::HeaderRules;
-use crate::router::Entry;
 use crate::router::index::AMBIGUOUS_PATH;
 use crate::router::spelling::below;
+use crate::router::{Entry, RouteTable};
 use crate::worker::shared::Shared;
 
 const NOT_FOUND: Refusal =
@@ -98,28 +99,42 @@ pub(super) fn compile(entry: &Entry) -> Option<Box<dyn Policy>> {
 /// What the rule finds for a request whose path and query are `target` after rewrites.
 pub(crate) async fn explain_lookup(
     (entry, shared): (&Entry, &Shared),
+    table: &RouteTable,
     request: &Request<'_>,
     target: &str,
     client: Option<IpAddr>,
 ) -> Option<(PolicyEffect, Lookup)> {
     let (files, headers) = (&Files { is_reported: true.into(), ..Files::of(entry)? }, &HeaderEdits::default());
     let changed = Some(target).filter(|target| *target != request.path);
-    let search = Search { files, shared, entry, request, headers, changed, client };
+    let search = Search { files, shared, table: Some(table), entry, request, headers, changed, client };
     let name = search.name(search.path());
     let (policy, effect, lookup) = match search.run(name.as_deref()).await {
         Ok(Found::Nothing) => return None,
         Ok(Found::File(Role::NotFound, path, _)) => {
             ("files", format!("answers 404 with /{path}"), Lookup::Reply(NOT_FOUND.status))
         }
-        Ok(Found::File(_, path, _)) => ("files", format!("sends /{path}"), Lookup::Served),
-        Ok(Found::Script(run)) => {
-            ("fastcgi", format!("runs {}/{}", run.script.root(), run.script.file), Lookup::Served)
+        Ok(Found::File(role, path, _)) => {
+            let is_own_page = matches!(role, Role::Index | Role::Tried);
+            ("files", format!("sends /{path}"), Lookup::File { path: format!("/{path}"), is_own_page })
         }
+        Ok(Found::Script(run)) => (
+            "fastcgi",
+            format!("runs {}/{}", run.script.root(), run.script.file),
+            Lookup::Script(run.script.name.clone()),
+        ),
         Ok(Found::Directory(to)) => {
             ("files", format!("answers 301 with the location {to}"), Lookup::Reply(StatusCode::MOVED_PERMANENTLY))
         }
         Ok(Found::Guarded(rule)) => {
-            ("path", format!("refused with 400: it reaches a file or a script of {rule}"), Lookup::Guarded)
+            let is_directory = match name.as_deref() {
+                Some(name) => search.is_directory(name).await,
+                None => false,
+            };
+            (
+                "path",
+                format!("refused with 400: it reaches a file or a script of {rule}"),
+                Lookup::Guarded { is_directory },
+            )
         }
         Err(Refusal { status, message, .. }) => {
             let field = if entry.route.is_fastcgi() { "fastcgi" } else { "files" };

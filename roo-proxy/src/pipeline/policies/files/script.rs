@@ -7,6 +7,7 @@ use percent_encoding::{percent_decode_str, utf8_percent_encode};
 
 use super::aliases::BypassedRule;
 use super::disk::Kind;
+use super::excepted_files::ExceptedScript;
 use super::order::{Role, Step};
 use super::search::{Found, Search};
 use super::{NOT_FOUND, without_query};
@@ -130,6 +131,12 @@ impl Scripts {
         if let Some(rule) = self.bypassed_rule(search, file, named.as_deref()).await {
             return Ok(Found::Guarded(rule));
         }
+
+        let excepted = ExceptedScript { search, file, removed_prefix: &self.removed };
+        if !search.entry.lifted.is_empty() && Box::pin(excepted.needs_policy()).await {
+            return Ok(Found::Guarded(search.entry.origin.clone()));
+        }
+
         let root = match &search.files.disk {
             Some(disk) if self.application.resolves_root() => disk.real_path(search.shared).await,
             _ => None,

@@ -20,14 +20,16 @@ use crate::message::local_reply::Form;
 use crate::pipeline::context::RequestContext;
 use crate::route::files::directory::DiskError;
 use crate::route::files::path::{is_script_source, requested};
-use crate::router::Entry;
 use crate::router::spelling::merged;
+use crate::router::{Entry, RouteTable};
 use crate::worker::shared::Shared;
 
 /// One request on a route with files or scripts.
 pub(super) struct Search<'a> {
     pub(super) files: &'a Files,
     pub(super) shared: &'a Shared,
+    /// The table of `entry`, unless that is the served one.
+    pub(super) table: Option<&'a RouteTable>,
     pub(super) entry: &'a Entry,
     pub(super) request: &'a Request<'a>,
     pub(super) headers: &'a HeaderEdits,
@@ -52,7 +54,7 @@ impl<'a> Search<'a> {
     pub(super) fn of(files: &'a Files, context: &'a RequestContext<'_>, changed: Option<&'a str>) -> Search<'a> {
         let (shared, headers) = (&context.client.worker.shared, &context.edits.headers);
         let (entry, request, client) = (context.entry, context.request, Some(context.client_ip()));
-        Search { files, shared, entry, request, headers, changed, client }
+        Search { files, shared, table: None, entry, request, headers, changed, client }
     }
 
     pub(super) fn target(&self) -> &'a str {
@@ -142,6 +144,16 @@ impl<'a> Search<'a> {
     pub(super) async fn kind(&self, path: &str) -> Result<Kind, &'static Refusal> {
         let Some(disk) = &self.files.disk else { return Ok(Kind::Missing) };
         disk.kind(self.shared, path).await.map_err(|error| self.files.refusal(self.entry, &error))
+    }
+
+    /// Whether a decoded path names a directory of the site or on the disk.
+    pub(super) async fn is_directory(&self, path: &str) -> bool {
+        let Some(name) = self.files.source.as_ref().and_then(|source| source.site()) else {
+            return matches!(self.kind(path).await, Ok(Kind::Directory));
+        };
+
+        let directory = format!("{}/", path.trim_end_matches('/'));
+        self.shared.sites.load().get(name).is_some_and(|site| !site.list(&directory).is_empty())
     }
 
     async fn open(&self, source: Source<'_>, role: Role, path: &str) -> Result<Option<Representation>, DiskError> {

@@ -47,7 +47,8 @@ pub(crate) async fn show(State(api): Shared, rights: Rights) -> Json<Status> {
         None => SwarmState::summary_of_others(&api.store, &api.routes.state()).await,
     };
     let swarm = swarm.map(|swarm| within_scope(swarm, &rights));
-    let [mut route_warnings, mut other_warnings] = api.routes.state().all_warnings(|key| rights.may_read(key.as_str()));
+    let [mut route_warnings, mut other_warnings] =
+        api.routes.state().all_warnings(|key| rights.may_read(key.as_str())).await;
     let may_list = |service: &str| rights.may_list(keys::ROUTE_PREFIX) && rights.may_list_service(service);
     let of_services = api.monitor.service_warnings(may_list).await;
     route_warnings.extend_from_slice(&of_services);

@@ -166,7 +166,8 @@ async fn rules_and_policies(
     told.upstream_path = Some(explained.upstream_path.clone().filter(|_| !hidden.contains_key("rewrite")));
     told.paused = Some(state.pauses.of(&rule).map(|(target, pause)| pause.describe(target)));
     let files = route_write::files_warning(&api.control, &rule, state.table.document(&rule)).await;
-    told.warnings = Some(files.into_iter().chain(state.warnings(&rule, |key| rights.may_read(key.as_str()))).collect());
+    told.warnings =
+        Some(files.into_iter().chain(state.warnings(&rule, |key| rights.may_read(key.as_str())).await).collect());
 }
 
 /// The top-level fields that a rule gets from named policies that the caller may not read, each with such a policy.

@@ -30,7 +30,7 @@ pub(crate) async fn explain(
     client: Option<IpAddr>,
 ) -> Result<Explanation, ApiError> {
     let state = api.routes.state();
-    let warnings = |rule: &RuleKey| state.warnings(rule, |key| rights.may_read(key.as_str()));
+    let warnings = |rule: &RuleKey| state.stream_warnings(rule, |key| rights.may_read(key.as_str()));
     let mut body = begin(api, asked.to_string());
     let explained = api.control.explain_stream(asked, client).await;
     let Some((rule, explained)) = explained.and_then(|it| Some((it.forwarding.origin.parse::<RuleKey>().ok()?, it)))

@@ -74,7 +74,7 @@ pub(crate) async fn put(
     let condition = Condition::of(&headers)?.and_previous(query.prev_revision);
     let revision = api.write_if(&key, &condition, ops).await?.revision;
     let state = api.routes.state_after(&key, revision).await;
-    Ok((written_headers(revision, revision), Json(written(&before, &state, &rights, &name, revision))))
+    Ok((written_headers(revision, revision), Json(written(&before, &state, &rights, &name, revision).await)))
 }
 
 /// `POST /roo/v1/validate-policy/{name}`: the errors and warnings that a write of the body would get. Stores nothing.
@@ -103,7 +103,7 @@ pub(crate) async fn validate(
         closes.extend(matches!(effect, Effect::Closed(_)).then(|| sentence.clone()));
         weakens.push(sentence);
     }
-    warnings.extend(route_warnings(&state, &rights, &name, &state.users(&name)));
+    warnings.extend(route_warnings(&state, &rights, &name, &state.users(&name)).await);
     Ok(Json(PolicyValidation { ok: OK, name: name.to_string(), weakens, closes, changes, warnings }))
 }
 
@@ -132,7 +132,7 @@ pub(crate) async fn remove(
         return Err(absent(&name));
     }
     let state = api.routes.state_after(&key, revision).await;
-    Ok((revision_header(revision), Json(written(&before, &state, &rights, &name, revision))))
+    Ok((revision_header(revision), Json(written(&before, &state, &rights, &name, revision).await)))
 }
 
 /// The policy that a write of `body` would store.
@@ -195,7 +195,7 @@ impl NewUsers {
 }
 
 /// The response to a write, with a warning for each route that is closed now, or that the policy's `hosts` have opened.
-fn written(
+async fn written(
     before: &routes::State,
     state: &routes::State,
     rights: &Rights,
@@ -209,7 +209,7 @@ fn written(
         .filter(|stored| stored.revision == revision)
         .and_then(|stored| stored.parsed.as_ref().ok());
     let mut warnings = policy.map(|policy| value_warnings(state, name, policy)).unwrap_or_default();
-    warnings.extend(route_warnings(state, rights, name, &users));
+    warnings.extend(route_warnings(state, rights, name, &users).await);
     let opened = effects(&before.table, state, rights).into_iter().filter(|(_, it)| !matches!(it, Effect::Closed(_)));
     warnings.extend(opened.map(|(rule, effect)| format!("route {rule} {}", effect.describe_applied())));
     PolicyChanged { written: Written::new(revision, warnings), used_by: users.len() }
@@ -225,11 +225,11 @@ fn value_warnings(state: &routes::State, name: &PolicyName, policy: &NamedPolicy
 }
 
 /// The closed routes among its `users`, and the findings that the policy causes.
-fn route_warnings(state: &routes::State, rights: &Rights, name: &PolicyName, users: &[&Key]) -> Vec<String> {
+async fn route_warnings(state: &routes::State, rights: &Rights, name: &PolicyName, users: &[&Key]) -> Vec<String> {
+    let findings = state.findings_of_policy(name).await;
     let rules = users.iter().filter(|key| rights.may_read(key.as_str())).filter_map(|key| keys::rule_of(key.as_str()));
     let closed = rules.filter_map(|rule| state.closed_warning(&rule)).take(NAMED_MAX);
-    let caused =
-        state.findings_of_policy(name).into_iter().filter(|it| it.is_shown(|key| rights.may_read(key.as_str())));
+    let caused = findings.into_iter().filter(|it| it.is_shown(|key| rights.may_read(key.as_str())));
     closed.chain(caused.take(NAMED_MAX).map(|finding| finding.to_string())).collect()
 }
 

@@ -112,7 +112,15 @@ pub(crate) async fn warnings(api: &RoutesApi, rights: &Rights, written: &[&Key],
         let Some(rule) = keys::rule_of(key.as_str()) else { continue };
         let state = api.routes.state_after(key, revision).await;
         warnings.extend(files_warning(&api.control, &rule, state.table.document(&rule)).await);
-        let of_host = findings.entry(rule.origin.host.clone()).or_insert_with(|| state.findings_of_host(&rule));
+
+        let host = &rule.origin.host;
+        if !findings.contains_key(host) {
+            let mut of_host = state.findings_of_host(&rule);
+            of_host.extend(state.exception_warnings(Some(host)).await);
+            findings.insert(host.clone(), of_host);
+        }
+
+        let of_host = &findings[host];
         for warning in state.warnings_with(&rule, of_host, |key| rights.may_read(key.as_str())) {
             if !warnings.contains(&warning) {
                 warnings.push(warning);

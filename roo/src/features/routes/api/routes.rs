@@ -40,7 +40,7 @@ pub(crate) async fn show(State(api): Shared, rights: Rights, path: InPath) -> Re
             .iter()
             .all(|name| rights.may_read(keys::policy(name).as_str()))
             .then(effective),
-        warnings: state.warnings(&rule, |key| rights.may_read(key.as_str())),
+        warnings: state.warnings(&rule, |key| rights.may_read(key.as_str())).await,
     }))
 }
 
@@ -74,7 +74,7 @@ pub(crate) async fn validate(
     let conflicts = effects.filter(|(_, effect)| !is_closed && matches!(effect, Effect::Closed(_)));
     let closes: Vec<_> = conflicts.map(|(_, effect)| effect.to_string()).collect();
     weakens.extend_from_slice(&closes);
-    let warnings = files.into_iter().chain(state.warnings(&rule, |key| rights.may_read(key.as_str()))).collect();
+    let warnings = files.into_iter().chain(state.warnings(&rule, |key| rights.may_read(key.as_str())).await).collect();
     let (rule, key) = (rule.to_string(), key.to_string());
     Ok(Json(Validation { ok: OK, rule, key, route: document, loses, weakens, closes, changes, warnings }))
 }

@@ -166,7 +166,10 @@ impl Applier {
             let (name, request, caller, state) = planning;
             plan::plan(&name, &request, &current, state, &*caller)
         });
-        let Plan { steps, unchanged, losses: lost, warnings, level } = planned.await.map_err(|_| Error::Stopping)??;
+        let mut plan = planned.await.map_err(|_| Error::Stopping)??;
+        plan.warn_of_exceptions(&**caller).await;
+
+        let Plan { steps, unchanged, losses: lost, warnings, level, .. } = plan;
         let losses: Vec<String> = lost.iter().map(ToString::to_string).collect();
         if level > 1 {
             self.store.require_feature_level(level)?;

@@ -31,6 +31,23 @@ pub(super) struct Plan {
     pub(super) warnings: Vec<String>,
     /// The feature level that the steps need.
     pub(super) level: u8,
+    /// The routes and policies after the steps.
+    pub(super) state: State,
+}
+
+impl Plan {
+    /// Adds the warnings about the excepted paths of the routes and policies that the steps write.
+    pub(super) async fn warn_of_exceptions(&mut self, caller: &dyn Caller) {
+        let findings = self.state.exception_warnings(None).await;
+        let written: BTreeSet<&Key> = self.steps.iter().map(|step| &step.key).collect();
+
+        for finding in findings.iter().filter(|finding| finding.is_shown(|key| caller.may_read(key))) {
+            let mut subjects = finding.rule.iter().map(keys::rule).chain(finding.policy.iter().map(keys::policy));
+            if self.warnings.len() < WARNINGS_MAX && subjects.any(|key| written.contains(&key)) {
+                self.warnings.push(finding.to_string());
+            }
+        }
+    }
 }
 
 /// The change of one entry.
@@ -385,13 +402,14 @@ impl Planner<'_> {
             && state.table.policies_with_hosts().next().is_some()
         {
             let caused = state
-                .findings()
+                .table_findings()
                 .into_iter()
                 .filter(|it| it.policy.is_some() && it.is_shown(|key| caller.may_read(key)));
             warnings.extend(caused.take(WARNINGS_MAX).map(|finding| finding.to_string()));
         }
         plan.warnings.extend(warnings);
         plan.warnings.truncate(WARNINGS_MAX);
+        plan.state = state;
         Ok(plan)
     }
 }

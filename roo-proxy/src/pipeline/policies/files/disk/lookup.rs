@@ -64,6 +64,11 @@ impl Lookup {
         Ok(self.open(path, OFlags::PATH)?.map_or(Kind::Missing, |(_, metadata)| Status::of(&metadata).kind))
     }
 
+    pub(super) fn exists(&self, path: &str) -> Result<bool, DiskError> {
+        let opened = self.directory.open(&self.roots, &self.opened, (path, false), OFlags::PATH, ResolveFlags::empty());
+        Ok(!matches!(opened, Err(Errno::NOENT | Errno::NOTDIR)))
+    }
+
     /// With the file's status if it may be cached.
     ///
     /// A small file is read at once, and tagged by its content, which is the same on every node. The tag of a large one includes the

@@ -132,6 +132,15 @@ impl Disk {
         }
     }
 
+    /// Also true for a link that is not followed, and for a path that cannot be looked up.
+    pub(super) async fn may_exist(&self, shared: &Shared, path: &str) -> bool {
+        let location = [&self.directory.path, path].concat();
+        match self.open_cached(shared, &location, false, OFlags::PATH) {
+            Ok(found) => found.is_some(),
+            Err(WouldBlock) => Box::pin(self.on_thread(shared, path, Lookup::exists)).await.unwrap_or(true),
+        }
+    }
+
     /// `None` unless it is a regular file that may be served.
     pub(super) async fn file(&self, shared: &Shared, path: &str) -> Result<Option<Representation>, DiskError> {
         let location = [&self.directory.path, path].concat();
