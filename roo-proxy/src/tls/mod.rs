@@ -4,6 +4,7 @@ mod acme;
 pub(crate) mod certificate;
 mod compact;
 mod configs;
+mod first_records;
 mod policy;
 mod stream;
 mod temporary;

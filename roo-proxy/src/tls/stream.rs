@@ -8,17 +8,18 @@ use rustls::ServerConnection;
 use tokio::io::{AsyncBufRead, AsyncRead, AsyncWrite, ReadBuf};
 use tokio_rustls::server::TlsStream;
 
+use super::first_records::FirstRecords;
 use crate::net::stream::{HasSocket, Stream, Wire};
 
 /// A connection that gives what has been decrypted at once, and looks for more only when that is used up: most requests come
 /// in one piece, and a look in vain would send what is [held](Stream::hold).
-pub(crate) struct Secured(Box<TlsStream<Stream>>);
+pub(crate) struct Secured(Box<TlsStream<Stream>>, FirstRecords);
 
 impl Secured {
     /// Boxes it: it is large, and moves on.
     pub(crate) fn new(mut stream: TlsStream<Stream>) -> Secured {
         stream.get_mut().0.allow_prefetch();
-        Secured(Box::new(stream))
+        Secured(Box::new(stream), FirstRecords::default())
     }
 
     pub(crate) fn session(&self) -> &ServerConnection {
@@ -56,7 +57,11 @@ impl AsyncRead for Secured {
 
 impl AsyncWrite for Secured {
     fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.0).poll_write(context, bytes)
+        let Secured(stream, first_records) = &mut *self;
+        if let Some(written) = first_records.write(stream.get_mut().1, &[io::IoSlice::new(bytes)]) {
+            return Poll::Ready(Ok(written));
+        }
+        Pin::new(stream).poll_write(context, bytes)
     }
 
     fn poll_write_vectored(
@@ -64,7 +69,11 @@ impl AsyncWrite for Secured {
         context: &mut Context<'_>,
         slices: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.0).poll_write_vectored(context, slices)
+        let Secured(stream, first_records) = &mut *self;
+        if let Some(written) = first_records.write(stream.get_mut().1, slices) {
+            return Poll::Ready(Ok(written));
+        }
+        Pin::new(stream).poll_write_vectored(context, slices)
     }
 
     fn is_write_vectored(&self) -> bool {
