@@ -146,6 +146,37 @@ pub(crate) fn enforce() {
     STALLS.with_borrow_mut(Stalls::enforce);
 }
 
+/// Whether receive windows may grow by `bytes`. They get only the first quarter of the budget, in which no other buffer
+/// has to shrink.
+pub(crate) fn has_room_for_windows(bytes: usize) -> bool {
+    STALLS.with_borrow(|stalls| stalls.budget.used().saturating_add(bytes) <= stalls.budget.limit() / 4)
+}
+
+/// The charge for the growth of a client connection's receive window, until it is dropped.
+pub(crate) struct WindowCharge {
+    budget: Arc<Budget>,
+    bytes: usize,
+}
+
+impl WindowCharge {
+    /// `None` unless the budget [has room](has_room_for_windows).
+    pub(crate) fn new(bytes: usize) -> Option<WindowCharge> {
+        if !has_room_for_windows(bytes) {
+            return None;
+        }
+
+        let budget = STALLS.with_borrow(|stalls| stalls.budget.clone());
+        budget.used.fetch_add(bytes, Relaxed);
+        Some(WindowCharge { budget, bytes })
+    }
+}
+
+impl Drop for WindowCharge {
+    fn drop(&mut self) {
+        self.budget.used.fetch_sub(self.bytes, Relaxed);
+    }
+}
+
 /// The charge of one transfer. It must stay on its worker's thread.
 #[derive(Default)]
 pub(crate) struct Stall {

@@ -9,7 +9,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio_util::io::poll_read_buf;
 
-use super::budget::{ReceiveBuffer, STREAM_WINDOW_BYTES, Stall};
+use super::budget::{ReceiveBuffer, Stall};
 use super::fairness::yield_to_sockets;
 use super::pipe::Pipe;
 use super::stream::{BLOCKED_BYTES, HasSocket};
@@ -81,7 +81,7 @@ impl Direction {
             return Poll::Pending;
         }
         let (stall, source) = &mut **self.stall.get_or_insert_default();
-        let unread = from.tcp().map_or(STREAM_WINDOW_BYTES, |socket| source.measure(socket, self.total));
+        let unread = from.tcp().map_or(from.window_bytes(), |socket| source.measure(socket, self.total));
         let held = self.buffer.capacity() + self.pipe.as_ref().map_or(0, Pipe::len);
         ready!(stall.poll_evicted(context, self.total, unread + held + 2 * BLOCKED_BYTES));
         from.reset_on_close();

@@ -9,6 +9,7 @@ pub(crate) mod descriptors;
 pub(crate) mod fairness;
 pub(crate) mod h2_recv;
 pub(crate) mod h2_send;
+pub(crate) mod h2_window;
 pub(crate) mod handshake_share;
 pub(crate) mod idle_timeouts;
 pub(crate) mod keepalive;

@@ -45,6 +45,11 @@ struct Backlog {
 
 /// A stream that may have a TCP socket of its own.
 pub(crate) trait HasSocket {
+    /// What may arrive before it is read, for a stream without a TCP socket of its own.
+    fn window_bytes(&self) -> usize {
+        super::budget::STREAM_WINDOW_BYTES
+    }
+
     fn tcp(&self) -> Option<&TcpStream> {
         None
     }

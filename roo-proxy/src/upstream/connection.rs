@@ -68,6 +68,13 @@ pub(crate) enum UpstreamStream {
 }
 
 impl HasSocket for UpstreamStream {
+    fn window_bytes(&self) -> usize {
+        match self {
+            UpstreamStream::Http2(exchange) => exchange.window_bytes(),
+            _ => crate::net::budget::STREAM_WINDOW_BYTES,
+        }
+    }
+
     fn tcp(&self) -> Option<&TcpStream> {
         self.socket()
     }

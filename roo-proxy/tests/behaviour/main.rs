@@ -18,6 +18,7 @@ mod connection_auth;
 mod cost_limits;
 mod default_sni;
 mod dispatch;
+mod distance;
 mod drain;
 mod endings;
 mod excepted_files;

@@ -11,7 +11,7 @@ use crate::codec::{Decoder, Framing, Response, Step};
 use crate::forward::{More, PendingResponse, Upload, UploadFault, report};
 use crate::message::failure::Failure;
 use crate::message::streaming;
-use crate::net::budget::{ReceiveBuffer, STREAM_WINDOW_BYTES, Stall};
+use crate::net::budget::{ReceiveBuffer, Stall};
 use crate::net::buffer::BUFFER_BYTES;
 use crate::net::deadline::Phase;
 use crate::net::fairness::yield_to_sockets;
@@ -251,7 +251,7 @@ impl Relay {
         }
         let unread = match self.upstream.stream.socket() {
             Some(socket) => slow.source.measure(socket, self.upstream.activity.bytes().0),
-            None => self.upstream.http2().map_or(0, |_| STREAM_WINDOW_BYTES),
+            None => self.upstream.http2().map_or(0, |exchange| exchange.window_bytes()),
         };
         self.upstream.is_narrow |= slow.source.is_shrunk;
         let unread = if has_length { self.body.expects().min(unread as u64) as usize } else { unread };

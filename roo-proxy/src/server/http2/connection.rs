@@ -16,6 +16,7 @@ use super::metered::Metered;
 use super::task_set::{Bell, Crew, Part};
 use super::uploads::{Place, Uploads};
 use super::{FIRST_REQUEST_WITHIN, pings, stream};
+use crate::net::budget::WindowCharge;
 use crate::net::stream::Wire;
 use crate::worker::client::{Client, boxed};
 use crate::worker::load::Crowd;
@@ -31,6 +32,8 @@ pub(super) struct Connection<S> {
     /// Told by the exchanges.
     uploads: Rc<Uploads>,
     room: Room,
+    /// One for each doubling of the windows.
+    window_charges: Vec<WindowCharge>,
     /// Ends when the client does not answer any more.
     pings: LocalBoxFuture<'static, ()>,
     bell: Arc<Bell>,
@@ -47,10 +50,11 @@ enum Room {
 }
 
 /// What a client may send of a body before any of it is taken.
-const BODY_WINDOW_BYTES: u32 = 1 << 20;
+pub(super) const BODY_WINDOW_BYTES: u32 = 1 << 20;
 
 /// The same of all its bodies: several that nobody takes leave room for others.
-const WINDOW_BYTES: u32 = 6 * BODY_WINDOW_BYTES;
+const WINDOW_BYTES: u32 = BODIES_PER_WINDOW * BODY_WINDOW_BYTES;
+const BODIES_PER_WINDOW: u32 = 6;
 
 /// Both where many are connected: what nobody takes of each of them is held in memory.
 pub(super) const CROWDED_WINDOW_BYTES: (u32, u32) = (64 << 10, 128 << 10);
@@ -90,12 +94,13 @@ where
             exchanges: Crew::new(bell.clone()),
             uploads: Rc::default(),
             room,
+            window_charges: Vec::new(),
             pings: Box::pin(std::future::pending()),
             wakers: [Part::CONNECTION, Part::PINGS].map(|part| bell.waker(part)),
             bell,
         };
         if let Some(pings) = connection.frames.ping_pong() {
-            connection.pings = boxed(|| pings::unanswered(pings, client.activity.clone()));
+            connection.pings = boxed(|| pings::unanswered(pings, client.activity.clone(), connection.uploads.clone()));
         }
         Some(connection)
     }
@@ -152,8 +157,12 @@ where
     /// Moves frames in both directions, and begins the exchanges that are asked for.
     fn poll_frames(&mut self) -> Poll<()> {
         self.has_lingered = false;
-        if self.uploads.have_moved() && matches!(self.room, Room::Little) {
-            self.widen();
+        if self.uploads.have_moved() {
+            match self.room {
+                Room::Little => self.widen(),
+                Room::Much { .. } if self.uploads.should_grow() => self.double_windows(),
+                Room::Much { .. } => {}
+            }
         }
         let mut context = Context::from_waker(&self.wakers[0]);
         self.socket.cork();
@@ -180,6 +189,18 @@ where
             self.wakers[0].wake_by_ref();
         }
         Poll::Pending
+    }
+
+    /// Doubles the windows of the bodies and of the connection, if the memory budget allows that.
+    fn double_windows(&mut self) {
+        let window = self.uploads.window();
+        let Some(charge) = WindowCharge::new((BODIES_PER_WINDOW * window) as usize) else { return };
+
+        if self.frames.set_initial_window_size(2 * window).is_ok() {
+            self.frames.set_target_window_size(2 * BODIES_PER_WINDOW * window);
+            self.uploads.double_window();
+            self.window_charges.push(charge);
+        }
     }
 
     /// Makes as much room for bodies as where few are connected, if there is a place for that.

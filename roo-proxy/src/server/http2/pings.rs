@@ -1,11 +1,13 @@
-//! Finding clients that vanished without a word.
+//! Finding clients that vanished without a word, and measuring the round trip of an upload.
 
 use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
 use h2::{Ping, PingPong};
+use tokio::time::Instant;
 
+use super::uploads::Uploads;
 use crate::net::deadline::Activity;
 
 /// A client that was silent for so long is asked whether it is there.
@@ -19,17 +21,18 @@ const CONTROL_BYTES_MAX: u64 = 512;
 
 /// Ends when a client has neither answered a ping nor said or taken anything else in its time. Pings wait behind what a slow
 /// client has yet to take: so it may be silent for as long as its bodies may pause.
-pub(super) async fn unanswered(mut pings: PingPong, activity: Rc<Activity>) {
+pub(super) async fn unanswered(mut pings: PingPong, activity: Rc<Activity>, uploads: Rc<Uploads>) {
     let mut known = activity.bytes();
     let mut is_there = || {
         let (heard, taken) = std::mem::replace(&mut known, activity.bytes());
         known.0 != heard || known.1 - taken > CONTROL_BYTES_MAX
     };
     loop {
-        tokio::time::sleep(PING_EVERY).await;
-        if is_there() {
+        let is_for_upload = tokio::time::timeout(PING_EVERY, uploads.ping_wanted.notified()).await.is_ok();
+        if !is_for_upload && is_there() {
             continue;
         }
+        let sent = Instant::now();
         // Only one may be under way, however late its answer is.
         let mut answer = pin!(pings.ping(Ping::opaque()));
         let mut silent_for = PING_EVERY;
@@ -40,6 +43,9 @@ pub(super) async fn unanswered(mut pings: PingPong, activity: Rc<Activity>) {
                 return;
             }
         }
+        if is_for_upload {
+            uploads.round_trip.set(Some(sent.elapsed()));
+        }
     }
 }
 
@@ -47,7 +53,6 @@ pub(super) async fn unanswered(mut pings: PingPong, activity: Rc<Activity>) {
 mod tests {
     #![allow(clippy::unwrap_used)]
     use tokio::io::{AsyncWriteExt, DuplexStream};
-    use tokio::time::Instant;
 
     use super::*;
     use crate::net::deadline::Sweep;
@@ -62,7 +67,7 @@ mod tests {
             let began = Instant::now();
             tokio::select! {
                 _ = connection.accept() => None,
-                () = unanswered(pings, activity.clone()) => Some(began.elapsed().as_secs()),
+                () = unanswered(pings, activity.clone(), Rc::default()) => Some(began.elapsed().as_secs()),
                 () = tokio::time::sleep(Duration::from_secs(600)) => None,
             }
         };

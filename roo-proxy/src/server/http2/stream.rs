@@ -163,7 +163,11 @@ impl RequestStream for Stream<'_> {
     const QUEUED_BYTES: usize = super::connection::SEND_BUFFER_BYTES;
 
     fn poll_data(&mut self, context: &mut Context<'_>) -> Poll<Result<Option<Bytes>, StreamError>> {
-        self.body.poll_data(context).map_err(Into::into)
+        let polled = self.body.poll_data(context);
+        if let Poll::Ready(Ok(Some(data))) = &polled {
+            self.uploads.record_read(data.len());
+        }
+        polled.map_err(Into::into)
     }
 
     fn poll_trailers(&mut self, context: &mut Context<'_>) -> Poll<Result<Option<HeaderMap>, StreamError>> {

@@ -1,6 +1,6 @@
 //! One established connection: accepts its requests, bounds its memory, and ends it with GOAWAY.
 
-use std::cell::{Cell, OnceCell};
+use std::cell::Cell;
 use std::future::poll_fn;
 use std::rc::Rc;
 use std::task::Poll;
@@ -13,22 +13,12 @@ use tokio_util::task::TaskTracker;
 use super::control::{self, ControlStream};
 use super::error::{EXCESSIVE_LOAD, Error, MESSAGE_ERROR, NO_ERROR, REQUEST_REJECTED};
 use super::flood_budget::FloodBudget;
+use super::receive_window::ReceiveWindow;
 use super::request;
-use crate::server::http2::Place;
 use crate::telemetry::http3::Http3Counters;
 use crate::worker::admission::banned::Banned;
 use crate::worker::client::{Client, boxed};
 use crate::worker::load::Crowd;
-
-/// Unread request bytes of one stream.
-pub(super) const STREAM_WINDOW_BYTES: u32 = 1 << 20;
-
-/// Unread request bytes of a connection: at first, and during a large upload.
-pub(super) const RECEIVE_WINDOW_BYTES: u32 = 256 << 10;
-const UPLOAD_WINDOW_BYTES: u32 = 6 << 20;
-
-/// A request body counts as large from this size on.
-const LARGE_UPLOAD_BYTES: u64 = 64 << 10;
 
 /// Unacknowledged response bytes of a connection: at first, at most, and at most among thousands of clients.
 pub(super) const SEND_WINDOW_BYTES: u64 = 128 << 10;
@@ -61,8 +51,7 @@ pub(super) struct Connection {
     buffered_bytes: Cell<usize>,
     resets: Cell<u32>,
     send_window: Cell<u64>,
-    /// Set once the receive window is enlarged. Among many clients that needs a place.
-    upload_window: OnceCell<Option<Place>>,
+    receive_window: ReceiveWindow,
     requests: TaskTracker,
     /// The id after that of the last accepted request.
     next_id: Cell<u64>,
@@ -70,7 +59,12 @@ pub(super) struct Connection {
 }
 
 /// Serves requests until the connection ends, is idle for too long, or has drained.
-pub(super) async fn serve(client: Rc<Client>, quic: quinn::Connection, counters: Rc<Http3Counters>) {
+pub(super) async fn serve(
+    client: Rc<Client>,
+    quic: quinn::Connection,
+    counters: Rc<Http3Counters>,
+    receive_window: ReceiveWindow,
+) {
     let config = &client.worker.shared.config;
     let header_timeout = config.timeouts.header;
     let connection = Rc::new(Connection {
@@ -82,7 +76,7 @@ pub(super) async fn serve(client: Rc<Client>, quic: quinn::Connection, counters:
         buffered_bytes: Cell::new(0),
         resets: Cell::new(0),
         send_window: Cell::new(SEND_WINDOW_BYTES),
-        upload_window: OnceCell::new(),
+        receive_window,
         requests: TaskTracker::new(),
         next_id: Cell::new(0),
         is_rejecting: Cell::new(false),
@@ -200,20 +194,14 @@ impl Connection {
 
     /// Enlarges the receive window if so many bytes of one request body were announced or forwarded.
     pub(super) fn note_upload(&self, bytes: u64) {
-        if bytes < LARGE_UPLOAD_BYTES || self.upload_window.get().is_some() {
-            return;
-        }
-        let worker = &self.client.worker;
-        let place = Place::take(&worker.upload_places, worker.shared.counts.requests.len());
-        if place.is_some() || Crowd::of(worker) == Crowd::Few {
-            self.upload_window.get_or_init(|| place);
-            self.quic.set_receive_window(UPLOAD_WINDOW_BYTES.into());
+        if let Some(window) = self.receive_window.record_upload(&self.client.worker, bytes, self.requests.len()) {
+            self.quic.set_receive_window(window.into());
         }
     }
 
     /// What the client may send on one stream before it is read.
     pub(super) fn stream_window(&self) -> usize {
-        self.upload_window.get().map_or(RECEIVE_WINDOW_BYTES, |_| STREAM_WINDOW_BYTES) as usize
+        self.receive_window.uncharged_stream_bytes() as usize
     }
 
     /// Keeps the send window at twice the congestion window, as TCP does: a client that acknowledges nothing holds little.

@@ -15,6 +15,7 @@ use tokio_util::task::TaskTracker;
 use super::connection;
 use super::error::NO_ERROR;
 use super::handshake::Acceptor;
+use super::receive_window::ReceiveWindow;
 use super::socket::Socket;
 use crate::codec::proxy_protocol::Ends;
 use crate::net::deadline::Phase;
@@ -121,7 +122,8 @@ impl Endpoint {
             return drop(incoming.retry());
         }
         let Some(open) = ConnectionPermit::admit(worker, Scheme::Https) else { return incoming.refuse() };
-        let (endpoint, handshake) = (self.clone(), self.acceptor.accept(shared, incoming));
+        let window = ReceiveWindow::new(worker);
+        let (endpoint, handshake) = (self.clone(), self.acceptor.accept(shared, incoming, &window));
         self.connections.spawn_local(async move {
             let worker = &endpoint.worker;
             let activity = track_connection(worker, Scheme::Https, ends.source);
@@ -134,7 +136,7 @@ impl Endpoint {
             let peer = peer(worker, &open, ends);
             let client = Client::new(worker.clone(), open, peer, activity, Some(tls));
             endpoint.established.update(|count| count + 1);
-            boxed(|| connection::serve(client, quic, endpoint.counters.clone())).await;
+            boxed(|| connection::serve(client, quic, endpoint.counters.clone(), window)).await;
             endpoint.established.update(|count| count - 1);
         });
     }

@@ -11,7 +11,8 @@ use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 use tokio::time::timeout;
 
-use super::connection::{RECEIVE_WINDOW_BYTES, SEND_WINDOW_BYTES, STREAM_WINDOW_BYTES};
+use super::connection::SEND_WINDOW_BYTES;
+use super::receive_window::{LARGE_STREAM_WINDOW_BYTES, RECEIVE_WINDOW_BYTES, ReceiveWindow, STREAM_WINDOW_BYTES};
 use crate::route::host::HostName;
 use crate::server::handshake::{default_route, ready_certificate, route_of};
 use crate::telemetry::event::Event;
@@ -36,8 +37,23 @@ const INCOMING_BYTES_MAX: u64 = 8 * 1024;
 /// Makes the handshakes of one endpoint.
 pub(super) struct Acceptor {
     pub(super) config: ServerConfig,
+    with_large_streams: Arc<TransportConfig>,
     tls: rustls::ServerConfig,
     port: u16,
+}
+
+fn transport(worker: &Worker, stream_window: u32) -> Arc<TransportConfig> {
+    let mut transport = TransportConfig::default();
+    transport
+        .max_concurrent_bidi_streams(worker.shared.config.limits.streams.max(1).into())
+        .max_concurrent_uni_streams(UNIDIRECTIONAL_STREAMS_MAX.into())
+        .stream_receive_window(stream_window.into())
+        .receive_window(RECEIVE_WINDOW_BYTES.into())
+        .send_window(SEND_WINDOW_BYTES)
+        .datagram_receive_buffer_size(None)
+        .max_idle_timeout(Some(VarInt::from_u32(SILENCE_TIMEOUT_MILLISECONDS).into()))
+        .keep_alive_interval(Some(PING_INTERVAL));
+    Arc::new(transport)
 }
 
 impl Acceptor {
@@ -47,28 +63,18 @@ impl Acceptor {
         tls.alpn_protocols = vec![b"h3".to_vec()];
         // No 0-RTT: its requests can be replayed.
         tls.max_early_data_size = 0;
-        let mut transport = TransportConfig::default();
-        transport
-            .max_concurrent_bidi_streams(worker.shared.config.limits.streams.max(1).into())
-            .max_concurrent_uni_streams(UNIDIRECTIONAL_STREAMS_MAX.into())
-            .stream_receive_window(STREAM_WINDOW_BYTES.into())
-            .receive_window(RECEIVE_WINDOW_BYTES.into())
-            .send_window(SEND_WINDOW_BYTES)
-            .datagram_receive_buffer_size(None)
-            .max_idle_timeout(Some(VarInt::from_u32(SILENCE_TIMEOUT_MILLISECONDS).into()))
-            .keep_alive_interval(Some(PING_INTERVAL));
         // A NEW_TOKEN token would be valid only at this endpoint, which the client's next connection rarely reaches.
         let mut tokens = ValidationTokenConfig::default();
         tokens.sent(0);
         let mut config = ServerConfig::with_crypto(Arc::new(QuicServerConfig::try_from(tls.clone()).ok()?));
         config
-            .transport_config(Arc::new(transport))
+            .transport_config(transport(worker, STREAM_WINDOW_BYTES))
             .validation_token_config(tokens)
             // For NAT rebinding. `Connection::check_address` ends a connection whose IP address changes.
             .migration(true)
             .max_incoming(INCOMING_MAX)
             .incoming_buffer_size(INCOMING_BYTES_MAX);
-        Some(Acceptor { config, tls, port })
+        Some(Acceptor { config, with_large_streams: transport(worker, LARGE_STREAM_WINDOW_BYTES), tls, port })
     }
 
     /// Starts the handshake at once, so that the endpoint counts the connection, and returns the wait for its end.
@@ -76,10 +82,14 @@ impl Acceptor {
         &self,
         shared: &Arc<Shared>,
         incoming: Incoming,
+        window: &ReceiveWindow,
     ) -> impl Future<Output = Result<(quinn::Connection, ClientTls), Handshake>> + use<> {
         let resolver = Arc::new(Resolver { shared: shared.clone(), port: self.port, outcome: OnceLock::new() });
         let (mut tls, mut config) = (self.tls.clone(), self.config.clone());
         tls.cert_resolver = resolver.clone();
+        if window.has_large_streams {
+            config.transport_config(self.with_large_streams.clone());
+        }
         let connecting = QuicServerConfig::try_from(tls).ok().and_then(|tls| {
             config.crypto = Arc::new(tls);
             incoming.accept_with(Arc::new(config)).ok()

@@ -12,6 +12,7 @@ mod frame;
 pub(super) mod fuzz;
 mod handshake;
 mod qpack;
+mod receive_window;
 mod request;
 mod socket;
 mod stream;

@@ -1,6 +1,8 @@
 //! One connection of HTTP/2 to an upstream, and the task that drives it.
 
 use std::cell::{Cell, RefCell};
+use std::future::poll_fn;
+use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
@@ -15,6 +17,7 @@ use super::abandoned::Abandoned;
 use super::keepalive::Silence;
 use super::pool::Turn;
 use super::waits::Waits;
+use super::window::{INITIAL_WINDOW_BYTES, ReceiveWindow};
 use crate::message::header_cache::HeaderCache;
 use crate::upstream::connection::UpstreamStream;
 
@@ -22,15 +25,12 @@ use crate::upstream::connection::UpstreamStream;
 /// that read slowly never hold up others.
 pub(super) const EXCHANGES_MAX: usize = 100;
 
-/// What an upstream may send of one response before the client has taken any of it.
-const STREAM_WINDOW_BYTES: u32 = 128 * 1024;
-
 /// What one exchange may have on its way out before the upstream has taken it.
 const SEND_BUFFER_BYTES: usize = 64 * 1024;
 
 /// What small frames may take until their exchanges gather them, at 256 bytes each, before the library ends the
 /// connection: enough for all windows to be full of messages of 16 bytes.
-const SMALL_FRAMES_BYTES: usize = STREAM_WINDOW_BYTES as usize * EXCHANGES_MAX * (256 / 16);
+const SMALL_FRAMES_BYTES: usize = INITIAL_WINDOW_BYTES as usize * EXCHANGES_MAX * (256 / 16);
 
 /// As in HTTP/1.
 const HEAD_BYTES_MAX: u32 = 128 * 1024;
@@ -70,6 +70,7 @@ struct State {
     ping_wanted: Notify,
     answered: Notify,
     waits: Waits,
+    window: ReceiveWindow,
     abandoned: Abandoned,
     /// How much content may have come too late.
     wear: Cell<usize>,
@@ -94,8 +95,8 @@ impl Link {
         let mut builder = h2::client::Builder::new();
         builder
             .enable_push(false)
-            .initial_window_size(STREAM_WINDOW_BYTES)
-            .initial_connection_window_size(STREAM_WINDOW_BYTES * EXCHANGES_MAX as u32)
+            .initial_window_size(INITIAL_WINDOW_BYTES)
+            .initial_connection_window_size(INITIAL_WINDOW_BYTES * EXCHANGES_MAX as u32)
             .initial_max_send_streams(EXCHANGES_MAX)
             .data_frame_budget(SMALL_FRAMES_BYTES)
             // What is still on its way for clients that have left is no fault of the upstream, however often that is.
@@ -132,7 +133,8 @@ impl Link {
     /// Takes a turn for one exchange, if there is one. The connection must be [open](Link::is_open).
     pub(super) fn turn(self: &Rc<Link>) -> Option<Turn> {
         let streams = self.state.exchanges.get() + self.state.abandoned.len();
-        let is_free = !self.state.is_doubted.get() && streams < self.exchanges_max();
+        let is_free =
+            !self.state.is_doubted.get() && streams < self.exchanges_max() && self.state.window.admits(streams + 1);
         (is_free && !self.state.waits.are_clogged()).then(|| Turn::new(self.clone()))
     }
 
@@ -172,6 +174,10 @@ impl Link {
 
     pub(super) fn waits(&self) -> &Waits {
         &self.state.waits
+    }
+
+    pub(super) fn window(&self) -> &ReceiveWindow {
+        &self.state.window
     }
 
     pub(super) fn abandoned(&self) -> &Abandoned {
@@ -235,8 +241,12 @@ async fn drive(mut connection: Connection<UpstreamStream, Bytes>, state: Rc<Stat
             None => std::future::pending().await,
         }
     };
+    let frames = poll_fn(|context| {
+        state.window.adjust(context, &mut connection, state.exchanges.get());
+        Pin::new(&mut connection).poll(context)
+    });
     tokio::select! {
-        ended = &mut connection => {
+        ended = frames => {
             if let Err(fault) = ended {
                 tracing::debug!(%fault, "an upstream HTTP/2 connection was closed");
                 state.fault.replace(Some(fault));
@@ -253,10 +263,12 @@ async fn drive(mut connection: Connection<UpstreamStream, Bytes>, state: Rc<Stat
 async fn prove(mut pings: PingPong, state: &State, patience: Duration) {
     loop {
         state.ping_wanted.notified().await;
+        let sent = Instant::now();
         let answer = tokio::time::timeout(patience, pings.ping(Ping::opaque()));
         if !matches!(answer.await, Ok(Ok(_))) {
             return;
         }
+        state.window.record_ping(sent.elapsed());
         state.is_doubted.set(false);
         state.is_settled.set(true);
         state.answered.notify_waiters();

@@ -24,6 +24,7 @@ use crate::net::buffer::BUFFER_BYTES;
 use crate::net::deadline::Activity;
 use crate::net::h2_recv::Inflow;
 use crate::net::h2_send::poll_room;
+use crate::net::h2_window::ReadRate;
 use crate::route::origin::Scheme;
 
 /// A stream that takes what HTTP/1 would send behind a request's head, and gives what HTTP/1 would have answered.
@@ -40,6 +41,7 @@ pub(crate) struct Exchange {
     /// Whether the connection knows that the request's body waits for room.
     waits: bool,
     began: Instant,
+    read_rate: ReadRate,
     /// Frees the place on the connection last.
     turn: Turn,
 }
@@ -130,8 +132,14 @@ impl Exchange {
             server_error: None,
             waits: false,
             began: Instant::now(),
+            read_rate: ReadRate::default(),
             turn,
         }))
+    }
+
+    /// What the upstream may send before it is read.
+    pub(crate) fn window_bytes(&self) -> usize {
+        self.turn.link().window().bytes() as usize
     }
 
     /// How it was lost, if it was.
@@ -218,6 +226,7 @@ impl Exchange {
             ResponseSide::Body(body, encoder) => match ready!(body.poll_data(context))? {
                 Some(data) => {
                     self.activity.read(data.len());
+                    self.turn.link().window().record_read(&self.read_rate, data.len());
                     encoder.content(&mut self.input, &data);
                     Poll::Ready(Ok(true))
                 }

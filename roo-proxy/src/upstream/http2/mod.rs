@@ -11,6 +11,7 @@ mod head;
 mod keepalive;
 mod pool;
 mod waits;
+mod window;
 
 pub(crate) use connection::Link;
 pub(crate) use exchange::Exchange;

@@ -231,3 +231,29 @@ async fn an_upload_that_is_not_read_yet_does_not_block_other_requests() {
         }
     }
 }
+
+#[tokio::test]
+async fn large_upload_windows_are_charged_to_the_budget_and_block_no_other_request() {
+    let auth = Upstream::serve(async |request| {
+        if request.headers()["x-forwarded-method"] == "POST" {
+            std::future::pending::<()>().await;
+        }
+        http::Response::new(crate::client::full(""))
+    })
+    .await;
+    let upstream = Upstream::echo("a").await;
+    let route = json!({"to": upstream.url(), "auth": {"forward": {"url": auth.url(), "timeout": "1m"}}});
+    let (bench, client) = connected(Config::default(), &route).await;
+
+    // Together they exceed the window of a connection with one upload.
+    let body = frame(DATA, vec![0; 3_500_000]);
+    let mut unread = Vec::new();
+    for _ in 0..2 {
+        let mut upload = client.open(&request("POST", HOST, "/", &[])).await;
+        tokio::time::timeout(crate::bench::SOON, upload.send.write_all(&body)).await.unwrap().unwrap();
+        unread.push(upload);
+    }
+
+    assert_eq!(client.get(HOST, "/").await.status, 200);
+    assert!(bench.control.stalled_bytes() >= 18 << 20);
+}

@@ -1,0 +1,194 @@
+//! Receive windows and TLS records for distant peers.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use bytes::Bytes;
+use h2::SendStream;
+use http::{Request, Response};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+use tokio::sync::mpsc;
+use tokio::time::{Instant, sleep_until, timeout};
+
+use crate::bench::{Bench, SOON, until};
+use crate::client::{Raw, full};
+use crate::http2_upstreams::bench;
+use crate::upstream::Upstream;
+
+const ROUND_TRIP: Duration = Duration::from_millis(400);
+const MIB: usize = 1 << 20;
+
+/// Stands in front of `address`, and delays what it sends.
+async fn far(address: SocketAddr) -> Upstream {
+    Upstream::listen(move |near| async move {
+        let (mut from_near, mut to_near) = near.into_split();
+        let (mut from_far, mut to_far) = TcpStream::connect(address).await.unwrap().into_split();
+        let (sender, mut in_transit) = mpsc::unbounded_channel();
+
+        tokio::spawn(async move { tokio::io::copy(&mut from_near, &mut to_far).await });
+        tokio::spawn(async move {
+            let mut buffer = vec![0; 1 << 16];
+            while let Ok(length @ 1..) = from_far.read(&mut buffer).await {
+                let _ = sender.send((Instant::now() + ROUND_TRIP, buffer[..length].to_vec()));
+            }
+        });
+
+        while let Some((arrival, bytes)) = in_transit.recv().await {
+            sleep_until(arrival).await;
+            if to_near.write_all(&bytes).await.is_err() {
+                return;
+            }
+        }
+    })
+    .await
+}
+
+/// Sends `total` bytes as fast as the window allows.
+async fn send(stream: &mut SendStream<Bytes>, mut total: usize) {
+    while total > 0 {
+        stream.reserve_capacity(total);
+        until("the window opens", || stream.capacity() > 0).await;
+
+        let length = stream.capacity().min(total);
+        stream.send_data(vec![0; length].into(), false).unwrap();
+        total -= length;
+    }
+}
+
+/// The window of a stream that has sent nothing, up to the sender's own buffer.
+fn window(stream: &mut SendStream<Bytes>) -> usize {
+    stream.reserve_capacity(64 * MIB);
+    stream.capacity()
+}
+
+/// A client that is far from the proxy.
+struct Uploader {
+    client: h2::client::SendRequest<Bytes>,
+    connection: tokio::task::AbortHandle,
+    _link: Upstream,
+}
+
+impl Uploader {
+    async fn connect(bench: &Bench) -> Uploader {
+        let link = far(bench.https).await;
+        let socket = TcpStream::connect(link.address).await.unwrap();
+        let tls = bench.tls_on(socket, "shop.test", &[b"h2"]).await.unwrap();
+
+        let (client, connection) =
+            h2::client::Builder::new().max_send_buffer_size(64 * MIB).handshake(tls).await.unwrap();
+        Uploader { client, connection: tokio::spawn(connection).abort_handle(), _link: link }
+    }
+
+    async fn open(&self) -> SendStream<Bytes> {
+        let request = Request::post("https://shop.test/").body(()).unwrap();
+        let (_, stream) = self.client.clone().ready().await.unwrap().send_request(request, false).unwrap();
+        stream
+    }
+
+    async fn window(&self) -> usize {
+        let mut stream = self.open().await;
+        until("the stream is open", || window(&mut stream) > 0).await;
+        window(&mut stream)
+    }
+}
+
+async fn sink() -> Upstream {
+    Upstream::listen(async |mut socket| drop(tokio::io::copy(&mut socket, &mut tokio::io::sink()).await)).await
+}
+
+#[tokio::test]
+async fn the_window_of_a_distant_upload_grows_and_is_charged_to_the_budget() {
+    let upstream = sink().await;
+    let bench = bench(upstream.unbuffered());
+    let client = Uploader::connect(&bench).await;
+
+    let mut upload = client.open().await;
+    let grow = async {
+        while client.window().await < 4 * MIB {
+            send(&mut upload, 2 * MIB).await;
+        }
+    };
+    timeout(3 * SOON, grow).await.unwrap();
+    assert!(bench.control.stalled_bytes() >= 18 * MIB);
+
+    // The connection's window has grown too, so that unread bodies block no others.
+    let mut others = [client.open().await, client.open().await, client.open().await];
+    until("each has a whole window", || others.iter_mut().all(|stream| window(stream) == 4 * MIB)).await;
+
+    client.connection.abort();
+    until("the charge ends with the connection", || bench.control.stalled_bytes() == 0).await;
+}
+
+#[tokio::test]
+async fn the_window_of_an_upload_stays_within_a_small_budget() {
+    let upstream = sink().await;
+    let bench = bench(upstream.unbuffered());
+    bench.control.set_memory_budget(16 * MIB);
+    let client = Uploader::connect(&bench).await;
+
+    let mut upload = client.open().await;
+    send(&mut upload, 4 * MIB).await;
+
+    assert_eq!(client.window().await, MIB);
+}
+
+#[tokio::test]
+async fn the_window_of_a_distant_upstream_grows_while_the_budget_has_room() {
+    let (sender, mut responses) = mpsc::unbounded_channel();
+    let upstream = Upstream::streams(100, move |_, mut respond| {
+        sender.send(respond.send_response(Response::new(()), false).unwrap()).unwrap();
+        async {}
+    })
+    .await;
+    let link = far(upstream.address).await;
+    let bench = bench(link.h2c());
+
+    let mut download = async || {
+        let mut client = Raw::connect(bench.http).await;
+        client.send("GET / HTTP/1.1\r\nHost: shop.test\r\n\r\n").await;
+        tokio::spawn(async move { tokio::io::copy(&mut client.0, &mut tokio::io::sink()).await });
+        timeout(SOON, responses.recv()).await.unwrap().unwrap()
+    };
+
+    let mut first = download().await;
+    assert_eq!(window(&mut first), MIB / 8);
+    send(&mut first, MIB).await;
+    assert!(window(&mut download().await) > MIB / 8);
+    assert_eq!(upstream.connections(), 1);
+
+    bench.control.set_memory_budget(MIB);
+    assert_eq!(window(&mut download().await), MIB / 8);
+    assert_eq!(upstream.connections(), 2);
+}
+
+#[tokio::test]
+async fn the_first_tls_records_fit_the_initial_congestion_window() {
+    const PAGE_BYTES: usize = 60_000;
+    const TEN_SEGMENTS: usize = 14_480;
+    // The preface, empty SETTINGS, and HEADERS for https://shop.test/.
+    const HTTP2: &[u8] =
+        b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0\0\0\x0e\x01\x05\0\0\0\x01\x82\x87\x84\x01\x09shop.test";
+    const HTTP1: &[u8] = b"GET / HTTP/1.1\r\nHost: shop.test\r\n\r\n";
+
+    let upstream = Upstream::serve(async |_| Response::new(full(vec![b'x'; PAGE_BYTES]))).await;
+    let bench = bench(upstream.url());
+
+    for (protocol, request) in [("http/1.1", HTTP1), ("h2", HTTP2)] {
+        let mut tls = bench.tls("shop.test", &[protocol.as_bytes()]).await.unwrap();
+        tls.write_all(request).await.unwrap();
+        let (mut socket, _) = tls.into_inner();
+
+        let mut ends = vec![0];
+        while ends[ends.len() - 1] < PAGE_BYTES {
+            let mut header = [0; 5];
+            timeout(SOON, socket.read_exact(&mut header)).await.unwrap().unwrap();
+            let length = usize::from(u16::from_be_bytes([header[3], header[4]]));
+            socket.read_exact(&mut vec![0; length]).await.unwrap();
+            ends.push(ends[ends.len() - 1] + header.len() + length);
+        }
+
+        assert!(ends.iter().any(|end| (11_000..=TEN_SEGMENTS).contains(end)), "{protocol}: {ends:?}");
+        assert!(ends.windows(2).any(|pair| pair[1] - pair[0] > 4_000), "later records are large: {ends:?}");
+    }
+}
