@@ -54,7 +54,11 @@ impl Freshness {
     }
 
     pub(crate) fn is_current(&self) -> bool {
-        self.reads.borrow().applied.is_some_and(|at| at.elapsed() < RECENT)
+        self.staleness().is_some_and(|staleness| staleness < RECENT)
+    }
+
+    pub(crate) fn staleness(&self) -> Option<Duration> {
+        self.reads.borrow().applied.map(|at| at.elapsed())
     }
 
     pub(crate) fn record_answer(&self) {

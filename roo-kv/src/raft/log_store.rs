@@ -6,6 +6,7 @@ use std::ops::{Bound, RangeBounds};
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
 
 use openraft::storage::{IOFlushed, RaftLogReader, RaftLogStorage};
 use openraft::{LogState, OptionalSend};
@@ -17,8 +18,7 @@ use crate::types::error::StartError;
 use crate::types::log::{EntryForm, LogIdForm, VoteForm};
 use crate::wal::{Driver, Record, Wal, WatermarkFile, salvage};
 
-/// At most about this many bytes of entries are read at once for replication: they are one message, whose answer is due in
-/// time over a narrow link too.
+/// At most about this many bytes of entries are read at once for replication: they are one message.
 const READ_BYTES_MAX: usize = 512 << 10;
 
 /// With less room than this, writes are refused, and taken again from a little more on.
@@ -84,6 +84,10 @@ impl LogStore {
 
     pub(crate) fn watermark(&self) -> &WatermarkFile {
         self.wal.watermark()
+    }
+
+    pub(crate) fn slow_sync_time(&self) -> Option<Duration> {
+        self.wal.slow_sync_time()
     }
 
     /// The last purged and the last present entry.

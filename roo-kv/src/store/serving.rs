@@ -14,6 +14,24 @@ impl Store {
         self.node.freshness.reached_leader_within(period)
     }
 
+    /// How long ago this node was last known to have every committed write; `None` if never since its start. No I/O.
+    #[must_use]
+    pub fn staleness(&self) -> Option<Duration> {
+        self.node.freshness.staleness()
+    }
+
+    /// Whether the [`staleness`](Self::staleness) is below four seconds, which is longer than an election. No I/O.
+    #[must_use]
+    pub fn is_current(&self) -> bool {
+        self.node.freshness.is_current()
+    }
+
+    /// The median time of the log's recent syncs, if it is long enough to disturb elections. No I/O.
+    #[must_use]
+    pub fn slow_sync_time(&self) -> Option<Duration> {
+        self.node.log.slow_sync_time()
+    }
+
     /// The revision that a cache of the state must reach before it is served; `None` while the state must not be served.
     ///
     /// It is set each time the node has caught up with a leader, before the status becomes ready. A node that finds no

@@ -5,12 +5,14 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
+use std::time::Duration;
 
 use tokio::sync::{Notify, mpsc, oneshot};
 
 use super::index::{Found, Index};
 use super::record::{Record, State};
 use super::recovery;
+use super::sync_times::SyncTimes;
 use super::watermark::{self, Watermark, WatermarkFile};
 use super::writer::{self, Done, Job, Writer};
 use crate::disk::Disk;
@@ -63,6 +65,7 @@ pub(super) struct Shared {
     pub(super) is_full: AtomicBool,
     /// The last write took long.
     pub(super) is_slow: AtomicBool,
+    pub(super) sync_times: SyncTimes,
     waiting_bytes: AtomicUsize,
     settled: Notify,
 }
@@ -121,6 +124,7 @@ impl Wal {
             index: Mutex::new(index),
             is_full: AtomicBool::new(false),
             is_slow: AtomicBool::new(true),
+            sync_times: SyncTimes::default(),
             waiting_bytes: AtomicUsize::new(0),
             settled: Notify::new(),
         });
@@ -261,6 +265,11 @@ impl Wal {
     /// Whether there was no room on the disk for the last write. It is tried again until there is.
     pub(crate) fn is_full(&self) -> bool {
         self.0.shared.is_full.load(Ordering::Acquire)
+    }
+
+    /// See [`SyncTimes::slow_median`].
+    pub(crate) fn slow_sync_time(&self) -> Option<Duration> {
+        self.0.shared.sync_times.slow_median()
     }
 
     /// Returns when everything is written and the files are not used any more, except to be read. What comes later fails.

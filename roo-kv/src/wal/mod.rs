@@ -47,6 +47,7 @@ mod record;
 mod recovery;
 pub(crate) mod salvage;
 mod segment;
+mod sync_times;
 mod watermark;
 mod writer;
 

@@ -359,8 +359,12 @@ impl Writer {
         self.is_unclean = true;
         segment.file.write_all_at(&self.buffer, segment.end).map_err(Fault::of_write)?;
         self.is_unclean = false;
+
+        let sync_started = Instant::now();
         // Whatever it is: nobody can tell what was lost.
         segment.file.sync().map_err(Fault::Fatal)?;
+        self.shared.sync_times.record(frame_bytes, sync_started.elapsed());
+
         let start = segment.end;
         segment.length = segment.length.max(start + self.buffer.len() as u64);
         segment.end = frame_end;
