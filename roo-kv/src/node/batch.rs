@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::future::Future;
 use std::pin::pin;
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 
 use openraft::errors::{ClientWriteError, ForwardReason, RaftError};
 use tokio::sync::{Notify, mpsc, oneshot};
@@ -13,7 +14,7 @@ use tokio_util::sync::CancellationToken;
 use crate::node::lease_clock::{self, LeaseClock};
 use crate::node::lifecycle::Lifecycle;
 use crate::node::{ATTEMPT_PATIENCE, RETRY_PAUSE, RaftHandle};
-use crate::peer::{Answer, Ask, LinkError, Links, Proposed, transfer_time};
+use crate::peer::{Answer, Ask, LinkError, Links, Payload, Proposed, Transfer};
 use crate::types::command::{ENTRY_BYTES_TARGET, ENTRY_REQUESTS_TARGET, Request, Requests};
 
 /// How far a node's newest write may be ahead of its oldest one without a reply: it bounds the replies kept.
@@ -21,6 +22,11 @@ const WINDOW: u64 = 8192;
 
 /// Requests that wait to be put into an entry.
 const QUEUE: usize = 4096;
+
+/// The extra time that a large write gets for being stored and applied, during which no bytes move.
+pub(super) fn storage_time(bytes: usize) -> Duration {
+    Duration::from_secs(2 * (bytes >> 20) as u64)
+}
 
 /// Numbers the writes of this run of the node.
 pub(super) struct Sequencer {
@@ -163,12 +169,18 @@ impl Sink for LeaderSink {
         let Some((leader, address)) = self.raft.leader().filter(|(leader, _)| *leader != self.raft.id()) else {
             return vec![Proposed::NotLeader; count];
         };
-        // They travel to the leader, and from there to the followers.
-        let timeout =
-            ATTEMPT_PATIENCE + 2 * transfer_time(requests.iter().map(|request| request.command.weight()).sum());
+
+        let bytes = requests.iter().map(|request| request.command.weight()).sum();
+        let transfer = Transfer {
+            links: &self.links,
+            node: leader,
+            hint: address.as_deref(),
+            payload: Payload::Proposal,
+            idle_timeout: ATTEMPT_PATIENCE + storage_time(bytes),
+        };
         let answer = tokio::select! {
             biased;
-            answer = self.links.ask(leader, address.as_deref(), Ask::Propose(requests), timeout) => answer,
+            answer = transfer.ask(Ask::Propose(requests)) => answer,
             // The former leader may never respond, and a retry is safe.
             () = self.raft.leader_changed(Some(leader)) => return vec![Proposed::Unknown; count],
         };

@@ -1,5 +1,6 @@
 //! The write path: proposes a command to the leader, and retries until its outcome is known.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -7,10 +8,10 @@ use futures_util::future::{BoxFuture, join_all};
 use openraft::async_runtime::WatchReceiver;
 use tokio::time::Instant;
 
-use super::batch::{Batcher, LeaderSink, LogSink, Sequencer};
+use super::batch::{Batcher, LeaderSink, LogSink, Sequencer, storage_time};
 use super::lease_clock::LeaseClock;
 use super::{CALL_PATIENCE, Lifecycle, RETRY_PAUSE, RaftHandle};
-use crate::peer::{Links, Proposed, transfer_time};
+use crate::peer::{Links, Proposed};
 use crate::raft::{LogStore, Room};
 use crate::types::command::{Command, Reply, Request};
 use crate::types::error::Error;
@@ -18,11 +19,15 @@ use crate::types::error::Error;
 /// How long a write waits for a leader whose disk is full to hand the leadership to another.
 const DISK_FULL_PATIENCE: Duration = Duration::from_secs(1);
 
+/// The longest that a write waits for slow transfers. The largest entry takes 27 minutes to four nodes at 1 Mbit/s.
+const TRANSFER_WAIT_MAX: Duration = Duration::from_mins(30);
+
 /// Proposes the writes of this node and, on the leader, those that followers forward.
 pub(crate) struct Proposer {
     raft: RaftHandle,
     lifecycle: Arc<Lifecycle>,
     log: LogStore,
+    links: Arc<Links>,
     sequencer: Sequencer,
     /// To the log, while this node leads.
     batcher: Batcher,
@@ -41,13 +46,13 @@ impl Proposer {
         origin: u64,
     ) -> Self {
         let batcher = Batcher::start(LogSink { raft: raft.clone(), leases }, &lifecycle);
-        let forwarder = Batcher::start(LeaderSink { raft: raft.clone(), links }, &lifecycle);
-        Self { raft, lifecycle, log, sequencer: Sequencer::new(origin), batcher, forwarder }
+        let forwarder = Batcher::start(LeaderSink { raft: raft.clone(), links: Arc::clone(&links) }, &lifecycle);
+        Self { raft, lifecycle, log, links, sequencer: Sequencer::new(origin), batcher, forwarder }
     }
 
     /// Has a command carried out once, by whoever leads. See [`Error`] for what it means if it fails.
     pub(crate) fn write(&self, command: Command) -> BoxFuture<'_, Result<Reply, Error>> {
-        let timeout = CALL_PATIENCE + 2 * transfer_time(command.weight());
+        let timeout = CALL_PATIENCE + storage_time(command.weight());
         // Boxed, because this large future would otherwise be part of every caller's.
         Box::pin(self.write_within(command, timeout))
     }
@@ -56,7 +61,7 @@ impl Proposer {
     pub(crate) async fn write_within(&self, command: Command, patience: Duration) -> Result<Reply, Error> {
         self.lifecycle.check_running()?;
         let started = Instant::now();
-        let deadline = started + patience;
+        let mut deadline = started + patience;
         let ticket = match self.sequencer.try_open() {
             Some(ticket) => ticket,
             None => tokio::time::timeout_at(deadline, self.sequencer.open()).await.map_err(|_| Error::Busy)?,
@@ -71,7 +76,19 @@ impl Proposer {
                 settled_below: ticket.settled_below(),
                 command: command.clone(),
             };
-            match tokio::time::timeout_at(deadline, self.propose(request)).await {
+
+            let mut proposing = pin!(self.propose(request));
+            let outcome = loop {
+                let outcome = tokio::time::timeout_at(deadline, &mut proposing).await;
+                if matches!(outcome, Ok(Proposed::Unknown) | Err(_)) {
+                    deadline = self.extended_deadline(started, patience);
+                }
+                if outcome.is_ok() || deadline <= Instant::now() {
+                    break outcome;
+                }
+            };
+
+            match outcome {
                 Ok(Proposed::Done(Reply::Forgotten)) => return Err(Error::OutcomeUnknown),
                 Ok(Proposed::Done(reply)) => return Ok(reply),
                 Ok(Proposed::NotLeader) => {}
@@ -95,6 +112,12 @@ impl Proposer {
             }
             tokio::time::sleep(RETRY_PAUSE).await;
         }
+    }
+
+    /// A write's timeout restarts whenever entries advance on a slow link: it is among them, or queued behind them.
+    fn extended_deadline(&self, started: Instant, timeout: Duration) -> Instant {
+        let advanced = self.links.transfers.last_write_advance().unwrap_or(started);
+        advanced.clamp(started, started + TRANSFER_WAIT_MAX) + timeout
     }
 
     async fn propose(&self, request: Request) -> Proposed {

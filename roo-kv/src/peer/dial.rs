@@ -11,6 +11,8 @@ use http_body_util::BodyExt;
 use hyper::client::conn::http2::SendRequest;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use rustls::CertificateError;
+use socket2::{SockRef, TcpKeepalive};
+use tokio::net::TcpStream;
 use tokio::runtime::Handle;
 use tokio_rustls::TlsConnector;
 use tokio_util::sync::CancellationToken;
@@ -29,6 +31,23 @@ const PING_TIMEOUT: Duration = Duration::from_secs(3);
 
 const WINDOW_BYTES: u32 = 8 << 20;
 
+/// The kernel closes a log connection on which the peer acknowledges nothing for this long.
+const UNACKNOWLEDGED_MAX: Duration = Duration::from_secs(10);
+
+/// Limits how much of a cancelled message the kernel still sends.
+const UNSENT_BYTES_MAX: u32 = 128 << 10;
+
+/// A kind of traffic. Each has its own connection to a peer, so that small messages never wait behind large ones.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum Channel {
+    /// Heartbeats, votes and the store's other small requests.
+    Control,
+    /// Log entries, snapshots and forwarded writes.
+    Log,
+    /// The application's calls.
+    Calls,
+}
+
 /// Makes connections: over TLS, or in a simulation.
 pub(crate) trait Dial: Send + Sync + 'static {
     /// Connects to whoever is at an address, or only to `expected`, and says who it is.
@@ -36,6 +55,7 @@ pub(crate) trait Dial: Send + Sync + 'static {
         &'a self,
         address: &'a str,
         expected: Option<NodeId>,
+        channel: Channel,
     ) -> BoxFuture<'a, io::Result<(NodeId, Arc<dyn Connection>)>>;
 }
 
@@ -65,17 +85,29 @@ impl Dial for TlsDialer {
         &'a self,
         address: &'a str,
         expected: Option<NodeId>,
+        channel: Channel,
     ) -> BoxFuture<'a, io::Result<(NodeId, Arc<dyn Connection>)>> {
         let (dialer, address) = (self.clone(), address.to_owned());
-        let connecting = self.runtime.spawn(async move { dialer.connect(&address, expected).await });
+        let connecting = self.runtime.spawn(async move { dialer.connect(&address, expected, channel).await });
         AbortOnDropHandle::new(connecting).map(|ended| ended.map_err(io::Error::other)?).boxed()
     }
 }
 
 impl TlsDialer {
-    async fn connect(&self, address: &str, expected: Option<NodeId>) -> io::Result<(NodeId, Arc<dyn Connection>)> {
+    async fn connect(
+        &self,
+        address: &str,
+        expected: Option<NodeId>,
+        channel: Channel,
+    ) -> io::Result<(NodeId, Arc<dyn Connection>)> {
         let stream = self.names.connect(address).await?;
         stream.set_nodelay(true)?;
+        if channel == Channel::Log
+            && let Err(error) = configure_log_socket(&stream)
+        {
+            tracing::debug!(%error, "cannot set the TCP options of a log connection");
+        }
+
         let connector = TlsConnector::from(self.credentials.client());
         let remote = stream.peer_addr()?;
         let stream = connector.connect(server_name(expected), stream).await.inspect_err(|error| {
@@ -93,7 +125,8 @@ impl TlsDialer {
             .initial_connection_window_size(WINDOW_BYTES)
             // Answers that come too late do not end the connection, however many they become.
             .max_local_error_reset_streams(None)
-            .keep_alive_interval(PING_EVERY)
+            // A ping would wait behind a large message, and time out.
+            .keep_alive_interval((channel != Channel::Log).then_some(PING_EVERY))
             .keep_alive_timeout(PING_TIMEOUT)
             .handshake(TokioIo::new(stream))
             .await
@@ -109,6 +142,13 @@ impl TlsDialer {
         });
         Ok((node, Arc::new(Http2(sender))))
     }
+}
+
+fn configure_log_socket(stream: &TcpStream) -> io::Result<()> {
+    let socket = SockRef::from(stream);
+    socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(PING_EVERY).with_interval(PING_EVERY))?;
+    socket.set_tcp_user_timeout(Some(UNACKNOWLEDGED_MAX))?;
+    socket.set_tcp_notsent_lowat(UNSENT_BYTES_MAX)
 }
 
 /// Whether a handshake failed because the other's certificate is not of this cluster; that another node now has its

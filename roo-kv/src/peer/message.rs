@@ -94,6 +94,20 @@ pub(crate) enum Ask {
         #[serde(with = "crate::types::value_bytes")]
         request: Bytes,
     },
+    /// Your [`Progress`] counters for the caller. Releases up to 0.7.0 fail the request.
+    Progress {
+        /// The counters differed between the caller's last two requests.
+        is_advancing: bool,
+    },
+}
+
+/// Counters that show whether a large message is advancing.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct Progress {
+    /// The bytes of entries, snapshots and forwarded writes that have arrived from one peer.
+    pub(crate) received_bytes: u64,
+    /// How often this node has seen its own slow transfers of writes advance.
+    pub(crate) write_steps: u64,
 }
 
 /// What comes before the chunks of a snapshot.
@@ -142,6 +156,7 @@ pub(crate) enum Answer {
         response: Bytes,
     },
     CallFailed(CallError),
+    Progress(Progress),
 }
 
 /// Why a question was not answered.

@@ -12,12 +12,14 @@ mod network;
 mod pool;
 mod rejections;
 mod server;
+mod silence;
 mod stalls;
 mod tls;
+mod transfers;
 
 #[cfg(test)]
 pub(crate) use dial::Connection;
-pub(crate) use dial::{Dial, Spawner, TlsDialer};
+pub(crate) use dial::{Channel, Dial, Spawner, TlsDialer};
 pub(crate) use duplicates::Processes;
 pub(crate) use levels::Levels;
 #[cfg(test)]
@@ -27,11 +29,13 @@ pub(crate) use message::{
     ReadAnswer, Refusal, SnapshotHead, StandingForm, StreamAnswer, TransferAnswer, VoteAsk, decode,
 };
 pub(crate) use names::Names;
-pub(crate) use network::{Network, transfer_time};
+pub(crate) use network::Network;
 pub(crate) use pool::{LinkError, Links};
 pub(crate) use rejections::Strangers;
 pub(crate) use server::{AlpnHandler, Handler, Messages, serve};
 #[cfg(test)]
 pub(crate) use server::{Body, respond};
+pub(crate) use silence::{Payload, Transfer};
 pub(crate) use stalls::Stalls;
 pub(crate) use tls::Credentials;
+pub(crate) use transfers::Transfers;

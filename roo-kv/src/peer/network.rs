@@ -18,13 +18,16 @@ use openraft::raft::{
     AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderError, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
+use tokio::sync::Notify;
 use tokio::time::Instant;
 
+use super::dial::Channel;
 use super::message::{
     Answer, AppendAnswer, AppendForm, Ask, Refusal, SnapshotHead, StreamAnswer, TransferAnswer, VoteAsk, decode,
 };
 use super::pool::{LinkError, Links};
 use super::server::{framed, framed_message, messages};
+use super::silence::{Payload, SILENCE_MAX, Transfer};
 use crate::peer::Stalls;
 use crate::raft::{ELECTION_MS, LogId, Snapshot, Types, Vote};
 use crate::runtime::blocking;
@@ -38,8 +41,7 @@ const SNAPSHOT_FAULTS_MAX: usize = 10;
 /// Between two of them.
 const SNAPSHOT_PAUSE: Duration = Duration::from_millis(200);
 
-/// How long the answer to appended entries may take: it comes after the peer's fsync. openraft grants the heartbeat's
-/// interval, which a slow disk exceeds, and a stream torn down for that has to be opened and filled anew.
+/// The timeout of heartbeats and other small requests. openraft suggests the heartbeat interval, which a slow disk exceeds.
 const APPEND_PATIENCE: Duration = Duration::from_millis(1500);
 
 /// A vote takes a round trip and the voter's fsync. openraft suggests 225 ms, but counts later responses too.
@@ -49,18 +51,37 @@ const VOTE_TIMEOUT: Duration = Duration::from_millis(ELECTION_MS.end);
 /// saves half of the messages; and whoever reads at a follower meanwhile has it sent at once.
 const COMMIT_PAUSE: Duration = Duration::from_millis(2);
 
-/// The time that a large message gets on top of its timeout: a second for each full MiB. A log entry that cannot arrive
-/// within its timeout would be sent again forever, and block all later writes.
-pub(crate) fn transfer_time(bytes: usize) -> Duration {
-    Duration::from_secs((bytes >> 20) as u64)
-}
+/// Most responses arrive within this time, so a busy stream never has to wake its reader for a request.
+const PROMPT_RESPONSE: Duration = Duration::from_millis(20);
 
 /// The requests of an append stream that have no response yet.
 #[derive(Default)]
 struct InFlight {
     count: AtomicUsize,
-    /// The size of the largest one since there were none.
-    bytes_max: AtomicUsize,
+    added: Notify,
+}
+
+impl InFlight {
+    fn add(&self) {
+        self.count.fetch_add(1, Ordering::Relaxed);
+        self.added.notify_one();
+    }
+
+    fn remove(&self) {
+        self.count.fetch_sub(1, Ordering::Relaxed);
+    }
+
+    fn is_empty(&self) -> bool {
+        self.count.load(Ordering::Relaxed) == 0
+    }
+
+    /// Returns once a response is outstanding.
+    async fn outstanding(&self) {
+        tokio::time::sleep(PROMPT_RESPONSE).await;
+        while self.is_empty() {
+            self.added.notified().await;
+        }
+    }
 }
 
 /// Makes a [`Target`] for each node that openraft talks to.
@@ -82,7 +103,12 @@ impl RaftNetworkFactory<Types> for Network {
             own: self.node,
             node: NodeId(target),
             hint: peer.address.clone(),
+            append_channel: Channel::Log,
         }
+    }
+
+    async fn new_heartbeat_client(&mut self, target: u64, peer: &Peer) -> Target {
+        Target { append_channel: Channel::Control, ..self.new_client(target, peer).await }
     }
 }
 
@@ -94,9 +120,51 @@ pub(crate) struct Target {
     own: NodeId,
     node: NodeId,
     hint: String,
+    append_channel: Channel,
 }
 
 impl Target {
+    fn transfer(&self, payload: Payload, idle_timeout: Duration) -> Transfer<'_> {
+        Transfer { links: &self.links, node: self.node, hint: Some(&self.hint), payload, idle_timeout }
+    }
+
+    /// Returns when an outstanding response of an append stream has timed out.
+    async fn append_timed_out(&self) -> LinkError {
+        if self.append_channel == Channel::Log {
+            return self.transfer(Payload::Entries, SILENCE_MAX).timed_out().await;
+        }
+        tokio::time::sleep(APPEND_PATIENCE).await;
+        LinkError::Timeout(APPEND_PATIENCE)
+    }
+
+    /// The next response of an append stream. An idle stream has no timeout.
+    async fn next_answer(
+        &self,
+        answers: &mut (impl Stream<Item = io::Result<Bytes>> + Unpin),
+        in_flight: &InFlight,
+    ) -> Result<Option<StreamAnswer>, LinkError> {
+        let timed_out = async {
+            in_flight.outstanding().await;
+            self.append_timed_out().await
+        };
+        let next = tokio::select! {
+            biased;
+            next = answers.next() => next,
+            error = timed_out => return Err(error),
+        };
+
+        match next {
+            Some(bytes) => {
+                in_flight.remove();
+                let answer = bytes.and_then(|bytes| decode(&bytes));
+                answer.map(Some).map_err(|error| LinkError::Lost(error.to_string()))
+            }
+            None if in_flight.is_empty() => Ok(None),
+            // Without an error, openraft would consider the entries in flight, and purge no log meanwhile.
+            None => Err(Refusal::Unable { reason: "the peer does not accept log entries".to_owned() }.into()),
+        }
+    }
+
     async fn ask(&self, ask: Ask, action: RPCTypes, patience: Duration) -> Result<Answer, RPCError<Types>> {
         let asked = self.links.ask(self.node, Some(&self.hint), ask, patience).await;
         asked.map_err(|error| self.fault(error, action))
@@ -170,22 +238,23 @@ impl RaftNetworkV2<Types> for Target {
             let waiting = Arc::new(InFlight::default());
             let sent = Arc::clone(&waiting);
             let frames = together(input, Arc::clone(&self.links)).map(move |rpc| {
-                sent.count.fetch_add(1, Ordering::Relaxed);
-                let frame = framed_message(&append_form(rpc))?;
-                sent.bytes_max.fetch_max(frame.len(), Ordering::Relaxed);
-                Ok(frame)
+                sent.add();
+                framed_message(&append_form(rpc))
             });
-            let body = self.links.open_stream(self.node, Some(&self.hint), "/append", frames, APPEND_PATIENCE).await;
+
+            let opening = self.links.open_stream(self.append_channel, self.node, Some(&self.hint), "/append", frames);
+            let body = tokio::select! {
+                biased;
+                body = opening => body,
+                error = self.append_timed_out() => Err(error),
+            };
             let body = body.map_err(|error| self.fault(error, RPCTypes::AppendEntries))?;
             let state = Some((Box::pin(messages(body)), waiting));
             let target = &*self;
             let answers = stream::unfold(state, move |state| async move {
                 let (mut answers, waiting) = state?;
-                match next_answer(&mut answers, &waiting, APPEND_PATIENCE).await {
+                match target.next_answer(&mut answers, &waiting).await {
                     Ok(Some(answer)) => {
-                        if waiting.count.fetch_sub(1, Ordering::Relaxed) == 1 {
-                            waiting.bytes_max.store(0, Ordering::Relaxed);
-                        }
                         let answer = stream_result(answer);
                         let state = answer.is_ok().then_some((answers, waiting));
                         Some((Ok(answer), state))
@@ -316,11 +385,17 @@ impl Target {
         });
         let frames = stream::once(async move { Ok(head) }).chain(rest);
         let exchange = async {
-            let opened = self.links.open_stream(self.node, Some(&self.hint), "/snapshot", frames, patience).await?;
+            let opened = self.links.open_stream(Channel::Log, self.node, Some(&self.hint), "/snapshot", frames).await?;
             let body = opened.collect().await.map_err(|e| LinkError::Lost(e.to_string()))?;
             decode::<Answer>(&body.to_bytes()).map_err(lost)
         };
-        let answer = tokio::time::timeout(patience, exchange).await.unwrap_or(Err(LinkError::Timeout(patience)));
+
+        let transfer = self.transfer(Payload::Snapshot, patience);
+        let answer = tokio::select! {
+            biased;
+            answer = exchange => answer,
+            error = transfer.timed_out() => Err(error),
+        };
         match answer? {
             Answer::Snapshot { vote } => Ok(vote.into()),
             Answer::Refused(refusal) => Err(refusal.into()),
@@ -371,31 +446,6 @@ fn together(
     })
 }
 
-/// The next answer, as long as it is late only if none is due.
-async fn next_answer(
-    answers: &mut (impl Stream<Item = io::Result<Bytes>> + Unpin),
-    waiting: &InFlight,
-    patience: Duration,
-) -> Result<Option<StreamAnswer>, LinkError> {
-    let mut overdue = Duration::ZERO;
-    loop {
-        match tokio::time::timeout(patience, answers.next()).await {
-            // It must be a fault: or openraft takes the entries to be on their way, and purges no log meanwhile.
-            Ok(None) if waiting.count.load(Ordering::Relaxed) > 0 => {
-                return Err(Refusal::Unable { reason: "the peer does not accept log entries".to_owned() }.into());
-            }
-            Ok(None) => return Ok(None),
-            Ok(Some(bytes)) => {
-                let answer = bytes.and_then(|bytes| decode(&bytes));
-                return answer.map(Some).map_err(|e| LinkError::Lost(e.to_string()));
-            }
-            Err(_) if overdue < transfer_time(waiting.bytes_max.load(Ordering::Relaxed)) => overdue += patience,
-            Err(_) if waiting.count.load(Ordering::Relaxed) > 0 => return Err(LinkError::Timeout(patience)),
-            Err(_) => {}
-        }
-    }
-}
-
 fn stream_result(answer: StreamAnswer) -> AppendResult<Types> {
     match answer {
         StreamAnswer::Stored(last) => Ok(last.map(LogId::from)),
@@ -415,18 +465,4 @@ fn append_form(rpc: AppendEntriesRequest<Types>) -> AppendForm {
 
 fn unexpected() -> RPCError<Types> {
     NetworkError::from_string("unexpected response from the peer").into()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[tokio::test(start_paused = true)]
-    async fn the_timeout_of_an_append_grows_with_its_size() {
-        for (bytes, seconds) in [(1000, 1..2), (16 << 20, 17..20)] {
-            let (waiting, start) = (InFlight { count: 1.into(), bytes_max: bytes.into() }, Instant::now());
-            let outcome = next_answer(&mut stream::pending(), &waiting, APPEND_PATIENCE).await;
-            assert!(matches!(outcome, Err(LinkError::Timeout(_))) && seconds.contains(&start.elapsed().as_secs()));
-        }
-    }
 }

@@ -1,4 +1,4 @@
-//! Connections to other nodes: one for each, made when needed, shared by all calls.
+//! Connections to other nodes: one for each node and [`Channel`], made when needed, shared by all calls.
 
 use std::collections::HashMap;
 use std::io;
@@ -13,11 +13,12 @@ use hyper::body::Frame;
 use tokio::sync::Notify;
 
 use super::abortable_body::Tether;
-use super::dial::{Connection, Dial};
+use super::dial::{Channel, Connection, Dial};
 use super::duplicates::{HEADER, OWN_PROCESS};
 use super::levels::Levels;
 use super::message::{Answer, Ask, Envelope, MESSAGE_BYTES_MAX, Refusal, decode, encode};
 use super::server::Body;
+use super::transfers::{COUNTED_HEADER, Transfers};
 use crate::peer::address_book::AddressBook;
 use crate::peer::identity::Identity;
 use crate::types::id::NodeId;
@@ -48,7 +49,8 @@ pub(crate) struct Links {
     identity: Arc<Identity>,
     book: Arc<AddressBook>,
     levels: Arc<Levels>,
-    slots: Mutex<HashMap<NodeId, Slot>>,
+    slots: Mutex<HashMap<(NodeId, Channel), Slot>>,
+    pub(crate) transfers: Transfers,
     hurry: Notify,
 }
 
@@ -59,7 +61,15 @@ impl Links {
         book: Arc<AddressBook>,
         levels: Arc<Levels>,
     ) -> Arc<Self> {
-        Arc::new(Self { dialer, identity, book, levels, slots: Mutex::default(), hurry: Notify::new() })
+        Arc::new(Self {
+            dialer,
+            identity,
+            book,
+            levels,
+            slots: Mutex::default(),
+            transfers: Transfers::default(),
+            hurry: Notify::new(),
+        })
     }
 
     /// Has messages sent that wait for others to travel with: somebody waits for what they tell.
@@ -82,15 +92,25 @@ impl Links {
         ask: Ask,
         timeout: Duration,
     ) -> Result<Answer, LinkError> {
-        let asking = async {
-            let connection = self.connection(node, hint).await?;
-            let answer = self.call(node, &*connection, ask).await;
-            if matches!(answer, Err(LinkError::Lost(_))) {
-                self.forget(node).await;
-            }
-            answer
-        };
-        let answer = tokio::time::timeout(timeout, asking).await.map_err(|_| LinkError::Timeout(timeout))??;
+        let asking = self.ask_on(Channel::Control, node, hint, ask);
+        tokio::time::timeout(timeout, asking).await.map_err(|_| LinkError::Timeout(timeout))?
+    }
+
+    /// As [`ask`](Self::ask), on any channel and without a timeout.
+    pub(crate) async fn ask_on(
+        &self,
+        channel: Channel,
+        node: NodeId,
+        hint: Option<&str>,
+        ask: Ask,
+    ) -> Result<Answer, LinkError> {
+        let connection = self.connection(channel, node, hint).await?;
+        let answer = self.call(channel, node, &*connection, ask).await;
+        if matches!(answer, Err(LinkError::Lost(_))) {
+            self.forget(node, channel).await;
+        }
+        let answer = answer?;
+
         // Every snapshot transfer begins with a question, so an older release is never sent one.
         let level = self.levels.cluster();
         if self.levels.lacks(node, level) {
@@ -108,8 +128,8 @@ impl Links {
         timeout: Duration,
     ) -> Result<(NodeId, Answer), LinkError> {
         let asking = async {
-            let (node, connection) = self.dial(address, None).await?;
-            Ok((node, self.call(node, &*connection, ask).await?))
+            let (node, connection) = self.dial(address, None, Channel::Control).await?;
+            Ok((node, self.call(Channel::Control, node, &*connection, ask).await?))
         };
         tokio::time::timeout(timeout, asking).await.map_err(|_| LinkError::Timeout(timeout))?
     }
@@ -117,23 +137,21 @@ impl Links {
     /// Sends a stream of frames and gets the answer's body. The frames are dropped with that, or with the future.
     pub(crate) async fn open_stream(
         &self,
+        channel: Channel,
         node: NodeId,
         hint: Option<&str>,
         path: &'static str,
         frames: impl Stream<Item = io::Result<Bytes>> + Send + 'static,
-        timeout: Duration,
     ) -> Result<Body, LinkError> {
         let tether = Tether::new(frames);
-        let opening = async {
-            let connection = self.connection(node, hint).await?;
-            let body = StreamBody::new(tether.frames().map(|bytes| bytes.map(Frame::data))).boxed_unsync();
-            let response = self.send(node, &*connection, path, body).await;
-            if response.is_err() {
-                self.forget(node).await;
-            }
-            response
-        };
-        let response = tokio::time::timeout(timeout, opening).await.map_err(|_| LinkError::Timeout(timeout))??;
+        let connection = self.connection(channel, node, hint).await?;
+        let body = StreamBody::new(tether.frames().map(|bytes| bytes.map(Frame::data))).boxed_unsync();
+        let response = self.send(channel, node, &*connection, path, body).await;
+        if response.is_err() {
+            self.forget(node, channel).await;
+        }
+
+        let response = response?;
         if response.status() != StatusCode::OK {
             let reason = format!("status {}", response.status());
             return Err(Refusal::Unable { reason }.into());
@@ -145,12 +163,23 @@ impl Links {
         Ok(response.into_body().map_frame(holding).boxed_unsync())
     }
 
-    async fn call(&self, node: NodeId, connection: &dyn Connection, ask: Ask) -> Result<Answer, LinkError> {
+    async fn call(
+        &self,
+        channel: Channel,
+        node: NodeId,
+        connection: &dyn Connection,
+        ask: Ask,
+    ) -> Result<Answer, LinkError> {
         let envelope = Envelope { cluster: self.identity.cluster(), ask };
         let bytes = encode(&envelope).map_err(|e| LinkError::Lost(e.to_string()))?;
         let body = Full::new(Bytes::from(bytes)).map_err(|never| match never {}).boxed_unsync();
-        let response = self.send(node, connection, "/call", body).await?;
-        let body = Limited::new(response.into_body(), MESSAGE_BYTES_MAX).collect().await;
+
+        let mut body = self.send(channel, node, connection, "/call", body).await?.into_body();
+        if channel == Channel::Log {
+            body = self.transfers.counted(node, body);
+        }
+
+        let body = Limited::new(body, MESSAGE_BYTES_MAX).collect().await;
         let bytes = body.map_err(|e| LinkError::Lost(e.to_string()))?.to_bytes();
         match decode(&bytes).map_err(|e| LinkError::Lost(e.to_string()))? {
             Answer::Refused(refusal) => Err(refusal.into()),
@@ -160,6 +189,7 @@ impl Links {
 
     async fn send(
         &self,
+        channel: Channel,
         node: NodeId,
         connection: &dyn Connection,
         path: &'static str,
@@ -169,6 +199,9 @@ impl Links {
         if let Some(cluster) = self.identity.cluster() {
             request = request.header("roo-cluster", cluster.to_string());
         }
+        if channel == Channel::Log {
+            request = request.header(COUNTED_HEADER, "1");
+        }
         let mut request = request.body(body).map_err(|e| LinkError::Lost(e.to_string()))?;
         self.levels.announce(request.headers_mut());
         let response = connection.send(request).await.map_err(|e| LinkError::Lost(e.to_string()))?;
@@ -177,16 +210,21 @@ impl Links {
     }
 
     /// The connection to a node. One caller dials, others wait for it.
-    async fn connection(&self, node: NodeId, hint: Option<&str>) -> Result<Arc<dyn Connection>, LinkError> {
+    async fn connection(
+        &self,
+        channel: Channel,
+        node: NodeId,
+        hint: Option<&str>,
+    ) -> Result<Arc<dyn Connection>, LinkError> {
         let slot = {
             let mut slots = self.slots.lock().unwrap_or_else(PoisonError::into_inner);
-            Arc::clone(slots.entry(node).or_default())
+            Arc::clone(slots.entry((node, channel)).or_default())
         };
         let mut slot = slot.lock().await;
         if let Some(connection) = slot.as_ref().filter(|connection| !connection.is_closed()) {
             return Ok(Arc::clone(connection));
         }
-        *slot = None;
+        self.clear_closed(&mut slot, node, channel);
         let known = self.book.address(node);
         let mut addresses: Vec<&str> = known.as_deref().into_iter().collect();
         if let Some(hint) = hint.filter(|hint| !addresses.contains(hint) && !hint.is_empty()) {
@@ -197,7 +235,7 @@ impl Links {
             source: io::Error::new(io::ErrorKind::NotFound, "its address is not known"),
         };
         for address in addresses {
-            match self.dial(address, Some(node)).await {
+            match self.dial(address, Some(node), channel).await {
                 Ok((_, connection)) => {
                     self.book.learn(node, address);
                     *slot = Some(Arc::clone(&connection));
@@ -209,19 +247,36 @@ impl Links {
         Err(last)
     }
 
-    async fn forget(&self, node: NodeId) {
-        let slot = self.slots.lock().unwrap_or_else(PoisonError::into_inner).get(&node).cloned();
+    async fn forget(&self, node: NodeId, channel: Channel) {
+        let slot = self.slots.lock().unwrap_or_else(PoisonError::into_inner).get(&(node, channel)).cloned();
         if let Some(slot) = slot {
-            let mut slot = slot.lock().await;
-            // Others may have dialed anew meanwhile.
-            if slot.as_ref().is_some_and(|connection| connection.is_closed()) {
-                *slot = None;
-            }
+            self.clear_closed(&mut *slot.lock().await, node, channel);
         }
     }
 
-    async fn dial(&self, address: &str, expected: Option<NodeId>) -> Result<(NodeId, Arc<dyn Connection>), LinkError> {
-        let result = tokio::time::timeout(CONNECT_TIMEOUT, self.dialer.dial(address, expected)).await;
+    /// Empties a slot whose connection has closed. Another caller may have reconnected already.
+    fn clear_closed(&self, slot: &mut Option<Arc<dyn Connection>>, node: NodeId, channel: Channel) {
+        let was_closed = slot.take_if(|connection| connection.is_closed()).is_some();
+
+        // The other connections are often idle, so they would notice the same failure only by losing a request.
+        if was_closed && channel == Channel::Control {
+            self.disconnect(node, Channel::Log);
+            self.disconnect(node, Channel::Calls);
+        }
+    }
+
+    /// Stops using a connection. It closes when its requests in flight have ended.
+    pub(super) fn disconnect(&self, node: NodeId, channel: Channel) {
+        self.slots.lock().unwrap_or_else(PoisonError::into_inner).remove(&(node, channel));
+    }
+
+    async fn dial(
+        &self,
+        address: &str,
+        expected: Option<NodeId>,
+        channel: Channel,
+    ) -> Result<(NodeId, Arc<dyn Connection>), LinkError> {
+        let result = tokio::time::timeout(CONNECT_TIMEOUT, self.dialer.dial(address, expected, channel)).await;
         result
             .unwrap_or_else(|_| Err(io::Error::from(io::ErrorKind::TimedOut)))
             .map_err(|source| LinkError::Unreachable { target: address.to_owned(), source })

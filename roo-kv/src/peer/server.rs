@@ -33,6 +33,7 @@ use super::message::{
 };
 use super::rejections::Strangers;
 use super::tls::{Credentials, node_of};
+use super::transfers::{COUNTED_HEADER, Transfers};
 use crate::types::id::{ClusterId, NodeId};
 
 /// Most connections at once; a cluster of hundreds needs a few for each node.
@@ -56,6 +57,9 @@ pub(crate) type Messages<T> = std::pin::Pin<Box<dyn Stream<Item = io::Result<T>>
 pub(crate) trait Handler: Send + Sync + 'static {
     /// Where the peers' announcements are recorded, before any other method is called for their request.
     fn levels(&self) -> &Levels;
+
+    /// Where the bytes of large messages are counted.
+    fn transfers(&self) -> &Transfers;
 
     /// Answers a single question.
     fn call(&self, peer: NodeId, remote: IpAddr, envelope: Envelope) -> impl Future<Output = Answer> + Send;
@@ -242,8 +246,12 @@ pub(crate) async fn respond<H: Handler>(
     handler: &H,
     peer: NodeId,
     remote: IpAddr,
-    request: Request<Body>,
+    mut request: Request<Body>,
 ) -> Response<Body> {
+    if request.headers().contains_key(COUNTED_HEADER) {
+        request = request.map(|body| handler.transfers().counted(peer, body));
+    }
+
     handler.levels().record(peer, request.headers());
     let mut response = dispatch(handler, peer, remote, request).await;
     handler.levels().announce(response.headers_mut());

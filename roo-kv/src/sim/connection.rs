@@ -14,7 +14,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::task::AbortHandle;
 use tokio_util::sync::CancellationToken;
 
-use super::network::{Network, Port};
+use super::network::{Network, Port, RECORD_BYTES};
 use crate::peer::{Body, Handler, respond};
 use crate::types::id::NodeId;
 
@@ -47,8 +47,18 @@ struct Ends {
 
 #[derive(Default)]
 struct Way {
-    frames: VecDeque<(u64, Box<dyn FnOnce() + Send>)>,
+    frames: VecDeque<InTransit>,
     latest: u64,
+    /// The bytes that were written while the bandwidth was limited, and how many of them were sent.
+    written: usize,
+    sent: usize,
+}
+
+struct InTransit {
+    due: u64,
+    /// The frame cannot arrive before [`Way::sent`] has reached this.
+    end: usize,
+    arrival: Box<dyn FnOnce() + Send>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -112,6 +122,25 @@ impl Line {
             ends.stalled_since = None;
             None
         }
+    }
+
+    /// The bytes from `host` that wait for bandwidth.
+    pub(super) fn backlog(&self, host: usize) -> usize {
+        let way = &self.ends().ways[self.direction_from(host) as usize];
+        way.written - way.sent
+    }
+
+    pub(super) fn send_backlog(&self, host: usize, bytes: usize) {
+        let direction = self.direction_from(host);
+        {
+            let way = &mut self.ends().ways[direction as usize];
+            way.sent = way.written.min(way.sent + bytes);
+        }
+        self.arrive(direction);
+    }
+
+    fn direction_from(&self, host: usize) -> Direction {
+        if host == self.client { Direction::Up } else { Direction::Down }
     }
 
     /// Lets go of the server.
@@ -216,7 +245,7 @@ impl Line {
 
     async fn pump(self: Arc<Self>, direction: Direction, number: u64, mut body: Body, frames: Frames) {
         loop {
-            let (frame, last) = match body.frame().await {
+            let (mut frame, last) = match body.frame().await {
                 Some(Ok(frame)) => match frame.into_data() {
                     Ok(bytes) => (Ok(bytes), false),
                     Err(_) => continue,
@@ -224,6 +253,14 @@ impl Line {
                 Some(Err(error)) => (Err(io::Error::other(error.to_string())), true),
                 None => break,
             };
+            while let Ok(rest) = &mut frame
+                && rest.len() > RECORD_BYTES
+                && self.network.is_limited()
+            {
+                let record = rest.split_to(RECORD_BYTES);
+                let arriving = frames.clone();
+                self.transmit(direction, number, "data", &record.clone(), move || drop(arriving.send(Ok(record))));
+            }
             let bytes = frame.as_ref().map(Bytes::clone).unwrap_or_default();
             let arriving = frames.clone();
             self.transmit(direction, number, "data", &bytes, move || drop(arriving.send(frame)));
@@ -272,7 +309,10 @@ impl Line {
         let at = way.latest;
         let (id, size) = (self.id, bytes.len());
         self.network.note(format_args!("{from}->{to} {id}.{number} {what} {size}"), bytes);
-        way.frames.push_back((at, Box::new(arrival)));
+        if self.network.is_limited() {
+            way.written += size;
+        }
+        way.frames.push_back(InTransit { due: at, end: way.written, arrival: Box::new(arrival) });
         drop(ends);
         let line = Arc::clone(self);
         self.network.after(at - now, move || line.arrive(direction));
@@ -290,10 +330,10 @@ impl Line {
                 return;
             }
             let way = &mut ends.ways[direction as usize];
-            if way.frames.front().is_none_or(|(at, _)| *at > now) {
+            if way.frames.front().is_none_or(|frame| frame.due > now || frame.end > way.sent) {
                 return;
             }
-            let Some((_, arrival)) = way.frames.pop_front() else { return };
+            let Some(InTransit { arrival, .. }) = way.frames.pop_front() else { return };
             drop(ends);
             arrival();
         }

@@ -16,12 +16,23 @@ use tokio::sync::oneshot;
 
 use super::connection::Line;
 use super::trace::Trace;
-use crate::peer::{Body, Connection, Dial};
+use crate::peer::{Body, Channel, Connection, Dial};
 use crate::store::rpc_handler::RpcHandler;
 use crate::types::id::NodeId;
 
 /// A connection that is held up for this long is given up.
 const STALL_MS: u64 = 5000;
+
+/// The limit on what each host sends. Its connections get equal shares.
+#[derive(Clone, Copy)]
+pub(super) struct Bandwidth {
+    pub(super) bytes_per_ms: usize,
+    /// How long a router's full queue delays everything else from a host that is sending a large message.
+    pub(super) queue_ms: u64,
+}
+
+/// The unit in which a large message arrives while the bandwidth is limited: a TLS record.
+pub(super) const RECORD_BYTES: usize = 16 << 10;
 
 /// Where a host listens.
 #[derive(Clone)]
@@ -53,6 +64,9 @@ struct Wires {
     /// The connections that the first host opens to the second carry nothing.
     frozen: BTreeSet<(usize, usize)>,
     lines: BTreeMap<u64, Arc<Line>>,
+    bandwidth: Option<Bandwidth>,
+    /// The current queueing delay of each host.
+    queue_ms: BTreeMap<usize, u64>,
     trace: Trace,
 }
 
@@ -78,12 +92,49 @@ impl Network {
     /// Lets everything arrive that is due.
     pub(super) fn advance_to(&self, now: u64) {
         self.wires().now = now;
+        self.share_bandwidth();
         loop {
             let mut wires = self.wires();
             let Some(entry) = wires.arrivals.first_entry().filter(|entry| entry.key().0 <= now) else { break };
             let arrival = entry.remove();
             drop(wires);
             arrival();
+        }
+    }
+
+    /// Limits the bandwidth for the rest of the run.
+    pub(super) fn limit(&self, bandwidth: Bandwidth) {
+        self.wires().bandwidth = Some(bandwidth);
+    }
+
+    pub(super) fn is_limited(&self) -> bool {
+        self.wires().bandwidth.is_some()
+    }
+
+    /// Lets each host send the bytes of one millisecond.
+    fn share_bandwidth(&self) {
+        let Some(bandwidth) = self.wires().bandwidth else { return };
+        let lines: Vec<_> = self.wires().lines.values().cloned().collect();
+
+        let mut senders: BTreeMap<usize, Vec<&Line>> = BTreeMap::new();
+        let mut queue_ms = BTreeMap::new();
+        for line in &lines {
+            for host in [line.client, line.server] {
+                let backlog = line.backlog(host);
+                if backlog > 0 {
+                    senders.entry(host).or_default().push(line);
+                }
+                if backlog > RECORD_BYTES {
+                    queue_ms.insert(host, bandwidth.queue_ms);
+                }
+            }
+        }
+        self.wires().queue_ms = queue_ms;
+
+        for (host, lines) in senders {
+            for line in &lines {
+                line.send_backlog(host, bandwidth.bytes_per_ms / lines.len());
+            }
         }
     }
 
@@ -98,7 +149,8 @@ impl Network {
     /// How long something takes from one host to another, now.
     pub(super) fn delay(&self, from: usize, to: usize) -> u64 {
         let rare = if fastrand::u8(..) < 3 { fastrand::u64(20..150) } else { 0 };
-        1 + fastrand::u64(..3) + rare + self.wires().slow.get(&(from, to)).copied().unwrap_or(0)
+        let queued = self.wires().queue_ms.get(&from).copied().unwrap_or(0);
+        1 + fastrand::u64(..3) + rare + queued + self.wires().slow.get(&(from, to)).copied().unwrap_or(0)
     }
 
     pub(super) fn listen(&self, address: &str, port: Port) {
@@ -267,6 +319,7 @@ impl Dial for Dialer {
         &'a self,
         address: &'a str,
         expected: Option<NodeId>,
+        _channel: Channel,
     ) -> BoxFuture<'a, io::Result<(NodeId, Arc<dyn Connection>)>> {
         let (answer, answered) = oneshot::channel();
         let (dialer, target) = (self.clone(), address.to_owned());

@@ -1,6 +1,8 @@
 //! Single faults that last, and what the cluster must do about them by itself.
 #![allow(clippy::unwrap_used)]
 
+mod narrow_link;
+
 use std::sync::Arc;
 use std::time::Duration;
 

@@ -10,7 +10,7 @@ use tokio::runtime::Handle;
 
 use super::Store;
 use crate::node::topics::{CALLS_LEVEL, check_size};
-use crate::peer::{Answer, Ask, LinkError};
+use crate::peer::{Answer, Ask, Channel, LinkError};
 use crate::types::call::CallError;
 use crate::types::id::NodeId;
 
@@ -59,11 +59,11 @@ impl Store {
             }
             let peer = node.raft.member(member).ok_or(CallError::NotAMember)?;
             let ask = Ask::Call { topic: topic.to_owned(), request };
-            match node.links.ask(member, Some(&peer.address), ask, timeout).await {
+            let asking = node.links.ask_on(Channel::Calls, member, Some(&peer.address), ask);
+            match tokio::time::timeout(timeout, asking).await.map_err(|_| CallError::Timeout { timeout })? {
                 Ok(Answer::Called { response }) => Ok(response),
                 Ok(Answer::CallFailed(error)) => Err(error),
                 Ok(_) => Err(CallError::Unreachable { reason: "unexpected response".to_owned() }),
-                Err(LinkError::Timeout(timeout)) => Err(CallError::Timeout { timeout }),
                 Err(LinkError::Refused(_)) if node.levels.lacks(member, CALLS_LEVEL) => Err(CallError::Unsupported),
                 Err(error) => Err(CallError::Unreachable { reason: error.to_string() }),
             }

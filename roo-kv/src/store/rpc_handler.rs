@@ -16,7 +16,7 @@ use crate::cluster::Cluster;
 use crate::node::Node;
 use crate::peer::{
     Answer, AppendAnswer, AppendForm, Ask, Envelope, GrantAnswer, Handler, Hello, HelloAnswer, Levels, Messages,
-    Refusal, SnapshotHead, StreamAnswer, TransferAnswer, VoteAsk, decode,
+    Refusal, SnapshotHead, StreamAnswer, TransferAnswer, Transfers, VoteAsk, decode,
 };
 use crate::raft::{LogId, LogStore, Raft, Room, Types, Vote, announced};
 use crate::runtime::blocking;
@@ -111,6 +111,12 @@ impl RpcHandler {
             Ask::Call { topic, request } => {
                 let answer = self.node.topics.answer(peer, &topic, request).await;
                 Ok(answer.map_or_else(Answer::CallFailed, |response| Answer::Called { response }))
+            }
+            Ask::Progress { is_advancing } => {
+                if is_advancing {
+                    self.transfers().record_advance();
+                }
+                Ok(Answer::Progress(self.transfers().progress(peer)))
             }
             Ask::Hello(_) | Ask::Grant { .. } | Ask::Join { .. } => Err(unable("the request was already handled")),
         }
@@ -263,6 +269,10 @@ impl Handler for RpcHandler {
 
     fn levels(&self) -> &Levels {
         &self.node.levels
+    }
+
+    fn transfers(&self) -> &Transfers {
+        &self.node.links.transfers
     }
 
     async fn call(&self, peer: NodeId, remote: IpAddr, envelope: Envelope) -> Answer {

@@ -49,7 +49,7 @@ use crate::types::wait::Wait;
 /// The interval of heartbeats. A follower gets the next one only after it has answered the last.
 const HEARTBEAT_MS: u64 = 100;
 
-/// A snapshot may be large and the link slow.
+/// How long a snapshot may go without progress. The receiver verifies and installs it after the last byte.
 const SNAPSHOT_TIMEOUT_MS: u64 = 600_000;
 
 /// Opens the data directory, starts a node, and serves its Raft port. `level` is the feature level to announce.

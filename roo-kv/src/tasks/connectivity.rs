@@ -61,6 +61,8 @@ struct State {
     responses: Vec<(NodeId, Instant, Duration)>,
     /// Older releases send no report.
     reports: BTreeMap<NodeId, (Instant, Report)>,
+    /// When each voter last probed this node.
+    probed_by: BTreeMap<NodeId, Instant>,
     transferred: Option<Instant>,
     /// Since when this node leads although another voter has more links.
     outranked: Option<Instant>,
@@ -71,6 +73,7 @@ impl State {
     fn refresh(&mut self, id: NodeId, can_lead: bool) {
         self.responses.retain(|(_, at, _)| at.elapsed() < RESULT_TTL);
         self.reports.retain(|_, (at, _)| at.elapsed() < RESULT_TTL);
+        self.probed_by.retain(|_, at| at.elapsed() < RESULT_TTL);
         let fastest = self.responses.iter().map(|(.., round_trip)| *round_trip).min().unwrap_or_default();
         let quick = self.responses.iter().filter(|(.., round_trip)| *round_trip <= SLOW_MIN.max(fastest * SLOW_FACTOR));
         let reaches: BTreeSet<NodeId> = quick.map(|(voter, ..)| *voter).collect();
@@ -80,14 +83,14 @@ impl State {
     }
 
     /// The voter that this node must transfer its leadership to now.
-    fn successor(&mut self, is_leader: bool, voters: usize) -> Option<NodeId> {
+    fn successor(&mut self, may_transfer: bool, voters: usize) -> Option<NodeId> {
         let has_quorum = |report: &Report| report.links >= voters / 2;
         let is_urgent = !has_quorum(&self.own);
         let is_better = |other: &Report| {
             let is_allowed = is_urgent || !(self.own.is_held_down || other.is_held_down);
             is_allowed && other.can_lead && has_quorum(other) && other.links > self.own.links
         };
-        let better = self.reports.iter().filter(|(_, (_, report))| is_leader && is_better(report));
+        let better = self.reports.iter().filter(|(_, (_, report))| may_transfer && is_better(report));
         let best =
             better.max_by_key(|(id, (_, report))| (report.links, self.own.reaches.contains(id))).map(|(id, _)| *id);
         self.outranked = best.map(|_| self.outranked.unwrap_or_else(Instant::now));
@@ -107,7 +110,11 @@ pub(crate) async fn run(node: Arc<Node>) {
         voters.retain(|member| member.voter);
         let is_voter = voters.iter().any(|voter| voter.id == node.id());
         state.lock().refresh(node.id(), is_voter && node.log.room() == Room::Enough && !node.log.is_damaged());
-        let successor = state.lock().successor(node.raft.leading().is_some(), voters.len());
+
+        // A large message delays the probes on a narrow link. Another leader would have to send it again.
+        let is_reachable = state.lock().probed_by.len() >= voters.len() / 2;
+        let is_congested = is_reachable && node.links.transfers.has_advanced_within(TRANSFER_AFTER);
+        let successor = state.lock().successor(node.raft.leading().is_some() && !is_congested, voters.len());
         if let Some(successor) = successor {
             tracing::warn!(%successor, "links to other voters are slow or blocked; transferring leadership");
             // It fails only if Raft has stopped.
@@ -122,8 +129,10 @@ pub(crate) async fn run(node: Arc<Node>) {
 }
 
 fn serve_reports(node: &Node, state: Arc<Mutex<State>>) {
-    let handler = move |_, _| {
-        let report = postcard::to_stdvec(&state.lock().own);
+    let handler = move |voter, _| {
+        let mut state = state.lock();
+        state.probed_by.insert(voter, Instant::now());
+        let report = postcard::to_stdvec(&state.own);
         std::future::ready(report.map(Bytes::from).map_err(|error| error.to_string())).boxed()
     };
     node.topics.insert(TOPIC, Box::new(handler), Handle::current());
