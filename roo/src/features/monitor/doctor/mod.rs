@@ -5,6 +5,7 @@ mod links;
 mod names;
 mod path;
 mod published;
+mod slow_disk;
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -44,7 +45,7 @@ const CHECKS: [(&str, &str); 28] = [
     ("mtu", "full-size packets pass between the nodes"),
     ("clock", "the clocks agree within a second"),
     ("voters", "the number of voters is odd"),
-    ("disk", "all nodes have enough free space"),
+    ("disk", "all nodes have enough free space, and no disk is slow"),
     ("buffers", "no upload has lacked buffer space in the last 10 minutes"),
     ("store", "the store is below its quota"),
     ("backup", "no node with --backup-dir is late or writes into its container"),
@@ -167,6 +168,7 @@ struct Report {
     links: Vec<Link>,
     exposure: Exposure,
     descriptors: Option<Finding>,
+    slow_disk: Option<Finding>,
     #[serde(default)]
     unpublished_ports: Vec<Finding>,
     /// Empty, except from nodes of 0.6.0. The status of the route has the same.
@@ -190,7 +192,8 @@ pub(super) fn serve(monitor: &Arc<Monitor>) {
         let links = async { if probes_links { links::probe_all(&monitor).await } else { Vec::new() } };
         let (links, exposure, web_roots) = tokio::join!(links, Exposure::read(&monitor.settings), web_roots(&monitor));
         let unpublished_ports = monitor.unpublished_ports().into_iter().map(UnpublishedPort::finding).collect();
-        Report { links, exposure, descriptors, unpublished_ports, unresolved: Vec::new(), web_roots }
+        let slow_disk = slow_disk::check(&monitor);
+        Report { links, exposure, descriptors, slow_disk, unpublished_ports, unresolved: Vec::new(), web_roots }
     });
 }
 
@@ -234,6 +237,7 @@ impl Monitor {
             }
         }
         results.findings.extend(voters(&status));
+        results.findings.extend(reports.iter().filter_map(|(_, report)| report.slow_disk.clone()));
         results.findings.extend(reports.into_iter().filter_map(|(_, report)| report.descriptors));
 
         let Results { mut findings, mut notes } = results;
