@@ -178,10 +178,10 @@ pub(crate) struct WatchEvent {
     /// With `compacted`: the oldest revision that is kept.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) oldest: Option<u64>,
-    /// With `behind`: the `from` of the next watch.
+    /// With `behind` and `stale`: the `from` of the next watch.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) resume: Option<u64>,
-    /// With `denied`.
+    /// With `denied` and `stale`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) code: Option<String>,
 }

@@ -44,6 +44,10 @@ impl Form {
             Message::Behind { resume } => {
                 self.alone("behind", &WatchEvent { resume: Some(resume.0), ..Default::default() })
             }
+            Message::Stale { resume } => {
+                let data = WatchEvent { resume: Some(resume.0), code: Some("no-leader".into()), ..Default::default() };
+                self.alone("stale", &data)
+            }
             Message::Denied { code } => {
                 self.alone("denied", &WatchEvent { code: Some((*code).into()), ..Default::default() })
             }

@@ -12,7 +12,7 @@ use axum::extract::{Extension, Path, Query, State};
 use axum::http::header::{AUTHORIZATION, ORIGIN};
 use axum::http::{HeaderMap, HeaderName, StatusCode};
 use axum::response::Response;
-use roo_kv::{Revision, Since, WatchError};
+use roo_kv::{Revision, Since, Store, WatchError};
 use serde::Deserialize;
 use tokio_util::sync::CancellationToken;
 
@@ -22,7 +22,7 @@ use crate::api::{ApiError, InPath, InQuery, Rights};
 use crate::features::routes::api::Shared;
 use crate::model::ErrorDetails;
 use form::Form;
-use reader::Reader;
+use reader::{Reader, STALE_POLL_INTERVAL};
 use socket::Upgrade;
 
 const LAST_EVENT_ID: HeaderName = HeaderName::from_static("last-event-id");
@@ -31,6 +31,9 @@ const LAST_EVENT_ID: HeaderName = HeaderName::from_static("last-event-id");
 const PROGRESS_DEFAULT: Duration = Duration::from_secs(10);
 const PROGRESS_MIN: Duration = Duration::from_millis(100);
 const PROGRESS_MAX: Duration = Duration::from_secs(3600);
+
+/// How long a new watch waits for its node to become current: as long as a read waits for a leader.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// `?from=&prev=1&progress=`.
 #[derive(Debug, Deserialize)]
@@ -54,7 +57,7 @@ pub(crate) async fn all(
     upgrade: Upgrade,
     close: Close,
 ) -> Result<Response, ApiError> {
-    begin(state, rights, "", query, &headers, upgrade, close)
+    begin(state, rights, "", query, &headers, upgrade, close).await
 }
 
 /// `GET /roo/v1/watch/{prefix}`. Without `from` first every entry that is there that the caller may read as `put`,
@@ -69,10 +72,10 @@ pub(crate) async fn prefix(
     close: Close,
 ) -> Result<Response, ApiError> {
     let Path(prefix) = prefix?;
-    begin(state, rights, &prefix, query, &headers, upgrade, close)
+    begin(state, rights, &prefix, query, &headers, upgrade, close).await
 }
 
-fn begin(
+async fn begin(
     State(api): Shared,
     rights: Rights,
     prefix: &str,
@@ -93,6 +96,8 @@ fn begin(
         ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "busy", "this node has reached its limit of watches")
             .hint("use another node")
     })?;
+    wait_until_current(&api.store).await?;
+
     let revision = api.store.revision();
     let follow = api.store.follow(prefix, since).map_err(|error| match error {
         WatchError::Compacted { oldest } => ApiError::new(StatusCode::GONE, "compacted", error.to_string())
@@ -110,6 +115,16 @@ fn begin(
         Some(handshake) => socket::serve(handshake, reader(true)),
         None => sse::serve(reader(false), revision),
     })
+}
+
+async fn wait_until_current(store: &Store) -> Result<(), roo_kv::Error> {
+    let waiting = async {
+        while !store.is_current() {
+            tokio::time::sleep(STALE_POLL_INTERVAL).await;
+        }
+    };
+    let outcome = tokio::time::timeout(CATCH_UP_TIMEOUT, waiting).await;
+    outcome.map_err(|_| roo_kv::Error::NoLeader { waited: CATCH_UP_TIMEOUT })
 }
 
 /// Where to begin. What a client says it has seen counts more than the URL, which it repeats when it comes back.

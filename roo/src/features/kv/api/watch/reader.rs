@@ -8,6 +8,7 @@ use std::time::Duration;
 use axum::body::Bytes;
 use roo_kv::{Entry, Event, Follow, Revision, SharedBatch, WatchError};
 use tokio::sync::OwnedSemaphorePermit;
+use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::budget::{Budget, Hold};
@@ -20,6 +21,11 @@ use crate::opaque::Opaque;
 const PART_EVENTS: usize = 500;
 /// Bytes of values in such a part, if it has more than one event.
 const PART_BYTES: usize = 1 << 20;
+
+/// A watch ends when its node was last current this long ago. An election takes about three seconds.
+const STALENESS_MAX: Duration = Duration::from_secs(10);
+/// How often a watch checks whether its node is current again.
+pub(super) const STALE_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// What all watches of the process may hold that their clients have not read yet.
 static BUDGET: LazyLock<Arc<Budget>> = LazyLock::new(|| Budget::new(64 << 20));
@@ -37,6 +43,8 @@ pub(super) enum Message {
     Compacted { oldest: Revision },
     /// The watcher was too slow and may come back from this revision. The last message.
     Behind { resume: Revision },
+    /// The node may be missing writes; another one can go on from this revision. The last message.
+    Stale { resume: Revision },
     /// The caller has lost its rights; `code` is that of the error that a new request gets. The last message.
     Denied { code: &'static str },
 }
@@ -104,6 +112,9 @@ impl Reader {
 
     /// A progress mark, for a client that asks for one.
     pub(super) fn mark(&self) -> Option<Bytes> {
+        if !self.api.store.is_current() {
+            return None;
+        }
         let revision = self.follow.caught_up().filter(|_| self.due.is_empty() && self.is_let_in())?;
         Some(self.form.write(&self.api, &Message::Progress(revision)))
     }
@@ -113,16 +124,11 @@ impl Reader {
     }
 
     async fn gather(&mut self) {
+        let progress_due = Instant::now() + self.progress;
         while self.due.is_empty() && !self.ended {
             match self.follow.ready().await {
                 Ok(Some(batch)) => self.add(&batch),
-                Ok(None) => match self.follow.caught_up() {
-                    Some(revision) if !self.synced => {
-                        self.synced = true;
-                        self.due.push_back(Message::Synced(revision));
-                    }
-                    _ => self.wait().await,
-                },
+                Ok(None) => self.idle(progress_due).await,
                 Err(error) => {
                     self.ended = true;
                     self.due.extend(last_message(&error));
@@ -131,9 +137,25 @@ impl Reader {
         }
     }
 
-    async fn wait(&mut self) {
-        if tokio::time::timeout(self.progress, self.follow.changed()).await.is_err() {
-            self.due.extend(self.follow.caught_up().map(Message::Progress));
+    /// With all of this node's changes sent: queues the message that is due, or waits.
+    async fn idle(&mut self, progress_due: Instant) {
+        let staleness = self.api.store.staleness().unwrap_or(Duration::MAX);
+        let is_current = self.api.store.is_current();
+        let Some(revision) = self.follow.caught_up() else { return };
+        let until_progress = progress_due.saturating_duration_since(Instant::now());
+
+        if staleness >= STALENESS_MAX {
+            self.ended = true;
+            self.due.push_back(Message::Stale { resume: Revision(revision.0.saturating_add(1)) });
+        } else if !is_current {
+            let _ = timeout(STALE_POLL_INTERVAL, self.follow.changed()).await;
+        } else if !self.synced {
+            self.synced = true;
+            self.due.push_back(Message::Synced(revision));
+        } else if until_progress.is_zero() {
+            self.due.push_back(Message::Progress(revision));
+        } else {
+            let _ = timeout(until_progress.min(STALENESS_MAX - staleness), self.follow.changed()).await;
         }
     }
 
@@ -144,7 +166,7 @@ impl Reader {
             self.batch = Some(BUDGET.hold(Arc::as_ptr(batch).addr(), bytes.sum(), &self.close));
         }
         self.due.extend(parts.into_iter().map(|part| Message::Events(Arc::clone(batch), part)));
-        if batch.reset && !self.follow.is_listing() {
+        if batch.reset && !self.follow.is_listing() && self.api.store.is_current() {
             self.synced = true;
             self.due.push_back(Message::Synced(batch.revision));
         }

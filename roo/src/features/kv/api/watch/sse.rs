@@ -21,5 +21,7 @@ pub(super) fn serve(reader: Reader, revision: Revision) -> Response {
     let mut headers = revision_header(revision);
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("text/event-stream"));
     headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-cache"));
+    // nginx would otherwise hold events back until its buffer is full.
+    headers.insert("x-accel-buffering", HeaderValue::from_static("no"));
     (headers, Body::from_stream(frames)).into_response()
 }
