@@ -115,6 +115,13 @@ if [ "$task" = counterparts ] && has_module ensurepip && [ ! -x "$certifier/bin/
   "$certifier/bin/pip" install --quiet acme2certifier==0.46.3
 fi
 
+# A generator of API clients.
+generator=$HOME/.cache/roo/tools/openapi-python-client
+if [ "$task" = counterparts ] && has_module ensurepip && [ ! -x "$generator/bin/openapi-python-client" ]; then
+  /usr/bin/python3 -m venv "$generator"
+  "$generator/bin/pip" install --quiet openapi-python-client==0.29.1
+fi
+
 # The tests' Python programs: a browser driver, an HTTP/3 client, validators and their linter.
 python=$HOME/.cache/roo/tools/python
 if [[ $task == test || $task == bench ]] && has_module ensurepip && ! cmp -s "$requirements" "$python/requirements.txt"; then

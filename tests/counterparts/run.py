@@ -1,4 +1,4 @@
-"""Roo against real CAs, name servers and an identity provider: `run.py BINARY [SCENARIO...]`.
+"""Roo against real CAs, name servers, an identity provider and a client generator: `run.py BINARY [SCENARIO...]`.
 
 Needs root and `misc/install.sh counterparts`. Everything runs in namespaces that have only loopback.
 """
@@ -8,12 +8,20 @@ import subprocess
 import sys
 import traceback
 
+import api_client
 import cas
 import name_servers
 import sign_on
 from world import PRIMARY, SECONDARY, World, run
 
-SCENARIOS = [cas.step_ca, cas.acme2certifier, name_servers.bind, name_servers.powerdns, sign_on.lemonldap]
+SCENARIOS = [
+    cas.step_ca,
+    cas.acme2certifier,
+    name_servers.bind,
+    name_servers.powerdns,
+    sign_on.lemonldap,
+    api_client.openapi_python_client,
+]
 
 
 def main(binary, *names):

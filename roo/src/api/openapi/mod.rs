@@ -112,6 +112,10 @@ fn expand_fields(fields: &mut Map<String, Value>, components: &Value) {
     {
         *name = format!("#/components/{section}/{name}");
     }
+    // Both mean any value, but client generators do not read the boolean form.
+    if let Some(items @ Value::Bool(true)) = fields.get_mut("items") {
+        *items = json!({});
+    }
     if let Some(schema) = fields.remove("json") {
         fields.entry("content").or_insert(Value::Null)["application/json"] = json!({ "schema": schema });
     }

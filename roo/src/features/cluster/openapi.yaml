@@ -89,14 +89,14 @@ paths:
       summary: download a backup
       description: "`X-Roo-Revision` is its revision"
       x-access: admin
-      responses: {"200": {description: The backup., headers: {X-Roo-Revision: {$ref: RevisionHeader}}, content: {application/octet-stream: {}}}}
+      responses: {"200": {description: The backup., headers: {X-Roo-Revision: {$ref: RevisionHeader}}, content: {application/octet-stream: {schema: {type: string, format: binary}}}}}
   /roo/v1/restore:
     post:
       operationId: restore
       summary: upload a backup
       x-access: admin
       parameters: [{name: without_sealed, in: query, description: Leave out values encrypted with another secret., schema: {type: boolean}}]
-      requestBody: {required: true, content: {application/octet-stream: {}}}
+      requestBody: {required: true, content: {application/octet-stream: {schema: {type: string, format: binary}}}}
       responses: {"200": {description: The backup is restored., json: {$ref: Restored}}}
       x-errors: {"400": [bad-backup, bad-body, bad-query], "409": [feature-level, not-empty, other-secret, restore-superseded]}
 components:

@@ -18,7 +18,7 @@ paths:
             X-Roo-Create-Revision: {schema: {type: integer}}
             X-Roo-Version: {schema: {type: integer}}
             X-Roo-Lease: {schema: {type: string}}
-          content: {application/octet-stream: {}}
+          content: {application/octet-stream: {schema: {type: string, format: binary}}}
         "304": {description: The key has a tag of `If-None-Match`.}
       x-errors: {"400": [bad-condition, bad-key, bad-origin, bad-query], "404": [not-found], "412": [conflict]}
     put:
@@ -33,8 +33,8 @@ paths:
         - {$ref: IfNoneMatch}
       requestBody:
         description: Any bytes. A key `com.roo.host:<rule>` takes a destination URL or a route document.
-        content: {application/octet-stream: {}}
-        json: {anyOf: [{$ref: RouteDocument}, {}]}
+        content: {application/octet-stream: {schema: {type: string, format: binary}}}
+        json: {$ref: RouteDocument}
       responses: {"200": {description: Done., json: {$ref: KeyChanged}}}
       x-errors:
         "400": [bad-condition, bad-key, bad-lease, bad-origin, bad-query, bad-route]
@@ -82,7 +82,7 @@ paths:
         "101": {$ref: WebSocket, description: "Each line of a message is `{event, data, id}`."}
         "200":
           description: >-
-            The events `put`, `delete`, `expire`, `synced` and `progress`, and as the last one `compacted`, `behind` or `denied`.
+            The events `put`, `delete`, `expire`, `synced` and `progress`, and as the last one `compacted`, `behind`, `stale` or `denied`.
             Their data is a `WatchEvent`.
           content: {text/event-stream: {schema: {type: string}}}
       x-errors: {"400": [bad-key, bad-query], "410": [compacted]}

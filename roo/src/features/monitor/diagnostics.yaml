@@ -124,4 +124,4 @@ components:
   responses:
     Profile:
       description: A gzipped profile.proto for `go tool pprof`, or text.
-      content: {application/octet-stream: {}, text/plain: {schema: {type: string}}}
+      content: {application/octet-stream: {schema: {type: string, format: binary}}, text/plain: {schema: {type: string}}}

@@ -40,7 +40,7 @@ paths:
       operationId: uploadSiteChunk
       summary: upload up to 256 KiB of a file
       x-access: key
-      requestBody: {required: true, content: {application/octet-stream: {}}}
+      requestBody: {required: true, content: {application/octet-stream: {schema: {type: string, format: binary}}}}
       responses: {"200": {$ref: Done}}
       x-errors: {"400": [bad-site], "409": [feature-level], "507": [sites-full, store-full]}
   /roo/v1/sites/{name}/rollback:
