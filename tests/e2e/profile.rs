@@ -1,5 +1,7 @@
 //! Profiles of the running process, under load, in the format of `go tool pprof`.
 
+mod accounting;
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 

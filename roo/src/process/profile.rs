@@ -11,6 +11,7 @@ mod proto;
 use std::time::Duration;
 
 use nix::sys::signal::{Signal, raise};
+use nix::time::ClockId;
 use tokio::sync::{Mutex, OnceCell};
 
 use crate::task::spawn_blocking;
@@ -45,11 +46,27 @@ fn failed(reason: impl std::fmt::Display) -> ProfileError {
 /// Where processor time is spent during the next `time`. Dropping the future ends the sampling.
 pub(crate) async fn cpu(time: Duration) -> Result<Profile, ProfileError> {
     let _one = RUNNING.try_lock().map_err(|_| ProfileError::Busy)?;
-    UNWINDER.get_or_try_init(async || spawn_blocking(load_unwinder).await.map_err(failed)?).await?;
+    load_tables().await?;
+
     let guard =
         pprof::ProfilerGuardBuilder::default().frequency(FREQUENCY).blocklist(BLOCKLIST).build().map_err(failed)?;
+    let before = process_cpu_time()?;
     tokio::time::sleep(time).await;
-    spawn_blocking(move || Ok(cpu::from_report(&guard.report().build().map_err(failed)?))).await.map_err(failed)?
+
+    let finish = move || {
+        let used = process_cpu_time()?.saturating_sub(before);
+        Ok(cpu::from_report(&guard.report().build().map_err(failed)?, used))
+    };
+    spawn_blocking(finish).await.map_err(failed)?
+}
+
+fn process_cpu_time() -> Result<Duration, ProfileError> {
+    ClockId::CLOCK_PROCESS_CPUTIME_ID.now().map(Duration::from).map_err(failed)
+}
+
+/// Loads the binary's symbols and unwind tables, once.
+async fn load_tables() -> Result<(), ProfileError> {
+    UNWINDER.get_or_try_init(async || spawn_blocking(load_unwinder).await.map_err(failed)?).await.copied()
 }
 
 /// pprof loads the unwind tables, which allocates, in the first signal that it handles. That would deadlock a thread
@@ -59,7 +76,11 @@ fn load_unwinder() -> Result<(), ProfileError> {
     raise(Signal::SIGPROF).map_err(failed)
 }
 
-/// Lets the allocator sample from now on, about once in 512 KiB.
-pub(crate) async fn start_heap() {
+/// Prepares for profiles, and lets the allocator sample from now on, about once in 512 KiB.
+pub(crate) async fn start() {
+    // The libraries open the binary by its path, which an upgrade may replace before the first profile.
+    if let Err(error) = load_tables().await {
+        tracing::warn!(%error, "CPU profiles are unavailable");
+    }
     jemalloc_pprof::activate_jemalloc_profiling().await;
 }

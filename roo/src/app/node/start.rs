@@ -162,7 +162,7 @@ impl Node {
 
 async fn prepare_process(config: &Config, mode: Mode) {
     if config.debug {
-        profile::start_heap().await;
+        profile::start().await;
     }
     fd_limit::raise(&config.limits, mode);
 }

@@ -25,7 +25,7 @@ pub(crate) enum HeapView {
     InUse = 3,
 }
 
-/// The allocations since [`start_heap`](super::start_heap), or their change during the next `window`.
+/// The allocations since [`start`](super::start), or their change during the next `window`.
 pub(crate) async fn heap(view: HeapView, window: Option<Duration>) -> Result<Profile, ProfileError> {
     let mut dump = Dump::take().await?;
     if let Some(window) = window {
