@@ -1,11 +1,14 @@
 //! Reads an address list: text, CSV, JSON or JSON lines.
 
+mod heading;
+
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use ipnet::{IpNet, IpSubnets, Ipv4Subnets, Ipv6Subnets};
 use serde_json::{Map, Value};
 
+use self::heading::Heading;
 use crate::input::{address, quote, text};
 
 /// So many IPv6 networks fit in one stored value.
@@ -69,10 +72,19 @@ impl Networks {
     }
 
     fn read_text(&mut self, text: &str) -> Result<(), String> {
-        let mut lines = text.lines().map(without_comment).zip(1..).filter(|(line, _)| !line.is_empty()).peekable();
-        let is_header = |line: &str| line.contains(char::is_alphabetic) && !line.contains(['.', ':', '<']);
-        lines.next_if(|(line, _)| is_header(line));
-        lines.try_for_each(|(line, number)| self.read_line(line).map_err(|error| format!("line {number}: {error}")))
+        let heading = Heading::of(text);
+        for (line, number) in text.lines().zip(1..).skip(heading.lines) {
+            let read = heading.entries(line).and_then(|entries| self.read_line(entries));
+            read.map_err(|error| format!("line {number}: {error}"))?;
+        }
+
+        // A plain-text error page may end with the client's address.
+        let is_one_address = self.0.len() == 1 && self.0.iter().all(|it| it.prefix_len() == it.max_prefix_len());
+        if is_one_address && heading.is_prose {
+            let fix = "if it is a list, start its title with #";
+            return Err(format!("the response looks like an error page, with text and a single address; {fix}"));
+        }
+        Ok(())
     }
 
     /// Reads the entries before the first other column.
