@@ -152,6 +152,11 @@ impl Members {
         left_out
     }
 
+    /// The address at which others reach this member. With a wildcard listener, it is known after the first exchange.
+    pub(super) fn own_ip(&self) -> Option<IpAddr> {
+        self.own_ips.iter().copied().min_by_key(IpAddr::is_loopback)
+    }
+
     /// Says goodbye: the last state has no records and no address, and spreads like any other.
     pub(super) fn leave(&mut self, now: Millis) {
         self.beat(Vec::new(), now);

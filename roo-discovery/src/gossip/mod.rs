@@ -139,6 +139,10 @@ impl Gossip {
     /// Publishes the local records under a new heartbeat, and renews or expires the learned ones.
     fn beat(&self) {
         let (members, view) = &mut *self.state.lock();
+        if let Some(address) = members.own_ip() {
+            self.registry.set_fallback_address(&self.own_host, address);
+        }
+
         let ((mut records, mut local), now): ((_, BTreeSet<RecordId>), _) = (self.registry.registered(), self.now());
         records.retain(|record| view.is_shared(record));
         local.insert(self.own_host.clone());

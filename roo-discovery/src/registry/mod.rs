@@ -15,6 +15,7 @@ mod writer;
 
 use std::collections::BTreeSet;
 use std::mem;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Acquire;
 use std::time::Duration;
@@ -192,6 +193,11 @@ impl Registry {
     /// Adds or renews a record that stays in this process, and that was alive at `seen` (Unix seconds).
     pub(crate) fn put_heard(&self, record: impl Into<Record>, ttl: Duration, seen: i64) -> Result<(), RegistryError> {
         self.change(|table| table.put_heard(record.into(), Instant::now().checked_add(ttl), seen))
+    }
+
+    /// Gives a host an address in this process, for as long as it has no other.
+    pub(crate) fn set_fallback_address(&self, host: &RecordId, address: IpAddr) {
+        self.change(|table| table.set_fallback_address(host, address));
     }
 
     /// Deletes a record that was [heard](Self::put_heard).

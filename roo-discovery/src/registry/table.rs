@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -93,6 +94,8 @@ pub(super) struct Table {
     own: BTreeMap<RecordId, Own>,
     heard: BTreeMap<RecordId, (Record, Renewal)>,
     heard_bytes: usize,
+    /// Addresses that the snapshot shows for hosts that have no other. They are never published.
+    fallback_addresses: BTreeMap<RecordId, IpAddr>,
     derived: BTreeMap<RecordId, Record>,
     /// Own records that were released while their write was in flight. The stored copy is hidden, or it would reappear.
     echoes: BTreeMap<RecordId, Instant>,
@@ -422,6 +425,24 @@ impl Table {
         }
     }
 
+    pub(super) fn set_fallback_address(&mut self, host: &RecordId, address: IpAddr) {
+        if self.fallback_addresses.insert(host.clone(), address) != Some(address) {
+            self.refresh(host, Cause::Deleted);
+        }
+    }
+
+    /// The record as the snapshot shows it.
+    fn shown(&self, id: &RecordId) -> Option<Record> {
+        let record = self.resolve(id)?;
+        if let Record::Host(host) = &record
+            && let Some(address) = self.fallback_addresses.get(id)
+            && host.ip().is_none()
+        {
+            return Some(HostRecord { address: Some(*address), ..HostRecord::clone(host) }.into());
+        }
+        Some(record)
+    }
+
     /// Brings the snapshot up to date for `id`. `cause` applies if the record is gone.
     fn refresh(&mut self, id: &RecordId, cause: Cause) {
         if let Some(own) = self.own.get_mut(id) {
@@ -435,7 +456,7 @@ impl Table {
             None if self.unstored.contains_key(id) => drop(self.unstored.remove_mut(id)),
             _ => {}
         }
-        let (before, now) = (self.snapshot.get(id), self.resolve(id));
+        let (before, now) = (self.snapshot.get(id), self.shown(id));
         if before == now {
             return;
         }

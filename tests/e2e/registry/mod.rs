@@ -6,6 +6,7 @@ mod gossip;
 mod gossip_trust;
 mod hound_dog;
 mod limits;
+mod own_labels;
 mod rights;
 
 use std::path::Path;

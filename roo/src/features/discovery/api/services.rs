@@ -8,7 +8,7 @@ use axum::body::Body;
 use axum::extract::rejection::PathRejection;
 use axum::extract::{Path, Query, State};
 use axum::http::HeaderMap;
-use roo_discovery::{Instance, InstanceId, NodeName, RECORD_BYTES_MAX, ServiceName, Source};
+use roo_discovery::{Catalog, Instance, InstanceId, NodeName, RECORD_BYTES_MAX, ServiceName, Source};
 use serde::Deserialize;
 
 use super::Shared;
@@ -147,7 +147,7 @@ pub(crate) async fn mark(
             revision_header(revision),
             Json(services::Registered { write: Written::new(revision, Vec::new()), written }),
         )),
-        None => Err(unknown(&service, &id)),
+        None => Err(not_stored(&api.catalog.now(), &service, &id)),
     }
 }
 
@@ -161,7 +161,7 @@ pub(crate) async fn remove(
     rights.check_write(keys::instance(&service, &id).as_str())?;
     match api.registrar.remove(&service, &id).await? {
         Some(revision) => Ok((revision_header(revision), Json(Written::new(revision, Vec::new())))),
-        None => Err(unknown(&service, &id)),
+        None => Err(not_stored(&api.catalog.now(), &service, &id)),
     }
 }
 
@@ -205,6 +205,25 @@ fn ttl_text(ttl: Duration) -> String {
 fn unknown(service: &ServiceName, id: &InstanceId) -> ApiError {
     ApiError::not_found(format!("the service `{service}` has no instance `{id}`"))
         .hint(format!("`roo service ls {service}` lists its instances"))
+}
+
+/// Why an instance cannot be changed. The catalog also lists those from hosts' labels and from other registries.
+fn not_stored(catalog: &Catalog, service: &ServiceName, id: &InstanceId) -> ApiError {
+    let Some(instance) = catalog.instance(service.as_str(), id.as_str()) else { return unknown(service, id) };
+
+    if id.as_str().starts_with(&format!("{}@", Source::lobby())) {
+        let host = instance.node.as_ref().map_or_else(|| instance.address.host.to_string(), ToString::to_string);
+        let label = match instance.address.port {
+            80 => format!("`service:{service}` or `service:{service}:80`"),
+            port => format!("`service:{service}:{port}`"),
+        };
+        let message = format!("instance `{id}` cannot be changed here: it comes from the label {label} of host {host}");
+        return ApiError::not_found(message)
+            .hint("remove the label on that host: from --labels or its label file, or with `roo label rm`");
+    }
+
+    let message = format!("instance `{id}` (source {}) is not stored in this cluster", instance.source);
+    ApiError::not_found(message).hint("stop or remove it where it was registered")
 }
 
 fn bad_path(rejection: &PathRejection) -> ApiError {
