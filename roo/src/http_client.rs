@@ -1,5 +1,6 @@
 //! The HTTP/1.1 client of the CLI, the agent, outgoing calls and `roo doctor`. Callers set their own timeouts.
 
+pub(crate) mod failover;
 pub(crate) mod outgoing;
 
 use std::io;
@@ -50,7 +51,7 @@ impl Connection {
         Self::over(TcpStream::connect(address).await.map_err(ConnectError::Tcp)?, tls).await
     }
 
-    async fn over(tcp: TcpStream, tls: Option<(&TlsConnector, &str)>) -> Result<Self, ConnectError> {
+    pub(crate) async fn over(tcp: TcpStream, tls: Option<(&TlsConnector, &str)>) -> Result<Self, ConnectError> {
         let local = tcp.set_nodelay(true).and_then(|()| tcp.local_addr()).map_err(ConnectError::Tcp)?;
         let stream: Box<dyn Stream> = match tls {
             Some((connector, name)) => {

@@ -85,6 +85,7 @@ mod services;
 mod settings;
 mod sites;
 mod stall;
+mod store_clients;
 mod tcp_udp;
 mod telemetry;
 mod tickets;

@@ -1,5 +1,7 @@
 //! A small client of the API: one request, one connection.
 
+mod nodes;
+
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -19,6 +21,8 @@ use roo_kv::KEY_BYTES_MAX;
 use roo_proxy::parse::DurationError;
 use serde::de::DeserializeOwned;
 
+pub(crate) use self::nodes::FAILOVER_DELAY;
+use self::nodes::NodeChoice;
 use super::{cause, output, stdio, tls};
 use crate::api::api_ca;
 use crate::config::Process;
@@ -58,6 +62,8 @@ pub(crate) struct ClientArgs {
     /// Print JSON
     #[arg(long, global = true, help_heading = CONNECTION, overrides_with = "json")]
     pub(crate) json: bool,
+    #[arg(skip)]
+    nodes: NodeChoice,
 }
 
 /// A command with subcommands that all call a node.
@@ -123,32 +129,30 @@ impl ClientArgs {
 
     /// Sends a request and returns the response, whatever its status.
     pub(crate) async fn request(&self, method: Method, path: &str, body: Bytes) -> Result<(Parts, Bytes), Failure> {
+        let (head, body) = Box::pin(self.call_any(method, path, body)).await?.into_parts();
         self.with_timeout(async {
-            let (head, body) = self.call(method, path, Full::new(body)).await?.into_parts();
             Ok((head, body.collect().await.map_err(|error| cause::interrupted(&error))?.to_bytes()))
         })
         .await
     }
 
-    /// Sends a request and returns a response whose body is streamed. Only connecting has a timeout.
+    /// Sends a request and returns a response whose body is streamed. Read it with [`next_chunk`](Self::next_chunk).
     pub(crate) async fn open(&self, method: Method, path: &str, body: Bytes) -> Result<Response<Incoming>, Failure> {
-        self.upload(method, path, Full::new(body)).await
+        let response = self.call_any(method, path, body).await?;
+        self.with_timeout(successful(response)).await
     }
 
-    /// As [`open`](Self::open), with a request body that is streamed.
+    /// As [`open`](Self::open), with a request body that is streamed. It waits for as long as the node responds to probes.
     pub(crate) async fn upload(
         &self,
         method: Method,
         path: &str,
         body: impl RequestBody,
     ) -> Result<Response<Incoming>, Failure> {
-        let response = self.call(method, path, body).await?;
-        let status = response.status();
-        if status.is_success() {
-            return Ok(response);
+        tokio::select! {
+            response = self.call(method, path, body) => self.with_timeout(successful(response?)).await,
+            failure = self.node_is_silent() => Err(failure),
         }
-        let body = response.into_body().collect().await.map(Collected::to_bytes).unwrap_or_default();
-        Err(cause::refusal(status, &body))
     }
 
     async fn call(&self, method: Method, path: &str, body: impl RequestBody) -> Result<Response<Incoming>, Failure> {
@@ -199,18 +203,17 @@ impl ClientArgs {
     /// Every node's certificate has the same fixed name, whatever address it is reached at.
     async fn connect(&self, Target { address, tls }: &Target) -> Result<Connection, Failure> {
         let connector = tls.then(|| tls::connector(self.verifier()?)).transpose()?;
-        Connection::open(address, connector.as_ref().map(|tls| (tls, api_ca::NAME))).await.map_err(
-            |error| match error {
-                ConnectError::Tcp(error) => cause::no_connection(address, &error),
-                ConnectError::Tls(error) => cause::no_handshake(address, &error),
-            },
-        )
+        let tcp = self.connect_tcp(address).await?;
+        Connection::over(tcp, connector.as_ref().map(|tls| (tls, api_ca::NAME))).await.map_err(|error| match error {
+            ConnectError::Tcp(error) => cause::no_connection(address, &error),
+            ConnectError::Tls(error) => cause::no_handshake(address, &error),
+        })
     }
 
     async fn with_timeout<T>(&self, future: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
         match tokio::time::timeout(Duration::from_secs(self.timeout), future).await {
             Ok(result) => result,
-            Err(_) => Err(cause::no_response(&self.target()?.address, self.timeout)),
+            Err(_) => Err(cause::no_response(&self.describe_node(&self.target()?.address), self.timeout)),
         }
     }
 
@@ -286,6 +289,16 @@ impl ClientArgs {
         let flags = BTreeMap::from([("token".to_owned(), token.clone())]);
         Ok(crate::config::api_token(&flags, &Process).unwrap_or(Some(token)))
     }
+}
+
+/// Turns an error status into a failure with the node's message.
+async fn successful(response: Response<Incoming>) -> Result<Response<Incoming>, Failure> {
+    let status = response.status();
+    if status.is_success() {
+        return Ok(response);
+    }
+    let body = response.into_body().collect().await.map(Collected::to_bytes).unwrap_or_default();
+    Err(cause::refusal(status, &body))
 }
 
 /// The API that a command calls.

@@ -20,6 +20,7 @@ use super::dial::{self, DialError, Join, Socket};
 use super::usage::Reporter;
 use crate::features::discovery::election::{CAMPAIGN_INTERVAL, TERM};
 use crate::features::discovery::protocol::{ToAgent, ToNode, Update, encode};
+use crate::http_client::failover;
 use crate::input::printable;
 
 const PING_INTERVAL_MAX: Duration = Duration::from_secs(3);
@@ -79,15 +80,14 @@ pub(super) async fn run(
 
 async fn connect(join: &Join, node: usize) -> Result<(Socket, IpAddr), DialError> {
     let (name, tls) = &join.nodes[node];
-    let mut result = Err("the name has no address".to_owned().into());
-    for address in dial::resolve(name).await? {
-        let attempt = timeout(CONNECT_TIMEOUT, dial::connect(address, tls.as_ref(), join.token.as_ref())).await;
-        result = attempt.unwrap_or_else(|_| Err(format!("no response within {} s", CONNECT_TIMEOUT.as_secs()).into()));
-        if result.is_ok() {
-            break;
-        }
-    }
-    result
+    let attempt = |address| async move {
+        let outcome = timeout(CONNECT_TIMEOUT, dial::connect(address, tls.as_ref(), join.token.as_ref())).await;
+        outcome.unwrap_or_else(|_| Err(format!("no response within {} s", CONNECT_TIMEOUT.as_secs()).into()))
+    };
+
+    // Each attempt has its own timeout, so they need not overlap.
+    let outcome = failover::first_success(dial::resolve(name).await?, Duration::MAX, attempt).await;
+    outcome.unwrap_or_else(|| Err("the name has no address".to_owned().into()))
 }
 
 struct Session<'a> {

@@ -11,7 +11,7 @@ use http::Method;
 use roo_kv::Secret;
 use serde_json::json;
 
-use crate::cli::client::ClientArgs;
+use crate::cli::client::{ClientArgs, FAILOVER_DELAY};
 use crate::cli::output;
 use crate::cli::response::{self, cells};
 use crate::config::{Process, present_secret, secret_from_file_or_new};
@@ -72,6 +72,8 @@ async fn rotate(client: &ClientArgs, present: &Secret, to: &std::path::Path, for
     let sealed = sealed.map_err(|error| Failure::Failed(error.to_string()))?;
     let body = response::body(&NewSecret { next: STANDARD.encode(sealed), force });
     client.send(Method::POST, "/roo/v1/secret", body).await?;
+
+    let client = client.with_failover(FAILOVER_DELAY);
     let mut told = String::new();
     loop {
         let RotationStatus { phase, waiting_for, .. } = client.json("/roo/v1/secret").await?;

@@ -13,7 +13,7 @@ use http_body_util::{BodyExt, StreamBody};
 use hyper::body::Frame;
 use serde_json::json;
 
-use crate::cli::client::ClientArgs;
+use crate::cli::client::{ClientArgs, FAILOVER_DELAY};
 use crate::cli::response::Response;
 use crate::cli::{cause, output, progress, stdio};
 use crate::error::Failure;
@@ -54,7 +54,8 @@ pub(crate) async fn backup(args: &Backup) -> Result<(), Failure> {
                 .to_owned(),
         ));
     }
-    let (head, mut body) = args.client.open(Method::GET, "/roo/v1/backup", Bytes::new()).await?.into_parts();
+    let client = args.client.with_failover(FAILOVER_DELAY);
+    let (head, mut body) = client.open(Method::GET, "/roo/v1/backup", Bytes::new()).await?.into_parts();
     let revision = entry::number(&head, "revision").ok_or_else(cause::unexpected_response)?;
     let name = if to_stdout { "standard output".into() } else { args.file.to_string_lossy() };
     let unwritable = |error| Failure::Failed(format!("cannot write the backup to {name}: {}", cause::of_io(&error)));
@@ -65,12 +66,10 @@ pub(crate) async fn backup(args: &Backup) -> Result<(), Failure> {
     };
     let bar = progress::bytes("backing up", None);
     let mut bytes = 0;
-    while let Some(frame) = body.frame().await {
-        if let Ok(chunk) = frame.map_err(|error| cause::interrupted(&error))?.into_data() {
-            output.writer().write_all(&chunk).map_err(unwritable)?;
-            bytes += chunk.len();
-            bar.inc(chunk.len() as u64);
-        }
+    while let Some(chunk) = client.next_chunk(&mut body).await? {
+        output.writer().write_all(&chunk).map_err(unwritable)?;
+        bytes += chunk.len();
+        bar.inc(chunk.len() as u64);
     }
     output.finish().map_err(unwritable)?;
     drop(bar);

@@ -8,7 +8,7 @@ use clap::{Args, Subcommand};
 use http::Method;
 use serde_json::json;
 
-use crate::cli::client::{ClientArgs, escape};
+use crate::cli::client::{ClientArgs, FAILOVER_DELAY, escape};
 use crate::cli::output;
 use crate::cli::response::cells;
 use crate::error::Failure;
@@ -141,12 +141,18 @@ impl Add {
         let ttl = self.ttl.as_deref().map(roo_proxy::parse::duration).transpose();
         let ttl = ttl.map_err(|fault| Failure::Usage(format!("--ttl: {fault}")))?;
         let Some(ttl) = ttl else { return self.register_first(client).await };
+
+        // Three more addresses can be tried between a missed keep-alive and the end of the lease.
+        let interval = ttl.max(TTL_MIN) / KEEP_ALIVES_PER_TTL;
+        let keeper = client.with_failover(FAILOVER_DELAY.min(interval / 2));
+        let client = &client.with_failover(FAILOVER_DELAY);
+
         let mut stop = Stop::listen()?;
         self.register_first(client).await?;
         if !client.json {
             println!("{} is registered as {}; Ctrl-C deregisters it", self.id(), self.name);
         }
-        let keeping = self.keep(client, ttl.max(TTL_MIN) / KEEP_ALIVES_PER_TTL);
+        let keeping = self.keep(&keeper, interval);
         tokio::select! {
             failure = keeping => Err(failure),
             () = stop.asked() => {

@@ -1,77 +1,153 @@
 //! `roo kv watch`: server-sent events (HTML Living Standard, 9.2), a line each.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use http::Method;
-use http_body_util::BodyExt;
+use hyper::body::Incoming;
 use serde_json::json;
 
 use super::kv::shown;
-use crate::cli::client::{ClientArgs, escape};
+use crate::cli::client::{ClientArgs, FAILOVER_DELAY, escape};
 use crate::cli::response::Response;
-use crate::cli::{cause, output, stdio};
+use crate::cli::{output, stdio};
 use crate::error::Failure;
 use crate::model::store::WatchEvent;
 
-/// Prints changes until the node ends the watch. One that falls behind goes on where it was.
+const PROGRESS_INTERVAL_MAX: Duration = Duration::from_secs(10);
+const RECONNECT_PAUSE: Duration = Duration::from_millis(250);
+
+/// Prints changes. When its node fails, the watch resumes on any node that works.
 pub(crate) async fn run(client: &ClientArgs, prefix: &str, from: Option<&str>, prev: bool) -> Result<(), Failure> {
-    let mut from = from.map(str::to_owned);
+    // A healthy node is heard three times within the timeout.
+    let progress = PROGRESS_INTERVAL_MAX.min(Duration::from_secs(client.timeout) / 3);
+    let mut watch = Watch {
+        client: client.with_failover(FAILOVER_DELAY.min(progress)),
+        path: format!("/roo/v1/watch/{}?prev={}&progress={}ms", escape(prefix), u8::from(prev), progress.as_millis()),
+        from: from.map(str::to_owned),
+        unprinted: String::new(),
+    };
+
+    let mut body = watch.open().await?;
     loop {
-        let mut query = vec![format!("prev={}", u8::from(prev))];
-        query.extend(from.as_deref().map(|from| format!("from={}", escape(from))));
-        let path = format!("/roo/v1/watch/{}?{}", escape(prefix), query.join("&"));
-        from = Some(follow(client, &path, from.is_some()).await?);
+        body = match watch.follow(body).await {
+            Ok(()) => watch.open().await?,
+            Err(Failure::Unreachable(cause)) => watch.resume(&cause).await?,
+            Err(failure) => return Err(failure),
+        };
     }
 }
 
-/// Returns from where to go on, if the node says so. `listed`: what was there is known, or not asked for.
-async fn follow(client: &ClientArgs, path: &str, mut listed: bool) -> Result<String, Failure> {
-    let mut body = client.open(Method::GET, path, Bytes::new()).await?.into_body();
-    let mut pending = Vec::new();
-    while let Some(frame) = body.frame().await {
-        let frame = frame.map_err(|error| cause::interrupted(&error))?;
-        let Ok(data) = frame.into_data() else { continue };
-        pending.extend_from_slice(&data);
-        while let Some(end) = pending.windows(2).position(|pair| pair == b"\n\n") {
-            let event: Vec<u8> = pending.drain(..end + 2).collect();
-            if let Some(resume) = print(client, &String::from_utf8_lossy(&event), &mut listed)? {
-                return Ok(resume);
+struct Watch {
+    client: ClientArgs,
+    path: String,
+    /// Where to resume. `None` until the existing keys are listed.
+    from: Option<String>,
+    /// The lines of an incomplete revision, which a resumed watch would send again.
+    unprinted: String,
+}
+
+impl Watch {
+    async fn open(&mut self) -> Result<Incoming, Failure> {
+        self.unprinted.clear();
+        let path = match &self.from {
+            Some(from) => format!("{}&from={}", self.path, escape(from)),
+            None => self.path.clone(),
+        };
+        Ok(self.client.open(Method::GET, &path, Bytes::new()).await?.into_body())
+    }
+
+    async fn resume(&mut self, cause: &str) -> Result<Incoming, Failure> {
+        let Some(from) = self.from.clone() else {
+            return Err(Failure::Unreachable(format!(
+                "{cause}\nthe list of keys may be incomplete; start the watch again"
+            )));
+        };
+        output::warn(format_args!("resuming the watch from {from}: {cause}"));
+        self.client.abandon_node();
+        tokio::time::sleep(RECONNECT_PAUSE).await;
+
+        let opened = self.open().await;
+        opened.map_err(|failure| Failure::Unreachable(format!("cannot resume the watch with --from {from}: {failure}")))
+    }
+
+    /// Prints the events of one response. Returns `Ok` if the watch has fallen behind.
+    async fn follow(&mut self, mut body: Incoming) -> Result<(), Failure> {
+        let mut pending = Vec::new();
+        while let Some(chunk) = self.client.next_chunk(&mut body).await? {
+            pending.extend_from_slice(&chunk);
+
+            while let Some(end) = pending.windows(2).position(|pair| pair == b"\n\n") {
+                let bytes: Vec<u8> = pending.drain(..end + 2).collect();
+                let Some(event) = Event::parse(&String::from_utf8_lossy(&bytes)) else { continue };
+
+                match event.kind.as_str() {
+                    "behind" => {
+                        self.from = Some(event.data.resume.unwrap_or_default().to_string());
+                        return Ok(());
+                    }
+                    "stale" => return Err(Failure::Unreachable("the node cannot catch up with a leader".to_owned())),
+                    "compacted" => return Err(self.compacted(event.data.oldest.unwrap_or_default())),
+                    "denied" => {
+                        let message = "the token was removed or has expired, or the API was locked; use another token";
+                        return Err(Failure::Failed(message.to_owned()));
+                    }
+                    _ => self.print(&event)?,
+                }
             }
         }
+        Err(Failure::Unreachable("the node ended the watch, perhaps to restart".to_owned()))
     }
-    Err(Failure::Unreachable("the node ended the watch, perhaps to restart; start the watch again".to_owned()))
+
+    fn print(&mut self, event: &Event) -> Result<(), Failure> {
+        if self.client.json {
+            self.unprinted += &format!("{}\n", json!({ "event": event.kind, "data": event.data.json }));
+        } else if event.kind != "progress" {
+            self.unprinted += &format!("{}\n", event.text().trim_end());
+        }
+
+        match event.id {
+            Some(revision) => self.from = Some(revision.saturating_add(1).to_string()),
+            None if self.from.is_some() => return Ok(()),
+            None => {}
+        }
+        stdio::write(std::mem::take(&mut self.unprinted).as_bytes())
+    }
+
+    fn compacted(&self, oldest: u64) -> Failure {
+        let restart = "the next revision was compacted; restart the watch without --from";
+        // With `--from`, the rest of an incomplete list would never be printed.
+        Failure::Failed(if self.from.is_some() {
+            format!("{restart}, or with --from {oldest}")
+        } else {
+            restart.to_owned()
+        })
+    }
 }
 
-/// Prints an event; of `behind`, returns from where to go on.
-fn print(client: &ClientArgs, event: &str, listed: &mut bool) -> Result<Option<String>, Failure> {
-    let field = |name: &str| event.lines().find_map(|line| line.strip_prefix(name)).map(str::trim);
-    let (Some(kind), Some(data)) = (field("event:"), field("data:")) else { return Ok(None) };
-    let Ok(Response { body: data, json }) = Response::<WatchEvent>::parse(data.as_bytes()) else { return Ok(None) };
-    match kind {
-        "behind" => return Ok(Some(data.resume.unwrap_or_default().to_string())),
-        "compacted" => {
-            let anew = "the next revision was compacted; restart the watch without --from";
-            let oldest = data.oldest.unwrap_or_default();
-            // Who went on from there before all was listed would never learn of the rest.
-            let said = if *listed { format!("{anew}, or with --from {oldest}") } else { anew.to_owned() };
-            return Err(Failure::Failed(said));
-        }
-        "denied" => {
-            return Err(Failure::Failed(
-                "the token was removed or has expired, or the API was locked; use another token".to_owned(),
-            ));
-        }
-        "synced" => *listed = true,
-        // That nothing happened is of interest to programs.
-        "progress" if !client.json => return Ok(None),
-        _ => {}
+struct Event {
+    kind: String,
+    data: Response<WatchEvent>,
+    /// The revision that this event completes.
+    id: Option<u64>,
+}
+
+impl Event {
+    fn parse(text: &str) -> Option<Self> {
+        let field = |name: &str| text.lines().find_map(|line| line.strip_prefix(name)).map(str::trim);
+        Some(Self {
+            kind: field("event:")?.to_owned(),
+            data: Response::parse(field("data:")?.as_bytes()).ok()?,
+            id: field("id:").and_then(|id| id.parse().ok()),
+        })
     }
-    let line = if client.json {
-        json!({ "event": kind, "data": json }).to_string()
-    } else {
-        let key = data.key.as_deref().unwrap_or_default();
-        let text = data.value.as_deref().map(shown).unwrap_or_default();
-        let before = data.prev.flatten().map(|prev| format!(" (was {})", shown(&prev.value)));
-        format!("{kind} {} {text}{}", output::printable(key), before.unwrap_or_default()).trim_end().to_owned()
-    };
-    stdio::write(format!("{line}\n").as_bytes()).map(|()| None)
+
+    fn text(&self) -> String {
+        let key = output::printable(self.data.key.as_deref().unwrap_or_default());
+        let value = self.data.value.as_deref().map(shown).unwrap_or_default();
+        match &self.data.prev {
+            Some(Some(previous)) => format!("{} {key} {value} (was {})", self.kind, shown(&previous.value)),
+            _ => format!("{} {key} {value}", self.kind),
+        }
+    }
 }

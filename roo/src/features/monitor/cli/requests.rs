@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use clap::builder::styling::{AnsiColor, Style};
 
-use crate::cli::client::{ClientArgs, escape};
+use crate::cli::client::{ClientArgs, FAILOVER_DELAY, escape};
 use crate::cli::output::{self, printable};
 use crate::cli::response::{Response, cells};
 use crate::cli::stdio;
@@ -73,7 +73,8 @@ pub(crate) async fn tail(args: &TailArgs) -> Result<(), Failure> {
         return print(&args.client, &recent);
     }
     let _ = write!(path, "&tail={:016x}", fastrand::u64(..));
-    let mut response = args.client.get::<LiveRequests>(&path).await?;
+    let client = args.client.with_failover(FAILOVER_DELAY);
+    let mut response = client.get::<LiveRequests>(&path).await?;
     warn_of_missing(&response.nodes, &[]);
     print(&args.client, &response)?;
     output::report(format_args!(
@@ -82,7 +83,7 @@ pub(crate) async fn tail(args: &TailArgs) -> Result<(), Failure> {
     ));
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
-        let next = args.client.get::<LiveRequests>(&path).await?;
+        let next = client.get::<LiveRequests>(&path).await?;
         warn_of_missing(&next.nodes, &response.nodes.missing);
         if next.started {
             output::warn("the tail started again on a node: requests may be missing, and its recent failures follow");

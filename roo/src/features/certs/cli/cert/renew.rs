@@ -10,6 +10,7 @@ use jiff::{SignedDuration, Timestamp};
 use serde_json::json;
 
 use super::{ClientArgs, Failure, Response, details, output, path, response};
+use crate::cli::client::FAILOVER_DELAY;
 use crate::features::certs::model::{self as certs, Certificate, CertificateDetails, ChallengeResult, Issued};
 use crate::model::Time;
 
@@ -106,6 +107,7 @@ async fn wait(
     challenges_before: &[ChallengeResult],
     done: impl Fn(&Certificate) -> bool,
 ) -> Result<Response<CertificateDetails>, Failure> {
+    let client = &client.with_failover(FAILOVER_DELAY);
     let mut note = String::new();
     let (mut last_error_at, mut failed_types) = (before.last_error_at.clone(), 0);
     let looking = async {

@@ -57,6 +57,7 @@ pub(super) struct Reader {
     rights: Arc<Rights>,
     /// Between progress marks while nothing happens.
     progress: Duration,
+    last_sent: Instant,
     /// Counts the batch of which parts are due.
     batch: Option<Hold>,
     due: VecDeque<Message>,
@@ -79,7 +80,20 @@ impl Reader {
         close: CancellationToken,
     ) -> Self {
         let (rights, batch, due) = (Arc::new(rights), None, VecDeque::new());
-        Self { api, follow, form, rights, progress, batch, due, close, synced: false, ended: false, _place: place }
+        Self {
+            api,
+            follow,
+            form,
+            rights,
+            progress,
+            last_sent: Instant::now(),
+            batch,
+            due,
+            close,
+            synced: false,
+            ended: false,
+            _place: place,
+        }
     }
 
     /// Cancelled when the watcher is disconnected for being among the slowest.
@@ -107,7 +121,13 @@ impl Reader {
         if !matches!(self.due.front(), Some(Message::Events(..))) {
             self.batch = None;
         }
-        Some(BUDGET.track(self.form.write(&self.api, &message), &self.close))
+
+        // Events that the caller may not read are empty. They must not delay progress marks, or the node would seem silent.
+        let bytes = self.form.write(&self.api, &message);
+        if !bytes.is_empty() {
+            self.last_sent = Instant::now();
+        }
+        Some(BUDGET.track(bytes, &self.close))
     }
 
     /// A progress mark, for a client that asks for one.
@@ -124,11 +144,10 @@ impl Reader {
     }
 
     async fn gather(&mut self) {
-        let progress_due = Instant::now() + self.progress;
         while self.due.is_empty() && !self.ended {
             match self.follow.ready().await {
                 Ok(Some(batch)) => self.add(&batch),
-                Ok(None) => self.idle(progress_due).await,
+                Ok(None) => self.idle().await,
                 Err(error) => {
                     self.ended = true;
                     self.due.extend(last_message(&error));
@@ -138,11 +157,11 @@ impl Reader {
     }
 
     /// With all of this node's changes sent: queues the message that is due, or waits.
-    async fn idle(&mut self, progress_due: Instant) {
+    async fn idle(&mut self) {
         let staleness = self.api.store.staleness().unwrap_or(Duration::MAX);
         let is_current = self.api.store.is_current();
         let Some(revision) = self.follow.caught_up() else { return };
-        let until_progress = progress_due.saturating_duration_since(Instant::now());
+        let until_progress = self.progress.saturating_sub(self.last_sent.elapsed());
 
         if staleness >= STALENESS_MAX {
             self.ended = true;

@@ -9,13 +9,15 @@ use tokio::time::{sleep, timeout};
 
 use super::{invalid_rule, without_key_prefix};
 use crate::cli::cause;
-use crate::cli::client::{self, ClientArgs, escape};
+use crate::cli::client::{self, ClientArgs, FAILOVER_DELAY, escape};
 use crate::cli::output::{self, printable};
 use crate::error::Failure;
 use crate::features::routes::pause::Target;
 use crate::model::readiness::Readiness;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// The timeout of one poll. `--timeout` is that of the whole deployment.
+const POLL_TIMEOUT_SECONDS: u64 = 30;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
@@ -34,7 +36,10 @@ pub(super) async fn run(client: &ClientArgs, args: &Args) -> Result<(), Failure>
         let target: Target = without_key_prefix(text).parse().map_err(|error| invalid_rule(text, &error))?;
         states.push(waiting(&target.to_string(), None));
     }
-    let ended = timeout(Duration::from_secs(args.timeout), settle(client, &mut states)).await;
+
+    let mut poller = client.with_failover(FAILOVER_DELAY);
+    poller.timeout = POLL_TIMEOUT_SECONDS;
+    let ended = timeout(Duration::from_secs(args.timeout), settle(&poller, &mut states)).await;
     let is_late = ended.is_err();
     ended.unwrap_or(Ok(()))?;
     if client.json {

@@ -1,0 +1,5 @@
+//! What the store's clients and operators see of a node that fails.
+
+mod commands;
+mod slow_disk;
+mod watches;

@@ -1,0 +1,31 @@
+//! `roo doctor` on a node whose syncs are slow.
+
+use std::time::Duration;
+
+use crate::shim;
+use crate::support::cluster::{Node, Start};
+use crate::support::context::Context;
+use crate::support::wait::until;
+use crate::support::{Result, ensure};
+
+#[tokio::test]
+async fn slow_disks_are_named() -> Result<()> {
+    let context = Context::new();
+    let disk = shim::Control::create(context.path("control"))?;
+    let start = Start::new(&context, "node").environment("LD_PRELOAD", shim::compile(context.dir())?);
+    let node = start.environment("CHAOS_CONTROL", &disk.path).spawn().await?;
+    node.ready().await?;
+
+    disk.slow_disk(Duration::from_millis(450))?;
+    until("doctor names the disk", async || write_and_check(&node, true).await).await?;
+
+    disk.slow_disk(Duration::ZERO)?;
+    until("the warning is gone", async || write_and_check(&node, false).await).await
+}
+
+async fn write_and_check(node: &Node, is_slow: bool) -> Result<()> {
+    node.api.put("key", "value").await?;
+    let diagnosis = node.api.get("/roo/v1/doctor").await?;
+    ensure!(diagnosis.status == 200 && diagnosis.text().contains("has a slow disk") == is_slow, "{diagnosis:?}");
+    Ok(())
+}
