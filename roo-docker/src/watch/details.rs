@@ -1,4 +1,5 @@
-//! What the daemon's list leaves out: how a container exited, and its ports while it has no network of its own.
+//! What the daemon's list leaves out: how a container exited, and its ports while it has no network of its own or only
+//! internal ones.
 
 use std::collections::BTreeMap;
 
@@ -22,7 +23,12 @@ impl Details {
     /// Inspects the labelled containers that need it. After a failure the former result stays.
     pub(super) async fn fill(&mut self, engine: &Engine, listed: &mut [Listed], sources: &LabelSources) {
         let mut before = std::mem::take(&mut self.0);
-        let lacks_ports = |one: &Listed| one.is_stopped() || one.is_restarting() || network_mode::is_shared(one);
+        let lacks_ports = |one: &Listed| {
+            one.ports.as_ref().is_none_or(Vec::is_empty)
+                || one.is_stopped()
+                || one.is_restarting()
+                || network_mode::is_shared(one)
+        };
         let is_labelled = |one: &Listed| one.service().is_some() && !one.routing(sources).is_empty();
         for container in listed.iter_mut().filter(|one| lacks_ports(one) && is_labelled(one)) {
             let status = container.is_stopped().then(|| container.status.clone());

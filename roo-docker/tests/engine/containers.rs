@@ -151,3 +151,14 @@ async fn the_event_filter_has_the_names_of_docker_and_podman() {
     }
     shutdown.cancel();
 }
+
+#[tokio::test]
+async fn a_container_on_an_internal_network_has_the_port_that_its_image_exposes() {
+    let engine = FakeEngine::started(&json!([]));
+    let mut listed = container("c1", "inner", "a.example", "10.0.1.1");
+    listed["Ports"] = json!([]);
+    engine.state().containers.push(listed);
+    engine.answer("/containers/c1/json", Answer::json(&json!({"Config": {"ExposedPorts": {"81/tcp": {}}}})));
+
+    assert_eq!(first_snapshot(&engine).await.services[0].routes[0].to[0].url, "http://tasks.inner:81");
+}
