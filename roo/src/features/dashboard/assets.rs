@@ -44,6 +44,7 @@ assets! {
     "forms/form.js",
     "forms/inputs.js",
     "forms/kinds.js",
+    "forms/review.js",
     "lib/api.js",
     "lib/dom.js",
     "lib/format.js",

@@ -53,12 +53,13 @@ paths:
       summary: a dry run of writing the body
       description: the same errors and `warnings`; `changes` lists the differences, `loses` the protections that it would drop, and `weakens` also those that admit more clients, with named policies merged in; `closes` repeats those that close the route
       x-access: key
+      parameters: [{name: version, in: query, description: Checks this version of the history in place of the body., schema: {type: integer}}]
       requestBody:
         required: true
         json: {$ref: RouteDocument}
         content: {text/plain: {schema: {type: string, description: A destination URL.}}}
       responses: {"200": {description: The route is valid., json: {$ref: Validation}}}
-      x-errors: {"400": [bad-origin, bad-route], "409": [feature-level, reserved-host]}
+      x-errors: {"400": [bad-origin, bad-query, bad-route], "404": [not-found], "409": [feature-level, reserved-host]}
   /roo/v1/validate-policy/{name}:
     parameters: [{name: name, in: path, required: true, schema: {type: string}}]
     post:

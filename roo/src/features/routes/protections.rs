@@ -1,5 +1,6 @@
 //! What protects a route, and what a new version of it would lose. The CLI, an apply and the dashboard ask before such a write.
 
+use std::collections::HashSet;
 use std::fmt;
 
 use roo_proxy::RouteDocument;
@@ -97,10 +98,20 @@ fn changed(field: &'static Field, before: &Value, after: &Value) -> Option<Loss>
         return None;
     }
     Some(match field.kind() {
+        Kind::Users if has_only_known_users(old, new) => return None,
         Kind::Networks | Kind::Words if !field.is_required() => Loss::Widened(path),
         _ if path == OIDC => widened_in_any_rule(before, after).map_or(Loss::Replaced(path), Loss::Widened),
         _ => Loss::Replaced(path),
     })
+}
+
+/// Whether at most the passwords are new in a list of `user:hash` entries.
+fn has_only_known_users(old: &Value, new: &Value) -> bool {
+    fn name(entry: &Value) -> Option<&str> {
+        Some(entry.as_str()?.split_once(':')?.0)
+    }
+    let known: HashSet<&str> = old.as_array().into_iter().flatten().filter_map(name).collect();
+    new.as_array().is_some_and(|entries| entries.iter().all(|entry| name(entry).is_some_and(|it| known.contains(it))))
 }
 
 /// With its policies merged in, a route may have several allow rules. Each needs a successor that admits no more.

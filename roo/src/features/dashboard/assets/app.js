@@ -1,7 +1,7 @@
 // The dashboard's entry point: the navigation around the current page, or the login form.
 
 import { button, empty, errorText, notice } from "./components/basics.js";
-import { pageOf, useAttention } from "./components/findings.js";
+import { badgeText, pageOf, useAttention } from "./components/findings.js";
 import { icon } from "./components/icons.js";
 import { overlays } from "./components/overlays.js";
 import { listenForShortcuts, showShortcuts } from "./components/shortcuts.js";
@@ -101,10 +101,11 @@ function app() {
 
 /** @param {Api.Session} session @param {string | undefined} active */
 function sidebar(session, active) {
-  const findings = useAttention().data?.findings ?? [];
+  const { findings = [], omitted = 0 } = useAttention().data ?? {};
   const link = (/** @type {Section} */ { path, title, style }) => {
     const own = findings.filter((finding) => pageOf(finding)?.section === path);
-    const badge = own.length > 0 && h("span.badge", { class: own[0].severity, title: "Needs attention" }, own.length);
+    const badge =
+      own.length > 0 && h("span.badge", { class: own[0].severity, title: "Needs attention" }, badgeText(own, omitted));
     const props = { key: path, href: href(path), class: style, "aria-current": path === active && "page" };
     return h("a", { ...props, onclick: () => Object.assign(menu, { isOpen: false }) }, icon(path), title, badge);
   };

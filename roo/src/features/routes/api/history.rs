@@ -10,7 +10,7 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use super::routes::rule_in;
-use super::{Shared, route_write};
+use super::{RoutesApi, Shared, route_write};
 use crate::api::condition::Condition;
 use crate::api::entry::revision_header;
 use crate::api::{ApiError, InPath, InQuery, Json, Rights};
@@ -115,6 +115,19 @@ pub(crate) async fn rollback(
     let warnings = route_write::warnings(&api, &rights, &[&key], outcome.revision).await;
     let (written, restored) = (Written::new(outcome.revision, warnings), version.redacted(&rule.to_string()));
     Ok((revision_header(outcome.revision), Json(RolledBack { written, restored })))
+}
+
+/// One version of a route, with its secrets.
+pub(super) async fn document_of(
+    api: &RoutesApi,
+    rights: &Rights,
+    rule: &RuleKey,
+    number: u64,
+) -> Result<Value, ApiError> {
+    rights.check_read(keys::rule(rule).as_str())?;
+    let history = History::load(&api.store, &api.vault, &keys::history(rule)).await?;
+    let version = choose(rule, &history, Some(number), None)?;
+    version.route.clone().ok_or_else(|| ApiError::not_found(format!("version {number} of route {rule} is its removal")))
 }
 
 fn choose<'a>(

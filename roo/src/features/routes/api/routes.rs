@@ -1,13 +1,14 @@
 //! `/roo/v1/routes` and `/roo/v1/validate`: the routes this node serves, and a dry run of a write.
 
 use axum::body::Body;
-use axum::extract::{Path, State};
+use axum::extract::{Path, Query, State};
 use axum::http::HeaderName;
 use roo_proxy::policy::PolicyName;
 use roo_proxy::{RuleKey, Scheme};
+use serde::Deserialize;
 
-use super::{Shared, route_write};
-use crate::api::{ApiError, InPath, Json, Rights};
+use super::{Shared, history, route_write};
+use crate::api::{ApiError, InPath, InQuery, Json, Rights};
 use crate::features::routes::apply::diff;
 use crate::features::routes::host_policies::{self, Effect};
 use crate::features::routes::model::{RouteDetails, Validation};
@@ -44,19 +45,33 @@ pub(crate) async fn show(State(api): Shared, rights: Rights, path: InPath) -> Re
     }))
 }
 
+/// `?version=`.
+#[derive(Debug, Deserialize)]
+pub(crate) struct ValidateQuery {
+    /// Of the route's history. It takes the place of the body, since clients cannot read its secrets.
+    version: Option<u64>,
+}
+
 /// `POST /roo/v1/validate/{rule}`: the errors and warnings that a write of the body would get. Stores nothing.
 pub(crate) async fn validate(
     State(api): Shared,
     rights: Rights,
     path: InPath,
+    query: InQuery<ValidateQuery>,
     body: Body,
 ) -> Result<Json<Validation>, ApiError> {
     let body = api.transit.receive(body, "a route", roo_kv::VALUE_BYTES_MAX).await?;
     let rule = rule_in(path)?;
     let key = keys::rule(&rule);
     rights.check_write(key.as_str())?;
-    let route =
-        route_write::validate(&api, &rights, &rule, body.to_vec().into(), &mut Default::default()).await?.0.route;
+
+    let Query(ValidateQuery { version }) = query?;
+    let written = match version {
+        Some(number) => history::document_of(&api, &rights, &rule, number).await?.to_string().into_bytes(),
+        None => body.to_vec(),
+    };
+
+    let route = route_write::validate(&api, &rights, &rule, written.into(), &mut Default::default()).await?.0.route;
     let document = secrets::redacted(value::document(&route));
     let mut state = api.routes.state();
     let stored = state.routes.get(&key).filter(|_| rights.may_read(key.as_str())).and_then(Stored::route);

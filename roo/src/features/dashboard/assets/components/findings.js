@@ -9,10 +9,19 @@ import { card, prose } from "./basics.js";
 import { icon } from "./icons.js";
 
 const PAST_SHOWN = 10;
+/** The API lists so many findings of each check. */
+const PER_CHECK_MAX = 20;
 
 /** @returns {import("../lib/resources.js").Resource<Api.Attention>} */
 export function useAttention() {
   return use("/roo/v1/attention", { every: 4 });
+}
+
+/** Their number, with a plus if the list was cut. @param {Api.Finding[]} findings @param {number} omitted */
+export function badgeText(findings, omitted) {
+  const isFull = (/** @type {Api.Finding} */ { check }) =>
+    findings.filter((it) => it.check === check).length >= PER_CHECK_MAX;
+  return `${findings.length}${omitted > 0 && findings.some(isFull) ? "+" : ""}`;
 }
 
 /** The page that shows a finding's subject. @param {Api.Finding} finding */

@@ -1,11 +1,12 @@
 // Changes of routes: who, when and what, with rollback.
 
+import { dryRun, openReviewedForm } from "../forms/review.js";
 import { call, url } from "../lib/api.js";
 import { h } from "../lib/dom.js";
 import { author, capitalized, flatten, labelSource } from "../lib/format.js";
 import { mayWriteRoute } from "../lib/session.js";
 import { button, empty, ruleLink, tag, time } from "./basics.js";
-import { openForm, showToast } from "./overlays.js";
+import { showToast } from "./overlays.js";
 
 /** @param {Api.Version} version */
 function summary({ action, fields, by, via }) {
@@ -64,8 +65,9 @@ function diff(before, after) {
 }
 
 /** @param {Api.Version} version @param {Api.RouteDetails} [current] */
-function confirmRestore({ rule, version, route }, current) {
-  openForm({
+async function confirmRestore({ rule, version, route }, current) {
+  const effects = await dryRun(url`/roo/v1/validate/${rule}?version=${version}`, route);
+  openReviewedForm("route", effects, {
     title: `Restore version ${version}`,
     action: "Restore",
     fields: () => [h("p", `This changes ${rule} on all nodes at once.`), diff(current?.route, route)],

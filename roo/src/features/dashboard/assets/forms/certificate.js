@@ -31,7 +31,7 @@ export function openCertificateForm() {
       pem(
         "certificate",
         "Certificate chain",
-        "It is served for all its names. Shortly before it expires, Roo orders a replacement.",
+        "It is served for all its names. With an ACME CA, Roo replaces it in its last week. Otherwise, upload the next one yourself.",
       ),
       pem("key", "Private key", "It is stored encrypted."),
     ],

@@ -5,11 +5,12 @@ import { button, errorText, loaded, notice, prose } from "../components/basics.j
 import { openForm } from "../components/overlays.js";
 import { ApiError, call } from "../lib/api.js";
 import { h, render } from "../lib/dom.js";
-import { capitalized, counted } from "../lib/format.js";
+import { counted } from "../lib/format.js";
 import { use } from "../lib/resources.js";
 import { fieldError, isObject } from "./draft.js";
 import { Form } from "./form.js";
-import { checkbox, described, labelled, textInput } from "./inputs.js";
+import { described, labelled, textInput } from "./inputs.js";
+import { effectNotices } from "./review.js";
 
 /**
  * What is edited.
@@ -147,7 +148,7 @@ class Editor {
   }
 
   /** @param {Api.DryRun} result */
-  review({ changes, weakens, closes, warnings }) {
+  review({ changes, ...effects }) {
     const { noun, note } = this.subject;
     const text = (/** @type {unknown} */ value) =>
       [value]
@@ -158,21 +159,13 @@ class Editor {
       from !== null && h("del", `${field}: ${text(from)}`),
       to !== null && h("ins", `${field}: ${text(to)}`, text(from) === text(to) && " (new secret)"),
     ]);
-    const agree = (/** @type {boolean} */ isAgreed) => Object.assign(this, { isAgreed });
-    const listed = (/** @type {string[]} */ items) => items.map((item) => h("li", prose(`This ${noun} ${item}.`)));
-    const losses = weakens.filter((item) => !closes.includes(item));
-    const consent = losses.length ? "Save with less protection" : "Save and close routes";
     return h(
       "div.review",
       { tabindex: -1, oncreate: (/** @type {HTMLElement} */ element) => element.focus() },
       h("h3", "Changes"),
       changes.length ? h("div.diff", lines) : h("p.muted", "Nothing has changed."),
       note && notice("info", prose(note)),
-      warnings.map((warning) => notice("warning", prose(capitalized(warning)))),
-      closes.length > 0 && notice("error", [h("strong", "Closed routes answer 503."), h("ul", listed(closes))]),
-      losses.length > 0 &&
-        notice("error", [h("strong", "This change weakens the protection."), h("ul", listed(losses))]),
-      weakens.length > 0 && checkbox(consent, this.isAgreed, agree, { required: true }),
+      effectNotices(effects, noun, "Save", this),
     );
   }
 

@@ -14,9 +14,10 @@ import {
   tag,
 } from "../components/basics.js";
 import { icon } from "../components/icons.js";
-import { openForm, showToast } from "../components/overlays.js";
+import { showToast } from "../components/overlays.js";
 import { paged, table } from "../components/table.js";
 import { explainConflict, openEditor } from "../forms/editor.js";
+import { NO_EFFECTS, openReviewedForm, removalEffects } from "../forms/review.js";
 import { call, url } from "../lib/api.js";
 import { h } from "../lib/dom.js";
 import { count, counted, flatten } from "../lib/format.js";
@@ -48,10 +49,12 @@ function openPolicyEditor(stored) {
 }
 
 /** @param {Api.Policy} policy */
-function confirmRemove({ name, revision, routes = [] }) {
+async function confirmRemove({ name, revision, used_by, routes = [] }) {
   const named = routes.slice(0, 10).join(", ") + (routes.length > 10 ? ` and ${routes.length - 10} more` : "");
   const effect = routes.length ? `These routes lose its protection and settings: ${named}.` : "No route uses it.";
-  openForm({
+  const effects = used_by ? await removalEffects(url`/roo/v1/validate-policy/${name}`, {}) : NO_EFFECTS;
+
+  openReviewedForm("policy", effects, {
     title: `Remove the policy ${name}`,
     action: "Remove",
     isDestructive: true,

@@ -23,6 +23,7 @@ import { openForm, report, showToast } from "../components/overlays.js";
 import { openRouteEditor } from "../components/route-editor.js";
 import { routeStatus, siteLink, useRouteRow } from "../components/route-table.js";
 import { table } from "../components/table.js";
+import { openReviewedForm, removalEffects } from "../forms/review.js";
 import { call, ROUTE_PREFIX, url } from "../lib/api.js";
 import { h, withValue } from "../lib/dom.js";
 import { author, capitalized, flatten, labelSource, NONE, parseRule } from "../lib/format.js";
@@ -184,13 +185,20 @@ function confirmPause(rule) {
 }
 
 /** @param {Api.RouteDetails} route */
-function confirmRemove({ rule, revision }) {
+async function confirmRemove({ rule, revision, route }) {
+  const bare = parseRule(rule).isHttp ? { respond: "removed" } : { to: route?.to };
+  const effects = await removalEffects(url`/roo/v1/validate/${rule}`, bare);
+
   const undo = () => report(call("POST", url`/roo/v1/rollback/${rule}?prev_revision=0`), `Restored ${rule}`);
-  openForm({
+  openReviewedForm("route", effects, {
     title: `Remove ${rule}`,
     action: "Remove",
     isDestructive: true,
-    fields: () => h("p", "All nodes stop serving this route at once. You can restore it from its history."),
+    fields: () =>
+      h(
+        "p",
+        "All nodes stop serving this route at once, and a wider route may take its requests. You can restore it from its history.",
+      ),
     submit: async () => {
       await call("DELETE", url`/roo/v1/kv/${ROUTE_PREFIX + rule}?prev_revision=${revision}`);
       showToast("ok", `Removed ${rule}`, ["Undo", undo]);
