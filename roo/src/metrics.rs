@@ -1,6 +1,7 @@
 //! What is measured, in the Prometheus text format. The registry is our own: an exporter keeps every sample of a histogram
 //! until somebody looks, of a busy proxy megabytes a minute, and every series for ever, also those of routes that are gone.
 
+pub(crate) mod help;
 pub(crate) mod sampler;
 mod text;
 

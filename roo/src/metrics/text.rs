@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use metrics::Key;
 
-use super::{BOUNDS, SeriesMap, Value};
+use super::{BOUNDS, SeriesMap, Value, help};
 
 pub(super) fn write_family(
     text: &mut String,
@@ -20,7 +20,7 @@ pub(super) fn write_family(
         Some(Value::Gauge(_)) => "gauge",
         Some(Value::Histogram(_)) => "histogram",
     };
-    if let Some(description) = description {
+    if let Some(description) = description.or_else(|| help::of(name)) {
         writeln!(text, "# HELP {name} {}", escape(description))?;
     }
     writeln!(text, "# TYPE {name} {kind}")?;

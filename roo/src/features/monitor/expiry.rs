@@ -12,6 +12,7 @@ use crate::api::{Api, Rights};
 use crate::features::certs::Certs;
 use crate::features::certs::client_certificates::ClientCertificateBook;
 use crate::features::certs::expiry::Expiry;
+use crate::metrics::help::gauge_header;
 use crate::store::{clock, keys};
 
 /// How many days ahead each kind is reported.
@@ -124,7 +125,7 @@ impl Monitor {
             let (kind, name, end) = (item.label(), &item.name, item.expiry.at.as_second());
             format!("roo_expiry_seconds{{kind=\"{kind}\",name={name:?},state=\"{state}\"}} {end}\n")
         };
-        let header = items.first().map(|_| "# TYPE roo_expiry_seconds gauge\n".to_owned());
+        let header = items.first().map(|_| gauge_header("roo_expiry_seconds"));
         header.into_iter().chain(items.iter().map(line)).collect()
     }
 

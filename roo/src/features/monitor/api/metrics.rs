@@ -15,6 +15,7 @@ use super::{MonitorApi, Shared};
 use crate::api::{Rights, WATCHERS_MAX};
 use crate::features::discovery::docker::SwarmState;
 use crate::features::discovery::docker::scale::Status;
+use crate::metrics::help::gauge_header;
 use crate::store::keys;
 use crate::task::spawn_blocking;
 
@@ -120,7 +121,7 @@ fn of_names(
 /// A gauge with a line for each pair of labels and value. Empty without any.
 fn gauge_text(name: &str, values: impl Iterator<Item = (String, impl std::fmt::Display)>) -> String {
     let lines: String = values.map(|(labels, value)| format!("{name}{{{labels}}} {value}\n")).collect();
-    if lines.is_empty() { lines } else { format!("# TYPE {name} gauge\n{lines}") }
+    if lines.is_empty() { lines } else { gauge_header(name) + &lines }
 }
 
 /// The beginning of a text as the value of a label.

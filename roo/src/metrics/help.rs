@@ -1,0 +1,62 @@
+//! The help texts of the metrics that are not described where they are registered. `promtool check metrics` requires one.
+
+/// The lines before the series of a gauge that is not in the registry.
+pub(crate) fn gauge_header(name: &str) -> String {
+    format!("# HELP {name} {}\n# TYPE {name} gauge\n", of(name).unwrap_or_default())
+}
+
+pub(super) fn of(name: &str) -> Option<&'static str> {
+    Some(match name.strip_prefix("roo_")? {
+        "acme_budget_remaining" => "Orders that the CA's rate limits still allow",
+        "acme_orders_total" => "Certificate orders by result",
+        "acme_revocations_total" => "Certificates that this node has revoked",
+        "address_list_fetches_total" => "Fetches of address lists by result",
+        "api_locked" => "1 while the API is locked",
+        "api_watches" => "Open watches of the store",
+        "automatic_bans_total" => "Automatic bans by route, trigger and result",
+        "backup_age_seconds" => "Age of the newest scheduled backup",
+        "backup_late" => "1 while the next backup has failed or is overdue",
+        "ban_refusals_total" => "Connections, datagrams and requests that a ban has refused",
+        "bans" => "Current bans by cause",
+        "build_info" => "Always 1, with the version as a label",
+        "callback_runs_total" => "Runs of --callback by result",
+        "cluster_feature_level" => "Feature level of the cluster",
+        "config_rejected_label" => "1 for each invalid or conflicting Docker label",
+        "config_rejected_labels" => "Invalid or conflicting Docker labels",
+        "crowdsec_polls_total" => "Polls of CrowdSec by result",
+        "dns_queries_total" => "DNS responses by code",
+        "domain_asks_total" => "Requests of domains.ask by result",
+        "expiry_seconds" => "Unix time at which an item in use expires",
+        "geoip_loads_total" => "Loads of the country database by result",
+        "gossip_exchanges_total" => "Gossip exchanges by result",
+        "gossip_members" => "Gossip members by state",
+        "log_lost_total" => "Dropped log lines",
+        "nats_connected" => "1 while connected to NATS",
+        "nats_messages_total" => "Messages from NATS by result",
+        "node_feature_level" => "Feature level that this node announces",
+        "raft_applied_index" => "Last applied Raft entry",
+        "raft_commit_index" => "Last committed Raft entry",
+        "raft_is_leader" => "1 on the leader",
+        "raft_term" => "Current Raft term",
+        "rate_limit_reports_failed_total" => "Reports of rate limit usage that another node did not confirm",
+        "routes" => "Routes in the store",
+        "scale_changes_total" => "Changes of replicas by cause",
+        "scale_errors_total" => "Changes of replicas that have failed",
+        "scale_held_requests" => "Requests that wait for a scaled service",
+        "scale_in_flight" => "Requests in flight to a scaled service, over all nodes",
+        "scale_replicas" => "Replicas of a scaled service",
+        "scale_state" => "1 for the state of each scaled service",
+        "store_revision" => "Store revision of this node",
+        "stream_bytes_total" => "Bytes of TCP connections and UDP sessions",
+        "stream_connections_total" => "TCP connections and UDP sessions by result",
+        "stream_dropped_datagrams_total" => "UDP datagrams that were not forwarded",
+        "stream_open_connections" => "Open TCP connections and UDP sessions",
+        "tls_cert_failures" => "Consecutive failed orders of a certificate",
+        "tls_cert_last_error_seconds" => "Unix time of the last failed order of a certificate",
+        "tls_cert_next_try_seconds" => "Unix time of the next order after a failure",
+        "tls_cert_not_after_seconds" => "Unix time at which a stored certificate expires",
+        "tls_certs" => "Certificates by state",
+        "tls_certs_ending" => "Imported certificates that expire soon",
+        _ => return None,
+    })
+}
