@@ -103,6 +103,8 @@ pub use telemetry::spans::{Sampler, Span, Spans};
 pub use tls::certificate::{CertificateChoice, CertificateError, Certificates, Validity, certified_key};
 pub use tls::{TICKET_LIFE_SECONDS, TemporaryCertificate, TicketKeys, TlsAnswer, TlsAnswers};
 pub use upstream::client_cert::ClientCertificates;
+#[doc(hidden)]
+pub use upstream::evidence;
 pub use upstream::limits::LatencyLimit;
 pub use upstream::scaled::{ScaledService, ServiceUsage};
 pub use worker::admission::bans::{BanCause, BanRequest};

@@ -1,18 +1,19 @@
 //! Why the instances of routes are unhealthy: the address and the system's error, with the fix that fits.
 
-use std::io::ErrorKind;
+use std::fmt;
 use std::sync::Arc;
 
 use tokio::time::Instant;
 
 use super::Control;
-use crate::message::failure::Failure;
 use crate::route::destination::DestinationHost;
 use crate::route::service_table::ServiceTable;
 use crate::router::Entry;
 use crate::upstream::address::Address;
+use crate::upstream::connect_failure::{ConnectFailure, ConnectFailureKind};
 use crate::upstream::group::{Group, Member};
 use crate::upstream::instance::Cause;
+use crate::upstream::tls_error::TlsError;
 
 impl Control {
     /// The rules with an ejected or unhealthy instance, each with the address and the error of the first one, and the fix.
@@ -27,9 +28,9 @@ impl Control {
                 let (error, fix) = without_instance(entry, group.as_deref(), &services)?;
                 return Some((entry.origin.clone(), error, fix.to_owned()));
             };
-            let (address, (kind, text)) =
-                group.members.iter().find_map(|member| Some((&member.instance.address, error(member, now)?)))?;
-            Some((entry.origin.clone(), format!("{address}: {text}"), fix(address, kind, is_in_container)))
+            let (member, error) = group.members.iter().find_map(|member| Some((member, error(member, now)?)))?;
+            let cause = format!("{}: {error}", member.instance.address);
+            Some((entry.origin.clone(), cause, error.fix(member, is_in_container)))
         };
         routes.entries().filter_map(first).collect()
     }
@@ -51,48 +52,133 @@ fn without_instance(entry: &Entry, group: Option<&Group>, services: &ServiceTabl
     })
 }
 
-/// `None` for a healthy instance. The kind is that of the system's error, if no connection could be made.
-fn error(member: &Member, now: Instant) -> Option<(Option<ErrorKind>, String)> {
-    let instance = &member.instance;
-    let last = || instance.connect_error.lock().clone();
-    Some(match instance.out(now).and_then(|out| out.cause) {
-        None if instance.readiness.fails_probe() && member.is_wanted() => last()?,
-        None => {
-            let problem = instance.health.as_ref().filter(|_| member.is_unhealthy())?.problem()?;
-            (last().filter(|(_, text)| problem.contains(text)).and_then(|(kind, _)| kind), problem)
-        }
-        Some(Cause::Unconnected(Failure::Timeout)) => {
-            (Some(ErrorKind::TimedOut), "the connection attempt timed out".to_owned())
-        }
-        Some(cause @ Cause::Unconnected(failure)) => {
-            last().filter(|_| failure != Failure::Forbidden).unwrap_or_else(|| (None, cause.reason()))
-        }
-        Some(Cause::Status(status)) => (None, format!("it responds with status {status}")),
-        Some(cause) => (None, cause.reason()),
-    })
+enum InstanceError {
+    Connection(ConnectFailure),
+    HealthCheck(String),
+    Status(u16),
+    /// With the error code.
+    Unanswered(&'static str),
+    Slow,
 }
 
-fn fix(address: &Address, kind: Option<ErrorKind>, is_in_container: bool) -> String {
-    match (kind, address) {
-        (Some(ErrorKind::ConnectionRefused), Address::Ip(address)) if is_in_container && address.ip().is_loopback() => {
-            format!(
-                "Roo runs in a container, where loopback is that container. For a port of the host, route to \
+/// `None` for a healthy instance.
+fn error(member: &Member, now: Instant) -> Option<InstanceError> {
+    let instance = &member.instance;
+    let last_connection = || instance.connect_error.lock().clone();
+    if instance.readiness.fails_probe() && member.is_wanted() {
+        return last_connection().map(InstanceError::Connection);
+    }
+
+    match instance.out(now).and_then(|out| out.cause) {
+        Some(Cause::Unconnected(_)) => last_connection().map(InstanceError::Connection),
+        Some(Cause::Unanswered(failure)) => Some(InstanceError::Unanswered(failure.reason())),
+        Some(Cause::Status(status)) => Some(InstanceError::Status(status)),
+        Some(Cause::Slow) => Some(InstanceError::Slow),
+        None => {
+            let text = instance.health.as_ref().filter(|_| member.is_unhealthy())?.problem()?;
+            Some(match last_connection().filter(|failure| text.contains(&failure.text)) {
+                Some(failure) => InstanceError::Connection(ConnectFailure { text, ..failure }),
+                None => InstanceError::HealthCheck(text),
+            })
+        }
+    }
+}
+
+impl fmt::Display for InstanceError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Connection(ConnectFailure { text, .. }) | Self::HealthCheck(text) => f.write_str(text),
+            Self::Status(status) => write!(f, "it responds with status {status}"),
+            Self::Unanswered(code) => write!(f, "its responses are missing or incomplete ({code})"),
+            Self::Slow => f.write_str("it exceeds its hard latency limit"),
+        }
+    }
+}
+
+impl InstanceError {
+    fn fix(&self, member: &Member, is_in_container: bool) -> String {
+        let fix = match self {
+            Self::Connection(failure) => return fix_of_connection(&failure.kind, member, is_in_container),
+            Self::HealthCheck(_) => {
+                "read the log of the service, or correct the route's health.path, health.port or health.status"
+            }
+            Self::Status(_) => "read the log of that instance",
+            Self::Unanswered(_) => "read the log of that instance, and restart it if it is frozen",
+            Self::Slow => "check the load of that instance, or raise the service's latency limit",
+        };
+        fix.to_owned()
+    }
+}
+
+fn fix_of_connection(kind: &ConnectFailureKind, member: &Member, is_in_container: bool) -> String {
+    use ConnectFailureKind as Kind;
+
+    let fix = match (kind, &member.instance.address) {
+        (Kind::Refused, Address::Ip(address)) if is_in_container && address.ip().is_loopback() => &format!(
+            "Roo runs in a container, where loopback is that container. For a port of the host, route to \
              host.docker.internal:{}, and let the service listen on 0.0.0.0",
-                address.port()
-            )
-        }
-        (Some(ErrorKind::ConnectionRefused), Address::Ip(address)) => format!(
-            "start the service, make it listen on {}, or correct the port in the route's destination or in roo.port",
-            address.ip()
+            address.port()
         ),
-        (Some(ErrorKind::PermissionDenied), Address::Unix(_)) => {
-            "add Roo's user to the socket's group, under systemd with SupplementaryGroups=".to_owned()
-        }
-        (Some(ErrorKind::TimedOut | ErrorKind::HostUnreachable | ErrorKind::NetworkUnreachable), _) => {
-            format!(
-                "check that the address is correct, that the service is not frozen, and that no firewall blocks Roo from {address}"
+        (Kind::Refused, Address::Ip(address)) => {
+            // The address of a container changes, and a service on loopback should stay there.
+            let listen = match address.ip() {
+                ip if ip.is_loopback() && !member.is_task => &ip.to_string(),
+                ip if ip.is_ipv6() => "[::]",
+                _ => "0.0.0.0",
+            };
+            &format!(
+                "start the service, make it listen on {listen}, or correct the port in the route's destination or in roo.port"
             )
         }
-        _ => "check the service and the route's destination; `roo route explain URL` shows all instances".to_owned(),
+        (Kind::Refused, Address::Unix(_)) => {
+            "start the service, or correct the socket's path in the route's destination"
+        }
+        (Kind::Unreachable, address) => &format!(
+            "check that the address is correct, that the service is not frozen, and that no firewall blocks Roo from {address}"
+        ),
+        (Kind::PermissionDenied, Address::Unix(_)) => {
+            "add Roo's user to the socket's group, under systemd with SupplementaryGroups="
+        }
+        (Kind::PermissionDenied, Address::Ip(_)) => {
+            "allow the connection in the firewall or SELinux policy of Roo's machine"
+        }
+        (Kind::Local, _) => "check the open file limit, the free ports and the network settings of Roo's machine",
+        (Kind::Forbidden, Address::Unix(_)) => "add the socket's directory to --unix-upstreams",
+        (Kind::Forbidden, Address::Ip(_)) => {
+            "correct the route's destination; if the address is intended, add it to the route's allow_addresses"
+        }
+        (Kind::Tls(error), _) => fix_of_tls(error),
+        (Kind::TlsUnanswered, _) => {
+            "if the port has no TLS, change the destination's scheme to http://; otherwise check that the service runs"
+        }
+        (Kind::Http2, _) => {
+            "if the service has no HTTP/2, use the scheme http:// or https:// without the route's `protocol`"
+        }
+    };
+    fix.to_owned()
+}
+
+fn fix_of_tls(error: &TlsError) -> &'static str {
+    match error {
+        TlsError::Settings(_) => "correct the route's tls.ca, tls.server_name or tls.client_certificate",
+        TlsError::NotTls => "change the destination's scheme to http://, or its port to the service's TLS port",
+        TlsError::Untrusted => {
+            "put its certificate or its CA into the route's tls.ca, or set tls.insecure to skip the check"
+        }
+        TlsError::WrongName | TlsError::UnknownName => {
+            "set the route's tls.server_name to a name in the service's certificate"
+        }
+        TlsError::Expired => "renew the service's certificate",
+        TlsError::NotValidYet => "correct the clock of Roo's machine, or issue the service's certificate again",
+        TlsError::Version1 | TlsError::UnusableCertificate => {
+            "issue the service's certificate again, or set tls.insecure to skip the check"
+        }
+        TlsError::ClientCertificate => "set the route's tls.client_certificate to one that the service accepts",
+        TlsError::NoCommonCipher => "enable such a cipher suite in the service, or set tls.client_certificate",
+        TlsError::NoCommonVersion => "enable TLS 1.2 or 1.3 in the service",
+        TlsError::NoCommonProtocol => "set the route's `protocol` to the HTTP version of the service",
+        TlsError::Alert(_) | TlsError::UnexpectedMessage => {
+            "read the log of the service; if it serves several names, set the route's tls.server_name"
+        }
     }
 }

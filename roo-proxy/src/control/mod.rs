@@ -4,6 +4,7 @@ mod admission;
 mod buffers;
 mod cache;
 mod domains;
+mod evidence;
 pub(crate) mod exception_findings;
 pub(crate) mod explain;
 pub(crate) mod explain_request;

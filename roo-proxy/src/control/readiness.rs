@@ -13,20 +13,28 @@ use crate::route::key::RuleKey;
 use crate::router::Entry;
 use crate::upstream::Upstream;
 use crate::upstream::instance::Instance;
-use crate::worker::probes::{ProbeRequest, Verified};
+use crate::worker::probes::{ProbeRequest, ProbeScope, Verified};
 
 impl Control {
-    /// Connects to each instance of an HTTP or FastCGI route whose last connection has failed. Dropping the future does not end
+    /// Connects to each instance of an HTTP, FastCGI or TCP route whose last connection has failed. Dropping the future does not end
     /// the attempts.
     pub async fn connect_to_failing_instances(&self) {
         let now = Instant::now();
-        self.connect(|entry| has_instance(entry, |instance| instance.is_unreachable(now))).await;
+        self.connect(ProbeScope::Unready, |entry| has_instance(entry, |instance| instance.is_unreachable(now))).await;
     }
 
-    /// As [`Control::connect_to_failing_instances`], and to those that have never accepted a connection. It resolves their names.
+    /// As [`Control::connect_to_failing_instances`], and to those that have never accepted a connection. It resolves their names,
+    /// and leaves out TCP routes.
     pub async fn connect_to_unready_instances(&self) {
         let now = Instant::now();
-        self.connect(|entry| self.is_untried(entry) || has_instance(entry, |instance| !instance.is_ready(now))).await;
+        let is_unready =
+            |entry: &Entry| self.is_untried(entry) || has_instance(entry, |instance| !instance.is_ready(now));
+        self.connect(ProbeScope::Unready, |entry| entry.may_probe() && is_unready(entry)).await;
+    }
+
+    /// As [`Control::connect_to_unready_instances`], and to up to 1,000 addresses that count as healthy. It includes TCP routes.
+    pub async fn connect_to_all_instances(&self) {
+        self.connect(ProbeScope::All, |entry| entry.upstreams.group().is_some() || !self.is_scaled(entry)).await;
     }
 
     /// Connects to the instances that have had no connection attempt, of the routes that are at least `age` old. It leaves
@@ -40,11 +48,14 @@ impl Control {
             self.is_untried(entry) && !entry.upstreams.list.iter().any(needs_dns)
                 || has_instance(entry, |instance| !instance.has_started() && !instance.is_unreachable(now))
         };
-        self.connect(|entry| entry.upstreams.age(now) >= age && is_idle(entry)).await;
+        self.connect(ProbeScope::Unready, |entry| {
+            entry.may_probe() && entry.upstreams.age(now) >= age && is_idle(entry)
+        })
+        .await;
     }
 
     /// Whether a rule has an instance that accepts a connection and passes its health check now. It wakes no service, and
-    /// connects to no instance of a TCP or UDP route, except for its health check.
+    /// connects to no instance of a TCP or UDP route, except for its health check or after a failed TCP connection.
     ///
     /// # Errors
     ///
@@ -72,14 +83,14 @@ impl Control {
         is_unresolved && !entry.upstreams.readiness.is_verified.load(Relaxed) && !self.is_scaled(entry)
     }
 
-    async fn connect(&self, is_selected: impl Fn(&Entry) -> bool) {
+    async fn connect(&self, scope: ProbeScope, is_selected: impl Fn(&Entry) -> bool) {
         // An application is expected to be down during maintenance.
-        let is_served = |entry: &Entry| entry.may_probe() && entry.route.settings().maintenance.is_none();
+        let is_served = |entry: &Entry| entry.may_connect() && entry.route.settings().maintenance.is_none();
         let entries: Vec<Arc<Entry>> =
             self.0.routes.load().entries().filter(|entry| is_served(entry) && is_selected(entry)).cloned().collect();
         if !entries.is_empty() {
             let (done, end) = oneshot::channel();
-            self.0.probes.send(ProbeRequest::Connect(entries, done));
+            self.0.probes.send(ProbeRequest::Connect(entries, scope, done));
             let _ = end.await;
         }
     }

@@ -1,5 +1,6 @@
 //! Making a new connection to an upstream address.
 
+use std::cell::Cell;
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::Path;
@@ -27,6 +28,7 @@ use crate::upstream::connection::{ConnectError, Connection, UpstreamStream};
 use crate::upstream::http2::Link;
 use crate::upstream::pool::Key;
 use crate::upstream::tls::{self, Profile};
+use crate::upstream::tls_error::TlsError;
 use crate::upstream::{Upstream, address_filter};
 use crate::worker::Worker;
 use crate::worker::client::boxed;
@@ -77,11 +79,11 @@ pub(crate) async fn connect_http2(
     if let UpstreamStream::Tls(stream) = &stream
         && stream.get_ref().1.alpn_protocol() != Some(tls::H2)
     {
-        return Err(ConnectError::Tls("the upstream does not support HTTP/2".into()));
+        return Err(ConnectError::Tls(TlsError::NoCommonProtocol));
     }
     let starting = Link::start(stream, worker.shared.config.timeouts.connect, upstream.idle_timeout);
     let starting = tokio::time::timeout_at(deadline, starting);
-    starting.await.map_err(|_| ConnectError::Timeout)?.map_err(|fault| ConnectError::Http2(fault.to_string()))
+    starting.await.map_err(|_| ConnectError::Http2Timeout)?.map_err(|fault| ConnectError::Http2(fault.to_string()))
 }
 
 /// The caller sets the socket options that it needs.
@@ -93,9 +95,14 @@ pub(super) async fn open_within(
     unread_max: Option<u32>,
     deadline: Instant,
 ) -> Result<Opened, ConnectError> {
+    let is_in_handshake = Cell::new(false);
     // Pinned here, so that it is not copied into the timeout.
-    let opening = pin!(open(worker, upstream, address, ends, unread_max));
-    tokio::time::timeout_at(deadline, opening).await.map_err(|_| ConnectError::Timeout)?
+    let opening = pin!(open(worker, upstream, address, ends, unread_max, &is_in_handshake));
+    match tokio::time::timeout_at(deadline, opening).await {
+        Ok(opened) => opened,
+        Err(_) if is_in_handshake.get() => Err(ConnectError::TlsTimeout),
+        Err(_) => Err(ConnectError::Timeout),
+    }
 }
 
 /// A stream and what watches over it.
@@ -107,6 +114,7 @@ async fn open(
     address: &Address,
     ends: &Ends,
     unread_max: Option<u32>,
+    is_in_handshake: &Cell<bool>,
 ) -> Result<Opened, ConnectError> {
     let activity = worker.sweep.activity();
     let stream = match address {
@@ -132,6 +140,7 @@ async fn open(
             }
             let mut stream = Stream::new(socket, activity.clone());
             send_proxy_header(&mut stream, upstream, ends).await?;
+            is_in_handshake.set(upstream.tls.is_some());
             match &upstream.tls {
                 None => UpstreamStream::Plain(stream),
                 Some(profile) => UpstreamStream::Tls(boxed(|| handshake(worker, profile, stream)).await?),
@@ -207,10 +216,11 @@ async fn handshake(
     profile: &Profile,
     stream: Stream,
 ) -> Result<Box<tokio_rustls::client::TlsStream<Stream>>, ConnectError> {
-    let client = profile.client(&worker.shared.client_certificates).map_err(ConnectError::Tls)?;
+    let client =
+        profile.client(&worker.shared.client_certificates).map_err(TlsError::Settings).map_err(ConnectError::Tls)?;
     let connected = TlsConnector::from(client.config).connect(client.name, stream).await;
     connected.map(Box::new).map_err(|error| match error.kind() {
-        io::ErrorKind::InvalidData => ConnectError::Tls(crate::upstream::tls::describe_failure(&error)),
+        io::ErrorKind::InvalidData => ConnectError::Tls(TlsError::of(&error)),
         _ => ConnectError::TlsClosed(error),
     })
 }

@@ -7,6 +7,7 @@ use tokio::time::Instant;
 use crate::router::Entry;
 use crate::telemetry::event::Event;
 use crate::upstream::address::Address;
+use crate::upstream::connect_failure::ConnectFailure;
 use crate::upstream::connection::{ConnectError, Connection};
 use crate::upstream::in_flight::InFlight;
 use crate::upstream::instance::{Cause, Chosen, Instance};
@@ -60,12 +61,7 @@ pub(super) fn instance_failed(entry: &Entry, instance: &Instance, chosen: Chosen
 /// Keeps the system's own error for the route's status. A concurrent attempt records the same, so this never waits.
 pub(crate) fn record_connect_error(instance: &Instance, error: &ConnectError) {
     if let Some(mut last) = instance.connect_error.try_lock() {
-        let kind = match error {
-            ConnectError::Refused(error) => Some(error.kind()),
-            ConnectError::Timeout => Some(ErrorKind::TimedOut),
-            _ => None,
-        };
-        *last = Some((kind, error.to_string()));
+        *last = Some(ConnectFailure::of(error));
     }
 }
 

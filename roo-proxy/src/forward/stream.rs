@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 use super::connect::open_within;
 use super::pick::{self, Criteria, Picked};
-use super::report::{instance_failed, log_connect_error};
+use super::report::{instance_failed, log_connect_error, record_connect_error};
 use crate::codec::proxy_protocol::Ends;
 use crate::message::failure::Failure;
 use crate::net::descriptors::outside_reserve;
@@ -20,6 +20,7 @@ use crate::router::Entry;
 use crate::telemetry::event::Event;
 use crate::upstream::address::Address;
 use crate::upstream::connection::{ConnectError, UpstreamStream};
+use crate::upstream::evidence::Outcome;
 use crate::upstream::group::Tried;
 use crate::upstream::instance::{Cause, Instance};
 use crate::upstream::{TRIES, address_filter};
@@ -149,8 +150,16 @@ pub(crate) fn report(worker: &Worker, entry: &Entry, picked: &Picked, failure: O
     let instance = picked.instance();
     if let Some(failure) = failure {
         worker.report_failure(entry, &instance.upstream.url, failure);
-        return instance_failed(entry, instance, picked.chosen, Cause::Unconnected(failure));
+        let was_refusing = instance.is_refusing();
+        instance_failed(entry, instance, picked.chosen, Cause::Unconnected(failure));
+        if !was_refusing {
+            worker.shared.probes.watch(entry);
+        }
+        return;
     }
+
+    entry.upstreams.record_outcome("", Outcome::Success);
+    instance.connected();
     instance.responded();
     if let Some(up) = entry.upstreams.answered(instance, picked.chosen, Instant::now()) {
         entry.measures().up(up);
@@ -158,6 +167,7 @@ pub(crate) fn report(worker: &Worker, entry: &Entry, picked: &Picked, failure: O
 }
 
 fn forbidden(worker: &Worker, entry: &Entry, instance: &Instance, why: &'static str) -> Failure {
+    record_connect_error(instance, &ConnectError::Forbidden(why));
     let (origin, destination) = (entry.origin.clone(), instance.upstream.url.clone());
     worker.shared.events.tell(Event::UpstreamForbidden {
         origin,

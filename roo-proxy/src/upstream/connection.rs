@@ -17,6 +17,7 @@ use tokio_util::io::poll_read_buf;
 
 use super::in_flight::InFlight;
 use super::pool::Key;
+use super::tls_error::TlsError;
 use super::{fastcgi, http2, keepalive};
 use crate::message::failure::Failure;
 use crate::net::buffer::{Buffers, poll_more};
@@ -352,7 +353,7 @@ pub(crate) enum ConnectError {
     Forbidden(&'static str),
     /// It accepted, but the TLS handshake failed.
     #[error("TLS handshake failed: {0}")]
-    Tls(String),
+    Tls(TlsError),
     /// It accepted, and closed the connection during the TLS handshake.
     #[error("TLS handshake failed: {0}")]
     TlsClosed(io::Error),
@@ -362,6 +363,12 @@ pub(crate) enum ConnectError {
     /// The deadline passed.
     #[error("the connection attempt timed out")]
     Timeout,
+    /// It accepted, and the deadline passed during the TLS handshake.
+    #[error("the TLS handshake timed out")]
+    TlsTimeout,
+    /// The same for the HTTP/2 handshake.
+    #[error("the HTTP/2 handshake timed out")]
+    Http2Timeout,
 }
 
 impl ConnectError {
@@ -376,7 +383,7 @@ impl ConnectError {
             ConnectError::Forbidden(_) => Failure::Forbidden,
             ConnectError::Tls(_) | ConnectError::TlsClosed(_) => Failure::Tls,
             ConnectError::Http2(_) => Failure::Reset,
-            ConnectError::Timeout => Failure::Timeout,
+            ConnectError::Timeout | ConnectError::TlsTimeout | ConnectError::Http2Timeout => Failure::Timeout,
         }
     }
 }

@@ -1,5 +1,6 @@
 //! What the destinations of a route lead to right now, and who of these is to be asked.
 
+use std::collections::HashSet;
 use std::ptr::from_ref;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -170,6 +171,14 @@ impl Group {
     pub(crate) fn awaited_names(&self) -> Vec<Arc<Name>> {
         let is_awaited = |(name, version): &&(Arc<Name>, u64)| *version == UNANSWERED || name.is_awaited();
         self.names.iter().filter(is_awaited).map(|(name, _)| name.clone()).collect()
+    }
+
+    /// Whether requests now go to other instances: one that took them no longer does, or there was none.
+    pub(super) fn replaces(&self, previous: &Group) -> bool {
+        let taking = self.members.iter().filter(|member| member.takes());
+        let current: HashSet<_> = taking.map(|member| Arc::as_ptr(&member.instance)).collect();
+        let has_left = |member: &Member| member.takes() && !current.contains(&Arc::as_ptr(&member.instance));
+        !current.is_empty() && (previous.taking() == 0 || previous.members.iter().any(has_left))
     }
 
     /// Whether any destination is a name.

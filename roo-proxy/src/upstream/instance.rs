@@ -10,6 +10,7 @@ use super::Upstream;
 use super::address::Address;
 use super::affinity::Identity;
 use super::backlog::Backlog;
+use super::connect_failure::ConnectFailure;
 use super::health::Health;
 use super::in_flight::InFlight;
 use super::latency::Latency;
@@ -44,8 +45,10 @@ pub(crate) struct Instance {
     pub(crate) retried: AtomicU64,
     /// Whether the last connection attempt failed.
     is_refusing: AtomicBool,
-    /// Why a connection attempt last failed, with the kind of the system's error.
-    pub(crate) connect_error: parking_lot::Mutex<Option<(Option<std::io::ErrorKind>, String)>>,
+    /// Why a connection attempt last failed.
+    pub(crate) connect_error: parking_lot::Mutex<Option<ConnectFailure>>,
+    /// Its age at its last failure, in milliseconds.
+    failed_at: AtomicU64,
     /// Whether it has closed a new connection without a response, and not responded since.
     has_reset: AtomicBool,
     /// Which of its last requests failed.
@@ -135,6 +138,7 @@ impl Instance {
             retried: AtomicU64::new(0),
             is_refusing: AtomicBool::new(false),
             connect_error: parking_lot::Mutex::default(),
+            failed_at: AtomicU64::new(0),
             has_reset: AtomicBool::new(false),
             outcomes: AtomicU64::new(0),
             is_outlier: AtomicBool::new(false),
@@ -246,6 +250,11 @@ impl Instance {
         self.has_answered() || self.health.as_ref().is_some_and(|health| health.was_healthy())
     }
 
+    /// Milliseconds since its last failure.
+    pub(crate) fn failure_age(&self, now: Instant) -> u64 {
+        millis(self.age(now)).saturating_sub(self.failed_at.load(Ordering::Relaxed))
+    }
+
     pub(crate) fn failures(&self) -> u32 {
         self.failures.load(Ordering::Relaxed)
     }
@@ -298,6 +307,7 @@ impl Instance {
 
     /// Records a failure. Returns whether it may lead to an ejection: only a probe prolongs one.
     pub(crate) fn failed(&self, cause: Cause, chosen: Chosen, rules: &Ejection) -> bool {
+        self.failed_at.store(millis(self.age(Instant::now())), Ordering::Relaxed);
         if cause.is_unconnected() {
             self.is_refusing.store(true, Ordering::Relaxed);
         } else if rules.failures > 0 {

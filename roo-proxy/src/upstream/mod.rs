@@ -6,7 +6,10 @@ pub(crate) mod affinity;
 pub(crate) mod backlog;
 pub(crate) mod balance;
 pub(crate) mod client_cert;
+pub(crate) mod connect_failure;
 pub(crate) mod connection;
+#[doc(hidden)]
+pub mod evidence;
 pub(crate) mod fastcgi;
 pub(crate) mod group;
 pub(crate) mod health;
@@ -27,6 +30,7 @@ pub(crate) mod retry_budget;
 pub(crate) mod scaled;
 mod stall;
 pub(crate) mod tls;
+pub(crate) mod tls_error;
 
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -46,6 +50,7 @@ use crate::route::protocol::Protocol;
 use crate::route::service_table::{ServiceTable, orchestrated};
 use crate::route::stream::Transport;
 use crate::route::{Balance, Ejection, RouteDocument, Weighted};
+use evidence::{Evidence, Outcome, Visit};
 use group::{Group, Sources, Tried};
 use instance::{Cause, Chosen, Instance, Out};
 use options::Options;
@@ -88,6 +93,7 @@ pub(crate) struct Upstreams {
     diverted: AtomicUsize,
     outage: outage::Outage,
     pub(crate) readiness: readiness::RouteReadiness,
+    pub(crate) evidence: Evidence,
 }
 
 /// Counts a request as waiting until dropped.
@@ -167,6 +173,7 @@ impl Upstreams {
             diverted: AtomicUsize::new(0),
             outage: outage::Outage::default(),
             readiness: readiness::RouteReadiness::default(),
+            evidence: Evidence::default(),
         }
     }
 
@@ -183,8 +190,16 @@ impl Upstreams {
 
     /// Milliseconds since the route was created; never zero.
     #[inline(always)]
-    fn clock(&self, now: Instant) -> u64 {
+    pub(crate) fn clock(&self, now: Instant) -> u64 {
         instance::millis(now.saturating_duration_since(self.created)) + 1
+    }
+
+    /// Records an outcome that no HTTP client waits for: of a TCP or UDP session, or of the cache's own fetch.
+    pub(crate) fn record_outcome(&self, target: &str, outcome: Outcome) {
+        let now = self.clock(Instant::now());
+        if outcome != Outcome::Success || !self.evidence.skips_success(now) {
+            self.evidence.record(&Visit { target, is_navigation: false, began: now, ended: now }, outcome);
+        }
     }
 
     /// Diverted requests have a rotation of their own, so that the other instances keep their proportions.
@@ -234,7 +249,11 @@ impl Upstreams {
         if is_current && group.has_current_readiness(self, Instant::now()) {
             return None;
         }
-        let group = Arc::new(Group::of(self, sources, &group));
+        let previous = group;
+        let group = Arc::new(Group::of(self, sources, &previous));
+        if group.replaces(&previous) {
+            self.evidence.record_instance_change(self.clock(Instant::now()));
+        }
         self.group.store(Some(group.clone()));
         Some(self.count(&group))
     }

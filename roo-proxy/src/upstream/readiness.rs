@@ -87,7 +87,7 @@ impl Instance {
 
     /// Why the last probe has failed, if it has.
     pub(crate) fn probe_error(&self) -> Option<String> {
-        self.readiness.fails_probe().then(|| self.connect_error.lock().clone()).flatten().map(|(_, text)| text)
+        self.readiness.fails_probe().then(|| self.connect_error.lock().clone()).flatten().map(|error| error.text)
     }
 
     fn is_out_unconnected(&self, now: Instant) -> bool {
@@ -104,7 +104,10 @@ impl Upstreams {
         {
             health.restart_slow_start(now);
         }
-        instance.readiness.has_recovered.fetch_or(instance.is_unreachable(now), Relaxed);
+        if instance.is_unreachable(now) {
+            instance.readiness.has_recovered.store(true, Relaxed);
+            self.evidence.record_instance_change(self.clock(now));
+        }
         self.readiness.was_ready.store(true, Relaxed);
         instance.connected();
         instance.is_out_unconnected(now).then(|| self.answered(instance, Chosen::Probe, now)).flatten()

@@ -8,9 +8,7 @@ use arc_swap::ArcSwap;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{CryptoProvider, WebPkiSupportedAlgorithms};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
-use rustls::{
-    AlertDescription, CertificateError, ClientConfig, DigitallySignedStruct, PeerIncompatible, SignatureScheme,
-};
+use rustls::{ClientConfig, DigitallySignedStruct, SignatureScheme};
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 
 use super::client_cert::{ClientCertificates, Identity};
@@ -186,29 +184,6 @@ impl ServerCertVerifier for AcceptAny {
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
         [self.0.supported_schemes(), vec![SignatureScheme::RSA_PKCS1_SHA1]].concat()
     }
-}
-
-/// The text of a failed handshake, with the likely cause if the upstream's TLS is too old for rustls.
-pub(crate) fn describe_failure(error: &std::io::Error) -> String {
-    let cause = match error.get_ref().and_then(|error| error.downcast_ref()) {
-        Some(rustls::Error::AlertReceived(
-            AlertDescription::HandshakeFailure | AlertDescription::InsufficientSecurity,
-        )) => {
-            "the upstream has no cipher suite in common with Roo, which needs ECDHE with AES-GCM or ChaCha20, or it \
-             requires a client certificate (tls.client_certificate)"
-        }
-        Some(
-            rustls::Error::AlertReceived(AlertDescription::ProtocolVersion)
-            | rustls::Error::PeerIncompatible(PeerIncompatible::ServerDoesNotSupportTls12Or13),
-        ) => "the upstream has no TLS version in common with Roo, which needs 1.2 or 1.3",
-        Some(rustls::Error::InvalidCertificate(CertificateError::Other(other)))
-            if other.to_string().contains("UnsupportedCertVersion") =>
-        {
-            "the upstream's certificate is X.509 version 1, which only tls.insecure accepts"
-        }
-        _ => return error.to_string(),
-    };
-    format!("{error}: {cause}")
 }
 
 #[cfg(test)]

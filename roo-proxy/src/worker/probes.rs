@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::{Notify, oneshot};
 
 use crate::route::key::RuleKey;
+use crate::route::stream::Transport;
 use crate::router::Entry;
 
 pub(crate) enum ProbeRequest {
@@ -14,11 +15,18 @@ pub(crate) enum ProbeRequest {
     Watch(RuleKey),
     /// Connect to the tasks that are new in the service table.
     Services,
-    /// Connect once to each instance of these routes that is not ready, and then watch them. The sender is dropped afterwards.
-    Connect(Vec<Arc<Entry>>, oneshot::Sender<()>),
+    /// Connect once to instances of these routes, and then watch them. The sender is dropped afterwards.
+    Connect(Vec<Arc<Entry>>, ProbeScope, oneshot::Sender<()>),
     /// Reply whether the route has an instance that can take a request now, or why not. With `true`, the connection is
     /// confirmed as during a restart.
     Verify(Arc<Entry>, bool, oneshot::Sender<Result<Verified, String>>),
+}
+
+/// Which instances of a route get a connection.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ProbeScope {
+    Unready,
+    All,
 }
 
 /// What is known about a route that counts as ready, from the least to the most.
@@ -64,10 +72,16 @@ impl Probes {
 }
 
 impl Entry {
-    /// Whether the prober may connect to its instances. A database behind a TCP route would count that as a failed login.
+    /// Whether the prober may connect to its instances as a routine. A database behind a TCP route would count that as a
+    /// failed login.
     pub(crate) fn may_probe(&self) -> bool {
+        self.may_connect() && self.key.as_ref().is_some_and(|key| key.transport.is_none())
+    }
+
+    /// Whether the prober may connect to an instance that is unreachable, or because an operator asks for it.
+    pub(crate) fn may_connect(&self) -> bool {
         !self.upstreams.list.is_empty()
             && self.route.settings().closed.is_none()
-            && self.key.as_ref().is_some_and(|key| key.transport.is_none())
+            && self.key.as_ref().is_some_and(|key| key.transport != Some(Transport::Udp))
     }
 }

@@ -1,5 +1,7 @@
 //! The account of one exchange: its metrics, its span and its line in the access log.
 
+mod outcome;
+
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -30,6 +32,8 @@ pub(crate) struct Record {
     destination: Option<usize>,
     /// Whether an upstream sent a response.
     is_answered: bool,
+    /// Whether the route's evidence has its outcome.
+    has_outcome: bool,
     /// False for a health check, which appears in no metric, log or trace.
     pub(crate) is_traffic: bool,
     method: MethodLabel,
@@ -67,6 +71,7 @@ impl Record {
             entry: None,
             destination: None,
             is_answered: false,
+            has_outcome: false,
             is_traffic: true,
             method: MethodLabel::of(request.map_or("", |request| request.method)),
             protocol: ProtocolLabel::of(request.map_or(Version::HTTP_11, |request| request.version)),
@@ -248,6 +253,9 @@ impl<'a> Observed<'a> {
 impl Drop for Observed<'_> {
     #[inline(always)]
     fn drop(&mut self) {
+        if !self.record.has_outcome {
+            self.record.record_local_outcome(self.request);
+        }
         self.record.observe(Some(self.request), &self.id);
     }
 }

@@ -58,11 +58,11 @@ pub(crate) async fn run(worker: Rc<Worker>) {
             match request {
                 ProbeRequest::Services => has_changed = true,
                 ProbeRequest::Watch(key) => {
-                    let entry = worker.shared.routes.load().entry(&key).filter(|entry| entry.may_probe()).cloned();
+                    let entry = worker.shared.routes.load().entry(&key).filter(|entry| entry.may_connect()).cloned();
                     prober.watched.extend(entry.map(|entry| (entry.id, entry)));
                 }
-                ProbeRequest::Connect(entries, done) => {
-                    drop(spawn_local(on_demand::connect(worker.clone(), entries, done)))
+                ProbeRequest::Connect(entries, scope, done) => {
+                    drop(spawn_local(on_demand::connect(worker.clone(), entries, scope, done)))
                 }
                 ProbeRequest::Verify(entry, confirms, reply) => {
                     let worker = worker.clone();

@@ -20,17 +20,27 @@ use crate::upstream::address::Address;
 use crate::upstream::group::Member;
 use crate::upstream::scaled::RouteServices;
 use crate::worker::Worker;
-use crate::worker::probes::Verified;
+use crate::worker::probes::{ProbeScope, Verified};
 
 const ATTEMPTS_MAX: usize = 64;
 /// Bounds the instances and DNS names that one call adds. Requests find out about further routes.
 const NEW_GROUPS_MAX: usize = 1000;
+/// Bounds the addresses that one call connects to although nothing is known against them.
+const READY_ADDRESSES_MAX: usize = 1000;
 /// For the first lookups of all names together.
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Connects once to each instance that is not ready, and has the prober go on with those that fail.
-pub(super) async fn connect(worker: Rc<Worker>, entries: Vec<Arc<Entry>>, _done: oneshot::Sender<()>) {
-    let (mut entries, mut new_groups) = (unverified(&worker, entries).await, 0);
+/// Connects once to each instance in the scope, and has the prober go on with those that fail.
+pub(super) async fn connect(
+    worker: Rc<Worker>,
+    entries: Vec<Arc<Entry>>,
+    scope: ProbeScope,
+    _done: oneshot::Sender<()>,
+) {
+    let mut ready_left = if scope == ProbeScope::All { READY_ADDRESSES_MAX } else { 0 };
+    let mut entries = unverified(&worker, entries, &mut ready_left).await;
+
+    let mut new_groups = 0;
     entries.retain(|entry| {
         new_groups += usize::from(entry.upstreams.group().is_none());
         entry.upstreams.group().is_some() || new_groups <= NEW_GROUPS_MAX
@@ -41,9 +51,17 @@ pub(super) async fn connect(worker: Rc<Worker>, entries: Vec<Arc<Entry>>, _done:
         pick::resolve(&worker, entry, deadline).await;
         pick::renew(&worker, entry);
         let (group, now) = (entry.upstreams.group(), Instant::now());
-        let members = group.iter().flat_map(|group| &group.members);
-        members.filter(|it| probe::is_needed(&worker, entry, it, now)).for_each(|it| probes.add(entry, it));
+        for member in group.iter().flat_map(|group| &group.members) {
+            if probe::is_needed(&worker, entry, member, now) {
+                probes.add(entry, member);
+            } else if ready_left > 0 && probe::should_listen(&worker, entry, member) {
+                let addresses = probes.0.len();
+                probes.add(entry, member);
+                ready_left -= probes.0.len() - addresses;
+            }
+        }
     }
+
     stream::iter(probes.0.into_values()).for_each_concurrent(ATTEMPTS_MAX, |probe| probe.run(&worker)).await;
     for entry in &entries {
         pick::renew(&worker, entry);
@@ -53,12 +71,16 @@ pub(super) async fn connect(worker: Rc<Worker>, entries: Vec<Arc<Entry>>, _done:
 
 /// Leaves out the routes without a request whose only address accepts a connection. So a hundred thousand hosts of one
 /// application cost one connection, and no instances.
-async fn unverified(worker: &Rc<Worker>, entries: Vec<Arc<Entry>>) -> Vec<Arc<Entry>> {
+async fn unverified(worker: &Rc<Worker>, entries: Vec<Arc<Entry>>, ready_left: &mut usize) -> Vec<Arc<Entry>> {
     let (mut by_target, mut rest) = (HashMap::<Target, (Address, Vec<Arc<Entry>>)>::new(), Vec::new());
     for entry in entries {
         match only_address(&entry).filter(|_| entry.upstreams.group().is_none()) {
             Some(address) => {
                 let target = Target::new(&entry.upstreams.list[0], &address);
+                if entry.upstreams.readiness.is_verified.load(Relaxed) && !by_target.contains_key(&target) {
+                    let Some(left) = ready_left.checked_sub(1) else { continue };
+                    *ready_left = left;
+                }
                 by_target.entry(target).or_insert_with(|| (address, Vec::new())).1.push(entry);
             }
             None => rest.push(entry),
@@ -86,7 +108,7 @@ fn only_address(entry: &Entry) -> Option<Address> {
 }
 
 /// Whether an instance with a share accepts a connection and passes the route's health check now. A sleeping service counts as
-/// ready, and so does a running instance of a TCP or UDP route.
+/// ready, and so does a running instance of a UDP route, or of a TCP route unless its last connection has failed.
 pub(super) async fn verify(worker: &Rc<Worker>, entry: &Arc<Entry>, confirms: bool) -> Result<Verified, String> {
     let is_asleep = |found: Arc<RouteServices>| wake::failure(&found).is_none() && !wake::is_ready(worker, entry);
     if entry.upstreams.list.is_empty() {
@@ -120,7 +142,7 @@ async fn verify_member(
 ) -> Result<Verified, String> {
     let (instance, address) = (&member.instance, &member.instance.address);
     let (health, mut verified) = (&entry.route.settings().health, Verified::Address);
-    if entry.may_probe() {
+    if entry.may_probe() || entry.may_connect() && instance.is_unreachable(Instant::now()) {
         let confirmation = match member.is_task {
             true => Confirmation::None,
             false if confirms => Confirmation::Full(None),

@@ -102,9 +102,16 @@ impl Probe {
     }
 }
 
-/// Whether the member is new or has refused a connection. Of a scaled service only running tasks count.
+/// Whether the member has refused a connection, or is a new instance of an HTTP route.
 pub(super) fn is_needed(worker: &Worker, entry: &Entry, member: &Member, now: Instant) -> bool {
-    member.is_wanted() && !member.instance.is_ready(now) && (member.is_task || !wake::is_scaled(worker, entry))
+    let instance = &member.instance;
+    let is_unready = if entry.may_probe() { !instance.is_ready(now) } else { instance.is_unreachable(now) };
+    is_unready && should_listen(worker, entry, member)
+}
+
+/// Of a scaled service only running tasks count.
+pub(super) fn should_listen(worker: &Worker, entry: &Entry, member: &Member) -> bool {
+    member.is_wanted() && (member.is_task || !wake::is_scaled(worker, entry))
 }
 
 pub(super) fn record(entry: &Entry, instance: &Instance, result: &Result<(), ConnectError>) {
@@ -142,7 +149,9 @@ pub(super) async fn connect(
         return Box::pin(connect_http2(worker, upstream, address, &ends, deadline)).await.map(drop);
     }
     let (mut stream, _) = Box::pin(open_within(worker, upstream, address, &ends, None, deadline)).await?;
-    let (may_be_published, opened) = (matches!(address, Address::Ip(_)) && upstream.tls.is_none(), Instant::now());
+    // The server of a TCP route may close a silent connection, and must get no HTTP request.
+    let may_be_published = matches!(address, Address::Ip(_)) && upstream.tls.is_none() && entry.may_probe();
+    let opened = Instant::now();
     while may_be_published && !confirmation.is_over(opened) {
         match timeout(CONFIRM_AFTER, stream.read_u8()).await {
             Ok(Ok(_)) => break,
@@ -151,7 +160,10 @@ pub(super) async fn connect(
                 if is_late && Box::pin(has_server(worker, upstream, address, &ends, connect_timeout)).await {
                     break;
                 }
-                let error = io::Error::other("the port accepts connections and closes them at once");
+                let error = io::Error::new(
+                    io::ErrorKind::ConnectionReset,
+                    "the port accepts connections and closes them at once",
+                );
                 return Err(ConnectError::Refused(error));
             }
             Err(_) => {}

@@ -68,7 +68,7 @@ impl Sending<'_> {
             let connecting = self.worker.links.connect(key.clone(), connect);
             match tokio::time::timeout_at(deadline, connecting).await {
                 // Others that began it may have had less time.
-                Ok(Err(fault)) if matches!(*fault, ConnectError::Timeout) && Instant::now() < deadline => continue,
+                Ok(Err(fault)) if fault.failure() == Failure::Timeout && Instant::now() < deadline => continue,
                 Ok(connected) => connected?,
                 Err(_) => return Err(Rc::new(ConnectError::Timeout)),
             }

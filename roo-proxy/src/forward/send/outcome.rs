@@ -87,8 +87,11 @@ impl Sending<'_> {
         }
         let failure = fault.failure();
         match failure {
-            Failure::Timeout => self.log_timeout(picked, "connect_timeout", self.connect_timeout()),
-            Failure::Forbidden => {}
+            Failure::Timeout => {
+                report::record_connect_error(instance, fault);
+                self.log_timeout(picked, "connect_timeout", self.connect_timeout());
+            }
+            Failure::Forbidden => report::record_connect_error(instance, fault),
             _ => report::log_connect_error(self.worker, self.entry, instance, fault),
         }
         self.failed(picked, Cause::Unconnected(failure));
@@ -158,6 +161,7 @@ impl Sending<'_> {
     /// Ejects an instance whose machine has stopped acknowledging packets, as if it accepted no connection.
     fn unreachable(&mut self, mut attempt: Attempt<'_>, picked: &mut Picked) -> Missed {
         self.worker.pool.discard(&picked.instance().address);
+        report::record_connect_error(picked.instance(), &ConnectError::Timeout);
         self.failed(picked, Cause::Unconnected(Failure::Timeout));
         if attempt.connection.input.is_empty() && self.may_repeat(&mut attempt.upload) {
             Missed::Unheard(Failure::Timeout)

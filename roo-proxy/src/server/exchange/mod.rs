@@ -207,6 +207,7 @@ impl<D: Responder> Exchange<'_, D> {
             }
         };
         let is_upgrade = self.downstream.check_upgrade(&response)?;
+        self.record.record_response(routed.entry, self.request, &response, answered.answered);
         let framing = if ends_with_head { Framing::None } else { framing };
         self.client.drop_alt_svc(&mut response);
         let edited = match &mut run {

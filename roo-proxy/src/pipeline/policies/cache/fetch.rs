@@ -27,6 +27,7 @@ use crate::router::Entry;
 use crate::router::target::Target;
 use crate::telemetry::access_log::Note;
 use crate::telemetry::metrics;
+use crate::upstream::evidence::{self, RequestFailure};
 use crate::worker::cache::Stage;
 use crate::worker::client::Client;
 use crate::worker::request_record::Record;
@@ -77,8 +78,16 @@ pub(in crate::pipeline) async fn fetch<D: Downstream>(
         let (has_fallback, mut note) = (miss.fallback.is_some(), Some(Box::default()));
         let outcome = sent.run(*miss, &mut Interims(&sender), &mut note).await;
         let has_failed = matches!(outcome, Err(SendError::Failed(_)) | Ok((_, Outcome::Unshared(_, 500.., _))));
-        if sender.send(Event::End(outcome, note)).is_err() && has_failed && has_fallback {
+        let has_succeeded = matches!(&outcome, Ok((_, Outcome::Reply(_, head, _))) if head.status.is_success());
+
+        let is_in_background = sender.send(Event::End(outcome, note)).is_err();
+        if is_in_background && has_failed && has_fallback {
             metrics::hidden_failure(&sent.entry.origin);
+            sent.entry
+                .upstreams
+                .record_outcome(&sent.request.path, evidence::Outcome::Failure(RequestFailure::HiddenByCache));
+        } else if is_in_background && has_succeeded {
+            sent.entry.upstreams.record_outcome(&sent.request.path, evidence::Outcome::Success);
         }
     });
     if is_beside {

@@ -1,0 +1,93 @@
+//! What requests and connections have shown about routes and addresses, and how old that is.
+
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use tokio::time::Instant;
+
+use super::Control;
+use super::explain::renewed;
+use crate::router::Entry;
+use crate::upstream::address::Address;
+use crate::upstream::evidence::{Millis, Summary};
+use crate::upstream::group::Member;
+use crate::upstream::health::Readiness;
+
+impl Control {
+    /// The newest outcomes of each rule that has had a request since its last edit.
+    #[doc(hidden)]
+    pub fn route_evidence(&self) -> Vec<(Arc<str>, Summary)> {
+        let routes = Arc::clone(&self.0.routes.load());
+        let now = Instant::now();
+        routes.entries().filter_map(|entry| Some((entry.origin.clone(), self.evidence_of(entry, now)?))).collect()
+    }
+
+    /// The rules whose unhealthy instances all wait for a request to try them again, with the age of the last failure.
+    #[doc(hidden)]
+    pub fn expired_ejections(&self) -> Vec<(Arc<str>, Millis)> {
+        let routes = Arc::clone(&self.0.routes.load());
+        let now = Instant::now();
+        routes.entries().filter_map(|entry| Some((entry.origin.clone(), expired_ejection_age(entry, now)?))).collect()
+    }
+
+    /// The addresses that accept no connection or fail a health check. Each leaves the set without a request.
+    pub fn unhealthy_addresses(&self) -> BTreeSet<SocketAddr> {
+        let routes = Arc::clone(&self.0.routes.load());
+        let dispatched = self.0.dispatch.entries();
+        let routed = routes.entries().map(|entry| (entry, entry.may_connect()));
+        let now = Instant::now();
+
+        let mut addresses = BTreeSet::new();
+        for (entry, is_probed) in routed.chain(dispatched.iter().map(|entry| (entry, false))) {
+            for member in entry.upstreams.group().iter().flat_map(|group| &group.members) {
+                if let Address::Ip(address) = member.instance.address
+                    && is_address_unhealthy(member, is_probed, now)
+                {
+                    addresses.insert(address);
+                }
+            }
+        }
+        addresses
+    }
+
+    fn evidence_of(&self, entry: &Entry, now: Instant) -> Option<Summary> {
+        let upstreams = &entry.upstreams;
+        let summary = upstreams.evidence.summary(upstreams.clock(now))?;
+        if summary.failures.is_none() || upstreams.group().is_none() {
+            return Some(summary);
+        }
+
+        // Without visitors, nothing else would notice that the failing instances were replaced.
+        renewed(&self.0, entry);
+        upstreams.evidence.summary(upstreams.clock(now))
+    }
+}
+
+fn expired_ejection_age(entry: &Entry, now: Instant) -> Option<Millis> {
+    let group = entry.upstreams.group();
+    let mut ages = Vec::new();
+    for member in group.as_deref()?.members.iter().filter(|member| member.is_wanted()) {
+        if member.is_unhealthy() || member.instance.readiness.fails_probe() || has_current_ejection(member, now) {
+            return None;
+        }
+        if member.instance.is_out() {
+            ages.push(member.instance.failure_age(now));
+        }
+    }
+    ages.into_iter().min()
+}
+
+fn is_address_unhealthy(member: &Member, is_probed: bool, now: Instant) -> bool {
+    if !member.is_wanted() {
+        return false;
+    }
+    let instance = &member.instance;
+    let is_current = instance.is_unreachable(now) && (is_probed || has_current_ejection(member, now));
+    let is_unreachable = is_current && instance.connect_error.lock().as_ref().is_some_and(|it| it.is_of_address());
+    is_unreachable || member.readiness == Readiness::Unhealthy
+}
+
+fn has_current_ejection(member: &Member, now: Instant) -> bool {
+    member.instance.is_out() && member.instance.out(now).is_some_and(|out| !out.left.is_zero())
+}
