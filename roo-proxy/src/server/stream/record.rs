@@ -28,7 +28,7 @@ const DROPPED: &str = "roo_stream_dropped_datagrams_total";
 const OPEN: &str = "roo_stream_open_connections";
 
 /// Each session holds a socket, and source addresses can be forged, so a UDP route always has a limit.
-const UDP_SESSIONS_DEFAULT: u32 = 4096;
+pub(super) const UDP_SESSIONS_DEFAULT: u32 = 4096;
 
 /// What all connections of a route share. It is kept in place of the compiled HTTP policies.
 struct RouteState {

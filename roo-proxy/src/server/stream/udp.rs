@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use rustix::io::Errno;
 use socket2::SockRef;
 use tokio::io::Interest;
 use tokio::net::UdpSocket;
@@ -16,16 +17,18 @@ use tokio::task::coop::consume_budget;
 use tokio::time::Instant;
 
 use super::closed;
-use super::record::{Direction, Record, count_drop};
+use super::record::{Direction, Record, UDP_SESSIONS_DEFAULT, count_drop, open_connections};
 use super::udp_queue::Queue;
 use super::udp_socket::{Flow, PortSocket};
 use crate::codec::proxy_protocol::Ends;
 use crate::forward::pick::Picked;
+use crate::forward::report::record_connect_error;
 use crate::forward::{stream, wake};
 use crate::message::failure::Failure;
 use crate::route::stream::Transport;
 use crate::router::Entry;
 use crate::telemetry::access_log::End;
+use crate::upstream::connection::ConnectError;
 use crate::worker::Worker;
 use crate::worker::stream_ports::Port;
 
@@ -38,6 +41,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// How long an ICMP port unreachable may take, and the pause after one. Linux sends about one per second.
 const REFUSAL_TIMEOUT: Duration = Duration::from_millis(200);
 const RESEND_INTERVAL: Duration = Duration::from_secs(1);
+const WARNING_INTERVAL: Duration = Duration::from_mins(1);
 const DATAGRAM_BYTES_MAX: usize = 65_535;
 /// The node's UDP sessions are limited to its connection limit divided by this, which leaves descriptors for TCP.
 const CONNECTIONS_PER_SESSION: usize = 4;
@@ -49,6 +53,8 @@ struct Listener {
     sessions: RefCell<HashMap<Flow, Weak<Session>>>,
     /// For both directions; never borrowed across an await.
     buffer: RefCell<Vec<u8>>,
+    /// When it last logged that no session is free.
+    warned_at: Cell<Option<Instant>>,
 }
 
 struct Session {
@@ -65,7 +71,8 @@ struct Session {
 /// Receives the datagrams of clients until the port is closed.
 pub(super) async fn receive(worker: Rc<Worker>, port: Arc<Port>, socket: PortSocket) {
     let buffer = RefCell::new(vec![0; DATAGRAM_BYTES_MAX]);
-    let listener = Rc::new(Listener { worker, port, socket, sessions: RefCell::default(), buffer });
+    let listener =
+        Rc::new(Listener { worker, port, socket, sessions: RefCell::default(), buffer, warned_at: Cell::new(None) });
     let mut closed = pin!(closed(&listener.worker, &listener.port));
     loop {
         tokio::select! {
@@ -100,6 +107,7 @@ impl Listener {
         let entry = self.entry()?;
         let Some(record) = Record::admit(&self.worker, entry.clone(), Transport::Udp, ends, is_full) else {
             count_drop(&entry, Direction::Received);
+            self.warn_if_full(&entry, is_full.then_some(max));
             return None;
         };
         shared.stream_ports.sessions.fetch_add(1, Ordering::Relaxed);
@@ -116,6 +124,26 @@ impl Listener {
         let own = session.clone();
         self.worker.tracker.spawn_local(async move { own.record.run(pin!(own.run())).await });
         Some(session)
+    }
+
+    /// A UDP client cannot see that it was refused. `node_limit` is set if the node has reached it.
+    fn warn_if_full(&self, entry: &Entry, node_limit: Option<usize>) {
+        let route_limit = entry.route.settings().stream.and_then(|stream| stream.max_connections);
+        let route_limit = route_limit.unwrap_or(UDP_SESSIONS_DEFAULT) as usize;
+        let (limit, setting) = match node_limit {
+            Some(limit) => (limit, "--connections"),
+            None if open_connections(entry) >= route_limit => (route_limit, "the route's max_connections"),
+            None => return,
+        };
+
+        if self.warned_at.get().is_none_or(|at| at.elapsed() >= WARNING_INTERVAL) {
+            self.warned_at.set(Some(Instant::now()));
+            tracing::warn!(
+                route = %entry.origin, limit,
+                "all UDP sessions are in use, so datagrams of new clients are dropped; \
+                 lower the route's idle_timeout, or raise {setting}"
+            );
+        }
     }
 }
 
@@ -136,7 +164,7 @@ impl Session {
         match sent {
             Ok(bytes) => self.record.received(bytes),
             Err(error) => {
-                self.is_refused.set(self.is_refused.get() || error.kind() == io::ErrorKind::ConnectionRefused);
+                self.is_refused.set(self.is_refused.get() || is_refusal(&error));
                 count_drop(&self.record.entry, Direction::Received);
             }
         }
@@ -168,7 +196,10 @@ impl Session {
         }
         let upstream = self.upstream.get_or_init(|| socket);
         let is_reachable = self.relay(upstream, &picked).await;
-        stream::report(worker, entry, &picked, (!is_reachable).then_some(Failure::Refused));
+        if !is_reachable {
+            record_connect_error(picked.instance(), &ConnectError::Refused(Errno::CONNREFUSED.into()));
+            stream::report(worker, entry, &picked, Some(Failure::Refused));
+        }
         self.record.end.set(if is_reachable { End::Whole } else { End::Broken });
         Ok(())
     }
@@ -179,7 +210,7 @@ impl Session {
             return true;
         };
         let ready = tokio::time::timeout(REFUSAL_TIMEOUT, upstream.ready(Interest::READABLE | Interest::ERROR)).await;
-        if matches!(ready, Ok(Ok(ready)) if ready.is_error()) {
+        if matches!(ready, Ok(Ok(ready)) if ready.is_error()) && take_refusal(upstream) {
             return false;
         }
         self.next_queued();
@@ -198,20 +229,29 @@ impl Session {
             entry.route.idle_timeout.unwrap_or(if is_dns { DNS_IDLE_TIMEOUT_DEFAULT } else { idle });
         let mut timer = pin!(tokio::time::sleep(idle.min(CHECK_INTERVAL)));
         let (mut has_answered, mut is_closing) = (false, false);
+        let mut is_first_check = true;
         while !self.is_refused.get() {
             tokio::select! {
                 ready = upstream.ready(Interest::READABLE | Interest::ERROR) => {
-                    if ready.is_ok_and(|ready| ready.is_error()) {
+                    if ready.is_ok_and(|ready| ready.is_error()) && take_refusal(upstream) {
                         return false;
                     }
                     match self.respond(upstream) {
                         Ok(()) if !std::mem::replace(&mut has_answered, true) => stream::report(worker, entry, picked, None),
-                        Err(error) if error.kind() != io::ErrorKind::WouldBlock => return false,
+                        Err(error) if is_refusal(&error) => return false,
                         _ => {}
                     }
                     consume_budget().await;
                 }
                 () = &mut timer => {
+                    if self.is_refused.get() {
+                        return false;
+                    }
+                    // Many servers never reply, such as syslog and StatsD. A refusal would have arrived by now.
+                    if std::mem::take(&mut is_first_check) && !has_answered {
+                        stream::report(worker, entry, picked, None);
+                    }
+
                     let idle = if has_answered { idle_after_response } else { idle };
                     let (now, expires) = (Instant::now(), self.active_at.get() + idle);
                     let is_routed = self.listener.entry().is_some_and(|current| current.id == entry.id);
@@ -237,6 +277,19 @@ impl Session {
         }
         Ok(())
     }
+}
+
+/// An ICMP port unreachable, or a firewall's reject. Other errors lose only one datagram, such as one that exceeds the MTU of
+/// a later link; see udp(7).
+fn is_refusal(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::ConnectionRefused | io::ErrorKind::HostUnreachable)
+}
+
+/// Clears the socket's pending error, and returns whether it was a refusal.
+fn take_refusal(upstream: &UdpSocket) -> bool {
+    // `WouldBlock` makes tokio clear the readiness.
+    let take_error = || upstream.take_error()?.ok_or_else(|| io::Error::from(io::ErrorKind::WouldBlock));
+    upstream.try_io(Interest::ERROR, take_error).is_ok_and(|error| is_refusal(&error))
 }
 
 impl Drop for Session {
