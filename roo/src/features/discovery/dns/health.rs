@@ -1,4 +1,4 @@
-//! The instances that this node's proxy considers unhealthy.
+//! The instances that accept no connection from this node's proxy, or fail its health check.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -19,16 +19,10 @@ pub(super) fn follow(control: Option<Control>) -> Unhealthy {
     let (sender, receiver) = watch::channel(Arc::default());
     if let Some(control) = control {
         task::spawn(async move {
-            while sender.send(Arc::new(unhealthy(&control).await)).is_ok() {
+            while sender.send(Arc::new(control.unhealthy_addresses())).is_ok() {
                 tokio::time::sleep(POLL_INTERVAL).await;
             }
         });
     }
     receiver
-}
-
-async fn unhealthy(control: &Control) -> BTreeSet<SocketAddr> {
-    let upstreams = control.upstreams(usize::MAX).await;
-    let failed = upstreams.iter().filter(|upstream| matches!(upstream.state, "ejected" | "unhealthy"));
-    failed.filter_map(|upstream| upstream.address.parse().ok()).collect()
 }
