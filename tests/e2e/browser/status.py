@@ -84,7 +84,7 @@ def a_route_page_has_the_cause_and_the_fix(page):
 def problems_need_attention_and_leave_room_for_charts(page):
     go(page, "/overview?findings=all")
     problems = card(page, "Needs attention")
-    expect(problems).to_contain_text("flaky.test:http answered 6 of 6 requests with 5xx")
+    expect(problems).to_contain_text("flaky.test:http has failed 6 requests in a row")
     expect(problems).to_contain_text("the address list tor is not in --address-lists")
     expect(problems.get_by_text("Correct the labels of admin")).to_have_count(1)
     expect(problems).not_to_contain_text("rollback")

@@ -63,8 +63,6 @@ async fn problems_of_routes_come_and_go_and_follow_a_tokens_scope() -> Result<()
 
     node.route("dead.test:http", &url).await?;
     ok(node, &["service", "add", "nobody", &upstream.address.to_string()]).await?;
-    // The failed requests from before the fix may still count.
-    let findings = |found: &_| Vec::from_iter(findings(found).into_iter().filter(|line| !line.contains(" errors ")));
     shows(&node.api, PATH, |found| findings(found) == expected[2..]).await?;
 
     for number in 0..25 {

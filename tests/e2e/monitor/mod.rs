@@ -1,8 +1,11 @@
 //! The views of the whole cluster: traffic, instance health, what needs attention, and `roo doctor`.
 
+pub mod application;
 mod attention;
 mod clusters;
 mod doctor;
+mod evidence;
+mod fixes;
 mod network;
 pub mod notify;
 mod requests;
@@ -10,6 +13,7 @@ mod states;
 mod status;
 mod swarm;
 mod traffic;
+mod udp;
 mod waits;
 
 use anyhow::Context as _;
@@ -58,6 +62,16 @@ async fn shows(api: &Api, path: &str, holds: impl Fn(&Value) -> bool) -> Result<
         Ok(document)
     })
     .await
+}
+
+/// Waits until a rule has this state, and `text` in its cause or its fix.
+async fn has_state(node: &Node, rule: &str, state: &str, text: &str) -> Result<()> {
+    let is_expected = |route: &Value| {
+        route["rule"] == rule && route["status"]["state"] == state && route["status"].to_string().contains(text)
+    };
+    shows(&node.api, "/roo/v1/routes?traffic=1", |all| all.as_array().into_iter().flatten().any(is_expected))
+        .await
+        .map(drop)
 }
 
 /// The API with a token that may read only below `prefix`.

@@ -56,7 +56,7 @@ impl Inbox {
     }
 
     /// The statuses of the JSON messages about a subject, or about a check without subjects.
-    fn statuses(&self, about: &str) -> Vec<String> {
+    pub fn statuses(&self, about: &str) -> Vec<String> {
         let is_about = |problem: &Value| problem["subject"] == about || problem["check"] == about;
         let messages = self.messages().into_iter().filter_map(|(_, body)| serde_json::from_str::<Value>(&body).ok());
         let about = messages.filter(|it| it["problems"].as_array().is_some_and(|all| all.iter().any(is_about)));

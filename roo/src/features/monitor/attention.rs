@@ -51,11 +51,15 @@ impl Monitor {
         (findings, statuses)
     }
 
+    /// Without a CA, a proxy in front may terminate TLS, and then a route needs no certificate.
+    pub(super) fn needs_certificates(&self) -> bool {
+        !(matches!(self.certificates.authority(), Authority::Off) && self.settings.trusts_proxies)
+    }
+
     /// By name.
     pub(super) async fn certificate_findings(&self) -> BTreeMap<String, Finding> {
         let mut problems = Vec::new();
-        // A proxy in front may terminate TLS, and then a route needs no certificate.
-        if matches!(self.certificates.authority(), Authority::Off) && !self.settings.trusts_proxies {
+        if matches!(self.certificates.authority(), Authority::Off) && self.needs_certificates() {
             let description = || "cannot be ordered: --acme-directory is off".to_owned();
             let missing = |name| Problem { name, is_served: false, is_imported: true, description: description() };
             let mut waiting = self.certificates.matching("", Some("waiting"), &self.vault).await;

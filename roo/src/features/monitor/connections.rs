@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use roo_proxy::Transport;
+
 use super::{Monitor, calls};
 
 /// The question and the answer are empty.
@@ -17,13 +19,14 @@ const RESOLVE_INTERVAL: Duration = Duration::from_millis(50);
 
 pub(super) fn serve(monitor: &Arc<Monitor>) {
     calls::serve(monitor, TOPIC, |monitor, (): ()| async move {
-        tokio::join!(monitor.control.connect_to_unready_instances(), resolve_streams(&monitor));
+        tokio::join!(monitor.control.connect_to_all_instances(), resolve_streams(&monitor));
     });
 }
 
-/// Resolves the names of TCP and UDP routes, to whose instances Roo makes no connection of its own.
+/// Resolves the names of UDP routes, to whose instances Roo makes no connection of its own.
 async fn resolve_streams(monitor: &Monitor) {
-    let mut rules: Vec<_> = monitor.routes.state().rules().filter(|rule| rule.transport.is_some()).collect();
+    let mut rules: Vec<_> =
+        monitor.routes.state().rules().filter(|rule| rule.transport == Some(Transport::Udp)).collect();
     let is_pending =
         |rule: &_| monitor.control.route_health(rule).is_some_and(|it| it.instances.is_empty() && !it.is_known);
     for _ in 0..RESOLVE_POLLS {
@@ -43,7 +46,7 @@ pub(super) async fn connect_to_idle(monitor: Arc<Monitor>) {
 }
 
 impl Monitor {
-    /// Has each node connect to its instances that are not ready. The results are in the next attention list.
+    /// Has each node connect to its instances. The results are in the next attention list.
     pub(super) async fn connect_on_all_nodes(&self) {
         calls::ask_all::<()>(&self.store, TOPIC, &(), TIMEOUT).await;
     }

@@ -6,8 +6,9 @@ use std::sync::Arc;
 use roo_proxy::{RuleKey, UpstreamView};
 use serde::{Deserialize, Serialize};
 
-use super::Monitor;
 use super::calls::{self, Node};
+use super::status::{Check, RouteState, Status, Statuses};
+use super::{Monitor, Selection};
 use crate::model::Id;
 use crate::model::traffic::{Health, InstanceHealth, RouteHealth, UpstreamState};
 
@@ -68,8 +69,9 @@ impl From<UpstreamView> for Instance {
 impl Monitor {
     /// The health of one rule, and which of its instances were contacted.
     pub(crate) async fn instances(&self, rule: String) -> RouteHealth {
+        let statuses = self.statuses(&Selection::Rule(rule.clone())).await;
         let contacted = calls::ask_all::<Vec<String>>(&self.store, CONTACTED_TOPIC, &rule, calls::TIMEOUT);
-        let (mut health, contacted) = tokio::join!(self.health(std::slice::from_ref(&rule)), contacted);
+        let (mut health, contacted) = tokio::join!(self.health(std::slice::from_ref(&rule), &statuses), contacted);
         let mut health = health.remove(0);
         for instance in &mut health.instances {
             instance.contacted = contacted.answered.iter().any(|(_, addresses)| addresses.contains(&instance.address));
@@ -78,16 +80,15 @@ impl Monitor {
     }
 
     /// The health of each rule.
-    pub(crate) async fn health(&self, rules: &[String]) -> Vec<RouteHealth> {
+    pub(crate) async fn health(&self, rules: &[String], statuses: &Statuses) -> Vec<RouteHealth> {
         let answers = calls::ask_all::<Vec<Option<View>>>(&self.store, TOPIC, &rules, calls::TIMEOUT).await;
         let table = self.routes.state().table;
         let health = |(index, rule): (usize, &String)| {
             let views = answers.answered.iter().filter_map(|(node, views)| Some((node, views.get(index)?.as_ref()?)));
-            let (mut summary, instances) = merge(&views.collect::<Vec<_>>());
-            match rule.parse::<RuleKey>().ok().and_then(|rule| table.rule(&rule)) {
-                Some(route) if route.settings().closed.is_some() => summary.state = "down".to_owned(),
-                Some(route) if route.to.is_empty() => summary.state = "none".to_owned(),
-                _ => {}
+            let (mut summary, instances) = merge(&views.collect::<Vec<_>>(), &statuses.of(rule));
+            let route = rule.parse::<RuleKey>().ok().and_then(|rule| table.rule(&rule));
+            if route.is_some_and(|route| route.to.is_empty() && route.settings().closed.is_none()) {
+                summary.state = "none".to_owned();
             }
             RouteHealth { summary, instances, nodes: answers.coverage() }
         };
@@ -95,7 +96,7 @@ impl Monitor {
     }
 }
 
-fn merge(views: &[(&Node, &View)]) -> (Health, Vec<InstanceHealth>) {
+fn merge(views: &[(&Node, &View)], status: &Status) -> (Health, Vec<InstanceHealth>) {
     let mut merged = BTreeMap::new();
     for (node, view) in views {
         for seen in &view.instances {
@@ -114,18 +115,16 @@ fn merge(views: &[(&Node, &View)]) -> (Health, Vec<InstanceHealth>) {
     }
     let instances: Vec<InstanceHealth> = merged.into_values().collect();
     let healthy = instances.iter().filter(|merged| merged.state == UpstreamState::In).count();
-    let known = || views.iter().map(|(_, view)| view).filter(|view| view.is_known);
-    let serves = |view: &&View| view.instances.iter().any(|instance| instance.state == UpstreamState::In);
-    let state = if instances.is_empty() && views.iter().any(|(_, view)| view.is_scaled) {
-        "sleeping"
-    } else if known().next().is_none() {
-        "unknown"
-    } else if !known().any(serves) {
-        "down"
-    } else if !known().all(serves) || instances.iter().any(|merged| !merged.down_on.is_empty()) {
-        "degraded"
+    let state = if status.verdict.state == RouteState::Closed {
+        RouteState::Down.as_str()
+    } else if let Some(verdict) = status.verdict_of(Check::Instances) {
+        verdict.state.as_str()
+    } else if instances.is_empty() && views.iter().any(|(_, view)| view.is_scaled) {
+        RouteState::Sleeping.as_str()
+    } else if !instances.is_empty() && views.iter().any(|(_, view)| view.is_known) {
+        RouteState::Up.as_str()
     } else {
-        "up"
+        "unknown"
     };
     (Health { state: state.to_owned(), healthy, total: instances.len() }, instances)
 }

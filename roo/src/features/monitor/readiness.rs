@@ -6,17 +6,18 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use roo_kv::CallError;
-use roo_proxy::{HostPattern, RuleKey, Scheme, Verified};
+use roo_proxy::{HostPattern, RuleKey, Verified};
 use serde::{Deserialize, Serialize};
 
 use super::status::Unready;
+use super::status::decide::decide;
 use super::{Monitor, Selection, calls};
 use crate::features::discovery::docker::SOURCE_PREFIX;
 use crate::features::discovery::docker::deployment::{Deployment, Deployments, Stage};
 use crate::features::routes::State;
 use crate::features::routes::pause::Target;
 use crate::model::readiness::Problem;
-use crate::store::{clock, keys};
+use crate::store::keys;
 
 /// The question is a target and the rules that the caller may read. The answer is a [`Report`].
 const TOPIC: &str = "route-readiness/2";
@@ -117,6 +118,7 @@ impl Monitor {
             )
         };
 
+        let certificate = self.certificate_of_name(&statuses, target.host()).await;
         let (mut ready, mut unready) = (Ready { verified: None, warnings: Vec::new() }, Vec::new());
         for rule in &rules {
             let deployment = reports().filter_map(|report| report.docker.by_rule.get(*rule)).max().cloned();
@@ -127,10 +129,18 @@ impl Monitor {
                 let error = check.clone().err()?;
                 Some(if least.is_some() { format!("on {node}, {error}") } else { error })
             });
-            let status = statuses.of_checked(rule, deployment, error.map(Err).or(least.map(Ok)));
+
+            let mut facts = statuses.facts(rule);
+            facts.seen.deployment = deployment;
+            facts.verified = error.map(Err).or(least.map(Ok));
+            if facts.terminates_tls && rule.parse::<RuleKey>().is_ok_and(|rule| !rule.origin.host.is_any()) {
+                facts.certificate.clone_from(&certificate);
+            }
+
+            let status = decide(facts);
             ready.verified = ready.verified.take().into_iter().chain(least.map(|it| (it, (*rule).clone()))).min();
-            ready.warnings.extend(status.summary.fix.map(|fix| format!("{}; {fix}", status.message)));
-            unready.extend(status.unready);
+            ready.warnings.extend(status.warning());
+            unready.extend(status.unready());
         }
         let is_of_swarm = |rule: &&String| {
             let stored = rule.parse().ok().and_then(|rule| statuses.state.routes.get(&keys::rule(&rule)));
@@ -174,32 +184,20 @@ impl Monitor {
         for rule in rules.iter().filter(|_| docker.by_rule.is_empty()) {
             groups.entry(state.table.document(rule).iter().flat_map(|it| it.urls()).collect()).or_default().push(rule);
         }
-        let checks: Vec<_> = groups.values().map(|group| self.verify_all(&state, target.host(), group)).collect();
+        let checks: Vec<_> = groups.values().map(|group| self.verify_all(&state, group)).collect();
         let checks = join_all(checks).await.into_iter().flatten().collect();
         let revision = |rule: &RuleKey| Some((rule.to_string(), state.routes.get(&keys::rule(rule))?.revision.0));
         Report { docker, rules: Some(rules.iter().filter_map(revision).collect()), checks }
     }
 
     /// Checks rules up to the first one that is not ready.
-    async fn verify_all(
-        &self,
-        state: &State,
-        host: &HostPattern,
-        rules: &[&RuleKey],
-    ) -> Vec<(String, Result<Verified, String>)> {
+    async fn verify_all(&self, state: &State, rules: &[&RuleKey]) -> Vec<(String, Result<Verified, String>)> {
         let mut checks = Vec::new();
         for rule in rules {
             let route = state.table.document(rule);
             let is_checked = route.and_then(|it| it.settings().health.as_ref()).is_some_and(|it| it.port.is_none());
             let check = self.control.check_route(rule, checks.is_empty() && !is_checked).await;
-            let mut check = check.map_err(|cause| format!("route {rule} has no ready instance: {cause}"));
-            let is_tls = match rule.transport {
-                Some(_) => route.is_some_and(|route| route.terminates_tls()),
-                None => rule.origin.scheme == Scheme::Https,
-            };
-            if check.is_ok() && is_tls && !rule.origin.host.is_any() {
-                check = self.verify_certificate(host).await.and(check);
-            }
+            let check = check.map_err(|cause| format!("route {rule} has no ready instance: {cause}"));
             let is_ready = check.is_ok();
             checks.push((rule.to_string(), check));
             if !is_ready {
@@ -207,20 +205,5 @@ impl Monitor {
             }
         }
         checks
-    }
-
-    async fn verify_certificate(&self, host: &HostPattern) -> Result<(), String> {
-        let (name, note) = match host {
-            HostPattern::Exact(name) => {
-                let served = self.certificates.explain(name, &self.vault).await;
-                (served.name, served.note.filter(|note| !note.is_empty()))
-            }
-            HostPattern::Wildcard(_) => (Some(host.to_string()), self.certificates.unprovable(&host.to_string())),
-        };
-        match name.and_then(|name| self.certificates.facts(&name)) {
-            Some(facts) if facts.revoked.is_none() && facts.not_after > clock::now() => Ok(()),
-            Some(_) => Err(format!("the certificate of {host} has expired or is revoked")),
-            None => Err(format!("{host} has no certificate yet: {}", note.as_deref().unwrap_or("it is being ordered"))),
-        }
     }
 }

@@ -1,116 +1,142 @@
-//! Puts sites into many states, and compares every view of their status with a visitor's requests.
+//! Puts sites into many states and repairs them. It compares every view of their status with a visitor's requests.
 
 mod rows;
 mod upstreams;
 mod world;
 
-use std::process::Stdio;
 use std::time::{Duration, Instant};
 
-use futures_util::future::{join_all, try_join_all};
+use futures_util::future::try_join_all;
 use serde_json::Value;
-use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::Command;
 
 use self::rows::{Expected, ROWS, Row};
 use self::world::World;
 use crate::docker::daemon::isolated;
 use crate::support::context::{Context, roo_bin};
-use crate::support::wait::PATIENCE;
+use crate::support::wait::{PATIENCE, until};
 use crate::support::{Result, cli, ensure};
 
 /// So many rows run at once. A notification has at most ten problems.
-const BATCH: usize = 8;
-/// Once the test has failed, the further rows get this long.
-const PATIENCE_AFTER_FAILURE: Duration = Duration::from_secs(15);
+const BATCH: usize = 10;
 /// The rows whose fix is a command.
 const FIXES_MIN: usize = 8;
+/// The first `--timeout` of a wait that is expected to fail. It doubles until the wait has found the cause.
+const WAIT_SECONDS_MIN: u64 = 3;
+const REPAIRED: Expected = Expected::Works("is ready");
 
 #[tokio::test]
 async fn every_view_agrees_with_a_visitors_request() -> Result<()> {
     isolated(async {
         let context = Context::new();
-        let (world, mut mismatches, mut fixes) = (World::start(&context).await?, Vec::new(), 0);
-        for rows in ROWS.chunks(BATCH) {
-            let patience = if mismatches.is_empty() { PATIENCE } else { PATIENCE_AFTER_FAILURE };
-            try_join_all(rows.iter().map(|row| world.set_up(row))).await?;
-            let rows: Vec<_> = rows.iter().map(|row| (row, row.expected)).collect();
-            let (views, found) = compare(&world, &rows, patience).await?;
-            mismatches.extend(found);
+        let world = World::start(&context).await?;
 
-            let mut fixed = Vec::new();
-            for (row, _) in rows.iter().filter(|(_, expected)| !matches!(expected, Expected::Works(_))) {
-                let status = views.status(&world.fill(row, row.rule));
-                match world.apply_fix(row, status["fix"].as_str().unwrap_or_default()).await {
-                    Ok(is_applied) => fixed.extend(is_applied.then_some((*row, Expected::Works("is ready")))),
-                    Err(error) => mismatches.push(format!("{}: the fix fails: {error}", row.name)),
-                }
-            }
-            if !fixed.is_empty() {
-                let found = compare(&world, &fixed, patience).await?.1;
-                mismatches.extend(found.into_iter().map(|it| format!("after its fix, {it}")));
-            }
-            fixes += fixed.len();
+        let mut fixes = 0;
+        for rows in ROWS.chunks(BATCH) {
+            let views = set_up(&world, rows).await?;
+            fixes += repair(&world, rows, &views).await?;
+            try_join_all(rows.iter().map(|row| check_messages(&world, row))).await?;
             world.clear().await?;
         }
-        ensure!(mismatches.is_empty(), "{}", mismatches.join("\n"));
         ensure!(fixes >= FIXES_MIN, "only {fixes} fixes are commands");
         Ok(())
     })
     .await
 }
 
-/// Sends the visitors' requests, and waits until all views are as expected. Returns the last views, and what is wrong.
-async fn compare(world: &World, rows: &[(&Row, Expected)], patience: Duration) -> Result<(Views, Vec<String>)> {
-    let started = Instant::now();
-    let succeeds = |expected| matches!(expected, Expected::Works(_) | Expected::Outdated(_));
-    try_join_all(rows.iter().map(|(row, expected)| world.wait_until_visitors_get(row, succeeds(*expected)))).await?;
-    let visited = started.elapsed();
-    let waits = join_all(rows.iter().map(|(row, expected)| check_wait(world, row, *expected, patience))).await;
-    let began = Instant::now();
-    loop {
-        let (views, mut mismatches) = (Views::read(world).await?, Vec::new());
-        let found = try_join_all(rows.iter().map(|(row, expected)| views.check(world, row, *expected))).await?;
-        for ((row, _), found) in rows.iter().zip(found) {
-            mismatches.extend(found.into_iter().map(|it| format!("{}: {it}", row.name)));
-        }
-        if mismatches.is_empty() || began.elapsed() > patience {
-            mismatches.extend(waits.into_iter().filter_map(|wait| Some(wait.err()?.to_string())));
-            let (first, waited) = (rows[0].0.name, began - started);
-            eprintln!(
-                "from {first}: visited {visited:.1?}, waited {waited:.1?}, done {:.1?} {mismatches:#?}",
-                started.elapsed()
-            );
-            return Ok((views, mismatches));
-        }
-        tokio::time::sleep(Duration::from_millis(500)).await;
-    }
+/// Puts the rows into their states, and returns the views once they all agree.
+async fn set_up(world: &World, rows: &[Row]) -> Result<Views> {
+    let set_up_row = async |row: &Row| {
+        world.take_steps(row, row.steps).await?;
+        world.wait_until_visitors_get(row, matches!(row.expected, Expected::Works(_) | Expected::Outdated(_))).await?;
+        check_wait(world, row, row.expected).await
+    };
+    try_join_all(rows.iter().map(set_up_row)).await?;
+    agreed_views(world, &Vec::from_iter(rows.iter().map(|row| (row, row.expected)))).await
 }
 
-/// Runs `roo route wait` for the visitor's URL until it ends as expected, or prints the expected cause.
-async fn check_wait(world: &World, row: &Row, expected: Expected, patience: Duration) -> Result<()> {
-    let target = world.fill(row, if row.url == "tcp" { row.rule } else { row.url });
-    let (node, timeout) = (world.node(), format!("{}s", patience.as_secs()));
-    let mut command = Command::new(roo_bin());
-    command.args(["route", "wait", &target, "--timeout", &timeout, "--addr", &node.api.address.to_string()]);
-    command.env_clear().envs(node.api.token.as_ref().map(|token| ("ROO_TOKEN", token)));
-    let mut child = command.stderr(Stdio::piped()).kill_on_drop(true).spawn()?;
-    let (mut lines, mut last) = (BufReader::new(child.stderr.take().expect("a pipe")).lines(), String::new());
-    while let Some(line) = lines.next_line().await? {
-        match expected {
-            Expected::Fails(cause) | Expected::Paused(cause) if line.contains(cause) => return Ok(()),
-            Expected::Outdated(cause) if line.starts_with("waiting for") && line.contains(cause) => return Ok(()),
-            _ => last = line,
+/// Repairs the broken rows, and returns for how many of them the printed fix was a command.
+async fn repair(world: &World, rows: &[Row], views: &Views) -> Result<usize> {
+    let repair_row = async |row: &Row| {
+        let fix = views.status(&world.fill(row, row.rule))["fix"].as_str().unwrap_or_default();
+        let is_command = world.apply_fix(row, fix).await?;
+        if !is_command {
+            world.take_steps(row, &row.repair()).await?;
         }
-    }
-    let is_success = child.wait().await?.success();
-    let is_expected = match expected {
-        Expected::Works(text) => is_success && last.contains(text),
-        Expected::Outdated(cause) => !is_success && last.contains(cause),
-        _ => false,
+
+        // The wait comes first: it must pass without a visitor.
+        check_wait(world, row, REPAIRED).await?;
+        world.wait_until_visitors_get(row, true).await?;
+        Result::<_>::Ok(usize::from(is_command))
     };
-    ensure!(is_expected, "{}: route wait ends with: {last}", row.name);
-    Ok(())
+
+    let broken = rows.iter().filter(|row| !matches!(row.expected, Expected::Works(_)));
+    let commands = try_join_all(broken.clone().map(repair_row)).await?;
+    agreed_views(world, &Vec::from_iter(broken.map(|row| (row, REPAIRED)))).await?;
+    Ok(commands.into_iter().sum())
+}
+
+async fn agreed_views(world: &World, rows: &[(&Row, Expected)]) -> Result<Views> {
+    until("all views are as expected", async || {
+        let views = Views::read(world).await?;
+        let found = try_join_all(rows.iter().map(|(row, expected)| views.check(world, row, *expected))).await?.concat();
+        if !found.is_empty() {
+            tokio::time::sleep(Duration::from_millis(500)).await;
+            anyhow::bail!("{}", found.join("\n"));
+        }
+        Ok(views)
+    })
+    .await
+}
+
+/// An outage has one alarm and one "Resolved". Other rows have no message about their route.
+async fn check_messages(world: &World, row: &Row) -> Result<()> {
+    let is_outage = matches!(row.expected, Expected::Fails(_) | Expected::Errs(_));
+    until(&format!("the row {} has its messages", row.name), async || {
+        let mut sent = world.inbox.statuses(&world.fill(row, row.rule));
+        if is_outage {
+            // A certificate is reported by its name.
+            sent.extend(world.inbox.statuses(&world.fill(row, "{host}")));
+        }
+        ensure!(if is_outage { sent == ["firing", "resolved"] } else { sent.is_empty() }, "{sent:?}");
+        Ok(())
+    })
+    .await
+}
+
+/// Runs `roo route wait` for the visitor's URL, until it has the expected exit code and text.
+async fn check_wait(world: &World, row: &Row, expected: Expected) -> Result<()> {
+    let target = world.fill(row, if row.url == "tcp" { row.rule } else { row.url });
+    let (code, text) = match expected {
+        Expected::Fails(text) | Expected::Outdated(text) => (1, text),
+        Expected::Errs(text) | Expected::Paused(text) | Expected::Works(text) => (0, text),
+    };
+
+    let began = Instant::now();
+    let mut seconds = if code == 0 { PATIENCE.as_secs() } else { WAIT_SECONDS_MIN };
+    loop {
+        let api = &world.node().api;
+        let mut command = Command::new(roo_bin());
+        command.args([
+            "route",
+            "wait",
+            &target,
+            "--timeout",
+            &format!("{seconds}s"),
+            "--addr",
+            &api.address.to_string(),
+        ]);
+        command.env_clear().envs(api.token.as_ref().map(|token| ("ROO_TOKEN", token)));
+        let output = command.kill_on_drop(true).output().await?;
+
+        let printed = cli::text(&output);
+        let has_text = printed.lines().any(|line| !line.starts_with("waiting for") && line.contains(text));
+        if output.status.code() == Some(code) && has_text {
+            return Ok(());
+        }
+        seconds = (2 * seconds).min(PATIENCE.as_secs());
+        ensure!(began.elapsed() < PATIENCE, "{}: route wait ends with {}: {printed}", row.name, output.status);
+    }
 }
 
 /// What the views show at one moment.
@@ -166,16 +192,15 @@ impl Views {
             let is_right = match (expected, *view) {
                 (Expected::Paused(_) | Expected::Outdated(_), "notifications") => !calls_it_down.contains(&true),
                 // It has the cause of the moment at which it was sent.
-                (Expected::Fails(text), "notifications") => has(text),
-                (Expected::Fails(text) | Expected::Paused(text), _) => has(text) && has(cause),
+                (Expected::Fails(text) | Expected::Errs(text), "notifications") => has(text),
+                (Expected::Fails(text) | Expected::Errs(text) | Expected::Paused(text), _) => has(text) && has(cause),
                 (Expected::Outdated(_), "status --json") | (Expected::Works(_), _) => !calls_it_down.contains(&true),
                 (Expected::Outdated(text), _) => has(text) && !calls_it_down.contains(&true),
             };
-            mismatches.extend((!is_right).then(|| format!("{view} shows {about:?}")));
+            mismatches.extend((!is_right).then(|| format!("{rule}: {view} shows {about:?}")));
         }
-        let is_recovered = ["up", "idle", "failing"].map(Value::from).contains(&status["state"]);
-        if expected != row.expected && !(is_recovered && (status["fix"].is_null() || status["state"] == "failing")) {
-            mismatches.push(format!("the status is {status}"));
+        if expected == REPAIRED && !(status["state"] == "up" && status["cause"].is_null()) {
+            mismatches.push(format!("{rule}: the status is {status}"));
         }
         Ok(mismatches)
     }

@@ -17,6 +17,9 @@ pub enum Step {
     Certificate(&'static str, i64),
     /// Another program listens on `{port}`.
     TakePort,
+    FreePort,
+    /// Replaces the service by one that works, and removes a second one.
+    Redeploy,
     /// Deploys the Swarm service with so many replicas, and further labels.
     Service(u32, &'static [(&'static str, &'static str)]),
     /// Adds a running task in this network.
@@ -37,8 +40,10 @@ pub enum Step {
 
 #[derive(Clone, Copy, PartialEq)]
 pub enum Expected {
-    /// Requests fail, and every view has this cause.
+    /// Requests fail, and every view has this cause. `roo route wait` exits with 1.
     Fails(&'static str),
+    /// The same, but an instance accepts connections, so `roo route wait` passes with a warning.
+    Errs(&'static str),
     /// The same, but an operator has chosen it, so there is no notification.
     Paused(&'static str),
     /// Requests succeed, and `roo route wait` ends with this text.
@@ -65,6 +70,10 @@ const fn fails(name: &'static str, steps: &'static [Step], cause: &'static str) 
     row(name, steps, Expected::Fails(cause))
 }
 
+const fn errs(name: &'static str, steps: &'static [Step], cause: &'static str) -> Row {
+    row(name, steps, Expected::Errs(cause))
+}
+
 const fn works(name: &'static str, steps: &'static [Step], last_line: &'static str) -> Row {
     row(name, steps, Expected::Works(last_line))
 }
@@ -74,6 +83,18 @@ const fn outdated(name: &'static str, steps: &'static [Step], cause: &'static st
 }
 
 impl Row {
+    /// What an operator does if the printed fix is no command.
+    pub fn repair(&self) -> Vec<Step> {
+        match self.steps {
+            [TakePort, ..] => vec![FreePort],
+            [Container(..), ..] => vec![UP],
+            [Service(..), ..] => vec![Redeploy],
+            _ if self.rule == HTTPS => vec![Certificate("{host}", 60)],
+            _ if self.rule == TCP => vec![Route(TCP, "tcp://{ok}")],
+            _ => vec![Route(self.rule, OK)],
+        }
+    }
+
     const fn at(self, url: &'static str, rule: &'static str) -> Self {
         Self { url, rule, ..self }
     }
@@ -99,19 +120,20 @@ pub const ROWS: &[Row] = &[
     fails("unresolved", &[File(r#"{"to": "http://nowhere.example"}"#)], "nowhere.example has no address"),
     fails("unregistered", &[Route(HTTP, "http://nobody.service.roo")], "service nobody has no instance"),
     fails("socket", &[File(r#"{"to": "unix:{www}/absent.sock"}"#)], "No such file"),
-    fails("frozen", &[Route(HTTP, r#"{"to": "http://{frozen}", "response_timeout": "200ms"}"#)], "upstream-timeout"),
-    fails("broken", &[File(r#"{"to": "http://{broken}"}"#)], "500"),
+    errs("frozen", &[Route(HTTP, r#"{"to": "http://{frozen}", "response_timeout": "200ms"}"#)], "upstream-timeout"),
+    errs("broken", &[File(r#"{"to": "http://{broken}"}"#)], "500"),
     works("missing-page", &[Route(HTTP, "http://{empty}")], CONNECTED),
     works("checked", &[Route(HTTP, r#"{"to": "http://{ok}", "health": {"path": "/up"}}"#)], "passed its health check"),
 
-    fails("reset", &[Route(HTTP, "http://{resets}")], "upstream-reset"),
-    fails("garbage", &[Route(HTTP, "http://{garbage}")], "upstream-invalid-response"),
+    errs("reset", &[Route(HTTP, "http://{resets}")], "upstream-reset"),
+    errs("garbage", &[Route(HTTP, "http://{garbage}")], "upstream-invalid-response"),
     fails("no-tls", &[Route(HTTP, "https://{garbage}")], "TLS"),
     fails("published", &[Route(HTTP, "http://{closes_late}")], "closes them"),
     works("short-idle", &[Route(HTTP, "http://{closes_idle}")], CONNECTED),
     fails("sick", &[File(r#"{"to": "http://{broken}", "health": {"path": "/up", "interval": "1s"}}"#)], "500"),
-    fails("no-auth", &[Route(HTTP, r#"{"to": "http://{ok}", "auth": {"forward": "http://{closed}/"}}"#)], "auth-unavailable"),
+    errs("no-auth", &[Route(HTTP, r#"{"to": "http://{ok}", "auth": {"forward": "http://{closed}/"}}"#)], "auth-unavailable"),
     works("one-of-two", &[Route(HTTP, r#"{"to": ["http://{closed}", "http://{ok}"]}"#)], CONNECTED),
+    errs("two-faults", &[Route(HTTP, r#"{"to": ["http://{closed}", "http://{broken}"]}"#)], "requests in a row"),
     works("no-weight", &[File(r#"{"to": [{"url": "http://{closed}", "weight": 0}, "http://{ok}"]}"#)], CONNECTED),
 
     // The route.
@@ -130,7 +152,7 @@ pub const ROWS: &[Row] = &[
     fails("outside", &[Route(HTTP, "file:/usr/share")], "not below --file-roots"),
     fails("no-fpm", &[File(r#"{"to": "fastcgi://{closed}", "files": {"root": "{www}"}}"#)], REFUSED),
     fails("no-scripts", &[Route(HTTP, r#"{"to": "fastcgi://{fpm}", "files": {"root": "{www}/absent"}}"#)], "no such directory"),
-    fails("http-to-fpm", &[Route(HTTP, "http://{fpm}")], "upstream-reset"),
+    errs("http-to-fpm", &[Route(HTTP, "http://{fpm}")], "upstream-reset"),
     works("php", &[Route(HTTP, r#"{"to": "fastcgi://{fpm}", "files": {"root": "{www}"}}"#)], CONNECTED),
     works("no-assets", &[Route(HTTP, r#"{"to": "http://{ok}", "files": {"root": "{www}/absent"}}"#)], CONNECTED),
 

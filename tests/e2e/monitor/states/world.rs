@@ -1,13 +1,15 @@
 //! The cluster that all rows share, and what an operator and a visitor do to it.
 
+use std::collections::HashMap;
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use anyhow::Context as _;
 use futures_util::future::try_join_all;
 use http::Method;
 use serde_json::{Value, json};
+use tokio::task::JoinHandle;
 
 use super::rows::{ROWS, Row, Step};
 use crate::docker::daemon::{Daemon, State, address, backends, container, service, task};
@@ -36,6 +38,8 @@ pub struct World {
     pki: Pki,
     https: Https,
     placeholders: Vec<(&'static str, String)>,
+    /// The programs that listen on the ports of rows.
+    other_programs: Mutex<HashMap<u16, JoinHandle<()>>>,
     _servers: (Daemon, Dns, Upstream, Fpm),
 }
 
@@ -64,7 +68,16 @@ impl World {
         }
         formed(&nodes).await?;
         let https = Https::trusting(&pki.root())?;
-        Ok(Self { nodes, inbox, manager, pki, https, placeholders, _servers: (worker, dns, hook, fpm) })
+        Ok(Self {
+            nodes,
+            inbox,
+            manager,
+            pki,
+            https,
+            placeholders,
+            other_programs: Mutex::default(),
+            _servers: (worker, dns, hook, fpm),
+        })
     }
 
     /// The node that the operator asks. It has to learn all facts about Docker from the others.
@@ -77,8 +90,8 @@ impl World {
         self.placeholders.iter().fold(text, |text, (name, value)| text.replace(name, value))
     }
 
-    pub async fn set_up(&self, row: &Row) -> Result<()> {
-        for step in row.steps {
+    pub async fn take_steps(&self, row: &Row, steps: &[Step]) -> Result<()> {
+        for step in steps {
             self.take(row, step).await.with_context(|| format!("the row {}", row.name))?;
         }
         Ok(())
@@ -106,8 +119,10 @@ impl World {
             }
             Step::TakePort => {
                 let listener = tokio::net::TcpListener::bind(("0.0.0.0", port(row))).await?;
-                tokio::spawn(async move { while listener.accept().await.is_ok() {} });
+                let program = tokio::spawn(async move { while listener.accept().await.is_ok() {} });
+                self.other_programs.lock().expect("a lock").insert(port(row), program);
             }
+            Step::FreePort => self.other_programs.lock().expect("a lock")[&port(row)].abort(),
             Step::Served => {
                 // Requests before the first instance would count as errors of the route.
                 let path = format!("/roo/v1/readiness/{}", fill(row.rule));
@@ -233,6 +248,13 @@ fn change_docker(state: &mut State, name: &str, step: &Step, fill: impl Fn(&str)
             let service = &mut state.services[own.expect("a service")];
             service["Spec"]["TaskTemplate"] = json!({ "ContainerSpec": { "Image": "shop:2" } });
             service["UpdateStatus"] = json!({ "State": update_state });
+        }
+        Step::Redeploy => {
+            let is_other = |id: &Value| *id != name && *id != format!("{name}2");
+            state.services.retain(|service| is_other(&service["ID"]));
+            state.tasks.retain(|task| is_other(&task["ServiceID"]));
+            change_docker(state, name, &Step::Service(1, &[]), str::to_owned);
+            change_docker(state, name, &Step::Running("forenet"), str::to_owned);
         }
         Step::SecondService => {
             let name = format!("{name}2");

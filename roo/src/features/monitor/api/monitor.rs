@@ -10,6 +10,7 @@ use crate::api::{ApiError, InPath, InQuery, Rights};
 use crate::features::monitor::Selection;
 use crate::features::monitor::doctor::{self, Diagnosis};
 use crate::features::monitor::finding::Findings;
+use crate::features::monitor::status::Statuses;
 use crate::features::routes::api::routes::rule_in;
 use crate::features::routes::model::Route;
 use crate::model::traffic::{RouteHealth, Traffic};
@@ -84,9 +85,10 @@ pub(crate) fn page_limit(limit: Option<usize>) -> Result<usize, ApiError> {
 }
 
 /// Adds `traffic` and `health` to the rows of a page of routes.
-pub(crate) async fn add_traffic(api: &MonitorApi, rows: &mut [Route], headers: &mut HeaderMap) {
+pub(crate) async fn add_traffic(api: &MonitorApi, statuses: &Statuses, rows: &mut [Route], headers: &mut HeaderMap) {
     let rules: Vec<String> = rows.iter().map(|row| row.rule.clone()).collect();
-    let ((traffic, missing), health) = tokio::join!(api.monitor.recent_traffic(&rules), api.monitor.health(&rules));
+    let ((traffic, missing), health) =
+        tokio::join!(api.monitor.recent_traffic(&rules), api.monitor.health(&rules, statuses));
     for ((row, traffic), health) in rows.iter_mut().zip(traffic).zip(health) {
         (row.traffic, row.health) = (Some(traffic), Some(health.summary));
     }

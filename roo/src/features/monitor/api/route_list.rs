@@ -13,7 +13,7 @@ use super::Shared;
 use crate::api::{ApiError, InQuery, Json, Rights, query};
 use crate::features::monitor::Selection;
 use crate::features::monitor::api::monitor;
-use crate::features::monitor::status::{STATES, Statuses, rule_in as name};
+use crate::features::monitor::status::{RouteState, Statuses, rule_in as name};
 use crate::features::monitor::traffic::Ranking;
 use crate::features::routes::Stored;
 use crate::features::routes::api::routes::{CURSOR, TOTAL};
@@ -55,10 +55,7 @@ enum Column {
 fn sort_by_column(found: &mut [(&Key, &Stored)], column: Column, statuses: &Statuses) {
     match column {
         Column::Rule => {}
-        Column::Status => found.sort_by_cached_key(|(key, _)| {
-            let own = statuses.of(name(key)).summary.state;
-            STATES.iter().position(|(state, _)| *state == own)
-        }),
+        Column::Status => found.sort_by_cached_key(|(key, _)| statuses.of(name(key)).verdict.state),
         Column::Destination => found.sort_by_cached_key(|(_, stored)| stored.route().and_then(|it| it.urls().next())),
         Column::Source => found.sort_by_cached_key(|(_, stored)| stored.source().map(str::to_owned)),
         Column::Requests => {
@@ -71,7 +68,8 @@ fn sort_by_column(found: &mut [(&Key, &Stored)], column: Column, statuses: &Stat
 }
 
 fn states_in(text: &str) -> Result<Vec<&str>, ApiError> {
-    let (known, states) = (STATES.map(|(state, _)| state), Vec::from_iter(text.split(',').filter(|it| !it.is_empty())));
+    let known = RouteState::ALL.map(RouteState::as_str);
+    let states = Vec::from_iter(text.split(',').filter(|it| !it.is_empty()));
     if let Some(unknown) = states.iter().find(|state| !known.contains(*state)) {
         let message = format!("{} is not a status; use one of {}", crate::input::quote(unknown), known.join(", "));
         return Err(ApiError::bad_request("bad-query", message));
@@ -108,7 +106,7 @@ pub(crate) async fn list(
         .filter(|(key, stored)| rights.may_read(key.as_str()) && matches(&search, key, stored))
         .collect();
     if let Some(statuses) = &statuses {
-        found.retain(|(key, _)| states.is_empty() || states.contains(&statuses.of(name(key)).summary.state.as_str()));
+        found.retain(|(key, _)| states.is_empty() || states.contains(&statuses.of(name(key)).verdict.state.as_str()));
         sort_by_column(&mut found, order.unwrap_or(Column::Rule), statuses);
     }
     if reverse {
@@ -129,14 +127,14 @@ pub(crate) async fn list(
     }
     let mut rows: Vec<Route> = page.iter().map(|(key, stored)| state.row(key, stored)).collect();
     for row in &mut rows {
-        row.status = statuses.as_ref().map(|statuses| statuses.of(&row.rule).summary);
+        row.status = statuses.as_ref().map(|statuses| statuses.of(&row.rule).summary());
     }
-    if traffic {
+    if traffic && let Some(statuses) = &statuses {
         for row in &mut rows {
             let rule = row.rule.parse::<RuleKey>().ok();
             row.url = rule.and_then(|rule| url(&rule, api.monitor.settings.public_port(rule.origin.scheme)));
         }
-        monitor::add_traffic(&api, &mut rows, &mut headers).await;
+        monitor::add_traffic(&api, statuses, &mut rows, &mut headers).await;
     } else {
         // With `traffic`, the status has these causes, from all nodes.
         let faults = api.control.directory_faults().await;

@@ -1,13 +1,15 @@
 //! Reports the problems of certificates, routes and nodes, on the node that holds the lock.
 
+use std::collections::HashSet;
 use std::time::Duration;
 
 use roo_kv::{Op, ReadLevel};
 use tokio_util::sync::CancellationToken;
 
 use super::debounce::Debounce;
-use super::outbox::{Backoff, Outbox};
-use super::{Notifier, QUEUED};
+use super::outbox::{Backoff, Outbox, topic};
+use super::routes::rule_of;
+use super::{Notifier, QUEUED, now};
 use crate::features::monitor::finding::{Finding, Severity};
 use crate::features::monitor::reporting_nodes::ReportingNodes;
 use crate::features::monitor::{Monitor, Selection};
@@ -58,10 +60,14 @@ async fn report(notifier: &Notifier, locks: &Locks, lock: &Lock, stopping: &Canc
     let mut stored: Outbox = entry.and_then(|entry| serde_json::from_slice(&entry.value).ok()).unwrap_or_default();
     let (mut outbox, mut debounce, mut backoff) = (stored.clone(), Debounce::new(notifier.checks), Backoff::default());
     loop {
+        let began = now();
         let check = async {
             let (mut found, statuses) = monitor.attention_with_statuses(&Selection::All).await;
-            let reporting_nodes = statuses.reporting_nodes;
             found.retain(is_reported);
+            found.retain(|it| {
+                rule_of(it).is_none_or(|rule| !outbox.error_alarms.is_repetition(it, &statuses.of(rule), now()))
+            });
+            let reporting_nodes = statuses.reporting_nodes;
             let kept = unresolved(monitor, &outbox, &found, &reporting_nodes).await;
             (found, kept, reporting_nodes)
         };
@@ -69,7 +75,7 @@ async fn report(notifier: &Notifier, locks: &Locks, lock: &Lock, stopping: &Canc
         let status = monitor.store.status();
         // Without a quorum the list is incomplete, and another node may have the lock.
         if status.is_ready() {
-            outbox.update(&[found.as_slice(), kept.as_slice()].concat(), &mut debounce, |problem| {
+            outbox.update(&[found.as_slice(), kept.as_slice()].concat(), &mut debounce, began, |problem| {
                 let is_member = status.members.iter().any(|member| problem.subject == Some(member.id.to_string()));
                 if matches!(problem.check.as_str(), "node" | "backup") && !is_member {
                     problem.message.push_str("; it was removed from the cluster");
@@ -108,8 +114,8 @@ async fn unresolved(
     found: &[Finding],
     reporting_nodes: &ReportingNodes,
 ) -> Vec<Finding> {
-    let is_gone = |old: &&Finding| !found.iter().any(|new| new.check == old.check && new.subject == old.subject);
-    let gone: Vec<&Finding> = outbox.reported.values().filter(is_gone).collect();
+    let found: HashSet<String> = found.iter().map(topic).collect();
+    let gone: Vec<&Finding> = outbox.reported.values().filter(|old| !found.contains(&topic(old))).collect();
     let rules: Vec<String> = gone.iter().filter_map(|old| rule_of(old)).map(str::to_owned).collect();
     // Among many routes, the nodes leave out the healthy ones unless they are asked for them.
     let statuses = if rules.is_empty() { None } else { Some(monitor.statuses(&Selection::Prefixes(rules)).await) };
@@ -117,20 +123,17 @@ async fn unresolved(
     let is_open = |old: &&Finding| {
         let is_unchecked = reporting_nodes.are_unreachable(outbox.reporting_nodes_of(old));
         let Some(rule) = rule_of(old) else { return is_unchecked };
-        route(&state, rule).is_some() && (is_unchecked || !statuses.iter().any(|it| it.has_recovered(&old.check, rule)))
+        let is_resolved = statuses.iter().any(|it| outbox.error_alarms.is_resolved(old, &it.of(rule), now()));
+        route(&state, rule).is_some() && (is_unchecked || !is_resolved)
     };
     gone.into_iter().filter(is_open).cloned().collect()
-}
-
-fn rule_of(finding: &Finding) -> Option<&str> {
-    finding.subject.as_deref().filter(|_| matches!(finding.check.as_str(), "instances" | "errors" | "route"))
 }
 
 fn route<'a>(state: &'a State, rule: &str) -> Option<&'a Stored> {
     state.routes.get(&keys::rule(&rule.parse().ok()?))
 }
 
-fn is_reported(finding: &Finding) -> bool {
+pub(super) fn is_reported(finding: &Finding) -> bool {
     match finding.check.as_str() {
         "backup" | "buffers" | "certificate" | "deployment" | "disk" | "errors" | "expiry" | "update" => true,
         "docker" | "failover" | "instances" | "node" | "route" => finding.severity == Severity::Error,

@@ -5,9 +5,12 @@
 
 mod cluster;
 mod debounce;
+#[cfg(test)]
+mod histories_test;
 mod message;
 mod outbox;
 mod quorum;
+mod routes;
 mod webhook;
 
 use std::sync::Arc;
@@ -19,6 +22,7 @@ pub(super) use self::webhook::Webhook;
 use super::Monitor;
 use crate::config::NotifyConfig;
 use crate::context::Context;
+use crate::store::clock;
 
 const SENT: &str = "roo_notifications_sent_total";
 const DROPPED: &str = "roo_notifications_dropped_total";
@@ -45,6 +49,11 @@ pub(super) fn start(context: &mut Context<'_>, monitor: &Arc<Monitor>) {
     let notifier = Notifier { monitor: monitor.clone(), webhook: webhook.clone(), interval, checks };
     context.tasks.spawn(cluster::run(notifier.clone(), context.stopping.clone()));
     context.tasks.spawn(quorum::run(notifier, context.stopping.clone()));
+}
+
+/// Unix milliseconds.
+fn now() -> u64 {
+    clock::since_epoch().as_millis() as u64
 }
 
 impl Monitor {

@@ -4,11 +4,13 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use roo_kv::NodeId;
+use roo_proxy::evidence::Millis;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use super::debounce::Debounce;
 use super::message::{Message, Status, shortened};
+use super::routes::{ErrorAlarms, rule_of};
 use super::{DROPPED, Notifier, SENT};
 use crate::features::monitor::finding::{Finding, Severity};
 use crate::features::monitor::reporting_nodes::ReportingNodes;
@@ -29,10 +31,16 @@ pub(super) struct Outbox {
     pub(super) queue: VecDeque<Message>,
     /// The nodes that saw each reported problem last, by the same key.
     witnesses: BTreeMap<String, Vec<NodeId>>,
+    pub(super) error_alarms: ErrorAlarms,
 }
 
 fn key(problem: &Finding) -> String {
     format!("{} {}", problem.check, problem.subject.as_deref().unwrap_or_default())
+}
+
+/// Problems with the same topic share one notification. A route has one topic, whichever check finds its problem.
+pub(super) fn topic(problem: &Finding) -> String {
+    rule_of(problem).map_or_else(|| key(problem), |rule| format!("route {rule}"))
 }
 
 /// Whether something that was reported as expiring soon has now expired.
@@ -49,23 +57,38 @@ pub(super) struct Backoff {
 }
 
 impl Outbox {
-    /// Takes the result of one check, and queues what is to be reported. `on_end` may amend a problem that has ended.
-    pub(super) fn update(&mut self, problems: &[Finding], debounce: &mut Debounce, on_end: impl Fn(&mut Finding)) {
-        let current: BTreeMap<String, &Finding> = problems.iter().map(|problem| (key(problem), problem)).collect();
-        let new = current.keys().filter(|key| self.reported.get(*key).is_none_or(|it| has_expired(it, current[*key])));
-        let gone = self.reported.keys().filter(|key| !current.contains_key(*key));
-        let (mut firing, mut resolved) = (Vec::new(), Vec::new());
-        for key in debounce.check(new.chain(gone).cloned().collect()) {
-            if let Some(mut problem) = self.reported.remove(&key).filter(|_| !current.contains_key(&key)) {
-                on_end(&mut problem);
-                resolved.push(problem);
-            } else if let Some(problem) = current.get(&key)
-                && self.reported.values().filter(|it| it.check == problem.check).count() < REPORTED_PER_CHECK_MAX
-            {
+    /// Takes the result of a check that `began` at this Unix time, and queues what is to be reported. `on_end` may amend a
+    /// problem that has ended.
+    pub(super) fn update(
+        &mut self,
+        problems: &[Finding],
+        debounce: &mut Debounce,
+        began: Millis,
+        on_end: impl Fn(&mut Finding),
+    ) {
+        let current: BTreeMap<String, &Finding> = problems.iter().map(|problem| (topic(problem), problem)).collect();
+        let open: BTreeMap<String, &Finding> =
+            self.reported.values().map(|problem| (topic(problem), problem)).collect();
+        let new = current.keys().filter(|topic| open.get(*topic).is_none_or(|it| has_expired(it, current[*topic])));
+        let gone = open.keys().filter(|topic| !current.contains_key(*topic));
+        let changed = debounce.check(new.chain(gone).cloned().collect());
+
+        let mut firing = Vec::new();
+        let mut resolved = Vec::new();
+        for changed in changed {
+            let ended: Vec<_> = self.reported.extract_if(.., |_, it| topic(it) == changed).map(|(_, it)| it).collect();
+            let Some(problem) = current.get(&changed) else {
+                resolved.extend(ended);
+                continue;
+            };
+            if self.reported.values().filter(|it| it.check == problem.check).count() < REPORTED_PER_CHECK_MAX {
                 firing.push(shortened(problem));
-                self.reported.insert(key, shortened(problem));
+                self.reported.insert(key(problem), shortened(problem));
+                self.error_alarms.record(problem, began);
             }
         }
+        resolved.iter_mut().for_each(on_end);
+
         for (status, problems) in [(Status::Resolved, resolved), (Status::Firing, firing)] {
             if !problems.is_empty() {
                 self.queue.push_back(Message::new(status, problems));
@@ -138,7 +161,7 @@ mod tests {
     fn statuses(checks: &str) -> Vec<Status> {
         let (mut outbox, mut debounce) = (Outbox::default(), Debounce::new(3));
         for check in checks.chars() {
-            outbox.update(&Vec::from_iter((check == 'X').then(|| problem(0))), &mut debounce, |_| {});
+            outbox.update(&Vec::from_iter((check == 'X').then(|| problem(0))), &mut debounce, 0, |_| {});
         }
         outbox.queue.iter().map(|message| message.status).collect()
     }
@@ -154,19 +177,19 @@ mod tests {
     #[test]
     fn many_problems_are_one_short_message_and_the_queue_is_bounded() {
         let (mut outbox, mut debounce) = (Outbox::default(), Debounce::new(1));
-        outbox.update(&Vec::from_iter((0..500).map(problem)), &mut debounce, |_| {});
+        outbox.update(&Vec::from_iter((0..500).map(problem)), &mut debounce, 0, |_| {});
         assert_eq!((outbox.queue.len(), outbox.reported.len()), (1, REPORTED_PER_CHECK_MAX));
         let body = outbox.queue[0].body();
         assert!(body.len() < 4096 && body.ends_with("and 90 more"), "{body}");
 
         for subject in 1000..1100 {
-            outbox.update(&[problem(subject)], &mut debounce, |_| {});
+            outbox.update(&[problem(subject)], &mut debounce, 0, |_| {});
         }
         assert_eq!(outbox.queue.len(), QUEUE_MAX);
         assert_eq!(outbox.queue[QUEUE_MAX - 1].problems[0].subject.as_deref(), Some("1099"));
 
         outbox.queue[0].time -= AGE_MAX_SECONDS + 1;
-        outbox.update(&[problem(1099)], &mut debounce, |_| {});
+        outbox.update(&[problem(1099)], &mut debounce, 0, |_| {});
         assert_eq!(outbox.queue.len(), QUEUE_MAX - 1);
     }
 }

@@ -1,91 +1,140 @@
+use roo_proxy::evidence::{Rejection, RequestFailure, Summary};
+
 use super::*;
+use crate::features::discovery::docker::deployment::Deployment;
+use crate::features::monitor::status::outcomes::Failures;
 
 fn problem(cause: &str) -> Problem {
     Problem { cause: cause.to_owned(), fix: "fix".to_owned() }
 }
 
-fn seen(seen: Seen) -> Facts {
-    Facts { seen, nodes: 3, ..Facts::default() }
+fn unvisited() -> Facts {
+    Facts { rule: "a".to_owned(), nodes: 3, ..Facts::default() }
 }
 
-fn served(errors: u64, requests: u64) -> Seen {
-    Seen { is_contacted: true, errors, requests, ..Seen::default() }
+fn working(seen: Seen) -> Facts {
+    let outcomes = Outcomes { success_age: Some(0), ..Outcomes::default() };
+    Facts { seen: Seen { is_contacted: true, ..seen }, outcomes, ..unvisited() }
+}
+
+fn failed(in_a_row: u64, mut facts: Facts) -> Facts {
+    facts.seen.is_contacted = true;
+    facts.outcomes.failures =
+        Some(Failures { last: RequestFailure::Status(500), in_a_row, has_high_share: false, onset_age: 0 });
+    facts
+}
+
+fn down_on(nodes: usize) -> Seen {
+    Seen { down_on: Some(nodes), ..Seen::default() }
 }
 
 fn deployed(stage: Stage) -> Seen {
-    Seen {
-        deployment: Some(Deployment { stage, service: "shop".to_owned(), problem: problem("labels") }),
-        ..served(0, 1)
+    let deployment = Deployment { stage, service: "shop".to_owned(), problem: problem("labels") };
+    Seen { deployment: Some(deployment), ..Seen::default() }
+}
+
+fn closed() -> Option<Closed> {
+    Some(Closed { effect: "is closed", problem: problem("cause"), service: None })
+}
+
+fn outage(is_starting: bool) -> Option<ServiceOutage> {
+    Some(ServiceOutage { service: "shop".to_owned(), problem: problem("cause"), is_starting })
+}
+
+#[test]
+fn the_worst_verdict_wins() {
+    let some = || Some(problem("cause"));
+    let healthy = || working(Seen::default());
+    for (facts, state, level, check) in [
+        (unvisited(), "idle", "info", None),
+        (healthy(), "up", "ok", None),
+        (failed(2, healthy()), "up", "ok", None),
+        (failed(2, unvisited()), "idle", "info", None),
+        (failed(3, healthy()), "failing", "warning", Some(Check::Errors)),
+        (failed(3, working(down_on(0))), "failing", "warning", Some(Check::Errors)),
+        (failed(3, working(down_on(1))), "down", "error", Some(Check::Instances)),
+        (working(down_on(0)), "degraded", "warning", Some(Check::Instances)),
+        (working(Seen { unavailable: some(), ..Seen::default() }), "down", "error", Some(Check::Route)),
+        (working(Seen { files_root: some(), ..Seen::default() }), "degraded", "warning", Some(Check::Route)),
+        (working(Seen { files_root: some(), ..down_on(3) }), "down", "error", Some(Check::Instances)),
+        (working(deployed(Stage::Stuck)), "degraded", "warning", Some(Check::Deployment)),
+        (Facts { port: some(), ..unvisited() }, "down", "error", Some(Check::Route)),
+        (Facts { outage: outage(true), ..unvisited() }, "down", "error", None),
+        (Facts { outage: outage(false), ..unvisited() }, "down", "error", Some(Check::Instances)),
+        (Facts { certificate: some(), ..healthy() }, "no-certificate", "error", None),
+        (Facts { pause: Some("a".to_owned()), ..working(down_on(3)) }, "paused", "warning", None),
+        (Facts { closed: closed(), ..unvisited() }, "closed", "error", Some(Check::Route)),
+        (Facts { is_sleeping: true, ..healthy() }, "sleeping", "info", None),
+    ] {
+        let status = decide(facts);
+        let summary = status.summary();
+        assert_eq!((summary.state.as_str(), summary.level.as_str(), status.verdict.check), (state, level, check));
+        assert_eq!(summary.fix.is_some(), matches!(level, "error" | "warning"), "{summary:?}");
     }
 }
 
 #[test]
-fn each_route_has_one_state_and_level() {
-    let (some, none) = (|| Some(problem("cause")), Facts::default);
-    let after = |code: &str| seen(Seen { last_error: Some((503, code.to_owned())), ..served(9, 9) });
-    for (facts, expected) in [
-        (none(), ("idle", "info", None)),
-        (seen(served(0, 10)), ("up", "ok", None)),
-        (seen(served(22, 100)), ("failing", "warning", Some("errors"))),
-        (seen(served(4, 4)), ("up", "ok", None)),
-        (seen(served(40, 1000)), ("up", "ok", None)),
-        (after("no-upstream"), ("failing", "warning", Some("errors"))),
-        (after("maintenance"), ("up", "ok", None)),
-        (seen(Seen { down_on: Some(1), ..served(9, 9) }), ("down", "error", Some("instances"))),
-        (seen(Seen { down_on: Some(0), ..served(0, 0) }), ("degraded", "warning", Some("instances"))),
-        (seen(Seen { unavailable: some(), ..served(9, 9) }), ("down", "error", Some("route"))),
-        (seen(Seen { files_root: some(), ..served(0, 9) }), ("degraded", "warning", Some("route"))),
-        (seen(Seen { files_root: some(), down_on: Some(3), ..served(0, 0) }), ("down", "error", Some("instances"))),
-        (seen(deployed(Stage::Stuck)), ("degraded", "warning", Some("deployment"))),
-        (Facts { port: some(), ..none() }, ("down", "error", Some("route"))),
-        (Facts { outage: Some((problem("cause"), false)), ..none() }, ("down", "error", None)),
-        (Facts { outage: Some((problem("cause"), true)), ..none() }, ("down", "error", Some("instances"))),
-        (Facts { certificate: some(), ..seen(served(0, 1)) }, ("no-certificate", "error", None)),
-        (Facts { pause: Some("a".to_owned()), ..seen(served(9, 9)) }, ("paused", "warning", None)),
-        (Facts { closed: Some(("is closed", problem("cause"))), ..none() }, ("closed", "error", Some("route"))),
-        (Facts { is_sleeping: true, ..seen(served(0, 1)) }, ("sleeping", "info", None)),
-    ] {
-        let Status { summary, check, .. } = decide("a.test:http", facts);
-        assert_eq!((summary.state.as_str(), summary.level.as_str(), check), expected);
-        assert_eq!(summary.fix.is_some(), matches!(expected.1, "error" | "warning"), "{summary:?}");
+fn a_rejection_is_noted_only_without_a_success() {
+    for success_age in [None, Some(9)] {
+        let outcomes = Outcomes { success_age, rejection: Some(Rejection::NotFound), ..Outcomes::default() };
+        let summary = decide(Facts { outcomes, ..working(Seen::default()) }).summary();
+        assert_eq!(summary.state, "up");
+        assert_eq!(summary.cause.is_some_and(|cause| cause.contains("404")), success_age.is_none());
+    }
+}
+
+#[test]
+fn only_a_newer_success_on_another_node_outdates_an_expired_ejection() {
+    for (ejection_age, success_age, expected) in [(Some(60), 5, None), (Some(5), 60, Some(1)), (None, 5, Some(1))] {
+        let mut idle = down_on(1);
+        idle.recent.expired_ejection_age = ejection_age;
+        let mut busy = Seen::default();
+        busy.recent.evidence.push(Summary { success_age: Some(success_age), ..Summary::default() });
+
+        assert_eq!(Seen::of_nodes(vec![idle, busy]).down_on, expected);
     }
 }
 
 #[test]
 fn a_warning_keeps_the_cause_of_a_deployment() {
     for stage in [Stage::Stuck, Stage::Failed, Stage::Refused] {
-        let failing = Seen { errors: 9, requests: 9, ..deployed(stage) };
-        for (own, state) in [(failing, "failing"), (Seen { down_on: Some(0), ..deployed(stage) }, "degraded")] {
-            let Status { summary, message, .. } = decide("a", seen(own));
-            assert_eq!(summary.state, state);
-            assert!(summary.cause.is_some_and(|cause| cause.ends_with("; labels")), "{stage:?}");
-            assert!(!message.contains("labels"), "a scoped token reads it in the traffic history: {message}");
+        let degraded = working(Seen { down_on: Some(0), ..deployed(stage) });
+        for (facts, state) in [(failed(9, working(deployed(stage))), "failing"), (degraded, "degraded")] {
+            let status = decide(facts);
+            assert_eq!(status.summary().state, state);
+            assert!(status.summary().cause.is_some_and(|cause| cause.ends_with("; labels")), "{stage:?}");
+            assert!(!status.verdict.predicate.contains("labels"), "a scoped token reads it in the traffic history");
+            assert_eq!(status.reported().count(), if stage == Stage::Stuck { 2 } else { 1 });
         }
     }
 }
 
 #[test]
 fn a_deployment_fails_waits_or_is_ready() {
-    let (failed, waiting) = (|text: &str| Unready::Failed(text.into()), |text: &str| Unready::Waiting(text.into()));
-    let closed = || Some(("is closed", problem("cause")));
+    let fails = |text: &str| Some(Unready::Failed(text.into()));
+    let waits = |text: &str| Some(Unready::Waiting(text.into()));
     let checked = |verified, facts| Facts { verified: Some(verified), ..facts };
     for (facts, expected) in [
-        (seen(deployed(Stage::Refused)), Some(failed("labels; fix"))),
-        (seen(deployed(Stage::Stuck)), Some(waiting("labels; fix"))),
-        (Facts { closed: closed(), ..seen(deployed(Stage::Unstored)) }, Some(waiting("labels; fix"))),
-        (Facts { closed: closed(), ..Facts::default() }, Some(failed("route a is closed: cause; fix"))),
+        (working(deployed(Stage::Refused)), fails("labels; fix")),
+        (working(deployed(Stage::Stuck)), waits("labels; fix")),
+        (Facts { closed: closed(), ..working(deployed(Stage::Unstored)) }, waits("labels; fix")),
+        (Facts { closed: closed(), ..unvisited() }, fails("route a is closed: cause; fix")),
         (
-            Facts { quorum: Some(problem("no leader")), ..seen(deployed(Stage::Unstored)) },
-            Some(waiting("labels; no leader; fix")),
+            Facts { quorum: Some(problem("no leader")), ..working(deployed(Stage::Unstored)) },
+            waits("labels; no leader; fix"),
         ),
-        (checked(Err("refused".to_owned()), Facts::default()), Some(waiting("refused"))),
-        (checked(Ok(Verified::Connection), seen(served(9, 9))), None),
-        (checked(Ok(Verified::Sleeping), Facts { is_sleeping: true, ..Facts::default() }), None),
         (
-            checked(Ok(Verified::Sleeping), Facts { is_waking: true, ..Facts::default() }),
-            Some(waiting("the service of route a is starting")),
+            Facts { certificate: Some(problem("cause")), ..unvisited() },
+            waits("route a has no valid certificate: cause; fix"),
+        ),
+        (checked(Err("refused".to_owned()), unvisited()), waits("refused")),
+        (checked(Ok(Verified::Connection), failed(9, unvisited())), None),
+        (checked(Ok(Verified::Sleeping), Facts { is_sleeping: true, ..unvisited() }), None),
+        (
+            checked(Ok(Verified::Sleeping), Facts { is_waking: true, ..unvisited() }),
+            waits("the service of route a is starting"),
         ),
     ] {
-        assert_eq!(decide("a", facts).unready, expected);
+        assert_eq!(decide(facts).unready(), expected);
     }
 }

@@ -1,17 +1,24 @@
-//! The six calls by which nodes of 0.6.0 exchange their facts. They are used only to and from such nodes.
+//! The calls by which older nodes exchange their facts: one in 0.7.0, and six in 0.6.0. They are used only to and from such nodes.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use roo_kv::{CallError, NodeId, Store};
+use roo_proxy::evidence::{FailureSummary, Millis, Outcome, RequestFailure, Summary};
 
-use super::node::{NodeFacts, Seen};
+use super::node::{NodeFacts, PROXY_TIMEOUT, Seen};
 use crate::features::monitor::finding::Finding;
 use crate::features::monitor::traffic::{Ranking, SCORES_TOPIC};
 use crate::features::monitor::{Monitor, Selection, calls};
 use crate::model::readiness::Problem;
 
+/// Older nodes only count the requests and errors of this time. A route fails there from so many errors, and such a share.
+const WINDOW: Millis = 300_000;
+const ERRORS_MIN: u64 = 5;
+const ERROR_PERCENT_MIN: u64 = 5;
+
+const FACTS: &str = "node-facts/1";
 const ATTENTION: &str = "attention/1";
 const ROUTES: &str = "route-status/1";
 const DIRECTORIES: &str = "route-directories/1";
@@ -28,6 +35,11 @@ fn list<T>(facts: &NodeFacts, value: impl Fn(&Seen) -> Option<T>) -> ByRule<T> {
 }
 
 pub(super) fn serve(monitor: &Arc<Monitor>) {
+    calls::serve(monitor, FACTS, |monitor, selection: Selection| async move {
+        let mut facts = monitor.own_facts(&selection, true).await;
+        add_last_errors(&monitor, &mut facts).await;
+        facts
+    });
     calls::serve(monitor, ATTENTION, |monitor, selection: Selection| async move {
         let facts = monitor.own_facts(&selection, true).await;
         (facts.findings.clone(), list(&facts, |seen| Some(seen.down_on? > 0)))
@@ -49,7 +61,58 @@ pub(super) fn serve(monitor: &Arc<Monitor>) {
     });
 }
 
+async fn add_last_errors(monitor: &Monitor, facts: &mut NodeFacts) {
+    let is_server_error: roo_proxy::RequestFilter = Arc::new(|_, _, status| status >= 500);
+    let Ok(mut batch) = tokio::time::timeout(PROXY_TIMEOUT, monitor.control.tail(None, &is_server_error)).await else {
+        return;
+    };
+
+    batch.requests.sort_by_key(|request| request.time);
+    for request in batch.requests {
+        if let Some(seen) = request.rule.and_then(|rule| facts.rules.get_mut(&rule)).filter(|seen| seen.errors > 0) {
+            seen.last_error = request.cause.map(|code| (request.status, code.to_owned()));
+        }
+    }
+}
+
 pub(super) async fn ask(
+    store: &Store,
+    node: NodeId,
+    of: &Selection,
+    timeout: Duration,
+) -> Result<NodeFacts, CallError> {
+    let mut facts = match calls::ask::<NodeFacts>(store, node, FACTS, of, timeout).await {
+        Err(CallError::UnknownTopic { .. }) => ask_in_six_calls(store, node, of, timeout).await?,
+        response => response?,
+    };
+    for seen in facts.rules.values_mut() {
+        seen.recent.evidence = vec![evidence_of_counts(seen)];
+    }
+    Ok(facts)
+}
+
+/// Counts have no order, so they can only show a share of errors.
+fn evidence_of_counts(seen: &Seen) -> Summary {
+    let last = match &seen.last_error {
+        Some((status, code)) => Outcome::of_error(code, *status).and_then(Outcome::failure),
+        None => Some(RequestFailure::Status(500)),
+    };
+    let has_high_share = seen.errors >= ERRORS_MIN.max(seen.requests.saturating_mul(ERROR_PERCENT_MIN) / 100);
+    let failures = last.filter(|_| has_high_share).map(|last| FailureSummary {
+        last,
+        in_a_row: 0,
+        ages: Vec::new(),
+        onset_age: 0,
+        has_high_share,
+        is_ongoing: true,
+        is_outdated: false,
+    });
+
+    let success_age = (seen.is_contacted && seen.requests > seen.errors).then_some(WINDOW);
+    Summary { success_age, response_age: success_age, rejection: None, failures }
+}
+
+async fn ask_in_six_calls(
     store: &Store,
     node: NodeId,
     of: &Selection,

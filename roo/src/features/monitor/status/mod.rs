@@ -1,20 +1,27 @@
 //! The status of each rule, with its cause and fix. This module collects the facts, [`mod@decide`] judges them, and all views only
 //! render the result.
 
-mod decide;
+mod causes;
+mod cluster;
+pub(super) mod decide;
 mod legacy;
 mod node;
+pub(super) mod outcomes;
+mod state;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
 use roo_docker::{Outage, OutageCause};
-use roo_kv::{CallError, Key};
-use roo_proxy::{RuleKey, Scheme, Verified};
+use roo_kv::Key;
+use roo_proxy::{HostPattern, RouteDocument, RuleKey, Scheme};
 
-use self::decide::{ERRORS_MIN, Facts, decide};
-pub(crate) use self::decide::{STATES, Status, Unready};
+use self::cluster::ClusterFacts;
+use self::decide::{Closed, Facts, ServiceOutage, decide};
+pub(crate) use self::decide::{Status, Unready};
 pub(crate) use self::node::{ITEMS_MAX, Seen};
+use self::outcomes::Outcomes;
+pub(crate) use self::state::{Check, RouteState};
 use super::attention::PORT_FIX;
 use super::calls::{self, NodeResponses};
 use super::finding::{Finding, Severity};
@@ -32,7 +39,7 @@ const ROUTES_NAMED_MAX: usize = 5;
 pub(super) fn serve(monitor: &Arc<Monitor>) {
     legacy::serve(monitor);
     calls::serve(monitor, node::TOPIC, |monitor, selection: Selection| async move {
-        monitor.own_facts(&selection, true).await
+        node::NodeResponse::from(monitor.own_facts(&selection, true).await)
     });
 }
 
@@ -60,37 +67,13 @@ pub(crate) struct Statuses {
 impl Monitor {
     pub(crate) async fn statuses(&self, selection: &Selection) -> Statuses {
         let store = &self.store;
-        let ask = |node, timeout| async move {
-            match calls::ask::<node::NodeFacts>(store, node, node::TOPIC, selection, timeout).await {
-                Err(CallError::UnknownTopic { .. }) => legacy::ask(store, node, selection, timeout).await,
-                answer => answer,
-            }
-        };
-        let NodeResponses { answered, missing } = calls::ask_each(store, calls::TIMEOUT, ask).await;
-        let (mut nodes, mut reporting_nodes) =
-            (NodeResponses { answered: Vec::new(), missing }, ReportingNodes::default());
-        let (mut seen, mut ports, mut outages) = (HashMap::<Arc<str>, Seen>::new(), Vec::new(), Vec::new());
-        for (node, facts) in answered {
-            for finding in &facts.findings {
-                reporting_nodes.add(&finding.check, finding.subject.as_deref().unwrap_or_default(), node.id);
-            }
-            for (rule, own) in facts.rules {
-                let checks = [
-                    ("route", own.unavailable.is_some() || own.files_root.is_some()),
-                    ("instances", own.down_on > Some(0)),
-                    ("errors", own.errors >= ERRORS_MIN),
-                ];
-                checks.iter().filter(|it| it.1).for_each(|(check, _)| reporting_nodes.add(check, &rule, node.id));
-                seen.entry(rule).or_default().add(own);
-            }
-            ports.extend(facts.ports);
-            outages.extend(facts.outages);
-            nodes.answered.push((node, facts.findings));
-        }
-        reporting_nodes.set_members(&nodes);
+        let ClusterFacts { nodes, reporting_nodes, rules, ports, outages } =
+            ClusterFacts::collect(store, selection).await;
+
         let state = self.routes.state();
         let others = outages.iter().map(|(outage, _)| outage.clone()).collect();
         let docker = SwarmState::report_with(self.swarm.as_ref(), store, &state, others).await;
+
         Statuses {
             quorum: self.wait_finding(&store.status()),
             certificates: self.certificate_findings().await,
@@ -102,82 +85,73 @@ impl Monitor {
             nodes,
             reporting_nodes,
             docker,
-            seen,
+            seen: rules.into_iter().map(|(rule, nodes)| (rule, Seen::of_nodes(nodes))).collect(),
             ports,
         }
+    }
+
+    /// The certificate fact for a name that visitors use, which may be a customer domain or lie below a wildcard route. It is
+    /// the finding about the certificate that serves the name, or else that none is there yet.
+    pub(super) async fn certificate_of_name(&self, statuses: &Statuses, host: &HostPattern) -> Option<Problem> {
+        let name = host.to_string();
+        let (served, note) = match host {
+            HostPattern::Exact(name) => {
+                let served = self.certificates.explain(name, &self.vault).await;
+                (served.name, served.note.filter(|note| !note.is_empty()))
+            }
+            HostPattern::Wildcard(_) => {
+                (self.certificates.facts(&name).map(|_| name.clone()), self.certificates.unprovable(&name))
+            }
+        };
+
+        let found = statuses.certificate_problem(served.as_ref().unwrap_or(&name));
+        if found.is_some() || served.is_some() || !self.needs_certificates() {
+            return found;
+        }
+        let cause = format!("{host} has no certificate yet: {}", note.as_deref().unwrap_or("it is being ordered"));
+        Some(Problem { cause, fix: String::new() })
     }
 }
 
 impl Statuses {
     pub(crate) fn of(&self, rule: &str) -> Status {
-        decide(rule, self.facts(rule))
-    }
-
-    /// With what `roo route wait` has had the nodes check just now. The rule need not be stored.
-    pub(super) fn of_checked(
-        &self,
-        rule: &str,
-        deployment: Option<Deployment>,
-        verified: Option<Result<Verified, String>>,
-    ) -> Status {
-        let facts = self.facts(rule);
-        decide(rule, Facts { verified, seen: Seen { deployment, ..facts.seen }, ..facts })
+        decide(self.facts(rule))
     }
 
     pub(crate) fn seen(&self, rule: &str) -> Option<&Seen> {
         self.seen.get(rule)
     }
 
-    /// Whether a route is known to be free of the problem that `check` has found.
-    pub(super) fn has_recovered(&self, check: &str, rule: &str) -> bool {
-        let Facts { seen, closed, pause, port, is_sleeping, .. } = self.facts(rule);
-        let is_up = seen.is_contacted && pause.is_none() && seen.down_on.unwrap_or(0) == 0;
-        closed.is_none() && seen.unavailable.is_none() && port.is_none() && (check == "route" || is_up || is_sleeping)
-    }
-
     /// The findings about rules, and the services whose outages they name, in lower case. The rules that have their state from
     /// one service share the finding of the first.
     pub(super) fn findings(&self, selection: &Selection) -> (Vec<Finding>, HashSet<String>) {
+        let mut found = Vec::<SharedFinding<'_>>::new();
+        let mut places = HashMap::<(Option<Check>, String), usize>::new();
+        for rule in self.suspect_rules().into_iter().filter(|rule| selection.includes(rule)) {
+            for verdict in self.of(rule).reported() {
+                let Some(finding) = verdict.finding(rule) else { continue };
+                let place = match &verdict.service {
+                    Some(service) => *places.entry((verdict.check, service.clone())).or_insert(found.len()),
+                    None => found.len(),
+                };
+                match found.get_mut(place) {
+                    Some(shared) => shared.other_rules.push(rule),
+                    None => found.push(SharedFinding { finding, other_rules: Vec::new() }),
+                }
+            }
+        }
+
+        let outages = places.into_keys().filter(|(check, _)| *check == Some(Check::Instances));
+        let services = outages.map(|(_, service)| service.to_lowercase()).collect();
+        (found.into_iter().map(SharedFinding::into_finding).collect(), services)
+    }
+
+    /// The rules that may have a problem. Most of many routes need no decision.
+    fn suspect_rules(&self) -> BTreeSet<&str> {
         let stored = self.state.routes.iter().filter(|(_, stored)| stored.served.is_none() || !self.ports.is_empty());
         let keys = stored.map(|(key, _)| key).chain(self.state.all_closed().map(|(key, _)| key));
         let seen = self.seen.iter().filter(|(_, seen)| seen.is_suspect()).map(|(rule, _)| &**rule);
-        let mut rules: BTreeSet<&str> = keys.map(rule_in).chain(seen).collect();
-        rules.extend(self.docker.affected_rules.iter().map(String::as_str));
-        let (mut found, mut places) = (Vec::<(Finding, Vec<&str>)>::new(), HashMap::new());
-        let rules = rules.into_iter().filter(|rule| selection.includes(rule));
-        for (rule, status) in rules.flat_map(|rule| self.reported(rule).into_iter().map(move |it| (rule, it))) {
-            let Status { summary, message, check: Some(check), .. } = status else { continue };
-            let subject = summary.service.clone().filter(|_| check == "deployment").unwrap_or(rule.to_owned());
-            let place = summary.service.map_or(found.len(), |it| *places.entry((check, it)).or_insert(found.len()));
-            let severity = Severity::error_if(summary.level == "error");
-            match found.get_mut(place) {
-                Some((_, others)) => others.push(rule),
-                None => found.push((
-                    Finding::new(check, severity, message, summary.fix.unwrap_or_default()).about(subject),
-                    Vec::new(),
-                )),
-            }
-        }
-        let finding = |(mut finding, others): (Finding, Vec<&str>)| {
-            let (named, more) = others.split_at(others.len().min(ROUTES_NAMED_MAX));
-            let more = if more.is_empty() { String::new() } else { format!(", {} more", more.len()) };
-            let state = if finding.severity == Severity::Error { "down" } else { "degraded" };
-            finding.message.extend((!named.is_empty()).then(|| format!(" (also {state}: {}{more})", named.join(", "))));
-            finding
-        };
-        let services = places.into_keys().filter(|(check, _)| *check == "instances").map(|(_, it)| it.to_lowercase());
-        (found.into_iter().map(finding).collect(), services.collect())
-    }
-
-    /// The status of a rule and, if that is another warning, the status by its deployment alone. So the finding of a stuck update
-    /// lasts while the route is failing.
-    fn reported(&self, rule: &str) -> Vec<Status> {
-        let status = self.of(rule);
-        if status.summary.level != "warning" || status.check == Some("deployment") {
-            return vec![status];
-        }
-        let seen = Seen { deployment: self.facts(rule).seen.deployment, ..Seen::default() };
-        vec![status, decide(rule, Facts { seen, ..Facts::default() })]
+        keys.map(rule_in).chain(seen).chain(self.docker.affected_rules.iter().map(String::as_str)).collect()
     }
 
     /// A problem of each service whose labels are refused.
@@ -195,64 +169,107 @@ impl Statuses {
         self.quorum.as_ref().map(Finding::problem)
     }
 
-    fn facts(&self, name: &str) -> Facts {
-        let state = &self.state;
-        let mut facts = Facts { nodes: self.nodes.answered.len(), quorum: self.missing_quorum(), ..Facts::default() };
+    /// The rule need not be stored.
+    pub(super) fn facts(&self, name: &str) -> Facts {
+        let nodes = self.nodes.answered.len();
+        let mut facts = Facts { rule: name.to_owned(), nodes, quorum: self.missing_quorum(), ..Facts::default() };
         let key = Key::try_from(format!("{}{name}", keys::ROUTE_PREFIX)).ok();
-        let Some(stored) = key.and_then(|key| state.routes.get(&key)) else { return facts };
+        let Some(stored) = key.and_then(|key| self.state.routes.get(&key)) else { return facts };
+
         facts.seen = self.seen.get(name).cloned().unwrap_or_default();
         facts.seen.deployment.take_if(|_| !self.shows_services);
-        let rule = name.parse::<RuleKey>().ok().filter(|_| stored.served.is_some());
-        let closed = rule.as_ref().and_then(|rule| state.closed_with_effect(rule));
-        let closed = match &stored.parsed {
-            Err(error) => Some((closed.map_or("is not served", |(effect, _)| effect), error.clone())),
-            Ok(_) => closed,
-        };
-        if let Some((effect, cause)) = closed {
-            let (fix, service) = fix_of_closed(state, rule.as_ref(), stored);
-            return Facts { closed: Some((effect, Problem { cause, fix })), service, ..facts };
-        }
-        let (Some(rule), Some(route)) = (rule, stored.route()) else { return facts };
+        facts.outcomes = Outcomes::of(&facts.seen.recent.evidence);
 
-        let services: Option<Vec<String>> = route.to.iter().map(|to| service_of(&to.destination)).collect();
-        let services = services.unwrap_or_default();
-        let is = |service: &String, scaled: &str| self.scaled.get(service).is_some_and(|state| state == scaled);
-        let outage_of = |service: &String| {
-            let place = self.down.get(service).filter(|_| !self.scaled.contains_key(service) || is(service, "failed"));
-            self.docker.outages.get(*place?)
+        let rule = name.parse::<RuleKey>().ok().filter(|_| stored.served.is_some());
+        facts.closed = self.closed(rule.as_ref(), stored);
+        if let (None, Some(rule), Some(route)) = (&facts.closed, rule, stored.route()) {
+            self.add_route_facts(&mut facts, &rule, route);
+            self.add_service_facts(&mut facts, route);
+        }
+        facts
+    }
+
+    fn closed(&self, rule: Option<&RuleKey>, stored: &Stored) -> Option<Closed> {
+        let closed = rule.and_then(|rule| self.state.closed_with_effect(rule));
+        let (effect, cause) = match &stored.parsed {
+            Err(error) => (closed.map_or("is not served", |(effect, _)| effect), error.clone()),
+            Ok(_) => closed?,
         };
-        let is_affected = self.shows_services && self.docker.affected_rules.contains(name);
-        let outage = services.first().filter(|_| is_affected && services.iter().all(|it| outage_of(it).is_some()));
-        let outage = outage.and_then(outage_of);
-        let transport = rule.transport.map_or("http", |transport| transport.as_str());
-        let port = self.ports.iter().find(|(kind, port, _)| kind == transport && Some(*port) == rule.origin.port);
-        let certificate = self.certificates.get(&rule.origin.host.to_string());
-        let is_tls =
+        let (fix, service) = fix_of_closed(&self.state, rule, stored);
+        Some(Closed { effect, problem: Problem { cause, fix }, service })
+    }
+
+    fn add_route_facts(&self, facts: &mut Facts, rule: &RuleKey, route: &RouteDocument) {
+        facts.pause = self.state.pauses.of(rule).map(|(target, _)| target.to_string());
+        facts.port = self.port_problem(rule);
+
+        facts.terminates_tls =
             if rule.transport.is_some() { route.terminates_tls() } else { rule.origin.scheme == Scheme::Https };
+        if facts.terminates_tls {
+            facts.certificate = self.certificate_problem(&rule.origin.host.to_string());
+        }
 
         let seen = &mut facts.seen;
         if route.files().is_some() || route.is_fastcgi() {
             seen.unavailable = seen.unavailable.take().or(seen.files_root.take());
         }
         seen.is_contacted |= route.to.is_empty();
-        if seen.errors > 0 {
-            let served = state.table.document(&rule).map(value::document).unwrap_or_default();
-            let is_fixed = ["respond", "maintenance"].iter().any(|it| served.get(it).is_some_and(|it| *it != false));
-            seen.errors *= u64::from(!is_fixed);
+    }
+
+    /// Does nothing unless all destinations are Docker services.
+    fn add_service_facts(&self, facts: &mut Facts, route: &RouteDocument) {
+        let services: Option<Vec<String>> = route.to.iter().map(|to| service_of(&to.destination)).collect();
+        let Some(services) = services.filter(|services| !services.is_empty()) else { return };
+        facts.is_sleeping = services.iter().all(|service| self.scale_state(service) == Some("sleeping"));
+        facts.is_waking = services.iter().any(|service| self.scale_state(service) == Some("waking"));
+
+        let is_affected = self.shows_services && self.docker.affected_rules.contains(&facts.rule);
+        if is_affected && services.iter().all(|service| self.outage_of(service).is_some()) {
+            facts.outage = self.outage_of(&services[0]).map(|outage| ServiceOutage {
+                service: outage.service.clone(),
+                problem: self.problem_of(outage),
+                is_starting: outage.cause == OutageCause::Starting,
+            });
         }
-        Facts {
-            pause: state.pauses.of(&rule).map(|(target, _)| target.to_string()),
-            port: port.map(|(_, port, error)| Problem {
-                cause: format!("a node cannot listen on port {port}: {error}"),
-                fix: PORT_FIX.to_owned(),
-            }),
-            outage: outage.map(|it| (self.problem_of(it), it.cause != OutageCause::Starting)),
-            service: outage.map(|it| it.service.clone()),
-            certificate: certificate.filter(|it| is_tls && it.severity == Severity::Error).map(Finding::problem),
-            is_sleeping: !services.is_empty() && services.iter().all(|service| is(service, "sleeping")),
-            is_waking: services.iter().any(|service| is(service, "waking")),
-            ..facts
+    }
+
+    fn scale_state(&self, service: &str) -> Option<&str> {
+        self.scaled.get(service).map(String::as_str)
+    }
+
+    /// A scaled service is expected to have no task, unless its start has failed.
+    fn outage_of(&self, service: &str) -> Option<&Outage> {
+        let place = self.down.get(service).filter(|_| matches!(self.scale_state(service), None | Some("failed")))?;
+        self.docker.outages.get(*place)
+    }
+
+    fn port_problem(&self, rule: &RuleKey) -> Option<Problem> {
+        let transport = rule.transport.map_or("http", |transport| transport.as_str());
+        let (_, port, error) =
+            self.ports.iter().find(|(kind, port, _)| kind == transport && Some(*port) == rule.origin.port)?;
+        Some(Problem { cause: format!("a node cannot listen on port {port}: {error}"), fix: PORT_FIX.to_owned() })
+    }
+
+    fn certificate_problem(&self, name: &str) -> Option<Problem> {
+        self.certificates.get(name).filter(|finding| finding.severity == Severity::Error).map(Finding::problem)
+    }
+}
+
+/// The finding of a rule, and the further rules that have the same state from the same service.
+struct SharedFinding<'a> {
+    finding: Finding,
+    other_rules: Vec<&'a str>,
+}
+
+impl SharedFinding<'_> {
+    fn into_finding(mut self) -> Finding {
+        let (named, more) = self.other_rules.split_at(self.other_rules.len().min(ROUTES_NAMED_MAX));
+        if !named.is_empty() {
+            let more = if more.is_empty() { String::new() } else { format!(", {} more", more.len()) };
+            let state = if self.finding.severity == Severity::Error { "down" } else { "degraded" };
+            self.finding.message += &format!(" (also {state}: {}{more})", named.join(", "));
         }
+        self.finding
     }
 }
 

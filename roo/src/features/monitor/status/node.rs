@@ -5,9 +5,11 @@ use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use roo_docker::Outage;
+use roo_proxy::evidence::{Millis, Summary};
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
+use super::state::Check;
 use crate::features::discovery::docker::SwarmState;
 use crate::features::discovery::docker::deployment::Deployment;
 use crate::features::monitor::finding::Finding;
@@ -15,8 +17,8 @@ use crate::features::monitor::traffic::Ranking;
 use crate::features::monitor::{Monitor, Selection};
 use crate::model::readiness::Problem;
 
-/// The question is a [`Selection`] and the answer the [`NodeFacts`].
-pub(super) const TOPIC: &str = "node-facts/1";
+/// The question is a [`Selection`] and the answer the [`NodeResponse`].
+pub(super) const TOPIC: &str = "node-facts/2";
 /// These two keep an answer below the size limit of calls. Rules are left out from the healthiest on.
 pub(crate) const ITEMS_MAX: usize = 200;
 const RULE_BYTES_MAX: usize = 750 << 10;
@@ -46,21 +48,90 @@ pub(crate) struct Seen {
     /// Its `files.root` cannot be opened, so its upstream gets all requests.
     pub(super) files_root: Option<Problem>,
     /// If it has an unhealthy instance or none: how many nodes see no healthy one.
-    pub(super) down_on: Option<usize>,
+    pub(crate) down_on: Option<usize>,
     pub(super) instance_error: Option<Problem>,
-    pub(super) deployment: Option<Deployment>,
+    pub(crate) deployment: Option<Deployment>,
     /// An instance has responded, or Roo responds itself.
     pub(super) is_contacted: bool,
     /// The recent requests and 5xx responses.
     pub(crate) requests: u64,
     pub(crate) errors: u64,
-    /// The status and the error code of the last of those.
+    /// The status and the error code of the last of those. Only nodes of 0.7.0 read it.
     pub(super) last_error: Option<(u16, String)>,
+    /// Nodes of 0.7.0 do not know it, so a [`NodeResponse`] carries it separately.
+    #[serde(skip)]
+    pub(super) recent: Recent,
+}
+
+/// The facts about a rule that have an age.
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub(super) struct Recent {
+    /// One for each node that has had a request.
+    pub(super) evidence: Vec<Summary>,
+    /// Set if `down_on` rests only on failures of this age, and only a request would check them again.
+    pub(super) expired_ejection_age: Option<Millis>,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct NodeResponse {
+    /// Without its rules.
+    facts: NodeFacts,
+    rules: Vec<(Arc<str>, Recent, Seen)>,
+}
+
+impl From<NodeFacts> for NodeResponse {
+    fn from(mut facts: NodeFacts) -> Self {
+        let rules =
+            facts.rules.drain().map(|(rule, mut seen)| (rule, std::mem::take(&mut seen.recent), seen)).collect();
+        Self { facts, rules }
+    }
+}
+
+impl From<NodeResponse> for NodeFacts {
+    fn from(NodeResponse { facts, rules }: NodeResponse) -> Self {
+        let rules = rules.into_iter().map(|(rule, recent, seen)| (rule, Seen { recent, ..seen })).collect();
+        Self { rules, ..facts }
+    }
+}
+
+impl Recent {
+    pub(super) fn add_age(&mut self, elapsed: Millis) {
+        self.evidence.iter_mut().for_each(|summary| summary.add_age(elapsed));
+        self.expired_ejection_age = self.expired_ejection_age.map(|age| age.saturating_add(elapsed));
+    }
+
+    fn has_failures(&self) -> bool {
+        self.evidence.iter().any(|summary| summary.failures.is_some())
+    }
 }
 
 impl Seen {
-    pub(super) fn add(&mut self, other: Self) {
-        let own = std::mem::take(self);
+    /// Adds up the views of all nodes. A node without traffic does not count against newer successes on a healthy one.
+    pub(super) fn of_nodes(nodes: Vec<Self>) -> Self {
+        let healthy = nodes.iter().filter(|node| node.down_on.is_none());
+        let success_age = healthy.flat_map(|node| &node.recent.evidence).filter_map(|it| it.success_age).min();
+
+        let mut all = Self::default();
+        for mut node in nodes {
+            if success_age.zip(node.recent.expired_ejection_age).is_some_and(|(success, failure)| success < failure) {
+                node.down_on = None;
+                node.instance_error = None;
+            }
+            all.add(node);
+        }
+        all
+    }
+
+    /// The checks whose end only this node can confirm. A success on any node ends [`Check::Errors`].
+    pub(super) fn failed_checks(&self) -> impl Iterator<Item = Check> {
+        let route = (self.unavailable.is_some() || self.files_root.is_some()).then_some(Check::Route);
+        let instances = (self.down_on > Some(0)).then_some(Check::Instances);
+        route.into_iter().chain(instances)
+    }
+
+    fn add(&mut self, other: Self) {
+        let mut own = std::mem::take(self);
+        own.recent.evidence.extend(other.recent.evidence);
         *self = Self {
             unavailable: own.unavailable.or(other.unavailable),
             files_root: own.files_root.or(other.files_root),
@@ -70,13 +141,14 @@ impl Seen {
             is_contacted: own.is_contacted || other.is_contacted,
             requests: own.requests.saturating_add(other.requests),
             errors: own.errors.saturating_add(other.errors),
-            last_error: own.last_error.or(other.last_error),
+            last_error: None,
+            recent: own.recent,
         };
     }
 
     pub(super) fn is_suspect(&self) -> bool {
         let lacks = self.unavailable.is_some() || self.files_root.is_some();
-        lacks || self.down_on.is_some() || self.deployment.is_some() || self.errors > 0
+        lacks || self.down_on.is_some() || self.deployment.is_some() || self.recent.has_failures()
     }
 }
 
@@ -90,17 +162,12 @@ impl NodeFacts {
 impl Monitor {
     pub(super) async fn own_facts(&self, selection: &Selection, reconnects: bool) -> NodeFacts {
         let control = &self.control;
-        let is_server_error: roo_proxy::RequestFilter = Arc::new(|_, _, status| status >= 500);
         let reconnect = async {
             if reconnects {
                 control.connect_to_failing_instances().await
             }
         };
-        let (_, failures, directories) = tokio::join!(
-            timeout(PROXY_TIMEOUT, reconnect),
-            timeout(PROXY_TIMEOUT, control.tail(None, &is_server_error)),
-            control.directory_faults()
-        );
+        let (_, directories) = tokio::join!(timeout(PROXY_TIMEOUT, reconnect), control.directory_faults());
         let mut facts = NodeFacts { findings: self.own_findings(selection), ..NodeFacts::default() };
         let ports = self.failed_ports().into_iter();
         facts.ports = ports.map(|(kind, address, error)| (kind.to_owned(), address.port(), error)).collect();
@@ -115,21 +182,21 @@ impl Monitor {
         facts.set(control.contacted_routes().into_iter().map(|rule| (rule, ())), |seen, ()| seen.is_contacted = true);
         facts.set(self.own_scores(Ranking::Requests), |seen, count| seen.requests = count);
         facts.set(self.own_scores(Ranking::Errors), |seen, count| seen.errors = count);
-        let mut failures = failures.map(|batch| batch.requests).unwrap_or_default();
-        failures.sort_by_key(|request| request.time);
-        let failures = failures.into_iter().filter_map(|it| Some((it.rule?, (it.status, it.cause?.to_owned()))));
-        facts.set(failures, |seen, it| seen.last_error = Some(it).filter(|_| seen.errors > 0));
         if let Some(swarm) = &self.swarm {
             let deployments = swarm.deployments(false).await.by_rule.into_iter().map(|(rule, it)| (rule.into(), it));
             facts.set(deployments, |seen, it| seen.deployment = Some(it));
         }
+
+        // These come last, since their ages are compared with those of other nodes.
+        facts.set(control.expired_ejections(), |seen, age| seen.recent.expired_ejection_age = Some(age));
+        facts.set(control.route_evidence(), |seen, summary| seen.recent.evidence = vec![summary]);
 
         let mut rules: Vec<_> = facts.rules.drain().filter(|(rule, _)| selection.includes(rule)).collect();
         rules.sort_unstable_by(|(a, own), (b, other)| (other.is_suspect(), a).cmp(&(own.is_suspect(), b)));
         let mut bytes = 0;
         for (rule, mut seen) in rules {
             seen.instance_error.take_if(|_| bytes > ERROR_BYTES_MAX);
-            bytes += postcard::experimental::serialized_size(&(&rule, &seen)).unwrap_or_default();
+            bytes += postcard::experimental::serialized_size(&(&rule, &seen.recent, &seen)).unwrap_or_default();
             facts.rules.extend((bytes <= RULE_BYTES_MAX).then_some((rule, seen)));
         }
         facts

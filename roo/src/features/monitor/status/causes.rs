@@ -1,0 +1,186 @@
+//! One function for each cause of a route's state. None depends on another.
+
+use roo_proxy::evidence::{LONG_WAIT, Rejection, RequestFailure};
+
+use super::decide::{Facts, Verdict};
+use super::state::{Check, RouteState};
+use crate::features::discovery::docker::deployment::Stage;
+
+/// Of two causes with the same state, the first is shown.
+pub(super) const CAUSES: [fn(&Facts) -> Option<Verdict>; 10] = [
+    closed,
+    missing_resource,
+    service_without_task,
+    no_healthy_instance,
+    no_certificate,
+    failing_requests,
+    unhealthy_instance,
+    missing_files_root,
+    stuck_update,
+    paused,
+];
+
+fn closed(facts: &Facts) -> Option<Verdict> {
+    let closed = facts.closed.as_ref()?;
+    let mut problem = closed.problem.clone();
+
+    // The label's own error says more than that of the route which was made from it.
+    if let Some(deployment) = &facts.seen.deployment
+        && deployment.stage == Stage::Refused
+        && Some(&deployment.service) == closed.service.as_ref()
+    {
+        problem.cause.clone_from(&deployment.problem.cause);
+    }
+
+    let verdict = Verdict::because(RouteState::Closed, closed.effect, problem).reported_by(Check::Route);
+    Some(Verdict { service: closed.service.clone(), ..verdict })
+}
+
+/// An address list, the country database, the files or the port.
+pub(super) fn missing_resource(facts: &Facts) -> Option<Verdict> {
+    let problem = facts.seen.unavailable.as_ref().or(facts.port.as_ref())?;
+    Some(Verdict::because(RouteState::Down, "is down", problem.clone()).reported_by(Check::Route))
+}
+
+fn service_without_task(facts: &Facts) -> Option<Verdict> {
+    let outage = facts.outage.as_ref()?;
+    let is_reported = !outage.is_starting || facts.seen.down_on.is_some();
+    Some(Verdict {
+        check: is_reported.then_some(Check::Instances),
+        service: Some(outage.service.clone()),
+        ..Verdict::because(RouteState::Down, "is down", outage.problem.clone())
+    })
+}
+
+fn no_healthy_instance(facts: &Facts) -> Option<Verdict> {
+    let nodes = facts.seen.down_on.filter(|nodes| *nodes > 0)?;
+    let mut predicate = "has no healthy instance".to_owned();
+    if nodes < facts.nodes {
+        predicate += &format!(", as seen by {nodes} of {} nodes", facts.nodes);
+    }
+    Some(with_instance_error(facts, RouteState::Down, &predicate))
+}
+
+fn unhealthy_instance(facts: &Facts) -> Option<Verdict> {
+    facts.seen.down_on?;
+    Some(with_instance_error(facts, RouteState::Degraded, "has an unhealthy instance"))
+}
+
+fn with_instance_error(facts: &Facts, state: RouteState, predicate: &str) -> Verdict {
+    let verdict = match &facts.seen.instance_error {
+        Some(error) => Verdict::new(state, &format!("{predicate}: {}", error.cause), &error.fix),
+        None => Verdict::new(state, predicate, NO_INSTANCE_FIX),
+    };
+    verdict.reported_by(Check::Instances)
+}
+
+pub(super) fn no_certificate(facts: &Facts) -> Option<Verdict> {
+    let problem = facts.certificate.clone()?.without(facts.quorum.as_ref());
+    Some(Verdict::because(RouteState::NoCertificate, "has no valid certificate", problem))
+}
+
+fn failing_requests(facts: &Facts) -> Option<Verdict> {
+    let failures = facts.outcomes.failures.as_ref()?;
+    let amount = if failures.has_enough_in_a_row() {
+        &format!("has failed {} requests in a row", failures.in_a_row)
+    } else if failures.has_high_share {
+        "keeps failing more than 5 % of its requests"
+    } else {
+        return None;
+    };
+
+    let predicate = format!("{amount}; {}", describe(failures.last));
+    let statuses = if failures.last == RequestFailure::Abandoned { "499" } else { "5xx" };
+    let fix = format!(
+        "{}; `roo tail '{}' --status {statuses}` and the Traffic page show the failed requests",
+        fix_of(failures.last),
+        facts.rule
+    );
+    Some(Verdict::new(RouteState::Failing, &predicate, &fix).reported_by(Check::Errors))
+}
+
+fn missing_files_root(facts: &Facts) -> Option<Verdict> {
+    let problem = facts.seen.files_root.as_ref()?;
+    let predicate = format!("forwards all requests, since {}", problem.cause);
+    Some(Verdict::new(RouteState::Degraded, &predicate, &problem.fix).reported_by(Check::Route))
+}
+
+fn stuck_update(facts: &Facts) -> Option<Verdict> {
+    let deployment = facts.seen.deployment.as_ref().filter(|it| it.stage == Stage::Stuck)?;
+    let verdict = Verdict::because(RouteState::Degraded, "is degraded", deployment.problem.clone());
+    Some(Verdict { service: Some(deployment.service.clone()), ..verdict.reported_by(Check::Deployment) })
+}
+
+fn paused(facts: &Facts) -> Option<Verdict> {
+    let target = facts.pause.as_ref()?;
+    Some(Verdict::new(RouteState::Paused, "is paused", &format!("`roo route resume '{target}'`")))
+}
+
+/// The verdict if none of the [`CAUSES`] applies.
+pub(super) fn without_problem(facts: &Facts) -> Verdict {
+    let outcomes = &facts.outcomes;
+    if facts.is_sleeping {
+        return Verdict::note(RouteState::Sleeping, "its service is scaled to zero; the next request starts it");
+    }
+    if outcomes.has_outdated_errors {
+        return Verdict::note(RouteState::Idle, "no request has succeeded since its instances changed");
+    }
+    if outcomes.success_age.is_some() {
+        return Verdict::note(RouteState::Up, "");
+    }
+
+    let state = if facts.seen.is_contacted { RouteState::Up } else { RouteState::Idle };
+    match (&outcomes.failures, outcomes.rejection) {
+        (Some(failures), _) => {
+            Verdict::note(RouteState::Idle, &format!("no request has succeeded yet; {}", describe(failures.last)))
+        }
+        (None, Some(rejection)) => Verdict::note(state, &format!("no request has succeeded yet; {}", hint(rejection))),
+        (None, None) if facts.seen.is_contacted => Verdict::note(state, ""),
+        (None, None) => Verdict::note(state, "no request or health check has reached an instance yet"),
+    }
+}
+
+fn describe(failure: RequestFailure) -> String {
+    let end = match failure {
+        RequestFailure::Status(status) => &format!("got status {status} from the service"),
+        RequestFailure::Abandoned => {
+            &format!("had no response when its client left, after {} s or more", LONG_WAIT / 1000)
+        }
+        RequestFailure::Timeout => "got 504 (upstream-timeout)",
+        RequestFailure::Reset => "got 502 (upstream-reset)",
+        RequestFailure::InvalidResponse => "got 502 (upstream-invalid-response)",
+        RequestFailure::Unconnected => "reached no instance",
+        RequestFailure::NotStarted => "got 503 (service-not-started)",
+        RequestFailure::AuthUnavailable => "got 503 (auth-unavailable)",
+        RequestFailure::HiddenByCache => "got an expired response from the cache instead",
+    };
+    format!("the last one {end}")
+}
+
+fn fix_of(failure: RequestFailure) -> &'static str {
+    match failure {
+        RequestFailure::Status(_) | RequestFailure::HiddenByCache => "read the log of the service",
+        RequestFailure::Abandoned => "check whether the service is frozen or overloaded, and restart it",
+        RequestFailure::Timeout => "check why the service is slow, or raise response_timeout (roo.timeout.response)",
+        RequestFailure::Reset | RequestFailure::InvalidResponse => {
+            "read the log of the service, and check the destination's scheme: http://, https://, h2c:// or fastcgi://"
+        }
+        RequestFailure::Unconnected => NO_INSTANCE_FIX,
+        RequestFailure::NotStarted => "check why the service does not start, or raise roo.scale.timeout",
+        RequestFailure::AuthUnavailable => "check the authentication service, and its URL in the route's `auth`",
+    }
+}
+
+fn hint(rejection: Rejection) -> &'static str {
+    match rejection {
+        Rejection::BadRequest => {
+            "the service responds with 400, so it may need the scheme https://, or refuse the Host header"
+        }
+        Rejection::NotFound => "the service responds with 404, so it may expect another path or Host header",
+        Rejection::RedirectToItself => "the service redirects to the same URL, so it may ignore X-Forwarded-Proto",
+        Rejection::AuthService => "the auth service responds with 400 or 404, so the URL in auth.forward may be wrong",
+    }
+}
+
+const NO_INSTANCE_FIX: &str =
+    "start the service or correct the route's destination; `roo route explain URL` shows its instances";

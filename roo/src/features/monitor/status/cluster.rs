@@ -1,0 +1,78 @@
+//! Asks all nodes for their facts, and adds them up.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use roo_docker::Outage;
+use roo_kv::{CallError, NodeId, Store};
+use tokio::time::Instant;
+
+use super::legacy;
+use super::node::{self, NodeFacts, NodeResponse, Seen};
+use crate::features::monitor::Selection;
+use crate::features::monitor::calls::{self, Node, NodeResponses};
+use crate::features::monitor::finding::Finding;
+use crate::features::monitor::reporting_nodes::ReportingNodes;
+use crate::model::readiness::Problem;
+
+/// The [`NodeFacts`] of all nodes.
+pub(super) struct ClusterFacts {
+    pub(super) nodes: NodeResponses<Vec<Finding>>,
+    pub(super) reporting_nodes: ReportingNodes,
+    pub(super) rules: HashMap<Arc<str>, Vec<Seen>>,
+    pub(super) ports: Vec<(String, u16, String)>,
+    pub(super) outages: Vec<(Outage, Problem)>,
+}
+
+struct Received {
+    facts: NodeFacts,
+    at: Instant,
+}
+
+impl ClusterFacts {
+    pub(super) async fn collect(store: &Store, selection: &Selection) -> Self {
+        let responses =
+            calls::ask_each(store, calls::TIMEOUT, |node, timeout| ask(store, node, selection, timeout)).await;
+        let now = Instant::now();
+
+        let mut cluster = Self {
+            nodes: NodeResponses { answered: Vec::new(), missing: responses.missing },
+            reporting_nodes: ReportingNodes::default(),
+            rules: HashMap::new(),
+            ports: Vec::new(),
+            outages: Vec::new(),
+        };
+        for (node, received) in responses.answered {
+            cluster.add(node, received.facts, now - received.at);
+        }
+        cluster.reporting_nodes.set_members(&cluster.nodes);
+        cluster
+    }
+
+    /// `age` is the time that the facts have waited for those of slower nodes.
+    fn add(&mut self, node: Node, facts: NodeFacts, age: Duration) {
+        for finding in &facts.findings {
+            self.reporting_nodes.add(&finding.check, finding.subject.as_deref().unwrap_or_default(), node.id);
+        }
+        for (rule, mut seen) in facts.rules {
+            for check in seen.failed_checks() {
+                self.reporting_nodes.add(check.as_str(), &rule, node.id);
+            }
+            seen.recent.add_age(age.as_millis() as u64);
+            self.rules.entry(rule).or_insert_with(|| Vec::with_capacity(1)).push(seen);
+        }
+
+        self.ports.extend(facts.ports);
+        self.outages.extend(facts.outages);
+        self.nodes.answered.push((node, facts.findings));
+    }
+}
+
+async fn ask(store: &Store, node: NodeId, selection: &Selection, timeout: Duration) -> Result<Received, CallError> {
+    let facts = match calls::ask::<NodeResponse>(store, node, node::TOPIC, selection, timeout).await {
+        Err(CallError::UnknownTopic { .. }) => legacy::ask(store, node, selection, timeout).await?,
+        response => response?.into(),
+    };
+    Ok(Received { facts, at: Instant::now() })
+}

@@ -1,0 +1,203 @@
+//! The status of a route follows the newest evidence, and old evidence is checked again.
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use http::Method;
+use serde_json::json;
+
+use super::application::{Application, FROZEN};
+use super::notify::webhook;
+use super::{doctor, findings, has_state, route, start, visit};
+use crate::lobby::dns::{listener, wait_for_records};
+use crate::support::api::{request, send};
+use crate::support::cli::ok;
+use crate::support::cluster::{Cluster, Node, Start};
+use crate::support::context::Context;
+use crate::support::ports::free_address;
+use crate::support::wait::until;
+use crate::support::{Result, ensure};
+
+const RULE: &str = "shop.test:http";
+
+async fn gets(node: &Node, host: &str, status: u16) -> Result<()> {
+    until(&format!("{host} responds with {status}"), async || {
+        ensure!(visit(node, host, "/").await? == status);
+        Ok(())
+    })
+    .await
+}
+
+#[tokio::test]
+async fn failures_add_up_over_nodes_and_a_success_on_any_node_ends_them() -> Result<()> {
+    let context = Context::new();
+    let (hook, inbox) = webhook().await?;
+    let nodes = Cluster::start(&context, 2, &["--notify", &hook.url(), "--notify-after", "1s"]).await?.nodes;
+    let application = Application::running(500).await?;
+    route(&nodes, RULE, &application.url()).await?;
+
+    for node in [0, 1, 0] {
+        gets(&nodes[node], "shop.test", 500).await?;
+    }
+    has_state(&nodes[1], RULE, "failing", "3 requests in a row").await?;
+    inbox.ends_with(RULE, "firing").await?;
+    gets(&nodes[0], "shop.test", 500).await?;
+
+    application.set_status(200);
+    until("the node without traffic does not keep the route failing", async || {
+        gets(&nodes[1], "shop.test", 200).await?;
+        ensure!(inbox.statuses(RULE) == ["firing", "resolved"], "{:?}", inbox.statuses(RULE));
+        Ok(())
+    })
+    .await?;
+    has_state(&nodes[0], RULE, "up", "").await
+}
+
+#[tokio::test]
+async fn a_deployment_ends_failing_without_a_visitor() -> Result<()> {
+    let context = Context::new();
+    let node = start(Start::new(&context, "node")).await?;
+    let old = Application::running(500).await?.address.to_string();
+    let new = Application::running(200).await?.address.to_string();
+    ok(&node, &["service", "add", "shop", &old, "--id", "old"]).await?;
+    node.route(RULE, "http://shop.service.roo").await?;
+    for _ in 0..6 {
+        gets(&node, "shop.test", 500).await?;
+    }
+    has_state(&node, RULE, "failing", "500").await?;
+
+    ok(&node, &["service", "add", "shop", &new]).await?;
+    ok(&node, &["service", "rm", "shop", "old"]).await?;
+    has_state(&node, RULE, "idle", "instances changed").await?;
+
+    let readiness = node.api.get("/roo/v1/readiness/shop.test").await?.json()?;
+    ensure!(readiness["state"] == "ready" && readiness["warnings"].is_null(), "{readiness}");
+    Ok(())
+}
+
+#[tokio::test]
+async fn visitors_that_give_up_are_failures_and_long_polls_are_not() -> Result<()> {
+    let context = Context::new();
+    let nodes = [start(Start::new(&context, "node")).await?];
+    let application = Application::running(200).await?;
+    for host in ["poll.test", "shop.test"] {
+        route(&nodes, &format!("{host}:http"), &application.url()).await?;
+        gets(&nodes[0], host, 200).await?;
+    }
+
+    application.set_status(FROZEN);
+    let requests = [("poll.test", "/events"), ("shop.test", "/")].repeat(4);
+    let visits = join_all(requests.iter().map(|(host, path)| visit(&nodes[0], host, path)));
+    let long_wait = async {
+        super::shows(&nodes[0].api, "/roo/v1/instances/shop.test:http", |it| it["instances"][0]["active"] == 4).await?;
+        tokio::time::sleep(Duration::from_millis(8100)).await;
+        Result::<()>::Ok(())
+    };
+    tokio::select! {
+        responses = visits => anyhow::bail!("it is not frozen: {responses:?}"),
+        waited = long_wait => waited?,
+    }
+
+    has_state(&nodes[0], RULE, "failing", "its client left").await?;
+    has_state(&nodes[0], "poll.test:http", "up", "").await
+}
+
+#[tokio::test]
+async fn failures_behind_the_cache_count() -> Result<()> {
+    let context = Context::new();
+    let node = start(Start::new(&context, "node")).await?;
+    let application = Application::running(200).await?;
+    node.route(RULE, &json!({ "to": application.url(), "cache": { "ttl": "1s", "stale": "1h" } }).to_string()).await?;
+    gets(&node, "shop.test", 200).await?;
+
+    for (status, state) in [(500, "failing"), (200, "up")] {
+        application.set_status(status);
+        until(state, async || {
+            assert_eq!(visit(&node, "shop.test", "/").await?, 200);
+            ensure!(node.api.get("/roo/v1/routes?traffic=1").await?.json()?[0]["status"]["state"] == state);
+            Ok(())
+        })
+        .await?;
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_site_that_never_succeeds_gets_a_note_and_no_finding() -> Result<()> {
+    let context = Context::new();
+    let nodes = [start(Start::new(&context, "node")).await?];
+    let node = &nodes[0];
+    let application = Application::running(404).await?;
+
+    let guarded = json!({ "to": application.url(), "auth": { "forward": application.url() } });
+    route(&nodes, "auth.test:http", &guarded.to_string()).await?;
+    gets(node, "auth.test", 404).await?;
+    has_state(node, "auth.test:http", "idle", "auth.forward").await?;
+
+    route(&nodes, RULE, &application.url()).await?;
+    for (status, note) in [(400, "https://"), (404, "404"), (302, "the same URL")] {
+        application.set_status(status);
+        gets(node, "shop.test", status).await?;
+        has_state(node, RULE, "up", note).await?;
+    }
+    assert_eq!(node.api.get("/roo/v1/attention").await?.json()?["findings"], json!([]));
+    Ok(())
+}
+
+#[tokio::test]
+async fn the_doctor_connects_to_instances_without_visitors() -> Result<()> {
+    let context = Context::new();
+    let nodes = [start(Start::new(&context, "node")).await?];
+    let mut application = Application::running(200).await?;
+    let tcp = format!("*:{}:tcp", free_address()?.port());
+    route(&nodes, &tcp, &format!("tcp://{}", application.address)).await?;
+    route(&nodes, RULE, &application.url()).await?;
+    gets(&nodes[0], "shop.test", 200).await?;
+
+    let finds_outages = async |count: usize| {
+        let found = findings(&doctor(&nodes[0], &["--skip", "dns"]).await?.1);
+        ensure!(found.iter().filter(|line| line.starts_with("error instances")).count() == count, "{found:?}");
+        Ok(())
+    };
+    application.stop().await;
+    until("both routes are down", async || finds_outages(2).await).await?;
+    application.start().await?;
+    until("both routes are back", async || finds_outages(0).await).await
+}
+
+#[tokio::test]
+async fn dns_drops_only_unreachable_instances_and_takes_them_back_without_a_request() -> Result<()> {
+    let context = Context::new();
+    let node = start(Start::new(&context, "node").args(["--dns-listen", "127.0.0.1:0"])).await?;
+    let dns = listener(&node.process).await?;
+    let api = Application::running(200).await?;
+    let mut database = Application::running(200).await?;
+    ok(&node, &["service", "add", "api", &api.address.to_string()]).await?;
+    ok(&node, &["service", "add", "db", &database.address.to_string()]).await?;
+
+    node.route("typo.test:http", "https://api.service.roo").await?;
+    gets(&node, "typo.test", 502).await?;
+
+    let front = free_address()?;
+    node.route(&format!("*:{}:tcp", front.port()), "tcp://db.service.roo").await?;
+    let query = async || send(front, request(Method::GET, "db", "/", "")).await;
+    until("the database is served", query).await?;
+    database.stop().await;
+    ensure!(query().await.is_err());
+    wait_for_records(dns, "db.service.roo", &[]).await?;
+    wait_for_records(dns, "api.service.roo", &["127.0.0.1"]).await?;
+
+    database.start().await?;
+    wait_for_records(dns, "db.service.roo", &["127.0.0.1"]).await
+}
+
+#[tokio::test]
+async fn the_wait_needs_no_certificate_behind_a_load_balancer() -> Result<()> {
+    let context = Context::new();
+    let flags = ["--acme-directory", "off", "--trusted-proxies", "127.0.0.1/32"];
+    let node = start(Start::new(&context, "node").without_authority().args(flags)).await?;
+    node.route("shop.test:https", r#"{"respond": "hello"}"#).await?;
+
+    has_state(&node, "shop.test:https", "up", "").await?;
+    ok(&node, &["route", "wait", "shop.test"]).await.map(drop)
+}
