@@ -11,6 +11,25 @@ groups:
           summary: "Roo on {{ $labels.instance }} cannot be scraped"
           description: "Run `roo node ls` on another node, and read this node's log."
 
+      # With service discovery, a dead node is no longer a target, so its `up` ends instead of being 0.
+      - alert: RooNodeMissing
+        expr: count by (job) (up) < max_over_time(count by (job) (roo_build_info)[1d:])
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The Roo cluster {{ $labels.job }} has fewer nodes than it had in the last day"
+          description: "Run `roo node ls`. If the node was removed on purpose, silence this alert for a day."
+
+      - alert: RooAllNodesDown
+        expr: count by (job) (max_over_time(roo_build_info[1d])) unless on (job) roo_build_info
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: "No node of the Roo cluster {{ $labels.job }} can be scraped"
+          description: "Its sites may be down. Check that Roo runs, and that the token of Prometheus is valid."
+
       - alert: RooNoLeader
         expr: max by (job) (roo_raft_is_leader) == 0
         for: 1m
@@ -61,11 +80,13 @@ groups:
           summary: "{{ $value | humanizePercentage }} of the requests to {{ $labels.route }} end with a 5xx status"
           description: "`roo_refusals_total` has the reasons of Roo's own errors; the rest come from the upstream."
 
+      # One node is enough, since nodes without requests do not notice an outage.
       # A service that is scaled to zero has no instance either, but no errors.
       - alert: RooNoHealthyUpstream
         expr: |
-          max by (job, route) (roo_upstream_up) == 0
-            and on (job, route) rate(roo_requests_total{code=~"50[234]"}[5m]) > 0
+          max by (job, route) (
+            roo_upstream_up == 0 and on (job, instance, route) rate(roo_requests_total{code=~"50[234]"}[5m]) > 0
+          )
         for: 2m
         labels:
           severity: critical
@@ -93,9 +114,9 @@ groups:
           summary: "Orders for the certificate of {{ $labels.name }} keep failing"
           description: "`roo cert show` has the last error."
 
-      # Even a six-day certificate is renewed before this.
+      # Even a six-day certificate is renewed before this. The metric leaves out unused certificates.
       - alert: RooCertificateExpiresSoon
-        expr: min by (job, name) (roo_tls_cert_not_after_seconds) - time() < 36 * 3600
+        expr: min by (job, name) (roo_expiry_seconds{kind="certificate"}) - time() < 36 * 3600
         for: 15m
         labels:
           severity: critical

@@ -5,6 +5,31 @@ rule_files:
 tests:
   - interval: 1m
     input_series:
+      - {series: 'up{job="roo",instance="a"}', values: '1x20'}
+      - {series: 'roo_build_info{job="roo",instance="a"}', values: '1x20'}
+      - {series: 'roo_build_info{job="roo",instance="b"}', values: '1 1 stale'}
+      - {series: 'roo_build_info{job="gone",instance="c"}', values: '1 1 stale'}
+      - {series: 'roo_build_info{job="updated",instance="old"}', values: '1 1 stale'}
+      - {series: 'roo_build_info{job="updated",instance="new"}', values: '_x3 1x17'}
+      - {series: 'up{job="updated",instance="new"}', values: '_x3 1x17'}
+    alert_rule_test:
+      - alertname: RooNodeMissing
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: roo}
+            exp_annotations:
+              summary: "The Roo cluster roo has fewer nodes than it had in the last day"
+              description: "Run `roo node ls`. If the node was removed on purpose, silence this alert for a day."
+      - alertname: RooAllNodesDown
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: gone}
+            exp_annotations:
+              summary: "No node of the Roo cluster gone can be scraped"
+              description: "Its sites may be down. Check that Roo runs, and that the token of Prometheus is valid."
+
+  - interval: 1m
+    input_series:
       - {series: 'up{job="roo",instance="a"}', values: '1 0x20'}
       - {series: 'roo_build_info{job="roo",instance="a"}', values: '1'}
       - {series: 'up{job="roo",instance="b"}', values: '1x20'}
@@ -121,8 +146,9 @@ tests:
 
   - interval: 1m
     input_series:
-      - {series: 'roo_tls_cert_not_after_seconds{job="roo",instance="a",name="shop"}', values: '86400x20'}
-      - {series: 'roo_tls_cert_not_after_seconds{job="roo",instance="a",name="blog"}', values: '259200x20'}
+      - {series: 'roo_tls_cert_not_after_seconds{job="roo",instance="a",name="unused"}', values: '86400x20'}
+      - {series: 'roo_expiry_seconds{job="roo",instance="a",kind="certificate",name="shop"}', values: '86400x20'}
+      - {series: 'roo_expiry_seconds{job="roo",instance="a",kind="certificate",name="blog"}', values: '259200x20'}
     alert_rule_test:
       - alertname: RooCertificateExpiresSoon
         eval_time: 20m

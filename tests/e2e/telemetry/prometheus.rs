@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 use tokio::net::TcpListener;
 use tokio::process::Command;
 
+use crate::monitor::application::Application;
 use crate::support::api::{Api, request, send};
 use crate::support::cluster::{Cluster, Node, formed};
 use crate::support::context::Context;
@@ -50,11 +51,11 @@ struct Prometheus {
 
 impl Prometheus {
     fn start(context: &Context, nodes: &[Node]) -> Result<Self> {
-        let targets: Vec<String> = nodes.iter().map(|node| node.api.address.to_string()).collect();
+        set_targets(context, nodes)?;
         let config = json!({
             "global": {"scrape_interval": "500ms", "evaluation_interval": "500ms"},
             "rule_files": [RULES],
-            "scrape_configs": [{"job_name": "edge", "static_configs": [{"targets": targets}]}],
+            "scrape_configs": [{"job_name": "edge", "file_sd_configs": [{"files": ["targets.json"], "refresh_interval": "1s"}]}],
         });
         std::fs::write(context.path("prometheus.yml"), config.to_string())?;
         let api = Api { address: free_address()?, token: None };
@@ -87,6 +88,22 @@ impl Prometheus {
         ensure!(active == expected.iter().copied().collect(), "active: {active:?}");
         Ok(())
     }
+}
+
+/// As DNS does for the tasks of a Swarm service.
+fn set_targets(context: &Context, nodes: &[Node]) -> Result<()> {
+    let targets: Vec<String> = nodes.iter().map(|node| node.api.address.to_string()).collect();
+    Ok(std::fs::write(context.path("targets.json"), json!([{ "targets": targets }]).to_string())?)
+}
+
+async fn promtool_accepts_the_metrics(context: &Context, node: &Node) -> Result<()> {
+    let file = context.path("metrics.txt");
+    std::fs::write(&file, node.api.get("/metrics").await?.text())?;
+
+    let mut command = Command::new(find_program("promtool").context("no promtool; run misc/install.sh")?);
+    let output = command.args(["check", "metrics"]).stdin(std::fs::File::open(file)?).output().await?;
+    ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    Ok(())
 }
 
 fn list(value: &Value) -> impl Iterator<Item = &Value> {
@@ -125,12 +142,12 @@ impl Problems {
         for (key, destination) in [
             ("shop.example:https".to_owned(), upstream.url()),
             ("unissued.example:https".to_owned(), upstream.url()),
-            ("down.localhost:http".to_owned(), format!("http://{nowhere}")),
             (format!("taken.localhost:{}:http", taken.local_addr()?.port()), upstream.url()),
             (format!("*:{}:tcp", tcp.port()), format!("tcp://{}", upstream.address)),
         ] {
             until("the route is accepted", async || nodes[0].route(&key, &destination).await).await?;
         }
+        stop_application_after_visits(&nodes).await?;
         Ok(Self { nodes, https: Https::trusting(&pki.root())?, tcp, _upstream: upstream, _taken: taken })
     }
 
@@ -139,6 +156,23 @@ impl Problems {
         send(self.nodes[0].http, request(Method::GET, "down.localhost", "/", "")).await?;
         send(self.tcp, request(Method::GET, "any", "/", "")).await.map(drop)
     }
+}
+
+/// All nodes have seen `down.localhost` work. Only the one that gets further requests will notice its end.
+async fn stop_application_after_visits(nodes: &[Node]) -> Result<()> {
+    let mut application = Application::running(200).await?;
+    let route = json!({ "to": application.url(), "fail_fast": true }).to_string();
+    until("the route is accepted", async || nodes[0].route("down.localhost:http", &route).await).await?;
+
+    for node in nodes {
+        until("the application is served", async || {
+            ensure!(send(node.http, request(Method::GET, "down.localhost", "/", "")).await?.status == 200);
+            Ok(())
+        })
+        .await?;
+    }
+    application.stop().await;
+    Ok(())
 }
 
 /// The PromQL of all panels and variables, with the variables set as Grafana sets them by default.
@@ -186,6 +220,10 @@ async fn every_query_has_data_and_the_alerts_match_the_problems() -> Result<()> 
         until(query, async || prometheus.has_data(query).await).await?;
     }
 
+    for node in &problems.nodes {
+        promtool_accepts_the_metrics(&context, node).await?;
+    }
+
     for node in &mut problems.nodes[1..] {
         node.process.kill().await?;
     }
@@ -194,7 +232,19 @@ async fn every_query_has_data_and_the_alerts_match_the_problems() -> Result<()> 
         problems.send_traffic().await?;
         prometheus.has_alerts(&expected).await
     })
-    .await
+    .await?;
+
+    set_targets(&context, &problems.nodes[..1])?;
+    let expected = [&PROVOKED[..], &["RooNoLeader", "RooNodeMissing"]].concat();
+    until("targets that vanish raise an alert", async || {
+        problems.send_traffic().await?;
+        prometheus.has_alerts(&expected).await
+    })
+    .await?;
+
+    set_targets(&context, &[])?;
+    let query = r#"ALERTS{alertname="RooAllNodesDown",severity="critical"}"#;
+    until("a job without targets raises an alert", async || prometheus.has_data(query).await).await
 }
 
 #[tokio::test]
