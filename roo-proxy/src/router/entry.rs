@@ -2,7 +2,7 @@
 
 use std::any::Any;
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU32, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, LazyLock, Mutex, OnceLock};
 
 use super::exceptions::{Derived, Lifted};
@@ -46,6 +46,8 @@ pub(crate) struct Entry {
     pub(crate) lifted: Lifted,
     /// The state of its limits, shared with the rules that are derived from it. The types belong to `pipeline`.
     pub(crate) counters: Arc<Mutex<Vec<Box<dyn Any + Send>>>>,
+    /// What `max_connections` or `max_in_flight` counts. It outlives an edit, as connections and requests do.
+    pub(crate) open: Arc<AtomicU32>,
     measures: OnceLock<RouteMeasures>,
 }
 
@@ -55,6 +57,7 @@ impl Entry {
         let mut entry = Entry { key: Some(key.clone()), ..Entry::named(key.to_string().into(), route) };
         if let Some(previous) = previous {
             entry.upstreams_mut().inherit(&previous.upstreams);
+            entry.open = previous.open.clone();
         }
         entry
     }
@@ -70,6 +73,7 @@ impl Entry {
                 key: self.key.clone(),
                 lifted,
                 counters: self.counters.clone(),
+                open: self.open.clone(),
                 ..Entry::with_shared(self.origin.clone(), route, self.upstreams.clone(), self.asked.clone())
             })
         };
@@ -139,6 +143,7 @@ impl Entry {
             derived: Box::default(),
             lifted: Lifted::new(),
             counters: Arc::default(),
+            open: Arc::default(),
             measures: OnceLock::new(),
         }
     }

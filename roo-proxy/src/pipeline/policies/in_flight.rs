@@ -30,8 +30,8 @@ fn follows_cache(entry: &Entry) -> bool {
 fn limit(entry: &Entry) -> Option<Box<dyn Policy>> {
     let (max, queue) = (entry.route.settings().max_in_flight?, entry.upstreams.options.queue.clone());
     // A request does not wait behind those that a policy gives a lower limit.
-    let (count, line) = (counters::shared(entry, "max_in_flight"), counters::shared(entry, ("max_in_flight", max)));
-    Some(Box::new(InFlight(Arc::new(Limit { max, count, queue, line }))))
+    let line = counters::shared(entry, ("max_in_flight", max));
+    Some(Box::new(InFlight(Arc::new(Limit { max, count: entry.open.clone(), queue, line }))))
 }
 
 struct InFlight(Arc<Limit>);

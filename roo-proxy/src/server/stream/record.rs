@@ -2,7 +2,7 @@
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 
 use metrics::{Counter, Gauge};
@@ -32,7 +32,6 @@ pub(super) const UDP_SESSIONS_DEFAULT: u32 = 4096;
 
 /// What all connections of a route share. It is kept in place of the compiled HTTP policies.
 struct RouteState {
-    open: AtomicUsize,
     open_gauge: Gauge,
     client_rules: Vec<ClientRule>,
     forwarded: Counter,
@@ -61,7 +60,6 @@ fn state(entry: &Entry) -> Option<&Arc<RouteState>> {
     let state = entry.policies.get_or_init(|| {
         let route = || entry.origin.clone();
         Some(Box::new(Arc::new(RouteState {
-            open: AtomicUsize::new(0),
             client_rules: ClientRule::all_of(&entry.route),
             open_gauge: metrics::gauge!(OPEN, "route" => route()),
             forwarded: metrics::counter!(CONNECTIONS, "route" => route(), "result" => "forwarded"),
@@ -74,7 +72,7 @@ fn state(entry: &Entry) -> Option<&Arc<RouteState>> {
 }
 
 pub(super) fn open_connections(entry: &Entry) -> usize {
-    state(entry).map_or(0, |state| state.open.load(Ordering::Relaxed))
+    entry.open.load(Ordering::Relaxed) as usize
 }
 
 /// Counts as open until it is dropped, and then writes its line.
@@ -101,11 +99,11 @@ impl Record {
         is_full: bool,
     ) -> Option<Record> {
         let state = state(&entry)?.clone();
-        let others = state.open.fetch_add(1, Ordering::Relaxed);
+        let others = entry.open.fetch_add(1, Ordering::Relaxed);
         state.open_gauge.increment(1.0);
         let max = entry.route.settings().stream.and_then(|stream| stream.max_connections);
         let max = max.or((transport == Transport::Udp).then_some(UDP_SESSIONS_DEFAULT));
-        let is_full = is_full || max.is_some_and(|max| others >= max as usize);
+        let is_full = is_full || max.is_some_and(|max| others >= max);
         let (shared, client) = (&worker.shared, ends.source.ip());
         let by_rules =
             || Some(state.client_rules.iter().find_map(|rule| rule.refusal(&shared.admission, client))?.reason);
@@ -172,7 +170,7 @@ impl Record {
 
 impl Drop for Record {
     fn drop(&mut self) {
-        self.state.open.fetch_sub(1, Ordering::Relaxed);
+        self.entry.open.fetch_sub(1, Ordering::Relaxed);
         self.state.open_gauge.decrement(1.0);
         let (Some(journal), Some(note)) = (&self.worker.journal, self.note.take()) else { return };
         let summary = Summary {
