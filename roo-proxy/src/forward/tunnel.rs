@@ -2,7 +2,6 @@
 
 use std::future::poll_fn;
 use std::io;
-use std::pin::Pin;
 use std::sync::atomic::Ordering;
 use std::task::{Poll, ready};
 use std::time::Duration;
@@ -10,12 +9,13 @@ use std::time::Duration;
 use bytes::BytesMut;
 use futures_util::future::join;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
-use tokio::time::{Instant, Sleep, sleep, timeout};
+use tokio::time::timeout;
 
 use crate::codec::websocket::{CLOSE_TO_CLIENT, Frames, close_to_server};
 use crate::net::buffer::BUFFER_BYTES;
 use crate::net::copy::Direction;
 use crate::net::deadline::Phase;
+use crate::net::relay::{IdleTimer, Outcome, Relay};
 use crate::net::stream::HasSocket;
 use crate::upstream::connection::Connection;
 use crate::worker::client::Client;
@@ -64,56 +64,64 @@ where
 {
     let _open = OpenTunnel::new(client);
     upstream.set_socket_options();
-    let [mut up, mut down] = [input, std::mem::take(&mut upstream.input)].map(|read| Direction::starting_with(&read));
-    let (mut sent, mut received) = (Frames::default(), Frames::default());
-    let (activity, upstream) = (&upstream.activity, &mut upstream.stream);
-    let mut idle: Option<Pin<Box<Sleep>>> = None;
-    let is_going_away = poll_fn(|context| {
-        let mut has_moved = false;
-        let mut track = |frames: &mut Frames, bytes: &[u8]| {
-            has_moved = true;
-            if closes_idle {
-                frames.advance(bytes);
-            }
-        };
-        let sending = up.poll(context, stream, upstream, BUFFER_BYTES, |bytes| track(&mut sent, bytes));
-        let receiving = down.poll(context, upstream, stream, BUFFER_BYTES, |bytes| track(&mut received, bytes));
-        if matches!(
-            (sending, receiving),
-            (Poll::Ready(Err(_)), _) | (_, Poll::Ready(Err(_))) | (Poll::Ready(_), Poll::Ready(_))
-        ) || up.is_broken
-            || down.is_broken
-            || up.poll_evicted(context, stream, upstream).is_ready()
-            || down.poll_evicted(context, upstream, stream).is_ready()
-        {
-            return Poll::Ready(false);
+    let activity = &upstream.activity;
+
+    let mut relay = Relay::new(stream, &mut upstream.stream);
+    relay.up = Direction::starting_with(&input);
+    relay.down = Direction::starting_with(&std::mem::take(&mut upstream.input));
+    relay.arm_reset();
+    drop(input);
+
+    // A stream of HTTP/2 or HTTP/3 is always a WebSocket.
+    let tracks_frames = closes_idle || relay.client.tcp().is_none();
+    let track = |frames: &mut Frames, bytes: &[u8]| {
+        if tracks_frames {
+            frames.advance(bytes);
+        }
+    };
+    let mut sent = Frames::default();
+    let mut received = Frames::default();
+    let mut drain_timer = IdleTimer::default();
+
+    let outcome = poll_fn(|context| {
+        let copying =
+            relay.poll(context, BUFFER_BYTES, |bytes| track(&mut sent, bytes), |bytes| track(&mut received, bytes));
+        if copying.is_ready() {
+            return copying;
+        }
+        if has_sender_left(&relay.up) || has_sender_left(&relay.down) {
+            return Poll::Ready(Outcome::Complete);
         }
         if !closes_idle {
             return Poll::Pending;
         }
+
         ready!(activity.poll_drain(context));
-        let idle = idle.get_or_insert_with(|| Box::pin(sleep(idle_timeout(client))));
-        if has_moved {
-            idle.as_mut().reset(Instant::now() + idle_timeout(client));
-        }
-        ready!(idle.as_mut().poll(context));
-        let is_idle =
-            sent.is_between_frames() && received.is_between_frames() && !up.is_blocked() && !down.is_blocked();
-        if is_idle { Poll::Ready(true) } else { Poll::Pending }
+        ready!(drain_timer.poll(context, relay.total(), || client.worker.shared.drain_idle_timeout()));
+        let is_idle = sent.is_between_frames() && received.is_between_frames() && !relay.is_blocked();
+        if is_idle { Poll::Ready(Outcome::Idle) } else { Poll::Pending }
     })
     .await;
-    if is_going_away {
-        let frame = close_to_server();
-        let (to_client, to_server) = (close(stream, &received, &CLOSE_TO_CLIENT), close(upstream, &sent, &frame));
-        // The tunnel ends whether or not they answer.
-        let _ = Box::pin(timeout(CLOSE_TIMEOUT, join(to_client, to_server))).await;
-    }
+
+    let outcome = match outcome {
+        Outcome::Idle => {
+            let frame = close_to_server();
+            let to_client = close(relay.client, &received, &CLOSE_TO_CLIENT);
+            let to_server = close(relay.upstream, &sent, &frame);
+            // The tunnel ends whether or not they answer.
+            let _ = Box::pin(timeout(CLOSE_TIMEOUT, join(to_client, to_server))).await;
+            Outcome::Complete
+        }
+        // A browser may cancel its stream after the Close frame.
+        Outcome::ClientFailed if sent.has_closed() => Outcome::Complete,
+        outcome => outcome,
+    };
+    relay.finish(outcome).await;
 }
 
-/// 5 to 10 % of the drain timeout. The jitter spreads the reconnects.
-fn idle_timeout(client: &Client) -> Duration {
-    let drain = client.worker.shared.drain_timeout.get().copied().unwrap_or_default();
-    drain.mul_f64(0.05 * (1.0 + fastrand::f64()))
+/// A FIN without a close_notify is not a half-close: the sender reads no more either.
+fn has_sender_left(direction: &Direction) -> bool {
+    direction.lacks_close_notify && direction.is_complete()
 }
 
 /// Sends a Close frame, unless `written` had one. Reads to the end, since unread bytes would reset the connection.

@@ -8,12 +8,15 @@ use bytes::{Buf, BytesMut};
 use tokio::io::AsyncRead;
 use tokio_util::io::poll_read_buf;
 
+use super::machine::WorkerLimits;
 use super::stream::Wire;
 
 /// Empty buffers for whoever reads next. Never leaves its worker's thread.
 #[derive(Debug)]
 pub(crate) struct Buffers {
     kept: RefCell<Vec<BytesMut>>,
+    /// Further buffers are freed.
+    kept_max: usize,
     /// Bytes to read at once while a large body moves.
     read_max: Cell<usize>,
 }
@@ -21,12 +24,13 @@ pub(crate) struct Buffers {
 /// Bytes of one buffer: a head and a small body, or a full record of TLS.
 pub(crate) const BUFFER_BYTES: usize = 16 * 1024;
 
-/// Buffers kept; further ones are freed.
-const KEPT_MAX: usize = 64;
-
 impl Default for Buffers {
     fn default() -> Buffers {
-        Buffers { kept: RefCell::default(), read_max: Cell::new(BUFFER_BYTES) }
+        Buffers {
+            kept: RefCell::default(),
+            kept_max: WorkerLimits::current().socket_buffers,
+            read_max: Cell::new(BUFFER_BYTES),
+        }
     }
 }
 
@@ -58,7 +62,7 @@ impl Buffers {
             return;
         }
         let mut kept = self.kept.borrow_mut();
-        if kept.len() < KEPT_MAX {
+        if kept.len() < self.kept_max {
             kept.push(buffer);
         }
     }

@@ -37,9 +37,12 @@ pub(crate) struct Direction {
     needs_flush: bool,
     is_at_end: bool,
     is_done: bool,
-    /// Whether a write has failed, or the sender has closed TLS without a close_notify.
-    pub(crate) is_broken: bool,
-    pub(crate) has_write_failed: bool,
+    /// Whether the sender has closed TLS without a close_notify.
+    pub(crate) lacks_close_notify: bool,
+    /// Of a write, a flush or the shutdown.
+    write_error: Option<io::ErrorKind>,
+    /// Set if a write to the sender has consumed its socket's error. Reads then end as if a FIN had arrived.
+    pub(super) is_sender_reset: bool,
     /// Set if the receiver's socket is closed as soon as this direction ends, which sends the FIN too.
     pub(crate) skips_shutdown: bool,
     total: u64,
@@ -57,6 +60,17 @@ impl Direction {
         self.is_done && self.is_at_end
     }
 
+    /// Whether the receiver has failed before the sender's end.
+    pub(super) fn has_write_failed(&self) -> bool {
+        self.write_error.is_some() && !self.is_at_end
+    }
+
+    /// Whether a write has found that the receiver is gone without a FIN. After a FIN, Linux reports a reset as `EPIPE`.
+    /// `ENOTCONN` is from a shutdown, which leaves the socket's error to the next read.
+    pub(super) fn is_receiver_reset(&self) -> bool {
+        !matches!(self.write_error, None | Some(io::ErrorKind::BrokenPipe | io::ErrorKind::NotConnected))
+    }
+
     /// The bytes that were passed on.
     pub(crate) fn total(&self) -> u64 {
         self.total
@@ -67,13 +81,12 @@ impl Direction {
         !self.is_done && (self.written < self.buffer.len() || self.pipe.is_some())
     }
 
-    /// Charges a blocked direction to the memory budget. Ready if it is evicted; both sockets are then reset when closed.
-    pub(crate) fn poll_evicted(
-        &mut self,
-        context: &Context<'_>,
-        from: &impl HasSocket,
-        to: &impl HasSocket,
-    ) -> Poll<()> {
+    /// Charges a blocked direction to the memory budget. Ready if it is evicted.
+    pub(crate) fn poll_evicted(&mut self, context: &Context<'_>, from: &impl HasSocket) -> Poll<()> {
+        // A client's `Stream` has a charge of its own.
+        if self.write_error == Some(io::ErrorKind::OutOfMemory) {
+            return Poll::Ready(());
+        }
         if !self.is_blocked() {
             if let Some(stall) = &mut self.stall {
                 stall.0.clear();
@@ -83,10 +96,7 @@ impl Direction {
         let (stall, source) = &mut **self.stall.get_or_insert_default();
         let unread = from.tcp().map_or(from.window_bytes(), |socket| source.measure(socket, self.total));
         let held = self.buffer.capacity() + self.pipe.as_ref().map_or(0, Pipe::len);
-        ready!(stall.poll_evicted(context, self.total, unread + held + 2 * BLOCKED_BYTES));
-        from.reset_on_close();
-        to.reset_on_close();
-        Poll::Ready(())
+        stall.poll_evicted(context, self.total, unread + held + 2 * BLOCKED_BYTES)
     }
 
     /// Fails only if reading does. A failed write ends this direction alone: the peer's last bytes may still be unread.
@@ -102,7 +112,8 @@ impl Direction {
         for _ in 0..READS_PER_TURN {
             while !self.is_done && self.written < self.buffer.len() {
                 match ready!(Pin::new(&mut *to).poll_write(context, &self.buffer[self.written..])) {
-                    Ok(0) | Err(_) => self.fail_write(),
+                    Ok(0) => self.fail_write(io::ErrorKind::WriteZero),
+                    Err(error) => self.fail_write(error.kind()),
                     Ok(bytes) => {
                         on_write(&self.buffer[self.written..][..bytes]);
                         self.total += bytes as u64;
@@ -118,8 +129,10 @@ impl Direction {
                 continue;
             }
             if self.is_at_end && !self.is_done {
-                if !self.skips_shutdown {
-                    let _ = ready!(Pin::new(&mut *to).poll_shutdown(context));
+                if !self.skips_shutdown
+                    && let Err(error) = ready!(Pin::new(&mut *to).poll_shutdown(context))
+                {
+                    self.fail_write(error.kind());
                 }
                 self.is_done = true;
             }
@@ -129,20 +142,25 @@ impl Direction {
             self.buffer =
                 Some(SPARE.take()).filter(|spare| spare.capacity() == size).unwrap_or_else(|| Vec::with_capacity(size));
             match poll_read_buf(Pin::new(&mut *from), context, &mut self.buffer) {
+                Poll::Ready(Ok(0) | Err(_)) if self.is_sender_reset => {
+                    return Poll::Ready(Err(io::ErrorKind::ConnectionReset.into()));
+                }
                 Poll::Ready(Ok(bytes)) => {
                     self.is_at_end = bytes == 0;
                     self.record_read(bytes);
                 }
                 // Many TLS clients close without a close_notify.
                 Poll::Ready(Err(error)) if error.kind() == io::ErrorKind::UnexpectedEof => {
-                    (self.is_at_end, self.is_broken) = (true, true)
+                    self.is_at_end = true;
+                    self.lacks_close_notify = true;
                 }
                 Poll::Ready(Err(error)) => return Poll::Ready(Err(error)),
                 Poll::Pending => {
                     self.release();
                     if self.needs_flush {
-                        self.is_done = ready!(Pin::new(&mut *to).poll_flush(context)).is_err();
-                        self.is_broken |= self.is_done;
+                        if let Err(error) = ready!(Pin::new(&mut *to).poll_flush(context)) {
+                            self.fail_write(error.kind());
+                        }
                         self.needs_flush = false;
                     }
                     return if self.is_done { Poll::Ready(Ok(())) } else { Poll::Pending };
@@ -170,7 +188,8 @@ impl Direction {
         let has_bytes = self.pipe.is_some();
         while let Some(pipe) = &mut self.pipe {
             match ready!(pipe.poll_send(context, to)) {
-                Ok(0) | Err(_) => self.fail_write(),
+                Ok(0) => self.fail_write(io::ErrorKind::WriteZero),
+                Err(error) => self.fail_write(error.kind()),
                 Ok(bytes) => {
                     self.total += bytes as u64;
                     self.pipe = self.pipe.take().and_then(Pipe::or_release);
@@ -185,8 +204,10 @@ impl Direction {
     }
 
     #[cold]
-    fn fail_write(&mut self) {
-        (self.is_done, self.is_broken, self.has_write_failed, self.pipe) = (true, true, true, None);
+    fn fail_write(&mut self, error: io::ErrorKind) {
+        self.write_error = Some(error);
+        self.is_done = true;
+        self.pipe = None;
     }
 
     #[inline(always)]

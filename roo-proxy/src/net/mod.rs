@@ -14,9 +14,13 @@ pub(crate) mod handshake_share;
 pub(crate) mod idle_timeouts;
 pub(crate) mod keepalive;
 pub(crate) mod listener;
+pub(crate) mod machine;
 mod pipe;
 #[cfg(test)]
 mod pipe_test;
+pub(crate) mod quota;
+pub(crate) mod relay;
+pub(crate) mod send_queue;
 pub(crate) mod spool;
 pub(crate) mod stream;
 mod udp_listener;

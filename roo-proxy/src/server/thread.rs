@@ -17,7 +17,8 @@ use crate::worker::{Worker, WorkerParams};
 /// Starts a worker. The receiver resolves when its thread is at its end.
 pub(crate) fn start_worker(seed: WorkerParams, doors: Doors) -> Result<oneshot::Receiver<()>, StartError> {
     let (alive, ended) = oneshot::channel();
-    spawn(&format!("roo-proxy-{}", seed.index), move |runtime, started| {
+    let blocking_threads = seed.shared.worker_limits.blocking_threads;
+    spawn(&format!("roo-proxy-{}", seed.index), blocking_threads, move |runtime, started| {
         let _alive = Alive { _sender: alive, stop: seed.stop.clone() };
         let registered = {
             let _context = runtime.enter();
@@ -51,8 +52,12 @@ impl Drop for Alive {
 }
 
 /// Starts the thread on which upstream names are kept fresh. It ends with `cut`.
-pub(crate) fn start_names(server: Option<SocketAddr>, cut: CancellationToken) -> Result<Arc<Names>, StartError> {
-    spawn("roo-names", move |runtime, started| {
+pub(crate) fn start_names(
+    server: Option<SocketAddr>,
+    blocking_threads: usize,
+    cut: CancellationToken,
+) -> Result<Arc<Names>, StartError> {
+    spawn("roo-names", blocking_threads, move |runtime, started| {
         let handle = Handle::clone(runtime.handle());
         runtime.block_on(async move {
             let resolver = match resolver::resolver(server) {
@@ -66,15 +71,17 @@ pub(crate) fn start_names(server: Option<SocketAddr>, cut: CancellationToken) ->
 }
 
 /// Runs `main` on a new thread with an event loop, and waits until it says that it has started.
-fn spawn<T, F>(name: &str, main: F) -> Result<T, StartError>
+fn spawn<T, F>(name: &str, blocking_threads: usize, main: F) -> Result<T, StartError>
 where
     T: Send + 'static,
     F: FnOnce(LocalRuntime, SyncSender<io::Result<T>>) + Send + 'static,
 {
     let (started, outcome) = sync_channel(1);
+    let mut builder = Builder::new_current_thread();
+    builder.enable_all().max_blocking_threads(blocking_threads);
     std::thread::Builder::new()
         .name(name.to_owned())
-        .spawn(move || match Builder::new_current_thread().enable_all().build_local(LocalOptions::default()) {
+        .spawn(move || match builder.build_local(LocalOptions::default()) {
             Ok(runtime) => main(runtime, started),
             Err(fault) => drop(started.send(Err(fault))),
         })

@@ -13,6 +13,7 @@ use super::backlog::CloseRequest;
 use super::connection::{Connection, UpstreamStream};
 use crate::map::Map;
 use crate::net::deadline::Phase;
+use crate::net::machine::WorkerLimits;
 
 /// What makes two upstream connections interchangeable.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -175,6 +176,24 @@ impl Pool {
         self.closing.borrow_mut().clear();
         self.idle.borrow_mut().retain(|_, list| keep(list));
         self.of_clients.borrow_mut().retain(|_, list| keep(list));
+        self.trim(WorkerLimits::current().idle_upstream_connections);
+    }
+
+    /// Closes shared connections beyond `total_max`. Each key loses its oldest ones, in proportion to its number.
+    fn trim(&self, total_max: usize) {
+        let mut idle = self.idle.borrow_mut();
+        let total: usize = idle.values().map(Vec::len).sum();
+        let excess = total.saturating_sub(total_max);
+        if excess == 0 {
+            return;
+        }
+
+        let mut left = excess;
+        for list in idle.values_mut() {
+            let closed = (list.len() * excess).div_ceil(total).min(left);
+            list.drain(..closed);
+            left -= closed;
+        }
     }
 }
 

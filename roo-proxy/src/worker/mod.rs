@@ -99,6 +99,7 @@ impl Worker {
     pub(crate) fn new(seed: WorkerParams) -> (Rc<Worker>, mpsc::Receiver<WorkerQuery>) {
         let WorkerParams { index, shared, tls, stop, names, queries } = seed;
         shared.budget.install();
+        shared.worker_limits.install();
         let pool = Pool::new(shared.config.limits.idle_upstream_connections);
         let worker = Rc::new(Worker {
             index,

@@ -25,6 +25,8 @@ use crate::config::Config;
 use crate::message::static_replies::Replies;
 use crate::net::budget::Budget;
 use crate::net::listener::Listeners;
+use crate::net::machine::{Machine, WorkerLimits};
+use crate::net::quota::Quota;
 use crate::net::spool::Storage;
 use crate::route::files::Sites;
 use crate::route::files::path::FileTest;
@@ -88,6 +90,8 @@ pub(crate) struct Shared {
     pub(crate) https_port: u16,
     pub(crate) counts: Counts,
     pub(crate) budget: Arc<Budget>,
+    pub(crate) compressor_memory: Arc<Quota>,
+    pub(crate) worker_limits: WorkerLimits,
     pub(crate) spools: Arc<Storage>,
     pub(crate) cache: Cache,
     /// Set before the drain begins.
@@ -126,6 +130,7 @@ impl Counts {
 impl Shared {
     pub(crate) fn new(
         config: Config,
+        machine: Machine,
         listeners: &Listeners,
         events: EventSender,
         access: Option<Writer>,
@@ -140,6 +145,8 @@ impl Shared {
         Shared {
             spools: Arc::new(Storage::new(budget.clone(), files_max)),
             budget,
+            compressor_memory: Quota::new(machine.compressor_bytes()),
+            worker_limits: machine.worker_limits(listeners.workers()),
             cache: Cache::default(),
             drain_timeout: OnceLock::new(),
             wanted_ports: watch::Sender::default(),
@@ -191,6 +198,12 @@ impl Shared {
             spans: Arc::default(),
             queries,
         }
+    }
+
+    /// How long a drain leaves an idle tunnel or TCP connection open: 5 to 10 % of its timeout. The jitter spreads the reconnects.
+    pub(crate) fn drain_idle_timeout(&self) -> Duration {
+        let drain = self.drain_timeout.get().copied().unwrap_or_default();
+        drain.mul_f64(0.05 * (1.0 + fastrand::f64()))
     }
 
     /// Whether the service has an instance or can be woken.

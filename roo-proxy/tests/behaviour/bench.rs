@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
 use roo_proxy::{
-    Certificates, Config, Control, Events, HostPattern, Listeners, Proxy, RouteTable, Timeouts, certified_key,
+    Certificates, Config, Control, Events, HostPattern, Listeners, Machine, Proxy, RouteTable, Timeouts, certified_key,
 };
 use rustls::RootCertStore;
 use rustls::sign::CertifiedKey;
@@ -42,10 +42,14 @@ impl Bench {
         Bench::on(Listeners::bind(loopback(), loopback(), workers).unwrap(), config)
     }
 
-    pub(crate) fn on(listeners: Listeners, mut config: Config) -> Bench {
+    pub(crate) fn on(listeners: Listeners, config: Config) -> Bench {
+        Bench::on_machine(Machine::default(), listeners, config)
+    }
+
+    pub(crate) fn on_machine(machine: Machine, listeners: Listeners, mut config: Config) -> Bench {
         config.resolver.get_or_insert_with(denying_dns);
         let (http, https) = (listeners.http(), listeners.https());
-        let (proxy, events) = Proxy::start(listeners, config).unwrap();
+        let (proxy, events) = Proxy::start_on(machine, listeners, config).unwrap();
         let control = proxy.control();
         Bench { proxy, events, control, http, https, authority: Authority::new() }
     }

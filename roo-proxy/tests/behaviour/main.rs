@@ -41,6 +41,7 @@ mod irregular_requests;
 mod irregular_responses;
 mod latency_limits;
 mod limits;
+mod machine;
 mod metrics;
 mod names;
 mod paths;

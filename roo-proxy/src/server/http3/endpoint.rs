@@ -30,9 +30,6 @@ use crate::worker::client::{Client, ConnectionPermit, boxed};
 /// With so many connections in their handshake or closing, a client must first prove its address (Retry).
 const RETRY_THRESHOLD: usize = 128;
 
-/// With so many, new clients are refused. They fall back to TCP.
-const UNESTABLISHED_MAX: usize = 2_048;
-
 /// Time to send the last CONNECTION_CLOSE frames before the worker ends.
 pub(crate) const CLOSE_TIMEOUT: Duration = Duration::from_millis(100);
 
@@ -110,13 +107,15 @@ impl Endpoint {
         let is_stopping = worker.stop.drain.is_cancelled() && !shared.http3.is_handed_over.load(Ordering::Relaxed);
         // Such a load balancer cannot name the client here, and policies must not see its address instead.
         let hides_client = contains(&shared.config.proxy_protocol_from, ends.source.ip());
-        if is_stopping || hides_client || unestablished >= UNESTABLISHED_MAX || shared.refuses_banned(ends.source.ip())
+        // Refused clients fall back to TCP.
+        let unestablished_max = shared.worker_limits.unestablished_quic_connections;
+        if is_stopping || hides_client || unestablished >= unestablished_max || shared.refuses_banned(ends.source.ip())
         {
             return incoming.refuse();
         }
         // Spoofed handshakes must not use up a small connection limit either.
         let threshold = RETRY_THRESHOLD.min(shared.config.limits.connections / 4 / shared.counts.requests.len());
-        if unestablished >= threshold && !incoming.remote_address_validated() {
+        if unestablished >= threshold.min(unestablished_max / 2) && !incoming.remote_address_validated() {
             self.counters.retries.increment(1);
             // Fails only for a validated address.
             return drop(incoming.retry());

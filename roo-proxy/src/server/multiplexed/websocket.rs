@@ -10,7 +10,7 @@ use std::time::Duration;
 use bytes::{Buf, Bytes};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-use super::stream::{RequestStream, StreamError};
+use super::stream::RequestStream;
 use crate::codec::{Kind, Response};
 use crate::forward::tunnel_stream;
 use crate::message::failure::Failure;
@@ -84,8 +84,6 @@ impl<S: RequestStream> AsyncRead for Duplex<'_, '_, S> {
             match ready!(self.stream.borrow_mut().poll_data(context)) {
                 Ok(Some(data)) => self.input = data,
                 Ok(None) => return Poll::Ready(Ok(())),
-                // Clients end a tunnel by this as well.
-                Err(StreamError::Cancelled) => return Poll::Ready(Ok(())),
                 Err(fault) => return Poll::Ready(Err(io::Error::other(fault))),
             }
         }

@@ -3,8 +3,9 @@
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use crate::net::machine::WorkerLimits;
+
 const SESSION_BYTES_MAX: usize = 256 << 10;
-const NODE_BYTES_MAX: usize = 32 << 20;
 
 /// What a datagram costs besides its content.
 const OVERHEAD_BYTES: usize = 64;
@@ -20,7 +21,8 @@ impl Queue {
     /// Returns whether there was room.
     pub(super) fn push(&mut self, datagram: &[u8], node_bytes: &AtomicUsize) -> bool {
         let cost = datagram.len() + OVERHEAD_BYTES;
-        if self.bytes + cost > SESSION_BYTES_MAX || node_bytes.load(Ordering::Relaxed) + cost > NODE_BYTES_MAX {
+        let node_bytes_max = WorkerLimits::current().node_udp_queue_bytes;
+        if self.bytes + cost > SESSION_BYTES_MAX || node_bytes.load(Ordering::Relaxed) + cost > node_bytes_max {
             return false;
         }
         node_bytes.fetch_add(cost, Ordering::Relaxed);
@@ -55,7 +57,10 @@ mod tests {
         let empty = (0..10_000).filter(|_| queues[0].push(&[], &node_bytes)).count();
         assert_eq!(empty, SESSION_BYTES_MAX / OVERHEAD_BYTES);
         let held = queues.iter_mut().map(|queue| queue.push(&largest, &node_bytes)).filter(|held| *held).count();
-        assert_eq!(held, (NODE_BYTES_MAX - SESSION_BYTES_MAX) / (largest.len() + OVERHEAD_BYTES));
+        assert_eq!(
+            held,
+            (WorkerLimits::FULL.node_udp_queue_bytes - SESSION_BYTES_MAX) / (largest.len() + OVERHEAD_BYTES)
+        );
         for queue in &mut queues {
             while queue.pop(&node_bytes).is_some() {}
         }

@@ -2,6 +2,7 @@
 
 mod bans;
 mod document;
+mod endings;
 mod sni;
 mod tcp;
 mod udp;

@@ -3,6 +3,7 @@
 use std::hash::Hash;
 
 use crate::map::Map;
+use crate::net::machine::WorkerLimits;
 
 /// Two generations. When the newer one is full, the older one is dropped; a hit moves an item to the newer one.
 pub(super) struct Cache<K, V> {
@@ -29,7 +30,7 @@ impl<K: Copy + Eq + Hash, V: Clone> Cache<K, V> {
 
     /// Adds a value that owns `heap_bytes`.
     pub(super) fn insert(&mut self, key: K, value: V, heap_bytes: usize) {
-        if self.newer_bytes >= GENERATION_BYTES_MAX {
+        if self.newer_bytes >= generation_bytes_max() {
             self.older = std::mem::take(&mut self.newer);
             self.newer_bytes = 0;
         }
@@ -38,7 +39,9 @@ impl<K: Copy + Eq + Hash, V: Clone> Cache<K, V> {
     }
 }
 
-const GENERATION_BYTES_MAX: usize = 2 << 20;
+fn generation_bytes_max() -> usize {
+    WorkerLimits::current().credential_cache_bytes / 2
+}
 
 /// An estimate of what an item takes in the table and in the allocator.
 const ITEM_BYTES: usize = 256;
@@ -51,7 +54,7 @@ mod tests {
     fn it_is_bounded_and_keeps_what_is_used() {
         let mut cache = Cache::default();
         for key in 0..1000 {
-            cache.insert(key, key, GENERATION_BYTES_MAX / 10);
+            cache.insert(key, key, generation_bytes_max() / 10);
             assert_eq!(cache.get(0), Some(0));
             assert!(cache.newer.len() + cache.older.len() <= 20);
         }

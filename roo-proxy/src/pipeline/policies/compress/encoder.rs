@@ -2,12 +2,15 @@
 
 use std::cell::{Cell, RefCell};
 use std::io::{self, Write};
+use std::sync::Arc;
 
 use bytes::BytesMut;
 use flate2::{Compress, Compression, FlushCompress, Status};
 use zstd::stream::raw::{self, CParameter, InBuffer, Operation, OutBuffer};
 
 use super::encoding::Encoding;
+use crate::net::machine::WorkerLimits;
+use crate::net::quota::{Quota, Reservation};
 use crate::pipeline::body::BodyTransform;
 
 /// A window of 128 KiB. It bounds the memory of a compressor and the input that one call can have to process.
@@ -23,11 +26,11 @@ const GZIP_WINDOW_LOG: u8 = 15;
 /// The output of one call to gzip or zstd.
 const CHUNK_BYTES: usize = 16 * 1024;
 
-/// Responses that one worker compresses at a time. Further ones are sent uncompressed.
-const ENCODERS_MAX: usize = 128;
+/// The other codings leave this much of the node's quota to gzip, or half of it if that is less.
+const GZIP_RESERVE_BYTES: usize = 32 << 20;
 
-/// Finished compressors that one worker keeps for reuse.
-const IDLE_MAX: usize = 4;
+/// Responses that one worker compresses at a time, which bounds the delay for its other connections.
+const ENCODERS_MAX: usize = 128;
 
 thread_local! {
     static ENCODERS: Cell<usize> = const { Cell::new(0) };
@@ -40,6 +43,7 @@ pub(super) struct Encoder {
     encoding: Encoding,
     /// Set by the first write.
     stream: Option<Stream>,
+    _memory: Reservation,
 }
 
 enum Stream {
@@ -49,12 +53,21 @@ enum Stream {
 }
 
 impl Encoder {
-    /// `None` if this worker is at its limit.
-    pub(super) fn try_new(encoding: Encoding) -> Option<Encoder> {
-        (ENCODERS.get() < ENCODERS_MAX).then(|| {
-            ENCODERS.set(ENCODERS.get() + 1);
-            Encoder { encoding, stream: None }
-        })
+    /// `None` if the node has no memory for this coding, or this worker is at its limit.
+    pub(super) fn try_new(encoding: Encoding, quota: &Arc<Quota>) -> Option<Encoder> {
+        if ENCODERS.get() >= ENCODERS_MAX {
+            return None;
+        }
+
+        let headroom = if encoding == Encoding::Gzip { 0 } else { GZIP_RESERVE_BYTES.min(quota.limit() / 2) };
+        let memory = quota.reserve(memory_bytes(encoding), headroom)?;
+
+        ENCODERS.set(ENCODERS.get() + 1);
+        Some(Encoder { encoding, stream: None, _memory: memory })
+    }
+
+    pub(super) fn encoding(&self) -> Encoding {
+        self.encoding
     }
 
     fn take_stream(&mut self) -> io::Result<Stream> {
@@ -108,10 +121,10 @@ impl BodyTransform for Encoder {
             }
         }
         IDLE.with_borrow_mut(|idle| {
-            if idle.len() == IDLE_MAX {
+            idle.push((self.encoding, finished));
+            if idle.len() > WorkerLimits::current().idle_compressors {
                 idle.remove(0);
             }
-            idle.push((self.encoding, finished));
         });
         Ok(())
     }
@@ -141,6 +154,15 @@ impl Stream {
             ))),
             Encoding::Gzip => Stream::Gzip(Compress::new_gzip(Compression::new(GZIP_LEVEL), GZIP_WINDOW_LOG)),
         })
+    }
+}
+
+/// The resident memory of a compressor whose window is full, with its pending output.
+fn memory_bytes(encoding: Encoding) -> usize {
+    match encoding {
+        Encoding::Zstd => 1 << 20,
+        Encoding::Brotli => 2 << 20,
+        Encoding::Gzip => 400 << 10,
     }
 }
 
@@ -184,12 +206,16 @@ mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
 
+    fn without_quota(encoding: Encoding) -> Option<Encoder> {
+        Encoder::try_new(encoding, &Quota::new(usize::MAX))
+    }
+
     #[test]
     fn a_worker_compresses_a_bounded_number_of_responses() {
-        let mut encoders: Vec<_> = std::iter::from_fn(|| Encoder::try_new(Encoding::Gzip)).take(10_000).collect();
+        let mut encoders: Vec<_> = std::iter::from_fn(|| without_quota(Encoding::Gzip)).take(10_000).collect();
         assert_eq!(encoders.len(), ENCODERS_MAX);
         encoders.pop();
-        assert!(Encoder::try_new(Encoding::Gzip).is_some());
+        assert!(without_quota(Encoding::Gzip).is_some());
     }
 
     #[test]
@@ -198,7 +224,7 @@ mod tests {
         let text: Vec<u8> = std::iter::repeat_with(|| random.alphanumeric() as u8).take(100_000).collect();
         for encoding in [Encoding::Gzip, Encoding::Zstd] {
             let compress = |finishes: bool| {
-                let (mut encoder, mut output) = (Encoder::try_new(encoding).unwrap(), BytesMut::new());
+                let (mut encoder, mut output) = (without_quota(encoding).unwrap(), BytesMut::new());
                 encoder.write(&text[..60_000], &mut output).unwrap();
                 encoder.flush(&mut output).unwrap();
                 encoder.write(&text[60_000..], &mut output).unwrap();
@@ -222,7 +248,7 @@ mod tests {
     fn a_compressor_holds_back_a_bounded_amount() {
         let mut random = fastrand::Rng::with_seed(1);
         for encoding in Encoding::ALL {
-            let (mut encoder, mut output) = (Encoder::try_new(encoding).unwrap(), BytesMut::new());
+            let (mut encoder, mut output) = (without_quota(encoding).unwrap(), BytesMut::new());
             let mut piece = [0; 16 * 1024];
             for pieces in 1..=40 {
                 random.fill(&mut piece);

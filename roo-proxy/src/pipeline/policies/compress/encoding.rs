@@ -21,12 +21,6 @@ impl Encoding {
         }
     }
 
-    /// The coding with the highest q value in these `Accept-Encoding` headers. `None` if the client accepts none of them or
-    /// prefers `identity`.
-    pub(super) fn negotiate<'a>(headers: impl Iterator<Item = &'a [u8]>) -> Option<Encoding> {
-        Encoding::accepted(headers).next()
-    }
-
     /// The codings that the client likes at least as much as `identity`, best first.
     pub(in crate::pipeline::policies) fn accepted<'a>(
         headers: impl Iterator<Item = &'a [u8]>,
@@ -80,7 +74,7 @@ mod tests {
             ("deflate, identity;q=0", ""),
             ("", ""),
         ] {
-            let chosen = Encoding::negotiate([header.as_bytes()].into_iter());
+            let chosen = Encoding::accepted([header.as_bytes()].into_iter()).next();
             assert_eq!(chosen.map_or("", Encoding::name), expected, "{header}");
         }
     }

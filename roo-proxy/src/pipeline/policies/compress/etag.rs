@@ -10,12 +10,14 @@ pub(super) fn with_suffix(tag: &[u8], encoding: Encoding) -> Option<HeaderValue>
     HeaderValue::from_bytes(&[tag.strip_suffix(b"\"")?, &suffix(encoding)].concat()).ok()
 }
 
-/// A list of tags, and after it each tag that ends in the suffix of this encoding, without that suffix. The originals stay
+/// A list of tags, and after it each tag that ends in the suffix of one of these codings, without that suffix. The originals stay
 /// because a service that compresses by itself may use the same suffixes. `None` if no tag has one.
-pub(super) fn with_originals(tags: &[u8], encoding: Encoding) -> Option<HeaderValue> {
-    let (mut originals, suffix) = (Vec::new(), suffix(encoding));
-    for tag in tags.split(|byte| *byte == b',').filter_map(|tag| tag.trim_ascii().strip_suffix(&suffix[..])) {
-        originals.extend([&b", "[..], tag, b"\""].concat());
+pub(super) fn with_originals(tags: &[u8], encodings: impl Iterator<Item = Encoding>) -> Option<HeaderValue> {
+    let mut originals = Vec::new();
+    for suffix in encodings.map(suffix) {
+        for tag in tags.split(|byte| *byte == b',').filter_map(|tag| tag.trim_ascii().strip_suffix(&suffix[..])) {
+            originals.extend([&b", "[..], tag, b"\""].concat());
+        }
     }
     if originals.is_empty() { None } else { HeaderValue::from_bytes(&[tags, &originals].concat()).ok() }
 }

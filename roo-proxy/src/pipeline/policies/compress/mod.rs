@@ -47,10 +47,10 @@ impl Policy for Compress {
     fn on_request<'a>(&'a self, context: &'a mut RequestContext<'_>) -> Decision<'a> {
         let joined =
             |context: &RequestContext<'_>, name: &HeaderName| context.header(name).collect::<Vec<_>>().join(&b", "[..]);
-        // A cached response is only valid in the coding that the client would get now.
+        // A cached response is only valid in a coding that the client may get now.
         let cached = joined(context, &IF_NONE_MATCH);
         if !cached.is_empty()
-            && let Some(tags) = accepted(context).and_then(|encoding| etag::with_originals(&cached, encoding))
+            && let Some(tags) = etag::with_originals(&cached, accepted(context))
         {
             context.edits.headers.set(IF_NONE_MATCH, tags);
         }
@@ -71,11 +71,12 @@ impl Policy for Compress {
             return;
         }
         response.vary("Accept-Encoding");
-        let Some(encoding) = accepted(context) else { return };
         if context.original_header(&CACHE_CONTROL).any(forbids_transform) {
             return;
         }
-        let Some(encoder) = Encoder::try_new(encoding) else { return };
+        let quota = &context.client.worker.shared.compressor_memory;
+        let Some(encoder) = accepted(context).find_map(|encoding| Encoder::try_new(encoding, quota)) else { return };
+        let encoding = encoder.encoding();
         match tag(response, encoding) {
             Some(tag) => response.headers.set(ETAG, tag),
             None => response.headers.remove(ETAG),
@@ -89,9 +90,9 @@ impl Policy for Compress {
     }
 }
 
-/// The coding for this request, by what the client sent: the route may hide `Accept-Encoding` from the service.
-fn accepted(context: &RequestContext<'_>) -> Option<Encoding> {
-    Encoding::negotiate(context.original_header(&ACCEPT_ENCODING))
+/// The codings for this request, best first, by what the client sent: the route may hide `Accept-Encoding` from the service.
+fn accepted(context: &RequestContext<'_>) -> impl Iterator<Item = Encoding> {
+    Encoding::accepted(context.original_header(&ACCEPT_ENCODING))
 }
 
 fn tag(response: &ResponseHead<'_>, encoding: Encoding) -> Option<HeaderValue> {
@@ -103,7 +104,8 @@ fn not_modified(context: &RequestContext<'_>, response: &mut ResponseHead<'_>) {
     response.vary("Accept-Encoding");
     let is_cached =
         |tag: &HeaderValue| context.original_header(&IF_NONE_MATCH).any(|tags| etag::is_listed(tags, tag.as_bytes()));
-    if let Some(tag) = accepted(context).and_then(|encoding| tag(response, encoding)).filter(is_cached) {
+    let cached = accepted(context).filter_map(|encoding| tag(response, encoding)).find(is_cached);
+    if let Some(tag) = cached {
         response.headers.set(ETAG, tag);
         response.headers.remove(ACCEPT_RANGES);
     }

@@ -15,8 +15,7 @@ use tokio::time::Instant;
 
 use super::{Body, Kind, Representation};
 use crate::map::Map;
-
-const BYTES_MAX: usize = 8 << 20;
+use crate::net::machine::WorkerLimits;
 
 /// What an entry takes besides its path and content, roughly.
 const ENTRY_BYTES: usize = 384;
@@ -106,7 +105,7 @@ pub(super) fn insert(location: String, status: Status, file: &Representation) {
     let bytes = ENTRY_BYTES + location.len() + content.as_ref().map_or(0, |_| file.length as usize);
     let (tag, modified, now) = (file.tag.clone(), file.modified.clone(), Instant::now());
     CACHE.with_borrow_mut(|cache| {
-        while cache.bytes + bytes > BYTES_MAX {
+        while cache.bytes + bytes > WorkerLimits::current().file_cache_bytes && !cache.files.is_empty() {
             cache.files.retain(|_, known| now < known.expires && fastrand::u8(..4) > 0);
             cache.bytes = cache.files.values().map(|known| known.bytes).sum();
         }

@@ -9,9 +9,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use rustix::io::ReadWriteFlags;
 
+use crate::net::machine::WorkerLimits;
 use crate::route::files::directory::blocking;
-
-const SPARE_BUFFERS_MAX: usize = 16;
 
 thread_local! {
     /// A new buffer would have to be zeroed for each read.
@@ -90,7 +89,7 @@ impl Drop for Buffer {
         // It fails while the thread ends.
         let _ = SPARE_BUFFERS.try_with(|spare| {
             let mut spare = spare.borrow_mut();
-            if spare.len() == SPARE_BUFFERS_MAX {
+            if spare.len() >= WorkerLimits::current().file_buffers {
                 spare.remove(0);
             }
             spare.push(std::mem::take(&mut self.0));
