@@ -10,7 +10,7 @@ mod orchestrator;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
 
-use crate::config::{Config, Mode, Process, listen_address};
+use crate::config::{Config, Mode, Process, listen_address, machine};
 use crate::error::Failure;
 use crate::process::upgrade::{Named, Taker, reexec};
 use crate::process::{daemon, output, signals, socket_activation};
@@ -89,7 +89,14 @@ fn check_route_file(config: &Config) -> Result<(), Failure> {
 }
 
 fn runtime() -> Result<tokio::runtime::Runtime, Failure> {
-    tokio::runtime::Builder::new_multi_thread()
+    let machine = machine::detect();
+    let mut builder = tokio::runtime::Builder::new_multi_thread();
+    if std::env::var_os("TOKIO_WORKER_THREADS").is_none() {
+        builder.worker_threads(machine.control_threads());
+    }
+
+    builder
+        .max_blocking_threads(machine.control_blocking_threads())
         .enable_all()
         .thread_name("roo")
         .build()

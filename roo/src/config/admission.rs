@@ -8,7 +8,7 @@ use http::HeaderValue;
 use roo_proxy::IpNet;
 use url::Url;
 
-use super::{Reader, duration, words};
+use super::{Reader, Separator, duration, words};
 use crate::input::{address, quote};
 
 const INTERVAL_MIN: Duration = Duration::from_secs(1);
@@ -43,7 +43,7 @@ pub(super) fn read(reader: &mut Reader<'_>) -> AdmissionConfig {
             .unwrap_or_default(),
         crowdsec: crowdsec(reader),
         geoip: reader.read("geoip", |text| Ok(PathBuf::from(text))),
-        lists: reader.read("address-lists", lists).unwrap_or_default(),
+        lists: reader.list("address-lists", Separator::CommaOrSpace, lists).unwrap_or_default(),
         proxy_lists: reader.read("trusted-proxies", proxy_lists).unwrap_or_default(),
         list_interval: reader.value("address-list-interval", interval),
     }
@@ -66,12 +66,12 @@ fn crowdsec(reader: &mut Reader<'_>) -> Option<CrowdSecConfig> {
     Some(CrowdSecConfig { url, key: key?, interval })
 }
 
-fn lists(text: &str) -> Result<BTreeMap<String, Vec<Url>>, String> {
+fn lists(items: &[&str]) -> Result<BTreeMap<String, Vec<Url>>, String> {
     let is_name = |name: &str| {
         (1..=64).contains(&name.len()) && name.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c))
     };
     let mut lists = BTreeMap::<String, Vec<Url>>::new();
-    for word in words(text) {
+    for word in items {
         let Some((name, text)) = word.split_once('=').filter(|(name, _)| is_name(name)) else {
             return Err(format!(
                 "invalid list {}: write NAME=URL, as in tor=https://lists.example/tor.txt",

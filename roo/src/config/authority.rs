@@ -10,6 +10,7 @@ use roo_acme::{
 use roo_proxy::parse::PemBundle;
 use roo_proxy::trust::{Roots, server_verifier};
 
+use super::reader::Separator;
 use super::source::Surroundings;
 use super::{Mode, Reader, boolean, challenge, items};
 use crate::input::quote;
@@ -31,12 +32,17 @@ pub(super) fn read(
     let directories = given.unwrap_or_else(|| vec![default.to_owned()]);
     let email = reader.read("acme-email", email);
     let mut roots = reader
-        .read("acme-ca-file", |text| for_each(text, &directories, |path| ca_file(path, surroundings)))
+        .list("acme-ca-file", Separator::CommaOrLineBreak, |items| {
+            for_each(items, &directories, |path| ca_file(path, surroundings))
+        })
         .unwrap_or_default();
-    let mut accounts =
-        reader.read("acme-eab", |text| for_each(text, &directories, ExternalAccount::parse)).unwrap_or_default();
+    let mut accounts = reader
+        .list("acme-eab", Separator::CommaOrLineBreak, |items| for_each(items, &directories, ExternalAccount::parse))
+        .unwrap_or_default();
     let limits = reader.read("acme-limits", |text| limits(text, &directories)).unwrap_or_default();
-    let mut profiles = reader.read("acme-profile", |text| for_each(text, &directories, profile)).unwrap_or_default();
+    let mut profiles = reader
+        .list("acme-profile", Separator::CommaOrLineBreak, |items| for_each(items, &directories, profile))
+        .unwrap_or_default();
     // A CA of one's own sees other things than the DNS tells here.
     let is_public =
         directories.iter().any(|url| [LETS_ENCRYPT_PRODUCTION, LETS_ENCRYPT_STAGING].contains(&url.as_str()));
@@ -82,15 +88,15 @@ fn directories(text: &str) -> Result<Vec<String>, String> {
     Ok(given)
 }
 
-/// What is said for each CA: one value for all, or `URL=VALUE` for one of the directories, separated by commas or line
-/// ends. What is said for one comes before what is said for all.
+/// What is said for each CA: one value for all, or `URL=VALUE` for one of the directories.
+/// What is said for one comes before what is said for all.
 fn for_each<T: Clone>(
-    text: &str,
+    items: &[&str],
     directories: &[String],
     parse: impl Fn(&str) -> Result<T, String>,
 ) -> Result<BTreeMap<String, T>, String> {
     let (mut for_all, mut values) = (None, BTreeMap::new());
-    for item in text.split(['\n', ',']).map(str::trim).filter(|item| !item.is_empty()) {
+    for item in items {
         let one = directories.iter().find_map(|url| Some((url, item.strip_prefix(url.as_str())?.strip_prefix('=')?)));
         let again = match one {
             Some((url, value)) => values.insert(url.clone(), parse(value.trim())?).map(|_| url.as_str()),

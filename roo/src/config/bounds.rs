@@ -3,9 +3,9 @@
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use roo_proxy::{Limits, Timeouts};
+use roo_proxy::{Limits, Machine, Timeouts};
 
-use super::{Reader, duration, memory_limit};
+use super::{Reader, duration};
 use crate::input::{quote, size};
 
 /// Longer than that is a mistake.
@@ -19,27 +19,21 @@ const SITE_BYTES: RangeInclusive<usize> = 1 << 20..=1 << 30;
 /// Less would close single transfers.
 const MEMORY_BUDGET_MIN: usize = 16 << 20;
 const CONNECTIONS: RangeInclusive<usize> = 1..=10_000_000;
-/// Twice the memory of an idle connection, since the other half is the budget for stalled transfers.
-const CONNECTION_BYTES: usize = 32 << 10;
 
-fn memory() -> usize {
-    memory_limit::usable().and_then(|bytes| bytes.try_into().ok()).unwrap_or(usize::MAX)
-}
-
-pub(super) fn memory_budget(reader: &mut Reader<'_>) -> usize {
+pub(super) fn memory_budget(reader: &mut Reader<'_>, machine: &Machine) -> usize {
     let parse =
         |text: &str| if size(text)? == 0 { Ok(usize::MAX) } else { bytes(text, MEMORY_BUDGET_MIN..=usize::MAX) };
-    reader.read("memory-budget", parse).unwrap_or_else(|| memory() / 2)
+    reader.read("memory-budget", parse).unwrap_or_else(|| machine.budget_bytes())
 }
 
-pub(super) fn cache_bytes(reader: &mut Reader<'_>) -> usize {
+pub(super) fn cache_bytes(reader: &mut Reader<'_>, machine: &Machine) -> usize {
     let parse = |text: &str| bytes(text, 1_000_000..=usize::MAX);
-    reader.read("cache-bytes", parse).unwrap_or_else(|| (memory() / 8).min(256 << 20))
+    reader.read("cache-bytes", parse).unwrap_or_else(|| machine.cache_bytes())
 }
 
-pub(super) fn limits(reader: &mut Reader<'_>) -> Limits {
+pub(super) fn limits(reader: &mut Reader<'_>, machine: &Machine) -> Limits {
     let parse = |text: &str| count(text, CONNECTIONS);
-    let affordable = reader.default("connections", parse).min(memory() / CONNECTION_BYTES);
+    let affordable = reader.default("connections", parse).min(machine.connections());
     Limits {
         connections: reader.read("connections", parse).unwrap_or(affordable),
         header_bytes: reader.value("header-bytes", |text| bytes(text, HEADER_BYTES)),
@@ -61,10 +55,9 @@ pub(super) fn timeouts(reader: &mut Reader<'_>) -> Timeouts {
 }
 
 /// How far callers may fill the store: by default a quarter of the memory. Around small values there is twice as much.
-pub(super) fn store_bytes(reader: &mut Reader<'_>) -> usize {
-    let quarter = || memory_limit::usable().and_then(|bytes| usize::try_from(bytes / 4).ok());
+pub(super) fn store_bytes(reader: &mut Reader<'_>, machine: &Machine) -> usize {
     let given = reader.read("store-bytes", |text| bytes(text, STORE_BYTES_MIN..=usize::MAX));
-    given.or_else(quarter).map_or(usize::MAX, |bytes| bytes.max(STORE_BYTES_MIN))
+    given.unwrap_or(machine.memory / 4).max(STORE_BYTES_MIN)
 }
 
 pub(super) fn site_bytes(reader: &mut Reader<'_>) -> usize {

@@ -2,8 +2,7 @@
 
 use roo_proxy::policy::PolicyName;
 
-use super::items;
-use super::reader::Reader;
+use super::reader::{Reader, Separator};
 use crate::input::quote;
 
 /// Who may use `--dashboard-host` after a login with OpenID Connect.
@@ -19,10 +18,10 @@ pub(super) fn read(reader: &mut Reader<'_>) -> Option<DashboardLogin> {
     let name = |text: &str| {
         text.parse::<PolicyName>().map_err(|_| format!("invalid name {}: write one from `roo policy ls`", quote(text)))
     };
-    let list = |text: &str| Ok(items(text).map(str::to_owned).collect::<Vec<_>>());
+    let list = |groups: &[&str]| Ok(groups.iter().copied().map(str::to_owned).collect::<Vec<_>>());
     let policy = reader.read("dashboard-oidc-policy", name);
-    let admin_groups = reader.read("dashboard-admin-groups", list).unwrap_or_default();
-    let read_groups = reader.read("dashboard-read-groups", list).unwrap_or_default();
+    let admin_groups = reader.list("dashboard-admin-groups", Separator::Comma, list).unwrap_or_default();
+    let read_groups = reader.list("dashboard-read-groups", Separator::Comma, list).unwrap_or_default();
     let has_groups = !admin_groups.is_empty() || !read_groups.is_empty();
     let mistake = match policy {
         None if !has_groups => return None,

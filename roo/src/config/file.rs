@@ -104,7 +104,10 @@ impl ConfigFile {
             // The original's way to say that nothing is said.
             let is_default = text == "0" && contains(ZERO_IS_DEFAULT, &entry.key);
             if found.is_none() && !is_default && !text.trim().is_empty() {
-                found = Some(Written { text, origin, is_file });
+                let array = entry.value.as_array();
+                let items =
+                    array.and_then(|items| items.iter().map(|item| as_text(item, setting, is_file).ok()).collect());
+                found = Some(Written { text, origin, is_file, items });
             }
         }
         Ok(found)

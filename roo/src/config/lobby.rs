@@ -6,7 +6,7 @@ use std::time::Duration;
 use roo_acme::DnsProvider;
 use roo_discovery::{HostName, Label, Labels};
 
-use super::{Reader, dispatch, items};
+use super::{Reader, Separator, dispatch};
 use crate::input::{duration, quote};
 
 /// Prefixes of the variables that may hold credentials of Roo or of the OTLP exporter.
@@ -42,7 +42,7 @@ pub(crate) struct CallbackConfig {
 pub(super) fn read(reader: &mut Reader<'_>) -> LobbyConfig {
     LobbyConfig {
         hostname: reader.read("hostname", |text| text.parse::<HostName>().map_err(|error| error.to_string())),
-        labels: reader.read("labels", labels).unwrap_or_default(),
+        labels: reader.list("labels", Separator::CommaOrLineBreak, labels).unwrap_or_default(),
         labels_path: reader.read("labels-path", |text| Ok(text.into())),
         runtime_labels_file: reader.read("runtime-labels-file", |text| Ok(text.into())),
         register: reader.read("register", dispatch::register).is_none_or(|register| register.announces_host),
@@ -62,8 +62,8 @@ fn callback(reader: &mut Reader<'_>) -> Option<CallbackConfig> {
     Some(CallbackConfig { program, arguments: words.collect(), cooldown, first_run_delay, timeout, withheld })
 }
 
-fn labels(text: &str) -> Result<Labels, String> {
-    let labels: Result<Vec<Label>, _> = text.lines().flat_map(items).map(str::parse).collect();
+fn labels(items: &[&str]) -> Result<Labels, String> {
+    let labels: Result<Vec<Label>, _> = items.iter().map(|item| item.parse()).collect();
     Labels::try_new(labels.map_err(|error| error.to_string())?).map_err(|error| error.to_string())
 }
 

@@ -17,7 +17,7 @@ mod file;
 mod gossip;
 mod legacy;
 mod lobby;
-mod memory_limit;
+pub(crate) mod machine;
 mod nats;
 mod notify;
 mod otlp;
@@ -37,7 +37,7 @@ use std::time::Duration;
 
 use roo_acme::Authority;
 use roo_kv::{FEATURE_LEVEL, Secret, VotersMax};
-use roo_proxy::{AccessLog, HostName, IpNet, Limits, Timeouts, TraceContext};
+use roo_proxy::{AccessLog, HostName, IpNet, Limits, Machine, Timeouts, TraceContext};
 
 use crate::input::address::{self, dns_name, dns_server as resolver};
 pub(crate) use crate::input::duration;
@@ -57,7 +57,7 @@ pub(crate) use lobby::{CallbackConfig, LobbyConfig};
 pub(crate) use nats::{NatsConfig, NatsCredentials};
 pub(crate) use notify::{NotifyConfig, NotifyFormat};
 pub(crate) use otlp::OtlpConfig;
-use reader::Reader;
+use reader::{Reader, Separator};
 pub(crate) use secret::{decoded_marker, secret_from_file_or_new};
 pub(crate) use setting::SETTINGS;
 use source::{Given, Sources};
@@ -129,6 +129,7 @@ pub(crate) struct Config {
     pub(crate) drain_timeout: Duration,
     /// The same when another process takes over, for which nobody has to wait.
     pub(crate) upgrade_drain_timeout: Duration,
+    pub(crate) machine: Machine,
     pub(crate) workers: usize,
     pub(crate) advertise: Option<String>,
     pub(crate) peers: roo_kv::Peers,
@@ -238,7 +239,10 @@ impl Config {
             let parse = |text: &str| listeners(text, proxy_ip, ip);
             reader.read(name, parse).filter(|given| !given.is_empty()).unwrap_or_else(|| reader.default(name, parse))
         });
-        let [api, raft] = ["api", "raft"].map(|name| reader.value(name, |text| address::listen(text, ip)));
+        let api = reader.value("api", |text| address::listen(text, ip));
+        let raft_ip = if is_ipv6_cluster(reader) { proxy_ip } else { ip };
+        let raft = reader.value("raft", |text| address::listen(text, raft_ip));
+        let machine = machine::detect();
         let resolver = reader.read("resolver", resolver);
         let mut warnings = warnings::collect(&reader.sources);
         let is_original_stack = legacy::is_original_stack(reader, &mut warnings);
@@ -261,26 +265,29 @@ impl Config {
             proxy_protocol_from: reader.read("proxy-protocol-from", networks).unwrap_or_default(),
             trusted_proxies: reader.read("trusted-proxies", admission::proxy_networks).unwrap_or_default(),
             admission: admission::read(reader),
-            unix_upstreams: reader.read("unix-upstreams", directories).unwrap_or_default(),
-            file_roots: reader.read("file-roots", directories).unwrap_or_default(),
+            unix_upstreams: reader.list("unix-upstreams", Separator::Comma, directories).unwrap_or_default(),
+            file_roots: reader.list("file-roots", Separator::Comma, directories).unwrap_or_default(),
             default_sni: reader.read("default-sni", default_sni),
-            limits: bounds::limits(reader),
+            limits: bounds::limits(reader, &machine),
             timeouts: bounds::timeouts(reader),
             stop_delay: reader.value("stop-delay", duration),
             drain_timeout: reader.value("drain-timeout", duration),
             upgrade_drain_timeout: reader.value("upgrade-drain-timeout", duration),
-            workers: reader.read("workers", |text| bounds::count(text, 1..=WORKERS_MAX)).unwrap_or_else(cores),
+            machine,
+            workers: reader
+                .read("workers", |text| bounds::count(text, 1..=WORKERS_MAX))
+                .unwrap_or_else(|| machine.workers()),
             advertise: reader.read("advertise", |text| address::peer(text, raft.port())),
             peers: peers(reader, raft.port(), resolver),
             resolver,
             start_delay: reader.value("start-delay", duration),
             expect: expect(reader),
             dead_after: reader.read("dead-after", duration).unwrap_or(dead_after),
-            store_bytes: bounds::store_bytes(reader),
+            store_bytes: bounds::store_bytes(reader, &machine),
             site_bytes: bounds::site_bytes(reader),
             buffer_bytes: reader.value("buffer-bytes", crate::input::size),
-            memory_budget: bounds::memory_budget(reader),
-            cache_bytes: bounds::cache_bytes(reader),
+            memory_budget: bounds::memory_budget(reader, &machine),
+            cache_bytes: bounds::cache_bytes(reader, &machine),
             client_keepalive: reader.value("client-keepalive", boolean),
             voters_max: reader.value("voters-max", voters_max),
             feature_level: reader.read("feature-level", feature_level).unwrap_or(FEATURE_LEVEL),
@@ -302,7 +309,7 @@ impl Config {
             acme_resolver: reader.read("acme-resolver", self::resolver).or(resolver),
             visits_max: reader.value("acme-visits", |text| bounds::count(text, 0..=1000)),
             certs_dir: reader
-                .read("certs-dir", |text| Ok(items(text).map(PathBuf::from).collect()))
+                .list("certs-dir", Separator::Comma, |paths| Ok(paths.iter().map(PathBuf::from).collect()))
                 .unwrap_or_default(),
             apply: reader.read("apply", |text| Ok(PathBuf::from(text))),
             swarm: reader.read("swarm", boolean).unwrap_or(is_original_stack),
@@ -357,6 +364,12 @@ fn published_https(surroundings: &dyn Surroundings, warnings: &mut Vec<String>) 
     port
 }
 
+/// Whether the other nodes will connect over IPv6: `--advertise` is such an address, or all of `--peers` are.
+fn is_ipv6_cluster(reader: &mut Reader<'_>) -> bool {
+    let is_ipv6 = |word: &str| address::peer(word, RAFT_PORT).is_ok_and(|peer| peer.starts_with('['));
+    ["advertise", "peers"].into_iter().any(|name| reader.read(name, |text| Ok(words(text).all(is_ipv6))) == Some(true))
+}
+
 fn peers(reader: &mut Reader<'_>, raft_port: u16, resolver: Option<SocketAddr>) -> roo_kv::Peers {
     let port = if raft_port == 0 { RAFT_PORT } else { raft_port };
     let list =
@@ -403,12 +416,12 @@ fn networks(text: &str) -> Result<Vec<IpNet>, String> {
     words(text).map(address::network).collect()
 }
 
-fn directories(text: &str) -> Result<Vec<PathBuf>, String> {
+fn directories(paths: &[&str]) -> Result<Vec<PathBuf>, String> {
     let directory = |item: &str| match Path::new(item).is_absolute() {
         true => Ok(PathBuf::from(item)),
         false => Err(format!("{} is not an absolute path; write for example /run/app", quote(item))),
     };
-    items(text).map(directory).collect()
+    paths.iter().copied().map(directory).collect()
 }
 
 fn feature_level(text: &str) -> Result<u8, String> {
@@ -423,10 +436,6 @@ fn voters_max(text: &str) -> Result<VotersMax, String> {
         "7" => Ok(VotersMax::Seven),
         _ => Err(format!("invalid number of voters {}: expected 3, 5 or 7", quote(text))),
     }
-}
-
-fn cores() -> usize {
-    std::thread::available_parallelism().map_or(1, std::num::NonZero::get)
 }
 
 fn token(text: &str) -> Result<String, String> {
@@ -458,6 +467,9 @@ pub(crate) fn listen_address(text: &str, default_ip: IpAddr) -> Result<SocketAdd
 #[cfg(test)]
 #[path = "input_test.rs"]
 mod input_tests;
+#[cfg(test)]
+#[path = "lists_test.rs"]
+mod list_tests;
 #[cfg(test)]
 #[path = "config_test.rs"]
 mod tests;

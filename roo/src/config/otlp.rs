@@ -10,7 +10,7 @@ use roo_proxy::{Sampler, TraceContext};
 use url::Url;
 
 use super::source::unquoted;
-use super::{Reader, access_log, bounds, items};
+use super::{Reader, Separator, access_log, bounds, items};
 use crate::input::{boolean, quote};
 
 const TRACES_PATH: &str = "/v1/traces";
@@ -42,7 +42,7 @@ pub(crate) struct OtlpConfig {
 /// Reads `--trace` and the export settings.
 pub(super) fn read(reader: &mut Reader<'_>, warnings: &mut Vec<String>) -> (TraceContext, Option<OtlpConfig>) {
     let trace = reader.read("trace", access_log::trace);
-    let headers = reader.read("otlp-headers", parse_headers);
+    let headers = reader.list("otlp-headers", Separator::Comma, parse_headers);
     let Some(url) = endpoint(reader).filter(|_| !is_disabled(reader, warnings)) else {
         return (trace.unwrap_or(TraceContext::AsIs), None);
     };
@@ -57,10 +57,12 @@ pub(super) fn read(reader: &mut Reader<'_>, warnings: &mut Vec<String>) -> (Trac
     {
         warnings.push(format!("the OTLP protocol {} is ignored: Roo exports with http/protobuf", quote(&protocol)));
     }
-    let headers = headers.or_else(|| exporter_variable(reader, "HEADERS", parse_headers)).unwrap_or_default();
+    let headers = headers
+        .or_else(|| exporter_variable(reader, "HEADERS", |text| parse_headers(&split(text))))
+        .unwrap_or_default();
     let errors = reader.mistakes.len();
     let (sampler, sampled) = sampler(reader);
-    let mut resource = variable(reader, "OTEL_RESOURCE_ATTRIBUTES", pairs).unwrap_or_default();
+    let mut resource = variable(reader, "OTEL_RESOURCE_ATTRIBUTES", |text| pairs(&split(text))).unwrap_or_default();
     resource.extend(variable(reader, "OTEL_SERVICE_NAME", |name| Ok(("service.name".to_owned(), name.to_owned()))));
     let timeout = exporter_variable(reader, "TIMEOUT", |text| bounds::count(text, 1..=600_000));
     let spans = |text: &str| bounds::count(text, 1..=1_000_000);
@@ -168,8 +170,12 @@ fn is_gzip(text: &str) -> Result<bool, String> {
     }
 }
 
-/// Parses `key=value,key=value` with percent-encoded values. Errors repeat nothing of the text, which may be secret.
-fn pairs(text: &str) -> Result<BTreeMap<String, String>, String> {
+fn split(text: &str) -> Vec<&str> {
+    items(unquoted(text)).collect()
+}
+
+/// Parses `key=value` items with percent-encoded values. Errors repeat nothing of the text, which may be secret.
+fn pairs(items: &[&str]) -> Result<BTreeMap<String, String>, String> {
     let pair = |(index, item): (usize, &str)| {
         let (key, value) = item
             .split_once('=')
@@ -177,15 +183,15 @@ fn pairs(text: &str) -> Result<BTreeMap<String, String>, String> {
             .ok_or_else(|| format!("item {} is not NAME=VALUE; write a comma in a value as %2C", index + 1))?;
         Ok((key.trim().to_owned(), percent_decode_str(value.trim()).decode_utf8_lossy().into_owned()))
     };
-    items(unquoted(text)).enumerate().map(pair).collect()
+    items.iter().copied().enumerate().map(pair).collect()
 }
 
-fn parse_headers(text: &str) -> Result<HeaderMap, String> {
+fn parse_headers(items: &[&str]) -> Result<HeaderMap, String> {
     let header = |(name, value): (String, String)| {
         let name = HeaderName::try_from(name).map_err(|_| "a header name is invalid; write NAME=VALUE".to_owned())?;
         let value =
             HeaderValue::try_from(value).map_err(|_| format!("the value of `{name}` has a control character"))?;
         Ok((name, value))
     };
-    pairs(text)?.into_iter().map(header).collect()
+    pairs(items)?.into_iter().map(header).collect()
 }

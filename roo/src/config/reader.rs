@@ -2,7 +2,25 @@
 
 use super::Mode;
 use super::setting::by_name;
-use super::source::{Given, Sources};
+use super::source::{Given, Sources, unquoted};
+
+/// What separates the items of a list that is given as one text.
+#[derive(Clone, Copy)]
+pub(super) enum Separator {
+    Comma,
+    CommaOrLineBreak,
+    CommaOrSpace,
+}
+
+impl Separator {
+    fn matches(self, character: char) -> bool {
+        match self {
+            Self::Comma => character == ',',
+            Self::CommaOrLineBreak => character == ',' || character == '\n',
+            Self::CommaOrSpace => character == ',' || character.is_whitespace(),
+        }
+    }
+}
 
 pub(super) struct Reader<'a> {
     pub(super) sources: Sources<'a>,
@@ -26,6 +44,24 @@ impl<'a> Reader<'a> {
                 self.mistakes.push(mistake);
             }
             None
+        })
+    }
+
+    /// As [`Reader::read`], for a list whose items may contain a separator. The items of an array are not split.
+    pub(super) fn list<T>(
+        &mut self,
+        name: &str,
+        separator: Separator,
+        parse: impl FnOnce(&[&str]) -> Result<T, String>,
+    ) -> Option<T> {
+        let array = self.sources.array(name);
+        self.read(name, |text| {
+            let mut items: Vec<&str> = match &array {
+                Some(array) => array.iter().map(|item| item.trim()).collect(),
+                None => unquoted(text).split(|character| separator.matches(character)).map(str::trim).collect(),
+            };
+            items.retain(|item| !item.is_empty());
+            parse(&items)
         })
     }
 

@@ -214,7 +214,7 @@ pub(crate) const SETTINGS: &[Setting] = &[
     PROXY.setting("resolver", "ADDR", "DNS server for node and upstream names")
         .original(&["Cluster", "Resolver"]).if_unset("the system's"),
     PROXY.setting("workers", "N", "Proxy threads, 1 to 1024")
-        .if_unset("one per core"),
+        .if_unset("one per core, within the machine's limits").see("limits.md#machine-size"),
 
     BANS.setting("ban-exempt", "CIDRS", "Never ban these networks (comma-separated)")
         .list().see("../how-to/bans.md#exempt-addresses"),

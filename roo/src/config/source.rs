@@ -50,6 +50,8 @@ pub(super) struct Written {
     pub(super) origin: Origin,
     /// `text` is the path of a file that holds the value.
     pub(super) is_file: bool,
+    /// Set for an array in the configuration file. `text` has them joined by commas.
+    pub(super) items: Option<Vec<String>>,
 }
 
 /// Where a value was given, as it is named in messages.
@@ -142,7 +144,7 @@ impl Sources<'_> {
     /// If it has the wrong type, or a file that should hold a secret can't be read or is empty.
     pub(crate) fn find(&self, name: &str) -> Result<Option<Given>, String> {
         let setting = by_name(name);
-        let Some(Written { text, origin, is_file }) = self.written(setting)? else { return Ok(None) };
+        let Some(Written { text, origin, is_file, .. }) = self.written(setting)? else { return Ok(None) };
         let text = text::decode_lossy(text.as_bytes());
         let text = text.trim();
         if is_file || (setting.secret && self.is_path(text)) {
@@ -160,9 +162,16 @@ impl Sources<'_> {
         Ok((!text.is_empty()).then(|| Given { text: text.to_owned(), origin }))
     }
 
+    /// The items of `name`, if its value is an array in the configuration file.
+    pub(super) fn array(&self, name: &str) -> Option<Vec<String>> {
+        // The array may name a file that holds the secret.
+        let is_in_file = matches!(self.find(name).ok()??.origin, Origin::File { .. });
+        self.written(by_name(name)).ok()??.items.filter(|_| is_in_file)
+    }
+
     /// The value of `name` without decoding and without following a path, as earlier releases read it.
     pub(super) fn verbatim(&self, name: &str) -> Option<Given> {
-        let Written { mut text, origin, is_file } = self.written(by_name(name)).ok()??;
+        let Written { mut text, origin, is_file, .. } = self.written(by_name(name)).ok()??;
         if is_file {
             text = String::from_utf8(self.surroundings.read_bytes(Path::new(&text)).ok()?).ok()?;
         }
@@ -177,6 +186,7 @@ impl Sources<'_> {
                 text: text.clone(),
                 origin: Origin::Flag(setting.name.to_owned()),
                 is_file: false,
+                items: None,
             }));
         }
         for (name, is_file) in self.variables_of(setting) {
@@ -184,7 +194,7 @@ impl Sources<'_> {
                 return Err(format!("{}: the value is not UTF-8 text", Origin::Env(name)));
             }
             if let Some(text) = self.surroundings.env(&name).filter(|text| !text.trim().is_empty()) {
-                return Ok(Some(Written { text, origin: Origin::Env(name), is_file }));
+                return Ok(Some(Written { text, origin: Origin::Env(name), is_file, items: None }));
             }
         }
         let mounted = format!("{SECRETS_DIR}roo_{}", setting.file_key());
@@ -194,6 +204,7 @@ impl Sources<'_> {
                 origin: Origin::SecretFile(mounted.clone().into()),
                 text: mounted,
                 is_file: true,
+                items: None,
             }));
         }
         Ok(in_file)

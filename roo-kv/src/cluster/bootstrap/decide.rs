@@ -111,8 +111,8 @@ fn pristine(own: NodeId, survey: &Survey) -> Decision {
         let (size, needed) = (survey.size, survey.majority());
         return Decision::Wait(Wait::new(
             format!("more nodes: {present} of {size} respond, {needed} are needed to bootstrap a cluster"),
-            "start the other nodes with the same secret, and check that they reach each other's Raft port. If fewer nodes \
-             are intended, correct ROO_PEERS or ROO_EXPECT",
+            "start the other nodes with the same secret, and check that they reach each other's Raft port \
+             (over IPv6, set --raft '[::]:6300'). If fewer nodes are intended, correct ROO_PEERS or ROO_EXPECT",
         ));
     }
     if !survey.settled {

@@ -7,6 +7,7 @@ use roo_discovery::registry::Registry;
 use roo_proxy::{Control, Event, Events, LatencyLimits, Limits, Listeners, Proxy};
 use tokio::sync::oneshot;
 
+use crate::config::machine;
 use crate::error::Failure;
 use crate::features::discovery::catalog;
 use crate::process::{essential, fd_limit, liveness};
@@ -33,8 +34,8 @@ pub(super) fn start(
         other_listeners: api.into_iter().collect(),
         ..Default::default()
     };
-    let (proxy, events) =
-        Proxy::start(listeners, config).map_err(|error| Failure::Failed(format!("cannot start the proxy: {error}")))?;
+    let (proxy, events) = Proxy::start_on(machine::detect(), listeners, config)
+        .map_err(|error| Failure::Failed(format!("cannot start the proxy: {error}")))?;
     essential::spawn(liveness::watch(proxy.control()));
     let (loaded, is_loaded) = oneshot::channel();
     essential::spawn(publish(registry, proxy.control(), defaults, loaded));

@@ -1,0 +1,52 @@
+//! Settings that are lists.
+
+use std::path::PathBuf;
+
+use serde_json::json;
+
+use super::Config;
+use super::tests::resolve;
+
+fn labels(config: &Config) -> Vec<&str> {
+    config.discovery.lobby.labels.iter().map(|label| label.as_str()).collect()
+}
+
+#[test]
+fn an_item_of_an_array_keeps_its_commas() {
+    let file = json!({
+        "labels": ["city:Portland, Oregon", "role:web"],
+        "file_roots": ["/srv/a,b"],
+        "address_lists": ["cloud=https://lists.example/?regions=eu,us"],
+        "otlp_endpoint": "http://127.0.0.1:4318",
+        "otlp_headers": ["x-tags=a,b"],
+        "dashboard_host": "roo.example",
+        "dashboard_oidc_policy": "sso",
+        "dashboard_admin_groups": ["CN=Ops,DC=corp"],
+    });
+    let config = resolve(&[("config", "c.json")], &[], &[("c.json", &file.to_string())]).expect("valid");
+
+    assert_eq!(labels(&config), ["city:Portland, Oregon", "role:web"]);
+    assert_eq!(config.file_roots, [PathBuf::from("/srv/a,b")]);
+    assert_eq!(config.admission.lists["cloud"][0].query(), Some("regions=eu,us"));
+    assert_eq!(config.otlp.expect("an exporter").headers["x-tags"], "a,b");
+    assert_eq!(config.dashboard_login.expect("a login").admin_groups, ["CN=Ops,DC=corp"]);
+}
+
+#[test]
+fn text_is_split_and_overrides_an_array() {
+    let file = [("c.json", r#"{"labels": ["x,y"], "file_roots": "/a, /b"}"#)];
+    let config = resolve(&[("config", "c.json")], &[("ROO_LABELS", "a,b\nc")], &file).expect("valid");
+
+    assert_eq!(labels(&config), ["a", "b", "c"]);
+    assert_eq!(config.file_roots.len(), 2);
+}
+
+#[test]
+fn raft_listens_on_ipv6_if_the_peers_connect_over_it() {
+    let raft = |flags: &[(&str, &str)]| resolve(flags, &[], &[]).expect("valid").raft.to_string();
+
+    assert_eq!(raft(&[("peers", "[fd00::1]:6300,fd00::2")]), "[::]:6300");
+    assert_eq!(raft(&[("advertise", "fd00::1"), ("raft", ":7")]), "[::]:7");
+    assert_eq!(raft(&[("peers", "10.0.0.1,node2")]), "0.0.0.0:6300");
+    assert_eq!(raft(&[("peers", "fd00::2"), ("raft", "10.0.0.1:7")]), "10.0.0.1:7");
+}
