@@ -11,7 +11,7 @@ debian_packages() {
       'keepalived keepalived' 'haproxy haproxy' 'binutils objcopy' 'gcc cc' 'systemd systemd-analyze' 'shellcheck shellcheck' 'nats-server nats-server' \
       'prometheus prometheus' 'bind9-dnsutils dig' 'redis-server redis-server' 'nginx-light nginx' 'jq jq' \
       'chromium chromium' 'glewlwyd glewlwyd' 'postgresql-client psql' 'postgresql pg_createcluster' 'bsdutils script' 'dpkg dpkg-deb' ;;
-    bench) printf '%s\n' 'nginx-light nginx' 'haproxy haproxy' 'caddy caddy' 'etcd-server etcd' 'varnish varnishd' 'wrk wrk' 'hey hey' 'nghttp2-client h2load' \
+    bench) printf '%s\n' 'nginx-light nginx' 'haproxy haproxy' 'caddy caddy' 'etcd-server etcd' 'varnish varnishd' 'strace strace' 'wrk wrk' 'hey hey' 'nghttp2-client h2load' \
       'keepalived keepalived' 'curl curl' 'knot knotd' 'knot-dnsutils kdig' 'valgrind valgrind' 'pebble pebble' 'iproute2 ss' 'php-fpm php-fpm' \
       'gcc cc' 'make make' 'libssl-dev /usr/include/openssl/ssl.h' 'libpcre2-dev /usr/include/pcre2.h' 'zlib1g-dev /usr/include/zlib.h' ;;
     apps) printf '%s\n' 'php-fpm php-fpm' 'mariadb-server-core mariadbd' 'wordpress /usr/share/wordpress' 'dokuwiki /usr/share/dokuwiki' \

@@ -146,7 +146,7 @@ impl Persister {
         }
         self.wait_for_recovery();
         while self.wait() {
-            if let Err(error) = self.save().and_then(|()| self.release_cache_if_idle()) {
+            if let Err(error) = self.save().and_then(|()| self.flush_if_idle()) {
                 if error.kind() == io::ErrorKind::TimedOut {
                     // The abandoned call may still write, and each further attempt could leave another thread behind.
                     return tracing::warn!(%error, "giving up the checkpoint until the next start, which replays the log");
@@ -191,10 +191,14 @@ impl Persister {
         self.guarded(|this| this.write(&state, unsaved))
     }
 
-    /// Nothing is read back while the store runs. Under load the cache stays, because releasing it syncs the disk.
-    fn release_cache_if_idle(&mut self) -> io::Result<()> {
+    /// Also releases the cache, since nothing is read back while the store runs. Not under load, because both wait for the disk.
+    fn flush_if_idle(&mut self) -> io::Result<()> {
         let is_idle = self.view.unsaved().is_empty();
-        if is_idle { self.guarded(|this| this.engine.release_cache()) } else { Ok(()) }
+        if is_idle {
+            self.guarded(|this| this.engine.flush().and_then(|()| this.engine.release_cache()))
+        } else {
+            Ok(())
+        }
     }
 
     /// Runs an operation on the engine. After an error or a panic, the next save rewrites the checkpoint.

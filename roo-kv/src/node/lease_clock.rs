@@ -137,6 +137,11 @@ impl LeaseClock {
         }
     }
 
+    /// Whether a lease ends by `deadline` unless it is kept alive.
+    pub(crate) fn has_end_by(&self, deadline: Instant) -> bool {
+        self.lock().leases.values().any(|running| running.ends <= deadline)
+    }
+
     /// The leases whose time is over; each is named once, and again if [`finished`](Self::finished) says that its end was not written.
     pub(crate) fn ended(&self, now: Instant) -> Vec<LeaseId> {
         let mut clock = self.lock();

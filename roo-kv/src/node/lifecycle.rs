@@ -2,6 +2,7 @@
 
 use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use tokio::sync::watch;
@@ -13,6 +14,9 @@ use crate::runtime::TaskTracker;
 use crate::types::error::Error;
 use crate::types::status::{Phase, Status};
 
+/// The interval of the periodic checks of a node without other members.
+const LONE_TICK: Duration = Duration::from_millis(500);
+
 /// The published status of a node, its tasks, and its shutdown signal.
 pub(crate) struct Lifecycle {
     raft: RaftHandle,
@@ -21,6 +25,7 @@ pub(crate) struct Lifecycle {
     pub(crate) ending: OnceLock<Ending>,
     pub(crate) tracker: TaskTracker,
     pub(crate) stop: CancellationToken,
+    started: Instant,
 }
 
 /// The end of a node that could go on, but must not.
@@ -33,7 +38,34 @@ pub(crate) struct Ending {
 
 impl Lifecycle {
     pub(crate) fn new(raft: RaftHandle, status: Status, tracker: TaskTracker, stop: CancellationToken) -> Self {
-        Self { raft, status: watch::Sender::new(status), ending: OnceLock::new(), tracker, stop }
+        Self {
+            raft,
+            status: watch::Sender::new(status),
+            ending: OnceLock::new(),
+            tracker,
+            stop,
+            started: Instant::now(),
+        }
+    }
+
+    /// When a periodic check runs next: after `interval`.
+    ///
+    /// A ready node without other members has no peer to react to. It rounds the interval up to whole ticks, and counts from
+    /// the last tick, so that all of its checks share one wake-up.
+    pub(crate) fn next_check(&self, interval: Duration) -> Instant {
+        let status = self.status.borrow();
+        if !status.is_ready() || status.members.len() > 1 {
+            return Instant::now() + interval;
+        }
+
+        let tick = LONE_TICK.as_millis();
+        let ticks = self.started.elapsed().as_millis() / tick + interval.as_millis().div_ceil(tick);
+        self.started + Duration::from_millis((ticks * tick) as u64)
+    }
+
+    /// Sleeps until the [next check](Self::next_check).
+    pub(crate) fn pause(&self, interval: Duration) -> tokio::time::Sleep {
+        tokio::time::sleep_until(self.next_check(interval))
     }
 
     /// Nothing can be done any more, or nothing yet.

@@ -116,8 +116,9 @@ impl LogStore {
     }
 
     /// Looks how much room there is. Blocking, briefly.
-    pub(crate) fn look_for_room(&self) {
-        let Ok(free) = self.disk.free_bytes(&self.dir) else { return };
+    /// Returns the free bytes.
+    pub(crate) fn look_for_room(&self) -> Option<u64> {
+        let free = self.disk.free_bytes(&self.dir).ok()?;
         let was_short = self.is_short.load(Ordering::Acquire);
         let is_short = free < if was_short { FREE_BYTES_ENOUGH } else { FREE_BYTES_MIN };
         self.is_short.store(is_short, Ordering::Release);
@@ -128,6 +129,7 @@ impl LogStore {
             (true, false) => tracing::info!(dir = %self.dir.display(), free, "the disk has free space again"),
             _ => {}
         }
+        Some(free)
     }
 
     /// Returns when nothing is written any more. What comes later fails.

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use crate::node::{ATTEMPT_PATIENCE, Node};
 use crate::peer::{Answer, Ask, ReadAnswer};
@@ -50,7 +50,8 @@ async fn keep_current(node: &Node) {
             while in_flight.next().await.is_some() {}
             node.raft.leader_changed(leader).await;
         };
-        drop(timeout(if is_current { INTERVAL } else { RETRY_INTERVAL }, finishing).await);
+        let next = if is_current { node.lifecycle.next_check(INTERVAL) } else { Instant::now() + RETRY_INTERVAL };
+        drop(timeout_at(next, finishing).await);
     }
 }
 

@@ -13,7 +13,7 @@ use futures_util::FutureExt;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::runtime::Handle;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use crate::node::Node;
 use crate::node::topics::CALLS_LEVEL;
@@ -105,7 +105,7 @@ impl State {
 pub(crate) async fn run(node: Arc<Node>) {
     let state = Arc::<Mutex<State>>::default();
     serve_reports(&node, Arc::clone(&state));
-    while node.lifecycle.stop.run_until_cancelled(sleep(PROBE_INTERVAL)).await.is_some() {
+    while node.lifecycle.stop.run_until_cancelled(node.lifecycle.pause(PROBE_INTERVAL)).await.is_some() {
         let mut voters = node.lifecycle.status.borrow().members.clone();
         voters.retain(|member| member.voter);
         let is_voter = voters.iter().any(|voter| voter.id == node.id());
@@ -167,7 +167,7 @@ mod tests {
             let own = Report { links: own_links, ..Report::default() };
             let mut state = State { own, reports: [(NodeId(2), (Instant::now(), other))].into(), ..State::default() };
             assert_eq!(state.successor(true, 3), None);
-            sleep(TRANSFER_AFTER).await;
+            tokio::time::sleep(TRANSFER_AFTER).await;
             assert_eq!(state.successor(true, 3).is_some(), expected, "{own_links} {is_held_down} {can_lead}");
         }
     }

@@ -11,20 +11,23 @@ use crate::runtime::blocking;
 /// Between looks.
 const PAUSE: Duration = Duration::from_millis(500);
 
+/// So much free space outlasts a longer pause.
+const AMPLE_BYTES: u64 = 4 << 30;
+const AMPLE_PAUSE: Duration = Duration::from_secs(4);
+
 /// Runs until the node stops.
 pub(crate) async fn watch(node: Arc<Node>) {
+    let mut pause = PAUSE;
     loop {
         tokio::select! {
             biased;
             () = node.lifecycle.stop.cancelled() => return,
-            () = tokio::time::sleep(PAUSE) => {}
+            () = node.lifecycle.pause(pause) => {}
         }
         let log = node.log.clone();
-        let looked = blocking(move || {
-            log.look_for_room();
-            Ok(())
-        });
-        if looked.await.is_ok() && node.log.room() != Room::Enough && node.raft.leading().is_some() {
+        let free = blocking(move || Ok(log.look_for_room())).await;
+        pause = if matches!(free, Ok(Some(AMPLE_BYTES..))) { AMPLE_PAUSE } else { PAUSE };
+        if free.is_ok() && node.log.room() != Room::Enough && node.raft.leading().is_some() {
             hand_over(&node).await;
         }
     }

@@ -32,7 +32,7 @@ pub(crate) async fn run(node: Arc<Node>, membership: Arc<MembershipManager>) {
         tokio::select! {
             biased;
             () = stop.cancelled() => return,
-            () = tokio::time::sleep(PAUSE) => {}
+            () = tokio::time::sleep_until(next_check(&node)) => {}
         }
         let progress = *node.view.progress().borrow();
         if progress.replaced > replaced {
@@ -62,6 +62,13 @@ pub(crate) async fn run(node: Arc<Node>, membership: Arc<MembershipManager>) {
             membership.forget_stalls();
         }
     }
+}
+
+/// A lease ends as promptly on a lone node as in a cluster.
+fn next_check(node: &Node) -> Instant {
+    let next = node.lifecycle.next_check(PAUSE);
+    let prompt = Instant::now() + PAUSE;
+    if next > prompt && node.lessor.clock.has_end_by(next) { prompt } else { next }
 }
 
 async fn end_leases(node: &Arc<Node>, term: u64) {

@@ -20,25 +20,27 @@ const AGE_MAX: Duration = Duration::from_hours(24);
 /// Runs until the node stops.
 pub(crate) async fn run(node: Arc<Node>, meter: Arc<LogMeter>) {
     let stop = node.lifecycle.stop.clone();
-    let (mut purged, mut pause) = (None, PAUSE);
+    let mut purged = None;
+    let mut next = node.lifecycle.next_check(PAUSE);
     let mut age = Age::new(Instant::now());
     loop {
         tokio::select! {
             biased;
             () = stop.cancelled() => return,
-            () = tokio::time::sleep(pause) => {}
+            () = tokio::time::sleep_until(next) => {}
         }
         let snapshot = node.raft.metrics().borrow_watched().snapshot.as_ref().map(|id| id.index);
         let state = node.view.state();
         let state_bytes = state.records.bytes() as u64;
         let old = age.old(state.meta.applied.map(|applied| applied.index), Instant::now());
         drop(state);
-        pause = PAUSE;
+        next = node.lifecycle.next_check(PAUSE);
         if let Some(snapshot) = snapshot
             && let Some(upto) = meter.purgeable(snapshot, state_bytes, old, is_anybody_before(&node, snapshot))
             && purged < Some(upto)
         {
-            (purged, pause) = (Some(upto), STEP_PAUSE);
+            purged = Some(upto);
+            next = Instant::now() + STEP_PAUSE;
             tracing::debug!(upto, snapshot, "purging log entries that a snapshot covers");
             warn_if_failed(node.raft.trigger().purge_log(upto).await);
         }

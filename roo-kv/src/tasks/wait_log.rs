@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use crate::cluster::Cluster;
 use crate::node::Node;
@@ -77,7 +77,7 @@ pub(crate) async fn run(node: Arc<Node>, cluster: Arc<Cluster>) {
 async fn log_waits(node: &Node, cluster: &Cluster) {
     let (mut schedule, mut leaderless_since, mut is_loss_logged) = (Schedule::default(), None, false);
     loop {
-        sleep(INTERVAL).await;
+        node.lifecycle.pause(INTERVAL).await;
         let foreign = node.handshake.foreign_clusters();
         if !foreign.is_empty() || node.quorum.leaderless_for().is_some() {
             cluster.diagnostics.load(None).await;

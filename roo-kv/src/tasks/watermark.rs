@@ -10,7 +10,11 @@ const INTERVAL: Duration = Duration::from_secs(1);
 
 /// Runs until the node stops.
 pub(crate) async fn run(node: Arc<Node>) {
-    while node.lifecycle.stop.run_until_cancelled(tokio::time::sleep(INTERVAL)).await.is_some() {
+    while node.lifecycle.stop.run_until_cancelled(node.lifecycle.pause(INTERVAL)).await.is_some() {
+        if !node.log.watermark().is_dirty() {
+            continue;
+        }
+
         let log = node.log.clone();
         let syncing = blocking(move || {
             log.watermark().sync();

@@ -95,6 +95,11 @@ impl WatermarkFile {
         }
     }
 
+    /// Whether a change is not durable yet.
+    pub(crate) fn is_dirty(&self) -> bool {
+        self.is_dirty.load(Ordering::Acquire)
+    }
+
     /// Makes the changes durable. Blocking.
     pub(crate) fn sync(&self) {
         if self.is_dirty.swap(false, Ordering::AcqRel) {

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use roo_proxy::Control;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 const INTERVAL: Duration = Duration::from_secs(2);
 /// Intervals are counted, so that a pause of the whole process counts only once.
@@ -20,7 +20,7 @@ pub(crate) fn worker_hangs() -> bool {
 /// Pings the workers until the process ends.
 pub(crate) async fn watch(control: Control) {
     loop {
-        sleep(INTERVAL).await;
+        crate::task::tick(INTERVAL).await;
         let (mut ping, mut missed) = (pin!(control.ping_workers()), 0);
         while timeout(INTERVAL, &mut ping).await.is_err() {
             missed += 1;

@@ -109,7 +109,7 @@ pub(crate) async fn follow(store: Store) {
         if jump < -TOLERANCE_MS {
             SET_BACK.send_replace(());
         }
-        tokio::time::sleep(POLL_INTERVAL).await;
+        crate::task::tick(POLL_INTERVAL).await;
     }
 }
 

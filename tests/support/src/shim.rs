@@ -73,6 +73,11 @@ impl Control {
         self.write(Field::SyncFails, broken.into())
     }
 
+    /// How many syncs the node has begun.
+    pub fn syncs(&self) -> Result<i64> {
+        self.read(Field::Syncs)
+    }
+
     /// Fails if the node did not go through the library: its faults would then be none.
     pub fn check_used(&self) -> Result<()> {
         for (field, what) in [(Field::ClockReads, "clock"), (Field::Syncs, "disk"), (Field::Dials, "dialing")] {

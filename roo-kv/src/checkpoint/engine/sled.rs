@@ -23,9 +23,6 @@ const CACHE_BYTES: u64 = 8 << 20;
 /// that empties the cache. So `release_cache` closes the database once this many bytes were read or written.
 const RELEASE_AFTER_BYTES: usize = 2 << 20;
 
-/// How often it hands its buffers to the operating system by itself; that thread also collects garbage.
-const FLUSH_EVERY_MS: u64 = 500;
-
 /// How long an open waits for the lock: a database that was dropped gives it up when its last thread has ended.
 const LOCK_WAIT: Duration = Duration::from_secs(10);
 const LOCK_RETRY: Duration = Duration::from_millis(10);
@@ -85,7 +82,8 @@ fn open(dir: &Path) -> io::Result<sled::Db> {
 }
 
 fn open_now(dir: &Path) -> sled::Result<sled::Db> {
-    let open = || sled::Config::new().path(dir).cache_capacity(CACHE_BYTES).flush_every_ms(Some(FLUSH_EVERY_MS)).open();
+    // sled's periodic flush syncs the disk even if nothing has changed. Writes collect garbage without it.
+    let open = || sled::Config::new().path(dir).cache_capacity(CACHE_BYTES).flush_every_ms(None).open();
     catch_unwind(AssertUnwindSafe(open))
         .unwrap_or_else(|_| Err(sled::Error::Io(io::Error::new(io::ErrorKind::InvalidData, "the database is damaged"))))
 }

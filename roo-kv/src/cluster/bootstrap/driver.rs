@@ -110,7 +110,7 @@ impl Former {
             tokio::select! {
                 biased;
                 () = stop.cancelled() => return,
-                () = tokio::time::sleep(pause) => {}
+                () = self.node.lifecycle.pause(pause) => {}
             }
         }
     }

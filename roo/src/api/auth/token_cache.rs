@@ -199,7 +199,7 @@ impl TokenBook {
 /// Stores the end of tokens that have outlived their TTL before their date, so that a restart does not revive them.
 async fn end_misdated(store: Store, vault: Arc<Vault>, tokens: watch::Receiver<Tokens>) {
     while tokens.has_changed().is_ok() {
-        tokio::time::sleep(CHECK_INTERVAL).await;
+        crate::task::tick(CHECK_INTERVAL).await;
         let (all, now) = (tokens.borrow().clone(), clock::now().as_second());
         for Known { name, record, revision, .. } in all.values() {
             let Some(end) = record.end().filter(|end| *end <= now && record.expires > Some(now)) else { continue };

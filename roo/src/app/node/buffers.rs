@@ -36,7 +36,7 @@ pub(super) fn start(context: &mut Context<'_>) {
     };
     update();
     context.tasks.spawn(async move {
-        while tokio::time::timeout(UPDATE_INTERVAL, shutdown.cancelled()).await.is_err() {
+        while shutdown.run_until_cancelled(crate::task::tick(UPDATE_INTERVAL)).await.is_some() {
             update();
         }
     });

@@ -35,7 +35,7 @@ pub(crate) fn start(context: &mut Context<'_>) {
     metrics::describe_gauge!(CACHE_BYTES, "Memory of the response cache");
     let (control, shutdown) = (context.control.clone(), context.shutdown.clone());
     context.tasks.spawn(async move {
-        while shutdown.run_until_cancelled(tokio::time::sleep(GAUGE_INTERVAL)).await.is_some() {
+        while shutdown.run_until_cancelled(crate::task::tick(GAUGE_INTERVAL)).await.is_some() {
             metrics::gauge!(CACHE_BYTES).set(control.cached_bytes() as f64);
         }
     });

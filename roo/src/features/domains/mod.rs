@@ -15,7 +15,7 @@ use std::time::Duration;
 use futures_util::{StreamExt, stream};
 use roo_kv::{Error, Expect, PutOptions, Revision, Store};
 use roo_proxy::{Control, DomainVerdict, HostName, HostPattern};
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use super::Feature;
 use crate::api::openapi::bodies;
@@ -80,7 +80,7 @@ impl CustomerDomains {
         // When each was first seen, and when it is due.
         let mut times = HashMap::<HostName, (Instant, Instant)>::new();
         loop {
-            sleep(DNS_INTERVAL_MIN).await;
+            crate::task::tick(DNS_INTERVAL_MIN).await;
             let all = self.routes.state().domains;
             times.retain(|name, _| all.waiting.contains(name));
             let (now, mut checks) = (Instant::now(), Vec::new());

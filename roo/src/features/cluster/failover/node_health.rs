@@ -45,6 +45,10 @@ async fn follow(store: &Store, control: &Control) {
             (Some(_), None) => tracing::info!("/.roo/health passes again"),
             _ => {}
         }
+        if has_quorum {
+            // A ready node without other members is its own quorum.
+            drop(store.status_changes().wait_for(|status| status.members.len() > 1 || !status.is_ready()).await);
+        }
         sleep(if has_quorum { QUORUM_INTERVAL } else { PROBE_INTERVAL }).await;
     }
 }

@@ -73,7 +73,7 @@ pub(super) fn follow(
     essential::spawn(async move {
         let mut revision = None;
         while !sender.is_closed() {
-            tokio::time::sleep(POLL_INTERVAL).await;
+            crate::task::tick(POLL_INTERVAL).await;
             if routes.has_changed().unwrap_or(false) {
                 let routes = routes.borrow_and_update().clone();
                 revision = routes.as_ref().and_then(latest_revision);
