@@ -53,6 +53,7 @@ mod legacy;
 mod live;
 mod lobby;
 mod login;
+mod machine;
 mod main_job;
 mod membership;
 mod memory;

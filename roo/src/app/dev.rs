@@ -11,7 +11,7 @@ use super::demo::Demo;
 use super::node::{Before, Node};
 use crate::config::{Config, Mode};
 use crate::error::Failure;
-use crate::process::signals::Stop;
+use crate::process::signals::{self, Stop};
 use crate::store::keys;
 use crate::task;
 
@@ -20,6 +20,7 @@ const HOST: &str = "demo.localhost";
 const READY_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(super) async fn run(config: Config, stop: Stop) -> Result<(), Failure> {
+    signals::stop_on_hangup()?;
     let demo = Demo::bind(SocketAddr::from((Ipv4Addr::LOCALHOST, 0))).await?;
     let demo_address = demo.address;
     task::spawn(demo.serve());

@@ -1,14 +1,61 @@
-//! SIGTERM and SIGINT: the first asks to stop, the second ends the process at once. SIGUSR1: open the access log anew.
+//! SIGTERM and SIGINT: the first asks to stop, the second ends the process at once. SIGUSR1 and SIGHUP: reopen the access log.
 //! SIGUSR2: have another process take over.
 
+use rustix::process::{self, getpid, kill_process};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use crate::error::Failure;
+use crate::task;
 
-/// The signal that asks to open log files anew. Taken over from now on, also where there is none: by default it would end
-/// the process.
-pub(crate) fn reopen() -> Result<Signal, Failure> {
-    listen(SignalKind::user_defined1())
+/// The signals that ask to reopen log files. By default they would end the process.
+pub(crate) struct Reopen {
+    user: Signal,
+    hangup: Signal,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ReopenSignal {
+    User,
+    Hangup,
+}
+
+impl Reopen {
+    /// Takes the signals over from now on.
+    pub(crate) fn listen() -> Result<Self, Failure> {
+        Ok(Self { user: listen(SignalKind::user_defined1())?, hangup: listen(SignalKind::hangup())? })
+    }
+
+    /// Nothing is lost if the future is dropped.
+    pub(crate) async fn next(&mut self) -> ReopenSignal {
+        tokio::select! {
+            _ = self.user.recv() => ReopenSignal::User,
+            _ = self.hangup.recv() => ReopenSignal::Hangup,
+        }
+    }
+}
+
+/// Makes SIGHUP stop the process gracefully, unless it runs under `nohup`. Call it before [`Reopen::listen`].
+///
+/// Only the first one counts: when a terminal closes, both the shell and the kernel may send one.
+pub(crate) fn stop_on_hangup() -> Result<(), Failure> {
+    if is_hangup_ignored() {
+        return Ok(());
+    }
+
+    let mut hangup = listen(SignalKind::hangup())?;
+    task::spawn(async move {
+        hangup.recv().await;
+        // A process may always signal itself.
+        let _ = kill_process(getpid(), process::Signal::TERM);
+    });
+    Ok(())
+}
+
+/// SIGHUP is the lowest bit of the mask in proc_pid_status(5).
+fn is_hangup_ignored() -> bool {
+    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:")).unwrap_or_default();
+    u128::from_str_radix(mask.trim(), 16).is_ok_and(|mask| mask & 1 == 1)
 }
 
 fn listen(kind: SignalKind) -> Result<Signal, Failure> {

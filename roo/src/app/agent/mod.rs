@@ -56,6 +56,7 @@ async fn serve(config: AgentConfig, mut stop: signals::Stop) -> Result<(), Failu
             "TOKEN has fewer than {LISTEN_TOKEN_CHARS_MIN} characters and could be guessed; set a longer one"
         );
     }
+    crate::task::spawn(log_reopen_signals(signals::Reopen::listen()?));
     fd_limit::raise_and_reserve();
     let listener = config.listen.map(bind).transpose()?;
     let (shutdown, mut tasks) = (CancellationToken::new(), Tasks::default());
@@ -99,6 +100,15 @@ async fn serve(config: AgentConfig, mut stop: signals::Stop) -> Result<(), Failu
         () = stop.asked() => {}
     }
     Ok(())
+}
+
+async fn log_reopen_signals(mut signals: signals::Reopen) {
+    loop {
+        signals.next().await;
+        tracing::info!(
+            "an agent ignores SIGHUP and SIGUSR1: routes need no reload, and changed settings need a restart"
+        );
+    }
 }
 
 fn bind(address: SocketAddr) -> Result<(TcpListener, SocketAddr), Failure> {

@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use roo_kv::Store;
 use roo_proxy::{AccessLog, Control, Events, Listeners, Proxy};
-use tokio::signal::unix::Signal;
 use tokio_util::sync::CancellationToken;
 
 use crate::config::Config;
 use crate::error::Failure;
 use crate::features::certs::on_demand::Visits;
+use crate::process::signals::{Reopen, ReopenSignal};
 use crate::process::{essential, fd_limit, liveness};
 
 /// Starts the proxy's threads. They accept no connection until the proxy is opened.
@@ -22,6 +22,7 @@ pub(super) fn start(
 ) -> Result<(Proxy, Events), Failure> {
     let access_log =
         config.access_log.clone().map(|log| AccessLog { node: store.status().node_id.to_string().into(), ..log });
+    let machine = config.machine;
     let config = roo_proxy::Config {
         access_log,
         trace_context: config.trace,
@@ -40,8 +41,8 @@ pub(super) fn start(
         timeouts: config.timeouts.clone(),
         ..roo_proxy::Config::default()
     };
-    let (proxy, events) =
-        Proxy::start(listeners, config).map_err(|error| Failure::Failed(format!("cannot start the proxy: {error}")))?;
+    let (proxy, events) = Proxy::start_on(machine, listeners, config)
+        .map_err(|error| Failure::Failed(format!("cannot start the proxy: {error}")))?;
     essential::spawn(liveness::watch(proxy.control()));
     Ok((proxy, events))
 }
@@ -63,9 +64,14 @@ pub(super) async fn handle_events(mut events: Events, visits: Arc<Visits>) {
 }
 
 /// Opens the access log's file anew at each signal, for who moves it away.
-pub(super) async fn reopen_on_signal(mut asked: Signal, control: Control, shutdown: CancellationToken) {
-    while let Some(Some(())) = shutdown.run_until_cancelled(asked.recv()).await {
-        if !control.reopen_access_log() {
+pub(super) async fn reopen_on_signal(mut signals: Reopen, control: Control, shutdown: CancellationToken) {
+    while let Some(signal) = shutdown.run_until_cancelled(signals.next()).await {
+        let has_log = control.reopen_access_log();
+        if signal == ReopenSignal::Hangup {
+            tracing::info!(
+                "SIGHUP only reopens the access log: routes need no reload, and changed settings need a restart"
+            );
+        } else if !has_log {
             tracing::warn!("SIGUSR1 reopens the access log, but this node has none; set --access-log");
         }
     }

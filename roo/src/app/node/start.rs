@@ -12,7 +12,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::bound::Bound;
 use super::first_start::{self, Opening};
-use super::{Before, Node, level, member_listeners, proxy, rate_usage, trust, upgrade};
+use super::{Before, Node, level, member_listeners, ownership, proxy, rate_usage, trust, upgrade};
 use crate::api::{self, Api, ApiRouter};
 use crate::config::{Config, Mode};
 use crate::context::{Context, Tasks};
@@ -49,13 +49,14 @@ impl Node {
         let metrics = Metrics::install().map_err(|error| Failure::Failed(format!("cannot set up metrics: {error}")))?;
         crate::http_client::outgoing::install(&config.outgoing);
         roo_proxy::set_client_keepalive(config.client_keepalive);
-        let reopen = signals::reopen()?;
+        let reopen = signals::Reopen::listen()?;
         prepare_process(&config, mode).await;
         let stream_sockets = std::mem::take(&mut handed.streams);
         let bound = Bound::bind(&config, handed)?;
         let (listeners, https) = (bound.addresses(), bound.proxy.https());
         let marker = first_start::mark(&config);
-        let (store, vault) = open_store(&config, bound.raft, waiting.as_mut()).await?;
+        let opened = open_store(&config, bound.raft, waiting.as_mut()).await;
+        let (store, vault) = opened.map_err(|failure| ownership::with_fix(failure, &config.data_dir))?;
         let (dashboard, dashboard_address) = bound.dashboard.unzip();
         let own_listeners: Vec<_> =
             [bound.api_address, bound.raft_address].into_iter().chain(dashboard_address).collect();
