@@ -6,6 +6,17 @@ services:
     container_name: roo
     restart: unless-stopped
     stop_grace_period: 35s # must exceed ROO_DRAIN_TIMEOUT (25s)
+    healthcheck: # each check costs Docker more CPU time than an idle Roo needs
+      test: ["CMD", "/usr/bin/roo", "healthcheck", "--timeout", "10s"]
+      interval: 15s
+      timeout: 30s
+      retries: 12
+      start_period: 60s # current Docker checks every 5s until the first success; `start_interval` would fail before Docker 25
+    logging:
+      driver: json-file
+      options:
+        max-size: 10m
+        max-file: "3"
     networks:
       - forenet
     extra_hosts: # the machine itself, for routes to its ports

@@ -71,8 +71,9 @@ add_ca_roots() {
 }
 
 umask 022
-mkdir -p "$root"/{usr/bin,etc,data,tmp}
-chmod 1777 "$root/tmp"
+mkdir -p "$root"/{usr/bin,etc,data,backups,tmp}
+# A new volume gets the mode of its directory here, and must be writable for any `user` of the container.
+chmod 1777 "$root"/{data,backups,tmp}
 add_ca_roots
 add_nss_modules
 add_libraries_of "$binary"

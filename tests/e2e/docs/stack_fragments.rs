@@ -32,7 +32,18 @@ fn the_health_check_tolerates_three_slow_minutes_and_passes_early() -> Result<()
         let (interval, timeout, retries) = (number("interval")?, number("timeout")?, number("retries")?);
         ensure!(interval <= 3 && timeout >= 30 && interval * retries >= 180, "{file}: {interval} {timeout} {retries}");
     }
-    ensure!(!read("misc/compose.yaml")?.contains("healthcheck"), "the Compose file must keep the image's check");
+    Ok(())
+}
+
+#[test]
+fn the_compose_file_runs_the_check_of_the_image_rarely_and_bounds_the_log() -> Result<()> {
+    let compose = read("misc/compose.yaml")?;
+    let command = compose.lines().find_map(|line| line.trim().strip_prefix(r#"test: ["CMD", "#)).unwrap_or("none");
+    ensure!(read("Dockerfile")?.contains(&format!("CMD [{command}")), "the image has another check than {command}");
+
+    for setting in [" interval: 15s", " start_period: ", " max-size: "] {
+        ensure!(compose.contains(setting), "the Compose file lacks{setting}");
+    }
     Ok(())
 }
 
