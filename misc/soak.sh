@@ -14,7 +14,7 @@ export ROO_SEED=${ROO_SEED:-$SRANDOM}
 export PROPTEST_RNG_SEED=$ROO_SEED
 echo "repeat with ROO_SEED=$ROO_SEED"
 
-all="build units apps issuers years membership safety imports released shipped arm64 siege chaos swarm stack podman counterparts"
+all="build units apps issuers years membership safety imports released shipped arm64 siege chaos swarm stack small podman counterparts"
 
 # The stack file on this machine's own Docker daemon.
 stack() {
@@ -23,6 +23,16 @@ stack() {
     return 77
   fi
   misc/image.sh "${ROO_BIN:-target/release/roo}" roo:test && misc/swarm-test.sh roo:test
+}
+
+# The image in containers with little memory, each under load for a twelfth of the soak's duration.
+small() {
+  if ! docker info >/dev/null 2>&1; then
+    echo "no Docker daemon answers on this machine"
+    return 77
+  fi
+  misc/image.sh "${ROO_BIN:-target/release/roo}" roo:test &&
+    ~/.cache/roo/tools/python/bin/python -B tests/small/run.py roo:test $((ROO_SOAK_MINUTES * 5))
 }
 
 # The Compose tutorial on Debian's Podman.
@@ -119,6 +129,7 @@ run() {
     chaos) cargo_test --test chaos -- --nocapture --test-threads=1 ;;
     swarm) swarm_tests ;;
     stack) stack ;;
+    small) small ;;
     podman) podman_tutorial ;;
     counterparts) counterparts ;;
   esac

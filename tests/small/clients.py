@@ -1,0 +1,131 @@
+"""The clients. Each function makes one visit; `pause` is the time between two pieces of a slow client."""
+
+import asyncio
+import random
+import socket
+import ssl
+from contextlib import asynccontextmanager
+
+from aioquic.asyncio import QuicConnectionProtocol, connect
+from aioquic.h3.connection import H3_ALPN, H3Connection
+from aioquic.h3.events import HeadersReceived
+from aioquic.quic.configuration import QuicConfiguration
+from application import CLIENT_FRAME, PIECE, SERVER_FRAME
+
+HTTPS_PORT = 8443
+PICTURES = 500
+TLS = ssl.create_default_context()
+TLS.check_hostname = False
+TLS.verify_mode = ssl.CERT_NONE
+
+
+class Refused(Exception):
+    """A response with an unexpected status."""
+
+
+@asynccontextmanager
+async def request(address, host, line, headers):
+    reader, writer = await asyncio.open_connection(address, HTTPS_PORT, ssl=TLS, server_hostname=host)
+    try:
+        # A large receive buffer would hide a slow client from Roo.
+        writer.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, len(PIECE))
+        writer.write("\r\n".join([f"{line} HTTP/1.1", f"Host: {host}", *headers, "", ""]).encode())
+        yield reader, writer
+    finally:
+        writer.transport.abort()
+
+
+async def expect(reader, status):
+    head = await reader.readuntil(b"\r\n\r\n")
+    if int(head.split()[1]) != status:
+        raise Refused(head.decode())
+
+
+async def get(address, host, path, pause):
+    codings = random.choice(["gzip, br", "gzip, br, zstd"])
+    headers = ["Connection: close", f"Accept-Encoding: {codings}"]
+    async with request(address, host, f"GET {path}", headers) as (reader, _):
+        await expect(reader, 200)
+        while await reader.read(len(PIECE)):
+            await asyncio.sleep(pause)
+
+
+async def page(address, pause):
+    await get(address, "app.localhost", "/slow-page" if pause else "/page", pause)
+
+
+async def cached_page(address, pause):
+    await get(address, "cache.localhost", f"/page?{random.randrange(300)}", pause)
+
+
+async def download(address, pause):
+    await get(address, "app.localhost", "/download", pause)
+
+
+async def file(address, pause):
+    await get(address, "files.localhost", "/video.mp4" if pause else f"/{random.randrange(PICTURES)}.jpg", pause)
+
+
+async def upload(address, pause):
+    pieces = 32
+    headers = [f"Content-Length: {pieces * len(PIECE)}"]
+    async with request(address, "app.localhost", "POST /upload", headers) as (reader, writer):
+        for _ in range(pieces):
+            writer.write(PIECE)
+            await writer.drain()
+            await asyncio.sleep(pause)
+        await expect(reader, 200)
+
+
+async def websocket(address, pause):
+    frames = 32
+    headers = [
+        "Connection: Upgrade",
+        "Upgrade: websocket",
+        "Sec-WebSocket-Version: 13",
+        f"Sec-WebSocket-Key: {'A' * 22}==",
+    ]
+    async with request(address, "app.localhost", "GET /socket", headers) as (reader, writer):
+        await expect(reader, 101)
+        writer.write(CLIENT_FRAME * frames)
+        for _ in range(frames):
+            await reader.readexactly(len(SERVER_FRAME))
+            await asyncio.sleep(pause)
+
+
+class Http3Client(QuicConnectionProtocol):
+    """Makes one request. A slow one gets each datagram late, as over a long link."""
+
+    def __init__(self, *arguments, **options):
+        super().__init__(*arguments, **options)
+        self.http = H3Connection(self._quic)
+        self.delay = 0
+        self.status = None
+        self.ended = asyncio.Event()
+
+    def datagram_received(self, data, addr):
+        asyncio.get_running_loop().call_later(self.delay, super().datagram_received, data, addr)
+
+    def quic_event_received(self, event):
+        for received in self.http.handle_event(event):
+            if isinstance(received, HeadersReceived):
+                self.status = dict(received.headers)[b":status"]
+            if getattr(received, "stream_ended", False):
+                self.ended.set()
+
+    async def get(self, path):
+        target = [(b":method", b"GET"), (b":scheme", b"https"), (b":authority", b"app.localhost"), (b":path", path)]
+        self.http.send_headers(0, [*target, (b"accept-encoding", b"gzip, br")], end_stream=True)
+        self.transmit()
+
+        await asyncio.wait_for(self.ended.wait(), 60)
+        if self.status != b"200":
+            raise Refused(self.status)
+
+
+async def http3(address, pause):
+    configuration = QuicConfiguration(alpn_protocols=H3_ALPN, server_name="app.localhost", verify_mode=ssl.CERT_NONE)
+    async with connect(address, HTTPS_PORT, configuration=configuration, create_protocol=Http3Client) as client:
+        assert isinstance(client, Http3Client)
+        client.delay = pause
+        await client.get(b"/page")
