@@ -4,7 +4,7 @@ CARGO ?= cargo
 BIN := target/release/roo
 IMAGE ?= roo:latest
 
-.PHONY: build run test test-all soak fuzz corpus lint verify fix api-reference image deb dist arm64 swarm-test bench bench-failures bench-machines bench-proxy bench-kv bench-dashboard clean
+.PHONY: build run test test-all soak fuzz corpus lint verify fix api-reference image deb dist arm64 swarm-test bench bench-failures bench-machines bench-network bench-proxy bench-kv bench-dashboard clean
 
 # rustc's allocator returns freed memory sooner, which lowers the peak of the build.
 build: export MALLOC_CONF = narenas:1,dirty_decay_ms:1000,background_thread:true
@@ -91,6 +91,11 @@ bench-failures: build
 bench-machines: build
 	misc/install.sh bench
 	ROO_BIN=$(BIN) python3 -B tests/e2e/failover/machines.py bench
+
+# Page loads and transfers over emulated links. Needs root. For one row: OPTIONS="chromium/theme/h2/slow --proxies Roo".
+bench-network: $(if $(ROO_BIN),,build)
+	misc/install.sh bench
+	python3 -B tests/bench/network/main.py $(OPTIONS)
 
 # The proxy alone, beside nginx, HAProxy, Traefik and Caddy.
 bench-proxy: build

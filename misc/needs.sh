@@ -13,6 +13,7 @@ debian_packages() {
       'chromium chromium' 'glewlwyd glewlwyd' 'postgresql-client psql' 'postgresql pg_createcluster' 'bsdutils script' 'dpkg dpkg-deb' ;;
     bench) printf '%s\n' 'nginx-light nginx' 'haproxy haproxy' 'caddy caddy' 'etcd-server etcd' 'varnish varnishd' 'strace strace' 'wrk wrk' 'hey hey' 'nghttp2-client h2load' \
       'keepalived keepalived' 'curl curl' 'knot knotd' 'knot-dnsutils kdig' 'valgrind valgrind' 'pebble pebble' 'iproute2 ss' 'php-fpm php-fpm' \
+      'chromium chromium' 'firefox-esr firefox-esr' 'libnss3-tools certutil' 'openssl openssl' \
       'gcc cc' 'make make' 'libssl-dev /usr/include/openssl/ssl.h' 'libpcre2-dev /usr/include/pcre2.h' 'zlib1g-dev /usr/include/zlib.h' ;;
     apps) printf '%s\n' 'php-fpm php-fpm' 'mariadb-server-core mariadbd' 'wordpress /usr/share/wordpress' 'dokuwiki /usr/share/dokuwiki' \
       'mediawiki /usr/share/mediawiki' 'php-sqlite3 /usr/share/doc/php-sqlite3' 'nginx-light nginx' \
