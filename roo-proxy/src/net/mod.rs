@@ -21,6 +21,7 @@ mod pipe_test;
 pub(crate) mod quota;
 pub(crate) mod relay;
 pub(crate) mod send_queue;
+pub(crate) mod send_rate;
 pub(crate) mod spool;
 pub(crate) mod stream;
 mod udp_listener;

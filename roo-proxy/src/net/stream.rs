@@ -1,23 +1,26 @@
 //! A socket that tells its connection's activity of every byte moved.
 
 use std::io;
-use std::os::fd::AsFd;
+use std::os::fd::{AsFd, AsRawFd};
 use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::{Buf, BytesMut};
+use nix::poll::{PollFd, PollFlags, poll};
 use rustix::io::Errno;
 use rustix::net::SendFlags;
 use socket2::SockRef;
 use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::task::coop;
+use tokio::time::Instant;
 use tokio_util::io::poll_read_buf;
 
 use super::budget::Stall;
 use super::deadline::Activity;
+use super::send_rate::{self, SendRate};
 
 /// The largest `TCP_NOTSENT_LOWAT` of a client that has not yet taken [`PROVEN_BYTES`].
 pub(crate) const INITIAL_UNSENT_BYTES: u32 = 32 * 1024;
@@ -41,6 +44,32 @@ const TLS_READ_BYTES: usize = 4 * 1024;
 struct Backlog {
     stall: Stall,
     unsent_max: u32,
+    /// Set if `unsent_max` follows the client's rate, as for HTTP/2.
+    rate: Option<SendRate>,
+}
+
+impl Default for Backlog {
+    fn default() -> Backlog {
+        Backlog { stall: Stall::default(), unsent_max: INITIAL_UNSENT_BYTES, rate: None }
+    }
+}
+
+impl Backlog {
+    fn set_unsent_max(&mut self, socket: &impl AsFd, bytes: u32) {
+        if bytes != self.unsent_max && SockRef::from(socket).set_tcp_notsent_lowat(bytes).is_ok() {
+            self.unsent_max = bytes;
+        }
+    }
+}
+
+/// Fails with `WouldBlock` while the socket holds more than half of its `TCP_NOTSENT_LOWAT` unsent. A write would not tell:
+/// the kernel fills its last segment, up to 64 KiB, whatever the mark is.
+fn check_low_water(socket: &TcpStream) -> io::Result<()> {
+    match poll(&mut [PollFd::new(socket.as_raw_fd(), PollFlags::POLLOUT)], 0) {
+        Ok(0) => Err(io::ErrorKind::WouldBlock.into()),
+        // The next write reports a broken socket.
+        Ok(_) | Err(_) => Ok(()),
+    }
 }
 
 /// A stream that may have a TCP socket of its own.
@@ -106,6 +135,13 @@ pub(crate) trait Wire: HasSocket + AsyncRead + AsyncWrite + Unpin {
     /// Pending where a read would be, and the task is woken likewise. Ready says no more than that a read is worth trying.
     fn poll_readable(&mut self, context: &mut Context<'_>) -> Poll<()>;
 
+    /// Ready once the kernel holds little that is unsent, for the client's rate. Returns how much to write before the next
+    /// call. The wait is charged to the memory budget, and fails on eviction.
+    /// Only a client's connection waits.
+    fn poll_low_water(&mut self, _: &mut Context<'_>) -> Poll<io::Result<usize>> {
+        Poll::Ready(Ok(send_rate::WRITE_BYTES_MIN))
+    }
+
     /// Appends to `buffer`, which must have spare capacity.
     #[inline(always)]
     fn poll_read_into(&mut self, context: &mut Context<'_>, buffer: &mut BytesMut) -> Poll<io::Result<usize>> {
@@ -121,6 +157,16 @@ impl Wire for Stream {
             return self.socket.poll_read_ready(context).map(|_| ());
         }
         Poll::Ready(())
+    }
+
+    fn poll_low_water(&mut self, context: &mut Context<'_>) -> Poll<io::Result<usize>> {
+        while self.socket.poll_write_ready(context)?.is_ready() {
+            if self.socket.try_io(Interest::WRITABLE, || check_low_water(&self.socket)).is_ok() {
+                let bytes = self.follow_send_rate();
+                return self.charged(context, Poll::Ready(Ok(bytes)));
+            }
+        }
+        self.charged(context, Poll::Pending)
     }
 
     /// Bypasses `AsyncRead` if the socket is known to be readable.
@@ -208,14 +254,10 @@ impl<S: AsFd> Stream<S> {
         if self.activity.info().is_none() {
             return Poll::Pending;
         }
-        let new = || Box::new(Backlog { stall: Stall::default(), unsent_max: INITIAL_UNSENT_BYTES });
-        let backlog = self.backlog.get_or_insert_with(new);
+        let backlog = self.backlog.get_or_insert_default();
         let (sent, allowed, before) = (self.activity.bytes().1, self.activity.unsent_max(), backlog.unsent_max);
-        if sent >= PROVEN_BYTES
-            && allowed != before
-            && SockRef::from(&self.socket).set_tcp_notsent_lowat(allowed).is_ok()
-        {
-            backlog.unsent_max = allowed;
+        if sent >= PROVEN_BYTES && backlog.rate.is_none() {
+            backlog.set_unsent_max(&self.socket, allowed);
         }
         ready!(backlog.stall.poll_evicted(context, sent, before as usize + BLOCKED_BYTES));
         // After a plain close the kernel would keep the unsent bytes.
@@ -236,6 +278,18 @@ impl<S: AsFd> Stream<S> {
 impl Stream {
     pub(crate) fn socket(&self) -> &TcpStream {
         &self.socket
+    }
+
+    /// Adapts `TCP_NOTSENT_LOWAT` to the client's rate, and returns the size of the next write.
+    fn follow_send_rate(&mut self) -> usize {
+        let now = Instant::now();
+        let (_, sent) = self.activity.bytes();
+        let backlog = self.backlog.get_or_insert_default();
+        let unsent_bytes = backlog.rate.get_or_insert_with(|| SendRate::new(now, sent)).unsent_bytes(now, sent);
+
+        let allowed = (self.activity.unsent_max() as usize).max(send_rate::WRITE_BYTES_MIN);
+        backlog.set_unsent_max(&self.socket, unsent_bytes.min(allowed) as u32);
+        send_rate::write_bytes(unsent_bytes)
     }
 
     /// Whether it is open and nothing has come. Asks the system only if there may be something.

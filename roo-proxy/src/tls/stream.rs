@@ -34,6 +34,10 @@ impl HasSocket for Secured {
 }
 
 impl Wire for Secured {
+    fn poll_low_water(&mut self, context: &mut Context<'_>) -> Poll<io::Result<usize>> {
+        self.0.get_mut().0.poll_low_water(context)
+    }
+
     fn poll_readable(&mut self, context: &mut Context<'_>) -> Poll<()> {
         let (stream, session) = self.0.get_mut();
         if session.wants_read() { stream.poll_readable(context) } else { Poll::Ready(()) }

@@ -1,0 +1,68 @@
+//! Sizes the kernel's queue of an HTTP/2 connection by the client's rate. An urgent response cannot overtake that queue.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+/// What is written at once: from one full HTTP/2 frame to four.
+pub(crate) const WRITE_BYTES_MIN: usize = 16 * 1024;
+const WRITE_BYTES_MAX: usize = 64 * 1024;
+
+/// Longer than most round trips, so that the burst of one congestion window does not look like a fast link.
+const INTERVAL: Duration = Duration::from_millis(200);
+
+/// The kernel may hold what the client takes in this time.
+const QUEUE_TIME: Duration = Duration::from_millis(25);
+
+pub(super) struct SendRate {
+    /// The start of the current interval, and the bytes that were sent before it.
+    since: Instant,
+    sent_before: u64,
+    /// Bytes per [`QUEUE_TIME`] in the last interval.
+    last_bytes: usize,
+}
+
+impl SendRate {
+    pub(super) fn new(now: Instant, sent: u64) -> SendRate {
+        SendRate { since: now, sent_before: sent, last_bytes: 0 }
+    }
+
+    /// How much the kernel may hold unsent, now that the connection has sent `sent` bytes in all. It is a power of two,
+    /// so that the socket option seldom changes.
+    pub(super) fn unsent_bytes(&mut self, now: Instant, sent: u64) -> usize {
+        let elapsed = now - self.since;
+        let bytes = ((sent - self.sent_before) as f64 * QUEUE_TIME.div_duration_f64(elapsed.max(INTERVAL))) as usize;
+        if elapsed >= INTERVAL {
+            *self = SendRate { since: now, sent_before: sent, last_bytes: bytes };
+        }
+
+        1 << bytes.max(self.last_bytes).max(WRITE_BYTES_MIN).ilog2()
+    }
+}
+
+/// How much to write at once to a socket that may hold `unsent_bytes`.
+pub(super) fn write_bytes(unsent_bytes: usize) -> usize {
+    unsent_bytes.clamp(WRITE_BYTES_MIN, WRITE_BYTES_MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_queue_follows_the_rate_up_and_down() {
+        let mut now = Instant::now();
+        let mut sent = 0;
+        let mut rate = SendRate::new(now, sent);
+
+        for (megabits, expected_kib) in [(2, 16), (100, 256), (1_000, 2_048), (10, 16)] {
+            let mut unsent = 0;
+            for _ in 0..500 {
+                now += Duration::from_millis(1);
+                sent += megabits * 125;
+                unsent = rate.unsent_bytes(now, sent);
+            }
+            assert_eq!(unsent / 1024, expected_kib, "{megabits} Mbit/s");
+        }
+    }
+}
