@@ -48,6 +48,7 @@ mod paths;
 mod php;
 mod policy_limits;
 mod ports;
+mod priorities;
 mod proxy_protocol;
 mod readiness;
 mod replacement;

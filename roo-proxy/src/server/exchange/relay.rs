@@ -45,6 +45,8 @@ pub(super) struct Relay {
     kind: BodyKind,
     /// Whether the client has not taken the last bytes that it was offered.
     is_blocked: bool,
+    /// The last value of [`Responder::bytes_ahead`].
+    bytes_ahead: u64,
     /// The size of the last read.
     room: usize,
     slow: Option<Box<SlowClient>>,
@@ -96,6 +98,7 @@ impl Relay {
             answered,
             kind,
             is_blocked: false,
+            bytes_ahead: 0,
             room: 0,
             slow: None,
         }
@@ -134,6 +137,10 @@ impl Relay {
             self.upstream.gather(context);
             if let Poll::Ready(abort) = client.poll_aborted(context) {
                 return Poll::Ready(Err(abort));
+            }
+            if self.is_blocked && client.bytes_ahead() > self.bytes_ahead {
+                self.bytes_ahead = client.bytes_ahead();
+                self.upstream.activity.moved();
             }
             if self.is_blocked || self.upstream.spool.is_some() {
                 if self.poll_slow_client(context, connection, entry, D::QUEUED_BYTES).is_ready() {
@@ -258,7 +265,8 @@ impl Relay {
         let spooled = self.upstream.spool.as_ref().map_or(0, |spool| spool.memory_bytes());
         let transform = self.transformed.as_ref().map_or(0, |_| TransformedBody::MEMORY_BYTES);
         let input = self.room.max(self.upstream.input.capacity()) + BUFFER_BYTES;
-        slow.stall.poll_evicted(context, self.body.content(), unread + spooled + transform + input + queued)
+        let progress = self.body.content() + self.bytes_ahead;
+        slow.stall.poll_evicted(context, progress, unread + spooled + transform + input + queued)
     }
 
     /// Ready once the response is sent.

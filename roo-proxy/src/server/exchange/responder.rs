@@ -96,6 +96,12 @@ pub(crate) trait Responder: Downstream {
     /// Bytes that [`poll_flush`](Self::poll_flush) has not written.
     fn unsent(&self) -> usize;
 
+    /// About how many bytes of other responses were sent while this one waited for its turns. A blocked response has not
+    /// stalled as long as this grows.
+    fn bytes_ahead(&self) -> u64 {
+        0
+    }
+
     /// Called while the response body waits for the upstream. Ready if the client has disconnected.
     fn poll_upstream_idle(&mut self, context: &mut Context<'_>, is_upload_over: bool) -> Poll<()>;
 

@@ -42,6 +42,7 @@ pub(super) async fn send<D: Responder>(body: Box<StreamedBody>, client: &Client,
     let held = D::QUEUED_BYTES + transform;
     let mut transfer = Transfer { body, piece: Bytes::new(), piece_bytes: 0, sent: 0, has_ended: false, activity };
     let mut stall = Stall::default();
+    let mut bytes_ahead = 0;
     let sent = poll_fn(|context| {
         if let Poll::Ready(sent) = transfer.poll_send(context, to) {
             return Poll::Ready(sent);
@@ -49,9 +50,13 @@ pub(super) async fn send<D: Responder>(body: Box<StreamedBody>, client: &Client,
         if let Poll::Ready(abort) = to.poll_aborted(context) {
             return Poll::Ready(Err(abort));
         }
+        if to.bytes_ahead() > bytes_ahead {
+            bytes_ahead = to.bytes_ahead();
+            transfer.activity.moved();
+        }
         if transfer.piece.is_empty() {
             stall.clear();
-        } else if stall.poll_evicted(context, transfer.sent, held + transfer.piece_bytes).is_ready() {
+        } else if stall.poll_evicted(context, transfer.sent + bytes_ahead, held + transfer.piece_bytes).is_ready() {
             return Poll::Ready(Err(Abort::Timeout));
         }
         transfer.activity.poll_expired(context).map(|()| Err(Abort::Timeout))

@@ -1,10 +1,11 @@
 //! A client's connection and the exchanges on it, which share its task: what several of them say goes out together.
 
 use std::future::poll_fn;
+use std::io;
 use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::task::{Context, Poll, Waker};
+use std::task::{Context, Poll, Waker, ready};
 
 use bytes::Bytes;
 use futures_util::future::LocalBoxFuture;
@@ -13,6 +14,7 @@ use h2::server::{Builder, Connection as Frames};
 use super::batch::{Batch, SMALL_FRAMES_BYTES};
 use super::corked::Corked;
 use super::metered::Metered;
+use super::outflow::SendQuota;
 use super::task_set::{Bell, Crew, Part};
 use super::uploads::{Place, Uploads};
 use super::{FIRST_REQUEST_WITHIN, pings, stream};
@@ -26,6 +28,7 @@ pub(super) struct Connection<S> {
     frames: Frames<Metered<Corked<S>>, Bytes>,
     socket: Corked<S>,
     batch: Rc<Batch>,
+    quota: Rc<SendQuota>,
     /// Whether its frames have waited for more since they moved last.
     has_lingered: bool,
     exchanges: Crew,
@@ -76,8 +79,9 @@ where
             Crowd::Many | Crowd::Thousands => Room::Little,
         };
         let batch = Rc::<Batch>::default();
+        let quota = Rc::new(SendQuota::new(client));
         let socket = Corked::new(stream, client.worker.clone());
-        let metered = Metered::new(socket.handle(), client.clone(), batch.clone());
+        let metered = Metered::new(socket.handle(), client.clone(), batch.clone(), quota.clone());
         let frames = tokio::select! {
             frames = builder(client, &room).handshake(metered) => frames.ok()?,
             () = client.activity.expired() => return None,
@@ -90,6 +94,7 @@ where
             frames,
             socket,
             batch,
+            quota,
             has_lingered: false,
             exchanges: Crew::new(bell.clone()),
             uploads: Rc::default(),
@@ -126,7 +131,13 @@ where
                 self.exchanges.poll();
                 has_news = true;
             }
-            let is_due = self.batch.end() || calls.has(Part::CONNECTION) && !self.lingers(has_news);
+            // One turn at a time, so that an urgent response can ask for the next one too.
+            while self.quota.is_turn_due() {
+                self.quota.turns.grant();
+                self.exchanges.poll();
+            }
+            let is_due =
+                self.batch.end() || self.quota.is_spent() || calls.has(Part::CONNECTION) && !self.lingers(has_news);
             if is_due && self.poll_frames().is_ready() {
                 return Poll::Ready(());
             }
@@ -154,6 +165,15 @@ where
         pin!(tokio::task::yield_now()).poll(&mut Context::from_waker(&self.wakers[0])).is_pending()
     }
 
+    /// Writes what is buffered, and refills a spent quota once the kernel has sent most of it.
+    fn poll_flush(&self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        ready!(self.socket.poll_uncork(context))?;
+        if self.quota.is_spent() {
+            self.quota.refill(ready!(self.socket.poll_low_water(context))?);
+        }
+        Poll::Ready(Ok(()))
+    }
+
     /// Moves frames in both directions, and begins the exchanges that are asked for.
     fn poll_frames(&mut self) -> Poll<()> {
         self.has_lingered = false;
@@ -170,7 +190,8 @@ where
             match self.frames.poll_accept(&mut context) {
                 Poll::Ready(Some(Ok((request, respond)))) => {
                     let (client, uploads, batch) = (self.client.clone(), self.uploads.clone(), self.batch.clone());
-                    self.exchanges.join(boxed(|| stream::answer(client, request, respond, uploads, batch)));
+                    let quota = self.quota.clone();
+                    self.exchanges.join(boxed(|| stream::answer(client, request, respond, uploads, batch, quota)));
                     // Each call polls the whole connection.
                     if !self.batch.accept() {
                         break false;
@@ -181,11 +202,11 @@ where
                 Poll::Pending => break false,
             }
         };
-        let flushed = self.socket.poll_uncork(&mut context);
+        let flushed = self.poll_flush(&mut context);
         if is_over || matches!(flushed, Poll::Ready(Err(_))) {
             return Poll::Ready(());
         }
-        if self.batch.is_full() {
+        if self.batch.is_full() || self.quota.is_turn_due() {
             self.wakers[0].wake_by_ref();
         }
         Poll::Pending

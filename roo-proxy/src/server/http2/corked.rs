@@ -52,6 +52,11 @@ impl<S: Wire> Corked<S> {
         (state.is_corked, state.is_drained) = (false, false);
         state.poll_flush(context)
     }
+
+    /// See [`Wire::poll_low_water`].
+    pub(super) fn poll_low_water(&self, context: &mut Context<'_>) -> Poll<io::Result<usize>> {
+        self.0.borrow_mut().stream.poll_low_water(context)
+    }
 }
 
 impl<S: Wire> State<S> {

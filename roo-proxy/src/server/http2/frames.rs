@@ -1,5 +1,7 @@
 //! Following the frames of one direction of a connection, without keeping any of them (RFC 9113 §4.1).
 
+use super::priority_frames::PriorityFrames;
+
 /// What a frame's head says that matters to a budget.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Frame {
@@ -66,12 +68,21 @@ pub(super) struct Frames {
     pub(super) protocol_errors: u32,
     /// The room that the sender gives to each new stream, if it has said.
     pub(super) window: Option<u32>,
+    pub(super) priorities: PriorityFrames,
 }
 
 impl Frames {
     /// A direction that begins with so many bytes which are no frame.
     pub(super) fn after(bytes: u32) -> Frames {
-        Frames { left: bytes, head: [0; HEAD_BYTES], have: 0, tail: None, protocol_errors: 0, window: None }
+        Frames {
+            left: bytes,
+            head: [0; HEAD_BYTES],
+            have: 0,
+            tail: None,
+            protocol_errors: 0,
+            window: None,
+            priorities: PriorityFrames::default(),
+        }
     }
 
     /// Whether the bytes so far end where a frame ends.
@@ -102,6 +113,7 @@ impl Frames {
                 if self.tail.is_some() {
                     self.read_payload(&bytes[..passed]);
                 }
+                self.priorities.read(&bytes[..passed]);
                 // No more than `left`, which is a u32.
                 self.left -= passed as u32;
                 bytes = &bytes[passed..];
@@ -122,7 +134,9 @@ impl Frames {
                 self.tail = matches!(kind, Frame::SETTINGS | Frame::RST_STREAM).then_some(0);
                 // The first bit is reserved (RFC 9113 §4.1).
                 let stream = u32::from_be_bytes(id) & !(1 << 31);
-                begun(Frame { kind, flags, stream, length: self.left });
+                let frame = Frame { kind, flags, stream, length: self.left };
+                self.priorities.begin(frame);
+                begun(frame);
             }
         }
     }

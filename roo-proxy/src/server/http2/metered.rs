@@ -11,6 +11,7 @@ use tokio::time::{Duration, Instant};
 use super::batch::Batch;
 use super::flood_budget::{Budget, is_hoarding};
 use super::frames::{Frame, Frames};
+use super::outflow::SendQuota;
 use crate::worker::client::Client;
 
 /// A stream whose frames are counted on their way. Reading from it fails once its budget is spent.
@@ -21,6 +22,7 @@ pub(super) struct Metered<S> {
     sent: Frames,
     budget: Budget,
     batch: Rc<Batch>,
+    quota: Rc<SendQuota>,
 }
 
 /// Each worker logs at most one malformed request in this time.
@@ -33,10 +35,10 @@ const PREFACE_BYTES: u32 = 24;
 const CALM: [u8; 17] = [0, 0, 8, 7, 0, 0, 0, 0, 0, 0x7f, 0xff, 0xff, 0xff, 0, 0, 0, 0xb];
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Metered<S> {
-    pub(super) fn new(stream: S, client: Rc<Client>, batch: Rc<Batch>) -> Metered<S> {
+    pub(super) fn new(stream: S, client: Rc<Client>, batch: Rc<Batch>, quota: Rc<SendQuota>) -> Metered<S> {
         let (received, sent) = (Frames::after(PREFACE_BYTES), Frames::after(0));
         let budget = Budget::new(client.worker.shared.config.limits.header_bytes);
-        Metered { stream, client, received, sent, budget, batch }
+        Metered { stream, client, received, sent, budget, batch, quota }
     }
 
     fn wrote(&mut self, mut bytes: usize, slices: &[io::IoSlice<'_>]) {
@@ -110,6 +112,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for Metered<S> {
             this.batch.add(frame);
             tell(&this.client, frame);
         });
+        for received in this.received.priorities.signals.drain(..) {
+            this.quota.turns.signal(received.stream.into(), received.signal);
+        }
         if this.budget.is_spent(served) {
             return Poll::Ready(Err(this.flooded(context)));
         }

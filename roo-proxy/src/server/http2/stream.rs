@@ -15,6 +15,7 @@ use http::{HeaderMap, Method, Request, Response};
 use tokio::time::{Instant, timeout};
 
 use super::batch::Batch;
+use super::outflow::{Outflow, SendQuota};
 use super::uploads::Uploads;
 use crate::codec::{self, FIELDS_MAX, Fields, Framing};
 use crate::forward::{each_header, header_map};
@@ -23,7 +24,6 @@ use crate::message::header_cache::{HeaderCache, HeaderList};
 use crate::message::request_id::{NAME, RequestId};
 use crate::message::websocket::{self, KEY, WEBSOCKET};
 use crate::net::h2_recv::Inflow;
-use crate::net::h2_send::poll_room;
 use crate::server::exchange;
 use crate::server::multiplexed::{Head, Headers, RequestStream, StreamDownstream, StreamError, frame};
 use crate::telemetry::access_log::End;
@@ -36,6 +36,7 @@ pub(super) async fn answer(
     respond: SendResponse<Bytes>,
     uploads: Rc<Uploads>,
     batch: Rc<Batch>,
+    quota: Rc<SendQuota>,
 ) {
     let key = websocket_key(&request);
     let (parts, body) = request.into_parts();
@@ -62,9 +63,13 @@ pub(super) async fn answer(
     };
     let body = Inflow::new(body);
     let checked = frame(&request, body.has_ended(), key.is_some()).map(|framing| request.framing = framing);
-    let stream = Stream { body, respond, sending: None, uploads, batch, header_cache: &client.worker.header_cache };
+    let outflow = Outflow::new(quota, respond.stream_id().as_u32());
+    outflow.writer.open(&request.fields);
+    let stream =
+        Stream { body, respond, sending: None, outflow, uploads, batch, header_cache: &client.worker.header_cache };
     let mut downstream = StreamDownstream::new(stream, request.framing, key.as_deref());
     let end = pin!(exchange::serve(&client, &request, checked, &mut downstream)).await;
+    poll_fn(|context| downstream.stream.poll_rest(context)).await;
     let body = &mut downstream.stream.body;
     if !body.has_ended() && !body.is_end() && end == End::Whole && key.is_none() && !grpc::is_call(&request.fields) {
         boxed(|| discard(body)).await;
@@ -98,15 +103,23 @@ struct Stream<'a> {
     respond: SendResponse<Bytes>,
     /// Set once the response head is sent.
     sending: Option<SendStream<Bytes>>,
+    outflow: Outflow,
     uploads: Rc<Uploads>,
     batch: Rc<Batch>,
     header_cache: &'a HeaderCache,
 }
 
 impl Stream<'_> {
-    #[inline(always)]
-    fn sending(&mut self) -> Result<&mut SendStream<Bytes>, StreamError> {
-        self.sending.as_mut().ok_or(StreamError::Failed)
+    /// After the exchange: ready once the rest of a complete response has had its turns, or the client has cancelled it.
+    #[inline]
+    fn poll_rest(&mut self, context: &mut Context<'_>) -> Poll<()> {
+        if !self.outflow.is_end_queued() {
+            return Poll::Ready(());
+        }
+
+        self.gather(context);
+        let is_cancelled = self.poll_reset(context).is_ready();
+        if is_cancelled || !self.outflow.is_end_queued() { Poll::Ready(()) } else { Poll::Pending }
     }
 }
 
@@ -202,35 +215,47 @@ impl RequestStream for Stream<'_> {
     }
 
     fn poll_room(&mut self, context: &mut Context<'_>, wanted: usize) -> Poll<Result<usize, StreamError>> {
-        poll_room(self.sending()?, context, wanted).map_err(Into::into)
+        let sending = self.sending.as_mut().ok_or(StreamError::Failed)?;
+        self.outflow.poll_room(context, sending, wanted).map_err(Into::into)
+    }
+
+    fn bytes_ahead(&self) -> u64 {
+        self.outflow.writer.bytes_ahead()
     }
 
     fn release_room(&mut self) {
         if let Some(sending) = &mut self.sending {
-            sending.reserve_capacity(0);
+            sending.reserve_capacity(self.outflow.queued_bytes());
         }
     }
 
     fn send_data(&mut self, data: Bytes, is_end: bool) -> Result<(), StreamError> {
-        Ok(self.sending()?.send_data(data, is_end)?)
+        let sending = self.sending.as_mut().ok_or(StreamError::Failed)?;
+        Ok(self.outflow.send_data(sending, data, is_end)?)
     }
 
     fn send_trailers(&mut self, trailers: HeaderMap) -> Result<(), StreamError> {
-        Ok(self.sending()?.send_trailers(trailers)?)
+        let sending = self.sending.as_mut().ok_or(StreamError::Failed)?;
+        Ok(self.outflow.send_trailers(sending, trailers)?)
     }
 
-    fn poll_flush(&mut self, _: &mut Context<'_>) -> Poll<Result<(), StreamError>> {
-        Poll::Ready(Ok(()))
+    fn poll_flush(&mut self, context: &mut Context<'_>) -> Poll<Result<(), StreamError>> {
+        let Some(sending) = &mut self.sending else { return Poll::Ready(Ok(())) };
+        self.outflow.poll_flush(context, sending).map_err(Into::into)
     }
 
     fn poll_reset(&mut self, context: &mut Context<'_>) -> Poll<()> {
-        match &mut self.sending {
-            Some(sending) => sending.poll_reset(context).map(|_| ()),
-            None => self.respond.poll_reset(context).map(|_| ()),
+        let Some(sending) = &mut self.sending else { return self.respond.poll_reset(context).map(|_| ()) };
+        match self.outflow.poll_flush(context, sending) {
+            Poll::Ready(Err(_)) => Poll::Ready(()),
+            _ => sending.poll_reset(context).map(|_| ()),
         }
     }
 
     async fn reset(&mut self, reason: Option<Reason>) {
+        if let Some(sending) = &mut self.sending {
+            self.outflow.abort(sending);
+        }
         // A stream that is reset loses what is still queued for it, and that is the client's all the same.
         self.batch.flush().await;
         if let Some(sending) = &mut self.sending {

@@ -15,15 +15,12 @@ use super::error::{EXCESSIVE_LOAD, Error, MESSAGE_ERROR, NO_ERROR, REQUEST_REJEC
 use super::flood_budget::FloodBudget;
 use super::receive_window::ReceiveWindow;
 use super::request;
+use super::send_window::SendWindow;
+use crate::server::multiplexed::Turns;
 use crate::telemetry::http3::Http3Counters;
 use crate::worker::admission::banned::Banned;
 use crate::worker::client::{Client, boxed};
 use crate::worker::load::Crowd;
-
-/// Unacknowledged response bytes of a connection: at first, at most, and at most among thousands of clients.
-pub(super) const SEND_WINDOW_BYTES: u64 = 128 << 10;
-const SEND_WINDOW_BYTES_MAX: u64 = 4 << 20;
-const CROWDED_SEND_WINDOW_BYTES_MAX: u64 = 512 << 10;
 
 /// Incomplete field sections of a connection may together be as large as so many complete ones.
 const BUFFERED_SECTIONS_MAX: usize = 4;
@@ -45,12 +42,13 @@ pub(super) struct Connection {
     pub(super) client: Rc<Client>,
     pub(super) quic: quinn::Connection,
     pub(super) budget: FloodBudget,
+    pub(super) turns: Turns,
+    pub(super) send_window: SendWindow,
     /// Bounds a field section, both encoded and decoded. The pipeline enforces the exact header limit.
     pub(super) section_bytes_max: usize,
     counters: Rc<Http3Counters>,
     buffered_bytes: Cell<usize>,
     resets: Cell<u32>,
-    send_window: Cell<u64>,
     receive_window: ReceiveWindow,
     requests: TaskTracker,
     /// The id after that of the last accepted request.
@@ -70,12 +68,13 @@ pub(super) async fn serve(
     let connection = Rc::new(Connection {
         budget: FloodBudget::new(config.limits.streams),
         section_bytes_max: config.limits.header_bytes.max(1).saturating_mul(2),
+        turns: Turns::new(&client),
+        send_window: SendWindow::new(quic.clone()),
         client,
         quic,
         counters,
         buffered_bytes: Cell::new(0),
         resets: Cell::new(0),
-        send_window: Cell::new(SEND_WINDOW_BYTES),
         receive_window,
         requests: TaskTracker::new(),
         next_id: Cell::new(0),
@@ -89,6 +88,7 @@ pub(super) async fn serve(
             error = connection.accept_requests() => connection.report(error),
             error = control::read_streams(&connection) => connection.report(error),
             () = connection.close_when_due(control) => {}
+            () = connection.grant_turns() => {}
         }
     }
     connection.close(NO_ERROR, "");
@@ -112,6 +112,15 @@ impl Connection {
         Error::Closed
     }
 
+    /// Never returns. It runs after the task whose turn has ended, so that task can ask for the next turn too.
+    async fn grant_turns(&self) {
+        loop {
+            poll_fn(|context| self.turns.poll_due(context)).await;
+            self.send_window.adjust(Crowd::of(&self.client.worker));
+            self.turns.grant();
+        }
+    }
+
     /// Waits for a drain or a timeout, and then for the open requests. Each of those has its own timeouts.
     async fn close_when_due(&self, control: &mut ControlStream) {
         let activity = &self.client.activity;
@@ -125,10 +134,10 @@ impl Connection {
             sleep(CLOSE_STEP_TIMEOUT).await;
         }
         let announce = async {
-            control.go_away(STREAM_ID_MAX).await;
+            control.go_away(self, STREAM_ID_MAX).await;
             sleep((self.quic.rtt() * 2 + GOAWAY_DELAY).min(CLOSE_STEP_TIMEOUT)).await;
             self.is_rejecting.set(true);
-            control.go_away(self.next_id.get()).await;
+            control.go_away(self, self.next_id.get()).await;
         };
         // Flow control can hold GOAWAY back for as long as the client does not read.
         let _ = timeout(self.client.worker.shared.config.timeouts.body.max(2 * CLOSE_STEP_TIMEOUT), announce).await;
@@ -202,15 +211,5 @@ impl Connection {
     /// What the client may send on one stream before it is read.
     pub(super) fn stream_window(&self) -> usize {
         self.receive_window.uncharged_stream_bytes() as usize
-    }
-
-    /// Keeps the send window at twice the congestion window, as TCP does: a client that acknowledges nothing holds little.
-    pub(super) fn adjust_send_window(&self) {
-        let is_crowded = Crowd::of(&self.client.worker) == Crowd::Thousands;
-        let max = if is_crowded { CROWDED_SEND_WINDOW_BYTES_MAX } else { SEND_WINDOW_BYTES_MAX };
-        let window = self.quic.stats().path.cwnd.saturating_mul(2).clamp(SEND_WINDOW_BYTES, max);
-        if self.send_window.replace(window) != window {
-            self.quic.set_send_window(window);
-        }
     }
 }

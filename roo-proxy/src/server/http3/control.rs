@@ -2,6 +2,7 @@
 
 use std::cell::Cell;
 use std::future::poll_fn;
+use std::pin::pin;
 use std::rc::Rc;
 
 use futures_util::StreamExt;
@@ -13,7 +14,8 @@ use super::error::{
     CLOSED_CRITICAL_STREAM, Error, FRAME_ERROR, ID_ERROR, MISSING_SETTINGS, QPACK_DECODER_STREAM_ERROR,
     QPACK_ENCODER_STREAM_ERROR, SETTINGS_ERROR, STREAM_CREATION_ERROR,
 };
-use super::frame::{self, CANCEL_PUSH, GOAWAY, MAX_PUSH_ID, Reader, SETTINGS, TRUNCATED, UNEXPECTED};
+use super::frame::{self, CANCEL_PUSH, GOAWAY, MAX_PUSH_ID, PRIORITY_UPDATE, Reader, SETTINGS, TRUNCATED, UNEXPECTED};
+use crate::server::multiplexed::{Priority, Signal, UPDATE_BYTES_MAX};
 
 const CONTROL_STREAM: u64 = 0x0;
 const PUSH_STREAM: u64 = 0x1;
@@ -46,12 +48,15 @@ impl ControlStream {
     }
 
     /// Tells the client that requests from this stream id on are not served.
-    pub(super) async fn go_away(&mut self, id: u64) {
+    pub(super) async fn go_away(&mut self, connection: &Connection, id: u64) {
         let (mut payload, mut out) = (Vec::new(), Vec::new());
         frame::write_varint(&mut payload, id);
         frame::write_frame(&mut out, GOAWAY, &payload);
+
+        // Responses may keep the send window full.
+        let mut write = pin!(self.0.write_all(&out));
         // Fails only if the client has stopped the stream or left.
-        let _ = self.0.write_all(&out).await;
+        let _ = poll_fn(|context| connection.send_window.bypass(|| write.as_mut().poll(context))).await;
     }
 }
 
@@ -108,11 +113,25 @@ async fn read_control(reader: &mut Reader) -> Result<(), Error> {
                 (GOAWAY, id) if id <= goaway_id => goaway_id = id,
                 _ => return Err(Error::Connection(ID_ERROR, "a push id is unknown or out of order")),
             }
+        } else if kind == PRIORITY_UPDATE && length <= UPDATE_BYTES_MAX as u64 {
+            read_priority_update(reader).await?;
         } else if frame::is_defined(kind) {
             return Err(UNEXPECTED);
         }
         reader.connection.budget.charge(length)?;
     }
+    Ok(())
+}
+
+async fn read_priority_update(reader: &mut Reader) -> Result<(), Error> {
+    let payload = poll_fn(|context| reader.poll_payload(context)).await?;
+    let mut rest = &payload[..];
+    let id = frame::read_varint(&mut rest).ok_or(TRUNCATED)?;
+    if !id.is_multiple_of(4) {
+        return Err(Error::Connection(ID_ERROR, "PRIORITY_UPDATE must name a request stream"));
+    }
+
+    reader.connection.turns.signal(id, Signal::Update(Priority::parse(rest)));
     Ok(())
 }
 

@@ -16,6 +16,8 @@ pub(super) const CANCEL_PUSH: u64 = 0x3;
 pub(super) const SETTINGS: u64 = 0x4;
 pub(super) const GOAWAY: u64 = 0x7;
 pub(super) const MAX_PUSH_ID: u64 = 0xd;
+/// For a request stream (RFC 9218 §7.2).
+pub(super) const PRIORITY_UPDATE: u64 = 0xf0700;
 
 pub(super) const UNEXPECTED: Error = Error::Connection(FRAME_UNEXPECTED, "a frame is not allowed here");
 pub(super) const TRUNCATED: Error = Error::Connection(FRAME_ERROR, "a frame is truncated");

@@ -5,14 +5,15 @@ use std::fmt;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use quinn::congestion::CubicConfig;
 use quinn::crypto::rustls::QuicServerConfig;
 use quinn::{Incoming, ServerConfig, TransportConfig, ValidationTokenConfig, VarInt};
 use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 use tokio::time::timeout;
 
-use super::connection::SEND_WINDOW_BYTES;
 use super::receive_window::{LARGE_STREAM_WINDOW_BYTES, RECEIVE_WINDOW_BYTES, ReceiveWindow, STREAM_WINDOW_BYTES};
+use super::send_window::{self, INITIAL_CONGESTION_WINDOW_BYTES};
 use crate::route::host::HostName;
 use crate::server::handshake::{default_route, ready_certificate, route_of};
 use crate::telemetry::event::Event;
@@ -43,13 +44,17 @@ pub(super) struct Acceptor {
 }
 
 fn transport(worker: &Worker, stream_window: u32) -> Arc<TransportConfig> {
+    let mut congestion = CubicConfig::default();
+    congestion.initial_window(INITIAL_CONGESTION_WINDOW_BYTES);
+
     let mut transport = TransportConfig::default();
     transport
         .max_concurrent_bidi_streams(worker.shared.config.limits.streams.max(1).into())
         .max_concurrent_uni_streams(UNIDIRECTIONAL_STREAMS_MAX.into())
         .stream_receive_window(stream_window.into())
         .receive_window(RECEIVE_WINDOW_BYTES.into())
-        .send_window(SEND_WINDOW_BYTES)
+        .send_window(send_window::INITIAL_BYTES)
+        .congestion_controller_factory(Arc::new(congestion))
         .datagram_receive_buffer_size(None)
         .max_idle_timeout(Some(VarInt::from_u32(SILENCE_TIMEOUT_MILLISECONDS).into()))
         .keep_alive_interval(Some(PING_INTERVAL));

@@ -11,9 +11,11 @@ mod frame;
 #[cfg(any(test, feature = "fuzz"))]
 pub(super) mod fuzz;
 mod handshake;
+mod outflow;
 mod qpack;
 mod receive_window;
 mod request;
+mod send_window;
 mod socket;
 mod stream;
 

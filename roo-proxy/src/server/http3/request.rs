@@ -55,6 +55,7 @@ pub(super) async fn serve(connection: Rc<Connection>, send: SendStream, receive:
         Framing::Chunked => connection.note_upload(u64::MAX),
         _ => {}
     }
+    stream.schedule(&request.fields);
     let mut downstream = StreamDownstream::new(stream, request.framing, key.as_deref());
     pin!(exchange::serve(client, &request, checked, &mut downstream)).await;
     drop(request);

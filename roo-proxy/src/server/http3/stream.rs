@@ -1,7 +1,7 @@
 //! One request stream, as the shared exchange uses it.
 
 use std::future::poll_fn;
-use std::pin::{Pin, pin};
+use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
@@ -14,13 +14,15 @@ use tokio::time::{Instant, timeout, timeout_at};
 use super::connection::Connection;
 use super::error::{Error, INTERNAL_ERROR, MESSAGE_ERROR, NO_ERROR, REQUEST_CANCELLED, REQUEST_INCOMPLETE};
 use super::frame::{self, DATA, HEADERS, Reader, UNEXPECTED};
+use super::outflow::Outflow;
 use super::qpack::{self, Section};
 use super::request;
+use crate::codec::Fields;
 use crate::forward::each_header;
 use crate::message::request_id::{RequestId, X_REQUEST_ID};
 use crate::server::multiplexed::{Head, Headers, RequestStream, StreamError};
 
-/// The largest DATA frame. A stream queues one at a time.
+/// The largest DATA frame. A stream queues one at a time, or two while it waits for a turn.
 const DATA_BYTES_MAX: usize = 32 * 1024;
 
 /// Interim responses are dropped while so much is queued.
@@ -67,26 +69,26 @@ pub(super) struct Stream {
     next: Next,
     /// What `Content-Length` has announced and no DATA frame has covered yet.
     length_left: Option<u64>,
-    send: SendStream,
+    outflow: Outflow,
     sending: Sending,
-    /// Frames that QUIC has not taken yet: first `writing`, then `queue`.
-    writing: Bytes,
-    queue: Vec<u8>,
     stopped: Stopped,
 }
 
 impl Stream {
     pub(super) fn new(connection: Rc<Connection>, send: SendStream, receive: RecvStream) -> Stream {
         Stream {
+            stopped: Box::pin(send.stopped()),
+            outflow: Outflow::new(&connection, send),
             reader: Reader::new(connection, receive),
             next: Next::Unknown,
             length_left: None,
-            stopped: Box::pin(send.stopped()),
-            send,
             sending: Sending::Open,
-            writing: Bytes::new(),
-            queue: Vec::new(),
         }
+    }
+
+    /// Adds the stream to the connection's scheduler. Call it before anything is sent.
+    pub(super) fn schedule(&self, headers: &Fields<'_>) {
+        self.outflow.writer.open(headers);
     }
 
     fn connection(&self) -> &Connection {
@@ -199,14 +201,15 @@ impl Stream {
         self.reader.stop(code);
         if !matches!(self.sending, Sending::Delivered | Sending::Aborted) {
             self.sending = Sending::Aborted;
+            self.outflow.writer.close();
             self.connection().count_reset();
             // Fails only if the stream has ended already.
-            let _ = self.send.reset(code);
+            let _ = self.outflow.send.reset(code);
         }
     }
 
     fn queue_headers(&mut self, write_fields: impl FnOnce(&mut Vec<u8>)) {
-        let out = &mut self.queue;
+        let out = &mut self.outflow.queue;
         out.reserve(HEAD_BYTES);
         // The length is filled in afterwards, as an integer of four bytes.
         out.extend_from_slice(&[HEADERS as u8, 0, 0, 0, 0]);
@@ -285,12 +288,14 @@ impl Stream {
         }
         let limit = self.connection().client.worker.shared.config.timeouts.body;
         let mut before = None;
+        let mut bytes_ahead = self.bytes_ahead();
         while timeout(limit, poll_fn(|context| self.poll_done(context))).await.is_err() {
-            let now = (self.writing.len() + self.queue.len(), self.connection().quic.stats().udp_tx.bytes);
+            let now = (self.outflow.queued_bytes(), self.connection().quic.stats().udp_tx.bytes);
             let has_moved = before.replace(now).is_none_or(|(queued, sent)| match queued {
                 0 => now.1 - sent >= PROGRESS_BYTES_MIN,
-                _ => now.0 < queued,
+                _ => now.0 < queued || self.bytes_ahead() > bytes_ahead,
             });
+            bytes_ahead = self.bytes_ahead();
             if !has_moved {
                 return;
             }
@@ -312,7 +317,7 @@ impl Drop for Stream {
 }
 
 impl RequestStream for Stream {
-    const QUEUED_BYTES: usize = DATA_BYTES_MAX + super::connection::SEND_WINDOW_BYTES as usize;
+    const QUEUED_BYTES: usize = 2 * DATA_BYTES_MAX + super::send_window::INITIAL_BYTES as usize;
 
     fn poll_data(&mut self, context: &mut Context<'_>) -> Poll<Result<Option<Bytes>, StreamError>> {
         self.poll_body(context).map_err(|error| self.fail_body(error))
@@ -343,7 +348,7 @@ impl RequestStream for Stream {
     fn gather(&mut self, _: &mut Context<'_>) {}
 
     fn send_interim(&mut self, head: Head<'_>) {
-        if self.queue.len() < INTERIM_BYTES_MAX {
+        if self.outflow.queue.len() < INTERIM_BYTES_MAX {
             // A cancelled stream is noticed by `poll_reset`.
             let _ = self.send(false, |stream| stream.queue_head(head));
         }
@@ -354,7 +359,14 @@ impl RequestStream for Stream {
     }
 
     fn poll_room(&mut self, context: &mut Context<'_>, _: usize) -> Poll<Result<usize, StreamError>> {
-        self.poll_flush(context).map_ok(|()| DATA_BYTES_MAX)
+        let is_flushed = self.poll_flush(context)?.is_ready();
+        // A response that produced its next frame only after its turn would miss the following turn.
+        let reads_ahead = self.outflow.awaits_turn() && self.outflow.queued_bytes() < DATA_BYTES_MAX;
+        if is_flushed || reads_ahead { Poll::Ready(Ok(DATA_BYTES_MAX)) } else { Poll::Pending }
+    }
+
+    fn bytes_ahead(&self) -> u64 {
+        self.outflow.writer.bytes_ahead()
     }
 
     fn release_room(&mut self) {}
@@ -362,7 +374,7 @@ impl RequestStream for Stream {
     fn send_data(&mut self, data: Bytes, is_end: bool) -> Result<(), StreamError> {
         self.send(is_end, |stream| {
             if !data.is_empty() {
-                frame::write_frame(&mut stream.queue, DATA, &data);
+                frame::write_frame(&mut stream.outflow.queue, DATA, &data);
             }
         })
     }
@@ -372,23 +384,15 @@ impl RequestStream for Stream {
     }
 
     fn poll_flush(&mut self, context: &mut Context<'_>) -> Poll<Result<(), StreamError>> {
-        while !self.writing.is_empty() || !self.queue.is_empty() {
-            self.connection().check_address().map_err(|_| StreamError::Cancelled)?;
-            if self.writing.is_empty() {
-                self.writing = std::mem::take(&mut self.queue).into();
+        if self.outflow.queued_bytes() > 0 {
+            let connection = &self.reader.connection;
+            if self.sending == Sending::Aborted || connection.check_address().is_err() {
+                return Poll::Ready(Err(StreamError::Cancelled));
             }
-            let Poll::Ready(written) =
-                pin!(self.send.write_chunks(std::slice::from_mut(&mut self.writing))).poll(context)
-            else {
-                self.connection().adjust_send_window();
-                return Poll::Pending;
-            };
-            let activity = &self.connection().client.activity;
-            activity.wrote(written.map_err(|_| StreamError::Cancelled)?.bytes);
-            activity.moved();
+            ready!(self.outflow.poll_flush(context, connection)).map_err(|_| StreamError::Cancelled)?;
         }
         if self.sending == Sending::Ending {
-            self.send.finish().map_err(|_| StreamError::Cancelled)?;
+            self.outflow.send.finish().map_err(|_| StreamError::Cancelled)?;
             self.sending = Sending::Finished;
         }
         Poll::Ready(Ok(()))

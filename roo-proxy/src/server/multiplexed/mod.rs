@@ -1,14 +1,21 @@
 //! What HTTP/2 and HTTP/3 share. Each implements [`RequestStream`], which [`StreamDownstream`] adapts to the request loop.
 
 mod downstream;
+mod priority;
 mod responder;
+mod scheduler;
+#[cfg(test)]
+mod scheduler_test;
 mod stream;
+mod turns;
 mod websocket;
 
 use crate::codec::{self, FIELDS_MAX, Framing, Kind};
 use crate::message::failure::Failure;
 pub(crate) use downstream::StreamDownstream;
+pub(crate) use priority::{Priority, Signal, UPDATE_BYTES_MAX};
 pub(crate) use stream::{Head, Headers, RequestStream, StreamError};
+pub(crate) use turns::{Turns, Writer};
 
 /// Refuses more fields than HTTP/1 may have, where cookies are one, however many pieces they came in (RFC 9113 §8.2.3). The
 /// length that the client has given, none if there is no body, and otherwise the end of the stream. What follows a request

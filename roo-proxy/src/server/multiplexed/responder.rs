@@ -176,6 +176,10 @@ impl<S: RequestStream> Responder for StreamDownstream<'_, S> {
         0
     }
 
+    fn bytes_ahead(&self) -> u64 {
+        self.stream.bytes_ahead()
+    }
+
     fn poll_upstream_idle(&mut self, _: &mut Context<'_>, _: bool) -> Poll<()> {
         // Leaves the connection's window to other streams.
         self.stream.release_room();

@@ -73,6 +73,9 @@ pub(crate) trait RequestStream {
     /// How many bytes of the response body may be sent now, if `wanted` are available.
     fn poll_room(&mut self, context: &mut Context<'_>, wanted: usize) -> Poll<Result<usize, StreamError>>;
 
+    /// About how many bytes of other responses were sent while this one waited for its turns.
+    fn bytes_ahead(&self) -> u64;
+
     /// Leaves room that was asked for, and is not needed, to the other streams.
     fn release_room(&mut self);
 

@@ -1,0 +1,173 @@
+//! Decides which response of a connection writes next. It has no I/O and no clock.
+//!
+//! Only responses that have bytes and flow-control credit wait here, so no other response can hold one back.
+//!
+//! 1. Lower urgency values go first. Within one urgency, incremental responses take turns, and the others go in order
+//!    (RFC 9218 §10). The two kinds alternate, except that style sheets and scripts that block rendering go first.
+//! 2. A *bulk* response, one that has already sent a lot, overtakes no other. It keeps its round-robin share, unless a
+//!    more urgent response waits. Otherwise a download, which has the highest urgency, would stop the page beside it.
+//! 3. Every 16th turn goes to the response that has waited longest.
+
+use std::collections::BTreeMap;
+
+use super::priority::{Priority, Signal, Signals, URGENCY_MAX};
+use crate::map::Map;
+
+pub(super) type StreamId = u64;
+
+pub(super) const LONGEST_WAIT_INTERVAL: u64 = 16;
+
+/// A response is bulk after so many bytes. That covers nearly all scripts and images.
+pub(super) const BULK_BYTES: u64 = 1 << 20;
+
+/// The same for a navigation. That covers the part of a document that the first paint needs.
+const NAVIGATION_BULK_BYTES: u64 = 128 << 10;
+
+pub(super) struct Scheduler {
+    streams: Map<StreamId, Stream>,
+    /// Signals that have arrived before their request, or after its end.
+    unopened: BTreeMap<StreamId, Signals>,
+    unopened_max: usize,
+    /// Increases with each event that needs an order.
+    sequence: u64,
+    turns: u64,
+    /// Whether rule 1 last chose an incremental response.
+    was_incremental: bool,
+}
+
+struct Stream {
+    signals: Signals,
+    /// Its place in a plain round-robin of all streams.
+    round_robin: u64,
+    wait: Option<Wait>,
+}
+
+#[derive(Clone, Copy)]
+struct Wait {
+    since: u64,
+    sent_bytes: u64,
+}
+
+/// A stream that waits for a turn.
+#[derive(Clone, Copy)]
+struct Candidate {
+    id: StreamId,
+    priority: Priority,
+    round_robin: u64,
+    wait: Wait,
+}
+
+impl Scheduler {
+    /// It keeps the signals of at most `unopened_max` streams that are not open.
+    pub(super) fn new(unopened_max: usize) -> Scheduler {
+        Scheduler {
+            streams: Map::default(),
+            unopened: BTreeMap::new(),
+            unopened_max,
+            sequence: 0,
+            turns: 0,
+            was_incremental: false,
+        }
+    }
+
+    pub(super) fn open(&mut self, id: StreamId, header: Option<Priority>) {
+        let mut signals = self.unopened.remove(&id).unwrap_or_default();
+        signals.add_header(header);
+
+        let round_robin = self.next_sequence();
+        self.streams.insert(id, Stream { signals, round_robin, wait: None });
+    }
+
+    pub(super) fn close(&mut self, id: StreamId) {
+        self.streams.remove(&id);
+    }
+
+    pub(super) fn signal(&mut self, id: StreamId, signal: Signal) {
+        if let Some(stream) = self.streams.get_mut(&id) {
+            return stream.signals.add(signal);
+        }
+
+        self.unopened.entry(id).or_default().add(signal);
+        if self.unopened.len() > self.unopened_max {
+            // The lowest id is the most likely to be closed.
+            self.unopened.pop_first();
+        }
+    }
+
+    /// The urgency with which a response that has written `sent_bytes` may overtake others.
+    pub(super) fn urgency(&self, id: StreamId, sent_bytes: u64) -> u8 {
+        match self.streams.get(&id).map(|stream| stream.signals.priority()) {
+            Some(priority) if !is_bulk(priority, sent_bytes) => priority.urgency,
+            _ => URGENCY_MAX,
+        }
+    }
+
+    /// Queues a stream for one turn. `sent_bytes` is how much of its response it has written. Returns `false` if the
+    /// stream is not open.
+    pub(super) fn wait(&mut self, id: StreamId, sent_bytes: u64) -> bool {
+        let since = self.next_sequence();
+        let Some(stream) = self.streams.get_mut(&id) else { return false };
+        stream.wait.get_or_insert(Wait { since, sent_bytes });
+        true
+    }
+
+    /// Removes the stream that writes next from the queue. `None` only if no stream waits.
+    pub(super) fn next_turn(&mut self) -> Option<StreamId> {
+        let chosen = if (self.turns + 1).is_multiple_of(LONGEST_WAIT_INTERVAL) {
+            self.candidates().min_by_key(|candidate| candidate.wait.since)?
+        } else {
+            self.choose_by_priority()?
+        };
+
+        self.turns += 1;
+        self.streams.get_mut(&chosen.id)?.wait = None;
+        Some(chosen.id)
+    }
+
+    /// The next stream of the round-robin passes its turn to the most urgent one, unless rule 2 lets it keep the turn.
+    fn choose_by_priority(&mut self) -> Option<Candidate> {
+        let due = self.candidates().min_by_key(|candidate| candidate.round_robin)?;
+        self.streams.get_mut(&due.id)?.round_robin = self.next_sequence();
+
+        match self.most_urgent() {
+            Some(urgent) if !due.is_bulk() || urgent.priority.urgency < due.priority.urgency => {
+                self.was_incremental = urgent.priority.is_incremental;
+                Some(urgent)
+            }
+            _ => Some(due),
+        }
+    }
+
+    /// Applies rule 1 to the responses that are not bulk.
+    fn most_urgent(&self) -> Option<Candidate> {
+        self.candidates().filter(|candidate| !candidate.is_bulk()).min_by_key(|candidate| {
+            let Priority { urgency, is_incremental } = candidate.priority;
+            let may_block_rendering = urgency < Priority::DEFAULT.urgency;
+            let prefers_incremental = !may_block_rendering && !self.was_incremental;
+            let place = if is_incremental { candidate.wait.since } else { candidate.id };
+            (urgency, is_incremental != prefers_incremental, place)
+        })
+    }
+
+    fn candidates(&self) -> impl Iterator<Item = Candidate> {
+        self.streams.iter().filter_map(|(id, stream)| {
+            let wait = stream.wait?;
+            Some(Candidate { id: *id, priority: stream.signals.priority(), round_robin: stream.round_robin, wait })
+        })
+    }
+
+    fn next_sequence(&mut self) -> u64 {
+        self.sequence += 1;
+        self.sequence
+    }
+}
+
+impl Candidate {
+    fn is_bulk(&self) -> bool {
+        is_bulk(self.priority, self.wait.sent_bytes)
+    }
+}
+
+fn is_bulk(priority: Priority, sent_bytes: u64) -> bool {
+    sent_bytes >= if priority == Priority::NAVIGATION { NAVIGATION_BULK_BYTES } else { BULK_BYTES }
+}

@@ -1,0 +1,198 @@
+//! Wakes the responses of a connection in the order of its [`Scheduler`].
+//!
+//! The connection grants a turn when its transport can take more. A response needs none while no other one waits.
+
+use std::cell::RefCell;
+use std::rc::Rc;
+use std::task::{Context, Poll, Waker};
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use super::priority::{Priority, Signal, is_background};
+use super::scheduler::{Scheduler, StreamId};
+use crate::codec::Fields;
+use crate::map::Map;
+use crate::worker::client::Client;
+
+/// How often waiting responses learn that the connection moves, so that they do not count as stalled.
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(250);
+
+/// The connection's side.
+pub(crate) struct Turns(Rc<RefCell<State>>);
+
+struct State {
+    scheduler: Scheduler,
+    /// A trusted proxy's connection carries many visitors, and one of them must not delay the others.
+    ignores_signals: bool,
+    waiting: Map<StreamId, Waker>,
+    /// The stream whose turn it is.
+    current: Option<StreamId>,
+    /// The task in [`Turns::poll_due`].
+    connection: Option<Waker>,
+    /// Bytes that were written in turns, and how many of them the waiting responses know of.
+    written_bytes: u64,
+    reported_bytes: u64,
+    reported_at: Instant,
+}
+
+impl Turns {
+    pub(crate) fn new(client: &Client) -> Turns {
+        Turns(Rc::new(RefCell::new(State {
+            scheduler: Scheduler::new(client.worker.shared.config.limits.streams as usize),
+            ignores_signals: client.peer.trusted,
+            waiting: Map::default(),
+            current: None,
+            connection: None,
+            written_bytes: 0,
+            reported_bytes: 0,
+            reported_at: Instant::now(),
+        })))
+    }
+
+    pub(crate) fn writer(&self, id: StreamId) -> Writer {
+        Writer { state: self.0.clone(), id, sent_bytes: 0, bytes_ahead: 0, last_report: None }
+    }
+
+    pub(crate) fn signal(&self, id: StreamId, signal: Signal) {
+        let mut state = self.0.borrow_mut();
+        if !state.ignores_signals {
+            state.scheduler.signal(id, signal);
+        }
+    }
+
+    /// How many responses wait for a turn.
+    #[inline]
+    pub(crate) fn waiting(&self) -> usize {
+        self.0.borrow().waiting.len()
+    }
+
+    /// Whether a response waits for a turn, or has one.
+    #[inline]
+    pub(crate) fn is_contended(&self) -> bool {
+        self.waiting() > 0 || self.0.borrow().current.is_some()
+    }
+
+    /// Ready if a response waits, and the last turn has ended.
+    pub(crate) fn poll_due(&self, context: &Context<'_>) -> Poll<()> {
+        let mut state = self.0.borrow_mut();
+        if state.is_due() {
+            return Poll::Ready(());
+        }
+        state.connection = Some(context.waker().clone());
+        Poll::Pending
+    }
+
+    /// Wakes the response that writes next. A turn that has not ended is withdrawn.
+    pub(crate) fn grant(&self) {
+        let state = &mut *self.0.borrow_mut();
+        state.current = state.scheduler.next_turn();
+        if let Some(waker) = state.current.and_then(|id| state.waiting.remove(&id)) {
+            waker.wake();
+        }
+    }
+}
+
+impl State {
+    fn is_due(&self) -> bool {
+        self.current.is_none() && !self.waiting.is_empty()
+    }
+
+    fn wake_connection_if_due(&mut self) {
+        if self.is_due()
+            && let Some(connection) = self.connection.take()
+        {
+            connection.wake();
+        }
+    }
+
+    fn end_turn(&mut self, id: StreamId) {
+        self.current.take_if(|current| *current == id);
+        self.wake_connection_if_due();
+    }
+
+    fn report_progress(&mut self, bytes: usize) {
+        self.written_bytes += bytes as u64;
+        if self.reported_at.elapsed() >= PROGRESS_INTERVAL {
+            self.reported_at = Instant::now();
+            self.reported_bytes = self.written_bytes;
+            self.waiting.values().for_each(Waker::wake_by_ref);
+        }
+    }
+}
+
+/// One response's side.
+pub(crate) struct Writer {
+    state: Rc<RefCell<State>>,
+    id: StreamId,
+    sent_bytes: u64,
+    bytes_ahead: u64,
+    /// The last `reported_bytes` that it has seen. Set from the start of a wait to the end of the turn.
+    last_report: Option<u64>,
+}
+
+impl Writer {
+    /// Adds the stream to the scheduler, with the priority in its request's headers.
+    pub(crate) fn open(&self, headers: &Fields<'_>) {
+        let mut state = self.state.borrow_mut();
+        let header = if state.ignores_signals { None } else { Priority::from_headers(headers) };
+        state.scheduler.open(self.id, header);
+        if is_background(header, headers) {
+            state.scheduler.signal(self.id, Signal::Background);
+        }
+    }
+
+    /// Ready while it is this response's turn. The stream must be open.
+    pub(crate) fn poll_turn(&mut self, context: &Context<'_>) -> Poll<()> {
+        let state = &mut *self.state.borrow_mut();
+        if let Some(before) = self.last_report.replace(state.reported_bytes) {
+            self.bytes_ahead += state.reported_bytes - before;
+        }
+        if state.current == Some(self.id) {
+            return Poll::Ready(());
+        }
+
+        if state.scheduler.wait(self.id, self.sent_bytes) {
+            state.waiting.insert(self.id, context.waker().clone());
+            state.wake_connection_if_due();
+        }
+        Poll::Pending
+    }
+
+    /// Counts bytes that the transport has taken, and ends the turn if they were written in one.
+    #[inline]
+    pub(crate) fn wrote(&mut self, bytes: usize) {
+        self.sent_bytes += bytes as u64;
+        if self.last_report.take().is_some() {
+            let mut state = self.state.borrow_mut();
+            state.report_progress(bytes);
+            state.end_turn(self.id);
+        }
+    }
+
+    /// From 0 for a response that may overtake all others, to 7.
+    pub(crate) fn urgency(&self) -> u8 {
+        self.state.borrow().scheduler.urgency(self.id, self.sent_bytes)
+    }
+
+    /// About how many bytes of other responses were written while this one waited for its turns.
+    pub(crate) fn bytes_ahead(&self) -> u64 {
+        self.bytes_ahead
+    }
+
+    /// Removes the stream from the scheduler. Dropping the writer does that too.
+    pub(crate) fn close(&mut self) {
+        let mut state = self.state.borrow_mut();
+        state.scheduler.close(self.id);
+        if self.last_report.take().is_some() {
+            state.waiting.remove(&self.id);
+            state.end_turn(self.id);
+        }
+    }
+}
+
+impl Drop for Writer {
+    fn drop(&mut self) {
+        self.close();
+    }
+}
