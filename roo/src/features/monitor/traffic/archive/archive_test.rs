@@ -143,3 +143,16 @@ fn only_the_latest_period_of_a_current_problem_is_ongoing() {
     assert!(!is_ongoing(1, NOW, 0..1), "another route is down");
     assert!(is_ongoing(25, NOW, 0..30), "the findings list only the first routes");
 }
+
+#[test]
+fn only_half_an_idle_hour_waits_for_its_write() {
+    let mut idle = Unsaved::default();
+    for minute in 0..=30 {
+        idle.add(NOW + 60 * minute, figures([("a", 0)]));
+        assert_eq!(idle.can_wait(), minute < 30);
+    }
+
+    let mut visited = Unsaved::default();
+    visited.add(NOW, figures([("a", 1)]));
+    assert!(!visited.can_wait());
+}

@@ -40,6 +40,8 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 const INTERVAL: Duration = Duration::from_secs(60);
 /// The intervals that wait in memory while the disk hangs or is short of space.
 const UNSAVED_MAX: usize = 6;
+/// So many intervals without requests or problems wait in memory, so that an idle node rarely writes.
+const IDLE_UNSAVED_MAX: usize = 3;
 /// The limits of a response.
 const ROUTES_MAX: usize = 100;
 const PROBLEMS_MAX: usize = 500;
@@ -64,6 +66,12 @@ impl Unsaved {
             samples.map(|(rule, sample)| Row { rule: rule.to_string().into(), totals: Totals(*sample) }).collect();
         let (coverage, total, is_truncated) = (batch.coverage, batch.total, batch.routes.is_truncated);
         self.add(time, Interval { coverage, total, is_truncated, problems: Vec::new(), routes });
+    }
+
+    /// Whether a write would only record that the node has been running for a short while.
+    fn can_wait(&self) -> bool {
+        let is_idle = |figures: &Interval<'_>| figures.total == Totals::default() && figures.problems.is_empty();
+        self.0.len() <= IDLE_UNSAVED_MAX && self.0.iter().all(|(_, figures)| is_idle(figures))
     }
 
     fn add(&mut self, time: u64, figures: Interval<'static>) {
@@ -100,6 +108,10 @@ pub(crate) fn start(context: &mut Context<'_>, monitor: &Arc<Monitor>) {
         let mut has_failed = false;
         loop {
             let is_last = shutdown.run_until_cancelled(wait_and_check(&monitor)).await.is_none();
+            if !is_last && monitor.traffic.lock().unsaved.can_wait() {
+                continue;
+            }
+
             let error = save(&monitor).await.err();
             if let Some(error) = error.as_ref().filter(|_| !has_failed) {
                 tracing::warn!(%error, "cannot write the traffic history");
