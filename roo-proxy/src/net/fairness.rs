@@ -38,11 +38,17 @@ pub(crate) fn yield_to_sockets<T>(context: &mut Context<'_>) -> Poll<T> {
 pub(crate) struct AcceptPacer {
     has_handshakes: bool,
     left: usize,
+    batch_max: usize,
 }
 
 impl AcceptPacer {
     pub(crate) fn new(has_handshakes: bool) -> AcceptPacer {
-        AcceptPacer { has_handshakes, left: 0 }
+        AcceptPacer { has_handshakes, left: 0, batch_max: usize::MAX }
+    }
+
+    /// Keeps a batch far below the connection limit. After a pause of the thread, one batch could otherwise exceed it.
+    pub(crate) fn with_connection_limit(self, connections: usize) -> AcceptPacer {
+        AcceptPacer { batch_max: connections / 8, ..self }
     }
 
     /// To be called after each accept. When a batch is complete, it lets the event loop run. The longer that takes, the larger
@@ -58,7 +64,7 @@ impl AcceptPacer {
             handshake_share::wait_for_queue().await;
         }
         let batch = began.elapsed().div_duration_f32(WORK_PER_ACCEPT) as usize;
-        self.left = batch.max(if self.has_handshakes { 1 } else { PLAIN_BATCH_MIN }) - 1;
+        self.left = batch.min(self.batch_max).max(if self.has_handshakes { 1 } else { PLAIN_BATCH_MIN }) - 1;
     }
 }
 

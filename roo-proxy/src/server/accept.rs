@@ -121,7 +121,8 @@ async fn accept_all(worker: &Rc<Worker>, first: Vec<Door<TcpListener>>, mut more
 /// reset it.
 async fn accept(worker: &Rc<Worker>, door: Door<TcpListener>) {
     let Door { scheme, listener, closed } = door;
-    let mut pacer = AcceptPacer::new(scheme == Scheme::Https);
+    let mut pacer =
+        AcceptPacer::new(scheme == Scheme::Https).with_connection_limit(worker.shared.config.limits.connections);
     loop {
         let accepted = tokio::select! {
             biased;
