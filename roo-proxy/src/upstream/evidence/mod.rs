@@ -3,6 +3,7 @@
 //! All workers write to the same atomics, without a lock. Two outcomes of the same moment may be recorded in either order.
 //! Nothing here reads a clock.
 
+mod messages;
 mod outcome;
 mod pages;
 mod share;
@@ -60,6 +61,7 @@ struct Failures {
 /// [`Evidence`] at one moment. It has ages instead of times, so nodes can compare it without a common clock.
 // Nodes send these types to each other, so a change needs a new topic.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct Summary {
     pub success_age: Option<Millis>,
     /// Of the last success or rejection.
@@ -70,6 +72,7 @@ pub struct Summary {
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct FailureSummary {
     pub last: RequestFailure,
     /// Since this node's last response.
@@ -83,6 +86,23 @@ pub struct FailureSummary {
     pub is_ongoing: bool,
     /// Whether an instance was replaced or has come back since the last one. That repairs no auth service.
     pub is_outdated: bool,
+}
+
+impl Summary {
+    /// For a node that only counts its responses. `high_share_of` is its last failure, if a high share of them has failed.
+    pub fn of_counts(success_age: Option<Millis>, high_share_of: Option<RequestFailure>) -> Summary {
+        let failures = high_share_of.map(|last| FailureSummary {
+            last,
+            in_a_row: 0,
+            ages: Vec::new(),
+            onset_age: 0,
+            has_high_share: true,
+            is_ongoing: true,
+            is_outdated: false,
+        });
+
+        Summary { success_age, response_age: success_age, rejection: None, failures }
+    }
 }
 
 impl Evidence {

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::{LONG_WAIT, Millis};
 
 /// One request, up to its response head.
+#[non_exhaustive]
 pub struct Visit<'a> {
     /// The path and the query.
     pub target: &'a str,
@@ -17,13 +18,18 @@ pub struct Visit<'a> {
     pub ended: Millis,
 }
 
-impl Visit<'_> {
+impl<'a> Visit<'a> {
+    pub fn new(target: &'a str, is_navigation: bool, began: Millis, ended: Millis) -> Visit<'a> {
+        Visit { target, is_navigation, began, ended }
+    }
+
     pub(super) fn is_long(&self) -> bool {
         self.ended >= self.began + LONG_WAIT
     }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum Outcome {
     Success,
     Rejection(Rejection),
@@ -32,6 +38,7 @@ pub enum Outcome {
 
 /// A response that is no failure, but does not show that the site works.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
 pub enum Rejection {
     BadRequest,
     NotFound,
@@ -41,6 +48,7 @@ pub enum Rejection {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
 pub enum RequestFailure {
     /// The upstream's own 5xx.
     Status(u16),

@@ -159,7 +159,7 @@ impl Request {
             status => Outcome::of_status(status, "GET").expect("an outcome"),
         };
         let is_navigation = PAGES.contains(&self.target.as_str());
-        let visit = Visit { target: &self.target, is_navigation, began: self.ended - self.waited, ended: self.ended };
+        let visit = Visit::new(&self.target, is_navigation, self.ended - self.waited, self.ended);
         evidence.record(&visit, outcome);
     }
 }

@@ -1,6 +1,6 @@
 //! One function for each cause of a route's state. None depends on another.
 
-use roo_proxy::evidence::{LONG_WAIT, Rejection, RequestFailure};
+use roo_proxy::evidence::RequestFailure;
 
 use super::decide::{Facts, Verdict};
 use super::state::{Check, RouteState};
@@ -69,7 +69,7 @@ fn unhealthy_instance(facts: &Facts) -> Option<Verdict> {
 fn with_instance_error(facts: &Facts, state: RouteState, predicate: &str) -> Verdict {
     let verdict = match &facts.seen.instance_error {
         Some(error) => Verdict::new(state, &format!("{predicate}: {}", error.cause), &error.fix),
-        None => Verdict::new(state, predicate, NO_INSTANCE_FIX),
+        None => Verdict::new(state, predicate, RequestFailure::Unconnected.fix()),
     };
     verdict.reported_by(Check::Instances)
 }
@@ -89,11 +89,11 @@ fn failing_requests(facts: &Facts) -> Option<Verdict> {
         return None;
     };
 
-    let predicate = format!("{amount}; {}", describe(failures.last));
+    let predicate = format!("{amount}; {}", failures.last.describe());
     let statuses = if failures.last == RequestFailure::Abandoned { "499" } else { "5xx" };
     let fix = format!(
         "{}; `roo tail '{}' --status {statuses}` and the Traffic page show the failed requests",
-        fix_of(failures.last),
+        failures.last.fix(),
         facts.rule
     );
     Some(Verdict::new(RouteState::Failing, &predicate, &fix).reported_by(Check::Errors))
@@ -132,55 +132,10 @@ pub(super) fn without_problem(facts: &Facts) -> Verdict {
     let state = if facts.seen.is_contacted { RouteState::Up } else { RouteState::Idle };
     match (&outcomes.failures, outcomes.rejection) {
         (Some(failures), _) => {
-            Verdict::note(RouteState::Idle, &format!("no request has succeeded yet; {}", describe(failures.last)))
+            Verdict::note(RouteState::Idle, &format!("no request has succeeded yet; {}", failures.last.describe()))
         }
-        (None, Some(rejection)) => Verdict::note(state, &format!("no request has succeeded yet; {}", hint(rejection))),
+        (None, Some(rejection)) => Verdict::note(state, &format!("no request has succeeded yet; {}", rejection.hint())),
         (None, None) if facts.seen.is_contacted => Verdict::note(state, ""),
         (None, None) => Verdict::note(state, "no request or health check has reached an instance yet"),
     }
 }
-
-fn describe(failure: RequestFailure) -> String {
-    let end = match failure {
-        RequestFailure::Status(status) => &format!("got status {status} from the service"),
-        RequestFailure::Abandoned => {
-            &format!("had no response when its client left, after {} s or more", LONG_WAIT / 1000)
-        }
-        RequestFailure::Timeout => "got 504 (upstream-timeout)",
-        RequestFailure::Reset => "got 502 (upstream-reset)",
-        RequestFailure::InvalidResponse => "got 502 (upstream-invalid-response)",
-        RequestFailure::Unconnected => "reached no instance",
-        RequestFailure::NotStarted => "got 503 (service-not-started)",
-        RequestFailure::AuthUnavailable => "got 503 (auth-unavailable)",
-        RequestFailure::HiddenByCache => "got an expired response from the cache instead",
-    };
-    format!("the last one {end}")
-}
-
-fn fix_of(failure: RequestFailure) -> &'static str {
-    match failure {
-        RequestFailure::Status(_) | RequestFailure::HiddenByCache => "read the log of the service",
-        RequestFailure::Abandoned => "check whether the service is frozen or overloaded, and restart it",
-        RequestFailure::Timeout => "check why the service is slow, or raise response_timeout (roo.timeout.response)",
-        RequestFailure::Reset | RequestFailure::InvalidResponse => {
-            "read the log of the service, and check the destination's scheme: http://, https://, h2c:// or fastcgi://"
-        }
-        RequestFailure::Unconnected => NO_INSTANCE_FIX,
-        RequestFailure::NotStarted => "check why the service does not start, or raise roo.scale.timeout",
-        RequestFailure::AuthUnavailable => "check the authentication service, and its URL in the route's `auth`",
-    }
-}
-
-fn hint(rejection: Rejection) -> &'static str {
-    match rejection {
-        Rejection::BadRequest => {
-            "the service responds with 400, so it may need the scheme https://, or refuse the Host header"
-        }
-        Rejection::NotFound => "the service responds with 404, so it may expect another path or Host header",
-        Rejection::RedirectToItself => "the service redirects to the same URL, so it may ignore X-Forwarded-Proto",
-        Rejection::AuthService => "the auth service responds with 400 or 404, so the URL in auth.forward may be wrong",
-    }
-}
-
-const NO_INSTANCE_FIX: &str =
-    "start the service or correct the route's destination; `roo route explain URL` shows its instances";

@@ -89,7 +89,7 @@ fn only_a_newer_success_on_another_node_outdates_an_expired_ejection() {
         let mut idle = down_on(1);
         idle.recent.expired_ejection_age = ejection_age;
         let mut busy = Seen::default();
-        busy.recent.evidence.push(Summary { success_age: Some(success_age), ..Summary::default() });
+        busy.recent.evidence.push(Summary::of_counts(Some(success_age), None));
 
         assert_eq!(Seen::of_nodes(vec![idle, busy]).down_on, expected);
     }

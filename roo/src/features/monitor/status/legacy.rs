@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use roo_kv::{CallError, NodeId, Store};
-use roo_proxy::evidence::{FailureSummary, Millis, Outcome, RequestFailure, Summary};
+use roo_proxy::evidence::{Millis, Outcome, RequestFailure, Summary};
 
 use super::node::{NodeFacts, PROXY_TIMEOUT, Seen};
 use crate::features::monitor::finding::Finding;
@@ -98,18 +98,9 @@ fn evidence_of_counts(seen: &Seen) -> Summary {
         None => Some(RequestFailure::Status(500)),
     };
     let has_high_share = seen.errors >= ERRORS_MIN.max(seen.requests.saturating_mul(ERROR_PERCENT_MIN) / 100);
-    let failures = last.filter(|_| has_high_share).map(|last| FailureSummary {
-        last,
-        in_a_row: 0,
-        ages: Vec::new(),
-        onset_age: 0,
-        has_high_share,
-        is_ongoing: true,
-        is_outdated: false,
-    });
 
     let success_age = (seen.is_contacted && seen.requests > seen.errors).then_some(WINDOW);
-    Summary { success_age, response_age: success_age, rejection: None, failures }
+    Summary::of_counts(success_age, last.filter(|_| has_high_share))
 }
 
 async fn ask_in_six_calls(
