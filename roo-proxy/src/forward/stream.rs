@@ -20,7 +20,6 @@ use crate::router::Entry;
 use crate::telemetry::event::Event;
 use crate::upstream::address::Address;
 use crate::upstream::connection::{ConnectError, UpstreamStream};
-use crate::upstream::evidence::Outcome;
 use crate::upstream::group::Tried;
 use crate::upstream::instance::{Cause, Instance};
 use crate::upstream::{TRIES, address_filter};
@@ -158,7 +157,7 @@ pub(crate) fn report(worker: &Worker, entry: &Entry, picked: &Picked, failure: O
         return;
     }
 
-    entry.upstreams.record_outcome("", Outcome::Success);
+    entry.upstreams.record_success("");
     instance.connected();
     instance.responded();
     if let Some(up) = entry.upstreams.answered(instance, picked.chosen, Instant::now()) {

@@ -23,6 +23,20 @@ impl RouteTable {
         Some((entry.key.as_ref()?, &entry.route))
     }
 
+    /// Whether the weights leave all requests of a rule to other rules.
+    pub fn has_zero_share(&self, key: &RuleKey) -> bool {
+        let Some(rules) = self.rules_of(&key.origin) else { return false };
+        if rules.iter().all(|rule| rule.settings().weight.is_none()) {
+            return false;
+        }
+
+        let choices = &rules.index().choices;
+        let served = choices.iter().filter(|choice| choice.members.iter().any(|member| member.share > 0));
+        served
+            .flat_map(|choice| &choice.members)
+            .any(|member| member.share == 0 && member.entry.key.as_ref() == Some(key))
+    }
+
     fn entry_for_path(&self, origin: &Origin, path: &str) -> Option<&Entry> {
         let (request, client) = (get(path), || None);
         let choice = self.rules_of(origin)?.index().select(&MatchInput::new(&request, &client)).ok()??;

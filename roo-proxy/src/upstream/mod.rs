@@ -194,11 +194,17 @@ impl Upstreams {
         instance::millis(now.saturating_duration_since(self.created)) + 1
     }
 
-    /// Records an outcome that no HTTP client waits for: of a TCP or UDP session, or of the cache's own fetch.
-    pub(crate) fn record_outcome(&self, target: &str, outcome: Outcome) {
+    /// Records the failure of a fetch whose clients have got an expired response. It may have outlived its instance.
+    pub(crate) fn record_hidden_failure(&self, target: &str, began: Instant) {
+        let visit = Visit::new(target, false, self.clock(began), self.clock(Instant::now()));
+        self.evidence.record(&visit, Outcome::Failure(evidence::RequestFailure::HiddenByCache));
+    }
+
+    /// Records a success that no HTTP client waits for: of a TCP or UDP session, or of the cache's own fetch.
+    pub(crate) fn record_success(&self, target: &str) {
         let now = self.clock(Instant::now());
-        if outcome != Outcome::Success || !self.evidence.skips_success(now) {
-            self.evidence.record(&Visit { target, is_navigation: false, began: now, ended: now }, outcome);
+        if !self.evidence.skips_success(now) {
+            self.evidence.record(&Visit { target, is_navigation: false, began: now, ended: now }, Outcome::Success);
         }
     }
 

@@ -5,6 +5,8 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use http::Method;
 use serde_json::json;
+use tokio::io::AsyncWriteExt;
+use tokio::net::TcpListener;
 
 use super::application::{Application, FROZEN};
 use super::notify::webhook;
@@ -200,4 +202,79 @@ async fn the_wait_needs_no_certificate_behind_a_load_balancer() -> Result<()> {
 
     has_state(&node, "shop.test:https", "up", "").await?;
     ok(&node, &["route", "wait", "shop.test"]).await.map(drop)
+}
+
+#[tokio::test]
+async fn taking_the_share_from_a_broken_rule_resolves_its_alarm() -> Result<()> {
+    const CANARY: &str = "shop.test:http/;canary";
+    let context = Context::new();
+    let (hook, inbox) = webhook().await?;
+    let nodes = Cluster::start(&context, 1, &["--notify", &hook.url(), "--notify-after", "1s"]).await?.nodes;
+    let application = Application::running(500).await?;
+    let canary = |weight: u8| json!({ "to": application.url(), "weight": weight }).to_string();
+    route(&nodes, RULE, &application.url()).await?;
+    route(&nodes, CANARY, &canary(100)).await?;
+
+    for (broken, next_weight) in [(CANARY, 0), (RULE, 100)] {
+        until("the alarm is sent", async || {
+            gets(&nodes[0], "shop.test", 500).await?;
+            ensure!(inbox.statuses(broken) == ["firing"]);
+            Ok(())
+        })
+        .await?;
+
+        route(&nodes, CANARY, &canary(next_weight)).await?;
+        has_state(&nodes[0], broken, "idle", "share").await?;
+        inbox.ends_with(broken, "resolved").await?;
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn cache_fetches_that_outlive_their_instance_do_not_count() -> Result<()> {
+    let context = Context::new();
+    let node = start(Start::new(&context, "node")).await?;
+    let mut old = Application::running(200).await?;
+    let new = Application::running(200).await?;
+    ok(&node, &["service", "add", "shop", &old.address.to_string(), "--id", "one"]).await?;
+    let cached = json!({ "to": "http://shop.service.roo", "cache": { "ttl": "1s", "stale": "1h" } });
+    node.route(RULE, &cached.to_string()).await?;
+    gets(&node, "shop.test", 200).await?;
+
+    let paths = ["/a", "/b", "/c"];
+    for path in paths {
+        assert_eq!(visit(&node, "shop.test", path).await?, 200);
+    }
+    tokio::time::sleep(Duration::from_secs(2)).await;
+
+    // From now on, the fetches of the expired pages wait in the backlog.
+    old.stop().await;
+    let frozen = TcpListener::bind(old.address).await?;
+    for status in join_all(paths.map(|path| visit(&node, "shop.test", path))).await {
+        assert_eq!(status?, 200);
+    }
+
+    let address = new.address.to_string();
+    ok(&node, &["service", "add", "shop", &address, "--id", "one"]).await?;
+    until("the instance is replaced", async || {
+        ensure!(ok(&node, &["route", "explain", "http://shop.test/"]).await?.contains(&address));
+        Ok(())
+    })
+    .await?;
+
+    let mut fetches = Vec::new();
+    for _ in paths {
+        let (mut fetch, _) = frozen.accept().await?;
+        fetch.write_all(b"HTTP/1.1 500 Error\r\nContent-Length: 0\r\n\r\n").await?;
+        fetches.push(fetch);
+    }
+    until("the fetches have failed", async || {
+        let metrics = node.api.get("/metrics").await?.text();
+        ensure!(metrics.contains(&format!("roo_cache_hidden_failures_total{{route=\"{RULE}\"}} 3")));
+        Ok(())
+    })
+    .await?;
+
+    assert_eq!(node.api.get("/roo/v1/routes?traffic=1").await?.json()?[0]["status"]["state"], "up");
+    Ok(())
 }

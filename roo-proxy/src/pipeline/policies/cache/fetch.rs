@@ -27,7 +27,6 @@ use crate::router::Entry;
 use crate::router::target::Target;
 use crate::telemetry::access_log::Note;
 use crate::telemetry::metrics;
-use crate::upstream::evidence::{self, RequestFailure};
 use crate::worker::cache::Stage;
 use crate::worker::client::Client;
 use crate::worker::request_record::Record;
@@ -76,6 +75,7 @@ pub(in crate::pipeline) async fn fetch<D: Downstream>(
         let request = Request { method: "GET", version, scheme: None, authority, path, fields, framing: Framing::None };
         let sent = Sent { client, entry, target, request, edits, id, trace, routes_version, guards };
         let (has_fallback, mut note) = (miss.fallback.is_some(), Some(Box::default()));
+        let began = miss.began;
         let outcome = sent.run(*miss, &mut Interims(&sender), &mut note).await;
         let has_failed = matches!(outcome, Err(SendError::Failed(_)) | Ok((_, Outcome::Unshared(_, 500.., _))));
         let has_succeeded = matches!(&outcome, Ok((_, Outcome::Reply(_, head, _))) if head.status.is_success());
@@ -83,11 +83,9 @@ pub(in crate::pipeline) async fn fetch<D: Downstream>(
         let is_in_background = sender.send(Event::End(outcome, note)).is_err();
         if is_in_background && has_failed && has_fallback {
             metrics::hidden_failure(&sent.entry.origin);
-            sent.entry
-                .upstreams
-                .record_outcome(&sent.request.path, evidence::Outcome::Failure(RequestFailure::HiddenByCache));
+            sent.entry.upstreams.record_hidden_failure(&sent.request.path, began);
         } else if is_in_background && has_succeeded {
-            sent.entry.upstreams.record_outcome(&sent.request.path, evidence::Outcome::Success);
+            sent.entry.upstreams.record_success(&sent.request.path);
         }
     });
     if is_beside {

@@ -45,6 +45,9 @@ impl ErrorAlarms {
     pub(super) fn is_resolved(&self, open: &Finding, status: &Status, now: Millis) -> bool {
         if status.verdict.state.is_outage() {
             false
+        } else if status.facts.has_zero_share {
+            // As for a removed rule, no request can succeed any more.
+            true
         } else if open.check == Check::Errors.as_str() {
             status.facts.outcomes.success_age.is_some_and(|age| age <= self.age(status, now))
         } else {

@@ -122,6 +122,9 @@ pub(super) fn without_problem(facts: &Facts) -> Verdict {
     if facts.is_sleeping {
         return Verdict::note(RouteState::Sleeping, "its service is scaled to zero; the next request starts it");
     }
+    if facts.has_zero_share {
+        return Verdict::note(RouteState::Idle, "its share of the requests is 0");
+    }
     if outcomes.has_outdated_errors {
         return Verdict::note(RouteState::Idle, "no request has succeeded since its instances changed");
     }

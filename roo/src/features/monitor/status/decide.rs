@@ -28,6 +28,8 @@ pub(crate) struct Facts {
     pub(crate) certificate: Option<Problem>,
     /// Why nothing can be stored.
     pub(crate) quorum: Option<Problem>,
+    /// Whether the weights give it no requests, so that its instances affect no visitor.
+    pub(crate) has_zero_share: bool,
     pub(crate) is_sleeping: bool,
     pub(crate) is_waking: bool,
     /// The worst result of the checks that `roo route wait` has had all nodes make.
@@ -83,7 +85,8 @@ pub(crate) fn decide(facts: Facts) -> Status {
 
     // An application is expected to be down during a pause.
     let counts = |state| facts.pause.is_none() || matches!(state, RouteState::Closed | RouteState::Paused);
-    let worst = verdicts.iter().filter(|it| counts(it.state)).min_by_key(|it| it.state);
+    let affects_visitors = |check| !facts.has_zero_share || !matches!(check, Some(Check::Instances | Check::Errors));
+    let worst = verdicts.iter().filter(|it| counts(it.state) && affects_visitors(it.check)).min_by_key(|it| it.state);
     let verdict = worst.cloned().unwrap_or_else(|| with_deployment_note(causes::without_problem(&facts), &facts));
 
     Status { facts, verdict, verdicts }
@@ -196,6 +199,12 @@ impl Status {
 
         let reason = match &facts.verified {
             Some(Err(_)) if self.verdict.state == RouteState::Down => self.line(&self.verdict),
+            Some(Err(_))
+                if facts.has_zero_share
+                    && let Some(verdict) = self.verdict_of(Check::Instances) =>
+            {
+                self.line(verdict)
+            }
             Some(Err(error)) => error.clone(),
             Some(Ok(Verified::Sleeping)) if facts.is_waking => {
                 format!("the service of route {} is starting", facts.rule)

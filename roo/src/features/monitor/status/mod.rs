@@ -202,6 +202,7 @@ impl Statuses {
     fn add_route_facts(&self, facts: &mut Facts, rule: &RuleKey, route: &RouteDocument) {
         facts.pause = self.state.pauses.of(rule).map(|(target, _)| target.to_string());
         facts.port = self.port_problem(rule);
+        facts.has_zero_share = self.state.table.has_zero_share(rule);
 
         facts.terminates_tls =
             if rule.transport.is_some() { route.terminates_tls() } else { rule.origin.scheme == Scheme::Https };
