@@ -192,3 +192,15 @@ async fn the_first_tls_records_fit_the_initial_congestion_window() {
         assert!(ends.windows(2).any(|pair| pair[1] - pair[0] > 4_000), "later records are large: {ends:?}");
     }
 }
+
+#[tokio::test]
+async fn the_first_data_frame_fits_the_initial_congestion_window() {
+    let upstream = Upstream::serve(async |_| Response::new(full(vec![b'x'; 60_000]))).await;
+    let bench = bench(upstream.url());
+    let mut client = bench.h2("shop.test").await;
+
+    let (response, _) = client.send_request(Request::get("https://shop.test/").body(()).unwrap(), true).unwrap();
+    let frame = response.await.unwrap().into_body().data().await.unwrap().unwrap();
+
+    assert!(frame.len() < 12_000, "{}", frame.len());
+}

@@ -19,6 +19,10 @@ use crate::worker::client::Client;
 /// flow-control window, and an urgent response must find some of a browser's 10 to 15 MiB unused.
 const ALL_QUEUES_BYTES: usize = 2 << 20;
 
+/// Many clients use a DATA frame only when they have all of it. So the first one must fit into TCP's initial congestion
+/// window, behind the headers.
+const FIRST_TURN_BYTES: usize = 10 << 10;
+
 /// How much the responses of a connection may pass to the h2 crate before the socket must have drained again.
 pub(super) struct SendQuota {
     pub(super) turns: Turns,
@@ -30,8 +34,8 @@ impl SendQuota {
     pub(super) fn new(client: &Client) -> SendQuota {
         SendQuota {
             turns: Turns::new(client),
-            turn_bytes: Cell::new(WRITE_BYTES_MIN),
-            left_bytes: Cell::new(WRITE_BYTES_MIN),
+            turn_bytes: Cell::new(FIRST_TURN_BYTES),
+            left_bytes: Cell::new(FIRST_TURN_BYTES),
         }
     }
 
