@@ -110,64 +110,104 @@ impl Direction {
         mut on_write: impl FnMut(&[u8]),
     ) -> Poll<io::Result<()>> {
         for _ in 0..READS_PER_TURN {
-            while !self.is_done && self.written < self.buffer.len() {
-                match ready!(Pin::new(&mut *to).poll_write(context, &self.buffer[self.written..])) {
-                    Ok(0) => self.fail_write(io::ErrorKind::WriteZero),
-                    Err(error) => self.fail_write(error.kind()),
-                    Ok(bytes) => {
-                        on_write(&self.buffer[self.written..][..bytes]);
-                        self.total += bytes as u64;
-                        (self.written, self.needs_flush) = (self.written + bytes, true);
-                    }
-                }
-            }
-            self.release();
+            ready!(self.poll_write_buffer(context, to, &mut on_write));
+
             if let (Some(from), Some(to)) = (from.raw(), to.raw())
                 && (self.recent_read >= LARGE_READ_BYTES || self.pipe.is_some())
                 && ready!(self.poll_splice(context, from, to, size))?
             {
                 continue;
             }
+
             if self.is_at_end && !self.is_done {
-                if !self.skips_shutdown
-                    && let Err(error) = ready!(Pin::new(&mut *to).poll_shutdown(context))
-                {
-                    self.fail_write(error.kind());
-                }
-                self.is_done = true;
+                ready!(self.poll_shutdown(context, to));
             }
             if self.is_done {
                 return Poll::Ready(Ok(()));
             }
-            self.buffer =
-                Some(SPARE.take()).filter(|spare| spare.capacity() == size).unwrap_or_else(|| Vec::with_capacity(size));
-            match poll_read_buf(Pin::new(&mut *from), context, &mut self.buffer) {
-                Poll::Ready(Ok(0) | Err(_)) if self.is_sender_reset => {
-                    return Poll::Ready(Err(io::ErrorKind::ConnectionReset.into()));
-                }
-                Poll::Ready(Ok(bytes)) => {
-                    self.is_at_end = bytes == 0;
-                    self.record_read(bytes);
-                }
-                // Many TLS clients close without a close_notify.
-                Poll::Ready(Err(error)) if error.kind() == io::ErrorKind::UnexpectedEof => {
-                    self.is_at_end = true;
-                    self.lacks_close_notify = true;
-                }
-                Poll::Ready(Err(error)) => return Poll::Ready(Err(error)),
-                Poll::Pending => {
-                    self.release();
-                    if self.needs_flush {
-                        if let Err(error) = ready!(Pin::new(&mut *to).poll_flush(context)) {
-                            self.fail_write(error.kind());
-                        }
-                        self.needs_flush = false;
-                    }
-                    return if self.is_done { Poll::Ready(Ok(())) } else { Poll::Pending };
+
+            if self.poll_read(context, from, size)?.is_pending() {
+                self.release();
+                ready!(self.poll_flush(context, to));
+                return if self.is_done { Poll::Ready(Ok(())) } else { Poll::Pending };
+            }
+        }
+
+        yield_to_sockets(context)
+    }
+
+    /// Ready once the buffer is written and released, or a write has failed.
+    #[inline]
+    fn poll_write_buffer<W: AsyncWrite + Unpin>(
+        &mut self,
+        context: &mut Context<'_>,
+        to: &mut W,
+        on_write: &mut impl FnMut(&[u8]),
+    ) -> Poll<()> {
+        while !self.is_done && self.written < self.buffer.len() {
+            match ready!(Pin::new(&mut *to).poll_write(context, &self.buffer[self.written..])) {
+                Ok(0) => self.fail_write(io::ErrorKind::WriteZero),
+                Err(error) => self.fail_write(error.kind()),
+                Ok(bytes) => {
+                    on_write(&self.buffer[self.written..][..bytes]);
+                    self.total += bytes as u64;
+                    self.written += bytes;
+                    self.needs_flush = true;
                 }
             }
         }
-        yield_to_sockets(context)
+
+        self.release();
+        Poll::Ready(())
+    }
+
+    /// Passes on the sender's end.
+    fn poll_shutdown<W: AsyncWrite + Unpin>(&mut self, context: &mut Context<'_>, to: &mut W) -> Poll<()> {
+        if !self.skips_shutdown
+            && let Err(error) = ready!(Pin::new(to).poll_shutdown(context))
+        {
+            self.fail_write(error.kind());
+        }
+        self.is_done = true;
+        Poll::Ready(())
+    }
+
+    /// Reads up to `size` bytes into an empty buffer, or notes the sender's end.
+    #[inline]
+    fn poll_read<R: AsyncRead + Unpin>(
+        &mut self,
+        context: &mut Context<'_>,
+        from: &mut R,
+        size: usize,
+    ) -> Poll<io::Result<()>> {
+        let spare = SPARE.take();
+        self.buffer = if spare.capacity() == size { spare } else { Vec::with_capacity(size) };
+
+        match ready!(poll_read_buf(Pin::new(from), context, &mut self.buffer)) {
+            Ok(0) | Err(_) if self.is_sender_reset => return Poll::Ready(Err(io::ErrorKind::ConnectionReset.into())),
+            Ok(bytes) => {
+                self.is_at_end = bytes == 0;
+                self.record_read(bytes);
+            }
+            // Many TLS clients close without a close_notify.
+            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => {
+                self.is_at_end = true;
+                self.lacks_close_notify = true;
+            }
+            Err(error) => return Poll::Ready(Err(error)),
+        }
+        Poll::Ready(Ok(()))
+    }
+
+    #[inline]
+    fn poll_flush<W: AsyncWrite + Unpin>(&mut self, context: &mut Context<'_>, to: &mut W) -> Poll<()> {
+        if self.needs_flush {
+            if let Err(error) = ready!(Pin::new(to).poll_flush(context)) {
+                self.fail_write(error.kind());
+            }
+            self.needs_flush = false;
+        }
+        Poll::Ready(())
     }
 
     /// Fills a pipe unless it has one, and empties it. `false` if nothing has moved, and the caller must read instead.
