@@ -40,14 +40,17 @@ pub(super) async fn answer(
 ) {
     let key = websocket_key(&request);
     let (parts, body) = request.into_parts();
+
     // One too many is enough to see that there are too many.
-    let (may_be_too_many, mut others) = (parts.headers.len() > FIELDS_MAX, 0);
+    let may_be_too_many = parts.headers.len() > FIELDS_MAX;
+    let mut others = 0;
     let lines = parts.headers.iter().take_while(|(name, _)| {
         others += usize::from(may_be_too_many && *name != COOKIE);
         others <= FIELDS_MAX + 1
     });
     let lines = lines.filter(|(name, _)| key.is_none() || *name != KEY);
     let lines = lines.map(|(name, value)| (name.as_str(), value.as_bytes()));
+
     let mut request = codec::Request {
         // What is an extended CONNECT here is a GET in HTTP/1 (RFC 8441 §5).
         method: if key.is_some() { "GET" } else { parts.method.as_str() },
@@ -63,13 +66,16 @@ pub(super) async fn answer(
     };
     let body = Inflow::new(body);
     let checked = frame(&request, body.has_ended(), key.is_some()).map(|framing| request.framing = framing);
+
     let outflow = Outflow::new(quota, respond.stream_id().as_u32());
     outflow.writer.open(&request.fields);
     let stream =
         Stream { body, respond, sending: None, outflow, uploads, batch, header_cache: &client.worker.header_cache };
     let mut downstream = StreamDownstream::new(stream, request.framing, key.as_deref());
+
     let end = pin!(exchange::serve(&client, &request, checked, &mut downstream)).await;
     poll_fn(|context| downstream.stream.poll_rest(context)).await;
+
     let body = &mut downstream.stream.body;
     if !body.has_ended() && !body.is_end() && end == End::Whole && key.is_none() && !grpc::is_call(&request.fields) {
         boxed(|| discard(body)).await;

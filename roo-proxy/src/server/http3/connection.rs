@@ -80,6 +80,7 @@ pub(super) async fn serve(
         next_id: Cell::new(0),
         is_rejecting: Cell::new(false),
     });
+
     let mut control = timeout(header_timeout, ControlStream::open(&connection)).await.ok().flatten();
     if let Some(control) = &mut control {
         tokio::select! {
@@ -91,6 +92,7 @@ pub(super) async fn serve(
             () = connection.grant_turns() => {}
         }
     }
+
     connection.close(NO_ERROR, "");
     connection.client.activity.forget_task();
 }

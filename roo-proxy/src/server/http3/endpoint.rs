@@ -62,8 +62,11 @@ impl Endpoint {
         let acceptor = Acceptor::new(worker, address.port());
         let acceptor = acceptor.ok_or_else(|| io::Error::other("TLS_AES_128_GCM_SHA256 is not available"))?;
         let socket = Socket::new(socket, worker.shared.http3.is_handed_over.clone())?;
-        let (mut config, ids) = (EndpointConfig::new(worker.shared.http3.reset_key.clone()), socket.connection_ids());
+
+        let mut config = EndpointConfig::new(worker.shared.http3.reset_key.clone());
+        let ids = socket.connection_ids();
         config.cid_generator(move || Box::new(ids));
+
         let server = Some(acceptor.config.clone());
         Ok(Endpoint {
             worker: worker.clone(),
@@ -99,10 +102,12 @@ impl Endpoint {
     }
 
     fn admit(self: &Rc<Self>, incoming: Incoming) {
-        let (worker, shared) = (&self.worker, &self.worker.shared);
+        let worker = &self.worker;
+        let shared = &worker.shared;
         let local = SocketAddr::new(incoming.local_ip().unwrap_or(self.address.ip()), self.address.port());
         let ends = Ends::new(incoming.remote_address(), local);
         let unestablished = self.quic.open_connections().saturating_sub(self.established.get());
+
         // After a handover only clients that had already reached this process arrive here.
         let is_stopping = worker.stop.drain.is_cancelled() && !shared.http3.is_handed_over.load(Ordering::Relaxed);
         // Such a load balancer cannot name the client here, and policies must not see its address instead.
@@ -113,6 +118,7 @@ impl Endpoint {
         {
             return incoming.refuse();
         }
+
         // Spoofed handshakes must not use up a small connection limit either.
         let threshold = RETRY_THRESHOLD.min(shared.config.limits.connections / 4 / shared.counts.requests.len());
         if unestablished >= threshold.min(unestablished_max / 2) && !incoming.remote_address_validated() {
@@ -120,20 +126,25 @@ impl Endpoint {
             // Fails only for a validated address.
             return drop(incoming.retry());
         }
+
         let Some(open) = ConnectionPermit::admit(worker, Scheme::Https) else { return incoming.refuse() };
         let window = ReceiveWindow::new(worker);
-        let (endpoint, handshake) = (self.clone(), self.acceptor.accept(shared, incoming, &window));
+        let handshake = self.acceptor.accept(shared, incoming, &window);
+
+        let endpoint = self.clone();
         self.connections.spawn_local(async move {
             let worker = &endpoint.worker;
             let activity = track_connection(worker, Scheme::Https, ends.source);
             let accepted = handshake.await;
             worker.measures.handshake(accepted.as_ref().err().copied().unwrap_or(Handshake::Done));
             let Ok((quic, tls)) = accepted else { return };
+
             activity.is_multiplexed(true);
             activity.enter(Phase::Idle);
             record_protocol(&activity, "HTTP/3", Some(tls.version));
             let peer = peer(worker, &open, ends);
             let client = Client::new(worker.clone(), open, peer, activity, Some(tls));
+
             endpoint.established.update(|count| count + 1);
             boxed(|| connection::serve(client, quic, endpoint.counters.clone(), window)).await;
             endpoint.established.update(|count| count - 1);

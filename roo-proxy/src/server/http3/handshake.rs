@@ -122,21 +122,25 @@ struct Resolver {
 
 impl Resolver {
     fn select(&self, sni: Option<&str>) -> Result<ClientTls, Handshake> {
-        let (shared, port) = (&self.shared, self.port);
-        let (default, sni) = (|| default_route(shared, sni, port), sni.and_then(|name| HostName::parse(name).ok()));
+        let shared = &self.shared;
+        let port = self.port;
+        let host = sni.and_then(|name| HostName::parse(name).ok());
+
         let is_tcp_route = |name: &HostName| {
             let routes = shared.routes.load();
             [shared.named_port(port), port].iter().any(|port| routes.find_shared_stream(*port, name).is_some())
         };
-        if sni.as_ref().is_some_and(is_tcp_route) {
+        if host.as_ref().is_some_and(is_tcp_route) {
             return Err(Handshake::UnknownName);
         }
-        let routed = sni.and_then(|name| route_of(shared, &name, port).map(|entry| (name, Some(entry))));
+
+        let routed = host.and_then(|name| route_of(shared, &name, port).map(|entry| (name, Some(entry))));
         let is_default = routed.is_none();
-        let (name, entry) = routed.or_else(default).ok_or(Handshake::UnknownName)?;
+        let (name, entry) = routed.or_else(|| default_route(shared, sni, port)).ok_or(Handshake::UnknownName)?;
         if entry.as_ref().is_some_and(|entry| entry.route.client_tls.ca.is_some()) {
             return Err(Handshake::Failed);
         }
+
         let Some(served) = ready_certificate(shared, &name, entry.as_deref()) else {
             // This handshake cannot wait for the certificate. The client falls back to TCP, where it can.
             if entry.is_some() {
@@ -144,6 +148,7 @@ impl Resolver {
             }
             return Err(Handshake::NoCertificate);
         };
+
         // The rest of a policy is a minimum TLS version, which QUIC always meets.
         let asked = entry.and_then(|entry| entry.asked.clone());
         // quinn does not tell the cipher suite.

@@ -22,6 +22,7 @@ use crate::server::multiplexed::{RequestStream, StreamDownstream, frame};
 pub(super) async fn serve(connection: Rc<Connection>, send: SendStream, receive: RecvStream) {
     let client = &connection.client;
     let mut stream = Stream::new(connection.clone(), send, receive);
+
     let deadline = Instant::now() + client.worker.shared.config.timeouts.header;
     let section = timeout_at(deadline, poll_fn(|context| stream.poll_head(context))).await;
     let (section, mut checked) = match section.unwrap_or(Err(Error::Stream(REQUEST_INCOMPLETE))) {
@@ -29,6 +30,7 @@ pub(super) async fn serve(connection: Rc<Connection>, send: SendStream, receive:
         Err(Error::TooLarge) => (Section::default(), Err(Failure::HeaderTooLarge)),
         Err(error) => return stream.fail(error),
     };
+
     let pseudo = PseudoHeaders::of(&section);
     let key = (pseudo.method == Some("CONNECT") && pseudo.protocol == Some(WEBSOCKET)).then(websocket::key);
     let mut request = pseudo.request(key.is_some());
@@ -37,6 +39,7 @@ pub(super) async fn serve(connection: Rc<Connection>, send: SendStream, receive:
         stream.expect_length(request.fields.content_length()?);
         Ok(())
     });
+
     if checked.is_ok() {
         // The end of the stream may come in a later packet. Forwarded at once, a GET would get a chunked body.
         let waits = is_usually_bodiless(&request) && key.is_none();
@@ -49,15 +52,18 @@ pub(super) async fn serve(connection: Rc<Connection>, send: SendStream, receive:
         }
         checked = frame(&request, stream.is_end(), key.is_some()).map(|framing| request.framing = framing);
     }
+
     // Already now: while the request waits, its unread body would fill the window and block the headers of all others.
     match request.framing {
         Framing::Length(length) => connection.note_upload(length),
         Framing::Chunked => connection.note_upload(u64::MAX),
         _ => {}
     }
+
     stream.schedule(&request.fields);
     let mut downstream = StreamDownstream::new(stream, request.framing, key.as_deref());
     pin!(exchange::serve(client, &request, checked, &mut downstream)).await;
+
     drop(request);
     drop(section);
     downstream.stream.deliver().await;
