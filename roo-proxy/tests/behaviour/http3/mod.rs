@@ -1,6 +1,7 @@
 //! HTTP/3 towards clients.
 
 mod handshake;
+mod initial_window;
 mod lifecycle;
 mod protocol;
 mod rebinding;
