@@ -13,7 +13,7 @@ for script in misc/*.sh .ci/run; do
 done
 
 if ! may_skip || available "the shell scripts' linter" shellcheck; then
-  shellcheck --external-sources misc/{apt,arm64,build-cost,deb,dist,fuzz,image,install-apps,isolate,needs,parts,preflight,rootfs,rustc-wrapper,soak,strip,test,verify}.sh \
+  shellcheck --external-sources misc/{apt,arm64,build-cost,check-tag,deb,dist,fuzz,image,install-apps,isolate,needs,parts,preflight,rootfs,rustc-wrapper,soak,strip,test,verify}.sh \
     misc/deb/{postinst,prerm} tests/e2e/installer/check.sh tests/{podman,shipped}/*.sh
   count=$((count + 1))
 fi

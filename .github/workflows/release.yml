@@ -8,7 +8,18 @@ permissions:
   contents: read
 
 jobs:
+  tag:
+    runs-on: ubuntu-24.04
+    steps:
+      - uses: actions/checkout@v5
+      - run: misc/check-tag.sh "$GITHUB_REF_NAME"
+
+  test:
+    needs: tag
+    uses: ./.github/workflows/ci.yml
+
   dist:
+    needs: tag
     strategy:
       matrix:
         runner: [ubuntu-24.04, ubuntu-24.04-arm]
@@ -28,7 +39,7 @@ jobs:
           if-no-files-found: error
 
   publish:
-    needs: dist
+    needs: [tag, test, dist]
     runs-on: ubuntu-24.04
     permissions:
       contents: write

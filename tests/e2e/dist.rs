@@ -71,6 +71,26 @@ async fn each_file_of_a_release_has_the_binary_and_a_checksum() -> Result<()> {
     Ok(())
 }
 
+#[tokio::test]
+async fn a_tag_is_published_only_after_the_tests_and_if_it_equals_the_version() -> Result<()> {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+    let script = root.join("misc/check-tag.sh");
+    let printed = succeed(Command::new(roo_bin()).arg("version")).await?;
+    let version = printed.split_whitespace().nth(1).context("no version")?;
+
+    succeed(Command::new(&script).arg(format!("v{version}"))).await?;
+    for tag in ["v0.1.0", version, &format!("v{version}-rc1")] {
+        let output = Command::new(&script).arg(tag).output().await?;
+        ensure!(!output.status.success() && text(&output).contains(&format!("push the tag v{version},")), "{tag}");
+    }
+
+    let workflow = std::fs::read_to_string(root.join(".github/workflows/release.yml"))?;
+    for part in ["misc/check-tag.sh", "uses: ./.github/workflows/ci.yml", "publish:\n    needs: [tag, test, dist]"] {
+        ensure!(workflow.contains(part), "the workflow lacks `{part}`");
+    }
+    Ok(())
+}
+
 async fn succeed(command: &mut Command) -> Result<String> {
     let output = command.output().await.with_context(|| format!("{command:?}"))?;
     ensure!(output.status.success(), "{command:?}: {}", text(&output));
