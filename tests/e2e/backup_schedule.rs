@@ -105,7 +105,7 @@ async fn finishing_a_secret_rotation_writes_a_backup_for_the_new_secret() -> Res
 async fn a_full_disk_loses_no_backup() -> Result<()> {
     let context = Context::new();
     let directory = context.path("backups");
-    let Some(disk) = Small::mount(&directory)? else { return Ok(()) };
+    let disk = Small::mount(&directory)?;
     let node = start(&context, &directory, "1s").await?;
     writes_more(&node, 2).await?;
     disk.fill()?;
@@ -122,7 +122,7 @@ async fn a_full_disk_loses_no_backup() -> Result<()> {
 #[tokio::test]
 async fn a_full_disk_keeps_its_last_space_for_the_store() -> Result<()> {
     let context = Context::new();
-    let Some(_disk) = Small::mount(&context.path("node"))? else { return Ok(()) };
+    let _disk = Small::mount(&context.path("node"))?;
     let directory = context.path("node/backups");
     let node = start(&context, &directory, "1s").await?;
     shows(&node, "/roo/v1/attention", "shares with the store").await?;

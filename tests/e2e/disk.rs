@@ -22,22 +22,13 @@ pub struct Small {
 }
 
 impl Small {
-    /// Mounts one; `None`, with the reason on standard error, if that may not be done here.
-    pub fn mount(dir: &Path) -> Result<Option<Self>> {
+    /// A test that calls this needs `root` in `tests/needs.txt`.
+    pub fn mount(dir: &Path) -> Result<Self> {
         std::fs::create_dir_all(dir)?;
         let options = "size=128m,mode=0700";
-        let output = Command::new("mount").args(["-t", "tmpfs", "-o", options, "tmpfs"]).arg(dir).output();
-        match output {
-            Ok(output) if output.status.success() => Ok(Some(Self { dir: dir.to_owned() })),
-            Ok(output) => {
-                eprintln!("skipped: only root can mount a file system: {}", String::from_utf8_lossy(&output.stderr));
-                Ok(None)
-            }
-            Err(error) => {
-                eprintln!("skipped: there is no mount(8): {error}");
-                Ok(None)
-            }
-        }
+        let output = Command::new("mount").args(["-t", "tmpfs", "-o", options, "tmpfs"]).arg(dir).output()?;
+        ensure!(output.status.success(), "cannot mount a file system: {}", String::from_utf8_lossy(&output.stderr));
+        Ok(Self { dir: dir.to_owned() })
     }
 
     fn ballast(&self) -> PathBuf {
@@ -129,7 +120,7 @@ fn value(number: usize) -> String {
 #[tokio::test]
 async fn a_full_disk_refuses_writes_and_takes_them_again_when_there_is_room() -> Result<()> {
     let context = Context::new();
-    let Some(small) = Small::mount(&context.path("node"))? else { return Ok(()) };
+    let small = Small::mount(&context.path("node"))?;
     let start = Start::new(&context, "node");
     let mut node = start.spawn().await?;
     node.ready().await?;
@@ -176,7 +167,7 @@ async fn a_follower_whose_disk_is_full_holds_no_log_back_and_catches_up() -> Res
     const MIB: usize = 1 << 20;
     const WRITTEN_MIB: usize = 100;
     let context = Context::new();
-    let Some(small) = Small::mount(&context.path("node-0"))? else { return Ok(()) };
+    let small = Small::mount(&context.path("node-0"))?;
     let cluster = Cluster::start(&context, 3, &[]).await?;
     small.fill()?;
     let leader = until("another node leads", async || {
@@ -208,7 +199,7 @@ async fn a_leader_whose_disk_is_full_hands_over() -> Result<()> {
     let context = Context::new();
     let mut disks = Vec::new();
     for k in 0..3 {
-        let Some(small) = Small::mount(&context.path(&format!("node-{k}")))? else { return Ok(()) };
+        let small = Small::mount(&context.path(&format!("node-{k}")))?;
         disks.push(small);
     }
     let mut cluster = Cluster::start(&context, 3, &[]).await?;
@@ -245,7 +236,7 @@ async fn a_leader_whose_disk_is_full_hands_over() -> Result<()> {
 #[tokio::test]
 async fn a_member_whose_disk_is_full_serves_its_last_state_after_a_restart() -> Result<()> {
     let (context, upstream) = (Context::new(), Upstream::saying("here").await?);
-    let Some(small) = Small::mount(&context.path("node-0"))? else { return Ok(()) };
+    let small = Small::mount(&context.path("node-0"))?;
     let mut cluster = Cluster::start(&context, 3, &[]).await?;
     let serves = async |address| {
         until("the route is served", async || {

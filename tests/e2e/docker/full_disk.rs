@@ -35,7 +35,7 @@ async fn is_stored(node: &Node, backend: u8, expected: bool) -> Result<()> {
 async fn addresses_and_labels_are_followed() -> Result<()> {
     isolated(async {
         let (context, dns) = (Context::new(), Dns::start(Vec::new()).await?);
-        let Some(disk) = Small::mount(&context.path("node"))? else { anyhow::bail!("cannot mount a file system") };
+        let disk = Small::mount(&context.path("node"))?;
         backends([1, 2, 3, 11, 12, 13, 14, 21]).await?;
         let state = State { services: vec![service("shop", "shop.test", 1)], ..State::default() };
         let daemon = Daemon::start(&context, "docker", state)?;

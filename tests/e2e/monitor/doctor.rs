@@ -84,7 +84,7 @@ async fn a_node_that_cannot_bootstrap_names_the_unreachable_peers() -> Result<()
 #[tokio::test]
 async fn a_low_descriptor_limit_and_a_small_then_full_disk_are_found() -> Result<()> {
     let context = Context::new();
-    let Some(disk) = Small::mount(&context.path("node"))? else { return Ok(()) };
+    let disk = Small::mount(&context.path("node"))?;
     let limit = ["sh", "-c", r#"ulimit -n 2000 && exec "$0" "$@""#].map(str::to_owned);
     let mut node = start(Start::new(&context, "node").under(limit)).await?;
     let id = id(&node).await?;

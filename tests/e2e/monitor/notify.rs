@@ -290,7 +290,7 @@ async fn failing_updates_are_reported_and_only_a_response_resolves_an_outage() -
 #[tokio::test]
 async fn a_full_disk_is_reported_although_the_message_cannot_be_stored() -> Result<()> {
     let (context, (server, inbox)) = (Context::new(), webhook().await?);
-    let Some(disk) = Small::mount(&context.path("node"))? else { return Ok(()) };
+    let disk = Small::mount(&context.path("node"))?;
     let start = Start::new(&context, "node").args(["--notify", &server.url(), "--notify-after", "1s"]);
     disk.resize("1g")?;
     let mut node = start.spawn().await?;
