@@ -63,15 +63,19 @@ fn path_item(area: &Value, item: &Value, path: &str, alias: usize) -> Value {
 
 fn operation(area: &Value, mut operation: Value, alias: usize) -> Value {
     let mut take = |name| operation.as_object_mut().and_then(|fields| fields.remove(name)).unwrap_or_default();
-    let (own_errors, _) = (take("x-errors"), take("x-links"));
+    let own_errors = take("x-errors");
+    take("x-links");
+
     if alias > 0 {
         operation["operationId"] =
             format!("{}{}", operation["operationId"].as_str().unwrap_or_default(), alias + 1).into();
     }
     operation["tags"] = json!([area["title"]]);
+
     let access = operation["x-access"].clone();
     operation["security"] =
         if access == "open" { json!([]) } else { json!([{ "token": [access] }, { "session": [access] }]) };
+
     let refusals = match access.as_str() {
         Some("open") => json!({}),
         Some("read") => {
@@ -89,6 +93,7 @@ fn operation(area: &Value, mut operation: Value, alias: usize) -> Value {
         let description = format!("`{}`", codes.join("`, `"));
         operation["responses"][status] = json!({ "description": description, "x-codes": codes, "content": content });
     }
+
     let other = "Any other error, such as 503 `no-leader` or 413 `too-large`.";
     operation["responses"]["default"] = json!({ "description": other, "content": content });
     operation

@@ -81,18 +81,21 @@ impl Responder {
         if let Some(page) = (endpoints.page)(client, &request) {
             return Ok(page);
         }
+
         // Boxed, so that it does not enlarge the future of every request.
         if !api.loading.has_loaded()
             && let Err(refusal) = Box::pin(gate::wait(api, request.uri().path(), request.headers())).await
         {
             return Ok(refusal.into_response());
         }
+
         let caller = Caller::new(api, client, identify(api, client, &request));
         if client.at_dashboard_host
             && let Err(refusal) = check_path(api, request.uri().path(), &caller.rights)
         {
             return Ok(refusal.into_response());
         }
+
         let is_let_in = caller.is_let_in();
         let is_get = *request.method() == Method::GET;
         let direct = endpoints.direct.as_ref().filter(|direct| (direct.matches)(request.uri()));
@@ -107,6 +110,7 @@ impl Responder {
         if is_get {
             response = api.transit.send(response).await;
         }
+
         // A node that can't answer may be behind all others.
         if is_let_in && !response.status().is_server_error() {
             // What the answer itself knows better stays, and so does what an error brings.
