@@ -46,6 +46,7 @@ pub(super) fn read(reader: &mut Reader<'_>, warnings: &mut Vec<String>) -> (Trac
     let Some(url) = endpoint(reader).filter(|_| !is_disabled(reader, warnings)) else {
         return (trace.unwrap_or(TraceContext::AsIs), None);
     };
+
     if trace == Some(TraceContext::AsIs) {
         reader.mistakes.push("--otlp-endpoint needs trace context, but --trace is off; remove one of them".to_owned());
     }
@@ -57,9 +58,11 @@ pub(super) fn read(reader: &mut Reader<'_>, warnings: &mut Vec<String>) -> (Trac
     {
         warnings.push(format!("the OTLP protocol {} is ignored: Roo exports with http/protobuf", quote(&protocol)));
     }
+
     let headers = headers
         .or_else(|| exporter_variable(reader, "HEADERS", |text| parse_headers(&split(text))))
         .unwrap_or_default();
+
     let errors = reader.mistakes.len();
     let (sampler, sampled) = sampler(reader);
     let mut resource = variable(reader, "OTEL_RESOURCE_ATTRIBUTES", |text| pairs(&split(text))).unwrap_or_default();
@@ -77,6 +80,7 @@ pub(super) fn read(reader: &mut Reader<'_>, warnings: &mut Vec<String>) -> (Trac
         sampler,
         resource,
     };
+
     // OpenTelemetry's specification asks to log and ignore these. They are often shared with other programs.
     warnings.extend(reader.mistakes.drain(errors..).map(|error| format!("{error}; the variable is ignored")));
     (trace.unwrap_or(TraceContext::TakePart { sampled }), Some(config))
