@@ -23,6 +23,7 @@ pub(crate) fn api(text: &str) -> Result<ApiAddress, String> {
     let invalid = |why: &str| {
         format!("invalid address {}: {why}; write host:port, a port, or a URL such as https://host:6299", quote(text))
     };
+
     let (tls, rest) = match text.trim().split_once("://") {
         None => (None, text.trim()),
         Some((scheme, rest)) => match scheme.to_ascii_lowercase().as_str() {
@@ -32,11 +33,13 @@ pub(crate) fn api(text: &str) -> Result<ApiAddress, String> {
             _ => return Err(invalid("the scheme must be http or https")),
         },
     };
+
     let rest = rest.trim_end_matches('/');
     let rest = rest.strip_suffix("/roo/v1").unwrap_or(rest);
     if rest.contains(['/', '?', '#']) {
         return Err(invalid("it must not have a path"));
     }
+
     let address = if let Some(digits) = port_only(rest) {
         SocketAddr::from((Ipv4Addr::LOCALHOST, port(digits)?)).to_string()
     } else if let Some((ip, digits)) = rest.rsplit_once(':')

@@ -145,6 +145,7 @@ impl Builder {
             expanded_bytes: NODE_BYTES,
             ..Node::default()
         };
+
         let (node, anchor) = match &event {
             Event::SequenceStart(_, anchor, tag) | Event::MappingStart(_, anchor, tag) => {
                 self.open.push(Open { node: start(tag.as_deref()), anchor: *anchor, children: Vec::new() });
@@ -178,6 +179,7 @@ impl Builder {
             }
             _ => return Ok(()),
         };
+
         if anchor != 0 {
             self.anchors.insert(anchor, node.clone());
         }

@@ -75,6 +75,7 @@ fn syntax(message: &str, text: &str, offset: usize) -> String {
     let (kind, found) = token.map_or((Kind::Word, ""), |token| (token.kind, &text[token.span]));
     // A string may be a secret, so only what is outside of strings is repeated.
     let shown = if kind == Kind::String { "a string".to_owned() } else { quote(found) };
+
     let advice = match message {
         _ if kind == Kind::Comment => "JSON has no comments; remove it",
         _ if found.starts_with('\'') => "JSON strings need double quotes, not single quotes",
