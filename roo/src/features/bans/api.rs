@@ -89,7 +89,9 @@ async fn add(
     let NewBan { network, duration, reason } =
         json::parse(&body).map_err(|error| bad_ban(format!("invalid ban: {error}")))?;
     let network = client_network(&network).map_err(bad_ban)?;
-    let (duration, reason) = (duration.map(|JsonDuration(duration)| duration), reason.unwrap_or_default());
+    let duration = duration.map(|JsonDuration(duration)| duration);
+    let reason = reason.unwrap_or_default();
+
     if network.prefix_len() == 0 {
         return Err(bad_ban(format!("{network} would ban every client")).hint("`roo route pause` stops a route"));
     }
@@ -104,10 +106,13 @@ async fn add(
             bad_ban(format!("there are {MANUAL_MAX} manual bans already")).hint("remove some, or use an address list")
         );
     }
+
     let record = Record::new(rights.name(), reason, duration, clock::now());
-    let (key, value) = (keys::ban(BanCause::Manual.as_str(), &network), json!(record).to_string().into());
+    let key = keys::ban(BanCause::Manual.as_str(), &network);
+    let value = json!(record).to_string().into();
     let revision = api.put(key, value).await?;
     api.bans.applied(revision).await;
+
     let exempt = [network.network(), network.broadcast()]
         .into_iter()
         .find(|address| api.control.is_ban_exempt(BanCause::Manual, *address));
@@ -119,6 +124,7 @@ async fn add(
             network_text(network)
         )
     });
+
     let ban = record.view(BanCause::Manual, network).describe();
     let body = BanAdded { written: Written::new(revision, own.into_iter().chain(warning).collect()), ban };
     Ok((StatusCode::CREATED, revision_header(revision), Json(body)))

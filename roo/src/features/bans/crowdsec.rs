@@ -43,8 +43,10 @@ impl Poller {
     async fn run(self, problems: Problems) {
         let subject = format!("the CrowdSec decisions from {}", fetch::shown(&self.config.url));
         let attempts = Attempts::new(problems, subject, "roo_crowdsec_polls_total");
+
         // A former holder of the lock, or a failed poll, may have taken changes from the stream that were never stored.
-        let (mut poll, mut synced) = (Poll::All, Instant::now());
+        let mut poll = Poll::All;
+        let mut synced = Instant::now();
         let mut set_back = clock::set_back();
         loop {
             // The stored decisions were dated by the wrong clock.
@@ -55,6 +57,7 @@ impl Poller {
             if poll != Poll::Changes {
                 synced = Instant::now();
             }
+
             let result = self.poll(poll).await;
             let (next, delay) = match &result {
                 // A deletion waits for this poll.
@@ -69,6 +72,7 @@ impl Poller {
                 }
                 _ => message,
             }));
+
             poll = next;
             tokio::time::sleep(delay).await;
         }

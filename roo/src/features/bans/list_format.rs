@@ -93,6 +93,7 @@ impl Networks {
         if words.len() > NETWORKS_MAX {
             return Err(format!("it has more than {NETWORKS_MAX} entries"));
         }
+
         // DShield's columns are the first address, the last one and the prefix length.
         if let [first, last, length, ..] = words[..]
             && let Ok(network) = format!("{first}/{length}").parse::<IpNet>()
@@ -100,6 +101,7 @@ impl Networks {
         {
             return self.add(entry(&format!("{first}-{last}"))?);
         }
+
         if let [first, last, other, ..] = words[..]
             && let (Ok(first), Ok(last)) = (first.parse::<IpAddr>(), last.parse::<IpAddr>())
             && first.is_ipv4() == last.is_ipv4()
@@ -108,6 +110,7 @@ impl Networks {
         {
             return Err(format!("two address columns are ambiguous: write {first}-{last}, or one address per line"));
         }
+
         let mut rest = &words[..];
         loop {
             let (networks, length) = match rest {
