@@ -64,6 +64,7 @@ async fn purge(State(api): Shared, rights: Rights, body: Body) -> Result<(Header
     let host = purges::host(&host).map_err(|error| {
         bad_purge(format!("invalid host {host:?}: {error}")).hint("write it without a scheme or a port")
     })?;
+
     let mut prefix = prefix.unwrap_or_default();
     if !prefix.is_empty() && !prefix.starts_with('/') || prefix.ends_with('*') {
         return Err(bad_purge(format!("invalid prefix {prefix:?}"))
@@ -74,9 +75,11 @@ async fn purge(State(api): Shared, rights: Rights, body: Body) -> Result<(Header
     if exact && prefix.is_empty() {
         prefix.push('/');
     }
+
     if let Some(tag) = tag.as_ref().filter(|tag| tag.is_empty() || tag.contains([',', ' ', '\t'])) {
         return Err(bad_purge(format!("invalid tag {tag:?}")).hint("write one tag, without commas or spaces"));
     }
+
     let (own, others): (Vec<String>, Vec<String>) = api
         .control
         .cache_rules(&host)
@@ -89,9 +92,11 @@ async fn purge(State(api): Shared, rights: Rights, body: Body) -> Result<(Header
             ApiError::not_found(format!("no route of {host} has a cache")).hint("`roo route ls` lists the routes")
         );
     }
+
     let record = Record { host: host.to_string(), prefix, exact, tag, rules: (!others.is_empty()).then_some(own) };
     let revision = api.put(keys::cache_purge(), json!(record).to_string().into()).await?;
     let (applied, pending) = purges::confirm(&api.store, revision).await;
+
     let members = api.store.status().members;
     let warning = |node: &String| {
         let member = members.iter().find(|member| member.id.to_string() == *node);

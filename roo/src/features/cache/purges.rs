@@ -56,8 +56,11 @@ pub(super) fn start(context: &mut Context<'_>) {
             Ok::<_, String>(Bytes::new())
         }
     });
+
     let mut changes = context.loading.watch("routes", keys::CACHE_PURGE);
-    let (store, control, shutdown) = (context.store.clone(), context.control.clone(), context.shutdown.clone());
+    let store = context.store.clone();
+    let control = context.control.clone();
+    let shutdown = context.shutdown.clone();
     context.tasks.spawn(async move {
         let mut previous: Option<Entry> = None;
         while let Some(batch) = shutdown.run_until_cancelled(changes.next_all()).await {
@@ -69,6 +72,7 @@ pub(super) fn start(context: &mut Context<'_>) {
                     continue;
                 }
             };
+
             for event in events {
                 if let Event::Put { entry, .. } = event
                     && previous.as_ref().is_none_or(|previous| previous.mod_revision != entry.mod_revision)
