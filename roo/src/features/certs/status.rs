@@ -121,7 +121,9 @@ impl CertificateBook {
         if standing.facts.is_none() && !standing.wanted {
             return None;
         }
-        let (summary, probe) = (standing.row(name), vault.probe(name).await);
+
+        let summary = standing.row(name);
+        let probe = vault.probe(name).await;
         let mut shown = CertificateDetails { summary, routes, probe, ..Default::default() };
         for result in vault.challenge_history(name).await.unwrap_or_default().results {
             let kind = result.challenge.to_string();
@@ -134,6 +136,7 @@ impl CertificateBook {
                 shown.accounts.extend(vault.account_url(&ca.directory).await);
             }
         }
+
         let Ok(Some(certificate)) = vault.certificate(name).await else { return Some(shown) };
         if let Some(second) = certificate.beside()
             && let Ok(details) = second.details()
@@ -147,7 +150,8 @@ impl CertificateBook {
         }
         if let Ok(details) = certificate.details() {
             shown.fingerprint_sha256 = Some(fingerprint(&details.leaf));
-            (shown.key, shown.chain_length) = (Some(details.key), Some(details.chain_len));
+            shown.key = Some(details.key);
+            shown.chain_length = Some(details.chain_len);
         }
         Some(shown)
     }

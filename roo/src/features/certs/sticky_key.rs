@@ -23,8 +23,10 @@ pub(super) fn publish(store: &Store, loading: &Loading, vault: Arc<Vault>, contr
     let mut mirror =
         Mirror::tracked(loading, "sessions", keys::STICKY, |name, _, entry| name.is_empty().then_some(entry));
     let store = store.clone();
+
     essential::spawn(async move {
-        let (mut is_running, mut last_error) = (mirror.update().await, None);
+        let mut is_running = mirror.update().await;
+        let mut last_error = None;
         while is_running {
             let stored = mirror.values().next().map(|entry| open(&vault, entry));
             match &stored {
@@ -41,6 +43,7 @@ pub(super) fn publish(store: &Store, loading: &Loading, vault: Arc<Vault>, contr
                 }
                 _ => {}
             }
+
             let retry = async {
                 match stored {
                     Some(Ok(_)) => std::future::pending().await,

@@ -94,7 +94,8 @@ impl Importer {
 
     /// Imports the pairs that are new and waits until they are served. Returns whether none is left to retry.
     async fn import_all(&mut self, pairs: Vec<Pair>) -> bool {
-        let (before, mut serials) = (std::mem::take(&mut self.done), BTreeMap::new());
+        let before = std::mem::take(&mut self.done);
+        let mut serials = BTreeMap::new();
         let mut is_complete = true;
         for pair in pairs {
             let file = pair.certificate.display().to_string();
@@ -117,6 +118,7 @@ impl Importer {
             }
             self.done.insert(pair);
         }
+
         let are_served = |have: &Inventory| {
             serials.iter().all(|(name, serial)| have.get(name).is_some_and(|facts| facts.serial == *serial))
         };
@@ -130,9 +132,11 @@ impl Importer {
         let to_read = pair.clone();
         let checked = spawn_blocking(move || read(&to_read)).await.map_err(NotImported::store)?;
         let Checked { certificate, names } = checked.map_err(NotImported::Unusable)?;
+
         // If the store has stopped, the next call fails.
         let _ = self.store.status_changes().wait_for(roo_kv::Status::is_ready).await;
-        let (mut better, mut compare) = (Vec::new(), Vec::new());
+        let mut better = Vec::new();
+        let mut compare = Vec::new();
         for name in names {
             let key = keys::certificate(&name);
             let entry = self.store.get(&key, ReadLevel::Linearizable).await.map_err(NotImported::store)?;
@@ -150,6 +154,7 @@ impl Importer {
         if better.is_empty() {
             return Ok(None);
         }
+
         let checked = Checked { certificate, names: better };
         let outcome = import::store_where(&self.store, &self.vault, &checked, compare).await;
         match outcome.map_err(NotImported::store)?.succeeded {

@@ -109,14 +109,17 @@ async fn wait(
 ) -> Result<Response<CertificateDetails>, Failure> {
     let client = &client.with_failover(FAILOVER_DELAY);
     let mut note = String::new();
-    let (mut last_error_at, mut failed_types) = (before.last_error_at.clone(), 0);
-    let looking = async {
+    let mut last_error_at = before.last_error_at.clone();
+    let mut failed_types = 0;
+
+    let polling = async {
         loop {
             let details = details(client, name).await?;
             let now = &details.summary;
             if done(now) && now.asked.is_none() {
                 return Ok(details);
             }
+
             let has_failed = now.last_error_at.is_some() && now.last_error_at != last_error_at;
             last_error_at.clone_from(&now.last_error_at);
             if has_failed && !next_type_follows(challenges_before, &details, &mut failed_types) {
@@ -129,11 +132,13 @@ async fn wait(
                     now.next_try.as_ref().map_or("Roo does not retry".to_owned(), |at| format!("next retry: {}", at.0));
                 return Err(Failure::Failed(format!("{what}: {error}\n{next}")));
             }
+
             note = if now.note.is_empty() { String::new() } else { format!(" ({})", now.note) };
             tokio::time::sleep(LOOK_EVERY).await;
         }
     };
-    let result = tokio::time::timeout(Duration::from_secs(client.timeout), looking).await;
+
+    let result = tokio::time::timeout(Duration::from_secs(client.timeout), polling).await;
     result.unwrap_or_else(|_| {
         Err(Failure::Failed(format!(
             "not done within {} s, but the request is still pending{note}; `roo cert show {name}` shows its progress",

@@ -12,7 +12,10 @@ pub(super) async fn run(client: &ClientArgs, name: &str) -> Result<(), Failure> 
 
 /// What is not known has no line.
 fn print(details: &CertificateDetails) {
-    let (summary, issued, probe) = (&details.summary, details.summary.issued.as_ref(), details.probe.as_ref());
+    let summary = &details.summary;
+    let issued = details.summary.issued.as_ref();
+    let probe = details.probe.as_ref();
+
     let lines = [
         ("name", json!(summary.name)),
         ("state", json!(summary.state)),
@@ -42,6 +45,7 @@ fn print(details: &CertificateDetails) {
         let at = text(&json!(at));
         ("challenge", error.as_ref().map_or_else(|| format!("{at} {kind} worked"), |error| format!("{at} {error}")))
     });
+
     for (title, text) in lines.map(|(title, value)| (title, text(&value))).into_iter().chain(results) {
         if !text.is_empty() {
             println!("{:<12}{}", format!("{title}:"), output::printable(&text));
