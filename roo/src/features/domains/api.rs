@@ -107,6 +107,7 @@ async fn put(
     rights.check_write(&scope(&host))?;
     check_syntax(&name).map_err(|why| bad_domain(format!("{name} cannot get a certificate: {why}")))?;
     api.check_put(keys::DOMAIN_PREFIX)?;
+
     let state = current(&api, &name).await?;
     let former = state.domains.all.get(&name);
     if let Some(former) = former.filter(|former| former.host != host) {
@@ -114,6 +115,7 @@ async fn put(
         let message = format!("{name} belongs to {}", former.host);
         return Err(ApiError::new(StatusCode::CONFLICT, "domain-routed", message).hint("to move it, remove it first"));
     }
+
     if !state.table.has_https(&host) || host.is_any() || state.is_dashboard_host(&host) {
         return Err(
             ApiError::not_found(format!("there is no HTTPS route for {host}")).hint("`roo route ls` lists them")
@@ -123,6 +125,7 @@ async fn put(
         let message = format!("{name} has a route of its own, or a wildcard route");
         return Err(ApiError::new(StatusCode::CONFLICT, "domain-routed", message).hint("remove that route first"));
     }
+
     let may_write = |host: &HostPattern| rights.may_write(&scope(host));
     if former.is_none()
         && !may_write(&name.clone().into())
@@ -136,6 +139,7 @@ async fn put(
         let message = format!("{host} has reached its limit of {max} domains");
         return Err(ApiError::new(StatusCode::CONFLICT, "domains-full", message).hint("raise domains.max of the route"));
     }
+
     let expect = former.map_or(Expect::Absent, |former| Expect::Revision(former.revision));
     let revision = api.domains.add(&name, &host, expect).await?;
     let state = api.routes.state();

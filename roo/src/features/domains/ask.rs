@@ -36,18 +36,21 @@ impl CustomerDomains {
         if state.table.has_own_route(&name) || self.store.require_feature_level(FEATURE_LEVEL).is_err() {
             return Outcome::Deferred;
         }
+
         let may_claim = |host: &&HostPattern| {
             !state.table.is_asking_scoped(host) || foreign_parent(&state, &name, |other| other == *host).is_none()
         };
         let hosts: Vec<HostPattern> = state.table.asking_hosts().filter(may_claim).cloned().collect();
         let asked: Vec<_> = hosts.iter().map(|host| self.ask_and_verify(host, &name)).collect();
         let verdicts = join_all(asked).await;
+
         let approving = hosts.into_iter().zip(&verdicts).filter(|(_, verdict)| **verdict == DomainVerdict::Approved);
         let mut approving: Vec<HostPattern> = approving.map(|(host, _)| host).collect();
         approving.sort_by_cached_key(|host| {
             (matches!(host, HostPattern::Wildcard(_)), host.to_string().len(), host.clone())
         });
         approving.dedup_by(|other, first| state.table.asks_for_same_application(first, other));
+
         match approving.as_slice() {
             [] if verdicts.iter().all(|verdict| *verdict == DomainVerdict::Refused) => Outcome::Refused,
             [] => Outcome::Deferred,
