@@ -121,6 +121,7 @@ async fn route_changes(client: &ClientArgs, operations: &[Operation]) -> Result<
             _ => {}
         }
     }
+
     let mut changes = Vec::new();
     for (rule, value) in values {
         let previous = match known.remove(&rule) {
