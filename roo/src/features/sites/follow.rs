@@ -29,8 +29,10 @@ pub(super) struct Summary {
 
 /// Ends when the store does.
 pub(super) async fn run(mut watch: Tracked, control: Control, summary: watch::Sender<Option<Summary>>) {
-    let (mut contents, mut served) = (Contents::default(), BTreeMap::<SiteName, (Record, Arc<Site>)>::new());
+    let mut contents = Contents::default();
+    let mut served = BTreeMap::<SiteName, (Record, Arc<Site>)>::new();
     let mut received_bytes = 0;
+
     while let Ok(batch) = watch.next_all().await {
         let mut changed = BTreeSet::new();
         if batch.reset {
@@ -46,6 +48,7 @@ pub(super) async fn run(mut watch: Tracked, control: Control, summary: watch::Se
                 Event::Delete { key, .. } => contents.apply(&key, None).or_else(|| Some(keys::site_part(&key)?.0)),
             });
         }
+
         for name in &changed {
             match contents.0.get(name).map_or(Ok(None), |entries| load(name, entries)) {
                 Ok(Some(site)) => drop(served.insert(name.clone(), site)),
@@ -59,6 +62,7 @@ pub(super) async fn run(mut watch: Tracked, control: Control, summary: watch::Se
         if !changed.is_empty() {
             control.set_sites(Sites::new(served.iter().map(|(name, (_, site))| (name.clone(), site.clone()))));
         }
+
         let row = |(name, entries): (&SiteName, &Entries)| {
             let record = served.get(name).map(|(record, _)| record);
             model::Site {
@@ -69,6 +73,7 @@ pub(super) async fn run(mut watch: Tracked, control: Control, summary: watch::Se
             }
         };
         summary.send_replace(Some(Summary { revision: batch.revision, sites: contents.0.iter().map(row).collect() }));
+
         if received_bytes >= PURGE_BYTES {
             received_bytes = 0;
             allocator::purge().await;

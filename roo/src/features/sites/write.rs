@@ -81,15 +81,18 @@ impl Publish<'_> {
     pub(super) async fn run(&self, store: &Store) -> Result<(SitePublished, Option<Revision>), SiteError> {
         self.manifest.check().map_err(SiteError::Invalid)?;
         let json = serde_json::to_vec(self.manifest).map_err(|error| SiteError::Invalid(error.to_string()))?;
-        let (blob, new) = (Blob::of(&json), self.version(&json));
+        let blob = Blob::of(&json);
+        let new = self.version(&json);
         let outcome =
             |missing, changed| SitePublished { missing, version: new.facts.id.clone(), changed, warnings: Vec::new() };
+
         loop {
             let mut snapshot = Snapshot::read(store).await?;
             let entries = snapshot.take(self.name);
             let Some(mut record) = self.next_record(&entries, &new)? else {
                 return Ok((outcome(Vec::new(), false), None));
             };
+
             let sizes = self.sizes(&entries, &blob, record.previous.as_ref())?;
             record.bytes = sizes.values().map(|size| size + CHUNK_OVERHEAD).sum();
             self.check_limit(&snapshot.contents, record.bytes)?;
@@ -97,6 +100,7 @@ impl Publish<'_> {
             if !missing.is_empty() {
                 return Ok((outcome(missing, false), None));
             }
+
             let stored = record.bytes + snapshot.contents.0.values().map(|other| other.bytes).sum::<usize>();
             record.trim_retired(
                 &entries,
@@ -104,6 +108,7 @@ impl Publish<'_> {
                 sizes.into_keys().collect(),
                 self.bytes_max.saturating_sub(stored),
             );
+
             let put = |(hash, chunk): (&String, &[u8])| Op::Put {
                 key: keys::site_chunk(self.name, hash),
                 value: Bytes::copy_from_slice(chunk),

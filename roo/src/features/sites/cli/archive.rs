@@ -55,14 +55,17 @@ pub(super) fn list(mut input: impl Read, bytes_max: usize) -> Result<Selection, 
 
 impl Tree {
     fn read(input: &mut dyn Read, selection: &mut Selection) -> Result<Tree, Failure> {
-        let (mut archive, mut nodes, mut bytes) = (tar::Archive::new(input), BTreeMap::new(), 0u64);
+        let mut archive = tar::Archive::new(input);
+        let mut nodes = BTreeMap::new();
+        let mut bytes = 0u64;
         for entry in archive.entries().map_err(invalid)? {
             let mut entry = entry.map_err(invalid)?;
-            let (kind, written) =
-                (entry.header().entry_type(), String::from_utf8_lossy(&entry.path_bytes()).into_owned());
+            let kind = entry.header().entry_type();
+            let written = String::from_utf8_lossy(&entry.path_bytes()).into_owned();
             if kind.is_pax_global_extensions() {
                 continue;
             }
+
             let refused = |why| refusal(quote(&written), why);
             let path =
                 relative(&written).ok_or_else(|| refused("leaves the site: archive relative paths without .."))?;
@@ -73,8 +76,10 @@ impl Tree {
             } else if path.contains("GNUSparseFile.") {
                 return Err(refused("is a sparse file in pax format: archive it without --sparse"));
             }
+
             bytes = bytes.saturating_add(entry.size());
             selection.check_limits(nodes.len(), bytes)?;
+
             let target = String::from_utf8_lossy(&entry.link_name_bytes().unwrap_or_default()).into_owned();
             let node = match kind {
                 EntryType::Regular | EntryType::Continuous | EntryType::GNUSparse => {
@@ -97,6 +102,7 @@ impl Tree {
             };
             nodes.insert(path, node);
         }
+
         check_end(archive.into_inner()).map_err(invalid)?;
         Ok(Tree(nodes))
     }
