@@ -44,7 +44,9 @@ pub(super) async fn run(
     shutdown: CancellationToken,
 ) {
     fastrand::shuffle(&mut join.nodes);
-    let (mut pause, mut reported) = (RETRY_MIN, BTreeMap::new());
+    let mut pause = RETRY_MIN;
+    let mut reported = BTreeMap::new();
+
     loop {
         for node in 0..join.nodes.len() {
             let name = &join.nodes[node].0;
@@ -61,6 +63,7 @@ pub(super) async fn run(
                     continue;
                 }
             };
+
             tracing::info!(node = name, "connected to the cluster");
             reported.clear();
             let connected_at = Instant::now();
@@ -68,11 +71,13 @@ pub(super) async fn run(
             if shutdown.is_cancelled() {
                 return;
             }
+
             tracing::warn!(node = name, error, "lost the connection to the cluster; answering from the cache");
             if connected_at.elapsed() > RETRY_MAX {
                 pause = RETRY_MIN;
             }
         }
+
         shutdown.run_until_cancelled(sleep(pause.mul_f64(0.5 + fastrand::f64() / 2.0))).await;
         pause = (pause * 2).min(RETRY_MAX);
     }
@@ -130,6 +135,7 @@ impl Session<'_> {
     async fn read(&self, mut stream: SplitStream<Socket>) -> String {
         let silence_max = (self.ttl / 2).clamp(SILENCE_MIN, SILENCE_MAX);
         let mut missing = self.link.cached();
+
         loop {
             let text = match timeout(silence_max, stream.next()).await {
                 Ok(Some(Ok(Message::Text(text)))) => text,
@@ -139,6 +145,7 @@ impl Session<'_> {
                 Ok(None) => return "the node has closed the connection".to_owned(),
                 Err(_) => return format!("the node was silent for {} s", silence_max.as_secs()),
             };
+
             match serde_json::from_str(&text) {
                 Ok(ToAgent::Hello(scopes)) => self.link.set_scopes(scopes),
                 Ok(ToAgent::Changes(updates)) => {
@@ -189,6 +196,7 @@ impl Session<'_> {
         let mut campaigns = interval(CAMPAIGN_INTERVAL);
         campaigns.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut reporter = self.proxy.cloned().map(Reporter::new);
+
         while !(shutdown.is_cancelled() && self.registry.is_released()) {
             let messages = tokio::select! {
                 writes = self.link.writes(WRITES_PER_FLUSH) => writes.into_iter().map(|write| self.message(write)).collect(),
@@ -203,11 +211,13 @@ impl Session<'_> {
                 _ = pings.tick() => vec![ToNode::Ping],
                 () = async { shutdown.cancelled().await; sleep(GOODBYE_PAUSE).await } => Vec::new(),
             };
+
             for message in messages {
                 sink.feed(Message::text(encode(&message))).await?;
             }
             sink.flush().await?;
         }
+
         sink.send(Message::Close(None)).await
     }
 

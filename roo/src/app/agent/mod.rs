@@ -56,10 +56,13 @@ async fn serve(config: AgentConfig, mut stop: signals::Stop) -> Result<(), Failu
             "TOKEN has fewer than {LISTEN_TOKEN_CHARS_MIN} characters and could be guessed; set a longer one"
         );
     }
+
     crate::task::spawn(log_reopen_signals(signals::Reopen::listen()?));
     fd_limit::raise_and_reserve();
     let listener = config.listen.map(bind).transpose()?;
-    let (shutdown, mut tasks) = (CancellationToken::new(), Tasks::default());
+
+    let shutdown = CancellationToken::new();
+    let mut tasks = Tasks::default();
     let registry = Registry::for_agent(config.join.is_some());
     let dialects = dialects::start(Setup {
         config: &config.discovery,
@@ -71,9 +74,12 @@ async fn serve(config: AgentConfig, mut stop: signals::Stop) -> Result<(), Failu
         dns: None,
         proxy: None,
     })?;
-    let (settings, api) = (&config.discovery.dispatch, listener.as_ref().map(|(_, address)| *address));
+
+    let settings = &config.discovery.dispatch;
+    let api = listener.as_ref().map(|(_, address)| *address);
     let proxy = settings.listen.map(|address| dispatch::start(address, api, registry.clone(), settings.latency));
     let proxy = proxy.transpose()?;
+
     let has_cluster_token = config.join.as_ref().is_some_and(|join| join.token.is_some());
     if let Some(join) = config.join {
         tasks.spawn(link::run(join, registry, proxy.as_ref().map(Proxy::control), dialects.ttl, shutdown.clone()));
@@ -83,6 +89,7 @@ async fn serve(config: AgentConfig, mut stop: signals::Stop) -> Result<(), Failu
         tasks.spawn(agent::serve(listener, dialects, access, shutdown.clone()));
         tracing::info!(listener = "agent", %address, "listening");
     }
+
     tell(NotifyState::Ready);
     tokio::select! {
         () = stop.asked() => {}
@@ -91,6 +98,7 @@ async fn serve(config: AgentConfig, mut stop: signals::Stop) -> Result<(), Failu
             return Err(Failure::Failed("the dispatch proxy stopped unexpectedly".to_owned()));
         }
     }
+
     tracing::info!("the agent is stopping");
     tell(NotifyState::Stopping);
     shutdown.cancel();

@@ -192,7 +192,8 @@ fn run(command: Command) -> Result<(), Failure> {
         Command::Agent(args) => agent::run(args),
         Command::Demo { listen } => crate::app::demo(&listen),
         Command::Version => {
-            let (version, commit) = (env!("CARGO_PKG_VERSION"), option_env!("ROO_COMMIT").unwrap_or("unknown"));
+            let version = env!("CARGO_PKG_VERSION");
+            let commit = option_env!("ROO_COMMIT").unwrap_or("unknown");
             println!("roo {version} (commit {commit}, feature level {})", roo_kv::FEATURE_LEVEL);
             Ok(())
         }

@@ -41,6 +41,7 @@ pub(super) fn start(
         timeouts: config.timeouts.clone(),
         ..roo_proxy::Config::default()
     };
+
     let (proxy, events) = Proxy::start_on(machine, listeners, config)
         .map_err(|error| Failure::Failed(format!("cannot start the proxy: {error}")))?;
     essential::spawn(liveness::watch(proxy.control()));

@@ -1,13 +1,13 @@
 //! The start of a node: one call per subsystem, in the order of their dependencies.
 
-use std::net::TcpListener;
+use std::net::{SocketAddr, TcpListener};
 use std::sync::Arc;
 use std::time::Duration;
 
 use roo_acme::{Authority, Issuer, Names};
 use roo_kv::Store;
-use roo_proxy::Proxy;
-use tokio::sync::watch;
+use roo_proxy::{Control, Proxy};
+use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
 
 use super::bound::Bound;
@@ -23,7 +23,7 @@ use crate::features::monitor::{self, Monitor};
 use crate::features::sites::{self, SiteStore};
 use crate::features::{access, bans, cache, certs, dashboard, discovery, domains, kv, routes};
 use crate::metrics::Metrics;
-use crate::process::upgrade::Waiting;
+use crate::process::upgrade::{Request, Waiting};
 use crate::process::{allocator, essential, fd_limit, profile, signals};
 use crate::store::loading::Loading;
 use crate::store::rotation::Rotation;
@@ -43,99 +43,39 @@ impl Node {
     /// Says which port, flag or file is in the way.
     pub(in crate::app) async fn start(config: Config, mode: Mode, before: Before) -> Result<Self, Failure> {
         let Before { mut handed, mut waiting } = before;
-        for warning in &config.warnings {
-            tracing::warn!("{warning}");
-        }
-        let metrics = Metrics::install().map_err(|error| Failure::Failed(format!("cannot set up metrics: {error}")))?;
-        crate::http_client::outgoing::install(&config.outgoing);
-        roo_proxy::set_client_keepalive(config.client_keepalive);
-        let reopen = signals::Reopen::listen()?;
-        prepare_process(&config, mode).await;
+        let (metrics, reopen) = prepare_process(&config, mode).await?;
+
         let stream_sockets = std::mem::take(&mut handed.streams);
         let bound = Bound::bind(&config, handed)?;
-        let (listeners, https) = (bound.addresses(), bound.proxy.https());
+        let addresses = Addresses::of(&bound);
+
         let marker = first_start::mark(&config);
         let opened = open_store(&config, bound.raft, waiting.as_mut()).await;
         let (store, vault) = opened.map_err(|failure| ownership::with_fix(failure, &config.data_dir))?;
-        let (dashboard, dashboard_address) = bound.dashboard.unzip();
-        let own_listeners: Vec<_> =
-            [bound.api_address, bound.raft_address].into_iter().chain(dashboard_address).collect();
-        let (proxy, events) = proxy::start(&config, &store, bound.proxy, own_listeners.clone())?;
+
+        let (proxy, events) = proxy::start(&config, &store, bound.proxy, addresses.internal())?;
         proxy.control().inherit_stream_sockets(stream_sockets);
         if let Some(export) = &config.otlp {
             otlp::start(export, store.status().node_id.to_string(), &proxy.control())?;
         }
-        let (stopping, shutdown) = (CancellationToken::new(), CancellationToken::new());
-        let mut context = Context {
-            config: &config,
-            loading: Loading::new(&store),
-            store,
-            vault,
-            control: proxy.control(),
-            stopping,
-            shutdown,
-            handover: CancellationToken::new(),
-            problems: Default::default(),
-            tasks: Tasks::default(),
-        };
 
-        roo_proxy::set_session_clock(store::clock::since_epoch);
-        essential::spawn(store::clock::follow(context.store.clone()));
-        super::buffers::start(&mut context);
-        member_listeners::start(&mut context, own_listeners, bound.api_address.port());
-        let (wanted_sender, wanted) = watch::channel(Names::default());
-        let (certs, issuer) = certs::start(&mut context, wanted);
-        let routes = routes::publish(&context, certs.on_demand.visited.clone(), wanted_sender, dashboard_address)?;
-        let http_port = listeners.iter().find(|(name, _)| *name == "http").map(|(_, address)| address.port());
-        let domains = domains::CustomerDomains::start(&mut context, &routes, http_port);
-        let sites = SiteStore::start(&context);
-        let discovery = discovery::start(&mut context, &routes, bound.dns)?;
-        let rotation = Rotation::follow(&context.store, context.vault.clone(), context.shutdown.clone());
-        rate_usage::start(&mut context);
-        let bans = bans::start(&mut context);
-        cache::start(&mut context);
-        essential::spawn(proxy::handle_events(events, certs.on_demand.clone()));
+        let mut context = new_context(&config, store, vault, proxy.control());
+        let (subsystems, issuer) = Subsystems::start(&mut context, &addresses, bound.dns)?;
+        essential::spawn(proxy::handle_events(events, subsystems.certs.on_demand.clone()));
         context.tasks.spawn(proxy::reopen_on_signal(reopen, context.control.clone(), context.shutdown.clone()));
-
         store::renewals::start(&context.store, &context.control, context.config.store_bytes);
         store::revocations::start(&context.store, &context.loading, &context.control);
-        let (certificates, scaled) = (certs.certificates.clone(), discovery.scaled.clone());
-        let issuer = issuer.with_customers(domains.clone());
-        let (upgrades, upgrade_requests) = upgrade::channel();
 
-        let api = &Api::start(&context, crate::features::ALL.iter().map(|feature| feature.exemptions).collect());
-        let monitor = Monitor::start(&mut context, api, &routes, &certs, &discovery, &metrics, &listeners);
-        let routes_api = routes::api::state(api, &context, &routes);
-        let domains_api = domains::api::state(api, &domains, &routes, &certs);
-        let discovery_api = discovery::api::state(api, &context, &discovery);
-        let monitor_api = monitor::api::state(api, &context, &monitor, &metrics, &bans, &domains_api);
-        let cluster_api = cluster::api::state(api, &mut context, &monitor, &discovery, &listeners, &upgrades);
-        let router = ApiRouter::new(api, dashboard::page)
-            .mount(routes::api::endpoints(), &routes_api)
-            .mount(sites::api::endpoints(), &sites::api::state(api, &context, &sites, &routes))
-            .mount(kv::api::endpoints(), &routes_api)
-            .scoped_direct(|uri| kv::api::kv::key_in(uri).is_some(), kv::api::kv::answer, &routes_api)
-            .mount(certs::api::endpoints(), &certs::api::state(api, &certs, &routes))
-            .mount(domains::api::endpoints(), &domains_api)
-            .mount(bans::api::endpoints(), &bans::api::state(api, &context, &bans))
-            .mount(cache::api::endpoints(), &cache::api::state(api, &context))
-            .mount(access::api::endpoints(), &access::api::state(api, &context, &rotation))
-            .mount(discovery::api::endpoints(), &discovery_api)
-            .scoped_dialects(discovery::api::compat::apis(&discovery_api.compat, true))
-            .mount(monitor::api::endpoints(), &monitor_api)
-            .mount(cluster::api::endpoints(), &cluster_api)
-            .mount(dashboard::endpoints(), api);
+        let (upgrades, upgrade_requests) = upgrade::channel();
+        let router = subsystems.api_router(&mut context, &metrics, &addresses.listeners, &upgrades);
         let is_applied = CancellationToken::new();
         let opening = Opening::new(&context, marker, is_applied.clone());
-        api::start(&mut context, bound.api, bound.api_address, dashboard, router)?;
-        start_issuer(&mut context, issuer, certificates.clone());
+        api::start(&mut context, bound.api, addresses.api, bound.dashboard.map(|(listener, _)| listener), router)?;
+
+        start_issuer(&mut context, issuer, subsystems.certs.certificates.clone());
         // Only now does `is_awaited` reflect --await-restore.
-        routes::apply::follow::start(&context, &routes, restore::is_awaited, is_applied);
-        let is_upgrade = waiting.is_some();
-        open_proxy(&proxy, &context.store, opening, scaled, waiting).await?;
-        if is_upgrade {
-            level::announce_after_handover(&config, context.store.clone());
-        }
+        routes::apply::follow::start(&context, &subsystems.routes, restore::is_awaited, is_applied);
+        open_proxy(&proxy, &context, opening, subsystems.discovery.scaled.clone(), waiting).await?;
 
         let Context { store, vault, stopping, shutdown, handover, tasks, .. } = context;
         Ok(Self {
@@ -144,12 +84,12 @@ impl Node {
             drain_timeout: config.drain_timeout,
             upgrade_drain_timeout: config.upgrade_drain_timeout,
             data_dir: config.data_dir,
-            listeners,
+            listeners: addresses.listeners,
             store,
             vault,
             proxy,
-            https,
-            certificates,
+            https: addresses.https,
+            certificates: subsystems.certs.certificates,
             issues_itself: config.authority == Authority::Internal,
             stopping,
             shutdown,
@@ -161,11 +101,140 @@ impl Node {
     }
 }
 
-async fn prepare_process(config: &Config, mode: Mode) {
+/// The addresses of the bound sockets.
+struct Addresses {
+    listeners: Vec<(&'static str, SocketAddr)>,
+    https: SocketAddr,
+    api: SocketAddr,
+    raft: SocketAddr,
+    dashboard: Option<SocketAddr>,
+}
+
+impl Addresses {
+    fn of(bound: &Bound) -> Self {
+        Self {
+            listeners: bound.addresses(),
+            https: bound.proxy.https(),
+            api: bound.api_address,
+            raft: bound.raft_address,
+            dashboard: bound.dashboard.as_ref().map(|(_, address)| *address),
+        }
+    }
+
+    fn internal(&self) -> Vec<SocketAddr> {
+        [self.api, self.raft].into_iter().chain(self.dashboard).collect()
+    }
+
+    fn http_port(&self) -> Option<u16> {
+        self.listeners.iter().find(|(name, _)| *name == "http").map(|(_, address)| address.port())
+    }
+}
+
+/// The running subsystems that the API is built on.
+struct Subsystems {
+    certs: certs::Certs,
+    routes: routes::RouteCache,
+    domains: Arc<domains::CustomerDomains>,
+    sites: SiteStore,
+    discovery: discovery::Discovery,
+    rotation: Rotation,
+    bans: bans::enforce::BanCache,
+}
+
+impl Subsystems {
+    /// Also returns the issuer, which does not run yet.
+    fn start(
+        context: &mut Context<'_>,
+        addresses: &Addresses,
+        dns: Option<discovery::dns::DnsSockets>,
+    ) -> Result<(Self, Issuer<Vault>), Failure> {
+        roo_proxy::set_session_clock(store::clock::since_epoch);
+        essential::spawn(store::clock::follow(context.store.clone()));
+        super::buffers::start(context);
+        member_listeners::start(context, addresses.internal(), addresses.api.port());
+
+        let (wanted_sender, wanted) = watch::channel(Names::default());
+        let (certs, issuer) = certs::start(context, wanted);
+        let routes = routes::publish(context, certs.on_demand.visited.clone(), wanted_sender, addresses.dashboard)?;
+        let domains = domains::CustomerDomains::start(context, &routes, addresses.http_port());
+        let sites = SiteStore::start(context);
+        let discovery = discovery::start(context, &routes, dns)?;
+        let rotation = Rotation::follow(&context.store, context.vault.clone(), context.shutdown.clone());
+        rate_usage::start(context);
+        let bans = bans::start(context);
+        cache::start(context);
+
+        let issuer = issuer.with_customers(domains.clone());
+        Ok((Self { certs, routes, domains, sites, discovery, rotation, bans }, issuer))
+    }
+
+    /// Starts the monitor and the API's background tasks, and mounts the endpoints of all features.
+    fn api_router(
+        &self,
+        context: &mut Context<'_>,
+        metrics: &Metrics,
+        listeners: &[(&'static str, SocketAddr)],
+        upgrades: &mpsc::Sender<Request>,
+    ) -> ApiRouter {
+        let Self { certs, routes, domains, sites, discovery, rotation, bans } = self;
+        let api = &Api::start(context, crate::features::ALL.iter().map(|feature| feature.exemptions).collect());
+        let monitor = Monitor::start(context, api, routes, certs, discovery, metrics, listeners);
+
+        let routes_api = routes::api::state(api, context, routes);
+        let domains_api = domains::api::state(api, domains, routes, certs);
+        let discovery_api = discovery::api::state(api, context, discovery);
+        let monitor_api = monitor::api::state(api, context, &monitor, metrics, bans, &domains_api);
+        let cluster_api = cluster::api::state(api, context, &monitor, discovery, listeners, upgrades);
+
+        ApiRouter::new(api, dashboard::page)
+            .mount(routes::api::endpoints(), &routes_api)
+            .mount(sites::api::endpoints(), &sites::api::state(api, context, sites, routes))
+            .mount(kv::api::endpoints(), &routes_api)
+            .scoped_direct(|uri| kv::api::kv::key_in(uri).is_some(), kv::api::kv::answer, &routes_api)
+            .mount(certs::api::endpoints(), &certs::api::state(api, certs, routes))
+            .mount(domains::api::endpoints(), &domains_api)
+            .mount(bans::api::endpoints(), &bans::api::state(api, context, bans))
+            .mount(cache::api::endpoints(), &cache::api::state(api, context))
+            .mount(access::api::endpoints(), &access::api::state(api, context, rotation))
+            .mount(discovery::api::endpoints(), &discovery_api)
+            .scoped_dialects(discovery::api::compat::apis(&discovery_api.compat, true))
+            .mount(monitor::api::endpoints(), &monitor_api)
+            .mount(cluster::api::endpoints(), &cluster_api)
+            .mount(dashboard::endpoints(), api)
+    }
+}
+
+/// Logs the configuration's warnings, and applies the settings that affect the whole process.
+async fn prepare_process(config: &Config, mode: Mode) -> Result<(Metrics, signals::Reopen), Failure> {
+    for warning in &config.warnings {
+        tracing::warn!("{warning}");
+    }
+
+    let metrics = Metrics::install().map_err(|error| Failure::Failed(format!("cannot set up metrics: {error}")))?;
+    crate::http_client::outgoing::install(&config.outgoing);
+    roo_proxy::set_client_keepalive(config.client_keepalive);
+    let reopen = signals::Reopen::listen()?;
+
     if config.debug {
         profile::start().await;
     }
     fd_limit::raise(&config.limits, mode);
+    Ok((metrics, reopen))
+}
+
+fn new_context(config: &Config, store: Store, vault: Arc<Vault>, control: Control) -> Context<'_> {
+    Context {
+        config,
+        loading: Loading::new(&store),
+        store,
+        vault,
+        control,
+        stopping: CancellationToken::new(),
+        shutdown: CancellationToken::new(),
+        handover: CancellationToken::new(),
+        problems: Default::default(),
+        tasks: Tasks::default(),
+    }
 }
 
 /// Opens the store with the cluster's secret. In an upgrade, it first waits for the previous process to close the store.
@@ -220,10 +289,10 @@ fn start_issuer(context: &mut Context<'_>, issuer: Issuer<Vault>, certificates: 
     });
 }
 
-/// Lets the proxy accept connections once all caches are loaded.
+/// Lets the proxy accept connections once all caches are loaded. In an upgrade, it also completes the handover.
 async fn open_proxy(
     proxy: &Proxy,
-    store: &Store,
+    context: &Context<'_>,
     opening: Opening,
     scaled: discovery::docker::scale::ScalerStatus,
     waiting: Option<Waiting>,
@@ -232,6 +301,7 @@ async fn open_proxy(
     if waiting.is_none() {
         proxy.announce_start();
     }
+
     let is_stalled = opening.is_stalled.clone();
     let opened = task::spawn(proxy.open_after(async move {
         opening.wait().await;
@@ -239,10 +309,11 @@ async fn open_proxy(
         // Loading has decrypted and parsed everything into temporary copies.
         allocator::purge().await;
     }));
+
     let Some(waiting) = waiting else { return Ok(()) };
     let opened = is_stalled.run_until_cancelled(opened);
     // In an upgrade the previous process serves until this one is ready, from a state that is no newer than the stored one.
-    if !store.serve_own_state() {
+    if !context.store.serve_own_state() {
         drop(tokio::time::timeout(REFILL_TIMEOUT, opened).await);
     } else if tokio::time::timeout(LOAD_TIMEOUT, opened).await.is_err() {
         return Err(Failure::Failed(format!(
@@ -250,5 +321,8 @@ async fn open_proxy(
             LOAD_TIMEOUT.as_secs()
         )));
     }
-    waiting.ready().await
+
+    waiting.ready().await?;
+    level::announce_after_handover(context.config, context.store.clone());
+    Ok(())
 }

@@ -52,9 +52,11 @@ pub(super) fn apply_environment(args: &mut Args, surroundings: &dyn Surroundings
         ("REGISTER" | "DISABLE_API", text) if text.eq_ignore_ascii_case("f") => Some("false".to_owned()),
         (_, text) => Some(text),
     };
+
     if let Some(driver) = env("DRIVER").filter(|driver| !driver.eq_ignore_ascii_case("nats")) {
         return Err(format!("DRIVER: {} is not supported; use NATS, or join a cluster with ROO_JOIN", quote(&driver)));
     }
+
     for (variable, name) in VARIABLES {
         let is_set = |variable: String| env(&variable).or_else(|| env(&format!("{variable}_FILE"))).is_some();
         let value = env(variable).or_else(|| (variable == "LABELS_PATH").then(|| LABELS_PATH.to_owned()));
@@ -64,9 +66,11 @@ pub(super) fn apply_environment(args: &mut Args, surroundings: &dyn Surroundings
             args.discovery.given.entry(name.to_owned()).or_insert(value);
         }
     }
+
     if given(&args.listen_token).is_none() {
         args.listen_token = env("TOKEN");
     }
+
     if given(&args.listen).is_none() {
         let is_off = env("DISABLE_API")
             .map(|text| boolean(&text))

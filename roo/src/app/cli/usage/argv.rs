@@ -12,6 +12,14 @@ use crate::cli::client::CONNECTION;
 /// `--addr` works for every command. `run` and `dev` refuse them, since there `--addr` looks like a listen address.
 const OFFLINE: [&str; 5] = ["check", "completion", "man", "token", "version"];
 
+/// A connection option that precedes the last subcommand.
+struct EarlyOption<'a> {
+    arg: &'a Arg,
+    words: &'a [OsString],
+    /// It precedes the first subcommand too.
+    is_leading: bool,
+}
+
 /// - `roo config.json` becomes `roo run config.json`.
 /// - `roo routes` becomes `roo routes ls`.
 /// - `roo --addr A route ls` becomes `roo route ls --addr A`.
@@ -20,15 +28,18 @@ pub(super) fn normalize(root: &Command, mut args: Vec<OsString>) -> Vec<OsString
         args.insert(1, "run".into());
         return args;
     }
+
     let Some((program, mut rest)) = args.split_first() else { return args };
-    let (mut command, mut path, mut options) = (root, Vec::new(), Vec::new());
+    let mut command = root;
+    let mut path = Vec::new();
+    let mut options = Vec::new();
     while let Some(word) = rest.first() {
         if let Some(subcommand) = command.find_subcommand(word) {
             command = subcommand;
             path.push(word.clone());
             rest = &rest[1..];
-        } else if let Some((option, words)) = connection_option(root, rest).filter(|_| command.has_subcommands()) {
-            options.push((option, words, path.is_empty()));
+        } else if let Some((arg, words)) = connection_option(root, rest).filter(|_| command.has_subcommands()) {
+            options.push(EarlyOption { arg, words, is_leading: path.is_empty() });
             rest = &rest[words.len()..];
         } else {
             break;
@@ -37,6 +48,7 @@ pub(super) fn normalize(root: &Command, mut args: Vec<OsString>) -> Vec<OsString
     if path.is_empty() {
         return args;
     }
+
     if rest.is_empty()
         && matches!(&path[..], [name] if plural(command.get_name()).is_some_and(|plural| name == plural))
         && let Some(list) = command.find_subcommand("ls")
@@ -44,8 +56,9 @@ pub(super) fn normalize(root: &Command, mut args: Vec<OsString>) -> Vec<OsString
         command = list;
         path.push("ls".into());
     }
-    options.retain(|(option, _, is_leading)| !(*is_leading && ignores(command, option)));
-    let options = options.into_iter().flat_map(|(_, words, _)| words.iter().cloned());
+
+    options.retain(|option| !(option.is_leading && ignores(command, option.arg)));
+    let options = options.into_iter().flat_map(|option| option.words.iter().cloned());
     std::iter::once(program.clone()).chain(path).chain(options).chain(rest.iter().cloned()).collect()
 }
 
