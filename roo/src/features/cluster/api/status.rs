@@ -1,5 +1,7 @@
 //! `/roo/v1/status`: a node and its cluster at a glance.
 
+use std::collections::BTreeMap;
+
 use axum::Json;
 use axum::extract::State;
 use axum::http::HeaderMap;
@@ -9,7 +11,7 @@ use roo_kv::Phase;
 
 use super::{ClusterApi, Shared, legacy, nodes};
 use crate::api::Rights;
-use crate::features::cluster::model::status::{Disk, Listener, Ports, Snapshot, Status};
+use crate::features::cluster::model::status::{Disk, DnsFailover, Listener, Ports, Snapshot, Status};
 use crate::features::discovery::docker::SwarmState;
 use crate::features::discovery::model::{DockerView, Swarm};
 use crate::model::{Id, name_of};
@@ -22,40 +24,16 @@ pub(crate) async fn options(State(api): Shared, request: HeaderMap) -> impl Into
 
 /// `GET /roo/v1/status`.
 pub(crate) async fn show(State(api): Shared, rights: Rights) -> Json<Status> {
-    let (status, levels) = (api.store.status(), api.store.feature_levels());
-    let wait = api.store.wait().map(|wait| wait.to_string());
-    let (state, waiting_for) = match &status.phase {
-        Phase::Forming { waiting_for } => ("forming", wait.or_else(|| Some(waiting_for.clone()))),
-        Phase::Ready => ("ready", None),
-        Phase::NoLeader => ("no-leader", wait),
-        Phase::Failed { reason } => ("failed", Some(reason.clone())),
-        _ => ("unknown", None),
-    };
-    // The first of each name: it is the last to be put in.
-    let listeners =
-        api.listeners.iter().rev().map(|(name, address)| ((*name).to_owned(), address.to_string())).collect();
-    let of =
-        |voter: bool| -> Vec<_> { status.members.iter().filter(|m| m.voter == voter).map(|m| Id::of(m.id)).collect() };
-    let footprint = api.store.footprint().await;
-    let snapshot = footprint.newest_snapshot.map(|snapshot| Snapshot {
-        index: snapshot.index,
-        bytes: snapshot.bytes,
-        taken: nodes::milliseconds(snapshot.taken),
-    });
-    let swarm = match &api.swarm {
-        Some(swarm) => Some(swarm.summary().await),
-        None => SwarmState::summary_of_others(&api.store, &api.routes.state()).await,
-    };
-    let swarm = swarm.map(|swarm| within_scope(swarm, &rights));
-    let [mut route_warnings, mut other_warnings] =
-        api.routes.state().all_warnings(|key| rights.may_read(key.as_str())).await;
-    let may_list = |service: &str| rights.may_list(keys::ROUTE_PREFIX) && rights.may_list_service(service);
-    let of_services = api.monitor.service_warnings(may_list).await;
-    route_warnings.extend_from_slice(&of_services);
-    other_warnings.extend(of_services);
+    let status = api.store.status();
+    let levels = api.store.feature_levels();
+    let (state, waiting_for) = state_of(&api, &status.phase);
+    let (disk, last_snapshot) = disk_usage(&api).await;
+    let swarm = swarm_summary(&api, &rights).await;
+    let [route_warnings, other_warnings] = warnings(&api, &rights).await;
     let mut problems = api.certificates.problems(&api.vault).await;
     problems.retain(|problem| rights.may_list_certificate(&problem.name));
     let connections = api.control.stats().connections;
+
     Json(Status {
         node: Id::of(status.node_id),
         process: std::process::id(),
@@ -73,22 +51,17 @@ pub(crate) async fn show(State(api): Shared, rights: Rights) -> Json<Status> {
         committed: status.committed,
         applied: status.applied,
         snapshot: status.snapshot,
-        last_snapshot: snapshot,
-        disk: Disk { log: footprint.log, snapshots: footprint.snapshots, state: footprint.state },
+        last_snapshot,
+        disk,
         backup: api.backups.as_ref().map(|backups| backups.status()),
-        dns_failover: api
-            .failover
-            .iter()
-            .filter(|_| rights.may_list(keys::ROUTE_PREFIX))
-            .flat_map(|it| it.report())
-            .collect(),
-        voters: of(true),
-        learners: of(false),
+        dns_failover: dns_failover(&api, &rights),
+        voters: status.members.iter().filter(|member| member.voter).map(|member| Id::of(member.id)).collect(),
+        learners: status.members.iter().filter(|member| !member.voter).map(|member| Id::of(member.id)).collect(),
         revision: status.revision.0,
         disk_full: status.disk_full,
         address: status.address.clone(),
         started: status.started,
-        listeners,
+        listeners: listeners(&api),
         addresses: addresses(&api),
         ports: if rights.may_list(keys::ROUTE_PREFIX) { ports(&api) } else { Ports::default() },
         nodes: nodes::rows(&status, &levels),
@@ -102,6 +75,58 @@ pub(crate) async fn show(State(api): Shared, rights: Rights) -> Json<Status> {
         swarm,
         legacy: legacy::status(&api, &rights, &status, connections),
     })
+}
+
+/// The name of the store's phase, and what the store waits for.
+fn state_of(api: &ClusterApi, phase: &Phase) -> (&'static str, Option<String>) {
+    let wait = api.store.wait().map(|wait| wait.to_string());
+    match phase {
+        Phase::Forming { waiting_for } => ("forming", wait.or_else(|| Some(waiting_for.clone()))),
+        Phase::Ready => ("ready", None),
+        Phase::NoLeader => ("no-leader", wait),
+        Phase::Failed { reason } => ("failed", Some(reason.clone())),
+        _ => ("unknown", None),
+    }
+}
+
+/// The sizes of the store's files, and its newest snapshot.
+async fn disk_usage(api: &ClusterApi) -> (Disk, Option<Snapshot>) {
+    let footprint = api.store.footprint().await;
+    let snapshot = footprint.newest_snapshot.map(|snapshot| Snapshot {
+        index: snapshot.index,
+        bytes: snapshot.bytes,
+        taken: nodes::milliseconds(snapshot.taken),
+    });
+    (Disk { log: footprint.log, snapshots: footprint.snapshots, state: footprint.state }, snapshot)
+}
+
+async fn swarm_summary(api: &ClusterApi, rights: &Rights) -> Option<Swarm> {
+    let swarm = match &api.swarm {
+        Some(swarm) => Some(swarm.summary().await),
+        None => SwarmState::summary_of_others(&api.store, &api.routes.state()).await,
+    };
+    swarm.map(|swarm| within_scope(swarm, rights))
+}
+
+/// The status's `route_warnings` and `other_warnings`.
+async fn warnings(api: &ClusterApi, rights: &Rights) -> [Vec<String>; 2] {
+    let [mut route_warnings, mut other_warnings] =
+        api.routes.state().all_warnings(|key| rights.may_read(key.as_str())).await;
+
+    let may_list = |service: &str| rights.may_list(keys::ROUTE_PREFIX) && rights.may_list_service(service);
+    let of_services = api.monitor.service_warnings(may_list).await;
+    route_warnings.extend_from_slice(&of_services);
+    other_warnings.extend(of_services);
+    [route_warnings, other_warnings]
+}
+
+fn dns_failover(api: &ClusterApi, rights: &Rights) -> Vec<DnsFailover> {
+    api.failover.iter().filter(|_| rights.may_list(keys::ROUTE_PREFIX)).flat_map(|it| it.report()).collect()
+}
+
+fn listeners(api: &ClusterApi) -> BTreeMap<String, String> {
+    // The first of each name: it is the last to be put in.
+    api.listeners.iter().rev().map(|(name, address)| ((*name).to_owned(), address.to_string())).collect()
 }
 
 /// The routes that the caller may list.

@@ -138,32 +138,40 @@ impl Backups {
         if !is_due() {
             return Ok(());
         }
+
         self.progress.lock().due_since.get_or_insert_with(Instant::now);
         let status = self.store.status();
         let Some(cluster) = status.cluster_id else { return Ok(()) };
         let files = Files::new(&self.config.directory, cluster, status.node_id);
+
         // A restart or a corrected clock continues the schedule. If the directory cannot be read, the write reports that.
         let listed = files.clone();
         let newest = spawn_blocking(move || listed.times(now).ok()?.pop()).await?;
         let newest = newest.or(self.progress.lock().newest);
         self.progress.lock().newest = newest;
+
         if is_due() {
             // A second backup within one second would overwrite the first.
             let is_taken = newest.is_some_and(|newest| newest.as_second() == now.as_second());
             if status.leader.is_none() || restore::is_awaited() || is_taken {
                 return Ok(());
             }
+
             let due_at = newest.filter(|newest| *newest <= now).and_then(|it| it.checked_add(self.config.every).ok());
             let is_on_schedule = due_at.is_some_and(|at| at <= now && !clock::has_skipped(at.as_second()));
             self.back_up(files, now, self.config.keep + if is_on_schedule { 0 } else { EXTRA_FILES }).await?;
             let mut progress = self.progress.lock();
-            (progress.newest, progress.rotation) = (Some(now), rotation.or(progress.rotation));
+            progress.newest = Some(now);
+            progress.rotation = rotation.or(progress.rotation);
         }
-        let (directory, data_dir) = (self.config.directory.clone(), self.data_dir.clone());
+
+        let directory = self.config.directory.clone();
+        let data_dir = self.data_dir.clone();
         let is_in_layer = spawn_blocking(move || container::is_in_own_layer(&directory, &data_dir)).await?;
         let mut progress = self.progress.lock();
         progress.is_in_container_layer = is_in_layer;
-        (progress.due_since, progress.error) = (None, None);
+        progress.due_since = None;
+        progress.error = None;
         Ok(())
     }
 

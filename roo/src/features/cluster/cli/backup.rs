@@ -54,9 +54,11 @@ pub(crate) async fn backup(args: &Backup) -> Result<(), Failure> {
                 .to_owned(),
         ));
     }
+
     let client = args.client.with_failover(FAILOVER_DELAY);
     let (head, mut body) = client.open(Method::GET, "/roo/v1/backup", Bytes::new()).await?.into_parts();
     let revision = entry::number(&head, "revision").ok_or_else(cause::unexpected_response)?;
+
     let name = if to_stdout { "standard output".into() } else { args.file.to_string_lossy() };
     let unwritable = |error| Failure::Failed(format!("cannot write the backup to {name}: {}", cause::of_io(&error)));
     let mut output = if to_stdout {
@@ -64,6 +66,7 @@ pub(crate) async fn backup(args: &Backup) -> Result<(), Failure> {
     } else {
         Output::create(&args.file).map_err(unwritable)?
     };
+
     let bar = progress::bytes("backing up", None);
     let mut bytes = 0;
     while let Some(chunk) = client.next_chunk(&mut body).await? {
@@ -130,6 +133,7 @@ fn open_backup(path: &Path) -> Result<(impl Read + Send + use<>, Option<u64>), F
         };
         Failure::Failed(format!("cannot read {name}: {}{fix}", cause::of_io(&error)))
     };
+
     let (mut input, size): (Box<dyn Read + Send>, _) = if !from_stdin {
         let file = File::open(path).map_err(unreadable)?;
         let size = file.metadata().ok().filter(fs::Metadata::is_file).map(|metadata| metadata.len());
@@ -140,6 +144,7 @@ fn open_backup(path: &Path) -> Result<(impl Read + Send + use<>, Option<u64>), F
     } else {
         (Box::new(io::stdin()), None)
     };
+
     let start = read_chunk(&mut input).map_err(unreadable)?;
     let problem = match start[..] {
         [] if from_stdin => format!("standard input is empty; {}", stdio::EMPTY_STDIN_FIX),

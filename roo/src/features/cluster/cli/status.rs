@@ -28,6 +28,9 @@ const ROUTES_IN_JSON: usize = 200;
 /// Rules with their status, and how many more there are.
 type Problems = (Vec<(String, RouteStatus)>, usize);
 
+/// The name and the value of a printed line.
+type Line<'a> = (&'a str, String);
+
 pub(crate) async fn run(client: &ClientArgs) -> Result<(), Failure> {
     let mut status: Response<Status> = client.get("/roo/v1/status").await?;
     // The status of this node is worth printing even if this call fails.
@@ -71,15 +74,36 @@ async fn remote_label_problems(client: &ClientArgs, status: &Status) -> Vec<Find
 }
 
 /// The status as text. No value is shortened: some are messages with a fix.
-fn render(status: &Status, (routes, omitted): &Problems, remote_labels: &[Finding]) -> String {
-    let Status { node, version, state, waiting_for, cluster, role, leader, term, revision, swarm, .. } = status;
+fn render(status: &Status, problems: &Problems, remote_labels: &[Finding]) -> String {
     // Nodes from before feature levels send none.
     let level = Some(status.feature_level).filter(|level| *level > 0);
+    let mut lines = overview_lines(status, level);
+    lines.extend(problem_lines(status, problems, remote_labels));
+    let voters = output::counted(status.voters.len(), "voter");
+    let learners = output::counted(status.learners.len(), "learner");
+    lines.push(("nodes", format!("{}: {voters}, {learners}", status.nodes.len())));
+
+    let mut text = String::new();
+    for (name, value) in lines {
+        let _ = writeln!(text, "{:<13} {}", format!("{name}:"), output::printable(&value));
+    }
+
+    let is_upgrading = status.nodes.iter().filter_map(|node| node.feature_level).any(|own| Some(own) != level);
+    for node in &status.nodes {
+        let level = node.feature_level.filter(|_| is_upgrading).map(|level| format!(", level {level}"));
+        let _ = writeln!(text, "  {}{}", member(node), level.unwrap_or_default());
+    }
+    text
+}
+
+fn overview_lines(status: &Status, level: Option<u8>) -> Vec<Line<'_>> {
+    let Status { node, version, state, waiting_for, cluster, role, leader, term, revision, swarm, .. } = status;
     let names = ["node", "version", "state", "waiting for", "cluster", "level", "role", "leader", "term", "revision"];
     let values = cells![node, version, state, waiting_for, cluster, level, role, leader, term, revision];
     let mut lines: Vec<_> = names.into_iter().zip(values).filter(|(_, text)| !text.is_empty()).collect();
     let counts = cells![status.routes, status.certificates, status.connections];
     lines.extend(["routes", "certificates", "connections"].into_iter().zip(counts));
+
     lines.extend(swarm.as_ref().map(|swarm| ("swarm", swarm_state(swarm))));
     if status.awaiting_restore {
         lines.push(("restore", "awaited; no certificates are ordered until `roo restore` has run".to_owned()));
@@ -91,11 +115,17 @@ fn render(status: &Status, (routes, omitted): &Problems, remote_labels: &[Findin
     lines.push(("disk", disk(status)));
     lines.extend(status.backup.as_ref().map(|status| ("backup", backup(status))));
     lines.extend(status.dns_failover.iter().map(|finding| ("failover", finding.message.clone())));
+    lines
+}
+
+fn problem_lines<'a>(status: &Status, (routes, omitted): &'a Problems, remote_labels: &[Finding]) -> Vec<Line<'a>> {
+    let mut lines = Vec::new();
     for port in &status.ports.failed {
         let error = port.error.as_deref().unwrap_or_default();
         lines.push(("no port", format!("{} for {}: {error}", port.address, port.listener)));
     }
-    let view = swarm.as_ref().and_then(|swarm| swarm.view.as_ref());
+
+    let view = status.swarm.as_ref().and_then(|swarm| swarm.view.as_ref());
     if let Some(view) = view {
         let labels = view.problems.iter().chain(&view.conflicts).map(|it| ("label", &it.service, &it.message));
         let is_named =
@@ -107,12 +137,14 @@ fn render(status: &Status, (routes, omitted): &Problems, remote_labels: &[Findin
         lines.extend(all.map(|(name, service, message)| (name, format!("service {service}: {message}"))));
     }
     lines.extend(remote_labels.iter().map(|it| ("label", it.message.clone())));
+
     for (rule, RouteStatus { state, cause, fix, .. }) in routes {
         let problem: Vec<&str> = [cause, fix].into_iter().flatten().map(String::as_str).collect();
         lines.push((state.as_str(), format!("route {rule}: {}", problem.join("; "))));
     }
     let more = || format!("{} with a problem; `roo route ls` shows all", output::counted(*omitted, "more route"));
     lines.extend((*omitted > 0).then(|| ("omitted", more())));
+
     if status.certificate_problems > 0 {
         let names = output::counted(status.certificate_problems, "name");
         lines.push(("warning", format!("{names} with a certificate problem; `roo cert ls` shows why")));
@@ -120,20 +152,7 @@ fn render(status: &Status, (routes, omitted): &Problems, remote_labels: &[Findin
     lines.extend(
         status.other_warnings.as_ref().unwrap_or(&status.route_warnings).iter().map(|text| ("warning", text.clone())),
     );
-    let voters = output::counted(status.voters.len(), "voter");
-    let learners = output::counted(status.learners.len(), "learner");
-    lines.push(("nodes", format!("{}: {voters}, {learners}", status.nodes.len())));
-
-    let mut text = String::new();
-    for (name, value) in lines {
-        let _ = writeln!(text, "{:<13} {}", format!("{name}:"), output::printable(&value));
-    }
-    let is_upgrading = status.nodes.iter().filter_map(|node| node.feature_level).any(|own| Some(own) != level);
-    for node in &status.nodes {
-        let level = node.feature_level.filter(|_| is_upgrading).map(|level| format!(", level {level}"));
-        let _ = writeln!(text, "  {}{}", member(node), level.unwrap_or_default());
-    }
-    text
+    lines
 }
 
 fn disk(Status { disk: Disk { log, state, snapshots }, last_snapshot, .. }: &Status) -> String {

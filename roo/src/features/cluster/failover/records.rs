@@ -32,10 +32,15 @@ pub(super) async fn keep(failover: &Failover, name: &str, own: &[SocketAddr], he
     let served = timeout(FIRST_QUERY_TIMEOUT, failover.config.records.served(name)).await.unwrap_or_default();
     let mut writer = Writer { failover, name, own, health, served };
     let mut known = writer.assumed();
-    let (mut read_at, mut read_interval, mut changed_at) = (Instant::now(), READ_INTERVAL_MIN, Instant::now());
-    let (mut query_due, mut backoff) = (Instant::now(), BACKOFF_MIN);
+    let mut read_at = Instant::now();
+    let mut read_interval = READ_INTERVAL_MIN;
+    let mut changed_at = Instant::now();
+    let mut query_due = Instant::now();
+    let mut backoff = BACKOFF_MIN;
+
     while writer.health.changed().await.is_ok() {
-        let (has_failed, plan) = (backoff > BACKOFF_MIN, known.as_ref().map(|known| writer.plan(known)));
+        let has_failed = backoff > BACKOFF_MIN;
+        let plan = known.as_ref().map(|known| writer.plan(known));
         let needs_change = known.as_ref().is_none_or(|known| writer.needs_change(known));
         let differs = plan.is_some_and(|plan| writer.differs(&plan));
         let is_read_due = if writer.served.is_empty() {
@@ -43,6 +48,7 @@ pub(super) async fn keep(failover: &Failover, name: &str, own: &[SocketAddr], he
         } else {
             differs && read_at.elapsed() >= read_interval
         };
+
         if needs_change || has_failed || is_read_due {
             let timed_out = |_| Err(format!("the provider did not respond within {} s", PROVIDER_TIMEOUT.as_secs()));
             match timeout(PROVIDER_TIMEOUT, writer.update(has_failed)).await.unwrap_or_else(timed_out) {
@@ -55,14 +61,20 @@ pub(super) async fn keep(failover: &Failover, name: &str, own: &[SocketAddr], he
                     continue;
                 }
             }
-            (read_at, query_due, backoff) = (Instant::now(), Instant::now(), BACKOFF_MIN);
+
+            read_at = Instant::now();
+            query_due = Instant::now();
+            backoff = BACKOFF_MIN;
             read_interval = (read_interval * 2).min(READ_INTERVAL_MAX);
             if needs_change {
-                (changed_at, read_interval) = (Instant::now(), READ_INTERVAL_MIN);
+                changed_at = Instant::now();
+                read_interval = READ_INTERVAL_MIN;
             }
         } else if !differs {
-            (changed_at, read_interval) = (Instant::now(), READ_INTERVAL_MIN);
+            changed_at = Instant::now();
+            read_interval = READ_INTERVAL_MIN;
         }
+
         if let Some(known) = known.as_ref().filter(|_| Instant::now() >= query_due) {
             let Some(served) = writer.query(known).await else { continue };
             writer.served = served;
