@@ -71,7 +71,9 @@ impl Item {
 
     /// `None` for a server certificate, which the check `certificate` reports together with its failed orders.
     fn finding(&self, now: Timestamp) -> Option<Finding> {
-        let (name, severity) = (&self.name, self.severity(now)?);
+        let name = &self.name;
+        let severity = self.severity(now)?;
+
         let (what, fix) = match &self.kind {
             Kind::Certificate => return None,
             Kind::ClientCertificate => (
@@ -97,6 +99,7 @@ impl Item {
                 format!("give its users a new one from `roo token add`, then run `roo token rm {name}`"),
             ),
         };
+
         let verb = if self.expiry.at <= now { "expired" } else { "expires" };
         let finding = Finding::new("expiry", severity, format!("{what} {verb} at {}", self.expiry.at), fix);
         Some(finding.about(format!("{} {name}", self.label())))

@@ -106,13 +106,15 @@ fn merge(views: &[(&Node, &View)], status: &Status) -> (Health, Vec<InstanceHeal
             });
             instance.active = instance.active.saturating_add(seen.active);
             if seen.state > instance.state {
-                (instance.state, instance.cause) = (seen.state, seen.cause.clone());
+                instance.state = seen.state;
+                instance.cause = seen.cause.clone();
             }
             if seen.state > UpstreamState::Stopping {
                 instance.down_on.push(Id::of(node.id));
             }
         }
     }
+
     let instances: Vec<InstanceHealth> = merged.into_values().collect();
     let healthy = instances.iter().filter(|merged| merged.state == UpstreamState::In).count();
     let state = if status.verdict.state == RouteState::Closed {

@@ -106,6 +106,7 @@ impl Monitor {
             archive: traffic::archive::Archive::new(&context.config.data_dir),
             settings: doctor::Settings::new(context.config, listeners),
         });
+
         traffic::serve(&monitor);
         traffic::archive::start(context, &monitor);
         health::serve(&monitor);
@@ -116,6 +117,7 @@ impl Monitor {
         identity::serve(&monitor);
         requests::serve(&monitor);
         notify::start(context, &monitor);
+
         let periodic = futures_util::future::join3(
             traffic::record(monitor.clone()),
             identity::refresh(monitor.clone()),

@@ -9,8 +9,9 @@ use roo_kv::CallError;
 use roo_proxy::{HostPattern, RuleKey, Verified};
 use serde::{Deserialize, Serialize};
 
-use super::status::Unready;
+use super::calls::NodeResponses;
 use super::status::decide::decide;
+use super::status::{Statuses, Unready};
 use super::{Monitor, Selection, calls};
 use crate::features::discovery::docker::SOURCE_PREFIX;
 use crate::features::discovery::docker::deployment::{Deployment, Deployments, Stage};
@@ -81,6 +82,40 @@ impl Report {
     }
 }
 
+/// Decides the status of each rule. Returns what is known about the rules, and why some are not ready.
+fn decide_rules(
+    rules: &BTreeSet<&String>,
+    answers: &NodeResponses<Report>,
+    statuses: &Statuses,
+    certificate: Option<&Problem>,
+) -> (Ready, Vec<Unready>) {
+    let mut ready = Ready { verified: None, warnings: Vec::new() };
+    let mut unready = Vec::new();
+    for rule in rules {
+        let deployment =
+            answers.answered.iter().filter_map(|(_, report)| report.docker.by_rule.get(*rule)).max().cloned();
+        let checks = || answers.answered.iter().filter_map(|(node, report)| Some((node, report.checks.get(*rule)?)));
+        let least = checks().filter_map(|(_, check)| check.clone().ok()).min();
+        let error = checks().find_map(|(node, check)| {
+            let error = check.clone().err()?;
+            Some(if least.is_some() { format!("on {node}, {error}") } else { error })
+        });
+
+        let mut facts = statuses.facts(rule);
+        facts.seen.deployment = deployment;
+        facts.verified = error.map(Err).or(least.map(Ok));
+        if facts.terminates_tls && rule.parse::<RuleKey>().is_ok_and(|rule| !rule.origin.host.is_any()) {
+            facts.certificate = certificate.cloned();
+        }
+
+        let status = decide(facts);
+        ready.verified = ready.verified.take().into_iter().chain(least.map(|it| (it, (*rule).clone()))).min();
+        ready.warnings.extend(status.warning());
+        unready.extend(status.unready());
+    }
+    (ready, unready)
+}
+
 impl Monitor {
     /// The stored rules that a target names, and those that the router finds for it.
     pub(super) fn rules_of(&self, state: &State, target: &Target) -> BTreeSet<RuleKey> {
@@ -96,7 +131,8 @@ impl Monitor {
 
     /// Asks all nodes, each of which looks at Docker and connects to an instance now.
     pub(crate) async fn readiness(&self, target: &Target, readable: Selection) -> Result<Ready, Unready> {
-        let (store, question) = (&self.store, &(target.to_string(), readable));
+        let store = &self.store;
+        let question = &(target.to_string(), readable);
         let ask = |node, timeout| async move {
             match calls::ask::<Report>(store, node, TOPIC, question, timeout).await {
                 Err(CallError::UnknownTopic { .. }) => {
@@ -106,6 +142,7 @@ impl Monitor {
             }
         };
         let answers = calls::ask_each(store, TIMEOUT, ask).await;
+
         let reports = || answers.answered.iter().map(|(_, report)| report);
         let lists: BTreeSet<_> = reports().filter_map(|report| report.rules.as_ref()).collect();
         let mut rules: BTreeSet<&String> = lists.iter().copied().flatten().map(|(rule, _)| rule).collect();
@@ -119,29 +156,8 @@ impl Monitor {
         };
 
         let certificate = self.certificate_of_name(&statuses, target.host()).await;
-        let (mut ready, mut unready) = (Ready { verified: None, warnings: Vec::new() }, Vec::new());
-        for rule in &rules {
-            let deployment = reports().filter_map(|report| report.docker.by_rule.get(*rule)).max().cloned();
-            let checks =
-                || answers.answered.iter().filter_map(|(node, report)| Some((node, report.checks.get(*rule)?)));
-            let least = checks().filter_map(|(_, check)| check.clone().ok()).min();
-            let error = checks().find_map(|(node, check)| {
-                let error = check.clone().err()?;
-                Some(if least.is_some() { format!("on {node}, {error}") } else { error })
-            });
+        let (ready, unready) = decide_rules(&rules, &answers, &statuses, certificate.as_ref());
 
-            let mut facts = statuses.facts(rule);
-            facts.seen.deployment = deployment;
-            facts.verified = error.map(Err).or(least.map(Ok));
-            if facts.terminates_tls && rule.parse::<RuleKey>().is_ok_and(|rule| !rule.origin.host.is_any()) {
-                facts.certificate.clone_from(&certificate);
-            }
-
-            let status = decide(facts);
-            ready.verified = ready.verified.take().into_iter().chain(least.map(|it| (it, (*rule).clone()))).min();
-            ready.warnings.extend(status.warning());
-            unready.extend(status.unready());
-        }
         let is_of_swarm = |rule: &&String| {
             let stored = rule.parse().ok().and_then(|rule| statuses.state.routes.get(&keys::rule(&rule)));
             stored.and_then(|it| it.source()).is_some_and(|source| source.starts_with(SOURCE_PREFIX))

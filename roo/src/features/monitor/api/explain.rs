@@ -46,23 +46,14 @@ pub(crate) async fn explain(
     query: InQuery<ExplainQuery>,
 ) -> Result<Json<model::Explanation>, ApiError> {
     let Query(ExplainQuery { url, method, client }) = query?;
-    let stream = match url.parse::<RuleKey>() {
-        Ok(rule) if rule.transport.is_some() => Some(rule),
-        Err(error @ roo_proxy::RuleKeyError::Stream { .. }) => return Err(bad_url(&url, &error)),
-        _ => match RequestTarget::parse(&url)? {
-            RequestTarget { scheme: Scheme::Https, host, url, .. } => {
-                super::explain_stream::tcp_origin(&api.control, &host, url.port()).await
-            }
-            _ => None,
-        },
-    };
-    if let Some(rule) = stream {
-        let mut told = super::explain_stream::explain(&api, &rights, &rule, client).await?;
-        add_ban(&api, &rights, client, &mut told);
-        return Ok(Json(told));
+    if let Some(rule) = stream_rule(&api, &url).await? {
+        let mut body = super::explain_stream::explain(&api, &rights, &rule, client).await?;
+        add_ban(&api, &rights, client, &mut body);
+        return Ok(Json(body));
     }
+
     let asked = RequestTarget::parse(&url)?;
-    let mut told = begin(&api, asked.url.to_string());
+    let mut body = begin(&api, asked.url.to_string());
     let request = ExplainRequest {
         scheme: asked.scheme,
         host: asked.host.clone(),
@@ -72,32 +63,48 @@ pub(crate) async fn explain(
         headers: headers_in(&uri)?,
         client,
     };
+
     let (explained, reply) = api.control.explain_with_reply(&request).await;
     match &explained.explanation {
-        Explanation::Forward(forwarding) => forward(&api, &rights, &asked, forwarding, &mut told).await?,
+        Explanation::Forward(forwarding) => forward(&api, &rights, &asked, forwarding, &mut body).await?,
         _ if explained.refusal.is_some() => {}
         Explanation::Redirect { port } => {
-            told.outcome = "redirect".to_owned();
-            told.status = Some(Some(308));
-            told.location = Some(asked.redirect(*port));
-            told.why = Some(Some("the host has a route for https and none for http".to_owned()));
+            body.outcome = "redirect".to_owned();
+            body.status = Some(Some(308));
+            body.location = Some(asked.redirect(*port));
+            body.why = Some(Some("the host has a route for https and none for http".to_owned()));
         }
         Explanation::UnknownHost => {
-            told.outcome = "unknown-host".to_owned();
+            body.outcome = "unknown-host".to_owned();
             // Over https there is no connection on which a status could be told.
-            told.status = Some((asked.scheme == Scheme::Http).then_some(404));
+            body.status = Some((asked.scheme == Scheme::Http).then_some(404));
             let domain = crate::features::domains::api::why_unserved(&api.domains, &rights, &asked.host).await;
-            told.why = Some(Some(domain.unwrap_or_else(|| "no route has this host, port and scheme".to_owned())));
-            told.near = Some(nearest(&api, &rights, asked.origin()).await);
+            body.why = Some(Some(domain.unwrap_or_else(|| "no route has this host, port and scheme".to_owned())));
+            body.near = Some(nearest(&api, &rights, asked.origin()).await);
             if rights.may_read(keys::route(&asked.origin()).as_str()) {
                 let report = SwarmState::report(api.swarm.as_ref(), &api.store, &api.routes.state()).await;
-                told.problems = Some(report.problems_of(&asked.origin()).into_iter().cloned().collect());
+                body.problems = Some(report.problems_of(&asked.origin()).into_iter().cloned().collect());
             }
         }
     }
-    rules_and_policies(&api, &rights, &explained, reply, &mut told).await;
-    add_ban(&api, &rights, client, &mut told);
-    Ok(Json(told))
+
+    rules_and_policies(&api, &rights, &explained, reply, &mut body).await;
+    add_ban(&api, &rights, client, &mut body);
+    Ok(Json(body))
+}
+
+/// The TCP or UDP rule that `url` names, or that takes its TLS connection.
+async fn stream_rule(api: &MonitorApi, url: &str) -> Result<Option<RuleKey>, ApiError> {
+    Ok(match url.parse::<RuleKey>() {
+        Ok(rule) if rule.transport.is_some() => Some(rule),
+        Err(error @ roo_proxy::RuleKeyError::Stream { .. }) => return Err(bad_url(url, &error)),
+        _ => match RequestTarget::parse(url)? {
+            RequestTarget { scheme: Scheme::Https, host, url, .. } => {
+                super::explain_stream::tcp_origin(&api.control, &host, url.port()).await
+            }
+            _ => None,
+        },
+    })
 }
 
 fn method_of(text: Option<&str>) -> Result<String, ApiError> {
@@ -124,22 +131,25 @@ async fn rules_and_policies(
     rights: &Rights,
     explained: &RequestExplanation,
     reply: Option<PolicyReply>,
-    told: &mut model::Explanation,
+    body: &mut model::Explanation,
 ) {
     let may_read = |rule: &str| rights.may_read(&format!("{}{rule}", keys::ROUTE_PREFIX));
     let rules = explained.rules.iter().filter(|rule| may_read(&rule.key)).cloned();
-    told.rules = Some(rules.map(|rule| TriedRule { key: rule.key, matched: rule.matched, why: rule.why }).collect());
+    body.rules = Some(rules.map(|rule| TriedRule { key: rule.key, matched: rule.matched, why: rule.why }).collect());
+
     if let Some(refusal) = &explained.refusal {
-        told.outcome = "refuse".to_owned();
-        told.status = Some(Some(refusal.status));
-        told.why = Some(Some(format!("{} {}", refusal.status, refusal.reason)));
+        body.outcome = "refuse".to_owned();
+        body.status = Some(Some(refusal.status));
+        body.why = Some(Some(format!("{} {}", refusal.status, refusal.reason)));
     } else if explained.policies.iter().any(|effect| effect.policy == "files" || effect.policy == "respond")
         && reply.as_ref().is_none_or(|reply| reply.policy == "respond" || reply.status >= 400)
     {
-        (told.outcome, told.settings) = ("respond".to_owned(), None);
+        body.outcome = "respond".to_owned();
+        body.settings = None;
     } else if explained.matched.is_some() && explained.upstream_path.is_none() {
-        told.outcome = "redirect".to_owned();
+        body.outcome = "redirect".to_owned();
     }
+
     let matched = explained.matched.as_deref().filter(|rule| may_read(rule));
     let Some(rule) = matched.and_then(|rule| rule.parse::<RuleKey>().ok()) else { return };
     let state = api.routes.state();
@@ -151,22 +161,24 @@ async fn rules_and_policies(
         }
         None => model::PolicyEffect { policy: policy.policy.clone(), effect: policy.effect.clone() },
     };
-    told.policies = Some(explained.policies.iter().map(shown).collect());
+    body.policies = Some(explained.policies.iter().map(shown).collect());
+
     // Asked for many clients, it would reveal a hidden list.
     let refusal = reply.filter(|reply| reply.status >= 400 && reply.policy != "respond" && hidden.is_empty());
     // A policy may refuse the request before a rewrite finds its path ambiguous.
     if let Some(PolicyReply { policy, status, .. }) = &refusal
         && explained.refusal.as_ref().is_none_or(|later| later.status != *status)
     {
-        told.outcome = "refuse".to_owned();
-        told.status = Some(Some(*status));
-        told.why = Some(Some(format!("{status} by {policy}")));
+        body.outcome = "refuse".to_owned();
+        body.status = Some(Some(*status));
+        body.why = Some(Some(format!("{status} by {policy}")));
     }
-    told.refused_by = Some(refusal.map(|reply| reply.policy));
-    told.upstream_path = Some(explained.upstream_path.clone().filter(|_| !hidden.contains_key("rewrite")));
-    told.paused = Some(state.pauses.of(&rule).map(|(target, pause)| pause.describe(target)));
+    body.refused_by = Some(refusal.map(|reply| reply.policy));
+
+    body.upstream_path = Some(explained.upstream_path.clone().filter(|_| !hidden.contains_key("rewrite")));
+    body.paused = Some(state.pauses.of(&rule).map(|(target, pause)| pause.describe(target)));
     let files = route_write::files_warning(&api.control, &rule, state.table.document(&rule)).await;
-    told.warnings =
+    body.warnings =
         Some(files.into_iter().chain(state.warnings(&rule, |key| rights.may_read(key.as_str())).await).collect());
 }
 
@@ -226,12 +238,13 @@ async fn forward(
     rights: &Rights,
     asked: &RequestTarget,
     forwarding: &Forwarding,
-    told: &mut model::Explanation,
+    body: &mut model::Explanation,
 ) -> Result<(), ApiError> {
     let rule: RuleKey = forwarding.origin.parse().map_err(|error| bad_url(&forwarding.origin, &error))?;
     let key = keys::rule(&rule);
     rights.check_read(key.as_str())?;
-    told.outcome = "forward".to_owned();
+
+    body.outcome = "forward".to_owned();
     let route = matched_route(&api.routes.state(), &rule, forwarding);
     let matched_by = match &rule.origin.host {
         host if host.is_any() => "catch-all".to_owned(),
@@ -239,13 +252,14 @@ async fn forward(
         _ => name_of(forwarding.rule),
     };
     let default = rule.origin.host.is_any().then(|| api.control.catch_all_certificate());
-    told.route = Some(MatchedRoute { rule: Some(matched_by), ..route });
-    told.certificate = Some(match asked.scheme {
+    body.route = Some(MatchedRoute { rule: Some(matched_by), ..route });
+    body.certificate = Some(match asked.scheme {
         Scheme::Http => None,
         Scheme::Https => Some(api.certificates.explain(default.as_ref().unwrap_or(&asked.host), &api.vault).await),
     });
+
     let roo_proxy::Ejection { failures, backoff, backoff_max, percent_max } = forwarding.ejection;
-    told.settings = Some(ForwardingSettings {
+    body.settings = Some(ForwardingSettings {
         balance: name_of(forwarding.balance),
         connect_timeout: Some(text(forwarding.connect_timeout)),
         response_timeout: Some(text(forwarding.response_timeout)),
@@ -256,9 +270,19 @@ async fn forward(
             percent_max,
         }),
     });
+
+    add_instances(api, forwarding, body).await;
+    Ok(())
+}
+
+/// Adds the instances, with the scaling and the outages of their Docker services.
+async fn add_instances(api: &MonitorApi, forwarding: &Forwarding, body: &mut model::Explanation) {
     let report = SwarmState::report(api.swarm.as_ref(), &api.store, &api.routes.state()).await;
-    let (mut instances, mut outages) = (forwarding.instances.clone(), Vec::new());
-    let (scaled, mut scaling) = (api.scaled.services(), Vec::new());
+    let scaled = api.scaled.services();
+
+    let mut instances = forwarding.instances.clone();
+    let mut outages = Vec::new();
+    let mut scaling = Vec::new();
     for instance in &mut instances {
         if let Some(status) = scale::status_of(&scaled, &instance.destination) {
             if instance.address.is_none() {
@@ -268,6 +292,7 @@ async fn forward(
                 scaling.push(status.describe());
             }
         }
+
         let Some(outage) = report.outage_of(&instance.destination) else { continue };
         if instance.address.is_none() {
             instance.why.clone_from(&outage.message);
@@ -276,10 +301,10 @@ async fn forward(
             outages.push(outage);
         }
     }
-    told.instances = Some(instances.iter().map(Candidate::from).collect());
-    told.outages = Some(outages.into_iter().map(Outage::from).collect());
-    told.scaling = Some(scaling);
-    Ok(())
+
+    body.instances = Some(instances.iter().map(Candidate::from).collect());
+    body.outages = Some(outages.into_iter().map(Outage::from).collect());
+    body.scaling = Some(scaling);
 }
 
 pub(crate) fn begin(api: &MonitorApi, url: String) -> model::Explanation {
@@ -311,10 +336,10 @@ async fn nearest(api: &MonitorApi, rights: &Rights, asked: Origin) -> Vec<NearOr
 }
 
 /// Adds the ban that refuses `client`. Only administrators see its author and its reason.
-fn add_ban(api: &MonitorApi, rights: &Rights, client: Option<IpAddr>, told: &mut model::Explanation) {
+fn add_ban(api: &MonitorApi, rights: &Rights, client: Option<IpAddr>, body: &mut model::Explanation) {
     let Some(client) = client.map(|client| client.to_canonical()) else { return };
     let table = api.bans.table();
-    let rule = told.route.as_ref().map(|route| route.origin.clone());
+    let rule = body.route.as_ref().map(|route| route.origin.clone());
     let effective = table
         .covering(client)
         .filter(|ban| ban.route.is_none() || ban.route == rule.as_deref())
@@ -323,9 +348,9 @@ fn add_ban(api: &MonitorApi, rights: &Rights, client: Option<IpAddr>, told: &mut
         return;
     };
     let ban = if rights.admin { longest } else { Ban { by: String::new(), reason: String::new(), ..longest } };
-    told.outcome = "refuse".to_owned();
-    told.why = Some(Some(ban.to_string()));
+    body.outcome = "refuse".to_owned();
+    body.why = Some(Some(ban.to_string()));
     // With a ban from all routes, only a trusted proxy gets a status.
-    (told.status, told.location, told.refused_by) = (Some(ban.route.is_some().then_some(403)), None, None);
-    told.ban = Some(ban);
+    (body.status, body.location, body.refused_by) = (Some(ban.route.is_some().then_some(403)), None, None);
+    body.ban = Some(ban);
 }

@@ -32,6 +32,7 @@ pub(crate) async fn explain(
     let state = api.routes.state();
     let warnings = |rule: &RuleKey| state.stream_warnings(rule, |key| rights.may_read(key.as_str()));
     let mut body = begin(api, asked.to_string());
+
     let explained = api.control.explain_stream(asked, client).await;
     let Some((rule, explained)) = explained.and_then(|it| Some((it.forwarding.origin.parse::<RuleKey>().ok()?, it)))
     else {
@@ -44,6 +45,7 @@ pub(crate) async fn explain(
     };
     let key = keys::rule(&rule);
     rights.check_read(key.as_str())?;
+
     let forwarding = &explained.forwarding;
     body.outcome = if explained.refusal.is_some() { "refuse" } else { "forward" }.to_owned();
     let why = explained.refusal.or(match explained.terminates_tls {
@@ -51,6 +53,7 @@ pub(crate) async fn explain(
         false => (!rule.origin.host.is_any()).then_some("TLS is passed through"),
     });
     body.why = Some(why.map(str::to_owned));
+
     body.route = Some(matched_route(&state, &rule, forwarding));
     if let (true, HostPattern::Exact(name)) = (explained.terminates_tls, &asked.origin.host) {
         body.certificate = Some(Some(api.certificates.explain(name, &api.vault).await));
@@ -58,6 +61,7 @@ pub(crate) async fn explain(
     body.settings = Some(ForwardingSettings { balance: name_of(forwarding.balance), ..Default::default() });
     body.instances = Some(forwarding.instances.iter().map(Candidate::from).collect());
     body.paused = Some(state.pauses.of(&rule).map(|(target, pause)| pause.describe(target)));
+
     let ports = api.control.stream_ports().into_iter();
     let own = ports.filter(|port| Some((port.transport, port.address.port())) == rule.stream_port());
     let faults = own.filter_map(|port| Some(format!("cannot listen on {}: {}", port.address, port.error?)));

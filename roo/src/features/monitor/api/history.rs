@@ -33,6 +33,7 @@ pub(crate) async fn show(
         .map_err(|error| ApiError::bad_request("bad-query", format!("`since`: {error}")))?;
     let rule = Some(rule.trim()).filter(|rule| !rule.is_empty());
     let target = rule.map(requests::parse_target).transpose()?;
+
     let readable = Selection::readable(rights.read.prefixes());
     let needs_target = !exact || readable != Selection::All;
     let scope = match &target {
@@ -45,6 +46,7 @@ pub(crate) async fn show(
             return Err(ApiError::bad_request("bad-query", "`exact` needs a whole `rule`, such as shop.example:https"));
         }
     };
+
     let query = archive::Query { scope, target: target.as_ref().filter(|_| needs_target).map(Target::prefix), seconds };
     let mut history = api.monitor.traffic_history(&query).await;
     // A removed route still has its history, so only a rule without any must exist.

@@ -31,11 +31,13 @@ pub(crate) async fn render(State(api): Shared, rights: Rights) -> impl IntoRespo
     gauge!("roo_raft_commit_index").set(status.committed.unwrap_or(0) as f64);
     gauge!("roo_raft_applied_index").set(status.applied.unwrap_or(0) as f64);
     gauge!("roo_store_revision").set(status.revision.0 as f64);
+
     let levels = api.store.feature_levels();
     gauge!("roo_cluster_feature_level").set(levels.cluster);
     if let Some(own) = levels.members.iter().find(|member| member.id == status.node_id).and_then(|own| own.level) {
         gauge!("roo_node_feature_level").set(own);
     }
+
     gauge!("roo_routes").set(api.routes.len() as f64);
     gauge!("roo_api_watches").set((WATCHERS_MAX - api.watchers.available_permits()) as f64);
     gauge!("roo_api_locked").set(f64::from(u8::from(api.lock.is_locked())));
@@ -44,15 +46,20 @@ pub(crate) async fn render(State(api): Shared, rights: Rights) -> impl IntoRespo
     if let Some(rejected) = &rejected {
         gauge!("roo_config_rejected_labels").set(rejected.len() as f64);
     }
+
     let mut failed = api.certificates.failed(&api.vault).await;
     for (state, count) in api.certificates.states(&failed) {
         gauge!("roo_tls_certs", "state" => state).set(count as f64);
     }
-    let (mut certificates, mut rejected) = (api.certificates.not_after(), rejected.unwrap_or_default());
+
+    let mut certificates = api.certificates.not_after();
+    let mut rejected = rejected.unwrap_or_default();
     certificates.retain(|(name, _)| rights.may_list_certificate(name));
     failed.retain(|name, _| rights.may_list_certificate(name));
     rejected.retain(|(service, _)| rights.may_list_service(service));
-    let (metrics, scaled) = (api.metrics.clone(), of_scaled_services(&api, &rights));
+
+    let metrics = api.metrics.clone();
+    let scaled = of_scaled_services(&api, &rights);
     let expiring = api.monitor.expiry_gauge(&rights).await;
     let permit = RENDERING.acquire().await;
     let text = spawn_blocking(move || {

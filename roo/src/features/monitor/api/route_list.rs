@@ -9,7 +9,7 @@ use roo_kv::Key;
 use roo_proxy::{HostPattern, RuleKey};
 use serde::Deserialize;
 
-use super::Shared;
+use super::{MonitorApi, Shared};
 use crate::api::{ApiError, InQuery, Json, Rights, query};
 use crate::features::monitor::Selection;
 use crate::features::monitor::api::monitor;
@@ -38,6 +38,24 @@ pub(crate) struct ListQuery {
     reverse: bool,
     #[serde(default)]
     offset: usize,
+}
+
+impl ListQuery {
+    fn is_reordered(&self) -> bool {
+        self.order.is_some() || self.reverse
+    }
+
+    /// Refuses the orders and ways of paging that exclude each other.
+    fn check_paging(&self) -> Result<(), ApiError> {
+        if self.is_reordered() && (self.sort.is_some() || !self.cursor.is_empty()) {
+            let message = "`order` and `reverse` page by `offset`; leave out `cursor` and `sort`";
+            return Err(ApiError::bad_request("bad-query", message));
+        }
+        if self.sort.is_some() && !self.cursor.is_empty() {
+            return Err(ApiError::bad_request("bad-query", "a sorted list has one page; leave out `cursor` or `sort`"));
+        }
+        Ok(())
+    }
 }
 
 /// Texts are in ascending order; the worst status and the highest count come first.
@@ -83,25 +101,23 @@ pub(crate) async fn list(
     rights: Rights,
     query: InQuery<ListQuery>,
 ) -> Result<(HeaderMap, Json<Vec<Route>>), ApiError> {
-    let Query(ListQuery { search, limit, cursor, traffic, sort, status, order, reverse, offset }) = query?;
-    if limit == Some(0) {
+    let Query(query) = query?;
+    if query.limit == Some(0) {
         return Err(ApiError::bad_request("bad-query", "`limit` must be at least 1"));
     }
-    let (states, is_reordered) = (states_in(&status)?, order.is_some() || reverse);
-    if is_reordered && (sort.is_some() || !cursor.is_empty()) {
-        let message = "`order` and `reverse` page by `offset`; leave out `cursor` and `sort`";
-        return Err(ApiError::bad_request("bad-query", message));
-    }
-    if sort.is_some() && !cursor.is_empty() {
-        return Err(ApiError::bad_request("bad-query", "a sorted list has one page; leave out `cursor` or `sort`"));
-    }
+    let states = states_in(&query.status)?;
+    query.check_paging()?;
+    let is_reordered = query.is_reordered();
+    let ListQuery { search, limit, cursor, traffic, sort, order, reverse, offset, .. } = query;
     let limit = if traffic { Some(monitor::page_limit(limit)?) } else { limit };
+
     let statuses = match traffic || order.is_some() || !states.is_empty() {
         true => Some(api.monitor.statuses(&Selection::readable(rights.read.prefixes())).await),
         false => None,
     };
-    let (state, search) =
-        (statuses.as_ref().map_or_else(|| api.routes.state(), |it| it.state.clone()), search.to_lowercase());
+
+    let state = statuses.as_ref().map_or_else(|| api.routes.state(), |it| it.state.clone());
+    let search = search.to_lowercase();
     let mut found: Vec<(&Key, &Stored)> = (state.routes.iter())
         .filter(|(key, stored)| rights.may_read(key.as_str()) && matches(&search, key, stored))
         .collect();
@@ -117,6 +133,7 @@ pub(crate) async fn list(
         let scores = api.monitor.scores(ranking).await;
         found[start..].sort_by_cached_key(|(key, _)| Reverse(scores.get(name(key))));
     }
+
     let rest = &found[start.saturating_add(offset).min(found.len())..];
     let page = &rest[..rest.len().min(limit.unwrap_or(usize::MAX))];
     let mut headers = HeaderMap::from_iter([(TOTAL, found.len().into())]);
@@ -125,25 +142,35 @@ pub(crate) async fn list(
     {
         headers.insert(CURSOR, next);
     }
+
     let mut rows: Vec<Route> = page.iter().map(|(key, stored)| state.row(key, stored)).collect();
     for row in &mut rows {
         row.status = statuses.as_ref().map(|statuses| statuses.of(&row.rule).summary());
     }
     if traffic && let Some(statuses) = &statuses {
-        for row in &mut rows {
-            let rule = row.rule.parse::<RuleKey>().ok();
-            row.url = rule.and_then(|rule| url(&rule, api.monitor.settings.public_port(rule.origin.scheme)));
-        }
+        add_urls(&api, &mut rows);
         monitor::add_traffic(&api, statuses, &mut rows, &mut headers).await;
     } else {
         // With `traffic`, the status has these causes, from all nodes.
-        let faults = api.control.directory_faults().await;
-        let mut causes: HashMap<_, _> = faults.into_iter().map(|(rule, cause, _)| (rule, cause)).collect();
-        for row in rows.iter_mut().filter(|row| row.error.is_none()) {
-            row.error = causes.remove(row.rule.as_str());
-        }
+        add_directory_errors(&api, &mut rows).await;
     }
     Ok((headers, Json(rows)))
+}
+
+fn add_urls(api: &MonitorApi, rows: &mut [Route]) {
+    for row in rows {
+        let rule = row.rule.parse::<RuleKey>().ok();
+        row.url = rule.and_then(|rule| url(&rule, api.monitor.settings.public_port(rule.origin.scheme)));
+    }
+}
+
+/// Adds this node's errors of served directories to the rows that have no other error.
+async fn add_directory_errors(api: &MonitorApi, rows: &mut [Route]) {
+    let faults = api.control.directory_faults().await;
+    let mut causes: HashMap<_, _> = faults.into_iter().map(|(rule, cause, _)| (rule, cause)).collect();
+    for row in rows.iter_mut().filter(|row| row.error.is_none()) {
+        row.error = causes.remove(row.rule.as_str());
+    }
 }
 
 /// Whether the rule, its source, a destination or the name of a policy contains `search`, which is in lower case.

@@ -26,41 +26,48 @@ fn list(header: &[&str], rows: Vec<Vec<String>>) {
 }
 
 /// What is not a list, one line each.
-fn facts(told: &Explanation) -> Vec<Vec<String>> {
+fn facts(explanation: &Explanation) -> Vec<Vec<String>> {
     let mut lines = Vec::new();
     let mut line = |name: &str, text: Option<String>| {
         lines.extend(text.filter(|text| !text.is_empty()).map(|text| vec![name.to_owned(), text]));
     };
-    line("url", Some(told.url.clone()));
-    line("node", Some(told.node.to_string()));
-    line("outcome", Some(told.outcome.clone() + &after(": ", told.why.iter().flatten().next())));
-    line("location", told.location.clone());
-    if let Some(route) = &told.route {
+
+    line("url", Some(explanation.url.clone()));
+    line("node", Some(explanation.node.to_string()));
+    line("outcome", Some(explanation.outcome.clone() + &after(": ", explanation.why.iter().flatten().next())));
+    line("location", explanation.location.clone());
+
+    if let Some(route) = &explanation.route {
         line("route", Some(route.origin.clone() + &after(", by ", route.rule.as_ref())));
         line("source", route.source.clone().map(|source| source + &after(", revision ", route.revision)));
         line("key", Some(route.key.clone()));
         line("error", route.error.clone());
     }
-    for pause in told.paused.iter().flatten() {
+    for pause in explanation.paused.iter().flatten() {
         line("paused", Some(format!("since {}{}", pause.since, after(", by ", Some(&pause.by)))));
     }
-    line("upstream path", told.upstream_path.clone().flatten().filter(|path| !told.url.ends_with(path)));
-    line("certificate", told.certificate.iter().flatten().next().map(certificate));
-    if let Some(settings) = &told.settings {
+
+    line("upstream path", explanation.upstream_path.clone().flatten().filter(|path| !explanation.url.ends_with(path)));
+    line("certificate", explanation.certificate.iter().flatten().next().map(certificate));
+    if let Some(settings) = &explanation.settings {
         line("balance", Some(settings.balance.clone()));
         line("connect", Some(after("within ", settings.connect_timeout.as_ref())));
         line("response", Some(after("within ", settings.response_timeout.as_ref())));
         line("ejection", settings.ejection.as_ref().map(ejection));
     }
-    for Scale { service, state, replicas, min, max, why, .. } in told.scaling.iter().flatten() {
+
+    for Scale { service, state, replicas, min, max, why, .. } in explanation.scaling.iter().flatten() {
         line("scale", Some(format!("service {service} is {state}, with {replicas} of {min}..{max} replicas: {why}")));
     }
-    told.outages.iter().flatten().for_each(|it| line("down", Some(format!("service {}: {}", it.service, it.message))));
-    told.problems
-        .iter()
-        .flatten()
-        .for_each(|it| line("label", Some(format!("service {}: {}", it.service, it.message))));
-    told.warnings.iter().flatten().for_each(|warning| line("warning", Some(warning.clone())));
+    for outage in explanation.outages.iter().flatten() {
+        line("down", Some(format!("service {}: {}", outage.service, outage.message)));
+    }
+    for problem in explanation.problems.iter().flatten() {
+        line("label", Some(format!("service {}: {}", problem.service, problem.message)));
+    }
+    for warning in explanation.warnings.iter().flatten() {
+        line("warning", Some(warning.clone()));
+    }
     lines
 }
 

@@ -69,6 +69,7 @@ impl Exposure {
         let unpublish = "run `roo api lock`, or remove the port from the service's `ports` and use `docker exec`";
         let own_ip = if api.ip().is_unspecified() { node.address.parse::<SocketAddr>().ok() } else { Some(api) };
         let is_public = own_ip.is_some_and(|own| !own.ip().is_unspecified() && !is_private(own.ip()));
+
         let (severity, message, fix) = if is_locked && (ingress || host) && !self.api_tls {
             let message = format!("{node} publishes its API port without TLS, so tokens travel unencrypted");
             (Severity::Warning, message, "set --api-tls, or remove the port from the service's `ports`")

@@ -210,15 +210,19 @@ impl Monitor {
             self.attention_with_statuses(&Selection::All).await
         };
         let (mut results, reports, (attention, statuses)) = tokio::join!(names, reports, attention);
+
         results.findings.extend(attention);
         for (node, error) in &reports.missing {
             let subject = Some(node.id.to_string());
             if !results.findings.iter().any(|finding| finding.check == "node" && finding.subject == subject) {
-                let (message, fix) = (format!("{node} was not checked: {error}"), "run `roo doctor` on that node");
+                let message = format!("{node} was not checked: {error}");
+                let fix = "run `roo doctor` on that node";
                 results.findings.push(Finding::new("node", Severity::Warning, message, fix).about(node.id));
             }
         }
-        let (status, reports) = (self.store.status(), reports.answered);
+
+        let status = self.store.status();
+        let reports = reports.answered;
         links::check(&status, &reports, &mut results);
         let lock = self.store.get(&keys::api_lock(), ReadLevel::Stale).await;
         exposure::check(&reports, matches!(lock, Ok(Some(_))), &mut results);
@@ -228,6 +232,7 @@ impl Monitor {
                 results.findings.push(finding.clone());
             }
         }
+
         // Without the findings of their routes, the outages are reported by service.
         if skip.contains(&"instances") {
             for finding in statuses.docker.outages.iter().map(|outage| attention::outage(&statuses, outage)) {

@@ -60,6 +60,7 @@ pub(super) async fn check(monitor: &Monitor) -> Results {
         results.skip("dns", "no route has a DNS name");
         return results;
     }
+
     let resolver = monitor.settings.resolver;
     let lookups: Vec<_> = names.iter().take(NAMES_MAX).map(|name| resolve(resolver, name.clone())).collect();
     let lookups = stream::iter(lookups).buffer_unordered(CONCURRENT_LOOKUPS).take_until(sleep(LOOKUP_TIMEOUT));
@@ -76,6 +77,7 @@ pub(super) async fn check(monitor: &Monitor) -> Results {
         }
     }
     let responders = identify(monitor, &foreign).await;
+
     let mut checked = 0;
     for (name, addresses) in &resolved {
         results.findings.extend(finding(monitor, name, addresses, &responders));

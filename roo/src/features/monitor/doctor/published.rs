@@ -50,25 +50,30 @@ impl Monitor {
         let listeners = self.settings.listeners.iter().filter(|(name, _)| ["http", "https", "http3"].contains(name));
         let listeners = listeners.map(|&(name, address)| (name, address, false));
         let ports = self.route_ports().into_iter().map(|(name, address)| (name, address, true));
+
         let mut found: Vec<UnpublishedPort> = Vec::new();
         for (listener, address, is_of_route) in listeners.chain(ports) {
-            let (port, protocol) = (address.port(), if matches!(listener, "http3" | "udp") { "udp" } else { "tcp" });
+            let port = address.port();
+            let protocol = if matches!(listener, "http3" | "udp") { "udp" } else { "tcp" };
             let is_known = found.iter().any(|known| (known.listener, known.address.port()) == (listener, port));
             if is_known || address.ip().is_loopback() || publication.includes(port, protocol) {
                 continue;
             }
+
             let (user, public_port) = match listener {
                 _ if is_of_route => ("a route", None),
                 "http" => ("HTTP", None),
                 "https" => ("HTTPS", self.settings.published_https),
                 _ => ("HTTP/3", self.settings.published_https),
             };
-            let (service, public_port) = (publication.service(), public_port.unwrap_or(port));
+            let service = publication.service();
+            let public_port = public_port.unwrap_or(port);
             // Docker keeps one entry for each port number when it merges stack files.
             let lasting = match user {
                 "HTTP/3" => "deploy with the stack file that has the ports as the last one",
                 _ => "add the port to the stack file",
             };
+
             found.push(UnpublishedPort {
                 listener,
                 address,

@@ -58,7 +58,10 @@ async fn report(notifier: &Notifier, locks: &Locks, lock: &Lock, stopping: &Canc
     let (monitor, key) = (&notifier.monitor, keys::notify());
     let Ok(entry) = monitor.store.get(&key, ReadLevel::Linearizable).await else { return };
     let mut stored: Outbox = entry.and_then(|entry| serde_json::from_slice(&entry.value).ok()).unwrap_or_default();
-    let (mut outbox, mut debounce, mut backoff) = (stored.clone(), Debounce::new(notifier.checks), Backoff::default());
+    let mut outbox = stored.clone();
+    let mut debounce = Debounce::new(notifier.checks);
+    let mut backoff = Backoff::default();
+
     loop {
         let began = now();
         let check = async {
@@ -72,6 +75,7 @@ async fn report(notifier: &Notifier, locks: &Locks, lock: &Lock, stopping: &Canc
             (found, kept, reporting_nodes)
         };
         let Some((found, kept, reporting_nodes)) = stopping.run_until_cancelled(check).await else { return };
+
         let status = monitor.store.status();
         // Without a quorum the list is incomplete, and another node may have the lock.
         if status.is_ready() {
@@ -84,6 +88,7 @@ async fn report(notifier: &Notifier, locks: &Locks, lock: &Lock, stopping: &Canc
                 }
             });
             outbox.record_reporting_nodes(&found, &reporting_nodes);
+
             // A message is stored before it is sent, and its removal before the next one is.
             loop {
                 if outbox != stored {
@@ -102,6 +107,7 @@ async fn report(notifier: &Notifier, locks: &Locks, lock: &Lock, stopping: &Canc
                 }
             }
         }
+
         stopping.run_until_cancelled(tokio::time::sleep(notifier.interval)).await;
     }
 }

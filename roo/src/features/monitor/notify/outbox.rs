@@ -94,6 +94,7 @@ impl Outbox {
                 self.queue.push_back(Message::new(status, problems));
             }
         }
+
         let oldest = clock::now().as_second() - AGE_MAX_SECONDS;
         while self.queue.len() > QUEUE_MAX {
             self.drop_first("queue-full");

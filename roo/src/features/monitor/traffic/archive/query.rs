@@ -35,8 +35,10 @@ impl Query {
     pub(super) fn run(&self, files: &Files, unsaved: Unsaved, now: u64) -> QueryResult {
         let resolution = Resolution::covering(self.seconds);
         let first = resolution.start_of(now.saturating_sub(self.seconds.min(resolution.span)));
+
         let mut intervals = Intervals { now, is_complete: true, points: vec![Vec::new()], ..Intervals::default() };
-        let (mut routes, mut problems) = (HashMap::<String, Totals>::new(), Vec::new());
+        let mut routes = HashMap::<String, Totals>::new();
+        let mut problems = Vec::new();
         let mut add = |start: u64, interval: Interval<'_>| {
             let mut selected = Totals::default();
             for Row { rule, totals } in interval.routes.iter().filter(|row| self.includes(&row.rule)) {
@@ -47,11 +49,13 @@ impl Query {
                     routes.insert(rule.to_string(), *totals);
                 }
             }
+
             intervals.points[0].push((start, if self.is_of_all() { interval.total } else { selected }));
             intervals.coverage.push((start, interval.coverage));
             intervals.is_complete &= self.is_of_all() || !interval.is_truncated;
             problems.extend(interval.problems.into_iter().filter_map(|problem| self.select(problem)));
         };
+
         for start in (first..=now).step_by(resolution.step as usize) {
             if let Some(interval) = Interval::decode(&files.read(resolution, start).unwrap_or_default()) {
                 add(start, interval);
@@ -60,6 +64,7 @@ impl Query {
         for (start, interval) in unsaved.0.into_iter().filter(|(start, _)| (first..=now).contains(start)) {
             add(start, interval);
         }
+
         problems::join(&mut problems, PROBLEMS_MAX);
         QueryResult { intervals, routes: busiest(routes), problems }
     }
