@@ -44,6 +44,7 @@ impl TableBuilder {
         });
         let route = Route::parse(document.to_string().as_bytes()).map_err(|error| error.to_string())?;
         let rule = format!("{host}:https").parse::<RuleKey>().map_err(|error| error.to_string())?;
+
         // It has a login of its own, and must stay reachable when a policy closes all other routes.
         self.state.table.exempt_from_host_policies(host.clone());
         self.state.table.set_rule(&rule, route);

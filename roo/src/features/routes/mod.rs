@@ -182,6 +182,7 @@ pub(crate) fn publish(
         });
         page_sender.send_replace(Some(builder.state.routes.clone()));
     };
+
     let mut builder = TableBuilder::new(context.vault.clone());
     builder.state.address_lists = context.config.admission.lists.keys().cloned().collect();
     builder.state.unix_upstreams = context.config.unix_upstreams.as_slice().into();
@@ -193,6 +194,7 @@ pub(crate) fn publish(
         let served = builder.serve_dashboard(host, listener, context.config.dashboard_login.clone());
         served.map_err(|error| Failure::Failed(format!("--dashboard-host: {error}")))?;
     }
+
     let watches = context.loading.track("routes", Watches::new(&context.store, TableBuilder::PREFIXES));
     let (overrides, override_updates) = mpsc::channel(1);
     essential::spawn(follow(watches, builder, visited, override_updates, send));
@@ -210,6 +212,7 @@ async fn follow(
 ) -> Result<(), WatchError> {
     builder.apply_all(watches.next_all().await?);
     send(&builder, !builder.names.is_empty());
+
     let mut retry = tokio::time::interval(RETRY_INTERVAL);
     retry.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {

@@ -192,6 +192,7 @@ impl Protections<'_> {
         ];
         let of_tls = of_tls.into_iter().filter(|(is_lost, ..)| *is_lost);
         let mut lost: Vec<_> = of_tls.map(|(_, field, what)| (field, what.to_owned())).collect();
+
         // An optional check of a method that stays, such as a token's issuer.
         let is_optional_check = |field: &&Field| {
             let method = field.parent().filter(|parent| parent.protection().is_some() && next.has(parent.path()));
@@ -204,6 +205,7 @@ impl Protections<'_> {
         lost.extend(
             checks.map(|field| (field.path(), format!("the check of the {} ({})", field.name(), field.path()))),
         );
+
         let dropped = protecting().filter(|(field, ..)| loses(field));
         lost.extend(dropped.map(|(field, _, what)| (field, format!("{what} ({field})"))));
         let dropped = self.policies().filter(|name| next.policies().all(|kept| kept != *name));

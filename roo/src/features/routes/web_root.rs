@@ -93,28 +93,35 @@ impl WebRoot<'_> {
     }
 
     fn walk(&self, file_roots: &[PathBuf], deadline: Instant) -> Walk {
-        let (mut walk, mut seen, mut entries_left) = (Walk::default(), BTreeSet::new(), ENTRIES_MAX);
+        let mut walk = Walk::default();
+        let mut seen = BTreeSet::new();
+        let mut entries_left = ENTRIES_MAX;
         // Each with the outermost directory above it that is denied.
         let mut open = VecDeque::from([(PathBuf::new(), None::<PathBuf>)]);
         while let Some((directory, denied)) = open.pop_front() {
             if entries_left == 0 || Instant::now() > deadline {
                 break;
             }
+
             // Links may form a cycle.
             let Ok(real) = self.directory.join(&directory).canonicalize() else { continue };
             if !seen.insert(real.clone()) {
                 continue;
             }
+
             let denied = denied.or_else(|| has_denying_htaccess(&real).then(|| directory.clone()));
             let mut is_sampled = false;
             for entry in std::fs::read_dir(&real).into_iter().flatten().flatten().take(entries_left) {
                 entries_left -= 1;
-                let (Ok(kind), name) = (entry.file_type(), entry.file_name()) else { continue };
-                let (path, name) = (directory.join(&name), name.to_string_lossy());
+                let Ok(kind) = entry.file_type() else { continue };
+                let name = entry.file_name();
+                let path = directory.join(&name);
+                let name = name.to_string_lossy();
                 // Roo sends neither.
                 if name.starts_with('.') && name != ".well-known" || name.contains(".php") {
                     continue;
                 }
+
                 let mut is_directory = kind.is_dir();
                 if kind.is_symlink() && Instant::now() <= deadline {
                     let Ok(target) = entry.path().canonicalize() else { continue };
@@ -127,6 +134,7 @@ impl WebRoot<'_> {
                         walk.targets.entry(needed.to_owned()).or_insert_with(|| path.clone());
                     }
                 }
+
                 if is_directory {
                     open.push_back((path, denied.clone()));
                 } else if let Some(denied) = denied.as_ref().filter(|_| !is_sampled) {

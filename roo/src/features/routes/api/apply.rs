@@ -58,12 +58,14 @@ pub(crate) async fn apply(
     let parser = caller.clone();
     let request = spawn_blocking(move || parser.parse(&body)).await.map_err(|_| Error::Stopping)??;
     let request = ApplyRequest { is_imported: query?.imported, ..request };
+
     let mut applied = applier(&api).apply(request, caller.clone()).await.map_err(|error| match error {
         Error::Refused(refusal) => route_write::refused(&caller.rights, "bad-apply", refusal),
         error => error.into(),
     })?;
     let file_warnings = file_warnings(&api, &caller.rights, &applied).await;
     applied.warnings.extend(file_warnings);
+
     let headers = applied.revision.map(|revision| revision_header(Revision(revision)));
     if applied.revision.is_some() {
         caller.steps.iter().for_each(|steps| steps.end(true));

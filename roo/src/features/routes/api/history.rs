@@ -94,6 +94,7 @@ pub(crate) async fn rollback(
     rights.check_write(key.as_str())?;
     let Query(query) = query?;
     api.require_level(keys::level::HISTORY_PREFIX)?;
+
     history::catch_up(&api.store, Some(&key)).await;
     let current = api.store.get(&key, ReadLevel::Linearizable).await?;
     let history = History::load(&api.store, &api.vault, &keys::history(&rule)).await?;
@@ -101,6 +102,7 @@ pub(crate) async fn rollback(
     refuse_labels(&rule, document.as_ref())?;
     let version = choose(&rule, &history, query.version, document.as_ref())?;
     refuse_labels(&rule, version.route.as_ref())?;
+
     let mut success = vec![match &version.route {
         None => Op::Delete { key: key.clone() },
         Some(route) => {
@@ -112,8 +114,10 @@ pub(crate) async fn rollback(
     let seen = current.map_or(Revision(0), |entry| entry.mod_revision);
     let condition = Condition::default().and_previous(query.prev_revision.or(Some(seen.0)));
     let outcome = api.write_if(&key, &condition, success).await?;
+
     let warnings = route_write::warnings(&api, &rights, &[&key], outcome.revision).await;
-    let (written, restored) = (Written::new(outcome.revision, warnings), version.redacted(&rule.to_string()));
+    let written = Written::new(outcome.revision, warnings);
+    let restored = version.redacted(&rule.to_string());
     Ok((revision_header(outcome.revision), Json(RolledBack { written, restored })))
 }
 

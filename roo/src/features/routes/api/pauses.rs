@@ -61,6 +61,7 @@ pub(crate) async fn resume(
 ) -> Result<(HeaderMap, Json<PauseChanged>), ApiError> {
     let target = target_in(path)?;
     rights.check_write(&scope(&target))?;
+
     let of_host = Scan::prefix(format!("{}{}", keys::PAUSE_PREFIX, target.host()));
     let stored = api.store.scan(of_host, ReadLevel::Linearizable).await?.entries;
     let stored = stored.into_iter().filter_map(|(key, _)| {
@@ -68,6 +69,7 @@ pub(crate) async fn resume(
         Some((key, paused))
     });
     let (ended, others): (Vec<(Key, Target)>, Vec<_>) = stored.partition(|(_, paused)| target.includes(paused));
+
     let wider = others.iter().filter(|(_, paused)| paused.includes(&target));
     let warnings: Vec<String> =
         wider.map(|(_, paused)| format!("all of {paused} is paused; `roo route resume {paused}` ends that")).collect();
@@ -76,11 +78,13 @@ pub(crate) async fn resume(
         return Err(ApiError::not_found(format!("{target} has no pause of its own"))
             .hint(warnings.first().map_or(hint, String::as_str)));
     };
+
     let mut revision = api.store.revision();
     for chunk in ended.chunks(roo_kv::TXN_OPS_MAX) {
         let success = chunk.iter().map(|(key, _)| Op::Delete { key: key.clone() }).collect();
         revision = api.write(Txn { success, ..Txn::default() }).await?.revision;
     }
+
     let routes = covered(&api.routes.state_after(first, revision).await, &target);
     let body = PauseChanged { written: Written::new(revision, warnings), routes, target: target.to_string() };
     Ok((revision_header(revision), Json(body)))

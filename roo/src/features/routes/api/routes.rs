@@ -73,6 +73,7 @@ pub(crate) async fn validate(
 
     let route = route_write::validate(&api, &rights, &rule, written.into(), &mut Default::default()).await?.0.route;
     let document = secrets::redacted(value::document(&route));
+
     let mut state = api.routes.state();
     let stored = state.routes.get(&key).filter(|_| rights.may_read(key.as_str())).and_then(Stored::route);
     let before = stored.map(value::document).unwrap_or_default();
@@ -83,14 +84,18 @@ pub(crate) async fn validate(
     let weakens = stored.map(|stored| protections::weakened_route(stored, &route, policy));
     let mut weakens: Vec<_> = weakens.iter().flatten().map(ToString::to_string).collect();
     let files = route_write::files_warning(&api.control, &rule, Some(&route)).await;
-    let (before, is_closed) = (state.table.clone(), route.settings().closed.is_some());
+
+    let before = state.table.clone();
+    let is_closed = route.settings().closed.is_some();
     state.table.set_document(&rule, route);
     let effects = host_policies::effects(&before, &state.table, std::iter::once(rule.clone())).into_iter();
     let conflicts = effects.filter(|(_, effect)| !is_closed && matches!(effect, Effect::Closed(_)));
     let closes: Vec<_> = conflicts.map(|(_, effect)| effect.to_string()).collect();
     weakens.extend_from_slice(&closes);
+
     let warnings = files.into_iter().chain(state.warnings(&rule, |key| rights.may_read(key.as_str())).await).collect();
-    let (rule, key) = (rule.to_string(), key.to_string());
+    let rule = rule.to_string();
+    let key = key.to_string();
     Ok(Json(Validation { ok: OK, rule, key, route: document, loses, weakens, closes, changes, warnings }))
 }
 

@@ -159,6 +159,7 @@ impl Applier {
         {
             return Err(Error::Contended);
         }
+
         *plans += 1;
         let current = Current::read(&self.store, self.vault.clone()).await?;
         let planning = (name.clone(), request.clone(), caller.clone(), self.routes.state());
@@ -174,6 +175,7 @@ impl Applier {
         if level > 1 {
             self.store.require_feature_level(level)?;
         }
+
         let mut revision = None;
         if !request.dry_run && !steps.is_empty() {
             if !request.yes {
@@ -186,6 +188,7 @@ impl Applier {
             let Some(last) = self.write(&steps, seen, &**caller).await? else { return Ok(None) };
             revision = Some(last.0);
         }
+
         let changes = steps.into_iter().map(|step| step.change).collect();
         Ok(Some(Applied { ok: OK, name, revision, changes, unchanged, losses, lost, warnings }))
     }

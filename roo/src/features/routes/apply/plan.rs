@@ -1,5 +1,6 @@
 //! The writes that make the store match a set, and what they would drop. It does no I/O.
 
+use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use roo_kv::{Key, Op, Revision};
@@ -84,6 +85,43 @@ struct Planner<'a> {
     plan: Plan,
 }
 
+/// How many routes name each policy after the apply. The routes are counted on first use.
+struct PolicyUsers<'a> {
+    current: &'a Current,
+    desired: &'a DesiredState<'a>,
+    /// The routes that are not listed and stay.
+    remaining: &'a [Key],
+    listed_counts: OnceCell<BTreeMap<PolicyName, usize>>,
+    unlisted_counts: OnceCell<BTreeMap<PolicyName, usize>>,
+}
+
+impl<'a> PolicyUsers<'a> {
+    fn new(current: &'a Current, desired: &'a DesiredState<'a>, remaining: &'a [Key]) -> Self {
+        Self { current, desired, remaining, listed_counts: OnceCell::new(), unlisted_counts: OnceCell::new() }
+    }
+
+    fn listed(&self, name: &PolicyName) -> usize {
+        let routes = self.desired.routes.values().map(|(.., prepared)| &prepared.route);
+        self.listed_counts.get_or_init(|| count_users(routes)).get(name).copied().unwrap_or(0)
+    }
+
+    fn unlisted(&self, name: &PolicyName) -> usize {
+        let routes = self.remaining.iter().filter_map(|key| self.current.route(key));
+        self.unlisted_counts.get_or_init(|| count_users(routes)).get(name).copied().unwrap_or(0)
+    }
+
+    fn total(&self, name: &PolicyName) -> usize {
+        self.unlisted(name) + self.listed(name)
+    }
+
+    /// The number of routes that the policy's `hosts` cover.
+    fn covered(&self, policy: &NamedPolicy) -> usize {
+        let Some(hosts) = policy.hosts() else { return 0 };
+        let all = self.desired.routes.keys().chain(self.remaining).filter_map(|key| keys::rule_of(key.as_str()));
+        all.filter(|rule| hosts.covers(rule)).count()
+    }
+}
+
 pub(super) fn plan(
     set: &str,
     request: &ApplyRequest,
@@ -110,12 +148,14 @@ pub(super) fn plan(
         manual: 0,
         plan: Plan::default(),
     };
+
     let remaining = planner.prune_routes(&desired);
     planner.plan_policies(&desired, &remaining)?;
     let numbered = planner.numbered_losses(&desired, &remaining);
     for (key, (name, rule, route)) in desired.routes {
         planner.plan_route(key, name, rule, route)?;
     }
+
     let by_key = planner.lost.drain(..).filter(|(rule, _)| !numbered.contains_key(&numbered::group(rule)));
     planner.plan.losses.extend(by_key.map(|(_, loss)| loss));
     planner.plan.losses.extend(numbered.into_values().flatten());
@@ -176,66 +216,82 @@ impl Planner<'_> {
     }
 
     fn plan_policies(&mut self, desired: &DesiredState<'_>, remaining: &[Key]) -> Result<(), Error> {
-        let current = self.current;
-        let others = std::cell::LazyCell::new(|| count_users(remaining.iter().filter_map(|key| current.route(key))));
-        let listed =
-            std::cell::LazyCell::new(|| count_users(desired.routes.values().map(|(.., prepared)| &prepared.route)));
+        let users = PolicyUsers::new(self.current, desired, remaining);
         self.check_exceptions(desired)?;
-        let users = |counts: &BTreeMap<PolicyName, usize>, name: &PolicyName| counts.get(name).copied().unwrap_or(0);
+        self.plan_listed_policies(desired, &users)?;
+        self.prune_policies(desired, &users)?;
+        // Before the routes are planned, each with a copy of its policies.
+        self.check_policy_users(&users)
+    }
+
+    fn plan_listed_policies(&mut self, desired: &DesiredState<'_>, users: &PolicyUsers<'_>) -> Result<(), Error> {
+        let current = self.current;
         for (name, (written, policy)) in &desired.policies {
-            let (key, seen) = (keys::policy(name), current.policies.get(name).map(|entry| entry.mod_revision));
+            let key = keys::policy(name);
+            let seen = current.policies.get(name).map(|entry| entry.mod_revision);
             let before = self.policies_before.get(name).cloned();
             let owner = seen.map(|_| current.policy_owner(name));
             let Some(action) = self.action(Policy, written, owner, before.as_ref() == Some(policy)) else { continue };
+
             self.check_hosts(name)?;
-            if let Err(invalid) =
-                routes::check_policy_size(policy, before.as_ref(), users(&others, name) + users(&listed, name))
-            {
+            if let Err(invalid) = routes::check_policy_size(policy, before.as_ref(), users.total(name)) {
                 self.conflicts.push(desired::problem(Policy, written, invalid));
             }
-            let (old, new) = (current.document(&key), value::policy_document(policy));
+
+            let old = current.document(&key);
+            let new = value::policy_document(policy);
             // Listed routes are compared with their policies merged in.
-            if users(&others, name) > 0 {
+            if users.unlisted(name) > 0 {
                 let lost = weakened(&old, &new).into_iter().filter(Loss::needs_consent);
                 self.plan.losses.extend(lost.map(|loss| EntryLoss::Policy(name.clone(), loss)));
             }
             self.plan
                 .warnings
                 .extend(literals::in_document(&new).iter().map(|warning| format!("policy {name} {warning}")));
+
             let mut ops = value::policy_ops(&current.vault, name, Some(policy))?;
             ops.push(put(keys::policy_set(name), self.set.to_owned().into()));
             self.plan.steps.push(Step { change: change(Policy, name, action, &old, &new), key, seen, ops });
             self.plan.level = self.plan.level.max(policy.feature_level());
+
             self.policies_after.insert(name.clone(), policy.clone());
             self.state.table.set_policy(name, policy.clone());
             let stored = StoredPolicy { revision: seen.unwrap_or(Revision(0)), parsed: Ok(policy.clone()) };
             self.state.policies.insert_mut(name.clone(), stored);
         }
+        Ok(())
+    }
+
+    fn prune_policies(&mut self, desired: &DesiredState<'_>, users: &PolicyUsers<'_>) -> Result<(), Error> {
+        let current = self.current;
         for (name, entry) in current.policies.iter().filter(|(name, _)| !desired.policies.contains_key(*name)) {
             let key = keys::policy(name);
             if !self.is_pruned(&key, || current.policy_owner(name)) {
                 continue;
             }
+
             self.check_hosts(name)?;
             self.state.table.remove_policy(name);
-            if users(&others, name) + users(&listed, name) > 0 {
+            if users.total(name) > 0 {
                 let message = format!("it would be pruned, but routes use it; `roo policy show {name}` lists them");
                 self.conflicts.push(EntryProblem::new(Policy, name.as_str(), message));
             }
+
             let change = change(Policy, name, "remove", &current.document(&key), &Value::Null);
             let ops = value::policy_ops(&current.vault, name, None)?;
             self.plan.steps.push(Step { change, key, seen: Some(entry.mod_revision), ops });
         }
-        // Before the routes are planned, each with a copy of its policies.
+        Ok(())
+    }
+
+    fn check_policy_users(&self, users: &PolicyUsers<'_>) -> Result<(), Error> {
         for (name, policy) in &self.policies_after {
-            let covered = policy.hosts().map_or(0, |hosts| {
-                let all = desired.routes.keys().chain(remaining).filter_map(|key| keys::rule_of(key.as_str()));
-                all.filter(|rule| hosts.covers(rule)).count()
-            });
-            if covered + users(&listed, name) == 0 {
+            let covered = users.covered(policy);
+            if covered + users.listed(name) == 0 {
                 continue;
             }
-            let after = covered.max(users(&others, name) + users(&listed, name));
+
+            let after = covered.max(users.total(name));
             if let Err(invalid) = routes::check_policy_users(name, policy, after)
                 && after > self.state.users(name).len()
             {
@@ -273,9 +329,11 @@ impl Planner<'_> {
             self.conflicts.push(EntryProblem::new(Route, name, reason));
             return Ok(());
         }
+
         prepared.route.source = Some(format!("{SOURCE_PREFIX}{}", self.set));
         let route = &prepared.route;
-        let (entry, mut before) = (self.current.routes.get(&key), self.current.route(&key));
+        let entry = self.current.routes.get(&key);
+        let mut before = self.current.route(&key);
         before.iter_mut().for_each(|before| before.source.clone_from(&route.source));
         let owner =
             entry.filter(|entry| !self.current.stopped.has_route(&key, entry.mod_revision)).map(Owner::of_route);
@@ -288,6 +346,7 @@ impl Planner<'_> {
         if action.is_none() && !route.settings().policies.iter().any(is_changed) {
             return Ok(());
         }
+
         let served = match route.with_policies(|name| self.policies_after.get(name)) {
             Ok(served) => served,
             Err(error) => {
@@ -296,12 +355,15 @@ impl Planner<'_> {
                 return Ok(());
             }
         };
-        let (old, new) = (self.current.document(&key), value::document(route));
+
+        let old = self.current.document(&key);
+        let new = value::document(route);
         // With the policies merged in, a protection that moves to or from a policy is not lost.
         let lost = match before.and_then(|before| before.with_policies(|name| self.policies_before.get(name)).ok()) {
             Some(before) => {
                 let covered = |table: &RouteTable, route| table.with_host_policies(&rule, &route).unwrap_or(route);
-                let [before, after] = [covered(&self.table_before, before), covered(&self.state.table, served)];
+                let before = covered(&self.table_before, before);
+                let after = covered(&self.state.table, served);
                 weakened(&value::document(&before), &value::document(&after))
             }
             None if entry.is_none() => Vec::new(),
@@ -309,14 +371,32 @@ impl Planner<'_> {
         };
         let lost = lost.into_iter().filter(Loss::needs_consent);
         self.lost.extend(lost.map(|loss| (rule.clone(), EntryLoss::Route(rule.clone(), Effect::Lost(loss)))));
+
         let Some(action) = action else { return Ok(()) };
-        self.caller.writer().check_login(&self.state.table, &rule).map_err(Error::Refused)?;
-        let (table, named) = (&self.state.table, &route.settings().policies);
+        let change = change(Route, &rule, action, &old, &new);
+        self.add_route_step(key, name, rule, prepared, change)
+    }
+
+    /// Checks that the route may be written, and adds its write to the plan.
+    fn add_route_step(
+        &mut self,
+        key: Key,
+        name: &str,
+        rule: RuleKey,
+        prepared: Prepared,
+        change: EntryChange,
+    ) -> Result<(), Error> {
+        let route = &prepared.route;
+        let table = &self.state.table;
+        let named = &route.settings().policies;
+        self.caller.writer().check_login(table, &rule).map_err(Error::Refused)?;
         validate::check_derived_rules(&rule, (table, self.state.named_by(&rule)), (table, named))
             .map_err(|invalid| Error::Invalid(vec![desired::problem(Route, name, invalid)]))?;
+
         let ops = vec![put(key.clone(), prepared.seal(&self.current.vault, &key, None)?)];
-        let (change, seen) = (change(Route, &rule, action, &old, &new), entry.map(|entry| entry.mod_revision));
-        let (parsed, served) = (Ok((rule.origin.clone(), route.clone())), Some(rule.origin.clone()));
+        let seen = self.current.routes.get(&key).map(|entry| entry.mod_revision);
+        let parsed = Ok((rule.origin.clone(), route.clone()));
+        let served = Some(rule.origin.clone());
         self.state.routes.insert_mut(key.clone(), Stored { revision: seen.unwrap_or(Revision(0)), parsed, served });
         self.plan.steps.push(Step { change, key, seen, ops });
         self.plan.level = self.plan.level.max(prepared.level);
@@ -358,6 +438,7 @@ impl Planner<'_> {
                 )
             }
         };
+
         self.conflicts.push(EntryProblem::new(kind, name, conflict));
         None
     }
@@ -369,6 +450,7 @@ impl Planner<'_> {
             conflicts.truncate(ERRORS_MAX);
             return Err(Error::Conflict(conflicts));
         }
+
         plan.steps.sort_by_key(|step| step.change.action == "remove");
         let counted = [
             (unlisted, "entries of the set that are no longer listed", "--prune removes them"),
@@ -376,6 +458,7 @@ impl Planner<'_> {
         ];
         let counted = counted.into_iter().filter(|(count, ..)| *count > 0);
         plan.warnings.splice(..0, counted.map(|(count, what, fix)| format!("{what}: {count}; {fix}")));
+
         let closed = rules.iter().filter(|(_, route)| route.as_ref().is_some_and(|it| it.settings().closed.is_some()));
         let closed_on_purpose: BTreeSet<RuleKey> = closed.map(|(rule, _)| rule.clone()).collect();
         state.table.change_rules(rules.iter_mut().map(|(rule, route)| (rule.clone(), route.take())));
@@ -386,6 +469,7 @@ impl Planner<'_> {
             let losses: Vec<_> = losses.filter(|loss| !plan.losses.contains(loss)).collect();
             plan.losses.extend(losses);
         }
+
         // A rule's warnings include those of its host, which take time in proportion to the host's rules.
         let mut checked: BTreeMap<_, usize> = BTreeMap::new();
         let mut warnings = BTreeSet::new();
@@ -398,6 +482,7 @@ impl Planner<'_> {
                 warnings.extend(state.warnings_with(rule, &of_host, |key| caller.may_read(key)));
             }
         }
+
         if plan.steps.iter().any(|step| step.change.kind == Policy)
             && state.table.policies_with_hosts().next().is_some()
         {
@@ -407,6 +492,7 @@ impl Planner<'_> {
                 .filter(|it| it.policy.is_some() && it.is_shown(|key| caller.may_read(key)));
             warnings.extend(caused.take(WARNINGS_MAX).map(|finding| finding.to_string()));
         }
+
         plan.warnings.extend(warnings);
         plan.warnings.truncate(WARNINGS_MAX);
         plan.state = state;

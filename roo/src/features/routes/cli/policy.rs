@@ -134,7 +134,8 @@ async fn show(client: &ClientArgs, name: &str) -> Result<(), Failure> {
 }
 
 async fn add(client: &ClientArgs, args: &AddArgs) -> Result<(), Failure> {
-    let (name, mut fields) = (&args.name, Fields::default());
+    let name = &args.name;
+    let mut fields = Fields::default();
     args.flags.add_to(&mut fields)?;
     let document = args.document(&fields)?;
     let stored = stored(client, name).await?;
@@ -142,9 +143,11 @@ async fn add(client: &ClientArgs, args: &AddArgs) -> Result<(), Failure> {
         refuse_only_hosts(name, &fields, stored)?;
     }
     let value = document.unwrap_or_else(|| with_stored_hosts(fields, stored.as_ref()).to_string());
+
     let old = Document::new(stored.as_ref().and_then(|stored| stored.policy.clone()).unwrap_or_default());
     let new = Document::of_policy(&value);
     let lost = new.as_ref().map(|new| old.protections_lost_in(new)).unwrap_or_default();
+
     let mut path = path(name);
     let stdin_is_used = args.flags.reads_stdin() || args.file.as_ref().is_some_and(|file| file.as_os_str() == "-");
     if let Some(prompt) = args.consent.prompt(stdin_is_used) {
@@ -157,6 +160,7 @@ async fn add(client: &ClientArgs, args: &AddArgs) -> Result<(), Failure> {
             path = format!("{path}?prev_revision={}", stored.as_ref().map_or(0, |stored| stored.revision));
         }
     }
+
     let response = client.send(Method::PUT, &path, value.into()).await?;
     let PolicyChanged { used_by: routes, .. } = client::parse(&response)?;
     let action = if stored.is_some() { "replaced" } else { "added" };

@@ -157,6 +157,7 @@ impl Recorder {
         // A transaction may change a key several times, and only its last change is a version.
         let last: BTreeMap<(Revision, &Key), usize> =
             events.iter().enumerate().map(|(at, event)| ((event.revision(), event.key()), at)).collect();
+
         for (at, event) in events.iter().enumerate() {
             let Some(rule) = keys::rule_of(event.key().as_str()) else { continue };
             let (history, is_changed) = match histories.entry(keys::history(&rule)) {
@@ -166,6 +167,7 @@ impl Recorder {
                     slot.insert((history, false))
                 }
             };
+
             let document = |entry: &Entry| value::stored_document(&self.vault, event.key(), &entry.value);
             // A route that is older than its history can be rolled back too.
             if let Some(previous) = event.previous().filter(|previous| previous.mod_revision < event.revision()) {
@@ -174,12 +176,14 @@ impl Recorder {
             if last[&(event.revision(), event.key())] != at {
                 continue;
             }
+
             let author = authors.get(&event.revision()).cloned().unwrap_or_else(|| Author {
                 time: (event.revision() > self.undated).then(now),
                 ..inferred_author(event)
             });
             *is_changed |= history.push(event.revision(), author, written(event).map(document));
         }
+
         let changed =
             histories.into_iter().filter_map(|(key, (history, is_changed))| is_changed.then_some((key, history)));
         self.write(changed.collect(), revision).await

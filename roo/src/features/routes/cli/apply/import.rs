@@ -241,7 +241,8 @@ fn with_variables(line: &str, place: &str) -> Result<String, String> {
 
 /// Caddy reads an unset variable and an `import` without files as nothing, although they may be guards on the server.
 fn refuse_missing_input(source: &Source, file: Option<&Path>, ignored: &[String]) -> Result<(), String> {
-    let (mut open, mut seen) = (vec![file.map(Path::to_owned)], BTreeSet::new());
+    let mut open = vec![file.map(Path::to_owned)];
+    let mut seen = BTreeSet::new();
     while let Some(path) = open.pop() {
         let (name, text) = match path.as_deref().filter(|path| Some(*path) != file) {
             Some(path) => (printable(&path.to_string_lossy()), Disk.read(path)?),
@@ -249,6 +250,7 @@ fn refuse_missing_input(source: &Source, file: Option<&Path>, ignored: &[String]
         };
         let directory = path.as_deref().and_then(Path::parent).unwrap_or(Path::new("")).to_string_lossy();
         let directory = PathBuf::from(glob::Pattern::escape(&directory));
+
         for (index, line) in text.lines().enumerate() {
             let place = format!("{name}: line {}", index + 1);
             let code: Vec<_> = line.split_whitespace().take_while(|word| !word.starts_with('#')).collect();
@@ -262,6 +264,7 @@ fn refuse_missing_input(source: &Source, file: Option<&Path>, ignored: &[String]
                     }
                     false => (Vec::new(), "is relative to the Caddyfile; name that file instead of piping it"),
                 };
+
                 if found.is_empty() && pattern.contains(['*', '?', '[']) && !ignored.iter().any(|it| it == pattern) {
                     return Err(format!(
                         "{place}: the import {} {fault}, or leave it out with --ignore",

@@ -78,6 +78,7 @@ pub(crate) async fn run(args: &Args) -> Result<(), Failure> {
         output::json(&schema::schema());
         return Ok(());
     }
+
     let paths = [&args.files[..], &args.flagged_files].concat();
     let proxy = match args.from.as_deref() {
         Some("nginx") => Some(Proxy::Nginx),
@@ -98,6 +99,7 @@ pub(crate) async fn run(args: &Args) -> Result<(), Failure> {
         }
         return apply(args, &paths, &file, file.request(), None).await;
     };
+
     let report = Report::of(&import);
     if args.print {
         return print(args, &import, &report);
@@ -172,16 +174,19 @@ async fn send(
     let refusal = |problems: &[EntryProblem]| format!("{}\nnothing was changed", file.describe(problems));
     let path = if request.is_imported { "/roo/v1/apply?imported=1" } else { "/roo/v1/apply" };
     let mut prompt = args.consent.prompt(stdin_is_used);
+
     loop {
         let body = response::body(&request);
         // The node would refuse a key in a CA file too, but the API may be plain HTTP.
         if str::from_utf8(&body).is_ok_and(|text| text.contains("PRIVATE KEY")) {
             DesiredState::parse(&request).map_err(|problems| Failure::Usage(refusal(&problems)))?;
         }
+
         let (head, body) = args.client.request(Method::POST, path, body).await?;
         if head.status.is_success() {
             return Response::parse(&body);
         }
+
         let model::Error { details: ErrorDetails { problems, losses, .. }, .. } =
             client::parse(&body).unwrap_or_default();
         match (problems, losses, prompt.take()) {

@@ -12,10 +12,18 @@ use crate::input::printable;
 /// A longer value gets a line for each of its members.
 const INLINE_BYTES_MAX: usize = 100;
 
+/// How many origins have the same rule, and its YAML anchor once it is written.
+#[derive(Default)]
+struct Uses {
+    count: usize,
+    anchor: Option<usize>,
+}
+
 /// `places` has the source of each route, by its key.
 pub(super) fn yaml(document: &Value, places: &BTreeMap<String, String>) -> String {
     let mut document = document.clone();
     variables::escape(&mut document);
+
     let mut routes = Vec::from_iter(members(&document["routes"]));
     routes.sort_by_cached_key(|(name, route)| {
         let key = RuleKey::parse_typed(name, Scheme::Https).ok()?;
@@ -25,18 +33,21 @@ pub(super) fn yaml(document: &Value, places: &BTreeMap<String, String>) -> Strin
         let is_www = host != key.origin.host.to_string();
         Some((host, is_www, key.origin, Reverse(key.path), key.name.is_none(), Reverse(priority), key.name))
     });
+
     // A rule that one source gives to several origins is written once.
     let identity = |(name, route): &(&str, &Value)| (places.get(*name), route.to_string());
-    let mut uses = HashMap::<_, (usize, Option<usize>)>::new();
-    routes.iter().for_each(|entry| uses.entry(identity(entry)).or_default().0 += 1);
-    let (mut text, mut anchors) = (if routes.is_empty() { "routes: {}\n" } else { "routes:\n" }.to_owned(), 0);
+    let mut uses = HashMap::<_, Uses>::new();
+    routes.iter().for_each(|entry| uses.entry(identity(entry)).or_default().count += 1);
+
+    let mut text = if routes.is_empty() { "routes: {}\n" } else { "routes:\n" }.to_owned();
+    let mut anchors = 0;
     for entry @ (name, route) in &routes {
         let comment = places.get(*name).map(|place| format!(" # {}", escaped(&printable(place)))).unwrap_or_default();
         text += &format!("  {}:", scalar(name));
         match uses.entry(identity(entry)).or_default() {
             _ if !route.is_object() => text += &format!(" {}{comment}\n", inline(route)),
-            (_, Some(anchor)) => text += &format!(" *rule{anchor}\n"),
-            (count, anchor) => {
+            Uses { anchor: Some(anchor), .. } => text += &format!(" *rule{anchor}\n"),
+            Uses { count, anchor } => {
                 if *count > 1 && !comment.is_empty() {
                     anchors += 1;
                     text += &format!(" &rule{}", anchor.insert(anchors));
@@ -45,6 +56,7 @@ pub(super) fn yaml(document: &Value, places: &BTreeMap<String, String>) -> Strin
             }
         }
     }
+
     if members(&document["policies"]).next().is_some() {
         text += &format!("policies:\n{}", block(&document["policies"], 1));
     }

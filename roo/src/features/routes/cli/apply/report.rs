@@ -30,8 +30,10 @@ pub(crate) struct Report {
 impl Report {
     pub(crate) fn of(import: &Import) -> Self {
         let errors: BTreeSet<_> = import.errors.iter().collect();
-        let (mut groups, mut counts) = (BTreeMap::<_, Vec<&str>>::new(), [0; 4]);
-        let (warnings, mut general) = (BTreeSet::from_iter(&import.warnings), BTreeMap::<&String, Vec<&str>>::new());
+        let mut groups = BTreeMap::<_, Vec<&str>>::new();
+        let mut counts = [0; 4];
+        let warnings = BTreeSet::from_iter(&import.warnings);
+        let mut general = BTreeMap::<&String, Vec<&str>>::new();
         for (site, messages) in &import.sites {
             let (messages, others): (Vec<&String>, Vec<&String>) =
                 messages.iter().partition(|message| errors.contains(message) || warnings.contains(message));
@@ -45,12 +47,14 @@ impl Report {
             counts[fidelity as usize] += 1;
             groups.entry((fidelity, messages)).or_default().push(site);
         }
+
         let line = |message: &String| match (errors.contains(message), import.notes.contains(message)) {
             (true, _) => format!("  error: {}", printable(message)),
             (_, true) => format!("  note: {}", printable(message)),
             _ => format!("  warning: {}", printable(message)),
         };
-        let (mut lines, shown) = (Vec::new(), BTreeSet::from_iter(import.sites.values().flatten()));
+        let mut lines = Vec::new();
+        let shown = BTreeSet::from_iter(import.sites.values().flatten());
         for ((fidelity, messages), sites) in groups {
             lines.push(format!(
                 "{}: {}",
@@ -59,6 +63,7 @@ impl Report {
             ));
             lines.extend(messages.into_iter().map(line));
         }
+
         let mut by_sites = BTreeMap::<String, Vec<&String>>::new();
         general.iter().for_each(|(message, sites)| by_sites.entry(sites.join(", ")).or_default().push(*message));
         for (sites, messages) in by_sites {
@@ -66,10 +71,13 @@ impl Report {
             lines.extend(messages.into_iter().map(line));
         }
         let general = general.iter().map(|(message, sites)| format!("{}: {message}", sites.join(", "))).collect();
+
         let others = import.warnings.iter().chain(&import.errors).filter(|message| !shown.contains(message));
         let others: Vec<_> = others.map(line).collect();
         lines.extend((!others.is_empty()).then(|| "all sites:".to_owned()).into_iter().chain(others));
-        let ([same, similar, different, closed], sites) = (counts, counted(import.sites.len(), "site"));
+
+        let [same, similar, different, closed] = counts;
+        let sites = counted(import.sites.len(), "site");
         let summary = format!(
             "{sites}: {same} the same, {similar} similar, {different} different, {closed} closed; {}",
             counted(errors.len(), "error")

@@ -16,6 +16,7 @@ pub(super) fn convert(paths: &[PathBuf], entry_points: EntryPoints) -> Result<ro
     let sources = LabelSources { traefik: true, entry_points, ..LabelSources::default() };
     let conversion = roo_docker::convert_traefik_files(&read(paths)?, &sources).map_err(Failure::Usage)?;
     let mut import = roo_docker::Import::default();
+
     // The sites that each router, service and middleware serves.
     let mut users = BTreeMap::<String, BTreeSet<&str>>::new();
     for (rule, sources) in &conversion.sources {
@@ -28,6 +29,7 @@ pub(super) fn convert(paths: &[PathBuf], entry_points: EntryPoints) -> Result<ro
             users.entry(source).or_default().insert(site);
         }
     }
+
     for (site, general) in roo_docker::traefik_differences(&conversion.document) {
         import.sites.entry(site.to_owned()).or_default().extend(general.into_iter().map(str::to_owned));
     }
@@ -38,6 +40,7 @@ pub(super) fn convert(paths: &[PathBuf], entry_points: EntryPoints) -> Result<ro
         let list = if problem.severity == Severity::Error { &mut import.errors } else { &mut import.warnings };
         list.push(problem.message);
     }
+
     import.notes.extend(tests_client_address(&conversion.document).then(|| TRAEFIK_CLIENT_ADDRESS.to_owned()));
     import.warnings.extend(import.notes.iter().cloned());
     import.document = conversion.document;

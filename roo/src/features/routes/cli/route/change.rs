@@ -27,11 +27,13 @@ pub(crate) async fn write(
     let value = value.map(|value| Bytes::from(stdio::as_utf8(value.into())));
     let value = value.map(|value| shown::document(EntryKind::Route, &value).map_or(value, Bytes::from));
     value.as_deref().map_or(Ok(()), refuse_private_key)?;
+
     let key = keys::rule(rule);
     let previous = entry::previous(client, key.as_str()).await?;
     if matches!((&previous, &value, options.if_revision), (Previous::Absent, None, None)) {
         return Err(not_found(rule));
     }
+
     let change = Change::new(rule, &previous, value.as_deref());
     let mut risks = change.risks();
     if let (Some(_), Some(value)) = (&prompt, &value) {
@@ -44,6 +46,7 @@ pub(crate) async fn write(
             options.if_revision = options.if_revision.or(revision);
         }
     }
+
     let response = entry::write(client, key.as_str(), value, options).await?;
     client.done(&response, "")?;
     change.report(client);

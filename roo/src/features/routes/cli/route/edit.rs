@@ -94,6 +94,7 @@ impl Edit {
                     .map_or(json!({}), |field| json!({ field.name(): other.take() }));
             }
         }
+
         let Some(members) = parent.as_object_mut() else { return Ok(()) };
         match (&self.value, depth + 1 == self.path.len()) {
             (Some(value), true) => drop(members.insert(name.clone(), value.clone())),
@@ -168,6 +169,24 @@ impl Target<'_> {
         Ok((document.ok_or_else(unreadable)?, query))
     }
 
+    fn refuse_labels(self, source: &str) -> Result<(), Failure> {
+        if value::is_from_labels(source) {
+            return Err(Failure::Failed(format!(
+                "{self} comes from the labels of {source}; change the labels instead"
+            )));
+        }
+        Ok(())
+    }
+
+    fn edited(self, stored: &Value, edits: &[Edit]) -> Result<Value, Failure> {
+        let mut edited = stored.clone();
+        edits.iter().try_for_each(|edit| edit.apply(&mut edited, 0))?;
+        if let (Self::Route(rule), Some(to)) = (self, edited.get_mut("to")) {
+            desired::add_transport(rule, to);
+        }
+        Ok(edited)
+    }
+
     fn document(self, json: &Value) -> Document {
         let parsed = match self {
             Self::Route(_) => Document::parse(json.to_string().as_bytes()),
@@ -195,21 +214,17 @@ pub(crate) async fn edit(
     for _ in 0..ATTEMPTS_MAX {
         let (stored, query) = target.read(client).await?;
         let source = stored["source"].as_str().unwrap_or_default();
-        if value::is_from_labels(source) {
-            return Err(Failure::Failed(format!(
-                "{target} comes from the labels of {source}; change the labels instead"
-            )));
-        }
-        let mut edited = stored.clone();
-        edits.iter().try_for_each(|edit| edit.apply(&mut edited, 0))?;
-        if let (Target::Route(rule), Some(to)) = (target, edited.get_mut("to")) {
-            desired::add_transport(rule, to);
-        }
-        let (old, new, body) = (target.document(&stored), target.document(&edited), edited.to_string());
+        target.refuse_labels(source)?;
+
+        let edited = target.edited(&stored, edits)?;
+        let old = target.document(&stored);
+        let new = target.document(&edited);
+        let body = edited.to_string();
         refuse_private_key(body.as_bytes())?;
         if old == new {
             return client.done(br#"{"ok":true}"#, format_args!("{target} is unchanged"));
         }
+
         let lost = old.protections_lost_in(&new);
         if let Some(prompt) = consent.prompt(false) {
             let mut risks: Vec<_> = lost.iter().map(|lost| format!("{target} {lost}")).collect();
@@ -224,6 +239,7 @@ pub(crate) async fn edit(
                 prompt.confirm(&risks)?;
             }
         }
+
         let (head, response) = client.request(Method::PUT, &format!("{}?{query}", target.path()), body.into()).await?;
         if head.status == StatusCode::PRECONDITION_FAILED {
             tokio::time::sleep(Duration::from_millis(fastrand::u64(10..200))).await;
@@ -232,6 +248,7 @@ pub(crate) async fn edit(
         if !head.status.is_success() {
             return Err(cause::refusal(head.status, &response));
         }
+
         client.done(&response, format_args!("changed {target}"))?;
         old.differences_in(&new).iter().for_each(|line| client.report(line));
         lost.iter().for_each(|lost| output::warn(format_args!("{target} {}", lost.describe_applied())));

@@ -66,7 +66,9 @@ pub(super) async fn rollback(client: &ClientArgs, args: &RollbackArgs) -> Result
         let route = version.route.as_ref().map(Value::to_string);
         Change::new(&rule, &current, route.as_deref().map(str::as_bytes))
     };
-    let (mut number, mut seen) = (args.number, None);
+
+    let mut number = args.number;
+    let mut seen = None;
     if let Some(prompt) = args.consent.prompt(false) {
         let versions = versions(client, &rule).await?;
         let wanted = match number {
@@ -81,10 +83,12 @@ pub(super) async fn rollback(client: &ClientArgs, args: &RollbackArgs) -> Result
             seen = if let Previous::Present { revision, .. } = &current { *revision } else { None };
         }
     }
+
     let query = [("version", number), ("prev_revision", seen)];
     let query: Vec<String> = query.iter().filter_map(|(name, value)| Some(format!("{name}={}", (*value)?))).collect();
     let path = format!("/roo/v1/rollback/{}?{}", escape(&rule.to_string()), query.join("&"));
     let response = client.send(Method::POST, &path, Bytes::new()).await?;
+
     let RolledBack { restored, .. } = client::parse(&response)?;
     client.done(&response, format_args!("rolled route {rule} back to version {}", restored.version))?;
     change(&restored).report(client);

@@ -26,6 +26,7 @@ pub(super) async fn list(client: &ClientArgs, search: &str) -> Result<(), Failur
     let stored =
         if routes.is_empty() { Default::default() } else { entry::scan(client, ROUTE_PREFIX, "stale").await? };
     let is_any_paused = routes.iter().any(|route| matches!(route.paused, Some(Some(_))));
+
     let mut rows = Vec::new();
     for (route, json) in routes.body.iter().zip(routes.json.as_array_mut().into_iter().flatten()) {
         // Nodes of earlier releases name only the origin.
@@ -33,11 +34,13 @@ pub(super) async fn list(client: &ClientArgs, search: &str) -> Result<(), Failur
         let value = stored.get(&format!("{ROUTE_PREFIX}{rule}")).filter(|_| route.to.is_some());
         let document = value.and_then(|value| Document::parse(&entry::decoded(value))).unwrap_or_default();
         let protections = protections(&document, &route.host_policies);
+
         // What `--json` adds to the node's response.
         json["rule"] = json!(rule);
         if !protections.is_empty() {
             json["protection"] = json!(protections);
         }
+
         let problem = route.status.as_ref().filter(|status| status.fix.is_some());
         let problem = problem.and_then(|it| Some(format!("{}: {}", it.state, it.cause.as_ref()?)));
         let mut row =
@@ -50,6 +53,7 @@ pub(super) async fn list(client: &ClientArgs, search: &str) -> Result<(), Failur
         }
         rows.push(row);
     }
+
     let mut header = vec!["ORIGIN", "TO", "SOURCE", "PROTECTION", "ERROR"];
     if is_any_paused {
         header.insert(4, "PAUSED SINCE");
@@ -68,6 +72,7 @@ pub(super) async fn one(client: &ClientArgs, rule: &RuleKey) -> Result<(), Failu
         status => return Err(cause::refusal(status, &value)),
     }
     let document = Document::parse(&value).unwrap_or_default();
+
     let (status, served) =
         client.request(Method::GET, &format!("/roo/v1/routes/{}", escape(&rule.to_string())), Bytes::new()).await?;
     // Nodes of earlier releases lack this endpoint.
@@ -81,11 +86,14 @@ pub(super) async fn one(client: &ClientArgs, rule: &RuleKey) -> Result<(), Failu
     let protections = protections(&document, &host_policies);
     let name = rule.to_string();
     let status = find(client, &name).await?.body.into_iter().find(|row| row.rule == name).and_then(|row| row.status);
-    let (origin, name) = (rule.origin_text(), rule.name.as_ref().map(ToString::to_string));
+
+    let origin = rule.origin_text();
+    let name = rule.name.as_ref().map(ToString::to_string);
     let path = Some(rule.path.as_str()).filter(|path| *path != "/");
     let source = document.json["source"].as_str().unwrap_or("manual");
     let revision = entry::number(&head, "mod-revision");
     let lease = head.headers.get("x-roo-lease").and_then(|lease| lease.to_str().ok());
+
     if client.json {
         output::json(&json!({
             "origin": origin, "path": path, "name": name, "paused": paused, "key": key, "source": source,
@@ -104,6 +112,7 @@ pub(super) async fn one(client: &ClientArgs, rule: &RuleKey) -> Result<(), Failu
         lines.retain(|(_, text)| !text.is_empty());
         output::details(&lines);
     }
+
     super::print_warnings(&served);
     if super::refuse_private_key(&value).is_err() {
         output::warn("the stored route contains a private key; write the route again and replace that key");

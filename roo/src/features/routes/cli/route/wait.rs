@@ -42,6 +42,7 @@ pub(super) async fn run(client: &ClientArgs, args: &Args) -> Result<(), Failure>
     let ended = timeout(Duration::from_secs(args.timeout), settle(&poller, &mut states)).await;
     let is_late = ended.is_err();
     ended.unwrap_or(Ok(()))?;
+
     if client.json {
         output::json(&json!(states));
     }
@@ -92,6 +93,7 @@ async fn settle(client: &ClientArgs, states: &mut [Readiness]) -> Result<(), Fai
                 Err(Failure::Unreachable(cause)) if !is_first => waiting(&state.target, cause.lines().next()),
                 polled => polled?,
             };
+
             let is_confirmed = new.state == state.state;
             if new.state == Readiness::WAITING && new != *state {
                 client.report(format_args!(
@@ -100,12 +102,14 @@ async fn settle(client: &ClientArgs, states: &mut [Readiness]) -> Result<(), Fai
                     printable(new.reason.as_deref().unwrap_or_default())
                 ));
             }
+
             *state = new;
             if is_confirmed && state.state == Readiness::FAILED {
                 return Ok(());
             }
             are_ready &= is_confirmed && state.state == Readiness::READY;
         }
+
         if are_ready {
             return Ok(());
         }
