@@ -22,7 +22,7 @@ use crate::message::streaming;
 use crate::net::budget::Stall;
 use crate::net::buffer::BUFFER_BYTES;
 use crate::net::fairness::yield_to_sockets;
-use crate::net::spool::{Full, PIECE_BYTES, Purpose, SMALL_BODY_BYTES, Spool};
+use crate::net::spool::{Full, PIECE_BYTES, Purpose, SMALL_BODY_BYTES, Spool, Storage};
 use crate::route::buffering::Buffering;
 use crate::router::Entry;
 use crate::worker::Worker;
@@ -146,12 +146,15 @@ impl BufferedBody {
             self.replayed_in_turn = 0;
             return yield_to_sockets(context);
         }
+
         let popped = self.spool.poll_pop(context, PIECE_BYTES).map_err(|_| BUFFER_FULL)?;
         if !self.spool.is_empty() {
             // Whatever stops the reading, the next call tries again.
             let _ = self.poll_fill(context, client, u64::MAX)?;
         }
-        let (piece, encoder) = (ready!(popped), Encoder::new(self.framing));
+
+        let piece = ready!(popped);
+        let encoder = Encoder::new(self.framing);
         self.replayed_in_turn += piece.len();
         if encoder == Encoder::Plain && out.is_empty() {
             *out = piece;
@@ -161,6 +164,7 @@ impl BufferedBody {
         if !self.spool.is_empty() {
             return Poll::Ready(Ok(More::Yes));
         }
+
         // Frees the file and the reservation, since the response may take long.
         self.spool = Spool::new(self.spool.storage().clone(), Purpose::Upload, 0);
         if !self.is_complete {
@@ -236,45 +240,92 @@ pub(crate) async fn read<D: Downstream>(
     plan: BufferPlan,
     client: &mut D,
 ) -> Result<Option<Box<BufferedBody>>, SendError> {
-    let (framing, storage) = (outgoing.request.framing, &worker.shared.spools);
+    let framing = outgoing.request.framing;
+    let storage = &worker.shared.spools;
     let (spooled_max, bytes_max) = match plan {
         // One more, to see the end of a body of just that size.
         BufferPlan::Small => (UPLOAD_BYTES_MAX + 1, u64::MAX),
         BufferPlan::Whole(max) => (u64::MAX, max),
     };
-    // Streaming is no shortage on a node that is set to keep bodies off the disk.
-    let count_shortage = |is_refused: bool| {
-        storage.shortages.fetch_add(u64::from(is_refused || storage.usable_disk().is_some()), Relaxed);
-    };
+
     let mut spool = Spool::new(storage.clone(), Purpose::Upload, spooled_max);
     match framing {
         Framing::Length(length) if length > bytes_max => return Err(Failure::Policy(&TOO_LARGE).into()),
         Framing::Length(length) if length > SMALL_BYTES_MAX && !spool.reserve(length) => {
-            count_shortage(false);
+            count_shortage(storage, false);
             return Ok(None);
         }
         _ => {}
     }
+
     if outgoing.expects() {
         client.send_continue();
     }
-    let may_be_duplex = plan == BufferPlan::Small
-        && framing == Framing::Chunked
-        && !streaming::has_type(&outgoing.request.fields, FORM_TYPES);
-    let body_timeout = entry.route.body_timeout.unwrap_or(worker.shared.config.timeouts.body);
-    let pause_max = if may_be_duplex { PAUSE_MAX } else { body_timeout };
-    let began = Instant::now();
-    let has_type = |types| streaming::has_type(&outgoing.request.fields, types);
-    let is_urgent = may_be_duplex && (!has_type(DOCUMENT_TYPES) || has_type(SEQUENCE_TYPES));
+    let timeouts = ReadTimeouts::of(worker, outgoing, entry, plan);
     let mut body = Box::new(BufferedBody::new(spool, framing));
-    let (mut timer, mut stall, mut progress) = (pin!(sleep_until(began + pause_max)), Stall::default(), 0);
-    let full = poll_fn(|context| -> Poll<Result<Option<Full>, SendError>> {
+    let full = fill(&mut body, client, bytes_max, timeouts).await?;
+
+    if full == Some(Full::Node) {
+        // An application that needs a length would take a chunked body for an empty one.
+        let is_refused = plan != BufferPlan::Small && framing == Framing::Chunked;
+        count_shortage(storage, is_refused);
+        if is_refused {
+            return Err(BUFFER_FULL.into());
+        }
+    }
+
+    body.begin_replay(plan == BufferPlan::Small);
+    Ok(Some(body))
+}
+
+fn count_shortage(storage: &Storage, is_refused: bool) {
+    // Streaming is no shortage on a node that is set to keep bodies off the disk.
+    storage.shortages.fetch_add(u64::from(is_refused || storage.usable_disk().is_some()), Relaxed);
+}
+
+/// How long the buffer step waits for a body.
+struct ReadTimeouts {
+    pause_max: Duration,
+    /// Whether the body is streamed after a timeout. Otherwise the request fails.
+    may_be_duplex: bool,
+    /// Whether [`DELAY_MAX`] applies too.
+    is_urgent: bool,
+}
+
+impl ReadTimeouts {
+    fn of(worker: &Worker, outgoing: &Outgoing<'_>, entry: &Entry, plan: BufferPlan) -> ReadTimeouts {
+        let has_type = |types| streaming::has_type(&outgoing.request.fields, types);
+        let may_be_duplex =
+            plan == BufferPlan::Small && outgoing.request.framing == Framing::Chunked && !has_type(FORM_TYPES);
+        let is_urgent = may_be_duplex && (!has_type(DOCUMENT_TYPES) || has_type(SEQUENCE_TYPES));
+
+        let body_timeout = entry.route.body_timeout.unwrap_or(worker.shared.config.timeouts.body);
+        let pause_max = if may_be_duplex { PAUSE_MAX } else { body_timeout };
+        ReadTimeouts { pause_max, may_be_duplex, is_urgent }
+    }
+}
+
+/// Reads until the body is complete, the spool is full, or a timeout expires.
+async fn fill<D: Downstream>(
+    body: &mut BufferedBody,
+    client: &mut D,
+    bytes_max: u64,
+    timeouts: ReadTimeouts,
+) -> Result<Option<Full>, SendError> {
+    let ReadTimeouts { pause_max, may_be_duplex, is_urgent } = timeouts;
+    let began = Instant::now();
+    let mut timer = pin!(sleep_until(began + pause_max));
+    let mut stall = Stall::default();
+    let mut progress = 0;
+
+    poll_fn(|context| -> Poll<Result<Option<Full>, SendError>> {
         if let Poll::Ready(full) = body.poll_fill(context, client, bytes_max)? {
             return Poll::Ready(Ok(full));
         }
         if client.poll_gone(context).is_ready() {
             return Poll::Ready(Err(SendError::Gone));
         }
+
         if body.decoder.content() > progress {
             progress = body.decoder.content();
             let deadline = Instant::now() + pause_max;
@@ -283,18 +334,9 @@ pub(crate) async fn read<D: Downstream>(
         if stall.poll_evicted(context, progress, BUFFER_BYTES + body.spool.memory_bytes()).is_ready() {
             return Poll::Ready(Err(BUFFER_FULL.into()));
         }
+
         ready!(timer.as_mut().poll(context));
         Poll::Ready(if may_be_duplex { Ok(None) } else { Err(Failure::RequestTimeout.into()) })
     })
-    .await?;
-    if full == Some(Full::Node) {
-        // An application that needs a length would take a chunked body for an empty one.
-        let is_refused = plan != BufferPlan::Small && framing == Framing::Chunked;
-        count_shortage(is_refused);
-        if is_refused {
-            return Err(BUFFER_FULL.into());
-        }
-    }
-    body.begin_replay(plan == BufferPlan::Small);
-    Ok(Some(body))
+    .await
 }

@@ -129,6 +129,7 @@ async fn open(
                 connected => connected,
             };
             let mut socket = socket.map_err(ConnectError::Refused)?;
+
             // The request is not the first write then, and must not wait for an acknowledgement.
             if upstream.tls.is_some() || upstream.tunnel.is_some() || upstream.send_proxy.is_some() {
                 socket.set_nodelay(true).map_err(ConnectError::Refused)?;
@@ -138,8 +139,10 @@ async fn open(
                 let opened = Box::pin(tunnel.open(socket)).await;
                 socket = opened.inspect_err(|error| tracing::warn!("{error}")).map_err(ConnectError::Refused)?;
             }
+
             let mut stream = Stream::new(socket, activity.clone());
             send_proxy_header(&mut stream, upstream, ends).await?;
+
             is_in_handshake.set(upstream.tls.is_some());
             match &upstream.tls {
                 None => UpstreamStream::Plain(stream),

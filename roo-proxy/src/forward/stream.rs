@@ -82,7 +82,10 @@ async fn try_instances(
     entry: &Entry,
     ends: &Ends,
 ) -> Result<Option<(UpstreamStream, Picked)>, Failure> {
-    let (mut picked, mut tried, mut attempts) = (first(worker, entry).await?, Tried::default(), 0);
+    let mut picked = first(worker, entry).await?;
+    let mut tried = Tried::default();
+    let mut attempts = 0;
+
     loop {
         let instance = picked.instance().clone();
         let unread_max = tcp_unread_bytes_max(worker);
@@ -101,9 +104,11 @@ async fn try_instances(
                 error.failure()
             }
         };
+
         report(worker, entry, &picked, Some(failure));
         tried[attempts] = Some(instance.clone());
         attempts += 1;
+
         let criteria = Criteria::for_stream(entry.upstreams.turn(), &tried);
         picked = (attempts < TRIES).then(|| pick::pick(worker, entry, &criteria).ok()).flatten().ok_or(failure)?;
         entry.measures().retries.increment(1);

@@ -165,7 +165,9 @@ impl SubrequestClient {
             *response.status_mut() = status;
             return Ok(response);
         }
-        let (deadline, bytes_max) = (Instant::now() + request.timeout, request.body_bytes_max);
+
+        let deadline = Instant::now() + request.timeout;
+        let bytes_max = request.body_bytes_max;
         let entry = self.entry.get_or_try_init(|| self.build_entry()).await?;
         let caller = SubrequestPeer::new(worker);
         let read = match tokio::time::timeout_at(deadline, Box::pin(self.head(entry, &caller, request, body))).await {
@@ -173,6 +175,7 @@ impl SubrequestClient {
             Err(elapsed) => Err(elapsed),
         };
         let response = read.unwrap_or(Err(Failure::Timeout));
+
         if let (Some(pause), Ok(response)) = (pause, &response)
             && matches!(response.status().as_u16(), 429 | 503)
         {
@@ -203,6 +206,7 @@ impl SubrequestClient {
         let fields = Fields::of(headers.iter().map(|(name, value)| (name.as_str(), value.as_bytes())));
         // NTLM and Negotiate authenticate the connection, so it must not serve the next subrequest.
         caller.peer.is_pinned.set(fields.has_connection_auth());
+
         let mut edits = RequestEdits::default();
         for name in FORWARDING_HEADERS {
             edits.headers.remove(HeaderName::from_static(name));
@@ -211,6 +215,7 @@ impl SubrequestClient {
         for (name, value) in headers {
             edits.headers.append(name, value);
         }
+
         let request = Request {
             method: if body.is_some() { "POST" } else { "GET" },
             version: Version::HTTP_11,
@@ -233,6 +238,7 @@ impl SubrequestClient {
             began: Instant::now(),
             edits: Some(&edits),
         };
+
         let routed = Routed { entry, has_changed: &|| false };
         let mut unsent = Body::untouched(!request.framing.is_empty(), request.is_idempotent());
         let answered = send(caller.worker, &outgoing, &routed, &mut NoClient(body), &mut unsent, &mut None).await;

@@ -44,7 +44,22 @@ pub(crate) async fn run(
     settings: &Health,
     instance: &Instance,
 ) -> Result<(), String> {
-    let (upstream, deadline) = (&instance.upstream, Instant::now() + settings.timeout);
+    let deadline = Instant::now() + settings.timeout;
+    let stream = open(worker, entry, settings, instance, deadline).await?;
+
+    let exchange = probe(worker, entry, settings, instance, stream);
+    let timed_out = |_| format!("no response within {:?}", settings.timeout);
+    tokio::time::timeout_at(deadline, exchange).await.map_err(timed_out)?
+}
+
+/// Connects to the instance. The result is recorded for the instance, unless the check has its own port.
+async fn open(
+    worker: &Rc<Worker>,
+    entry: &Entry,
+    settings: &Health,
+    instance: &Instance,
+    deadline: Instant,
+) -> Result<UpstreamStream, String> {
     let address = match (&instance.address, settings.port) {
         (Address::Ip(address), Some(port)) => Address::Ip(SocketAddr::new(address.ip(), port)),
         (address, _) => address.clone(),
@@ -52,7 +67,8 @@ pub(crate) async fn run(
     // A PROXY header, if the route sends one, names no client.
     let local = SocketAddr::from((Ipv4Addr::LOCALHOST, 1));
     let key = Key { address, profile: 0, apart: 0, client: 0 };
-    let connected = connect(worker, upstream, &Ends::new(local, local), key, deadline).await;
+    let connected = connect(worker, &instance.upstream, &Ends::new(local, local), key, deadline).await;
+
     match (&connected, settings.port) {
         (Err(error), None) => record_connect_error(instance, error),
         (Ok(_), None) => instance.readiness.set_started(),
@@ -66,7 +82,19 @@ pub(crate) async fn run(
         let timeout = entry.route.replacement_timeout.unwrap_or(worker.shared.config.timeouts.replacement);
         entry.upstreams.begin_outage(timeout, Instant::now());
     }
-    let stream = connected.map_err(|error| error.to_string())?.stream;
+
+    Ok(connected.map_err(|error| error.to_string())?.stream)
+}
+
+/// Sends the check's request and evaluates the response.
+async fn probe(
+    worker: &Worker,
+    entry: &Entry,
+    settings: &Health,
+    instance: &Instance,
+    stream: UpstreamStream,
+) -> Result<(), String> {
+    let upstream = &instance.upstream;
     let host = host(entry, settings, instance);
     let mut headers: Vec<(HeaderName, HeaderValue)> = entry.route.get(keys::HEALTH_HEADERS);
     if headers.iter().all(|(name, _)| name != USER_AGENT) {
@@ -76,35 +104,28 @@ pub(crate) async fn run(
         let request = Request::builder().uri(format!("{}://{host}{path}", upstream.destination.scheme));
         headers.iter().fold(request, |request, (name, value)| request.header(name, value))
     };
-    let exchange = async {
-        match &settings.probe {
-            HealthProbe::Tcp => Ok(()),
-            HealthProbe::Http { path, status: passing } => {
-                let status = if upstream.is_http2 {
-                    http2(stream, request(path), None).await?.status
-                } else if upstream.is_fastcgi && settings.port.is_none() {
-                    fastcgi(worker, entry, stream, (&host, path), &headers).await?
-                } else {
-                    status_of(stream, &http1_head(&host, path, &headers)).await?
-                };
-                if passing.iter().any(|range| range.contains(&status)) {
-                    Ok(())
-                } else {
-                    Err(format!("status {status}"))
-                }
-            }
-            HealthProbe::Grpc { .. } if upstream.tls.is_some() && !upstream.is_http2 => {
-                Err("a gRPC check of an https destination needs HTTP/2: set the route's protocol".to_owned())
-            }
-            HealthProbe::Grpc { service } => {
-                let call = request(grpc::PATH).method("POST").header(CONTENT_TYPE, "application/grpc");
-                let reply = http2(stream, call.header(TE, "trailers"), Some(grpc::request(service))).await?;
-                grpc::evaluate(reply.headers.get("grpc-status").map(|status| status.as_bytes()), &reply.body)
-            }
+
+    match &settings.probe {
+        HealthProbe::Tcp => Ok(()),
+        HealthProbe::Http { path, status: passing } => {
+            let status = if upstream.is_http2 {
+                http2(stream, request(path), None).await?.status
+            } else if upstream.is_fastcgi && settings.port.is_none() {
+                fastcgi(worker, entry, stream, (&host, path), &headers).await?
+            } else {
+                status_of(stream, &http1_head(&host, path, &headers)).await?
+            };
+            if passing.iter().any(|range| range.contains(&status)) { Ok(()) } else { Err(format!("status {status}")) }
         }
-    };
-    let timed_out = |_| format!("no response within {:?}", settings.timeout);
-    tokio::time::timeout_at(deadline, exchange).await.map_err(timed_out)?
+        HealthProbe::Grpc { .. } if upstream.tls.is_some() && !upstream.is_http2 => {
+            Err("a gRPC check of an https destination needs HTTP/2: set the route's protocol".to_owned())
+        }
+        HealthProbe::Grpc { service } => {
+            let call = request(grpc::PATH).method("POST").header(CONTENT_TYPE, "application/grpc");
+            let reply = http2(stream, call.header(TE, "trailers"), Some(grpc::request(service))).await?;
+            grpc::evaluate(reply.headers.get("grpc-status").map(|status| status.as_bytes()), &reply.body)
+        }
+    }
 }
 
 /// Whether no other instance takes requests.
@@ -213,14 +234,17 @@ async fn http2(stream: UpstreamStream, request: http::request::Builder, body: Op
         Some(reason) => format!("HTTP/2 failed: {reason}"),
         None => "the HTTP/2 connection failed".to_owned(),
     };
+
     let mut builder = h2::client::Builder::new();
     builder.enable_push(false).max_header_list_size(RESPONSE_BYTES_MAX as u32);
     let (sender, connection) = builder.handshake(stream).await.map_err(failed)?;
+
     let exchange = async {
         let (response, mut upload) = sender.ready().await?.send_request(request, body.is_none())?;
         if let Some(body) = &body {
             upload.send_data(body.clone(), true)?;
         }
+
         let (head, mut download) = response.await?.into_parts();
         let mut reply = Reply { status: head.status.as_u16(), headers: head.headers, body: Vec::new() };
         if body.is_some() {
@@ -232,6 +256,7 @@ async fn http2(stream: UpstreamStream, request: http::request::Builder, body: Op
         }
         Ok(reply)
     };
+
     // When the connection ends, the exchange still gets what has arrived, or the error.
     let drive = async {
         let _ = connection.await;

@@ -52,6 +52,7 @@ pub(crate) async fn run(worker: Rc<Worker>) {
     let mut changes = worker.shared.routes_changed.subscribe();
     let permits = [(); 2].map(|()| Rc::new(Semaphore::new(ATTEMPTS_MAX)));
     let mut prober = Prober { worker: worker.clone(), watched: HashMap::new(), attempts: HashMap::new(), permits };
+
     let mut has_changed = true;
     loop {
         for request in worker.shared.probes.take() {
@@ -70,10 +71,12 @@ pub(crate) async fn run(worker: Rc<Worker>) {
                 }
             }
         }
+
         if has_changed {
             prober.watch_tasks();
         }
         prober.round();
+
         sleep(TICK).await;
         has_changed = tokio::select! {
             biased;
@@ -95,13 +98,18 @@ impl Prober {
 
     /// Starts the attempts that are due, and forgets the routes whose instances are all ready.
     fn round(&mut self) {
-        let (worker, now, mut probes) = (&self.worker, Instant::now(), Probes::default());
+        let worker = &self.worker;
+        let now = Instant::now();
+        let mut probes = Probes::default();
+
         self.watched.retain(|_, entry| {
             if !worker.shared.routes.load().is_current(entry) {
                 return false;
             }
+
             pick::renew(worker, entry);
-            let (group, mut is_watched) = (entry.upstreams.group(), false);
+            let group = entry.upstreams.group();
+            let mut is_watched = false;
             for member in group.iter().flat_map(|group| &group.members).filter(|member| member.is_wanted()) {
                 // One that has just become ready gets its share in the next round.
                 is_watched |= member.readiness == Readiness::Pending;
@@ -114,11 +122,13 @@ impl Prober {
             }
             is_watched
         });
+
         let mut former = std::mem::take(&mut self.attempts);
         for (target, probe) in probes.0 {
             let mut attempts = former.remove(&target).unwrap_or(Attempts { since: now, next: now, last: None });
             if attempts.next <= now && attempts.last.as_ref().is_none_or(AbortOnDropHandle::is_finished) {
-                let (worker, permits) = (worker.clone(), self.permits[usize::from(probe.is_task)].clone());
+                let worker = worker.clone();
+                let permits = self.permits[usize::from(probe.is_task)].clone();
                 attempts.next = now + ((now - attempts.since) / PAUSE_DIVISOR).min(PAUSE_MAX);
                 attempts.last = Some(AbortOnDropHandle::new(spawn_local(async move {
                     let _permit = permits.acquire().await;

@@ -45,12 +45,16 @@ pub(super) async fn connect(
         new_groups += usize::from(entry.upstreams.group().is_none());
         entry.upstreams.group().is_some() || new_groups <= NEW_GROUPS_MAX
     });
-    let (deadline, mut probes) = (Instant::now() + RESOLVE_TIMEOUT, Probes::default());
+
+    let deadline = Instant::now() + RESOLVE_TIMEOUT;
+    let mut probes = Probes::default();
     entries.iter().for_each(|entry| pick::renew(&worker, entry));
     for entry in &entries {
         pick::resolve(&worker, entry, deadline).await;
         pick::renew(&worker, entry);
-        let (group, now) = (entry.upstreams.group(), Instant::now());
+
+        let group = entry.upstreams.group();
+        let now = Instant::now();
         for member in group.iter().flat_map(|group| &group.members) {
             if probe::is_needed(&worker, entry, member, now) {
                 probes.add(entry, member);

@@ -145,10 +145,12 @@ pub(super) async fn connect(
     // A PROXY header, if the route sends one, names no client.
     let local = SocketAddr::from((Ipv4Addr::LOCALHOST, 1));
     let ends = Ends::new(local, local);
+
     if upstream.is_http2 {
         return Box::pin(connect_http2(worker, upstream, address, &ends, deadline)).await.map(drop);
     }
     let (mut stream, _) = Box::pin(open_within(worker, upstream, address, &ends, None, deadline)).await?;
+
     // The server of a TCP route may close a silent connection, and must get no HTTP request.
     let may_be_published = matches!(address, Address::Ip(_)) && upstream.tls.is_none() && entry.may_probe();
     let opened = Instant::now();
@@ -169,6 +171,7 @@ pub(super) async fn connect(
             Err(_) => {}
         }
     }
+
     if upstream.tls.is_some() {
         // Closing with unread session tickets would reset the connection.
         let _ = timeout_at(deadline, stream.shutdown()).await;

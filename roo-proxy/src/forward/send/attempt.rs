@@ -65,6 +65,7 @@ impl Attempt<'_> {
             Poll::Ready(Ok(())) if self.upload.is_complete() => self.upload.release_buffer(self.buffers),
             Poll::Ready(Ok(())) | Poll::Pending => {}
         }
+
         if self.needs_leave
             && self.may_continue
             && !self.upload.begun
@@ -75,6 +76,7 @@ impl Attempt<'_> {
         }
         let is_asked = !self.needs_leave || self.interims > 0 || self.upload.begun;
         self.connection.activity.starves(self.upload.starved && is_asked && !self.upload.is_over());
+
         loop {
             let head = if self.connection.input.is_empty() { Ok(None) } else { self.head(client) };
             match head {
@@ -89,6 +91,7 @@ impl Attempt<'_> {
                 Poll::Pending => break,
             }
         }
+
         if self.connection.activity.poll_expired(context).is_ready() {
             return Poll::Ready(Err(AttemptError::Late));
         }

@@ -22,16 +22,20 @@ pub(super) async fn unblock<T>(
     if !needs_server {
         return step.await;
     }
-    let (backlog, now) = (&instance.backlog, || instance.age(Instant::now()));
+
+    let backlog = &instance.backlog;
+    let now = || instance.age(Instant::now());
     let began = Instant::now();
     let opened = backlog.open(instance.age(began));
+
     let close_idle = async {
         sleep_until(began + opened.delay()).await;
         let blocked = backlog.record_late(&opened);
         while !backlog.has_served_after(&opened) {
             if let Some(request) = backlog.claim_close(now()) {
                 for queries in &worker.shared.queries {
-                    let (address, request) = (instance.address.clone(), request.clone());
+                    let address = instance.address.clone();
+                    let request = request.clone();
                     // A worker whose queue is full gets the next one.
                     let _ = queries.try_send(WorkerQuery::CloseIdle { address, request });
                 }
@@ -41,6 +45,7 @@ pub(super) async fn unblock<T>(
         drop(blocked);
         pending().await
     };
+
     tokio::select! {
         biased;
         result = step => result.inspect(|_| backlog.record_served(&opened, now())),

@@ -24,6 +24,7 @@ impl Sending<'_> {
             // A former route of the request has buffered only a part. PHP would read an empty body.
             Framing::Chunked | Framing::UntilClose => return Err(Missed::Over(BUFFER_FULL)),
         };
+
         let own_script;
         let script = match outgoing.edits.and_then(|edits| edits.script.as_deref()) {
             Some(script) => script,
@@ -32,13 +33,17 @@ impl Sending<'_> {
                 own_script.as_ref().ok_or(Missed::Over(Failure::NoUpstream))?
             }
         };
+
         let mut connection = self.new_connection(key, picked, client).await?;
         if body_bytes > 0 {
             connection.stream.set_write_options();
         }
-        let (http_head, mut records) = (self.head(picked), self.worker.buffers.take());
+
+        let http_head = self.head(picked);
+        let mut records = self.worker.buffers.take();
         let shape = CgiRequest::new(outgoing, &http_head, body_bytes).write(script, &mut records);
         self.worker.buffers.give(http_head);
+
         connection.stream = Exchange::wrap(connection.stream, shape.map_err(Missed::Over)?, self.entry.origin.clone());
         self.send_and_read_head(connection, records, picked, client, false).await
     }

@@ -39,17 +39,21 @@ impl Sending<'_> {
 
     #[inline(always)]
     fn answered(&mut self, picked: &mut Picked, attempt: &Attempt<'_>, head: usize, now: Instant) {
-        let (instance, upstreams) = (picked.instance(), &self.entry.upstreams);
+        let instance = picked.instance();
+        let upstreams = &self.entry.upstreams;
         let took = now.saturating_duration_since(attempt.began);
         self.entry.measures().upstream_duration.record(took.as_secs_f64());
+
         // A client that uploads slowly must not be able to eject an instance.
         let latency = || attempt.resumed.map_or(took, |resumed| now.saturating_duration_since(resumed));
         let mut status = status(&attempt.connection.input).unwrap_or_default();
         let mut chosen = picked.chosen;
+
         upstreams.end_outage();
         if attempt.is_reused {
             instance.backlog.record_reused(took);
         }
+
         if upstreams.has_latency_limits() {
             if slow::record(self.worker, self.entry, picked, latency(), now) {
                 // This response must not end the ejection that it has caused.
@@ -58,6 +62,7 @@ impl Sending<'_> {
         } else if upstreams.balance == Balance::Latency {
             instance.latency.record(took, instance.age(now));
         }
+
         if picked.has_peers {
             match status {
                 101 => picked.in_flight.begin_stream(),
@@ -85,6 +90,7 @@ impl Sending<'_> {
                 why,
             });
         }
+
         let failure = fault.failure();
         match failure {
             Failure::Timeout => {
@@ -95,6 +101,7 @@ impl Sending<'_> {
             _ => report::log_connect_error(self.worker, self.entry, instance, fault),
         }
         self.failed(picked, Cause::Unconnected(failure));
+
         if fault.suggests_restart() {
             Missed::Down(failure)
         } else if is_member(self.worker, self.entry, picked.instance()) {
@@ -118,6 +125,7 @@ impl Sending<'_> {
         if !reused && matches!(lost, AttemptError::Closed) && attempt.connection.input.is_empty() {
             picked.instance().reset_connection();
         }
+
         let missed = match (self.missed_http2(&lost, &mut attempt), lost) {
             (Some(missed), _) => missed,
             (None, AttemptError::Client(failure)) => return Missed::Over(failure),
@@ -142,6 +150,7 @@ impl Sending<'_> {
             }
             (None, AttemptError::Closed) => Missed::Over(Failure::Reset),
         };
+
         match missed {
             // A stale pooled connection says nothing about the instance.
             Missed::Unsent(_) | Missed::Unheard(_) if reused => {}

@@ -37,9 +37,11 @@ impl Sending<'_> {
         picked: Picked,
         client: &mut D,
     ) -> Result<Picked, SendError> {
-        let (upstreams, instance, chosen) = (&self.entry.upstreams, picked.instance().clone(), picked.chosen);
+        let instance = picked.instance().clone();
+        let chosen = picked.chosen;
         let has_affinity = picked.has_affinity && picked.has_peers;
         drop(picked);
+
         let failure = match missed {
             Missed::Gone => return Err(SendError::Gone),
             Missed::Outdated => {
@@ -55,6 +57,7 @@ impl Sending<'_> {
             return Err(failure.into());
         }
         self.all_out &= chosen != Chosen::Turn;
+
         // A session stays on an instance that has only dropped one request.
         if has_affinity
             && matches!(missed, Missed::Unheard(Failure::Reset))
@@ -66,6 +69,7 @@ impl Sending<'_> {
             self.count_retry(&instance);
             return self.wait_for_instance(client).await;
         }
+
         if self.exclude(&instance)
             && let Some(next) = self.pick_or_queue(true, client).await?
             && self.take_budget(chosen)
@@ -73,22 +77,38 @@ impl Sending<'_> {
             self.count_retry(&instance);
             return Ok(next);
         }
+
         // The wait has ended during the attempt, so its failure may be from before the instance started.
         if std::mem::take(&mut self.awaited_start) && self.hold_reason().is_none() {
             self.restart_connect_timeout();
             return self.wait_for_instance(client).await;
         }
+
+        self.hold_or_fail(&missed, failure, &instance, client).await?;
+        self.wait_for_instance(client).await
+    }
+
+    /// Begins an outage if the instance is down. Then holds the request, or fails it if there is no reason to wait.
+    async fn hold_or_fail<D: Downstream>(
+        &mut self,
+        missed: &Missed,
+        failure: Failure,
+        instance: &Arc<Instance>,
+        client: &mut D,
+    ) -> Result<(), SendError> {
+        let upstreams = &self.entry.upstreams;
         let may_begin_outage =
-            upstreams.may_restart() && self.hold_reason().is_none() && !self.has_healthy_peer(&instance);
+            upstreams.may_restart() && self.hold_reason().is_none() && !self.has_healthy_peer(instance);
         let is_down = matches!(missed, Missed::Down(_))
-            || failure == Failure::Reset && may_begin_outage && attended(client, self.has_stopped(&instance)).await?;
+            || failure == Failure::Reset && may_begin_outage && attended(client, self.has_stopped(instance)).await?;
         if is_down {
             upstreams.begin_outage(self.replacement_timeout(), Instant::now());
         }
+
         let reason = self.hold_reason().filter(|_| is_down || !matches!(failure, Failure::Forbidden | Failure::Tls));
         let reason = reason.ok_or_else(|| final_failure(failure, self.all_out.then(|| upstreams.retry_after())))?;
         self.hold(reason, client).await?;
-        self.wait_for_instance(client).await
+        Ok(())
     }
 
     /// Whether an instance that has dropped a request now refuses connections, or closes them at once.
