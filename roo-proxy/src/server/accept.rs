@@ -52,11 +52,13 @@ pub(crate) async fn run(
     let sweeping = tokio::task::spawn_local(worker.stop.essential(sweep(worker.clone())));
     let answering = tokio::task::spawn_local(worker.stop.essential(inspect::answer(worker.clone(), queries)));
     let banning = tokio::task::spawn_local(worker.stop.essential(banned::wake_watchers(worker.clone())));
+
     let probing =
         (worker.index == 0).then(|| tokio::task::spawn_local(worker.stop.essential(health::run(worker.clone()))));
     let connecting = (worker.index == 0)
         .then(|| tokio::task::spawn_local(worker.stop.essential(crate::forward::readiness::run(worker.clone()))));
     let asking = (worker.index == 0).then(|| tokio::task::spawn_local(crate::forward::domains::run(worker.clone())));
+
     let has_http3 = !http3.is_empty();
     let serving = async {
         let draining = async {
@@ -72,6 +74,7 @@ pub(crate) async fn run(
         worker.tracker.close();
         worker.tracker.wait().await;
     };
+
     tokio::select! {
         () = serving => {}
         // The kernel ends TCP connections, but QUIC clients must be told.
@@ -79,6 +82,7 @@ pub(crate) async fn run(
             tokio::time::sleep(http3::CLOSE_TIMEOUT).await;
         },
     }
+
     sweeping.abort();
     answering.abort();
     banning.abort();

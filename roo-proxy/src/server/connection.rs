@@ -113,19 +113,23 @@ async fn serve_tls(worker: Rc<Worker>, open: ConnectionPermit, socket: TcpStream
     else {
         return;
     };
+
     activity.is_multiplexed(is_http2);
     activity.enter(Phase::Idle);
+
     let session = stream.session();
     let version = session.protocol_version().and_then(|version| version.as_str()).unwrap_or_default();
     let cipher = session.negotiated_cipher_suite().and_then(|suite| suite.suite().as_str()).unwrap_or_default();
     let shown = session.peer_certificates().and_then(|chain| chain.first());
     let peer = peer(&worker, &open, ends).with_certificate(shown);
+
     // HTTP/3 has neither client certificates nor a PROXY header, and needs an SNI.
     let offers_http3 =
         !is_proxied && !is_by_address && !asked.as_ref().is_some_and(|asked| asked.requests_certificate());
     let alt_svc = offers_http3.then(|| worker.shared.alt_svc(ends.destination.port())).flatten();
     let tls = ClientTls { name, is_default, served, asked, certificate, version, cipher, alt_svc };
     record_protocol(&activity, if is_http2 { "HTTP/2" } else { "HTTP/1.1" }, Some(version));
+
     let banned = Banned::new(&worker, ends.source.ip());
     let client = Client::new(worker, open, peer, activity, Some(tls));
     if let Some(certificate) = client.tls.as_ref().and_then(|tls| tls.certificate.clone()) {

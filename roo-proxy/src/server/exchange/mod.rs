@@ -21,7 +21,7 @@ use http::Response;
 use http::header::ALT_SVC;
 use tokio::time::Instant;
 
-use crate::codec::{Framing, Request};
+use crate::codec::{self, Framing, Request};
 use crate::fields::keys;
 use crate::forward::{Body, FinalHead, Outgoing, PendingResponse, Routed, SendError, send};
 use crate::message::failure::Failure;
@@ -31,6 +31,7 @@ use crate::pipeline::{
     PolicyRun, RouteAction, enter_route, failure_reply, has_route_changed, node_health, route_again, route_request,
     route_unknown_host,
 };
+use crate::router::Entry;
 use crate::router::target::Target;
 use crate::telemetry::access_log::End;
 use crate::worker::client::{Client, boxed};
@@ -49,10 +50,13 @@ pub(super) async fn serve<D: Responder>(
     let Observed { record, id, .. } = &mut observed;
     let version = Cell::new(client.worker.shared.routes.version());
     let mut body = Body::untouched(!request.framing.is_empty(), request.is_idempotent());
-    let (mut routed, mut began) = (checked.and_then(|()| route_request(client, request, id)), record.began);
+
+    let mut routed = checked.and_then(|()| route_request(client, request, id));
+    let mut began = record.began;
     if matches!(routed, Err(Failure::UnknownHost)) {
         routed = boxed(|| route_unknown_host(client, request, id)).await;
     }
+
     let (reply, closes) = loop {
         let (entry, target) = match routed {
             Ok(RouteAction::Forward { entry, target }) => (entry, target),
@@ -92,6 +96,7 @@ pub(super) async fn serve<D: Responder>(
             (None, _) => return End::Left,
         };
     };
+
     let mut exchange = Exchange { client, request, id, record, downstream };
     boxed(|| exchange.send_local(reply, None, closes)).await
 }
@@ -135,7 +140,8 @@ impl<D: Responder> Exchange<'_, D> {
         body: &mut Body,
         mut run: Option<&mut PolicyRun<'_>>,
     ) -> Result<(), SendError> {
-        let (client, request) = (self.client, self.request);
+        let client = self.client;
+        let request = self.request;
         let body_rules = match &mut run {
             Some(run) => boxed(|| run.on_request(routed, self.record, self.downstream)).await?,
             None => None,
@@ -145,12 +151,15 @@ impl<D: Responder> Exchange<'_, D> {
             Some(run) if run.is_cache_miss() => boxed(|| run.fetch(routed, self.record, self.downstream)).await?,
             _ => None,
         };
-        let (upgrade, trace) = (self.downstream.upgrade(request), self.record.trace.as_ref());
+
+        let upgrade = self.downstream.upgrade(request);
+        let trace = self.record.trace.as_ref();
         let mut outgoing = Outgoing::new(client, request, target, self.id, upgrade, trace, began);
         if let Some(run) = &run {
             run.edit_request(&mut outgoing);
             self.id = run.response_id(self.id);
         }
+
         // The dispatch listener has no slow clients, and no route that could switch buffering off.
         if !request.framing.is_empty()
             && !client.is_dispatch()
@@ -159,6 +168,7 @@ impl<D: Responder> Exchange<'_, D> {
             boxed(|| buffering::read(client, self.downstream, &mut self.record.received, plan, &mut outgoing, routed))
                 .await?;
         }
+
         let answered = if let Some(answered) = fetched {
             Ok(*answered)
         } else {
@@ -170,23 +180,35 @@ impl<D: Responder> Exchange<'_, D> {
         let answered = answered?;
         let place = answered.place;
         self.record.answered(place);
+
         // The rare cases are boxed to keep this future small.
         match self
             .respond(answered, routed, run.as_deref_mut())
             .inspect_err(|unanswered| unanswered.report(&client.worker, routed.entry, place))?
         {
             AfterHead::Flush => poll_fn(|context| self.poll_flush(context)).await,
-            AfterHead::Relay(relay) => {
-                let relaying = boxed(|| relay.run(client, routed.entry, self.record, self.downstream));
-                while_admitted(client, request, run.as_deref(), relaying).await
-            }
-            AfterHead::Tunnel(answered) => {
-                let closes_idle = !routed.entry.route.get(keys::KEEP_WEBSOCKETS);
-                let tunnel = boxed(|| self.downstream.tunnel(client, self.record, *answered, closes_idle));
-                while_admitted(client, request, run.as_deref(), tunnel).await
-            }
+            AfterHead::Relay(relay) => self.run_relay(relay, routed.entry, run.as_deref()).await,
+            AfterHead::Tunnel(answered) => self.run_tunnel(answered, routed.entry, run.as_deref()).await,
         }
         Ok(())
+    }
+
+    #[inline(always)]
+    fn run_relay(&mut self, relay: Box<Relay>, entry: &Entry, run: Option<&PolicyRun<'_>>) -> impl Future<Output = ()> {
+        let relaying = boxed(|| relay.run(self.client, entry, self.record, self.downstream));
+        while_admitted(self.client, self.request, run, relaying)
+    }
+
+    #[inline(always)]
+    fn run_tunnel(
+        &mut self,
+        answered: Box<PendingResponse>,
+        entry: &Entry,
+        run: Option<&PolicyRun<'_>>,
+    ) -> impl Future<Output = ()> {
+        let closes_idle = !entry.route.get(keys::KEEP_WEBSOCKETS);
+        let tunnel = boxed(|| self.downstream.tunnel(self.client, self.record, *answered, closes_idle));
+        while_admitted(self.client, self.request, run, tunnel)
     }
 
     /// Parses the upstream's response head, runs the response phase, and queues the head with a small body.
@@ -197,7 +219,8 @@ impl<D: Responder> Exchange<'_, D> {
         routed: &Routed<'_>,
         mut run: Option<&mut PolicyRun<'_>>,
     ) -> Result<AfterHead, SendError> {
-        let (worker, is_head) = (&self.client.worker, self.request.is_head());
+        let worker = &self.client.worker;
+        let is_head = self.request.is_head();
         let ends_with_head = D::HAS_END_STREAM && answered.ends_with_head();
         let FinalHead { mut response, framing, reusable } = match answered.read(is_head) {
             Ok(head) => head,
@@ -206,6 +229,7 @@ impl<D: Responder> Exchange<'_, D> {
                 answered.read_again(is_head)?
             }
         };
+
         let is_upgrade = self.downstream.check_upgrade(&response)?;
         self.record.record_response(routed.entry, self.request, &response, answered.answered);
         let framing = if ends_with_head { Framing::None } else { framing };
@@ -218,26 +242,20 @@ impl<D: Responder> Exchange<'_, D> {
             answered.discard(worker, framing, reusable);
             return Err(SendError::Intercepted);
         };
+
         if is_upgrade {
             let status = self.downstream.send_upgrade(self.client, response, self.id);
             self.record.status = Some(status.map_err(|_| SendError::Gone)?);
             consume(&mut answered.connection.input, answered.head);
             return Ok(AfterHead::Tunnel(Box::new(answered)));
         }
+
         self.client.announce_http3(&mut response);
         self.record.status = Some(response.status);
         let whole = answered.complete_body_bytes(edited);
-        let body = whole.or(ends_with_head.then_some(0));
-        let sent = self.downstream.send_response(UpstreamResponse {
-            head: &response,
-            id: self.id,
-            date: &worker.date.borrow(),
-            framing: edited,
-            body: body.map(|bytes| &answered.connection.input[answered.head..][..bytes]),
-            upstream: &answered,
-            reusable,
-        });
-        let sent = sent.map_err(|_| SendError::Gone);
+        let body_bytes = whole.or(ends_with_head.then_some(0));
+        let sent = self.queue_response(&response, &answered, edited, body_bytes, reusable);
+
         let Some(bytes) = whole else {
             let kind = BodyKind::of(&response, framing);
             consume(&mut answered.connection.input, answered.head);
@@ -251,6 +269,28 @@ impl<D: Responder> Exchange<'_, D> {
         sent?;
         self.record.sent = bytes as u64;
         Ok(AfterHead::Flush)
+    }
+
+    /// Queues the response head. `body_bytes` is set if the whole body has arrived, which is then queued too.
+    #[inline(always)]
+    fn queue_response(
+        &mut self,
+        head: &codec::Response<'_>,
+        answered: &PendingResponse,
+        framing: Framing,
+        body_bytes: Option<usize>,
+        reusable: bool,
+    ) -> Result<(), SendError> {
+        let sent = self.downstream.send_response(UpstreamResponse {
+            head,
+            id: self.id,
+            date: &self.client.worker.date.borrow(),
+            framing,
+            body: body_bytes.map(|bytes| &answered.connection.input[answered.head..][..bytes]),
+            upstream: answered,
+            reusable,
+        });
+        sent.map_err(|_| SendError::Gone)
     }
 
     /// Sends the local reply to a request without an upstream response, on a route with policies.
@@ -273,10 +313,13 @@ impl<D: Responder> Exchange<'_, D> {
         if let Some(value) = self.client.local_alt_svc(&response) {
             response.headers_mut().insert(ALT_SVC, value.clone());
         }
+
         let is_head = self.request.is_head();
         let bytes = if is_head { 0 } else { response.body().len() };
         self.record.status = Some(response.status().as_u16());
-        let (date, streamed) = (&self.client.worker.date, body.as_ref().map(|body| body.framing()));
+
+        let date = &self.client.worker.date;
+        let streamed = body.as_ref().map(|body| body.framing());
         let sent = self.downstream.send_local(LocalResponse {
             response,
             id: self.id,
@@ -285,6 +328,7 @@ impl<D: Responder> Exchange<'_, D> {
             closes,
             streamed,
         });
+
         match (sent, body.filter(|_| !is_head)) {
             (Ok(()), Some(body)) => {
                 let sending = boxed(|| streamed::send(body, self.client, self.record, self.downstream));

@@ -116,6 +116,7 @@ impl ReadAhead {
                 }
                 Ok(true) | Err(_) => return Poll::Ready(UpstreamEnd::Closed),
             }
+
             ready!(spool.turns.poll_ready(context));
             let space = match ready!(spool.poll_ready(context)) {
                 Ok(space) => space,
@@ -126,6 +127,7 @@ impl ReadAhead {
                     continue;
                 }
             };
+
             let expected = if self.has_length { self.decoder.expects() } else { u64::MAX };
             let mut read = BytesMut::new();
             match ready!(poll_more(context, upstream, &mut read, expected.min(space as u64) as usize)) {
@@ -133,6 +135,7 @@ impl ReadAhead {
                 Ok(_) => {}
                 Err(_) => return Poll::Ready(UpstreamEnd::Failed),
             }
+
             spool.push(&read);
             spool.turns.spend(read.len());
             self.undecoded.unsplit(read);

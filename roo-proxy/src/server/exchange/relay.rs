@@ -78,6 +78,15 @@ struct SlowClient {
     permit: Option<read_ahead::Permit>,
 }
 
+/// The idle timeouts of a response that is a stream.
+#[derive(Clone, Copy)]
+struct StreamTimeouts {
+    /// While the client does not read.
+    blocked: Patience,
+    /// While the upstream sends nothing.
+    silent: Patience,
+}
+
 impl Relay {
     pub(super) fn new(
         answered: PendingResponse,
@@ -113,18 +122,12 @@ impl Relay {
         client: &mut D,
     ) {
         let worker = &*connection.worker;
-        let patience = Patience::of(&entry.route, &worker.shared.config.timeouts);
-        // Otherwise the body timeout notices a dead upstream before TCP keepalive would.
-        if self.kind.is_stream || patience.body > keepalive::TIMEOUT {
-            self.upstream.set_socket_options();
-        }
-        // A stream may be silent for as long as a WebSocket, but its client must still read.
-        let stream_timeouts = (self.kind.is_stream && entry.route.body_timeout.is_none())
-            .then(|| (patience, Patience { body: patience.body.max(patience.tunnel), ..patience }));
+        let stream_timeouts = self.prepare_timeouts(Patience::of(&entry.route, &worker.shared.config.timeouts), entry);
         let _waiting = (D::HAS_END_STREAM && stream_timeouts.is_some()).then(|| connection.activity.wait());
-        if let Some((_, silent)) = stream_timeouts.filter(|_| !D::HAS_END_STREAM) {
+        if let Some(StreamTimeouts { silent, .. }) = stream_timeouts.filter(|_| !D::HAS_END_STREAM) {
             connection.activity.allow(silent);
         }
+
         // Saves reading the clock if nothing has to be waited for.
         record.ended = Some(self.answered);
         let sent = poll_fn(|context| {
@@ -133,28 +136,10 @@ impl Relay {
                 return polled;
             }
             record.ended = None;
-            self.report_progress();
-            self.upstream.gather(context);
-            if let Poll::Ready(abort) = client.poll_aborted(context) {
-                return Poll::Ready(Err(abort));
-            }
-            if self.is_blocked && client.bytes_ahead() > self.bytes_ahead {
-                self.bytes_ahead = client.bytes_ahead();
-                self.upstream.activity.moved();
-            }
-            if self.is_blocked || self.upstream.spool.is_some() {
-                if self.poll_slow_client(context, connection, entry, D::QUEUED_BYTES).is_ready() {
-                    return Poll::Ready(Err(Abort::Timeout));
-                }
-            } else if let Some(slow) = &mut self.slow {
-                slow.stall.clear();
-            }
-            if let Some((blocked, silent)) = stream_timeouts {
-                self.upstream.activity.allow(if self.is_blocked { blocked } else { silent });
-            }
-            self.upstream.activity.poll_expired(context).map(|()| Err(Abort::Timeout))
+            self.poll_waiting(context, connection, entry, client, stream_timeouts).map(Err)
         })
         .await;
+
         self.report_progress();
         if let Some(cause) = self.upstream_failure(&sent) {
             report::body_failed(entry, &mut self.upstream, cause);
@@ -168,6 +153,7 @@ impl Relay {
             record.invalid_body(malformed);
         }
         client.finish(record.end, Some(&mut self.upstream)).await;
+
         if sent.is_ok() && self.upload.has_rest(record.status) {
             // The duration of a request ends with its response.
             record.ended.get_or_insert_with(Instant::now);
@@ -177,9 +163,58 @@ impl Relay {
             poll_fn(|context| self.poll_rest_of_upload(context, client)).await;
             record.received = client.received();
         }
+
         worker.buffers.give(self.upload.take_buffer());
         let is_complete = sent.is_ok() && self.upload.is_complete() && !self.body.is_irregular();
         worker.release(self.upstream, is_complete && self.reusable);
+    }
+
+    /// Enables TCP keepalive if it is needed. Returns the timeouts of a stream, unless the route sets a body timeout.
+    fn prepare_timeouts(&mut self, patience: Patience, entry: &Entry) -> Option<StreamTimeouts> {
+        // Otherwise the body timeout notices a dead upstream before TCP keepalive would.
+        if self.kind.is_stream || patience.body > keepalive::TIMEOUT {
+            self.upstream.set_socket_options();
+        }
+
+        // A stream may be silent for as long as a WebSocket, but its client must still read.
+        (self.kind.is_stream && entry.route.body_timeout.is_none()).then(|| StreamTimeouts {
+            blocked: patience,
+            silent: Patience { body: patience.body.max(patience.tunnel), ..patience },
+        })
+    }
+
+    /// Runs while the response cannot move. Ready if the client aborts, a timeout expires or the response is evicted.
+    #[inline(always)]
+    fn poll_waiting<D: Responder>(
+        &mut self,
+        context: &mut Context<'_>,
+        connection: &Client,
+        entry: &Entry,
+        client: &mut D,
+        stream_timeouts: Option<StreamTimeouts>,
+    ) -> Poll<Abort> {
+        self.report_progress();
+        self.upstream.gather(context);
+        if let Poll::Ready(abort) = client.poll_aborted(context) {
+            return Poll::Ready(abort);
+        }
+
+        if self.is_blocked && client.bytes_ahead() > self.bytes_ahead {
+            self.bytes_ahead = client.bytes_ahead();
+            self.upstream.activity.moved();
+        }
+        if self.is_blocked || self.upstream.spool.is_some() {
+            if self.poll_slow_client(context, connection, entry, D::QUEUED_BYTES).is_ready() {
+                return Poll::Ready(Abort::Timeout);
+            }
+        } else if let Some(slow) = &mut self.slow {
+            slow.stall.clear();
+        }
+
+        if let Some(StreamTimeouts { blocked, silent }) = stream_timeouts {
+            self.upstream.activity.allow(if self.is_blocked { blocked } else { silent });
+        }
+        self.upstream.activity.poll_expired(context).map(|()| Abort::Timeout)
     }
 
     /// What the upstream did wrong after the response head, if anything.
@@ -233,6 +268,7 @@ impl Relay {
         if slow.read_ahead.is_some() && slow.permit.is_none() {
             slow.permit = read_ahead::permit(connection);
         }
+
         let idle_since = self.upstream.activity.idle_since();
         if let Some(read_ahead) = slow.read_ahead.as_mut().filter(|_| self.upload.is_over())
             && slow.permit.is_some()
@@ -243,6 +279,7 @@ impl Relay {
             } else if let Some(request) = &mut self.upstream.in_flight {
                 request.set_complete(true);
             }
+
             slow.read_ahead = None;
             let activity = worker.sweep.activity();
             activity.allow(Patience::of(&entry.route, &worker.shared.config.timeouts));
@@ -256,6 +293,7 @@ impl Relay {
             // Reading ahead is no progress of the client.
             self.upstream.activity.set_idle_since(idle_since);
         }
+
         let unread = match self.upstream.stream.socket() {
             Some(socket) => slow.source.measure(socket, self.upstream.activity.bytes().0),
             None => self.upstream.http2().map_or(0, |exchange| exchange.window_bytes()),
@@ -282,6 +320,7 @@ impl Relay {
             Poll::Ready(Err(UploadFault::Upstream)) => self.upload.refuse(),
             Poll::Ready(Ok(())) | Poll::Pending => {}
         }
+
         let buffers = &connection.worker.buffers;
         let turn_end = self.body.content() + TURN_BYTES;
         while !self.has_ended {
@@ -325,6 +364,7 @@ impl Relay {
                 }
             }
         }
+
         self.is_blocked = true;
         client.poll_flush(context)
     }

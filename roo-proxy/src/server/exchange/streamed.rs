@@ -35,14 +35,17 @@ struct Transfer {
 
 /// Sends the body, and records how that ended. The next piece is produced only once the client has taken the last.
 pub(super) async fn send<D: Responder>(body: Box<StreamedBody>, client: &Client, record: &mut Record, to: &mut D) {
-    let (activity, timeout) = (client.worker.sweep.activity(), client.activity.pause_max());
+    let activity = client.worker.sweep.activity();
+    let timeout = client.activity.pause_max();
     activity.allow(Patience { body: timeout, tunnel: timeout });
     activity.enter(Phase::Exchange);
+
     let transform = if body.framing() == Framing::Chunked { TransformedBody::MEMORY_BYTES } else { 0 };
     let held = D::QUEUED_BYTES + transform;
     let mut transfer = Transfer { body, piece: Bytes::new(), piece_bytes: 0, sent: 0, has_ended: false, activity };
     let mut stall = Stall::default();
     let mut bytes_ahead = 0;
+
     let sent = poll_fn(|context| {
         if let Poll::Ready(sent) = transfer.poll_send(context, to) {
             return Poll::Ready(sent);
@@ -50,6 +53,7 @@ pub(super) async fn send<D: Responder>(body: Box<StreamedBody>, client: &Client,
         if let Poll::Ready(abort) = to.poll_aborted(context) {
             return Poll::Ready(Err(abort));
         }
+
         if to.bytes_ahead() > bytes_ahead {
             bytes_ahead = to.bytes_ahead();
             transfer.activity.moved();
@@ -62,6 +66,7 @@ pub(super) async fn send<D: Responder>(body: Box<StreamedBody>, client: &Client,
         transfer.activity.poll_expired(context).map(|()| Err(Abort::Timeout))
     })
     .await;
+
     record.sent = transfer.sent;
     record.end = sent.map_or_else(End::from, |()| End::Whole);
     to.finish(record.end, None).await;

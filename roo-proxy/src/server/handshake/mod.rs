@@ -12,6 +12,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use futures_util::FutureExt;
+use rustls::ServerConfig;
 use rustls::server::Acceptor;
 use tokio::io::AsyncWriteExt;
 use tokio::time::Instant;
@@ -56,8 +57,8 @@ pub(crate) struct Accepted {
 ///
 /// How it ended otherwise; the client has been told by an alert where it can be.
 pub(crate) async fn accept(worker: &Rc<Worker>, stream: Stream, port: u16, ends: &Ends) -> Result<Accepted, Handshake> {
-    let source = ends.source.ip();
-    let (began, within) = (Instant::now(), worker.shared.config.timeouts.handshake);
+    let began = Instant::now();
+    let within = worker.shared.config.timeouts.handshake;
     let mut start = tokio::time::timeout(within, LazyConfigAcceptor::new(Acceptor::default(), stream))
         .await
         .map_err(|_| Handshake::Timeout)?
@@ -67,47 +68,28 @@ pub(crate) async fn accept(worker: &Rc<Worker>, stream: Stream, port: u16, ends:
     if acme::is_asked_by(&start.client_hello()) {
         return Err(boxed(|| acme::answer(worker, start, within)).await);
     }
+
     let mut routed = routed_name(worker, &start, port);
     if routed.is_none() {
         boxed(|| await_domain(worker, &start)).await;
         routed = routed_name(worker, &start, port);
     }
-    let mut is_by_address = false;
-    if routed.is_none() && start.client_hello().server_name().is_none() {
-        routed = address::route(&worker.shared, ends, port);
-        is_by_address = routed.is_some();
-    }
-    let is_default = routed.is_none() || is_by_address;
-    let routed = routed.map(|(name, entry)| (name, Some(entry)));
-    let Some((name, entry)) =
-        routed.or_else(|| default_route(&worker.shared, start.client_hello().server_name(), port))
-    else {
+    let Some(Selected { name, entry, is_default, is_by_address }) = select(worker, &start, routed, port, ends) else {
         refuse(start.io).await;
         return Err(Handshake::UnknownName);
     };
+
     let mut served = ready_certificate(&worker.shared, &name, entry.as_deref());
     if served.is_none() {
-        // Browsers always send ALPN; nginx and many load balancers do not.
-        let is_proxy = start.client_hello().alpn().is_none() || worker.shared.is_trusted_proxy(source);
-        served = boxed(|| first_certificate(worker, &name, entry.as_deref(), is_proxy)).await;
-        // An expired certificate tells the client more than a failed handshake.
-        served = served.or_else(|| worker.shared.tls.certificates.load().find(&name).cloned());
+        served = boxed(|| await_certificate(worker, &start, &name, entry.as_deref(), ends)).await;
     }
     let Some(served) = served else {
         refuse(start.io).await;
         return Err(Handshake::NoCertificate);
     };
+
     let asked = entry.as_ref().filter(|_| !served.is_temporary).and_then(|entry| entry.asked.clone());
-    let mut config = match &asked {
-        _ if served.is_temporary => {
-            Arc::new(acme::config(served.key_for(&[]).clone(), b"http/1.1").map_err(|_| Handshake::Failed)?)
-        }
-        None => worker.tls.of(&start.client_hello()),
-        Some(asked) => asked.configs(&worker.shared.tls).ok_or(Handshake::Failed)?.of(&start.client_hello()),
-    };
-    if is_by_address {
-        config = address::with_certificate(config, &served, &start.client_hello());
-    }
+    let config = server_config(worker, &start, &served, asked.as_deref(), is_by_address)?;
     start.io.hold();
     let turn = handshake_share::turn().await;
     let accepting = start.into_stream(config);
@@ -117,12 +99,13 @@ pub(crate) async fn accept(worker: &Rc<Worker>, stream: Stream, port: u16, ends:
         Ok(stream) => stream,
         Err((error, io)) => {
             if let Some(entry) = &entry {
-                client_auth::log_refusal(entry, source, &error);
+                client_auth::log_refusal(entry, ends.source.ip(), &error);
             }
             boxed(|| send_alert(io)).await;
             return Err(Handshake::Failed);
         }
     };
+
     served.note_use();
     stream.get_mut().0.release();
     // With room for the frame or the head that comes with a piece.
@@ -131,6 +114,69 @@ pub(crate) async fn accept(worker: &Rc<Worker>, stream: Stream, port: u16, ends:
     let stream = Secured::new(stream);
     let certificate = entry.and_then(|entry| client_auth::certificate(&stream, &entry));
     Ok(Accepted { stream, name, is_default, served, is_http2, asked, certificate, is_by_address })
+}
+
+/// The name of a handshake's certificate, and the route whose `client_tls` applies. The flags are those of [`Accepted`].
+struct Selected {
+    name: HostName,
+    entry: Option<Arc<Entry>>,
+    is_default: bool,
+    is_by_address: bool,
+}
+
+/// Takes the route of the SNI, else that of the IP address for a client without an SNI, else the default route.
+fn select(
+    worker: &Worker,
+    start: &StartHandshake<Stream>,
+    by_sni: Option<(HostName, Arc<Entry>)>,
+    port: u16,
+    ends: &Ends,
+) -> Option<Selected> {
+    if let Some((name, entry)) = by_sni {
+        return Some(Selected { name, entry: Some(entry), is_default: false, is_by_address: false });
+    }
+
+    if start.client_hello().server_name().is_none()
+        && let Some((name, entry)) = address::route(&worker.shared, ends, port)
+    {
+        return Some(Selected { name, entry: Some(entry), is_default: true, is_by_address: true });
+    }
+
+    let (name, entry) = default_route(&worker.shared, start.client_hello().server_name(), port)?;
+    Some(Selected { name, entry, is_default: true, is_by_address: false })
+}
+
+/// Waits for a certificate that is not ready yet.
+async fn await_certificate(
+    worker: &Worker,
+    start: &StartHandshake<Stream>,
+    name: &HostName,
+    entry: Option<&Entry>,
+    ends: &Ends,
+) -> Option<Arc<Served>> {
+    // Browsers always send ALPN; nginx and many load balancers do not.
+    let is_proxy = start.client_hello().alpn().is_none() || worker.shared.is_trusted_proxy(ends.source.ip());
+    let served = first_certificate(worker, name, entry, is_proxy).await;
+
+    // An expired certificate tells the client more than a failed handshake.
+    served.or_else(|| worker.shared.tls.certificates.load().find(name).cloned())
+}
+
+fn server_config(
+    worker: &Worker,
+    start: &StartHandshake<Stream>,
+    served: &Served,
+    asked: Option<&Asked>,
+    is_by_address: bool,
+) -> Result<Arc<ServerConfig>, Handshake> {
+    let config = match asked {
+        _ if served.is_temporary => {
+            Arc::new(acme::config(served.key_for(&[]).clone(), b"http/1.1").map_err(|_| Handshake::Failed)?)
+        }
+        None => worker.tls.of(&start.client_hello()),
+        Some(asked) => asked.configs(&worker.shared.tls).ok_or(Handshake::Failed)?.of(&start.client_hello()),
+    };
+    Ok(if is_by_address { address::with_certificate(config, served, &start.client_hello()) } else { config })
 }
 
 /// The name asked for and its route, if it has one over TLS: that of the port it came to before others.

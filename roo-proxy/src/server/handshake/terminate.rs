@@ -29,6 +29,7 @@ pub(crate) async fn accept(
     let within = worker.shared.config.timeouts.handshake;
     let start = timeout(within, LazyConfigAcceptor::new(Acceptor::default(), stream)).await;
     let start = start.map_err(|_| Handshake::Timeout)?.map_err(|_| Handshake::Failed)?;
+
     let name = start.client_hello().server_name().and_then(|name| HostName::parse(name).ok());
     let name = name.or_else(|| worker.shared.config.default_sni.clone()).ok_or(Handshake::UnknownName)?;
     // A `*` route uses the certificates of other routes. No client may cause an order through it.
@@ -37,6 +38,7 @@ pub(crate) async fn accept(
         refuse(start.io).await;
         return Err(Handshake::NoCertificate);
     };
+
     let configs = match &entry.asked {
         None => &*worker.tls,
         Some(asked) => asked.configs(&worker.shared.tls).ok_or(Handshake::Failed)?,
@@ -45,6 +47,7 @@ pub(crate) async fn accept(
     let mut config = Arc::unwrap_or_clone(configs.of(&hello));
     let offered = hello.alpn().into_iter().flatten();
     config.alpn_protocols = offered.filter(|protocol| *protocol == POSTGRESQL).take(1).map(<[u8]>::to_vec).collect();
+
     let turn = handshake_share::turn().await;
     let accepting = start.into_stream(Arc::new(config));
     drop(turn);
@@ -52,6 +55,7 @@ pub(crate) async fn accept(
     let stream = stream.map_err(|_| Handshake::Timeout)?;
     let stream =
         stream.inspect_err(|error| client_auth::log_refusal(entry, client, error)).map_err(|_| Handshake::Failed)?;
+
     served.note_use();
     Ok(Secured::new(stream))
 }

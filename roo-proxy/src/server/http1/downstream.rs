@@ -131,6 +131,7 @@ where
             self.buffered = Some(buffered);
             return polled;
         }
+
         let encoder = Encoder::new(self.request.framing);
         loop {
             let input = &mut self.connection.input;

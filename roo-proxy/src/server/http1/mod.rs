@@ -58,6 +58,7 @@ where
     // Who was too slow before is not waited for again.
     let mut goodbye = GOODBYE_WITHIN;
     let mut awaited = None;
+
     let after = loop {
         let next = match awaited.take() {
             Some(next) => next,
@@ -74,6 +75,7 @@ where
             }
             Next::End | Next::Late => break AfterResponse::LingeringClose,
         };
+
         if after != AfterResponse::KeepAlive {
             break after;
         }
@@ -82,6 +84,7 @@ where
             tokio::task::coop::consume_budget().await;
         }
     };
+
     if after != AfterResponse::Abort {
         boxed(|| connection.close(goodbye, after == AfterResponse::Close)).await;
     }
@@ -113,12 +116,14 @@ where
                 }
                 Err(fault) => Some(boxed(|| self.refuse((*fault).into())).await),
             };
+
             let Some(after) = after else {
                 self.input = BytesMut::from(&head[..]);
                 client.worker.buffers.give(head);
                 continue;
             };
             client.worker.buffers.give(head);
+
             let is_idle = after == AfterResponse::KeepAlive && self.input.is_empty();
             if !is_idle || client.asked.get() < 2 || Crowd::of(&client.worker) != Crowd::Few {
                 return after;

@@ -59,6 +59,7 @@ impl PortManager {
     fn follow(&self) {
         let ports = &self.0.stream_ports;
         let wanted: BTreeSet<_> = self.0.routes.load().stream_ports(&ports.https).collect();
+
         let failed = ports.change(|open| {
             let key =
                 |own: &OpenPort| own.port.service.is_none().then(|| (own.port.transport, own.port.address.port()));
@@ -66,12 +67,14 @@ impl PortManager {
                 let Port { transport, address, .. } = &*own.port;
                 tracing::info!(%transport, %address, "closed a port that no route uses any more");
             }
+
             let mut present: BTreeSet<_> = open.iter().filter_map(key).collect();
             let mut failed = Vec::new();
             for &(transport, port) in &wanted {
                 if present.contains(&(transport, port)) {
                     continue;
                 }
+
                 let addresses: Vec<_> = ports.ips.iter().map(|ip| SocketAddr::new(*ip, port)).collect();
                 match self.bind(transport, &addresses, present.len()) {
                     Ok(bound) => {
@@ -87,6 +90,7 @@ impl PortManager {
             }
             failed
         });
+
         let before = ports.failed.swap(Arc::new(failed.clone()));
         for StreamPortView { transport, address, error } in failed.iter().filter(|fault| !before.contains(fault)) {
             let reason = error.as_deref();

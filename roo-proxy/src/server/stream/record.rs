@@ -101,15 +101,19 @@ impl Record {
         let state = state(&entry)?.clone();
         let others = entry.open.fetch_add(1, Ordering::Relaxed);
         state.open_gauge.increment(1.0);
+
         let max = entry.route.settings().stream.and_then(|stream| stream.max_connections);
         let max = max.or((transport == Transport::Udp).then_some(UDP_SESSIONS_DEFAULT));
         let is_full = is_full || max.is_some_and(|max| others >= max);
-        let (shared, client) = (&worker.shared, ends.source.ip());
+
+        let shared = &worker.shared;
+        let client = ends.source.ip();
         let by_rules =
             || Some(state.client_rules.iter().find_map(|rule| rule.refusal(&shared.admission, client))?.reason);
         let refusal = shared.refuses_banned(client).then_some(BANNED.reason);
         let refusal = refusal.or_else(|| entry.route.stream_refusal(Some(client))).or_else(by_rules);
         let refusal = refusal.or(is_full.then_some(TOO_MANY));
+
         let record = Record {
             worker: worker.clone(),
             entry,

@@ -84,10 +84,12 @@ async fn serve_own_port(
     mut socket: TcpStream,
     peer: SocketAddr,
 ) -> Option<()> {
-    let (worker, number) = (&counted.worker, port.address.port());
+    let worker = &counted.worker;
+    let number = port.address.port();
     if counted.is_over_limit {
         return None;
     }
+
     let mut ends = Ends::new(peer, socket.local_addr().ok()?);
     let mut hello = Hello::default();
     let entry = match port.use_service() {
@@ -96,6 +98,7 @@ async fn serve_own_port(
             if contains(&worker.shared.config.proxy_protocol_from, ends.source.ip()) {
                 ends = boxed(|| read_proxy_header(worker, &mut socket, ends, false)).await?;
             }
+
             let find = |name| worker.shared.routes.load().find_stream((Transport::Tcp, number), name).cloned();
             let terminates_all = find(None).map(|any| any.route.terminates_tls());
             if terminates_all == Some(true) || worker.shared.routes.load().has_sni_rules(number) {
@@ -110,6 +113,7 @@ async fn serve_own_port(
             find(hello.name.as_ref())?
         }
     };
+
     serve(worker, entry, socket, ends, hello.is_postgres).await;
     Some(())
 }

@@ -227,8 +227,10 @@ impl Session {
             || upstream.peer_addr().is_ok_and(|address| address.port() == DNS_PORT);
         let idle_after_response =
             entry.route.idle_timeout.unwrap_or(if is_dns { DNS_IDLE_TIMEOUT_DEFAULT } else { idle });
+
         let mut timer = pin!(tokio::time::sleep(idle.min(CHECK_INTERVAL)));
-        let (mut has_answered, mut is_closing) = (false, false);
+        let mut has_answered = false;
+        let mut is_closing = false;
         let mut is_first_check = true;
         while !self.is_refused.get() {
             tokio::select! {
@@ -253,7 +255,8 @@ impl Session {
                     }
 
                     let idle = if has_answered { idle_after_response } else { idle };
-                    let (now, expires) = (Instant::now(), self.active_at.get() + idle);
+                    let now = Instant::now();
+                    let expires = self.active_at.get() + idle;
                     let is_routed = self.listener.entry().is_some_and(|current| current.id == entry.id);
                     if is_closing || expires <= now || !is_routed || !stream::is_in_rotation(worker, entry, picked) {
                         return true;
