@@ -105,8 +105,10 @@ impl Span {
         let authority = authority.rsplit(|byte| *byte == b'@').next().unwrap_or_default();
         let user_agent = fields.iter().find(|field| field.name.eq_ignore_ascii_case(b"user-agent"));
         let state = fields.of_kind(Kind::TraceState).filter(|_| trace.goes_on()).collect::<Vec<_>>().join(&b',');
+
         let mut target = Vec::new();
         masked(&mut target, truncated(request.path.as_bytes(), TARGET_BYTES_MAX), AccessFormat::Combined);
+
         Span {
             trace_id: from_hex(trace.trace()),
             span_id: from_hex(trace.span()),

@@ -155,21 +155,25 @@ impl Upstreams {
 
     /// Decides whether the instance is stalled. Returns whether it may have the caller's request, if only as a probe.
     pub(crate) fn check_stall(&self, group: &Group, instance: &Instance, may_probe: bool, now: u64) -> bool {
-        let (own, stalled_at) = (&instance.progress, instance.progress.stalled_at.load(Relaxed));
+        let own = &instance.progress;
+        let stalled_at = own.stalled_at.load(Relaxed);
         let own_usual = own.usual.load(Relaxed);
         if stalled_at == 0 && !own.samples(now, OVERDUE_MIN, SLOW_MIN, false).any(|(.., is_late)| is_late) {
             return true;
         }
+
         let peers: Vec<_> = group.peers(instance).map(|(peer, share)| (&peer.progress, share)).collect();
         let usual = peers.iter().map(|(peer, _)| peer.usual.load(Relaxed)).max().unwrap_or_default();
         let slow = slow_after(usual);
         // An instance may always be somewhat slower than its peers.
         let overdue = overdue_after(if own_usual < slow { usual.max(own_usual) } else { usual });
+
         let samples = |limit| own.samples(now, limit, slow, false);
         let late = || samples(overdue).filter(|(.., is_late)| *is_late);
         let of_peer = |peer: &Progress, limit| outcomes(peer.samples(now, overdue, limit, true));
         let of_peers = |limit| peers.iter().map(|(peer, share)| (of_peer(peer, limit), *share)).collect::<Vec<_>>();
         let is_worse = |limit| is_clearly_worse(outcomes(samples(limit)), 1, &of_peers(limit));
+
         if stalled_at == 0 {
             let is_overtaken = |start| peers.iter().any(|(peer, _)| peer.finished_at.load(Relaxed) >= start);
             let is_new = late().any(|(_, start, _)| start >= own.recovered_at.load(Relaxed) && is_overtaken(start));
@@ -189,6 +193,7 @@ impl Upstreams {
             own.stalled_at.store(0, Relaxed);
             return true;
         }
+
         let is_probe = may_probe && now >= own.probe_at.load(Relaxed);
         if is_probe {
             let pause = self.short_probe_pause(group, instance, now).unwrap_or(self.ejection.time_out(u32::MAX));

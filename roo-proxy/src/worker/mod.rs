@@ -100,6 +100,7 @@ impl Worker {
         let WorkerParams { index, shared, tls, stop, names, queries } = seed;
         shared.budget.install();
         shared.worker_limits.install();
+
         let pool = Pool::new(shared.config.limits.idle_upstream_connections);
         let worker = Rc::new(Worker {
             index,

@@ -67,6 +67,7 @@ impl Record {
             info.requests.set(info.requests.get() + 1);
         }
         client.worker.requests().fetch_add(1, Ordering::Relaxed);
+
         let mut record = Record {
             entry: None,
             destination: None,
@@ -92,6 +93,7 @@ impl Record {
             _exchanging: client.activity.exchange(),
             client,
         };
+
         if let (Some(_), Some(request)) = (record.client.worker.spans.queue(), request) {
             record.span = begin_span(&record.client, request, id, &mut record.trace);
             if record.span.is_some() {
@@ -288,6 +290,7 @@ impl Drop for Record {
             // A second panic, in a recorder say, would end the process.
             return;
         }
+
         // The client went away before there was an answer.
         let status = self.status.unwrap_or(499);
         let duration = self.ended.unwrap_or_else(Instant::now).saturating_duration_since(self.began);
@@ -302,6 +305,7 @@ impl Drop for Record {
         if let Some(entry) = &self.entry {
             entry.measures().bytes(&entry.origin, self.received, self.sent);
         }
+
         if let Some(reason) = self.error {
             worker.measures.refusal(self.entry.as_ref(), reason);
             if let (Some(entry), Some(note)) = (&self.entry, &self.note)
@@ -310,9 +314,11 @@ impl Drop for Record {
                 metrics::hidden_failure(&entry.origin);
             }
         }
+
         if let Some(span) = self.span.take() {
             self.end_span(span, duration);
         }
+
         if let (Some(journal), Some(note)) = (&worker.journal, self.note.take()) {
             let summary = Summary {
                 peer: &self.client.peer,

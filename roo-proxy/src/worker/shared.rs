@@ -139,9 +139,11 @@ impl Shared {
         let own = config.other_listeners.iter().copied().chain(listeners.addresses().map(|(_, address)| address));
         let https = listeners.addresses().find(|(scheme, _)| *scheme == Scheme::Https);
         let own_https_port = https.map_or(0, |(_, address)| address.port());
+
         let budget = Arc::new(Budget::unlimited(listeners.workers()));
         // Files must leave the descriptors to connections and to the store.
         let files_max = (config.limits.connections as u64 / 8).max(16);
+
         Shared {
             spools: Arc::new(Storage::new(budget.clone(), files_max)),
             budget,

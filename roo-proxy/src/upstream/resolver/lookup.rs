@@ -132,6 +132,7 @@ impl Resolver {
             return self.tasks(name).await;
         }
         let Some(server) = &self.server else { return ask_system(name).await };
+
         // A service's own name has one virtual address, which would hide a failed task from the load balancer.
         let is_absent = *known == Tasks::Absent;
         let tasks = async {
@@ -142,10 +143,12 @@ impl Resolver {
             tokio::time::timeout(TASKS_TIMEOUT, self.tasks(&format!("{tasks}."))).await.unwrap_or(Answer::Failed)
         };
         let itself = async { if self.uses_system { ask_system(name).await } else { ask(server, name).await } };
+
         let first = self.in_hosts_file(name).or(tasks).await;
         let has_tasks = matches!(first, Answer::Addresses(_));
         let is_denied = matches!(first, Answer::Nothing);
         let answer = first.or(itself).await;
+
         *known = match answer {
             Answer::Addresses(_) if has_tasks => Tasks::Found,
             Answer::Addresses(_) if is_denied => Tasks::Absent,
