@@ -44,6 +44,7 @@ fn answer(query: &Message, is_allowed: bool, zone: &Zone<'_>, response: &mut Mes
         edns.set_max_payload(UDP_BYTES_MAX);
         response.edns = Some(edns);
     }
+
     if query.metadata.op_code != OpCode::Query {
         return ResponseCode::NotImp;
     }
@@ -52,10 +53,12 @@ fn answer(query: &Message, is_allowed: bool, zone: &Zone<'_>, response: &mut Mes
     if query.version() > 0 {
         return ResponseCode::BADVERS;
     }
+
     let is_transfer = matches!(question.query_type(), RecordType::AXFR | RecordType::IXFR);
     if !is_allowed || is_transfer || !matches!(question.query_class(), DNSClass::IN | DNSClass::ANY) {
         return ResponseCode::Refused;
     }
+
     let (code, mut found) = match zone.lookup(question.name(), question.query_type()) {
         Lookup::Found(found) => (ResponseCode::NoError, found),
         Lookup::NoSuchName => (ResponseCode::NXDomain, Vec::new()),
@@ -64,6 +67,7 @@ fn answer(query: &Message, is_allowed: bool, zone: &Zone<'_>, response: &mut Mes
     if found.is_empty() && !zone.is_loaded {
         return ResponseCode::ServFail;
     }
+
     response.metadata.authoritative = true;
     if found.is_empty() {
         response.authorities.push(zone::soa());

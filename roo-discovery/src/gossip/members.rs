@@ -287,18 +287,21 @@ fn updated(known: Option<&Member>, entry: &Entry, peer: IpAddr, asked: Millis, n
     if known.is_some_and(|known| entry.heartbeat <= known.heartbeat) {
         return None;
     }
+
     let seen = asked - Millis::from(entry.age_ms);
     let living = known.filter(|known| known.health(now) != Health::Dead);
     // A heartbeat from shortly before a member died must not bring it back.
     if living.is_none() && health(now - seen, entry.ttl_ms) != Health::Alive {
         return None;
     }
+
     let proof = entry.proof.as_deref();
     let signer = living.and_then(|known| known.proof.as_deref()).map(|known| known.key);
     let is_own = |address: &SocketAddr| proof.is_none_or(|proof| proof.ips.contains(&address.ip()));
     if signer.is_some_and(|key| proof.is_none_or(|proof| proof.key != key)) || !entry.address.iter().all(is_own) {
         return None;
     }
+
     let (records, bytes, footprint) = match living.filter(|known| known.version == entry.version) {
         Some(known) => (known.records.clone(), known.bytes, known.footprint),
         None => {
@@ -308,6 +311,7 @@ fn updated(known: Option<&Member>, entry: &Entry, peer: IpAddr, asked: Millis, n
         }
     };
     proof.is_none_or(|proof| proof.is_valid(entry.id, entry.claim())).then_some(())?;
+
     // The first address stays, or a member with several would alternate between them.
     let kept = living.and_then(|known| known.address).filter(|address| !address.ip().is_loopback() && is_own(address));
     let address = entry.address.map(|address| match kept {
@@ -316,6 +320,7 @@ fn updated(known: Option<&Member>, entry: &Entry, peer: IpAddr, asked: Millis, n
         None if address.ip().is_unspecified() && proof.is_none() => SocketAddr::new(peer, address.port()),
         None => address,
     });
+
     let Entry { heartbeat, version, ttl_ms, .. } = *entry;
     let seen = living.map_or(seen, |known| known.seen.max(seen));
     Some(Member { address, seen, records, heartbeat, version, ttl_ms, proof: entry.proof.clone(), bytes, footprint })

@@ -49,7 +49,8 @@ impl View {
         let oldest = living.iter().map(|(_, member)| member.seen).min().unwrap_or(now);
         self.removed.retain(|_, removed| *removed >= oldest);
 
-        let (mut before, mut updates) = (std::mem::take(&mut self.shown), Vec::new());
+        let mut before = std::mem::take(&mut self.shown);
+        let mut updates = Vec::new();
         // If several members have a record, it stays with the one that had it first, for as long as that one is alive.
         for only_holders in [true, false] {
             for (member_id, member) in
@@ -66,6 +67,7 @@ impl View {
                     if is_stale || self.local.contains(&id) || !self.is_shared(record) {
                         continue;
                     }
+
                     let record = as_seen_from_here(record, member);
                     if before.remove(&id).is_none_or(|(shown, _)| renews || shown != record) {
                         updates.push(Update::Put(record.clone(), member.seen));
@@ -74,6 +76,7 @@ impl View {
                 }
             }
         }
+
         updates.extend(before.into_iter().map(|(id, (record, member))| {
             match members.others().get(&member).is_some_and(|member| member.health(now) != Health::Dead) {
                 true => Update::Delete(id),

@@ -78,6 +78,7 @@ impl LabelFiles {
         });
         paths.insert(self.runtime.clone());
         self.files.retain(|path, _| paths.contains(path));
+
         for path in paths {
             match (self.read_text)(&path, LABELS_BYTES_MAX) {
                 Ok(text) => {
@@ -89,6 +90,7 @@ impl LabelFiles {
                 Err(error) => drop(errors.insert(format!("{error}; keeping the previous labels"))),
             }
         }
+
         match self.merge(self.files.get(&self.runtime).map_or(&[], Vec::as_slice)) {
             Ok(labels) => {
                 let is_new = |label: &&Label| self.current.iter().all(|known| known != *label);
@@ -102,6 +104,7 @@ impl LabelFiles {
             }
             Err(error) => drop(errors.insert(format!("{error}; keeping the previous labels"))),
         }
+
         for error in errors.difference(&self.errors) {
             tracing::warn!(error, "cannot load all labels of the label files");
         }

@@ -146,7 +146,8 @@ impl Table {
 
     /// The record in each layer that has it.
     pub(super) fn versions(&self, id: &RecordId) -> Vec<Record> {
-        let (own, heard) = (self.own.get(id).map(|own| &own.record), self.heard.get(id).map(|(record, _)| record));
+        let own = self.own.get(id).map(|own| &own.record);
+        let heard = self.heard.get(id).map(|(record, _)| record);
         [own, self.stored.get(id), heard].into_iter().flatten().cloned().collect()
     }
 
@@ -449,6 +450,7 @@ impl Table {
             let growth = own.record.footprint().saturating_sub(self.stored.get(id).map_or(0, Record::footprint));
             self.growth = self.growth - mem::replace(&mut own.growth, growth) + growth;
         }
+
         match self.derived.get(id).or(self.heard.get(id).map(|(record, _)| record)) {
             Some(Record::Instance(instance)) if self.unstored.get(id) != Some(instance) => {
                 self.unstored.insert_mut(id.clone(), instance.clone());
@@ -456,10 +458,13 @@ impl Table {
             None if self.unstored.contains_key(id) => drop(self.unstored.remove_mut(id)),
             _ => {}
         }
-        let (before, now) = (self.snapshot.get(id), self.shown(id));
+
+        let before = self.snapshot.get(id);
+        let now = self.shown(id);
         if before == now {
             return;
         }
+
         let is_derived = self.derived.contains_key(id);
         self.changes.push(Change {
             id: id.clone(),
@@ -468,12 +473,14 @@ impl Table {
             is_derived: if now.is_some() { is_derived } else { self.snapshot.is_derived(id) },
         });
         self.snapshot.set(id, now.clone(), is_derived);
-        let (before, now) = (derived_from(before), derived_from(now));
-        for id in before.keys() {
+
+        let derived_before = derived_from(before);
+        let derived_now = derived_from(now);
+        for id in derived_before.keys() {
             self.derived.remove(id);
         }
-        self.derived.extend(now.clone());
-        before.keys().chain(now.keys()).for_each(|id| self.refresh(id, cause));
+        self.derived.extend(derived_now.clone());
+        derived_before.keys().chain(derived_now.keys()).for_each(|id| self.refresh(id, cause));
     }
 }
 
