@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use roo_docker::{LabelRoute, Service, Snapshot, State};
-use roo_kv::{Entry, Error, Key, LeaseId, Revision, Store, Txn, Watch};
+use roo_kv::{Entry, Error, Key, LeaseId, Revision, Status, Store, Txn, Watch};
 use roo_proxy::RouteDocument;
 use tokio::sync::watch;
 
@@ -155,6 +155,7 @@ impl ContainerWriter {
     pub(super) async fn run(mut self) {
         let mut tick = tokio::time::interval(TICK);
         tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+
         loop {
             let mut due = false;
             tokio::select! {
@@ -187,6 +188,7 @@ impl ContainerWriter {
                     Err(_) => return,
                 },
             }
+
             match self.reconcile(due).await {
                 Ok(()) => {}
                 Err(Error::LeaseNotFound { .. }) => self.lease = None,
@@ -199,13 +201,13 @@ impl ContainerWriter {
 
     async fn reconcile(&mut self, due: bool) -> Result<(), Error> {
         let snapshot = self.snapshots.borrow_and_update().clone();
-        let (Some(records), Some(stored_routes), Some(stopped)) = (&self.records, &self.stored_routes, &self.stopped)
-        else {
+        let (Some(records), Some(_), Some(stopped)) = (&self.records, &self.stored_routes, &self.stopped) else {
             return Ok(());
         };
         if snapshot.state == State::Connecting || snapshot.synced_at.is_none() {
             return Ok(());
         }
+
         let status = self.store.status();
         let mut door = Door::plain(status.node_id);
         door.addresses = match *self.addresses.borrow() {
@@ -214,13 +216,9 @@ impl ContainerWriter {
             Addresses::ValidLocally if status.members.len() == 1 => Addresses::Valid,
             addresses => addresses,
         };
-        let is_seen = |id: &str| snapshot.services.iter().any(|s| s.tasks.iter().any(|task| task.id == id));
-        let is_own = |record: &Record| {
-            let Record { instance, .. } = record;
-            door.has_written(instance).unwrap_or_else(|| is_seen(instance.id.as_str()))
-        };
+
         // From before a start.
-        let former = || records.values().find(|record| is_own(record))?.lease;
+        let former = || records.values().find(|record| is_own(record, &door, &snapshot))?.lease;
         let stopped_key = keys::stopped(&status.node_id.to_string());
         let Some(lease) = self.lease.or_else(former).or_else(|| stopped.lease_of(&stopped_key)) else {
             if !snapshot.services.is_empty() {
@@ -230,6 +228,7 @@ impl ContainerWriter {
             return Ok(());
         };
         self.is_renewal_due |= self.lease.replace(lease).is_none() || due;
+
         // A renewal confirms the stored addresses to other nodes, so it follows the writes.
         if !self.writes.are_reported() {
             // A node that gets no log entries never sees its writes.
@@ -240,54 +239,100 @@ impl ContainerWriter {
             }
             return Ok(());
         }
-        let own = records.iter().filter(|(_, record)| record.lease == Some(lease) || is_own(record));
+
+        self.write_changes(snapshot, &status, door, lease, due).await
+    }
+
+    /// Writes the instances, renews the lease, and then writes the routes and the list of stopped services.
+    async fn write_changes(
+        &mut self,
+        snapshot: Arc<Snapshot>,
+        status: &Status,
+        door: Door,
+        lease: LeaseId,
+        due: bool,
+    ) -> Result<(), Error> {
+        let (Some(records), Some(stored_routes), Some(stopped)) = (&self.records, &self.stored_routes, &self.stopped)
+        else {
+            return Ok(());
+        };
+        let own = records.iter().filter(|(_, record)| record.lease == Some(lease) || is_own(record, &door, &snapshot));
         let own: Records = own.map(|(key, record)| (key.clone(), record.clone())).collect();
         self.unhealthy.follow(&snapshot, records);
+
         let containers = Containers {
             records: records.values().collect(),
             own: lease,
             expiring_leases: &self.expiring_leases,
             stopped,
         };
-        let (routes, mut conflicts) = plan(&snapshot, stored_routes, &containers, level::lag(&self.store).as_ref());
-        if status.members.len() > 1 {
-            conflicts.extend(unreachable_containers(&snapshot, &containers));
-        }
-        tell(&self.conflicts, conflicts);
+        let routes = self.plan_routes(&snapshot, stored_routes, &containers, status);
+
         let served = self.served.borrow().clone().unwrap_or_default();
         let admitted =
             rollout::admitted(&snapshot, &own, &services_with_pending_routes(stored_routes, &routes, &served));
         let mut changes = instances::plan(&admitted, &own, lease, &door, |key| self.unhealthy.contains(key));
         // Another node that asks the same engine may have been first. It is relieved when it is gone.
         changes.retain(|change| own.contains_key(change.key()) || !records.contains_key(change.key()));
+
         self.stored = None;
         let are_correct = self.writes.instances(&self.store, changes, lease).await?;
         self.stored = are_correct.then(|| snapshot.clone());
         if are_correct && std::mem::take(&mut self.is_renewal_due) {
             self.store.lease_keep_alive(lease).await?;
         }
-        if are_correct && !routes.is_empty() {
-            let parts: Result<(Vec<_>, Vec<_>), _> =
-                routes.iter().map(|change| change.parts(&self.vault, Some(lease))).collect();
-            match parts {
-                Ok((compare, success)) => {
-                    self.writes.routes(&self.store, Txn { compare, success, failure: Vec::new() }).await?;
-                }
-                Err(error) => tracing::warn!(%error, "cannot encrypt a route; retrying"),
-            }
+
+        if are_correct
+            && !routes.is_empty()
+            && let Some(txn) = routes_txn(&routes, &self.vault, lease)
+        {
+            self.writes.routes(&self.store, txn).await?;
         }
+
         let own_routes = stored_routes.iter().filter(|(_, stored)| stored.lease == Some(lease));
         let own_routes = own_routes.filter_map(|(key, stored)| Some((key, stored.revision, stored.route.as_ref()?)));
         let list = stopped::list(SOURCE_PREFIX, &snapshot, own_routes);
+        let stopped_key = keys::stopped(&status.node_id.to_string());
         if stopped.is_outdated(&self.store, &stopped_key, &list, lease) {
             let success = vec![put_or_delete(stopped_key, list.value(), Some(lease))];
             self.store.txn(Txn { compare: Vec::new(), success, failure: Vec::new() }).await?;
         }
+
         if due {
             self.expiring_leases = expiring_leases(&self.store, &snapshot, stored_routes, lease).await;
         }
         Ok(())
     }
+
+    /// Returns the route changes, and reports the conflicts.
+    fn plan_routes(
+        &self,
+        snapshot: &Snapshot,
+        stored_routes: &StoredRoutes,
+        containers: &Containers<'_>,
+        status: &Status,
+    ) -> Vec<Change> {
+        let (routes, mut conflicts) = plan(snapshot, stored_routes, containers, level::lag(&self.store).as_ref());
+        if status.members.len() > 1 {
+            conflicts.extend(unreachable_containers(snapshot, containers));
+        }
+        tell(&self.conflicts, conflicts);
+        routes
+    }
+}
+
+/// Whether this node has written the record. A record that names no node counts if the local daemon has its container.
+fn is_own(record: &Record, door: &Door, snapshot: &Snapshot) -> bool {
+    let is_seen = |id: &str| snapshot.services.iter().any(|s| s.tasks.iter().any(|task| task.id == id));
+    door.has_written(&record.instance).unwrap_or_else(|| is_seen(record.instance.id.as_str()))
+}
+
+/// The transaction that makes the changes. `None` if a route cannot be encrypted.
+fn routes_txn(changes: &[Change], vault: &Vault, lease: LeaseId) -> Option<Txn> {
+    let parts: Result<(Vec<_>, Vec<_>), _> = changes.iter().map(|change| change.parts(vault, Some(lease))).collect();
+    let (compare, success) =
+        parts.inspect_err(|error| tracing::warn!(%error, "cannot encrypt a route; retrying")).ok()?;
+    Some(Txn { compare, success, failure: Vec::new() })
 }
 
 /// The services with routes in the store or the proxy that have a route change waiting to be written or loaded.
@@ -381,6 +426,7 @@ fn plan(
     if let Some(lag) = lag {
         level::withhold_unsupported(&mut desired_rules, SOURCE_PREFIX, &stored_rules, lag);
     }
+
     let mut changes = Vec::new();
     for (key, stored) in own() {
         let rule = key.as_str().strip_prefix(keys::ROUTE_PREFIX).unwrap_or_default();
@@ -391,6 +437,7 @@ fn plan(
             changes.push(Change::Delete { key: key.clone(), seen: stored.revision, restricts_access });
         }
     }
+
     let mut conflicts = [desired_rules.conflicts, desired_rules.warnings].concat();
     for (key, desired) in desired_rules.granted {
         let seen = match stored_routes.get(&key) {
@@ -417,6 +464,7 @@ fn plan(
         };
         changes.push(Change::Put { key, route: desired.route.into(), seen });
     }
+
     changes.sort_by_key(Change::order);
     (changes, conflicts)
 }

@@ -34,7 +34,10 @@ pub(super) async fn follow(
         if snapshots.wait_for(|snapshot| !is_watching(snapshot)).await.is_err() {
             return;
         }
-        let (lost, mut replaced, mut may_have_run) = (Instant::now(), 0, false);
+
+        let lost = Instant::now();
+        let mut replaced = 0;
+        let mut may_have_run = false;
         while !is_watching(&snapshots.borrow()) {
             let status = probe.status().await;
             let is_late = lost.elapsed() >= CONFIRMED_FOR;
@@ -42,6 +45,7 @@ pub(super) async fn follow(
             if is_late {
                 addresses.send_replace(if may_have_run { Addresses::Unconfirmed } else { Addresses::ValidLocally });
             }
+
             replaced = if status == DaemonStatus::SocketReplaced { replaced + 1 } else { 0 };
             if replaced == PROBES_BEFORE_EXIT {
                 if probe.has_restart_policy() {
@@ -53,6 +57,7 @@ pub(super) async fn follow(
                     "the Docker daemon has replaced the mounted socket, so routes are not updated; restart Roo's container"
                 );
             }
+
             tokio::time::sleep(PROBE_INTERVAL).await;
         }
     }

@@ -101,8 +101,10 @@ impl SwarmState {
         if rescan && services.is_some() {
             services = self.handle.rescan().await.ok().filter(is_watching);
         }
+
         let stopped = Stopped::read(&self.store).await;
-        let (containers, routes) = (self.containers.borrow().clone(), self.routes.state().routes);
+        let containers = self.containers.borrow().clone();
+        let routes = self.routes.state().routes;
         let mut found = Deployments { is_manager: services.is_some(), ..Deployments::default() };
         found.add_labels(&containers, &self.plain_conflicts.borrow(), PLAIN_SOURCE_PREFIX, &routes);
         let Some(snapshot) = services else { return found };
@@ -118,6 +120,7 @@ impl SwarmState {
             let cause = format!("the new labels of route {rule} are not stored yet");
             found.add([rule.to_string()], Stage::Unstored, "", &Problem { cause, fix: String::new() });
         }
+
         let updates = self.handle.deployments();
         for service in &snapshot.services {
             let Some((stage, problem)) = update_of(service, &updates) else { continue };

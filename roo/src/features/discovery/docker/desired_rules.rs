@@ -100,11 +100,14 @@ impl<'a> DesiredRules<'a> {
     pub(crate) fn of(source: &str, snapshot: &'a Snapshot, stored_rules: &StoredRules<'_>) -> Self {
         let holder = |asked: &LabelRoute| service_of(source, stored_rules.get(&document::key(asked)?)?);
         let mut desired_rules = Self { stopped: stopped::services(snapshot), ..Self::default() };
-        let (mut claims, mut to_close) = (Vec::new(), Vec::new());
+
+        let mut claims = Vec::new();
+        let mut to_close = Vec::new();
         for service in &snapshot.services {
             desired_rules.claim(source, service, &mut claims, &mut to_close);
         }
         stopped::yield_claims(&mut claims, &desired_rules.stopped);
+
         let unclear = || snapshot.services.iter().filter(|service| service.unclear);
         desired_rules.unclear = unclear().map(|service| service.name.as_str()).collect();
         // What a service has that nobody can say it wants is not given to others while it is there.
@@ -117,20 +120,11 @@ impl<'a> DesiredRules<'a> {
             let kept: Vec<_> = kept.collect();
             claims.extend(kept);
         }
+
         let successors = takeover::successors(snapshot, &claims, holder);
-        let Settled { granted, standing, refused } =
-            settle(claims, |route| successors.get(&route.rule()).copied().or_else(|| holder(route)));
-        for (service, asked, (rule, route)) in granted {
-            desired_rules.granted.insert(keys::rule(&rule), DesiredRule { service, label: &asked.label, rule, route });
-        }
-        desired_rules.standing = standing.into_iter().filter_map(document::key).collect();
-        for (asked, told) in
-            refused.into_iter().filter(|(_, told)| !desired_rules.stopped.contains(told.service.as_str()))
-        {
-            let winner = document::key(asked).and_then(|key| desired_rules.granted.get(&key));
-            let risk = winner.and_then(|winner| exposure::of_conflict(asked, winner)).unwrap_or_default();
-            desired_rules.conflicts.push(Conflict::new(&told.service, asked, &told.label, told.message + &risk).lost());
-        }
+        let settled = settle(claims, |route| successors.get(&route.rule()).copied().or_else(|| holder(route)));
+        desired_rules.record_claims(settled);
+
         let standing = |key: &Key| stored_rules.get(key).copied().filter(|_| desired_rules.standing.contains(key));
         desired_rules.warnings =
             origin_tls::remove_misplaced(&mut desired_rules.granted, standing, &mut desired_rules.conflicts);
@@ -140,6 +134,7 @@ impl<'a> DesiredRules<'a> {
             &exited,
             &mut desired_rules.conflicts,
         ));
+
         for closing in to_close {
             desired_rules.close(source, &closing, stored_rules);
         }
@@ -147,16 +142,40 @@ impl<'a> DesiredRules<'a> {
             desired_rules.close_unnamed(source, service, stored_rules);
         }
         stopped::yield_requests(&mut desired_rules.granted, &exited);
-        desired_rules.warnings.extend(exposure::warnings(&desired_rules.granted));
-        for desired in desired_rules.granted.values() {
+
+        desired_rules.complete_warnings(snapshot);
+        desired_rules
+    }
+
+    /// Records the granted and the standing rules, and the conflicts of refused claims.
+    fn record_claims(&mut self, settled: Settled<'a, (RuleKey, RouteDocument)>) {
+        let Settled { granted, standing, refused } = settled;
+        for (service, asked, (rule, route)) in granted {
+            self.granted.insert(keys::rule(&rule), DesiredRule { service, label: &asked.label, rule, route });
+        }
+        self.standing = standing.into_iter().filter_map(document::key).collect();
+
+        for (asked, problem) in
+            refused.into_iter().filter(|(_, problem)| !self.stopped.contains(problem.service.as_str()))
+        {
+            let winner = document::key(asked).and_then(|key| self.granted.get(&key));
+            let risk = winner.and_then(|winner| exposure::of_conflict(asked, winner)).unwrap_or_default();
+            self.conflicts.push(Conflict::new(&problem.service, asked, &problem.label, problem.message + &risk).lost());
+        }
+    }
+
+    /// Adds the warnings about the final rules and about scaling, and sets the effect of all warnings.
+    fn complete_warnings(&mut self, snapshot: &Snapshot) {
+        self.warnings.extend(exposure::warnings(&self.granted));
+        for desired in self.granted.values() {
             let literals = literals::in_rule(&desired.rule).into_iter().chain(literals::warnings(&desired.route));
-            desired_rules.warnings.extend(
+            self.warnings.extend(
                 literals.map(|warning| desired.conflict(format!("{}: {} {warning}", desired.label, desired.rule))),
             );
         }
-        desired_rules.warnings.extend(snapshot.services.iter().flat_map(scale::warnings));
-        desired_rules.warnings.iter_mut().for_each(|warning| warning.effect = Effect::Warning);
-        desired_rules
+        self.warnings.extend(snapshot.services.iter().flat_map(scale::warnings));
+
+        self.warnings.iter_mut().for_each(|warning| warning.effect = Effect::Warning);
     }
 
     /// Whether a stored rule of `service` must not be deleted.
@@ -175,11 +194,13 @@ impl<'a> DesiredRules<'a> {
         let name = service.name.as_str();
         let builder = Rc::new(RuleBuilder::new(source, name));
         let built: Vec<_> = service.routes.iter().map(|asked| (asked, builder.build(asked))).collect();
+
         let mut closed = Closed::default();
         built
             .iter()
             .filter(|(asked, built)| built.is_err() && asked.is_guarded())
             .for_each(|(asked, _)| closed.add(asked));
+
         let faulty = service.faulty.iter().map(|asked| (asked, Err(Vec::new())));
         for (asked, built) in built.into_iter().chain(faulty) {
             // A route that would be found in the place of a closed one is on hold.
@@ -192,6 +213,7 @@ impl<'a> DesiredRules<'a> {
             if desired.is_none() && (is_invalid || asked.is_guarded() || asked.is_of_router()) {
                 to_close.push(RuleToClose { service: name, asked, is_invalid, builder: builder.clone() });
             }
+
             for LabelError { label, message } in faults {
                 self.conflicts.push(Conflict::new(name, asked, &label, format!("{label}: {message}")));
             }

@@ -118,9 +118,11 @@ impl<'a> RuleBuilder<'a> {
             let wanted = all.filter(|setting| objects.contains(&setting.field.split('.').next().unwrap_or_default()));
             self.parse(&json!({ "closed": reason }), wanted).ok()
         };
+
         let mut route =
             settings(&["match", "priority", "weight"]).unwrap_or_else(|| Route::closed(reason.clone()).into());
         route.source = Some(self.source.clone());
+
         if rule.is_root() {
             let has_tls = asked.is_some_and(|asked| asked.scheme == "https");
             let mut kept = stored.map(RouteDocument::origin_settings).unwrap_or_default();

@@ -35,9 +35,11 @@ pub(super) fn withhold_unsupported(
     let is_new = |desired: &DesiredRule<'_>| level::needed(&desired.rule, &desired.route) > lag.level;
     let refused: Vec<DesiredRule<'_>> =
         desired_rules.granted.extract_if(.., |_, desired| is_new(desired)).map(|(_, desired)| desired).collect();
+
     for desired in refused {
         desired_rules.conflicts.push(desired.conflict(format!("{} is not applied: {}", desired.label, lag.reason)));
         desired_rules.unclear.insert(desired.service);
+
         if lag.level > 1 {
             let origin = desired.route.origin_settings();
             let is_too_new = |field: &Field| field.protects() && field.level() > lag.level && origin.has(field);
@@ -48,6 +50,7 @@ pub(super) fn withhold_unsupported(
                 .values_mut()
                 .filter(|it| has_lists && it.rule.origin_text() == desired.rule.origin_text());
             others.for_each(|it| it.route = it.route.to_closed("its origin needs a higher feature level").into());
+
             if has_lists || desired.route.restricts_access() || fields::all().iter().any(is_too_new) {
                 let route = desired
                     .route
@@ -57,6 +60,7 @@ pub(super) fn withhold_unsupported(
             }
             continue;
         }
+
         let rule = RuleKey::from(desired.rule.origin.clone());
         let key = keys::rule(&rule);
         let stored = || service_of(source, stored_rules.get(&key)?).filter(|holder| desired_rules.keeps(&key, holder));

@@ -252,12 +252,15 @@ pub(super) fn publish(
     essential::spawn(task_events::mark(containers.stopping, Registrar::new(store.clone()), shutdown.clone()));
     essential::spawn(paused::follow(containers.snapshots.clone(), Registrar::new(store.clone())));
     essential::spawn(step_down::give_up(store.clone(), containers.snapshots.clone(), shutdown.clone()));
+
     let (address_sender, addresses) = watch::channel(daemon::Addresses::Valid);
     essential::spawn(daemon::follow(config.clone(), containers.snapshots.clone(), address_sender));
+
     let (loaded_instances, loaded) = watch::channel(Revision(0));
     let (plain_sender, plain_conflicts) = watch::channel(Vec::new());
     let watcher = roo_docker::watch(config.clone(), shutdown.clone());
     essential::spawn(watcher.task);
+
     let (conflict_sender, conflicts) = watch::channel(Vec::new());
     let locks = Locks::new(store.clone());
     let swarm = SwarmState {
@@ -272,8 +275,10 @@ pub(super) fn publish(
         plain_diagnoses,
         loaded_instances,
     };
+
     let container_writer = ContainerWriter::new(&swarm, vault.clone(), plain_sender, addresses, loaded);
     essential::spawn(shutdown.clone().run_until_cancelled_owned(container_writer.run()));
+
     let images = Images {
         store,
         config,
@@ -283,6 +288,7 @@ pub(super) fn publish(
         handle: swarm.handle.clone(),
     };
     essential::spawn(shutdown.clone().run_until_cancelled_owned(images.run()));
+
     essential::spawn(Writer::new(&swarm, vault, conflict_sender).run(shutdown));
     swarm
 }

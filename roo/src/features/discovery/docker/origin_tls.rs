@@ -17,12 +17,14 @@ pub(super) fn remove_misplaced<'h>(
 ) -> Vec<Conflict> {
     let below = granted
         .extract_if(.., |_, desired| !desired.rule.is_root() && !desired.route.misplaced(&desired.rule).is_empty());
+
     let mut warnings = Vec::new();
     for (key, mut desired) in below.collect::<Vec<_>>() {
         let root = keys::rule(&RuleKey::from(desired.rule.origin.clone()));
         let root = granted.get(&root).map(|root| &root.route).or_else(|| standing(&root));
-        let (asked, of_root) =
-            (desired.route.origin_settings(), root.map(RouteDocument::origin_settings).unwrap_or_default());
+        let asked = desired.route.origin_settings();
+        let of_root = root.map(RouteDocument::origin_settings).unwrap_or_default();
+
         for one in desired.route.misplaced(&desired.rule).iter().filter(|one| !asked.agrees_with(&of_root, one.field)) {
             let message = |effect: &str| {
                 format!(
@@ -39,6 +41,7 @@ pub(super) fn remove_misplaced<'h>(
                 warnings.push(desired.conflict(message(&format!("{label} is ignored"))));
             }
         }
+
         desired.route.remove_origin_settings(|_| true);
         granted.insert(key, desired);
     }

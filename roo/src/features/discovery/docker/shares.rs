@@ -19,13 +19,16 @@ pub(super) fn equalize(
         let protected =
             members.iter().filter_map(|key| granted.get(key)).filter(|desired| desired.route.restricts_access());
         let Some(first) = protected.min_by_key(|desired| exited.contains(desired.service)) else { continue };
-        let (owner, strict) = (first.service, first.route.clone());
+        let owner = first.service;
+        let strict = first.route.clone();
+
         for key in members {
             let Some(desired) = granted.get_mut(&key) else { continue };
             let equalized = desired.route.with_access_of(&strict);
             if equalized == desired.route {
                 continue;
             }
+
             let message = |effect: &str| {
                 format!(
                     "{} shares its requests by weight with service '{owner}', which has other access rules, so {effect}: give both \

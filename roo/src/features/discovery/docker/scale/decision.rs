@@ -73,6 +73,7 @@ pub(super) fn decide(limits: &Limits, input: &ScalerInput<'_>) -> Option<Decisio
     if input.replicas == 0 && input.is_demanded {
         return to(limits.min.max(1).min(limits.max), Cause::Request);
     }
+
     if input.unchanged_for < SETTLE {
         return None;
     }
@@ -82,22 +83,26 @@ pub(super) fn decide(limits: &Limits, input: &ScalerInput<'_>) -> Option<Decisio
     if input.replicas == 0 {
         return None;
     }
+
     if limits.min == 0 && input.unused_for >= limits.idle {
         return to(0, Cause::Idle(limits.idle));
     }
     if limits.min == 0 && input.has_exited {
         return to(0, Cause::Exited);
     }
+
     let recent = input.samples.last_chunk::<SMOOTHING>()?;
     let load = median(recent);
     let needed = u32::try_from(load.div_ceil(limits.target.into())).unwrap_or(u32::MAX);
     if needed > input.replicas {
         return to(needed.min(limits.max), Cause::Load(load));
     }
+
     if is_slow(recent) {
         let has_had_effect = input.running >= input.replicas && input.unchanged_for >= SLOW_STEP;
         return to((input.replicas + u32::from(has_had_effect)).min(limits.max), Cause::Latency);
     }
+
     let peak = peak_if_low(limits, input)?;
     to((input.replicas - 1).max(limits.min).max(1), Cause::LowLoad(peak))
 }

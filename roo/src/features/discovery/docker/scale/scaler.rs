@@ -91,17 +91,22 @@ impl Scaler {
             self.services.clear();
             return false;
         }
+
         let had_services = !self.services.is_empty();
         self.observe(&snapshot);
         if !had_services && self.services.is_empty() {
             return false;
         }
+
         let blocked = match self.store.require_feature_level(FEATURE_LEVEL) {
             Err(error) => Some(format!("Roo does not scale it: {error}")),
             Ok(()) => snapshot.tasks_error.clone(),
         };
         let round = self.exchange(blocked.as_deref()).await;
-        let (now, mut is_due, mut changes) = (Instant::now(), false, Vec::new());
+
+        let now = Instant::now();
+        let mut is_due = false;
+        let mut changes = Vec::new();
         for (name, tracked) in &mut self.services {
             let was_held = tracked.is_held();
             tracked.measure(round.services.get(name).copied().unwrap_or_default(), is_sampled, now);
@@ -110,6 +115,7 @@ impl Scaler {
             }
             is_due |= tracked.is_held() != was_held;
         }
+
         is_due |= !changes.is_empty();
         for (name, decision) in changes {
             self.begin(name, decision);

@@ -87,23 +87,30 @@ impl Tracked {
             self.startup = Some(begin_startup());
         }
         self.startup.take_if(|startup| startup.is_over() || scale.replicas == 0);
+
         let has_changed = (scale.replicas, service.template) != (self.scale.replicas, self.service.template);
         if has_changed || scale.is_updating {
             self.changed_at = now;
             if self.pending.is_none() {
                 // A deployment gets a whole idle period.
-                (self.used_at, self.cause, self.error) = (now, None, None);
+                self.used_at = now;
+                self.cause = None;
+                self.error = None;
             }
         }
-        (self.service, self.scale) = (service.clone(), scale.clone());
+
+        self.service = service.clone();
+        self.scale = scale.clone();
         self.pending.take_if(|pending| {
             let to = pending.decision.replicas;
             let is_visible = scale.replicas == to && (to > 0 || !service.is_running());
             pending.accepted_at.is_some_and(|at| is_visible || now >= at + VISIBLE_WITHIN)
         });
+
         if service.is_running() && self.startup.is_none() {
             if self.waking_since.take().is_some() {
-                (self.used_at, self.changed_at) = (now, now);
+                self.used_at = now;
+                self.changed_at = now;
             }
         } else if scale.replicas > 0 && !self.is_held() {
             self.waking_since.get_or_insert(now);
@@ -133,6 +140,7 @@ impl Tracked {
         if self.pending.is_some() || self.scale.is_updating || now < self.retry_at {
             return None;
         }
+
         let Scale { min, max, target, replicas, .. } = self.scale;
         let input = ScalerInput {
             replicas,
@@ -145,6 +153,7 @@ impl Tracked {
             since_slow_step: self.slow_step_at.map(|at| now - at),
         };
         let decision = decide(&Limits { min, max, target, idle: settings::idle(&self.scale) }, &input)?;
+
         if decision.replicas < replicas && !may_scale_down {
             return None;
         }
@@ -152,12 +161,14 @@ impl Tracked {
             self.is_closing = true;
             return None;
         }
+
         match (replicas, decision.replicas) {
             (0, _) => self.waking_since = self.waking_since.or(Some(now)),
             (_, 0) => self.waking_since = None,
             _ => {}
         }
-        (self.is_demanded, self.pending) = (false, Some(Pending { decision, accepted_at: None }));
+        self.is_demanded = false;
+        self.pending = Some(Pending { decision, accepted_at: None });
         Some(decision)
     }
 
@@ -196,6 +207,7 @@ impl Tracked {
         let Scale { replicas, min, max, .. } = self.scale;
         let timeout = settings::timeout(&self.scale);
         let error = blocked.map(str::to_owned).or_else(|| self.error.as_ref().map(ToString::to_string));
+
         let cannot_start = replicas == 0 && (blocked.is_some() || matches!(self.error, Some(ScaleError::ReadOnly(_))));
         let to = self.pending.as_ref().map(|pending| pending.decision.replicas);
         let state = match self.waking_since {
@@ -209,6 +221,7 @@ impl Tracked {
             None => "running",
         };
         let is_held = self.is_held() || self.startup.is_some();
+
         let reason = error.or_else(|| self.outage(now - self.waking_since?));
         let cause = self.pending.as_ref().map(|pending| pending.decision.cause).or(self.cause);
         let usual = || match cause {
@@ -216,6 +229,7 @@ impl Tracked {
             Some(cause) => cause.to_string(),
             None => "as found in Docker".to_owned(),
         };
+
         Status {
             service: self.service.name.to_ascii_lowercase(),
             state: state.to_owned(),

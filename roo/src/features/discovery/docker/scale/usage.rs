@@ -41,12 +41,14 @@ impl Meter {
     pub(super) fn add_up(&mut self, reports: &[(NodeId, Option<Report>)], known: &BTreeMap<String, Status>) -> Round {
         self.totals.retain(|node, _| reports.iter().any(|(member, _)| member == node));
         self.silent_since.retain(|node, _| reports.iter().any(|(member, report)| member == node && report.is_none()));
+
         let mut services: BTreeMap<String, Usage> = BTreeMap::new();
         for (node, report) in reports {
             let Some(report) = report else {
                 self.silent_since.entry(*node).or_insert_with(Instant::now);
                 continue;
             };
+
             let totals = report.iter().map(|(name, usage)| (name.clone(), (usage.total, usage.slow_total))).collect();
             let before = self.totals.insert(*node, totals).unwrap_or_default();
             for (name, usage) in report {
@@ -58,12 +60,14 @@ impl Meter {
                 sum.is_slow |= usage.slow_total > slow_total;
             }
         }
+
         let group = |name: &String| known.get(name).and_then(|status| status.group.as_deref());
         let used: BTreeSet<&str> =
             services.iter().filter(|(_, usage)| usage.is_used).filter_map(|(name, _)| group(name)).collect();
         for (name, usage) in &mut services {
             usage.is_used |= group(name).is_some_and(|group| used.contains(group));
         }
+
         // A node that is cut off sees no use either, and must not stop what the others serve.
         let has_majority = 2 * self.silent_since.len() < reports.len();
         let is_complete = has_majority && self.silent_since.values().all(|since| since.elapsed() >= SILENCE_MAX);
