@@ -189,64 +189,97 @@ impl Traefik {
         notes.extend(
             self.flags(given).map(|flags| format!("to match Traefik's static configuration, run Roo with {flags}")),
         );
+
         let mut problems = self.check_providers(given);
         for (name, options) in &self.entry_points {
-            let restricted_to = self.restricted_to(options);
-            if restricted_to.is_some() && given.meaning(name).as_deref() == Some("off") {
+            if self.restricted_to(options).is_some() && given.meaning(name).as_deref() == Some("off") {
                 continue;
             }
-            let mut warn = |option: &str, message: String| {
-                problems.push(self.warning(&format!("entrypoints.{name}.{option}"), &message));
-            };
-            let has_own_guard = given.middlewares(name).iter().any(|one| !middlewares(options).contains(one));
-            let exposed = restricted_to.filter(|_| !has_own_guard);
-            if let Some(address) = &exposed {
-                warn(
-                    "address",
-                    format!(
-                        "is reachable only at {address}, but Roo serves a route on all its addresses, so private routers become \
+            problems.extend(self.check_mapping(name, options, given, services));
+            problems.extend(self.check_options(name, options, services, notes));
+        }
+        problems
+    }
+
+    /// Compares the address, the redirect and the middlewares of an entry point with `--traefik-entrypoints`.
+    fn check_mapping(
+        &self,
+        name: &str,
+        options: &BTreeMap<String, String>,
+        given: &EntryPoints,
+        services: &[Service],
+    ) -> Vec<Problem> {
+        let mut problems = Vec::new();
+        let mut warn = |option: &str, message: String| {
+            problems.push(self.warning(&format!("entrypoints.{name}.{option}"), &message));
+        };
+
+        let has_own_guard = given.middlewares(name).iter().any(|one| !middlewares(options).contains(one));
+        let exposed = self.restricted_to(options).filter(|_| !has_own_guard);
+        if let Some(address) = &exposed {
+            warn(
+                "address",
+                format!(
+                    "is reachable only at {address}, but Roo serves a route on all its addresses, so private routers become \
                      public: set --traefik-entrypoints {name}=off, or append +POLICY@file with a policy that has allow_clients"
-                    ),
-                );
-            }
-            match self
-                .meaning(name, options)
-                .filter(|meaning| exposed.is_none() && given.meaning(name).as_ref() != Some(meaning))
-            {
-                Some(meaning) if meaning == "redirect" => warn(
-                    "http.redirections",
-                    format!(
-                        "redirects to HTTPS, but Roo would serve plain HTTP there: set --traefik-entrypoints {name}=redirect"
-                    ),
                 ),
-                Some(meaning) => warn("address", format!("is in no label: set --traefik-entrypoints {name}={meaning}")),
-                None => {}
-            }
-            let meaning = self.meaning(name, options).or_else(|| given.meaning(name));
-            let meaning = meaning.unwrap_or_else(|| self.default_mapping(options));
-            let all = if meaning.starts_with("http") { middlewares(options) } else { Vec::new() };
-            for middleware in
-                all.iter().filter(|one| !given.middlewares(name).contains(one) && !is_everywhere(one, services))
-            {
-                let advice = format!("set --traefik-entrypoints {name}={meaning}+{}", all.join("+"));
-                warn("http.middlewares", format!("applies '{middleware}' to all routers, and Roo does not: {advice}"));
-            }
-            let is_set = |(option, value): &(&String, &String)| {
-                !value.is_empty() && *value != "false" && !option.starts_with("http.middlewares")
-            };
-            for (option, value) in options.iter().filter(is_set) {
-                if option.starts_with("forwardedheaders.") && tests_client_address(services) {
-                    warn(option, format!("has another effect in Roo. {TRAEFIK_CLIENT_ADDRESS}"));
-                } else if option == "http.tls.options" && !value.starts_with("default") {
-                    let advice = "set roo.client-tls.ca or roo.client-tls.min-version on each service";
-                    warn(option, format!("may require client certificates, and Roo cannot read it: {advice}"));
-                } else if option == "asdefault" {
-                    warn(option, "has no equivalent: name the entry points of each router".to_owned());
-                } else if let Some((_, flag)) = FLAGS.iter().find(|(start, _)| option.starts_with(start)) {
-                    notes.push(format!("for Traefik's entrypoints.{name}.{option}, run Roo with {flag}"));
-                } else if option != "http.tls" && !NEEDLESS.iter().any(|start| option.starts_with(start)) {
-                    notes.push(format!("Traefik's entrypoints.{name}.{option} has no equivalent in Roo"));
-                }
+            );
+        }
+
+        match self
+            .meaning(name, options)
+            .filter(|meaning| exposed.is_none() && given.meaning(name).as_ref() != Some(meaning))
+        {
+            Some(meaning) if meaning == "redirect" => warn(
+                "http.redirections",
+                format!(
+                    "redirects to HTTPS, but Roo would serve plain HTTP there: set --traefik-entrypoints {name}=redirect"
+                ),
+            ),
+            Some(meaning) => warn("address", format!("is in no label: set --traefik-entrypoints {name}={meaning}")),
+            None => {}
+        }
+
+        let meaning = self.meaning(name, options).or_else(|| given.meaning(name));
+        let meaning = meaning.unwrap_or_else(|| self.default_mapping(options));
+        let all = if meaning.starts_with("http") { middlewares(options) } else { Vec::new() };
+        for middleware in
+            all.iter().filter(|one| !given.middlewares(name).contains(one) && !is_everywhere(one, services))
+        {
+            let advice = format!("set --traefik-entrypoints {name}={meaning}+{}", all.join("+"));
+            warn("http.middlewares", format!("applies '{middleware}' to all routers, and Roo does not: {advice}"));
+        }
+        problems
+    }
+
+    /// Checks the options of an entry point that `--traefik-entrypoints` cannot express.
+    fn check_options(
+        &self,
+        name: &str,
+        options: &BTreeMap<String, String>,
+        services: &[Service],
+        notes: &mut Vec<String>,
+    ) -> Vec<Problem> {
+        let mut problems = Vec::new();
+        let mut warn = |option: &str, message: String| {
+            problems.push(self.warning(&format!("entrypoints.{name}.{option}"), &message));
+        };
+
+        let is_set = |(option, value): &(&String, &String)| {
+            !value.is_empty() && *value != "false" && !option.starts_with("http.middlewares")
+        };
+        for (option, value) in options.iter().filter(is_set) {
+            if option.starts_with("forwardedheaders.") && tests_client_address(services) {
+                warn(option, format!("has another effect in Roo. {TRAEFIK_CLIENT_ADDRESS}"));
+            } else if option == "http.tls.options" && !value.starts_with("default") {
+                let advice = "set roo.client-tls.ca or roo.client-tls.min-version on each service";
+                warn(option, format!("may require client certificates, and Roo cannot read it: {advice}"));
+            } else if option == "asdefault" {
+                warn(option, "has no equivalent: name the entry points of each router".to_owned());
+            } else if let Some((_, flag)) = FLAGS.iter().find(|(start, _)| option.starts_with(start)) {
+                notes.push(format!("for Traefik's entrypoints.{name}.{option}, run Roo with {flag}"));
+            } else if option != "http.tls" && !NEEDLESS.iter().any(|start| option.starts_with(start)) {
+                notes.push(format!("Traefik's entrypoints.{name}.{option} has no equivalent in Roo"));
             }
         }
         problems

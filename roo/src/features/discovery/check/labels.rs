@@ -107,6 +107,7 @@ impl Reader<'_> {
                 self.findings.push(Finding::new(place, Severity::Error, message));
                 continue;
             };
+
             let name = text.split('=').next().unwrap_or_default();
             // A label whose value cannot be expanded stays, as an empty one, if it may protect its route.
             let Some(line) = self.expand(name, text)?.map(|line| if line.is_empty() { name.to_owned() } else { line })
@@ -114,11 +115,13 @@ impl Reader<'_> {
                 continue;
             };
             let (label, value) = line.split_once('=').unwrap_or((&line, ""));
+
             if !seen.insert(label.to_owned()) {
                 let message =
                     format!("appears twice in {place}, and only the last (line {}) counts: remove one", item.line);
                 self.report(label, Severity::Warning, message);
             }
+
             // An item that is indented too far continues the value of the one before.
             let mut continued = value.split(" - ").skip(1).map(|rest| rest.split('=').next().unwrap_or_default());
             if let Some(swallowed) = continued.find(|label| is_roo_label(label)) {
@@ -128,6 +131,7 @@ impl Reader<'_> {
                 );
                 self.report(swallowed, Severity::Warning, message);
             }
+
             self.labels.insert(label.to_owned(), value.to_owned());
         }
         Ok(())

@@ -107,6 +107,7 @@ pub(crate) fn run(args: &Args) -> Result<(), Failure> {
     if sources.iter().any(route_file::is_route_file) {
         return route_file::print(args, route_file::Report::of(&sources, false));
     }
+
     let report = Report::of(args, sources)?;
     if args.json {
         output::json(&report.json())
@@ -118,6 +119,7 @@ pub(crate) fn run(args: &Args) -> Result<(), Failure> {
         }
         report.print_problems();
     }
+
     let count = |severity| report.problems.iter().filter(|problem| problem.severity == severity).count();
     match (count(Severity::Error), count(Severity::Warning)) {
         (0, 0) => Ok(()),
@@ -128,6 +130,48 @@ pub(crate) fn run(args: &Args) -> Result<(), Failure> {
         (errors, warnings) => {
             Err(Failure::Failed(format!("{}, {}", counted(errors, "error"), counted(warnings, "warning"))))
         }
+    }
+}
+
+fn label_sources(args: &Args) -> LabelSources {
+    let entry_points = (args.traefik_entrypoints.clone().unwrap_or_default())
+        .exposed_by_default(args.traefik_exposed_by_default)
+        .with_default_rule(args.traefik_default_rule.clone())
+        .with_transports(args.traefik_transports.clone().unwrap_or_default());
+    LabelSources { entry_points, ..args.labels_from.clone().unwrap_or_default() }
+}
+
+/// The findings of all projects together, under the full names of their services.
+struct Combined {
+    problems: Vec<Problem>,
+    notes: Vec<String>,
+    traefiks: Vec<entry_points::Traefik>,
+    ports: BTreeMap<String, Vec<ports::Port>>,
+}
+
+impl Combined {
+    fn take_from(projects: &mut [Project], sources: &LabelSources) -> Self {
+        let mut problems = Vec::new();
+        let mut notes = Vec::new();
+        let mut traefiks = Vec::new();
+        let mut ports = BTreeMap::new();
+
+        for project in projects {
+            let named = |problem: &Problem| Problem { service: project.full_name(&problem.service), ..problem.clone() };
+            problems.extend(project.problems.iter().map(named));
+            ports.extend(
+                project.ports.iter().map(|(name, own)| (project.full_name(name).to_ascii_lowercase(), own.clone())),
+            );
+            notes.append(&mut project.notes);
+            for mut traefik in std::mem::take(&mut project.traefiks).into_iter().filter(|_| sources.traefik) {
+                project.networks.replace_proxy(&traefik.service);
+                traefik.service = project.full_name(&traefik.service);
+                traefiks.push(traefik);
+            }
+        }
+
+        problems.retain(|problem| sources.traefik || !labels::is_traefik_label(&problem.label));
+        Self { problems, notes, traefiks, ports }
     }
 }
 
@@ -143,31 +187,15 @@ struct Report {
 impl Report {
     fn of(args: &Args, read: Vec<Source>) -> Result<Self, Failure> {
         let mut projects = stacks::load(args, read)?;
-        let entry_points = (args.traefik_entrypoints.clone().unwrap_or_default())
-            .exposed_by_default(args.traefik_exposed_by_default)
-            .with_default_rule(args.traefik_default_rule.clone())
-            .with_transports(args.traefik_transports.clone().unwrap_or_default());
-        let sources = LabelSources { entry_points, ..args.labels_from.clone().unwrap_or_default() };
-        let (mut problems, mut notes, mut traefiks, mut ports) = (Vec::new(), Vec::new(), Vec::new(), BTreeMap::new());
-        for project in &mut projects {
-            let named = |problem: &Problem| Problem { service: project.full_name(&problem.service), ..problem.clone() };
-            problems.extend(project.problems.iter().map(named));
-            ports.extend(
-                project.ports.iter().map(|(name, own)| (project.full_name(name).to_ascii_lowercase(), own.clone())),
-            );
-            notes.append(&mut project.notes);
-            for mut traefik in std::mem::take(&mut project.traefiks).into_iter().filter(|_| sources.traefik) {
-                project.networks.replace_proxy(&traefik.service);
-                traefik.service = project.full_name(&traefik.service);
-                traefiks.push(traefik);
-            }
-        }
-        problems.retain(|problem| sources.traefik || !labels::is_traefik_label(&problem.label));
+        let sources = label_sources(args);
+        let Combined { mut problems, mut notes, mut traefiks, ports } = Combined::take_from(&mut projects, &sources);
+
         let mut declared: Vec<Description> = projects.iter().flat_map(Project::deployed).collect();
         notes.extend(labels::note(&declared, &sources));
         if let Some(host) = &args.docker_host {
             block_on(async { look_at_images(host, &mut declared).await.map_err(Failure::Failed) })?;
         }
+
         let mut translation = roo_docker::translate(&mut declared, &sources);
         problems.append(&mut translation.problems);
         let served: Vec<Description> =
@@ -177,8 +205,10 @@ impl Report {
         };
         let translated =
             projects.iter().flat_map(|project| &project.services).zip(&declared).filter_map(translated).collect();
+
         let (services, found) = roo_docker::read_labels(declared);
         problems.extend(found);
+
         if let Some(path) = args.traefik_file.as_ref().filter(|_| sources.traefik) {
             let documents = crate::features::routes::cli::apply::traefik::read_static(path)?;
             if traefiks.is_empty() {
@@ -193,12 +223,14 @@ impl Report {
         for name in policies.filter(|_| sources.traefik).collect::<BTreeSet<_>>() {
             notes.push(format!("routes with the policy '{name}' answer 503 until it exists: roo policy add {name} …, or roo apply --from traefik FILE"));
         }
+
         for project in &projects {
             problems.extend(project.networks.problems(&services, &|name| project.full_name(name)));
         }
         problems.extend(ports::problems(&services, &ports));
         let services = retain_stored_routes(services, &mut problems);
         rule_syntax::report(&served, traefiks.iter().find_map(|traefik| traefik.is_v3), &mut problems);
+
         problems.sort();
         problems.dedup();
         Ok(Self { services, problems, notes, translated })

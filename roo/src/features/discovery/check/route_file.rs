@@ -93,13 +93,17 @@ fn check(sources: &[Source], is_imported: bool) -> Result<Report, String> {
     let request = file.request();
     let DesiredState { routes, policies, .. } =
         DesiredState::parse(&request).map_err(|problems| file.describe(&problems))?;
-    let (mut report, mut table, mut conflicts) = (Report::default(), RouteTable::default(), Vec::new());
+
+    let mut report = Report::default();
+    let mut table = RouteTable::default();
     for (name, (_, policy)) in &policies {
         table.set_policy(name, policy.clone());
         let warnings = literals::in_document(&value::policy_document(policy));
         report.warnings.extend(warnings.iter().map(|warning| format!("policy {name} {warning}")));
         report.policies.push(name.to_string());
     }
+
+    let mut conflicts = Vec::new();
     let mut rules = Vec::new();
     for (name, rule, Prepared { route, .. }) in routes.into_values() {
         match route.with_policies(|name| policies.get(name).map(|(_, policy)| policy)) {
@@ -112,12 +116,14 @@ fn check(sources: &[Source], is_imported: bool) -> Result<Report, String> {
             }
             Err(error) => conflicts.push(EntryProblem::new(EntryKind::Route, name, error)),
         }
+
         let warnings = literals::in_rule(&rule).into_iter().chain(literals::warnings(&route));
         report.warnings.extend(warnings.map(|warning| format!("route {rule} {warning}")));
         report.routes.push((rule.to_string(), route.urls().collect()));
         rules.push((rule, Some(route)));
     }
     table.change_rules(rules);
+
     let mut findings = table.access_findings(None);
     findings.retain(|finding| !(is_imported && finding.is_overlap));
     findings.sort();
@@ -125,5 +131,6 @@ fn check(sources: &[Source], is_imported: bool) -> Result<Report, String> {
     if sources.iter().any(|source| source.text.contains("<redacted>")) {
         report.notes.insert("fields with <redacted> are not checked; the cluster must have their secrets".to_owned());
     }
+
     if conflicts.is_empty() { Ok(report) } else { Err(file.describe(&conflicts)) }
 }

@@ -15,6 +15,7 @@ pub(super) fn report(services: &[Description], is_v3: Option<bool>, problems: &m
             if labels().any(|(name, value)| name.eq_ignore_ascii_case(&syntax) && value == "v2") {
                 continue;
             }
+
             let is_own = |problem: &mut Problem| {
                 let rest = problem.label.strip_prefix("roo.routes.").and_then(|rest| rest.strip_prefix(router));
                 let is_of_route = rest.is_some_and(|rest| rest.starts_with('.') || rest.starts_with("--"));
@@ -26,6 +27,7 @@ pub(super) fn report(services: &[Description], is_v3: Option<bool>, problems: &m
                 None if is_v3.is_none() => continue,
                 None => String::new(),
             };
+
             let message = format!(
                 "{label} has v2 syntax, so Traefik v3 ignores this router, but Roo serves it: remove it unless it is needed{effect}"
             );

@@ -49,6 +49,7 @@ impl Declared {
         require_mapping(&format!("services.{name}"), node, scope)?;
         scope.count(node.expanded_bytes())?;
         self.findings.extend(labels::misplaced(node));
+
         if let Some(image) = merged(node.get("image"), &mut self.image) {
             self.image = scope.text(Some(image))?.unwrap_or_default();
         }
@@ -63,15 +64,18 @@ impl Declared {
                 self.command.extend(if is_one_flag { vec![text.trim().to_owned()] } else { words(&text) });
             }
         }
+
         if let Some(mode) = merged(node.get("network_mode"), &mut self.has_network_mode) {
             self.has_network_mode = scope.text(Some(mode))?.is_none_or(|mode| !mode.is_empty());
         }
         if let Some(networks) = merged(node.get("networks"), &mut self.networks) {
             self.join(networks, scope)?;
         }
+
         if let Some(environment) = merged(node.get("environment"), &mut self.environment) {
             self.set_environment(environment, scope)?;
         }
+
         if let Some(list) = merged(node.get("ports"), &mut self.ports) {
             if !matches!(list.value, Value::List(_)) {
                 return Err(scope.wrong_type(&format!("services.{name}.ports"), list, "a list"));
@@ -80,6 +84,7 @@ impl Declared {
                 self.ports.extend(ports::parse(entry, scope)?);
             }
         }
+
         for file in merged(node.get("label_file"), &mut self.file_labels).map(Node::items).unwrap_or_default() {
             self.file_labels.extend(scope.read_assignments(&scope.path("label_file", file)?)?);
         }
