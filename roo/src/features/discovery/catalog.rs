@@ -11,19 +11,21 @@ use std::time::Duration;
 
 use roo_discovery::registry::Unstored;
 use roo_discovery::{Address, Catalog, Instance, Node, State};
-use roo_kv::{Batch, Entry, Event, Key, LeaseId, Member, NodeId, Revision, Store};
+use roo_docker::Snapshot;
+use roo_kv::{Batch, Entry, Event, Key, LeaseId, Member, NodeId, Revision, Status, Store};
 use roo_proxy::{Control, LatencyLimits};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 
 use self::fallback::Fallback;
+use self::guards::Guards;
 pub(crate) use self::table::agent_table;
 use self::table::{LocalState, Usable};
 use super::docker::{self, Local, SwarmState};
-use crate::features::routes::RouteCache;
+use crate::features::routes::{RouteCache, Routes};
 use crate::process::essential;
 use crate::store::keys;
-use crate::store::loading::Loading;
+use crate::store::loading::{Loading, Tracked};
 
 /// How long the first catalog waits for the Docker daemon's list of containers.
 const DAEMON_WAIT: Duration = Duration::from_secs(1);
@@ -72,115 +74,199 @@ pub(super) fn publish(
     control: Control,
     swarm: Option<&SwarmState>,
     routes: RouteCache,
-    mut unstored: watch::Receiver<Unstored>,
+    unstored: watch::Receiver<Unstored>,
     latency_defaults: LatencyLimits,
 ) -> CatalogCache {
-    let (mut services, mut containers) = (swarm.map(SwarmState::services), swarm.map(SwarmState::containers));
-    let loaded = swarm.map(|swarm| swarm.loaded_instances.clone());
-    let (sender, pages) = watch::channel(None);
-    let mut changes = loading.watch("services", keys::INSTANCE_PREFIX);
-    let mut status = store.status_changes();
+    let services = swarm.map(SwarmState::services);
+    let containers = swarm.map(SwarmState::containers);
+    let changes = loading.watch("services", keys::INSTANCE_PREFIX);
+    let status = store.status_changes();
     let (leases, leases_in_use) = watch::channel(BTreeSet::new());
-    let mut confirmed = confirmation::follow(store.clone(), leases_in_use);
-    let (store, mut stored_routes, mut fallback) = (store.clone(), routes.follow(), Fallback::default());
+    let confirmed = confirmation::follow(store.clone(), leases_in_use);
+    let stored_routes = routes.follow();
+
+    let mut fallback = Fallback::default();
     fallback.observe(&status.borrow());
-    guards::serve(&store, routes.follow(), fallback.offered.subscribe());
-    let mut guards = guards::follow(store.clone(), routes.follow(), services.clone());
-    essential::spawn(async move {
-        if let Some(containers) = &mut containers {
-            // Stored addresses are unconfirmed at first, so a node that became ready now could not serve its own containers.
-            let listed = containers.wait_for(|snapshot| snapshot.state != roo_docker::State::Connecting);
-            let _ = tokio::time::timeout(DAEMON_WAIT, listed).await;
-            let _ = stored_routes.wait_for(Option::is_some).await;
-        }
-        let (mut catalog_state, mut published) = (CatalogState::default(), None::<Usable>);
-        let mut revision = Revision(0);
-        let mut seen = status.borrow_and_update().clone();
-        fallback.observe(&seen);
-        let mut is_loaded = false;
-        loop {
-            let is_catalog_new = tokio::select! {
-                // A confirmation holds only for the records that were written before it.
-                biased;
-                batch = changes.next_all() => {
-                    let Ok(batch) = batch else { return };
-                    revision = batch.revision;
-                    catalog_state.apply(batch);
-                    is_loaded = true;
-                    let in_use: BTreeSet<LeaseId> = catalog_state.leases.values().copied().collect();
-                    if *leases.borrow() != in_use {
-                        leases.send_replace(in_use);
-                    }
-                    true
-                }
-                Ok(()) = unstored.changed() => {
-                    let instances = unstored.borrow_and_update().clone();
-                    catalog_state.unstored =
-                        instances.iter().map(|(id, instance)| (keys::record(id), instance.clone())).collect();
-                    true
-                }
-                Some(()) = changed(&mut services) => false,
-                Some(()) = changed(&mut containers) => false,
-                Ok(()) = confirmed.changed() => false,
-                () = catalog_state.end_wait() => false,
-                Ok(()) = guards.changed() => false,
-                Ok(()) = stored_routes.changed(), if fallback.depends_on_routes() => false,
-                () = fallback.due(), if is_loaded => false,
-                changed = status.changed() => {
-                    if changed.is_err() {
-                        return;
-                    }
-                    // The status changes with every write; where the members are hardly ever.
-                    let status = status.borrow_and_update();
-                    let have_moved = !member_addresses(&status.members).eq(member_addresses(&seen.members));
-                    if !fallback.observe(&status) && !have_moved {
-                        continue;
-                    }
-                    seen.clone_from(&status);
-                    have_moved
-                }
-            };
-            if !is_loaded {
+    guards::serve(store, routes.follow(), fallback.offered.subscribe());
+    let guards = guards::follow(store.clone(), routes.follow(), services.clone());
+
+    let (catalog, pages) = watch::channel(None);
+    let publisher = Publisher {
+        inputs: Inputs { changes, unstored, services, containers, confirmed, guards, stored_routes, status },
+        store: store.clone(),
+        control,
+        routes,
+        latency_defaults,
+        state: CatalogState::default(),
+        revision: None,
+        fallback,
+        published: None,
+        leases,
+        loaded: swarm.map(|swarm| swarm.loaded_instances.clone()),
+        catalog,
+    };
+    essential::spawn(publisher.run());
+    CatalogCache { pages }
+}
+
+/// Everything that the catalog and the proxy's services are derived from.
+struct Inputs {
+    /// The stored instances.
+    changes: Tracked,
+    unstored: watch::Receiver<Unstored>,
+    services: Option<watch::Receiver<Arc<Snapshot>>>,
+    containers: Option<watch::Receiver<Arc<Snapshot>>>,
+    confirmed: watch::Receiver<BTreeSet<LeaseId>>,
+    guards: watch::Receiver<Guards>,
+    stored_routes: watch::Receiver<Option<Routes>>,
+    status: watch::Receiver<Status>,
+}
+
+/// What must be updated after an input has changed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Outdated {
+    Nothing,
+    Proxy,
+    ProxyAndCatalog,
+}
+
+/// The task that updates the catalog and the proxy's services.
+struct Publisher {
+    inputs: Inputs,
+    store: Store,
+    control: Control,
+    routes: RouteCache,
+    latency_defaults: LatencyLimits,
+    state: CatalogState,
+    /// The revision of `state`; `None` until the stored instances are loaded.
+    revision: Option<Revision>,
+    fallback: Fallback,
+    /// The instances that the proxy has.
+    published: Option<Usable>,
+    /// The leases that need a confirmation.
+    leases: watch::Sender<BTreeSet<LeaseId>>,
+    /// The revision of the instances that the proxy has.
+    loaded: Option<watch::Sender<Revision>>,
+    catalog: watch::Sender<Option<Arc<Catalog>>>,
+}
+
+impl Publisher {
+    async fn run(mut self) {
+        self.wait_for_daemon().await;
+        let mut seen = self.inputs.status.borrow_and_update().clone();
+        self.fallback.observe(&seen);
+
+        while let Some(outdated) = self.next_change(&mut seen).await {
+            let Some(revision) = self.revision else { continue };
+            if outdated == Outdated::Nothing {
                 continue;
             }
-            let local = Local {
-                node: seen.node_id,
-                services: latest(services.as_ref()),
-                containers: latest(containers.as_ref()),
-            };
-            let stored = stored_routes.borrow_and_update().clone().unwrap_or_default();
-            let rules = fallback.update(&store, &local, &stored, &catalog_state.records, &guards.borrow());
-            let usable = Usable::of(
-                &catalog_state,
-                &LocalState { follows_store: !fallback.is_active(), confirmed: &confirmed.borrow(), local: &local },
-            );
-            if let Some(rules) = rules {
-                // As in a stored rollout: the old instances leave, the routes change, and the new instances join.
-                control.set_services(
-                    usable
-                        .without_new(published.as_ref())
-                        .table()
-                        .with_latency_limits(usable.latency_limits(latency_defaults)),
-                );
-                routes.serve_overrides(rules).await;
-            }
+
             // The proxy first: what has left must not be sent anything once the catalog says so.
-            if published.as_ref() != Some(&usable) {
-                control.set_services(usable.table().with_latency_limits(usable.latency_limits(latency_defaults)));
-                log_fallback(published.as_ref(), &usable);
-                published = Some(usable);
-            }
-            if let Some(loaded) = &loaded {
+            self.update_proxy(seen.node_id).await;
+            if let Some(loaded) = &self.loaded {
                 loaded.send_replace(revision);
             }
-            if is_catalog_new {
-                let instances = catalog_state.unstored.values().chain(catalog_state.records.values()).cloned();
-                let catalog = Catalog::new(instances, seen.members.iter().filter_map(node));
-                sender.send_replace(Some(Arc::new(catalog)));
+            if outdated == Outdated::ProxyAndCatalog {
+                self.update_catalog(&seen.members);
             }
         }
-    });
-    CatalogCache { pages }
+    }
+
+    async fn wait_for_daemon(&mut self) {
+        let Some(containers) = &mut self.inputs.containers else { return };
+        // Stored addresses are unconfirmed at first, so a node that became ready now could not serve its own containers.
+        let listed = containers.wait_for(|snapshot| snapshot.state != roo_docker::State::Connecting);
+        let _ = tokio::time::timeout(DAEMON_WAIT, listed).await;
+        let _ = self.inputs.stored_routes.wait_for(Option::is_some).await;
+    }
+
+    /// Waits until an input changes. `None` if the store has ended.
+    async fn next_change(&mut self, seen: &mut Status) -> Option<Outdated> {
+        let outdated = tokio::select! {
+            // A confirmation holds only for the records that were written before it.
+            biased;
+            batch = self.inputs.changes.next_all() => {
+                self.apply_stored(batch.ok()?);
+                Outdated::ProxyAndCatalog
+            }
+            Ok(()) = self.inputs.unstored.changed() => {
+                self.apply_unstored();
+                Outdated::ProxyAndCatalog
+            }
+            Some(()) = changed(&mut self.inputs.services) => Outdated::Proxy,
+            Some(()) = changed(&mut self.inputs.containers) => Outdated::Proxy,
+            Ok(()) = self.inputs.confirmed.changed() => Outdated::Proxy,
+            () = self.state.end_wait() => Outdated::Proxy,
+            Ok(()) = self.inputs.guards.changed() => Outdated::Proxy,
+            Ok(()) = self.inputs.stored_routes.changed(), if self.fallback.depends_on_routes() => Outdated::Proxy,
+            () = self.fallback.due(), if self.revision.is_some() => Outdated::Proxy,
+            changed = self.inputs.status.changed() => {
+                changed.ok()?;
+                self.apply_status(seen)
+            }
+        };
+        Some(outdated)
+    }
+
+    fn apply_stored(&mut self, batch: Batch) {
+        self.revision = Some(batch.revision);
+        self.state.apply(batch);
+
+        let in_use: BTreeSet<LeaseId> = self.state.leases.values().copied().collect();
+        if *self.leases.borrow() != in_use {
+            self.leases.send_replace(in_use);
+        }
+    }
+
+    fn apply_unstored(&mut self) {
+        let instances = self.inputs.unstored.borrow_and_update().clone();
+        self.state.unstored = instances.iter().map(|(id, instance)| (keys::record(id), instance.clone())).collect();
+    }
+
+    fn apply_status(&mut self, seen: &mut Status) -> Outdated {
+        // The status changes with every write; where the members are hardly ever.
+        let status = self.inputs.status.borrow_and_update();
+        let have_moved = !member_addresses(&status.members).eq(member_addresses(&seen.members));
+        if !self.fallback.observe(&status) && !have_moved {
+            return Outdated::Nothing;
+        }
+
+        seen.clone_from(&status);
+        if have_moved { Outdated::ProxyAndCatalog } else { Outdated::Proxy }
+    }
+
+    async fn update_proxy(&mut self, node: NodeId) {
+        let inputs = &mut self.inputs;
+        let local =
+            Local { node, services: latest(inputs.services.as_ref()), containers: latest(inputs.containers.as_ref()) };
+        let stored = inputs.stored_routes.borrow_and_update().clone().unwrap_or_default();
+        let rules = self.fallback.update(&self.store, &local, &stored, &self.state.records, &inputs.guards.borrow());
+        let follows_store = !self.fallback.is_active();
+        let usable = Usable::of(
+            &self.state,
+            &LocalState { follows_store, confirmed: &inputs.confirmed.borrow(), local: &local },
+        );
+
+        if let Some(rules) = rules {
+            // As in a stored rollout: the old instances leave, the routes change, and the new instances join.
+            let table = usable.without_new(self.published.as_ref()).table();
+            self.control.set_services(table.with_latency_limits(usable.latency_limits(self.latency_defaults)));
+            self.routes.serve_overrides(rules).await;
+        }
+
+        if self.published.as_ref() != Some(&usable) {
+            self.control.set_services(usable.table().with_latency_limits(usable.latency_limits(self.latency_defaults)));
+            log_fallback(self.published.as_ref(), &usable);
+            self.published = Some(usable);
+        }
+    }
+
+    fn update_catalog(&self, members: &[Member]) {
+        let instances = self.state.unstored.values().chain(self.state.records.values()).cloned();
+        let catalog = Catalog::new(instances, members.iter().filter_map(node));
+        self.catalog.send_replace(Some(Arc::new(catalog)));
+    }
 }
 
 fn log_fallback(before: Option<&Usable>, now: &Usable) {
@@ -211,6 +297,7 @@ impl CatalogState {
             self.records.clear();
             self.leases.clear();
         }
+
         for event in batch.events {
             match event {
                 Event::Put { key, entry, .. } => match parse(&key, &entry) {
@@ -238,6 +325,7 @@ impl CatalogState {
                 }
             }
         }
+
         if had_no_tasks && self.has_tasks() {
             self.first_tasks_wait_until = Some(Instant::now() + FIRST_CONFIRMATION_WAIT);
         }

@@ -47,6 +47,7 @@ pub(crate) fn start(
     let registrar = Registrar::new(context.store.clone());
     let registry = stored::start(context, registrar.clone());
     let Context { config, store, loading, vault, control, shutdown, handover, tasks, .. } = context;
+
     let swarm = config.swarm.then(|| {
         if config.label_sources.traefik && !config.trusted_proxies.is_empty() {
             tracing::warn!("{}", roo_docker::TRAEFIK_CLIENT_ADDRESS);
@@ -65,6 +66,7 @@ pub(crate) fn start(
             shutdown.clone(),
         )
     });
+
     let scaled = docker::scale::start(store, control, swarm.as_ref(), &config.docker, shutdown);
     let catalog = catalog::publish(
         store,
@@ -75,6 +77,7 @@ pub(crate) fn start(
         registry.unstored(),
         config.discovery.dispatch.latency,
     );
+
     let data_dir = Some(config.data_dir.as_path());
     let setup = Setup {
         config: &config.discovery,

@@ -72,17 +72,20 @@ struct Session {
 }
 
 pub(crate) async fn connect(State(api): Shared, rights: Rights, handshake: Handshake) -> Result<Response, ApiError> {
-    let (registry, shutdown) = (api.compat.dialects.registry.clone(), api.compat.shutdown.clone());
+    let registry = api.compat.dialects.registry.clone();
+    let shutdown = api.compat.shutdown.clone();
     let leadership = registry.leadership().filter(|_| registry.is_loaded()).ok_or_else(|| {
         ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "no-leader", "this node has no leader").hint("use another node")
     })?;
-    let (control, store) = (api.control.clone(), api.store.clone());
+    let control = api.control.clone();
+    let store = api.store.clone();
+
     let Handshake { upgrade, admission } = handshake;
     let bytes_max = if rights.check_write_any().is_ok() { MESSAGE_BYTES_MAX } else { READER_MESSAGE_BYTES_MAX };
     let upgrade = upgrade.max_frame_size(bytes_max).max_message_size(bytes_max);
+
     Ok(upgrade.on_upgrade(move |socket| async move {
-        let (held, led_at, heard_at, silence_max) = (BTreeMap::new(), Instant::now(), Instant::now(), SILENCE_MAX);
-        let (usage, scaled) = (control.remote_usage(), None);
+        let usage = control.remote_usage();
         let mut session = Session {
             socket,
             admission,
@@ -90,22 +93,24 @@ pub(crate) async fn connect(State(api): Shared, rights: Rights, handshake: Hands
             registry,
             store,
             candidate: None,
-            held,
+            held: BTreeMap::new(),
             registrations: 0,
             leadership,
-            led_at,
-            heard_at,
-            silence_max,
+            led_at: Instant::now(),
+            heard_at: Instant::now(),
+            silence_max: SILENCE_MAX,
             control,
             usage,
-            scaled,
+            scaled: None,
             refused_usage: BTreeSet::new(),
         };
+
         let (code, reason) = match shutdown.run_until_cancelled(session.run()).await {
             Some(Err(end)) => end,
             None => (close_code::AWAY, "the node is stopping".to_owned()),
         };
         tracing::debug!(token = session.rights.name(), reason, "an agent has disconnected");
+
         // The agent has the rest of each TTL to register through another node.
         let silent = session.heard_at.elapsed();
         for (held, _) in session.held.into_values() {
@@ -293,6 +298,7 @@ impl Session {
         {
             tracing::warn!(host = %host.name, "an agent replaces the labels of a known host; if two processes have this name, give each its own --hostname");
         }
+
         let source = match &record {
             Record::Host(host) => &host.source,
             Record::Instance(instance) => &instance.source,
@@ -300,6 +306,7 @@ impl Session {
         if docker::writes(source.as_str()) {
             return Err(ApiError::bad_request("bad-instance", format!("the source `{source}` is reserved for Docker")));
         }
+
         let count = match &record {
             Record::Host(host) => {
                 host.labels.iter().filter(|label| label.as_str().starts_with("service:")).count().max(1)
@@ -312,6 +319,7 @@ impl Session {
                 format!("an agent has at most {RECORDS_MAX} registrations, and each `service:` label counts as one");
             return Err(ApiError::new(StatusCode::INSUFFICIENT_STORAGE, "store-full", text));
         }
+
         let held = self.registry.hold(record, ttl)?;
         self.silence_max = self.silence_max.min(held.ttl());
         self.held.insert(id, (held, count));

@@ -58,7 +58,9 @@ impl Usable {
         };
         let tasks = (!follows_store || has_stale_tasks()).then(|| local.tasks(port)).flatten();
         let containers = local.containers(port);
-        let (mut instances, mut stale_tasks) = (catalog_state.unstored.clone(), Vec::new());
+
+        let mut instances = catalog_state.unstored.clone();
+        let mut stale_tasks = Vec::new();
         for (key, instance) in &catalog_state.records {
             let usable = match instance.source.as_str() {
                 SOURCE if tasks.is_some() => None,
@@ -75,6 +77,7 @@ impl Usable {
             };
             instances.extend(usable.map(|instance| (key.clone(), instance)));
         }
+
         for mut instance in tasks.into_iter().chain(containers).flatten() {
             let key = keys::instance(&instance.service, &instance.id);
             // A new container is stored after its routes.
@@ -89,6 +92,7 @@ impl Usable {
             }
             instances.insert(key, Arc::new(instance));
         }
+
         let unconfirmed = stale_tasks.iter().map(|task| (task.service.to_string(), task.address.port)).collect();
         let on_this_machine =
             stale_tasks.into_iter().chain(catalog_state.former.values()).filter(|task| local.runs(task));

@@ -18,7 +18,12 @@ pub(super) struct Options {
 }
 
 pub(super) fn parse(arguments: &[String], env: impl Fn(&str) -> Option<String>) -> Result<Options, String> {
-    let (mut proto, mut host, mut port, mut token, mut json) = (None, None, None, None, false);
+    let mut proto = None;
+    let mut host = None;
+    let mut port = None;
+    let mut token = None;
+    let mut json = false;
+
     let mut arguments = arguments.iter().peekable();
     while let Some(flag) = arguments.next_if(|argument| argument.len() > 1 && argument.starts_with('-')) {
         let flag = flag.strip_prefix("--").unwrap_or(&flag[1..]);
@@ -42,6 +47,7 @@ pub(super) fn parse(arguments: &[String], env: impl Fn(&str) -> Option<String>) 
         let value = value.or_else(|| arguments.next().map(String::as_str));
         *slot = Some(value.ok_or_else(|| format!("-{name} needs a value"))?.to_owned());
     }
+
     let or_env = |flag: Option<String>, variable: &str| {
         flag.filter(|text| !text.is_empty()).or_else(|| env(variable)).filter(|text| !text.is_empty())
     };

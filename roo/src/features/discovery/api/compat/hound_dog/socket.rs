@@ -106,8 +106,10 @@ fn serve(
     mut subscription: Subscription,
     held: Option<Held>,
 ) -> Response {
-    let (ttl, scopes) = (compat.dialects.ttl, compat.dialects.registry.scopes());
+    let ttl = compat.dialects.ttl;
+    let scopes = compat.dialects.registry.scopes();
     let upgrade = upgrade.max_frame_size(MESSAGE_BYTES_MAX).max_message_size(MESSAGE_BYTES_MAX);
+
     upgrade.on_upgrade(move |mut socket| async move {
         // The callers of an agent have the rights of its token.
         let revoked = async {
@@ -123,6 +125,7 @@ fn serve(
             () = revoked => CloseReason::Revoked,
             end = run(&mut socket, &mut subscription, &admission, ttl) => end,
         };
+
         drop(subscription);
         if let Some(held) = held {
             let change = audited("delete", held.id());
@@ -132,6 +135,7 @@ fn serve(
             }
             admission.audit(change, None).await;
         }
+
         let (code, reason) = match end {
             CloseReason::Closed => (close_code::NORMAL, String::new()),
             CloseReason::Silent => (close_code::POLICY, format!("no pong for {} s", ttl.as_secs())),
@@ -150,7 +154,9 @@ async fn run(
     admission: &Admission,
     ttl: Duration,
 ) -> CloseReason {
-    let (mut heard_at, mut pinged_at) = (Instant::now(), Instant::now());
+    let mut heard_at = Instant::now();
+    let mut pinged_at = Instant::now();
+
     loop {
         let message = tokio::select! {
             // A pong that has arrived counts, also if this process was the one that was late.
@@ -176,6 +182,7 @@ async fn run(
             }
             Some(shared) = subscription.notices.recv() => socket::shared_text(&shared, || wire::message(shared.notice())),
         };
+
         if !admission.is_valid() {
             return CloseReason::Revoked;
         }
