@@ -2,6 +2,10 @@
 //!
 //! Spellings, rewrites, files and scripts list the other paths of a resource. [`GuardCheck::bypassed_rule`] finds the rules of such a
 //! path, and [`AliasKind::guards`] says which of their guards count. `docs/reference/protected-paths.md` prints that table.
+//!
+//! In the examples, a *restricted* path has a login or a client list, and a *hidden* path has a fixed error. Rules share their
+//! upstream unless the example says otherwise. A *refused* request gets 400, or the policy that its exception would have lifted.
+//! The tests in `tests/behaviour` send each example; `paths/guard_examples.rs` has those that no other test sends.
 
 use super::Entry;
 use super::choice::{Choice, Member};
@@ -74,6 +78,15 @@ impl AliasKind {
             AliasKind::ShortUrl => [UnlessException, UnlessException, No, No],
         }
     }
+
+    /// Where the request's rule has no path for a file or a script, another rule may still guard the resource's own path.
+    ///
+    /// `/p/NAME` is rewritten to `/NAME` and tries `{path}.html`, and `/pay.html` is restricted:
+    /// - Refused: `/p/pay`.
+    /// - Admitted: `/p/open`.
+    fn is_guarded_at_own_path(self) -> bool {
+        matches!(self, AliasKind::OwnPath | AliasKind::Page | AliasKind::FixedFile | AliasKind::FrontScript)
+    }
 }
 
 /// Another path of a file or a script.
@@ -95,152 +108,90 @@ pub(crate) struct GuardCheck<'a> {
     pub(crate) changed: Option<&'a str>,
 }
 
+// The paths that a request reaches. Each `by_` function returns the place of a choice whose guard the request would bypass.
 impl GuardCheck<'_> {
     /// The index of a choice that covers `alias`, or else the requested path, with a guard that the request would bypass.
     pub(crate) fn bypassed_rule(&self, alias: Option<&Alias<'_>>) -> Option<usize> {
-        let (facts, sent) = (&self.facts, self.facts.target);
-        let Some(Alias { via, path, through }) = alias else {
-            if let Some(place) = self.leaves_exception_by_path().or_else(|| self.by_cleaning()) {
-                return Some(place);
-            }
-            // Roo answers such a preflight itself.
-            if self.entry.route.settings().cors.is_some() && facts.of_preflight().is_some() {
-                return None;
-            }
-            let spelled = self.covering(AliasKind::Spelling, facts, &|_| true);
-            return spelled.or_else(|| self.at_upstream(facts, self.changed.map(TargetScan::new), &|_| true));
-        };
-        if let Some(place) = self.leaves_exception(*via, path) {
-            return Some(place);
+        match alias {
+            Some(alias) => self.leaves_exception(alias.via, alias.path).or_else(|| self.by_alias(alias)),
+            None => self.by_requested_path(),
         }
-        let changed = self.changed.map(TargetScan::new);
-        let public = changed.and_then(|changed| public_path(self.entry, sent.path, changed.path, path));
-        let facts = &facts.with_path(public.as_deref().unwrap_or(path));
-        let leads_there = |other: &Choice| through.is_none_or(|test| self.is_served_by(other, facts, test));
-        // Where the rule itself has no path for the resource, another rule may have its own path.
-        let is_public = changed.is_none()
-            || public.is_some()
-            || matches!(via, AliasKind::OwnPath | AliasKind::Page | AliasKind::FixedFile | AliasKind::FrontScript);
-        is_public.then(|| self.covering(*via, facts, &leads_there)).flatten().or_else(|| {
-            let changed = changed.map(|changed| changed.with_path(path));
-            self.at_upstream(facts, changed, &|other| self.avoids(*via, other, None) && leads_there(other))
-        })
     }
 
-    /// Whether a policy's `except` allows the request to reach `path`. An item that names its host also allows the file or the
-    /// script that is the requested page.
-    fn is_excepted(&self, exceptions: &Exceptions, via: AliasKind, path: Option<&str>) -> bool {
-        use AliasKind::{FrontScript, IndexFile, OwnPath, Page};
-        exceptions.has_client(self.facts.client)
-            || path.is_some_and(|path| exceptions.has_path(path))
-            || matches!(via, OwnPath | Page | FrontScript | IndexFile)
-                && !any_reading(self.facts.target.path, |sent| !exceptions.names(sent, via == Page))
-    }
-
-    /// Whether the request's rule lacks a guard that has no exception for some reading of `path`.
-    fn lacks_guard_of(&self, via: AliasKind, path: &str) -> bool {
-        let mut lifted = self.entry.lifted.iter().filter(|own| own.is_guard && !self.is_excepted(own, via, None));
-        lifted.any(|own| any_reading(path, |path| !own.has_path(path)))
-    }
-
-    /// Whether the rule also has paths that are not excepted.
-    fn is_split(&self) -> bool {
-        self.entry.lifted.iter().any(|own| !own.has_path(self.entry.prefix().as_str()))
-    }
-
-    fn leaves_exception_by_path(&self) -> Option<usize> {
-        let (route, sent) = (&self.entry.route, self.facts.target.path);
-        if self.lacks_guard_of(AliasKind::Spelling, sent) && self.is_split() {
-            return Some(self.index.find(&self.facts).unwrap_or_default());
+    /// Runs the checks of the requested path in their order.
+    fn by_requested_path(&self) -> Option<usize> {
+        let bypassed = self
+            .leaves_exception_by_spelling()
+            .or_else(|| self.leaves_exception_by_rewrite())
+            .or_else(|| self.by_cleaning());
+        if bypassed.is_some() || self.is_answered_preflight() {
+            return bypassed;
         }
-        let path = TargetScan::new(self.changed.filter(|_| !self.entry.lifted.is_empty())?).path;
-        let is_front_script = route.is_fastcgi()
-            && path[1..] == route.get(keys::FASTCGI_INDEX)
-            && !self.facts.target.canonical().contains(SCRIPT_SUFFIX);
-        self.leaves_exception(if is_front_script { AliasKind::FrontScript } else { AliasKind::Rewrite }, path)
+
+        self.by_spelling().or_else(|| self.by_upstream_path(&self.facts, self.changed.map(TargetScan::new), &|_| true))
     }
 
-    /// The place of a choice, if only an excepted path frees the request from a guard, and `path` is not excepted. `path` is
-    /// one of the upstream or of the rule's files.
-    pub(crate) fn leaves_exception(&self, via: AliasKind, path: &str) -> Option<usize> {
-        if self.entry.lifted.is_empty() || via == AliasKind::ShortUrl {
-            return None;
-        }
-        let direct = [self.entry.stripped_prefix().map_or("", |prefix| prefix.without_final_slash()), path].concat();
-        let serves_it = |member: &Member| {
-            let changed = rewritten(&member.entry, &direct).ok().flatten();
-            is_same_content(self.entry, &member.entry)
-                && TargetScan::new(changed.as_ref().unwrap_or(&direct)).path == path
-        };
-        let place = self.index.find(&self.facts.with_path(&direct));
-        let place = place.filter(|place| self.index.choices[*place].members.iter().any(serves_it));
-        // A rewrite may move all paths of the rule to another prefix.
-        let moved = || {
-            let rest = below(path, TargetScan::new(&rewritten_prefix(self.entry)).path.trim_end_matches('/'))?;
-            Some([self.entry.prefix().without_final_slash(), rest].concat())
-        };
-        let public = place.is_none().then(moved).flatten();
-        let is_shared = place.is_some() || via == AliasKind::FrontScript || self.is_split();
-        (is_shared && self.lacks_guard_of(via, public.as_ref().unwrap_or(&direct)))
-            .then(|| place.or_else(|| self.index.find(&self.facts)).unwrap_or_default())
+    /// A preflight that Roo answers itself reaches no upstream.
+    ///
+    /// `/admin` is restricted, and only a rule for `PUT /admin` has `cors`:
+    /// - Refused: the preflight of `PUT //admin`, which the root rule would forward.
+    /// - Admitted: the preflight of `PUT /admin/A`.
+    fn is_answered_preflight(&self) -> bool {
+        self.entry.route.settings().cors.is_some() && self.facts.of_preflight().is_some()
     }
 
-    /// Whether `written` has a guard that counts for such a path, and has no exception for it.
-    fn avoids(&self, via: AliasKind, written: &Choice, path: Option<&str>) -> bool {
-        let other = written.version(|own| self.is_excepted(own, via, path));
-        let [restriction, error, limit, reply] = via.guards();
-        let counts = |cell, lacks: &dyn Fn(&Access) -> bool| {
-            let applies = |member: &Member| match cell {
-                GuardScope::No => false,
-                GuardScope::Yes | GuardScope::Always => true,
-                GuardScope::SameUpstream => {
-                    let is_shared = |to| self.entry.route.upstreams().any(|own| is_same_upstream(to, own));
-                    !member.has_upstream() || member.entry.route.upstreams().any(is_shared)
-                }
-                GuardScope::ForPhp => self.entry.route.is_fastcgi(),
-                GuardScope::UnlessPublic => !self.access.is_public(),
-                GuardScope::UnlessException => !self.is_exception_to(other),
-            };
-            other.members.iter().any(|member| applies(member) && (cell == GuardScope::Always || lacks(&member.access)))
-        };
-        let lacks_limit = |theirs: &Access| match self.entry.route.files() {
-            Some(_) => !self.access.has_limits_without_body_of(theirs),
-            None => !self.access.has_limits_of(theirs),
-        };
-        (other.is_guarded() || other.replies)
-            && !other.has_rule(self.entry)
-            && (other.restricts_access && counts(restriction, &|theirs| !self.access.is_as_strict_as(theirs))
-                || other.denies && counts(error, &|_| true)
-                || other.has_limits && counts(limit, &lacks_limit)
-                || other.replies && counts(reply, &|_| true))
-    }
-
-    fn is_exception_to(&self, other: &Choice) -> bool {
-        let (path, conditions) = (self.facts.target.canonical(), self.entry.route.settings().matching.as_ref());
-        path == self.entry.prefix().without_final_slash()
-            || conditions.is_some_and(|own| own.exact.as_deref() == Some(&*path))
-            || (other.denies || other.conditions().is_none()) && other.miss(&self.facts).is_none()
-    }
-
-    /// Whether `test` holds for `choice`. A rule that serves nothing stands for the rule whose path it hides.
-    fn is_served_by(&self, choice: &Choice, facts: &MatchInput<'_>, test: &dyn Fn(&Entry) -> bool) -> bool {
-        let serves = |choice: &Choice| !choice.denies && choice.members.iter().any(Member::has_upstream);
-        let holds = |choice: &Choice| choice.members.iter().any(|member| test(&member.entry));
-        let hidden = || self.index.choices.iter().find(|other| serves(other) && other.miss(facts).is_none());
-        holds(choice) || !serves(choice) && hidden().is_some_and(holds)
-    }
-
-    /// Only a choice that is tried before the request's own can hide its path.
+    /// A redirect or a fixed response covers the cleaned path, if its choice is tried before the request's own.
+    ///
+    /// `/old` redirects:
+    /// - Refused: `/old%2Fx`.
+    /// - Admitted: `/a%2Fold`.
     fn by_cleaning(&self) -> Option<usize> {
         let GuardCheck { index, facts, .. } = self;
-        let may_hide = !facts.target.is_regular() && index.choices.iter().any(|choice| choice.replies);
-        let own = may_hide.then(|| index.find(facts))??;
+        if facts.target.is_regular() || !index.choices.iter().any(|choice| choice.replies) {
+            return None;
+        }
+
+        let own = index.find(facts)?;
         let mut places = cleaned(facts.target.path).into_iter().filter_map(|path| index.find(&facts.with_path(&path)));
         places.find(|place| *place < own && self.avoids(AliasKind::Cleaned, &index.choices[*place], None))
     }
 
-    /// Checks the path that the upstream gets: `changed`, or else that of `facts`.
-    fn at_upstream(
+    /// A guard covers each path that an upstream may read as the guarded path.
+    ///
+    /// `/admin` is restricted:
+    /// - Refused: `/x/../admin`.
+    /// - Admitted: `/files/a/../B`.
+    fn by_spelling(&self) -> Option<usize> {
+        self.covering(AliasKind::Spelling, &self.facts, &|_| true)
+    }
+
+    /// A file or a script has the guards of its other paths.
+    ///
+    /// The rule tries `{path}.html`, and `/pay.html` is restricted:
+    /// - Refused: `/pay`.
+    /// - Admitted: `/open`.
+    fn by_alias(&self, alias: &Alias<'_>) -> Option<usize> {
+        let Alias { via, path, through } = *alias;
+        let changed = self.changed.map(TargetScan::new);
+        let public = changed.and_then(|changed| public_path(self.entry, self.facts.target.path, changed.path, path));
+        let facts = &self.facts.with_path(public.as_deref().unwrap_or(path));
+        let leads_there = |other: &Choice| through.is_none_or(|test| self.is_served_by(other, facts, test));
+
+        let is_public = changed.is_none() || public.is_some() || via.is_guarded_at_own_path();
+        if is_public && let Some(place) = self.covering(via, facts, &leads_there) {
+            return Some(place);
+        }
+
+        let changed = changed.map(|changed| changed.with_path(path));
+        self.by_upstream_path(facts, changed, &|other| self.avoids(via, other, None) && leads_there(other))
+    }
+
+    /// A restriction covers the path that its upstream gets: `changed`, or else that of `facts`. A rewrite is checked next.
+    ///
+    /// `/admin` is restricted, and `/api` and `/other` strip their prefixes:
+    /// - Refused: `/api/admin`.
+    /// - Admitted: `/other/admin`, if `/other` has another upstream.
+    fn by_upstream_path(
         &self,
         facts: &MatchInput<'_>,
         changed: Option<TargetScan<'_>>,
@@ -253,51 +204,103 @@ impl GuardCheck<'_> {
         entered.map(|area| area.restricted).or_else(|| self.by_rewrite(changed?, counts))
     }
 
-    /// A rewritten path is public below each part of the rule's prefix that the rule removes.
+    /// A rewritten path has the guards of that path below each part of the rule's prefix that the rule removes.
+    ///
+    /// `/app` strips its prefix, it and the root rule rewrite `/NAME` to `/NAME.php`, and `/app/about.php` is hidden:
+    /// - Refused: `/app/about`.
+    /// - Admitted: `/about`.
     fn by_rewrite(&self, target: TargetScan<'_>, counts: &dyn Fn(&Choice) -> bool) -> Option<usize> {
-        let (route, prefix) = (&self.entry.route, self.entry.stripped_prefix().unwrap_or(self.entry.prefix()).as_str());
-        let (files, strips) = (route.file_source(), route.settings().strip_prefix.is_some());
-        // To an HTTP upstream, a rewrite that only removes a prefix is the same as `strip_prefix`.
-        let is_stripped =
-            files.is_none() && !route.is_fastcgi() && self.facts.target.canonical().ends_with(target.path);
-        if route.settings().rewrites.is_empty() || is_stripped {
+        let settings = self.entry.route.settings();
+        if settings.rewrites.is_empty() || self.only_removes_prefix(target.path) {
             return None;
         }
-        let is_front_script =
-            || route.is_fastcgi() && below(&target.path[1..], &route.get(keys::FASTCGI_INDEX)).is_some();
+
+        let prefix = self.entry.stripped_prefix().unwrap_or(self.entry.prefix()).as_str();
+        let strips = settings.strip_prefix.is_some();
         prefix.rmatch_indices('/').take(if strips { 1 } else { usize::MAX }).find_map(|(end, _)| {
-            let path = [&prefix[..end], target.path, target.query].concat();
-            let facts = self.facts.with_target(&path);
-            let is_removed =
-                || matches!(rewritten(self.entry, &path), Ok(Some(it)) if TargetScan::new(&it).path == target.path);
+            let mount = &prefix[..end];
+            let public = [mount, target.path, target.query].concat();
+            let facts = self.facts.with_target(&public);
             self.covering(AliasKind::Rewrite, &facts, &|other| {
-                (strips || end == 0 || is_removed())
-                    && !is_front_script()
-                    && !self.points_into(other, &prefix[..end])
+                (strips || mount.is_empty() || self.rewrites_to(&public, target.path))
+                    && !self.is_in_front_script(target.path)
+                    && !self.points_into(other, mount)
                     && self.is_served_by(other, &facts, &|other| is_same_content(self.entry, other))
                     && counts(other)
             })
         })
     }
 
-    /// Whether the rule leads into `other` on purpose: by its prefix or, if it is only for some paths, by the text of a rewrite.
+    /// To an HTTP upstream, a rewrite that only removes a prefix is the same as `strip_prefix`, which no fixed error covers.
+    ///
+    /// `/old/PATH` is rewritten to `/PATH`, and `/b.php` is hidden:
+    /// - Refused: `/old/b.php` for a FastCGI upstream.
+    /// - Admitted: `/old/b.php` for an HTTP upstream.
+    fn only_removes_prefix(&self, changed: &str) -> bool {
+        let route = &self.entry.route;
+        route.file_source().is_none() && !route.is_fastcgi() && self.facts.target.canonical().ends_with(changed)
+    }
+
+    /// A guard on `public`, below the rule's prefix, counts if the rule would rewrite that path to `changed` too.
+    ///
+    /// The rule `/app` rewrites `/app/a` to `/a.html`, and `/app/a.html` is hidden:
+    /// - Refused: `/app/a`, if the rewrite also turns `/app/a.html` into `/a.html`.
+    /// - Admitted: `/app/a` otherwise.
+    fn rewrites_to(&self, public: &str, changed: &str) -> bool {
+        matches!(rewritten(self.entry, public), Ok(Some(target)) if TargetScan::new(&target).path == changed)
+    }
+
+    /// A rewrite to the index script in the root is deliberate, even if that script is hidden.
+    ///
+    /// - Refused: `/install`, rewritten to the hidden `/install.php`.
+    /// - Admitted: `/wiki/Maintenance`, rewritten to the hidden `/index.php`.
+    fn is_in_front_script(&self, changed: &str) -> bool {
+        let route = &self.entry.route;
+        route.is_fastcgi() && below(&changed[1..], &route.get(keys::FASTCGI_INDEX)).is_some()
+    }
+
+    /// A rule may point into `other` on purpose: by its prefix or, if it is only for some paths, by the text of a rewrite.
+    ///
+    /// `/install.php` and `/internal` are hidden:
+    /// - Refused: `/install`, which the root rule rewrites to `/$1.php`.
+    /// - Admitted: `/get/a.php`, which the rule `/get` rewrites to `/internal/$1`.
     fn points_into(&self, other: &Choice, mount: &str) -> bool {
-        let (settings, prefix) = (self.entry.route.settings(), self.entry.prefix());
+        let settings = self.entry.route.settings();
+        let prefix = self.entry.prefix();
         let is_partial = mount != prefix.without_final_slash() || settings.matching.as_ref().is_some_and(tests_path);
+
         let start = rewritten(self.entry, prefix.as_str()).ok().flatten();
         let mut targets = settings.rewrites.iter().map(|rewrite| &rewrite.to).filter(|_| is_partial).chain(&start);
         targets.any(|to| other.miss(&self.facts.with_target(&[mount, to].concat())).is_none())
     }
 
+    /// Whether `test` holds for `choice`. A rule that serves nothing stands for the rule whose path it hides.
+    ///
+    /// `/install.php` is hidden in the directory of the root rule:
+    /// - Refused: `/install`, which the root rule rewrites to that script.
+    /// - Admitted: `/other/install.php`, rewritten to the same name in another directory.
+    fn is_served_by(&self, choice: &Choice, facts: &MatchInput<'_>, test: &dyn Fn(&Entry) -> bool) -> bool {
+        let serves = |choice: &Choice| !choice.denies && choice.members.iter().any(Member::has_upstream);
+        let holds = |choice: &Choice| choice.members.iter().any(|member| test(&member.entry));
+        let hidden = || self.index.choices.iter().find(|other| serves(other) && other.miss(facts).is_none());
+        holds(choice) || !serves(choice) && hidden().is_some_and(holds)
+    }
+
     /// A choice that the request avoids, and that may take a reading of the path in `facts`. If the path has too many
     /// readings to tell, that is any choice that it avoids.
+    ///
+    /// `/admin` is restricted:
+    /// - Refused: `/x/%252e%252e/admin`, since an upstream may decode it twice.
+    /// - Admitted: `/x/https%253A%252F%252Fa.test`.
     fn covering(&self, via: AliasKind, facts: &MatchInput<'_>, counts: &dyn Fn(&Choice) -> bool) -> Option<usize> {
         let choices = &self.index.choices;
         if self.index.has_one_reading(&facts.target) {
             let avoids = |other| self.avoids(via, other, Some(facts.target.path)) && counts(other);
             return self.index.find(facts).filter(|at| avoids(&choices[*at]));
         }
-        let (first, mut found) = (choices.iter().position(|other| self.avoids(via, other, None))?, None);
+
+        let first = choices.iter().position(|other| self.avoids(via, other, None))?;
+        let mut found = None;
         let is_ambiguous = any_reading(facts.target.path, |path| {
             found = self.index.first_possible(path, facts, |other| {
                 self.avoids(via, other, Some(path))
@@ -307,6 +310,255 @@ impl GuardCheck<'_> {
             found.is_some()
         });
         is_ambiguous.then(|| found.unwrap_or(first))
+    }
+}
+
+// The guards of another rule that count for a request.
+impl GuardCheck<'_> {
+    /// Whether `written` has a guard that counts for such a path, and has no exception for it.
+    fn avoids(&self, via: AliasKind, written: &Choice, path: Option<&str>) -> bool {
+        let other = written.version(|own| self.is_excepted(own, via, path));
+        let [restriction, error, limit, reply] = via.guards();
+
+        (other.is_guarded() || other.replies)
+            && !other.has_rule(self.entry)
+            && (self.avoids_restriction(other, restriction)
+                || self.avoids_fixed_error(other, error)
+                || self.avoids_limit(other, limit)
+                || self.avoids_reply(other, reply))
+    }
+
+    /// A restriction counts if the request's rule is less strict.
+    ///
+    /// `/a.html` has a client list, and the root rule tries `{path}.html`:
+    /// - Refused: `/a`.
+    /// - Admitted: `/a`, if the root rule has the same list.
+    fn avoids_restriction(&self, other: &Choice, scope: GuardScope) -> bool {
+        other.restricts_access && self.counts(other, scope, &|theirs| !self.access.is_as_strict_as(theirs))
+    }
+
+    /// A fixed error counts whatever guards the request's rule has, but not for a stripped prefix.
+    ///
+    /// `/a.html` is hidden, and `/mount` strips its prefix:
+    /// - Refused: `/A.html`.
+    /// - Admitted: `/mount/a.html`.
+    fn avoids_fixed_error(&self, other: &Choice, scope: GuardScope) -> bool {
+        other.denies && self.counts(other, scope, &|_| true)
+    }
+
+    /// A limit counts if the request's rule lacks it. A rule that only serves files needs no limit on the request body.
+    ///
+    /// `/login` has a rate limit:
+    /// - Refused: `//login`.
+    /// - Admitted: `/Login`, if the root rule has the same limit.
+    fn avoids_limit(&self, other: &Choice, scope: GuardScope) -> bool {
+        let lacks_limit = |theirs: &Access| match self.entry.route.files() {
+            Some(_) => !self.access.has_limits_without_body_of(theirs),
+            None => !self.access.has_limits_of(theirs),
+        };
+        other.has_limits && self.counts(other, scope, &lacks_limit)
+    }
+
+    /// A redirect or another fixed response counts only for the cleaned path.
+    ///
+    /// `/admin` redirects:
+    /// - Refused: `//admin`.
+    /// - Admitted: `/ADMIN`.
+    fn avoids_reply(&self, other: &Choice, scope: GuardScope) -> bool {
+        other.replies && self.counts(other, scope, &|_| true)
+    }
+
+    /// Whether a member of `other` has a guard within `scope` that the request's rule `lacks`.
+    fn counts(&self, other: &Choice, scope: GuardScope, lacks: &dyn Fn(&Access) -> bool) -> bool {
+        other.members.iter().any(|member| {
+            let applies = match scope {
+                GuardScope::No => false,
+                GuardScope::Yes | GuardScope::Always => true,
+                GuardScope::SameUpstream => self.may_share_upstream(member),
+                GuardScope::ForPhp => self.runs_scripts(),
+                GuardScope::UnlessPublic => !self.is_open_on_purpose(),
+                GuardScope::UnlessException => !(self.names_requested_path() || self.takes_request_from(other)),
+            };
+            applies && (scope == GuardScope::Always || lacks(&member.access))
+        })
+    }
+
+    /// A limit covers other spellings if its rule shares an upstream with the request's rule, or has none.
+    ///
+    /// `/login` has a rate limit:
+    /// - Refused: `/x/../login`.
+    /// - Admitted: `/Login`, if the root rule has another upstream.
+    fn may_share_upstream(&self, member: &Member) -> bool {
+        let is_shared = |to| self.entry.route.upstreams().any(|own| is_same_upstream(to, own));
+        !member.has_upstream() || member.entry.route.upstreams().any(is_shared)
+    }
+
+    /// A limit covers the result of a rewrite only for FastCGI.
+    ///
+    /// `/b.php` has a rate limit:
+    /// - Refused: `/old/b.php`, rewritten to `/b.php` for a FastCGI upstream.
+    /// - Admitted: `/b`, rewritten to `/b.php` for an HTTP upstream.
+    fn runs_scripts(&self) -> bool {
+        self.entry.route.is_fastcgi()
+    }
+
+    /// A rule with `auth: none` may serve a restricted index file, or a guarded file that it names for all paths.
+    ///
+    /// `/spa` tries the restricted `/a.html` for all paths:
+    /// - Refused: `/spa/cart`.
+    /// - Admitted: `/spa/cart`, if `/spa` has `auth: none`.
+    fn is_open_on_purpose(&self) -> bool {
+        self.access.is_public()
+    }
+
+    /// A rule that names the requested path, in its key or in `match.exact`, is a deliberate exception.
+    ///
+    /// `/docs/index.html` is hidden:
+    /// - Refused: `/docs/` on the root rule.
+    /// - Admitted: `/docs/` on a rule for exactly that path.
+    fn names_requested_path(&self) -> bool {
+        let path = self.facts.target.canonical();
+        let conditions = self.entry.route.settings().matching.as_ref();
+        path == self.entry.prefix().without_final_slash()
+            || conditions.is_some_and(|own| own.exact.as_deref() == Some(&*path))
+    }
+
+    /// A rule is a deliberate exception if `other` matches the request too, and has a fixed error or no `match`.
+    ///
+    /// - Refused: `/docs/`, if only `/docs/index.html` is hidden.
+    /// - Admitted: `/docs/` on a rule for `/$`, if the root rule hides all other paths.
+    fn takes_request_from(&self, other: &Choice) -> bool {
+        (other.denies || other.conditions().is_none()) && other.miss(&self.facts).is_none()
+    }
+}
+
+// The limits of a policy's `except`. In the examples the policy has a login, and the request is for `a.test`.
+impl GuardCheck<'_> {
+    /// Whether a policy's `except` allows the request to reach `path`. An excepted client may reach every path.
+    ///
+    /// `*/healthz` and `192.168.1.0/24` are excepted:
+    /// - Refused: `/healthz/../admin` from 198.51.100.7.
+    /// - Admitted: `/healthz/../admin` from 192.168.1.7.
+    fn is_excepted(&self, exceptions: &Exceptions, via: AliasKind, path: Option<&str>) -> bool {
+        exceptions.has_client(self.facts.client)
+            || path.is_some_and(|path| exceptions.has_path(path))
+            || self.is_page_of_named_host(exceptions, via)
+    }
+
+    /// An item that names its host also allows the file or the script that is the requested page.
+    ///
+    /// The rule tries `{path}.html`:
+    /// - Refused: `/about`, if `*/about` is excepted.
+    /// - Admitted: `/about`, if `a.test/about` is excepted.
+    fn is_page_of_named_host(&self, exceptions: &Exceptions, via: AliasKind) -> bool {
+        use AliasKind::{FrontScript, IndexFile, OwnPath, Page};
+        matches!(via, OwnPath | Page | FrontScript | IndexFile)
+            && !any_reading(self.facts.target.path, |sent| !exceptions.names(sent, via == Page))
+    }
+
+    /// Every reading of the requested path must be excepted.
+    ///
+    /// `*/healthz` is excepted:
+    /// - Refused: `/healthz/..;/admin`.
+    /// - Admitted: `/healthz/Live`.
+    fn leaves_exception_by_spelling(&self) -> Option<usize> {
+        let leaves = self.lacks_guard_of(AliasKind::Spelling, self.facts.target.path) && self.is_partly_excepted();
+        leaves.then(|| self.own_place())
+    }
+
+    /// The result of a rewrite must be excepted too.
+    ///
+    /// `*/pub` is excepted:
+    /// - Refused: `/pub/a`, rewritten to `/a`.
+    /// - Admitted: `/pub/a`, rewritten to `/pub/b`.
+    fn leaves_exception_by_rewrite(&self) -> Option<usize> {
+        if self.entry.lifted.is_empty() {
+            return None;
+        }
+
+        let path = TargetScan::new(self.changed?).path;
+        let via = if self.is_rewritten_to_front_script(path) { AliasKind::FrontScript } else { AliasKind::Rewrite };
+        self.leaves_exception(via, path)
+    }
+
+    /// After a rewrite to the index script, that script is the requested page, unless the request names a script itself.
+    ///
+    /// `/healthz` is rewritten to `/index.php`:
+    /// - Refused: `/healthz`, if `*/healthz` is excepted.
+    /// - Admitted: `/healthz`, if `a.test/healthz` is excepted.
+    fn is_rewritten_to_front_script(&self, changed: &str) -> bool {
+        let route = &self.entry.route;
+        route.is_fastcgi()
+            && changed[1..] == route.get(keys::FASTCGI_INDEX)
+            && !self.facts.target.canonical().contains(SCRIPT_SUFFIX)
+    }
+
+    /// The place of a choice, if only an excepted path frees the request from a guard, and `path` is not excepted. `path` is
+    /// one of the upstream or of the rule's files.
+    ///
+    /// The requested path is excepted for `a.test`:
+    /// - Refused: `/healthz`, if it gets the fallback page `/index.html`.
+    /// - Admitted: `/about`, if it gets the tried file `/about.html`.
+    pub(crate) fn leaves_exception(&self, via: AliasKind, path: &str) -> Option<usize> {
+        if self.entry.lifted.is_empty() || via == AliasKind::ShortUrl {
+            return None;
+        }
+
+        let mount = self.entry.stripped_prefix().map_or("", |prefix| prefix.without_final_slash());
+        let direct = [mount, path].concat();
+        if let Some(place) = self.choice_serving(&direct, path) {
+            return self.lacks_guard_of(via, &direct).then_some(place);
+        }
+
+        let public = self.path_before_move(path).unwrap_or(direct);
+        let is_shared = via == AliasKind::FrontScript || self.is_partly_excepted();
+        (is_shared && self.lacks_guard_of(via, &public)).then(|| self.own_place())
+    }
+
+    /// The choice that serves the same `path` of the same content for a request of `direct`. Then `direct` must be excepted.
+    ///
+    /// `*/pub` is excepted, and the rule `/pub` rewrites `/pub/a` to `/a`:
+    /// - Refused: `/pub/a`, if the root rule has the same destination.
+    /// - Admitted: `/pub/a`, if the root rule has another destination.
+    fn choice_serving(&self, direct: &str, path: &str) -> Option<usize> {
+        let place = self.index.find(&self.facts.with_path(direct))?;
+        let serves_path = self.index.choices[place].members.iter().any(|member| {
+            let changed = rewritten(&member.entry, direct).ok().flatten();
+            is_same_content(self.entry, &member.entry)
+                && TargetScan::new(changed.as_deref().unwrap_or(direct)).path == path
+        });
+        serves_path.then_some(place)
+    }
+
+    /// A rewrite may move all paths of the rule to another prefix. Then the path before the move must be excepted.
+    ///
+    /// `*/pub` is excepted on the root rule:
+    /// - Refused: `/pub/a`, if only `/pub/` is rewritten, to `/admin/pub/`.
+    /// - Admitted: `/pub/a`, if the rewrite adds `/v1` to all paths.
+    fn path_before_move(&self, path: &str) -> Option<String> {
+        let new_prefix = rewritten_prefix(self.entry);
+        let rest = below(path, TargetScan::new(&new_prefix).path.trim_end_matches('/'))?;
+        Some([self.entry.prefix().without_final_slash(), rest].concat())
+    }
+
+    /// Whether the rule also has paths that are not excepted. Otherwise it has no path of its own to protect.
+    ///
+    /// `*/pub` is excepted, and the host's only rule rewrites `/pub/a` to `/a`:
+    /// - Refused: `/pub/a`, if that is the root rule.
+    /// - Admitted: `/pub/a`, if that is the rule `/pub`.
+    fn is_partly_excepted(&self) -> bool {
+        self.entry.lifted.iter().any(|own| !own.has_path(self.entry.prefix().as_str()))
+    }
+
+    /// Whether the request's rule lacks a guard that has no exception for some reading of `path`.
+    fn lacks_guard_of(&self, via: AliasKind, path: &str) -> bool {
+        let mut lifted = self.entry.lifted.iter().filter(|own| own.is_guard && !self.is_excepted(own, via, None));
+        lifted.any(|own| any_reading(path, |path| !own.has_path(path)))
+    }
+
+    /// The place of the request's own choice.
+    fn own_place(&self) -> usize {
+        self.index.find(&self.facts).unwrap_or_default()
     }
 }
 
@@ -320,16 +572,19 @@ fn is_same_content(own: &Entry, other: &Entry) -> bool {
 
 impl Index {
     /// The first choice that passes `test` among those whose prefix may match `path`, up to the one that matches exactly.
+    ///
+    /// `/admin` is restricted, and `/admin/public` is open:
+    /// - Refused: `/admin/public/../x`.
+    /// - Admitted: `/admin/public/50%25off`.
     fn first_possible(&self, path: &str, facts: &MatchInput<'_>, test: impl Fn(&Choice) -> bool) -> Option<usize> {
         let folded_path = (!TargetScan::new(path).is_folded()).then(|| folded(path));
         let folded_path = folded_path.as_deref().unwrap_or(path);
         let candidates =
             self.choices.iter().enumerate().filter(|(_, choice)| below(folded_path, &choice.folded_prefix).is_some());
-        // Prefixes that differ only in case are one prefix for some upstreams, so none of them hides another.
+
         let mut matched: Option<&Choice> = None;
         for (place, choice) in candidates {
-            if matched.is_some_and(|first| first.prefix == choice.prefix || first.folded_prefix != choice.folded_prefix)
-            {
+            if matched.is_some_and(|first| !differs_only_in_case(first, choice)) {
                 continue;
             }
             if test(choice) {
@@ -343,4 +598,13 @@ impl Index {
         }
         None
     }
+}
+
+/// Prefixes that differ only in case are one prefix for some upstreams, so none of them hides another.
+///
+/// `/Secret` is restricted, and `/secret` and `/secret/public` are open:
+/// - Refused: `/secret`.
+/// - Admitted: `/secret/public`.
+fn differs_only_in_case(first: &Choice, other: &Choice) -> bool {
+    first.prefix != other.prefix && first.folded_prefix == other.folded_prefix
 }
