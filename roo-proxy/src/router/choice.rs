@@ -53,6 +53,18 @@ pub(crate) struct Member {
 }
 
 impl Member {
+    /// A rule without a weight gets what the `weights` of the served rules leave of 100.
+    fn new(rule: &Rule, access: &Access, is_excluded: bool, weights: u32) -> Member {
+        let weight = rule.settings().weight.map_or(100u32.saturating_sub(weights), u32::from);
+        Member {
+            entry: rule.entry.clone(),
+            share: if is_excluded { 0 } else { weight },
+            access: access.clone(),
+            is_excluded,
+            sticky_cookie: rule.entry.sticky_cookie(),
+        }
+    }
+
     pub(super) fn has_upstream(&self) -> bool {
         self.entry.route.upstreams().next().is_some()
     }
@@ -110,20 +122,14 @@ impl Choice {
         let accesses: Vec<Access> = rules.iter().map(|rule| rule.entry.route.access()).collect();
         let all = || rules.iter().copied().zip(&accesses);
         let excluded: Vec<bool> = all().map(|own| all().any(|other| yields(own, other))).collect();
+
         let served = rules.iter().zip(&excluded).filter(|(_, is_excluded)| !**is_excluded);
         let weights: u32 = served.filter_map(|(rule, _)| rule.settings().weight).map(u32::from).sum();
-        let member = |((rule, access), &is_excluded): ((&Rule, &Access), &bool)| {
-            let weight = rule.settings().weight.map_or(100u32.saturating_sub(weights), u32::from);
-            let (entry, access) = (rule.entry.clone(), access.clone());
-            Member {
-                entry,
-                share: if is_excluded { 0 } else { weight },
-                access,
-                is_excluded,
-                sticky_cookie: rule.entry.sticky_cookie(),
-            }
-        };
-        let members: Vec<Member> = all().zip(&excluded).map(member).collect();
+        let members: Vec<Member> = all()
+            .zip(&excluded)
+            .map(|((rule, access), is_excluded)| Member::new(rule, access, *is_excluded, weights))
+            .collect();
+
         let prefix = rules[0].key().path.clone();
         let responding = || rules.iter().map(|rule| &rule.entry.route).filter(|route| route.has(keys::RESPOND_STATUS));
         Choice {

@@ -110,21 +110,25 @@ pub(super) fn test<'a>(
 ) -> Result<(), Mismatch<'a>> {
     let Match { methods, headers, query, clients, not, any, all, .. } = conditions;
     test_path(conditions, path, compare == PathComparison::Possibly)?;
+
     // Upstreams answer HEAD with their handler for GET.
     let is_method = |own: &str| facts.method.eq_ignore_ascii_case(own.as_bytes());
     if !methods.is_empty() && !methods.iter().any(|own| is_method(own.as_str()) || own == "GET" && is_method("HEAD")) {
         return Err(Mismatch::Method(methods));
     }
+
     if let Some((name, wanted)) = headers.iter().find(|(name, wanted)| !facts.has_header(name.as_str(), wanted)) {
         return Err(Mismatch::Header(name.as_str(), wanted));
     }
     if let Some((name, wanted)) = query.iter().find(|(name, wanted)| !has(facts.query_values(name), wanted)) {
         return Err(Mismatch::Query(name, wanted));
     }
+
     let is_listed = |client: IpAddr| clients.iter().any(|network| network.contains(&client.to_canonical()));
     if !clients.is_empty() && !(facts.client)().is_some_and(is_listed) {
         return Err(Mismatch::Client);
     }
+
     let negated = match compare {
         PathComparison::Exactly => PathComparison::Exactly,
         PathComparison::Possibly => PathComparison::Certainly,

@@ -62,36 +62,39 @@ enum SpellingCheck {
     All,
 }
 
+impl SpellingCheck {
+    /// The check that a guarded choice needs.
+    fn of(choice: &Choice) -> SpellingCheck {
+        let is_folded = choice.folded_prefix == choice.prefix.without_final_slash();
+        if is_folded && !choice.conditions().is_some_and(tests_path) {
+            SpellingCheck::NotFolded
+        } else {
+            SpellingCheck::All
+        }
+    }
+}
+
 impl Index {
     /// `rules` is sorted by key.
     pub(super) fn new(rules: &[Rule]) -> Index {
         let mut by_prefix: Vec<_> = rules.chunk_by(|a, b| a.key().path == b.key().path).collect();
         by_prefix.sort_by_key(|rules| Reverse(rules[0].key().path.as_str().matches('/').count()));
-        let (mut choices, mut prefixes) = (Vec::new(), Map::<Box<str>, _>::default());
+
+        let mut choices: Vec<Choice> = Vec::new();
+        let mut prefixes = Map::<Box<str>, _>::default();
         for rules in by_prefix {
             let start = choices.len();
             choices.extend(Choice::of_prefix(rules));
             prefixes.insert(rules[0].key().path.without_final_slash().into(), start..choices.len());
         }
-        let check = |choice: &Choice| {
-            let is_folded = choice.folded_prefix == choice.prefix.without_final_slash();
-            if is_folded && !choice.conditions().is_some_and(tests_path) {
-                SpellingCheck::NotFolded
-            } else {
-                SpellingCheck::All
-            }
-        };
+
+        let spelling = choices.iter().filter(|choice| choice.is_guarded()).map(SpellingCheck::of).max();
         Index {
             root: prefixes.remove("").unwrap_or_default(),
             prefix_bytes_max: prefixes.keys().map(|prefix| prefix.len()).max().unwrap_or_default(),
             prefixes,
             guards: upstream_guard::guards(&choices),
-            spelling: choices
-                .iter()
-                .filter(|choice| choice.is_guarded())
-                .map(check)
-                .max()
-                .unwrap_or(SpellingCheck::None),
+            spelling: spelling.unwrap_or(SpellingCheck::None),
             choices,
         }
     }

@@ -141,8 +141,11 @@ impl RouteTable {
     }
 
     fn unused_setting(&self, own: &HostPolicy, rule: &Rule) -> Option<Problem> {
-        let (key, name, written) = (rule.key(), &own.name, rule.written());
+        let key = rule.key();
+        let name = &own.name;
+        let written = rule.written();
         let item = || format!("{}{}", key.origin.host, key.path.without_final_slash());
+
         if written.settings().policies.contains(name) && own.hosts.leaves_out(key) {
             return Some(match rule.entry.lifted.iter().any(|it| it.policy == *name) {
                 true => (
@@ -155,12 +158,14 @@ impl RouteTable {
                 ),
             });
         }
+
         let has_login = own.policy.has_login() && self.policies.selects(own, key);
         if key.transport.is_some() {
             let problem = format!("is served without the login of the policy {name}, which cannot apply to TCP");
             let fix = format!("make it an HTTPS route, or add {} to the policy's `except`", item());
             return (has_login && !self.has_https(&key.origin.host)).then_some((problem, fix));
         }
+
         (has_login && written.settings().auth.is_some() && written.access().is_public()).then_some(())?;
         let Match { clients, exact, prefix, .. } = rule.settings().matching.clone().unwrap_or_default();
         let mut paths = exact.as_deref().into_iter().chain(prefix.iter().chain([&key.path]).map(|it| it.as_str()));
@@ -168,6 +173,7 @@ impl RouteTable {
             paths.any(|path| it.has_path(path))
                 || !clients.is_empty() && clients.iter().all(|network| it.contains(&Exception::Clients(*network)))
         });
+
         let item = if clients.is_empty() { item() } else { "its clients".to_owned() };
         let problem = format!("has `auth: none`, but the login of the policy {name} applies to it");
         (!is_excepted).then(|| (problem, format!("remove `auth: none`, or add {item} to the policy's `except`")))

@@ -59,36 +59,43 @@ impl RouteTable {
             rules.iter().filter(|_| !mounts.is_empty()).filter_map(|rule| Some((rule.key(), hidden_path(rule)?)));
         let pairs = hidden.flat_map(|(hidden, path)| mounts.iter().map(move |mount| (*mount, hidden, path)));
         let pairs = pairs.filter(|(mount, hidden, _)| involved.is_none_or(|key| key == mount.key() || key == *hidden));
-        let warning = |(mount, hidden, path): (&Rule, &RuleKey, &str)| {
-            // Otherwise the fixed error hides a path of another service.
-            let shares_upstream = |other: &Rule| {
-                let is_shared = |to| mount.entry.route.upstreams().any(|own| is_same_upstream(to, own));
-                other.entry.route.upstreams().any(is_shared)
+
+        pairs
+            .take(PAIRS_MAX)
+            .filter_map(|(mount, hidden, path)| self.hidden_path_finding(rules, mount, hidden, path))
+            .collect()
+    }
+
+    /// A finding if `mount` serves the `path` that the rule `hidden` hides.
+    fn hidden_path_finding(&self, rules: &Rules, mount: &Rule, hidden: &RuleKey, path: &str) -> Option<RuleFinding> {
+        // A path below a removed prefix is not the upstream's own.
+        let has_path = |other: &&Rule| {
+            let is_served = other.entry.route.upstreams().next().is_some();
+            let is_matched = match &other.settings().matching {
+                Some(conditions) => test_path(conditions, path, false).is_ok(),
+                None => true,
             };
-            // A path below a removed prefix is not the upstream's own.
-            let has_path = |other: &&Rule| {
-                let is_served = other.entry.route.upstreams().next().is_some();
-                let is_matched = match &other.settings().matching {
-                    Some(conditions) => test_path(conditions, path, false).is_ok(),
-                    None => true,
-                };
-                is_served && is_matched && path.starts_with(other.key().path.as_str())
-            };
-            let hidden_rule = rules.iter().filter(has_path).max_by_key(|other| other.key().path.as_str().len());
-            let hidden_rule = hidden_rule.filter(|other| !matches!(rewritten(&other.entry, path), Ok(Some(_))));
-            let reaches = |public: &String| {
-                matches!(rewritten(&mount.entry, public), Ok(Some(changed)) if changed == path)
-                    && self.entry_for_path(&hidden.origin, public).is_some_and(|entry| entry.key == mount.entry.key)
-            };
-            let public = removed_prefixes(mount).map(|prefix| format!("{prefix}{path}")).find(reaches)?;
-            hidden_rule.is_some_and(shares_upstream).then(|| {
-                let problem = format!("hides {path}, but {} serves it at {public}", mount.key());
-                let fix =
-                    format!("hide that too, with `roo route add '{}{public}' --respond-status 404`", hidden.origin);
-                RuleFinding { reveals: Some(mount.key().clone()), ..RuleFinding::new(hidden, problem, fix) }
-            })
+            is_served && is_matched && path.starts_with(other.key().path.as_str())
         };
-        pairs.take(PAIRS_MAX).filter_map(warning).collect()
+        let hidden_rule = rules.iter().filter(has_path).max_by_key(|other| other.key().path.as_str().len());
+        let hidden_rule = hidden_rule.filter(|other| !matches!(rewritten(&other.entry, path), Ok(Some(_))));
+
+        let reaches = |public: &String| {
+            matches!(rewritten(&mount.entry, public), Ok(Some(changed)) if changed == path)
+                && self.entry_for_path(&hidden.origin, public).is_some_and(|entry| entry.key == mount.entry.key)
+        };
+        let public = removed_prefixes(mount).map(|prefix| format!("{prefix}{path}")).find(reaches)?;
+
+        // Otherwise the fixed error hides a path of another service.
+        let shares_upstream = |other: &Rule| {
+            let is_shared = |to| mount.entry.route.upstreams().any(|own| is_same_upstream(to, own));
+            other.entry.route.upstreams().any(is_shared)
+        };
+        hidden_rule.is_some_and(shares_upstream).then(|| {
+            let problem = format!("hides {path}, but {} serves it at {public}", mount.key());
+            let fix = format!("hide that too, with `roo route add '{}{public}' --respond-status 404`", hidden.origin);
+            RuleFinding { reveals: Some(mount.key().clone()), ..RuleFinding::new(hidden, problem, fix) }
+        })
     }
 }
 

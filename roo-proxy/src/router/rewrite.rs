@@ -161,8 +161,10 @@ fn location(entry: &Entry, redirect: &Redirect, url: &Url<'_>) -> Option<String>
             Some(from.regex().captures(subject.as_bytes())?)
         }
     };
+
     // Piece by piece, so that the client's text is never read as a placeholder.
-    let (mut location, mut start) = (String::new(), 0);
+    let mut location = String::new();
+    let mut start = 0;
     for (at, _) in redirect.to.match_indices('{').filter(|(at, _)| !redirect.to[..*at].ends_with('$')) {
         let (name, value) = match &redirect.to[at..] {
             rest if rest.starts_with("{path}") => ("{path}", [target.path, target.query]),
@@ -174,6 +176,7 @@ fn location(entry: &Entry, redirect: &Redirect, url: &Url<'_>) -> Option<String>
         start = at + name.len();
     }
     expand(groups.as_ref(), &redirect.to[start..], &mut location);
+
     // A browser reads `//evil.example`, `/\evil.example` and `https:evil.example` as other hosts. Only the route may
     // name a host, itself or by a group that starts the requested URL.
     let names_host = redirect.to.starts_with("//") || !redirect.to.starts_with(['/', '{', '$']);
@@ -186,6 +189,7 @@ fn location(entry: &Entry, redirect: &Redirect, url: &Url<'_>) -> Option<String>
     if !names_host && !starts_as_url {
         location = format!("/{}", location.trim_start_matches(['/', '\\']));
     }
+
     let own_target = location.strip_prefix(&url.origin()).unwrap_or(&location);
     let is_loop =
         own_target.strip_suffix(target.query).is_some_and(|path| path == target.path || path == target.canonical());

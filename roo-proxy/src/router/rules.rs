@@ -197,6 +197,7 @@ impl Draft<'_> {
             format!("its {} differs from that of another rule of the origin: use the same for all", field.path())
         });
         let closed = self.route.settings().closed.clone().or(closed).or(conflict);
+
         let version = |lifted: &Lifted| {
             let changed = match closed.clone() {
                 Some(reason) => Some(self.route.to_closed_document(reason)),
@@ -205,6 +206,7 @@ impl Draft<'_> {
             let mismatch = changed.as_ref().unwrap_or(&self.route).check(self.key).err();
             mismatch.map(|mismatch| self.route.to_closed_document(mismatch.to_string())).or(changed)
         };
+
         let (lifted, mut others) = policies.lifted(self.key, named);
         let mut changed = version(&lifted);
         others.retain(|_| changed.as_ref().is_none_or(|served| served.settings().closed.is_none()));
@@ -214,10 +216,12 @@ impl Draft<'_> {
             (other, route.or_else(|| changed.clone()).unwrap_or_else(|| RouteDocument::clone(&self.route)))
         };
         let mut derived = Vec::from_iter(others.into_iter().map(derive));
+
         if own != origin {
             derived.iter_mut().for_each(|(_, route)| route.set_origin_settings(origin));
             changed.get_or_insert_with(|| RouteDocument::clone(&self.route)).set_origin_settings(origin);
         }
+
         let (served, written) = match changed {
             Some(served) => (Cow::Owned(served), Some(Arc::new(self.route.into_owned()))),
             None => (self.route, None),

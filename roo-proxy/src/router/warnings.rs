@@ -69,7 +69,9 @@ impl RouteTable {
             if !rules.restricts_access && protected_https.is_empty() {
                 continue;
             }
-            let (protected, excluded) = (self.protected(rules), excluded(rules));
+
+            let protected = self.protected(rules);
+            let excluded = excluded(rules);
             for (rule, [own, _]) in rules.iter().zip(rules.accesses(&self.policies)) {
                 let takes = |(other, theirs): &(&Rule, &Access)| {
                     let lack = precedes(rule, other).then(|| lack(rule, own, theirs))??;
@@ -82,6 +84,7 @@ impl RouteTable {
                     let lack = (is_http && is_twin(rules, rule, other)).then(|| lack(rule, own, theirs))??;
                     Some(format!("{lack} over HTTP, but {} is protected", other.key()))
                 };
+
                 let mut is_overlap = false;
                 let (problem, fix) = if excluded.contains(&rule.entry.id) {
                     let cause = "another rule of its weighted share restricts access more, or differently";
@@ -95,6 +98,7 @@ impl RouteTable {
                     is_overlap = overlap.is_some();
                     (overlap.or_else(|| protected_https.iter().find_map(over_http)), fix)
                 };
+
                 warnings.extend(
                     problem.map(|problem| RuleFinding { is_overlap, ..RuleFinding::new(rule.key(), problem, fix) }),
                 );
