@@ -21,6 +21,7 @@ impl Field {
         let text = json!({"type": "string"});
         let words = json!({"type": ["array", "string"], "items": text});
         let map = |value: Value| json!({"type": "object", "additionalProperties": value});
+
         let mut schema = match self.kind {
             Kind::Object if self.path == "match" => reference("Match"),
             Kind::Flag => json!({"type": "boolean"}),
@@ -52,6 +53,7 @@ impl Field {
                 if self.is_repeated() { one_or_many(&schema) } else { schema }
             }
         };
+
         schema["description"] = self.plain_help().into();
         schema
     }

@@ -163,7 +163,8 @@ fn merge(field: &'static Field, own: &mut Parsed, other: &Parsed) -> Result<(), 
         (_, Parsed::Unset, _) => *own = other.clone(),
         (Merge::Children, Parsed::Object(_), Parsed::Object(_)) => {
             for child in field.children().filter(|child| !other[child.name()].is_unset()) {
-                let (mut value, theirs) = (own.take(child.name()), &other[child.name()]);
+                let mut value = own.take(child.name());
+                let theirs = &other[child.name()];
                 if child.merge() == Merge::Entries {
                     let is_removed = |name: &str| own["remove"].items().iter().any(|item| item.as_str() == Some(name));
                     let added = theirs.members().filter(|(name, _)| !is_removed(name));

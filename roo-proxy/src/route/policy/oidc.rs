@@ -98,6 +98,7 @@ pub(super) fn merged(own: &Parsed, policy: &Parsed) -> Option<Parsed> {
     if !is_same || is_github(own) != is_github(policy) || has_other_endpoints {
         return None;
     }
+
     let overlay = |below: &Parsed, above: &Parsed| {
         Parsed::object(below.members().chain(above.members()).map(|(name, value)| (name, value.clone())))
     };
@@ -107,7 +108,8 @@ pub(super) fn merged(own: &Parsed, policy: &Parsed) -> Option<Parsed> {
     };
 
     let rule_of = |oidc: &Parsed| Parsed::object(["allow", "groups_claim"].map(|name| (name, oidc[name].clone())));
-    let (mut further, rule) = (own["allow_also"].items().to_vec(), rule_of(policy));
+    let mut further = own["allow_also"].items().to_vec();
+    let rule = rule_of(policy);
     if rule != rule_of(own) && !further.contains(&rule) {
         further.push(rule);
     }
@@ -123,11 +125,13 @@ pub(super) fn merged(own: &Parsed, policy: &Parsed) -> Option<Parsed> {
         scopes.retain(|scope| !theirs.contains(scope));
         set_list("scopes", [theirs, scopes].concat());
     }
+
     for name in ["session", "refresh"] {
         if let (Parsed::Duration(own), Parsed::Duration(theirs)) = (&own[name], &policy[name]) {
             both.set(name, Parsed::Duration(*own.min(theirs)));
         }
     }
+
     // A parameter of the policy may ask for a second factor.
     for (name, below, above) in [("claims_to_headers", policy, own), ("login_parameters", own, policy)] {
         if !both[name].is_unset() {
@@ -194,6 +198,7 @@ pub(in crate::route) fn check(input: &Input<'_>, oidc: &Parsed) -> Result<()> {
             input.fault(format!("has an empty allow.{name}: add an entry, or remove it to admit by claims alone"))
         );
     }
+
     if !allow.users.is_empty() && !is_github {
         return Err(
             input.fault("has allow.users, which names GitHub users: set provider to github, or use allow.claims")
@@ -202,6 +207,7 @@ pub(in crate::route) fn check(input: &Input<'_>, oidc: &Parsed) -> Result<()> {
     if is_github && oidc["bearer_audience"].is_on() {
         return Err(input.fault("has bearer_audience, but GitHub signs no tokens for users: remove it"));
     }
+
     for (name, entry) in input.get("login_parameters").map(|map| map.entries()).transpose()?.unwrap_or_default() {
         if name.is_empty() || !name.chars().all(|c| c.is_ascii_alphanumeric() || "-._:".contains(c)) {
             return Err(entry.fault("is not a parameter name: use letters, digits and -._:"));
