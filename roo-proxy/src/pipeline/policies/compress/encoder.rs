@@ -224,7 +224,8 @@ mod tests {
         let text: Vec<u8> = std::iter::repeat_with(|| random.alphanumeric() as u8).take(100_000).collect();
         for encoding in [Encoding::Gzip, Encoding::Zstd] {
             let compress = |finishes: bool| {
-                let (mut encoder, mut output) = (without_quota(encoding).unwrap(), BytesMut::new());
+                let mut encoder = without_quota(encoding).unwrap();
+                let mut output = BytesMut::new();
                 encoder.write(&text[..60_000], &mut output).unwrap();
                 encoder.flush(&mut output).unwrap();
                 encoder.write(&text[60_000..], &mut output).unwrap();
@@ -248,7 +249,8 @@ mod tests {
     fn a_compressor_holds_back_a_bounded_amount() {
         let mut random = fastrand::Rng::with_seed(1);
         for encoding in Encoding::ALL {
-            let (mut encoder, mut output) = (without_quota(encoding).unwrap(), BytesMut::new());
+            let mut encoder = without_quota(encoding).unwrap();
+            let mut output = BytesMut::new();
             let mut piece = [0; 16 * 1024];
             for pieces in 1..=40 {
                 random.fill(&mut piece);
