@@ -60,7 +60,7 @@ impl<'a> PolicyRun<'a> {
             None if wake::is_scaled(&client.worker, entry) => &[],
             None => return None,
         };
-        let (edits, state) = (RequestEdits::default(), Vec::new());
+
         Some(Box::new(PolicyRun {
             chain,
             context: RequestContext {
@@ -72,8 +72,8 @@ impl<'a> PolicyRun<'a> {
                 user: None,
                 refused_user: None,
                 login: None,
-                edits,
-                state,
+                edits: RequestEdits::default(),
+                state: Vec::new(),
                 rerouted: None,
                 streamed_body: None,
                 cache: None,
@@ -96,8 +96,10 @@ impl<'a> PolicyRun<'a> {
         record: &mut Record,
         client: &mut D,
     ) -> Result<Option<Rc<BodyRules>>, SendError> {
-        let (activity, framing) = (&self.context.client.activity, self.context.request.framing);
+        let activity = &self.context.client.activity;
+        let framing = self.context.request.framing;
         let wake: &dyn Policy = &Wake;
+
         for policy in self.chain.iter().map(|policy| &**policy as &dyn Policy).chain([wake]) {
             let deadline = self.context.cache.as_ref().and_then(|cache| cache.deadline());
             let decided = match policy.on_request(&mut self.context) {
@@ -126,6 +128,7 @@ impl<'a> PolicyRun<'a> {
                     Err(attended(client, reply(body)).await?)
                 }
             };
+
             if let Err(reply) = decided {
                 self.interception = Some(Interception::Reply(reply));
                 return Err(SendError::Intercepted);
@@ -136,6 +139,7 @@ impl<'a> PolicyRun<'a> {
             // Later policies must not do work, such as a subrequest, for a request that is known to be too large.
             self.context.edits.check_length(self.context.request)?;
         }
+
         record.authenticated(self.context.user.as_ref());
         Ok(self.context.edits.body_rules(self.context.request))
     }
@@ -292,6 +296,7 @@ impl<'a> PolicyRun<'a> {
             head.local_body_bytes = streamed.map_or(Some(response.body().len() as u64), |body| body.length);
             self.edits(head)
         };
+
         // A policy may have copied these, and those below, from the response to a subrequest.
         response.headers_mut().remove(request_id::NAME);
         edits.apply_to_map(response.headers_mut());
@@ -300,6 +305,7 @@ impl<'a> PolicyRun<'a> {
         for name in ours {
             response.headers_mut().remove(name);
         }
+
         if let Some(cached) = cached.filter(|cached| cached.status == response.status()) {
             transform =
                 transform.and_then(|it| cache::reuse_coding(&mut self.context, cached.body_id, &mut response, it));
@@ -313,6 +319,7 @@ impl<'a> PolicyRun<'a> {
             transform.write(response.body(), &mut body).and_then(|()| transform.finish(&mut body)).ok()?;
             *response.body_mut() = body.freeze();
         }
+
         Some(response)
     }
 }

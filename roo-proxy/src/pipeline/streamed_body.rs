@@ -47,6 +47,7 @@ impl StreamedBody {
     pub(crate) fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<io::Result<Option<Bytes>>> {
         let Some(pieces) = &mut self.pieces else { return Poll::Ready(Ok(None)) };
         ready!(self.turns.poll_ready(context));
+
         let piece = match std::mem::take(&mut self.input) {
             input if input.is_empty() => match (pieces.poll_next_unpin(context), &mut self.transform) {
                 (Poll::Ready(piece), _) => piece.transpose()?,
@@ -63,6 +64,7 @@ impl StreamedBody {
         if piece.is_none() {
             self.pieces = None;
         }
+
         let Some(transform) = &mut self.transform else { return Poll::Ready(Ok(piece)) };
         let mut output = BytesMut::new();
         match piece {

@@ -33,7 +33,8 @@ struct Rewrites {
 
 impl Policy for Rewrites {
     fn explain(&self, explainer: &mut Explainer<'_>) {
-        let (settings, prefix) = (explainer.entry.route.settings(), explainer.entry.stripped_prefix());
+        let settings = explainer.entry.route.settings();
+        let prefix = explainer.entry.stripped_prefix();
         if let Some((strip, prefix)) = settings.strip_prefix.as_ref().zip(prefix) {
             let location = if strip.location { "; adds it to Location" } else { "" };
             let cookies = if strip.cookie_path { "; adds it to cookie paths" } else { "" };
@@ -49,6 +50,7 @@ impl Policy for Rewrites {
                 explainer.end(Ok(StatusCode::FOUND));
             }
         }
+
         let changed = rewritten(explainer.entry, explainer.url.target);
         if !settings.rewrites.is_empty() {
             let effect = match &changed {
@@ -58,6 +60,7 @@ impl Policy for Rewrites {
             };
             explainer.effect("rewrite", effect);
         }
+
         match (changed, &mut explainer.forwarded) {
             (Ok(Some(target)), Ok(Some(path))) => *path = target,
             (Err(failure), _) => explainer.end(Err(failure)),

@@ -119,7 +119,8 @@ impl Forward {
     /// The client's end-to-end headers, and Roo's own description of the request. No forwarding header of the client or
     /// of a trusted proxy is passed on: the auth service chooses its rules by them.
     fn headers(&self, context: &RequestContext<'_>) -> Vec<(HeaderName, HeaderValue)> {
-        let (request, peer) = (context.request, &context.client.peer);
+        let request = context.request;
+        let peer = &context.client.peer;
         let passed = request.fields.iter().filter(|field| match field.kind {
             Kind::Accept | Kind::Authorization | Kind::TraceParent | Kind::TraceState => true,
             Kind::EndToEnd => !self.is_asserted(field.name) && !request.fields.is_nominated(field.name),
@@ -130,17 +131,21 @@ impl Forward {
         // The verified claims of a JWT replace the client's headers, as they do for the upstream.
         let claims = &context.edits.headers;
         let passed = passed.filter(|field| !claims.removes(field.name));
+
         let mut headers = Vec::with_capacity(request.fields.len() + 11);
         headers.extend(claims.added().map(|(name, value)| (name.clone(), value.clone())));
         headers.extend(passed.filter_map(|field| {
             Some((HeaderName::from_bytes(field.name).ok()?, HeaderValue::from_bytes(field.value).ok()?))
         }));
+
         let mut add = |name, value: &[u8]| headers.extend(HeaderValue::from_bytes(value).map(|value| (name, value)));
         let cookies: Vec<_> = cookie::forwarded(request).collect();
         if !cookies.is_empty() {
             add(COOKIE, &cookies.join(&b"; "[..]));
         }
-        let (scheme, client) = (peer.client_scheme(&request.fields), context.client_ip().to_string());
+
+        let scheme = peer.client_scheme(&request.fields);
+        let client = context.client_ip().to_string();
         // Normalised, so that `ADMIN.example.` cannot avoid a rule for `admin.example`.
         let host = match context.target.port.filter(|port| *port != scheme.default_port()) {
             Some(port) => format!("{}:{port}", context.target.host),
@@ -161,6 +166,7 @@ impl Forward {
         ] {
             add(HeaderName::from_static(name), value.as_bytes());
         }
+
         headers
     }
 

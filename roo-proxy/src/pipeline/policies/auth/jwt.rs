@@ -137,6 +137,7 @@ impl Jwt {
         if !self.algorithms.contains(&header.alg) {
             return Err(Rejected::Invalid("the algorithm is not allowed"));
         }
+
         // Read before the keys: if they change in between, the token is verified once more.
         let keys_version = self.keys_version();
         let claims = match &self.keys {
@@ -146,15 +147,18 @@ impl Jwt {
                 self.claims(token, &header, keys.candidates(&header))?
             }
         };
+
         // The library accepts a list that contains the issuer. RFC 7519 §4.1.1 allows only one value.
         if self.validation.iss.is_some() && !claims["iss"].is_string() {
             return Err(WRONG_ISSUER);
         }
         let expires = claims["exp"].as_f64().ok_or(MALFORMED)?;
-        let (now, expires) = (now(), Duration::try_from_secs_f64(expires).unwrap_or_default());
+        let now = now();
+        let expires = Duration::try_from_secs_f64(expires).unwrap_or_default();
         if now >= expires {
             return Err(Rejected::Expired);
         }
+
         let values = self.claims_to_headers.iter().map(|(name, _)| claim(&claims, name).map(header_value).transpose());
         let verified = Rc::new(Verified {
             token: token.into(),
@@ -164,6 +168,7 @@ impl Jwt {
             values: values.collect::<Result<_, _>>()?,
         });
         self.allow(context, &verified);
+
         let bytes = 2 * token.len() + verified.values.iter().flatten().map(HeaderValue::len).sum::<usize>();
         VERIFIED.with_borrow_mut(|cache| cache.insert(self.cache_key(context, token), verified, bytes));
         Ok(())

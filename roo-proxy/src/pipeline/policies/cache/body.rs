@@ -127,7 +127,9 @@ async fn read(mut miss: Miss, head: Arc<Head>, mut source: Source, rest: oneshot
     let unread = abandoned(miss.fetch.progress.clone(), if miss.is_update() { STREAM_AFTER } else { UNREAD_MAX });
     let mut late = pin!(timeout(source.length.map_or(STREAM_AFTER, |_| Duration::MAX), unread));
     let worker = source.worker.clone();
-    let (cache, mut bytes) = (&worker.shared.cache, 0);
+    let cache = &worker.shared.cache;
+    let mut bytes = 0;
+
     let reason = loop {
         let next = tokio::select! {
             biased;
@@ -156,6 +158,7 @@ async fn read(mut miss: Miss, head: Arc<Head>, mut source: Source, rest: oneshot
             Err(_) => return miss.fetch.fail(),
         }
     };
+
     // Roo's own time limits withdraw no page, and say nothing about a URL whose body has a length.
     miss.stale.take_if(|_| reason == CacheStatus::Stream);
     let is_cancelled = reason == CacheStatus::Stream && source.length.is_some();

@@ -10,10 +10,11 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use bytes::BytesMut;
-use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
+use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
+use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 
-use super::miss::{Miss, Outcome};
+use super::miss::{Fallback, Miss, Outcome};
 use super::{Phase, enter, reply, request};
 use crate::codec::{Fields, Framing, Request, Response};
 use crate::forward::{Body, Downstream, More, Outgoing, PendingResponse, RequestEdits, Routed, SendError, send};
@@ -27,7 +28,7 @@ use crate::router::Entry;
 use crate::router::target::Target;
 use crate::telemetry::access_log::Note;
 use crate::telemetry::metrics;
-use crate::worker::cache::Stage;
+use crate::worker::cache::{Progress, Stage};
 use crate::worker::client::Client;
 use crate::worker::request_record::Record;
 
@@ -58,62 +59,32 @@ pub(in crate::pipeline) async fn fetch<D: Downstream>(
     let Some(Phase::Miss(miss)) = context.cache.as_mut().map(|state| state.take_phase()) else {
         return Ok(Fetched::Nothing);
     };
-    let (client, entry) = record.owners().ok_or(SendError::Gone)?;
-    let routes_version = Cell::new(client.worker.shared.routes.version());
-    if (routed.has_changed)() {
-        return Err(SendError::Rerouted);
-    }
-    let (sender, mut events) = unbounded_channel();
-    let (fallback, is_beside, mut waiting) = (miss.fallback.clone(), miss.is_beside, miss.fetch.progress.subscribe());
-    let (id, trace, guards) = (context.id.clone(), record.trace, context.state.clone());
-    let (path, edits) = request::for_fetch(context, &miss);
-    let (version, authority) = (context.request.version, context.request.authority.map(String::from));
-    let headers = owned(&context.request.fields);
-    let target = Target::of(context.request, &client.recent)?;
-    tokio::task::spawn_local(async move {
-        let (authority, path, fields) = (authority.as_deref(), path.as_str().into(), borrowed(&headers));
-        let request = Request { method: "GET", version, scheme: None, authority, path, fields, framing: Framing::None };
-        let sent = Sent { client, entry, target, request, edits, id, trace, routes_version, guards };
-        let (has_fallback, mut note) = (miss.fallback.is_some(), Some(Box::default()));
-        let began = miss.began;
-        let outcome = sent.run(*miss, &mut Interims(&sender), &mut note).await;
-        let has_failed = matches!(outcome, Err(SendError::Failed(_)) | Ok((_, Outcome::Unshared(_, 500.., _))));
-        let has_succeeded = matches!(&outcome, Ok((_, Outcome::Reply(_, head, _))) if head.status.is_success());
-
-        let is_in_background = sender.send(Event::End(outcome, note)).is_err();
-        if is_in_background && has_failed && has_fallback {
-            metrics::hidden_failure(&sent.entry.origin);
-            sent.entry.upstreams.record_hidden_failure(&sent.request.path, began);
-        } else if is_in_background && has_succeeded {
-            sent.entry.upstreams.record_success(&sent.request.path);
-        }
-    });
+    let is_beside = miss.is_beside;
+    let mut task = FetchTask::spawn(context, routed, record, miss)?;
     if is_beside {
-        context.keep(waiting);
+        context.keep(task.progress);
         enter(context, Phase::Pass, CacheStatus::Miss);
         return Ok(Fetched::Nothing);
     }
 
     let _suspended = context.client.activity.wait();
-    let mut deadline = fallback.as_ref().and_then(|fallback| fallback.deadline);
-    let replace = |context: &mut RequestContext<'_>, reason| {
-        fallback.as_ref().and_then(|fallback| fallback.reply(context, reason)).map(Fetched::Reply)
-    };
+    let mut deadline = task.fallback.as_ref().and_then(|fallback| fallback.deadline);
     let mut ended = None;
     let (outcome, note) = loop {
         let is_due = deadline.is_some_and(|deadline| deadline <= Instant::now());
-        if is_due && let Some(reply) = replace(context, None) {
+        if is_due && let Some(reply) = task.fallback_reply(context, None) {
             return Ok(reply);
         }
         // A purge may have dropped the fallback.
         deadline.take_if(|_| is_due);
+
         // HTTP/1 skips its first check, and no upstream connection would wake this task for another.
         let gone =
             poll_fn(|cx| if downstream.poll_gone(cx).is_ready() { Poll::Ready(()) } else { downstream.poll_gone(cx) });
-        let body = waiting.wait_for(|progress| deadline.is_none() || progress.is_decided(true));
+        let body = task.progress.wait_for(|progress| deadline.is_none() || progress.is_decided(true));
         tokio::select! {
             biased;
-            event = events.recv(), if ended.is_none() => match event.ok_or(SendError::Gone)? {
+            event = task.events.recv(), if ended.is_none() => match event.ok_or(SendError::Gone)? {
                 Event::Interim(status, reason, headers) => {
                     downstream.interim(&Response { status, reason: &reason, is_http10: false, fields: borrowed(&headers) })
                 }
@@ -124,39 +95,116 @@ pub(in crate::pipeline) async fn fetch<D: Downstream>(
             () = sleep_until(deadline.unwrap_or_else(Instant::now)), if deadline.is_some() => {}
         }
     };
+
     record.note.get_or_insert_default().add_attempts(*note.unwrap_or_default());
     let (place, outcome) = match outcome {
-        Err(SendError::Failed(failure)) => return replace(context, Some(failure.reason())).ok_or(failure.into()),
+        Err(SendError::Failed(failure)) => {
+            return task.fallback_reply(context, Some(failure.reason())).ok_or(failure.into());
+        }
         outcome => outcome?,
     };
     record.answered(place);
-    let is_broken = matches!(outcome, Outcome::Reply(..)) && waiting.borrow().stage == Stage::Failed;
-    if is_broken && let Some(reply) = replace(context, Some(Failure::Reset.reason())) {
-        return Ok(reply);
-    }
-    match outcome {
-        // A range cannot be cut from a body of unknown length. The fetch goes on for later requests.
-        Outcome::Reply(status, head, reply::Content::Arriving(reader))
-            if reader.length.is_none() && head.status == 200 && reply::Conditions::of(context).needs_part() =>
-        {
-            enter(context, Phase::Pass, status);
-            Ok(Fetched::Nothing)
+    Ok(task.respond(context, outcome))
+}
+
+/// The task of a fetch, as the request that began it sees it.
+struct FetchTask {
+    progress: watch::Receiver<Progress>,
+    fallback: Option<Fallback>,
+    events: UnboundedReceiver<Event>,
+}
+
+impl FetchTask {
+    /// Copies the request, and sends it in a new task.
+    fn spawn(
+        context: &RequestContext<'_>,
+        routed: &Routed<'_>,
+        record: &Record,
+        miss: Box<Miss>,
+    ) -> Result<FetchTask, SendError> {
+        let (client, entry) = record.owners().ok_or(SendError::Gone)?;
+        let routes_version = Cell::new(client.worker.shared.routes.version());
+        if (routed.has_changed)() {
+            return Err(SendError::Rerouted);
         }
-        Outcome::Reply(status, head, content) => Ok(Fetched::Reply(reply::build(context, status, head, content))),
-        Outcome::Unshared(reason, status, answered) => {
-            if status >= 500
-                && let Some(reply) = replace(context, Some("upstream-status"))
-            {
-                if let Ok((framing, reusable)) = answered.read(false).map(|head| (head.framing, head.reusable)) {
-                    answered.discard(&context.client.worker, framing, reusable);
-                }
-                return Ok(reply);
+
+        let (sender, events) = unbounded_channel();
+        let fallback = miss.fallback.clone();
+        let progress = miss.fetch.progress.subscribe();
+
+        let id = context.id.clone();
+        let trace = record.trace;
+        let guards = context.state.clone();
+        let (path, edits) = request::for_fetch(context, &miss);
+        let version = context.request.version;
+        let authority = context.request.authority.map(String::from);
+        let headers = owned(&context.request.fields);
+        let target = Target::of(context.request, &client.recent)?;
+
+        tokio::task::spawn_local(async move {
+            let authority = authority.as_deref();
+            let path = path.as_str().into();
+            let fields = borrowed(&headers);
+            let request =
+                Request { method: "GET", version, scheme: None, authority, path, fields, framing: Framing::None };
+            let sent = Sent { client, entry, target, request, edits, id, trace, routes_version, guards };
+
+            let has_fallback = miss.fallback.is_some();
+            let mut note = Some(Box::default());
+            let began = miss.began;
+            let outcome = sent.run(*miss, &mut Interims(&sender), &mut note).await;
+            let has_failed = matches!(outcome, Err(SendError::Failed(_)) | Ok((_, Outcome::Unshared(_, 500.., _))));
+            let has_succeeded = matches!(&outcome, Ok((_, Outcome::Reply(_, head, _))) if head.status.is_success());
+
+            let is_in_background = sender.send(Event::End(outcome, note)).is_err();
+            if is_in_background && has_failed && has_fallback {
+                metrics::hidden_failure(&sent.entry.origin);
+                sent.entry.upstreams.record_hidden_failure(&sent.request.path, began);
+            } else if is_in_background && has_succeeded {
+                sent.entry.upstreams.record_success(&sent.request.path);
             }
-            enter(context, Phase::Pass, reason);
-            // A signature may cover the method or the range.
-            let is_other = context.request.is_head()
-                || matches!(status, 200 | 400..500) && reply::Conditions::of(context).has_range();
-            Ok(if is_other { Fetched::Nothing } else { Fetched::Response(answered) })
+        });
+
+        Ok(FetchTask { progress, fallback, events })
+    }
+
+    /// The expired response, if one may replace the fetch.
+    fn fallback_reply(&self, context: &mut RequestContext<'_>, failure: Option<&'static str>) -> Option<Fetched> {
+        self.fallback.as_ref()?.reply(context, failure).map(Fetched::Reply)
+    }
+
+    /// Decides what the request gets once the upstream has responded.
+    fn respond(&self, context: &mut RequestContext<'_>, outcome: Outcome) -> Fetched {
+        let is_broken = matches!(outcome, Outcome::Reply(..)) && self.progress.borrow().stage == Stage::Failed;
+        if is_broken && let Some(reply) = self.fallback_reply(context, Some(Failure::Reset.reason())) {
+            return reply;
+        }
+
+        match outcome {
+            // A range cannot be cut from a body of unknown length. The fetch goes on for later requests.
+            Outcome::Reply(status, head, reply::Content::Arriving(reader))
+                if reader.length.is_none() && head.status == 200 && reply::Conditions::of(context).needs_part() =>
+            {
+                enter(context, Phase::Pass, status);
+                Fetched::Nothing
+            }
+            Outcome::Reply(status, head, content) => Fetched::Reply(reply::build(context, status, head, content)),
+            Outcome::Unshared(reason, status, answered) => {
+                if status >= 500
+                    && let Some(reply) = self.fallback_reply(context, Some("upstream-status"))
+                {
+                    if let Ok((framing, reusable)) = answered.read(false).map(|head| (head.framing, head.reusable)) {
+                        answered.discard(&context.client.worker, framing, reusable);
+                    }
+                    return reply;
+                }
+
+                enter(context, Phase::Pass, reason);
+                // A signature may cover the method or the range.
+                let is_other = context.request.is_head()
+                    || matches!(status, 200 | 400..500) && reply::Conditions::of(context).has_range();
+                if is_other { Fetched::Nothing } else { Fetched::Response(answered) }
+            }
         }
     }
 }
@@ -186,12 +234,15 @@ impl Sent<'_> {
         let mut outgoing = Outgoing::new(client, request, target, id, None, self.trace.as_ref(), Instant::now());
         outgoing.edits = Some(edits);
         let has_changed = || has_route_changed(client, request, id, entry, &self.routes_version);
-        let (routed, mut body) = (Routed { entry, has_changed: &has_changed }, Body::untouched(false, true));
+        let routed = Routed { entry, has_changed: &has_changed };
+        let mut body = Body::untouched(false, true);
+
         let sent = tokio::select! {
             biased;
             sent = send(&client.worker, &outgoing, &routed, interims, &mut body, note) => sent,
             () = miss.fetch.progress.closed(), if !miss.is_update() => Err(SendError::Gone),
         };
+
         let sent = sent.and_then(|mut answered| {
             if answered.read(false).is_err() {
                 let repaired = answered.repair_or_report(entry, false).map_err(SendError::Failed);
@@ -199,6 +250,7 @@ impl Sent<'_> {
             }
             Ok(answered)
         });
+
         match sent {
             Ok(answered) => Ok((answered.place, miss.receive(self, answered)?)),
             Err(error @ SendError::Failed(_)) => {

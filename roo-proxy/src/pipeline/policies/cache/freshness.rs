@@ -40,11 +40,14 @@ impl Directives {
     /// `None` without the header. Of two values the shorter counts, and an invalid one is 0.
     fn read(headers: &HeaderMap, name: &HeaderName) -> Option<Directives> {
         headers.get(name)?;
+
         let mut all = Directives::default();
         for directive in headers.get_all(name).iter().flat_map(|value| split_outside_quotes(value.as_bytes())) {
             let mut parts = directive.splitn(2, |byte| *byte == b'=').map(<[u8]>::trim_ascii);
-            let (name, value) = (parts.next().unwrap_or_default().to_ascii_lowercase(), parts.next());
+            let name = parts.next().unwrap_or_default().to_ascii_lowercase();
+            let value = parts.next();
             all.is_malformed |= !name.first().is_some_and(u8::is_ascii_alphabetic);
+
             let time = match &name[..] {
                 b"max-age" => &mut all.max_age,
                 b"s-maxage" => &mut all.s_maxage,
@@ -61,6 +64,7 @@ impl Directives {
                     continue;
                 }
             };
+
             let value = value.unwrap_or_default();
             all.is_malformed |= seconds(value).is_none();
             let unquoted = value.strip_prefix(b"\"").and_then(|rest| rest.strip_suffix(b"\"")).unwrap_or(value);
@@ -68,6 +72,41 @@ impl Directives {
             *time = Some(time.map_or(stated, |other| other.min(stated)));
         }
         Some(all)
+    }
+}
+
+/// The directives of a response that may be stored.
+struct CacheControl {
+    /// From `Cache-Control`.
+    general: Option<Directives>,
+    /// From `CDN-Cache-Control`, if that is valid.
+    targeted: Option<Directives>,
+    /// From the route's own headers.
+    own: Directives,
+}
+
+impl CacheControl {
+    /// Fails if a directive forbids storing.
+    fn read(settings: &Settings, headers: &HeaderMap) -> Result<CacheControl, CacheStatus> {
+        let general = Directives::read(headers, &CACHE_CONTROL);
+        let targeted = Directives::read(headers, &CDN_CACHE_CONTROL);
+        // The route's own headers can only make a response less shareable.
+        let own = |name: &HeaderName| Directives::read(settings.own_headers(headers, name), name);
+        let own_general = own(&CACHE_CONTROL);
+        let own_targeted = own(&CDN_CACHE_CONTROL);
+
+        // Any header can forbid storing, even if another allows it.
+        let all = [general, targeted, own_general, own_targeted];
+        if all.iter().flatten().any(|directives| directives.is_private) {
+            return Err(CacheStatus::Private);
+        }
+        if all.iter().flatten().any(|directives| directives.no_store) {
+            return Err(CacheStatus::NoStore);
+        }
+
+        let own = own_targeted.or(own_general).unwrap_or_default();
+        let targeted = targeted.filter(|directives| !directives.is_malformed);
+        Ok(CacheControl { general, targeted, own })
     }
 }
 
@@ -109,6 +148,11 @@ pub(super) fn date_of(headers: &HeaderMap, name: &HeaderName) -> Option<SystemTi
     date(values.next().filter(|_| values.next().is_none())?.as_bytes())
 }
 
+/// In whole seconds, and zero if `to` is earlier.
+fn between(from: SystemTime, to: SystemTime) -> Duration {
+    Duration::from_secs(to.duration_since(from).unwrap_or_default().as_secs().min(SECONDS_MAX))
+}
+
 /// Whether the status is about this request or its client, and not about the URL.
 pub(super) fn is_about_request(status: u16) -> bool {
     matches!(status, ..200 | 206 | 304 | 400..=403 | 406..=409 | 411..=413 | 415..=431)
@@ -125,21 +169,7 @@ pub(super) fn assess(
     audience: Audience,
     delay: Duration,
 ) -> Result<Freshness, CacheStatus> {
-    let (general, targeted) =
-        (Directives::read(headers, &CACHE_CONTROL), Directives::read(headers, &CDN_CACHE_CONTROL));
-    // The route's own headers can only make a response less shareable.
-    let own = |name: &HeaderName| Directives::read(settings.own_headers(headers, name), name);
-    let (own_general, own_targeted) = (own(&CACHE_CONTROL), own(&CDN_CACHE_CONTROL));
-    // Any header can forbid storing, even if another allows it.
-    let all = [general, targeted, own_general, own_targeted];
-    if all.iter().flatten().any(|directives| directives.is_private) {
-        return Err(CacheStatus::Private);
-    }
-    if all.iter().flatten().any(|directives| directives.no_store) {
-        return Err(CacheStatus::NoStore);
-    }
-    let own = own_targeted.or(own_general).unwrap_or_default();
-    let targeted = targeted.filter(|directives| !directives.is_malformed);
+    let CacheControl { general, targeted, own } = CacheControl::read(settings, headers)?;
     let mut directives = targeted.or(general).unwrap_or_default();
     let is_public = directives.is_public || directives.s_maxage.is_some_and(|time| !time.is_zero());
     if let Some(reason) = audience.personal_reason().filter(|_| !is_public) {
@@ -148,16 +178,15 @@ pub(super) fn assess(
     if headers.contains_key(SET_COOKIE) {
         return Err(CacheStatus::SetCookie);
     }
+
     let now = SystemTime::now();
     let sent = date_of(headers, &DATE).unwrap_or(now);
-    let between = |from: SystemTime, to: SystemTime| {
-        Duration::from_secs(to.duration_since(from).unwrap_or_default().as_secs().min(SECONDS_MAX))
-    };
     let expires = (targeted.is_none() && headers.contains_key(EXPIRES))
         .then(|| date_of(headers, &EXPIRES).map_or(Duration::ZERO, |expires| between(sent, expires)));
     let stated = directives.s_maxage.or(directives.max_age).or(expires);
     let is_no_cache = |value: &HeaderValue| value.as_bytes().eq_ignore_ascii_case(b"no-cache");
     directives.no_cache |= stated.is_none() && headers.get_all(PRAGMA).iter().any(is_no_cache);
+
     let has_ttl = settings.ttl.is_some() && matches!(status, 200 | 301 | 308 | 404);
     let needs_ttl = has_ttl && audience == Audience::Anonymous && stated.is_none() && !directives.no_cache;
     let ttl_max = needs_ttl.then_some(if status == 404 { NOT_FOUND_MAX } else { Duration::from_secs(SECONDS_MAX) });
@@ -180,6 +209,7 @@ pub(super) fn assess(
         freshness.stale_if_error = directives.stale_if_error.or((!allows_stale).then_some(Duration::ZERO));
         freshness.stale_while_revalidate = directives.stale_while_revalidate.unwrap_or_default();
     }
+
     let has_validator = status == 200 && (headers.contains_key(ETAG) || headers.contains_key(LAST_MODIFIED));
     let usable_for = lifetime + freshness.stale_if_error.unwrap_or_default().max(freshness.stale_while_revalidate);
     // One that arrives expired still serves the requests that wait for it.

@@ -49,7 +49,8 @@ fn find(
     arrived: Option<Instant>,
     may_wait: bool,
 ) -> Result<(Phase, CacheStatus), LocalReply> {
-    let (client, request) = (context.client, context.request);
+    let client = context.client;
+    let request = context.request;
     let cache = &client.worker.shared.cache;
     let ignored = request::ignored_parameters(settings, &request.path);
     let path = request::without_parameters(&request.path, &ignored);
@@ -57,24 +58,22 @@ fn find(
     let Some(resource) = cache.resource(context.target.host.as_str(), &path) else {
         return Ok((Phase::Pass, CacheStatus::Full));
     };
+
     let base = base_key(settings, context, &resource, &ignored);
     let base_length = base.len();
     let key = variant_key(base, &resource.vary.load(), request, &context.edits.headers);
-    let may_share = |stored: &Stored| audience.may_share(&stored.head.freshness);
-    let stored = match cache.response(&key) {
-        Some(stored) if may_share(&stored) && is_fresh(settings, context, &stored) => {
-            return Err(reply::stored(context, CacheStatus::Hit, stored));
-        }
-        stored => stored.filter(|stored| version::is_same_application(context.entry, &stored.head)),
-    };
-    let (began, conditions) = (Instant::now(), Conditions::of(context));
-    let stale = stored.clone().filter(may_share);
+    let stored = look_up(settings, context, audience, &key)?;
+
+    let began = Instant::now();
+    let conditions = Conditions::of(context);
+    let stale = stored.clone().filter(|stored| audience.may_share(&stored.head.freshness));
     let hit_for_miss = resource.hit_for_miss.lock()[audience as usize];
     // The request stays as it is if the response is unlikely to be stored.
     let refusal = hit_for_miss.filter(|it| began < it.until).map(|it| it.reason).or(audience.personal_reason());
     let refusal = refusal.filter(|_| stale.is_none());
     let is_plain = !request.is_head() && !conditions.has_range() && ignored.is_empty();
     let may_wait = may_wait && hit_for_miss.is_none() && (refusal.is_none() || !conditions.is_conditional());
+
     let mut miss = Box::new(Miss {
         settings: settings.clone(),
         base: key[..base_length].to_vec(),
@@ -93,6 +92,7 @@ fn find(
         fetch: Fetch::unlisted(),
     });
     miss.fallback = stored.and_then(|stored| fallback(&miss, context, stored, arrived.unwrap_or(began)));
+
     let may_pass = miss.fallback.is_none() || miss.conditions.has_range();
     if let Some(reason) = refusal.filter(|_| may_pass && (!is_plain || request::claims_address(context))) {
         return Ok((Phase::Pass, reason));
@@ -101,6 +101,23 @@ fn find(
         return Ok((Phase::Miss(miss), CacheStatus::Failed));
     }
     share_fetch(context, miss, &key, may_wait)
+}
+
+/// Ends the request with its reply on a hit. Otherwise returns any stored response of the same application.
+#[inline]
+fn look_up(
+    settings: &Settings,
+    context: &mut RequestContext<'_>,
+    audience: Audience,
+    key: &[u8],
+) -> Result<Option<Stored>, LocalReply> {
+    let client = context.client;
+    match client.worker.shared.cache.response(key) {
+        Some(stored) if audience.may_share(&stored.head.freshness) && is_fresh(settings, context, &stored) => {
+            Err(reply::stored(context, CacheStatus::Hit, stored))
+        }
+        stored => Ok(stored.filter(|stored| version::is_same_application(context.entry, &stored.head))),
+    }
 }
 
 fn is_fresh(settings: &Settings, context: &RequestContext<'_>, stored: &Stored) -> bool {
@@ -158,13 +175,15 @@ fn share_fetch(
 
 /// Runs [`Phase::Wait`]. `Ok` if the request is for the upstream after all.
 async fn wait(context: &mut RequestContext<'_>, mut found: (Phase, CacheStatus)) -> Result<(), LocalReply> {
-    let (arrived, mut waits) = (Instant::now(), 0);
+    let arrived = Instant::now();
+    let mut waits = 0;
     while let (Phase::Wait(miss, mut progress), _) = found {
         let stale_deadline = progress.borrow().began + STALE_WAIT_MAX;
         let deadline = miss.deadline().map_or(arrived + WAIT_MAX, |own| own.min(stale_deadline));
         let fallback = miss.fallback.as_ref().filter(|fallback| fallback.deadline.is_some());
         let is_decided = |progress: &Progress| progress.is_decided(fallback.is_some());
         let is_late = Instant::now() >= deadline || timeout_at(deadline, progress.wait_for(is_decided)).await.is_err();
+
         let stage = progress.borrow().stage;
         let head = progress.borrow().head.clone();
         if let Some(fallback) = fallback.filter(|_| is_late || stage == Stage::Failed)
@@ -172,6 +191,7 @@ async fn wait(context: &mut RequestContext<'_>, mut found: (Phase, CacheStatus))
         {
             return Err(reply);
         }
+
         // A fetch that is still in `Requested` was cancelled. Another request may take its place.
         let gives_up = is_late || matches!(stage, Stage::Unshared | Stage::Failed);
         if let Some(head) = head.filter(|_| !gives_up)
@@ -183,9 +203,11 @@ async fn wait(context: &mut RequestContext<'_>, mut found: (Phase, CacheStatus))
         {
             return Err(reply::build(context, CacheStatus::Collapsed, head, Reader::content(progress, None)));
         }
+
         waits += 1;
         found = find(&miss.settings, context, miss.audience, Some(arrived), !gives_up && waits < WAITS_MAX)?;
     }
+
     enter(context, found.0, found.1);
     Ok(())
 }

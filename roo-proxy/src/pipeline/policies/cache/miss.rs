@@ -96,14 +96,17 @@ impl Miss {
     pub(super) fn receive(self, sent: &Sent<'_>, answered: PendingResponse) -> Result<Outcome, Failure> {
         let FinalHead { mut response, framing, reusable } = answered.read_again(false)?;
         sent.client.drop_alt_svc(&mut response);
-        let (worker, status) = (&sent.client.worker, response.status);
+        let worker = &sent.client.worker;
+        let status = response.status;
         let mut headers = header_map(&response, Framing::Chunked, Some(worker.date.borrow().as_str()));
         headers.remove(CONTENT_LENGTH);
+
         // These protocols mark the end of a body, as the last chunk does.
         let marks_end = matches!(answered.connection.stream, UpstreamStream::FastCgi(_) | UpstreamStream::Http2(_));
         let delimited = if marks_end && framing == Framing::UntilClose { Framing::Chunked } else { framing };
         let admitted = self.admit(&worker.shared.cache, &response, &headers, delimited);
         drop(response);
+
         if let Some(stale) = self.revalidated().filter(|_| status == 304).cloned() {
             let outcome = self.revalidate(sent, stale, headers, &answered);
             answered.discard(worker, framing, reusable);
@@ -113,6 +116,7 @@ impl Miss {
             self.fetch.fail();
             return Ok(Outcome::Unshared(CacheStatus::Failed, status, Box::new(answered)));
         }
+
         let source = |answered| Source::new(sent, answered, framing, reusable);
         match admitted {
             Ok((shared, buffer)) => {
@@ -246,10 +250,13 @@ impl Miss {
             headers.get_all(&name).iter().for_each(|value| tags.extend(value.as_bytes().iter().chain(b",")));
             headers.remove(name);
         }
+
         let Shared { freshness, vary } = shared.unwrap_or_default();
         let vary = self.add_to_vary(vary);
-        let (node, instance) = (&sent.client.worker.shared, answered.connection.in_flight.as_ref().map(|it| &it.0));
+        let node = &sent.client.worker.shared;
+        let instance = answered.connection.in_flight.as_ref().map(|it| &it.0);
         let of_instance = || version::of_instance(&node.services.load(), instance?);
+
         Arc::new(Head {
             key: variant_key(self.base.clone(), &vary, &sent.request, &sent.edits.headers).into(),
             vary,

@@ -110,16 +110,21 @@ pub(super) fn build(
     head: Arc<Head>,
     mut content: Content,
 ) -> LocalReply {
-    let (mut status, mut headers, conditions) = (head.status, head.headers.clone(), Conditions::of(context));
-    let (length, mut part) = match &content {
-        Content::Whole(body) => (body.len() as u64, None),
-        Content::Arriving(reader) => (reader.length.unwrap_or_default(), None),
+    let mut status = head.status;
+    let mut headers = head.headers.clone();
+    let conditions = Conditions::of(context);
+    let length = match &content {
+        Content::Whole(body) => body.len() as u64,
+        Content::Arriving(reader) => reader.length.unwrap_or_default(),
     };
     if cache_status.is_hit() {
         headers.insert(AGE, head.age().as_secs().into());
     }
+
+    let mut part = None;
     if status == StatusCode::OK && conditions.is_not_modified(&headers) {
-        (status, content) = (StatusCode::NOT_MODIFIED, Content::Whole(Bytes::new()));
+        status = StatusCode::NOT_MODIFIED;
+        content = Content::Whole(Bytes::new());
         for name in [CONTENT_TYPE, CONTENT_ENCODING, CONTENT_LANGUAGE] {
             headers.remove(name);
         }
@@ -127,11 +132,13 @@ pub(super) fn build(
         && let Some(outcome) = conditions.range(&headers, length)
     {
         let range = if let Outcome::Part(range) = outcome {
-            (status, part) = (StatusCode::PARTIAL_CONTENT, Some(range.clone()));
+            status = StatusCode::PARTIAL_CONTENT;
+            part = Some(range.clone());
             format!("{}-{}", range.start, range.end - 1)
         } else {
             // Without the page's lifetime, which would let other caches store the error.
-            (status, headers) = (StatusCode::RANGE_NOT_SATISFIABLE, HeaderMap::new());
+            status = StatusCode::RANGE_NOT_SATISFIABLE;
+            headers = HeaderMap::new();
             content = Content::Whole(Bytes::new());
             "*".to_owned()
         };
@@ -139,8 +146,10 @@ pub(super) fn build(
             headers.insert(CONTENT_RANGE, value);
         }
     }
+
     let mut response = Box::new(Response::new(Bytes::new()));
-    (*response.status_mut(), *response.headers_mut()) = (status, headers);
+    *response.status_mut() = status;
+    *response.headers_mut() = headers;
     match (content, part) {
         (Content::Whole(body), None) => set_body(context, &mut response, body),
         (Content::Whole(body), Some(part)) => {
@@ -148,6 +157,7 @@ pub(super) fn build(
         }
         (Content::Arriving(reader), part) => context.streamed_body = Some(Box::new(reader.into_body(part))),
     }
+
     enter(context, Phase::Reply(head), cache_status);
     LocalReply { response, reason: None }
 }

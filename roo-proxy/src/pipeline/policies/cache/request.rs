@@ -150,21 +150,13 @@ pub(super) fn bypass(context: &RequestContext<'_>) -> Option<CacheStatus> {
 /// Judges the request that the upstream gets, and removes the cookies that it does not need. Also returns the name of the
 /// header or cookie that has decided, if one has.
 pub(super) fn prepare<'a>(settings: &Settings, context: &mut RequestContext<'a>) -> (Audience, &'a [u8]) {
-    let (client, request) = (context.client, context.request);
+    let client = context.client;
+    let request = context.request;
     let peer = &client.peer;
     if peer.trusted {
-        // It names one of a CDN's many servers, and some frameworks read it as the host.
-        if !context.edits.headers.removes(b"x-forwarded-server") {
-            context.edits.headers.remove(HeaderName::from_static("x-forwarded-server"));
-        }
-        // The client has written the start of the list.
-        let address = HeaderValue::try_from(context.client_ip().to_canonical().to_string()).ok();
-        for name in ADDRESS_HEADERS {
-            if let Some(address) = address.clone().filter(|_| !context.edits.headers.removes(name.as_ref())) {
-                context.edits.headers.set(name, address);
-            }
-        }
+        replace_proxy_headers(context);
     }
+
     let edits = &mut context.edits.headers;
     let mut needed_cookie = None;
     if request.fields.of_kind(Kind::Cookie).next().is_some() && !edits.removes(b"cookie") {
@@ -181,6 +173,7 @@ pub(super) fn prepare<'a>(settings: &Settings, context: &mut RequestContext<'a>)
             added.into_iter().for_each(|value| edits.append(COOKIE, value));
         }
     }
+
     let mut unknown = None;
     for field in request.fields.iter() {
         let is_judged = match field.kind {
@@ -198,6 +191,7 @@ pub(super) fn prepare<'a>(settings: &Settings, context: &mut RequestContext<'a>)
         }
         unknown = unknown.or(settings.ttl.map(|_| field.name));
     }
+
     if settings.has_login || context.user.is_some() || peer.certificate.is_some() || peer.is_pinned.get() {
         return (Audience::Credentials, b"");
     }
@@ -205,6 +199,22 @@ pub(super) fn prepare<'a>(settings: &Settings, context: &mut RequestContext<'a>)
         (Some(name), _) => (Audience::Cookie, name),
         (None, Some(name)) => (Audience::UnknownHeader, name),
         (None, None) => (Audience::Anonymous, b""),
+    }
+}
+
+/// Replaces the headers of a trusted proxy that must not shape a stored response.
+fn replace_proxy_headers(context: &mut RequestContext<'_>) {
+    // It names one of a CDN's many servers, and some frameworks read it as the host.
+    if !context.edits.headers.removes(b"x-forwarded-server") {
+        context.edits.headers.remove(HeaderName::from_static("x-forwarded-server"));
+    }
+
+    // The client has written the start of the list.
+    let address = HeaderValue::try_from(context.client_ip().to_canonical().to_string()).ok();
+    for name in ADDRESS_HEADERS {
+        if let Some(address) = address.clone().filter(|_| !context.edits.headers.removes(name.as_ref())) {
+            context.edits.headers.set(name, address);
+        }
     }
 }
 

@@ -43,16 +43,19 @@ pub(super) struct Settings {
 
 impl Settings {
     pub(super) fn of(entry: &Entry) -> Settings {
-        let (route, mut hasher) = (&entry.route, DefaultHasher::new());
+        let route = &entry.route;
+        let mut hasher = DefaultHasher::new();
         entry.origin.hash(&mut hasher);
         for field in SHAPING.iter().map(|path| fields::get(path).expect("the table has the row")) {
             route.value_of(field).map(|value| value.to_json(field)).hash(&mut hasher);
         }
+
         let edits = route.settings().headers.as_ref().map(|all| all.response.clone()).unwrap_or_default();
         let always = edits.set.into_iter().chain(edits.add).map(|header| (true, header));
         let defaults = route.get(keys::RESPONSE_HEADER_DEFAULTS).into_iter();
         let all = always.chain(defaults.map(|header| (edits.remove.contains(&header.0), header)));
-        let (mut edited, mut defaults) = (HeaderMap::new(), HeaderMap::new());
+        let mut edited = HeaderMap::new();
+        let mut defaults = HeaderMap::new();
         for (is_always, (name, value)) in all {
             if [CACHE_CONTROL, CDN_CACHE_CONTROL, VARY].contains(&name) {
                 (is_always, &name, &value).hash(&mut hasher);
@@ -60,6 +63,7 @@ impl Settings {
                 headers.append(name, value);
             }
         }
+
         let has_auth = route.settings().auth.as_ref().is_some_and(|auth| !auth.is_none());
         Settings {
             ttl: route.get(keys::CACHE_TTL),

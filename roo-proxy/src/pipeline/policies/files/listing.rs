@@ -30,6 +30,7 @@ impl Search<'_> {
     ) -> Result<Option<Representation>, DiskError> {
         let Some(mut entries) = source.list(self.shared, directory).await? else { return Ok(None) };
         entries.sort_unstable_by(|(a, _), (b, _)| (!a.ends_with('/'), a).cmp(&(!b.ends_with('/'), b)));
+
         let title = escaped(&percent_decode_str(without_query(&self.request.path)).decode_utf8_lossy());
         let mut page = format!(
             "<!doctype html>\n<html lang=\"en\">\n<meta name=\"viewport\" content=\"width=device-width\">\n\
@@ -39,6 +40,7 @@ impl Search<'_> {
         if !directory.is_empty() {
             page += &row("../", 0);
         }
+
         for (place, (name, size)) in entries.iter().take(ENTRIES_MAX).enumerate() {
             if self.check(|aliases| aliases.of_file(Role::Tried, &[directory, name].concat())).is_none() {
                 page += &row(name, *size);
@@ -47,11 +49,14 @@ impl Search<'_> {
                 tokio::task::yield_now().await;
             }
         }
+
         page += "</table>\n";
         if entries.len() > ENTRIES_MAX {
             page += &format!("<p>The list is incomplete: the directory has more than {ENTRIES_MAX} entries.\n");
         }
-        let (length, tag) = (page.len() as u64, entity_tag(page.as_bytes()));
+
+        let length = page.len() as u64;
+        let tag = entity_tag(page.as_bytes());
         let body = Body::Memory(Arc::from([Bytes::from(page)]));
         Ok(Some(Representation { body, length, tag, modified: None, mtime: 0, encoding: None }))
     }

@@ -104,10 +104,12 @@ pub(crate) async fn explain_lookup(
     target: &str,
     client: Option<IpAddr>,
 ) -> Option<(PolicyEffect, Lookup)> {
-    let (files, headers) = (&Files { is_reported: true.into(), ..Files::of(entry)? }, &HeaderEdits::default());
+    let files = &Files { is_reported: true.into(), ..Files::of(entry)? };
+    let headers = &HeaderEdits::default();
     let changed = Some(target).filter(|target| *target != request.path);
     let search = Search { files, shared, table: Some(table), entry, request, headers, changed, client };
     let name = search.name(search.path());
+
     let (policy, effect, lookup) = match search.run(name.as_deref()).await {
         Ok(Found::Nothing) => return None,
         Ok(Found::File(Role::NotFound, path, _)) => {
@@ -141,6 +143,7 @@ pub(crate) async fn explain_lookup(
             (field, format!("answers {}: {message}", status.as_u16()), Lookup::Reply(*status))
         }
     };
+
     Some((PolicyEffect { policy: policy.to_owned(), effect }, lookup))
 }
 
@@ -213,13 +216,14 @@ impl Files {
         let search = Search::of(self, context, context.edits.path.as_deref());
         let name = search.name(search.path());
         let found = search.run(name.as_deref()).await;
+
         match found {
             Ok(Found::File(role, path, file)) => {
                 if self.is_reported.load(Ordering::Relaxed) {
                     self.is_reported.store(false, Ordering::Relaxed);
                 }
-                let (presentation, reason) =
-                    (self.presentation(role, &path), (role == Role::NotFound).then_some(NOT_FOUND.reason));
+                let presentation = self.presentation(role, &path);
+                let reason = (role == Role::NotFound).then_some(NOT_FOUND.reason);
                 if matches!(role, Role::Requested | Role::Index | Role::Tried) {
                     self.mark_as_own(context);
                 }

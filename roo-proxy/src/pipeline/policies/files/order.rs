@@ -66,9 +66,12 @@ impl Step {
 }
 
 pub(super) fn steps(route: &RouteDocument) -> Vec<Step> {
-    let (written, has_upstream) = (route.get(keys::FILES_LOOKUP), route.files().is_none());
+    let written = route.get(keys::FILES_LOOKUP);
+    let has_upstream = route.files().is_none();
     let script = route.is_fastcgi().then(|| route.get(keys::FASTCGI_INDEX));
-    let (is_default, mut indexes, mut last_indexes) = (written.is_none(), route.get(keys::FILES_INDEX), Vec::new());
+    let is_default = written.is_none();
+    let mut indexes = route.get(keys::FILES_INDEX);
+    let mut last_indexes = Vec::new();
     if has_upstream && !route.has(keys::FILES_INDEX) {
         if is_default {
             // An `index.html` must not take a page from the application.
@@ -77,11 +80,14 @@ pub(super) fn steps(route: &RouteDocument) -> Vec<Step> {
             indexes.splice(..0, script.clone());
         }
     }
+
     let items = written.unwrap_or_else(|| {
         let tries = route.get(keys::FILES_TRY).or_else(|| route.files()?.site().map(|_| vec![CLEAN_URLS.to_owned()]));
         [PLACEHOLDER.to_owned(), DIRECTORY.to_owned()].into_iter().chain(tries.unwrap_or_default()).collect()
     });
-    let (mut steps, not_found) = (Vec::new(), Step::new(Role::NotFound, &route.get(keys::FILES_NOT_FOUND)));
+
+    let mut steps = Vec::new();
+    let not_found = Step::new(Role::NotFound, &route.get(keys::FILES_NOT_FOUND));
     let index = |name: &String| Step::new(Role::Index, name);
     for item in &items {
         match item.as_str() {
@@ -91,6 +97,7 @@ pub(super) fn steps(route: &RouteDocument) -> Vec<Step> {
             item => steps.push(Step::of_item(item)),
         }
     }
+
     let ends = items.last().is_some_and(|last| last == END);
     if !has_upstream {
         steps.extend(route.get(keys::FILES_LIST).then(|| Step::new(Role::Listing, "")));

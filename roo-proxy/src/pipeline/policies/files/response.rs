@@ -52,6 +52,7 @@ impl Representation {
             (false, true) => drop(headers.insert(VARY, HeaderValue::from_static("Accept-Encoding"))),
             (false, false) => {}
         }
+
         let (status, range) = if is_404_page {
             (StatusCode::NOT_FOUND, Some(0..self.length))
         } else {
@@ -70,6 +71,7 @@ impl Representation {
                 }
             }
         };
+
         headers.insert(CACHE_CONTROL, if is_immutable && !status.is_client_error() { IMMUTABLE } else { NO_CACHE });
         if let Some(range) = range {
             headers.insert(CONTENT_TYPE, media_type);
@@ -81,6 +83,7 @@ impl Representation {
                 None => context.streamed_body = Some(Box::new(self.body.stream(range, context))),
             }
         }
+
         *response.status_mut() = status;
         response
     }

@@ -141,7 +141,8 @@ impl Scripts {
             Some(disk) if self.application.resolves_root() => disk.real_path(search.shared).await,
             _ => None,
         };
-        let (application, root) = (self.application.clone(), root.and_then(|real| self.application.root_for(&real)));
+        let application = self.application.clone();
+        let root = root.and_then(|real| self.application.root_for(&real));
         let name = [&self.mount(search), "/", file].concat();
         let script = Script { application, root, file: file.to_owned(), name, path_info, user: None };
         Ok(Found::Script(Box::new(ScriptCall { script, target })))
@@ -166,12 +167,14 @@ impl Scripts {
         let page = path_info.or(path.strip_prefix(file));
         let sent = percent_decode_str(without_query(&search.request.path)).decode_utf8_lossy();
         let is_named = page.is_some() && sent.contains(file.rsplit('/').next().unwrap_or(file));
+
         // The rule, and not the client, has chosen the script.
         let is_chosen = is_front && !is_named && (self.is_partial || path_info == Some(""));
         if is_chosen || self.script_in_prefix.as_deref() == Some(file) {
             let is_lifted = is_front && !search.entry.lifted.is_empty();
             return is_lifted.then(|| search.check(|aliases| aliases.excepted(AliasKind::FrontScript, file)))?;
         }
+
         let parent = &file[..file.rfind('/').map_or(0, |slash| slash + 1)];
         let directory = (is_front || &file[parent.len()..] == index).then_some(parent);
         let bypassed_rule = search.check(|aliases| {
@@ -187,6 +190,7 @@ impl Scripts {
                 _ => aliases.short_urls(Role::Requested, file),
             })
         });
+
         let alias = match (&bypassed_rule, directory, page) {
             (None, Some(directory), Some(page)) if !page.is_empty() => {
                 [directory, page.trim_start_matches('/')].concat()
@@ -198,6 +202,7 @@ impl Scripts {
         };
         let via = if page.is_some() { AliasKind::Page } else { AliasKind::OwnPath };
         let bypassed_rule = search.check(|aliases| aliases.path(via, &alias))?;
+
         // A fixed error is not meant for a page of the application if it is for files on disk, for all paths below the
         // script, or for this page below any name, as one for dot files is.
         let is_for_files = match page.and_then(|page| page.split('/').find(|name| !name.is_empty())) {
@@ -205,11 +210,7 @@ impl Scripts {
                 is_on_disk(search, parent, name).await || is_on_disk(search, parent, &name.to_lowercase()).await
             }
             None if page.is_some() => false,
-            None => {
-                let others = [[file, "/"].concat(), [parent, "-", &alias[file.len()..]].concat()];
-                let covers = |path: &String| search.check(|aliases| aliases.path(AliasKind::OwnPath, path));
-                others.iter().any(|path| covers(path).as_ref() == Some(&bypassed_rule))
-            }
+            None => covers_other_pages(search, &bypassed_rule, parent, file, &alias[file.len()..]),
         };
         if is_for_files {
             search
@@ -218,6 +219,12 @@ impl Scripts {
             Some(bypassed_rule)
         }
     }
+}
+
+/// Whether `rule` also covers all paths below the script `file`, or `page` below any other name in `parent`.
+fn covers_other_pages(search: &Search<'_>, rule: &str, parent: &str, file: &str, page: &str) -> bool {
+    let others = [[file, "/"].concat(), [parent, "-", page].concat()];
+    others.iter().any(|path| search.check(|aliases| aliases.path(AliasKind::OwnPath, path)).as_deref() == Some(rule))
 }
 
 async fn is_on_disk(search: &Search<'_>, directory: &str, name: &str) -> bool {

@@ -88,12 +88,14 @@ impl<'a> Search<'a> {
         if files.source.is_none() && files.scripts.is_none() {
             return Err(&NO_ROOT);
         }
+
         // A client that offers h2c also takes a plain response.
         let is_upgrade = || self.request.fields.of_kind(codec::Kind::Upgrade).any(|protocol| protocol != b"h2c");
         let takes_files = self.is_read() && !(files.has_upstream && is_upgrade());
         if !takes_files && files.scripts.is_none() {
             return if files.has_upstream { Ok(Found::Nothing) } else { Err(&WRONG_METHOD) };
         }
+
         let sites;
         let mut source = match files.source.as_ref().and_then(|source| source.site()) {
             Some(name) => {
@@ -103,6 +105,7 @@ impl<'a> Search<'a> {
             }
             None => files.disk.as_ref().filter(|_| takes_files).map(Source::Disk),
         };
+
         let mut is_script_missing = false;
         for step in &files.steps {
             if step.is_added && is_script_missing {
@@ -132,6 +135,7 @@ impl<'a> Search<'a> {
                 }
             }
         }
+
         if files.scripts.is_none() && files.steps.last().is_none_or(|last| last.role != Role::NotFound) {
             return Ok(Found::Nothing);
         }

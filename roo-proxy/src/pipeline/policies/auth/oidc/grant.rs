@@ -78,10 +78,12 @@ impl Grant<'_> {
         if let Some(rotated) = self.token(&tokens) {
             *token = rotated;
         }
+
         let mut claims = self.refreshed_claims(&tokens, old, listed).await?;
         if claims["sub"] != old["sub"] {
             return Err(Fault::Refused("The provider did not confirm the session's user.".to_owned()));
         }
+
         for name in LOGIN_CLAIMS {
             if claims[name].is_null() {
                 claims[name] = old[name].clone();
@@ -91,6 +93,7 @@ impl Grant<'_> {
         if claims["email_verified"].is_null() && claims::is_unverified(old) {
             claims["email_verified"] = false.into();
         }
+
         Ok(claims::used_by(self.rules, &claims))
     }
 

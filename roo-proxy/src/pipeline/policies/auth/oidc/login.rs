@@ -54,11 +54,13 @@ impl Oidc {
             let link = page::link(&format!("https://{}{path}", context.target.host), "Try HTTPS");
             return page::refusal(context, &FAILED, "auth.oidc needs HTTPS. Serve this route over HTTPS.", &link);
         }
+
         let Some(key) = sessions(context).key() else { return page::not_ready(context, path) };
         let endpoints = match self.provider.discover(&context.client.worker).await {
             Ok(endpoints) => endpoints,
             Err(fault) => return failure(context, fault, path),
         };
+
         let state = State {
             cookie: login_cookie(context),
             verifier: random::<32>(),
@@ -67,6 +69,7 @@ impl Oidc {
             expires: now() + LOGIN_TIMEOUT.as_millis() as u64,
         };
         let sealed = key.seal(&self.cookie.context("state", &context.target.host), &state);
+
         let parameters = [
             ("response_type", "code"),
             ("client_id", &self.settings.client_id),
@@ -78,6 +81,7 @@ impl Oidc {
             ("code_challenge_method", "S256"),
         ];
         let parameters = [&parameters[..], &parameters::optional(&self.settings, &endpoints, other_account)].concat();
+
         let mut reply = page::redirect(context, with_query(&endpoints.authorization, &parameters));
         set_cookie(&mut reply, &state.cookie, "1", "/", LOGIN_TIMEOUT.as_secs());
         if state.path != path {
@@ -87,17 +91,22 @@ impl Oidc {
     }
 
     pub(super) async fn finish_login(&self, context: &RequestContext<'_>) -> LocalReply {
-        let (request, host, prefix) = (context.request, &context.target.host, context.entry.prefix().as_str());
+        let request = context.request;
+        let host = &context.target.host;
+        let prefix = context.entry.prefix().as_str();
         let Some(key) = sessions(context).key() else { return page::not_ready(context, prefix) };
+
         let state = parameter(query(request), "state").unwrap_or_default();
         let state = state.strip_prefix(&rule_id(context.entry)).unwrap_or_default();
         let Some(mut state) = key.open::<State>(&self.cookie.context("state", host), state.as_bytes()) else {
             return expired(context, prefix);
         };
+
         let return_cookie = ReturnCookie::of_login(&state.nonce);
         state.path = return_cookie.read(request, &key).unwrap_or(state.path);
         let mut reply = page::redirect(context, url(context, &state.path));
         return_cookie.remove(request, &mut reply);
+
         let existing = self.cookie.session.read(request).and_then(|sealed| self.cookie.open(&key, host, &sealed));
         let existing = existing.zip(parameter(query(request), "code"));
         // The Back button repeats the callback. A provider may revoke its tokens if it sees the code again.
@@ -110,18 +119,21 @@ impl Oidc {
         if now() >= state.expires || cookie(request, &state.cookie).is_none() {
             return if is_done { reply } else { expired(context, &state.path) };
         }
+
         let (session, id_token) = match self.new_session(context, &state).await {
             Ok(new) => new,
             Err(_) if is_done => return reply,
             Err(fault) => return failure(context, fault, &state.path),
         };
-        let (sealed, seconds) =
-            (self.cookie.seal(&key, host, &session), (session.expires - session.started).div_ceil(1000));
+
+        let sealed = self.cookie.seal(&key, host, &session);
+        let seconds = (session.expires - session.started).div_ceil(1000);
         if !self.cookie.session.fits(&sealed) {
             let message = "The user's claims do not fit into the cookies. Shorten auth.oidc.claims_to_headers or auth.oidc.allow.groups.";
             return page::refusal(context, &FAILED, message, &page::login_links(context, &state.path, "Try again"));
         }
         self.cookie.session.set(request, &mut reply, &sealed, seconds);
+
         let id_token = id_token.map(|token| key.seal(&self.cookie.context("id-token", host), &token));
         if let Some(sealed) = id_token.filter(|sealed| self.cookie.id_token.fits(sealed)) {
             self.cookie.id_token.set(request, &mut reply, &sealed, seconds);
@@ -135,13 +147,16 @@ impl Oidc {
         context: &RequestContext<'_>,
         state: &State,
     ) -> Result<(Session, Option<String>), Fault> {
-        let (settings, worker, query) = (&*self.settings, &context.client.worker, query(context.request));
+        let settings = &*self.settings;
+        let worker = &context.client.worker;
+        let query = query(context.request);
         let is_github = |issuer| settings.is_github() && issuer == github::authorization_server(&settings.issuer);
         // RFC 9207: the code of one provider must not be sent to another.
         if parameter(query, "iss").is_some_and(|issuer| issuer != settings.issuer && !is_github(issuer)) {
             return Err(Fault::Refused("The response is not from auth.oidc.issuer.".to_owned()));
         }
         let code = parameter(query, "code").ok_or_else(|| authorization_error(query))?;
+
         // Before the provider vouches for the user, so that a revocation in between ends the session.
         let started = now();
         let endpoints = self.provider.last_or_discover(worker).await?;
@@ -152,6 +167,7 @@ impl Oidc {
             ("code_verifier", &state.verifier),
         ];
         let tokens = endpoints.token.redeem(worker, settings, &grant).await?;
+
         let rules = self.sharing_rules(context);
         let grant = Grant { worker, endpoints: &endpoints, settings, rules: &rules };
         let (claims, userinfo) = grant.claims(&tokens, &state.nonce).await?;
@@ -168,6 +184,7 @@ impl Oidc {
             code: code_hash(state, &code),
             renewal: token.map(|token| Renewable::new(token, userinfo, expires)),
         };
+
         let has_logout = endpoints.end_session.is_some() || rules.iter().any(|rule| rule.logout_url.is_some());
         Ok((session, tokens["id_token"].as_str().filter(|_| has_logout).map(str::to_owned)))
     }

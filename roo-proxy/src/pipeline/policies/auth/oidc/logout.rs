@@ -75,7 +75,10 @@ impl Logout {
     async fn log_out(&self, context: &RequestContext<'_>) -> LocalReply {
         let sessions = sessions(context);
         let Some(key) = sessions.key() else { return page::not_ready(context, LOGOUT) };
-        let (rules, mut cookies, mut is_stored) = (settings_of_origin(context), Vec::<SessionCookie>::new(), true);
+
+        let rules = settings_of_origin(context);
+        let mut cookies = Vec::<SessionCookie>::new();
+        let mut is_stored = true;
         for settings in &rules {
             let own = SessionCookie::new(settings);
             let is_new = cookies.iter().all(|known| known.session.name != own.session.name);
@@ -84,6 +87,7 @@ impl Logout {
                 continue;
             };
             cookies.push(own);
+
             // A cookie that is replayed causes no further write.
             if let Some(user) = claims::user(settings, &session.claims)
                 && now() < session.expires
@@ -98,9 +102,11 @@ impl Logout {
                 is_stored &= sessions.revoke(revocation).await;
             }
         }
+
         let mut sharing = rules.iter().rev().filter(|rule| rule.shares_session_with(&self.settings));
         let template = sharing.find_map(|rule| rule.logout_url.as_deref());
         let provider_url = self.provider_url(context, &key, template).await;
+
         let mut actions = page::login_links(context, context.entry.prefix().as_str(), "Log in again");
         actions.extend(provider_url.iter().map(|url| page::link(url, "Log out at the provider")));
         let mut reply = if let Some(url) = provider_url.filter(|_| is_stored && template.is_some()) {
@@ -111,6 +117,7 @@ impl Logout {
             let message = "This browser is logged out, but the cluster could not store the logout.";
             page::refusal(context, &UNAVAILABLE, message, &actions)
         };
+
         for cookie in cookies.iter().flat_map(|own| [&own.session, &own.id_token]) {
             cookie.remove(context.request, &mut reply);
         }

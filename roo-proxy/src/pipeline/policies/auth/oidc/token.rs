@@ -60,7 +60,8 @@ impl TokenEndpoint {
                 unavailable => unavailable,
             };
         }
-        let what = if has_code(grant) { "code" } else { "refresh token" };
+
+        let credential = if has_code(grant) { "code" } else { "refresh token" };
         result.map_err(|rejection| match rejection {
             Rejection::Unavailable(why) => {
                 Fault::Unavailable(format!("The provider's token endpoint is not available: {why}."))
@@ -68,8 +69,12 @@ impl TokenEndpoint {
             Rejection::Client(why) => {
                 Fault::Refused(format!("The provider refused the client ({why}). {CHECK_CLIENT}"))
             }
-            Rejection::Grant(why) => Fault::Refused(format!("The {what} has expired or was used before ({why}).")),
-            Rejection::Other(why) => Fault::Refused(format!("The provider refused the {what} ({why}). {CHECK_CLIENT}")),
+            Rejection::Grant(why) => {
+                Fault::Refused(format!("The {credential} has expired or was used before ({why})."))
+            }
+            Rejection::Other(why) => {
+                Fault::Refused(format!("The provider refused the {credential} ({why}). {CHECK_CLIENT}"))
+            }
         })
     }
 
@@ -80,17 +85,22 @@ impl TokenEndpoint {
         grant: &[(&str, &str)],
         posts_secret: bool,
     ) -> Result<Value, Rejection> {
-        let (id, secret) = (settings.client_id.as_str(), settings.client_secret.as_str());
+        let id = settings.client_id.as_str();
+        let secret = settings.client_secret.as_str();
         let basic = STANDARD.encode(format!("{}:{}", encoded(id), encoded(secret)));
         let (authorization, body) = match posts_secret {
             true => (None, form(&[grant, &[("client_id", id), ("client_secret", secret)]].concat())),
             false => (Some(format!("Basic {basic}")), form(grant)),
         };
+
         let timeout = if has_code(grant) { TIMEOUT } else { REFRESH_TIMEOUT };
         let response =
             self.service.call(worker, "", authorization, Some(body), timeout).await.map_err(Rejection::Unavailable)?;
-        let (status, body) = (response.status(), json_body(&response));
-        let (error, description) = (body["error"].as_str(), body["error_description"].as_str().unwrap_or_default());
+        let status = response.status();
+        let body = json_body(&response);
+        let error = body["error"].as_str();
+        let description = body["error_description"].as_str().unwrap_or_default();
+
         // Users and logs get the description, and some providers repeat the request in it.
         let tokens = grant.iter().filter(|(name, _)| *name == "refresh_token").map(|(_, token)| *token);
         let has_secret =
@@ -98,6 +108,7 @@ impl TokenEndpoint {
         let why =
             format!("{:.100} {:.300}", error.unwrap_or(status.as_str()), if has_secret { "" } else { description });
         let why = why.trim().to_owned();
+
         // GitHub sends errors with status 200, and Glewlwyd without a body. Any other page is from a gateway.
         let is_from_provider = body.is_object() || response.body().is_empty();
         Err(match (status.as_u16(), error) {
