@@ -9,7 +9,7 @@ use serde::Serialize;
 use super::Control;
 use super::explain::{Explanation, forwarding};
 use crate::codec::{Fields, Framing, Request};
-use crate::message::failure::Failure;
+use crate::message::failure::{Failure, Refusal};
 use crate::pipeline::explain::{Explainer, Lookup, PolicyEffect, PolicyReply, explain_lookup};
 use crate::pipeline::{check_path, is_unknown_challenge};
 use crate::route::host::HostName;
@@ -190,34 +190,25 @@ impl Control {
     ) -> (RequestExplanation, Option<Matched>) {
         let has_https = table.serves(&asked.host, Scheme::Https) || table.catches(Some(&asked.host), Scheme::Https);
         let is_redirected = asked.scheme == Scheme::Http && has_https;
-        let mut explained = RequestExplanation {
-            explanation: if is_redirected {
-                Explanation::Redirect { port: self.0.https_port }
-            } else {
-                Explanation::UnknownHost
-            },
-            matched: None,
-            rules: Vec::new(),
-            policies: Vec::new(),
-            refusal: None,
-            upstream_path: None,
-            warnings: Vec::new(),
-        };
+        let explanation =
+            if is_redirected { Explanation::Redirect { port: self.0.https_port } } else { Explanation::UnknownHost };
+        let mut explained = RequestExplanation::without_rule(explanation);
+
         let listener = self.0.listener_for(asked.scheme, asked.port.unwrap_or(asked.scheme.default_port()));
-        let (request, client) = (asked.head(), || asked.client);
+        let request = asked.head();
+        let client = || asked.client;
         if asked.scheme == Scheme::Http
             && is_unknown_challenge(&self.0, listener, (&asked.host, asked.port), &request.path)
         {
             explained.refusal = Some(Failure::UnknownChallenge.into());
             return (explained, None);
         }
+
         let Some(rules) = self.rules_for(table, asked) else { return (explained, None) };
-        let (facts, index) = (MatchInput::new(&request, &client), rules.index());
+        let facts = MatchInput::new(&request, &client);
+        let index = rules.index();
         let own = crate::pipeline::endpoint_rule(rules, &request);
-        let place = match &own {
-            Some(own) => index.choices.iter().position(|choice| choice.members.iter().any(|it| it.entry.id == own.id)),
-            None => index.find(&facts),
-        };
+        let place = own.as_ref().map_or_else(|| index.find(&facts), |own| place_of(index, own));
         let admitted = place.filter(|_| own.is_none()).map(|place| index.admit(place, &facts, refused));
         let choice = admitted.and_then(Result::ok).or(place.map(|place| &index.choices[place]));
         let entry = choice.map(|choice| (own.as_ref().or_else(|| choice.peek(&facts)), &choice.members[0].entry));
@@ -227,25 +218,25 @@ impl Control {
             explained.refusal = (!is_redirected).then(|| Failure::Policy(&UNKNOWN_PATH).into());
             return (explained, None);
         };
+
         let entry = picked.unwrap_or(first);
         let url = Url { scheme: asked.scheme, host: asked.host.as_str(), port: asked.port, target: &request.path };
         explained.matched = Some(entry.origin.to_string());
         let Explainer { effects, reply, forwarded, .. } =
             Explainer::run((&**entry, &*self.0), &request, &url, asked.client);
         explained.policies = effects;
+
         let routed = match admitted.and_then(Result::err) {
             Some(other) => {
-                let (refusal, other) = (index.refusal(place, &facts), &other.members[0].entry.origin);
-                let how =
-                    if refusal.status.is_redirection() { "redirected to its final slash" } else { "refused with 400" };
-                let effect = format!("{how}: an upstream may read it as a path of {other}");
-                explained.policies.insert(0, PolicyEffect { policy: "path".to_owned(), effect });
+                let refusal = index.refusal(place, &facts);
+                explained.policies.insert(0, bypass_effect(refusal, other));
                 Err(Failure::Policy(refusal))
             }
             None if picked.is_none() => Err(Failure::NoUpstream),
             None => check_path(entry, url.target),
         };
         explained.policies.splice(..0, host_policy_effects(table, entry, &facts));
+
         let forwarded = routed.and(forwarded);
         explained.refusal = forwarded.as_ref().err().map(|failure| (*failure).into());
         explained.upstream_path = forwarded.unwrap_or_default();
@@ -273,10 +264,37 @@ impl ExplainRequest {
     }
 }
 
+impl RequestExplanation {
+    fn without_rule(explanation: Explanation) -> RequestExplanation {
+        RequestExplanation {
+            explanation,
+            matched: None,
+            rules: Vec::new(),
+            policies: Vec::new(),
+            refusal: None,
+            upstream_path: None,
+            warnings: Vec::new(),
+        }
+    }
+}
+
 impl From<Failure> for RefusalView {
     fn from(failure: Failure) -> RefusalView {
         RefusalView { status: failure.status().as_u16(), reason: failure.reason().to_owned() }
     }
+}
+
+/// The place of the choice that has `entry`.
+fn place_of(index: &Index, entry: &Entry) -> Option<usize> {
+    index.choices.iter().position(|choice| choice.members.iter().any(|member| member.entry.id == entry.id))
+}
+
+/// Describes the refusal of a request that would bypass a guard of `guarded`.
+fn bypass_effect(refusal: &Refusal, guarded: &Choice) -> PolicyEffect {
+    let other = &guarded.members[0].entry.origin;
+    let how = if refusal.status.is_redirection() { "redirected to its final slash" } else { "refused with 400" };
+    let effect = format!("{how}: an upstream may read it as a path of {other}");
+    PolicyEffect { policy: "path".to_owned(), effect }
 }
 
 /// Which policies with `hosts` cover the rule, and whether they apply to this request.
