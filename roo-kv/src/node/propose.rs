@@ -60,12 +60,14 @@ impl Proposer {
     /// As [`write`](Self::write), for calls that are tried for another time than most.
     pub(crate) async fn write_within(&self, command: Command, patience: Duration) -> Result<Reply, Error> {
         self.lifecycle.check_running()?;
+
         let started = Instant::now();
         let mut deadline = started + patience;
         let ticket = match self.sequencer.try_open() {
             Some(ticket) => ticket,
             None => tokio::time::timeout_at(deadline, self.sequencer.open()).await.map_err(|_| Error::Busy)?,
         };
+
         let mut unknown = false;
         // Since when the leader's disk is full.
         let mut full = None;
@@ -100,6 +102,7 @@ impl Proposer {
                 }
                 Ok(Proposed::Unknown) | Err(_) => unknown = true,
             }
+
             if let Err(stopped) = self.lifecycle.check_running() {
                 return Err(if unknown { Error::OutcomeUnknown } else { stopped });
             }

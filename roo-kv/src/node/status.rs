@@ -6,6 +6,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use openraft::ServerState;
 use openraft::async_runtime::WatchReceiver;
+use openraft::metrics::RaftMetrics;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -17,7 +18,7 @@ use super::quorum::Quorum;
 use super::{Ending, Lifecycle, MemberState, Node, RaftHandle};
 use crate::peer::address_book::AddressBook;
 use crate::peer::identity::{Identity, Standing};
-use crate::raft::{LogStore, Room};
+use crate::raft::{LogStore, Room, Types};
 use crate::snapshot::Shelf;
 use crate::types::id::{NodeId, Revision};
 use crate::types::status::{Member, Phase, Role, Status};
@@ -85,11 +86,13 @@ impl StatusReporter {
         let mut progress = self.view.progress();
         let mut reads = self.freshness.reads.subscribe();
         let mut publisher = Publisher::new();
+
         loop {
             let described = Instant::now();
             // Outside of the watch's lock, which everybody who asks for the status takes; nobody else writes it.
             let before = self.lifecycle.status.borrow().clone();
             let mut now = self.describe(&before);
+
             // Among others a node has more to do while its disk is at work, or hangs: it sends entries, or passes writes on.
             self.log.let_block(now.members.len() == 1);
             self.quorum.observe(&now);
@@ -99,6 +102,7 @@ impl StatusReporter {
                 now.phase = self.forming(wait);
             }
             publisher.publish(&self.lifecycle.status, before, now);
+
             tokio::select! {
                 biased;
                 () = self.lifecycle.stop.cancelled() => return,
@@ -133,6 +137,7 @@ impl StatusReporter {
         let metrics = self.raft.metrics().borrow_watched().clone();
         let progress = *self.view.progress().borrow();
         let standing = self.identity.standing();
+
         // A leader that a quorum has left does not step down by itself, but nothing can be written through it. And
         // a follower forgets a lost leader only when another is elected, for which there may be too few.
         let leads = |id: &NodeId| match *id == self.raft.id() {
@@ -140,42 +145,9 @@ impl StatusReporter {
             false => self.freshness.reaches_leader(),
         };
         let leader = metrics.current_leader.map(NodeId).filter(leads);
-        let voters = metrics.membership_config.membership().get_joint_config();
         let address = self.own_address.current();
-        // What the leader knows from replication is newer than what nodes tell each other.
-        let replicated = |id: NodeId| Some(metrics.replication.as_ref()?.get(&id.0)?.as_ref()?.index);
-        // A report is up to some seconds old. While the leader replicates, a reachable node has kept the lag that it reported.
-        let reported = |id: NodeId| {
-            let stored = self.book.stored(id)?;
-            let own = metrics.last_log_index.filter(|_| leader.is_some() && self.book.is_reachable(id));
-            Some(stored.index.max(own.unwrap_or(0).saturating_sub(stored.lag)))
-        };
-        let stored = |id: NodeId| match id == self.raft.id() {
-            true => metrics.last_log_index,
-            false => replicated(id).or_else(|| reported(id)),
-        };
-        let newest = metrics.membership_config.nodes().filter_map(|(id, _)| stored(NodeId(*id))).max();
-        let members: Vec<Member> = metrics
-            .membership_config
-            .nodes()
-            .map(|(id, peer)| {
-                let node = NodeId(*id);
-                let own = node == self.raft.id();
-                let known = if own { Some(address.clone()) } else { self.book.address(node) };
-                Member {
-                    id: node,
-                    address: known.unwrap_or_else(|| peer.address.clone()),
-                    voter: voters.iter().any(|voters| voters.contains(id)),
-                    held: peer.held,
-                    leader: leader == Some(node),
-                    reachable: own || self.book.is_reachable(node),
-                    last_heard: (!own && !self.book.is_reachable(node))
-                        .then(|| self.book.last_heard_at(node))
-                        .flatten(),
-                    behind: stored(node).zip(newest).map(|(stored, newest)| newest.saturating_sub(stored)),
-                }
-            })
-            .collect();
+        let members = self.members(&metrics, leader, &address);
+
         let phase = match (&before.phase, self.lifecycle.ending.get(), &metrics.running_state) {
             (Phase::Failed { reason }, ..) | (_, Some(Ending { reason, .. }), _) => {
                 Phase::Failed { reason: reason.clone() }
@@ -189,6 +161,7 @@ impl StatusReporter {
             ServerState::Leader | ServerState::Follower => Role::Follower,
             _ => Role::Learner,
         };
+
         Status {
             node_id: self.raft.id(),
             cluster_id: standing.cluster(),
@@ -206,6 +179,46 @@ impl StatusReporter {
             address,
             started: before.started,
         }
+    }
+
+    /// The members as this node sees them. `address` is this node's own.
+    fn members(&self, metrics: &RaftMetrics<Types>, leader: Option<NodeId>, address: &str) -> Vec<Member> {
+        // What the leader knows from replication is newer than what nodes tell each other.
+        let replicated = |id: NodeId| Some(metrics.replication.as_ref()?.get(&id.0)?.as_ref()?.index);
+        // A report is up to some seconds old. While the leader replicates, a reachable node has kept the lag that it reported.
+        let reported = |id: NodeId| {
+            let stored = self.book.stored(id)?;
+            let own = metrics.last_log_index.filter(|_| leader.is_some() && self.book.is_reachable(id));
+            Some(stored.index.max(own.unwrap_or(0).saturating_sub(stored.lag)))
+        };
+        let stored = |id: NodeId| match id == self.raft.id() {
+            true => metrics.last_log_index,
+            false => replicated(id).or_else(|| reported(id)),
+        };
+        let newest = metrics.membership_config.nodes().filter_map(|(id, _)| stored(NodeId(*id))).max();
+
+        let voters = metrics.membership_config.membership().get_joint_config();
+        metrics
+            .membership_config
+            .nodes()
+            .map(|(id, peer)| {
+                let node = NodeId(*id);
+                let own = node == self.raft.id();
+                let known = if own { Some(address.to_owned()) } else { self.book.address(node) };
+                Member {
+                    id: node,
+                    address: known.unwrap_or_else(|| peer.address.clone()),
+                    voter: voters.iter().any(|voters| voters.contains(id)),
+                    held: peer.held,
+                    leader: leader == Some(node),
+                    reachable: own || self.book.is_reachable(node),
+                    last_heard: (!own && !self.book.is_reachable(node))
+                        .then(|| self.book.last_heard_at(node))
+                        .flatten(),
+                    behind: stored(node).zip(newest).map(|(stored, newest)| newest.saturating_sub(stored)),
+                }
+            })
+            .collect()
     }
 
     fn phase(&self, standing: &Standing, leader: Option<NodeId>, has_members: bool) -> Phase {

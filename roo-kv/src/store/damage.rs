@@ -35,14 +35,19 @@ pub(crate) struct LogCheck<'a> {
 impl LogCheck<'_> {
     /// Blocking.
     pub(crate) fn open(&self) -> Result<LogStore, StartError> {
-        let (disk, wal, accept) = (&**self.disk, self.dir.join(WAL), self.dir.join(ACCEPT_LOSS));
+        let disk = &**self.disk;
+        let wal = self.dir.join(WAL);
+        let accept = self.dir.join(ACCEPT_LOSS);
         let unusable = |error| io_fault(&wal, error);
+
         let files = disk.list(self.dir).map_err(unusable)?;
         let watermark = Watermark::read(disk, &wal);
         let has_peers = watermark.and_then(|it| it.has_peers).unwrap_or_else(|| !self.book.addresses().is_empty());
+
         if self.identity.errand() == Some(Errand::Rescue) {
             salvage::clear_marker(disk, &wal).map_err(unusable)?;
         }
+
         let opened = if self.identity.errand() == Some(Errand::Reset) {
             // An interrupted reset has deleted any part of the files.
             self.open_log()
@@ -51,6 +56,7 @@ impl LogCheck<'_> {
         } else {
             self.open_log().and_then(|log| self.compare(log, has_peers, watermark.is_some()))
         };
+
         let log = match opened {
             Err(StartError::Damaged { path, fault }) => {
                 if has_peers {
@@ -76,6 +82,7 @@ impl LogCheck<'_> {
             }
             other => other?,
         };
+
         if files.contains(&accept) {
             disk.remove(&accept).map_err(|error| io_fault(&accept, error))?;
         }

@@ -21,7 +21,7 @@ use crate::peer::{
 use crate::raft::{LogId, LogStore, Raft, Room, Types, Vote, announced};
 use crate::runtime::blocking;
 use crate::snapshot::Arrival;
-use crate::types::id::{ClusterId, NodeId};
+use crate::types::id::{ClusterId, NodeId, Revision};
 use crate::types::level::{FEATURE_LEVEL, FIRST_LEVEL};
 use crate::types::log::{LogIdForm, Peer, VoteForm};
 use crate::types::status::Phase;
@@ -54,8 +54,14 @@ impl RpcHandler {
             Ask::Append(_) => self.admit_leader(peer, envelope.cluster).await?,
             _ => self.admit(peer, envelope.cluster).await?,
         }
+
+        self.answer_admitted(peer, envelope.ask).await
+    }
+
+    /// Handles a request of a peer whose cluster and feature level have been checked.
+    async fn answer_admitted(&self, peer: NodeId, ask: Ask) -> Result<Answer, Refusal> {
         let raft = &self.node.raft;
-        match envelope.ask {
+        match ask {
             // Rescues and membership changes count the nodes that answer `LastLog` as able to vote.
             Ask::Vote(_) | Ask::PreVote(_) | Ask::Transfer { .. } | Ask::LastLog if self.node.log.is_damaged() => {
                 Err(unable("its log is damaged, and no leader has refilled it yet"))
@@ -64,14 +70,7 @@ impl RpcHandler {
                 ask.transfer |= self.node.failover.is_leader_gone();
                 vote_answer(raft.vote(vote_request(ask, raft)).await.map_err(unable)?)
             }
-            Ask::PreVote(ask) => {
-                let request = vote_request(ask, raft);
-                let (vote, last) = (request.vote, request.last_log_id);
-                let mut response = raft.pre_vote(request).await.map_err(unable)?;
-                response.vote_granted |=
-                    self.node.failover.is_leader_gone() && vote > response.vote && last >= response.last_log_id;
-                vote_answer(response)
-            }
+            Ask::PreVote(ask) => self.pre_vote(ask).await,
             Ask::Append(form) => {
                 let response = raft.append_entries(append_request(form).map_err(unable)?).await.map_err(unable)?;
                 Ok(Answer::Append(append_answer(response)))
@@ -94,10 +93,7 @@ impl RpcHandler {
             Ask::KeepAlive { lease } => Ok(Answer::Lease(self.node.lessor.lease_here(lease, true).await)),
             Ask::LeaseLeft { lease } => Ok(Answer::Lease(self.node.lessor.lease_here(lease, false).await)),
             Ask::Applied { revision, timeout_ms } => {
-                let patience = Duration::from_millis(timeout_ms).min(APPLIED_PATIENCE_MAX);
-                let mut progress = self.node.view.progress();
-                let waiting = progress.wait_for(|progress| progress.revision >= revision);
-                Ok(Answer::Applied(tokio::time::timeout(patience, waiting).await.is_ok_and(|applied| applied.is_ok())))
+                Ok(Answer::Applied(self.await_applied(revision, timeout_ms).await))
             }
             Ask::Room => Ok(Answer::Room(self.node.log.room() == Room::Enough)),
             Ask::Change(change) => Ok(Answer::Changed(self.cluster.membership.change_here(change).await)),
@@ -120,6 +116,26 @@ impl RpcHandler {
             }
             Ask::Hello(_) | Ask::Grant { .. } | Ask::Join { .. } => Err(unable("the request was already handled")),
         }
+    }
+
+    async fn pre_vote(&self, ask: VoteAsk) -> Result<Answer, Refusal> {
+        let raft = &self.node.raft;
+        let request = vote_request(ask, raft);
+        let vote = request.vote;
+        let last = request.last_log_id;
+
+        let mut response = raft.pre_vote(request).await.map_err(unable)?;
+        response.vote_granted |=
+            self.node.failover.is_leader_gone() && vote > response.vote && last >= response.last_log_id;
+        vote_answer(response)
+    }
+
+    /// Whether this node applies `revision` within the timeout.
+    async fn await_applied(&self, revision: Revision, timeout_ms: u64) -> bool {
+        let timeout = Duration::from_millis(timeout_ms).min(APPLIED_PATIENCE_MAX);
+        let mut progress = self.node.view.progress();
+        let waiting = progress.wait_for(|progress| progress.revision >= revision);
+        tokio::time::timeout(timeout, waiting).await.is_ok_and(|applied| applied.is_ok())
     }
 
     fn hello(&self, peer: NodeId, remote: IpAddr, hello: &Hello) -> Answer {
@@ -160,6 +176,7 @@ impl RpcHandler {
             return Err(Refusal::OtherCluster { cluster: Some(own) });
         }
         self.check_joiner_level(peer, joiner, &address)?;
+
         if self.node.raft.leading().is_some() {
             if !self.node.raft.members().contains_key(&joiner) {
                 let adding = self.node.raft.add_learner(joiner.0, Peer::at(address.clone()), false);
@@ -168,6 +185,7 @@ impl RpcHandler {
             }
             return Ok(Answer::Joined);
         }
+
         let Some((leader, hint)) = self.node.raft.leader().filter(|(leader, _)| *leader != self.node.id()) else {
             return Err(self.no_leader(peer));
         };

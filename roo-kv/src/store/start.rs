@@ -1,5 +1,6 @@
 //! Puts a node together from its parts and starts its tasks.
 
+use std::fs::File;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -13,6 +14,7 @@ use super::Store;
 use super::config::Config;
 use super::data_dir::{Opened, io_fault};
 use super::rpc_handler::RpcHandler;
+use crate::checkpoint::Persisting;
 use crate::cluster::Cluster;
 use crate::cluster::attest::{Kinship, Orchestrator};
 use crate::cluster::bootstrap::Former;
@@ -33,11 +35,16 @@ use crate::node::read_index::Reader;
 use crate::node::status::{StatusReporter, first_status};
 use crate::node::topics::Topics;
 use crate::node::{Lifecycle, MemberState, Node, RaftHandle};
-use crate::peer::{Credentials, Dial, Levels, Links, Names, Network, Spawner, Stalls, Strangers, TlsDialer, serve};
-use crate::raft::{ELECTION_MS, Machine, Raft};
-use crate::runtime::coalesce::Rounds;
+use crate::peer::address_book::AddressBook;
+use crate::peer::identity::Identity;
+use crate::peer::{
+    Credentials, Dial, Levels, Links, Names, Network, ReadAnswer, Spawner, Stalls, Strangers, TlsDialer, serve,
+};
+use crate::raft::{ELECTION_MS, LogStore, Machine, Raft};
+use crate::runtime::coalesce::{Rounds, Waiting};
 use crate::runtime::{TaskTracker, random};
 use crate::secret::keyring::Keyring;
+use crate::snapshot::{LogMeter, Shelf};
 use crate::tasks::{
     catch_up, connectivity, disk_full, feature_level, history_compaction, leader, log_compaction, snapshot_repair,
     wait_log, watermark,
@@ -45,6 +52,7 @@ use crate::tasks::{
 use crate::types::error::StartError;
 use crate::types::membership::{Peers, VotersMax};
 use crate::types::wait::Wait;
+use crate::view::View;
 
 /// The interval of heartbeats. A follower gets the next one only after it has answered the last.
 const HEARTBEAT_MS: u64 = 100;
@@ -66,7 +74,8 @@ async fn open_and_listen(config: Config, level: u8) -> Result<Store, StartError>
     config.listener.set_nonblocking(true).map_err(at_listener)?;
     let listener = TcpListener::from_std(config.listener).map_err(at_listener)?;
 
-    let (tracker, stop) = (TaskTracker::new(), CancellationToken::new());
+    let tracker = TaskTracker::new();
+    let stop = CancellationToken::new();
     let keyring = Keyring::open(Arc::new(RealDisk), &config.data_dir, config.secret)?;
     let credentials = Credentials::new(Arc::clone(&keyring), opened.identity.node)?;
     let strangers = Arc::new(Strangers::default());
@@ -79,14 +88,9 @@ async fn open_and_listen(config: Config, level: u8) -> Result<Store, StartError>
         stop: stop.clone(),
     };
     let spawner = Spawner { tracker: tracker.clone(), stop: stop.clone() };
+
     let attesting = config.orchestrator.clone().filter(|orchestrator| orchestrator.shares_secret());
-    let clearance = match &attesting {
-        Some(_) => Clearance::Wait(Wait::new(
-            "the orchestrator to list the tasks of this service",
-            "none is needed unless this lasts; then check the Docker daemon",
-        )),
-        None => Clearance::Free { expect: config.expect },
-    };
+    let clearance = initial_clearance(attesting.is_some(), config.expect);
     let port = match &config.peers {
         Peers::Dns { port, .. } => *port,
         Peers::Alone | Peers::List(_) => listener_address.port(),
@@ -108,18 +112,26 @@ async fn open_and_listen(config: Config, level: u8) -> Result<Store, StartError>
         stop: stop.clone(),
     };
     let (node, cluster) = assemble(opened, environment).await?;
-    let door = match attesting {
-        Some(orchestrator) => {
-            let kinship = Kinship { node: Arc::clone(&node), keyring: Arc::clone(&keyring), orchestrator };
-            Some(kinship.begin(port, config.expect)?)
-        }
-        None => None,
-    };
+
+    let kinship =
+        attesting.map(|orchestrator| Kinship { node: Arc::clone(&node), keyring: Arc::clone(&keyring), orchestrator });
+    let door = kinship.map(|kinship| kinship.begin(port, config.expect)).transpose()?;
     let rpc_handler = RpcHandler::new(Arc::clone(&node), Arc::clone(&cluster));
     node.lifecycle
         .spawn_essential("peer listener", serve(listener, credentials.clone(), door, strangers, rpc_handler, spawner));
     node.lifecycle.spawn_essential("peer credentials", credentials.keep(stop));
     Ok(Store::of(node, cluster, keyring))
+}
+
+/// A node that gets its secret by attestation waits for the orchestrator before it bootstraps or joins a cluster.
+fn initial_clearance(is_attesting: bool, expect: usize) -> Clearance {
+    if !is_attesting {
+        return Clearance::Free { expect };
+    }
+    Clearance::Wait(Wait::new(
+        "the orchestrator to list the tasks of this service",
+        "none is needed unless this lasts; then check the Docker daemon",
+    ))
 }
 
 /// A node's settings, network and task tracker. The simulation supplies its own.
@@ -150,87 +162,33 @@ pub(crate) async fn assemble(
     let node_id = opened.identity.node;
     let config = openraft::Config { enable_elect: !opened.log.is_damaged(), ..config };
     let config = config.validate().map_err(|e| StartError::Raft { reason: e.to_string() })?;
+
     let levels = Levels::new(Arc::clone(&opened.identity), Arc::clone(&opened.view), environment.level);
     let links = Links::new(dialer, Arc::clone(&opened.identity), Arc::clone(&opened.book), Arc::clone(&levels));
     let finished = rescue::finish(&opened.identity, &mut opened.log, own_address.current()).await;
     finished.map_err(|source| io_fault(&environment.data_dir, source))?;
     let freshness = Arc::new(Freshness::new(opened.log.clone(), Arc::clone(&opened.view)));
-    let meter = Arc::new(opened.meter);
-    let machine = Machine::new(Arc::clone(&opened.view), Arc::clone(&opened.shelf), Arc::clone(&meter));
+
+    let (storage, meter) = Storage::split(opened);
     let stalls = Arc::<Stalls>::default();
-    let network = Network {
-        links: Arc::clone(&links),
-        shelf: Arc::clone(&opened.shelf),
-        stalls: Arc::clone(&stalls),
-        node: node_id,
-    };
-    let raft = Raft::new(node_id.0, Arc::new(config), network, opened.log.clone(), machine)
-        .await
-        .map_err(|e| StartError::Raft { reason: e.to_string() })?;
+    let raft = start_raft(config, &storage, &meter, &links, &stalls).await?;
     let origin = random().map_err(|e| StartError::Raft { reason: e.to_string() })?;
-    let raft = RaftHandle::new(node_id, raft);
+
     let status = first_status(node_id, own_address.current());
     let lifecycle = Arc::new(Lifecycle::new(raft.clone(), status, tracker, stop));
-    let member_state = Arc::new(MemberState::new(clearance, environment.dead_after));
-    let own_address = Arc::new(own_address);
-    let clock = Arc::<LeaseClock>::default();
     let (reads, readers) = Rounds::new();
-    let proposer = Arc::new(Proposer::start(
-        raft.clone(),
-        Arc::clone(&lifecycle),
-        opened.log.clone(),
-        Arc::clone(&links),
-        Arc::clone(&clock),
-        origin,
-    ));
-    let reader = Arc::new(Reader {
-        raft: raft.clone(),
-        lifecycle: Arc::clone(&lifecycle),
-        links: Arc::clone(&links),
-        view: Arc::clone(&opened.view),
-        reads,
-    });
-    let node = Arc::new(Node {
-        handshake: Handshake {
-            raft: raft.clone(),
-            lifecycle: Arc::clone(&lifecycle),
-            member_state: Arc::clone(&member_state),
-            identity: Arc::clone(&opened.identity),
-            own_address: Arc::clone(&own_address),
-            book: Arc::clone(&opened.book),
-            foreign: ForeignClusters::default(),
-            processes: crate::peer::Processes::default(),
-        },
-        backups: Backups {
-            lifecycle: Arc::clone(&lifecycle),
-            reader: Arc::clone(&reader),
-            proposer: Arc::clone(&proposer),
-            identity: Arc::clone(&opened.identity),
-            view: Arc::clone(&opened.view),
-            shelf: Arc::clone(&opened.shelf),
-        },
-        lessor: Lessor { raft: raft.clone(), lifecycle: Arc::clone(&lifecycle), links: Arc::clone(&links), clock },
-        failover: Arc::new(Failover::new(raft.clone(), Arc::clone(&lifecycle), opened.log.clone(), Arc::clone(&links))),
-        freshness,
-        quorum: Arc::new(Quorum::new()),
+    let parts = NodeParts {
         data_dir: environment.data_dir,
-        log: opened.log,
-        view: opened.view,
-        persisting: opened.persisting,
-        shelf: opened.shelf,
-        identity: opened.identity,
-        book: opened.book,
-        lock: Mutex::new(opened.lock),
-        own_address,
+        raft,
+        lifecycle,
+        member_state: Arc::new(MemberState::new(clearance, environment.dead_after)),
+        own_address: Arc::new(own_address),
         links,
         levels,
-        topics: Topics::default(),
-        raft,
-        member_state,
-        lifecycle,
-        proposer,
-        reader,
-    });
+        freshness,
+    };
+    let node = parts.into_node(storage, origin, reads);
+
     let diagnostics = Arc::new(Diagnostics::new(environment.orchestrator.clone()));
     let cluster = Cluster::new(&node, stalls, environment.voters_max, Arc::clone(&diagnostics));
     let former = Former::new(
@@ -241,20 +199,159 @@ pub(crate) async fn assemble(
         start_delay,
         environment.is_negligible,
     );
-    node.lifecycle.spawn_essential("bootstrap", former.run());
-    node.lifecycle.spawn_essential("leader", leader::run(Arc::clone(&node), Arc::clone(&cluster.membership)));
-    node.lifecycle.spawn_essential("feature level", feature_level::run(Arc::clone(&node)));
-    node.lifecycle.spawn_essential("log compaction", log_compaction::run(Arc::clone(&node), meter));
-    node.lifecycle.spawn_essential("snapshot repair", snapshot_repair::run(Arc::clone(&node)));
-    node.lifecycle.spawn_essential("disk space", disk_full::watch(Arc::clone(&node)));
-    node.lifecycle.spawn_essential("history compaction", history_compaction::run(Arc::clone(&node)));
-    node.lifecycle.spawn_essential("catch-up", catch_up::run(Arc::clone(&node)));
-    node.lifecycle.spawn_essential("connectivity", connectivity::run(Arc::clone(&node)));
-    node.lifecycle.spawn_essential("wait log", wait_log::run(Arc::clone(&node), Arc::clone(&cluster)));
-    node.lifecycle.spawn_essential("watermark", watermark::run(Arc::clone(&node)));
-    node.lifecycle.spawn_essential("read", Arc::clone(&node.reader).run(readers));
-    node.lifecycle.spawn_essential("status", StatusReporter::new(&node).run());
+    spawn_tasks(&node, &cluster, former, meter, readers);
     Ok((node, cluster))
+}
+
+async fn start_raft(
+    config: openraft::Config,
+    storage: &Storage,
+    meter: &Arc<LogMeter>,
+    links: &Arc<Links>,
+    stalls: &Arc<Stalls>,
+) -> Result<RaftHandle, StartError> {
+    let node_id = storage.identity.node;
+    let machine = Machine::new(Arc::clone(&storage.view), Arc::clone(&storage.shelf), Arc::clone(meter));
+    let network = Network {
+        links: Arc::clone(links),
+        shelf: Arc::clone(&storage.shelf),
+        stalls: Arc::clone(stalls),
+        node: node_id,
+    };
+
+    let raft = Raft::new(node_id.0, Arc::new(config), network, storage.log.clone(), machine)
+        .await
+        .map_err(|e| StartError::Raft { reason: e.to_string() })?;
+    Ok(RaftHandle::new(node_id, raft))
+}
+
+/// The parts of the data directory that the [`Node`] owns.
+struct Storage {
+    lock: Option<File>,
+    identity: Arc<Identity>,
+    book: Arc<AddressBook>,
+    log: LogStore,
+    shelf: Arc<Shelf>,
+    view: Arc<View>,
+    persisting: Persisting,
+}
+
+impl Storage {
+    /// Separates the meter, which the state machine shares with log compaction.
+    fn split(opened: Opened) -> (Self, Arc<LogMeter>) {
+        let Opened { lock, identity, book, log, shelf, view, persisting, meter } = opened;
+        (Self { lock, identity, book, log, shelf, view, persisting }, Arc::new(meter))
+    }
+}
+
+/// The state that a node's components share, apart from its storage.
+struct NodeParts {
+    data_dir: PathBuf,
+    raft: RaftHandle,
+    lifecycle: Arc<Lifecycle>,
+    member_state: Arc<MemberState>,
+    own_address: Arc<OwnAddress>,
+    links: Arc<Links>,
+    levels: Arc<Levels>,
+    freshness: Arc<Freshness>,
+}
+
+impl NodeParts {
+    /// `origin` is a random number that identifies this run of the node.
+    fn into_node(self, storage: Storage, origin: u64, reads: Rounds<ReadAnswer>) -> Arc<Node> {
+        let handshake = self.handshake(&storage);
+        let Self { data_dir, raft, lifecycle, member_state, own_address, links, levels, freshness } = self;
+
+        let clock = Arc::<LeaseClock>::default();
+        let proposer = Arc::new(Proposer::start(
+            raft.clone(),
+            Arc::clone(&lifecycle),
+            storage.log.clone(),
+            Arc::clone(&links),
+            Arc::clone(&clock),
+            origin,
+        ));
+        let reader = Arc::new(Reader {
+            raft: raft.clone(),
+            lifecycle: Arc::clone(&lifecycle),
+            links: Arc::clone(&links),
+            view: Arc::clone(&storage.view),
+            reads,
+        });
+
+        Arc::new(Node {
+            handshake,
+            backups: Backups {
+                lifecycle: Arc::clone(&lifecycle),
+                reader: Arc::clone(&reader),
+                proposer: Arc::clone(&proposer),
+                identity: Arc::clone(&storage.identity),
+                view: Arc::clone(&storage.view),
+                shelf: Arc::clone(&storage.shelf),
+            },
+            lessor: Lessor { raft: raft.clone(), lifecycle: Arc::clone(&lifecycle), links: Arc::clone(&links), clock },
+            failover: Arc::new(Failover::new(
+                raft.clone(),
+                Arc::clone(&lifecycle),
+                storage.log.clone(),
+                Arc::clone(&links),
+            )),
+            freshness,
+            quorum: Arc::new(Quorum::new()),
+            data_dir,
+            log: storage.log,
+            view: storage.view,
+            persisting: storage.persisting,
+            shelf: storage.shelf,
+            identity: storage.identity,
+            book: storage.book,
+            lock: Mutex::new(storage.lock),
+            own_address,
+            links,
+            levels,
+            topics: Topics::default(),
+            raft,
+            member_state,
+            lifecycle,
+            proposer,
+            reader,
+        })
+    }
+
+    fn handshake(&self, storage: &Storage) -> Handshake {
+        Handshake {
+            raft: self.raft.clone(),
+            lifecycle: Arc::clone(&self.lifecycle),
+            member_state: Arc::clone(&self.member_state),
+            identity: Arc::clone(&storage.identity),
+            own_address: Arc::clone(&self.own_address),
+            book: Arc::clone(&storage.book),
+            foreign: ForeignClusters::default(),
+            processes: crate::peer::Processes::default(),
+        }
+    }
+}
+
+fn spawn_tasks(
+    node: &Arc<Node>,
+    cluster: &Arc<Cluster>,
+    former: Former,
+    meter: Arc<LogMeter>,
+    readers: Waiting<ReadAnswer>,
+) {
+    node.lifecycle.spawn_essential("bootstrap", former.run());
+    node.lifecycle.spawn_essential("leader", leader::run(Arc::clone(node), Arc::clone(&cluster.membership)));
+    node.lifecycle.spawn_essential("feature level", feature_level::run(Arc::clone(node)));
+    node.lifecycle.spawn_essential("log compaction", log_compaction::run(Arc::clone(node), meter));
+    node.lifecycle.spawn_essential("snapshot repair", snapshot_repair::run(Arc::clone(node)));
+    node.lifecycle.spawn_essential("disk space", disk_full::watch(Arc::clone(node)));
+    node.lifecycle.spawn_essential("history compaction", history_compaction::run(Arc::clone(node)));
+    node.lifecycle.spawn_essential("catch-up", catch_up::run(Arc::clone(node)));
+    node.lifecycle.spawn_essential("connectivity", connectivity::run(Arc::clone(node)));
+    node.lifecycle.spawn_essential("wait log", wait_log::run(Arc::clone(node), Arc::clone(cluster)));
+    node.lifecycle.spawn_essential("watermark", watermark::run(Arc::clone(node)));
+    node.lifecycle.spawn_essential("read", Arc::clone(&node.reader).run(readers));
+    node.lifecycle.spawn_essential("status", StatusReporter::new(node).run());
 }
 
 fn check_addresses(config: &Config) -> Result<(), StartError> {

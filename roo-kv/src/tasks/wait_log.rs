@@ -75,9 +75,13 @@ pub(crate) async fn run(node: Arc<Node>, cluster: Arc<Cluster>) {
 }
 
 async fn log_waits(node: &Node, cluster: &Cluster) {
-    let (mut schedule, mut leaderless_since, mut is_loss_logged) = (Schedule::default(), None, false);
+    let mut schedule = Schedule::default();
+    let mut leaderless_since = None;
+    let mut is_loss_logged = false;
+
     loop {
         node.lifecycle.pause(INTERVAL).await;
+
         let foreign = node.handshake.foreign_clusters();
         if !foreign.is_empty() || node.quorum.leaderless_for().is_some() {
             cluster.diagnostics.load(None).await;
@@ -85,7 +89,9 @@ async fn log_waits(node: &Node, cluster: &Cluster) {
         for (_, address) in &foreign {
             cluster.diagnostics.load(Some(address)).await;
         }
-        let (phase, now) = (node.lifecycle.status.borrow().phase.clone(), Instant::now());
+
+        let phase = node.lifecycle.status.borrow().phase.clone();
+        let now = Instant::now();
         leaderless_since = (phase == Phase::NoLeader).then(|| leaderless_since.unwrap_or(now));
         if leaderless_since.is_some_and(|since| now - since < QUORUM_LOST_AFTER - STABLE_AFTER) {
             continue;
@@ -93,6 +99,7 @@ async fn log_waits(node: &Node, cluster: &Cluster) {
         if phase == Phase::Ready && std::mem::take(&mut is_loss_logged) {
             tracing::info!("quorum restored; the cluster has a leader again");
         }
+
         let wait = cluster.diagnostics.wait(node);
         match schedule.next(wait.as_ref(), now).zip(wait) {
             Some((_, wait)) if phase == Phase::NoLeader => {

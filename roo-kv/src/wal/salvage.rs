@@ -23,10 +23,12 @@ pub(crate) fn rebuild(disk: &dyn Disk, dir: &Path, base: Option<LogIdForm>) -> i
         let number = segment::number(&path).map_err(|fault| segment::damaged(&path, 0, &fault))?;
         files.extend(number.map(|number| (number, path)));
     }
+
     let watermark = Watermark::read(disk, dir).unwrap_or_default();
     let parts = recovery::readable_parts(disk, dir, &files).map_err(io::Error::other)?;
     let usable = parts.iter().rfind(|part| part.continues(base));
     let last = usable.and_then(|part| part.last()).max(base);
+
     let votes = parts.iter().filter_map(|part| part.state().vote).chain(watermark.vote);
     let vote = votes.map(|vote| (vote.term, vote.node)).chain(last.map(|last| (last.term, last.node))).max();
     let vote = vote.map(|(term, node)| VoteForm { term, node, committed: false });
@@ -39,8 +41,10 @@ pub(crate) fn rebuild(disk: &dyn Disk, dir: &Path, base: Option<LogIdForm>) -> i
     let first_sequence = watermark.sequence.max(1);
     let path = segment::path(dir, number);
     let temporary = path.with_extension("new");
+
     let file = disk.create(&temporary)?;
-    let (mut bytes, mut offset) = (segment::header(number, first_sequence).to_vec(), 0);
+    let mut bytes = segment::header(number, first_sequence).to_vec();
+    let mut offset = 0;
     let records = std::iter::once(Ok(state)).chain(entries.map(|found| found.entry().map(Record::Entry)));
     for (sequence, record) in (first_sequence..).zip(records) {
         frame::encode(FrameId { segment: number, sequence }, [&record?], &mut bytes)?;
@@ -49,6 +53,7 @@ pub(crate) fn rebuild(disk: &dyn Disk, dir: &Path, base: Option<LogIdForm>) -> i
         bytes.clear();
     }
     file.sync()?;
+
     newest::write(disk, dir, number)?;
     disk.rename(&temporary, &path)?;
     disk.sync_dir(dir)?;

@@ -50,7 +50,10 @@ impl Targets {
     /// What is waited for, while a name has none.
     pub(crate) async fn look(&mut self) -> Result<Vec<String>, Wait> {
         let Peers::Dns { name, port, resolver } = &self.peers else { return Ok(self.addresses.clone()) };
-        let (name, port, server) = (name.clone(), *port, *resolver);
+        let name = name.clone();
+        let port = *port;
+        let server = *resolver;
+
         match resolve(&name, port, server).await {
             Ok(mut found) => {
                 self.complained = false;
@@ -74,6 +77,7 @@ impl Targets {
                 }
             }
         }
+
         if self.addresses.is_empty() {
             Err(Wait::new(format!("an address of {name}"), NAME_FIX))
         } else {
