@@ -25,6 +25,7 @@ impl OrderFields {
         if !response.status().is_success() || !order.contains_key("status") {
             return Ok(());
         }
+
         let mut orders = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let first = orders.iter().find(|(own, first)| own == url || first["finalize"] == url).map(|it| it.1.clone());
         if FIELDS.iter().all(|field| order.contains_key(*field)) {
@@ -35,6 +36,7 @@ impl OrderFields {
             }
             return Ok(());
         }
+
         if let Some(first) = first {
             for field in FIELDS {
                 order.entry(field).or_insert_with(|| first[field].clone());
@@ -48,6 +50,7 @@ impl OrderFields {
         } else {
             order.insert("finalize".to_owned(), Value::from(""));
         }
+
         *response.body_mut() = Bytes::from(Value::Object(order).to_string());
         Ok(())
     }

@@ -51,38 +51,27 @@ impl<V: Vault> Components<V> {
         let store = Arc::new(FencedStore::new(vault, claim, settings.clock.clone()));
         let ledgers = Arc::new(LedgerCache::new(store.clone(), authority.clone(), customers.clone()));
         let accounts = Arc::new(Accounts::new(store.clone(), settings.clone()));
-        let placer = Arc::new(OrderPlacer::new(store.clone()));
-        let dns01 = Arc::new(Dns01Solver { store: store.clone(), ledgers: ledgers.clone() });
-        let authorizer =
-            Authorizer { store: store.clone(), dns01: dns01.clone(), order_timeout: settings.order_timeout };
         let failures =
             Arc::new(FailureRecorder { store: store.clone(), ledgers: ledgers.clone(), authority: authority.clone() });
         let prober = Arc::new(Prober::new(store.clone(), authority.clone()));
-        let choice = ChallengeChoice { store: store.clone(), ledgers: ledgers.clone(), prober: prober.clone() };
-        let runner = Arc::new(OrderRunner {
-            store: store.clone(),
-            choice,
-            accounts: accounts.clone(),
-            placer: placer.clone(),
-            dns01: dns01.clone(),
-            authorizer,
-            failures: failures.clone(),
-            keys: keys.clone(),
-            order_timeout: settings.order_timeout,
-        });
+        let runner = Arc::new(order_runner(&failures, &accounts, &prober, &keys, settings));
+        let placer = runner.placer.clone();
+
         let revoker = Revoker {
             store: store.clone(),
             accounts: accounts.clone(),
             authority: authority.clone(),
             settings: settings.clone(),
         };
-        let retirer = Arc::new(Retirer { store: store.clone(), dns01: dns01.clone(), authority: authority.clone() });
+        let retirer =
+            Arc::new(Retirer { store: store.clone(), dns01: runner.dns01.clone(), authority: authority.clone() });
         let renewal_info = RenewalInfo {
             store: store.clone(),
             ledgers: ledgers.clone(),
             accounts: accounts.clone(),
             authority: authority.clone(),
         };
+
         let reconciler = Reconciler {
             store: store.clone(),
             ledgers: ledgers.clone(),
@@ -97,7 +86,35 @@ impl<V: Vault> Components<V> {
             authority: authority.clone(),
             order_timeout: settings.order_timeout,
         };
+
         let dns_watch = Arc::new(DnsWatch { store, prober: prober.clone(), authority });
         Self { reconciler, retirer, accounts, ledgers, placer, prober, dns_watch }
+    }
+}
+
+/// Builds the components that run an order. They share the store and the ledgers of `failures`.
+fn order_runner<V: Vault>(
+    failures: &Arc<FailureRecorder<V>>,
+    accounts: &Arc<Accounts<V>>,
+    prober: &Arc<Prober<V>>,
+    keys: &Arc<KeyPolicy>,
+    settings: &Settings,
+) -> OrderRunner<V> {
+    let FailureRecorder { store, ledgers, .. } = &**failures;
+    let placer = Arc::new(OrderPlacer::new(store.clone()));
+    let dns01 = Arc::new(Dns01Solver { store: store.clone(), ledgers: ledgers.clone() });
+    let authorizer = Authorizer { store: store.clone(), dns01: dns01.clone(), order_timeout: settings.order_timeout };
+    let choice = ChallengeChoice { store: store.clone(), ledgers: ledgers.clone(), prober: prober.clone() };
+
+    OrderRunner {
+        store: store.clone(),
+        choice,
+        accounts: accounts.clone(),
+        placer,
+        dns01,
+        authorizer,
+        failures: failures.clone(),
+        keys: keys.clone(),
+        order_timeout: settings.order_timeout,
     }
 }

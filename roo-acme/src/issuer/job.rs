@@ -24,6 +24,7 @@ use crate::issuer::store::{FencedStore, attempts_of, wish_of};
 use crate::schedule::attempts::Attempts;
 use crate::schedule::backoff::Backoff;
 use crate::schedule::ca_selection::{Choice, Held, Scope};
+use crate::schedule::ledger::Purpose;
 use crate::schedule::request::Wish;
 use crate::schedule::{self, Need, Urgency};
 use crate::storage::{Item, Vault, record};
@@ -42,6 +43,15 @@ pub(crate) struct Reconciler<V> {
     pub(crate) keys: Arc<KeyPolicy>,
     pub(crate) authority: Arc<Authority>,
     pub(crate) order_timeout: Duration,
+}
+
+/// The state of a name when its job decided to get a certificate.
+struct BeforeOrder {
+    now: Timestamp,
+    urgency: Urgency,
+    facts: Option<Facts>,
+    attempts: Option<Attempts>,
+    wish: Option<Wish>,
 }
 
 impl<V: Vault> Reconciler<V> {
@@ -65,8 +75,10 @@ impl<V: Vault> Reconciler<V> {
             Some(certificate) => self.renewal_info.renewal(name, certificate).await?,
             None => None,
         };
+
         let now = self.store.now();
-        let (known, asked) = (facts.as_ref(), wish.as_ref());
+        let known = facts.as_ref();
+        let asked = wish.as_ref();
         let need = schedule::need(now, &self.authority, name, known, attempts.as_ref(), asked, renewal.as_ref());
         let Need::Now(urgency) = need else {
             return self.finish_as_current(name, facts, attempts, wish, renewal).await;
@@ -78,19 +90,10 @@ impl<V: Vault> Reconciler<V> {
             }
             return Ok(Outcome::Current { facts, attempts: None, renewal });
         }
-        if let Authority::Acme(cas) = self.authority.for_name(name)
-            && let Some(held) = self.runner.dns01.still_suspended(cas.first(), name).await?
-        {
+        if let Some(held) = self.reason_to_wait(name, facts.is_some() || attempts.is_some(), now).await? {
             return Ok(Outcome::Held(held));
         }
-        if let Some(customers) = &self.customers
-            && (facts.is_some() || attempts.is_some())
-            && customers.contains(name)
-            && !customers.confirm(name).await
-        {
-            let until = now.saturating_add(Duration::from_mins(1)).unwrap_or(now);
-            return Ok(Outcome::Held(Held { until, scope: Scope::Name, why: "the name is refused".to_owned() }));
-        }
+
         // What failed before somebody asked for another try does not hold it back.
         let lately = attempts.as_ref().filter(|attempts| attempts.count_for(asked));
         let ca = match self.authority.for_name(name) {
@@ -103,6 +106,7 @@ impl<V: Vault> Reconciler<V> {
             },
             Authority::Internal | Authority::Off => None,
         };
+
         tracing::info!(name, ?urgency, "getting a certificate");
         if facts.is_none() && attempts.is_none() {
             self.prober.start(name);
@@ -112,25 +116,60 @@ impl<V: Vault> Reconciler<V> {
         let issued = tokio::time::timeout(timeout, issuing).await;
         let new = match issued.unwrap_or(Err(IssueError::TooSlow { timeout })) {
             Ok(new) => new.facts(),
-            Err(error) => {
-                if let Some((config, purpose)) = ca {
-                    self.ledgers.refund_order(config, name, purpose, &error).await?;
-                }
-                if let IssueError::Suspended(held) = error {
-                    return Ok(Outcome::Held(held));
-                }
-                return Ok(self.fail(name, ca.map(|(config, _)| config), &error).await?);
-            }
+            Err(error) => return self.finish_as_failed(name, ca, error).await,
         };
         if let Some((config, _)) = ca {
             self.ledgers.note_success(config).await?;
         }
+
+        self.finish_as_issued(name, new, BeforeOrder { now, urgency, facts, attempts, wish }).await
+    }
+
+    /// An order waits while its DNS challenge is suspended, or while a customer's name is no longer confirmed.
+    async fn reason_to_wait(&self, name: &str, was_ordered: bool, now: Timestamp) -> Result<Option<Held>, IssueError> {
+        if let Authority::Acme(cas) = self.authority.for_name(name)
+            && let Some(held) = self.runner.dns01.still_suspended(cas.first(), name).await?
+        {
+            return Ok(Some(held));
+        }
+
+        if let Some(customers) = &self.customers
+            && was_ordered
+            && customers.contains(name)
+            && !customers.confirm(name).await
+        {
+            let until = now.saturating_add(Duration::from_mins(1)).unwrap_or(now);
+            return Ok(Some(Held { until, scope: Scope::Name, why: "the name is refused".to_owned() }));
+        }
+        Ok(None)
+    }
+
+    /// Ends a job whose order has failed or is suspended.
+    async fn finish_as_failed(
+        &self,
+        name: &str,
+        ca: Option<(&AcmeConfig, Purpose)>,
+        error: IssueError,
+    ) -> Result<Outcome, IssueError> {
+        if let Some((config, purpose)) = ca {
+            self.ledgers.refund_order(config, name, purpose, &error).await?;
+        }
+        if let IssueError::Suspended(held) = error {
+            return Ok(Outcome::Held(held));
+        }
+        Ok(self.fail(name, ca.map(|(config, _)| config), &error).await?)
+    }
+
+    /// Ends a job whose order has returned a certificate, which may be one that was imported meanwhile.
+    async fn finish_as_issued(&self, name: &str, new: Facts, before: BeforeOrder) -> Result<Outcome, IssueError> {
+        let BeforeOrder { now, urgency, facts, attempts, wish } = before;
         if new.managed == Managed::Import {
             if let Some(wish) = &wish {
                 self.store.finish_request(name, wish).await?;
             }
             return self.finish_as_current(name, Some(new), attempts, None, None).await;
         }
+
         metrics::counter!("roo_acme_orders_total", "result" => "issued").increment(1);
         tracing::info!(name, serial = new.serial, not_after = %new.not_after, "certificate issued");
         // It is served, but ordering it over and over would be ours to answer for.
@@ -138,9 +177,10 @@ impl<V: Vault> Reconciler<V> {
             return Err(IssueError::BornOld);
         }
         let is_renewal = matches!(urgency, Urgency::Renewal { .. });
-        if is_renewal && known.is_some_and(|former| renewal::is_hasty(name, former, now)) {
+        if is_renewal && facts.as_ref().is_some_and(|former| renewal::is_hasty(name, former, now)) {
             return Err(IssueError::Hasty);
         }
+
         if attempts.is_some() || self.store.attempts(name).await?.is_some() {
             self.store.remove(&attempts_of(name)).await?;
         }

@@ -23,20 +23,23 @@ pub(crate) struct RenewalInfo<V> {
 impl<V: Vault> RenewalInfo<V> {
     /// When the CA would like `certificate` to be renewed; asks it if that is due or not known.
     pub(crate) async fn renewal(&self, name: &str, certificate: &Certificate) -> Result<Option<Renewal>, IssueError> {
-        let (now, facts) = (self.store.now(), certificate.facts());
+        let now = self.store.now();
+        let facts = certificate.facts();
         let Some(config) = self.authority.acme(&facts.authority).filter(|_| facts.not_after > now) else {
             return Ok(None);
         };
+
         let known = self.store.read(renewal_of(name), Renewal::decode).await?;
         let known = known.filter(|known| known.serial == facts.serial);
         if known.as_ref().is_some_and(|known| known.ask_at > now) {
             return Ok(known);
         }
-        let asked = match self.accounts.session(config).await {
+
+        let response = match self.accounts.session(config).await {
             Ok(session) => session.renewal(certificate).await.map_err(IssueError::from),
             Err(error) => Err(error),
         };
-        match asked {
+        match response {
             Ok(Some((window, retry_after, explanation))) => {
                 if let Some(explanation) = explanation.filter(|_| known.and_then(|known| known.window) != Some(window))
                 {

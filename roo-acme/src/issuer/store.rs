@@ -93,21 +93,24 @@ impl<V: Vault> FencedStore<V> {
         {
             return Err(IssueError::ClockAhead { signed_at: certificate.not_before });
         }
+
         let item = certificate_of(name);
         loop {
             let (bytes, version) = self.vault.look(&item).await?;
             let present = bytes.map(|bytes| Certificate::decode(&bytes)).transpose();
             let present = present.map_err(|source| IssueError::Record { item: item.clone(), source })?;
-            let brought = present.filter(|present| present.managed == Managed::Import);
-            if let Some(brought) = brought.filter(|brought| former.is_none_or(|former| former.serial != brought.serial))
+            let imported = present.filter(|present| present.managed == Managed::Import);
+            if let Some(imported) =
+                imported.filter(|imported| former.is_none_or(|former| former.serial != imported.serial))
             {
                 tracing::info!(
                     name,
-                    serial = brought.serial,
+                    serial = imported.serial,
                     "a certificate was imported during the order; keeping the imported one"
                 );
-                return Ok(brought);
+                return Ok(imported);
             }
+
             // Bounded by people's patience: it goes round again only if somebody has written in between.
             if self.vault.swap(&item, Some(certificate.encode()), version, &self.claim).await? {
                 return Ok(certificate);

@@ -41,6 +41,7 @@ pub(super) fn redact(text: &str, credentials: &[String]) -> String {
     let word_from = |start: usize| -> Range<usize> {
         start..text[start..].find([' ', '"', ')', '\n']).map_or(text.len(), |length| start + length)
     };
+
     for (start, _) in text.match_indices("://") {
         let url = word_from(start);
         if let Some(query) = text[url.clone()].find('?') {
@@ -50,6 +51,7 @@ pub(super) fn redact(text: &str, credentials: &[String]) -> String {
     for (start, scheme) in text.match_indices("Basic ").chain(text.match_indices("Bearer ")) {
         is_hidden[word_from(start + scheme.len())].fill(true);
     }
+
     let form_encoded = |text: &str| form_urlencoded::byte_serialize(text.as_bytes()).collect::<String>();
     let spellings = credentials.iter().flat_map(|credential| [credential.clone(), form_encoded(credential)]);
     for credential in spellings.filter(|credential| !credential.is_empty()) {
@@ -60,6 +62,7 @@ pub(super) fn redact(text: &str, credentials: &[String]) -> String {
             }
         }
     }
+
     let mut redacted = String::new();
     for (index, character) in text.char_indices() {
         if !is_hidden[index] {

@@ -133,6 +133,7 @@ impl DnsProvider {
         let zone = Lookup::new(config.resolver)?.zone(&record.name).await?;
         let write_lock = write_lock.lock().await;
         let ttl = ttl.unwrap_or(if record.address().is_some() { self.address_ttl() } else { row.ttl });
+
         let applied = match client {
             Client::Library(DnsUpdater::Cloudflare(_)) if record.address().is_some() => {
                 Cloudflare::new(&values.at(0)).apply(&parse(&zone)?.to_utf8(), record, ttl, change).await
@@ -173,6 +174,7 @@ impl DnsProvider {
                 applied.map(drop)
             }
         };
+
         applied.map_err(|error| self.error(zone, &error))
     }
 

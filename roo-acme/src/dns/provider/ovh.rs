@@ -70,6 +70,7 @@ impl Ovh {
         let name = relative_name(&record.name, zone, "");
         let mut created = self.created.lock().await;
         let known = created.get(&record.value).copied();
+
         match change {
             Change::Add if known.is_some() => {}
             Change::Add => {
@@ -92,6 +93,7 @@ impl Ovh {
                 }
             }
         }
+
         self.refresh(zone).await?;
         if change == Change::Remove {
             created.remove(&record.value);

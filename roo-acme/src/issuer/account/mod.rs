@@ -154,6 +154,7 @@ impl<V: Vault> Accounts<V> {
         {
             reason.push_str(&format!(" (if a CAA record pins the former account {old}, set accounturi={url})"));
         }
+
         let reason = match &error {
             IssueError::Acme(fault) | IssueError::Unproven { fault, .. } => match fault {
                 Fault::AccountGone { reason } => reason.clone(),
@@ -162,10 +163,12 @@ impl<V: Vault> Accounts<V> {
             },
             _ => return error,
         };
+
         let mut slot = self.slot(config).lock_owned().await;
         // Another job may have replaced it already.
         if slot.as_ref().is_some_and(|current| current.url() == session.url()) {
-            let (directory, account) = (&config.directory, session.url());
+            let directory = &config.directory;
+            let account = session.url();
             tracing::warn!(
                 directory,
                 account,
@@ -179,6 +182,7 @@ impl<V: Vault> Accounts<V> {
                 Err(error) => return error,
             }
         }
+
         Fault::AccountGone { reason }.into()
     }
 

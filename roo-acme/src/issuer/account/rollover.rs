@@ -43,6 +43,7 @@ async fn roll_over_accounts(
     patience: Duration,
 ) -> Result<Vec<String>, RollOverError> {
     let Authority::Acme(cas) = authority else { return Ok(Vec::new()) };
+
     let deadline = Instant::now() + patience;
     let (claimed_at, claim) = loop {
         let asked_at = Instant::now();
@@ -52,17 +53,19 @@ async fn roll_over_accounts(
             None => sleep(CLAIM_PAUSE).await,
         }
     };
+
     let store = Arc::new(FencedStore::new(vault.clone(), claim.clone(), settings.clock.clone()));
     let accounts = Accounts::new(store, settings.clone());
     let work = async {
-        let (mut changed, mut failed) = (Vec::new(), None);
+        let mut changed = Vec::new();
+        let mut failed = None;
         for config in cas.iter() {
-            let at = |error: IssueError| RollOverError::Ca {
+            let ca_error = |error: IssueError| RollOverError::Ca {
                 directory: config.directory.clone(),
                 reason: with_sources(&error),
             };
             // Boxed, since futures within futures of it are too deep for the compiler.
-            match Box::pin(accounts.roll_over(config)).await.map_err(at) {
+            match Box::pin(accounts.roll_over(config)).await.map_err(ca_error) {
                 Ok(url) => changed.extend(url),
                 // One that can't does not keep the others from it.
                 Err(error) => drop(failed.get_or_insert(error)),
@@ -70,11 +73,13 @@ async fn roll_over_accounts(
         }
         failed.map_or(Ok(changed), Err)
     };
+
     let kept = pin!(keep_until_lost(vault.as_ref(), &claim, claimed_at, settings.claim_ttl));
     let outcome = tokio::select! {
         outcome = work => outcome,
         () = kept => Err(VaultError::ClaimLost { what: CLAIM.to_owned() }.into()),
     };
+
     // If this fails it runs out by itself.
     let _ = vault.release(claim.clone()).await;
     outcome

@@ -36,6 +36,7 @@ impl<V: Vault> Authorizer<V> {
     ) -> Result<(), IssueError> {
         let mut answers = Vec::new();
         let mut result = self.solve(config, name, work, &mut answers).await;
+
         // The DNS provider may not have the zone. The CA has not validated yet, so the same order can use another type.
         let others: Vec<Challenge> = work.kinds.iter().copied().filter(|kind| *kind != Challenge::Dns01).collect();
         if let Err(error @ IssueError::Dns(_)) = &result
@@ -48,6 +49,7 @@ impl<V: Vault> Authorizer<V> {
             work.kinds = others;
             result = self.solve(config, name, work, &mut answers).await;
         }
+
         match &result {
             // The record may still be propagating, unless another order needs its place.
             Err(IssueError::Dns(_))
@@ -102,10 +104,12 @@ impl<V: Vault> Authorizer<V> {
             work.stored.records_visible = true;
             self.store.save_order(name, &work.stored).await?;
         }
+
         let awaited = proofs.iter().filter(|proof| proof.awaited);
         for answer in awaited.filter_map(|proof| answer(name, kind, proof)) {
             self.store.vault.publish_answer(&answer, &self.store.claim).await?;
         }
+
         let Err(fault) = work.order.validate(kind, self.order_timeout).await else { return Ok(()) };
         let is_invalid = work.order.stage() == Stage::Invalid;
         if is_invalid && !work.order.has_failed_challenge().await {

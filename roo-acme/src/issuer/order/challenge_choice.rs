@@ -27,7 +27,9 @@ impl<V: Vault> ChallengeChoice<V> {
         name: &str,
         begun: Option<Challenge>,
     ) -> Result<Vec<Challenge>, IssueError> {
-        let (history, wish) = (self.store.history(name).await?, self.store.read(wish_of(name), Wish::decode).await?);
+        let history = self.store.history(name).await?;
+        let wish = self.store.read(wish_of(name), Wish::decode).await?;
+
         // A success ends the rotation, and so does a request by a person, who may have fixed the type that worked.
         // A request that follows an unfinished one goes on with it, or repeated requests would never reach the other types.
         let attempts = self.store.attempts(name).await?.filter(|attempts| {
@@ -35,6 +37,7 @@ impl<V: Vault> ChallengeChoice<V> {
             history.worked.is_none() || history.errors().next().is_some() && continues
         });
         let failed = attempts.and_then(|attempts| attempts.challenge);
+
         // `schedule` lets no name through for which there is no type.
         let mut kinds =
             config.challenges.for_name(name, failed).map_err(|why| Fault::Refused { reason: why.to_string() })?;
@@ -48,6 +51,7 @@ impl<V: Vault> ChallengeChoice<V> {
             _ if history.worked.is_some() || kinds.len() == 1 => history.worked,
             _ => self.starts_with_dns(config, name).await.then_some(Challenge::Dns01),
         };
+
         let position = kinds.iter().position(|kind| Some(*kind) == first);
         kinds.rotate_left(position.unwrap_or_default());
         Ok(kinds)

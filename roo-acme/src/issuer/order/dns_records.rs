@@ -35,25 +35,32 @@ impl<V: Vault> Dns01Solver<V> {
         let place = dns.place(name).await.map_err(failed)?;
         let account = self.account(dns, name).await?;
         if let Some(account) = account.as_ref().filter(|account| account.fulldomain != place) {
-            let (challenge, target) = (challenge_name(name), account.fulldomain.clone());
+            let challenge = challenge_name(name);
+            let target = account.fulldomain.clone();
             return Err(failed(DnsError::NotDelegated { challenge, target }));
         }
+
         let Some(proof) = proofs.iter().find(|proof| proof.awaited) else { return Ok(()) };
-        let (record, stored) = (DnsRecord { name: place, value: proof.dns_value.clone() }, &mut work.stored);
+        let record = DnsRecord { name: place, value: proof.dns_value.clone() };
+        let stored = &mut work.stored;
         if stored.written().is_some_and(|(written, _)| *written == record) {
             return Ok(());
         }
-        let (now, time) = (self.store.now(), propagation_time(config));
+
+        let now = self.store.now();
+        let time = propagation_time(config);
         if dns.keeps_one_value()
             && let Some(other) = self.ledgers.txt_usage(|usage| usage.take_turn(name, now, time)).await?
         {
             return Err(IssueError::Suspended(self.suspend(name, stored, turn_of(&other)).await?));
         }
+
         // Stored first, so that the next issuer removes it after a crash.
         stored.records.retain(|known| *known != record);
         stored.records.push(record.clone());
         stored.written_at = None;
         self.store.save_order(name, stored).await?;
+
         dns.present(name, &record, account.as_ref()).await.map_err(failed)?;
         stored.written_at = Some(self.store.now());
         Ok(self.store.save_order(name, stored).await?)

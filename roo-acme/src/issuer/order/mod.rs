@@ -92,6 +92,7 @@ impl<V: Vault> OrderRunner<V> {
             Some(work) => work,
             None => self.create_order(session, config, name, former, (keys.first, None)).await?,
         };
+
         // At most two rounds: the second order carries what the first one brought.
         let certificate = loop {
             let fetched = self.fetch_certificate(config, name, &mut work).await;
@@ -112,6 +113,7 @@ impl<V: Vault> OrderRunner<V> {
                 (Err(error), Some(first), _) => (first, error),
                 (Err(error), None, _) => return Err(error),
             };
+
             // One is better than none; what may pass is waited for, but not a limit while nothing is served.
             let serves = former.is_some_and(|former| former.not_after > self.store.now());
             if !error.ends_order() && (serves || !error.is_limit()) {
@@ -120,6 +122,7 @@ impl<V: Vault> OrderRunner<V> {
             tracing::warn!(name, %error, "cannot get the certificate for the second key type; will retry at the next renewal");
             break first;
         };
+
         let certificate = self.store.replace(name, former, certificate).await?;
         self.store.discard(order_of(name)).await;
         Ok(certificate)
@@ -149,6 +152,7 @@ impl<V: Vault> OrderRunner<V> {
         former: Option<&Certificate>,
     ) -> Result<Option<ActiveOrder>, IssueError> {
         let Some(mut stored) = self.store.order(name).await? else { return Ok(None) };
+
         let age = self.store.now().duration_since(stored.created_at);
         if stored.directory == config.directory && age < ORDER_AGE_MAX {
             let beside = former.and_then(Certificate::beside);
@@ -157,15 +161,19 @@ impl<V: Vault> OrderRunner<V> {
                 Some(url) => self.fetch_stored_order(session, config, name, &stored, &url).await?,
                 None => Some(self.placer.recover(session, config, name, former, &mut stored).await?),
             };
+
             if let Some(Stage::Pending | Stage::Processing) = order.as_mut().map(Order::stage)
                 && self.is_stuck(config, name, &stored).await?
             {
                 tracing::info!(name, url = stored.url, "the order makes no progress; creating a new one");
                 self.dns01.withdraw(config, name, &mut stored).await?;
-                (stored.url, stored.records, stored.created_at) = (None, Vec::new(), self.store.now());
+                stored.url = None;
+                stored.records = Vec::new();
+                stored.created_at = self.store.now();
                 stored.requested_at = self.requested_at(name).await?;
                 order = Some(self.placer.place(session, config, name, former, &mut stored).await?);
             }
+
             match order {
                 Some(order) => {
                     let kinds = self.choice.kinds(config, name, Some(stored.challenge())).await?;
@@ -174,6 +182,7 @@ impl<V: Vault> OrderRunner<V> {
                 None => tracing::info!(name, "creating a new order"),
             }
         }
+
         self.dns01.clean_up(config, name, &stored.records).await;
         self.store.remove(&order_of(name)).await?;
         Ok(None)
@@ -216,6 +225,7 @@ impl<V: Vault> OrderRunner<V> {
             }
             Err(fault) => return Err(fault.into()),
         };
+
         let stage = order.stage();
         if stage == Stage::Invalid {
             // It failed while nobody looked: counted, so that issuers dying one after the other do not run
@@ -228,6 +238,7 @@ impl<V: Vault> OrderRunner<V> {
             self.failures.record(name, Some(config), &refusal).await?;
             return Ok(None);
         }
+
         tracing::info!(name, url, ?stage, "continuing an order");
         Ok(Some(order))
     }
