@@ -89,6 +89,7 @@ async fn reason_to_wait(
         Ok(Some(_)) | Err(_) => (None, None),
     };
     let Some(service) = service else { return Ok(None) };
+
     let machines = match engine.machines(&service).await {
         Ok(machines) => machines,
         Err(EngineError::NotManager { .. }) if allows_worker => return unresponsive_tasks(engine, responding).await,
@@ -97,12 +98,14 @@ async fn reason_to_wait(
         Err(EngineError::Refused { status: 403 | 404, .. }) => return Ok(None),
         Err(error) => return Err(error.into()),
     };
+
     // The history is short, so a machine may have run Roo before its tasks began to fail. But no cluster of this service
     // can have formed without a task that has been there from the start.
     let own_start = own_node.as_ref().and_then(|node| machines.get(node)?.scheduled_at);
     let service = engine.swarm_service(&service).await;
     let is_first_task =
         own_start.zip(service.created_at).is_some_and(|(own, at)| own.duration_since(at) < FIRST_TASKS_WITHIN);
+
     let responds = |address: &IpAddr| responding.contains(address) || UdpSocket::bind((*address, 0)).is_ok();
     let mut silent = Vec::new();
     for (node, machine) in machines {
@@ -160,6 +163,7 @@ impl UnresponsiveNode {
                 format!("start Swarm node {id}. If it is gone or was reinstalled, run `{demote}docker node rm {id}`");
             return (format!("Swarm node {id} is down"), fix);
         }
+
         let (cause, fix) = match &self.machine.error {
             _ if !self.machine.is_scheduled => (
                 format!("Swarm node {id} had a task of this service"),
@@ -174,7 +178,9 @@ impl UnresponsiveNode {
                 format!("if this lasts, {OPEN_PORTS}"),
             ),
         };
-        let (exclude, name) = (service.exclude(id), &service.name);
+
+        let exclude = service.exclude(id);
+        let name = &service.name;
         let without = if self.never_ran {
             format!("run `{exclude}`")
         } else if self.machine.is_scheduled {

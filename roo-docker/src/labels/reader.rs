@@ -31,6 +31,7 @@ impl Reader<'_> {
         let Some(because) = of_a_route().find_map(|name| self.sheet.matching(&self.group.label(name)).pop()) else {
             return Vec::new();
         };
+
         let host_label = self.group.label(HOST);
         let hosts = self.sheet.required(&host_label, &because, format!("{host_label}: shop.example"));
         let hosts = hosts.map_or(Vec::new(), |hosts| self.sheet.hosts(&host_label, &hosts));
@@ -39,6 +40,7 @@ impl Reader<'_> {
         let (settings, are_valid) = settings::read(self.sheet, &self.group, "http");
         let to = self.targets(&settings);
         let Some(mut schemes) = schemes else { return Vec::new() };
+
         if settings.len() > SETTINGS_MAX {
             self.sheet.exceeded = Some(format!("the route of {host_label} has more than {SETTINGS_MAX} labels"));
         }
@@ -47,16 +49,19 @@ impl Reader<'_> {
         if !self.sheet.admit_rules(hosts.len() * schemes.len() * paths.len(), labels) {
             return Vec::new();
         }
-        let asks = settings.iter().any(Setting::asks_for_certificates);
-        if asks && schemes.contains(&Scheme::Http) && schemes.contains(&Scheme::Https) {
+
+        let has_client_auth = settings.iter().any(Setting::asks_for_certificates);
+        if has_client_auth && schemes.contains(&Scheme::Http) && schemes.contains(&Scheme::Https) {
             // Who comes by http is led to https.
             schemes.retain(|scheme| *scheme == Scheme::Https);
             self.sheet.fault(self.group.label(ORIGIN_SCHEME), Fault::NoHandshake);
         }
+
         // A port that is not detected is no invalid label: during an update the image may not be on the node yet.
         let is_invalid = !are_valid || to.is_none() && (self.is_set(TO) || self.is_set(PORT));
         let is_closed = is_invalid && settings.iter().any(Setting::is_guard);
         let (to, to_label) = to.filter(|_| are_valid).unwrap_or_default();
+
         let name = self.rule_name();
         let mut routes = Vec::new();
         for (host, scheme) in hosts.iter().flat_map(|host| schemes.iter().map(move |scheme| (host, scheme))) {

@@ -59,6 +59,7 @@ fn read_one(sheet: &mut Sheet, group: &Group, transport: &str, service: &str) ->
     let is_tcp = transport == "tcp";
     let prefix = group.label(&format!("roo.{transport}."));
     let because = sheet.names(&prefix).into_iter().find(|label| native::is_known(label))?;
+
     let [label, target_label] =
         if is_tcp { [TCP_PORT, TCP_TARGET_PORT] } else { [UDP_PORT, UDP_TARGET_PORT] }.map(|name| group.label(name));
     let port = sheet.required(&label, &because, format!("{label}: 5432"));
@@ -67,16 +68,19 @@ fn read_one(sheet: &mut Sheet, group: &Group, transport: &str, service: &str) ->
         true => sheet.value(&target_label).and_then(|value| sheet.parsed(&target_label, &value, parse_port)),
         false => port,
     };
+
     let (mut settings, mut is_valid) = settings::read(sheet, group, transport);
-    let (host_label, tls_label) = (group.label(TCP_HOST), group.label(TCP_TLS));
+    let host_label = group.label(TCP_HOST);
+    let tls_label = group.label(TCP_TLS);
     if is_tcp && is_set(sheet, &tls_label) {
         let terminates = sheet.value(&tls_label).and_then(|value| sheet.parsed(&tls_label, &value, parse_tls));
         is_valid &= terminates.is_some();
         if terminates == Some(true) {
-            let (field, value) = ("terminate_tls".to_owned(), SettingValue::Flag(true));
-            settings.insert(0, Setting { label: tls_label.clone(), field, value });
+            let field = "terminate_tls".to_owned();
+            settings.insert(0, Setting { label: tls_label.clone(), field, value: SettingValue::Flag(true) });
         }
     }
+
     let hosts = if is_tcp && (is_set(sheet, &host_label) || is_set(sheet, &tls_label)) {
         let list = sheet.required(&host_label, &tls_label, format!("{host_label}: db.example"))?;
         if list == ANY_HOST { vec![any_host(None)] } else { sheet.hosts(&host_label, &list) }
@@ -86,6 +90,7 @@ fn read_one(sheet: &mut Sheet, group: &Group, transport: &str, service: &str) ->
     if !sheet.admit_rules(hosts.len(), settings.iter().map(|setting| setting.label.as_str())) {
         return None;
     }
+
     let url =
         target.filter(|_| is_valid).map(|port| destination::from_parts(transport, &format!("tasks.{service}"), port));
     let route = LabelRoute {

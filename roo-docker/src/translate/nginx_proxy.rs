@@ -16,60 +16,22 @@ const INTERNAL: &str = "127.0.0.0/8, 10.0.0.0/8, 172.16.0.0/12, 192.168.0.0/16, 
 
 /// The route of a service with `VIRTUAL_HOST`.
 pub(super) fn translate(service: &Description, problems: &mut Vec<Problem>) -> Option<DraftRoute> {
-    let get = |name: &str| service.environment.get(name).map(|value| value.trim()).filter(|value| !value.is_empty());
+    let get = |name: &str| variable(service, name);
     let mut report = |name: &str, message: &str| problems.push(problem(&service.name, name, Severity::Error, message));
     if get("VIRTUAL_HOST_MULTIPORTS").is_some() {
         report("VIRTUAL_HOST_MULTIPORTS", "is not supported: declare each host with roo.routes.<name>.host and .port");
         return None;
     }
-    let has_certificate = ["LETSENCRYPT_HOST", "ACME_HOST", "CERT_NAME"].into_iter().any(|name| get(name).is_some());
-    let schemes: &[&str] = match get("HTTPS_METHOD") {
-        Some("nohttps") => &["http"],
-        Some("noredirect") => &["https", "http"],
-        None if !has_certificate => &["https", "http"],
-        _ => &["https"],
-    };
-    let mut origins = Vec::new();
-    for host in items(get(HOST)?).take(HOSTS_MAX + 1) {
-        match HostPort::parse(host) {
-            Ok(HostPort { host, port: None, .. }) => {
-                origins.extend(schemes.iter().map(|scheme| format!("{scheme}://{host}")))
-            }
-            _ => report(
-                HOST,
-                &format!("names '{host}', which is not served: write a host or a wildcard such as *.shop.example"),
-            ),
-        }
-    }
+
+    let origins = origins(service, &mut report)?;
+
     let mut fields = Fields::new();
     let mut set = |name: &str, value: &str| drop(fields.insert(name.to_owned(), value.to_owned()));
-    match (get("VIRTUAL_PORT"), &service.ports.exposed) {
-        (Some(port), _) => set("port", port),
-        (None, Exposed::Ports(ports)) => set("port", &if let [only] = ports[..] { only } else { 80 }.to_string()),
-        (None, _) => {}
-    }
-    match get("VIRTUAL_PROTO").unwrap_or("http") {
-        "http" => {}
-        "grpc" => set("scheme", "h2c"),
-        // nginx-proxy does not verify upstream certificates.
-        secure @ ("https" | "grpcs") => {
-            set("scheme", "https");
-            set("tls.insecure", "true");
-            if secure == "grpcs" {
-                set("protocol", "h2");
-            }
-        }
-        other => {
-            report(
-                "VIRTUAL_PROTO",
-                &format!("is '{other}', so the route is closed: Roo supports http, https, grpc and grpcs"),
-            );
-            set("closed", "VIRTUAL_PROTO is not supported");
-        }
-    }
+    set_upstream(service, &mut set, &mut report);
     if get("NETWORK_ACCESS") == Some("internal") {
         set("clients.allow", INTERNAL);
     }
+
     let location = get("VIRTUAL_PATH").unwrap_or("/");
     let mut prefix = None;
     if let Some(regex) = location.strip_prefix("~*") {
@@ -90,6 +52,7 @@ pub(super) fn translate(service: &Description, problems: &mut Vec<Problem>) -> O
             }
         }
     }
+
     let name = "nginx-proxy".to_owned();
     Some(DraftRoute {
         protocol: Some(Protocol::Http),
@@ -100,4 +63,64 @@ pub(super) fn translate(service: &Description, problems: &mut Vec<Problem>) -> O
         path: prefix,
         fields,
     })
+}
+
+/// The value of an environment variable, unless it is empty.
+fn variable<'a>(service: &'a Description, name: &str) -> Option<&'a str> {
+    service.environment.get(name).map(|value| value.trim()).filter(|value| !value.is_empty())
+}
+
+/// `None` without `VIRTUAL_HOST`.
+fn origins(service: &Description, report: &mut impl FnMut(&str, &str)) -> Option<Vec<String>> {
+    let get = |name: &str| variable(service, name);
+    let has_certificate = ["LETSENCRYPT_HOST", "ACME_HOST", "CERT_NAME"].into_iter().any(|name| get(name).is_some());
+    let schemes: &[&str] = match get("HTTPS_METHOD") {
+        Some("nohttps") => &["http"],
+        Some("noredirect") => &["https", "http"],
+        None if !has_certificate => &["https", "http"],
+        _ => &["https"],
+    };
+
+    let mut origins = Vec::new();
+    for host in items(get(HOST)?).take(HOSTS_MAX + 1) {
+        match HostPort::parse(host) {
+            Ok(HostPort { host, port: None, .. }) => {
+                origins.extend(schemes.iter().map(|scheme| format!("{scheme}://{host}")))
+            }
+            _ => report(
+                HOST,
+                &format!("names '{host}', which is not served: write a host or a wildcard such as *.shop.example"),
+            ),
+        }
+    }
+    Some(origins)
+}
+
+/// Sets the port and the protocol of the upstream.
+fn set_upstream(service: &Description, set: &mut impl FnMut(&str, &str), report: &mut impl FnMut(&str, &str)) {
+    match (variable(service, "VIRTUAL_PORT"), &service.ports.exposed) {
+        (Some(port), _) => set("port", port),
+        (None, Exposed::Ports(ports)) => set("port", &if let [only] = ports[..] { only } else { 80 }.to_string()),
+        (None, _) => {}
+    }
+
+    match variable(service, "VIRTUAL_PROTO").unwrap_or("http") {
+        "http" => {}
+        "grpc" => set("scheme", "h2c"),
+        // nginx-proxy does not verify upstream certificates.
+        secure @ ("https" | "grpcs") => {
+            set("scheme", "https");
+            set("tls.insecure", "true");
+            if secure == "grpcs" {
+                set("protocol", "h2");
+            }
+        }
+        other => {
+            report(
+                "VIRTUAL_PROTO",
+                &format!("is '{other}', so the route is closed: Roo supports http, https, grpc and grpcs"),
+            );
+            set("closed", "VIRTUAL_PROTO is not supported");
+        }
+    }
 }

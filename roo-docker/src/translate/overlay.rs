@@ -16,6 +16,7 @@ pub(super) fn apply(service: &mut Description, draft: Draft, problems: &mut Vec<
     let own = read(service);
     let has_allow_list = value(service, HTTP_ALLOW_LIST).is_some();
     let own_rules: BTreeSet<String> = own.routes.iter().chain(&own.faulty).map(LabelRoute::rule).collect();
+
     let routers: BTreeSet<(String, Protocol)> =
         draft.routes.iter().filter_map(|route| Some((route.router.clone(), route.protocol?))).collect();
     let protocols: BTreeSet<Protocol> = routers.iter().map(|(_, protocol)| *protocol).collect();
@@ -29,7 +30,8 @@ pub(super) fn apply(service: &mut Description, draft: Draft, problems: &mut Vec<
         })
         .collect();
 
-    let (mut added, mut bytes) = (BTreeMap::new(), 0);
+    let mut added = BTreeMap::new();
+    let mut bytes = 0;
     for mut route in draft.routes {
         let mut settings = Fields::new();
         if let Some(protocol) = route.protocol {
@@ -51,6 +53,7 @@ pub(super) fn apply(service: &mut Description, draft: Draft, problems: &mut Vec<
             added.extend(fields.into_iter().map(|(name, value)| (format!("{prefix}{name}"), value)));
         }
     }
+
     if let Some(network) = draft.network.filter(|_| value(service, native::NETWORK).is_none()) {
         added.insert(native::NETWORK.to_owned(), network);
     }
@@ -59,6 +62,7 @@ pub(super) fn apply(service: &mut Description, draft: Draft, problems: &mut Vec<
             service.service_labels.insert(label.clone(), text.clone());
         }
     }
+
     // Once the allow list has moved into the translated routes, reading the labels cannot warn about it.
     if has_allow_list && value(service, HTTP_ALLOW_LIST).is_none() {
         let routes = read(service).routes;

@@ -124,13 +124,16 @@ pub(super) fn publish(
     let images: BTreeMap<String, String> = listed.iter().map(|it| (it.id.clone(), it.image_id.clone())).collect();
     let (mut services, problems, found) = services(listed, host_networks, ending);
     diagnoses.send_replace(found);
+
     let before = publisher.borrow().clone();
     keep_exited(&mut services, &before.services, exited);
     crate::snapshot::task_images::set(&mut services, |id| images.get(id));
     crate::snapshot::task_images::set_next(&mut services, &images);
+
     for problem in problems.iter().filter(|problem| !before.problems.contains(problem)) {
         tracing::warn!(service = %problem.service, label = %problem.label, "{}", problem.message);
     }
+
     let of_tasks = services.iter().flat_map(|service| &service.tasks).filter_map(|task| task.bridge.as_ref());
     let bridges = host_networks.bridges.values().chain(of_tasks).cloned().collect();
     let is_new = before.state != State::Watching
@@ -244,48 +247,97 @@ fn services(
         replicas::retain_current(name, containers, &host_networks.label_sources, serves)
     });
     let outdated: Vec<crate::Problem> = outdated.collect();
-    let describe = |(name, containers): (&String, &Vec<Listed>)| {
-        let first = containers.iter().min_by_key(|container| container.is_stopped())?;
-        let mut environment = first.environment.clone();
-        environment.extend(first.name().map(|name| (DefaultRule::CONTAINER_NAME.to_owned(), name.to_owned())));
-        Some(Description {
-            id: name.clone(),
-            name: name.clone(),
-            container_labels: first.labels.clone().unwrap_or_default(),
-            environment,
-            ports: first.ports(),
-            ..Description::default()
-        })
-    };
-    let read = |with_stopped: bool| {
-        let groups = of_services.iter().filter(|(_, containers)| with_stopped || !stopped::are_all_stopped(containers));
-        translate::read_labels(groups.filter_map(describe).collect(), &host_networks.label_sources)
-    };
-    let is_stopped = |service: &Service| of_services.get(&service.name).is_some_and(|it| stopped::are_all_stopped(it));
-    // Traefik's labels refer to those of other containers, so a stopped one could invalidate those of a running one.
-    let (mut services, mut problems) = read(false);
-    if services.len() < of_services.len() {
-        services.extend(read(true).0.into_iter().filter(is_stopped));
-    }
+
+    let (mut services, mut problems) = read_services(&of_services, &host_networks.label_sources);
     problems.extend(outdated);
     services.retain(Service::asks);
+
     let led = led_to(&services);
-    let (mut diagnoses, program) = (Diagnoses::new(), if host_networks.is_podman { "podman" } else { "docker" });
+    let mut diagnoses = Diagnoses::new();
+    let program = if host_networks.is_podman { "podman" } else { "docker" };
     for service in &mut services {
-        let (mut diagnosis, mut unreachable) = (None, None);
         let containers = of_services.get(&service.name).map_or(&[][..], Vec::as_slice);
-        if is_stopped(service) {
+        if is_stopped(service, &of_services) {
             let Some(diagnosis) = stopped::diagnosis(containers, program) else { continue };
             stopped::mark(service, &diagnosis);
             diagnoses.insert(service.name.clone(), diagnosis);
             continue;
         }
+
         if let Some(scale) = &mut service.scale {
             stopped::count(scale, containers);
         }
         // While labels are invalid, a stored route may still lead to it.
         let is_needed =
             led.contains(&service.name.to_ascii_lowercase()) || !service.faulty.is_empty() || service.unclear;
+        let reader = TaskReader { host_networks, ending, program };
+        let diagnosis = reader.add_tasks(service, containers, is_needed, &mut problems);
+        diagnoses.extend(diagnosis.map(|it| (service.name.clone(), it)));
+    }
+
+    problems.sort();
+    problems.dedup();
+    (services, problems, diagnoses)
+}
+
+/// Reads the labels of the containers, which are grouped by service.
+fn read_services(
+    of_services: &BTreeMap<String, Vec<Listed>>,
+    sources: &LabelSources,
+) -> (Vec<Service>, Vec<crate::Problem>) {
+    let read = |with_stopped: bool| {
+        let groups = of_services.iter().filter(|(_, containers)| with_stopped || !stopped::are_all_stopped(containers));
+        translate::read_labels(groups.filter_map(|(name, containers)| describe(name, containers)).collect(), sources)
+    };
+
+    // Traefik's labels refer to those of other containers, so a stopped one could invalidate those of a running one.
+    let (mut services, problems) = read(false);
+    if services.len() < of_services.len() {
+        services.extend(read(true).0.into_iter().filter(|service| is_stopped(service, of_services)));
+    }
+    (services, problems)
+}
+
+/// Describes a service by one of its containers, a running one if possible.
+fn describe(name: &str, containers: &[Listed]) -> Option<Description> {
+    let first = containers.iter().min_by_key(|container| container.is_stopped())?;
+    let mut environment = first.environment.clone();
+    environment.extend(first.name().map(|name| (DefaultRule::CONTAINER_NAME.to_owned(), name.to_owned())));
+    Some(Description {
+        id: name.to_owned(),
+        name: name.to_owned(),
+        container_labels: first.labels.clone().unwrap_or_default(),
+        environment,
+        ports: first.ports(),
+        ..Description::default()
+    })
+}
+
+fn is_stopped(service: &Service, of_services: &BTreeMap<String, Vec<Listed>>) -> bool {
+    of_services.get(&service.name).is_some_and(|it| stopped::are_all_stopped(it))
+}
+
+/// Turns containers into the tasks of their service.
+struct TaskReader<'a> {
+    host_networks: &'a HostNetworks,
+    /// The ids of the containers that are stopping or unhealthy.
+    ending: &'a BTreeSet<String>,
+    /// `docker` or `podman`, for the commands in messages.
+    program: &'a str,
+}
+
+impl TaskReader<'_> {
+    /// Sets the service's tasks and its outage. Returns the diagnosis of the first container that has one.
+    fn add_tasks(
+        &self,
+        service: &mut Service,
+        containers: &[Listed],
+        is_needed: bool,
+        problems: &mut Vec<crate::Problem>,
+    ) -> Option<Diagnosis> {
+        let Self { host_networks, ending, program } = *self;
+        let mut diagnosis = None;
+        let mut unreachable = None;
         for container in containers.iter().filter(|container| !container.is_stopped()) {
             diagnosis = diagnosis.or_else(|| container.diagnosis(program));
             match host_networks.address_of(container, service.network.as_deref()) {
@@ -302,18 +354,17 @@ fn services(
                 _ => {}
             }
         }
+
         let outage = unreachable.or_else(|| Some(diagnosis.as_ref()?.outage(&service.name)));
         service.outage = outage.filter(|_| is_needed && !service.is_running());
-        diagnoses.extend(diagnosis.map(|it| (service.name.clone(), it)));
+
         let is_changing = |container: &Listed| {
             let is_up = !container.is_stopped() && !container.is_restarting() && !container.is_paused();
             is_up && (container.has_health("starting") || host_networks.signalled.contains(&container.id))
         };
         service.awaited = !service.is_running() && containers.iter().any(is_changing);
+        diagnosis
     }
-    problems.sort();
-    problems.dedup();
-    (services, problems, diagnoses)
 }
 
 /// Tells a task of a swarm from other containers.

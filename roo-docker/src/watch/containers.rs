@@ -92,6 +92,7 @@ async fn run(
         details: Details::default(),
         diagnoses,
     };
+
     loop {
         let changed = events.subscribe();
         // What happened while nobody listened is in the list alone.
@@ -105,6 +106,7 @@ async fn run(
             },
             Err(error) => error,
         };
+
         tracing::debug!(%error, "cannot watch the local containers; will retry");
         let before = publisher.borrow().clone();
         publisher.send_replace(Arc::new(before.in_state(State::Unreachable { error: error.to_string() })));
@@ -130,6 +132,7 @@ async fn listen(
 ) -> EngineError {
     let events = engine.container_events();
     pin_mut!(events);
+
     loop {
         match events.next().await {
             Some(Ok(event)) => {
@@ -151,6 +154,7 @@ async fn listen(
                     }
                     None => {}
                 }
+
                 changed.send_modify(|started| {
                     if let Some(image) = event.image_started() {
                         *started.entry(image.to_owned()).or_default() += 1;
@@ -180,41 +184,43 @@ async fn follow(
     loop {
         changed.mark_unchanged();
         let began = Instant::now();
-        match engine.containers().await {
-            Ok(mut listed) => {
-                served.retain(&mut listed);
-                if config.label_sources.nginx_proxy
-                    && let Err(error) = environments.fill(engine, &mut listed).await
-                {
-                    return error;
-                }
-                if let Err(error) = podman::complete(engine, &mut listed, &config.label_sources).await {
-                    return error;
-                }
-                details.fill(engine, &mut listed, &config.label_sources).await;
-                network_mode::share_addresses(&mut listed);
-                let bridges = bridges(engine, &listed, &mut networks).await;
-                let (signalled, ending) =
-                    (ending.signalled.retain_running(&listed), ending.all.retain_running(&listed));
-                let host_networks = HostNetworks {
-                    nets: config.subnets.now(),
-                    host: network_mode::host_address(config.host.as_deref(), &listed, &bridges),
-                    bridges,
-                    signalled,
-                    label_sources: config.label_sources.clone(),
-                    is_podman: engine.is_podman(),
-                };
-                let ids = listed.iter().map(|container| container.id.clone()).collect();
-                let groups = replicas::group(listed.clone());
-                publish(publisher, listed, &host_networks, &ending, exited, diagnoses);
-                let snapshot = publisher.borrow().clone();
-                let routed = snapshot.services.iter().filter(|service| !service.routes.is_empty());
-                let routed = routed.filter_map(|service| groups.get(&service.name)).flatten();
-                let routed: Vec<String> = routed.map(|container| container.id.clone()).collect();
-                served.update(&ids, routed).await;
-            }
+        let mut listed = match engine.containers().await {
+            Ok(listed) => listed,
             Err(error) => return error,
+        };
+
+        served.retain(&mut listed);
+        if config.label_sources.nginx_proxy
+            && let Err(error) = environments.fill(engine, &mut listed).await
+        {
+            return error;
         }
+        if let Err(error) = podman::complete(engine, &mut listed, &config.label_sources).await {
+            return error;
+        }
+        details.fill(engine, &mut listed, &config.label_sources).await;
+        network_mode::share_addresses(&mut listed);
+
+        let bridges = bridges(engine, &listed, &mut networks).await;
+        let signalled = ending.signalled.retain_running(&listed);
+        let ending = ending.all.retain_running(&listed);
+        let host_networks = HostNetworks {
+            nets: config.subnets.now(),
+            host: network_mode::host_address(config.host.as_deref(), &listed, &bridges),
+            bridges,
+            signalled,
+            label_sources: config.label_sources.clone(),
+            is_podman: engine.is_podman(),
+        };
+
+        let ids = listed.iter().map(|container| container.id.clone()).collect();
+        let groups = replicas::group(listed.clone());
+        publish(publisher, listed, &host_networks, &ending, exited, diagnoses);
+        let snapshot = publisher.borrow().clone();
+        served.update(&ids, routed_containers(&snapshot, &groups)).await;
+        // Frees the copy of the list and the snapshot before the pause.
+        drop((groups, snapshot));
+
         backoff.reset();
         tokio::select! {
             Ok(()) = changed.changed() => {
@@ -224,6 +230,13 @@ async fn follow(
             () = sleep(if exited.is_waiting() { SETTLE } else { pause }) => pause = config.resync,
         }
     }
+}
+
+/// The ids of the containers whose service has routes.
+fn routed_containers(snapshot: &Snapshot, groups: &BTreeMap<String, Vec<Listed>>) -> Vec<String> {
+    let routed = snapshot.services.iter().filter(|service| !service.routes.is_empty());
+    let routed = routed.filter_map(|service| groups.get(&service.name)).flatten();
+    routed.map(|container| container.id.clone()).collect()
 }
 
 /// Which networks of containers without a service end at this machine. Each is asked for until the engine tells; till then it is

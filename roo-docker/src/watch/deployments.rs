@@ -99,7 +99,9 @@ impl Tracker {
         followed: &[&Service],
         statuses: &BTreeMap<String, UpdateStatus>,
     ) {
-        let (former, explained) = (std::mem::take(&mut self.deployments.updates), std::mem::take(&mut self.explained));
+        let former = std::mem::take(&mut self.deployments.updates);
+        let explained = std::mem::take(&mut self.explained);
+
         for (service, status) in followed.iter().filter_map(|service| Some((service, statuses.get(&service.id)?))) {
             let update = match status.state.as_str() {
                 "updating" => Update::InProgress,
@@ -119,6 +121,7 @@ impl Tracker {
             };
             self.deployments.updates.insert(service.id.clone(), update);
         }
+
         // Deploying a paused update again only removes its status.
         if self.deployments.updates != former {
             self.next_comparison = Some(Instant::now());

@@ -109,19 +109,23 @@ impl Outages {
     ) -> BTreeSet<String> {
         self.have_run.extend(services.iter().filter(|service| service.is_running()).map(|service| service.id.clone()));
         self.have_run.retain(|id| context.followed.contains(id) && !context.off.contains(id));
+
         let is_asleep = |service: &Service| service.scale.is_some() && context.off.contains(&service.id);
         let is_idle =
             |service: &Service| context.followed.contains(&service.id) && !service.is_running() && !is_asleep(service);
         let idle: BTreeSet<String> = services.iter().filter(|s| is_idle(s)).map(|s| s.id.clone()).collect();
         self.since.retain(|id, _| idle.contains(id));
         self.read_history(engine, idle.difference(context.off).cloned().collect(), context.refresh).await;
-        let (mut exited, undecided_since) = (BTreeSet::new(), std::mem::take(&mut self.undecided_since));
+
+        let mut exited = BTreeSet::new();
+        let undecided_since = std::mem::take(&mut self.undecided_since);
         self.diagnoses.clear();
         for service in services.iter_mut().filter(|service| idle.contains(&service.id)) {
             let since = *self.since.entry(service.id.clone()).or_insert_with(Instant::now);
             let is_off = context.off.contains(&service.id);
             // After a reboot all services lack tasks for a while; the first to start must not take over a host.
             service.is_down = is_off || since.elapsed() >= DOWN_AFTER;
+
             let unreachable = context.unreachable.iter().find(|problem| problem.service == service.name);
             let diagnosis = match unreachable {
                 _ if is_off => Some(no_replicas(&service.name)),
@@ -139,6 +143,7 @@ impl Outages {
                     failure(&service.name, &tasks).or_else(|| waiting(service, &tasks))
                 }
             };
+
             service.outage =
                 diagnosis.as_ref().map(|it| it.outage(&service.name)).or(unreachable.map(Outage::unreachable));
             self.diagnoses.extend(diagnosis.map(|it| (service.name.clone(), it)));

@@ -61,7 +61,10 @@ impl DefaultRule {
 
 /// Evaluates `text` up to its end or a closing parenthesis.
 fn pipeline(text: &mut &str, service: &Description) -> Option<String> {
-    let (mut function, mut arguments, mut piped) = ("", Vec::new(), None);
+    let mut function = "";
+    let mut arguments = Vec::new();
+    let mut piped = None;
+
     loop {
         *text = text.trim_start();
         match text.chars().next() {

@@ -17,16 +17,19 @@ pub(super) fn add_routes(all: &All<'_>, has_dns_01: bool, drafts: &mut Drafts, p
     let origins = drafts.values().flat_map(|draft| &draft.routes).flat_map(|route| &route.origins);
     let hosts = origins.filter_map(|origin| origin.strip_prefix("https://").or_else(|| origin.strip_prefix("tcp://")));
     let mut routed: BTreeSet<String> = hosts.filter_map(|host| host.split(':').next()).map(str::to_owned).collect();
+
     for declared in all.0.iter().filter(|declared| declared.is_enabled() == Some(true)) {
         for (router, label, written) in wildcards(declared) {
             if declared.budget.spend(OBJECT + label.len() + written.len()).is_none() {
                 break;
             }
+
             let mut warn = |message: &str| problems.push(problem(declared.name(), label, Severity::Warning, message));
             let Ok(HostPort { host, port: None, .. }) = HostPort::parse(written) else {
                 warn(&format!("names '{written}', which is ignored: write a wildcard such as *.shop.example"));
                 continue;
             };
+
             if !has_dns_01 && declared.is_file {
                 warn(&format!(
                     "names {host}, which is ignored: each host gets its own certificate, unless {host} has a route"

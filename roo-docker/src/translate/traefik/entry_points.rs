@@ -170,46 +170,56 @@ impl EntryPoints {
     }
 }
 
+/// One item of the list, such as `public=https+sso@file`.
+struct ListItem {
+    name: String,
+    meaning: Mapping,
+    middlewares: Vec<String>,
+}
+
+impl ListItem {
+    fn parse(item: &str) -> Option<Self> {
+        let lower = item.to_ascii_lowercase();
+        let (name, meaning) = lower.split_once('=').filter(|(name, _)| !name.trim().is_empty())?;
+        let mut parts = meaning.split('+');
+        let meaning = parts.next()?;
+        let middlewares: Vec<String> = parts.map(|part| part.trim().to_owned()).collect();
+
+        let (scheme, port) = match meaning.trim().split_once(':') {
+            Some((scheme, port)) => (scheme, Some(parse_port(port).ok()?)),
+            None => (meaning.trim(), None),
+        };
+        let meaning = match (scheme, port) {
+            ("https", port) => Mapping::Listener(Listener { is_plain: false, port: port.filter(|port| *port != 443) }),
+            ("http", port) => Mapping::Listener(Listener { is_plain: true, port: port.filter(|port| *port != 80) }),
+            ("redirect", None) => Mapping::Redirect,
+            ("off", None) => Mapping::Off,
+            ("tcp" | "udp", Some(port)) => Mapping::Stream(Protocol::of(scheme), port),
+            _ => return None,
+        };
+
+        let is_qualified =
+            |one: &String| one.split_once('@').is_some_and(|(name, provider)| !name.is_empty() && !provider.is_empty());
+        let is_valid = middlewares.iter().all(|one| matches!(meaning, Mapping::Listener(_)) && is_qualified(one));
+        is_valid.then(|| Self { name: name.trim().to_owned(), meaning, middlewares })
+    }
+}
+
 impl std::str::FromStr for EntryPoints {
     type Err = String;
 
     /// Reads a list such as `public=https+sso@file, admin=https:8443, web=redirect, db=tcp:5432`.
     fn from_str(list: &str) -> Result<Self, String> {
-        let parse = |item: &str| {
-            let lower = item.to_ascii_lowercase();
-            let (name, meaning) = lower.split_once('=').filter(|(name, _)| !name.trim().is_empty())?;
-            let mut parts = meaning.split('+');
-            let meaning = parts.next()?;
-            let middlewares: Vec<String> = parts.map(|part| part.trim().to_owned()).collect();
-            let (scheme, port) = match meaning.trim().split_once(':') {
-                Some((scheme, port)) => (scheme, Some(parse_port(port).ok()?)),
-                None => (meaning.trim(), None),
-            };
-            let meaning = match (scheme, port) {
-                ("https", port) => {
-                    Mapping::Listener(Listener { is_plain: false, port: port.filter(|port| *port != 443) })
-                }
-                ("http", port) => Mapping::Listener(Listener { is_plain: true, port: port.filter(|port| *port != 80) }),
-                ("redirect", None) => Mapping::Redirect,
-                ("off", None) => Mapping::Off,
-                ("tcp" | "udp", Some(port)) => Mapping::Stream(Protocol::of(scheme), port),
-                _ => return None,
-            };
-            let is_qualified = |one: &String| {
-                one.split_once('@').is_some_and(|(name, provider)| !name.is_empty() && !provider.is_empty())
-            };
-            let is_valid = middlewares.iter().all(|one| matches!(meaning, Mapping::Listener(_)) && is_qualified(one));
-            is_valid.then(|| (name.trim().to_owned(), meaning, middlewares))
-        };
         let invalid = |item| {
             format!(
                 "invalid entry point {item:?}: expected NAME=https, NAME=http:8080, NAME=https+MIDDLEWARE@file, NAME=tcp:5432, \
                  NAME=udp:53, NAME=redirect or NAME=off"
             )
         };
+
         let mut entry_points = Self::default();
         for item in items(list) {
-            let (name, meaning, middlewares) = parse(item).ok_or_else(|| invalid(item))?;
+            let ListItem { name, meaning, middlewares } = ListItem::parse(item).ok_or_else(|| invalid(item))?;
             entry_points.middlewares.entry(name.clone()).or_default().extend(middlewares);
             entry_points.meanings.insert(name, meaning);
         }

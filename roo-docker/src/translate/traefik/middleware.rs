@@ -18,6 +18,7 @@ pub(super) fn apply(all: &All<'_>, label: &str, names: &[&str], effects: &mut Ef
         if count > MIDDLEWARES_MAX {
             return effects.close(label, "has more than 64 middlewares, or a chain that contains itself");
         }
+
         let (name, provider) = all.reference(written);
         if all.is_file() && (provider.is_some() || all.find(|declared| declared.middlewares.get(&name)).is_empty()) {
             effects
@@ -28,6 +29,7 @@ pub(super) fn apply(all: &All<'_>, label: &str, names: &[&str], effects: &mut Ef
             effects.append("policies", &name);
             continue;
         }
+
         match &all.find(|declared| declared.middlewares.get(&name))[..] {
             [] => effects.close(
                 label,
@@ -55,15 +57,11 @@ fn one<'a>(all: &All<'a>, name: &str, declared: &Options<'a>, effects: &mut Effe
     if effects.charge_budget(declared).is_none() {
         return Vec::new();
     }
+
     let label = declared.any_label();
     let kind = declared.0.keys().next().and_then(|option| option.split('.').next()).unwrap_or_default();
-    let mut options = Options::default();
-    for (option, found) in &declared.0 {
-        match option.split_once('.').unwrap_or((option, "")) {
-            (own, option) if own == kind => drop(options.0.insert(option.to_owned(), *found)),
-            _ => effects.close(found.name, "gives its middleware a second type: define two middlewares"),
-        }
-    }
+    let mut options = options_of_kind(declared, kind, effects);
+
     let mut members = Vec::new();
     let is_complete = match kind {
         "chain" => {
@@ -89,29 +87,44 @@ fn one<'a>(all: &All<'a>, name: &str, declared: &Options<'a>, effects: &mut Effe
             effects.ignore(std::mem::take(&mut options).0.into_values());
             true
         }
-        "plugin" if options.0.keys().all(|option| option.starts_with("sablier")) => {
-            let advice =
-                "remove it, and set roo.scale=0..1 on the service to stop it when idle and wake it on a request";
-            effects.close(label, &format!("is Sablier's plugin, which Roo replaces: {advice}"));
-            return members;
-        }
         _ => {
-            let advice = match all.is_file() {
-                true => "remove it from the files, and add a Roo policy of that name",
-                false => "replace it with a Roo policy, named as `name@file`",
-            };
-            let command = oidc_command(name, &options).filter(|_| kind == "plugin").unwrap_or_default();
-            let reason =
-                format!("is a middleware that Roo does not support, and may restrict access: {advice}{command}");
-            effects.close(label, &reason);
+            effects.close(label, &unsupported_reason(all, name, kind, &options));
             return members;
         }
     };
+
     if !is_complete && options.0.is_empty() {
         effects.close(label, "lacks a required value, or is the router's second middleware of this type: correct it");
     }
     effects.close_for(&options);
     members
+}
+
+/// The options of the middleware's type, without that prefix. An option of another type closes the router.
+fn options_of_kind<'a>(declared: &Options<'a>, kind: &str, effects: &mut Effects) -> Options<'a> {
+    let mut options = Options::default();
+    for (option, found) in &declared.0 {
+        match option.split_once('.').unwrap_or((option, "")) {
+            (own, option) if own == kind => drop(options.0.insert(option.to_owned(), *found)),
+            _ => effects.close(found.name, "gives its middleware a second type: define two middlewares"),
+        }
+    }
+    options
+}
+
+/// Why a middleware of an unsupported type closes its router, and what replaces it.
+fn unsupported_reason(all: &All<'_>, name: &str, kind: &str, options: &Options<'_>) -> String {
+    if kind == "plugin" && options.0.keys().all(|option| option.starts_with("sablier")) {
+        let advice = "remove it, and set roo.scale=0..1 on the service to stop it when idle and wake it on a request";
+        return format!("is Sablier's plugin, which Roo replaces: {advice}");
+    }
+
+    let advice = match all.is_file() {
+        true => "remove it from the files, and add a Roo policy of that name",
+        false => "replace it with a Roo policy, named as `name@file`",
+    };
+    let command = oidc_command(name, options).filter(|_| kind == "plugin").unwrap_or_default();
+    format!("is a middleware that Roo does not support, and may restrict access: {advice}{command}")
 }
 
 /// The command for the policy that replaces an OpenID Connect plugin. The plugins differ in how they name their options.
@@ -245,6 +258,7 @@ fn rate_limit(options: &mut Options<'_>, effects: &mut Effects) -> bool {
 /// The middlewares whose absence admits nobody.
 fn harmless(all: &All<'_>, kind: &str, options: &mut Options<'_>, effects: &mut Effects) {
     let above_zero = |label: Option<Label<'_>>| label.map(|label| label.value.to_owned()).filter(|value| value != "0");
+
     match kind {
         "inflightreq" => {
             effects.fields.extend(above_zero(options.take("amount")).map(|n| ("limit.in-flight".to_owned(), n)))
@@ -259,7 +273,8 @@ fn harmless(all: &All<'_>, kind: &str, options: &mut Options<'_>, effects: &mut 
         "compress" if options.flag("") != Some(false) => effects.set("compress", true),
         "errors" => {
             let Some(service) = options.take("service") else { return };
-            let (query, statuses) = (options.text("query").unwrap_or("/"), options.list("status").join(", "));
+            let query = options.text("query").unwrap_or("/");
+            let statuses = options.list("status").join(", ");
             match upstream::url_of(all, service.value) {
                 Some(url) if !statuses.is_empty() => {
                     let query = query.replace("{originalStatus}", "{status}").replace("{url}", "");

@@ -69,7 +69,8 @@ pub(super) fn translate(services: &mut [Description], sources: &LabelSources, pr
 
 fn attempt(all: &All<'_>, sources: &LabelSources, problems: &mut Vec<Problem>) -> Drafts {
     let entry_points = &sources.entry_points;
-    let (mut drafts, mut routers) = (Drafts::new(), Vec::new());
+    let mut drafts = Drafts::new();
+    let mut routers = Vec::new();
     for declared in &all.0 {
         report_unserved(declared, problems);
         if declared.is_enabled() == Some(true) {
@@ -82,6 +83,7 @@ fn attempt(all: &All<'_>, sources: &LabelSources, problems: &mut Vec<Problem>) -
     }
     stand_ins::close_at_mentioned_hosts(&mut routers, problems);
     stand_ins::close_unplaced(&mut routers, entry_points, problems);
+
     let scope = if all.is_file() { " in the files, and to none in labels" } else { "" };
     for ((listener, host), mut candidates) in candidates(&routers, entry_points.serves_unknown_hosts, scope, problems) {
         // Such a router usually has a middleware from a file that redirects to HTTPS, as Roo does by itself.
@@ -90,23 +92,16 @@ fn attempt(all: &All<'_>, sources: &LabelSources, problems: &mut Vec<Problem>) -
         if listener.is_plain && candidates.iter().all(only_redirects) {
             continue;
         }
+
         // Each is compared with all others.
         for own in candidates.chunk_by(|a, b| a.router.service == b.router.service) {
             own[0].router.budget.spend(own.len().pow(2) * STEP);
         }
         candidates.retain(|one| !one.router.budget.is_used_up());
+
         let origin = listener.origin(host);
         let winners = priority::resolve(candidates, |loser, winner| {
-            let effects = &loser.router.listeners[&listener];
-            if !effects.always_redirects()
-                && !effects.is_internal
-                && loser.router.rule.iter().any(rule::is_bound_to_names)
-            {
-                let (prefix, name) = (&loser.term.prefix, winner.name);
-                let message =
-                    format!("gets no requests at {origin}{prefix}: as in Traefik, router '{name}' has priority");
-                problems.push(problem(loser.router.service, loser.router.label, Severity::Warning, &message));
-            }
+            problems.extend(shadow_warning(loser, winner, listener, &origin))
         });
         for winner in winners {
             add_route(
@@ -117,6 +112,7 @@ fn attempt(all: &All<'_>, sources: &LabelSources, problems: &mut Vec<Problem>) -
             );
         }
     }
+
     let mut unserved = Vec::new();
     for declared in all.0.iter().filter(|declared| declared.is_enabled() == Some(true)) {
         let routes = &mut drafts.entry(declared.name().to_owned()).or_default().routes;
@@ -125,6 +121,19 @@ fn attempt(all: &All<'_>, sources: &LabelSources, problems: &mut Vec<Problem>) -
     stream::close_names(unserved, &mut drafts, problems);
     domains::add_routes(all, sources.has_dns_01, &mut drafts, problems);
     drafts
+}
+
+/// The warning for a router whose requests all go to `winner`, if it needs one.
+fn shadow_warning(loser: &Candidate<'_, '_>, winner: &Router<'_>, listener: Listener, origin: &str) -> Option<Problem> {
+    let effects = &loser.router.listeners[&listener];
+    if effects.always_redirects() || effects.is_internal || !loser.router.rule.iter().any(rule::is_bound_to_names) {
+        return None;
+    }
+
+    let prefix = &loser.term.prefix;
+    let name = winner.name;
+    let message = format!("gets no requests at {origin}{prefix}: as in Traefik, router '{name}' has priority");
+    Some(problem(loser.router.service, loser.router.label, Severity::Warning, &message))
 }
 
 /// Reports the routers of a service that are not translated at all.
@@ -166,11 +175,13 @@ fn candidates<'r, 'a>(
         let hosts = || rule::hosts(rule).into_iter().chain(has_any_host.then_some("*"));
         router.listeners.keys().for_each(|listener| known.entry(*listener).or_default().extend(hosts()));
     }
+
     let mut candidates: BTreeMap<_, Vec<_>> = BTreeMap::new();
     for (router, rule) in valid() {
         let mut report =
             |severity, message: &str| problems.push(problem(router.service, router.label, severity, message));
-        let (mut is_served, mut takes_any_host) = (false, false);
+        let mut is_served = false;
+        let mut takes_any_host = false;
         for (listener, effects) in &router.listeners {
             let restricts_access = effects.restricts_access();
             let prefixes = if restricts_access { Prefixes::ByText } else { Prefixes::BySegment };
@@ -191,26 +202,29 @@ fn candidates<'r, 'a>(
                 candidates.entry((*listener, *host)).or_default().extend(found);
             }
         }
+
         // Roo redirects to HTTPS by itself.
         let needs_no_host = |effects: &Effects| effects.always_redirects() || effects.is_internal;
         if !router.listeners.values().all(needs_no_host) && rule::hosts(rule).is_empty() && !takes_any_host {
-            let flag =
-                if scope.is_empty() || has_any_host { "" } else { "; --host '*' serves it for all unknown hosts" };
-            match is_served {
-                true => report(
-                    Severity::Warning,
-                    &format!(
-                        "names no host or wildcard, so it applies only to the hosts of other routers{scope}{flag}"
-                    ),
-                ),
-                false => report(
-                    Severity::Error,
-                    &format!("names no host or wildcard, so it is not served: add Host(`shop.example`){flag}"),
-                ),
-            }
+            problems.push(missing_host_problem(router, is_served, has_any_host, scope));
         }
     }
     candidates
+}
+
+/// The problem of a router whose rule names no host.
+fn missing_host_problem(router: &Router<'_>, is_served: bool, has_any_host: bool, scope: &str) -> Problem {
+    let flag = if scope.is_empty() || has_any_host { "" } else { "; --host '*' serves it for all unknown hosts" };
+    let (severity, message) = match is_served {
+        true => (
+            Severity::Warning,
+            format!("names no host or wildcard, so it applies only to the hosts of other routers{scope}{flag}"),
+        ),
+        false => {
+            (Severity::Error, format!("names no host or wildcard, so it is not served: add Host(`shop.example`){flag}"))
+        }
+    };
+    problem(router.service, router.label, severity, &message)
 }
 
 /// Adds the origin to the router's route with the same labels, or else adds a route.

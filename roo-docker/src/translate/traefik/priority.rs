@@ -25,6 +25,7 @@ pub(super) fn resolve<'r, 'a>(
 ) -> Vec<Candidate<'r, 'a>> {
     // Among equal priorities Traefik's order is undefined.
     candidates.sort_by_key(|one| (Reverse(one.router.priority), !one.restricts_access, Reverse(one.term.prefix.len())));
+
     let mut winners = Vec::new();
     for (place, candidate) in candidates.iter().enumerate() {
         let is_better = |other: &&Candidate<'_, '_>| {
@@ -39,6 +40,7 @@ pub(super) fn resolve<'r, 'a>(
             on_shadowed(candidate, winner.router);
             continue;
         }
+
         // At the same prefix `roo.priority` orders the rules, unless it is equal.
         let is_passed_over = |other: &&Candidate<'_, '_>| {
             other.term.prefix != candidate.term.prefix || other.router.priority == candidate.router.priority
@@ -47,6 +49,7 @@ pub(super) fn resolve<'r, 'a>(
         let is_paid = |other: &&Candidate<'_, '_>| other.router.budget.spend(OBJECT + other.term.cost()).is_some();
         let excluded = better().filter(is_passed_over).filter(is_paid);
         let mut excluded: Vec<_> = excluded.filter_map(|other| other.term.to_match()).collect();
+
         let protects_bare = |other: &Candidate<'_, '_>| {
             other.restricts_access
                 && !std::ptr::eq(other.router, candidate.router)
@@ -55,6 +58,7 @@ pub(super) fn resolve<'r, 'a>(
         if candidates[place..].iter().any(protects_bare) {
             excluded.extend(candidate.term.bare.as_ref().map(|bare| json!({ "exact": bare })));
         }
+
         let mut term = candidate.term.clone();
         term.conditions.extend((!excluded.is_empty()).then(|| json!({ "not": excluded })));
         winners.push(Candidate { term, ..*candidate });

@@ -45,6 +45,7 @@ impl<'a> Router<'a> {
         let written = options.take("rule");
         let label = written.map_or(declared.any_label(), |rule| rule.name);
         budget.spend_on_rule(written.map_or("", |rule| rule.value))?;
+
         let mut common = Effects {
             service: owner.name().to_owned(),
             router: name.clone(),
@@ -52,68 +53,19 @@ impl<'a> Router<'a> {
             transports: entry_points.transports().clone(),
             ..Effects::default()
         };
-        let mut report =
-            |label: &str, message: &str| problems.push(problem(owner.name(), label, Severity::Error, message));
-        let (rule, invalid) = match written.map(|rule| rule::parse(rule.value)) {
-            Some(Ok(rule)) => {
-                if let Some(regex) = rule.unknown() {
-                    let fix = "write `.` for a letter outside ASCII in a class or after (?i), and `/` or `$` for `\\b`";
-                    common.close(
-                        label,
-                        &format!("has '{regex}', which Roo cannot match exactly in an encoded path: {fix}"),
-                    );
-                }
-                (Some(rule.widened()), None)
-            }
-            Some(Err(reason)) => (None, Some(reason)),
-            None => {
-                report(label, "belongs to a router without a rule: add one, or for labels set --traefik-default-rule");
-                (None, None)
-            }
-        };
+        let (rule, invalid) = read_rule(written, label, &mut common, problems);
         let priority = priority(options.take("priority"), written, &mut common);
         let has_tls = tls(&mut options, owner.is_file, &mut common);
+
         let named = declared.0.get("entrypoints").map_or(label, |label| label.name);
         let names = options.list("entrypoints");
-        let (mut listeners, unknown) = listeners(&names, entry_points, has_tls);
-        let named_listeners = if names.is_empty() { BTreeSet::new() } else { listeners.clone() };
-        let plain = unknown.iter().find_map(|name| {
-            let meaning = entry_points.meaning(name).filter(|meaning| meaning.starts_with("http"))?;
-            Some((name, meaning.replacen("http", "https", 1)))
-        });
-        if let Some((name, secure)) = plain {
-            let fix = format!("it needs --traefik-entrypoints {name}={secure}");
-            report(
-                named,
-                &format!("names '{name}', which is plain HTTP, so the router with `tls` is not served: {fix}"),
-            );
-        } else if listeners.is_empty() && !unknown.is_empty() {
-            report(
-                named,
-                &format!(
-                    "names '{}', so the router is not served: map it with --traefik-entrypoints, as NAME=https or NAME=off",
-                    unknown.join(", ")
-                ),
-            );
-        } else if !unknown.is_empty() {
-            common.warn(
-                named,
-                &format!("names '{}', which is ignored: map it with --traefik-entrypoints", unknown.join(", ")),
-            );
-        }
-        // An unknown entry point may be port 443 or 80, where an open router must not answer for this one.
-        let doubtful = [Listener::HTTPS, Listener::HTTP].into_iter().filter(|one| !has_tls || !one.is_plain);
-        let doubtful: Vec<Listener> = doubtful.filter(|_| listeners.is_empty() && !unknown.is_empty()).collect();
-        listeners.extend(&doubtful);
-
+        let placement = Placement::of(named, names, has_tls, entry_points, &mut common, problems);
         let listed = declared.0.get("middlewares").map_or(label, |label| label.name);
-        let (middlewares, service) = (options.list("middlewares"), options.take("service"));
-        options.take("rulesyntax");
-        options.take_all("observability");
-        common.close_for(&options);
-        for label in owner.unknown.iter().take(PROBLEMS_MAX) {
-            common.close(label, "is not a label of Traefik, and may restrict access: correct or remove it");
-        }
+        let middlewares = options.list("middlewares");
+        let service = options.take("service");
+        let handlers = Handlers { all, owner, middlewares_label: listed, middlewares, service };
+        close_for_unknown_labels(owner, options, &mut common);
+
         let mentioned =
             written.filter(|_| rule.is_none()).map(|rule| rule::mentioned_hosts(rule.value)).unwrap_or_default();
         let mut router = Self {
@@ -125,41 +77,56 @@ impl<'a> Router<'a> {
             priority,
             budget,
             listeners: BTreeMap::new(),
-            named: named_listeners,
+            named: placement.named.clone(),
             unplaced: None,
         };
+        router.add_listeners(&placement, &handlers, entry_points, &common, problems);
+
+        if let Some((reason, written)) = invalid.zip(written) {
+            let lacks_middlewares =
+                router.listeners.keys().any(|one| !entry_points.middlewares_on(*one, &placement.names).is_empty());
+            problems.push(router.reread_rule(written.value, &reason, lacks_middlewares));
+        }
+        Some(router)
+    }
+
+    /// Applies the middlewares and the service on each listener, starting from the `common` settings.
+    fn add_listeners(
+        &mut self,
+        placement: &Placement<'a>,
+        handlers: &Handlers<'_, 'a>,
+        entry_points: &EntryPoints,
+        common: &Effects,
+        problems: &mut Vec<Problem>,
+    ) {
+        let Handlers { all, owner, middlewares_label, service, .. } = *handlers;
+        let named = placement.label;
         // The middlewares of Traefik's API protect nothing else, and it often has an entry point of its own.
         let is_api = service.is_some_and(|label| {
             matches!(all.reference(label.value), (name, Some(provider)) if provider == "internal" && name != "noop")
         });
-        // Traefik creates this entry point by itself, on port 8080.
-        let is_builtin = unknown.iter().all(|name| name.eq_ignore_ascii_case("traefik"));
-        for listener in listeners {
+
+        for &listener in &placement.listeners {
             let mut effects = Effects { is_plain: listener.is_plain, ..common.clone() };
-            let is_placed = doubtful.is_empty() && router.rule.is_some();
-            let before = if is_placed { entry_points.middlewares_on(listener, &names) } else { Vec::new() };
-            middleware::apply(all, listed, &[&before[..], &middlewares].concat(), &mut effects);
-            upstream::apply(all, owner, service, label, &mut effects);
+            let is_placed = !placement.is_guessed && self.rule.is_some();
+            let before = if is_placed { entry_points.middlewares_on(listener, &placement.names) } else { Vec::new() };
+            middleware::apply(all, middlewares_label, &[&before[..], &handlers.middlewares].concat(), &mut effects);
+            upstream::apply(all, owner, service, self.label, &mut effects);
             if effects.is_internal && is_api {
                 // It is closed whatever its middlewares are.
                 effects.problems.retain(|problem| service.is_some_and(|label| label.name == problem.label));
             }
             problems.append(&mut effects.problems);
-            if doubtful.is_empty() {
-                router.listeners.insert(listener, effects);
+
+            if !placement.is_guessed {
+                self.listeners.insert(listener, effects);
             } else if effects.restricts_access() && !is_api {
                 let closed = Some(format!("{named} names an unknown entry point"));
-                router.listeners.insert(listener, Effects { closed, ..effects });
-            } else if !is_builtin {
-                router.unplaced.get_or_insert_with(|| (named, BTreeMap::new())).1.insert(listener, effects);
+                self.listeners.insert(listener, Effects { closed, ..effects });
+            } else if !placement.is_builtin {
+                self.unplaced.get_or_insert_with(|| (named, BTreeMap::new())).1.insert(listener, effects);
             }
         }
-        if let Some((reason, written)) = invalid.zip(written) {
-            let lacks_middlewares =
-                router.listeners.keys().any(|one| !entry_points.middlewares_on(*one, &names).is_empty());
-            problems.push(router.reread_rule(written.value, &reason, lacks_middlewares));
-        }
-        Some(router)
     }
 
     /// Gives an open router the rest of a rule with an invalid host. In a protected one, that may be a typo for any host.
@@ -186,6 +153,108 @@ impl<'a> Router<'a> {
 
     pub(super) fn close(&mut self, reason: &str) {
         self.listeners.values_mut().for_each(|effects| effects.closed = Some(reason.to_owned()));
+    }
+}
+
+/// The middlewares and the service that a router names, and the labels that may define them.
+struct Handlers<'s, 'a> {
+    all: &'s All<'a>,
+    owner: &'s Declared<'a>,
+    middlewares_label: &'a str,
+    middlewares: Vec<&'a str>,
+    service: Option<Label<'a>>,
+}
+
+/// The entry points of a router, and their listeners.
+struct Placement<'a> {
+    /// The label that names the entry points.
+    label: &'a str,
+    names: Vec<&'a str>,
+    listeners: BTreeSet<Listener>,
+    /// The listeners of the known entry points among `names`.
+    named: BTreeSet<Listener>,
+    /// Whether `listeners` are only those that the unknown entry points may be.
+    is_guessed: bool,
+    /// Whether Traefik's own entry point is the only unknown one, if any.
+    is_builtin: bool,
+}
+
+impl<'a> Placement<'a> {
+    /// Finds the listeners, and reports the entry points that have none.
+    fn of(
+        label: &'a str,
+        names: Vec<&'a str>,
+        has_tls: bool,
+        entry_points: &EntryPoints,
+        common: &mut Effects,
+        problems: &mut Vec<Problem>,
+    ) -> Self {
+        let (mut listeners, unknown) = listeners(&names, entry_points, has_tls);
+        let named = if names.is_empty() { BTreeSet::new() } else { listeners.clone() };
+        let is_guessed = listeners.is_empty() && !unknown.is_empty();
+        // Traefik creates this entry point by itself, on port 8080.
+        let is_builtin = unknown.iter().all(|name| name.eq_ignore_ascii_case("traefik"));
+
+        let plain = unknown.iter().find_map(|name| {
+            let meaning = entry_points.meaning(name).filter(|meaning| meaning.starts_with("http"))?;
+            Some((name, meaning.replacen("http", "https", 1)))
+        });
+        let mut report = |message: &str| problems.push(problem(&common.service, label, Severity::Error, message));
+        if let Some((name, secure)) = plain {
+            let fix = format!("it needs --traefik-entrypoints {name}={secure}");
+            report(&format!("names '{name}', which is plain HTTP, so the router with `tls` is not served: {fix}"));
+        } else if is_guessed {
+            report(&format!(
+                "names '{}', so the router is not served: map it with --traefik-entrypoints, as NAME=https or NAME=off",
+                unknown.join(", ")
+            ));
+        } else if !unknown.is_empty() {
+            common.warn(
+                label,
+                &format!("names '{}', which is ignored: map it with --traefik-entrypoints", unknown.join(", ")),
+            );
+        }
+
+        // An unknown entry point may be port 443 or 80, where an open router must not answer for this one.
+        if is_guessed {
+            listeners.extend([Listener::HTTPS, Listener::HTTP].into_iter().filter(|one| !has_tls || !one.is_plain));
+        }
+        Self { label, names, listeners, named, is_guessed, is_builtin }
+    }
+}
+
+/// The rule, or else why it is invalid. A missing rule is reported here, and yields neither.
+fn read_rule(
+    written: Option<Label<'_>>,
+    label: &str,
+    common: &mut Effects,
+    problems: &mut Vec<Problem>,
+) -> (Option<Rule>, Option<String>) {
+    match written.map(|rule| rule::parse(rule.value)) {
+        Some(Ok(rule)) => {
+            if let Some(regex) = rule.unknown() {
+                let fix = "write `.` for a letter outside ASCII in a class or after (?i), and `/` or `$` for `\\b`";
+                common
+                    .close(label, &format!("has '{regex}', which Roo cannot match exactly in an encoded path: {fix}"));
+            }
+            (Some(rule.widened()), None)
+        }
+        Some(Err(reason)) => (None, Some(reason)),
+        None => {
+            let message = "belongs to a router without a rule: add one, or for labels set --traefik-default-rule";
+            problems.push(problem(&common.service, label, Severity::Error, message));
+            (None, None)
+        }
+    }
+}
+
+/// Closes the router for the `options` that were not read, and for the unknown labels of its Docker service.
+fn close_for_unknown_labels(owner: &Declared<'_>, mut options: Options<'_>, common: &mut Effects) {
+    options.take("rulesyntax");
+    options.take_all("observability");
+    common.close_for(&options);
+    for label in owner.unknown.iter().take(PROBLEMS_MAX) {
+        common.close(label, "is not a label of Traefik, and may restrict access: correct or remove it");
     }
 }
 

@@ -12,7 +12,8 @@ const WEIGHT_MAX: f64 = 100.0;
 
 /// Applies a service of the files.
 pub(super) fn apply(all: &All<'_>, files: &Declared<'_>, service: &Options<'_>, effects: &mut Effects) {
-    let (label, mut options) = (service.any_label(), service.clone());
+    let label = service.any_label();
+    let mut options = service.clone();
     let mut members = Vec::new();
     while let Some(name) = options.text(&format!("weighted.services[{}].name", members.len())) {
         members.push((name, weight(&mut options, &format!("weighted.services[{}]", members.len()))));
@@ -22,11 +23,15 @@ pub(super) fn apply(all: &All<'_>, files: &Declared<'_>, service: &Options<'_>, 
     if members.is_empty() {
         return upstream::load_balancer(files, service, effects);
     }
+
     for prefix in ["weighted.sticky", "weighted.healthcheck", "mirroring.", "failover."] {
         effects.ignore(options.take_all(prefix).into_iter().map(|(_, label)| label));
     }
     effects.close_for(&options);
-    let (before, mut destinations, mut common) = (effects.fields.clone(), Vec::new(), None);
+
+    let before = effects.fields.clone();
+    let mut destinations = Vec::new();
+    let mut common = None;
     for (written, share) in members {
         let (name, provider) = all.reference(written);
         let Some(member) = files.services.get(&name).filter(|_| provider.is_none()) else {
@@ -35,6 +40,7 @@ pub(super) fn apply(all: &All<'_>, files: &Declared<'_>, service: &Options<'_>, 
                 &format!("belongs to a service with '{written}', which is not in the files: define it there"),
             );
         };
+
         effects.fields.clone_from(&before);
         upstream::load_balancer(files, member, effects);
         let list = effects.fields.remove("to").unwrap_or_default();
@@ -46,6 +52,7 @@ pub(super) fn apply(all: &All<'_>, files: &Declared<'_>, service: &Options<'_>, 
                 .close(label, "belongs to a service whose members have different options: give them the same");
         }
     }
+
     set_destinations(label, &destinations, effects);
 }
 

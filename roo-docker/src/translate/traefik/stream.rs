@@ -101,6 +101,7 @@ impl<'a> StreamRouter<'a> {
     ) -> Option<Self> {
         owner.budget.spend(declared.cost())?;
         owner.budget.spend_on_rule(declared.0.get("rule").map_or("", |label| label.value))?;
+
         let mut options = declared.clone();
         let label_of = |option: &str| declared.0.get(option).map_or(declared.any_label(), |label| label.name);
         let mut router = Self {
@@ -116,6 +117,7 @@ impl<'a> StreamRouter<'a> {
                 ..Effects::default()
             },
         };
+
         if *protocol == Protocol::Tcp {
             router.read_rule(options.text("rule"));
             router.read_tls(&mut options);
@@ -130,6 +132,7 @@ impl<'a> StreamRouter<'a> {
         }
         router.read_ports(label_of("entrypoints"), &options.list("entrypoints"), entry_points);
         router.read_service(all, owner, options.take("service"));
+
         router.effects.close_for(&options);
         for label in owner.stream_unknown.iter().take(PROBLEMS_MAX) {
             router.effects.close(label, "is not a label of Traefik, and may restrict access: correct or remove it");
@@ -267,6 +270,7 @@ impl<'a> StreamRouter<'a> {
             let reason = "does not lead to one Traefik service that is defined beside it: name one with `service`";
             return self.effects.close(named.map_or(self.label, |label| label.name), reason);
         };
+
         if owner.is_file {
             servers::addresses(self.protocol, self.label, &mut options, &mut self.effects);
         }
@@ -274,6 +278,7 @@ impl<'a> StreamRouter<'a> {
         let lowest = upstream::lowest_port(owner).filter(|_| self.protocol == Protocol::Tcp);
         let port = options.text("loadbalancer.server.port").map(str::to_owned).or(lowest);
         self.effects.fields.extend(port.map(|port| ("target-port".to_owned(), port)));
+
         if self.protocol == Protocol::Tcp {
             let default = options.flag("loadbalancer.proxyprotocol").and_then(|is_on| is_on.then_some("2"));
             if let Some(version) = options.text("loadbalancer.proxyprotocol.version").or(default) {
@@ -288,6 +293,7 @@ impl<'a> StreamRouter<'a> {
                 options.take("loadbalancer.server.tls");
             }
         }
+
         self.effects.close_for(&options);
     }
 

@@ -69,6 +69,7 @@ pub(super) fn of(rule: &Rule, host: &str, prefixes: Prefixes, budget: &Budget) -
         Rule::Path(path) => STEP + path.text.len(),
         _ => STEP,
     })?;
+
     let when = |holds: bool| if holds { vec![Term::at(None, Vec::new())] } else { Vec::new() };
     let terms = match rule {
         Rule::Host(name) => when(name == host || name.strip_prefix("*.").is_some_and(|parent| is_child(host, parent))),
@@ -96,6 +97,7 @@ pub(super) fn of(rule: &Rule, host: &str, prefixes: Prefixes, budget: &Budget) -
             }
         }
     };
+
     budget.spend(terms.iter().map(Term::cost).sum())?;
     (terms.len() <= TERMS_MAX).then_some(terms)
 }

@@ -22,6 +22,7 @@ pub(super) fn apply<'a>(
     if effects.always_redirects() {
         return effects.set("to", "none");
     }
+
     let none = Options::default();
     let Some(named) = named else {
         match owner.services.values().collect::<Vec<_>>()[..] {
@@ -32,6 +33,7 @@ pub(super) fn apply<'a>(
         }
         return;
     };
+
     let (name, provider) = all.reference(named.value);
     match provider.as_deref() {
         Some("internal") if name == "noop" && !effects.redirects.is_empty() => effects.set("to", "none"),

@@ -46,11 +46,14 @@ pub fn convert_traefik_files(files: &[Value], sources: &LabelSources) -> Result<
     let keys = Keys::of(files)?;
     let description = Description { name: SERVICE.to_owned(), ..Description::default() };
     let mut declared = Declared::of(&description, true);
-    (declared.is_file, declared.budget) = (true, Budget::of_files());
+    declared.is_file = true;
+    declared.budget = Budget::of_files();
+
     let mut converter = Converter::default();
     let mut tls_options: BTreeMap<&str, Options<'_>> = BTreeMap::new();
     for Key { parts, name, value } in &keys.all {
-        let (parts, label) = (parts.each_ref().map(String::as_str), Label { name, value });
+        let parts = parts.each_ref().map(String::as_str);
+        let label = Label { name, value };
         match parts {
             ["tls", "options", own, option] => {
                 tls_options.entry(own).or_default().0.insert(option.to_owned(), label);
@@ -62,6 +65,7 @@ pub fn convert_traefik_files(files: &[Value], sources: &LabelSources) -> Result<
         }
     }
     keys.ignored.iter().for_each(|(key, message)| converter.report(key, Severity::Warning, message));
+
     let all = All(vec![declared]);
     for (name, options) in &all.0[0].middlewares {
         let mut effects = policy(name, &all.0[0].budget);
@@ -71,6 +75,7 @@ pub fn convert_traefik_files(files: &[Value], sources: &LabelSources) -> Result<
     for (name, options) in tls_options {
         converter.add_tls_options(name, options);
     }
+
     let unknown = all.0[0].transports.iter().filter(|(name, _)| !sources.entry_points.transports().has(name));
     for (name, options) in unknown.filter(|(name, _)| *name != "default") {
         let values = options.0.iter().map(|(option, label)| (option.as_str(), label.value));
@@ -79,11 +84,13 @@ pub fn convert_traefik_files(files: &[Value], sources: &LabelSources) -> Result<
             converter.report(options.any_label(), Severity::Warning, &message);
         }
     }
+
     let drafts = super::attempt(&all, sources, &mut converter.problems);
     if all.0[0].budget.is_used_up() {
         return Err("the routers, middlewares and services expand to too much: convert them in parts".to_owned());
     }
     drafts.into_values().flat_map(|draft| draft.routes).for_each(|route| converter.add_route(&route, &all.0[0]));
+
     let Converter { policies, routes, mut problems, closed_policies, sources, .. } = converter;
     problems.sort();
     problems.dedup();
