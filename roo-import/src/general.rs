@@ -60,8 +60,10 @@ pub(super) fn of(proxy: Proxy, documents: &[&Value], has_prefix: bool, has_php: 
     let any = |holds: &dyn Fn(&Value) -> bool| documents.iter().any(|document| holds(document));
     let has = |pointer: &str| any(&|document| document.pointer(pointer).is_some());
     let [nginx, caddy, traefik] = [Proxy::Nginx, Proxy::Caddy, Proxy::Traefik].map(|one| one == proxy);
+
     let serves_files = |it: &Value| rule::directory(it).is_some() || it.pointer("/files/root").is_some();
-    let (files, php) = (any(&serves_files), any(&rule::is_php));
+    let files = any(&serves_files);
+    let php = any(&rule::is_php);
     let paths = has_prefix || any(&|it| tests_path(&it["match"]));
     let guards = any(&|it| rule::refuses(it) || GUARDS.iter().any(|name| it.get(name).is_some()));
     let lacks_lifetime = |it: &Value| {
@@ -71,6 +73,7 @@ pub(super) fn of(proxy: Proxy, documents: &[&Value], has_prefix: bool, has_php: 
     let keeps_host = |it: &Value| {
         rule::destinations(it).any(|to| to.starts_with("https:")) && it.pointer("/headers/request/set/Host").is_none()
     };
+
     let table = [
         (files, "a file or directory whose name starts with a dot is not served, except `.well-known`"),
         (
@@ -117,6 +120,7 @@ pub(super) fn of(proxy: Proxy, documents: &[&Value], has_prefix: bool, has_php: 
         ),
         (caddy && any(&keeps_host), "an HTTPS upstream gets the client's `Host`; set another with `header_up`"),
     ];
+
     table.into_iter().filter_map(|(applies, warning)| applies.then_some(warning)).collect()
 }
 

@@ -73,10 +73,13 @@ pub(super) fn write(context: &Context<'_>, proxy: Proxy, sites: &Sites, has_php:
     if sites.values().map(Vec::len).sum::<usize>() > ROUTES_MAX {
         return Err(format!("the configuration needs more than {ROUTES_MAX} rules; import it in parts"));
     }
-    let (mut routes, mut places, mut closed) =
-        (Map::new(), BTreeMap::new(), BTreeMap::<String, BTreeSet<String>>::new());
+
+    let mut routes = Map::new();
+    let mut places = BTreeMap::new();
+    let mut closed = BTreeMap::<String, BTreeSet<String>>::new();
     let mut ports = BTreeMap::<&str, Vec<String>>::new();
     sites.keys().for_each(|origin| ports.entry(&origin.host).or_default().push(origin.port_suffix()));
+
     for (origin, rules) in sites {
         context.sites.borrow_mut().entry(origin.to_string()).or_default();
         let add_general = |warning: &str| context.for_site(origin, || context.add_to_site(warning));
@@ -92,14 +95,8 @@ pub(super) fn write(context: &Context<'_>, proxy: Proxy, sites: &Sites, has_php:
             }
             continue;
         }
-        for rule in rules {
-            for url in rule::destinations(&rule.document).filter(|url| is_imported(url, sites)) {
-                let fault = format!("{}: the upstream {} is a site of this import", rule.place, super::quoted(url));
-                let fix =
-                    "Roo does not connect to itself, and answers 502; give this rule the destination of that site";
-                context.for_site(origin, || context.warn(format!("{fault}. {fix}")));
-            }
-        }
+        report_loops(context, origin, rules, sites);
+
         let rules = if has_php { without_sources(context, rules) } else { rules.clone() };
         let documents = documents(context, &rules);
         general::of(proxy, &Vec::from_iter(&documents), false, has_php).into_iter().for_each(add_general);
@@ -107,27 +104,19 @@ pub(super) fn write(context: &Context<'_>, proxy: Proxy, sites: &Sites, has_php:
             if let Some(reason) = document["closed"].as_str() {
                 closed.entry(reason.to_owned()).or_default().insert(origin.to_string());
             }
-            let key = match document.get("match") {
-                Some(_) => format!("{origin}/;{:01$}", at + 1, if rules.len() > 99 { 3 } else { 2 }),
-                None => origin.to_string(),
-            };
+            let key = route_key(origin, &document, at, rules.len());
             places.extend((!rule.place.is_empty()).then(|| (key.clone(), rule.place.clone())));
             routes.insert(key, document);
         }
     }
-    for (reason, origins) in closed {
-        let more = if origins.len() > 1 { format!(" and {} more", origins.len() - 1) } else { String::new() };
-        let error = format!("{reason}. Its requests to {}{more} are closed", origins.first().map_or("", |it| it));
-        for origin in origins {
-            context.sites.borrow_mut().entry(origin).or_default().insert(error.clone());
-        }
-        context.error(error);
-    }
+
+    report_closed(context, closed);
     node_settings(context, &routes);
     let policies = shared_fields(&mut routes);
     for document in routes.values_mut().filter(|document| members(document).all(|(name, _)| name == "to")) {
         *document = document["to"].take();
     }
+
     Ok(Import {
         document: json!({ "routes": routes, "policies": policies }),
         errors: context.errors.take().into_iter().collect(),
@@ -136,6 +125,37 @@ pub(super) fn write(context: &Context<'_>, proxy: Proxy, sites: &Sites, has_php:
         sites: context.sites.take(),
         places,
     })
+}
+
+/// The key of the rule at index `at` among the `count` rules of an origin.
+fn route_key(origin: &Origin, document: &Value, at: usize, count: usize) -> String {
+    match document.get("match") {
+        Some(_) => format!("{origin}/;{:01$}", at + 1, if count > 99 { 3 } else { 2 }),
+        None => origin.to_string(),
+    }
+}
+
+/// Warns of each upstream that Roo itself would serve.
+fn report_loops(context: &Context<'_>, origin: &Origin, rules: &Rules, sites: &Sites) {
+    for rule in rules {
+        for url in rule::destinations(&rule.document).filter(|url| is_imported(url, sites)) {
+            let fault = format!("{}: the upstream {} is a site of this import", rule.place, super::quoted(url));
+            let fix = "Roo does not connect to itself, and answers 502; give this rule the destination of that site";
+            context.for_site(origin, || context.warn(format!("{fault}. {fix}")));
+        }
+    }
+}
+
+/// Reports one error for each reason, with the origins that have a rule closed for it.
+fn report_closed(context: &Context<'_>, closed: BTreeMap<String, BTreeSet<String>>) {
+    for (reason, origins) in closed {
+        let more = if origins.len() > 1 { format!(" and {} more", origins.len() - 1) } else { String::new() };
+        let error = format!("{reason}. Its requests to {}{more} are closed", origins.first().map_or("", |it| it));
+        for origin in origins {
+            context.sites.borrow_mut().entry(origin).or_default().insert(error.clone());
+        }
+        context.error(error);
+    }
 }
 
 /// Whether a destination is a port on which Roo itself would serve one of the sites.

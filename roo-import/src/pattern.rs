@@ -70,6 +70,7 @@ impl Patterns {
                     && text.split(r"\x").skip(1).all(|digits| matches!(digits.bytes().next(), Some(b'0'..=b'7')))
             }
         };
+
         let (flag, text) = split_flag(text);
         let mut atoms: Vec<_> = atoms(text).collect();
         // A path starts with a slash, so a character precedes each word.
@@ -77,6 +78,7 @@ impl Patterns {
             atoms[0] = r"\W";
         }
         let is_short = !self.may_split_escape(&atoms, has_flag('i')).filter(|_| is_exact && !has_flag('x'))?;
+
         let mut encoded = String::new();
         for (at, atom) in atoms.iter().copied().enumerate() {
             match atom {
@@ -87,6 +89,7 @@ impl Patterns {
                 _ => encoded += &format!("(?:{})", encode(atom)),
             }
         }
+
         if !is_short && literal_start(text).is_none() {
             encoded = format!("^(?:[^%]|%..)*?(?:{encoded})");
         }
@@ -106,8 +109,12 @@ impl Patterns {
     /// Whether an atom could match a digit of an escape, as `\d$` would in `%20`. `None` for a `\b` that may follow an escape.
     fn may_split_escape(&self, atoms: &[&str], ignores_case: bool) -> Option<bool> {
         use Position::{AfterEscape, AfterRepeat, AfterText, Anywhere};
+
+        let mut position = Anywhere;
         // For each open group: the position at its start, and at the ends of its alternatives.
-        let (mut position, mut groups, mut may_split) = (Anywhere, vec![(Anywhere, AfterText)], false);
+        let mut groups = vec![(Anywhere, AfterText)];
+        let mut may_split = false;
+
         for (at, atom) in atoms.iter().copied().enumerate() {
             let next = atoms.get(at + 1).copied().unwrap_or_default();
             let mut skipped = position;
@@ -141,6 +148,7 @@ impl Patterns {
                     if (0..=u8::MAX).any(|byte| stays_encoded(byte) && has(byte)) { AfterEscape } else { AfterText }
                 }
             };
+
             if matches!(next, "?" | "*") || next.starts_with("{0") {
                 position = position.max(skipped);
             }

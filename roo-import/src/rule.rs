@@ -170,6 +170,7 @@ pub(super) fn edit_header(
     if side == "request" && value.eq_ignore_ascii_case(&format!("{{header.{name}}}")) {
         return Ok(());
     }
+
     let edits = &mut document["headers"][side];
     for (_, earlier) in edits.as_object_mut().into_iter().flatten().filter(|_| operation != "add") {
         earlier
@@ -177,6 +178,7 @@ pub(super) fn edit_header(
             .into_iter()
             .for_each(|earlier| earlier.retain(|own, _| !own.eq_ignore_ascii_case(name)));
     }
+
     match operation {
         "remove" => push(&mut edits["remove"], name),
         _ => match &mut edits[operation][name] {

@@ -17,19 +17,24 @@ pub fn successors(before: &[&Value], after: &[&Value]) -> Option<Vec<Vec<usize>>
     if before == after {
         return Some((0..before.len()).map(|place| vec![place]).collect());
     }
-    let (patterns, mut steps) = (Patterns::default(), STEPS_MAX);
+
+    let patterns = Patterns::default();
+    let mut steps = STEPS_MAX;
     let [before, mut after] = [before, after].map(|all| Vec::from_iter(all.iter().map(|it| read(it, &patterns))));
     after.push(ALWAYS);
     let mut excludes = |one: &Condition, other: &Condition| {
         steps = steps.checked_sub(one.leaves().len() * other.leaves().len())?;
         Some(one.excludes(other))
     };
+
     let mut all = Vec::new();
     for (at, own) in before.iter().enumerate() {
-        let (mut known, mut takers) = (vec![own.clone()], Vec::new());
+        let mut known = vec![own.clone()];
+        let mut takers = Vec::new();
         for earlier in &before[..at] {
             known.extend((!excludes(own, earlier)?).then(|| earlier.clone().negated()));
         }
+
         let mut requests = Condition::All(known);
         for (place, rule) in after.iter().enumerate() {
             if !excludes(&requests, rule)? {

@@ -55,7 +55,9 @@ impl<'a> State<'a> {
         let tried = self.tried.as_deref().unwrap_or_default();
         let own = [FILE, DIRECTORY].into_iter().filter(|_| !has_end(tried));
         let pages = handler.get("index_names").map_or(vec!["index.html", "index.txt"], |names| texts(names).collect());
-        let (mut lookup, mut indexes) = (Vec::new(), Vec::new());
+
+        let mut lookup = Vec::new();
+        let mut indexes = Vec::new();
         for name in tried.iter().map(String::as_str).chain(own) {
             let names = match name.strip_prefix(DIRECTORY) {
                 Some("") => pages.iter().copied().filter(|page| !page.contains(".php") && !is_hidden(page)).collect(),
@@ -69,6 +71,7 @@ impl<'a> State<'a> {
             indexes.extend(names);
         }
         lookup.extend(lookup.is_empty().then_some(END));
+
         if handler.pointer("/browse/template_file").is_some() {
             self.site.context.warn(self.site.fault("browse", "has a template, so Roo lists no directory; remove it"));
         } else if handler.get("browse").is_some() && !has_end(tried) {
@@ -78,6 +81,7 @@ impl<'a> State<'a> {
                 .context
                 .warn(self.site.fault("browse", "is left out beside the fallback of `try_files`; remove one"));
         }
+
         for (field, names) in [("lookup", distinct(lookup)), ("index", distinct(indexes))] {
             if !names.is_empty() && names != [FILE, DIRECTORY] {
                 document["files"][field] = names.into();
@@ -176,6 +180,7 @@ impl<'a> State<'a> {
         let query = text(&only["uri"]).strip_prefix("{http.matchers.file.relative}").filter(|_| must_exist);
         let names = texts(&file["try_files"]).map(|name| self.lookup_item(name, query.unwrap_or_default()));
         let names = names.collect::<Result<Vec<_>, _>>().map_err(|fault| site.fault("try_files", fault))?;
+
         if query.is_some() {
             if !is_listed("first_exist*", file["try_policy"].as_str().unwrap_or("first_exist")) {
                 return Err(site.fault("policy", "chooses by size or age, but Roo takes the first file; remove it"));
@@ -192,6 +197,7 @@ impl<'a> State<'a> {
                 }
             };
         }
+
         let is_requested = file.get("root").is_none() && names.iter().all(|name| name == FILE || name == DIRECTORY);
         if is_cosmetic_only(route) {
             if must_exist && is_requested {
@@ -206,19 +212,13 @@ impl<'a> State<'a> {
         if !is_requested {
             return Err(site.fault("file", "tests another file than the requested one, which Roo cannot; remove it"));
         }
+
         let mut inside = self.fork_beside_files()?;
         inside.take(route);
-        let (inside, outside) = (inside.run()?, self.fork_beside_files()?.run()?);
+        let inside = inside.run()?;
+        let outside = self.fork_beside_files()?.run()?;
         let (found, missing) = if must_exist { (inside, outside) } else { (outside, inside) };
-        // Without a final slash, a name matches no directory.
-        let found = rule::edit(found, |mut document| {
-            if rule::directory(&document).is_some() && !names.iter().any(|name| name == DIRECTORY) {
-                document["files"]["lookup"] = json!([FILE]);
-                remove(&mut document["files"], "index");
-            }
-            Ok(document)
-        });
-        self.file_or(found, missing).map(Some)
+        self.file_or(without_directories(found, &names), missing).map(Some)
     }
 
     /// An entry of `try_files`, with the `query` of its rewrite.
@@ -255,25 +255,15 @@ impl<'a> State<'a> {
         if transport["protocol"] != "fastcgi" || route["match"] != json!([{ "path": ["*.php"] }]) {
             return Err(unusual());
         }
+
         let mut scripts = names.iter().filter_map(|name| name.rsplit('/').next()).filter(|name| !name.contains(FILE));
         let index = scripts.rfind(|name| name.ends_with(".php")).unwrap_or("index.php");
-        let tried = self.tried.get_or_insert_default();
-        if has_end(tried) && !tried.iter().any(|name| name.contains(".php")) {
-            let fault = "has a fallback that is no script, so directories and POST requests may reach another file or \
-                         script than in Caddy; give the scripts and the pages a `handle` block each";
-            site.context.warn(site.fault("try_files", fault));
-        }
-        // A directory that an earlier `try_files` has chosen gets its index script.
-        tried.iter_mut().filter(|name| *name == DIRECTORY).for_each(|name| name.push_str(index));
-        for more in [names, &[FILE, DIRECTORY, END].map(String::from)] {
-            if !has_end(tried) {
-                // After a rewrite to a script, one name is that of a file below the script.
-                tried.extend(more.iter().filter(|name| !name.contains(".php/")).cloned());
-            }
-        }
+        self.add_php_lookup(names, index);
+
         // The `root` of `php_fastcgi` is where its server has the scripts.
         let root = if self.root.is_empty() && transport.get("root").is_some() { transport } else { &Value::Null };
-        let (root, mut state) = (self.root_of(root, "php_fastcgi")?, self.fork_beside_files()?);
+        let root = self.root_of(root, "php_fastcgi")?;
+        let mut state = self.fork_beside_files()?;
         state.tried = None;
         let mut php = state.upstream(handler)?;
         if transport.get("root").is_some() {
@@ -287,6 +277,7 @@ impl<'a> State<'a> {
         }
         let rule::Rule { document: php, place, .. } =
             state.answer("php_fastcgi", state.request.sent_to(php))?.remove(0);
+
         // The rest of the site gets the files that are no scripts.
         let mut rules = self.fork()?.run()?;
         rules.last_mut().into_iter().for_each(|rule| rule.place.clone_from(&place));
@@ -304,6 +295,37 @@ impl<'a> State<'a> {
             _ => Err(site.fault("php_fastcgi", "is not followed by a `file_server` of the same root; add one")),
         }))
     }
+
+    /// Adds the choices of `php_fastcgi` to those of an earlier `try_files`.
+    fn add_php_lookup(&mut self, names: &[String], index: &str) {
+        let site = self.site;
+        let tried = self.tried.get_or_insert_default();
+        if has_end(tried) && !tried.iter().any(|name| name.contains(".php")) {
+            let fault = "has a fallback that is no script, so directories and POST requests may reach another file or \
+                         script than in Caddy; give the scripts and the pages a `handle` block each";
+            site.context.warn(site.fault("try_files", fault));
+        }
+
+        // A directory that an earlier `try_files` has chosen gets its index script.
+        tried.iter_mut().filter(|name| *name == DIRECTORY).for_each(|name| name.push_str(index));
+        for more in [names, &[FILE, DIRECTORY, END].map(String::from)] {
+            if !has_end(tried) {
+                // After a rewrite to a script, one name is that of a file below the script.
+                tried.extend(more.iter().filter(|name| !name.contains(".php/")).cloned());
+            }
+        }
+    }
+}
+
+/// Removes the lookup of directories, unless one of the tested `names` has a final slash.
+fn without_directories(rules: Rules, names: &[String]) -> Rules {
+    rule::edit(rules, |mut document| {
+        if rule::directory(&document).is_some() && !names.iter().any(|name| name == DIRECTORY) {
+            document["files"]["lookup"] = json!([FILE]);
+            remove(&mut document["files"], "index");
+        }
+        Ok(document)
+    })
 }
 
 /// Whether it is the route of `php_fastcgi` that adds the final slash of a directory. Roo does that by itself.

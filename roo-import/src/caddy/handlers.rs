@@ -82,6 +82,7 @@ impl<'a> State<'a> {
                 site.fault("try_files", "comes before a rewrite; put it in a `handle` block with its `file_server`")
             );
         }
+
         if let Some(uri) = handler["uri"].as_str() {
             let mut to = self.expand(uri);
             if uri.starts_with('?') {
@@ -90,6 +91,7 @@ impl<'a> State<'a> {
             let to = if to.has_query() { to } else { to.with_query() };
             self.request.rewrite(&to).map_err(|fault| site.fault("rewrite", fault))?;
         }
+
         let literal =
             |state: &Self, value: &Value| state.constant("uri", text(value)).map(|text| pattern::encode(&text));
         if let Some(prefix) = handler.get("strip_path_prefix") {
@@ -104,6 +106,7 @@ impl<'a> State<'a> {
         if let Some(suffix) = handler.get("strip_path_suffix") {
             self.request.replace(&format!("(?i)(.*){}$", pattern::escape(&literal(self, suffix)?)), "$1");
         }
+
         for own in items(&handler["uri_substring"]) {
             site.context.warn(site.fault("uri", "replaces only the first match in the path, and none in the query; add a `rewrite` for each further one"));
             self.request.replace(
@@ -111,6 +114,7 @@ impl<'a> State<'a> {
                 &literal(self, &own["replace"])?.replace('$', "$$"),
             );
         }
+
         for own in items(&handler["path_regexp"]) {
             let find = text(&own["find"]);
             let from = site.context.patterns.for_path(find, pattern::Unit::Character);

@@ -49,16 +49,19 @@ struct EditedHeader<'a> {
 impl State<'_> {
     /// For the edits of `reverse_proxy`, `upstream` is the address that its placeholders stand for.
     pub(super) fn headers(&mut self, edits: &Value, upstream: Option<&str>) -> Result<(), String> {
-        let (site, response) = (self.site, &edits["response"]);
+        let site = self.site;
+        let response = &edits["response"];
         site.check_fields(edits, "request response")?;
         site.check_fields(&edits["request"], "add set delete")?;
         site.check_fields(response, "add set delete deferred require replace")?;
+
         let left_out = |what: &str| {
             site.context.warn(site.fault("header", format!("{what}, and is left out; see `headers.response`")))
         };
         if response.get("replace").is_some() {
             left_out("replaces a part of a response header");
         }
+
         let required = &response["require"];
         let is_default = members(required).count() == 1
             && members(&required["headers"]).next().is_some()
@@ -69,26 +72,20 @@ impl State<'_> {
             None if response["deferred"] == true || is_default => Phase::Deferred(std::cmp::Reverse(self.edits.len())),
             None => Phase::Early,
         };
+
         for (side, own) in members(edits) {
             if side == "response" && !required.is_null() && !is_default {
                 left_out("depends on the response");
                 continue;
             }
-            let written = ["add", "set"].into_iter().flat_map(|operation| {
-                members(&own[operation]).flat_map(move |(name, all)| {
-                    let all = Vec::from_iter(texts(all).map(str::to_owned));
-                    let values = if operation == "add" { all } else { vec![all.join(",")] };
-                    values.into_iter().map(move |value| (operation, name, value))
-                })
-            });
-            for (operation, name, mut value) in
-                written.chain(texts(&own["delete"]).map(|it| ("remove", it, String::new())))
-            {
+
+            for (operation, name, mut value) in operations(own) {
                 if let Some((address, (host, _))) = upstream.and_then(|it| Some((it, it.rsplit_once(':')?))) {
                     value = value.replace("{http.reverse_proxy.upstream.hostport}", address.trim_end_matches(":443"));
                     value = value.replace("{http.reverse_proxy.upstream.host}", host);
                 }
                 site.context.spend(1 + members(&self.fields["headers"]["request"]["set"]).count() / 8)?;
+
                 let operation =
                     if side == "response" && is_default && operation == "set" { "default" } else { operation };
                 let edit = ResponseEdit {
@@ -98,19 +95,28 @@ impl State<'_> {
                     value: self.expand(&value),
                     is_for_files: false,
                 };
-                let checked = match operation {
-                    _ if name.contains('*') => Err("has a wildcard; name each header".to_owned()),
-                    "default" => edit.value.constant().map(drop),
-                    _ if side == "response" => edit.value.with_placeholders().map(drop),
-                    _ if is_usual_forwarding(name, &value) || self.site.origin.is_own_host(name, &edit.value) => Ok(()),
-                    _ => rule::edit_header(&mut self.fields, side, operation, name, &edit.value),
-                };
-                match (side, checked) {
-                    ("response", Ok(())) => self.edits.push(edit),
-                    ("response", Err(fault)) => site.context.warn(site.fault(name, format!("is left out: it {fault}"))),
-                    (_, checked) => checked.map_err(|fault| site.fault(name, fault))?,
-                }
+                self.add_header_edit(side, edit, &value)?;
             }
+        }
+        Ok(())
+    }
+
+    /// Applies an edit of the request, or keeps one of the response. `written` is its value before expansion.
+    fn add_header_edit(&mut self, side: &str, edit: ResponseEdit, written: &str) -> Result<(), String> {
+        let site = self.site;
+        let name = edit.name.as_str();
+        let checked = match edit.operation {
+            _ if name.contains('*') => Err("has a wildcard; name each header".to_owned()),
+            "default" => edit.value.constant().map(drop),
+            _ if side == "response" => edit.value.with_placeholders().map(drop),
+            _ if is_usual_forwarding(name, written) || site.origin.is_own_host(name, &edit.value) => Ok(()),
+            _ => rule::edit_header(&mut self.fields, side, edit.operation, name, &edit.value),
+        };
+
+        match (side, checked) {
+            ("response", Ok(())) => self.edits.push(edit),
+            ("response", Err(fault)) => site.context.warn(site.fault(name, format!("is left out: it {fault}"))),
+            (_, checked) => checked.map_err(|fault| site.fault(name, fault))?,
         }
         Ok(())
     }
@@ -169,6 +175,18 @@ impl State<'_> {
         }
         Ok(())
     }
+}
+
+/// The operation, the header's name and the value of each edit of a request or a response.
+fn operations(edits: &Value) -> impl Iterator<Item = (&'static str, &str, String)> {
+    let written = ["add", "set"].into_iter().flat_map(move |operation| {
+        members(&edits[operation]).flat_map(move |(name, all)| {
+            let all = Vec::from_iter(texts(all).map(str::to_owned));
+            let values = if operation == "add" { all } else { vec![all.join(",")] };
+            values.into_iter().map(move |value| (operation, name, value))
+        })
+    });
+    written.chain(texts(&edits["delete"]).map(|it| ("remove", it, String::new())))
 }
 
 /// Whether Roo sends this request header with the same value by itself.

@@ -67,7 +67,9 @@ impl State<'_> {
     }
 
     fn matcher(&self, name: &str, value: &Value) -> Option<Condition> {
-        let (origin, patterns) = (self.site.origin, &self.site.context.patterns);
+        let origin = self.site.origin;
+        let patterns = &self.site.context.patterns;
+
         match name {
             "host" => any(value.as_array()?.iter().map(|own| covers(text(own), &origin.host).map(Condition::from))),
             "path" => any(value

@@ -43,23 +43,26 @@ pub fn convert_caddy(
     files: &dyn ImportFiles,
     options: &ImportOptions,
 ) -> Result<Import, String> {
-    let (context, http, file) = (Context::new(files, options), &config["apps"]["http"], path.to_string_lossy());
+    let context = Context::new(files, options);
+    let http = &config["apps"]["http"];
+    let file = path.to_string_lossy();
     if members(&http["servers"]).next().is_none() {
         return Err(format!("{file} has no HTTP server; give a Caddyfile with a site, or the output of `caddy adapt`"));
     }
-    for (app, _) in
-        members(&config["apps"]).filter(|(app, _)| !is_listed("http tls pki events", app) && !context.ignores(app))
-    {
-        context.error(format!("{file}: the app {} is not converted; leave it out with --ignore {app}", quoted(app)));
-    }
-    let (mut sites, mut nameless, given) = (Sites::new(), Vec::new(), output::given_hosts(&context)?);
-    let (lines, mut redirected) = (Vec::from_iter(source.lines().map(str::trim)), Vec::new());
+    report_other_apps(&context, &file, config);
+
+    let mut sites = Sites::new();
+    let mut nameless = Vec::new();
+    let given = output::given_hosts(&context)?;
+    let lines = Vec::from_iter(source.lines().map(str::trim));
+    let mut redirected = Vec::new();
     for (_, server) in members(&http["servers"]) {
         let mut hosts = hosts(&context, &file, server)?;
         if items(&server["routes"]).iter().any(|route| matchers::own_hosts(route).next().is_none()) {
             hosts.extend(given.iter().cloned());
             nameless.extend(texts(&server["listen"]).take(usize::from(given.is_empty())));
         }
+
         for (listen, host) in texts(&server["listen"]).flat_map(|listen| hosts.iter().map(move |host| (listen, host))) {
             context.spend(20 + lines.len() / 64)?;
             let (address, port) = listen.rsplit_once(':').unwrap_or_default();
@@ -67,6 +70,7 @@ pub fn convert_caddy(
                 context.error(format!("{file}: the listener {} is left out; write one TCP port", quoted(listen)));
                 continue;
             };
+
             let origin = origin(http, server, host, port);
             let number = port.to_string();
             let (line, lines) =
@@ -74,27 +78,43 @@ pub fn convert_caddy(
             if origin.is_https && origin.port != 443 && host != ANY_HOST && redirects_to_https(server) {
                 redirected.push(origin.clone());
             }
+
             let site = Site { context: &context, server, origin: &origin, file: &file, lines, line };
             if matches!(address.rsplit('/').next(), Some("" | "0.0.0.0" | "[::]")) {
                 let rules = context.for_site(&origin, || rule::or_closed(site.convert(&config["apps"]["tls"])));
                 sites.insert(origin, rules);
             } else {
-                let fix = "remove it, and match `remote_ip` if the site is private";
-                let fault = site.fault(
-                    "bind",
-                    format!("is only for {}, but Roo serves a port on all addresses; {fix}", quoted(listen)),
-                );
+                let fault = site.bind_fault(listen);
                 sites.entry(origin).or_insert_with(|| rule::or_closed(Err(fault)));
             }
         }
     }
-    // Roo's own redirect to HTTPS leads to its main port.
+
+    add_https_redirects(&mut sites, redirected);
+    report_nameless(&context, &file, nameless, &sites);
+    output::write(&context, Proxy::Caddy, &sites, http.to_string().contains(r#""protocol":"fastcgi""#))
+}
+
+fn report_other_apps(context: &Context<'_>, file: &str, config: &Value) {
+    for (app, _) in
+        members(&config["apps"]).filter(|(app, _)| !is_listed("http tls pki events", app) && !context.ignores(app))
+    {
+        context.error(format!("{file}: the app {} is not converted; leave it out with --ignore {app}", quoted(app)));
+    }
+}
+
+/// Redirects HTTP to the HTTPS sites on other ports than 443. Roo's own redirect goes to its main port.
+fn add_https_redirects(sites: &mut Sites, redirected: Vec<Origin>) {
     for Origin { host, port, .. } in redirected {
         if !sites.contains_key(&Origin { host: host.clone(), port: 443, is_https: true }) {
             let redirect = json!({ "redirect": { "to": format!("https://{{host}}:{port}{{path}}"), "status": 308 } });
             sites.entry(Origin { host, port: 80, is_https: false }).or_insert_with(|| rule::always(redirect, ""));
         }
     }
+}
+
+/// Reports the listeners of the sites without a host name. That is an error if there are no other `sites`.
+fn report_nameless(context: &Context<'_>, file: &str, nameless: Vec<&str>, sites: &Sites) {
     for listen in nameless {
         let fault = format!("{file}: the site {} has no host name, and is left out; {GIVE_HOSTS}", quoted(listen));
         if sites.is_empty() {
@@ -104,7 +124,6 @@ pub fn convert_caddy(
             context.warn(fault);
         }
     }
-    output::write(&context, Proxy::Caddy, &sites, http.to_string().contains(r#""protocol":"fastcgi""#))
 }
 
 fn redirects_to_https(server: &Value) -> bool {
@@ -137,7 +156,9 @@ fn hosts(context: &Context<'_>, file: &str, server: &Value) -> Result<BTreeSet<S
     let mut hosts = BTreeSet::new();
     for route in items(&server["routes"]) {
         let own: Vec<_> = matchers::own_hosts(route).collect();
-        let (mut names, mut open, mut invoked) = (own.clone(), vec![&route["handle"]], BTreeSet::new());
+        let mut names = own.clone();
+        let mut open = vec![&route["handle"]];
+        let mut invoked = BTreeSet::new();
         open.extend(items(&route["match"]).iter().map(|set| &set["not"]));
         while let Some(value) = open.pop() {
             let is_inside =
@@ -149,6 +170,7 @@ fn hosts(context: &Context<'_>, file: &str, server: &Value) -> Result<BTreeSet<S
             }
             context.spend(usize::from(!invoked.is_empty()))?;
         }
+
         for name in names {
             match output::host(name) {
                 Some(host) => hosts.extend([host]),
@@ -156,6 +178,7 @@ fn hosts(context: &Context<'_>, file: &str, server: &Value) -> Result<BTreeSet<S
             }
         }
     }
+
     let policies = items(&server["tls_connection_policies"]);
     for name in policies.iter().flat_map(|policy| texts(&policy["match"]["sni"])).filter_map(output::host) {
         if hosts.contains(&format!("*.{}", name.split_once('.').unwrap_or_default().1)) {
@@ -212,6 +235,12 @@ impl Site<'_> {
     /// A sentence about a directive.
     fn fault(&self, word: &str, rest: impl AsRef<str>) -> String {
         format!("{}: {} {}", self.place(word), quoted(word), rest.as_ref())
+    }
+
+    /// The message for a site that listens on only one address.
+    fn bind_fault(&self, listen: &str) -> String {
+        let fix = "remove it, and match `remote_ip` if the site is private";
+        self.fault("bind", format!("is only for {}, but Roo serves a port on all addresses; {fix}", quoted(listen)))
     }
 
     fn unsupported(&self, word: &str) -> Result<(), String> {

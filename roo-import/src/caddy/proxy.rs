@@ -111,6 +111,7 @@ impl State<'_> {
                 ))
             }
         }
+
         let active = &handler["health_checks"]["active"];
         let Some(path) = active.get("uri").or(active.get("path")) else { return };
         let status =
@@ -123,6 +124,7 @@ impl State<'_> {
             ("status", status.map(Value::from)),
         ];
         document["health"] = fields.into_iter().filter_map(|(name, value)| Some((name, value?))).collect();
+
         for (name, values) in members(&active["headers"]) {
             let health = &mut document["health"];
             *(if name.eq_ignore_ascii_case("host") { &mut health["host"] } else { &mut health["headers"][name] }) =
@@ -139,6 +141,7 @@ impl State<'_> {
         if self.request.stage() > 0 || self.tried.is_some() {
             return Err(fault("asks about a rewritten URL"));
         }
+
         let is_usual = |(name, values): (&str, &Value)| {
             is_usual_forwarding(name, text(&values[0]))
                 || is_listed("Host X-Forwarded-Method X-Forwarded-Uri", name) && text(&values[0]).starts_with('{')
@@ -150,6 +153,7 @@ impl State<'_> {
         {
             return Err(fault("gets headers that Roo does not send"));
         }
+
         let [url] = &self.urls(handler)?[..] else { return Err(fault("has several upstreams")) };
         let mut copied = None;
         for response in items(&handler["handle_response"]) {
@@ -164,10 +168,12 @@ impl State<'_> {
             }
         }
         let copied = copied.ok_or_else(|| fault("admits no response"))?;
+
         // Roo removes the client's values itself, and would also remove the copies.
         if let Some(Value::Array(removed)) = self.fields.pointer_mut("/headers/request/remove") {
             removed.retain(|name| !copied.iter().any(|own| own.eq_ignore_ascii_case(text(name))));
         }
+
         let url = format!(
             "{url}{}{}",
             if url.starts_with("unix:") { ":" } else { "" },

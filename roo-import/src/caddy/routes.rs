@@ -119,12 +119,14 @@ impl<'a> State<'a> {
         if self.groups.contains(&text(&route["group"])) || files::adds_final_slash(route) {
             return Ok(None);
         }
+
         let (current, unknown) = self.condition(route);
         self.site.context.spend(self.request.cost(&current) - 1)?;
         let original = self.request.test(&current, &self.site.context.patterns);
         if original == Some(NEVER) && self.tried.is_none() {
             return Ok(None);
         }
+
         // After `try_files`, Caddy tests the file that was chosen.
         let tests_chosen = self.tried.is_some() && current.tests_path();
         let is_fallback = |name: &String| !name.contains("{path}") && !Condition::exact(name).excludes(&current);
@@ -133,6 +135,7 @@ impl<'a> State<'a> {
         let unknown = unknown.or_else(|| {
             is_lost.then(|| self.site.fault("rewrite", format!("precedes a matcher that {AFTER_REWRITE}")))
         });
+
         let has_headers = items(&route["handle"]).iter().any(|handler| handler["handler"] == "headers");
         if let Some(fault) = unknown.as_ref().filter(|_| is_cosmetic_only(route)) {
             if has_headers {
@@ -145,6 +148,7 @@ impl<'a> State<'a> {
                          put the matcher first in a `route` block to get the same in both";
             self.site.context.warn(self.site.fault("try_files", fault));
         }
+
         let condition = original.filter(|_| !is_lost).unwrap_or(ALWAYS);
         if condition == ALWAYS {
             return unknown.map_or_else(|| self.enter(route), Err);
@@ -152,6 +156,7 @@ impl<'a> State<'a> {
         if branches.len() >= RULES_MAX {
             return Err(format!("{}: the site has more than {RULES_MAX} matchers; simplify it", self.site.place("")));
         }
+
         if condition != NEVER {
             let mut state = self.fork()?;
             state.request.assume(condition.clone());

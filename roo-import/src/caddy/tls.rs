@@ -21,6 +21,7 @@ impl Site<'_> {
         if !self.origin.is_https {
             return;
         }
+
         let warn = |rest: &str| self.context.warn(self.fault("tls", rest));
         let connection = self.connection_policy().unwrap_or(&Value::Null);
         if let Some(name) = connection["default_sni"].as_str().or(connection["fallback_sni"].as_str()) {
@@ -29,6 +30,7 @@ impl Site<'_> {
         if connection.get("certificate_selection").is_some() {
             return warn("names a certificate, but Roo would order one; add it with `roo cert import`");
         }
+
         let is_own = |policy: &&Value| policy["subjects"].is_null() || self.is_among(&policy["subjects"]);
         let policy = items(&tls_app["automation"]["policies"]).iter().find(is_own).unwrap_or(&Value::Null);
         let issuer = &policy["issuers"][0];
@@ -40,6 +42,7 @@ impl Site<'_> {
         } else if let Some(ca) = issuer["ca"].as_str().filter(|ca| !ca.contains("//acme-v02.api.letsencrypt.org/")) {
             warn(&format!("orders from {}, and Roo from Let's Encrypt; run Roo with --acme-directory", quoted(ca)));
         }
+
         if issuer["challenges"].get("dns").is_some() {
             self.context.note("each node needs --acme-dns in place of Caddy's DNS provider".into());
         }

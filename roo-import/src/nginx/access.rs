@@ -31,9 +31,11 @@ impl State<'_> {
         if self.is_subrequest {
             return self.content();
         }
+
         let AccessList { allowed, denied, allows_rest } = clients(&self.all(&["allow", "deny"]))?;
         let list = |networks: &[IpNet]| networks.iter().map(IpNet::to_string).collect::<Value>();
-        let (mut guards, mut password) = (self.limits()?, self.password()?);
+        let mut guards = self.limits()?;
+        let mut password = self.password()?;
         if let Some(forward) = self.forward_auth()? {
             // A client that needs no login could send the headers that name the user.
             if let Some(any) = self.get("satisfy").filter(|it| it.has("any"))
@@ -45,6 +47,7 @@ impl State<'_> {
             }
             password.get_or_insert_default()["forward"] = forward;
         }
+
         let mut without_password = NEVER;
         if password.is_some() && self.is("satisfy", "any") {
             let within = |all: &[IpNet]| if all.is_empty() { NEVER } else { Condition::Field("clients", list(all)) };
@@ -60,6 +63,7 @@ impl State<'_> {
                 guards["deny_clients"] = list(&denied);
             }
         }
+
         self.context.spend(allowed.len() + denied.len())?;
         password.into_iter().for_each(|auth| guards["auth"] = auth);
         self.guards = guards;

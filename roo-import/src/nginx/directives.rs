@@ -81,8 +81,11 @@ pub(super) fn is_harmless(name: &str) -> bool {
 pub(super) fn check(context: &Context<'_>, block: &[Directive]) -> Result<(), String> {
     context.spend(block.len())?;
     for directive in block {
-        let (name, first) = (directive.name.as_str(), directive.arg(0));
-        let (reported, value) = (REPORTED.iter().find(|it| is_listed(it.0, name)), first.to_ascii_lowercase());
+        let name = directive.name.as_str();
+        let first = directive.arg(0);
+        let reported = REPORTED.iter().find(|it| is_listed(it.0, name));
+        let value = first.to_ascii_lowercase();
+
         match name {
             IGNORED => context.warn(directive.fault(format!("leaves out {}", quoted(first)))),
             "real_ip_header" if value == "proxy_protocol" => {

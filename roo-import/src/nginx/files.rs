@@ -23,8 +23,10 @@ impl<'a> State<'a> {
     /// The directory, and the request with its path below that. `None` without `root` and `alias`.
     pub(super) fn place(&self) -> Result<Option<(String, Request)>, String> {
         let Some(source) = self.all(&["root", "alias"]).pop() else { return Ok(None) };
-        let (mut request, written) = (self.request.clone(), self.expand(source.arg(0)).at_host(&self.origin.host));
+        let mut request = self.request.clone();
+        let written = self.expand(source.arg(0)).at_host(&self.origin.host);
         let constant = || written.constant().map_err(|fault| source.fault(fault));
+
         let root = match self.alias_owner().map(|owner| (owner, modifier_and_path(owner))) {
             None => constant()?,
             Some((_, ("~" | "~*", expression))) => {
@@ -53,6 +55,7 @@ impl<'a> State<'a> {
                 }
             }
         };
+
         Ok(Some((rule::absolute(&root).map_err(|fault| source.fault(fault))?, request)))
     }
 
@@ -72,18 +75,21 @@ impl<'a> State<'a> {
     pub(super) fn files(self, tried: Option<&'a Directive>) -> Outcome {
         let mut items = tried.map_or_else(|| vec![PATH.into(), DIRECTORY.into()], |tried| self.tried_files(tried));
         let Some((root, request)) = self.place()?.filter(|_| !items.is_empty()) else { return self.missing(tried) };
+
         let mut files = self.with_response_headers(request.sent_to(json!({ "to": format!("file:{root}") })));
         self.add_types(&mut files);
         if self.is("etag", "off") {
             rule::edit_header(&mut files, "response", "remove", "ETag", &Template::default())?;
         }
         files["files"]["headers"] = files.pointer("/headers/response").cloned().unwrap_or_default();
+
         if let Some((line, page)) = self.all(&["error_page"]).into_iter().find_map(|it| Some((it, not_found_page(it)?)))
         {
             if page != "/404.html" {
                 files["files"]["not_found"] = page.into();
             }
-            let (location, start) = (self.location(), modifier_and_path(self.location()).1);
+            let location = self.location();
+            let start = modifier_and_path(self.location()).1;
             let has_own_root = ["root", "alias"].iter().any(|name| named(&location.block, name).next().is_some());
             if location.name == "location" && has_own_root && !page.starts_with(start) {
                 self.context
@@ -93,11 +99,14 @@ impl<'a> State<'a> {
         if self.get("internal").is_some() {
             files[lookup::INTERNAL] = true.into();
         }
+
         // nginx has seen that an index file exists.
         if self.request.is_index() && items.iter().any(|item| item == PATH) {
             return self.answer(files);
         }
-        let (missing, may_be_directory) = (self.missing(tried)?, self.request.may_be_directory());
+
+        let missing = self.missing(tried)?;
+        let may_be_directory = self.request.may_be_directory();
         items.retain(|item| item != DIRECTORY || may_be_directory);
         let has_directories = items.iter().any(|item| item == DIRECTORY);
         if may_be_directory || items != [PATH] {
@@ -106,6 +115,7 @@ impl<'a> State<'a> {
         if has_directories && self.is("autoindex", "on") {
             files["files"]["list"] = true.into();
         }
+
         let cause = tried.unwrap_or(self.location());
         let mut rules = rule::edit(missing.clone(), |other| self.or_else(&files, &other, cause));
         rules.iter_mut().for_each(|rule| rule.place = self.location().place());
@@ -140,6 +150,7 @@ impl<'a> State<'a> {
         let cause = written.first().copied().unwrap_or(self.location());
         // Unlike `/$`, this does not make each file another spelling of a guarded directory.
         let is_directory = self.context.patterns.get("[^/]$").map_or(NEVER, |file| Condition::Regex(file).negated());
+
         for (at, name) in names.iter().enumerate() {
             if name.starts_with('/') && !missing.iter().any(|it| rule::refuses(&it.document)) {
                 break;
@@ -147,10 +158,12 @@ impl<'a> State<'a> {
                 self.context.warn(cause.fault(format!("leaves out {}; write a file name", quoted(name))));
                 continue;
             }
+
             let mut state = self.within(&ALWAYS)?;
             state.request.add_index(name);
             let step = state.request.rewrites.last().cloned().unwrap_or_default();
             let index = Index { name, step, is_last: at + 1 == names.len(), cause, missing };
+
             let mut branches = Vec::new();
             for found in rule::or_closed(state.restart()) {
                 self.context.spend(10 * rules.len())?;
@@ -164,10 +177,12 @@ impl<'a> State<'a> {
                 {
                     continue;
                 }
+
                 let with = |has_slash| rule::edit(rules.clone(), |own| self.with_index(own, &index, &found, has_slash));
                 let known = |leaf: &Condition| Some(if leaf.excludes(&is_directory) { NEVER } else { leaf.clone() });
                 let only_directories = Condition::all(found.when.map(&known).into_iter().chain([is_directory.clone()]));
-                let (with_slash, without) = (with(true), with(false));
+                let with_slash = with(true);
+                let without = with(false);
                 if with_slash.iter().zip(&without).any(|(a, b)| a.document != b.document) {
                     branches.push((only_directories, Ok(with_slash)));
                 }
@@ -181,7 +196,8 @@ impl<'a> State<'a> {
     /// A path without a final slash only needs the name, for the redirect to its directory.
     fn with_index(&self, own: Value, index: &Index<'_>, found: &Rule, has_slash: bool) -> Result<Value, String> {
         let Index { name, step, is_last, cause, missing } = index;
-        let (items, other) = (lookup::items(&own), &found.document);
+        let items = lookup::items(&own);
+        let other = &found.document;
         let Some(at) = items.iter().position(|item| *item == DIRECTORY) else { return Ok(own) };
         let is_next_item = *is_last && items.get(at + 1).is_some_and(|next| next.strip_prefix('/') == Some(name));
         let is_fallback = |rule: &Rule| rule.document == *other;
@@ -191,6 +207,7 @@ impl<'a> State<'a> {
         {
             return Ok(own);
         }
+
         let mut expected = lookup::rewrites(&own).to_vec();
         expected.insert(self.request.stage().min(expected.len()), step.clone());
         let is_unchanged = lookup::rewrites(other) == expected;
@@ -205,6 +222,7 @@ impl<'a> State<'a> {
         } else {
             None
         };
+
         let is_only_choice =
             own.pointer("/files/index").is_none() && missing.iter().all(|it| rule::refuses(&it.document));
         let differs = |how: &str| {
@@ -248,11 +266,13 @@ impl<'a> State<'a> {
         let lacks_extension =
             modifier == "=" && path.rsplit('/').next().is_some_and(|it| !it.is_empty() && !it.contains('.'));
         let sets_default = named(&self.location().block, "default_type").next().is_some();
+
         if let Some(charset) = self.other_charset() {
             for (extension, name) in TEXT_TYPES {
                 document["files"]["types"][extension] = format!("text/{name}; charset={}", charset.arg(0)).into();
             }
         }
+
         match own.first().filter(|_| stock.is_empty()) {
             Some(types) if entries.clone().next().is_some() => {
                 self.context.warn(
@@ -266,6 +286,7 @@ impl<'a> State<'a> {
             _ if document.pointer("/headers/response/set/Content-Type").is_some() => {}
             _ => document["headers"]["response"]["set"]["Content-Type"] = default.into(),
         }
+
         for entry in entries {
             entry.args.iter().for_each(|name| document["files"]["types"][name] = entry.name.as_str().into());
         }

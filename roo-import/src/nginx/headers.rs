@@ -6,6 +6,7 @@ use serde_json::Value;
 
 use super::State;
 use super::proxy::milliseconds;
+use super::syntax::Directive;
 use crate::rule::{self, edit_header};
 use crate::template::{Piece, Template};
 use crate::{general, is_listed, quoted};
@@ -23,30 +24,32 @@ const USUAL: &str = "$remote_addr $proxy_add_x_forwarded_for $scheme $host $http
 /// Roo describes the request to an auth service in its own headers.
 const FOR_AUTH_SERVICES: &str = "host x-original-* x-forwarded-* x-real-ip x-scheme x-auth-request-redirect early-data";
 
+/// One edit of a response header, as a directive writes it.
+struct HeaderEdit<'a> {
+    directive: &'a Directive,
+    operation: &'static str,
+    name: &'a str,
+    value: &'a str,
+}
+
 impl State<'_> {
     pub(super) fn with_response_headers(&self, mut document: Value) -> Value {
         if rule::refuses(&document) && document["respond"].get("body").is_none() || self.is_subrequest {
             return document;
         }
+
         if self.is("gzip", "on") || self.is("brotli", "on") {
             document["compress"] = true.into();
         }
-        let (has_files, lifetime) = (rule::directory(&document).is_some(), self.lifetime());
+        let has_files = rule::directory(&document).is_some();
+        let lifetime = self.lifetime();
         if lifetime.is_some() {
             self.context.add_to_site(general::EXPIRES);
         }
-        let mut edits = Vec::from_iter(
-            self.get("expires").zip(lifetime.as_deref()).map(|(it, value)| (it, "set", "Cache-Control", value)),
-        );
-        edits.extend(self.all(&["add_header"]).into_iter().map(|it| (it, "add", it.arg(0), it.arg(1))));
-        for more in self.all(&["more_set_headers", "more_clear_headers"]) {
-            let pairs = more.args.iter().map(|pair| pair.split_once(':').unwrap_or((pair, "")));
-            edits.extend(
-                pairs.map(|(name, value)| (more, if value.trim().is_empty() { "remove" } else { "set" }, name, value)),
-            );
-        }
-        for (directive, operation, name, value) in edits {
-            let (mut value, lower) = (self.expand(value), name.to_ascii_lowercase());
+
+        for HeaderEdit { directive, operation, name, value } in self.response_edits(lifetime.as_deref()) {
+            let mut value = self.expand(value);
+            let lower = name.to_ascii_lowercase();
             let is_lifetime =
                 lower == "cache-control" && value.start().contains("max-age") && !value.start().contains("max-age=0");
             if is_lifetime
@@ -58,6 +61,7 @@ impl State<'_> {
                     directive.fault("also lets clients cache the upstream's errors; send it from the application"),
                 );
             }
+
             let (operation, name) = match lower.as_str() {
                 _ if value.0.is_empty() && operation == "add" => continue,
                 _ if name.trim().contains(' ') && operation == "remove" => continue,
@@ -76,11 +80,30 @@ impl State<'_> {
                 }
                 _ => (operation, name),
             };
+
             if let Err(fault) = edit_header(&mut document, "response", operation, name, &value) {
                 self.context.warn(directive.fault(format!("of {} is left out: it {fault}", quoted(name))));
             }
         }
         document
+    }
+
+    /// The edits in the order in which they apply. `lifetime` is the `Cache-Control` of `expires`.
+    fn response_edits<'s>(&'s self, lifetime: Option<&'s str>) -> Vec<HeaderEdit<'s>> {
+        let mut edits = Vec::new();
+        if let Some((directive, value)) = self.get("expires").zip(lifetime) {
+            edits.push(HeaderEdit { directive, operation: "set", name: "Cache-Control", value });
+        }
+        for directive in self.all(&["add_header"]) {
+            edits.push(HeaderEdit { directive, operation: "add", name: directive.arg(0), value: directive.arg(1) });
+        }
+        for directive in self.all(&["more_set_headers", "more_clear_headers"]) {
+            for (name, value) in directive.args.iter().map(|pair| pair.split_once(':').unwrap_or((pair, ""))) {
+                let operation = if value.trim().is_empty() { "remove" } else { "set" };
+                edits.push(HeaderEdit { directive, operation, name, value });
+            }
+        }
+        edits
     }
 
     /// The `Cache-Control` of `expires`.
@@ -106,9 +129,11 @@ impl State<'_> {
         module: &str,
         authority: &str,
     ) -> Result<(), String> {
-        let (mut has_host, mut seen) = (self.is_subrequest, BTreeSet::<String>::new());
+        let mut has_host = self.is_subrequest;
+        let mut seen = BTreeSet::<String>::new();
         for header in self.all(&[&format!("{module}_set_header")]) {
-            let (name, written) = (header.arg(0), header.arg(1));
+            let name = header.arg(0);
+            let written = header.arg(1);
             let warn = |how: &str| self.context.warn(header.fault(format!("of {} {how}", quoted(name))));
             let is_forwarding = is_listed(FORWARDING, &name.to_ascii_lowercase());
             if is_forwarding && is_listed(USUAL, written)
@@ -118,12 +143,14 @@ impl State<'_> {
             {
                 continue;
             }
+
             has_host |= name.eq_ignore_ascii_case("host");
             let text = written.replace("$proxy_host", authority).replace("$x_forwarded_scheme", "$scheme");
             let value = self.expand(&text.replace("$request_method", "{method}"));
             if self.origin.is_own_host(name, &value) {
                 continue;
             }
+
             let placeholders = value.with_placeholders();
             let is_copy = placeholders.as_ref().is_ok_and(|it| it.eq_ignore_ascii_case(&format!("{{header.{name}}}")));
             if is_forwarding && (is_copy || placeholders.is_err()) {
@@ -136,6 +163,7 @@ impl State<'_> {
             if is_lost && written != "$ssl_early_data" {
                 warn("removes the header: Roo has no such value");
             }
+
             // nginx sends a repeated header twice, and Roo would keep the last value.
             let lower = name.to_ascii_lowercase();
             let (operation, value) = match is_lost || value.0.is_empty() {
@@ -149,6 +177,7 @@ impl State<'_> {
             };
             edit_header(document, "request", operation, name, &value).map_err(|fault| header.fault(fault))?;
         }
+
         if !has_host && module == "proxy" {
             document["headers"]["request"]["set"]["Host"] = authority.into();
         }

@@ -52,6 +52,10 @@ fn has_pass_directive(location: &Directive) -> bool {
     location.block.iter().any(|directive| directive.name.ends_with("_pass"))
 }
 
+fn with_modifiers<'a>(locations: &[&'a Directive], modifiers: &[&str]) -> impl Iterator<Item = &'a Directive> {
+    locations.iter().copied().filter(move |it| modifiers.contains(&modifier_and_path(it).0))
+}
+
 impl<'a> State<'a> {
     /// Searches the location for the current path, and goes on in it.
     pub(super) fn search(mut self) -> Outcome {
@@ -108,43 +112,17 @@ impl<'a> State<'a> {
         parent: &'a Directive,
         outer: &[&'a Directive],
     ) -> Result<(Vec<Candidate<'a>>, Vec<Candidate<'a>>), String> {
-        let is_webroot = |it: &Directive| {
-            let path = modifier_and_path(it).1.replace(['\\', '^'], "");
-            path.trim_end_matches('/') == ACME_PATH
-                && named(&it.block, "root").chain(named(&it.block, "alias")).count() > 0
-        };
-        let (webroots, all): (Vec<_>, Vec<_>) = named(&parent.block, "location").partition(|it| is_webroot(it));
-        if !webroots.is_empty() {
-            self.context.add_to_site(general::WEBROOT);
-        }
-        self.context.spend(all.len() + all.len().min(RULES_MAX).pow(2) / 64)?;
-        if all.len() > RULES_MAX {
-            return Err(parent.fault(format!("has more than {RULES_MAX} locations; split the site")));
-        }
-        if let Some(odd) = all
-            .iter()
-            .find(|it| it.args.len() > 2 || !["", "=", "^~", "~", "~*", "@"].contains(&modifier_and_path(it).0))
-        {
-            return Err(odd.fault("is not valid; write a path, or one of = ^~ ~ ~* and a path"));
-        }
-        let with =
-            |modifiers: &'static [&str]| all.iter().copied().filter(|it| modifiers.contains(&modifier_and_path(it).0));
+        let all = self.locations_in(parent)?;
+        let with = |modifiers: &'static [&'static str]| with_modifiers(&all, modifiers);
         let chain = |location: &'a Directive| [outer, &[location]].concat();
         let starts = |location: &Directive| Condition::starts(&pattern::encode(modifier_and_path(location).1));
         let inside = |region: &Condition, (own, target): Candidate<'a>| (Condition::all([region.clone(), own]), target);
-        let exact = |location| {
-            (Condition::exact(&pattern::encode(modifier_and_path(location).1)), Target::Location(chain(location)))
-        };
-        let (mut decisive, mut open): (Vec<_>, _) = (with(&["="]).map(exact).collect(), Vec::new());
-        for location in with(&["", "=", "^~"]).filter(|it| has_pass_directive(it)) {
-            let (path, blocks) = (modifier_and_path(location).1, chain(location));
-            let is_hidden = !self.is_internal && blocks.iter().any(|it| named(&it.block, "internal").count() > 0);
-            let target = if is_hidden { Target::Location(blocks) } else { Target::FinalSlash(blocks) };
-            let bare =
-                path.strip_suffix('/').filter(|bare| with(&["", "=", "^~"]).all(|it| modifier_and_path(it).1 != *bare));
-            decisive.extend(bare.map(|bare| (Condition::exact(&pattern::encode(bare)), target)));
-        }
-        let (mut prefixes, mut for_expressions): (Vec<_>, _) = (with(&["", "^~"]).collect(), ALWAYS);
+
+        let mut decisive = self.exact_candidates(&all, outer);
+        let mut open = Vec::new();
+        let mut for_expressions = ALWAYS;
+
+        let mut prefixes: Vec<_> = with(&["", "^~"]).collect();
         prefixes.sort_by_key(|location| Reverse(modifier_and_path(location).1.len()));
         for (at, location) in prefixes.iter().copied().enumerate() {
             let (nested, mut rest) = self.candidates(location, &chain(location))?;
@@ -154,6 +132,7 @@ impl<'a> State<'a> {
                 (stops || !nested.is_empty()) && modifier_and_path(it).1.starts_with(modifier_and_path(location).1)
             });
             let longest = Condition::all([starts(location), Condition::any(longer.map(|it| starts(it))).negated()]);
+
             decisive.extend(nested.into_iter().map(|candidate| inside(&longest, candidate)));
             if stops && outer.is_empty() {
                 decisive.extend(rest.drain(..).map(|candidate| inside(&longest, candidate)));
@@ -162,6 +141,7 @@ impl<'a> State<'a> {
             }
             open.extend(rest.into_iter().map(|candidate| inside(&starts(location), candidate)));
         }
+
         for location in with(&["~", "~*"]) {
             let text = expression(modifier_and_path(location)).unwrap_or_default();
             let Some(own) = self.path_condition(&text) else {
@@ -178,6 +158,52 @@ impl<'a> State<'a> {
             );
         }
         Ok((decisive, open))
+    }
+
+    /// Validates and returns the locations directly in `parent`, without the web roots for ACME.
+    fn locations_in(&self, parent: &'a Directive) -> Result<Vec<&'a Directive>, String> {
+        let is_webroot = |it: &Directive| {
+            let path = modifier_and_path(it).1.replace(['\\', '^'], "");
+            path.trim_end_matches('/') == ACME_PATH
+                && named(&it.block, "root").chain(named(&it.block, "alias")).count() > 0
+        };
+        let (webroots, all): (Vec<_>, Vec<_>) = named(&parent.block, "location").partition(|it| is_webroot(it));
+        if !webroots.is_empty() {
+            self.context.add_to_site(general::WEBROOT);
+        }
+
+        self.context.spend(all.len() + all.len().min(RULES_MAX).pow(2) / 64)?;
+        if all.len() > RULES_MAX {
+            return Err(parent.fault(format!("has more than {RULES_MAX} locations; split the site")));
+        }
+        if let Some(odd) = all
+            .iter()
+            .find(|it| it.args.len() > 2 || !["", "=", "^~", "~", "~*", "@"].contains(&modifier_and_path(it).0))
+        {
+            return Err(odd.fault("is not valid; write a path, or one of = ^~ ~ ~* and a path"));
+        }
+        Ok(all)
+    }
+
+    /// The exact locations, and then the paths of proxied locations without their final slash.
+    fn exact_candidates(&self, all: &[&'a Directive], outer: &[&'a Directive]) -> Vec<Candidate<'a>> {
+        let chain = |location: &'a Directive| [outer, &[location]].concat();
+        let exact = |location| {
+            (Condition::exact(&pattern::encode(modifier_and_path(location).1)), Target::Location(chain(location)))
+        };
+        let mut candidates: Vec<_> = with_modifiers(all, &["="]).map(exact).collect();
+
+        for location in with_modifiers(all, &["", "=", "^~"]).filter(|it| has_pass_directive(it)) {
+            let path = modifier_and_path(location).1;
+            let blocks = chain(location);
+            let is_hidden = !self.is_internal && blocks.iter().any(|it| named(&it.block, "internal").count() > 0);
+            let target = if is_hidden { Target::Location(blocks) } else { Target::FinalSlash(blocks) };
+            let bare = path
+                .strip_suffix('/')
+                .filter(|bare| with_modifiers(all, &["", "=", "^~"]).all(|it| modifier_and_path(it).1 != *bare));
+            candidates.extend(bare.map(|bare| (Condition::exact(&pattern::encode(bare)), target)));
+        }
+        candidates
     }
 
     /// Also reads a `(?!…)` after a fixed start, and the usual expression for hidden files.
@@ -199,11 +225,15 @@ impl<'a> State<'a> {
 
     /// Goes on in the last of these locations, or in the server.
     pub(super) fn enter(mut self, blocks: Vec<&'a Directive>) -> Outcome {
-        (self.blocks, self.is_rewritten, self.guards, self.skips_auth) = (blocks, false, json!({}), false);
+        self.blocks = blocks;
+        self.is_rewritten = false;
+        self.guards = json!({});
+        self.skips_auth = false;
         let location = self.location();
         if modifier_and_path(location).0 != "@" || self.searches == 1 {
             self.body_limit = self.get("client_max_body_size");
         }
+
         if let Some(internal) = self.get("internal").filter(|_| !self.is_internal) {
             // The others are the targets of error pages, rewrites and subrequests.
             if modifier_and_path(location).0 != "=" && !modifier_and_path(location).1.contains("php") {
@@ -218,10 +248,12 @@ impl<'a> State<'a> {
         if self.blocks.is_empty() {
             return self.check_access();
         }
+
         for block in self.blocks.clone() {
             directives::check(self.context, &block.block)?;
             expression(modifier_and_path(block)).iter().for_each(|text| self.capture(text));
         }
+
         let Some(limit) = named(&location.block, "limit_except").next() else { return self.run(&location.block) };
         let methods = limit.args.join(" ").to_ascii_uppercase();
         // nginx runs no `return` or `rewrite` for the other methods.

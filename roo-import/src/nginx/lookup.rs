@@ -92,6 +92,7 @@ impl State<'_> {
         if first["files"]["headers"]["add"]["Set-Cookie"].is_array() {
             warn("joins the repeated `Set-Cookie` of a file into one header; set the cookies in the application");
         }
+
         let target = target(first, second).filter(|_| second.get("to").is_some() && root(first).is_some());
         let (path, query, from) = target.ok_or_else(|| cause.fault(NOT_SUPPORTED))?;
         let mut document = match rule::forwards(second) {
@@ -100,6 +101,7 @@ impl State<'_> {
             false => Some(first.clone()),
         }
         .ok_or_else(|| cause.fault(NOT_SUPPORTED))?;
+
         let mut own: Vec<_> = items(first).into_iter().map(str::to_owned).collect();
         let mut theirs = match (root(second), rule::is_php(second)) {
             (None, true) => vec![format!("/{}", text(&second["fastcgi"]["index"]))],
@@ -109,52 +111,84 @@ impl State<'_> {
         if let Some(scripts) = second["fastcgi"]["scripts"].as_str() {
             document = scripts.split('|').fold(document, admit_script);
         }
-        for item in theirs.iter_mut().filter(|item| item.contains(".php") && rule::is_php(second)) {
-            let script = &item[..item.find(".php").unwrap_or_default() + 4];
-            let (start, script) = script.strip_prefix(PATH).map_or(("^", script), |end| ("", end));
-            document = admit_script(document, &format!("{start}{}$", pattern::escape(script)));
-            let Some(query) = query.as_deref() else { continue };
-            if query.is_empty() || query.ends_with('?') {
-                warn("drops the request's query, but Roo passes it to the script");
-            }
-            match query.trim_end_matches('?') {
-                "" => {}
-                // An item has either a query or a PATH_INFO, and no groups.
-                query if query.contains('$') || item.ends_with(PATH) => {
-                    let query = query.replace(PATH, if from.starts_with("^/") { "/$1" } else { "$1" });
-                    let all = [rewrites(first), &[json!({ "from": from, "to": format!("${{0}}?{query}") })]].concat();
-                    document["rewrite"] = all.into();
-                    if own.iter().any(|item| item == DIRECTORY) || rule::is_php(first) {
-                        warn("adds to the query, which Roo also does for a script that exists");
-                    }
+        if rule::is_php(second) {
+            for item in theirs.iter_mut().filter(|item| item.contains(".php")) {
+                let script = &item[..item.find(".php").unwrap_or_default() + 4];
+                let (start, script) = script.strip_prefix(PATH).map_or(("^", script), |end| ("", end));
+                document = admit_script(document, &format!("{start}{}$", pattern::escape(script)));
+                if let Some(query) = query.as_deref()
+                    && let Some(rewrite) = self.add_script_query(item, query, from, first, cause)
+                {
+                    document["rewrite"] = rewrite;
                 }
-                query => *item = format!("{item}?{query}"),
             }
+        } else {
+            theirs = self.relative_items(theirs, first, second, cause);
         }
-        if !rule::is_php(second) {
-            let below = root(second).zip(root(first)).and_then(|(theirs, own)| theirs.strip_prefix(own));
-            let below = below.filter(|it| it.is_empty() || it.starts_with('/'));
-            if below.is_none() && !theirs.is_empty() {
-                warn("falls back to another directory, which Roo does not; move the file");
-            }
-            theirs.retain(|item| !item.contains(".php") && (item != DIRECTORY || below == Some("")));
-            theirs = theirs.iter().filter_map(|it| Some(format!("{}{it}", below?))).collect();
-        }
+
         if theirs.iter().any(|item| item == DIRECTORY) && !own.iter().any(|item| item == DIRECTORY) {
             copy(&mut document["files"], &second["files"], &["index"]);
         }
         theirs.retain(|item| !own.contains(item));
         if theirs.iter().any(|item| !item.contains(PATH)) && !rule::forwards(second) {
-            let headers = if path == PATH { &second["headers"]["response"] } else { &second["files"]["headers"] };
-            if !has_fallback(&document) {
-                document["headers"] = json!({ "response": headers });
-            }
-            self.compare_headers(&document, headers, cause);
+            self.add_fallback_headers(&mut document, second, &path, cause);
             copy(&mut document, second, &[INTERNAL]);
         }
+
         own.extend(theirs);
         document["files"]["lookup"] = own.into();
         self.with_guards_of(document, second, cause)
+    }
+
+    /// Appends `query` to a script's `item`. If an item cannot hold it, returns the rewrites of `first` and one that adds it.
+    fn add_script_query(
+        &self,
+        item: &mut String,
+        query: &str,
+        from: &str,
+        first: &Value,
+        cause: &Directive,
+    ) -> Option<Value> {
+        let warn = |message: &str| self.context.warn(cause.fault(message));
+        if query.is_empty() || query.ends_with('?') {
+            warn("drops the request's query, but Roo passes it to the script");
+        }
+
+        match query.trim_end_matches('?') {
+            "" => {}
+            // An item has either a query or a PATH_INFO, and no groups.
+            query if query.contains('$') || item.ends_with(PATH) => {
+                let query = query.replace(PATH, if from.starts_with("^/") { "/$1" } else { "$1" });
+                let all = [rewrites(first), &[json!({ "from": from, "to": format!("${{0}}?{query}") })]].concat();
+                if items(first).contains(&DIRECTORY) || rule::is_php(first) {
+                    warn("adds to the query, which Roo also does for a script that exists");
+                }
+                return Some(all.into());
+            }
+            query => *item = format!("{item}?{query}"),
+        }
+        None
+    }
+
+    /// Makes the items of `second` relative to the root of `first`. Drops scripts, and files outside that root.
+    fn relative_items(&self, mut theirs: Vec<String>, first: &Value, second: &Value, cause: &Directive) -> Vec<String> {
+        let below = root(second).zip(root(first)).and_then(|(theirs, own)| theirs.strip_prefix(own));
+        let below = below.filter(|it| it.is_empty() || it.starts_with('/'));
+        if below.is_none() && !theirs.is_empty() {
+            self.context.warn(cause.fault("falls back to another directory, which Roo does not; move the file"));
+        }
+
+        theirs.retain(|item| !item.contains(".php") && (item != DIRECTORY || below == Some("")));
+        theirs.iter().filter_map(|it| Some(format!("{}{it}", below?))).collect()
+    }
+
+    /// Gives `document` the response headers with which `second` serves the fallback page at `path`.
+    fn add_fallback_headers(&self, document: &mut Value, second: &Value, path: &str, cause: &Directive) {
+        let headers = if path == PATH { &second["headers"]["response"] } else { &second["files"]["headers"] };
+        if !has_fallback(document) {
+            document["headers"] = json!({ "response": headers });
+        }
+        self.compare_headers(document, headers, cause);
     }
 
     /// `document` with the upstream of `other`, and without its guards. `None` if it has another upstream.
@@ -239,54 +273,71 @@ pub(super) fn finish(mut document: Value) -> Value {
         // Otherwise the 404 for the file's own path would cover it here.
         document["auth"] = "none".into();
     }
-    let (has_fallback, is_php) = (has_fallback(&document), rule::is_php(&document));
+
+    let has_fallback = has_fallback(&document);
     let mut files = remove(&mut document, "files").unwrap_or_default();
     match remove(&mut files, "headers") {
-        Some(own) if has_fallback => {
-            let (mut own, others) = (values(&own), values(&document["headers"]["response"]));
-            for name in others.keys() {
-                own.entry(name).or_insert(if name == "cache-control" { "no-cache" } else { "" }.into());
-            }
-            // A file has a Cache-Control of Roo's, to which the others' would be added.
-            let is_added = |name: &str| {
-                name == "cache-control" && document.pointer("/headers/response/set/Cache-Control").is_none()
-            };
-            own.retain(|name, value| others.get(name) != Some(value) || is_added(name));
-            // This replaces the `Vary` that Roo gives a file.
-            if let Some(Value::String(vary)) = own.get_mut("vary").filter(|it| !text(it).contains("Accept-Encoding")) {
-                vary.push_str(if vary.is_empty() { "Accept-Encoding" } else { ", Accept-Encoding" });
-            }
-            own.into_iter().for_each(|(name, value)| files["headers"][name] = value);
-        }
+        Some(own) if has_fallback => set_file_headers(&mut files, &own, &document),
         Some(own) => document["headers"] = json!({ "response": own }),
         None => {}
     }
     if document.get("headers") == Some(&json!({ "response": null })) {
         remove(&mut document, "headers");
     }
+
     if let Some(written) = remove(&mut files, "lookup") {
-        let script = document["fastcgi"]["index"].as_str().unwrap_or("index.php");
-        let index: Vec<_> = texts(&files["index"]).collect();
-        let lookup: Vec<_> = texts(&written).filter(|item| *item != DIRECTORY || !index.is_empty()).collect();
-        let (front, only_front) = (format!("/{script}"), format!("^/{}$", pattern::escape(script)));
-        let is_default = match &lookup[..] {
-            [PATH, DIRECTORY] => !rule::forwards(&document),
-            [PATH] => rule::forwards(&document) && !is_php,
-            [PATH, DIRECTORY, last] => *last == front && index == [script],
-            [PATH, last] => *last == front && document["fastcgi"]["scripts"] == only_front,
-            _ => false,
-        };
-        let has_default_index =
-            if is_php { is_default || index == [script, "index.html"] } else { index == ["index.html"] };
-        let ends = is_php && lookup.last().is_none_or(|last| !last.contains(".php") || last.starts_with(PATH));
-        let lookup: Vec<_> = lookup.into_iter().chain(ends.then_some("=404")).map(str::to_owned).collect();
-        lookup.into_iter().filter(|_| !is_default).for_each(|item| push(&mut files["lookup"], item));
-        if has_default_index {
-            remove(&mut files, "index");
-        }
+        set_lookup(&mut files, &written, &document);
     }
+
     if members(&files).next().is_some() {
         document["files"] = files;
     }
     document
+}
+
+/// Writes the headers in which the edits for files, `own`, differ from the document's edits for its fallback.
+fn set_file_headers(files: &mut Value, own: &Value, document: &Value) {
+    let mut own = values(own);
+    let others = values(&document["headers"]["response"]);
+    for name in others.keys() {
+        own.entry(name).or_insert(if name == "cache-control" { "no-cache" } else { "" }.into());
+    }
+
+    // A file has a Cache-Control of Roo's, to which the others' would be added.
+    let is_added =
+        |name: &str| name == "cache-control" && document.pointer("/headers/response/set/Cache-Control").is_none();
+    own.retain(|name, value| others.get(name) != Some(value) || is_added(name));
+
+    // This replaces the `Vary` that Roo gives a file.
+    if let Some(Value::String(vary)) = own.get_mut("vary").filter(|it| !text(it).contains("Accept-Encoding")) {
+        vary.push_str(if vary.is_empty() { "Accept-Encoding" } else { ", Accept-Encoding" });
+    }
+    own.into_iter().for_each(|(name, value)| files["headers"][name] = value);
+}
+
+/// Writes the lookup unless it is Roo's default, and removes index files that are the default.
+fn set_lookup(files: &mut Value, written: &Value, document: &Value) {
+    let is_php = rule::is_php(document);
+    let script = document["fastcgi"]["index"].as_str().unwrap_or("index.php");
+    let index: Vec<_> = texts(&files["index"]).collect();
+    let lookup: Vec<_> = texts(written).filter(|item| *item != DIRECTORY || !index.is_empty()).collect();
+    let front = format!("/{script}");
+    let only_front = format!("^/{}$", pattern::escape(script));
+
+    let is_default = match &lookup[..] {
+        [PATH, DIRECTORY] => !rule::forwards(document),
+        [PATH] => rule::forwards(document) && !is_php,
+        [PATH, DIRECTORY, last] => *last == front && index == [script],
+        [PATH, last] => *last == front && document["fastcgi"]["scripts"] == only_front,
+        _ => false,
+    };
+
+    let has_default_index =
+        if is_php { is_default || index == [script, "index.html"] } else { index == ["index.html"] };
+    let ends = is_php && lookup.last().is_none_or(|last| !last.contains(".php") || last.starts_with(PATH));
+    let lookup: Vec<_> = lookup.into_iter().chain(ends.then_some("=404")).map(str::to_owned).collect();
+    lookup.into_iter().filter(|_| !is_default).for_each(|item| push(&mut files["lookup"], item));
+    if has_default_index {
+        remove(files, "index");
+    }
 }

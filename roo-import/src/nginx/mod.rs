@@ -39,7 +39,10 @@ pub fn convert_nginx(
     options: &ImportOptions,
 ) -> Result<Import, String> {
     let context = Context::new(files, options);
-    let (mut reader, mut http, mut has_main) = (Reader::new(&context), Http::default(), false);
+    let mut reader = Reader::new(&context);
+    let mut http = Http::default();
+    let mut has_main = false;
+
     for (path, text) in sources {
         for directive in reader.load(path, text)? {
             match directive.name.as_str() {
@@ -57,6 +60,7 @@ pub fn convert_nginx(
     if http.servers.is_empty() {
         return Err("the configuration has no `server` block for HTTP; import the output of `nginx -T`".into());
     }
+
     let is_managed = |server: &Directive| named(&server.block, "set").any(|set| set.arg(0) == "$forward_scheme");
     if !has_main && http.servers.iter().any(is_managed) {
         http.settings
@@ -67,6 +71,7 @@ pub fn convert_nginx(
                 .into(),
         );
     }
+
     output::write(&context, Proxy::Nginx, &servers::sites(&context, &http)?, php::is_used(&http.servers))
 }
 

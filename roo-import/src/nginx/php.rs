@@ -30,6 +30,7 @@ impl<'a> State<'a> {
         if let Some(limit) = self.blocks.last().filter(|block| block.name == "limit_except") {
             return Err(limit.fault("makes nginx send the script as a file; add `deny all`"));
         }
+
         let mut document = self.with_response_headers(self.upstream(pass, "fastcgi", &self.constant(pass, 0)?)?);
         let mut file_name = "$request_filename";
         for param in self.all(&["fastcgi_param"]) {
@@ -39,6 +40,7 @@ impl<'a> State<'a> {
                 (name, _) => document["fastcgi"]["params"][name] = self.constant(param, 1)?.into(),
             }
         }
+
         let alias = self.all(&["root", "alias"]).pop().filter(|source| source.name == "alias");
         let place = if alias.is_none() || file_name == "$request_filename" { self.place()? } else { None };
         let (root, request) = place.map_or((None, self.request.clone()), |(root, request)| (Some(root), request));
@@ -46,6 +48,7 @@ impl<'a> State<'a> {
             alias.filter(|_| root.is_none()).map(|it| it.arg(0)).or(root.as_deref()).unwrap_or("$document_root");
         let expanded = file_name.replace("$request_filename", "$document_root$fastcgi_script_name");
         let expanded = expanded.replace("$realpath_root", directory).replace("$document_root", directory);
+
         let path = |text: &str| {
             let path = self.expand(text).at_host(&self.origin.host).constant().and_then(|path| rule::absolute(&path));
             path.map_err(|_| {
@@ -58,9 +61,11 @@ impl<'a> State<'a> {
         let Some(scripts) = expanded.strip_suffix("$fastcgi_script_name").map(path).transpose()? else {
             let script = path(&expanded)?;
             let (directory, name) = script.rsplit_once('/').unwrap_or_default();
-            (document["fastcgi"]["root"], document["fastcgi"]["index"]) = (directory.into(), name.into());
+            document["fastcgi"]["root"] = directory.into();
+            document["fastcgi"]["index"] = name.into();
             return self.answer(self.request.sent_to(document));
         };
+
         if let Some(alias) = alias.filter(|_| request.stage() > self.request.stage()) {
             let fault = "makes Roo leave the location's path out of SCRIPT_NAME; set the application's base URL";
             self.context.warn(alias.fault(fault));
@@ -70,6 +75,7 @@ impl<'a> State<'a> {
         }
         document["files"]["root"] = root.unwrap_or(scripts).into();
         let document = request.sent_to(document);
+
         let run = |state: Self| match tried.filter(|_| state.request.stage() == 0) {
             Some(tried) => Ok(rule::edit(state.missing(Some(tried))?, |other| state.or_else(&document, &other, tried))),
             None => state.answer(document.clone()),

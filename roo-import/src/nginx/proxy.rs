@@ -11,7 +11,8 @@ use crate::{general, is_listed, pattern, quoted};
 
 impl State<'_> {
     pub(super) fn proxy(mut self, pass: &Directive) -> Outcome {
-        let (module, url) = (pass.name.trim_end_matches("_pass"), self.expand(pass.arg(0)));
+        let module = pass.name.trim_end_matches("_pass");
+        let url = self.expand(pass.arg(0));
         let (scheme, rest) = url.start().split_once("://").unwrap_or((module, url.start()));
         let (address, path) = match rest.strip_prefix("unix:").map(|socket| socket.find(':')) {
             Some(end) => end.map_or((rest, ""), |end| (&rest[..end + 5], &rest[end + 6..])),
@@ -23,12 +24,14 @@ impl State<'_> {
         if address.is_empty() || path.is_empty() && !target.0.first().is_none_or(is_path) {
             url.constant().map_err(|fault| pass.fault(fault))?;
         }
+
         let scheme = match scheme.to_ascii_lowercase().as_str() {
             "http" => "http",
             "https" | "grpcs" => "https",
             "grpc" => "h2c",
             _ => return Err(pass.fault("has no URL; write one such as http://localhost:3000")),
         };
+
         match modifier_and_path(self.location()) {
             _ if target.0.is_empty() => {}
             // With a variable, the URL has the whole target.
@@ -44,6 +47,7 @@ impl State<'_> {
             }
             _ => return Err(pass.fault("has a path that cannot replace that of its location; use `rewrite … break`")),
         }
+
         let mut document = self.request.sent_to(self.upstream(pass, scheme, address)?);
         self.add_request_headers(
             &mut document,
@@ -59,6 +63,13 @@ impl State<'_> {
         if let Some(body) = self.get("proxy_pass_request_body").filter(|it| it.has("off") && !self.is_subrequest) {
             self.context.warn(body.fault("is left out, so the upstream gets the body"));
         }
+        self.add_location_rewrite(&mut document, pass, address, path);
+        self.answer(self.with_response_headers(document))
+    }
+
+    /// Converts `proxy_redirect` and its default. `address` and `path` are those of the URL in `pass`.
+    fn add_location_rewrite(&self, document: &mut Value, pass: &Directive, address: &str, path: &str) {
+        let module = pass.name.trim_end_matches("_pass");
         let redirects = self.all(&["proxy_redirect"]);
         let has_default = !pass.arg(0).contains('$') && document["headers"]["request"]["set"]["Host"] == address;
         let mut rewrites_location = has_default && redirects.iter().all(|it| it.has("default"));
@@ -70,6 +81,7 @@ impl State<'_> {
                     .warn(redirect.fault("is left out, so redirects keep the upstream's URL; see `rewrite_location`"));
             }
         }
+
         if rewrites_location {
             document["rewrite_location"] = true.into();
             // A nested location inherits the replacement of the outer one's `proxy_pass`.
@@ -78,7 +90,6 @@ impl State<'_> {
                 self.context.add_to_site(general::LOCATION);
             }
         }
-        self.answer(self.with_response_headers(document))
     }
 
     /// Whether a `proxy_redirect` does what `rewrite_location` does. `path` is that of `proxy_pass`.
@@ -124,6 +135,7 @@ impl State<'_> {
             Some(group) => self.group(group, &url)?,
             None => json!({ "to": url(address)? }),
         };
+
         let own = |name: &str| format!("{}{name}", pass.name.trim_end_matches("pass"));
         let timeouts = [
             ("connect_timeout", "connect_timeout"),
@@ -137,12 +149,14 @@ impl State<'_> {
                 other => document[field] = rule::duration(other),
             }
         }
+
         // Roo has one idle timeout for both directions of a body, so the longest holds.
         let of = |name: &str| self.get(name).and_then(|timeout| milliseconds(timeout.arg(0))).unwrap_or(60_000);
         let longest = of("send_timeout").max(of("client_body_timeout")).max(of(&own("send_timeout")));
         if longest > of(&own("read_timeout")).max(60_000) {
             document["body_timeout"] = rule::duration(longest);
         }
+
         if let Some(charset) = self.other_charset() {
             self.context.warn(charset.fault("is not added to the upstream's responses; send it from the application"));
         }
@@ -158,7 +172,9 @@ impl State<'_> {
 
     fn group(&self, group: &Directive, url: &dyn Fn(&str) -> Result<String, String>) -> Result<Value, String> {
         self.context.spend(group.block.len())?;
-        let (mut servers, mut balance) = (Vec::new(), None);
+
+        let mut servers = Vec::new();
+        let mut balance = None;
         for line in &group.block {
             match (line.name.as_str(), line.arg(0)) {
                 ("server", _) if line.has("down") => {}
@@ -177,6 +193,7 @@ impl State<'_> {
                 _ => self.context.warn(line.fault("is left out; the upstream is balanced round-robin")),
             }
         }
+
         let most = servers.iter().map(|(_, weight)| *weight).max().unwrap_or(1);
         let is_even = servers.iter().all(|(_, weight)| *weight == most);
         let weighted = |(url, weight): (String, u64)| match is_even {

@@ -69,12 +69,15 @@ impl<'a> State<'a> {
 
     /// Goes on from an `if` that tests whether the requested file exists.
     fn by_file(&self, step: &'a Directive, test: &str, script: Script<'a>) -> Outcome {
-        let (mut state, mut rest) = (self.within(&ALWAYS)?, script.clone());
+        let mut state = self.within(&ALWAYS)?;
+        let mut rest = script.clone();
         state.followed.push(step);
         let inside = state.execute(step, &mut rest).transpose().unwrap_or_else(|| state.resume(rest))?;
-        let (outside, is_negated) = (self.within(&ALWAYS)?.resume(script)?, test.starts_with('!'));
+        let outside = self.within(&ALWAYS)?.resume(script)?;
+        let is_negated = test.starts_with('!');
         let (found, missing) = if is_negated { (outside, inside) } else { (inside, outside) };
         self.context.spend(10 * found.len() * missing.len())?;
+
         let branch = |found: rule::Rule| {
             let mut own = found.document;
             if let Some(Value::Array(items)) = own.pointer_mut("/files/lookup") {
@@ -87,6 +90,7 @@ impl<'a> State<'a> {
             if self.blocks.is_empty() && !rule::forwards(&own) {
                 remove(&mut own, "max_body_bytes");
             }
+
             let joined =
                 |other: Value| match lookup::root(&own) {
                     Some(_) => self.or_else(&own, &other, step),
@@ -257,6 +261,7 @@ impl<'a> State<'a> {
             exact.as_ref().map(|text| format!("^{}$", pattern::escape(text))).or(expression((operator, value)))?;
         let subject = self.expand(subject).at_host(&self.origin.host);
         let pattern = || self.context.patterns.get(&text);
+
         match &subject.0[..] {
             [] | [Piece::Text(_)] => Some(pattern()?.matches(subject.start()).into()),
             [path] if *path == Piece::path(self.request.stage()) => self.path_condition(&text),
@@ -277,7 +282,8 @@ impl<'a> State<'a> {
                 Some(Condition::Field("clients", json!([exact?.parse::<std::net::IpAddr>().ok()?])))
             }
             [Piece::Placeholder(name)] => {
-                let (name, pattern) = (name.strip_prefix("header.")?, pattern()?);
+                let name = name.strip_prefix("header.")?;
+                let pattern = pattern()?;
                 let header = |value: Value| Condition::Field("headers", json!({ name: value }));
                 let regex = pattern::for_header(&pattern, pattern::Unit::Byte);
                 let present = header(exact.map_or_else(|| json!({ "regex": regex }), Value::from));

@@ -18,38 +18,25 @@ struct Listener<'a> {
 }
 
 pub(super) fn sites<'a>(context: &'a Context<'a>, http: &'a Http) -> Result<Sites, String> {
-    let (mut sites, mut used, given) = (Sites::new(), BTreeSet::new(), output::given_hosts(context)?);
+    let mut sites = Sites::new();
+    let mut used = BTreeSet::new();
+    let given = output::given_hosts(context)?;
     let is_named = |host: &&String| http.servers.iter().any(|server| is_for(context, server, host));
     let named_hosts: Vec<_> = given.iter().filter(is_named).collect();
+
     for (port, listeners) in listeners(context, http) {
         let has_ssl =
             |it: &Listener<'_>| it.listen.has("ssl") || named(&it.server.block, "ssl").any(|ssl| ssl.has("on"));
         let is_https = listeners.iter().any(has_ssl);
-        let mut by_host = BTreeMap::new();
-        for listener in &listeners {
-            for host in hosts(listener.server) {
-                context.spend(10)?;
-                by_host.entry(host).or_insert(listener);
-            }
-        }
-        let marked = listeners.iter().find(|it| it.listen.has("default_server") || it.listen.has("default"));
-        let default = marked.or(listeners.first()).filter(|it| !hosts(it.server).any(|host| is_public_name(&host)));
-        let nameless = || listeners.iter().find(|it| names(it.server).all(|name| matches!(name, "_" | "")));
-        let catch_all = marked.or(default).or_else(nameless).filter(|_| given.iter().any(|host| host == ANY_HOST));
-        by_host.extend(catch_all.map(|listener| (ANY_HOST.to_owned(), listener)));
-        for host in given.iter().filter(|host| *host != ANY_HOST) {
-            let by_wildcard = host.match_indices('.').find_map(|(at, _)| by_host.get(&format!("*{}", &host[at..])));
-            let own = by_wildcard.copied().or_else(|| listeners.iter().find(|it| is_for(context, it.server, host)));
-            if let Some(listener) = own.or(default.filter(|_| !named_hosts.contains(&host))) {
-                by_host.entry(host.clone()).or_insert(listener);
-            }
-        }
+        let by_host = listeners_by_host(context, &listeners, &given, &named_hosts)?;
+
         // nginx serves an address only by the servers that name it, so the others are not public there.
         let is_loopback = |address: &str| address.starts_with("127.") || matches!(address, "[::1]" | "localhost");
         let mut by_address = BTreeMap::<_, Vec<_>>::new();
         for listener in listeners.iter().filter(|it| it.address.is_some_and(|address| !is_loopback(address))) {
             by_address.entry(listener.address).or_default().push(listener);
         }
+
         for (host, listener) in by_host {
             context.spend(by_address.values().map(Vec::len).sum())?;
             let serves = |all: &[&Listener<'_>]| {
@@ -60,6 +47,7 @@ pub(super) fn sites<'a>(context: &'a Context<'a>, http: &'a Http) -> Result<Site
             // Its guards would be lost.
             let taken = listeners.iter().filter(|it| host == ANY_HOST && !std::ptr::eq(it.server, listener.server));
             let taken = taken.map(|it| it.server).find(|server| pattern(server).is_some());
+
             let origin = Origin { host, port, is_https };
             let outcome = match Some(listener).filter(|it| it.address.is_some()).or(bound) {
                 Some(Listener { listen, .. }) => Err(listen.fault(format!(
@@ -76,6 +64,44 @@ pub(super) fn sites<'a>(context: &'a Context<'a>, http: &'a Http) -> Result<Site
             sites.insert(origin, rule::or_closed(outcome));
         }
     }
+
+    report_unserved(context, http, &used, &sites);
+    Ok(sites)
+}
+
+/// Chooses among the listeners of one port. `given` are the hosts of `--host`, and `named_hosts` those that a server names.
+fn listeners_by_host<'l, 'a>(
+    context: &Context<'_>,
+    listeners: &'l [Listener<'a>],
+    given: &[String],
+    named_hosts: &[&String],
+) -> Result<BTreeMap<String, &'l Listener<'a>>, String> {
+    let mut by_host = BTreeMap::new();
+    for listener in listeners {
+        for host in hosts(listener.server) {
+            context.spend(10)?;
+            by_host.entry(host).or_insert(listener);
+        }
+    }
+
+    let marked = listeners.iter().find(|it| it.listen.has("default_server") || it.listen.has("default"));
+    let default = marked.or(listeners.first()).filter(|it| !hosts(it.server).any(|host| is_public_name(&host)));
+    let nameless = || listeners.iter().find(|it| names(it.server).all(|name| matches!(name, "_" | "")));
+    let catch_all = marked.or(default).or_else(nameless).filter(|_| given.iter().any(|host| host == ANY_HOST));
+    by_host.extend(catch_all.map(|listener| (ANY_HOST.to_owned(), listener)));
+
+    for host in given.iter().filter(|host| *host != ANY_HOST) {
+        let by_wildcard = host.match_indices('.').find_map(|(at, _)| by_host.get(&format!("*{}", &host[at..])));
+        let own = by_wildcard.copied().or_else(|| listeners.iter().find(|it| is_for(context, it.server, host)));
+        if let Some(listener) = own.or(default.filter(|_| !named_hosts.contains(&host))) {
+            by_host.entry(host.clone()).or_insert(listener);
+        }
+    }
+    Ok(by_host)
+}
+
+/// Reports the servers that no site uses, and those with a name that no route can have.
+fn report_unserved(context: &Context<'_>, http: &Http, used: &BTreeSet<*const Directive>, sites: &Sites) {
     for server in &http.servers {
         let fault = server.fault(format!("has no host name of its own, and is left out; {GIVE_HOSTS}"));
         match (used.contains(&std::ptr::from_ref(server)), pattern(server)) {
@@ -93,7 +119,6 @@ pub(super) fn sites<'a>(context: &'a Context<'a>, http: &'a Http) -> Result<Site
             (false, _) => context.error(fault),
         }
     }
-    Ok(sites)
 }
 
 /// By port. Those on all addresses come first, and IPv4 before IPv6.

@@ -109,9 +109,11 @@ impl<'a> Reader<'a> {
             let fault = format!("blocks and includes are nested more than {DEPTH_MAX} deep; look for an include loop");
             return Err(lexer.fault(lexer.line, &fault));
         }
+
         let mut directives = Vec::new();
         loop {
-            let (mut words, mut line) = (Vec::new(), None);
+            let mut words = Vec::new();
+            let mut line = None;
             while let Some(word) = lexer.word()? {
                 line.get_or_insert(lexer.line);
                 words.push(word);
@@ -122,6 +124,7 @@ impl<'a> Reader<'a> {
                     );
                 }
             }
+
             let (end, line) = match (lexer.chars.next(), line, opened) {
                 (Some(end @ (';' | '{')), Some(line), _) => (end, line),
                 (_, Some(line), _) => return Err(lexer.fault(line, "the directive does not end; add `;`")),
@@ -129,6 +132,7 @@ impl<'a> Reader<'a> {
                 (None, _, Some(line)) => return Err(lexer.fault(line, "the block does not end; add `}`")),
                 (Some(other), ..) => return Err(lexer.fault(lexer.line, &format!("unexpected `{other}`; remove it"))),
             };
+
             let name = words.remove(0);
             let block = match end {
                 '{' if name.ends_with("_by_lua_block") => lexer.skip_code().map(|()| Vec::new())?,
@@ -170,17 +174,21 @@ impl<'a> Reader<'a> {
             }
             Err(_) => Vec::new(),
         };
+
         self.context.spend(self.dump.len() / 64)?;
         self.includes += found.len().max(1);
         if self.includes > INCLUDES_MAX {
             return Err(include.fault(format!("is one of more than {INCLUDES_MAX}; import the configuration in parts")));
         }
+
         for path in &found {
             if self.context.ignores(&path.to_string_lossy()) {
-                let (args, file) = (vec![path.to_string_lossy().into_owned()], include.file.clone());
+                let args = vec![path.to_string_lossy().into_owned()];
+                let file = include.file.clone();
                 block.push(Directive { name: IGNORED.into(), args, block: Vec::new(), file, line: include.line });
                 continue;
             }
+
             if self.open.contains(path) {
                 return Err(include.fault(format!("of {} forms a loop; remove it", quoted(name))));
             }
@@ -188,6 +196,7 @@ impl<'a> Reader<'a> {
             let text = text.map_err(|fault| format!("{}: {fault}", include.place()))?;
             block.extend(self.file(path, &text, depth + 1)?);
         }
+
         let is_pattern = name.contains(['*', '?', '[']);
         match stock_include(name) {
             _ if !found.is_empty() || is_pattern && !self.dump.is_empty() => {}

@@ -54,7 +54,8 @@ fn is_anchored(hir: &Hir) -> bool {
 /// For the matches of `hir` that end at one of `ends`: where those start that lie within `name`, and for the others,
 /// expressions for their part before the slash that precedes `name`.
 fn match_backwards(hir: &Hir, name: &[u8], mut ends: Positions) -> (Positions, Vec<Hir>) {
-    let (mut starts, mut before) = (0, Vec::new());
+    let mut starts = 0;
+    let mut before = Vec::new();
     let positions = (0..=name.len()).filter(move |at| ends >> at & 1 == 1);
     let mut add = |start: &[Hir], rests: Vec<Hir>| {
         for whole in rests.into_iter().map(|rest| Hir::concat([start, &[rest]].concat())) {
@@ -63,14 +64,12 @@ fn match_backwards(hir: &Hir, name: &[u8], mut ends: Positions) -> (Positions, V
             }
         }
     };
+
     match hir.kind() {
         HirKind::Empty => starts = ends,
         HirKind::Look(Look::Start) => {}
         HirKind::Look(Look::End) => starts = ends & 1 << name.len(),
-        HirKind::Look(_) => {
-            let is_word = |at: usize| name.get(at).is_some_and(|byte| byte.is_ascii_alphanumeric() || *byte == b'_');
-            starts = positions.filter(|at| is_word(at.wrapping_sub(1)) != is_word(*at)).map(|at| 1 << at).sum();
-        }
+        HirKind::Look(_) => starts = positions.filter(|at| is_word_boundary(name, *at)).map(|at| 1 << at).sum(),
         HirKind::Literal(text) => positions.for_each(|at| match text.0.strip_suffix(&name[..at]) {
             Some([start @ .., b'/']) => add(&[], vec![Hir::literal(start)]),
             _ if name[..at].ends_with(&text.0) => starts |= 1 << (at - text.0.len()),
@@ -99,8 +98,9 @@ fn match_backwards(hir: &Hir, name: &[u8], mut ends: Positions) -> (Positions, V
             starts = if *min == 0 { ends } else { 0 };
             for count in 1..=max.unwrap_or(u32::MAX).min(64) {
                 let (own, rests) = match_backwards(sub, name, ends);
-                let (left_min, left_max) = (min.saturating_sub(count), max.map(|max| max - count));
-                add(&[Hir::repetition(Repetition { min: left_min, max: left_max, ..all.clone() })], rests);
+                let remaining =
+                    Repetition { min: min.saturating_sub(count), max: max.map(|max| max - count), ..all.clone() };
+                add(&[Hir::repetition(remaining)], rests);
                 starts |= if count >= *min { own } else { 0 };
                 if own == 0 || own == ends && count >= *min {
                     break;
@@ -110,6 +110,11 @@ fn match_backwards(hir: &Hir, name: &[u8], mut ends: Positions) -> (Positions, V
         }
     }
     (starts, before)
+}
+
+fn is_word_boundary(name: &[u8], at: usize) -> bool {
+    let is_word = |at: usize| name.get(at).is_some_and(|byte| byte.is_ascii_alphanumeric() || *byte == b'_');
+    is_word(at.wrapping_sub(1)) != is_word(at)
 }
 
 fn has(class: &Class, byte: u8) -> bool {
