@@ -216,10 +216,8 @@ async fn follow(
         let ids = listed.iter().map(|container| container.id.clone()).collect();
         let groups = replicas::group(listed.clone());
         publish(publisher, listed, &host_networks, &ending, exited, diagnoses);
-        let snapshot = publisher.borrow().clone();
-        served.update(&ids, routed_containers(&snapshot, &groups)).await;
-        // Frees the copy of the list and the snapshot before the pause.
-        drop((groups, snapshot));
+        let routed = routed_containers(&publisher.borrow(), groups);
+        served.update(&ids, routed).await;
 
         backoff.reset();
         tokio::select! {
@@ -233,7 +231,7 @@ async fn follow(
 }
 
 /// The ids of the containers whose service has routes.
-fn routed_containers(snapshot: &Snapshot, groups: &BTreeMap<String, Vec<Listed>>) -> Vec<String> {
+fn routed_containers(snapshot: &Snapshot, groups: BTreeMap<String, Vec<Listed>>) -> Vec<String> {
     let routed = snapshot.services.iter().filter(|service| !service.routes.is_empty());
     let routed = routed.filter_map(|service| groups.get(&service.name)).flatten();
     routed.map(|container| container.id.clone()).collect()
