@@ -39,7 +39,8 @@ impl<'a> State<'a> {
             }
             Some(_) if self.is_rewritten => return Err(source.fault("follows a rewrite; use `root`")),
             Some((owner, (_, start))) => {
-                let (alias, start) = (constant()?, pattern::encode(start));
+                let alias = constant()?;
+                let start = pattern::encode(start);
                 match alias.strip_suffix(&start) {
                     // Without a rewrite, scripts keep their public path in SCRIPT_NAME.
                     Some(root) if php::is_used(&owner.block) => root.to_owned(),
