@@ -55,7 +55,8 @@ impl Drop for ResetQueued {
 
 /// Returns when the lock is lost, the outbox cannot be read, or the node stops.
 async fn report(notifier: &Notifier, locks: &Locks, lock: &Lock, stopping: &CancellationToken) {
-    let (monitor, key) = (&notifier.monitor, keys::notify());
+    let monitor = &notifier.monitor;
+    let key = keys::notify();
     let Ok(entry) = monitor.store.get(&key, ReadLevel::Linearizable).await else { return };
     let mut stored: Outbox = entry.and_then(|entry| serde_json::from_slice(&entry.value).ok()).unwrap_or_default();
     let mut outbox = stored.clone();
