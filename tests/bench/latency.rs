@@ -5,7 +5,7 @@
 //! client is a process of its own, which looks when it happens to.
 
 use std::path::Path;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use anyhow::{Context as _, Result, ensure};
 use futures_util::future::try_join_all;
@@ -22,6 +22,15 @@ use crate::support::context::Context;
 const CLIENTS: u32 = 32;
 /// The part of nginx's maximum that is asked for.
 const LOAD: f64 = 0.7;
+
+/// The clients start on the upstream's core, so until all of them run, a request mostly waits for their start-up.
+const WARM_UP: Duration = Duration::from_secs(2);
+
+/// A request that succeeded.
+struct Timing {
+    start: SystemTime,
+    micros: u64,
+}
 
 /// Measures Roo, nginx and HAProxy, if `fronts` begins with them; gives a part of a section in Markdown. The other peers
 /// cannot sustain this load.
@@ -54,12 +63,17 @@ pub async fn run(options: &Options, context: &Context, fronts: &[Front]) -> Resu
 async fn paced(front: &Front, rate: f64, duration: Duration, context: &Context) -> Result<Vec<u64>> {
     let arguments = ["-c1".to_owned(), format!("--rps={rate}")];
     let logs: Vec<_> = (0..CLIENTS).map(|client| context.path(&format!("latencies.{client}"))).collect();
-    let clients = logs.iter().map(|log| load(front, &arguments, duration, log));
-    Ok(try_join_all(clients).await?.concat())
+
+    let warm = SystemTime::now() + WARM_UP;
+    let clients = logs.iter().map(|log| load(front, &arguments, WARM_UP + duration, log));
+    let requests = try_join_all(clients).await?.into_iter().flatten();
+
+    let measured = warm..warm + duration;
+    Ok(requests.filter(|request| measured.contains(&request.start)).map(|request| request.micros).collect())
 }
 
-/// Asks `front` by one h2load with these arguments; how long each request took, in microseconds.
-async fn load(front: &Front, arguments: &[String], duration: Duration, log: &Path) -> Result<Vec<u64>> {
+/// Asks `front` by one h2load with these arguments.
+async fn load(front: &Front, arguments: &[String], duration: Duration, log: &Path) -> Result<Vec<Timing>> {
     if log.exists() {
         std::fs::remove_file(log)?;
     }
@@ -71,11 +85,17 @@ async fn load(front: &Front, arguments: &[String], duration: Duration, log: &Pat
     let output = output.await.context("the load generator does not end")?.context("the load generator")?;
     ensure!(output.status.success(), "h2load: {}", String::from_utf8_lossy(&output.stderr));
     let lines = std::fs::read_to_string(log)?;
-    let times: Vec<u64> = lines.lines().filter_map(answered).collect();
+    let times: Vec<Timing> = lines.lines().filter_map(timing).collect();
     // The end cuts what is under way.
     let failed = lines.lines().count() - times.len();
     ensure!(!times.is_empty() && failed <= CLIENTS as usize, "{failed} requests to {} failed", front.name);
     Ok(times)
+}
+
+fn timing(line: &str) -> Option<Timing> {
+    let (start, _) = line.split_once('\t')?;
+    let start = SystemTime::UNIX_EPOCH + Duration::from_micros(start.parse().ok()?);
+    Some(Timing { start, micros: answered(line)? })
 }
 
 fn seconds(duration: Duration) -> u64 {
