@@ -46,8 +46,8 @@ impl From<io::Error> for Truncated {
 }
 
 impl TransformedBody {
-    /// An estimate of a compressor, for the memory budget.
-    pub(crate) const MEMORY_BYTES: usize = 1 << 20;
+    /// An estimate of the output buffer, for the memory budget. Compressors have a quota of their own.
+    pub(crate) const MEMORY_BYTES: usize = 64 << 10;
 
     pub(super) fn new(transform: Box<dyn BodyTransform>) -> TransformedBody {
         TransformedBody {
