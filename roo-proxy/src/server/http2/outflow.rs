@@ -153,7 +153,7 @@ impl Outflow {
         context: &Context<'_>,
         stream: &mut SendStream<Bytes>,
     ) -> Poll<Result<(), h2::Error>> {
-        while let Some(mut queue) = self.queue.take_if(|_| self.writer.poll_turn(context).is_ready()) {
+        while let Some(mut queue) = self.queue.take_if(|queue| self.writer.poll_turn(context, queue.bytes).is_ready()) {
             let bytes = queue.bytes.min(self.quota.turn_bytes.get());
             self.wrote(bytes);
             queue.send(stream, bytes)?;

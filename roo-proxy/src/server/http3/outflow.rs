@@ -10,13 +10,10 @@ use bytes::{Buf, Bytes};
 use quinn::{SendStream, WriteError};
 
 use super::connection::Connection;
-use crate::server::multiplexed::Writer;
+use crate::server::multiplexed::{SMALL_BYTES_MAX, Writer};
 
 /// Within quinn's buffer, a response is overtaken by up to so many bytes for each step of urgency.
 const OVERTAKEN_BYTES: u64 = 512 << 10;
-
-/// Headers, events and short responses up to this size need no turn while the send window has a reserve.
-const SMALL_BYTES_MAX: usize = 2 << 10;
 
 pub(super) struct Outflow {
     pub(super) send: SendStream,
@@ -72,7 +69,7 @@ impl Outflow {
                     State::AwaitsTurn
                 }
                 State::AwaitsTurn => {
-                    ready!(self.writer.poll_turn(context));
+                    ready!(self.writer.poll_turn(context, self.queued_bytes()));
                     let bytes = ready!(self.poll_write_turn(context, connection))?;
                     self.wrote(connection, bytes);
                     State::Unblocked
@@ -92,6 +89,7 @@ impl Outflow {
     }
 
     /// `Pending` if the write needs a turn. The task may then not be woken.
+    /// A small write needs no turn while the send window has a reserve.
     fn poll_write_without_turn(
         &mut self,
         context: &mut Context<'_>,

@@ -14,6 +14,7 @@ use crate::codec::{self, FIELDS_MAX, Framing, Kind};
 use crate::message::failure::Failure;
 pub(crate) use downstream::StreamDownstream;
 pub(crate) use priority::{Priority, Signal, UPDATE_BYTES_MAX};
+pub(crate) use scheduler::SMALL_BYTES_MAX;
 pub(crate) use stream::{Head, Headers, RequestStream, StreamError};
 pub(crate) use turns::{Turns, Writer};
 

@@ -6,7 +6,8 @@
 //!    (RFC 9218 §10). The two kinds alternate, except that style sheets and scripts that block rendering go first.
 //! 2. A *bulk* response, one that has already sent a lot, overtakes no other. It keeps its round-robin share, unless a
 //!    more urgent response waits. Otherwise a download, which has the highest urgency, would stop the page beside it.
-//! 3. Every 16th turn goes to the response that has waited longest.
+//! 3. A *small* write, such as an event or a short API response, goes before all that. It delays the others very little.
+//! 4. Every 16th turn goes to the response that has waited longest.
 
 use std::collections::BTreeMap;
 
@@ -22,6 +23,9 @@ pub(super) const BULK_BYTES: u64 = 1 << 20;
 
 /// The same for a navigation. That covers the part of a document that the first paint needs.
 const NAVIGATION_BULK_BYTES: u64 = 128 << 10;
+
+/// A write is small if the response has no more than this to send.
+pub(crate) const SMALL_BYTES_MAX: usize = 2 << 10;
 
 pub(super) struct Scheduler {
     streams: Map<StreamId, Stream>,
@@ -46,6 +50,7 @@ struct Stream {
 struct Wait {
     since: u64,
     sent_bytes: u64,
+    is_small: bool,
 }
 
 /// A stream that waits for a turn.
@@ -102,12 +107,14 @@ impl Scheduler {
         }
     }
 
-    /// Queues a stream for one turn. `sent_bytes` is how much of its response it has written. Returns `false` if the
-    /// stream is not open.
-    pub(super) fn wait(&mut self, id: StreamId, sent_bytes: u64) -> bool {
-        let since = self.next_sequence();
+    /// Queues a stream for one turn. `sent_bytes` is how much of its response it has written, and `queued_bytes` how
+    /// much it could write now. Returns `false` if the stream is not open.
+    pub(super) fn wait(&mut self, id: StreamId, sent_bytes: u64, queued_bytes: usize) -> bool {
+        let now = self.next_sequence();
         let Some(stream) = self.streams.get_mut(&id) else { return false };
-        stream.wait.get_or_insert(Wait { since, sent_bytes });
+
+        let since = stream.wait.map_or(now, |wait| wait.since);
+        stream.wait = Some(Wait { since, sent_bytes, is_small: queued_bytes <= SMALL_BYTES_MAX });
         true
     }
 
@@ -116,12 +123,16 @@ impl Scheduler {
         let chosen = if (self.turns + 1).is_multiple_of(LONGEST_WAIT_INTERVAL) {
             self.candidates().min_by_key(|candidate| candidate.wait.since)?
         } else {
-            self.choose_by_priority()?
+            self.oldest_small_write().or_else(|| self.choose_by_priority())?
         };
 
         self.turns += 1;
         self.streams.get_mut(&chosen.id)?.wait = None;
         Some(chosen.id)
+    }
+
+    fn oldest_small_write(&self) -> Option<Candidate> {
+        self.candidates().filter(|candidate| candidate.wait.is_small).min_by_key(|candidate| candidate.wait.since)
     }
 
     /// The next stream of the round-robin passes its turn to the most urgent one, unless rule 2 lets it keep the turn.

@@ -8,9 +8,10 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 
 use super::priority::{Priority, Signal};
-use super::scheduler::{BULK_BYTES, LONGEST_WAIT_INTERVAL, Scheduler, StreamId};
+use super::scheduler::{BULK_BYTES, LONGEST_WAIT_INTERVAL, SMALL_BYTES_MAX, Scheduler, StreamId};
 
 const STREAMS: u64 = 8;
+const LARGE: usize = SMALL_BYTES_MAX + 1;
 
 #[derive(Clone, Debug)]
 enum Event {
@@ -38,13 +39,13 @@ fn saturated(responses: &[(Option<Priority>, u64)], turns: usize) -> Vec<StreamI
     let mut scheduler = Scheduler::new(0);
     for (id, (header, sent_bytes)) in (0..).zip(responses) {
         scheduler.open(id, *header);
-        scheduler.wait(id, *sent_bytes);
+        scheduler.wait(id, *sent_bytes, LARGE);
     }
 
     let mut order = Vec::new();
     for _ in 0..turns {
         let id = scheduler.next_turn().unwrap();
-        scheduler.wait(id, responses[id as usize].1);
+        scheduler.wait(id, responses[id as usize].1, LARGE);
         order.push(id);
     }
     order
@@ -75,7 +76,7 @@ proptest! {
         for event in events {
             match event {
                 Event::Wait(id) => {
-                    scheduler.wait(id, 0);
+                    scheduler.wait(id, 0, LARGE);
                     if open.contains_key(&id) && !waiting.contains(&id) {
                         waiting.push(id);
                     }
@@ -137,6 +138,23 @@ fn a_blocking_script_precedes_images_and_a_deferred_one_alternates_with_them() {
 }
 
 #[test]
+fn small_writes_go_first_and_starve_no_response() {
+    let mut scheduler = Scheduler::new(0);
+    scheduler.open(0, Some(Priority::parse(b"u=0")));
+    scheduler.open(1, Some(Priority::parse(b"u=7")));
+
+    for turn in 1..=LONGEST_WAIT_INTERVAL {
+        scheduler.wait(0, 0, LARGE);
+        scheduler.wait(1, BULK_BYTES, SMALL_BYTES_MAX);
+        assert_eq!(scheduler.next_turn(), Some(if turn < LONGEST_WAIT_INTERVAL { 1 } else { 0 }));
+    }
+
+    scheduler.wait(0, 0, LARGE);
+    scheduler.wait(1, BULK_BYTES, LARGE);
+    assert_eq!(scheduler.next_turn(), Some(0), "the write has grown while it waited");
+}
+
+#[test]
 fn only_the_newest_unopened_streams_keep_their_signals() {
     let mut scheduler = Scheduler::new(2);
     for id in 0..4 {
@@ -144,7 +162,7 @@ fn only_the_newest_unopened_streams_keep_their_signals() {
     }
     for id in 0..4 {
         scheduler.open(id, Some(Priority::parse(b"u=5")));
-        scheduler.wait(id, 0);
+        scheduler.wait(id, 0, LARGE);
     }
 
     let order: Vec<_> = std::iter::from_fn(|| scheduler.next_turn()).collect();

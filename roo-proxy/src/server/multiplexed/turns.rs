@@ -143,7 +143,7 @@ impl Writer {
     }
 
     /// Ready while it is this response's turn. The stream must be open.
-    pub(crate) fn poll_turn(&mut self, context: &Context<'_>) -> Poll<()> {
+    pub(crate) fn poll_turn(&mut self, context: &Context<'_>, queued_bytes: usize) -> Poll<()> {
         let state = &mut *self.state.borrow_mut();
         if let Some(before) = self.last_report.replace(state.reported_bytes) {
             self.bytes_ahead += state.reported_bytes - before;
@@ -152,7 +152,7 @@ impl Writer {
             return Poll::Ready(());
         }
 
-        if state.scheduler.wait(self.id, self.sent_bytes) {
+        if state.scheduler.wait(self.id, self.sent_bytes, queued_bytes) {
             state.waiting.insert(self.id, context.waker().clone());
             state.wake_connection_if_due();
         }

@@ -45,15 +45,26 @@ pub(super) async fn tunnel(
 ) {
     let shared = RefCell::new(stream);
     let mut stream = Duplex { stream: &shared, input: Bytes::new() };
+    let activity = upstream.activity.clone();
+    let mut bytes_ahead = 0;
+
     // Also while the upstream takes nothing, and the stream is not looked at otherwise.
     let reset = poll_fn(|context| {
-        shared.borrow_mut().gather(context);
-        shared.borrow_mut().poll_reset(context)
+        let mut stream = shared.borrow_mut();
+        // A tunnel that waits for a turn is not idle.
+        if stream.bytes_ahead() > bytes_ahead {
+            bytes_ahead = stream.bytes_ahead();
+            activity.moved();
+        }
+
+        stream.gather(context);
+        stream.poll_reset(context)
     });
     let left = async {
         reset.await;
         tokio::time::sleep(LAST_WORDS_WITHIN).await;
     };
+
     tokio::select! {
         // Nothing is gathered that the tunnel waits for.
         biased;

@@ -83,6 +83,26 @@ async fn a_page_and_an_event_do_not_wait_for_a_download() {
 }
 
 #[tokio::test]
+async fn a_short_response_an_event_and_a_websocket_message_do_not_wait_for_scripts() {
+    for version in VERSIONS {
+        let site = Site::start(Config::default()).await;
+        let mut visitor = Visitor::with_pause(&site.bench, version, Duration::from_millis(10)).await;
+        let scripts = visitor.get_many(30, "/300", "u=1").await;
+        visitor.read(200 * KB).await;
+
+        let short = visitor.get("/1", "u=1, i").await;
+        let events = visitor.get("/events/1", "u=1, i").await;
+        let websocket = visitor.open_websocket("/events/1").await;
+        while [short, events, websocket].iter().any(|id| visitor.received(*id) == 0) {
+            visitor.read_event().await;
+        }
+
+        let ahead: usize = scripts.iter().map(|id| visitor.received(*id)).sum();
+        assert!(ahead < 2_000 * KB, "{version:?}: they waited for {ahead} bytes");
+    }
+}
+
+#[tokio::test]
 async fn the_least_urgent_response_does_not_starve() {
     for version in VERSIONS {
         let site = Site::start(Config::default()).await;
@@ -106,6 +126,7 @@ async fn wait_beyond_the_timeout(version: Version) {
 
     let mut config = Config::default();
     config.timeouts.body = TIMEOUT;
+    config.timeouts.tunnel = TIMEOUT;
     let site = Site::start(config).await;
     let mut visitor = Visitor::with_pause(&site.bench, version, Duration::from_millis(50)).await;
     visitor.get_many(4, "/1000", "u=1, i").await;
@@ -113,6 +134,7 @@ async fn wait_beyond_the_timeout(version: Version) {
     for path in ["/200", "/files/200", "/files/16"] {
         images.extend(visitor.get_many(10, path, "u=5, i").await);
     }
+    visitor.open_websocket("/events/300").await;
 
     // A reset fails the read. HTTP/3 gives a response that is queued whole twice the timeout.
     let start = Instant::now();
@@ -144,4 +166,17 @@ async fn waiting_responses_stay_within_the_memory_budget() {
         })
         .await;
     }
+}
+
+#[tokio::test]
+async fn a_compressor_is_not_charged_to_the_memory_budget() {
+    let site = Site::start(Config::default()).await;
+    let control = &site.bench.control;
+    let mut visitor = Visitor::connect(&site.bench, Version::Http2).await;
+
+    visitor.get_paused("/compressed/200", "", None).await;
+    visitor.read(65_535).await;
+    until("the paused response is charged", || control.stalled_bytes() > 0).await;
+
+    assert!(control.stalled_bytes() < 1_000 * KB, "{}", control.stalled_bytes());
 }

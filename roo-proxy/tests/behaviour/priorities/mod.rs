@@ -11,6 +11,7 @@ use serde_json::json;
 use tempfile::TempDir;
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
+use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
 
 use crate::bench::Bench;
 use crate::http3;
@@ -28,7 +29,7 @@ static NOISE: LazyLock<Vec<u8>> = LazyLock::new(|| {
     noise
 });
 
-/// `/N`, `/cached/N`, `/compressed/N` and `/files/N` have N KB. `/events/N` then stays open and silent.
+/// `/N`, `/cached/N`, `/compressed/N` and `/files/N` have N KB. `/events/N` then stays open and silent, also as a WebSocket.
 struct Site {
     bench: Bench,
     _upstream: Upstream,
@@ -61,18 +62,27 @@ async fn respond(mut socket: TcpStream) {
     let request = read_head(&mut socket).await;
     let Some(path) = request.split(' ').nth(1) else { return };
     let bytes = path.rsplit('/').next().unwrap().parse::<usize>().unwrap() * KB;
-    let is_event_stream = path.starts_with("/events/");
 
-    let headers = match is_event_stream {
-        true => "Content-Type: text/event-stream".to_owned(),
-        false => format!("Content-Type: text/plain\r\nContent-Length: {bytes}\r\nCache-Control: public, max-age=600"),
-    };
-    let _ = socket.write_all(format!("HTTP/1.1 200 OK\r\nConnection: close\r\n{headers}\r\n\r\n").as_bytes()).await;
+    let _ = socket.write_all(response_head(&request, path, bytes).as_bytes()).await;
     for sent in (0..bytes).step_by(NOISE.len()) {
         let _ = socket.write_all(&NOISE[..NOISE.len().min(bytes - sent)]).await;
     }
 
-    if is_event_stream {
+    if path.starts_with("/events/") {
         std::future::pending::<()>().await;
     }
+}
+
+fn response_head(request: &str, path: &str, bytes: usize) -> String {
+    let mut headers = request.lines().filter_map(|line| line.split_once(": "));
+    if let Some((_, key)) = headers.find(|(name, _)| name.eq_ignore_ascii_case("sec-websocket-key")) {
+        let accept = format!("Sec-WebSocket-Accept: {}", derive_accept_key(key.as_bytes()));
+        return format!("HTTP/1.1 101 Switching\r\nConnection: upgrade\r\nUpgrade: websocket\r\n{accept}\r\n\r\n");
+    }
+
+    let headers = match path.starts_with("/events/") {
+        true => "Content-Type: text/event-stream".to_owned(),
+        false => format!("Content-Type: text/plain\r\nContent-Length: {bytes}\r\nCache-Control: public, max-age=600"),
+    };
+    format!("HTTP/1.1 200 OK\r\nConnection: close\r\n{headers}\r\n\r\n")
 }

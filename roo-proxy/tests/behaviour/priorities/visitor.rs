@@ -108,34 +108,55 @@ impl Visitor {
 
     pub(super) async fn get_weighted(&mut self, path: &str, priority: &str, weight: Option<Weight>) -> u32 {
         let id = self.get_paused(path, priority, weight).await;
+        self.resume(id).await;
+        id
+    }
+
+    /// Opens a WebSocket, with no priority signal.
+    pub(super) async fn open_websocket(&mut self, path: &str) -> u32 {
+        let mut headers = vec![(":method", "CONNECT"), (":protocol", "websocket"), (":scheme", "https")];
+        headers.extend([(":authority", HOST), (":path", path), ("sec-websocket-version", "13")]);
+
+        let id = self.send_headers(&headers, None, false).await;
+        self.resume(id).await;
+        id
+    }
+
+    /// Reads the response of the last request without a limit.
+    async fn resume(&mut self, id: u32) {
         match &mut self.transport {
             Transport::Http2(writer) => writer.write_all(&open_window(id)).await.unwrap(),
             Transport::Http3(_) => {
                 drop(self.tasks.spawn(read_http3(id, self.paused.pop().unwrap(), self.sender.clone())))
             }
         }
-        id
     }
 
     /// Starts a request whose response gets no more than its first flow-control window.
     pub(super) async fn get_paused(&mut self, path: &str, priority: &str, weight: Option<Weight>) -> u32 {
-        let id = self.next_id;
         let mut headers = vec![(":method", "GET"), (":scheme", "https"), (":authority", HOST), (":path", path)];
         headers.extend([("accept-encoding", "gzip"), ("referer", self.referer)]);
         if !priority.is_empty() {
             headers.push(("priority", priority));
         }
+        self.send_headers(&headers, weight, true).await
+    }
 
+    async fn send_headers(&mut self, headers: &[(&str, &str)], weight: Option<Weight>, is_end: bool) -> u32 {
+        let id = self.next_id;
         match &mut self.transport {
             Transport::Http2(writer) => {
-                let flags = frame::END_HEADERS | frame::END_STREAM | weight.map_or(0, |_| frame::PRIORITY);
-                let payload = [weight.map(Weight::encode).unwrap_or_default(), frame::block(&headers)].concat();
+                let end = if is_end { frame::END_STREAM } else { 0 };
+                let flags = frame::END_HEADERS | end | weight.map_or(0, |_| frame::PRIORITY);
+                let payload = [weight.map(Weight::encode).unwrap_or_default(), frame::block(headers)].concat();
                 writer.write_all(&frame::frame(frame::HEADERS, flags, id, payload)).await.unwrap();
                 self.next_id += 2;
             }
             Transport::Http3(client) => {
-                let mut stream = client.open(&h3::headers(&headers)).await;
-                stream.finish();
+                let mut stream = client.open(&h3::headers(headers)).await;
+                if is_end {
+                    stream.finish();
+                }
                 self.paused.push(stream);
                 self.next_id += 4;
             }
