@@ -157,29 +157,34 @@ impl Params<'_> {
     }
 
     fn add_headers(&mut self, head: &[u8]) {
-        let (mut headers, mut start) = (Vec::with_capacity(32), 0);
+        let mut headers = Vec::with_capacity(32);
+        let mut start = 0;
         for end in memchr::memchr_iter(b'\n', head) {
             headers.extend(passed_header(&head[start..end]).filter(|_| start > 0));
             start = end + 1;
         }
-        let (mut param, mut parts) = (Vec::with_capacity(64), Vec::new());
-        for (place, (name, _)) in headers.iter().enumerate() {
+
+        let mut param = Vec::with_capacity(64);
+        let mut parts = Vec::new();
+        for (place, (name, value)) in headers.iter().enumerate() {
             let is = |other: &[u8]| name.eq_ignore_ascii_case(other);
             if headers[..place].iter().any(|(other, _)| is(other)) {
                 continue;
             }
-            let separator: &[u8] = if is(b"cookie") { b"; " } else { b", " };
+
             parts.clear();
-            headers[place..]
-                .iter()
-                .filter(|(other, _)| is(other))
-                .for_each(|(_, value)| parts.extend([separator, value]));
+            parts.push(*value);
+            for (_, repeated) in headers[place + 1..].iter().filter(|(other, _)| is(other)) {
+                let separator: &[u8] = if is(b"cookie") { b"; " } else { b", " };
+                parts.extend([separator, repeated]);
+            }
+
             param.clear();
             if !is(b"content-length") && !is(b"content-type") {
                 param.extend_from_slice(b"HTTP_");
             }
             param.extend(name.iter().map(|byte| PARAM_BYTES[usize::from(*byte)]));
-            self.add_parts(&param, &parts[1..]);
+            self.add_parts(&param, &parts);
         }
     }
 
