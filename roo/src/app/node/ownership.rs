@@ -14,7 +14,7 @@ pub(super) fn with_fix(failure: Failure, data_dir: &Path) -> Failure {
     match failure {
         Failure::Failed(message) if has_foreign_files(data_dir) => Failure::Failed(format!(
             "{message}; the data directory has another owner. To give it to this user, run as root: {}",
-            chown_command(data_dir)
+            chown_command(data_dir, &std::fs::read_to_string("/proc/self/mountinfo").unwrap_or_default())
         )),
         failure => failure,
     }
@@ -31,21 +31,55 @@ fn is_foreign(path: &Path) -> bool {
         && path.metadata().is_ok_and(|metadata| metadata.uid() != geteuid().as_raw())
 }
 
-fn chown_command(directory: &Path) -> String {
+fn chown_command(directory: &Path, mounts: &str) -> String {
     let quoted = directory.display().to_string().replace('\'', r"'\''");
     let chown = format!("chown -R {}:{} '{quoted}'", geteuid().as_raw(), getegid().as_raw());
 
-    // Roo's image has no `chown`.
-    match container_id() {
-        Some(id) => format!("docker run --rm --volumes-from {id} busybox {chown}"),
-        None => chown,
+    // Roo's image has no `chown`. A volume's name still works once the container is removed.
+    let Some(id) = container_id(mounts) else { return chown };
+    match volume_at(directory, mounts) {
+        Some(volume) => format!("docker run --rm --volume '{volume}:{quoted}' busybox {chown}"),
+        None => format!("docker run --rm --volumes-from {id} busybox {chown}"),
     }
 }
 
+/// Docker and Podman mount a volume from `volumes/NAME/_data`.
+fn volume_at<'a>(directory: &Path, mounts: &'a str) -> Option<&'a str> {
+    mounts.lines().find_map(|line| {
+        let mut fields = line.split(' ').skip(3);
+        let (_, name) = fields.next()?.strip_suffix("/_data")?.rsplit_once("/volumes/")?;
+        let is_valid = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_.-".contains(&byte));
+        (is_valid && Path::new(fields.next()?) == directory).then_some(name)
+    })
+}
+
 /// Docker and Podman mount `/etc/hostname` from a directory that has the container's ID as its name.
-fn container_id() -> Option<String> {
-    let mounts = std::fs::read_to_string("/proc/self/mountinfo").ok()?;
+fn container_id(mounts: &str) -> Option<String> {
     let mount = mounts.lines().find(|line| line.contains(" /etc/hostname "))?;
     let id = mount.split('/').find(|part| part.len() == 64 && part.bytes().all(|byte| byte.is_ascii_hexdigit()))?;
     Some(id[..12].to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_command_names_the_volume_or_else_the_container() {
+        let mounts = format!(
+            "1 0 254:0 /var/lib/docker/containers/{}/hostname /etc/hostname rw\n\
+             2 0 254:0 /var/lib/docker/volumes/roo-data/_data /data rw\n\
+             3 0 254:0 /srv/roo /bound rw",
+            "a".repeat(64)
+        );
+
+        for (directory, mounts, start) in [
+            ("/data", &*mounts, "docker run --rm --volume 'roo-data:/data' busybox chown -R "),
+            ("/bound", &*mounts, "docker run --rm --volumes-from aaaaaaaaaaaa busybox chown -R "),
+            ("/data", "", "chown -R "),
+        ] {
+            let command = chown_command(Path::new(directory), mounts);
+            assert!(command.starts_with(start), "{command}");
+        }
+    }
 }
