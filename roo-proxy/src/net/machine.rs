@@ -82,6 +82,12 @@ impl Machine {
         (self.memory / 8).min(256 * MIB)
     }
 
+    /// The most that published sites may take by default. A publish needs several times a site's size, and sites must
+    /// leave room for routes in the store's quarter of the memory.
+    pub fn site_bytes(&self) -> usize {
+        self.memory / 8
+    }
+
     /// For the compressors of all open responses. They are not divided, because one can exceed a worker's share.
     pub(crate) fn compressor_bytes(&self) -> usize {
         self.optional_bytes()

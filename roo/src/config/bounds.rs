@@ -60,8 +60,10 @@ pub(super) fn store_bytes(reader: &mut Reader<'_>, machine: &Machine) -> usize {
     given.unwrap_or(machine.memory / 4).max(STORE_BYTES_MIN)
 }
 
-pub(super) fn site_bytes(reader: &mut Reader<'_>) -> usize {
-    reader.value("site-bytes", |text| bytes(text, SITE_BYTES))
+pub(super) fn site_bytes(reader: &mut Reader<'_>, machine: &Machine) -> usize {
+    let parse = |text: &str| bytes(text, SITE_BYTES);
+    let affordable = reader.default("site-bytes", parse).min(machine.site_bytes());
+    reader.read("site-bytes", parse).unwrap_or(affordable)
 }
 
 pub(super) fn count(text: &str, range: RangeInclusive<usize>) -> Result<usize, String> {

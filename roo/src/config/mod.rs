@@ -284,7 +284,7 @@ impl Config {
             expect: expect(reader),
             dead_after: reader.read("dead-after", duration).unwrap_or(dead_after),
             store_bytes: bounds::store_bytes(reader, &machine),
-            site_bytes: bounds::site_bytes(reader),
+            site_bytes: bounds::site_bytes(reader, &machine),
             buffer_bytes: reader.value("buffer-bytes", crate::input::size),
             memory_budget: bounds::memory_budget(reader, &machine),
             cache_bytes: bounds::cache_bytes(reader, &machine),

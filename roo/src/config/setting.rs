@@ -298,7 +298,7 @@ pub(crate) const SETTINGS: &[Setting] = &[
         .text().original(&["DataDirectoryRoot"]).also(&["data-directory"]).default("roo-data").see("data-directory.md"),
     STORAGE.setting("store-bytes", "SIZE", "Size of the in-memory store at which API writes are refused, such as 512MB; at least 16MB")
         .if_unset("a quarter of the memory"),
-    STORAGE.setting("site-bytes", "SIZE", "Total size of all published sites, from 1MB to 1GB")
+    STORAGE.setting("site-bytes", "SIZE", "Total size of all published sites, from 1MB to 1GB; unless set, at most an eighth of the memory")
         .default("32MB").see("../how-to/static-sites.md#size-limit"),
     STORAGE.setting("buffer-bytes", "SIZE", "Disk space in the data directory for buffered request and response bodies; 0 for none")
         .default("2GiB").see("buffering.md#limits"),
