@@ -102,7 +102,7 @@ def container(image, limits, root):
 def add_routes(address, upstream):
     node = Node(f"{address}:6299", f"{address}:8080", TOKEN)
     until("Roo is ready", node.is_ready)
-    assert node.get("sites")["bytes_max"] == int(inspect("{{.HostConfig.Memory}}")) // 8
+    assert node.get("/roo/v1/sites")["bytes_max"] == int(inspect("{{.HostConfig.Memory}}")) // 8
 
     node.route("app.localhost:https", {"to": upstream, "compress": True})
     node.route("cache.localhost:https", {"to": upstream, "compress": True, "cache": True})
