@@ -15,6 +15,7 @@ use crate::codec::{Kind, Response};
 use crate::forward::tunnel_stream;
 use crate::message::failure::Failure;
 use crate::message::websocket::{ACCEPT, WEBSOCKET, accept};
+use crate::net::deadline::Phase;
 use crate::net::stream::HasSocket;
 use crate::upstream::connection::Connection;
 use crate::worker::client::Client;
@@ -51,10 +52,10 @@ pub(super) async fn tunnel(
     // Also while the upstream takes nothing, and the stream is not looked at otherwise.
     let reset = poll_fn(|context| {
         let mut stream = shared.borrow_mut();
-        // A tunnel that waits for a turn is not idle.
+        // A tunnel that waits for a turn is not idle, so its timeout starts again.
         if stream.bytes_ahead() > bytes_ahead {
             bytes_ahead = stream.bytes_ahead();
-            activity.moved();
+            activity.enter(Phase::Tunnel);
         }
 
         stream.gather(context);
