@@ -74,9 +74,12 @@ async fn what_can_not_be_served_is_refused_without_showing_the_key() -> Result<(
         ensure!(!said.contains(key.lines().nth(1).unwrap_or("BEGIN")), "{said}");
     }
     ensure!(put(&old.chain(), &old.key, true).await?.status == 200, "by force");
-    let metrics = node.api.get("/metrics").await?.text();
-    ensure!(metrics.contains("roo_tls_certs_ending 1"), "{metrics}");
-    Ok(())
+    until("the node has loaded it", async || {
+        let metrics = node.api.get("/metrics").await?.text();
+        ensure!(metrics.contains("roo_tls_certs_ending 1"), "{metrics}");
+        Ok(())
+    })
+    .await
 }
 
 #[tokio::test]
