@@ -1,11 +1,15 @@
 //! Decides whether a request reaches something that a stricter rule covers.
 //!
 //! Spellings, rewrites, files and scripts list the other paths of a resource. [`GuardCheck::bypassed_rule`] finds the rules of such a
-//! path, and [`AliasKind::guards`] says which of their guards count. `docs/reference/protected-paths.md` prints that table.
+//! path, and [`scope`] says which of their guards count. `docs/reference/protected-paths.md` prints that table. [`except`] keeps a
+//! request within the exceptions of its policies.
 //!
 //! In the examples, a *restricted* path has a login or a client list, and a *hidden* path has a fixed error. Rules share their
 //! upstream unless the example says otherwise. A *refused* request gets 400, or the policy that its exception would have lifted.
 //! The tests in `tests/behaviour` send each example; `paths/guard_examples.rs` has those that no other test sends.
+
+mod except;
+mod scope;
 
 use super::Entry;
 use super::choice::{Choice, Member};
@@ -13,11 +17,8 @@ use super::conditions::{MatchInput, PathComparison, tests_path};
 use super::index::Index;
 use super::rewrite::{public_path, rewritten};
 use super::spelling::{TargetScan, any_reading, below, cleaned, folded};
-use super::upstream_guard::{is_same_upstream, rewritten_prefix};
 use crate::fields::keys;
 use crate::route::Access;
-use crate::route::fastcgi::SCRIPT_SUFFIX;
-use crate::route::policy::Exceptions;
 
 /// How another path leads to the resource of a request.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -46,39 +47,7 @@ pub(crate) enum AliasKind {
     ShortUrl,
 }
 
-/// When the guard of another rule applies to a request.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum GuardScope {
-    No,
-    /// If the request's rule lacks it, as for all that follow.
-    Yes,
-    SameUpstream,
-    ForPhp,
-    UnlessPublic,
-    /// Unless the request's rule names its path, or takes it from the other rule.
-    UnlessException,
-    /// Also if the request's rule has the same guard.
-    Always,
-}
-
 impl AliasKind {
-    /// For a restriction, a fixed error, a limit, and a redirect or other fixed response.
-    const fn guards(self) -> [GuardScope; 4] {
-        use GuardScope::{Always, ForPhp, No, SameUpstream, UnlessException, UnlessPublic, Yes};
-        match self {
-            AliasKind::Cleaned => [No, No, No, Yes],
-            AliasKind::Spelling => [Always, Yes, SameUpstream, No],
-            AliasKind::Upstream => [Yes, No, No, No],
-            AliasKind::Rewrite => [No, Yes, ForPhp, No],
-            AliasKind::OwnPath | AliasKind::Page => [Yes, Yes, Yes, No],
-            AliasKind::FixedFile => [UnlessPublic, UnlessPublic, UnlessPublic, No],
-            AliasKind::FrontScript => [Yes, No, Yes, No],
-            AliasKind::IndexFile => [UnlessPublic, UnlessException, No, No],
-            AliasKind::Original => [Yes, UnlessException, No, No],
-            AliasKind::ShortUrl => [UnlessException, UnlessException, No, No],
-        }
-    }
-
     /// Where the request's rule has no path for a file or a script, another rule may still guard the resource's own path.
     ///
     /// `/p/NAME` is rewritten to `/NAME` and tries `{path}.html`, and `/pay.html` is restricted:
@@ -310,255 +279,6 @@ impl GuardCheck<'_> {
             found.is_some()
         });
         is_ambiguous.then(|| found.unwrap_or(first))
-    }
-}
-
-// The guards of another rule that count for a request.
-impl GuardCheck<'_> {
-    /// Whether `written` has a guard that counts for such a path, and has no exception for it.
-    fn avoids(&self, via: AliasKind, written: &Choice, path: Option<&str>) -> bool {
-        let other = written.version(|own| self.is_excepted(own, via, path));
-        let [restriction, error, limit, reply] = via.guards();
-
-        (other.is_guarded() || other.replies)
-            && !other.has_rule(self.entry)
-            && (self.avoids_restriction(other, restriction)
-                || self.avoids_fixed_error(other, error)
-                || self.avoids_limit(other, limit)
-                || self.avoids_reply(other, reply))
-    }
-
-    /// A restriction counts if the request's rule is less strict.
-    ///
-    /// `/a.html` has a client list, and the root rule tries `{path}.html`:
-    /// - Refused: `/a`.
-    /// - Admitted: `/a`, if the root rule has the same list.
-    fn avoids_restriction(&self, other: &Choice, scope: GuardScope) -> bool {
-        other.restricts_access && self.counts(other, scope, &|theirs| !self.access.is_as_strict_as(theirs))
-    }
-
-    /// A fixed error counts whatever guards the request's rule has, but not for a stripped prefix.
-    ///
-    /// `/a.html` is hidden, and `/mount` strips its prefix:
-    /// - Refused: `/A.html`.
-    /// - Admitted: `/mount/a.html`.
-    fn avoids_fixed_error(&self, other: &Choice, scope: GuardScope) -> bool {
-        other.denies && self.counts(other, scope, &|_| true)
-    }
-
-    /// A limit counts if the request's rule lacks it. A rule that only serves files needs no limit on the request body.
-    ///
-    /// `/login` has a rate limit:
-    /// - Refused: `//login`.
-    /// - Admitted: `/Login`, if the root rule has the same limit.
-    fn avoids_limit(&self, other: &Choice, scope: GuardScope) -> bool {
-        let lacks_limit = |theirs: &Access| match self.entry.route.files() {
-            Some(_) => !self.access.has_limits_without_body_of(theirs),
-            None => !self.access.has_limits_of(theirs),
-        };
-        other.has_limits && self.counts(other, scope, &lacks_limit)
-    }
-
-    /// A redirect or another fixed response counts only for the cleaned path.
-    ///
-    /// `/admin` redirects:
-    /// - Refused: `//admin`.
-    /// - Admitted: `/ADMIN`.
-    fn avoids_reply(&self, other: &Choice, scope: GuardScope) -> bool {
-        other.replies && self.counts(other, scope, &|_| true)
-    }
-
-    /// Whether a member of `other` has a guard within `scope` that the request's rule `lacks`.
-    fn counts(&self, other: &Choice, scope: GuardScope, lacks: &dyn Fn(&Access) -> bool) -> bool {
-        other.members.iter().any(|member| {
-            let applies = match scope {
-                GuardScope::No => false,
-                GuardScope::Yes | GuardScope::Always => true,
-                GuardScope::SameUpstream => self.may_share_upstream(member),
-                GuardScope::ForPhp => self.runs_scripts(),
-                GuardScope::UnlessPublic => !self.is_open_on_purpose(),
-                GuardScope::UnlessException => !(self.names_requested_path() || self.takes_request_from(other)),
-            };
-            applies && (scope == GuardScope::Always || lacks(&member.access))
-        })
-    }
-
-    /// A limit covers other spellings if its rule shares an upstream with the request's rule, or has none.
-    ///
-    /// `/login` has a rate limit:
-    /// - Refused: `/x/../login`.
-    /// - Admitted: `/Login`, if the root rule has another upstream.
-    fn may_share_upstream(&self, member: &Member) -> bool {
-        let is_shared = |to| self.entry.route.upstreams().any(|own| is_same_upstream(to, own));
-        !member.has_upstream() || member.entry.route.upstreams().any(is_shared)
-    }
-
-    /// A limit covers the result of a rewrite only for FastCGI.
-    ///
-    /// `/b.php` has a rate limit:
-    /// - Refused: `/old/b.php`, rewritten to `/b.php` for a FastCGI upstream.
-    /// - Admitted: `/b`, rewritten to `/b.php` for an HTTP upstream.
-    fn runs_scripts(&self) -> bool {
-        self.entry.route.is_fastcgi()
-    }
-
-    /// A rule with `auth: none` may serve a restricted index file, or a guarded file that it names for all paths.
-    ///
-    /// `/spa` tries the restricted `/a.html` for all paths:
-    /// - Refused: `/spa/cart`.
-    /// - Admitted: `/spa/cart`, if `/spa` has `auth: none`.
-    fn is_open_on_purpose(&self) -> bool {
-        self.access.is_public()
-    }
-
-    /// A rule that names the requested path, in its key or in `match.exact`, is a deliberate exception.
-    ///
-    /// `/docs/index.html` is hidden:
-    /// - Refused: `/docs/` on the root rule.
-    /// - Admitted: `/docs/` on a rule for exactly that path.
-    fn names_requested_path(&self) -> bool {
-        let path = self.facts.target.canonical();
-        let conditions = self.entry.route.settings().matching.as_ref();
-        path == self.entry.prefix().without_final_slash()
-            || conditions.is_some_and(|own| own.exact.as_deref() == Some(&*path))
-    }
-
-    /// A rule is a deliberate exception if `other` matches the request too, and has a fixed error or no `match`.
-    ///
-    /// - Refused: `/docs/`, if only `/docs/index.html` is hidden.
-    /// - Admitted: `/docs/` on a rule for `/$`, if the root rule hides all other paths.
-    fn takes_request_from(&self, other: &Choice) -> bool {
-        (other.denies || other.conditions().is_none()) && other.miss(&self.facts).is_none()
-    }
-}
-
-// The limits of a policy's `except`. In the examples the policy has a login, and the request is for `a.test`.
-impl GuardCheck<'_> {
-    /// Whether a policy's `except` allows the request to reach `path`. An excepted client may reach every path.
-    ///
-    /// `*/healthz` and `192.168.1.0/24` are excepted:
-    /// - Refused: `/healthz/../admin` from 198.51.100.7.
-    /// - Admitted: `/healthz/../admin` from 192.168.1.7.
-    fn is_excepted(&self, exceptions: &Exceptions, via: AliasKind, path: Option<&str>) -> bool {
-        exceptions.has_client(self.facts.client)
-            || path.is_some_and(|path| exceptions.has_path(path))
-            || self.is_page_of_named_host(exceptions, via)
-    }
-
-    /// An item that names its host also allows the file or the script that is the requested page.
-    ///
-    /// The rule tries `{path}.html`:
-    /// - Refused: `/about`, if `*/about` is excepted.
-    /// - Admitted: `/about`, if `a.test/about` is excepted.
-    fn is_page_of_named_host(&self, exceptions: &Exceptions, via: AliasKind) -> bool {
-        use AliasKind::{FrontScript, IndexFile, OwnPath, Page};
-        matches!(via, OwnPath | Page | FrontScript | IndexFile)
-            && !any_reading(self.facts.target.path, |sent| !exceptions.names(sent, via == Page))
-    }
-
-    /// Every reading of the requested path must be excepted.
-    ///
-    /// `*/healthz` is excepted:
-    /// - Refused: `/healthz/..;/admin`.
-    /// - Admitted: `/healthz/Live`.
-    fn leaves_exception_by_spelling(&self) -> Option<usize> {
-        let leaves = self.lacks_guard_of(AliasKind::Spelling, self.facts.target.path) && self.is_partly_excepted();
-        leaves.then(|| self.own_place())
-    }
-
-    /// The result of a rewrite must be excepted too.
-    ///
-    /// `*/pub` is excepted:
-    /// - Refused: `/pub/a`, rewritten to `/a`.
-    /// - Admitted: `/pub/a`, rewritten to `/pub/b`.
-    fn leaves_exception_by_rewrite(&self) -> Option<usize> {
-        if self.entry.lifted.is_empty() {
-            return None;
-        }
-
-        let path = TargetScan::new(self.changed?).path;
-        let via = if self.is_rewritten_to_front_script(path) { AliasKind::FrontScript } else { AliasKind::Rewrite };
-        self.leaves_exception(via, path)
-    }
-
-    /// After a rewrite to the index script, that script is the requested page, unless the request names a script itself.
-    ///
-    /// `/healthz` is rewritten to `/index.php`:
-    /// - Refused: `/healthz`, if `*/healthz` is excepted.
-    /// - Admitted: `/healthz`, if `a.test/healthz` is excepted.
-    fn is_rewritten_to_front_script(&self, changed: &str) -> bool {
-        let route = &self.entry.route;
-        route.is_fastcgi()
-            && changed[1..] == route.get(keys::FASTCGI_INDEX)
-            && !self.facts.target.canonical().contains(SCRIPT_SUFFIX)
-    }
-
-    /// The place of a choice, if only an excepted path frees the request from a guard, and `path` is not excepted. `path` is
-    /// one of the upstream or of the rule's files.
-    ///
-    /// The requested path is excepted for `a.test`:
-    /// - Refused: `/healthz`, if it gets the fallback page `/index.html`.
-    /// - Admitted: `/about`, if it gets the tried file `/about.html`.
-    pub(crate) fn leaves_exception(&self, via: AliasKind, path: &str) -> Option<usize> {
-        if self.entry.lifted.is_empty() || via == AliasKind::ShortUrl {
-            return None;
-        }
-
-        let mount = self.entry.stripped_prefix().map_or("", |prefix| prefix.without_final_slash());
-        let direct = [mount, path].concat();
-        if let Some(place) = self.choice_serving(&direct, path) {
-            return self.lacks_guard_of(via, &direct).then_some(place);
-        }
-
-        let public = self.path_before_move(path).unwrap_or(direct);
-        let is_shared = via == AliasKind::FrontScript || self.is_partly_excepted();
-        (is_shared && self.lacks_guard_of(via, &public)).then(|| self.own_place())
-    }
-
-    /// The choice that serves the same `path` of the same content for a request of `direct`. Then `direct` must be excepted.
-    ///
-    /// `*/pub` is excepted, and the rule `/pub` rewrites `/pub/a` to `/a`:
-    /// - Refused: `/pub/a`, if the root rule has the same destination.
-    /// - Admitted: `/pub/a`, if the root rule has another destination.
-    fn choice_serving(&self, direct: &str, path: &str) -> Option<usize> {
-        let place = self.index.find(&self.facts.with_path(direct))?;
-        let serves_path = self.index.choices[place].members.iter().any(|member| {
-            let changed = rewritten(&member.entry, direct).ok().flatten();
-            is_same_content(self.entry, &member.entry)
-                && TargetScan::new(changed.as_deref().unwrap_or(direct)).path == path
-        });
-        serves_path.then_some(place)
-    }
-
-    /// A rewrite may move all paths of the rule to another prefix. Then the path before the move must be excepted.
-    ///
-    /// `*/pub` is excepted on the root rule:
-    /// - Refused: `/pub/a`, if only `/pub/` is rewritten, to `/admin/pub/`.
-    /// - Admitted: `/pub/a`, if the rewrite adds `/v1` to all paths.
-    fn path_before_move(&self, path: &str) -> Option<String> {
-        let new_prefix = rewritten_prefix(self.entry);
-        let rest = below(path, TargetScan::new(&new_prefix).path.trim_end_matches('/'))?;
-        Some([self.entry.prefix().without_final_slash(), rest].concat())
-    }
-
-    /// Whether the rule also has paths that are not excepted. Otherwise it has no path of its own to protect.
-    ///
-    /// `*/pub` is excepted, and the host's only rule rewrites `/pub/a` to `/a`:
-    /// - Refused: `/pub/a`, if that is the root rule.
-    /// - Admitted: `/pub/a`, if that is the rule `/pub`.
-    fn is_partly_excepted(&self) -> bool {
-        self.entry.lifted.iter().any(|own| !own.has_path(self.entry.prefix().as_str()))
-    }
-
-    /// Whether the request's rule lacks a guard that has no exception for some reading of `path`.
-    fn lacks_guard_of(&self, via: AliasKind, path: &str) -> bool {
-        let mut lifted = self.entry.lifted.iter().filter(|own| own.is_guard && !self.is_excepted(own, via, None));
-        lifted.any(|own| any_reading(path, |path| !own.has_path(path)))
-    }
-
-    /// The place of the request's own choice.
-    fn own_place(&self) -> usize {
-        self.index.find(&self.facts).unwrap_or_default()
     }
 }
 

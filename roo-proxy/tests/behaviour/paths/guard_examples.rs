@@ -1,4 +1,4 @@
-//! The examples in the comments of `router/guard.rs` that no other test sends.
+//! The examples in the comments of `router::guard` that no other test sends.
 
 use serde_json::{Value, json};
 
