@@ -1,11 +1,12 @@
 //! The writes that make the store match a set, and what they would drop. It does no I/O.
 
-use std::cell::OnceCell;
+mod policies;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use roo_kv::{Key, Op, Revision};
 use roo_proxy::policy::{NamedPolicy, PolicyName};
-use roo_proxy::{RouteDocument, RouteTable, RuleKey, fields};
+use roo_proxy::{RouteDocument, RouteTable, RuleKey};
 use serde_json::Value;
 
 use super::current::{Current, Owner};
@@ -16,10 +17,9 @@ use crate::features::routes::apply::model::EntryKind::{Policy, Route};
 use crate::features::routes::apply::model::{ApplyRequest, EntryChange, EntryKind, EntryProblem};
 use crate::features::routes::file::ERRORS_MAX;
 use crate::features::routes::host_policies::Effect;
-use crate::features::routes::prepare::Refusal;
 use crate::features::routes::protections::{Loss, weakened};
 use crate::features::routes::validate;
-use crate::features::routes::{self, Prepared, State, Stored, StoredPolicy, Writer, host_policies, literals, value};
+use crate::features::routes::{Prepared, State, Stored, host_policies, value};
 use crate::store::keys;
 
 const WARNINGS_MAX: usize = 100;
@@ -83,43 +83,6 @@ struct Planner<'a> {
     /// Listed entries that are stored as they are, and stay manual.
     manual: usize,
     plan: Plan,
-}
-
-/// How many routes name each policy after the apply. The routes are counted on first use.
-struct PolicyUsers<'a> {
-    current: &'a Current,
-    desired: &'a DesiredState<'a>,
-    /// The routes that are not listed and stay.
-    remaining: &'a [Key],
-    listed_counts: OnceCell<BTreeMap<PolicyName, usize>>,
-    unlisted_counts: OnceCell<BTreeMap<PolicyName, usize>>,
-}
-
-impl<'a> PolicyUsers<'a> {
-    fn new(current: &'a Current, desired: &'a DesiredState<'a>, remaining: &'a [Key]) -> Self {
-        Self { current, desired, remaining, listed_counts: OnceCell::new(), unlisted_counts: OnceCell::new() }
-    }
-
-    fn listed(&self, name: &PolicyName) -> usize {
-        let routes = self.desired.routes.values().map(|(.., prepared)| &prepared.route);
-        self.listed_counts.get_or_init(|| count_users(routes)).get(name).copied().unwrap_or(0)
-    }
-
-    fn unlisted(&self, name: &PolicyName) -> usize {
-        let routes = self.remaining.iter().filter_map(|key| self.current.route(key));
-        self.unlisted_counts.get_or_init(|| count_users(routes)).get(name).copied().unwrap_or(0)
-    }
-
-    fn total(&self, name: &PolicyName) -> usize {
-        self.unlisted(name) + self.listed(name)
-    }
-
-    /// The number of routes that the policy's `hosts` cover.
-    fn covered(&self, policy: &NamedPolicy) -> usize {
-        let Some(hosts) = policy.hosts() else { return 0 };
-        let all = self.desired.routes.keys().chain(self.remaining).filter_map(|key| keys::rule_of(key.as_str()));
-        all.filter(|rule| hosts.covers(rule)).count()
-    }
 }
 
 pub(super) fn plan(
@@ -213,115 +176,6 @@ impl Planner<'_> {
         let is_own = self.caller.may_read(key) && self.caller.may_write(key) && owner().is_set(self.set);
         self.unlisted += usize::from(is_own && !self.request.prune);
         is_own && self.request.prune
-    }
-
-    fn plan_policies(&mut self, desired: &DesiredState<'_>, remaining: &[Key]) -> Result<(), Error> {
-        let users = PolicyUsers::new(self.current, desired, remaining);
-        self.check_exceptions(desired)?;
-        self.plan_listed_policies(desired, &users)?;
-        self.prune_policies(desired, &users)?;
-        // Before the routes are planned, each with a copy of its policies.
-        self.check_policy_users(&users)
-    }
-
-    fn plan_listed_policies(&mut self, desired: &DesiredState<'_>, users: &PolicyUsers<'_>) -> Result<(), Error> {
-        let current = self.current;
-        for (name, (written, policy)) in &desired.policies {
-            let key = keys::policy(name);
-            let seen = current.policies.get(name).map(|entry| entry.mod_revision);
-            let before = self.policies_before.get(name).cloned();
-            let owner = seen.map(|_| current.policy_owner(name));
-            let Some(action) = self.action(Policy, written, owner, before.as_ref() == Some(policy)) else { continue };
-
-            self.check_hosts(name)?;
-            if let Err(invalid) = routes::check_policy_size(policy, before.as_ref(), users.total(name)) {
-                self.conflicts.push(desired::problem(Policy, written, invalid));
-            }
-
-            let old = current.document(&key);
-            let new = value::policy_document(policy);
-            // Listed routes are compared with their policies merged in.
-            if users.unlisted(name) > 0 {
-                let lost = weakened(&old, &new).into_iter().filter(Loss::needs_consent);
-                self.plan.losses.extend(lost.map(|loss| EntryLoss::Policy(name.clone(), loss)));
-            }
-            self.plan
-                .warnings
-                .extend(literals::in_document(&new).iter().map(|warning| format!("policy {name} {warning}")));
-
-            let mut ops = value::policy_ops(&current.vault, name, Some(policy))?;
-            ops.push(put(keys::policy_set(name), self.set.to_owned().into()));
-            self.plan.steps.push(Step { change: change(Policy, name, action, &old, &new), key, seen, ops });
-            self.plan.level = self.plan.level.max(policy.feature_level());
-
-            self.policies_after.insert(name.clone(), policy.clone());
-            self.state.table.set_policy(name, policy.clone());
-            let stored = StoredPolicy { revision: seen.unwrap_or(Revision(0)), parsed: Ok(policy.clone()) };
-            self.state.policies.insert_mut(name.clone(), stored);
-        }
-        Ok(())
-    }
-
-    fn prune_policies(&mut self, desired: &DesiredState<'_>, users: &PolicyUsers<'_>) -> Result<(), Error> {
-        let current = self.current;
-        for (name, entry) in current.policies.iter().filter(|(name, _)| !desired.policies.contains_key(*name)) {
-            let key = keys::policy(name);
-            if !self.is_pruned(&key, || current.policy_owner(name)) {
-                continue;
-            }
-
-            self.check_hosts(name)?;
-            self.state.table.remove_policy(name);
-            if users.total(name) > 0 {
-                let message = format!("it would be pruned, but routes use it; `roo policy show {name}` lists them");
-                self.conflicts.push(EntryProblem::new(Policy, name.as_str(), message));
-            }
-
-            let change = change(Policy, name, "remove", &current.document(&key), &Value::Null);
-            let ops = value::policy_ops(&current.vault, name, None)?;
-            self.plan.steps.push(Step { change, key, seen: Some(entry.mod_revision), ops });
-        }
-        Ok(())
-    }
-
-    fn check_policy_users(&self, users: &PolicyUsers<'_>) -> Result<(), Error> {
-        for (name, policy) in &self.policies_after {
-            let covered = users.covered(policy);
-            if covered + users.listed(name) == 0 {
-                continue;
-            }
-
-            let after = covered.max(users.total(name));
-            if let Err(invalid) = routes::check_policy_users(name, policy, after)
-                && after > self.state.users(name).len()
-            {
-                return Err(Error::Invalid(vec![desired::problem(Policy, name.as_str(), invalid)]));
-            }
-        }
-        Ok(())
-    }
-
-    /// Before the policies are set, which derives the rules.
-    fn check_exceptions(&self, desired: &DesiredState<'_>) -> Result<(), Error> {
-        let mut listed = desired.policies.iter().map(|(name, (_, policy))| (name, policy));
-        let is_kept = |name| !(self.request.prune && self.current.policy_owner(name).is_set(self.set));
-        let kept =
-            self.policies_before.iter().filter(|(name, _)| is_kept(name) && !desired.policies.contains_key(*name));
-        let all = kept.chain(listed.clone());
-        let is_changed = |(name, policy): &(_, &NamedPolicy)| self.policies_before.get(*name) != Some(policy);
-        let Some((name, _)) = listed.find(|it| it.1.hosts().is_some() && is_changed(it)) else { return Ok(()) };
-        let problem = |invalid| Error::Invalid(vec![desired::problem(Policy, name.as_str(), invalid)]);
-        validate::check_exceptions(&self.state, all).map_err(problem)
-    }
-
-    /// Only an administrator may replace or remove a policy that has `hosts`.
-    fn check_hosts(&self, name: &PolicyName) -> Result<(), Error> {
-        let has_hosts =
-            self.state.has_hosts(name) || self.policies_before.get(name).and_then(NamedPolicy::hosts).is_some();
-        match self.caller.writer() {
-            Writer::Scoped { .. } if has_hosts => Err(Error::Refused(Refusal::AdminOnly(&fields::policy_hosts()[0]))),
-            _ => Ok(()),
-        }
     }
 
     fn plan_route(&mut self, key: Key, name: &str, rule: RuleKey, mut prepared: Prepared) -> Result<(), Error> {
@@ -501,15 +355,6 @@ impl Planner<'_> {
 }
 
 const RULES_CHECKED_PER_HOST: usize = 20;
-
-fn count_users(routes: impl Iterator<Item: std::borrow::Borrow<RouteDocument>>) -> BTreeMap<PolicyName, usize> {
-    let mut counts = BTreeMap::new();
-    for route in routes {
-        let route: &RouteDocument = std::borrow::Borrow::borrow(&route);
-        route.settings().policies.iter().for_each(|name| *counts.entry(name.clone()).or_default() += 1);
-    }
-    counts
-}
 
 fn change(kind: EntryKind, name: &impl ToString, action: &str, old: &Value, new: &Value) -> EntryChange {
     EntryChange { kind, name: name.to_string(), action: action.to_owned(), fields: diff::fields(old, new) }
