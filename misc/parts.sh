@@ -43,6 +43,15 @@ reason() {
   else
     tail -n 30 "$1"
   fi
+  unfinished_tests "$1"
+}
+
+# unfinished_tests LOG: the tests that were reported as slow and have no result, because their program was ended.
+unfinished_tests() {
+  awk '
+    /^test .* has been running for over/ { running[$2] }
+    /^test .* \.\.\. / { delete running[$2] }
+    END { for (name in running) print "did not finish: " name }' "$1"
 }
 
 # summary: prints the result of every part. Fails if one has failed.
