@@ -11,6 +11,7 @@ mod level;
 mod minority;
 mod names;
 mod restore;
+mod stopped_watch;
 
 use std::collections::BTreeMap;
 use std::net::{SocketAddr, TcpListener};

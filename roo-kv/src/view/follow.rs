@@ -98,6 +98,8 @@ impl Follow {
                 Ok(None) if self.caught_up().is_some() => return Ok(None),
                 Ok(None) => tokio::task::yield_now().await,
                 Ok(batch) => return Ok(batch),
+                // The position stays, so that the next call fails too.
+                Err(WatchError::Closed) => return Err(WatchError::Closed),
                 Err(error) => {
                     self.position = Position::Everything;
                     return Err(error);
